@@ -7,10 +7,10 @@ import click
 
 from bench.commands.catalog import COMMANDS, COUNTERS_ELSEWHERE
 from bench.installation import IS_CLONE, ROOT
-from flo.cli.common.groups import Group
+from flo.cli.common.groups import CommandGroup
 
 
-class Measurements(Group):
+class BenchCommandGroup(CommandGroup):
     """None of these commands changes anything that was there before."""
 
     def harmless(self, ctx: click.Context) -> list[str]:
@@ -24,7 +24,7 @@ class Measurements(Group):
 
 @click.group(
     "python -m bench",
-    cls=Measurements,
+    cls=BenchCommandGroup,
     commands=dict(COMMANDS),
     context_settings={"show_default": True, "max_content_width": 100},
 )

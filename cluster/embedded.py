@@ -26,7 +26,7 @@ _EVERY_PARTITION = KvScan(b"", b"", limit=1, keys_only=True)
 _READY_PAUSE_S = 0.02
 
 
-class _State(Enum):
+class _LifecycleState(Enum):
     NEW = "is not started: use `async with`, or `await node.start()`"
     STARTING = "is still starting"
     RUNNING = "runs"
@@ -56,7 +56,7 @@ class Node:
         """
         self._config = config
         self._clock = clock
-        self._state = _State.NEW
+        self._state = _LifecycleState.NEW
         self._core: NodeCore
         self._connector: LocalConnector
         self._client: FloClient
@@ -99,13 +99,13 @@ class Node:
             await node.start()
             await node.stop()
         """
-        if self._state is not _State.NEW:
+        if self._state is not _LifecycleState.NEW:
             raise RuntimeError(f"a Node can be started only once: this one {self._state.value}")
         # Import late, so that a program loads the server only when it runs one.
         from cluster.engine.host.inline import InlineEngine
         from cluster.node import NodeCore
 
-        self._state = _State.STARTING
+        self._state = _LifecycleState.STARTING
         self._loop = asyncio.get_running_loop()
         self._core = NodeCore(
             self._config, clock=self._clock, on_failure=self._fail, engine=InlineEngine
@@ -120,9 +120,9 @@ class Node:
                 self._raise_failure()
                 undo.pop_all()
         except BaseException:
-            self._state = _State.STOPPED
+            self._state = _LifecycleState.STOPPED
             raise
-        self._state = _State.RUNNING
+        self._state = _LifecycleState.RUNNING
 
     async def stop(self) -> None:
         """Transfers leadership, lets running calls finish, and closes the client and the data
@@ -134,7 +134,7 @@ class Node:
         Example:
             await node.stop()
         """
-        if self._state is _State.RUNNING:
+        if self._state is _LifecycleState.RUNNING:
             self._begin_to_close()
         if self._closing is not None:
             try:
@@ -258,7 +258,7 @@ class Node:
         """Raises an error if the node has failed, is not running, or is used from another event
         loop."""
         self._raise_failure()
-        if self._state is not _State.RUNNING:
+        if self._state is not _LifecycleState.RUNNING:
             raise RuntimeError(f"the node {self._state.value}")
         try:
             loop = asyncio.get_running_loop()
@@ -274,13 +274,13 @@ class Node:
     def _fail(self, failure: NodeFailedError) -> None:
         self._failure = failure
         self._failed.set()
-        if self._state is not _State.STARTING:
+        if self._state is not _LifecycleState.STARTING:
             self._connector.abandon(refusals.failed(str(failure)))
-        if self._state is _State.RUNNING:
+        if self._state is _LifecycleState.RUNNING:
             self._begin_to_close()
 
     def _begin_to_close(self) -> None:
-        self._state = _State.STOPPING
+        self._state = _LifecycleState.STOPPING
         self._closing = self._loop.create_task(self._close(), name="flo node stop")
 
     async def _close(self) -> None:
@@ -295,7 +295,7 @@ class Node:
                 await self._client.close()
             await self._core.stop()
         finally:
-            self._state = _State.STOPPED
+            self._state = _LifecycleState.STOPPED
 
     async def _drain(self) -> None:
         try:

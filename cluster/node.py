@@ -30,7 +30,7 @@ from cluster.membership.mark_gossip import SyncPositionGossip
 from cluster.membership.peer_handler import NodePeerHandler
 from cluster.monitor.event_log import EventLogger, ReplicaSample, look_at
 from cluster.monitor.machine import MachineMonitor
-from cluster.monitor.monitor import Monitor
+from cluster.monitor.monitor import NodeMonitor
 from cluster.monitor.sentinel_view import view_of
 from cluster.monitor.sources import MonitoredComponents
 from cluster.peers.config import PeerConfig
@@ -40,9 +40,9 @@ from cluster.protocols.flo_handler import FloHandler
 from cluster.protocols.gateway import Gateway
 from cluster.protocols.http.server import HttpServer
 from cluster.protocols.resp.batcher import CommandBatcher
-from cluster.protocols.resp.client import Server
+from cluster.protocols.resp.client import RespServerState
 from cluster.protocols.resp.handler import RespHandler
-from cluster.protocols.resp.in_flight import InFlight
+from cluster.protocols.resp.in_flight import InFlightRequests
 from cluster.protocols.resp.sentinel_events import SentinelEvents
 from cluster.raft.types import InvariantBrokenError
 from cluster.routing import draining
@@ -362,7 +362,7 @@ class NodeCore:
         self._reports = handler.reports
         self._watch_for_damage(topology)
         self._assignments = AssignmentTracker(self._parts, topology, handler.reports, self._api)
-        self._in_flight = InFlight(self._parts.dispatcher)
+        self._in_flight = InFlightRequests(self._parts.dispatcher)
         self._gateway = self._new_gateway(topology, handler)
         self._parts.turns.on_answered = self._gateway.flush
         self.monitor = self._new_monitor(topology)
@@ -371,7 +371,7 @@ class NodeCore:
             machine = MachineMonitor(self.monitor, topology, handler.calls)
         self._http = HttpServer(config, self._gateway, self.monitor, machine)
 
-    def _new_monitor(self, topology: Topology) -> Monitor:
+    def _new_monitor(self, topology: Topology) -> NodeMonitor:
         sources = MonitoredComponents(
             self.config,
             topology=topology,
@@ -384,13 +384,13 @@ class NodeCore:
             clock=self._clock,
             certificates=self.certificates,
         )
-        return Monitor(sources)
+        return NodeMonitor(sources)
 
     def _new_gateway(self, topology: Topology, handler: NodePeerHandler) -> Gateway:
         config = self.config
         flo = partial(FloHandler, v1_append=config.v1_append, v1_assignment=config.v1_assignment)
         pool = CommandBatcher(self.router, self._loop.call_soon, self._in_flight)
-        server = Server(config, self._clock, SystemRandom(), self._parts.broadcast)
+        server = RespServerState(config, self._clock, SystemRandom(), self._parts.broadcast)
         server.voter_count = lambda: min([len(each) for each in topology.replicas])
         server.cursors = self._parts.cursors
         registry = self._parts.members.registry

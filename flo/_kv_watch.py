@@ -36,7 +36,7 @@ class _VersionWatermark(NamedTuple):
     """Whether that was all there was."""
 
 
-class Watch:
+class KeyWatcher:
     """Asks each partition for changes, and keeps the newest state of each changed key until the
     program wants it. So a slow program gets fewer changes, and always the last one."""
 

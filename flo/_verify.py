@@ -38,7 +38,7 @@ class PartitionReport(NamedTuple):
     replicas: tuple[ReplicaReport, ...]
 
 
-class Report(NamedTuple):
+class VerifyReport(NamedTuple):
     partitions: tuple[PartitionReport, ...]
 
     @property
@@ -66,7 +66,7 @@ async def verify_cluster(
     repair_wait_s: float = REPAIR_WAIT_S,
     leader_wait_s: float = LEADER_WAIT_S,
     on_progress: Callable[[VerifyProgress], None] = lambda _: None,
-) -> Report:
+) -> VerifyReport:
     """Compares the given partitions, or all with the control partition. Raises FloError."""
     plan = cast(BackupSources, await client._open_caller().call(BackupPlan()))
     holders = {each.partition: each.nodes for each in plan.partitions}
@@ -75,7 +75,9 @@ async def verify_cluster(
             last = plan.partition_count - 1
             raise ValidationError(f"the cluster has no partition {number}: choose 0 to {last}")
     wanted = {number: holders[number] for number in sorted(partitions or holders)}
-    run = _Run(_Requests(client, plan), wanted, repair_wait_s, leader_wait_s, on_progress)
+    run = _VerifyRun(
+        _CompareRequester(client, plan), wanted, repair_wait_s, leader_wait_s, on_progress
+    )
     tasks = [asyncio.create_task(run.work()) for _ in range(_AT_ONCE)]
     try:
         await asyncio.gather(*tasks)
@@ -83,10 +85,10 @@ async def verify_cluster(
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
-    return Report(tuple(sorted(run.reports)))
+    return VerifyReport(tuple(sorted(run.reports)))
 
 
-class _Requests:
+class _CompareRequester:
     """During an upgrade, the node that the client asks first may not know the request."""
 
     def __init__(self, client: FloClient, plan: BackupSources) -> None:
@@ -109,10 +111,10 @@ class _Requests:
         return cast(wire.ReplicasCompared, answer)
 
 
-class _Run:
+class _VerifyRun:
     def __init__(
         self,
-        requests: _Requests,
+        requests: _CompareRequester,
         holders: dict[int, tuple[int, ...]],
         repair_wait_s: float,
         leader_wait_s: float,

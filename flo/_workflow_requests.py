@@ -30,7 +30,7 @@ from flo.workflow_types import (
 )
 
 
-class Requests:
+class WorkflowRequests:
     def __init__(self, caller: Callable[[], Caller], namespace: bytes) -> None:
         self.caller = caller
         self._namespace = namespace

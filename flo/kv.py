@@ -6,7 +6,7 @@ from collections.abc import AsyncGenerator, Callable, Sequence
 from functools import partial
 from typing import cast
 
-from flo._kv_watch import START, Watch, places_after
+from flo._kv_watch import START, KeyWatcher, places_after
 from flo._rpc.caller import Caller
 from flo._util.counters import marked
 from flo._validation.checks import options_of, whole
@@ -692,7 +692,7 @@ class KVOperations:
             KvWatch(partition, space, name, key is not None, None if tail else place)
             for partition, place in zip(partitions, places, strict=True)
         ]
-        watch = Watch(self._caller, requests, mark_current=mark_current)
+        watch = KeyWatcher(self._caller, requests, mark_current=mark_current)
         try:
             # From within the first list of all keys, there is nothing to go on from.
             watch.begin(compacted=after is not None and START in places)

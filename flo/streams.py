@@ -84,7 +84,7 @@ from flo.wire.limits import (
 from flo.wire.messages import group as group_wire
 from flo.wire.messages import stream as wire
 from flo.wire.messages.core import Body, Deleted, Result
-from flo.wire.messages.outcomes import Outcome, Retries
+from flo.wire.messages.outcomes import Outcome, RetryBackoff
 from flo.wire.messages.queue import Purged
 from flo.wire.routing import stream_home
 
@@ -1031,7 +1031,7 @@ class StreamOperations:
     async def _set_retries(
         self,
         of: group_wire.GroupCreate | group_wire.GroupConfigure,
-        retries: Retries | None,
+        retries: RetryBackoff | None,
         timeout_ms: Duration | None,
     ) -> None:
         if retries is not None:

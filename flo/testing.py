@@ -7,7 +7,7 @@ from typing import Any, TypeAlias, cast
 
 from flo.client import FloClient
 from flo.exceptions import RunFailedError, ValidationError
-from flo.functions._runtime.checking import Check
+from flo.functions._runtime.checking import ReplayCheck
 from flo.functions._runtime.in_memory import InMemoryGateway, InMemoryRun
 from flo.functions._store.event_records import data_of, new_event
 from flo.functions._store.gateway import verify_input
@@ -174,7 +174,7 @@ def check(app: App, client: object, *, progress: Callable[[int, int], object] | 
     wrapped = getattr(client, "_wrapped", client)
     if not isinstance(wrapped, FloClient):
         raise ValidationError(f"invalid client {client!r:.80}: expected a FloClient")
-    checking = Check(wrapped.runs._gateway, app, progress).run()
+    checking = ReplayCheck(wrapped.runs._gateway, app, progress).run()
     return checking if wrapped is client else cast(Any, client)._runner.run(checking)
 
 

@@ -11,11 +11,11 @@ import socket
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, TypeAlias, cast
 
-from flo._rpc.observer import Reporter
+from flo._rpc.observer import EventReporter
 from flo._worker.action_worker import ActionWorker as ActionWorker
 from flo._worker.base import BaseWorker as BaseWorker
 from flo._worker.base import WorkerLoopInterface
-from flo._worker.inflight import Source
+from flo._worker.inflight import DeliverySource
 from flo._worker.loop import WorkerLimits, WorkerLoop
 from flo._worker.sources import QueueSource, StreamSource
 from flo.action_context import ActionContext as ActionContext
@@ -54,7 +54,7 @@ class Worker(BaseWorker):
         self._handler = handler
         self._measures = measures
 
-    def _sources(self) -> Mapping[str, Source]:
+    def _sources(self) -> Mapping[str, DeliverySource]:
         """By what the log calls the work on them."""
         raise NotImplementedError
 
@@ -64,7 +64,7 @@ class Worker(BaseWorker):
             self._sources(),
             self._measures,
             kept=self._client._open_caller().kept,
-            reporter=Reporter(self._client.observer),
+            reporter=EventReporter(self._client.observer),
         )
 
 
@@ -130,7 +130,7 @@ class StreamWorker(Worker):
             WorkerLimits(concurrency, batch_size, message_timeout_s(message_timeout)),
         )
 
-    def _sources(self) -> Mapping[str, Source]:
+    def _sources(self) -> Mapping[str, DeliverySource]:
         config = self.config
         return {
             f"worker of {config.group!r} on {stream!r}": StreamSource(self._client, config, stream)
@@ -185,7 +185,7 @@ class QueueWorker(Worker):
             WorkerLimits(concurrency, batch_size, message_timeout_s(message_timeout)),
         )
 
-    def _sources(self) -> Mapping[str, Source]:
+    def _sources(self) -> Mapping[str, DeliverySource]:
         return {str(self): QueueSource(self._client, self.config)}
 
     def __str__(self) -> str:

@@ -12,7 +12,7 @@ from flo._validation.checks import number_of, options_of
 from flo._validation.names import encode_text
 from flo._validation.payloads import payload_of
 from flo._validation.workflow_texts import check_size, files_in, heading_of, read_source
-from flo._workflow_requests import Requests, status_fields, text
+from flo._workflow_requests import WorkflowRequests, status_fields, text
 from flo.argument_types import Duration, Payload
 from flo.exceptions import NotFoundError, RequestTimeoutError, ValidationError
 from flo.wire.messages import workflow as wire
@@ -55,7 +55,7 @@ class WorkflowOperations:
     """
 
     def __init__(self, caller: Callable[[], Caller], namespace: bytes) -> None:
-        self._requests = Requests(caller, namespace)
+        self._requests = WorkflowRequests(caller, namespace)
 
     async def create(
         self,

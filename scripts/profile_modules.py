@@ -21,8 +21,8 @@ import uvloop
 from bench.harness.cluster_view import leader_of_database, wait_until_settled
 from bench.harness.measured_cluster import MeasuredCluster
 from bench.load.window import Window
-from bench.load.workloads import WORKLOADS, Target, WorkloadRunner
-from bench.peers.peer import Load
+from bench.load.workloads import WORKLOADS, WorkloadRunner, WorkloadSpec
+from bench.peers.peer import LoadParameters
 from bench.resp.load import Endpoint
 from bench.runs.flo_program import app_of
 from flo import FloClient
@@ -91,14 +91,16 @@ async def loads(cluster):
     workbench = WorkloadRunner(cluster, 128, keys=4 * WINDOW.count)
     for name in WORKLOADS:
         window = Window(count=WINDOW.count // 4, warmup_s=0.0) if name == "scan" else WINDOW
-        found[name] = partial(workbench.sample, Target(name, "leaders", OUTSTANDING), window)
+        found[name] = partial(workbench.sample, WorkloadSpec(name, "leaders", OUTSTANDING), window)
     for name in ("put", "get"):
-        found[f"{name}, alone"] = partial(workbench.sample, Target(name, "leaders", 1), WINDOW)
+        found[f"{name}, alone"] = partial(
+            workbench.sample, WorkloadSpec(name, "leaders", 1), WINDOW
+        )
     for name in ("put", "get", "consume", "follow"):
-        target = Target(name, "spread", OUTSTANDING)
+        target = WorkloadSpec(name, "spread", OUTSTANDING)
         found[f"{name}, forwarded"] = partial(workbench.sample, target, WINDOW)
     leader = await leader_of_database(cluster, 0)
-    load = Load(OUTSTANDING, WINDOW, 128)
+    load = LoadParameters(OUTSTANDING, WINDOW, 128)
     at_leader = Endpoint("", cluster.client_ports[leader], cluster.cpu_seconds)
     for name in REDIS:
         found[f"Redis {name}"] = partial(at_leader.sample, name, load)

@@ -60,7 +60,7 @@ class MemoryMonitor:
         return MemoryPeaks(TimeSpan(self._begun, time.perf_counter()), self._command, self._growth)
 
 
-class Command:
+class CommandProcess:
     """A process that ends with its block. Its methods raise RuntimeError if it fails."""
 
     def __init__(self, cluster: LocalCluster, *words: str | Path) -> None:
@@ -70,7 +70,7 @@ class Command:
         self._errors = cluster.directory / "command.err"
         self._process: subprocess.Popen[bytes]
 
-    def __enter__(self) -> "Command":
+    def __enter__(self) -> "CommandProcess":
         other = os.environ.get(NODE_PYTHON)
         python = [other, "-P"] if other else [sys.executable]
         # The user's address and key are meant for another cluster.

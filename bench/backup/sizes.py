@@ -6,11 +6,11 @@ import statistics
 import time
 from pathlib import Path
 
-from bench.backup.commands import Command, MemoryPeaks
+from bench.backup.commands import CommandProcess, MemoryPeaks
 from bench.backup.plan import MEMORY, BackupPlan, memory_cells
 from bench.harness.cluster_view import leaders_of
 from bench.harness.measured_cluster import MeasuredCluster
-from bench.harness.tables import Row, Tables
+from bench.harness.tables import Row, TablePrinter
 from bench.load.closed_loop import Workload, preload
 
 _REPARTITION = "restore --partitions 16"
@@ -40,7 +40,9 @@ def steps_of(plan: BackupPlan) -> int:
     return 2 + 3 * len(_names(plan))
 
 
-async def measure_sizes(cluster: MeasuredCluster, plan: BackupPlan, tables: Tables) -> Workload:
+async def measure_sizes(
+    cluster: MeasuredCluster, plan: BackupPlan, tables: TablePrinter
+) -> Workload:
     """Leaves all keys in the cluster, and returns their puts."""
     seconds: dict[str, list[float]] = {name: [] for name in _names(plan)}
     puts = Workload({number: [] for number in range(cluster.partitions)})
@@ -101,6 +103,6 @@ async def _repeat(
     while len(runs) < most and sum(each.span.seconds for each in runs) < _REPEATED_S:
         written = backup if name == "create" else new
         await asyncio.to_thread(shutil.rmtree, written, ignore_errors=True)
-        with Command(cluster, *words) as command:
+        with CommandProcess(cluster, *words) as command:
             runs.append(await command.until_end())
     return runs

@@ -3,12 +3,12 @@
 import asyncio
 import time
 
-from bench.backup.commands import Command, MemoryMonitor, MemoryPeaks
+from bench.backup.commands import CommandProcess, MemoryMonitor, MemoryPeaks
 from bench.backup.plan import MEMORY, BackupPlan, memory_cells
 from bench.backup.waits import LatencyStats, midway, spread
 from bench.harness.cluster_view import leaders_of, wait_until_settled
 from bench.harness.measured_cluster import MeasuredCluster
-from bench.harness.tables import Tables
+from bench.harness.tables import TablePrinter
 from bench.load.closed_loop import Workload
 from bench.load.paced import PacedLoad
 
@@ -32,7 +32,7 @@ def steps_of(plan: BackupPlan) -> int:
 
 
 async def measure_loaded(
-    cluster: MeasuredCluster, plan: BackupPlan, puts: Workload, tables: Tables
+    cluster: MeasuredCluster, plan: BackupPlan, puts: Workload, tables: TablePrinter
 ) -> None:
     await wait_until_settled(cluster)
     leaders = {at: cluster.addresses[node] for at, node in (await leaders_of(cluster)).items()}
@@ -55,7 +55,7 @@ class _AlternatingWindows:
     """Backups stay until the end, as deleting them could delay the syncs of the nodes."""
 
     def __init__(
-        self, cluster: MeasuredCluster, plan: BackupPlan, load: PacedLoad, tables: Tables
+        self, cluster: MeasuredCluster, plan: BackupPlan, load: PacedLoad, tables: TablePrinter
     ) -> None:
         self._cluster = cluster
         self._plan = plan
@@ -77,13 +77,13 @@ class _AlternatingWindows:
     async def create(self, number: int) -> None:
         self._tables.progress.doing(f"puts during backup {number} of {self._plan.repetitions}")
         folder = self._cluster.directory / f"created-{number}"
-        with Command(self._cluster, "backup", "create", folder) as command:
+        with CommandProcess(self._cluster, "backup", "create", folder) as command:
             self._note("create", await command.until_end(), command)
             self._create_cuts += command.cuts()
 
     async def follow(self) -> None:
         folder, lines = self._cluster.directory / "followed", 1 + self._plan.cuts
-        with Command(self._cluster, "backup", "follow", folder, "--every", "1s") as command:
+        with CommandProcess(self._cluster, "backup", "follow", folder, "--every", "1s") as command:
             self._tables.progress.doing("puts during the initial backup of `backup follow`")
             self._note("first set", await command.until_lines(1), command)
             self._tables.progress.doing(
@@ -111,6 +111,6 @@ class _AlternatingWindows:
     def _named(self, wanted: str) -> list[MemoryPeaks]:
         return [each for name, each in self._windows if name == wanted]
 
-    def _note(self, name: str, watched: MemoryPeaks, command: Command) -> None:
+    def _note(self, name: str, watched: MemoryPeaks, command: CommandProcess) -> None:
         self._windows.append((name, watched))
         self._tables.say(f"({name}: {watched.span.seconds:.1f} s) {command.warnings()}".strip())

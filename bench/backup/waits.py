@@ -7,8 +7,8 @@ from operator import add
 
 from bench.backup.commands import TimeSpan
 from bench.harness.tables import Row
-from bench.load.paced import Record
-from bench.load.window import Sample
+from bench.load.paced import RequestOutcomes
+from bench.load.window import WindowResult
 from cluster.backup.write_barriers import HOLD_S
 
 _AFTER_CUT_S = 0.05
@@ -16,7 +16,7 @@ _SLIDE_S = 0.05
 
 
 class LatencyStats:
-    def __init__(self, record: Record, rate: int) -> None:
+    def __init__(self, record: RequestOutcomes, rate: int) -> None:
         self._rate = rate
         self._puts = sorted(zip(record.due, record.waited, strict=True))
         self._answered = sorted(map(add, record.due, record.waited))
@@ -27,7 +27,7 @@ class LatencyStats:
         """Rates count a put when it was answered, waits when it was due."""
         seconds = sum(each.seconds for each in spans)
         per_second = sum(_count(self._answered, each) for each in spans) / seconds
-        sample = Sample(latencies=[waited for each in spans for _, waited in self._due(each)])
+        sample = WindowResult(latencies=[waited for each in spans for _, waited in self._due(each)])
         return {
             "seconds": round(seconds, 1),
             "puts_s": round(per_second),

@@ -9,7 +9,7 @@ from functools import partial
 from bench.chaos import volumes
 from bench.chaos.backlogs import BACKLOGS
 from bench.chaos.cluster import ChaosCluster
-from bench.chaos.faults import Kill, Kinds, TargetPicker
+from bench.chaos.faults import KillNodes, Kinds, TargetPicker
 from bench.chaos.waiting import PATIENCE_S
 from bench.harness.cluster_view import ask
 from bench.harness.local_cluster import LocalCluster
@@ -31,7 +31,7 @@ async def is_full(cluster: LocalCluster) -> bool:
 
 
 @dataclass
-class FullOfBacklog:
+class BacklogFillsDisks:
     busy: Sequence[int]
     kind: str
     silenced: Sequence[int] = ()
@@ -47,7 +47,7 @@ class FullOfBacklog:
         async with reach.client(int(PATIENCE_S * 1000)) as client:
             backlog = BACKLOGS[self.kind](reach, client)
             await backlog.fill(partial(is_full, cluster))
-            kill = Kill(self.busy)
+            kill = KillNodes(self.busy)
             await kill.inject(cluster)
             used = max(map(volumes.used_bytes, cluster.data_directories))
             assert used <= size, f"a node has written {used} bytes to a volume of {size}"
@@ -59,8 +59,8 @@ class FullOfBacklog:
             volumes.resize(folder, None)
 
 
-def _of_all(kind: str, draw: TargetPicker) -> FullOfBacklog:
-    return FullOfBacklog(draw.nodes, kind)
+def _of_all(kind: str, draw: TargetPicker) -> BacklogFillsDisks:
+    return BacklogFillsDisks(draw.nodes, kind)
 
 
 BACKLOG_FAULTS: Kinds = {f"fill all disks with {kind}": partial(_of_all, kind) for kind in BACKLOGS}

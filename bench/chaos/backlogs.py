@@ -12,7 +12,7 @@ from typing import TypeVar
 
 from bench.chaos.client_access import ClientAccess
 from bench.chaos.disk_faults import key_in_each_partition
-from bench.chaos.histories.operations import Outcome
+from bench.chaos.histories.operations import OpOutcome
 from bench.chaos.loads.redis_link import RedisLink
 from bench.chaos.waiting import EXPECTED, PATIENCE_S, eventually
 from flo import App, FloClient, StreamReadOptions, StreamTrimOptions
@@ -85,26 +85,26 @@ class Backlog(ABC):
         try:
             outcome = await self._add(producer, number, str(number).ljust(ITEM_BYTES))
         except EXPECTED as error:
-            outcome = Outcome.FAILED if error.outcome == "not_applied" else Outcome.UNKNOWN
-        known = {Outcome.OK: self.accepted, Outcome.FAILED: self._refused}
+            outcome = OpOutcome.FAILED if error.outcome == "not_applied" else OpOutcome.UNKNOWN
+        known = {OpOutcome.OK: self.accepted, OpOutcome.FAILED: self._refused}
         known.get(outcome, self._unknown).add(number)
-        return outcome is Outcome.OK
+        return outcome is OpOutcome.OK
 
     def _note(self, item: str | bytes) -> None:
         assert len(item) == ITEM_BYTES, f"{self.name} has an item of {len(item)} bytes"
         self._found.add(int(item.strip()))
 
     @abstractmethod
-    async def _add(self, producer: FloClient, number: int, item: str) -> Outcome: ...
+    async def _add(self, producer: FloClient, number: int, item: str) -> OpOutcome: ...
 
     @abstractmethod
     async def _drain(self) -> None: ...
 
 
 class QueueBacklog(Backlog):
-    async def _add(self, producer: FloClient, number: int, item: str) -> Outcome:
+    async def _add(self, producer: FloClient, number: int, item: str) -> OpOutcome:
         await producer.queue.enqueue(self.name, item.encode())
-        return Outcome.OK
+        return OpOutcome.OK
 
     async def _drain(self) -> None:
         queue = self._client.queue
@@ -115,9 +115,9 @@ class QueueBacklog(Backlog):
 
 
 class StreamBacklog(Backlog):
-    async def _add(self, producer: FloClient, number: int, item: str) -> Outcome:
+    async def _add(self, producer: FloClient, number: int, item: str) -> OpOutcome:
         await producer.stream.append(self.name, item.encode())
-        return Outcome.OK
+        return OpOutcome.OK
 
     async def _drain(self) -> None:
         stream, first = self._client.stream, StreamReadOptions(count=_BATCH)
@@ -128,9 +128,9 @@ class StreamBacklog(Backlog):
 
 
 class KeyBacklog(Backlog):
-    async def _add(self, producer: FloClient, number: int, item: str) -> Outcome:
+    async def _add(self, producer: FloClient, number: int, item: str) -> OpOutcome:
         await producer.kv.put(f"{self.name}-{number}", item.encode())
-        return Outcome.OK
+        return OpOutcome.OK
 
     async def _drain(self) -> None:
         for number in self.accepted | self._refused | self._unknown:
@@ -154,9 +154,9 @@ class RunBacklog(Backlog):
 
         self._job = job
 
-    async def _add(self, producer: FloClient, number: int, item: str) -> Outcome:
+    async def _add(self, producer: FloClient, number: int, item: str) -> OpOutcome:
         await producer.start(self._job, item)
-        return Outcome.OK
+        return OpOutcome.OK
 
     async def _drain(self) -> None:
         async def are_gone() -> bool:
@@ -178,7 +178,7 @@ class RunBacklog(Backlog):
 class ListBacklog(Backlog):
     """Its consumer records each item in a hash until it is done, as Celery does."""
 
-    async def _add(self, producer: FloClient, number: int, item: str) -> Outcome:
+    async def _add(self, producer: FloClient, number: int, item: str) -> OpOutcome:
         link = RedisLink(self._reach, 1 + number % len(self._reach.entrances), PATIENCE_S)
         try:
             return (await link.call([("LPUSH", self.name, item)]))[0]
@@ -191,7 +191,7 @@ class ListBacklog(Backlog):
 
         async def runs(*words: str) -> bool:
             outcome, replies[0] = await link.call([words])
-            return outcome is Outcome.OK
+            return outcome is OpOutcome.OK
 
         async def call(*words: str) -> str | None:
             await eventually(f"{words[0]} runs", partial(runs, *words))

@@ -11,7 +11,7 @@ _SITE = Path(__file__).with_name("clock_site")
 _NS_PER_S = 1_000_000_000
 
 
-class Clocks:
+class NodeClockOffsets:
     """Each node has a file with the offset of its clock, which outlasts its restarts."""
 
     def __init__(self, directory: Path, nodes: Iterable[int]) -> None:

@@ -19,13 +19,13 @@ from typing import Self
 
 from bench.chaos import inspection, launch
 from bench.chaos.client_access import ClientAccess
-from bench.chaos.clocks import Clocks
-from bench.chaos.network import Network, host_for
-from bench.chaos.power import PowerDisk
+from bench.chaos.clocks import NodeClockOffsets
+from bench.chaos.network import ProxyNetwork, host_for
+from bench.chaos.power import PowerLossDisk
 from bench.chaos.proxy import HOST
-from bench.chaos.result import Check
+from bench.chaos.result import CheckResult
 from bench.chaos.waiting import PATIENCE_S
-from bench.harness.cluster_view import Replica, ask, replicas_of
+from bench.harness.cluster_view import ReplicaStatus, ask, replicas_of
 from bench.harness.local_cluster import LocalCluster
 from cluster.config.http import IRONFLOW_PORT_DISTANCE
 from cluster.held_ports import HeldPorts
@@ -70,9 +70,9 @@ class ChaosCluster(LocalCluster):
         super().__init__(NODES, PARTITIONS, own, keep=True)
         self.directory.rmdir()
         self.directory = own
-        self.network = Network()
-        self.clocks = Clocks(own, ()) if has_clocks else None
-        self.disks: dict[int, PowerDisk] = {}
+        self.network = ProxyNetwork()
+        self.clocks = NodeClockOffsets(own, ()) if has_clocks else None
+        self.disks: dict[int, PowerLossDisk] = {}
         self.stops: dict[int, list[Downtime]] = {}
         self._shim, self._defect = shim, defect
         self._entrance_ports: dict[int, int] = {}
@@ -146,7 +146,7 @@ class ChaosCluster(LocalCluster):
                 return min(stop.to, time.monotonic())
         return start
 
-    async def replicas(self, node: int) -> list[Replica]:
+    async def replicas(self, node: int) -> list[ReplicaStatus]:
         return await asyncio.to_thread(replicas_of, self.client_ports[node], inspection.ANSWER_S)
 
     async def leaders(self, among: list[int]) -> dict[int, int]:
@@ -338,7 +338,7 @@ class ChaosCluster(LocalCluster):
         self._held.append(HeldPorts(1))
         self._entrance_ports[node] = self._held[-1].numbers[0]
         if self._shim is not None:
-            self.disks[node] = PowerDisk(self._shim, self.directory / f"node-{node}")
+            self.disks[node] = PowerLossDisk(self._shim, self.directory / f"node-{node}")
         if self.clocks is not None:
             self.clocks.add(node)
 
@@ -348,7 +348,7 @@ class ChaosCluster(LocalCluster):
 
     # The end
 
-    async def check(self) -> list[Check]:
+    async def check(self) -> list[CheckResult]:
         await self.settle()
         ports = list(self.client_ports.values())
         entries = 0
@@ -363,8 +363,8 @@ class ChaosCluster(LocalCluster):
         )
         nodes = f"{len(self.peer_ports)} nodes, {len(ports)} of them members at the end"
         return [
-            Check("cluster", "The replicas of each partition hold the same bytes.", equal),
-            Check("cluster", "No node exited unexpectedly or logged a traceback.", nodes),
+            CheckResult("cluster", "The replicas of each partition hold the same bytes.", equal),
+            CheckResult("cluster", "No node exited unexpectedly or logged a traceback.", nodes),
         ]
 
     async def describe(self) -> str:

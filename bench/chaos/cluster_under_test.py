@@ -4,9 +4,9 @@ from pathlib import Path
 from typing import Protocol
 
 from bench.chaos.client_access import ClientAccess
-from bench.chaos.clocks import Clocks
-from bench.chaos.result import Check
-from bench.harness.cluster_view import Replica
+from bench.chaos.clocks import NodeClockOffsets
+from bench.chaos.result import CheckResult
+from bench.harness.cluster_view import ReplicaStatus
 
 
 class ClusterUnderTest(Protocol):
@@ -15,7 +15,7 @@ class ClusterUnderTest(Protocol):
     directory: Path
     """For logs and histories."""
     partitions: int
-    clocks: Clocks | None
+    clocks: NodeClockOffsets | None
     """None if nobody sets the clocks of the nodes."""
     is_local: bool
     """Whether the nodes run on this machine, and so have the clock of the judge."""
@@ -39,7 +39,7 @@ class ClusterUnderTest(Protocol):
     def earliest(self, node: int, start: float) -> float:
         """The earliest moment at which the node may have read a request sent at `start`."""
 
-    async def replicas(self, node: int) -> list[Replica]:
+    async def replicas(self, node: int) -> list[ReplicaStatus]:
         """The partitions as a node sees them. Raises OSError, RuntimeError."""
 
     async def leaders(self, among: list[int]) -> dict[int, int]:
@@ -48,7 +48,7 @@ class ClusterUnderTest(Protocol):
     async def settle(self) -> None:
         """After a round: returns when the changes of members that it began are complete."""
 
-    async def check(self) -> list[Check]:
+    async def check(self) -> list[CheckResult]:
         """When all clients have ended: replicas are equal, and no node has met a mistake of its
         own. Raises AssertionError."""
 

@@ -17,14 +17,14 @@ from bench.chaos.client_access import ClientAccess
 from bench.chaos.cluster import NODES, PARTITIONS, ChaosCluster
 from bench.chaos.command_folder import claim
 from bench.chaos.command_process import run_apart
-from bench.chaos.command_run import Plan, conduct
+from bench.chaos.command_run import ChaosRunPlan, conduct
 from bench.chaos.defects import DEFECTS, check_possible
 from bench.chaos.deploy_faults import NEEDS_RUNS
-from bench.chaos.hooks_cluster import HookedCluster, Layout, Unfit, layout_of
-from bench.chaos.hooks_file import Hooks, HooksError
+from bench.chaos.hooks_cluster import ClusterLayout, ClusterNotReady, HookedCluster, layout_of
+from bench.chaos.hooks_file import HooksConfig, HooksError
 from bench.chaos.loads.catalog import ABOUT, LOADS
 from bench.chaos.power import build_shim, find_compiler
-from bench.chaos.rounds import Settings as Schedule
+from bench.chaos.rounds import ChaosSettings as Schedule
 from flo import FloClient, UnauthorizedError
 from flo._rpc.endpoints import asks_for_tls
 from flo._util.display import escaped
@@ -41,7 +41,7 @@ _TOGETHER = 0.2
 
 
 @dataclass(frozen=True)
-class Options:
+class ChaosOptions:
     """As they were given; `duration` is in milliseconds."""
 
     duration: int | None
@@ -60,7 +60,7 @@ class CannotStart(Exception):
     """The options are right, but the machine or the cluster lacks something."""
 
 
-def carry_out(settings: Settings, options: Options) -> int:
+def carry_out(settings: Settings, options: ChaosOptions) -> int:
     """Returns the exit code. Raises click.UsageError."""
     if options.lists:
         _list(settings)
@@ -82,7 +82,7 @@ def carry_out(settings: Settings, options: Options) -> int:
         return output.EXIT_INTERRUPTED
 
 
-def plan_of(settings: Settings, options: Options, scratch: Path) -> Plan:
+def plan_of(settings: Settings, options: ChaosOptions, scratch: Path) -> ChaosRunPlan:
     """Raises click.UsageError, HooksError and CannotStart."""
     groups = _chosen("--faults", options.faults, catalog.GROUPS)
     loads = _chosen("--loads", options.loads, LOADS) or list(LOADS)
@@ -123,7 +123,7 @@ def _check_known(option: str, name: str, known: Collection[str]) -> None:
         raise click.BadParameter(f"{name[:80]!r} is unknown: {remedy}", param_hint=option)
 
 
-def _check_together(settings: Settings, options: Options) -> None:
+def _check_together(settings: Settings, options: ChaosOptions) -> None:
     if options.plant is not None:
         _check_known("--plant", options.plant, DEFECTS)
     if options.hurt is None and "client.host" in settings.flags:
@@ -139,7 +139,7 @@ def _check_together(settings: Settings, options: Options) -> None:
 
 def _own(
     schedule: Schedule, groups: list[str], loads: list[str], defect: str | None, scratch: Path
-) -> Plan:
+) -> ChaosRunPlan:
     if defect is not None:
         try:
             check_possible()
@@ -162,7 +162,7 @@ def _own(
     if groups:
         _refuse(left_out, CannotStart)
     about = f"its own cluster of {NODES} nodes and {PARTITIONS} partitions"
-    return Plan(
+    return ChaosRunPlan(
         replace(schedule, names=tuple(kinds), shim=shim),
         loads=(),
         subject=partial(ChaosCluster, shim=shim, has_clocks=True, defect=defect),
@@ -172,7 +172,9 @@ def _own(
     )
 
 
-def _hooked(schedule: Schedule, groups: list[str], hooks: Hooks, settings: Settings) -> Plan:
+def _hooked(
+    schedule: Schedule, groups: list[str], hooks: HooksConfig, settings: Settings
+) -> ChaosRunPlan:
     wanted, possible = groups or list(catalog.GROUPS), hooks_faults.groups_with(hooks.commands)
     left_out = {each: hooks_faults.why_not(each) for each in wanted if each not in possible}
     if groups:
@@ -190,7 +192,7 @@ def _hooked(schedule: Schedule, groups: list[str], hooks: Hooks, settings: Setti
         certificate_file=_absolute(tls.certificate),
         certificate_key_file=_absolute(tls.key),
     )
-    return Plan(
+    return ChaosRunPlan(
         replace(schedule, names=tuple(kind for each in had.values() for kind in each), groups=had),
         loads=(),
         subject=lambda folder: HookedCluster(
@@ -208,8 +210,8 @@ def _refuse(left_out: Mapping[str, str], error: type[Exception]) -> None:
         raise error(f"--faults {group} is not possible: {reason}")
 
 
-def _layout(settings: Settings, hooks: Hooks, namespace: str) -> Layout:
-    found: list[Layout] = []
+def _layout(settings: Settings, hooks: HooksConfig, namespace: str) -> ClusterLayout:
+    found: list[ClusterLayout] = []
 
     async def look(client: FloClient) -> int:
         found.append(await layout_of(client, hooks, settings.timeout_ms))
@@ -224,7 +226,7 @@ def _layout(settings: Settings, hooks: Hooks, namespace: str) -> Layout:
 
     try:
         code = asyncio.run(run_with_client(settings, look))
-    except Unfit as error:
+    except ClusterNotReady as error:
         raise CannotStart(f"cannot inject faults into this cluster: {error}") from error
     if not found:
         raise SystemExit(max(code, output.EXIT_USAGE))

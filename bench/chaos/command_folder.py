@@ -7,7 +7,7 @@ from itertools import count
 from pathlib import Path
 
 from bench.chaos import report
-from bench.chaos.result import Result
+from bench.chaos.result import ChaosResult
 
 REPEAT_FILE = "repeat.sh"
 _REPEAT = """\
@@ -38,7 +38,7 @@ def claim(given: Path | None, seed: int) -> Path:
             return folder.absolute()
 
 
-def leave(result: Result, folder: Path, work: Path, *, keep: bool) -> None:
+def leave(result: ChaosResult, folder: Path, work: Path, *, keep: bool) -> None:
     """Writes the report. `work`, the cluster's directory in the folder, is emptied into the folder
     or deleted. Raises OSError."""
     if not keep:

@@ -26,7 +26,7 @@ _SAME_S = 0.2
 """`timeout` and `make` pass on a signal that this process also gets directly."""
 
 
-class Interrupts:
+class InterruptState:
     """What the user has asked for."""
 
     def __init__(self) -> None:
@@ -39,7 +39,7 @@ class Interrupts:
         (self.cancel if self.finish.is_set() else self.finish).set()
 
 
-Work = Callable[[Interrupts], Coroutine[None, None, int]]
+Work = Callable[[InterruptState], Coroutine[None, None, int]]
 
 
 def run_apart(work: Work) -> int:
@@ -114,7 +114,7 @@ def _be_child(work: Work, hears: int) -> NoReturn:
 
 
 async def _listening(work: Work, hears: int) -> int:
-    loop, interrupts = asyncio.get_running_loop(), Interrupts()
+    loop, interrupts = asyncio.get_running_loop(), InterruptState()
 
     def hear() -> None:
         if not os.read(hears, 1):

@@ -8,7 +8,7 @@ from contextlib import suppress
 import click
 
 from bench.chaos.load import LoadContext
-from bench.chaos.result import Round
+from bench.chaos.result import RoundResult
 from flo._util.display import escaped
 from flo.cli.common import output
 
@@ -16,7 +16,7 @@ _EVERY_S = 0.2
 _ERASE = "\r\x1b[K"
 
 
-class Progress:
+class ProgressDisplay:
     """A terminal has one changing line; a pipe gets a line for each round."""
 
     def __init__(self, scene: LoadContext, *, is_live: bool | None = None) -> None:
@@ -71,7 +71,7 @@ def _clock(seconds: float) -> str:
     return f"{int(seconds) // 60}:{int(seconds) % 60:02}"
 
 
-def _faults(one: Round) -> str:
+def _faults(one: RoundResult) -> str:
     nodes = f" (node{'s' * (len(one.nodes) > 1)} {', '.join(map(str, one.nodes))})"
     return " + ".join(one.names) + nodes * bool(one.nodes)
 

@@ -18,31 +18,31 @@ import click
 from bench.chaos import report
 from bench.chaos.cluster_under_test import ClusterUnderTest
 from bench.chaos.command_folder import REPEAT_FILE, leave
-from bench.chaos.command_process import Interrupts
-from bench.chaos.command_progress import Progress
+from bench.chaos.command_process import InterruptState
+from bench.chaos.command_progress import ProgressDisplay
 from bench.chaos.hooks_cluster import HookedCluster
 from bench.chaos.load import Load
-from bench.chaos.result import Check, Result, Status, verdict_of
-from bench.chaos.rounds import Settings
-from bench.chaos.run import CLUSTER, STATE_FILE, Run
+from bench.chaos.result import ChaosResult, CheckResult, CheckStatus, verdict_of
+from bench.chaos.rounds import ChaosSettings
+from bench.chaos.run import CLUSTER, STATE_FILE, ChaosRun
 from flo import FloError
 from flo._version import full_version
 from flo.cli.common import output
 
 LOG_FILE = "chaos.log"
 _EXIT_CODES = {
-    Status.GOOD: output.EXIT_OK,
-    Status.FAILED: output.EXIT_NO,
-    Status.INCONCLUSIVE: output.EXIT_FAILED,
+    CheckStatus.GOOD: output.EXIT_OK,
+    CheckStatus.FAILED: output.EXIT_NO,
+    CheckStatus.INCONCLUSIVE: output.EXIT_FAILED,
 }
 _logger = logging.getLogger("flo.chaos")
 
 
 @dataclass(frozen=True)
-class Plan:
+class ChaosRunPlan:
     """What the options come to."""
 
-    settings: Settings
+    settings: ChaosSettings
     loads: Sequence[type[Load]]
     subject: Callable[[Path], ClusterUnderTest]
     """Makes the cluster, with a directory of its own in the given one."""
@@ -55,11 +55,11 @@ class Plan:
     as_json: bool = False
 
 
-async def conduct(plan: Plan, folder: Path, interrupts: Interrupts) -> int:
+async def conduct(plan: ChaosRunPlan, folder: Path, interrupts: InterruptState) -> int:
     """Runs, fills the folder, prints the result, and returns the exit code."""
     cluster = plan.subject(folder)
-    run = Run(cluster, plan.loads, plan.settings, _blank(plan))
-    progress, result = Progress(run.scene), run.result
+    run = ChaosRun(cluster, plan.loads, plan.settings, _blank(plan))
+    progress, result = ProgressDisplay(run.scene), run.result
     progress.tell(f"seed {result.seed}: {plan.about}")
     for group, reason in plan.left_out.items():
         progress.tell(f"skipping the fault group {group}: {reason}")
@@ -69,7 +69,7 @@ async def conduct(plan: Plan, folder: Path, interrupts: Interrupts) -> int:
             await _take_leave(cluster, result, progress, keep=plan.keep)
     again = ["--seed", str(result.seed), "--rounds", str(max(1, len(result.rounds)))]
     result.command = shlex.join(["flo", "chaos", *again, *plan.arguments])
-    keep = plan.keep or result.verdict is not Status.GOOD
+    keep = plan.keep or result.verdict is not CheckStatus.GOOD
     try:
         leave(result, folder, cluster.directory, keep=keep)
     except OSError as error:
@@ -85,10 +85,10 @@ async def conduct(plan: Plan, folder: Path, interrupts: Interrupts) -> int:
     return output.EXIT_INTERRUPTED if is_cancelled else _EXIT_CODES[result.verdict]
 
 
-def _blank(plan: Plan) -> Result:
+def _blank(plan: ChaosRunPlan) -> ChaosResult:
     system = f"{platform.system()} {platform.release()} on {platform.machine()}"
     processors = len(os.sched_getaffinity(0))
-    return Result(
+    return ChaosResult(
         plan.settings.seed,
         command="",
         release=full_version(),
@@ -99,7 +99,7 @@ def _blank(plan: Plan) -> Result:
     )
 
 
-async def _attend(run: Run, progress: Progress, interrupts: Interrupts) -> bool:
+async def _attend(run: ChaosRun, progress: ProgressDisplay, interrupts: InterruptState) -> bool:
     """Leaves a result that can be reported, however the run ends. True if it was cancelled."""
 
     async def obey() -> None:
@@ -126,10 +126,10 @@ async def _attend(run: Run, progress: Progress, interrupts: Interrupts) -> bool:
     return going.cancelled()
 
 
-def _cut_short(run: Run, why: str) -> None:
+def _cut_short(run: ChaosRun, why: str) -> None:
     result = run.result
     claim = "The chaos run starts and completes."
-    result.checks.append(Check(CLUSTER, claim, "", Status.INCONCLUSIVE, why))
+    result.checks.append(CheckResult(CLUSTER, claim, "", CheckStatus.INCONCLUSIVE, why))
     result.rounds = run.scene.rounds.done
     result.seconds = float(len(result.timeline))
     result.verdict = verdict_of(result.checks)
@@ -139,7 +139,7 @@ def _cut_short(run: Run, why: str) -> None:
 
 
 async def _take_leave(
-    cluster: HookedCluster, result: Result, progress: Progress, *, keep: bool
+    cluster: HookedCluster, result: ChaosResult, progress: ProgressDisplay, *, keep: bool
 ) -> None:
     if remedies := cluster.remedies():
         detail = "\n".join(
@@ -149,11 +149,11 @@ async def _take_leave(
             ]
         )
         result.checks.append(
-            Check(CLUSTER, "Every fault was healed.", "", Status.INCONCLUSIVE, detail)
+            CheckResult(CLUSTER, "Every fault was healed.", "", CheckStatus.INCONCLUSIVE, detail)
         )
         result.verdict = verdict_of(result.checks)
     namespace = cluster.reach.namespace
-    if keep or result.verdict is not Status.GOOD:
+    if keep or result.verdict is not CheckStatus.GOOD:
         progress.tell(f"the run's data is kept in the namespace {namespace}")
         return
     try:
@@ -177,7 +177,7 @@ def _logging_into(path: Path) -> Iterator[None]:
             handler.close()
 
 
-def _print(result: Result, folder: Path, *, as_json: bool) -> None:
+def _print(result: ChaosResult, folder: Path, *, as_json: bool) -> None:
     # The exit code tells the verdict also when nobody reads any more.
     with suppress(OSError):
         if as_json:

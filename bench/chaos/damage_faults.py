@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from bench.chaos import file_damage
 from bench.chaos.cluster import ChaosCluster
 from bench.chaos.disk_faults import key_in_each_partition
-from bench.chaos.faults import Ineffective, Kill, Kinds, TargetPicker
+from bench.chaos.faults import FaultHadNoEffect, KillNodes, Kinds, TargetPicker
 from bench.chaos.waiting import EXPECTED, eventually
 from flo._verify import verify_cluster
 
@@ -43,14 +43,14 @@ class DamageFile:
         }
         await _write_to_each_partition(cluster)
         await cluster.settle()
-        await Kill(self.silenced).inject(cluster)
+        await KillNodes(self.silenced).inject(cluster)
         # After this, a majority without the node has all that it may lose.
         await _write_to_each_partition(cluster)
         if self.node in cluster.disks:
             await asyncio.to_thread(cluster.disks[self.node].sync)
         damage = partial(file_damage.damage_file, directory, self.kind, earlier, self.rng)
         if (done := await asyncio.to_thread(damage)) is None:
-            raise Ineffective(
+            raise FaultHadNoEffect(
                 f"node {self.node} has no file to which the damage {self.kind!r} can be applied"
             )
         cluster.note(self.node, f"chaos: {done.kind} in {done.path} at byte {done.offset}")

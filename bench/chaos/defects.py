@@ -25,13 +25,13 @@ from cluster.routing.dispatch import Dispatcher
 from cluster.state.checksum import seal
 from cluster.state.commands import Result
 from cluster.state.machine import OperationHandlers, StateMachine
-from cluster.state.sessions import Sessions
+from cluster.state.sessions import SessionTable
 from cluster.state.store import Table
 from cluster.storage import wal_recovery
 from cluster.storage.files import File
 from cluster.storage.records import NOOP_KIND, Entry
 from cluster.storage.wal import Wal
-from cluster.storage.wal_buffer import Batch
+from cluster.storage.wal_buffer import WriteBatch
 from cluster.storage.wal_writer import SegmentWriter
 from flo.wire.messages.deliveries import delivers, without_deliveries
 from flo.wire.messages.outcomes import Outcome
@@ -45,7 +45,7 @@ _LAST_MOMENT_S = 0.1
 _stopping: set[object] = set()
 
 
-class Patch(NamedTuple):
+class MethodPatch(NamedTuple):
     """`around` gets the object, the method that it replaces, and that method's arguments."""
 
     owner: type
@@ -53,7 +53,7 @@ class Patch(NamedTuple):
     around: Callable[..., object]
 
 
-class _NotSynced:
+class _NoSyncStub:
     def sync(self) -> None:
         pass
 
@@ -65,12 +65,12 @@ def _sync_segment(writer: SegmentWriter) -> None:
 
 
 def _write_without_sync(
-    writer: SegmentWriter, write: Callable[..., tuple[File, int]], batch: Batch
+    writer: SegmentWriter, write: Callable[..., tuple[File, int]], batch: WriteBatch
 ) -> tuple[object, int]:
     if batch.opens_segment:
         _sync_segment(writer)
     file, crc = write(writer, batch)
-    return file if batch.opens_segment else _NotSynced(), crc
+    return file if batch.opens_segment else _NoSyncStub(), crc
 
 
 def _sync_before_release(wal: Wal, plan_release: Callable[..., bool]) -> bool:
@@ -97,7 +97,7 @@ def _read_where_once_led(dispatcher: Dispatcher, try_now: Callable[..., None], c
     try_now(dispatcher, call)
 
 
-def _with_each_new_leader(act: Callable[[Context], None]) -> Patch:
+def _with_each_new_leader(act: Callable[[Context], None]) -> MethodPatch:
     def around(replica: Replica, payload: Callable[..., bytes], entry: Entry) -> bytes:
         context = cast("Context", replica._machine.context)
         if entry.data[0] == NOOP_KIND and context.last_id:
@@ -106,7 +106,7 @@ def _with_each_new_leader(act: Callable[[Context], None]) -> Patch:
             context.end_entry([], RULES.rows_of)
         return payload(replica, entry)
 
-    return Patch(Replica, "_payload", around)
+    return MethodPatch(Replica, "_payload", around)
 
 
 def _end_leases(context: Context) -> None:
@@ -171,23 +171,23 @@ DEFECTS = {
     "stranded-delivery": "A stopping node drops its last deliveries, and keeps their leases.",
 }
 
-PATCHES: dict[str, tuple[Patch, ...]] = {
+PATCHES: dict[str, tuple[MethodPatch, ...]] = {
     "answer-before-sync": (
-        Patch(SegmentWriter, "write", _write_without_sync),
-        Patch(Wal, "plan_release", _sync_before_release),
+        MethodPatch(SegmentWriter, "write", _write_without_sync),
+        MethodPatch(Wal, "plan_release", _sync_before_release),
         # Such a log ends at its first hole, whatever follows.
-        Patch(wal_recovery._Scan, "_search", _do_nothing),
+        MethodPatch(wal_recovery._SegmentScanner, "_search", _do_nothing),
     ),
-    "stale-read": (Patch(Dispatcher, "try_now", _read_where_once_led),),
+    "stale-read": (MethodPatch(Dispatcher, "try_now", _read_where_once_led),),
     "lost-lease": (_with_each_new_leader(_end_leases),),
     "double-ack": (
         _with_each_new_leader(_repeat_next_ack),
-        Patch(StateMachine, "__init__", _with_repeated_acks),
+        MethodPatch(StateMachine, "__init__", _with_repeated_acks),
     ),
-    "skipped-dedup": (Patch(Sessions, "keep", _do_nothing),),
+    "skipped-dedup": (MethodPatch(SessionTable, "keep", _do_nothing),),
     "stranded-delivery": (
-        Patch(NodeCore, "hand_over", _drop_last_deliveries),
-        Patch(ClientResponses, "deliver", _deliver_unless_stopping),
+        MethodPatch(NodeCore, "hand_over", _drop_last_deliveries),
+        MethodPatch(ClientResponses, "deliver", _deliver_unless_stopping),
     ),
 }
 

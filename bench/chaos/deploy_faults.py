@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from bench.chaos.faults import Kinds
-from bench.chaos.proofs import Ineffective
+from bench.chaos.proofs import FaultHadNoEffect
 
 NEEDS_RUNS = "this fault group needs the `runs` workload in --loads"
 
@@ -20,7 +20,7 @@ class WorkerFleet(Protocol):
 
 
 @dataclass
-class Deploy:
+class RollingDeploy:
     """`build` is one of those in `loads/deploy_app`."""
 
     build: str
@@ -32,7 +32,7 @@ class Deploy:
 
     async def inject(self, _cluster: object) -> None:
         if self.fleet is None:
-            raise Ineffective(f"cannot inject a deploy fault: {NEEDS_RUNS}")
+            raise FaultHadNoEffect(f"cannot inject a deploy fault: {NEEDS_RUNS}")
         await self.fleet.deploy(self.build)
 
     async def heal(self, _cluster: object) -> None:
@@ -41,7 +41,7 @@ class Deploy:
 
 
 DEPLOY_FAULTS: Kinds = {
-    "deploy an inserted step": lambda _: Deploy("inserted"),
-    "deploy a changed type": lambda _: Deploy("retyped"),
-    "deploy code that raises": lambda _: Deploy("raising"),
+    "deploy an inserted step": lambda _: RollingDeploy("inserted"),
+    "deploy a changed type": lambda _: RollingDeploy("retyped"),
+    "deploy code that raises": lambda _: RollingDeploy("raising"),
 }

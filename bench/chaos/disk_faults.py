@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from itertools import count, cycle
 
 from bench.chaos.cluster import ChaosCluster
-from bench.chaos.faults import Fault, Ineffective, TargetPicker, until
+from bench.chaos.faults import Fault, FaultHadNoEffect, TargetPicker, until
 from bench.chaos.waiting import EXPECTED
 from flo.wire.routing import partition_of
 
@@ -55,7 +55,7 @@ class FullDisk:
             keys = cycle(fillers.values())
             while not any(cluster.disks[node].refused for node in self.busy):
                 if time.monotonic() > deadline:
-                    raise Ineffective(
+                    raise FaultHadNoEffect(
                         f"the disk-full fault had no effect: nodes {self.busy} rejected no write"
                     )
                 with suppress(TimeoutError, *EXPECTED):

@@ -12,8 +12,8 @@ from functools import partial
 from pathlib import Path
 
 from bench.chaos.cluster import ChaosCluster
-from bench.chaos.faults import Kinds, TargetPicker, Terminate
-from bench.chaos.proofs import PATIENCE_S, Ineffective, until
+from bench.chaos.faults import Kinds, TargetPicker, TerminateNode
+from bench.chaos.proofs import PATIENCE_S, FaultHadNoEffect, until
 from bench.chaos.proxy import HOST
 
 LEAP = "all clocks ahead for good"
@@ -53,7 +53,7 @@ async def _engine(cluster: ChaosCluster, node: int) -> int:
     while (pid := await asyncio.to_thread(engine_of, cluster, node)) is None:
         waited_s = time.monotonic() - began
         if waited_s > PATIENCE_S:
-            raise Ineffective(
+            raise FaultHadNoEffect(
                 f"node {node} did not start its engine process within {PATIENCE_S:g} s"
             )
         if waited_s > _START_S and not has_called:
@@ -119,7 +119,7 @@ class RollingRestart:
 
     async def inject(self, cluster: ChaosCluster) -> None:
         for node in self.busy:
-            restart = Terminate([node])
+            restart = TerminateNode([node])
             await restart.inject(cluster)
             await restart.heal(cluster)
 

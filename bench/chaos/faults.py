@@ -1,4 +1,5 @@
-"""What is done to the cluster. Each fault makes sure that it happened, or raises `Ineffective`.
+"""What is done to the cluster. Each fault makes sure that it happened, or raises
+`FaultHadNoEffect`.
 
 A new one is a class with `inject` and `heal`, a line in a table, and its name in `catalog.py`.
 """
@@ -13,9 +14,9 @@ from random import Random
 from typing import Any, Protocol
 
 from bench.chaos.cluster import ChaosCluster, Downtime
-from bench.chaos.link_faults import CutClients, CutLinks, Isolate, RefuseClients, RefusePeers
+from bench.chaos.link_faults import CutClients, CutLinks, IsolateNode, RefuseClients, RefusePeers
 from bench.chaos.power import LostWrites
-from bench.chaos.proofs import Ineffective as Ineffective
+from bench.chaos.proofs import FaultHadNoEffect as FaultHadNoEffect
 from bench.chaos.proofs import until as until
 
 _AT_LEADER = 0.6
@@ -83,7 +84,7 @@ Kinds = dict[str, Callable[[TargetPicker], Fault]]
 
 
 @dataclass
-class Kill:
+class KillNodes:
     """kill -9, of one or more at the same moment."""
 
     silenced: Sequence[int]
@@ -117,7 +118,7 @@ class PowerCut:
     losses: list[LostWrites] = field(default_factory=list[LostWrites])
 
     def __post_init__(self) -> None:
-        self._kill = Kill(self.silenced)
+        self._kill = KillNodes(self.silenced)
         self.majority = self._kill.majority
 
     @property
@@ -135,7 +136,7 @@ class PowerCut:
 
 
 @dataclass
-class Terminate:
+class TerminateNode:
     """SIGTERM: the node hands its leaderships over and stops."""
 
     silenced: Sequence[int]
@@ -156,7 +157,7 @@ class Terminate:
 
 
 @dataclass
-class Pause:
+class PauseNode:
     """SIGSTOP: the node is silent, and knows nothing of the time that passes."""
 
     silenced: Sequence[int]
@@ -175,21 +176,21 @@ class Pause:
     async def heal(self, cluster: ChaosCluster) -> None:
         for node in self.silenced:
             if not cluster.is_stopped(node):
-                raise Ineffective(f"node {node} kept running while it should have been paused")
+                raise FaultHadNoEffect(f"node {node} kept running while it should have been paused")
             cluster.stops[node][-1].to = time.monotonic()
             cluster.signal(node, signal.SIGCONT)
             await until(f"node {node} resumes", partial(cluster.goes_on, node))
 
 
 FAULTS: Kinds = {
-    "kill a node": lambda draw: Kill([draw.one()]),
-    "kill a majority": lambda draw: Kill(draw.most()),
-    "kill all": lambda draw: Kill(draw.nodes),
-    "terminate a node": lambda draw: Terminate([draw.one()]),
-    "pause a node": lambda draw: Pause([draw.one()]),
-    "isolate a node": lambda draw: Isolate(draw.one()),
-    "mute a node": lambda draw: Isolate(draw.one(), hears=True),
-    "deafen a node": lambda draw: Isolate(draw.one(), is_heard=True),
+    "kill a node": lambda draw: KillNodes([draw.one()]),
+    "kill a majority": lambda draw: KillNodes(draw.most()),
+    "kill all": lambda draw: KillNodes(draw.nodes),
+    "terminate a node": lambda draw: TerminateNode([draw.one()]),
+    "pause a node": lambda draw: PauseNode([draw.one()]),
+    "isolate a node": lambda draw: IsolateNode(draw.one()),
+    "mute a node": lambda draw: IsolateNode(draw.one(), hears=True),
+    "deafen a node": lambda draw: IsolateNode(draw.one(), is_heard=True),
     "cut a pair": lambda draw: CutLinks([pair := draw.two(), (pair[1], pair[0])]),
     "cut one way of a pair": lambda draw: CutLinks([draw.two()]),
     "refuse peers of a node": lambda draw: RefusePeers([draw.one()]),

@@ -26,7 +26,7 @@ Files = Mapping[str, bytes]
 """By their paths in the data directory."""
 
 
-class Damage(NamedTuple):
+class FileDamage(NamedTuple):
     kind: str
     path: str
     offset: int = 0
@@ -58,7 +58,7 @@ def read_files(directory: Path) -> dict[str, bytes]:
     return files
 
 
-def damage_file(directory: Path, kind: str, earlier: Files, rng: Random) -> Damage | None:
+def damage_file(directory: Path, kind: str, earlier: Files, rng: Random) -> FileDamage | None:
     """Always changes something, or returns None. Stale blocks come from `earlier`."""
     files = read_files(directory)
     blocks = {name: _blocks(data, kind, earlier.get(name, data)) for name, data in files.items()}
@@ -70,7 +70,7 @@ def damage_file(directory: Path, kind: str, earlier: Files, rng: Random) -> Dama
     (name,) = rng.choices(names, [len(blocks[each]) for each in names])
     if kind == DELETED:
         (directory / name).unlink()
-        return Damage(kind, name)
+        return FileDamage(kind, name)
     if role == STATE and rng.random() < _LIVE_SHARE:
         live = live_offsets(files[name], files.get(name.replace("data.mdb", "checkpoint"), b""))
         blocks[name] = sorted(live.intersection(blocks[name])) or blocks[name]
@@ -79,7 +79,7 @@ def damage_file(directory: Path, kind: str, earlier: Files, rng: Random) -> Dama
     )
     (directory / name).write_bytes(data)
     is_torn = role == LOG and kind != TRUNCATED and _is_torn_tail(files, name, data)
-    return Damage(kind, name, offset, is_torn)
+    return FileDamage(kind, name, offset, is_torn)
 
 
 def _blocks(data: bytes, kind: str, earlier: bytes) -> list[int]:

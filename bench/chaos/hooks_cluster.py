@@ -14,13 +14,13 @@ from pathlib import Path
 from typing import NamedTuple, TypedDict, cast
 
 from bench.chaos.client_access import ClientAccess
-from bench.chaos.clocks import Clocks
-from bench.chaos.faults import Ineffective
-from bench.chaos.hooks_file import HEALED_BY, Hooks
-from bench.chaos.result import Check
-from bench.chaos.rounds import TooLittle
+from bench.chaos.clocks import NodeClockOffsets
+from bench.chaos.faults import FaultHadNoEffect
+from bench.chaos.hooks_file import HEALED_BY, HooksConfig
+from bench.chaos.result import CheckResult
+from bench.chaos.rounds import InconclusiveRun
 from bench.chaos.waiting import PATIENCE_S, eventually
-from bench.harness.cluster_view import Replica
+from bench.harness.cluster_view import ReplicaStatus
 from flo import FloClient, FloError
 from flo._rpc.endpoints import parse_endpoint
 from flo.cli.cluster import overview
@@ -37,7 +37,7 @@ _POLL_S = 0.02
 _REPLICAS_MIN = 3
 
 
-class Peer(TypedDict):
+class MemberStatus(TypedDict):
     """A member, as some node sees it."""
 
     id: int
@@ -49,8 +49,8 @@ class StatusView(TypedDict):
 
     cluster_id: str
     node_id: int
-    nodes: list[Peer]
-    partitions: list[Replica]
+    nodes: list[MemberStatus]
+    partitions: list[ReplicaStatus]
 
 
 class FaultCommand(NamedTuple):
@@ -61,12 +61,12 @@ class FaultCommand(NamedTuple):
     peer: int | None = None
 
 
-class Unfit(Exception):
+class ClusterNotReady(Exception):
     """The cluster cannot have faults as it is now."""
 
 
 @dataclass(frozen=True)
-class Layout:
+class ClusterLayout:
     """What the status says before the run."""
 
     cluster_id: str
@@ -76,15 +76,15 @@ class Layout:
     replication: int
 
 
-async def layout_of(client: FloClient, hooks: Hooks, timeout_ms: float) -> Layout:
-    """Raises FloError, HooksError and Unfit."""
+async def layout_of(client: FloClient, hooks: HooksConfig, timeout_ms: float) -> ClusterLayout:
+    """Raises FloError, HooksError and ClusterNotReady."""
     first = await client.cluster_status()
     rows = overview.nodes(first)
     addresses = {overview.number(row, "id"): row.get("client_address") for row in rows}
     hooks.check(str(first.get("cluster_id")), addresses)
     replication = min(len(addresses), overview.number(first, "replication"))
     if replication < _REPLICAS_MIN:
-        raise Unfit(
+        raise ClusterNotReady(
             f"partitions with {replication} replicas cannot tolerate a failure: flo chaos needs "
             f"at least {_REPLICAS_MIN} nodes and a replication factor of {_REPLICAS_MIN}"
         )
@@ -93,11 +93,11 @@ async def layout_of(client: FloClient, hooks: Hooks, timeout_ms: float) -> Layou
         if document.get("cluster_id") != hooks.cluster_id:
             errors[node] = "the address belongs to a node of another cluster"
     for node, error in sorted(errors.items()):
-        raise Unfit(
+        raise ClusterNotReady(
             f"cannot reach node {node} at its advertised address: {error}. All nodes must be "
             "healthy and reachable from this machine; run `flo doctor`"
         )
-    return Layout(
+    return ClusterLayout(
         hooks.cluster_id,
         {node: str(addresses[node]) for node in sorted(addresses)},
         overview.number(first, "partition_count"),
@@ -108,10 +108,12 @@ async def layout_of(client: FloClient, hooks: Hooks, timeout_ms: float) -> Layou
 class HookedCluster:
     """A `ClusterUnderTest`. Whatever `hurt` has begun is undone when the `async with` ends."""
 
-    clocks: Clocks | None = None
+    clocks: NodeClockOffsets | None = None
     is_local = False
 
-    def __init__(self, directory: Path, hooks: Hooks, layout: Layout, reach: ClientAccess) -> None:
+    def __init__(
+        self, directory: Path, hooks: HooksConfig, layout: ClusterLayout, reach: ClientAccess
+    ) -> None:
         self.directory = directory
         self.partitions = layout.partitions
         self.reach = reach
@@ -143,12 +145,13 @@ class HookedCluster:
             await healing
 
     async def hurt(self, what: FaultCommand) -> None:
-        """Raises Ineffective. A command that fails may have had an effect, so it is undone too."""
+        """Raises FaultHadNoEffect. A command that fails may have had an effect, so it is undone
+        too."""
         self.unhealed.append(what)
         await self._finish(what, is_healing=False)
 
     async def heal(self, what: FaultCommand) -> None:
-        """Raises Ineffective."""
+        """Raises FaultHadNoEffect."""
         await self._finish(what, is_healing=True)
 
     def remedies(self) -> list[str]:
@@ -182,7 +185,7 @@ class HookedCluster:
     def earliest(self, node: int, start: float) -> float:
         return start
 
-    async def replicas(self, node: int) -> list[Replica]:
+    async def replicas(self, node: int) -> list[ReplicaStatus]:
         view = await self.view(node)
         if view is None:
             raise ConnectionError(f"node {node} is not responding")
@@ -206,10 +209,12 @@ class HookedCluster:
 
         await eventually("all nodes respond and are connected to each other", is_whole)
 
-    async def check(self) -> list[Check]:
+    async def check(self) -> list[CheckResult]:
         compared = [await self._compare(partition) for partition in range(self.partitions)]
         evidence = f"{sum(compared)} replicas of {self.partitions} partitions"
-        return [Check("cluster", "The replicas of each partition hold the same bytes.", evidence)]
+        return [
+            CheckResult("cluster", "The replicas of each partition hold the same bytes.", evidence)
+        ]
 
     async def describe(self) -> str:
         views = await self.views(self.nodes)
@@ -232,7 +237,7 @@ class HookedCluster:
         if self._running:
             await asyncio.wait(self._running)
         for what in reversed(list(self.unhealed)):
-            with suppress(Ineffective):
+            with suppress(FaultHadNoEffect):
                 await self.heal(what)
         # They would continue starting runs, which no worker takes any more.
         with suppress(FloError):
@@ -262,7 +267,7 @@ class HookedCluster:
             if len(equal) >= self._layout.replication:
                 return len(equal)
             await asyncio.sleep(_DIGEST_PAUSE_S)
-        raise TooLittle(
+        raise InconclusiveRun(
             f"the replicas of partition {partition} were never seen at the same index, so they"
             " could not be compared: stop the other clients of the cluster for the run"
         )
@@ -280,7 +285,9 @@ class HookedCluster:
         try:
             process = self._spawn(arguments)
         except OSError as error:
-            raise Ineffective(f"{shlex.join(arguments)} cannot be run: {error.strerror}") from error
+            raise FaultHadNoEffect(
+                f"{shlex.join(arguments)} cannot be run: {error.strerror}"
+            ) from error
         deadline = time.monotonic() + self._hooks.timeout_s
         while process.poll() is None and time.monotonic() < deadline:
             await asyncio.sleep(_POLL_S)
@@ -291,7 +298,9 @@ class HookedCluster:
                 os.killpg(process.pid, signal.SIGKILL)
                 await asyncio.to_thread(process.wait)
         if process.returncode != 0:
-            raise Ineffective(f"{shlex.join(arguments)} {problem}; see {LOG_FILE} for its output")
+            raise FaultHadNoEffect(
+                f"{shlex.join(arguments)} {problem}; see {LOG_FILE} for its output"
+            )
         if is_healing:
             self.unhealed.remove(what)
 

@@ -1,5 +1,5 @@
 """Faults of somebody's cluster. The exit code of a command proves nothing: the nodes must show
-each fault, or it is `Ineffective`."""
+each fault, or it is `FaultHadNoEffect`."""
 
 import asyncio
 import time
@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from bench.chaos.faults import Fault, Ineffective, Kinds, TargetPicker
+from bench.chaos.faults import Fault, FaultHadNoEffect, Kinds, TargetPicker
 from bench.chaos.hooks_cluster import FaultCommand, HookedCluster
 from bench.chaos.hooks_file import HEALED_BY
 from bench.chaos.waiting import eventually
@@ -64,7 +64,7 @@ class RollingRestartFault:
 async def _hurt(cluster: HookedCluster, what: FaultCommand) -> None:
     usual_s = await _answers_in_s(cluster, what.node)
     if usual_s is None:
-        raise Ineffective(
+        raise FaultHadNoEffect(
             f"node {what.node} was already unreachable before commands.{what.name} ran"
         )
     # It looks while the command runs, since a supervisor may start a killed node at once.
@@ -73,7 +73,7 @@ async def _hurt(cluster: HookedCluster, what: FaultCommand) -> None:
         await cluster.hurt(what)
         await asyncio.wait([seen], timeout=PROOF_S)
         if not seen.done():
-            raise Ineffective(
+            raise FaultHadNoEffect(
                 f"commands.{what.name} has succeeded, but {PROOF_S:g} s later {_unchanged(what)}"
             )
         seen.result()

@@ -36,7 +36,7 @@ class HooksError(Exception):
 
 
 @dataclass(frozen=True)
-class Hooks:
+class HooksConfig:
     """What the file says."""
 
     path: Path
@@ -88,7 +88,7 @@ class Hooks:
                         )
 
 
-def read(path: Path) -> Hooks:
+def read(path: Path) -> HooksConfig:
     """Raises HooksError."""
     document = _parse(path)
     for key in document:
@@ -101,7 +101,7 @@ def read(path: Path) -> Hooks:
             'the file must name the target cluster: write cluster = "ID" in its first line, with '
             "the id that `flo cluster status` shows"
         )
-    return Hooks(
+    return HooksConfig(
         path.absolute(),
         cluster_id.strip(),
         _timeout_s(document.get("timeout", TIMEOUT_S)),

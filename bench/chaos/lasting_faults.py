@@ -9,13 +9,13 @@ from dataclasses import dataclass, field
 from bench.chaos.client_access import ClientAccess
 from bench.chaos.cluster import ChaosCluster
 from bench.chaos.disk_faults import SlowSyncs
-from bench.chaos.faults import Fault, Kill, Kinds, TargetPicker
+from bench.chaos.faults import Fault, KillNodes, Kinds, TargetPicker
 from bench.chaos.histories.liveness import bound_s
 from bench.chaos.inspection import status_of
 from bench.chaos.link_faults import CutLinks, SlowLinks
 from bench.chaos.probes import probing
 from bench.chaos.proxy import HOST, LinkDelay
-from bench.chaos.result import Phase
+from bench.chaos.result import PhaseResult
 from flo import FloClient
 
 _BEYOND_BOUND_S = 4.0
@@ -54,7 +54,7 @@ class SustainedFault:
             one, other = self.cut
             await self._add(cluster, CutLinks([(one, other), (other, one)]))
 
-    async def hold(self, cluster: ChaosCluster, origin: float, phases: list[Phase]) -> None:
+    async def hold(self, cluster: ChaosCluster, origin: float, phases: list[PhaseResult]) -> None:
         """Appends each phase when it ends, with times that count from `origin`."""
         async with AsyncExitStack() as stack:
             clients = {
@@ -67,7 +67,7 @@ class SustainedFault:
                 is_placed = not self.sync_s or await _preferred_lead(cluster)
             phases.append(probes.measure(phase))
             await clients.pop(self.victim).close()
-            await self._add(cluster, Kill([self.victim]))
+            await self._add(cluster, KillNodes([self.victim]))
             async with probing(cluster, clients, origin) as probes:
                 phase = self._phase(probes.began_s, killed=self.victim, may_hand_over=not is_placed)
                 await probes.run_for(phase.bound_s + _BEYOND_BOUND_S)
@@ -82,10 +82,10 @@ class SustainedFault:
         await fault.inject(cluster)
         self._injected.append(fault)
 
-    def _phase(self, now_s: float, *, killed: int | None, may_hand_over: bool) -> Phase:
+    def _phase(self, now_s: float, *, killed: int | None, may_hand_over: bool) -> PhaseResult:
         conditions = self.round_trip_s, self.sync_s, list(self.cut), killed
         bound = bound_s(self.round_trip_s, self.sync_s, may_hand_over=may_hand_over)
-        return Phase(now_s, now_s, *conditions, killed is None or self.majority, bound)
+        return PhaseResult(now_s, now_s, *conditions, killed is None or self.majority, bound)
 
 
 async def _preferred_lead(cluster: ChaosCluster) -> bool:

@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from bench.chaos.cluster import ChaosCluster
-from bench.chaos.proofs import Ineffective, until, within
-from bench.chaos.proxy import Direction, Link, LinkDelay
+from bench.chaos.proofs import FaultHadNoEffect, until, within
+from bench.chaos.proxy import LinkDelay, LinkDirection, ProxyLink
 from bench.harness.cluster_view import replicas_of
 
 _CLIENTS_S = 2.0
@@ -47,7 +47,7 @@ class CutLinks:
         for sender, receiver in self.ways:
             way = cluster.network.way(sender, receiver)
             if way.passed != self._before[sender, receiver][0]:
-                raise Ineffective(
+                raise FaultHadNoEffect(
                     f"traffic from node {sender} reached node {receiver} although the link was "
                     "blocked"
                 )
@@ -63,7 +63,7 @@ class CutLinks:
         )
 
 
-class Isolate(CutLinks):
+class IsolateNode(CutLinks):
     """Cuts a node off from all others, also from one that has joined since it was drawn."""
 
     def __init__(self, node: int, *, hears: bool = False, is_heard: bool = False) -> None:
@@ -180,17 +180,17 @@ class CutClients:
             partial(way.has_held_more_than, held),
         )
         if way.passed != passed:
-            raise Ineffective(
+            raise FaultHadNoEffect(
                 f"traffic passed between clients and node {node} although the link was blocked"
             )
         way.heal()
 
-    def _way(self, cluster: ChaosCluster) -> Direction:
+    def _way(self, cluster: ChaosCluster) -> LinkDirection:
         link = cluster.network.client_links[self.busy[0]]
         return link.backward if self.answers else link.forward
 
 
-async def _until_called(what: str, link: Link, has_happened: Callable[[], bool]) -> None:
+async def _until_called(what: str, link: ProxyLink, has_happened: Callable[[], bool]) -> None:
     """Clients have no reason to call a node that has ceased to lead."""
     if not await within(_CLIENTS_S, has_happened):
         with suppress(OSError):

@@ -8,8 +8,8 @@ from typing import ClassVar
 
 from bench.chaos.cluster_under_test import ClusterUnderTest
 from bench.chaos.meter import ThroughputMeter
-from bench.chaos.result import Check
-from bench.chaos.rounds import Rounds
+from bench.chaos.result import CheckResult
+from bench.chaos.rounds import FaultRounds
 
 
 @dataclass
@@ -23,7 +23,7 @@ class LoadContext:
     has_deploys: bool = False
     """Some faults need `rounds.fleet`."""
     meter: ThroughputMeter = field(default_factory=ThroughputMeter)
-    rounds: Rounds = field(default_factory=Rounds)
+    rounds: FaultRounds = field(default_factory=FaultRounds)
     healed: asyncio.Event = field(default_factory=asyncio.Event)
     """Set when the last fault is over."""
 
@@ -52,9 +52,9 @@ class Load(ABC):
         called while `work` is still connecting."""
 
     @abstractmethod
-    def judge(self, *, has_ended: bool) -> list[Check]:
+    def judge(self, *, has_ended: bool) -> list[CheckResult]:
         """Stores the history in the cluster's directory, and judges it. The nodes have stopped.
 
         Unless `work` has ended, what is missing says nothing. Raises Violation, AssertionError,
-        Undecided and TooLittle.
+        SearchLimitExceeded and InconclusiveRun.
         """

@@ -10,13 +10,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from bench.chaos.cluster import NODES, ChaosCluster
-from bench.chaos.faults import Kill, Kinds, start
+from bench.chaos.faults import KillNodes, Kinds, start
 
 _NODES_MAX = 5
 
 
 @dataclass
-class Join:
+class JoinNode:
     """A node joins. If that makes too many, `spare` is removed at once."""
 
     spare: int
@@ -40,7 +40,7 @@ class Join:
 
 
 @dataclass
-class Remove:
+class RemoveNode:
     """A node is removed, after another has joined if it is needed."""
 
     silenced: Sequence[int]
@@ -58,7 +58,7 @@ class Remove:
                 # A partition that moves may have two voters for a moment, and then needs both.
                 await cluster.settle()
         if self.is_dead:
-            await Kill(self.silenced).inject(cluster)
+            await KillNodes(self.silenced).inject(cluster)
         await cluster.remove(self.silenced[0])
 
     async def heal(self, cluster: ChaosCluster) -> None:
@@ -77,7 +77,7 @@ class LoseDisk:
         return self.silenced
 
     async def inject(self, cluster: ChaosCluster) -> None:
-        await Kill(self.silenced).inject(cluster)
+        await KillNodes(self.silenced).inject(cluster)
         node = self.silenced[0]
         if node in cluster.disks:
             await asyncio.to_thread(cluster.disks[node].wipe)
@@ -89,8 +89,8 @@ class LoseDisk:
 
 
 MEMBER_FAULTS: Kinds = {
-    "add a node": lambda draw: Join(draw.one()),
-    "remove a node": lambda draw: Remove([draw.one()], is_dead=False),
-    "remove a dead node": lambda draw: Remove([draw.one()], is_dead=True),
+    "add a node": lambda draw: JoinNode(draw.one()),
+    "remove a node": lambda draw: RemoveNode([draw.one()], is_dead=False),
+    "remove a dead node": lambda draw: RemoveNode([draw.one()], is_dead=True),
     "empty a directory": lambda draw: LoseDisk([draw.one()]),
 }

@@ -2,7 +2,7 @@
 
 from itertools import permutations
 
-from bench.chaos.proxy import HOST, Direction, Link
+from bench.chaos.proxy import HOST, LinkDirection, ProxyLink
 
 
 def host_for(dialer: int) -> str:
@@ -10,35 +10,35 @@ def host_for(dialer: int) -> str:
     return f"127.1.{dialer >> 8}.{dialer & 0xFF}"
 
 
-class Network:
+class ProxyNetwork:
     """Either node of a pair may dial, so a pair has two links, which share their directions."""
 
     def __init__(self) -> None:
-        self.ways: dict[tuple[int, int], Direction] = {}
+        self.ways: dict[tuple[int, int], LinkDirection] = {}
         """By sender and receiver."""
-        self.peer_links: dict[tuple[int, int], Link] = {}
+        self.peer_links: dict[tuple[int, int], ProxyLink] = {}
         """By who dials and who accepts."""
-        self.client_links: dict[int, Link] = {}
+        self.client_links: dict[int, ProxyLink] = {}
         self._peer_ports: dict[int, int] = {}
 
-    def way(self, sender: int, receiver: int) -> Direction:
+    def way(self, sender: int, receiver: int) -> LinkDirection:
         """What one node sends to another passes here."""
         return self.ways[sender, receiver]
 
-    def links_of(self, node: int) -> list[Link]:
+    def links_of(self, node: int) -> list[ProxyLink]:
         """Between it and its peers."""
         return [link for pair, link in self.peer_links.items() if node in pair]
 
     async def add(self, node: int, client_port: int, peer_port: int, entrance_port: int) -> None:
         """Clients reach the node at `entrance_port`."""
-        self.client_links[node] = Link(client_port)
+        self.client_links[node] = ProxyLink(client_port)
         await self.client_links[node].open(HOST, entrance_port)
         self._peer_ports[node] = peer_port
         pairs = [pair for pair in permutations(self._peer_ports, 2) if node in pair]
-        self.ways |= {pair: Direction() for pair in pairs}
+        self.ways |= {pair: LinkDirection() for pair in pairs}
         for dialer, acceptor in pairs:
             port = self._peer_ports[acceptor]
-            link = Link(port, self.way(dialer, acceptor), self.way(acceptor, dialer))
+            link = ProxyLink(port, self.way(dialer, acceptor), self.way(acceptor, dialer))
             self.peer_links[dialer, acceptor] = link
             await link.open(host_for(dialer), port)
 
@@ -62,5 +62,5 @@ class Network:
         for link in self._links():
             await link.close()
 
-    def _links(self) -> list[Link]:
+    def _links(self) -> list[ProxyLink]:
         return [*self.peer_links.values(), *self.client_links.values()]

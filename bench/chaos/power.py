@@ -32,7 +32,7 @@ _LOST = (1.0, 1.0, 0.5, 0.1)
 """How much of what was not synced a cut may take: mostly everything."""
 
 
-class NoShim(OSError):
+class ShimUnavailable(OSError):
     """The library for faults of disks cannot be had on this machine."""
 
 
@@ -42,10 +42,10 @@ def find_compiler() -> str | None:
 
 
 def build_shim(compiler: str, directory: Path, *more_flags: str) -> Path:
-    """Compiles the library for LD_PRELOAD. Raises NoShim."""
+    """Compiles the library for LD_PRELOAD. Raises ShimUnavailable."""
     library = directory.absolute() / "power_shim.so"
     if set(str(library)) & set(" :"):
-        raise NoShim(
+        raise ShimUnavailable(
             f"LD_PRELOAD cannot load the path {library}: use a folder without spaces and colons"
         )
     # Fortified headers define some of the functions that the library replaces.
@@ -53,14 +53,14 @@ def build_shim(compiler: str, directory: Path, *more_flags: str) -> Path:
     command = [compiler, *flags, "-o", str(library), str(_SOURCE), "-ldl"]
     done = subprocess.run(command, check=False, capture_output=True, text=True, errors="replace")
     if done.returncode:
-        raise NoShim(
+        raise ShimUnavailable(
             f"{compiler} cannot build {_SOURCE.name}, which needs Linux and the headers of glibc"
             f" (libc6-dev or glibc-devel):\n{done.stderr.strip()[:1000]}"
         )
     return library
 
 
-class LosesAll(Random):
+class TotalLossRandom(Random):
     """Draws the first of what may be chosen: everything that was not synced is lost."""
 
     def choice(self, seq: "SupportsLenAndGetItem[T]") -> T:
@@ -104,7 +104,7 @@ class LostWrites:
     """Names of the files with unsynced writes."""
 
 
-class PowerDisk:
+class PowerLossDisk:
     """The data directory of one node, with switches for power, space and speed."""
 
     def __init__(self, library: Path, root: Path) -> None:
@@ -210,7 +210,7 @@ class PowerDisk:
         """The power fails, and comes back: with the process dead, undoes what was not synced."""
         loss = LostWrites()
         if self._lies.exists():
-            rng = LosesAll(rng.random())
+            rng = TotalLossRandom(rng.random())
         with self._lock:
             self._read_on()
             writes = {

@@ -9,22 +9,22 @@ from itertools import product
 
 from bench.chaos.cluster import ChaosCluster
 from bench.chaos.disk_faults import key_in_each_partition
-from bench.chaos.histories.liveness import Write, covered_s, measured
+from bench.chaos.histories.liveness import ProbeWrite, covered_s, measured
 from bench.chaos.lost_time import StallMeter
-from bench.chaos.result import Phase
+from bench.chaos.result import PhaseResult
 from bench.chaos.waiting import EXPECTED, PATIENCE_S
 from flo import FloClient
 
 _EVERY_S = 0.25
 
 
-class Probes:
+class WriteProbes:
     """The writes of one phase. Times count from `origin`, on the monotonic clock."""
 
     def __init__(self, cluster: ChaosCluster, origin: float) -> None:
         self._origin = origin
         self._keys = key_in_each_partition(cluster.reach.namespace, cluster.partitions, "probe")
-        self._writes: list[Write] = []
+        self._writes: list[ProbeWrite] = []
         self.lost = StallMeter(cluster.directory, self.now_s)
         self.began_s = self.ended_s = self.now_s()
 
@@ -36,7 +36,7 @@ class Probes:
         async with asyncio.TaskGroup() as group:
             while True:
                 for node, partition in product(clients, self._keys):
-                    self._writes.append(Write(node, partition, self.now_s()))
+                    self._writes.append(ProbeWrite(node, partition, self.now_s()))
                     group.create_task(self._put(clients[node], self._writes[-1]))
                 await asyncio.sleep(_EVERY_S)
 
@@ -47,11 +47,11 @@ class Probes:
                 return
             await asyncio.sleep(_EVERY_S)
 
-    def measure(self, phase: Phase) -> Phase:
+    def measure(self, phase: PhaseResult) -> PhaseResult:
         """The phase with its end and its worst wait."""
         return measured(replace(phase, ended_s=self.ended_s), self._writes, self.lost.spans)
 
-    async def _put(self, client: FloClient, write: Write) -> None:
+    async def _put(self, client: FloClient, write: ProbeWrite) -> None:
         with suppress(*EXPECTED):
             await client.kv.put(self._keys[write.partition], b"")
             write.acknowledged_s = self.now_s()
@@ -60,9 +60,9 @@ class Probes:
 @asynccontextmanager
 async def probing(
     cluster: ChaosCluster, clients: Mapping[int, FloClient], origin: float
-) -> AsyncGenerator[Probes]:
+) -> AsyncGenerator[WriteProbes]:
     """Writes through the client of each node, and measures lost time, until the block ends."""
-    probes = Probes(cluster, origin)
+    probes = WriteProbes(cluster, origin)
     async with asyncio.TaskGroup() as group:
         writing = group.create_task(probes.write(clients))
         watching = group.create_task(probes.lost.watch(cluster.processes[n].pid for n in clients))

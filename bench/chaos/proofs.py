@@ -8,7 +8,7 @@ PATIENCE_S = 30.0
 _POLL_S = 0.02
 
 
-class Ineffective(Exception):
+class FaultHadNoEffect(Exception):
     """A fault did not happen as it should: the run proves nothing."""
 
 
@@ -25,4 +25,4 @@ async def within(limit_s: float, condition: Callable[[], bool]) -> bool:
 async def until(what: str, condition: Callable[[], bool]) -> None:
     """Waits for something that a fault needs to be one."""
     if not await within(PATIENCE_S, condition):
-        raise Ineffective(f"timed out after {PATIENCE_S:g} s waiting until {what}")
+        raise FaultHadNoEffect(f"timed out after {PATIENCE_S:g} s waiting until {what}")

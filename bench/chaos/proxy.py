@@ -24,7 +24,7 @@ class LinkDelay:
     rng: Random = field(default_factory=Random, repr=False)
 
 
-class Direction:
+class LinkDirection:
     """One way of a link. Cut, it holds what is sent, as TCP does when its packets are lost."""
 
     def __init__(self) -> None:
@@ -68,17 +68,20 @@ class Direction:
         self.passed += count
 
 
-class Link:
+class ProxyLink:
     """Listens on a port of its own for connections to another one on this machine."""
 
     def __init__(
-        self, target_port: int, forward: Direction | None = None, backward: Direction | None = None
+        self,
+        target_port: int,
+        forward: LinkDirection | None = None,
+        backward: LinkDirection | None = None,
     ) -> None:
         """Links may share their directions."""
         self.port = 0
-        self.forward = forward or Direction()
+        self.forward = forward or LinkDirection()
         """From those who connect."""
-        self.backward = backward or Direction()
+        self.backward = backward or LinkDirection()
         self.refused = 0
         """Connections ended or rejected by `refuse`."""
         self._target_port = target_port
@@ -171,7 +174,7 @@ async def _close(*writers: asyncio.StreamWriter) -> None:
 
 
 async def _pump(
-    reader: asyncio.StreamReader, writer: asyncio.StreamWriter, direction: Direction
+    reader: asyncio.StreamReader, writer: asyncio.StreamWriter, direction: LinkDirection
 ) -> None:
     """Until one side ends; what is held by a cut then is lost."""
     with suppress(OSError):
@@ -184,14 +187,17 @@ async def _pump(
         await direction.admit(0)
 
 
-async def _pass(data: bytes, writer: asyncio.StreamWriter, direction: Direction) -> None:
+async def _pass(data: bytes, writer: asyncio.StreamWriter, direction: LinkDirection) -> None:
     await direction.admit(len(data))
     writer.write(data)
     await writer.drain()
 
 
 async def _pass_late(
-    data: bytes, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, direction: Direction
+    data: bytes,
+    reader: asyncio.StreamReader,
+    writer: asyncio.StreamWriter,
+    direction: LinkDirection,
 ) -> None:
     """Until nothing is in progress. It reads on meanwhile, so that delays do not add up."""
     now = asyncio.get_running_loop().time

@@ -1,10 +1,10 @@
-"""What a run has done and found. `asdict` of a `Result` is the JSON report."""
+"""What a run has done and found. `asdict` of a `ChaosResult` is the JSON report."""
 
 from dataclasses import dataclass, field
 from enum import StrEnum
 
 
-class Status(StrEnum):
+class CheckStatus(StrEnum):
     """Of a check, and of a whole run."""
 
     GOOD = "all good"
@@ -15,7 +15,7 @@ class Status(StrEnum):
 
 
 @dataclass
-class Check:
+class CheckResult:
     """One guarantee, and what the run says about it."""
 
     subject: str
@@ -24,7 +24,7 @@ class Check:
     """One sentence, such as "Every key is linearizable."."""
     evidence: str = ""
     """How much it rests on, in one line of figures."""
-    status: Status = Status.GOOD
+    status: CheckStatus = CheckStatus.GOOD
     detail: str = ""
     """Unless it is good: the explanation, in as many lines as it takes."""
 
@@ -45,7 +45,7 @@ class WriteWait:
 
 
 @dataclass
-class Phase:
+class PhaseResult:
     """A time of constant conditions, in a round with lasting ones."""
 
     began_s: float
@@ -66,7 +66,7 @@ class Phase:
 
 
 @dataclass
-class Round:
+class RoundResult:
     """Faults that came together. Times are seconds since the loads began."""
 
     names: list[str]
@@ -83,7 +83,7 @@ class Round:
     """The longest time in which some partition acknowledged no write, until the next round."""
     recovery_s: float | None = None
     """From the healing until every partition had acknowledged a write."""
-    phases: list[Phase] = field(default_factory=list)
+    phases: list[PhaseResult] = field(default_factory=list)
     """Empty unless its conditions were lasting ones."""
     healing_s: float | None = None
     """How long the healing took, up to `healed_s`. Killed nodes start in this time."""
@@ -102,7 +102,7 @@ class SecondStats:
 
 
 @dataclass
-class Result:
+class ChaosResult:
     """Everything that a report shows."""
 
     seed: int
@@ -115,17 +115,17 @@ class Result:
     began: str
     """In ISO 8601."""
     seconds: float = 0.0
-    verdict: Status = Status.INCONCLUSIVE
-    checks: list[Check] = field(default_factory=list)
-    rounds: list[Round] = field(default_factory=list)
+    verdict: CheckStatus = CheckStatus.INCONCLUSIVE
+    checks: list[CheckResult] = field(default_factory=list)
+    rounds: list[RoundResult] = field(default_factory=list)
     left_out: dict[str, str] = field(default_factory=dict)
     """Groups of faults that this machine or cluster cannot have, each with the reason."""
     timeline: list[SecondStats] = field(default_factory=list)
 
 
-def verdict_of(checks: list[Check]) -> Status:
+def verdict_of(checks: list[CheckResult]) -> CheckStatus:
     """The worst of them."""
     found = {each.status for each in checks}
-    if Status.FAILED in found:
-        return Status.FAILED
-    return Status.GOOD if found == {Status.GOOD} else Status.INCONCLUSIVE
+    if CheckStatus.FAILED in found:
+        return CheckStatus.FAILED
+    return CheckStatus.GOOD if found == {CheckStatus.GOOD} else CheckStatus.INCONCLUSIVE

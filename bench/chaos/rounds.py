@@ -14,13 +14,13 @@ from typing import Protocol, runtime_checkable
 from bench.chaos.catalog import GROUPS, LASTING, SECONDS
 from bench.chaos.cluster import ChaosCluster
 from bench.chaos.cluster_under_test import ClusterUnderTest
-from bench.chaos.deploy_faults import DEPLOY_FAULTS, Deploy, WorkerFleet
+from bench.chaos.deploy_faults import DEPLOY_FAULTS, RollingDeploy, WorkerFleet
 from bench.chaos.engine_faults import AHEAD, LEAP, ClockJump
 from bench.chaos.faults import FAULTS, Fault, Kinds, PowerCut, TargetPicker
 from bench.chaos.lasting_faults import SustainedFault
 from bench.chaos.link_faults import CutLinks
 from bench.chaos.power import LostWrites
-from bench.chaos.result import Check, Round
+from bench.chaos.result import CheckResult, RoundResult
 from bench.chaos.waiting import PATIENCE_S
 
 _POLL_S = 0.05
@@ -35,7 +35,7 @@ Say = Callable[[str], None]
 
 
 @dataclass(frozen=True)
-class Settings:
+class ChaosSettings:
     """What a run is made of. The seed says which faults come when, and whether at who leads."""
 
     seed: int
@@ -67,11 +67,11 @@ class Settings:
         raise ValueError(f"there is no fault {name!r}: choose from {known}")
 
 
-class TooLittle(AssertionError):
+class InconclusiveRun(AssertionError):
     """The run proves nothing: too few calls succeeded, or too little happened."""
 
 
-class Load(Protocol):
+class RunningLoad(Protocol):
     """Clients at work."""
 
     @property
@@ -105,7 +105,7 @@ class RoundPlan:
 
 
 @dataclass
-class Rounds:
+class FaultRounds:
     """What was done to the cluster."""
 
     faults: Counter[str] = field(default_factory=Counter[str])
@@ -116,7 +116,7 @@ class Rounds:
     spans: list[tuple[list[str], float, float]] = field(default_factory=list)
     """The faults of each round, when they began, and when calls succeeded again."""
 
-    done: list[Round] = field(default_factory=list)
+    done: list[RoundResult] = field(default_factory=list)
     began: float = field(default_factory=time.monotonic)
     """From when the times of `done` count."""
     is_over: bool = False
@@ -130,10 +130,10 @@ class Rounds:
     fleet: WorkerFleet | None = None
     """The workers that deploys replace."""
 
-    def checks(self) -> list[Check]:
-        """Raises TooLittle."""
+    def checks(self) -> list[CheckResult]:
+        """Raises InconclusiveRun."""
         if not self.faults:
-            raise TooLittle("no fault was injected")
+            raise InconclusiveRun("no fault was injected")
         if len(self.lost) >= _POWER_CUTS_MIN:
             self.check_enough(needs_new_leader=False)
         evidence = (
@@ -143,19 +143,19 @@ class Rounds:
         if self.lost:
             sectors = sum(loss.undone_sectors for loss in self.lost)
             evidence += f"; {_counted(sectors, 'unsynced sector')} lost in power cuts"
-        return [Check("cluster", "Every injected fault took effect.", evidence)]
+        return [CheckResult("cluster", "Every injected fault took effect.", evidence)]
 
     def check_enough(self, *, needs_new_leader: bool = True) -> None:
-        """Raises TooLittle unless enough happened for a verdict to mean something."""
+        """Raises InconclusiveRun unless enough happened for a verdict to mean something."""
         if not self.faults:
-            raise TooLittle("no fault was injected")
+            raise InconclusiveRun("no fault was injected")
         if needs_new_leader and not self.replaced:
-            raise TooLittle("no fault caused a leader change")
+            raise InconclusiveRun("no fault caused a leader change")
         if self.lost and not any(loss.undone_sectors for loss in self.lost):
-            raise TooLittle("no simulated power cut discarded an unsynced write")
+            raise InconclusiveRun("no simulated power cut discarded an unsynced write")
 
 
-def schedule(settings: Settings) -> Iterator[RoundPlan]:
+def schedule(settings: ChaosSettings) -> Iterator[RoundPlan]:
     """Cycles with every kind once, in random order. The first begins with the harshest kind of each
     group, so that a short run meets all groups."""
     rng, names = Random(settings.seed), settings.names
@@ -191,7 +191,11 @@ def schedule(settings: Settings) -> Iterator[RoundPlan]:
 
 
 async def run_faults(
-    cluster: ClusterUnderTest, load: Load, settings: Settings, rounds: Rounds, say: Say
+    cluster: ClusterUnderTest,
+    load: RunningLoad,
+    settings: ChaosSettings,
+    rounds: FaultRounds,
+    say: Say,
 ) -> None:
     """Injects and heals, until there were enough. After each round the cluster must settle, and
     calls must succeed again. A node that ends by itself ends it at once."""
@@ -210,9 +214,9 @@ async def run_faults(
 @dataclass
 class _FaultInjector:
     cluster: ClusterUnderTest
-    load: Load
-    settings: Settings
-    rounds: Rounds
+    load: RunningLoad
+    settings: ChaosSettings
+    rounds: FaultRounds
     say: Say
 
     async def go(self) -> None:
@@ -235,7 +239,7 @@ class _FaultInjector:
         chosen = self._draw(turn, leaders)
         faults, since = list(chosen.values()), time.monotonic()
         groups = [self.settings.group_of(name) for name in chosen]
-        record = Round(list(chosen), groups, _hit(faults), self._now_s())
+        record = RoundResult(list(chosen), groups, _hit(faults), self._now_s())
         record.has_majority = _has_majority(faults)
         rounds.done.append(record)
         try:
@@ -278,7 +282,7 @@ class _FaultInjector:
                 make = self.settings.groups[self.settings.group_of(name)][name]
                 fault = chosen[name] = make(TargetPicker(rng, nodes, busy, is_harsh=turn.is_harsh))
                 busy.update(fault.busy)
-                if isinstance(fault, Deploy):
+                if isinstance(fault, RollingDeploy):
                     fault.fleet = self.rounds.fleet
         return chosen
 

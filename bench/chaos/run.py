@@ -8,41 +8,41 @@ from contextlib import contextmanager
 
 from bench.chaos.cluster_under_test import ClusterUnderTest
 from bench.chaos.deploy_faults import DEPLOY_FAULTS
-from bench.chaos.faults import Ineffective
+from bench.chaos.faults import FaultHadNoEffect
 from bench.chaos.histories import liveness
 from bench.chaos.histories.explain import Violation
-from bench.chaos.histories.linearizable import Undecided
+from bench.chaos.histories.linearizable import SearchLimitExceeded
 from bench.chaos.load import Load, LoadContext
-from bench.chaos.loads.writes import Writes
-from bench.chaos.result import Check, Result, Status, verdict_of
-from bench.chaos.rounds import Say, Settings, TooLittle, run_faults
+from bench.chaos.loads.writes import WriteLoad
+from bench.chaos.result import ChaosResult, CheckResult, CheckStatus, verdict_of
+from bench.chaos.rounds import ChaosSettings, InconclusiveRun, Say, run_faults
 from flo import FloError
 
 CLUSTER = "cluster"
 STATE_FILE = "state.txt"
-_PROVE_NOTHING = (Ineffective, TooLittle, Undecided)
+_PROVE_NOTHING = (FaultHadNoEffect, InconclusiveRun, SearchLimitExceeded)
 _FINDINGS = (Violation, AssertionError, FloError)
 
 
-class Run:
+class ChaosRun:
     """`go` fills in the result. Setting `scene.rounds.is_over` makes the present fault the last."""
 
     def __init__(
         self,
         cluster: ClusterUnderTest,
         loads: Sequence[type[Load]],
-        settings: Settings,
-        result: Result,
+        settings: ChaosSettings,
+        result: ChaosResult,
     ) -> None:
         self.scene = LoadContext(cluster, settings.seed, pace=min(1.0, 2 / max(1, len(loads))))
         self.scene.has_deploys = not DEPLOY_FAULTS.keys().isdisjoint(settings.names)
         self.result = result
-        self._kinds: list[type[Load]] = [Writes, *loads]
+        self._kinds: list[type[Load]] = [WriteLoad, *loads]
         self._settings = settings
         self._loads: list[Load] = []
         self._ended: set[Load] = set()
 
-    async def go(self, say: Say) -> Result:
+    async def go(self, say: Say) -> ChaosResult:
         """Raises only if the cluster cannot be started or reached."""
         cluster, checks, meter = self.scene.cluster, self.result.checks, self.scene.meter
         async with cluster:
@@ -133,7 +133,7 @@ class Run:
             yield
         except Exception as error:
             for cause in _causes(error):
-                self.result.checks.append(Check(subject, claim, "", *_meaning(cause)))
+                self.result.checks.append(CheckResult(subject, claim, "", *_meaning(cause)))
 
 
 def _causes(error: BaseException) -> Iterator[BaseException]:
@@ -144,10 +144,10 @@ def _causes(error: BaseException) -> Iterator[BaseException]:
         yield error
 
 
-def _meaning(error: BaseException) -> tuple[Status, str]:
+def _meaning(error: BaseException) -> tuple[CheckStatus, str]:
     if isinstance(error, _PROVE_NOTHING):
-        return Status.INCONCLUSIVE, str(error)
+        return CheckStatus.INCONCLUSIVE, str(error)
     if isinstance(error, Violation | AssertionError) and str(error):
-        return Status.FAILED, str(error)
-    status = Status.FAILED if isinstance(error, _FINDINGS) else Status.INCONCLUSIVE
+        return CheckStatus.FAILED, str(error)
+    status = CheckStatus.FAILED if isinstance(error, _FINDINGS) else CheckStatus.INCONCLUSIVE
     return status, "".join(traceback.format_exception(error))

@@ -15,7 +15,7 @@ from bench.commands.options import (
 from bench.commands.peers import complain, turn_options
 from bench.load.window import Window
 from bench.scenarios.access import check_costs, systems
-from bench.scenarios.peer_comparison import Case, ComparisonPlan, run_beside
+from bench.scenarios.peer_comparison import ComparisonCase, ComparisonPlan, run_beside
 
 _CALLS = 100_000
 _OUTSTANDING = 64
@@ -41,7 +41,7 @@ def access(
 ) -> None:
     """Measure the cost of API key checks, and of TLS between nodes. Takes about a minute."""
     window = window_of(seconds, count, warmup)
-    cases = (Case("put", _OUTSTANDING),)
+    cases = (ComparisonCase("put", _OUTSTANDING),)
     plan = ComparisonPlan(
         systems(setting), cases, value_bytes, repetitions, window, directory, turn, retries
     )

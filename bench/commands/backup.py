@@ -12,7 +12,7 @@ from bench.backup.plan import BackupPlan
 from bench.commands.measurement import measurement
 from bench.commands.options import (
     VALUE_BYTES_MAX,
-    Seconds,
+    SecondsParam,
     keep,
     minutes_option,
     place_options,
@@ -21,7 +21,7 @@ from bench.commands.options import (
 )
 from bench.harness.cluster_view import wait_until_settled
 from bench.harness.measured_cluster import MeasuredCluster
-from bench.harness.tables import Tables
+from bench.harness.tables import TablePrinter
 
 _NODES, _PARTITIONS = 3, 8
 _LOG_LINES = 3
@@ -58,7 +58,7 @@ _LOG_LINES = 3
 )
 @seconds_option(
     "--window",
-    Seconds(0.1),
+    SecondsParam(0.1),
     BackupPlan.window_s,
     "Seconds of each baseline measurement, with no backup running.",
 )
@@ -96,7 +96,7 @@ def backup(
     100 % of --keys.
     """
     plan = BackupPlan(keys, value_bytes, rate, repetitions, window, cuts, repartition)
-    tables = Tables(sizes.steps_of(plan) + under_load.steps_of(plan))
+    tables = TablePrinter(sizes.steps_of(plan) + under_load.steps_of(plan))
     with told_in_a_sentence(), TemporaryDirectory(prefix="flo-bench-", dir=directory) as scratch:
         cluster = MeasuredCluster(_NODES, _PARTITIONS, Path(scratch), settings=setting, keep=True)
         # Not `with`, which promises to keep the directory after an error: it may have gigabytes.
@@ -114,7 +114,7 @@ def backup(
 
 
 async def _measure(
-    cluster: MeasuredCluster, plan: BackupPlan, tables: Tables, minutes_max: float
+    cluster: MeasuredCluster, plan: BackupPlan, tables: TablePrinter, minutes_max: float
 ) -> None:
     tables.say(f"nodes: {_NODES}, partitions: {_PARTITIONS}, values of {plan.value_bytes} bytes")
     limit = asyncio.timeout(60 * minutes_max)

@@ -8,7 +8,7 @@ import click
 from bench.commands.measurement import measurement
 from bench.commands.options import keep, numbers, place_options, told_in_a_sentence
 from bench.commands.peers import is_installed
-from bench.harness.tables import Tables
+from bench.harness.tables import TablePrinter
 from bench.peers.redis import REDIS
 from bench.resp.large import collection_steps, flo_server, measure, redis_server, request_steps
 
@@ -63,7 +63,7 @@ def collections(
         systems["redis"] = partial(redis_server, directory)
     parts = {f"{count:,} elements": partial(collection_steps, count) for count in elements}
     parts["large requests"] = partial(request_steps, commands, value_mib << 20)
-    tables = Tables(len(parts) * len(systems))
+    tables = TablePrinter(len(parts) * len(systems))
     try:
         with told_in_a_sentence():
             for title, steps in parts.items():

@@ -9,7 +9,7 @@ from typing import TypedDict, TypeVar
 import click
 
 from bench.commands.options import (
-    Seconds,
+    SecondsParam,
     chosen,
     cluster_options,
     keep,
@@ -22,7 +22,7 @@ from bench.commands.options import (
 from bench.load.window import Window
 from bench.runs.comparison import RunsPlan, run_contest
 from bench.runs.program import OUTSTANDING_MAX
-from bench.runs.systems import ServerSetup, System
+from bench.runs.systems import ComparedSystem, ServerSetup
 
 _C = TypeVar("_C", bound=Callable[..., object])
 _VALUES: dict[type, tuple[str, str]] = {
@@ -33,7 +33,9 @@ _VALUES: dict[type, tuple[str, str]] = {
 """By the type of a default: the pattern of other values, and the same in words."""
 
 
-def _tuned(systems: dict[str, System], changes: tuple[str, ...]) -> dict[str, System]:
+def _tuned(
+    systems: dict[str, ComparedSystem], changes: tuple[str, ...]
+) -> dict[str, ComparedSystem]:
     tunings = {name: dict(system.tuning) for name, system in systems.items()}
     for change in changes:
         key, _, value = change.partition("=")
@@ -69,7 +71,7 @@ class ComparisonOptions(TypedDict):
 
 
 def contest_options(
-    systems: dict[str, System], workloads: tuple[str, ...], window: Window
+    systems: dict[str, ComparedSystem], workloads: tuple[str, ...], window: Window
 ) -> Callable[[_C], _C]:
     return together(
         click.option(
@@ -96,13 +98,13 @@ def contest_options(
         ),
         seconds_option(
             "--seconds",
-            Seconds(0.1, 600),
+            SecondsParam(0.1, 600),
             window.seconds,
             "Duration of each measurement, in seconds.",
         ),
         seconds_option(
             "--warmup",
-            Seconds(0, 600),
+            SecondsParam(0, 600),
             window.warmup_s,
             "Seconds of warm-up load before the first measurement.",
         ),
@@ -124,7 +126,7 @@ def contest_options(
 
 
 def hold_contest(
-    systems: dict[str, System], given: ComparisonOptions, steps: dict[str, int]
+    systems: dict[str, ComparedSystem], given: ComparisonOptions, steps: dict[str, int]
 ) -> None:
     """Measures, prints and keeps the rows. `steps` is that of `RunsPlan`."""
     tuned = _tuned(systems, given["tune"])

@@ -8,7 +8,7 @@ import uvloop
 from bench.commands.measurement import measurement
 from bench.commands.options import (
     OUTSTANDING_MAX,
-    Seconds,
+    SecondsParam,
     cluster_of,
     cluster_options,
     keep,
@@ -24,11 +24,11 @@ from bench.scenarios.queue_length import QueueLengthPlan, run_queue_length
 
 @measurement("idle", "--partitions 64 --seconds 10")
 @seconds_option(
-    "--seconds", Seconds(0, min_open=True), 20.0, "Duration of the measurement, in seconds."
+    "--seconds", SecondsParam(0, min_open=True), 20.0, "Duration of the measurement, in seconds."
 )
 @seconds_option(
     "--settle",
-    Seconds(0),
+    SecondsParam(0),
     8.0,
     "Seconds to let the nodes settle before the measurement.",
 )
@@ -95,13 +95,13 @@ def client_cost(
 )
 @seconds_option(
     "--seconds",
-    Seconds(0, min_open=True),
+    SecondsParam(0, min_open=True),
     QueueLengthPlan.seconds,
     "Duration of each measurement, in seconds.",
 )
 @seconds_option(
     "--warmup",
-    Seconds(0),
+    SecondsParam(0),
     QueueLengthPlan.warmup_s,
     "Seconds of warm-up load before the measurement.",
 )

@@ -10,9 +10,9 @@ import uvloop
 
 from bench.commands.measurement import measurement
 from bench.commands.options import directory_option, json_option, keep, told_in_a_sentence
-from bench.damage.campaign import Plan, run_campaign
-from bench.damage.results import Result, table
-from bench.harness.progress import Progress
+from bench.damage.campaign import CampaignPlan, run_campaign
+from bench.damage.results import TrialResult, table
+from bench.harness.progress import ProgressLine
 
 
 @measurement("damage", "--trials 200 --json damage.json")
@@ -66,10 +66,10 @@ def damage(
     """
     results = _resumed(json, real=real) if resume else []
     seeds = sorted(set(range(seed, seed + trials)) - {each.seed for each in results})
-    progress = Progress(len(seeds))
+    progress = ProgressLine(len(seeds))
     logging.getLogger("flo").addHandler(logging.NullHandler())  # Clients warn of each killed node.
 
-    def report(result: Result) -> None:
+    def report(result: TrialResult) -> None:
         results.append(result)
         if result.is_failure:
             progress.clear()
@@ -80,7 +80,7 @@ def damage(
 
     try:
         with told_in_a_sentence():
-            uvloop.run(run_campaign(seeds, Plan(real, jobs, directory, logs), report))
+            uvloop.run(run_campaign(seeds, CampaignPlan(real, jobs, directory, logs), report))
     finally:
         progress.clear()
         keep(json, [asdict(each) for each in results])
@@ -91,7 +91,7 @@ def damage(
         )
 
 
-def _resumed(path: Path | None, *, real: bool) -> list[Result]:
+def _resumed(path: Path | None, *, real: bool) -> list[TrialResult]:
     if path is None:
         raise click.UsageError("--resume needs --json with the file of the interrupted run")
     if not path.exists():
@@ -99,7 +99,7 @@ def _resumed(path: Path | None, *, real: bool) -> list[Result]:
     try:
         document = loads(path.read_bytes())
         was_real = document["header"]["settings"]["real"]
-        results = [Result(**row) for row in document["rows"]]
+        results = [TrialResult(**row) for row in document["rows"]]
     except (OSError, ValueError, KeyError, TypeError) as error:
         raise click.UsageError(
             f"{path} has no results of this command: pass another file"

@@ -8,7 +8,7 @@ import uvloop
 from bench.commands.measurement import measurement
 from bench.commands.options import (
     OUTSTANDING_MAX,
-    Seconds,
+    SecondsParam,
     check_page,
     cluster_of,
     cluster_options,
@@ -143,7 +143,7 @@ def endurance(
 )
 @seconds_option(
     "--window",
-    Seconds(0, min_open=True),
+    SecondsParam(0, min_open=True),
     RecoveryPlan.window_s,
     "Seconds to measure before the failure and after the recovery.",
 )

@@ -15,7 +15,7 @@ from bench.scenarios.plot_rows import draw_rows
 from bench.scenarios.results import ResultsError, load
 
 if TYPE_CHECKING:
-    from bench.scaling.points import Point
+    from bench.scaling.points import ScalingResult
     from bench.scenarios.endurance import ClusterSample
 
 _READ = '{"header", "rows"}, in the files that it reads'
@@ -65,7 +65,7 @@ def plot(files: tuple[Path, ...], out: Path, *, ratios: bool) -> None:
         elif len(loaded) == 1 and loaded[0][1]["header"]["command"] == "endurance":
             draw(cast("list[ClusterSample]", loaded[0][1]["rows"]), out)
         elif len(loaded) == 1 and loaded[0][1]["header"]["command"] == "scaling":
-            draw_points(cast("list[Point]", loaded[0][1]["rows"]), out)
+            draw_points(cast("list[ScalingResult]", loaded[0][1]["rows"]), out)
         else:
             several = len(loaded) > 1
             draw_rows(

@@ -21,7 +21,7 @@ from bench.commands.peers import complain, turn_options
 from bench.load.window import Window
 from bench.scenarios.flo_peer import flo
 from bench.scenarios.http_load import OPERATIONS, over_http
-from bench.scenarios.peer_comparison import Case, ComparisonPlan, run_beside
+from bench.scenarios.peer_comparison import ComparisonCase, ComparisonPlan, run_beside
 
 _CONNECTIONS_MAX = 768
 """What three nodes take from one address."""
@@ -59,7 +59,7 @@ def http(
         flo(3, 8, setting, "spread"),
         replace(flo(3, 8, setting), name="flo-leaders"),
     )
-    cases = tuple(Case(*each) for each in product(OPERATIONS, outstanding))
+    cases = tuple(ComparisonCase(*each) for each in product(OPERATIONS, outstanding))
     window = window_of(seconds, count, warmup)
     plan = ComparisonPlan(
         systems, cases, value_bytes, repetitions, window, directory, turn, retries

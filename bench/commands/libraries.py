@@ -7,7 +7,7 @@ import click
 
 from bench.commands.measurement import measurement
 from bench.commands.options import (
-    Seconds,
+    SecondsParam,
     chosen,
     keep,
     place_options,
@@ -15,8 +15,8 @@ from bench.commands.options import (
     told_in_a_sentence,
 )
 from bench.harness.isolated_env import NotInstalledError
-from bench.harness.servers import Servers
-from bench.harness.tables import Tables
+from bench.harness.servers import ServerProcesses
+from bench.harness.tables import TablePrinter
 from bench.libraries import systems as servers
 from bench.libraries.scenario import NAMES, Scenario, library_of
 from bench.peers.redis import REDIS
@@ -48,7 +48,7 @@ _COLUMNS = ("accepted", "stalled", "done", "lost", "repeated", "restarts", "seco
     metavar="N",
     help="Number of jobs for each library and system.",
 )
-@seconds_option("--patience", Seconds(1), 150, "Seconds to wait for redelivered jobs.")
+@seconds_option("--patience", SecondsParam(1), 150, "Seconds to wait for redelivered jobs.")
 @place_options
 def libraries(
     *,
@@ -71,12 +71,12 @@ def libraries(
         present = {name: library_of(name) for name in names}
     except NotInstalledError as error:
         raise click.ClickException(f"{error}; choose other libraries with --libraries") from None
-    tables = Tables(len(names) * len(systems))
+    tables = TablePrinter(len(names) * len(systems))
     tables.begin("jobs", {each: each for each in _COLUMNS})
     for (name, library), kind in product(present.items(), systems):
         tables.progress.doing(f"{name} on {kind}")
         started = servers.flo(directory, setting) if kind == "flo" else servers.redis(directory)
-        with told_in_a_sentence(), started as system, Servers(name, directory) as programs:
+        with told_in_a_sentence(), started as system, ServerProcesses(name, directory) as programs:
             scenario = Scenario(library, system, programs, patience, tables.progress.detail)
             tables.add(f"{name} on {kind}", scenario.run(jobs))
         keep(json, tables.rows)

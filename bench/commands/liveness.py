@@ -8,7 +8,7 @@ import uvloop
 
 from bench.commands.measurement import measurement
 from bench.commands.options import (
-    Seconds,
+    SecondsParam,
     chosen,
     keep,
     numbers,
@@ -17,8 +17,8 @@ from bench.commands.options import (
     seconds_option,
     told_in_a_sentence,
 )
-from bench.liveness.cell import SYSTEMS, Plan
-from bench.liveness.delays import Conditions, why_no_slow_syncs
+from bench.liveness.cell import SYSTEMS, LivenessPlan
+from bench.liveness.delays import InjectedDelays, why_no_slow_syncs
 from bench.liveness.table import markdown, run_cells, verdicts
 from bench.peers.etcd import ETCD
 
@@ -47,14 +47,14 @@ from bench.peers.etcd import ETCD
 )
 @seconds_option(
     "--seconds",
-    Seconds(0, 3600, min_open=True),
-    Plan.seconds,
+    SecondsParam(0, 3600, min_open=True),
+    LivenessPlan.seconds,
     "Seconds during which leader elections are counted.",
 )
 @seconds_option(
     "--warmup",
-    Seconds(0, 3600),
-    Plan.warmup_s,
+    SecondsParam(0, 3600),
+    LivenessPlan.warmup_s,
     "Seconds of warm-up load before elections are counted.",
 )
 @click.option(
@@ -105,8 +105,8 @@ def liveness(
         raise click.ClickException(f"{reason}; or pass --systems flo")
     if reason := why_no_slow_syncs():
         raise click.ClickException(reason)
-    cells = sorted({Conditions(*each) for each in product(round_trips, syncs)})
-    plan = Plan(seconds, warmup, partitions, setting, directory, logs)
+    cells = sorted({InjectedDelays(*each) for each in product(round_trips, syncs)})
+    plan = LivenessPlan(seconds, warmup, partitions, setting, directory, logs)
     with told_in_a_sentence():
         rows = uvloop.run(run_cells(systems, cells, plan, jobs))
     keep(json, rows)

@@ -10,13 +10,13 @@ from types import FrameType
 import click
 
 from bench.installation import own_environment
-from flo.cli.common.groups import TopGroup
+from flo.cli.common.groups import RootCommandGroup
 from flo.cli.common.settings import Settings
 
 _RESULTS = '{"header", "rows"}, in the file of --json'
 
 
-class Measurement(click.Command):
+class BenchCommand(click.Command):
     """A bench. Its help ends with an example, in the words by which it was called."""
 
     example = ""
@@ -54,7 +54,7 @@ class Measurement(click.Command):
         with ExitStack() as stack:
             stack.enter_context(_terminated_as_interrupted())
             # `python -m bench` passes its environment on, so that variables configure its nodes.
-            if not has_host and isinstance(ctx.find_root().command, TopGroup):
+            if not has_host and isinstance(ctx.find_root().command, RootCommandGroup):
                 stack.enter_context(_environment(own_environment(os.environ)))
             return super().invoke(ctx)
 
@@ -66,11 +66,11 @@ def measurement(
     epilog: str | None = None,
     json_shape: str = _RESULTS,
     takes_host: bool = False,
-) -> Callable[[Callable[..., object]], Measurement]:
+) -> Callable[[Callable[..., object]], BenchCommand]:
     """As `click.command`. `example` has the words after the command's name."""
 
-    def decorate(function: Callable[..., object]) -> Measurement:
-        made = click.command(name, cls=Measurement, epilog=epilog)(function)
+    def decorate(function: Callable[..., object]) -> BenchCommand:
+        made = click.command(name, cls=BenchCommand, epilog=epilog)(function)
         made.example, made.json_shape, made.takes_host = example, json_shape, takes_host
         return made
 

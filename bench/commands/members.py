@@ -10,7 +10,7 @@ import uvloop
 
 from bench.commands.measurement import measurement
 from bench.commands.options import (
-    Seconds,
+    SecondsParam,
     check_page,
     keep,
     page_option,
@@ -23,10 +23,10 @@ from bench.commands.options import (
     value_bytes_option,
 )
 from bench.harness.measured_cluster import MeasuredCluster
-from bench.harness.releases import NoSuchProgramError, Program, find_program
+from bench.harness.releases import NoSuchProgramError, ReleaseCommand, find_program
 from bench.scenarios.members import FOUNDERS, LoadPlan, run_members, run_rolling
 from bench.scenarios.report import write_between_marks
-from bench.scenarios.timeline import Outcome, draw_outcome, is_sound, outcome_table
+from bench.scenarios.timeline import TimelineResult, draw_outcome, is_sound, outcome_table
 
 _C = TypeVar("_C", bound=Callable[..., object])
 
@@ -65,11 +65,11 @@ def _options(pause: str) -> Callable[[_C], _C]:
         ),
         seconds_option(
             "--window",
-            Seconds(0, 3600, min_open=True),
+            SecondsParam(0, 3600, min_open=True),
             LoadPlan.window_s,
             "Seconds of undisturbed load before and after each change to the cluster.",
         ),
-        seconds_option("--pause", Seconds(0, 3600), LoadPlan.pause_s, pause),
+        seconds_option("--pause", SecondsParam(0, 3600), LoadPlan.pause_s, pause),
         value_bytes_option,
         partitions_option,
         page_option,
@@ -140,14 +140,14 @@ def _cluster(given: _Options) -> MeasuredCluster:
     )
 
 
-def _program(option: str, name: str | None, directory: Path) -> Program | None:
+def _program(option: str, name: str | None, directory: Path) -> ReleaseCommand | None:
     try:
         return None if name is None else find_program(name, directory)
     except NoSuchProgramError as error:
         raise click.BadParameter(str(error), param_hint=option) from error
 
 
-def _report(outcome: Outcome, name: str, given: _Options) -> None:
+def _report(outcome: TimelineResult, name: str, given: _Options) -> None:
     """Call it while the cluster exists: after an error its logs and data are kept."""
     keep(given["json"], [outcome])
     table = outcome_table(outcome)

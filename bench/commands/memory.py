@@ -9,7 +9,7 @@ from bench.commands.measurement import measurement
 from bench.commands.options import keep, place_options, told_in_a_sentence
 from bench.harness.cluster_view import wait_until_settled
 from bench.harness.measured_cluster import MeasuredCluster
-from bench.harness.tables import Tables
+from bench.harness.tables import TablePrinter
 from bench.memory.loads import GROUPS, SPREAD
 from bench.memory.measure import measure, prepare
 
@@ -58,7 +58,7 @@ def memory(
     The largest groups take minutes each.
     """
     own = (f"FLO_LIMITS_MEMORY_BYTES_MAX={cap_mib << 20}", f"FLO_REDIS_DATABASES={SPREAD}=default")
-    tables = Tables(len(group or GROUPS))
+    tables = TablePrinter(len(group or GROUPS))
     try:
         for name in group or GROUPS:
             tables.begin(name, _COLUMNS)

@@ -27,7 +27,7 @@ VALUE_BYTES_MAX = 64 << 10
 _WINDOW = Window()
 
 
-class Seconds(click.FloatRange):
+class SecondsParam(click.FloatRange):
     """A number of seconds, or a duration with units."""
 
     unit, unit_ms = "seconds", 1_000
@@ -44,19 +44,19 @@ class Seconds(click.FloatRange):
         return float(super().convert(amount, param, ctx))
 
 
-class Minutes(Seconds):
+class MinutesParam(SecondsParam):
     """A number of minutes, or a duration with units."""
 
     unit, unit_ms = "minutes", 60_000
 
 
 def minutes_option(name: str, default: float, text: str) -> Callable[[_C], _C]:
-    kind = Minutes(0, min_open=True)
+    kind = MinutesParam(0, min_open=True)
     return click.option(name, type=kind, default=default, metavar="M", help=f"{text} {TAKES_UNITS}")
 
 
 def seconds_option(
-    name: str, kind: Seconds, default: float | None, text: str
+    name: str, kind: SecondsParam, default: float | None, text: str
 ) -> Callable[[_C], _C]:
     return click.option(name, type=kind, default=default, metavar="S", help=f"{text} {TAKES_UNITS}")
 
@@ -234,14 +234,14 @@ def window_options(command: _C, default: Window = _WINDOW) -> _C:
     return together(
         seconds_option(
             "--seconds",
-            Seconds(0, min_open=True),
+            SecondsParam(0, min_open=True),
             default.seconds,
             "Duration of each measurement, in seconds.",
         ),
         count_option,
         seconds_option(
             "--warmup",
-            Seconds(0),
+            SecondsParam(0),
             default.warmup_s,
             "Seconds of warm-up load before the measurement.",
         ),

@@ -14,7 +14,7 @@ from click.core import ParameterSource
 from bench.commands.measurement import measurement
 from bench.commands.options import (
     OUTSTANDING_MAX,
-    Seconds,
+    SecondsParam,
     chosen,
     cluster_options,
     keep,
@@ -27,9 +27,9 @@ from bench.commands.options import (
     window_options,
 )
 from bench.harness.releases import NoSuchProgramError, find_program
-from bench.peers import PEERS, Peer
+from bench.peers import PEERS, ComparedSystem
 from bench.scenarios.flo_peer import OPERATIONS, flo
-from bench.scenarios.peer_comparison import TURN_S, Case, ComparisonPlan, run_beside
+from bench.scenarios.peer_comparison import TURN_S, ComparisonCase, ComparisonPlan, run_beside
 
 _C = TypeVar("_C", bound=Callable[..., object])
 
@@ -39,7 +39,7 @@ def turn_options(command: _C) -> _C:
     return together(
         seconds_option(
             "--turn",
-            Seconds(0.01, 0.5),
+            SecondsParam(0.01, 0.5),
             TURN_S,
             "Seconds for which one system runs while the others are suspended, 0.01 to 0.5.",
         ),
@@ -125,7 +125,7 @@ def peers(
     source = click.get_current_context().get_parameter_source("systems")
     if release is not None and source is ParameterSource.DEFAULT:
         systems = ()
-    cases = tuple(Case(*each) for each in product(operations, outstanding))
+    cases = tuple(ComparisonCase(*each) for each in product(operations, outstanding))
     ours = flo(nodes, partitions, setting)
     present = [PEERS[name] for name in systems if name in PEERS and is_installed(PEERS[name])]
     with told_in_a_sentence(), TemporaryDirectory(prefix="flo-bench-", dir=directory) as scratch:
@@ -148,7 +148,7 @@ def peers(
         run_beside(plan, complain, partial(keep, json))
 
 
-def is_installed(peer: Peer) -> bool:
+def is_installed(peer: ComparedSystem) -> bool:
     """Says why, if it is not."""
     reason = peer.missing()
     if reason:

@@ -6,9 +6,15 @@ import click
 import uvloop
 
 from bench.commands.measurement import measurement
-from bench.commands.options import Seconds, keep, place_options, seconds_option, told_in_a_sentence
-from bench.harness.machines import Machines
-from bench.harness.tables import Tables
+from bench.commands.options import (
+    SecondsParam,
+    keep,
+    place_options,
+    seconds_option,
+    told_in_a_sentence,
+)
+from bench.harness.machines import MultiProcessCluster
+from bench.harness.tables import TablePrinter
 from bench.load.window import Window
 from bench.scenarios.processes import measure_gap_s, measure_spread
 
@@ -34,7 +40,10 @@ _SPREAD = {
     help="Maximum node processes on one machine; each power of two up to N is measured.",
 )
 @seconds_option(
-    "--seconds", Seconds(0, 3600, min_open=True), 6.0, "Duration of each measurement, in seconds."
+    "--seconds",
+    SecondsParam(0, 3600, min_open=True),
+    6.0,
+    "Duration of each measurement, in seconds.",
 )
 @click.option(
     "--kills",
@@ -59,12 +68,14 @@ def processes(
     machines with two node processes each, while Flo's client writes to all partitions.
     """
     counts = [1 << each for each in range(most.bit_length())]
-    tables = Tables(len(counts) + kills)
+    tables = TablePrinter(len(counts) + kills)
     window, alone_us = Window(seconds, min(1.0, seconds)), 0.0
     with told_in_a_sentence():
         tables.begin("one machine", _SPREAD)
         for count in counts:
-            with Machines(1, _PARTITIONS, directory, processes=count, settings=setting) as machine:
+            with MultiProcessCluster(
+                1, _PARTITIONS, directory, processes=count, settings=setting
+            ) as machine:
                 spread = uvloop.run(measure_spread(machine, _OUTSTANDING, window))
             alone_us = alone_us or spread.cpu_us
             cells: dict[str, object] = {
@@ -78,7 +89,7 @@ def processes(
             tables.add(f"N = {count}", cells)
         if kills:
             tables.begin("kill -9 of a machine", {"gap_s": f"gap in s (at most {_GAP_MAX_S:g})"})
-            three = Machines(
+            three = MultiProcessCluster(
                 _MACHINES, _PARTITIONS, directory, processes=_MEMBERS, settings=setting
             )
             with three:

@@ -11,7 +11,7 @@ from bench.commands.measurement import measurement
 from bench.commands.options import chosen, cluster_options, keep, minutes_option, told_in_a_sentence
 from bench.harness.cluster_view import wait_until_settled
 from bench.harness.measured_cluster import MeasuredCluster
-from bench.harness.tables import Tables
+from bench.harness.tables import TablePrinter
 
 _PARTS = ("projections", "subscribers", "rebuilds")
 _RATES = {"events": "events", "emitted_s": "emitted/s", "per_s": "consumed/s", "lag_ms": "lag ms"}
@@ -89,7 +89,7 @@ def projections(
     from bench.sourcing import measure
 
     steps = (len(_PROJECTIONS), len(_SUBSCRIBERS), 2 * len(_REBUILT))
-    tables = Tables(sum([n for part, n in zip(_PARTS, steps, strict=True) if part in parts]))
+    tables = TablePrinter(sum([n for part, n in zip(_PARTS, steps, strict=True) if part in parts]))
 
     async def add(name: str, work: "measure.Work", *given: object) -> None:
         tables.progress.doing(name)

@@ -24,7 +24,7 @@ from bench.resp.cross_check import cross_check
 from bench.resp.failover import CLIENTS, measure
 from bench.resp.load import OPERATIONS, PIPELINE
 from bench.resp.systems import systems as all_systems
-from bench.scenarios.peer_comparison import Case, ComparisonPlan, run_beside
+from bench.scenarios.peer_comparison import ComparisonCase, ComparisonPlan, run_beside
 
 _CONNECTIONS_MAX = 1_000
 """Below the usual limit of open files."""
@@ -80,7 +80,7 @@ def redis(
     connection, except in pipelines. Takes about 8 minutes.
     """
     cases = tuple(
-        Case(operation, number)
+        ComparisonCase(operation, number)
         for operation, number in product(operations, outstanding)
         if operation != "pipeline" or number >= PIPELINE
     )

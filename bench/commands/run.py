@@ -22,8 +22,8 @@ from bench.commands.options import (
     window_of,
     window_options,
 )
-from bench.harness.existing_cluster import UsersCluster
-from bench.load.rows import Clients, Row
+from bench.harness.existing_cluster import ExistingCluster
+from bench.load.rows import Clients, ResultRow
 from bench.load.workloads import ON_KEYS, WORKLOADS, MeasurableCluster
 from bench.scenarios.plot_rows import draw_rows
 from bench.scenarios.runner import RunPlan, run_plan
@@ -140,10 +140,10 @@ def run(
 
 def _measure(
     cluster: MeasurableCluster, plan: RunPlan, json: Path | None, **found: object
-) -> list[Row]:
-    rows: list[Row] = []
+) -> list[ResultRow]:
+    rows: list[ResultRow] = []
 
-    def complete(row: Row) -> None:
+    def complete(row: ResultRow) -> None:
         rows.append(row)
         keep(json, rows, **found)
 
@@ -152,7 +152,7 @@ def _measure(
 
 
 @pass_settings
-def _on_users_cluster(settings: Settings, plan: RunPlan, json: Path | None) -> list[Row]:
+def _on_users_cluster(settings: Settings, plan: RunPlan, json: Path | None) -> list[ResultRow]:
     ctx = click.get_current_context()
     for name, option in _OF_OWN_NODES.items():
         if ctx.get_parameter_source(name) is not ParameterSource.DEFAULT:
@@ -162,7 +162,7 @@ def _on_users_cluster(settings: Settings, plan: RunPlan, json: Path | None) -> l
             )
     with (
         told_in_a_sentence(),
-        UsersCluster(settings, needs_admin=not ON_KEYS.issuperset(plan.operations)) as cluster,
+        ExistingCluster(settings, needs_admin=not ON_KEYS.issuperset(plan.operations)) as cluster,
     ):
         if not cluster.reaches_all:
             plan = replace(plan, clients=("spread",))

@@ -7,7 +7,7 @@ import click
 
 from bench.commands.comparisons import ComparisonOptions, contest_options, hold_contest
 from bench.commands.measurement import measurement
-from bench.commands.options import Seconds, cluster_of, cluster_options, keep, seconds_option
+from bench.commands.options import SecondsParam, cluster_of, cluster_options, keep, seconds_option
 from bench.load.window import Window
 from bench.runs.comparison import WORKLOADS
 from bench.runs.run_search import FAILING_EVERY, run_finding
@@ -39,13 +39,13 @@ def runs(**given: Unpack[ComparisonOptions]) -> None:
 )
 @seconds_option(
     "--idle",
-    Seconds(0, 3600),
+    SecondsParam(0, 3600),
     20.0,
     "Seconds in which log entries are counted, with a worker and again without.",
 )
 @seconds_option(
     "--due-in",
-    Seconds(0.1, 86_400),
+    SecondsParam(0.1, 86_400),
     None,
     "Seconds from starting the last run until all runs wake up; estimated by default.",
 )

@@ -9,7 +9,7 @@ import uvloop
 
 from bench.commands.measurement import measurement
 from bench.commands.options import (
-    Seconds,
+    SecondsParam,
     check_page,
     count_option,
     keep,
@@ -25,7 +25,7 @@ from bench.load.window import Window
 from bench.scaling.dimensions import DIMENSIONS, NODES_PARTITIONS
 from bench.scaling.page import MODEL, mark, model_rows, model_text, table
 from bench.scaling.picture import draw_points
-from bench.scaling.points import Point, title
+from bench.scaling.points import ScalingResult, title
 from bench.scaling.runner import ScalingPlan, ScalingRunner
 from bench.scenarios.report import write_between_marks
 
@@ -67,16 +67,19 @@ def _points_options(command: _C) -> _C:
 )
 @seconds_option(
     "--seconds",
-    Seconds(0, min_open=True),
+    SecondsParam(0, min_open=True),
     Window.seconds,
     "Duration of each measurement, in seconds.",
 )
 @count_option
 @seconds_option(
-    "--warmup", Seconds(0), Window.warmup_s, "Seconds of warm-up load before the measurement."
+    "--warmup", SecondsParam(0), Window.warmup_s, "Seconds of warm-up load before the measurement."
 )
 @seconds_option(
-    "--idle", Seconds(0, min_open=True), 3.0, "Seconds without load, to see what idle nodes use."
+    "--idle",
+    SecondsParam(0, min_open=True),
+    3.0,
+    "Seconds without load, to see what idle nodes use.",
 )
 @click.option(
     "--repetitions",
@@ -126,9 +129,9 @@ def scaling(
         directory,
         setting,
     )
-    found: list[Point] = []
+    found: list[ScalingResult] = []
 
-    def complete(point: Point) -> None:
+    def complete(point: ScalingResult) -> None:
         found.append(point)
         keep(json, found)
 
@@ -145,7 +148,7 @@ def scaling(
         draw_points(found, plot)
 
 
-async def _measure(plan: ScalingPlan, complete: Callable[[Point], object]) -> None:
+async def _measure(plan: ScalingPlan, complete: Callable[[ScalingResult], object]) -> None:
     lab = ScalingRunner(plan, complete)
     try:
         for name, points in plan.points.items():

@@ -14,7 +14,7 @@ import uvloop
 from bench.commands.backup import last_words
 from bench.commands.measurement import measurement
 from bench.commands.options import (
-    Seconds,
+    SecondsParam,
     chosen,
     keep,
     place_options,
@@ -22,8 +22,8 @@ from bench.commands.options import (
     told_in_a_sentence,
 )
 from bench.harness.measured_cluster import MeasuredCluster
-from bench.harness.releases import NoSuchProgramError, Program, find_program
-from bench.harness.tables import Tables
+from bench.harness.releases import NoSuchProgramError, ReleaseCommand, find_program
+from bench.harness.tables import TablePrinter
 from bench.storage.cgroups import memory_limits, own_cgroup
 from bench.storage.environment import StorageBench, StoragePlan
 from bench.storage.memory import MEMORY_ROWS
@@ -70,12 +70,15 @@ def _mb_option(name: str, default: int, text: str) -> Callable[[_C], _C]:
 @_mb_option("--away-mb", StoragePlan.away_mb, "MB to write while a node is down.")
 @seconds_option(
     "--seconds",
-    Seconds(0.1),
+    SecondsParam(0.1),
     StoragePlan.seconds,
     "Seconds of load per measurement, and before a simulated power cut.",
 )
 @seconds_option(
-    "--rest", Seconds(0), StoragePlan.rest_s, "Seconds without load before the disk is measured."
+    "--rest",
+    SecondsParam(0),
+    StoragePlan.rest_s,
+    "Seconds without load before the disk is measured.",
 )
 @click.option(
     "--repetitions",
@@ -121,7 +124,7 @@ def storage(
     if "replay" in rows:
         small = replace(plan, mb=min(mb, _REPLAY_MB))
         runs.append((_REPLAY_PARTITIONS, small, {"replay": ROWS["replay"]}))
-    tables = Tables(sum(len(steps) for _, _, steps in runs))
+    tables = TablePrinter(sum(len(steps) for _, _, steps in runs))
     with told_in_a_sentence(), ExitStack() as stack:
         prefixes = {} if memory_mb is None else _limit_memory(stack, cgroup, memory_mb)
         scratch = stack.enter_context(TemporaryDirectory(prefix="flo-bench-", dir=directory))
@@ -152,7 +155,7 @@ def _limit_memory(stack: ExitStack, parent: Path | None, mb: int) -> dict[int, t
         ) from error
 
 
-def _program(release: str | None, scratch: Path) -> Program | None:
+def _program(release: str | None, scratch: Path) -> ReleaseCommand | None:
     try:
         return None if release is None else find_program(release, scratch / "release")
     except NoSuchProgramError as error:

@@ -9,14 +9,14 @@ import uvloop
 from bench.commands.comparisons import ComparisonOptions, contest_options, hold_contest
 from bench.commands.measurement import measurement
 from bench.commands.options import (
-    Seconds,
+    SecondsParam,
     chosen,
     cluster_of,
     cluster_options,
     keep,
     seconds_option,
 )
-from bench.harness.progress import Progress
+from bench.harness.progress import ProgressLine
 from bench.load.window import Window
 from bench.workflows import deploys, waiting
 from bench.workflows.systems import SYSTEMS
@@ -71,7 +71,7 @@ def workflows(**given: Unpack[ComparisonOptions]) -> None:
 )
 @seconds_option(
     "--idle",
-    Seconds(0.1, 3600),
+    SecondsParam(0.1, 3600),
     15.0,
     "Seconds to measure the idle cluster, both without and with waiting workflows.",
 )
@@ -86,7 +86,10 @@ def workflows(**given: Unpack[ComparisonOptions]) -> None:
     "--rate", type=click.IntRange(200, 100_000), default=1000, metavar="N", help="Puts per second."
 )
 @seconds_option(
-    "--seconds", Seconds(0.1, 600), 3.0, "Duration of each put latency measurement, in seconds."
+    "--seconds",
+    SecondsParam(0.1, 600),
+    3.0,
+    "Duration of each put latency measurement, in seconds.",
 )
 @click.option(
     "--rounds",
@@ -119,7 +122,7 @@ def workflow_costs(
     """
     rows: list[dict[str, object]] = []
     for part in parts:
-        progress = Progress(waiting.PHASES if part == "waiting" else rounds)
+        progress = ProgressLine(waiting.PHASES if part == "waiting" else rounds)
         with cluster_of(nodes, partitions, directory, setting) as cluster:
             try:
                 if part == "waiting":

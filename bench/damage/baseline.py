@@ -9,11 +9,11 @@ from typing import NamedTuple
 
 from bench.chaos import inspection
 from bench.damage.image import DirectoryImage
-from bench.damage.model import Model
-from bench.damage.nodes import IDS, POLL_S, Nodes
+from bench.damage.model import ExpectedData
+from bench.damage.nodes import IDS, POLL_S, TrialNodes
 
 
-class Baseline(NamedTuple):
+class BaselineCluster(NamedTuple):
     images: list[DirectoryImage]
     earlier: DirectoryImage
     """An older copy of the damaged node's data directory."""
@@ -21,13 +21,13 @@ class Baseline(NamedTuple):
     lagging: int
     intact: int
     was_killed: bool
-    model: Model
+    model: ExpectedData
 
 
-async def prepare(nodes: Nodes, parent: Path, rng: Random) -> Baseline:
+async def prepare(nodes: TrialNodes, parent: Path, rng: Random) -> BaselineCluster:
     """Leaves no node running, and their images in `parent`."""
     damaged, lagging, intact = rng.sample(IDS, 3)
-    model, was_killed = Model(), rng.random() < 0.6
+    model, was_killed = ExpectedData(), rng.random() < 0.6
 
     async def write(rounds: int) -> None:
         async with nodes.client(intact) as client:
@@ -56,10 +56,10 @@ async def prepare(nodes: Nodes, parent: Path, rng: Random) -> Baseline:
         await nodes.stop(damaged)
     nodes.kill(*IDS)
     images = [DirectoryImage(nodes.data_dir(node), parent / f"image-{node}") for node in IDS]
-    return Baseline(images, earlier, damaged, lagging, intact, was_killed, model)
+    return BaselineCluster(images, earlier, damaged, lagging, intact, was_killed, model)
 
 
-async def settle(nodes: Nodes) -> None:
+async def settle(nodes: TrialNodes) -> None:
     """Returns when every replica runs, votes, and has applied as much as the others."""
     while True:
         with suppress(OSError, RuntimeError):

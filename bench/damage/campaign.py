@@ -11,15 +11,15 @@ from tempfile import TemporaryDirectory, mkdtemp
 from typing import NamedTuple
 
 from bench.damage.baseline import prepare
-from bench.damage.nodes import Nodes
-from bench.damage.results import Result
+from bench.damage.nodes import TrialNodes
+from bench.damage.results import TrialResult
 from bench.damage.trial import PATIENCE_S, Trial
 from flo import FloError
 
 SEEDS_PER_BASELINE = 20
 
 
-class Plan(NamedTuple):
+class CampaignPlan(NamedTuple):
     are_real: bool = False
     jobs: int = 1
     directory: Path | None = None
@@ -27,7 +27,9 @@ class Plan(NamedTuple):
     """Gets the files and logs of failed trials."""
 
 
-async def run_campaign(seeds: Iterable[int], plan: Plan, report: Callable[[Result], None]) -> None:
+async def run_campaign(
+    seeds: Iterable[int], plan: CampaignPlan, report: Callable[[TrialResult], None]
+) -> None:
     """Raises RuntimeError if a cluster fails without damage."""
     groups = groupby(seeds, lambda seed: seed // SEEDS_PER_BASELINE)
 
@@ -45,12 +47,12 @@ async def run_campaign(seeds: Iterable[int], plan: Plan, report: Callable[[Resul
 
 
 async def _run_group(
-    number: int, seeds: list[int], plan: Plan, report: Callable[[Result], None]
+    number: int, seeds: list[int], plan: CampaignPlan, report: Callable[[TrialResult], None]
 ) -> None:
     """One after another, since the files of a baseline have the ports of its nodes."""
     with (
         TemporaryDirectory(prefix="flo-damage-", dir=plan.directory) as parent,
-        closing(Nodes(Path(parent, "trial"), are_real=plan.are_real)) as nodes,
+        closing(TrialNodes(Path(parent, "trial"), are_real=plan.are_real)) as nodes,
     ):
         try:
             async with asyncio.timeout(PATIENCE_S):
@@ -66,7 +68,7 @@ async def _run_group(
             report(result)
 
 
-def _keep(nodes: Nodes, plan: Plan, seed: int) -> None:
+def _keep(nodes: TrialNodes, plan: CampaignPlan, seed: int) -> None:
     if plan.failures is not None:
         target = mkdtemp(prefix=f"seed-{seed}-", dir=plan.failures)
         shutil.copytree(nodes.directory, target, dirs_exist_ok=True)

@@ -20,7 +20,7 @@ class WrongAnswer(Exception):
 
 
 @dataclass
-class Model:
+class ExpectedData:
     keys: dict[str, bytes] = field(default_factory=dict)
     payloads: list[bytes] = field(default_factory=list)
     """Of each queue and each stream."""

@@ -25,7 +25,7 @@ _PRELOADED = (
 )
 
 
-class Nodes:
+class TrialNodes:
     """Real nodes are `flo node` with two partitions; the others are `cluster.Node`."""
 
     def __init__(self, directory: Path, *, are_real: bool) -> None:

@@ -5,13 +5,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 
-from bench.chaos.file_damage import Damage, role_of
+from bench.chaos.file_damage import FileDamage, role_of
 
 OLD_DIRECTORY = "old directory"
 LIKE_CRASH, STALE_PAGE = "like a crash", "stale page"
 
 
-class Outcome(StrEnum):
+class TrialOutcome(StrEnum):
     """From best to worst. A trial counts under the worst that it has seen."""
 
     HARMLESS = "no repair needed"
@@ -25,17 +25,17 @@ class Outcome(StrEnum):
     STUCK = "no recovery"
 
 
-_FAILURES = (Outcome.WRONG, Outcome.LOST, Outcome.BAD_BACKUP, Outcome.STUCK)
+_FAILURES = (TrialOutcome.WRONG, TrialOutcome.LOST, TrialOutcome.BAD_BACKUP, TrialOutcome.STUCK)
 _EXCUSED = {
     "": (),
-    STALE_PAGE: (Outcome.WRONG,),
+    STALE_PAGE: (TrialOutcome.WRONG,),
     LIKE_CRASH: (),  # Unlike a power cut, a kill keeps the record of the last sync.
-    OLD_DIRECTORY: (Outcome.WRONG, Outcome.LOST),
+    OLD_DIRECTORY: (TrialOutcome.WRONG, TrialOutcome.LOST),
 }
 
 
 @dataclass(frozen=True)
-class Result:
+class TrialResult:
     seed: int
     kind: str
     path: str
@@ -60,7 +60,7 @@ class Result:
         )
 
 
-def limit_of(damage: Damage, *, was_killed: bool) -> str:
+def limit_of(damage: FileDamage, *, was_killed: bool) -> str:
     """Decided by the damage alone, never by what the nodes make of it."""
     if damage.kind == OLD_DIRECTORY:
         return OLD_DIRECTORY
@@ -69,12 +69,12 @@ def limit_of(damage: Damage, *, was_killed: bool) -> str:
     return STALE_PAGE if damage.is_stale_page else ""
 
 
-def table(results: Sequence[Result]) -> str:
+def table(results: Sequence[TrialResult]) -> str:
     """Markdown, with a column for each kind of file, and for each undetectable kind of damage."""
     counts = Counter((each.outcome, each.limit or role_of(each.path)) for each in results)
     columns = sorted({name for _, name in counts}, key=lambda name: (name in _EXCUSED, name))
     rows = [["outcome", *columns], ["---"] * (1 + len(columns))]
-    rows += [[each, *(str(counts[each, name]) for name in columns)] for each in Outcome]
+    rows += [[each, *(str(counts[each, name]) for name in columns)] for each in TrialOutcome]
     backups = sum(each.has_backup for each in results)
     exposed = sum(each.served_without_intact for each in results)
     total = (

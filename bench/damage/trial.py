@@ -8,12 +8,12 @@ from itertools import permutations
 from random import Random
 from typing import TYPE_CHECKING
 
-from bench.chaos.file_damage import DELETED, FLIPPED, KINDS, Damage, damage_file, read_files
-from bench.damage.baseline import Baseline, settle
+from bench.chaos.file_damage import DELETED, FLIPPED, KINDS, FileDamage, damage_file, read_files
+from bench.damage.baseline import BaselineCluster, settle
 from bench.damage.image import empty
-from bench.damage.model import Model, WrongAnswer
-from bench.damage.nodes import IDS, POLL_S, RESTORED, Nodes
-from bench.damage.results import OLD_DIRECTORY, Outcome, Result, limit_of
+from bench.damage.model import ExpectedData, WrongAnswer
+from bench.damage.nodes import IDS, POLL_S, RESTORED, TrialNodes
+from bench.damage.results import OLD_DIRECTORY, TrialOutcome, TrialResult, limit_of
 from flo import FloError
 
 if TYPE_CHECKING:
@@ -29,20 +29,20 @@ _RESTARTS_MAX = 3
 
 
 class Trial:
-    def __init__(self, seed: int, baseline: Baseline, nodes: Nodes) -> None:
+    def __init__(self, seed: int, baseline: BaselineCluster, nodes: TrialNodes) -> None:
         self._seed, self._baseline, self._nodes = seed, baseline, nodes
         self._rng = Random(seed)
         self._model = deepcopy(baseline.model)
         self._order = _ORDERS[seed % len(_ORDERS)]
         self._data_dir = nodes.data_dir(baseline.damaged)
         self._backup = nodes.directory / "backup"
-        self._backed_up: Model | None = None
-        self._seen: dict[Outcome, str] = {Outcome.HARMLESS: ""}
+        self._backed_up: ExpectedData | None = None
+        self._seen: dict[TrialOutcome, str] = {TrialOutcome.HARMLESS: ""}
         self._step = "start"
         self._served_without_intact = False
         self._states: dict[Path, os.stat_result] = {}
 
-    async def run(self) -> Result:
+    async def run(self) -> TrialResult:
         """Leaves the files and logs in the directory of the nodes."""
         empty(self._nodes.directory, *map(self._nodes.data_dir, IDS))
         for image in self._baseline.images:
@@ -53,7 +53,7 @@ class Trial:
                 # While a file is open, its replacement cannot get the same inode.
                 self._states[path] = os.fstat(stack.enter_context(path.open("rb")).fileno())
             if damage.path.endswith("data.mdb") and damage.kind == DELETED:
-                self._seen[Outcome.REPAIRED] = ""
+                self._seen[TrialOutcome.REPAIRED] = ""
             stack.callback(self._nodes.kill, *IDS, RESTORED)
             stack.callback(asyncio.create_task(self._supervise()).cancel)
             try:
@@ -61,9 +61,9 @@ class Trial:
                     await self._exercise()
                     await self._check_backup()
             except TimeoutError:
-                self._seen[Outcome.STUCK] = self._step
-        outcome = max(self._seen, key=list(Outcome).index)
-        return Result(
+                self._seen[TrialOutcome.STUCK] = self._step
+        outcome = max(self._seen, key=list(TrialOutcome).index)
+        return TrialResult(
             *(self._seed, damage.kind, damage.path, damage.offset, " ".join(self._order)),
             limit=limit_of(damage, was_killed=self._baseline.was_killed),
             outcome=outcome,
@@ -72,11 +72,11 @@ class Trial:
             served_without_intact=self._served_without_intact,
         )
 
-    def _damage(self) -> Damage:
+    def _damage(self) -> FileDamage:
         kind, earlier = _KINDS[self._seed % len(_KINDS)], self._baseline.earlier
         if kind == OLD_DIRECTORY:
             earlier.restore()
-            return Damage(kind, ".")
+            return FileDamage(kind, ".")
         damage = damage_file(self._data_dir, kind, read_files(earlier.content), self._rng)
         assert damage is not None, "the baseline has changed since its older copy"
         return damage
@@ -89,20 +89,22 @@ class Trial:
         # Reads would start the repair before the backup can meet the damage.
         is_backup_first = third != self._baseline.intact and self._rng.random() < 0.5
         if not is_backup_first:
-            has_served = await self._read(Outcome.WRONG, first, second)
+            has_served = await self._read(TrialOutcome.WRONG, first, second)
             self._served_without_intact = has_served and third == self._baseline.intact
         await self._start(third)
         if is_backup_first:
             await self._back_up()
         self._step = "read from three nodes"
-        while not await self._read(Outcome.WRONG, *IDS):
+        while not await self._read(TrialOutcome.WRONG, *IDS):
             await asyncio.sleep(POLL_S)
         if not is_backup_first:
             await self._back_up()
         await self._repair()
         self._step = "read without the intact node"
         nodes.kill(self._baseline.intact)
-        while not await self._read(Outcome.LOST, self._baseline.damaged, self._baseline.lagging):
+        while not await self._read(
+            TrialOutcome.LOST, self._baseline.damaged, self._baseline.lagging
+        ):
             await asyncio.sleep(POLL_S)
         nodes.kill(*IDS)
 
@@ -112,7 +114,7 @@ class Trial:
             async with asyncio.timeout(5):
                 await self._nodes.start(node)
 
-    async def _read(self, if_wrong: Outcome, *nodes: int) -> bool:
+    async def _read(self, if_wrong: TrialOutcome, *nodes: int) -> bool:
         """Whether the cluster has answered."""
         try:
             async with self._nodes.client(*nodes, timeout_ms=_TWO_NODES_MS) as client:
@@ -133,15 +135,15 @@ class Trial:
         self._step = "repair"
         await settle(self._nodes)
         if self._is_state_replaced():
-            self._seen[Outcome.REPAIRED] = ""
+            self._seen[TrialOutcome.REPAIRED] = ""
         self._step = "verify"
         # Earlier releases lack the command, which is exit code 2.
         hosts = self._nodes.hosts(*IDS)
         while await self._nodes.flo("cluster", "verify", "--host", hosts) not in (0, 2):
             await asyncio.sleep(10 * POLL_S)
         await settle(self._nodes)
-        if self._is_state_replaced() and Outcome.REPAIRED not in self._seen:
-            self._seen[Outcome.VERIFIED] = ""
+        if self._is_state_replaced() and TrialOutcome.REPAIRED not in self._seen:
+            self._seen[TrialOutcome.VERIFIED] = ""
 
     def _is_state_replaced(self) -> bool:
         return not all(
@@ -154,10 +156,10 @@ class Trial:
             return
         self._step, self._model, nodes = "restore", self._backed_up, self._nodes
         if await nodes.flo("restore", self._backup, "--data-dir", nodes.data_dir(RESTORED)):
-            self._seen[Outcome.BAD_BACKUP] = "the restore failed"
+            self._seen[TrialOutcome.BAD_BACKUP] = "the restore failed"
             return
         await nodes.start(RESTORED)
-        while not await self._read(Outcome.BAD_BACKUP, RESTORED):
+        while not await self._read(TrialOutcome.BAD_BACKUP, RESTORED):
             await asyncio.sleep(POLL_S)
 
     async def _supervise(self) -> None:
@@ -168,8 +170,10 @@ class Trial:
             await asyncio.sleep(POLL_S)
             if (code := self._nodes.exit_code(node)) is not None:
                 restarts += 1
-                self._seen.setdefault(Outcome.RESTARTED, f"exit code {code}")
+                self._seen.setdefault(TrialOutcome.RESTARTED, f"exit code {code}")
                 if restarts > _RESTARTS_MAX:
-                    self._seen[Outcome.REFUSED if code > 1 else Outcome.STUCK] = f"exit code {code}"
+                    self._seen[TrialOutcome.REFUSED if code > 1 else TrialOutcome.STUCK] = (
+                        f"exit code {code}"
+                    )
                     empty(self._data_dir)
                 self._nodes.launch(node)

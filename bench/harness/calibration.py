@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Iterator
 from struct import Struct
 from zlib import crc32
 
-from bench.load.window import Sample
+from bench.load.window import WindowResult
 
 _RECORDS = 200_000
 _KEYS = 512
@@ -29,7 +29,7 @@ def calibrate(repetitions: int = 5) -> float:
     return min(_measured() for _ in range(repetitions))
 
 
-async def calibrated(measuring: Awaitable[Sample]) -> Sample:
+async def calibrated(measuring: Awaitable[WindowResult]) -> WindowResult:
     """A sample with the calibration unit measured just before and after it.
 
     Other virtual machines on the same hardware can slow this one down, which its own CPU accounting

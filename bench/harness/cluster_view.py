@@ -13,7 +13,7 @@ from flo.wire.routing import partition_of
 from flo.wire.status import Refusal
 
 
-class Replica(TypedDict):
+class ReplicaStatus(TypedDict):
     """One partition as one node sees it."""
 
     partition: int
@@ -38,7 +38,7 @@ class Replica(TypedDict):
     digest: NotRequired[str | None]
 
 
-class Move(TypedDict):
+class PartitionMove(TypedDict):
     """A partition that has not reached the plan; the lists have node ids."""
 
     partition: int
@@ -47,11 +47,11 @@ class Move(TypedDict):
     planned: list[int]
 
 
-class Plan(TypedDict):
+class PlacementProgress(TypedDict):
     """How far the cluster is, as one node knows it."""
 
     version: int
-    moving: list[Move]
+    moving: list[PartitionMove]
 
 
 def ask(port: int, body: Body, timeout_s: float = 30.0) -> Result:
@@ -70,23 +70,23 @@ def ask(port: int, body: Body, timeout_s: float = 30.0) -> Result:
                 return answer.result
 
 
-def replicas_of(port: int, timeout_s: float = 30.0) -> list[Replica]:
+def replicas_of(port: int, timeout_s: float = 30.0) -> list[ReplicaStatus]:
     """The partitions as the node on `port` sees them. Raises as `ask` does."""
     status = cast(ClusterStatus, ask(port, ClusterStatusRequest(), timeout_s))
-    return cast(list[Replica], json.loads(status.document)["partitions"])
+    return cast(list[ReplicaStatus], json.loads(status.document)["partitions"])
 
 
-def plan_of(port: int, timeout_s: float = 30.0) -> Plan:
+def plan_of(port: int, timeout_s: float = 30.0) -> PlacementProgress:
     """The plan as the node on `port` sees it. Raises as `ask` does."""
     status = cast(ClusterStatus, ask(port, ClusterStatusRequest(), timeout_s))
-    return cast(Plan, json.loads(status.document)["plan"])
+    return cast(PlacementProgress, json.loads(status.document)["plan"])
 
 
 def digests_of(cluster: LocalCluster, partition: int) -> list[tuple[int, str | None]]:
     """The applied index and the digest of each replica of a partition. Raises as `ask` does."""
     request = ClusterStatusRequest(partition, digest=True)
     answers = [cast(ClusterStatus, ask(port, request)) for port in cluster.client_ports.values()]
-    rows: list[Replica] = [
+    rows: list[ReplicaStatus] = [
         row for each in answers for row in json.loads(each.document)["partitions"]
     ]
     return [(row["applied_index"], row.get("digest")) for row in rows]

@@ -26,24 +26,24 @@ _DELETING_MS = 60_000
 """The cluster may still work on the last requests of the load."""
 
 
-class _Node(TypedDict):
+class _NodeStatus(TypedDict):
     id: int
     client_address: str | None
 
 
-class _Partition(TypedDict):
+class _PartitionStatus(TypedDict):
     partition: int
     leader: int
 
 
-class _Status(TypedDict):
+class _ClusterStatus(TypedDict):
     partition_count: int
-    nodes: list[_Node]
-    partitions: list[_Partition]
-    elsewhere: NotRequired[list[_Partition]]
+    nodes: list[_NodeStatus]
+    partitions: list[_PartitionStatus]
+    elsewhere: NotRequired[list[_PartitionStatus]]
 
 
-class UsersCluster:
+class ExistingCluster:
     """Implements `MeasurableCluster`; a context manager. If the cluster refuses or cannot be
     reached, it prints the error and exits, as other commands do."""
 
@@ -165,7 +165,7 @@ class UsersCluster:
     async def _answering(self, addresses: dict[int, tuple[str, int]]) -> dict[int, tuple[str, int]]:
         async def answers(address: tuple[str, int]) -> bool:
             try:
-                (await self.entrance.connect(_Probe, address)).transport.abort()
+                (await self.entrance.connect(_ConnectionProbe, address)).transport.abort()
             except (OSError, UnicodeError):
                 return False
             return True
@@ -194,13 +194,13 @@ class UsersCluster:
         return count + len(listed.queues) + len(found.streams)
 
 
-class _Probe(asyncio.Protocol):
+class _ConnectionProbe(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast(asyncio.Transport, transport)
 
 
-async def _status(client: FloClient) -> _Status:
-    return cast(_Status, await client.cluster_status())
+async def _status(client: FloClient) -> _ClusterStatus:
+    return cast(_ClusterStatus, await client.cluster_status())
 
 
 def _run(settings: Settings, work: Callable[[FloClient], Awaitable[None]]) -> int:

@@ -8,7 +8,7 @@ _BLOCK_BYTES = 512
 _MB = 1_000_000
 
 
-class Memory(NamedTuple):
+class MemoryUsage(NamedTuple):
     """Private memory in MiB."""
 
     private: float
@@ -17,7 +17,7 @@ class Memory(NamedTuple):
     """Excludes them."""
 
 
-def memory_of(pid: int) -> Memory:
+def memory_of(pid: int) -> MemoryUsage:
     """Raises OSError when the process has ended."""
     text = Path(f"/proc/{pid}/smaps_rollup").read_text()
     kib = {
@@ -25,7 +25,7 @@ def memory_of(pid: int) -> Memory:
         for name, _, rest in (line.partition(":") for line in text.splitlines()[1:])
     }
     private = kib["Private_Clean"] + kib["Private_Dirty"]
-    return Memory(private / 1024, kib["Anonymous"] / 1024)
+    return MemoryUsage(private / 1024, kib["Anonymous"] / 1024)
 
 
 class ResidentMemory(NamedTuple):

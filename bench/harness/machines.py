@@ -13,7 +13,7 @@ from cluster.testing import HeldPorts
 from flo.wire.messages.core import ClusterStatus, ClusterStatusRequest
 
 
-class Machines(MeasuredCluster):
+class MultiProcessCluster(MeasuredCluster):
     """What `LocalCluster` calls a node is a machine here, and its client port is the public one."""
 
     def __init__(

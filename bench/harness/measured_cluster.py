@@ -4,14 +4,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from bench.harness.cluster_view import leaders_of
-from bench.harness.footprint import Memory, disk_mb, memory_of
+from bench.harness.footprint import MemoryUsage, disk_mb, memory_of
 from bench.harness.local_cluster import LocalCluster
 from bench.harness.servers import children_of
 from bench.load.connector import PLAIN
 from bench.load.frames import OWN_SPACE
 
 if TYPE_CHECKING:
-    from bench.harness.releases import Program
+    from bench.harness.releases import ReleaseCommand
 
 
 class MeasuredCluster(LocalCluster):
@@ -31,7 +31,7 @@ class MeasuredCluster(LocalCluster):
         keep: bool = False,
     ) -> None:
         self._settings = settings
-        self.programs: dict[int, Program] = {}
+        self.programs: dict[int, ReleaseCommand] = {}
         """What these nodes run from their next start on; the others run the present release."""
         self.prefixes: dict[int, tuple[str, ...]] = {}
         """Words before the commands of these nodes."""
@@ -48,7 +48,7 @@ class MeasuredCluster(LocalCluster):
     def data_dir(self, node: int) -> Path:
         return self.directory / f"node-{node}"
 
-    def memory(self, node: int) -> Memory:
+    def memory(self, node: int) -> MemoryUsage:
         return memory_of(self.processes[node].pid)
 
     def engines(self) -> dict[int, float]:

@@ -8,7 +8,7 @@ from typing import TextIO
 _CLEAR_LINE = "\r\x1b[2K"
 
 
-class Progress:
+class ProgressLine:
     """Rewrites one line on `stream`, if that is a terminal."""
 
     def __init__(

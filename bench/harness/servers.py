@@ -34,7 +34,7 @@ class _Process(NamedTuple):
     zombie: bool
 
 
-class Servers:
+class ServerProcesses:
     """Starts and ends server processes; a context manager that leaves nothing behind."""
 
     def __init__(self, name: str, parent_dir: Path | None = None) -> None:

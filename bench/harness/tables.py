@@ -3,18 +3,18 @@
 from collections.abc import Mapping
 from typing import TypeAlias
 
-from bench.harness.progress import Progress
+from bench.harness.progress import ProgressLine
 
 Row: TypeAlias = dict[str, object]
 
 _NAME_WIDTH, _CELL_WIDTH = 24, 7
 
 
-class Tables:
+class TablePrinter:
     """Prints each row when it is known, and keeps it. `steps` is the total of `progress`."""
 
     def __init__(self, steps: int) -> None:
-        self.progress = Progress(steps)
+        self.progress = ProgressLine(steps)
         self.rows: list[Row] = []
         self._table = ""
         self._columns: Mapping[str, str] = {}

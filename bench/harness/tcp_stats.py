@@ -24,7 +24,7 @@ _COUNTS = Struct("=QQ")
 _READ_BYTES = 1 << 20
 
 
-class _Socket(NamedTuple):
+class _SocketStats(NamedTuple):
     local_port: int
     inode: int
     received: int
@@ -68,7 +68,7 @@ def _inodes(pid: int) -> Iterator[int]:
                 yield int(target[len("socket:[") : -1])
 
 
-def _sockets() -> Iterator[_Socket]:
+def _sockets() -> Iterator[_SocketStats]:
     """The IPv4 connections of this machine."""
     body = _REQUEST.pack(socket.AF_INET, socket.IPPROTO_TCP, 1 << (_TCP_INFO - 1), 0, _ALL_STATES)
     header = _MESSAGE.pack(_MESSAGE.size + len(body), _SOCK_DIAG_BY_FAMILY, _REQUEST_DUMP, 1, 0)
@@ -87,7 +87,7 @@ def _sockets() -> Iterator[_Socket]:
                 at += _aligned(length)
 
 
-def _read(message: bytes) -> _Socket:
+def _read(message: bytes) -> _SocketStats:
     local, inode = _SOCKET.unpack_from(message)
     sent = received = 0
     at = _SOCKET.size
@@ -96,7 +96,7 @@ def _read(message: bytes) -> _Socket:
         if kind == _TCP_INFO:
             sent, received = _COUNTS.unpack_from(message, at + _ATTRIBUTE.size + _COUNTS_AT)
         at += _aligned(length)
-    return _Socket(int.from_bytes(local), inode, received, sent)
+    return _SocketStats(int.from_bytes(local), inode, received, sent)
 
 
 def _aligned(length: int) -> int:

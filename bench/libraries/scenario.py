@@ -10,11 +10,11 @@ from typing import NamedTuple
 
 import bench
 from bench.harness.isolated_env import installed, installed_from_npm
-from bench.harness.servers import Servers
+from bench.harness.servers import ServerProcesses
 from bench.harness.tables import Row
 from bench.libraries import celery_program, rq_program
 from bench.libraries.program import ProgramArguments, count_of
-from bench.libraries.systems import System
+from bench.libraries.systems import SentinelServers
 
 NAMES = ("celery", "rq", "bullmq")
 _FROM_PYPI = ("celery==5.7.0", "kombu==5.7.0", "packaging", "redis==8.2.1", "rq==3.1.0")
@@ -25,24 +25,24 @@ _STALLED_SHARE = 10
 _POLL_S = 0.1
 
 
-class Library(NamedTuple):
+class JobLibrary(NamedTuple):
     command: tuple[str, ...]
     takes_one: bool
     """A worker holds a single job, so only one stalls with it."""
 
 
-def library_of(name: str) -> Library:
+def library_of(name: str) -> JobLibrary:
     """Installs it if needed. Raises NotInstalledError."""
     if name == "bullmq":
         modules, script = (
             installed_from_npm(*_FROM_NPM),
             Path(__file__).parent / f"{name}_program.cjs",
         )
-        return Library(("env", f"NODE_PATH={modules}", "node", str(script)), takes_one=False)
+        return JobLibrary(("env", f"NODE_PATH={modules}", "node", str(script)), takes_one=False)
     search = f"PYTHONPATH={installed(*_FROM_PYPI)}:{Path(bench.__file__).parents[1]}"
     module = rq_program if name == "rq" else celery_program
     python = (sys.executable, "-S", "-P", "-m", module.__name__)
-    return Library(("env", search, *python), takes_one=name == "rq")
+    return JobLibrary(("env", search, *python), takes_one=name == "rq")
 
 
 def tally(accepted: list[int], done: list[int]) -> Row:
@@ -60,9 +60,9 @@ class Scenario:
 
     def __init__(
         self,
-        library: Library,
-        system: System,
-        programs: Servers,
+        library: JobLibrary,
+        system: SentinelServers,
+        programs: ServerProcesses,
         patience_s: float,
         tell: Callable[[str], None],
     ) -> None:
@@ -101,8 +101,8 @@ class Scenario:
         self._start("add", ProgramArguments("add", self._system.sentinels, end=jobs, backlog=jobs))
         self._require("add", lambda: self._count("accepted") == jobs)
         self._programs.finish("add")
-        # Its own `Servers` ends it with its children.
-        with Servers("stalling", self._programs.directory) as stalling:
+        # Its own `ServerProcesses` ends it with its children.
+        with ServerProcesses("stalling", self._programs.directory) as stalling:
             (stalling.directory / "taken").symlink_to(self._programs.directory / "taken")
             given = json.dumps(
                 ProgramArguments("stall", self._system.sentinels, end=jobs)._asdict()

@@ -10,7 +10,7 @@ from typing import NamedTuple
 from bench.harness.cluster_view import wait_until_settled
 from bench.harness.local_cluster import free_ports
 from bench.harness.measured_cluster import MeasuredCluster
-from bench.harness.servers import Servers
+from bench.harness.servers import ServerProcesses
 from bench.libraries.program import MASTER
 from bench.peers.redis import start_redis
 from bench.peers.resp import encode
@@ -18,23 +18,23 @@ from bench.peers.resp import encode
 _DOWN_AFTER_MS = 1000
 
 
-class System(NamedTuple):
+class SentinelServers(NamedTuple):
     sentinels: list[int]
     kill_master: Callable[[], None]
 
 
 @contextmanager
-def flo(directory: Path | None, settings: tuple[str, ...]) -> Generator[System]:
+def flo(directory: Path | None, settings: tuple[str, ...]) -> Generator[SentinelServers]:
     with MeasuredCluster(3, 8, directory, settings=settings) as cluster:
         asyncio.run(wait_until_settled(cluster))
         nodes = {port: node for node, port in cluster.client_ports.items()}
-        yield System(list(nodes), lambda: cluster.kill(nodes[_master_port(min(nodes))]))
+        yield SentinelServers(list(nodes), lambda: cluster.kill(nodes[_master_port(min(nodes))]))
 
 
 @contextmanager
-def redis(directory: Path | None) -> Generator[System]:
+def redis(directory: Path | None) -> Generator[SentinelServers]:
     """Three machines, each with a server that syncs every write and a Sentinel."""
-    with Servers("redis", directory) as servers:
+    with ServerProcesses("redis", directory) as servers:
         ports = [start_redis(servers, "server-0", "--repl-diskless-sync", "no")]
         for n in (1, 2):
             ports += [
@@ -59,7 +59,7 @@ def redis(directory: Path | None) -> Generator[System]:
             servers.kill(f"server-{n}")
             servers.kill(f"sentinel-{n}")
 
-        yield System(sentinels, kill_master)
+        yield SentinelServers(sentinels, kill_master)
 
 
 def _master_port(sentinel: int) -> int:

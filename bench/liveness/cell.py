@@ -11,10 +11,16 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TypedDict
 
-from bench.harness.servers import Servers
-from bench.liveness.delays import Conditions, relay, with_slow_syncs
-from bench.liveness.load import Write, all_written_at, writing
-from bench.liveness.systems import Etcd, Flo, Group, Ports, System
+from bench.harness.servers import ServerProcesses
+from bench.liveness.delays import InjectedDelays, relay, with_slow_syncs
+from bench.liveness.load import FinishedWrite, all_written_at, writing
+from bench.liveness.systems import (
+    EtcdAdapter,
+    FloAdapter,
+    NodePorts,
+    RaftGroupStatus,
+    SystemAdapter,
+)
 from cluster.held_ports import HeldPorts
 
 SYSTEMS = ("flo", "etcd")
@@ -27,7 +33,7 @@ _START_S = 2.0
 
 
 @dataclass(frozen=True)
-class Plan:
+class LivenessPlan:
     """What all cells share."""
 
     seconds: float = 30.0
@@ -38,7 +44,7 @@ class Plan:
     logs: Path | None = None
 
 
-class Row(TypedDict):
+class LivenessResult(TypedDict):
     """A figure is None if the cluster did not get so far."""
 
     system: str
@@ -59,18 +65,20 @@ class Row(TypedDict):
     """The share of the machine's CPU time that was used, from the steady window on."""
 
 
-def settling_limit_s(conditions: Conditions) -> float:
+def settling_limit_s(conditions: InjectedDelays) -> float:
     """A new Flo node makes about 70 syncs, one after the other."""
     return 60 + 90 * conditions.sync_ms / 1000
 
 
-async def measure(name: str, conditions: Conditions, plan: Plan, burst: asyncio.Lock) -> Row:
+async def measure(
+    name: str, conditions: InjectedDelays, plan: LivenessPlan, burst: asyncio.Lock
+) -> LivenessResult:
     """Raises RuntimeError if a node ends by itself, or a delay is not in force.
 
     Cells that run together share `burst`. It is held for a start, and for a failover until its
     bound, so that neither takes CPU time from another failover.
     """
-    row = Row(
+    row = LivenessResult(
         system=name,
         round_trip_ms=conditions.round_trip_ms,
         sync_ms=conditions.sync_ms,
@@ -122,7 +130,7 @@ def _cpu_ticks() -> tuple[int, int]:
     return ticks[3] + ticks[4], sum(ticks)
 
 
-def check_delays(name: str, conditions: Conditions, writes: Sequence[Write]) -> None:
+def check_delays(name: str, conditions: InjectedDelays, writes: Sequence[FinishedWrite]) -> None:
     """Raises RuntimeError if a write took less than a round trip and a sync."""
     for write in writes:
         took_ms = 1000 * (write.ended - write.begun)
@@ -134,8 +142,8 @@ def check_delays(name: str, conditions: Conditions, writes: Sequence[Write]) -> 
             )
 
 
-class _Cluster:
-    def __init__(self, system: System, servers: Servers) -> None:
+class _ClusterUnderTest:
+    def __init__(self, system: SystemAdapter, servers: ServerProcesses) -> None:
         self.system = system
         self._servers = servers
 
@@ -194,10 +202,10 @@ class _Cluster:
                 return
             await asyncio.sleep(_POLL_S)
 
-    async def _views(self) -> list[dict[int, Group]]:
+    async def _views(self) -> list[dict[int, RaftGroupStatus]]:
         """By node; empty for one that does not answer."""
 
-        async def view(node: int) -> dict[int, Group]:
+        async def view(node: int) -> dict[int, RaftGroupStatus]:
             with suppress(OSError):
                 async with asyncio.timeout(_LOOK_S):
                     return await self.system.look(node)
@@ -212,16 +220,20 @@ def _label(node: int) -> str:
 
 
 @asynccontextmanager
-async def _running(name: str, conditions: Conditions, plan: Plan) -> AsyncGenerator[_Cluster]:
+async def _running(
+    name: str, conditions: InjectedDelays, plan: LivenessPlan
+) -> AsyncGenerator[_ClusterUnderTest]:
     async with AsyncExitStack() as stack:
-        ports = [Ports(*stack.enter_context(HeldPorts(3)).numbers) for _ in _NODES]
+        ports = [NodePorts(*stack.enter_context(HeldPorts(3)).numbers) for _ in _NODES]
         for each in ports:
             delay_s = conditions.round_trip_ms / 2000
             await stack.enter_async_context(relay(each.relay, each.peer, delay_s))
-        system: System = (
-            Flo(ports, plan.partitions, plan.settings) if name == "flo" else Etcd(ports)
+        system: SystemAdapter = (
+            FloAdapter(ports, plan.partitions, plan.settings)
+            if name == "flo"
+            else EtcdAdapter(ports)
         )
-        servers = Servers(name, plan.directory)
+        servers = ServerProcesses(name, plan.directory)
         # In a thread: it waits for syncs in progress, and other cells use this event loop.
         stack.push_async_callback(asyncio.to_thread, servers.__exit__, None, None, None)
         if plan.logs is not None:
@@ -230,7 +242,7 @@ async def _running(name: str, conditions: Conditions, plan: Plan) -> AsyncGenera
         stack.push_async_callback(system.close)
         for node in _NODES:
             servers.start(_label(node), *with_slow_syncs(conditions.sync_ms, *system.command(node)))
-        yield _Cluster(system, servers)
+        yield _ClusterUnderTest(system, servers)
 
 
 def _copy_logs(source: Path, target: Path, prefix: str) -> None:

@@ -15,7 +15,7 @@ _CHUNK_BYTES = 1 << 16
 _SYNCS = "fsync,fdatasync"
 
 
-class Conditions(NamedTuple):
+class InjectedDelays(NamedTuple):
     round_trip_ms: int
     sync_ms: int
 

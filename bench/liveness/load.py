@@ -7,12 +7,12 @@ from collections.abc import AsyncGenerator, Sequence
 from contextlib import asynccontextmanager
 from typing import NamedTuple
 
-from bench.liveness.systems import System
+from bench.liveness.systems import SystemAdapter
 
 WRITE_LIMIT_S = 10.0
 
 
-class Write(NamedTuple):
+class FinishedWrite(NamedTuple):
     """One that has ended."""
 
     group: int
@@ -23,10 +23,10 @@ class Write(NamedTuple):
 
 @asynccontextmanager
 async def writing(
-    system: System, nodes: Sequence[int], every_s: float
-) -> AsyncGenerator[list[Write]]:
+    system: SystemAdapter, nodes: Sequence[int], every_s: float
+) -> AsyncGenerator[list[FinishedWrite]]:
     """Writes through these nodes in turn during the block. The list grows as writes end."""
-    writes: list[Write] = []
+    writes: list[FinishedWrite] = []
 
     async def write(node: int, group: int) -> None:
         begun = time.monotonic()
@@ -34,9 +34,9 @@ async def writing(
             async with asyncio.timeout(WRITE_LIMIT_S):
                 await system.write(node, group)
         except OSError:
-            writes.append(Write(group, begun, time.monotonic(), is_acknowledged=False))
+            writes.append(FinishedWrite(group, begun, time.monotonic(), is_acknowledged=False))
         else:
-            writes.append(Write(group, begun, time.monotonic(), is_acknowledged=True))
+            writes.append(FinishedWrite(group, begun, time.monotonic(), is_acknowledged=True))
 
     async def pace() -> None:
         async with asyncio.TaskGroup() as tasks:
@@ -55,7 +55,7 @@ async def writing(
             pacing.result()
 
 
-def all_written_at(writes: Sequence[Write], groups: int) -> float | None:
+def all_written_at(writes: Sequence[FinishedWrite], groups: int) -> float | None:
     """When the last group acknowledged its first write; None if one has not."""
     first: dict[int, float] = {}
     for write in writes:

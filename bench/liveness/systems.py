@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from contextlib import closing, suppress
 from typing import NamedTuple, Protocol, cast
 
-from bench.harness.cluster_view import Replica
+from bench.harness.cluster_view import ReplicaStatus
 from bench.installation import NODE_PYTHON
 from cluster.held_ports import HOST
 from flo.wire.connection import ClientConnection
@@ -31,7 +31,7 @@ _CONTEXT = CallContext(deadline_ms=10_000)
 _CHUNK_BYTES = 1 << 16
 
 
-class Ports(NamedTuple):
+class NodePorts(NamedTuple):
     """Of one node."""
 
     client: int
@@ -40,7 +40,7 @@ class Ports(NamedTuple):
     """The other nodes know only this one, which leads to `peer`."""
 
 
-class Group(NamedTuple):
+class RaftGroupStatus(NamedTuple):
     """A Raft group as one node sees it."""
 
     term: int
@@ -49,7 +49,7 @@ class Group(NamedTuple):
     """Whether this node, if it leads, has no reason to hand over."""
 
 
-class System(Protocol):
+class SystemAdapter(Protocol):
     """Nodes are numbered from 0. Requests raise OSError if they fail or are refused."""
 
     @property
@@ -59,15 +59,17 @@ class System(Protocol):
         """Its data goes below the current directory."""
         ...
 
-    async def look(self, node: int) -> dict[int, Group]: ...
+    async def look(self, node: int) -> dict[int, RaftGroupStatus]: ...
 
     async def write(self, node: int, group: int) -> None: ...
 
     async def close(self) -> None: ...
 
 
-class Flo:
-    def __init__(self, ports: Sequence[Ports], partitions: int, settings: Sequence[str]) -> None:
+class FloAdapter:
+    def __init__(
+        self, ports: Sequence[NodePorts], partitions: int, settings: Sequence[str]
+    ) -> None:
         self.groups = partitions
         self._ports, self._settings = ports, settings
         self._keys = [_key_in(partition, partitions) for partition in range(partitions)]
@@ -83,11 +85,11 @@ class Flo:
             *("--cluster", members, "--partitions", str(self.groups)),
         ]
 
-    async def look(self, node: int) -> dict[int, Group]:
+    async def look(self, node: int) -> dict[int, RaftGroupStatus]:
         status = cast(ClusterStatus, await self._connections[node].ask(ClusterStatusRequest()))
-        rows = cast(list[Replica], json.loads(status.document)["partitions"])
+        rows = cast(list[ReplicaStatus], json.loads(status.document)["partitions"])
         return {
-            row["partition"]: Group(
+            row["partition"]: RaftGroupStatus(
                 row["term"], row["role"] == "leader", row["replicas"][0] == node + 1
             )
             for row in rows
@@ -152,12 +154,12 @@ class _FloConnection:
             answered.set_result(result)
 
 
-class Etcd:
+class EtcdAdapter:
     """Is asked through its JSON gateway."""
 
     groups = 1
 
-    def __init__(self, ports: Sequence[Ports]) -> None:
+    def __init__(self, ports: Sequence[NodePorts]) -> None:
         self._ports = ports
 
     def command(self, node: int) -> list[str]:
@@ -172,10 +174,10 @@ class Etcd:
             *("--initial-cluster", ",".join(members)),
         ]
 
-    async def look(self, node: int) -> dict[int, Group]:
+    async def look(self, node: int) -> dict[int, RaftGroupStatus]:
         status = json.loads(await self._post(node, "maintenance/status", {}))
         leads = status.get("leader") == status["header"]["member_id"]
-        return {0: Group(int(status["raftTerm"]), leads, stays=True)}
+        return {0: RaftGroupStatus(int(status["raftTerm"]), leads, stays=True)}
 
     async def write(self, node: int, group: int) -> None:
         fields = {"key": b"key-%d" % group, "value": _VALUE}

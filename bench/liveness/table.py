@@ -5,8 +5,14 @@ import sys
 from collections.abc import Sequence
 from itertools import product
 
-from bench.liveness.cell import FAILOVER_LIMIT_S, Plan, Row, measure, settling_limit_s
-from bench.liveness.delays import Conditions
+from bench.liveness.cell import (
+    FAILOVER_LIMIT_S,
+    LivenessPlan,
+    LivenessResult,
+    measure,
+    settling_limit_s,
+)
+from bench.liveness.delays import InjectedDelays
 
 _BUSY = 0.85
 _TITLES = {"flo": "Flo", "etcd": "etcd"}
@@ -14,15 +20,15 @@ _FIGURES = ("write, ms", "failed writes", "elections", "failover, s")
 
 
 async def run_cells(
-    systems: Sequence[str], cells: Sequence[Conditions], plan: Plan, jobs: int
-) -> list[Row]:
+    systems: Sequence[str], cells: Sequence[InjectedDelays], plan: LivenessPlan, jobs: int
+) -> list[LivenessResult]:
     """Reports each start and result on stderr. Raises as `measure` does."""
     # The slowest first, so that none runs alone at the end.
     waiting = sorted(product(cells, systems), key=lambda each: -each[0].sync_ms)
-    rows: list[Row] = []
+    rows: list[LivenessResult] = []
     places, burst = asyncio.Semaphore(jobs), asyncio.Lock()
 
-    async def run(conditions: Conditions, system: str) -> None:
+    async def run(conditions: InjectedDelays, system: str) -> None:
         async with places:
             print(f"starting {system}, {conditions}", file=sys.stderr, flush=True)
             row = await measure(system, conditions, plan, burst)
@@ -40,12 +46,12 @@ async def run_cells(
     return sorted(rows, key=lambda row: (_conditions(row), systems.index(row["system"])))
 
 
-def markdown(rows: Sequence[Row]) -> str:
+def markdown(rows: Sequence[LivenessResult]) -> str:
     """A line for each cell, with the systems side by side."""
     systems = list(dict.fromkeys(row["system"] for row in rows))
     titles = ["round trip, ms", "sync, ms", "bound, s"]
     titles += [f"{_TITLES[system]}: {figure}" for system in systems for figure in _FIGURES]
-    lines: dict[Conditions, list[str]] = {}
+    lines: dict[InjectedDelays, list[str]] = {}
     for row in rows:
         first = [str(row["round_trip_ms"]), f"{row['sync_ms']:,}", f"{row['bound_s']:.2f}"]
         lines.setdefault(_conditions(row), first).extend(_figures(row))
@@ -53,7 +59,7 @@ def markdown(rows: Sequence[Row]) -> str:
     return "\n".join([head, "|" + "---|" * len(titles), *body])
 
 
-def verdicts(rows: Sequence[Row]) -> list[str]:
+def verdicts(rows: Sequence[LivenessResult]) -> list[str]:
     """A sentence for each system, and a warning if the machine was too busy."""
     found: list[str] = []
     for system in dict.fromkeys(row["system"] for row in rows):
@@ -72,15 +78,15 @@ def verdicts(rows: Sequence[Row]) -> list[str]:
     return found
 
 
-def _conditions(row: Row) -> Conditions:
-    return Conditions(row["round_trip_ms"], row["sync_ms"])
+def _conditions(row: LivenessResult) -> InjectedDelays:
+    return InjectedDelays(row["round_trip_ms"], row["sync_ms"])
 
 
-def _is_in_time(row: Row) -> bool:
+def _is_in_time(row: LivenessResult) -> bool:
     return row["failover_s"] is not None and row["failover_s"] <= row["bound_s"]
 
 
-def _figures(row: Row) -> list[str]:
+def _figures(row: LivenessResult) -> list[str]:
     """Misses are bold."""
     if row["settled_s"] is None:
         return ["-", "-", f"**not settled in {settling_limit_s(_conditions(row)):.0f} s**", "-"]

@@ -24,7 +24,7 @@ _BYTES_PER_READ = 256 << 10
 _PATIENT_MS = 60_000
 
 
-class Failure(NamedTuple):
+class FailedCall(NamedTuple):
     """A call that raised an error."""
 
     due: float
@@ -46,7 +46,7 @@ class AuditedLoad:
         """Both of the calls that succeeded, in the order of their responses."""
         self.written = [array("d") for _ in range(partitions)]
         """When puts were acknowledged, by partition."""
-        self.failures: list[Failure] = []
+        self.failures: list[FailedCall] = []
         self.wrong_reads = 0
         """Gets that did not return what an acknowledged put had written."""
         self.late_s = 0.0
@@ -105,7 +105,7 @@ class AuditedLoad:
         try:
             await work
         except FloError as error:
-            self.failures.append(Failure(due, f"{type(error).__name__}: {error}"))
+            self.failures.append(FailedCall(due, f"{type(error).__name__}: {error}"))
         else:
             self.due.append(due)
             self.answered.append(time.perf_counter())

@@ -16,15 +16,15 @@ from typing import TYPE_CHECKING, cast
 
 from bench.load.connector import PLAIN, ConnectOptions
 from bench.load.frames import Workload
-from bench.load.window import Sample, Window, measure
+from bench.load.window import Window, WindowResult, measure
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
 
 __all__ = [
     "LoadConnection",
-    "Sample",
     "Window",
+    "WindowResult",
     "Workload",
     "close_load",
     "connect_load",
@@ -59,7 +59,7 @@ def split_answers(data: bytes) -> tuple[list[bool], bytes]:
 class LoadConnection(asyncio.Protocol):
     """A connection with a fixed number of outstanding requests, until there are no more."""
 
-    def __init__(self, frames: "Iterator[bytes]", sample: Sample) -> None:
+    def __init__(self, frames: "Iterator[bytes]", sample: WindowResult) -> None:
         self._frames = frames
         self._sample = sample
         self._sent: deque[float] = deque()
@@ -108,14 +108,14 @@ async def run_load(
     window: Window,
     cpu_seconds: "Callable[[], float]",
     entrance: ConnectOptions = PLAIN,
-) -> Sample:
+) -> WindowResult:
     """Keeps `outstanding` requests running during the window.
 
     `cpu_seconds` tells the CPU time of the servers so far. `leaders` maps partitions to the node to
     send to; without it every node gets any key. ConnectionError when a node closes its connection.
     """
     rng = Random(outstanding)
-    sample = Sample()
+    sample = WindowResult()
     connections: list[tuple[LoadConnection, int]] = []
     try:
         for node, share in shares(workload, list(addresses), leaders, outstanding).items():
@@ -151,7 +151,7 @@ async def preload(
 
     All partitions are loaded at the same time. RuntimeError when a request fails.
     """
-    sample = Sample()
+    sample = WindowResult()
     total = 0
     connections: list[LoadConnection] = []
     longest = max(len(frame) for frames in workload.frames.values() for frame in frames)
@@ -177,7 +177,7 @@ async def preload(
 async def connect_load(
     address: tuple[str, int],
     frames: "Iterator[bytes]",
-    sample: Sample,
+    sample: WindowResult,
     entrance: ConnectOptions = PLAIN,
 ) -> LoadConnection:
     """A connection that sends nothing before its `start`."""

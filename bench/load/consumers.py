@@ -8,7 +8,7 @@ from collections.abc import Callable
 from struct import Struct
 from typing import NamedTuple
 
-from bench.load.window import Sample
+from bench.load.window import WindowResult
 from flo.wire.connection import encode_request
 from flo.wire.crc import crc32
 from flo.wire.frames import CRC_AT, CRC_END
@@ -84,7 +84,7 @@ class ConsumerLoop:
     acknowledges with the next one."""
 
     def __init__(
-        self, number: int, taking: ConsumeOperation, name: bytes, size: int, sample: Sample
+        self, number: int, taking: ConsumeOperation, name: bytes, size: int, sample: WindowResult
     ) -> None:
         self.number = number
         self._taking = taking

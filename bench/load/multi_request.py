@@ -16,7 +16,7 @@ from bench.load.connector import PLAIN, ConnectOptions
 from bench.load.consumers import ConsumeOperation, ConsumerLoop, batch_sizes
 from bench.load.consumers import RanDryError as RanDryError
 from bench.load.frames import OWN_SPACE, DataLocation, fresh_names
-from bench.load.window import Sample, Window, measure
+from bench.load.window import Window, WindowResult, measure
 from flo.wire.connection import ClientConnection
 from flo.wire.frames import HEADER_BYTES
 from flo.wire.messages.core import Body, Result
@@ -34,7 +34,7 @@ _answer_header = Struct("<4xIQ5xB").unpack_from
 """Length, request id and status."""
 
 
-class Operation(NamedTuple):
+class MultiRequestOp(NamedTuple):
     """One kind of operation."""
 
     begin: Callable[[bytes, bytes], Iterator[Dialogue]] | ConsumeOperation
@@ -136,7 +136,7 @@ class ConsumerConnection(MultiplexedConnection):
 class OperationLoop:
     """Runs one operation after the other, and sends nothing after the last."""
 
-    def __init__(self, dialogues: Iterator[Dialogue], sample: Sample) -> None:
+    def __init__(self, dialogues: Iterator[Dialogue], sample: WindowResult) -> None:
         self.ended = False
         self._dialogues = dialogues
         self._sample = sample
@@ -196,13 +196,13 @@ class TargetCluster(NamedTuple):
 
 async def run_dialogues(
     stage: TargetCluster,
-    operation: Operation,
+    operation: MultiRequestOp,
     *,
     outstanding: int,
     stock: int,
     window: Window,
     cpu_seconds: Callable[[], float],
-) -> Sample:
+) -> WindowResult:
     """Keeps `outstanding` operations running during the window.
 
     If operations take data, `stock` payloads are added first. Raises RanDryError if these run out.
@@ -214,7 +214,7 @@ async def run_dialogues(
         names, sizes = names[:1], batch_sizes(outstanding)
     if operation.fill is not None:
         await _fill(stage, operation, names, stock)
-    sample = Sample()
+    sample = WindowResult()
     slots: list[OperationLoop] = []
     async with connected(
         stage, ConsumerConnection if isinstance(begin, ConsumeOperation) else MultiplexedConnection
@@ -242,7 +242,9 @@ async def run_dialogues(
         return measured
 
 
-async def _fill(stage: TargetCluster, operation: Operation, names: list[bytes], stock: int) -> None:
+async def _fill(
+    stage: TargetCluster, operation: MultiRequestOp, names: list[bytes], stock: int
+) -> None:
     """Retries refused batches: large ones can fill a log faster than it is compacted."""
     count = min(_STOCK_BATCH, _STOCK_BATCH_BYTES // max(1, len(stage.payload)))
     missing = -(-stock // count)
@@ -258,7 +260,7 @@ async def _fill(stage: TargetCluster, operation: Operation, names: list[bytes], 
 async def _put(
     stage: TargetCluster,
     talks: dict[int, MultiplexedConnection],
-    operation: Operation,
+    operation: MultiRequestOp,
     names: list[bytes],
     *,
     batches: int,
@@ -272,7 +274,7 @@ async def _put(
         yield (fill(name, stage.payload, count),)
 
     at_once = _STOCK_BYTES // (len(names) * count * max(1, len(stage.payload)))
-    sample = Sample()
+    sample = WindowResult()
     slots: list[OperationLoop] = []
     for name in names:
         dialogues = iter([one(name) for _ in range(-(-batches // len(names)))])
@@ -286,7 +288,7 @@ async def _put(
 
 async def converse(stage: TargetCluster, name: bytes, dialogue: Dialogue) -> None:
     """Runs one dialogue at the leader of a name. RuntimeError if a request is refused."""
-    sample = Sample()
+    sample = WindowResult()
     slot = OperationLoop(iter([dialogue]), sample)
     async with connected(stage) as talks:
         talks[_leader(stage, name)].begin(slot)

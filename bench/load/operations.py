@@ -10,7 +10,7 @@ from typing import cast
 
 from bench.load.consumers import ConsumeOperation, message_ids, record_ids
 from bench.load.frames import NAMESPACE
-from bench.load.multi_request import Dialogue, Operation, RanDryError
+from bench.load.multi_request import Dialogue, MultiRequestOp, RanDryError
 from flo.wire.messages.core import Body, KvPut, Result
 from flo.wire.messages.group import GroupAck, GroupRead
 from flo.wire.messages.kv import TxnBegin, TxnBegun, TxnCommit
@@ -87,7 +87,7 @@ def _records(namespace: bytes, name: bytes, payload: bytes, count: int) -> Body:
     return StreamAppend(namespace, name, (StreamItem(payload),) * count)
 
 
-def operations_in(namespace: bytes) -> dict[str, Operation]:
+def operations_in(namespace: bytes) -> dict[str, MultiRequestOp]:
     """See `OPERATIONS`."""
     of_queue = ConsumeOperation(partial(_dequeue, namespace), partial(_ack, namespace), message_ids)
     of_group = ConsumeOperation(
@@ -95,15 +95,15 @@ def operations_in(namespace: bytes) -> dict[str, Operation]:
     )
     messages, records = partial(_messages, namespace), partial(_records, namespace)
     return {
-        "dequeue": Operation(of_queue, messages),
-        "dequeue10": Operation(of_queue, messages, 10),
-        "consume": Operation(of_queue._replace(is_together=True), messages),
-        "prefetch": Operation(of_queue._replace(is_together=True, in_batches=True), messages),
-        "group": Operation(of_group, records),
-        "group10": Operation(of_group, records, 10),
-        "follow": Operation(of_group._replace(is_together=True), records),
-        "pull": Operation(of_group._replace(in_batches=True), records),
-        "txn3": Operation(_again(partial(_transaction, Random(1), namespace))),
+        "dequeue": MultiRequestOp(of_queue, messages),
+        "dequeue10": MultiRequestOp(of_queue, messages, 10),
+        "consume": MultiRequestOp(of_queue._replace(is_together=True), messages),
+        "prefetch": MultiRequestOp(of_queue._replace(is_together=True, in_batches=True), messages),
+        "group": MultiRequestOp(of_group, records),
+        "group10": MultiRequestOp(of_group, records, 10),
+        "follow": MultiRequestOp(of_group._replace(is_together=True), records),
+        "pull": MultiRequestOp(of_group._replace(in_batches=True), records),
+        "txn3": MultiRequestOp(_again(partial(_transaction, Random(1), namespace))),
     }
 
 

@@ -15,13 +15,13 @@ from random import Random
 from types import TracebackType
 from typing import cast
 
-from bench.load.closed_loop import Sample, Workload, split_answers
+from bench.load.closed_loop import WindowResult, Workload, split_answers
 
 _TICK_S = 0.005
 """Requests that are due in the same tick count as due at the same time."""
 
 
-class Record:
+class RequestOutcomes:
     """The outcomes of one operation's requests."""
 
     def __init__(self) -> None:
@@ -30,20 +30,20 @@ class Record:
         self.failed = array("d")
         """Due times of refused requests."""
 
-    def between(self, begun: float, ended: float) -> Sample:
+    def between(self, begun: float, ended: float) -> WindowResult:
         latencies = [
             waited
             for due, waited in zip(self.due, self.waited, strict=True)
             if begun <= due < ended
         ]
         errors = sum(begun <= due < ended for due in self.failed)
-        return Sample(ended - begun, 0.0, latencies, errors)
+        return WindowResult(ended - begun, 0.0, latencies, errors)
 
 
 class _Connection(asyncio.Protocol):
     """A connection to one node, for one operation on keys of one partition."""
 
-    def __init__(self, frames: list[bytes], record: Record) -> None:
+    def __init__(self, frames: list[bytes], record: RequestOutcomes) -> None:
         self._frames = frames
         self._record = record
         self._unanswered: deque[float] = deque()
@@ -99,7 +99,7 @@ class PacedLoad:
         self._addresses = addresses
         self._workloads = workloads
         self._per_tick = rate * _TICK_S / len(workloads)
-        self._records = {operation: Record() for operation in workloads}
+        self._records = {operation: RequestOutcomes() for operation in workloads}
         self._connections: dict[str, list[_Connection]] = {}
         self._rng = Random(1)
         self._running: asyncio.Task[None]
@@ -130,14 +130,14 @@ class PacedLoad:
             connection.close()
         await asyncio.gather(*(connection.lost for connection in connections))
 
-    def between(self, begun: float, ended: float) -> dict[str, Sample]:
+    def between(self, begun: float, ended: float) -> dict[str, WindowResult]:
         """The outcomes of the requests that were due in this period, by operation; call it after
         closing."""
         return {
             operation: record.between(begun, ended) for operation, record in self._records.items()
         }
 
-    async def answered(self, operation: str) -> Record:
+    async def answered(self, operation: str) -> RequestOutcomes:
         """Its outcomes, once all that was due until now has a response. The load continues
         meanwhile.
 

@@ -4,7 +4,7 @@ import statistics
 from collections.abc import Callable, Sequence
 from typing import Literal, NotRequired, TypedDict
 
-from bench.load.window import Sample
+from bench.load.window import WindowResult
 
 VALUE_BYTES = 128
 """Default size of values and payloads."""
@@ -13,7 +13,7 @@ Clients = Literal["leaders", "spread", "follower"]
 """Whether requests go to the leader of their partition, to all nodes equally, or to a follower."""
 
 
-class Ratio(TypedDict):
+class PeerRatio(TypedDict):
     """One of our figures divided by that of another system."""
 
     median: float
@@ -28,10 +28,10 @@ class PairedRatios(TypedDict):
 
     ours: str
     """The system whose figures are divided."""
-    ops_s: Ratio | None
-    p50_ms: Ratio | None
-    p99_ms: Ratio | None
-    server_cpu: Ratio | None
+    ops_s: PeerRatio | None
+    p50_ms: PeerRatio | None
+    p99_ms: PeerRatio | None
+    server_cpu: PeerRatio | None
     """For each operation."""
     rounds: int
     """How many turns of each system count."""
@@ -41,7 +41,7 @@ class PairedRatios(TypedDict):
     """Rounds with stolen CPU that count, as no retry was left."""
 
 
-class Row(TypedDict):
+class ResultRow(TypedDict):
     """Medians over the repetitions, for successful operations."""
 
     system: str
@@ -80,13 +80,13 @@ def row(
     operation: str,
     clients: Clients,
     outstanding: int,
-    samples: Sequence[Sample],
+    samples: Sequence[WindowResult],
     *,
     value_bytes: int = VALUE_BYTES,
-) -> Row:
+) -> ResultRow:
     """The row of these repetitions; costs are 0 if nothing succeeded."""
 
-    def median(value: Callable[[Sample], float]) -> float:
+    def median(value: Callable[[WindowResult], float]) -> float:
         return statistics.median(map(value, samples))
 
     return {
@@ -120,7 +120,7 @@ def title() -> str:
     )
 
 
-def line(row: Row, *, has_server: bool = True) -> str:
+def line(row: ResultRow, *, has_server: bool = True) -> str:
     """The line of a table below `title`. `has_server`: whether the servers' CPU time is known."""
     server = f"{row['server_cpu_s_per_kop']:.3f}" if has_server else "-"
     units = f"{row['server_units_per_kop']:.2f}" if has_server else "-"
@@ -134,9 +134,9 @@ def line(row: Row, *, has_server: bool = True) -> str:
     )
 
 
-def _units_per_kop(sample: Sample) -> float:
+def _units_per_kop(sample: WindowResult) -> float:
     return _per_kop(sample, sample.server_cpu_s / sample.unit_s) if sample.unit_s else 0.0
 
 
-def _per_kop(sample: Sample, cpu_s: float) -> float:
+def _per_kop(sample: WindowResult, cpu_s: float) -> float:
     return 1000 * cpu_s / len(sample.latencies) if sample.latencies else 0.0

@@ -15,7 +15,7 @@ _SHORTEST_LOOK_S = 0.001
 
 
 @dataclass
-class Sample:
+class WindowResult:
     """The results of one window; latencies are in seconds, for successful operations."""
 
     seconds: float = 0.0
@@ -50,9 +50,9 @@ class Window:
     seconds: float = 4.0
     warmup_s: float = 1.0
     count: int | None = None
-    hand_over: Callable[[Sample, Callable[[float], Awaitable[None]]], Awaitable[Sample]] | None = (
-        None
-    )
+    hand_over: (
+        Callable[[WindowResult, Callable[[float], Awaitable[None]]], Awaitable[WindowResult]] | None
+    ) = None
     """Measures in place of `measure`, with its `sample` and `pause`."""
 
     def left_s(self, elapsed_s: float, answered: int) -> float:
@@ -66,7 +66,7 @@ class Window:
         return max(_SHORTEST_LOOK_S, left)
 
 
-class _Cpu(NamedTuple):
+class _CpuTimes(NamedTuple):
     """CPU seconds so far."""
 
     servers: float
@@ -75,13 +75,13 @@ class _Cpu(NamedTuple):
 
 
 async def measure(
-    sample: Sample,
+    sample: WindowResult,
     window: Window,
     cpu_seconds: Callable[[], float],
     pause: Callable[[float], Awaitable[None]],
     *,
     clock: Callable[[], float] = time.perf_counter,
-) -> Sample:
+) -> WindowResult:
     """Waits for the warm-up and the window, while a load records its results in `sample`.
 
     Returns the results of the window. `cpu_seconds` returns the CPU time of the servers so far;
@@ -105,7 +105,7 @@ async def measure(
         await pause(min(left, len(by_second) + 1 - elapsed))
     after = _cpu(cpu_seconds)
     servers, own = after.servers - before.servers, after.own - before.own
-    return Sample(
+    return WindowResult(
         elapsed,
         servers,
         sample.latencies[:succeeded],
@@ -122,5 +122,5 @@ def machine_cpu_seconds() -> float:
     return sum(int(columns[number]) for number in _BUSY_COLUMNS) / _CLOCK_TICKS
 
 
-def _cpu(cpu_seconds: Callable[[], float]) -> _Cpu:
-    return _Cpu(cpu_seconds(), time.process_time(), machine_cpu_seconds())
+def _cpu(cpu_seconds: Callable[[], float]) -> _CpuTimes:
+    return _CpuTimes(cpu_seconds(), time.process_time(), machine_cpu_seconds())

@@ -11,7 +11,7 @@ from bench.load.frames import DataLocation, RequestParameters, StreamIds, Worklo
 from bench.load.multi_request import Dialogue, RanDryError, TargetCluster, converse, run_dialogues
 from bench.load.operations import operations_in
 from bench.load.rows import Clients
-from bench.load.window import Sample, Window
+from bench.load.window import Window, WindowResult
 from flo.wire.messages.stream import Appended, StreamAppend, StreamId, StreamItem
 
 WORKLOADS = {
@@ -68,7 +68,7 @@ class MeasurableCluster(Protocol):
     def cpu_seconds(self) -> float: ...
 
 
-class Target(NamedTuple):
+class WorkloadSpec(NamedTuple):
     """What is measured in one row."""
 
     operation: str
@@ -134,7 +134,7 @@ class WorkloadRunner:
         self._made: dict[str, Workload] = {}
         self._has_keys = False
 
-    async def sample(self, target: Target, window: Window) -> Sample:
+    async def sample(self, target: WorkloadSpec, window: Window) -> WindowResult:
         """One warm-up and one measured window. Raises RanDryError, ConnectionError."""
         if target.operation in self._operations:
             for _ in range(self._tries - 1):
@@ -161,7 +161,7 @@ class WorkloadRunner:
             cluster.addresses, leaders, self._value, spread, cluster.space, cluster.entrance
         )
 
-    async def sample_from(self, target: Target, window: Window, stock: int) -> Sample:
+    async def sample_from(self, target: WorkloadSpec, window: Window, stock: int) -> WindowResult:
         """As `sample`, for an operation of several requests, with data for so many of them."""
         operation = self._operations[target.operation]
         return await run_dialogues(

@@ -22,7 +22,7 @@ from flo.wire.messages.run import (
     RunGet,
     RunSend,
     RunStart,
-    RunTake,
+    RunTaskPoll,
     ServedFunction,
 )
 from flo.wire.messages.stream import StreamAppend, StreamItem, StreamRead
@@ -37,7 +37,7 @@ _RETRIES, _RETRY_S = 20, 1.0
 _SPACE = b"default"
 
 
-class Load(NamedTuple):
+class LargeRequestLoad(NamedTuple):
     name: str
     call: Callable[[int, int], str]
     """Takes a node's port and the client's number."""
@@ -45,15 +45,17 @@ class Load(NamedTuple):
     """If not 0, it is not measured: so many calls are made one after another."""
 
 
-def _redis(name: str, commands: bytes, preparations: int = 0, pause_s: float = 0.0) -> Load:
-    return Load(
+def _redis(
+    name: str, commands: bytes, preparations: int = 0, pause_s: float = 0.0
+) -> LargeRequestLoad:
+    return LargeRequestLoad(
         name, lambda port, n: resp(port, n % DATABASE_COUNT, commands, pause_s), preparations
     )
 
 
-def _native(name: str, body_of: Callable[[int], Body], times: int = 1) -> Load:
+def _native(name: str, body_of: Callable[[int], Body], times: int = 1) -> LargeRequestLoad:
     """Each client makes its request so many `times`, until one fails."""
-    return Load(name, lambda port, n: _in_order(port, [body_of(n)] * times))
+    return LargeRequestLoad(name, lambda port, n: _in_order(port, [body_of(n)] * times))
 
 
 def _in_order(port: int, bodies: list[Body]) -> str:
@@ -68,21 +70,25 @@ def _in_order(port: int, bodies: list[Body]) -> str:
     return ""
 
 
-def _keys() -> Iterator[Load]:
+def _keys() -> Iterator[LargeRequestLoad]:
     value, keys = b"v" * _MIB, [b"k%d" % number for number in range(8)]
     puts = [frame(KvPut(b"default", key, value)) for key in keys]
     mget = frame(KvMget(b"default", tuple(keys)))
     names = json.dumps({"keys": [key.decode() for key in keys]}).encode()
-    yield Load("values", lambda port, n: flo(port, puts[n]), len(puts))
-    yield Load("Flo put, 1 MiB", lambda port, n: flo(port, puts[n % 8]))
-    yield Load("Flo mget, 8 MiB", lambda port, _: flo(port, mget))
-    yield Load("WebSocket put, 1 MiB", lambda port, n: websocket(port, puts[n % 8]))
-    yield Load("WebSocket mget, 8 MiB", lambda port, _: websocket(port, mget))
-    yield Load("HTTP put, 1 MiB", lambda port, n: http(port, "PUT", f"/v1/kv/k{n % 8}", value))
-    yield Load("HTTP mget, 8 MiB", lambda port, _: http(port, "POST", "/v1/mget", names))
+    yield LargeRequestLoad("values", lambda port, n: flo(port, puts[n]), len(puts))
+    yield LargeRequestLoad("Flo put, 1 MiB", lambda port, n: flo(port, puts[n % 8]))
+    yield LargeRequestLoad("Flo mget, 8 MiB", lambda port, _: flo(port, mget))
+    yield LargeRequestLoad("WebSocket put, 1 MiB", lambda port, n: websocket(port, puts[n % 8]))
+    yield LargeRequestLoad("WebSocket mget, 8 MiB", lambda port, _: websocket(port, mget))
+    yield LargeRequestLoad(
+        "HTTP put, 1 MiB", lambda port, n: http(port, "PUT", f"/v1/kv/k{n % 8}", value)
+    )
+    yield LargeRequestLoad(
+        "HTTP mget, 8 MiB", lambda port, _: http(port, "POST", "/v1/mget", names)
+    )
 
 
-def _queues() -> Iterator[Load]:
+def _queues() -> Iterator[LargeRequestLoad]:
     value, items = b"v" * _MIB, (QueueItem(b"v" * 1024),) * 1000
     yield _native("enqueue, 8 of 1 MiB", lambda n: QueueEnqueue(_SPACE, b"q%d" % n, value), 8)
     yield _native("enqueue_batch, 1,000", lambda n: QueueEnqueueBatch(_SPACE, b"q%d" % n, items))
@@ -90,7 +96,7 @@ def _queues() -> Iterator[Load]:
     yield _native("dequeue, 100", lambda n: QueueDequeue(_SPACE, b"q%d" % n, 100))
 
 
-def _streams() -> Iterator[Load]:
+def _streams() -> Iterator[LargeRequestLoad]:
     one, many = (StreamItem(b"v" * _MIB),), (StreamItem(b"v" * 1024),) * 1000
     names = [b"s%d" % number for number in range(4)]
     yield _native("append, 1 MiB", lambda n: StreamAppend(_SPACE, names[n % 4], one))
@@ -103,7 +109,7 @@ def _streams() -> Iterator[Load]:
     yield _redis("XRANGE, 16 MiB each", command(b"XRANGE", b"x", b"-", b"+", b"COUNT", b"7"))
 
 
-def _runs() -> Iterator[Load]:
+def _runs() -> Iterator[LargeRequestLoad]:
     """Each client has a function and a run in the slot of its number."""
     value = b'"%b"' % (b"v" * (_MIB - 2))
 
@@ -114,22 +120,24 @@ def _runs() -> Iterator[Load]:
         define = FunctionDefine(_SPACE, n, b"f%d" % n)
         return _in_order(port, [define, RunStart(_SPACE, run(n), define.function, value)])
 
-    yield Load("run start, 1 MiB", start)
+    yield LargeRequestLoad("run start, 1 MiB", start)
     yield _native(
-        "run take, 1 MiB", lambda n: RunTake(_SPACE, n, (ServedFunction(b"f%d" % n),), b"w")
+        "run take, 1 MiB", lambda n: RunTaskPoll(_SPACE, n, (ServedFunction(b"f%d" % n),), b"w")
     )
     yield _native("run send, 14 of 1 MiB", lambda n: RunSend(_SPACE, run(n), b"m", value), 14)
     yield _native("run get, 1 MiB", lambda n: RunGet(_SPACE, run(n), 0, whole=True))
 
 
-def _pubsub() -> Iterator[Load]:
+def _pubsub() -> Iterator[LargeRequestLoad]:
     publish = command(b"PUBLISH", b"channel", b"v" * LARGE_VALUE_BYTES_MAX)
     channels = [b"%032d" % number for number in range(100_000)]
-    yield Load("PUBLISH, 16 MiB", lambda port, _: subscribe_and_publish(port, publish, _PAUSE_S))
+    yield LargeRequestLoad(
+        "PUBLISH, 16 MiB", lambda port, _: subscribe_and_publish(port, publish, _PAUSE_S)
+    )
     yield _redis("SUBSCRIBE, 100,000", command(b"SUBSCRIBE", *channels))
 
 
-def _ironflow() -> Iterator[Load]:
+def _ironflow() -> Iterator[LargeRequestLoad]:
     def post(rpc: str, document: object) -> Callable[[int, int], str]:
         body, path = json.dumps(document).encode(), f"/ironflow.v1.{rpc}"
         return lambda port, _: http(port + IRONFLOW_PORT_DISTANCE, "POST", path, body)
@@ -137,28 +145,32 @@ def _ironflow() -> Iterator[Load]:
     data, entity = {"text": "v" * 500_000}, {"entityId": "one", "entityType": "bench"}
     events = {"events": [{"event": "large", "data": data}] * 16}
     append = {**entity, "eventName": "large", "data": data, "expectedVersion": -1}
-    yield Load("an entity", post("EntityStreamService/AppendEvent", append), 64)
-    yield Load("Ironflow batch, 8 MiB", post("IronflowService/TriggerBatch", events))
+    yield LargeRequestLoad("an entity", post("EntityStreamService/AppendEvent", append), 64)
+    yield LargeRequestLoad("Ironflow batch, 8 MiB", post("IronflowService/TriggerBatch", events))
     dense = {"events": [{"event": "dense", "data": {"rows": [{}] * 125_000}}] * 16}
-    yield Load("Ironflow batch, 2,000,000 values", post("IronflowService/TriggerBatch", dense))
-    yield Load("Ironflow read, 32 MiB", post("EntityStreamService/ReadStream", entity))
+    yield LargeRequestLoad(
+        "Ironflow batch, 2,000,000 values", post("IronflowService/TriggerBatch", dense)
+    )
+    yield LargeRequestLoad("Ironflow read, 32 MiB", post("EntityStreamService/ReadStream", entity))
 
 
-def _strings() -> Iterator[Load]:
+def _strings() -> Iterator[LargeRequestLoad]:
     value, keys = b"v" * LARGE_VALUE_BYTES_MAX, [b"s%d" % number for number in range(7)]
     get, mget = frame(KvGet(b"default", keys[0])), command(b"MGET", *keys)
-    yield Load("strings", lambda port, n: resp(port, SPREAD, command(b"SET", keys[n], value)), 7)
+    yield LargeRequestLoad(
+        "strings", lambda port, n: resp(port, SPREAD, command(b"SET", keys[n], value)), 7
+    )
     yield _redis("strings", command(b"SET", b"a", value), DATABASE_COUNT)
     yield _redis("SET, 16 MiB", command(b"SET", b"a", value))
     yield _redis("MSET, 32 MiB", command(b"MSET", b"a", value, b"b", value))
     yield _redis("GET, 16 MiB", command(b"GET", b"a"))
-    yield Load("Flo get, 16 MiB", lambda port, _: flo(port, get))
-    yield Load("HTTP get, 16 MiB", lambda port, _: http(port, "GET", "/v1/kv/s0"))
-    yield Load("spread MGET, 112 MiB", lambda port, _: resp(port, SPREAD, mget))
+    yield LargeRequestLoad("Flo get, 16 MiB", lambda port, _: flo(port, get))
+    yield LargeRequestLoad("HTTP get, 16 MiB", lambda port, _: http(port, "GET", "/v1/kv/s0"))
+    yield LargeRequestLoad("spread MGET, 112 MiB", lambda port, _: resp(port, SPREAD, mget))
     yield _redis("EVAL, 16 MiB reply", command(b"EVAL", b"return redis.call('get', 'a')", b"0"))
 
 
-def _lists() -> Iterator[Load]:
+def _lists() -> Iterator[LargeRequestLoad]:
     whole = command(b"LRANGE", b"list", b"0", b"-1")
     yield _redis("lists", command(b"RPUSH", b"list", *[b"v" * 65_000] * 32), 64 * DATABASE_COUNT)
     yield _redis("LRANGE, 127 MiB", whole)
@@ -166,19 +178,19 @@ def _lists() -> Iterator[Load]:
     yield _redis("LPOP, 127 MiB", command(b"LPOP", b"list", b"2048"), pause_s=_PAUSE_S)
 
 
-def _transactions() -> Iterator[Load]:
+def _transactions() -> Iterator[LargeRequestLoad]:
     sets = [command(b"SET", b"t%d" % number, b"v" * 300) for number in range(LARGE_COMMANDS_MAX)]
     yield _redis("MULTI, 100,000 SET", b"".join([command(b"MULTI"), *sets, command(b"EXEC")]))
 
 
-def _elements() -> Iterator[Load]:
+def _elements() -> Iterator[LargeRequestLoad]:
     """As many as a command may have with a budget of 1 GiB."""
     add = command(b"SADD", b"set", *[b"%032d" % number for number in range(1_000_000)])
     yield _redis("SADD, 1,000,000", add)
     yield _redis("SMEMBERS, 1,000,000", command(b"SMEMBERS", b"set"))
 
 
-def _copies() -> Iterator[Load]:
+def _copies() -> Iterator[LargeRequestLoad]:
     """Short requests that write nearly as much as a budget of 1 GiB allows."""
 
     def add(port: int, n: int) -> str:
@@ -187,7 +199,7 @@ def _copies() -> Iterator[Load]:
             port, n % DATABASE_COUNT, command(b"SADD", b"s%d" % (n // DATABASE_COUNT), *members)
         )
 
-    yield Load("sets", add, 2 * DATABASE_COUNT)
+    yield LargeRequestLoad("sets", add, 2 * DATABASE_COUNT)
     yield _redis("SUNIONSTORE, 54 MiB", command(b"SUNIONSTORE", b"copy", b"s0", b"s1"))
     yield _redis("ZUNIONSTORE, 54 MiB", command(b"ZUNIONSTORE", b"copy", b"2", b"s0", b"s1"))
 

@@ -16,7 +16,7 @@ from websockets.exceptions import WebSocketException
 from bench.harness.footprint import resident_of
 from bench.harness.local_cluster import LocalCluster
 from bench.memory.clients import HOST, TIMEOUT_S
-from bench.memory.loads import DATABASE_COUNT, Load
+from bench.memory.loads import DATABASE_COUNT, LargeRequestLoad
 from cluster.primitives.redis.running import homes
 from flo.wire.messages.redis import DATABASES
 
@@ -28,14 +28,16 @@ _AFTERWARDS_S = 1.0
 """Followers apply and store after the last reply."""
 
 
-def prepare(cluster: LocalCluster, load: Load) -> None:
+def prepare(cluster: LocalCluster, load: LargeRequestLoad) -> None:
     """Raises RuntimeError."""
     for number in range(load.preparations):
         if error := _call(cluster, load, number):
             raise RuntimeError(f"storing {load.name} has failed: {error}")
 
 
-def measure(cluster: LocalCluster, load: Load, clients: int, cap_mib: int) -> dict[str, object]:
+def measure(
+    cluster: LocalCluster, load: LargeRequestLoad, clients: int, cap_mib: int
+) -> dict[str, object]:
     done, began = Event(), time.monotonic()
     start = Barrier(clients)
 
@@ -66,7 +68,7 @@ def measure(cluster: LocalCluster, load: Load, clients: int, cap_mib: int) -> di
     }
 
 
-def _call(cluster: LocalCluster, load: Load, number: int) -> str:
+def _call(cluster: LocalCluster, load: LargeRequestLoad, number: int) -> str:
     ports = list(cluster.client_ports.values())
     try:
         return load.call(ports[number % len(ports)], number)

@@ -6,9 +6,9 @@ from collections.abc import Iterator, Sequence
 from itertools import islice, takewhile
 
 from bench.load.multi_request import RanDryError
-from bench.load.window import Sample
+from bench.load.window import WindowResult
 from bench.peers import amqp
-from bench.peers.closed_loop import Link, LostError
+from bench.peers.closed_loop import LostError, PeerConnection
 
 FRAME_BYTES_MAX = 131_072
 _CHANNELS_MAX = 8
@@ -17,10 +17,10 @@ _LOGIN = b"\x00guest\x00guest"
 _NO_WAIT = b"\x08"
 
 
-class AmqpLink(Link):
+class AmqpLink(PeerConnection):
     """A connection with an open channel, which calls these methods in order at the start."""
 
-    def __init__(self, sample: Sample, methods: Sequence[bytes] = ()) -> None:
+    def __init__(self, sample: WindowResult, methods: Sequence[bytes] = ()) -> None:
         super().__init__(sample)
         self._methods = deque(methods)
 
@@ -73,7 +73,7 @@ class AmqpLink(Link):
 class ConfirmLink(AmqpLink):
     """Publishes; an operation ends when the server confirms the message."""
 
-    def __init__(self, sample: Sample, messages: Iterator[bytes]) -> None:
+    def __init__(self, sample: WindowResult, messages: Iterator[bytes]) -> None:
         super().__init__(sample, [amqp.method(amqp.CONFIRM_SELECT, b"\x00")])
         self._messages = messages
         self._next_tag = 1
@@ -112,7 +112,7 @@ class ConfirmLink(AmqpLink):
         return [self._begun.pop(each) for each in tags]
 
 
-class Deliveries:
+class RemainingMessages:
     """Number of messages left for all consumers together."""
 
     def __init__(self, left: int) -> None:
@@ -127,7 +127,12 @@ class ConsumeLink(AmqpLink):
     """
 
     def __init__(
-        self, sample: Sample, queue: bytes, deliveries: Deliveries, *, singly: bool = False
+        self,
+        sample: WindowResult,
+        queue: bytes,
+        deliveries: RemainingMessages,
+        *,
+        singly: bool = False,
     ) -> None:
         super().__init__(sample)
         self._singly = singly

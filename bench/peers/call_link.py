@@ -5,16 +5,16 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import NamedTuple
 
-from bench.load.window import Sample
+from bench.load.window import WindowResult
 from bench.peers import http2
-from bench.peers.closed_loop import Link, LostError
+from bench.peers.closed_loop import LostError, PeerConnection
 
 _SEND_HEADERS = 4_096
 """The default size of the server's header table."""
 _REFILL_BYTES = 16 << 20
 
 
-class Method(NamedTuple):
+class GrpcMethod(NamedTuple):
     """What is called."""
 
     path: bytes
@@ -30,10 +30,10 @@ class _UnsentRequest:
         self.window = window
 
 
-class CallLink(Link):
+class GrpcCallLink(PeerConnection):
     """`requests` are messages as gRPC frames them."""
 
-    def __init__(self, sample: Sample, requests: Iterator[bytes], method: Method) -> None:
+    def __init__(self, sample: WindowResult, requests: Iterator[bytes], method: GrpcMethod) -> None:
         super().__init__(sample)
         self._requests = requests
         headers = http2.CallHeaders(method.path, b"localhost")

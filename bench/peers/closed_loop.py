@@ -12,20 +12,20 @@ from random import Random
 from typing import TypeVar, cast
 
 from bench.load.multi_request import RanDryError
-from bench.load.window import Sample, Window, measure
+from bench.load.window import Window, WindowResult, measure
 
 _RequestT = TypeVar("_RequestT")
-_LinkT = TypeVar("_LinkT", bound="Link")
+_LinkT = TypeVar("_LinkT", bound="PeerConnection")
 
 
 class LostError(ConnectionError):
     """A server closed the connection, or sent an unexpected answer."""
 
 
-class Link(asyncio.Protocol):
+class PeerConnection(asyncio.Protocol):
     """One connection; each protocol has its own."""
 
-    def __init__(self, sample: Sample) -> None:
+    def __init__(self, sample: WindowResult) -> None:
         loop = asyncio.get_running_loop()
         self.sample = sample
         self.ready: asyncio.Future[None] = loop.create_future()
@@ -100,7 +100,7 @@ async def connect(port: int, makes: Sequence[Callable[[], _LinkT]]) -> list[_Lin
     return links
 
 
-async def close(links: Sequence[Link]) -> None:
+async def close(links: Sequence[PeerConnection]) -> None:
     """Closes them at once."""
     for link in links:
         link.transport.abort()
@@ -109,11 +109,11 @@ async def close(links: Sequence[Link]) -> None:
 
 
 async def drive(
-    links: Sequence[Link],
+    links: Sequence[PeerConnection],
     outstanding: int,
     window: Window,
     cpu_seconds: Callable[[], float],
-) -> Sample:
+) -> WindowResult:
     """Keeps `outstanding` operations running, and returns the measurements of the window.
 
     All links share one sample, and are closed at the end. Raises LostError if a connection fails,
@@ -131,7 +131,7 @@ async def drive(
         await close(links)
 
 
-async def send_all(links: Sequence[Link], total: int, outstanding: int) -> None:
+async def send_all(links: Sequence[PeerConnection], total: int, outstanding: int) -> None:
     """Waits until the links, whose requests end, have had `total` answers; then closes them.
 
     Raises LostError when a request is refused.
@@ -154,7 +154,7 @@ def shares(outstanding: int, links: int) -> list[int]:
     return [least + (number < more) for number in range(links)]
 
 
-async def _watch(links: Sequence[Link], seconds: float) -> None:
+async def _watch(links: Sequence[PeerConnection], seconds: float) -> None:
     await asyncio.wait(
         [link.lost for link in links], timeout=seconds, return_when="FIRST_COMPLETED"
     )

@@ -11,13 +11,13 @@ from pathlib import Path
 from typing import NotRequired, TypedDict, cast
 
 from bench.harness.local_cluster import free_ports
-from bench.harness.servers import Servers, StartError
-from bench.load.window import Sample
-from bench.peers.call_link import CallLink, Method
+from bench.harness.servers import ServerProcesses, StartError
+from bench.load.window import WindowResult
+from bench.peers.call_link import GrpcCallLink, GrpcMethod
 from bench.peers.certificate import write_certificate
 from bench.peers.closed_loop import connect, drive, forever, send_all
 from bench.peers.http2 import message
-from bench.peers.peer import Load, Peer, version_of
+from bench.peers.peer import ComparedSystem, LoadParameters, version_of
 from bench.peers.protobuf import put_request, puts_request, range_request
 
 _MEMBERS = 3
@@ -29,14 +29,14 @@ _PRELOAD_OUTSTANDING = 16
 _PUT, _RANGE, _TXN = (b"/etcdserverpb.KV/" + name for name in (b"Put", b"Range", b"Txn"))
 
 
-class _Header(TypedDict):
+class _ResponseHeader(TypedDict):
     member_id: str
 
 
-class _Status(TypedDict):
+class _MemberStatus(TypedDict):
     """The status of a member, as JSON."""
 
-    header: _Header
+    header: _ResponseHeader
     leader: NotRequired[str]
     """Missing while there is no leader."""
 
@@ -44,7 +44,7 @@ class _Status(TypedDict):
 class EtcdCluster:
     """Requests go to the leader."""
 
-    def __init__(self, servers: Servers) -> None:
+    def __init__(self, servers: ServerProcesses) -> None:
         self.version = version_of("etcd", "--version")
         self.cpu_seconds: Callable[[], float] = servers.cpu_seconds
         self.pids = servers.pids
@@ -56,7 +56,7 @@ class EtcdCluster:
         self._written = False
         self._start()
 
-    async def sample(self, operation: str, load: Load) -> Sample:
+    async def sample(self, operation: str, load: LoadParameters) -> WindowResult:
         await self._load(load)
         if operation == "get" and self._written:
             self._restart()
@@ -64,11 +64,11 @@ class EtcdCluster:
             self._written = True
         method, bodies = _requests(operation, load)
         requests = list(map(message, bodies))
-        sample = Sample()
+        sample = WindowResult()
         links = await connect(
             self.leader_port(),
             [
-                partial(CallLink, sample, forever(requests, seed), method)
+                partial(GrpcCallLink, sample, forever(requests, seed), method)
                 for seed in range(min(_LINKS, load.outstanding))
             ],
         )
@@ -85,7 +85,7 @@ class EtcdCluster:
             time.sleep(0.05)
         raise StartError("etcd: no leader within 30 s")
 
-    async def _load(self, load: Load) -> None:
+    async def _load(self, load: LoadParameters) -> None:
         """Puts every key once."""
         if self._loaded_bytes == load.value_bytes:
             return
@@ -93,7 +93,7 @@ class EtcdCluster:
         value = load.value
         puts = [(key, value) for key in load.keys]
         requests = [message(puts_request(puts[at : at + size])) for at in range(0, len(puts), size)]
-        make = partial(CallLink, Sample(), iter(requests), Method(_TXN))
+        make = partial(GrpcCallLink, WindowResult(), iter(requests), GrpcMethod(_TXN))
         links = await connect(self.leader_port(), [make])
         await send_all(links, len(requests), _PRELOAD_OUTSTANDING)
         self._loaded_bytes, self._written = load.value_bytes, True
@@ -129,20 +129,20 @@ class EtcdCluster:
         self.leader_port()
 
 
-def _requests(operation: str, load: Load) -> tuple[Method, list[bytes]]:
+def _requests(operation: str, load: LoadParameters) -> tuple[GrpcMethod, list[bytes]]:
     if operation == "put":
         value = load.value
-        return Method(_PUT), [put_request(key, value) for key in load.keys]
-    return Method(_RANGE, load.value_bytes), [range_request(key) for key in load.keys]
+        return GrpcMethod(_PUT), [put_request(key, value) for key in load.keys]
+    return GrpcMethod(_RANGE, load.value_bytes), [range_request(key) for key in load.keys]
 
 
-def _ask(port: int) -> _Status | None:
+def _ask(port: int) -> _MemberStatus | None:
     """None if it does not answer."""
     connection = http.client.HTTPConnection("127.0.0.1", port, timeout=2)
     try:
         connection.request("POST", "/v3/maintenance/status", "{}")
         answer = connection.getresponse()
-        return cast(_Status, json.loads(answer.read())) if answer.status == 200 else None
+        return cast(_MemberStatus, json.loads(answer.read())) if answer.status == 200 else None
     except OSError:
         return None
     finally:
@@ -157,11 +157,11 @@ def _missing() -> str | None:
 
 @contextmanager
 def _start(parent_dir: Path | None) -> Generator[EtcdCluster]:
-    with Servers("etcd", parent_dir) as servers:
+    with ServerProcesses("etcd", parent_dir) as servers:
         yield EtcdCluster(servers)
 
 
-ETCD = Peer(
+ETCD = ComparedSystem(
     "etcd",
     "three members with TLS between them; a write is synced on two of them",
     {

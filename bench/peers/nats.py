@@ -12,29 +12,29 @@ from pathlib import Path
 from typing import cast
 
 from bench.harness.local_cluster import free_ports
-from bench.harness.servers import Servers, StartError
+from bench.harness.servers import ServerProcesses, StartError
 from bench.load.consumers import batch_sizes
-from bench.load.window import Sample
+from bench.load.window import WindowResult
 from bench.peers.certificate import write_certificate
-from bench.peers.closed_loop import Link, close, connect, drive, forever, send_all
+from bench.peers.closed_loop import PeerConnection, close, connect, drive, forever, send_all
 from bench.peers.nats_links import (
+    AckAndPullLink,
+    BatchPullLink,
     ControlLink,
-    FollowLink,
-    GroupLink,
     Request,
     RequestReplyLink,
-    SinglesLink,
+    SinglePullLink,
 )
 from bench.peers.nats_text import publication
-from bench.peers.peer import Load, Peer, PrefillEstimator, version_of
+from bench.peers.peer import ComparedSystem, LoadParameters, PrefillEstimator, version_of
 
 _NODES = 3
 _START_S = 60.0
 _LINKS, _LINKS_FOR_MANY, _MANY = 2, 4, 64
-_PULLING: dict[str, Callable[[Sample, bytes], Link]] = {
-    "group": SinglesLink,
-    "pull": GroupLink,
-    "follow": FollowLink,
+_PULLING: dict[str, Callable[[WindowResult, bytes], PeerConnection]] = {
+    "group": SinglePullLink,
+    "pull": BatchPullLink,
+    "follow": AckAndPullLink,
 }
 _FILL_OUTSTANDING = 1_024
 _RATE_MAX = 20_000
@@ -74,7 +74,7 @@ _CONSUMER_CONFIG = {
 class NatsCluster:
     """Requests go to the leader of the stream, the bucket or the consumer."""
 
-    def __init__(self, servers: Servers, program: str) -> None:
+    def __init__(self, servers: ServerProcesses, program: str) -> None:
         self.version = version_of(program, "-v")
         self.cpu_seconds: Callable[[], float] = servers.cpu_seconds
         self.pids = servers.pids
@@ -101,7 +101,7 @@ class NatsCluster:
         for number, port in enumerate(self._ports):
             servers.wait_for_port(f"n{number}", port)
 
-    async def sample(self, operation: str, load: Load) -> Sample:
+    async def sample(self, operation: str, load: LoadParameters) -> WindowResult:
         async with self._control() as control:
             await self._prepare(control)
         if operation in _PULLING:
@@ -114,9 +114,11 @@ class NatsCluster:
         await self._load(load)
         return await self._requests(_BUCKET, _key_requests(operation, load), load)
 
-    async def _requests(self, stream: str, requests: Sequence[Request], load: Load) -> Sample:
+    async def _requests(
+        self, stream: str, requests: Sequence[Request], load: LoadParameters
+    ) -> WindowResult:
         count = min(load.outstanding, _LINKS_FOR_MANY if load.outstanding > _MANY else _LINKS)
-        sample = Sample()
+        sample = WindowResult()
         makes = [
             partial(RequestReplyLink, sample, forever(requests, seed)) for seed in range(count)
         ]
@@ -125,7 +127,12 @@ class NatsCluster:
         links = await connect(port, makes)
         return await drive(links, load.outstanding, load.window, self.cpu_seconds)
 
-    async def _group(self, link: Callable[[Sample, bytes], Link], load: Load, stock: int) -> Sample:
+    async def _group(
+        self,
+        link: Callable[[WindowResult, bytes], PeerConnection],
+        load: LoadParameters,
+        stock: int,
+    ) -> WindowResult:
         """Refills the stream, and reads it with a new consumer."""
         async with self._control() as control:
             await _asked(control, f"STREAM.PURGE.{_STREAM}")
@@ -137,12 +144,12 @@ class NatsCluster:
                 {"stream_name": _STREAM, "config": _CONSUMER_CONFIG},
             )
             port = await self._leader_port(control, f"CONSUMER.INFO.{_STREAM}.{_CONSUMER}")
-        sample = Sample()
+        sample = WindowResult()
         make = partial(link, sample, f"{_STREAM}.{_CONSUMER}".encode())
         links = await connect(port, [make] * len(batch_sizes(load.outstanding)))
         return await drive(links, load.outstanding, load.window, self.cpu_seconds)
 
-    async def _load(self, load: Load) -> None:
+    async def _load(self, load: LoadParameters) -> None:
         """Puts every key once."""
         if self._loaded_bytes == load.value_bytes:
             return
@@ -154,7 +161,7 @@ class NatsCluster:
         self, control: ControlLink, stream: str, requests: Sequence[Request]
     ) -> None:
         port = await self._leader_port(control, f"STREAM.INFO.{stream}")
-        sample = Sample()
+        sample = WindowResult()
         makes = [
             partial(RequestReplyLink, sample, islice(requests, number, None, _LINKS))
             for number in range(_LINKS)
@@ -207,7 +214,7 @@ async def _asked(control: ControlLink, subject: str, body: object = None) -> dic
         await asyncio.sleep(0.2)
 
 
-def _key_requests(operation: str, load: Load) -> list[Request]:
+def _key_requests(operation: str, load: LoadParameters) -> list[Request]:
     if operation == "put":
         value = load.value
         return [publication(_KEY_SUBJECT + key, value) for key in load.keys]
@@ -235,11 +242,11 @@ def _missing() -> str | None:
 def _start(parent_dir: Path | None) -> Generator[NatsCluster]:
     program = _program()
     assert program is not None, "nats-server is not installed"
-    with Servers("nats", parent_dir) as servers:
+    with ServerProcesses("nats", parent_dir) as servers:
         yield NatsCluster(servers, program)
 
 
-NATS = Peer(
+NATS = ComparedSystem(
     "nats",
     "JetStream, three nodes with TLS between them, sync_interval always; a write is synced on two",
     {

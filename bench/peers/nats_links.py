@@ -9,8 +9,8 @@ from secrets import token_hex
 from typing import cast
 
 from bench.load.multi_request import RanDryError
-from bench.load.window import Sample
-from bench.peers.closed_loop import Link, LostError
+from bench.load.window import WindowResult
+from bench.peers.closed_loop import LostError, PeerConnection
 from bench.peers.nats_text import Message, cut_events, publication, status_of
 
 Request = tuple[bytes, bytes]
@@ -26,10 +26,10 @@ _NONE_PENDING = b".0"
 would wait, and look like a slow server."""
 
 
-class NatsLink(Link):
+class NatsLink(PeerConnection):
     """A connection that receives everything sent to subjects with its inbox as prefix."""
 
-    def __init__(self, sample: Sample) -> None:
+    def __init__(self, sample: WindowResult) -> None:
         super().__init__(sample)
         self.inbox = b"_INBOX.%s." % token_hex(8).encode()
 
@@ -62,7 +62,7 @@ class NatsLink(Link):
 class RequestReplyLink(NatsLink):
     """Each operation is a request with its own reply subject."""
 
-    def __init__(self, sample: Sample, requests: Iterator[Request]) -> None:
+    def __init__(self, sample: WindowResult, requests: Iterator[Request]) -> None:
         super().__init__(sample)
         self._requests = requests
         self._begun: list[float] = []
@@ -96,14 +96,14 @@ class RequestReplyLink(NatsLink):
         self.begin(len(messages))
 
 
-class GroupLink(NatsLink):
+class BatchPullLink(NatsLink):
     """Pulls a batch of records, acknowledges each, and waits for all confirmations.
 
     Acknowledgements have a reply subject, so they are confirmed. An operation lasts from the pull
     to the confirmation.
     """
 
-    def __init__(self, sample: Sample, consumer: bytes) -> None:
+    def __init__(self, sample: WindowResult, consumer: bytes) -> None:
         super().__init__(sample)
         self._next = b"$JS.API.CONSUMER.MSG.NEXT." + consumer
         self._batch = self._left = self._acknowledged = 0
@@ -143,10 +143,10 @@ class GroupLink(NatsLink):
             self.sample.errors += 1
 
 
-class SinglesLink(NatsLink):
-    """As `GroupLink`, with a pull of its own for each record; they are answered in order."""
+class SinglePullLink(NatsLink):
+    """As `BatchPullLink`, with a pull of its own for each record; they are answered in order."""
 
-    def __init__(self, sample: Sample, consumer: bytes) -> None:
+    def __init__(self, sample: WindowResult, consumer: bytes) -> None:
         super().__init__(sample)
         subject = b"$JS.API.CONSUMER.MSG.NEXT." + consumer
         before, after = publication(subject, b'{"batch":1,"expires":%d}' % _PULL_NS)
@@ -181,10 +181,10 @@ class SinglesLink(NatsLink):
         return self._pull * count
 
 
-class FollowLink(SinglesLink):
+class AckAndPullLink(SinglePullLink):
     """Sends each ack together with the next pull. An operation ends when both are answered."""
 
-    def __init__(self, sample: Sample, consumer: bytes) -> None:
+    def __init__(self, sample: WindowResult, consumer: bytes) -> None:
         super().__init__(sample, consumer)
         self._delivered: deque[bytes] = deque()
         """The subjects of acks that wait for the confirmation of an earlier one."""
@@ -220,7 +220,7 @@ class ControlLink(NatsLink):
     """Sends one JSON request at a time."""
 
     def __init__(self) -> None:
-        super().__init__(Sample())
+        super().__init__(WindowResult())
         self._waiting: asyncio.Future[bytes] | None = None
         self._number = 0
 

@@ -11,7 +11,7 @@ from typing import NamedTuple, Protocol
 
 from bench.load.multi_request import RanDryError
 from bench.load.rows import Clients
-from bench.load.window import Sample, Window
+from bench.load.window import Window, WindowResult
 
 KEYS = 100_000
 _KEYS_BYTES_MAX = 256 << 20
@@ -21,7 +21,7 @@ _ROOM = 1.5
 _TRIES = 5
 
 
-class Load(NamedTuple):
+class LoadParameters(NamedTuple):
     """The parameters of a measurement."""
 
     outstanding: int
@@ -48,7 +48,7 @@ class PeerCluster(Protocol):
     @property
     def version(self) -> str: ...
 
-    async def sample(self, operation: str, load: Load) -> Sample:
+    async def sample(self, operation: str, load: LoadParameters) -> WindowResult:
         """Prepares the data that the operation needs, then measures one repetition.
 
         Raises ConnectionError and StartError if a server fails, and RanDryError if the data runs
@@ -66,7 +66,7 @@ class PeerCluster(Protocol):
 
 
 @dataclass(frozen=True)
-class Peer:
+class ComparedSystem:
     """One of the systems that Flo can be compared with."""
 
     name: str
@@ -93,8 +93,8 @@ class PrefillEstimator:
         self._rates: dict[tuple[str, int, int], float] = {}
 
     async def take(
-        self, operation: str, load: Load, once: Callable[[int], Awaitable[Sample]]
-    ) -> Sample:
+        self, operation: str, load: LoadParameters, once: Callable[[int], Awaitable[WindowResult]]
+    ) -> WindowResult:
         """Calls `once` with an amount of data, and retries with more if it runs out. Raises
         RanDryError after the last attempt."""
         key = operation, load.outstanding, load.value_bytes
@@ -106,16 +106,16 @@ class PrefillEstimator:
                 stock *= 3
         return self._learn(key, await once(stock))
 
-    def _learn(self, key: tuple[str, int, int], sample: Sample) -> Sample:
+    def _learn(self, key: tuple[str, int, int], sample: WindowResult) -> WindowResult:
         self._rates[key] = max(_RATE_LEAST, _ROOM * sample.per_second)
         return sample
 
-    def _guess(self, load: Load) -> float:
+    def _guess(self, load: LoadParameters) -> float:
         by_size = _BYTES_PER_SECOND_MAX // max(1, load.value_bytes)
         return min(self._rate_max, _RATE_OF_ONE * load.outstanding, by_size)
 
 
-def _needed(load: Load, rate: float) -> int:
+def _needed(load: LoadParameters, rate: float) -> int:
     """The data needed at this rate. Doubled for a window with a count, whose end is noticed
     late."""
     window = load.window

@@ -10,20 +10,20 @@ from itertools import islice, repeat
 from pathlib import Path
 
 from bench.harness.local_cluster import free_ports
-from bench.harness.servers import Servers, StartError
+from bench.harness.servers import ServerProcesses, StartError
 from bench.load.consumers import batch_sizes
-from bench.load.window import Sample
+from bench.load.window import WindowResult
 from bench.peers import amqp
 from bench.peers.amqp_links import (
     FRAME_BYTES_MAX,
     AmqpLink,
     ConfirmLink,
     ConsumeLink,
-    Deliveries,
+    RemainingMessages,
 )
 from bench.peers.certificate import write_certificate
 from bench.peers.closed_loop import close, connect, drive, send_all
-from bench.peers.peer import Load, Peer, PrefillEstimator
+from bench.peers.peer import ComparedSystem, LoadParameters, PrefillEstimator
 
 _NODES = 3
 _LINKS, _LINKS_FOR_MANY, _MANY = 4, 8, 64
@@ -55,7 +55,7 @@ _PURGE = amqp.method(amqp.QUEUE_PURGE, amqp.short(0), amqp.short_string(_QUEUE),
 class RabbitCluster:
     """Uses the first node, which declares the queue and so leads it."""
 
-    def __init__(self, servers: Servers) -> None:
+    def __init__(self, servers: ServerProcesses) -> None:
         self.cpu_seconds: Callable[[], float] = servers.cpu_seconds
         self.pids = servers.pids
         self._servers = servers
@@ -80,25 +80,25 @@ class RabbitCluster:
             self._start(number)
         self.version = self._control("version")
 
-    async def sample(self, operation: str, load: Load) -> Sample:
+    async def sample(self, operation: str, load: LoadParameters) -> WindowResult:
         if not self._declared:
             await self._declare()
         if operation in ("dequeue", "consume", "prefetch"):
             once = partial(self._dequeue, load, singly=operation != "prefetch")
             return await self._stock.take(operation, load, once)
         await self._call(_PURGE)
-        sample = Sample()
+        sample = WindowResult()
         message = amqp.publication(_QUEUE, load.value, FRAME_BYTES_MAX)
         make = partial(ConfirmLink, sample, repeat(message))
         links = await connect(self._ports[0], [make] * _links(load.outstanding))
         return await drive(links, load.outstanding, load.window, self.cpu_seconds)
 
-    async def _dequeue(self, load: Load, stock: int, *, singly: bool) -> Sample:
+    async def _dequeue(self, load: LoadParameters, stock: int, *, singly: bool) -> WindowResult:
         await self._call(_PURGE)
         messages = repeat(amqp.publication(_QUEUE, load.value, FRAME_BYTES_MAX))
-        fill = partial(ConfirmLink, Sample(), islice(messages, stock))
+        fill = partial(ConfirmLink, WindowResult(), islice(messages, stock))
         await send_all(await connect(self._ports[0], [fill] * _LINKS), stock, _FILL_OUTSTANDING)
-        make = partial(ConsumeLink, Sample(), _QUEUE, Deliveries(stock), singly=singly)
+        make = partial(ConsumeLink, WindowResult(), _QUEUE, RemainingMessages(stock), singly=singly)
         links = await connect(self._ports[0], [make] * len(batch_sizes(load.outstanding)))
         return await drive(links, load.outstanding, load.window, self.cpu_seconds)
 
@@ -113,7 +113,7 @@ class RabbitCluster:
 
     async def _call(self, method: bytes) -> None:
         """Calls it at the queue's leader."""
-        await close(await connect(self._ports[0], [partial(AmqpLink, Sample(), [method])]))
+        await close(await connect(self._ports[0], [partial(AmqpLink, WindowResult(), [method])]))
 
     def _start(self, number: int) -> None:
         """Returns when the node serves, and has joined the earlier ones."""
@@ -201,11 +201,11 @@ def _missing() -> str | None:
 
 @contextmanager
 def _start(parent_dir: Path | None) -> Generator[RabbitCluster]:
-    with Servers("rabbitmq", parent_dir) as servers:
+    with ServerProcesses("rabbitmq", parent_dir) as servers:
         yield RabbitCluster(servers)
 
 
-RABBITMQ = Peer(
+RABBITMQ = ComparedSystem(
     "rabbitmq",
     "three nodes with TLS between them, a quorum queue of three; a message is synced on two",
     {

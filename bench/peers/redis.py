@@ -8,12 +8,12 @@ from itertools import repeat
 from pathlib import Path
 
 from bench.harness.local_cluster import free_ports
-from bench.harness.servers import Servers
-from bench.load.window import Sample
+from bench.harness.servers import ServerProcesses
+from bench.load.window import WindowResult
 from bench.peers.certificate import write_certificate
-from bench.peers.closed_loop import Link, connect, drive, forever, send_all
-from bench.peers.peer import Load, Peer, PrefillEstimator, version_of
-from bench.peers.redis_links import CommandLink, GroupLink
+from bench.peers.closed_loop import PeerConnection, connect, drive, forever, send_all
+from bench.peers.peer import ComparedSystem, LoadParameters, PrefillEstimator, version_of
+from bench.peers.redis_links import CommandLink, GroupConsumerLink
 from bench.peers.resp import encode
 
 _LINKS, _LINKS_FOR_MANY, _MANY = 4, 8, 64
@@ -22,7 +22,7 @@ _RATE_MAX = 100_000
 _LIST, _STREAM, _GROUP = b"list", b"stream", b"group"
 
 
-def start_redis(servers: Servers, label: str, *options: str) -> int:
+def start_redis(servers: ServerProcesses, label: str, *options: str) -> int:
     """Starts a Redis that syncs every write, and returns its port."""
     port = free_ports(1)[0]
     directory = servers.directory / label
@@ -37,7 +37,7 @@ def start_redis(servers: Servers, label: str, *options: str) -> int:
     return port
 
 
-def start_with_replica(servers: Servers) -> int:
+def start_with_replica(servers: ServerProcesses) -> int:
     """Starts two with TLS between them, and returns the primary's port for clients."""
     certificate, key = map(str, write_certificate(servers.directory))
     tls = ("--tls-cert-file", certificate, "--tls-key-file", key, "--tls-ca-cert-file", certificate)
@@ -55,7 +55,7 @@ def start_with_replica(servers: Servers) -> int:
 class RedisNode:
     """A single node: acknowledged writes are on one disk."""
 
-    def __init__(self, servers: Servers) -> None:
+    def __init__(self, servers: ServerProcesses) -> None:
         self.version = version_of("redis-server", "--version")
         self.cpu_seconds: Callable[[], float] = servers.cpu_seconds
         self.pids = servers.pids
@@ -63,7 +63,7 @@ class RedisNode:
         self._loaded_bytes: int | None = None
         self.port = start_redis(servers, "redis")
 
-    async def sample(self, operation: str, load: Load) -> Sample:
+    async def sample(self, operation: str, load: LoadParameters) -> WindowResult:
         if operation in ("dequeue", "group"):
             take = self._dequeue if operation == "dequeue" else self._group
             return await self._stock.take(operation, load, partial(take, load))
@@ -71,7 +71,7 @@ class RedisNode:
             await self._load(load)
         else:
             await self._send_all([encode(b"DEL", _LIST, _STREAM)])
-        sample = Sample()
+        sample = WindowResult()
         commands = _commands(operation, load)
         makes = [
             partial(CommandLink, sample, forever(commands, seed))
@@ -79,24 +79,24 @@ class RedisNode:
         ]
         return await self._drive(makes, load)
 
-    async def _dequeue(self, load: Load, stock: int) -> Sample:
+    async def _dequeue(self, load: LoadParameters, stock: int) -> WindowResult:
         size = _fill_size(load)
         fill = encode(b"LPUSH", _LIST, *[load.value] * size)
         await self._send_all([encode(b"DEL", _LIST), *[fill] * -(-stock // size)])
-        pop = partial(CommandLink, Sample(), repeat(encode(b"RPOP", _LIST)), takes=True)
+        pop = partial(CommandLink, WindowResult(), repeat(encode(b"RPOP", _LIST)), takes=True)
         return await self._drive([pop] * _links(load.outstanding), load)
 
-    async def _group(self, load: Load, stock: int) -> Sample:
+    async def _group(self, load: LoadParameters, stock: int) -> WindowResult:
         add = encode(b"XADD", _STREAM, b"*", b"f", load.value)
         create = encode(b"XGROUP", b"CREATE", _STREAM, _GROUP, b"0")
         size = _fill_size(load)
         await self._send_all([encode(b"DEL", _STREAM)])
         await self._send_all([add] * stock, _FILL_OUTSTANDING * size)
         await self._send_all([create])
-        make = partial(GroupLink, Sample(), _STREAM, _GROUP)
+        make = partial(GroupConsumerLink, WindowResult(), _STREAM, _GROUP)
         return await self._drive([make] * _links(load.outstanding), load)
 
-    async def _load(self, load: Load) -> None:
+    async def _load(self, load: LoadParameters) -> None:
         """Sets every key once."""
         if self._loaded_bytes != load.value_bytes:
             await self._send_all(_commands("put", load), _FILL_OUTSTANDING * _fill_size(load))
@@ -105,15 +105,17 @@ class RedisNode:
     async def _send_all(
         self, commands: Sequence[bytes], outstanding: int = _FILL_OUTSTANDING
     ) -> None:
-        links = await connect(self.port, [partial(CommandLink, Sample(), iter(commands))])
+        links = await connect(self.port, [partial(CommandLink, WindowResult(), iter(commands))])
         await send_all(links, len(commands), outstanding)
 
-    async def _drive(self, makes: Sequence[Callable[[], Link]], load: Load) -> Sample:
+    async def _drive(
+        self, makes: Sequence[Callable[[], PeerConnection]], load: LoadParameters
+    ) -> WindowResult:
         links = await connect(self.port, makes)
         return await drive(links, load.outstanding, load.window, self.cpu_seconds)
 
 
-def _commands(operation: str, load: Load) -> list[bytes]:
+def _commands(operation: str, load: LoadParameters) -> list[bytes]:
     value = load.value
     if operation == "put":
         return [encode(b"SET", key, value) for key in load.keys]
@@ -128,7 +130,7 @@ def _links(outstanding: int) -> int:
     return min(outstanding, _LINKS_FOR_MANY if outstanding > _MANY else _LINKS)
 
 
-def _fill_size(load: Load) -> int:
+def _fill_size(load: LoadParameters) -> int:
     """How many values are sent at once before a measurement."""
     return max(1, min(_FILL_SIZE, _FILL_BYTES // max(1, load.value_bytes)))
 
@@ -141,11 +143,11 @@ def _missing() -> str | None:
 
 @contextmanager
 def _start(parent_dir: Path | None) -> Generator[RedisNode]:
-    with Servers("redis", parent_dir) as servers:
+    with ServerProcesses("redis", parent_dir) as servers:
         yield RedisNode(servers)
 
 
-REDIS = Peer(
+REDIS = ComparedSystem(
     "redis",
     "ONE node, appendfsync always; a write is synced to disk but not replicated",
     {

@@ -7,15 +7,17 @@ from itertools import islice
 from typing import NamedTuple
 
 from bench.load.multi_request import RanDryError
-from bench.load.window import Sample
-from bench.peers.closed_loop import Link
+from bench.load.window import WindowResult
+from bench.peers.closed_loop import PeerConnection
 from bench.peers.resp import RefusedError, Reply, cut_replies, encode
 
 
-class CommandLink(Link):
+class CommandLink(PeerConnection):
     """Each operation is one prepared command."""
 
-    def __init__(self, sample: Sample, commands: Iterator[bytes], *, takes: bool = False) -> None:
+    def __init__(
+        self, sample: WindowResult, commands: Iterator[bytes], *, takes: bool = False
+    ) -> None:
         """takes: an empty reply means that the data has run out."""
         super().__init__(sample)
         self._commands = commands
@@ -44,17 +46,17 @@ class CommandLink(Link):
         self.begin(len(replies))
 
 
-class _Step(NamedTuple):
+class _PendingCommand(NamedTuple):
     """One of the two commands of an operation: a read, or its acknowledgement."""
 
     begun: float
     is_read: bool
 
 
-class GroupLink(Link):
+class GroupConsumerLink(PeerConnection):
     """Each operation reads one entry as a member of a group, and acknowledges it."""
 
-    def __init__(self, sample: Sample, stream: bytes, group: bytes) -> None:
+    def __init__(self, sample: WindowResult, stream: bytes, group: bytes) -> None:
         super().__init__(sample)
         self._read = encode(
             *(b"XREADGROUP", b"GROUP", group, b"consumer", b"COUNT", b"1"),
@@ -64,13 +66,13 @@ class GroupLink(Link):
             *(len(stream), stream),
             *(len(group), group),
         )
-        self._steps: deque[_Step] = deque()
+        self._steps: deque[_PendingCommand] = deque()
 
     def greet(self) -> None:
         self.welcome()
 
     def begin(self, count: int) -> None:
-        self._steps.extend([_Step(time.perf_counter(), True)] * count)
+        self._steps.extend([_PendingCommand(time.perf_counter(), True)] * count)
         self.transport.write(self._read * count)
 
     def take(self, data: bytes) -> None:
@@ -82,7 +84,7 @@ class GroupLink(Link):
             if step.is_read and isinstance(reply, list):
                 entry = _entry_of(reply)
                 commands.append(b"%s$%d\r\n%s\r\n" % (self._acknowledge, len(entry), entry))
-                self._steps.append(_Step(step.begun, False))
+                self._steps.append(_PendingCommand(step.begun, False))
                 continue
             if reply is None:
                 raise RanDryError
@@ -91,7 +93,7 @@ class GroupLink(Link):
             else:
                 self.sample.errors += 1
             commands.append(self._read)
-            self._steps.append(_Step(now, True))
+            self._steps.append(_PendingCommand(now, True))
         self.transport.write(b"".join(commands))
 
 

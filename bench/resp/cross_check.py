@@ -9,8 +9,8 @@ import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 
-from bench.harness.servers import Servers
-from bench.load.rows import Row
+from bench.harness.servers import ServerProcesses
+from bench.load.rows import ResultRow
 from bench.load.window import Window
 from bench.peers.redis import start_redis
 from bench.resp.load import KEYS, SINGLE, Endpoint, connections, words
@@ -20,14 +20,14 @@ _RANDOM = b"__rand_int__"
 _BUSY_CORES = 0.9
 
 
-def cross_check(rows: Sequence[Row], window: Window, directory: Path | None) -> None:
+def cross_check(rows: Sequence[ResultRow], window: Window, directory: Path | None) -> None:
     """Prints a table, and adds `redis_benchmark_ops_s` to the rows of "redis"."""
     ours = {(row["operation"], row["outstanding"]): row for row in rows if row["system"] == "flo"}
     print(
         f"\n{'redis':<10} {'outstanding':>11} {'ops/s':>9} {'generator cores':>15}"
         f" {'redis-benchmark':>15} {'flo / faster':>12}"
     )
-    with Servers("redis", directory) as servers:
+    with ServerProcesses("redis", directory) as servers:
         port = start_redis(servers, "redis")
         endpoint = Endpoint("", port, servers.cpu_seconds)
         for row in rows:
@@ -37,7 +37,7 @@ def cross_check(rows: Sequence[Row], window: Window, directory: Path | None) -> 
                 print(line(row, ours[row["operation"], row["outstanding"]]))
 
 
-def line(redis: Row, flo: Row) -> str:
+def line(redis: ResultRow, flo: ResultRow) -> str:
     """One line of the table, marked if the generator may have been the limit."""
     own, other = redis["ops_s"], redis["redis_benchmark_ops_s"]
     cores = redis["client_cpu_s_per_kop"] * own / 1000
@@ -49,7 +49,7 @@ def line(redis: Row, flo: Row) -> str:
     )
 
 
-def _redis_benchmark(port: int, row: Row, window: Window) -> float:
+def _redis_benchmark(port: int, row: ResultRow, window: Window) -> float:
     clients = connections(row["operation"], row["outstanding"])
     # It measures whole milliseconds, so a very short run has no rate.
     count = max(1_000, window.count or int(row["ops_s"] * window.seconds))

@@ -17,7 +17,7 @@ from typing import NamedTuple
 from bench.harness.cluster_view import leader_of_database
 from bench.harness.isolated_env import NotInstalledError, installed, installed_from_npm
 from bench.harness.measured_cluster import MeasuredCluster
-from bench.harness.tables import Row, Tables
+from bench.harness.tables import Row, TablePrinter
 from bench.resp import sentinel_program
 from bench.resp.secured_cluster import SecuredCluster
 from cluster.primitives.redis.running import homes
@@ -40,7 +40,7 @@ _PATIENCE_S = 120
 _COLUMNS = {"median_s": "median s", "longest_s": "longest s", "errors": "errors", "wrong": "wrong"}
 
 
-class Outcome(NamedTuple):
+class ClientOutcome(NamedTuple):
     """Of one client in one trial."""
 
     stall_s: float
@@ -49,7 +49,7 @@ class Outcome(NamedTuple):
     """Answers that lack an acknowledged write."""
 
 
-class Trial(NamedTuple):
+class FailoverTrial(NamedTuple):
     packages: Mapping[str, Path]
     """The clients, each with the directory that has its library."""
     is_secured: bool
@@ -59,7 +59,7 @@ class Trial(NamedTuple):
     """For the response of a sentinel, and for the result of a Celery task."""
 
 
-class _Record(NamedTuple):
+class _TimedCall(NamedTuple):
     began: float
     ended: float
     outcome: str
@@ -68,17 +68,17 @@ class _Record(NamedTuple):
 def measure(
     clients: Sequence[str], trials: int, directory: Path | None, settings: tuple[str, ...]
 ) -> list[Row]:
-    tables, packages = Tables(2 * trials), dict[str, Path]()
+    tables, packages = TablePrinter(2 * trials), dict[str, Path]()
     for name in clients:
         try:
             packages[name] = _install(name)
         except NotInstalledError as error:
             tables.say(f"left out: {name} ({error})")
     for title, is_secured in (("plain", False), ("key and TLS", True)) if packages else ():
-        found: list[dict[str, Outcome]] = []
+        found: list[dict[str, ClientOutcome]] = []
         for _ in range(trials):
             tables.progress.doing(title)
-            found.append(run_trial(Trial(packages, is_secured, directory, settings)))
+            found.append(run_trial(FailoverTrial(packages, is_secured, directory, settings)))
         tables.begin(title, _COLUMNS)
         for name in packages:
             tables.add(name, _row_of([each[name] for each in found]))
@@ -92,7 +92,7 @@ def _install(client: str) -> Path:
     return installed_from_npm(*NPM_PACKAGES)
 
 
-def _row_of(outcomes: list[Outcome]) -> Row:
+def _row_of(outcomes: list[ClientOutcome]) -> Row:
     stalls = [round(each.stall_s, 2) for each in outcomes]
     return {
         "median_s": round(median(stalls), 2),
@@ -103,7 +103,7 @@ def _row_of(outcomes: list[Outcome]) -> Row:
     }
 
 
-def run_trial(trial: Trial) -> dict[str, Outcome]:
+def run_trial(trial: FailoverTrial) -> dict[str, ClientOutcome]:
     """Kills the node that is the clients' master, their first sentinel, and the leader of their
     database. Raises RuntimeError if a client does not continue."""
     # Not database 0, which the sentinel connections have selected: the key has no right there.
@@ -132,7 +132,7 @@ def run_trial(trial: Trial) -> dict[str, Outcome]:
         return {name: _outcome_of(_records(path), killed_at) for name, path in files.items()}
 
 
-def _cluster_for(trial: Trial) -> MeasuredCluster:
+def _cluster_for(trial: FailoverTrial) -> MeasuredCluster:
     if trial.is_secured:
         return SecuredCluster(_PARTITIONS, trial.directory, trial.settings)
     return MeasuredCluster(3, _PARTITIONS, trial.directory, settings=trial.settings)
@@ -156,9 +156,9 @@ def _running(
         process.wait()
 
 
-def _records(path: Path) -> list[_Record]:
+def _records(path: Path) -> list[_TimedCall]:
     lines = [line.split(" ", 2) for line in path.read_text().split("\n")[:-1]]
-    return [_Record(float(began), float(ended), outcome) for began, ended, outcome in lines]
+    return [_TimedCall(float(began), float(ended), outcome) for began, ended, outcome in lines]
 
 
 def _wait_for_successes(path: Path, since: float) -> None:
@@ -175,10 +175,10 @@ def _wait_for_successes(path: Path, since: float) -> None:
         time.sleep(0.1)
 
 
-def _outcome_of(records: list[_Record], killed_at: float) -> Outcome:
+def _outcome_of(records: list[_TimedCall], killed_at: float) -> ClientOutcome:
     later = [each for each in records if each.ended > killed_at]
     ends = [killed_at, *(each.ended for each in later if each.outcome == "ok")]
-    return Outcome(
+    return ClientOutcome(
         max(after - before for before, after in pairwise(ends)),
         [each.outcome for each in later if each.outcome not in ("ok", "wrong")],
         sum(each.outcome == "wrong" for each in records),

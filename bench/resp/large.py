@@ -14,7 +14,7 @@ import uvloop
 from bench.harness.cluster_view import leader_of_database, replicas_of
 from bench.harness.footprint import resident_of
 from bench.harness.measured_cluster import MeasuredCluster
-from bench.harness.servers import Servers
+from bench.harness.servers import ServerProcesses
 from bench.harness.tables import Row
 from bench.peers.redis import start_redis
 from bench.peers.resp import encode
@@ -26,7 +26,7 @@ _PAUSE_S = 0.01
 _PING, _PONG = encode(b"PING"), b"+PONG\r\n"
 
 
-class Step(NamedTuple):
+class TimedCommand(NamedTuple):
     name: str
     requests: list[bytes]
     """Each is sent when the one before it is answered."""
@@ -36,7 +36,7 @@ class Step(NamedTuple):
     """Whether the time is that of one request, rather than of all."""
 
 
-class Server(NamedTuple):
+class ServerUnderTest(NamedTuple):
     port: int
     pids: list[int]
     terms: Callable[[], int | None]
@@ -44,7 +44,7 @@ class Server(NamedTuple):
 
 
 @contextmanager
-def flo_server(directory: Path | None, settings: tuple[str, ...]) -> Generator[Server]:
+def flo_server(directory: Path | None, settings: tuple[str, ...]) -> Generator[ServerUnderTest]:
     """Three nodes; clients connect to the leader of database 0."""
     with MeasuredCluster(3, 8, directory, settings=settings) as cluster:
 
@@ -56,30 +56,30 @@ def flo_server(directory: Path | None, settings: tuple[str, ...]) -> Generator[S
             return sum(highest.values())
 
         leader = uvloop.run(leader_of_database(cluster, 0))
-        yield Server(cluster.client_ports[leader], cluster.pids(), terms)
+        yield ServerUnderTest(cluster.client_ports[leader], cluster.pids(), terms)
 
 
 @contextmanager
-def redis_server(directory: Path | None) -> Generator[Server]:
-    with Servers("redis", directory) as servers:
+def redis_server(directory: Path | None) -> Generator[ServerUnderTest]:
+    with ServerProcesses("redis", directory) as servers:
         port = start_redis(servers, "redis")
-        yield Server(port, servers.pids(), lambda: None)
+        yield ServerUnderTest(port, servers.pids(), lambda: None)
 
 
-def collection_steps(count: int) -> Iterator[Step]:
+def collection_steps(count: int) -> Iterator[TimedCommand]:
     """The trims come last, as their garbage would slow the other steps."""
     middle, quarter, rng = count // 2, count // 4, Random(0)
 
-    def load(name: bytes, key: bytes, words: Callable[[int], tuple[bytes, ...]]) -> Step:
+    def load(name: bytes, key: bytes, words: Callable[[int], tuple[bytes, ...]]) -> TimedCommand:
         batches = (range(at, min(count, at + _BATCH)) for at in range(0, count, _BATCH))
         requests = [encode(name, key, *[w for n in each for w in words(n)]) for each in batches]
-        return Step(f"load with {name.decode()}", requests, b":")
+        return TimedCommand(f"load with {name.decode()}", requests, b":")
 
-    def short(name: str, line: str, expected: str) -> Step:
-        return Step(name, [_line(line)] * _REPEATS, expected.encode(), is_mean=True)
+    def short(name: str, line: str, expected: str) -> TimedCommand:
+        return TimedCommand(name, [_line(line)] * _REPEATS, expected.encode(), is_mean=True)
 
-    def long(name: str, line: str, expected: str) -> Step:
-        return Step(name, [_line(line)], f"{expected}\r\n".encode())
+    def long(name: str, line: str, expected: str) -> TimedCommand:
+        return TimedCommand(name, [_line(line)], f"{expected}\r\n".encode())
 
     element = _element(middle).decode()
     yield load(b"ZADD", b"z", lambda number: (b"%d" % number, _element(number)))
@@ -88,7 +88,7 @@ def collection_steps(count: int) -> Iterator[Step]:
     yield short("ZRANGE, 10 in the middle", f"ZRANGE z {middle} {middle + 9}", "*10\r\n")
     moved = rng.choices(range(count), k=_REPEATS)
     moves = [encode(b"ZADD", b"z", b"%d.5" % number, _element(number)) for number in moved]
-    yield Step("ZADD, one score", moves, b":0\r\n", is_mean=True)
+    yield TimedCommand("ZADD, one score", moves, b":0\r\n", is_mean=True)
     yield long("ZRANGE, all", "ZRANGE z 0 -1 WITHSCORES", f"*{2 * count}")
     yield load(b"RPUSH", b"l", lambda number: (_element(number),))
     yield short("LINDEX, middle", f"LINDEX l {middle}", f"${len(element)}\r\n{element}")
@@ -103,20 +103,20 @@ def collection_steps(count: int) -> Iterator[Step]:
     yield long("ZREMRANGEBYRANK, rest", "ZREMRANGEBYRANK z 0 -11", f":{count - middle - 10}")
 
 
-def request_steps(commands: int, value_bytes: int) -> Iterator[Step]:
+def request_steps(commands: int, value_bytes: int) -> Iterator[TimedCommand]:
     sets = [encode(b"SET", _element(number), bytes(128)) for number in range(commands)]
     expected = b"+OK\r\n" + b"+QUEUED\r\n" * commands + b"*%d\r\n" % commands
     transaction = b"".join([_line("MULTI"), *sets, _line("EXEC")])
-    yield Step(f"MULTI, {commands:,} SETs", [transaction], expected)
+    yield TimedCommand(f"MULTI, {commands:,} SETs", [transaction], expected)
     value, size = Random(0).randbytes(value_bytes), f"{value_bytes >> 20} MiB"
-    yield Step(f"SET, {size}", [encode(b"SET", b"value", value)], b"+OK\r\n")
-    yield Step(f"GET, {size}", [_line("GET value")], b"$%d\r\n%b" % (value_bytes, value))
+    yield TimedCommand(f"SET, {size}", [encode(b"SET", b"value", value)], b"+OK\r\n")
+    yield TimedCommand(f"GET, {size}", [_line("GET value")], b"$%d\r\n%b" % (value_bytes, value))
     flips = [_line(f"SETBIT value 7 {bit}") for bit in (0, 1)] * 5
-    yield Step(f"SETBIT, {size}", flips, b":", is_mean=True)
-    yield Step(f"GETBIT, {size}", [_line("GETBIT value 7")] * 10, b":1\r\n", is_mean=True)
+    yield TimedCommand(f"SETBIT, {size}", flips, b":", is_mean=True)
+    yield TimedCommand(f"GETBIT, {size}", [_line("GETBIT value 7")] * 10, b":1\r\n", is_mean=True)
 
 
-def measure(server: Server, step: Step) -> Row:
+def measure(server: ServerUnderTest, step: TimedCommand) -> Row:
     """`error` has the end of the first reply that was not the expected one."""
     terms, error = server.terms(), None
     with closing(_Client(server.port)) as client, _ServerMonitor(server) as watch:
@@ -162,7 +162,7 @@ class _Client:
 class _ServerMonitor:
     """Samples the servers' memory, and writes to database 1, which is in another partition."""
 
-    def __init__(self, server: Server) -> None:
+    def __init__(self, server: ServerUnderTest) -> None:
         self._pids = server.pids
         self._client = _Client(server.port)
         self._client.call(_line("SELECT 1"))

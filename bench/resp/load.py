@@ -6,9 +6,9 @@ from functools import partial
 from itertools import cycle, islice
 from random import Random
 
-from bench.load.window import Sample
-from bench.peers.closed_loop import Link, close, connect, drive, send_all
-from bench.peers.peer import Load
+from bench.load.window import WindowResult
+from bench.peers.closed_loop import PeerConnection, close, connect, drive, send_all
+from bench.peers.peer import LoadParameters
 from bench.peers.redis_links import CommandLink
 from bench.peers.resp import RefusedError, cut_replies, encode
 from bench.resp import pairs
@@ -33,11 +33,11 @@ SINGLE = ("set", "get", "incr", "zadd", "pipeline")
 _FILL_OUTSTANDING = 256
 
 
-class RequestLink(Link):
+class RequestLink(PeerConnection):
     """A request is one command, or a pipeline of as many as `begin` is given."""
 
     def __init__(
-        self, sample: Sample, commands: Iterator[bytes], usual: bytes, *, waits: bool
+        self, sample: WindowResult, commands: Iterator[bytes], usual: bytes, *, waits: bool
     ) -> None:
         """usual: a successful reply, which is recognised without parsing.
 
@@ -105,8 +105,8 @@ class Endpoint:
         self._waits = waits
         self._commands: dict[str, Iterator[bytes]] = {}
 
-    async def sample(self, operation: str, load: Load) -> Sample:
-        port, waits, others = self._port, self._waits, list[Link]()
+    async def sample(self, operation: str, load: LoadParameters) -> WindowResult:
+        port, waits, others = self._port, self._waits, list[PeerConnection]()
         if operation == "list":
             links, others = await pairs.list_links(port, load.outstanding, load.value, waits=waits)
         elif operation == "lock":
@@ -126,11 +126,15 @@ class Endpoint:
         finally:
             await close(others)
 
-    async def _links(self, operation: str, load: Load) -> list[Link]:
+    async def _links(self, operation: str, load: LoadParameters) -> list[PeerConnection]:
         commands = await self.prepare(operation, load.value)
         usual = {"get": b"$%d\r\n%s\r\n" % (load.value_bytes, load.value), "zadd": b":0\r\n"}
         make = partial(
-            RequestLink, Sample(), commands, usual.get(operation, b"+OK\r\n"), waits=self._waits
+            RequestLink,
+            WindowResult(),
+            commands,
+            usual.get(operation, b"+OK\r\n"),
+            waits=self._waits,
         )
         return [*await connect(self._port, [make] * connections(operation, load.outstanding))]
 
@@ -143,7 +147,7 @@ class Endpoint:
             if operation == "get":
                 await self.prepare("set", value)
             else:
-                fill = partial(CommandLink, Sample(), islice(commands, KEYS))
+                fill = partial(CommandLink, WindowResult(), islice(commands, KEYS))
                 await send_all(await connect(self._port, [fill]), KEYS, _FILL_OUTSTANDING)
         return self._commands[operation]
 

@@ -8,8 +8,8 @@ from hashlib import sha1
 from itertools import repeat
 from secrets import token_hex
 
-from bench.load.window import Sample
-from bench.peers.closed_loop import Link, LostError, connect, send_all
+from bench.load.window import WindowResult
+from bench.peers.closed_loop import LostError, PeerConnection, connect, send_all
 from bench.peers.redis_links import CommandLink
 from bench.peers.resp import RefusedError, cut_replies, encode
 
@@ -21,10 +21,10 @@ Step = tuple[bytes, object]
 """A command and its reply. Any error equals the class `RefusedError`."""
 
 
-class StepsLink(Link):
+class CommandSequenceLink(PeerConnection):
     """Sends commands one after the other; all of them count as one operation."""
 
-    def __init__(self, sample: Sample, steps: Sequence[Step], *, waits: bool) -> None:
+    def __init__(self, sample: WindowResult, steps: Sequence[Step], *, waits: bool) -> None:
         super().__init__(sample)
         self._steps = steps
         self._waits = waits
@@ -60,7 +60,7 @@ class StepsLink(Link):
         self.begin(1)
 
 
-class _ListClient(StepsLink):
+class _ListClient(CommandSequenceLink):
     """The producer or the consumer of a list. The next element is pushed when both are done."""
 
     other: "_ListClient"
@@ -86,11 +86,11 @@ class _Producer(_ListClient):
 
 async def list_links(
     port: int, count: int, value: bytes, *, waits: bool
-) -> tuple[list[Link], list[Link]]:
+) -> tuple[list[PeerConnection], list[PeerConnection]]:
     """Consumers, whose `begin` starts a pair, and producers. Each pair has a list of its own."""
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (min(most, 1 << 16), most))
-    sample, makes = Sample(), list[Callable[[], _ListClient]]()
+    sample, makes = WindowResult(), list[Callable[[], _ListClient]]()
     for key in _new_keys(count):
         pop, push = (encode(b"BRPOP", key, b"0"), [key, value]), (encode(b"LPUSH", key, value), 1)
         makes.append(partial(_ListClient, sample, [pop], waits=waits))
@@ -101,22 +101,24 @@ async def list_links(
     return [*links[::2]], [*links[1::2]]
 
 
-async def lock_links(port: int, count: int, *, waits: bool) -> list[Link]:
+async def lock_links(port: int, count: int, *, waits: bool) -> list[PeerConnection]:
     """Each takes and releases a lock of its own, as redis-py's `Lock` does."""
-    load = partial(CommandLink, Sample(), repeat(encode(b"SCRIPT", b"LOAD", RELEASE), 1))
+    load = partial(CommandLink, WindowResult(), repeat(encode(b"SCRIPT", b"LOAD", RELEASE), 1))
     await send_all(await connect(port, [load]), 1, 1)
-    sha, sample = sha1(RELEASE, usedforsecurity=False).hexdigest().encode(), Sample()
-    makes: list[Callable[[], Link]] = []
+    sha, sample = sha1(RELEASE, usedforsecurity=False).hexdigest().encode(), WindowResult()
+    makes: list[Callable[[], PeerConnection]] = []
     for key in _new_keys(count):
         take = encode(b"SET", key, b"token", b"NX", b"PX", b"60000")
         release = encode(b"EVALSHA", sha, b"1", key, b"token")
-        makes.append(partial(StepsLink, sample, [(take, b"OK"), (release, 1)], waits=waits))
+        makes.append(
+            partial(CommandSequenceLink, sample, [(take, b"OK"), (release, 1)], waits=waits)
+        )
     return await connect(port, makes)
 
 
-async def endless_links(port: int) -> list[Link]:
+async def endless_links(port: int) -> list[PeerConnection]:
     """One that sends a script without an end again and again."""
-    make = partial(StepsLink, Sample(), [(ENDLESS, RefusedError)], waits=False)
+    make = partial(CommandSequenceLink, WindowResult(), [(ENDLESS, RefusedError)], waits=False)
     return [*await connect(port, [make])]
 
 

@@ -8,26 +8,26 @@ from pathlib import Path
 
 from bench.harness.cluster_view import leader_of_database
 from bench.harness.measured_cluster import MeasuredCluster
-from bench.harness.servers import Servers
-from bench.peers.peer import Peer, version_of
+from bench.harness.servers import ServerProcesses
+from bench.peers.peer import ComparedSystem, version_of
 from bench.peers.redis import REDIS, start_redis, start_with_replica
 from bench.resp.load import OPERATIONS, Endpoint
 from flo import __version__
 
 
-def systems(settings: tuple[str, ...] = ()) -> dict[str, Peer]:
+def systems(settings: tuple[str, ...] = ()) -> dict[str, ComparedSystem]:
     """All of them by name; `settings` are for Flo's nodes."""
     # Redis does not end a script.
     ending = {name: text for name, text in OPERATIONS.items() if name != "set-endless"}
     found = (
-        Peer(
+        ComparedSystem(
             "flo",
             "three nodes, clients at the database's leader; a write is synced by a majority",
             OPERATIONS,
             lambda: None,
             partial(_flo, settings, at_leader=True),
         ),
-        Peer(
+        ComparedSystem(
             "flo-other",
             "three nodes, clients at a node that forwards to the leader",
             {name: OPERATIONS[name] for name in ("set", "get")},
@@ -35,8 +35,10 @@ def systems(settings: tuple[str, ...] = ()) -> dict[str, Peer]:
             partial(_flo, settings, at_leader=False),
             clients="follower",
         ),
-        Peer("redis", REDIS.about, ending, REDIS.missing, partial(_redis, replicated=False)),
-        Peer(
+        ComparedSystem(
+            "redis", REDIS.about, ending, REDIS.missing, partial(_redis, replicated=False)
+        ),
+        ComparedSystem(
             "redis-wait",
             "a primary and a replica over TLS, both appendfsync always; WAIT 1 follows each write",
             {name: text for name, text in ending.items() if name != "get"},
@@ -59,7 +61,7 @@ def _flo(
 
 @contextmanager
 def _redis(directory: Path | None, *, replicated: bool) -> Generator[Endpoint]:
-    with Servers("redis", directory) as servers:
+    with ServerProcesses("redis", directory) as servers:
         port = start_with_replica(servers) if replicated else start_redis(servers, "redis")
         version = version_of("redis-server", "--version")
         yield Endpoint(version, port, servers.cpu_seconds, servers.pids, waits=replicated)

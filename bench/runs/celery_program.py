@@ -33,7 +33,7 @@ def _wait_after_writes(replicas: str) -> None:
     client.Redis.execute_command, client.Pipeline.execute = execute_command, execute
 
 
-class _Program:
+class _CeleryProgram:
     def __init__(self, given: program.ProgramArguments) -> None:
         self._given = given
         if "replicas" in given.tuning:
@@ -87,4 +87,6 @@ class _Program:
 
 if __name__ == "__main__":
     _given = program.assignment()
-    (_Program.work if _given.role == "worker" else _Program.call)(_Program(_given))
+    (_CeleryProgram.work if _given.role == "worker" else _CeleryProgram.call)(
+        _CeleryProgram(_given)
+    )

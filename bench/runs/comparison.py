@@ -9,12 +9,12 @@ from itertools import product
 
 from bench.harness.isolated_env import NotInstalledError
 from bench.harness.local_cluster import free_ports
-from bench.harness.progress import Progress
-from bench.harness.servers import Servers
+from bench.harness.progress import ProgressLine
+from bench.harness.servers import ServerProcesses
 from bench.load.window import Window, machine_cpu_seconds
 from bench.runs import figures
 from bench.runs.program import OUTCOME_FILE, ProgramArguments
-from bench.runs.systems import ServerSetup, System
+from bench.runs.systems import ComparedSystem, ServerSetup
 
 WORKLOADS = ("job", "function", "call", "cpu")
 
@@ -23,7 +23,7 @@ WORKLOADS = ("job", "function", "call", "cpu")
 class RunsPlan:
     """What is measured."""
 
-    systems: dict[str, System]
+    systems: dict[str, ComparedSystem]
     """Flo comes first, if it takes part."""
     workloads: tuple[str, ...]
     outstanding: tuple[int, ...]
@@ -43,7 +43,7 @@ def run_contest(plan: RunsPlan, complain: Callable[[str], object]) -> list[dict[
         for workload, outstanding, name in product(plan.workloads, plan.outstanding, plan.systems)
         if workload in (plan.systems[name].workloads or plan.workloads)
     ]
-    progress = Progress(len(cases))
+    progress = ProgressLine(len(cases))
     rows: list[dict[str, object]] = []
     ours: dict[str, float] = {}
     print(figures.title())
@@ -78,7 +78,7 @@ def run_contest(plan: RunsPlan, complain: Callable[[str], object]) -> list[dict[
 
 
 def _measure_best(
-    plan: RunsPlan, system: System, workload: str, outstanding: int
+    plan: RunsPlan, system: ComparedSystem, workload: str, outstanding: int
 ) -> tuple[dict[str, float], dict[str, object]]:
     def trial(tuning: dict[str, str]) -> float:
         found, _ = _measure(replace(plan, repetitions=1), system, workload, outstanding, tuning)
@@ -90,13 +90,13 @@ def _measure_best(
 
 
 def _measure(
-    plan: RunsPlan, system: System, workload: str, outstanding: int, tuning: dict[str, str]
+    plan: RunsPlan, system: ComparedSystem, workload: str, outstanding: int, tuning: dict[str, str]
 ) -> tuple[dict[str, float], dict[str, object]]:
     """The medians of a row, and what else its file keeps."""
     with (
         system.serve(plan.place) as backend,
-        Servers("workers") as workers,
-        Servers("caller") as caller,
+        ServerProcesses("workers") as workers,
+        ServerProcesses("caller") as caller,
     ):
         given = ProgramArguments(
             "worker", backend.address, workload, tuning, outstanding, free_ports(1)[0]

@@ -12,7 +12,7 @@ NAME = "bench"
 """Of the application, its version, its queue and its workflow."""
 
 
-class Program:
+class DbosProgram:
     def __init__(self, given: program.ProgramArguments) -> None:
         self._given = given
         self._module = import_module("dbos")
@@ -104,4 +104,4 @@ class Program:
 
 if __name__ == "__main__":
     _given = program.assignment()
-    (Program.work if _given.role == "worker" else Program.call)(Program(_given))
+    (DbosProgram.work if _given.role == "worker" else DbosProgram.call)(DbosProgram(_given))

@@ -5,7 +5,7 @@ from itertools import pairwise
 from statistics import median
 from typing import NamedTuple
 
-from bench.load.window import Sample
+from bench.load.window import WindowResult
 
 _COLUMNS = {
     "ops_s": "done/s",
@@ -49,7 +49,7 @@ def _window(
     # Slow systems complete in bursts, so a unit on an edge counts with the part that is inside.
     done = sum((min(end, last.at) - max(start, first.at)) / (end - start) for start, end in inside)
     done *= steps
-    sample = Sample(latencies=[end - start for start, end in inside])
+    sample = WindowResult(latencies=[end - start for start, end in inside])
     used = CpuSample(*(after - before for before, after in zip(first, last, strict=True)))
     ours = used.server + used.engine + used.worker + used.caller
     return {

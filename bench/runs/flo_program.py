@@ -17,7 +17,7 @@ from bench.runs import program
 from flo import App, Context, FloClient
 from flo.functions._store.gateway import Gateway
 from flo.wire.messages.core import Body
-from flo.wire.messages.run import FunctionList, Functions, RunReport
+from flo.wire.messages.run import FunctionList, FunctionPage, RunReport
 from flo.wire.routing import slot_of
 from flo.wire.run_terms import Next, RunState
 
@@ -66,7 +66,7 @@ def counts(endpoints: str, partitions: int, function: str) -> tuple[int, ...]:
     namespace, name = NAMESPACE.encode(), function.encode()
     body = FunctionList(namespace, slot_of(namespace, name, partitions), name)
     page = ask(int(endpoints.rpartition(":")[2]), body)
-    assert isinstance(page, Functions)
+    assert isinstance(page, FunctionPage)
     return page.functions[0].counts
 
 

@@ -16,7 +16,7 @@ import uvloop
 from bench.harness.cluster_view import wait_until_settled
 from bench.harness.footprint import resident_of
 from bench.harness.measured_cluster import MeasuredCluster
-from bench.harness.progress import Progress
+from bench.harness.progress import ProgressLine
 from bench.runs.flo_program import NAMESPACE, counts
 from bench.runs.watching import until_none
 from flo import App, FloClient, RunInfo
@@ -43,7 +43,7 @@ _LABELS = {
 }
 
 
-class _Command(NamedTuple):
+class _BulkCommandResult(NamedTuple):
     changed: int
     seconds: float
     peak_mib: float
@@ -51,7 +51,7 @@ class _Command(NamedTuple):
 
 def run_finding(cluster: MeasuredCluster, count: int) -> dict[str, float]:
     """Prints the figures and returns them. Raises RuntimeError."""
-    progress = Progress(3)
+    progress = ProgressLine(3)
     try:
         progress.doing("making runs")
         uvloop.run(wait_until_settled(cluster))
@@ -132,7 +132,7 @@ def _retry_failed(cluster: MeasuredCluster) -> dict[str, float]:
     }
 
 
-def _retry(cluster: MeasuredCluster, *options: str) -> _Command:
+def _retry(cluster: MeasuredCluster, *options: str) -> _BulkCommandResult:
     command = [sys.executable, "-m", "flo", "--host", cluster.endpoints, "--format", "json"]
     command += ["-n", NAMESPACE, "run", "retry", *options]
     begun, peak_mib = time.monotonic(), 0.0
@@ -144,4 +144,4 @@ def _retry(cluster: MeasuredCluster, *options: str) -> _Command:
         seconds, printed = time.monotonic() - begun, process.communicate()[0]
     if process.returncode:
         raise RuntimeError(f"flo run retry has exited with code {process.returncode}")
-    return _Command(json.loads(printed)["changed"], seconds, peak_mib)
+    return _BulkCommandResult(json.loads(printed)["changed"], seconds, peak_mib)

@@ -10,8 +10,8 @@ import uvloop
 
 from bench.harness.cluster_view import wait_until_settled
 from bench.harness.measured_cluster import MeasuredCluster
-from bench.harness.progress import Progress
-from bench.harness.servers import Servers
+from bench.harness.progress import ProgressLine
+from bench.harness.servers import ServerProcesses
 from bench.runs.flo_program import NAMESPACE, app_of, counts
 from bench.runs.program import ProgramArguments
 from bench.runs.systems import SYSTEMS
@@ -43,7 +43,7 @@ def run_sleepers(
     cluster: MeasuredCluster, count: int, idle_s: float, due_in_s: float | None
 ) -> dict[str, float]:
     """Prints the figures and returns them. Raises RuntimeError."""
-    progress = Progress(5)
+    progress = ProgressLine(5)
     try:
         found = _SleepingRunsBench(cluster, count, idle_s).measure(due_in_s, progress.doing)
     finally:
@@ -114,7 +114,7 @@ class _SleepingRunsBench:
         given = ProgramArguments(
             "worker", self._cluster.endpoints, _FUNCTION, tuning, name="worker"
         )
-        with Servers("worker") as process:
+        with ServerProcesses("worker") as process:
             SYSTEMS["flo"].launch(process, given)
             yield
             process.finish("worker", signal.SIGTERM)

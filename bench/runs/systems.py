@@ -16,7 +16,7 @@ from bench.harness.cluster_view import leader_of_database, wait_until_settled
 from bench.harness.isolated_env import installed
 from bench.harness.local_cluster import free_ports
 from bench.harness.measured_cluster import MeasuredCluster
-from bench.harness.servers import Servers
+from bench.harness.servers import ServerProcesses
 from bench.installation import ROOT
 from bench.peers.peer import version_of
 from bench.peers.redis import RedisNode, start_with_replica
@@ -34,7 +34,7 @@ class ServerSetup(NamedTuple):
     settings: tuple[str, ...]
 
 
-class Backend(NamedTuple):
+class BackendServers(NamedTuple):
     """The running servers of a system."""
 
     address: str
@@ -43,11 +43,11 @@ class Backend(NamedTuple):
     engine_cpu_seconds: Callable[[], float] = float
 
 
-class System(NamedTuple):
+class ComparedSystem(NamedTuple):
     module: str
     """The program of its workers and its caller."""
     requirements: tuple[str, ...]
-    serve: Callable[[ServerSetup], AbstractContextManager[Backend]]
+    serve: Callable[[ServerSetup], AbstractContextManager[BackendServers]]
     tuning: dict[str, tuple[object, object]]
     """For 1 outstanding, and for more. Without `workers`, the caller does the work."""
     variants: tuple[tuple[str, ...], tuple[str, ...]] = ((), ())
@@ -63,7 +63,7 @@ class System(NamedTuple):
             for variant in ("", *self.variants[outstanding > 1])
         ]
 
-    def launch(self, processes: Servers, given: ProgramArguments) -> None:
+    def launch(self, processes: ServerProcesses, given: ProgramArguments) -> None:
         """Starts a worker or caller, and waits until it is ready. Installs packages if needed."""
         # Last, since an installed Flo has other versions of these packages beside it.
         paths = ":".join(map(str, (*map(installed, self.requirements), ROOT)))
@@ -75,47 +75,49 @@ class System(NamedTuple):
 
 
 @contextmanager
-def _flo(place: ServerSetup) -> Generator[Backend]:
+def _flo(place: ServerSetup) -> Generator[BackendServers]:
     directory, nodes, partitions, settings = place
     with MeasuredCluster(nodes, partitions, directory, settings=settings) as cluster:
         uvloop.run(wait_until_settled(cluster))
         about = f"Flo {__version__}, nodes: {nodes}; a write is synced by a majority"
-        yield Backend(cluster.endpoints, about, cluster.cpu_seconds, cluster.engine_cpu_seconds)
+        yield BackendServers(
+            cluster.endpoints, about, cluster.cpu_seconds, cluster.engine_cpu_seconds
+        )
 
 
 @contextmanager
-def _redis(place: ServerSetup) -> Generator[Backend]:
+def _redis(place: ServerSetup) -> Generator[BackendServers]:
     _require("redis-server", "Debian: apt-get install redis-server")
-    with Servers("redis", place.directory) as servers:
+    with ServerProcesses("redis", place.directory) as servers:
         node = RedisNode(servers)
         about = f"Redis {node.version}, ONE node, appendfsync always"
-        yield Backend(f"redis://127.0.0.1:{node.port}", about, node.cpu_seconds)
+        yield BackendServers(f"redis://127.0.0.1:{node.port}", about, node.cpu_seconds)
 
 
 @contextmanager
-def _flo_for_redis(place: ServerSetup) -> Generator[Backend]:
+def _flo_for_redis(place: ServerSetup) -> Generator[BackendServers]:
     directory, nodes, partitions, settings = place
     with MeasuredCluster(nodes, partitions, directory, settings=settings) as cluster:
         port = cluster.client_ports[uvloop.run(leader_of_database(cluster, 0))]
         about = f"Flo {__version__}, nodes: {nodes}, as Redis; a write is synced by a majority"
-        yield Backend(f"redis://127.0.0.1:{port}", about, cluster.cpu_seconds)
+        yield BackendServers(f"redis://127.0.0.1:{port}", about, cluster.cpu_seconds)
 
 
 @contextmanager
-def _redis_with_replica(place: ServerSetup) -> Generator[Backend]:
+def _redis_with_replica(place: ServerSetup) -> Generator[BackendServers]:
     _require("redis-server", "Debian: apt-get install redis-server")
-    with Servers("redis", place.directory) as servers:
+    with ServerProcesses("redis", place.directory) as servers:
         port = start_with_replica(servers)
         about = "Redis with a replica, both appendfsync always; WAIT 1 follows each write"
-        yield Backend(f"redis://127.0.0.1:{port}", about, servers.cpu_seconds)
+        yield BackendServers(f"redis://127.0.0.1:{port}", about, servers.cpu_seconds)
 
 
 @contextmanager
-def _postgres(place: ServerSetup) -> Generator[Backend]:
+def _postgres(place: ServerSetup) -> Generator[BackendServers]:
     for name in ("initdb", "postgres"):
         _require(name, "Debian: apt-get install postgresql, and add /usr/lib/postgresql/*/bin")
     user = "nobody" if os.geteuid() == 0 else None  # PostgreSQL does not run as root.
-    with Servers("postgres", place.directory) as servers:
+    with ServerProcesses("postgres", place.directory) as servers:
         if user:
             shutil.chown(servers.directory, user)
         create = ("initdb", "-D", "data", "-U", "bench", "-A", "trust", "-E", "UTF8", "--no-locale")
@@ -127,7 +129,9 @@ def _postgres(place: ServerSetup) -> Generator[Backend]:
         servers.wait_for_text("postgres", "ready to accept connections")
         about = f"PostgreSQL {version_of('postgres', '--version')}, ONE node, synchronous commits"
         try:
-            yield Backend(f"postgresql://bench@127.0.0.1:{port}/bench", about, servers.cpu_seconds)
+            yield BackendServers(
+                f"postgresql://bench@127.0.0.1:{port}/bench", about, servers.cpu_seconds
+            )
         finally:
             servers.finish("postgres", signal.SIGQUIT)  # A kill would leave shared memory behind.
 
@@ -143,21 +147,21 @@ _SHARED = ("job", "function", "call")
 """The workloads that other systems have too."""
 
 SYSTEMS = {
-    "flo": System(
+    "flo": ComparedSystem(
         flo_program.__name__,
         (),
         _flo,
         {"workers": (1, 1), "processes": (1, 1), "concurrency": (100, 100)},
         ((), ("workers=2",)),
     ),
-    "flo-library": System(
+    "flo-library": ComparedSystem(
         flo_program.__name__,
         (),
         _flo,
         {"workers": (1, 1), "concurrency": (100, 100)},
         ((), ("workers=2",)),
     ),
-    "celery": System(
+    "celery": ComparedSystem(
         celery_program.__name__,
         _CELERY,
         _redis,
@@ -178,7 +182,7 @@ SYSTEMS = {
         ),
         _SHARED,
     ),
-    "dbos": System(
+    "dbos": ComparedSystem(
         dbos_program.__name__,
         _DBOS,
         _postgres,
@@ -196,7 +200,7 @@ SYSTEMS = {
         ),
         _SHARED,
     ),
-    "dbos-direct": System(
+    "dbos-direct": ComparedSystem(
         dbos_program.__name__,
         _DBOS,
         _postgres,

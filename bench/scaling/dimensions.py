@@ -13,7 +13,7 @@ from bench.load.frames import NAMESPACE, Workload, payload
 from bench.load.rows import VALUE_BYTES
 from bench.scaling import prefilled
 from bench.scaling.many_connections import busy_crowd, idle_crowd
-from bench.scaling.runner import DimensionPoint, Load, ScalingRunner
+from bench.scaling.runner import DimensionPoint, ScalingLoad, ScalingRunner
 from flo.wire.messages.core import KvGet, KvPut
 
 NODES_PARTITIONS = 30
@@ -83,7 +83,7 @@ async def connections(lab: ScalingRunner, values: Sequence[int]) -> None:
             async with idle_crowd(cluster, at):
                 await lab.on_keys(place, [("put", _FEW), ("get", _FEW)])
             busy = partial(busy_crowd, cluster, puts, at, lab.plan.window)
-            await lab.measure(place, [Load("put, each one", at, busy)], idle=False)
+            await lab.measure(place, [ScalingLoad("put, each one", at, busy)], idle=False)
 
 
 async def queue_length(lab: ScalingRunner, values: Sequence[int]) -> None:

@@ -11,7 +11,7 @@ from bench.harness.cluster_view import leaders_of
 from bench.harness.measured_cluster import MeasuredCluster
 from bench.load.closed_loop import LoadConnection, close_load, connect_load
 from bench.load.frames import Workload
-from bench.load.window import Sample, Window, measure
+from bench.load.window import Window, WindowResult, measure
 from flo._util.system import allow_files
 from flo.wire.connection import encode_request
 from flo.wire.messages.core import Ping
@@ -26,7 +26,7 @@ _PING = encode_request(1, 1, OP_OF_REQUEST[Ping], Ping(), None)
 @asynccontextmanager
 async def idle_crowd(cluster: MeasuredCluster, count: int) -> AsyncGenerator[None]:
     """Opens idle connections to all nodes, after one request on each."""
-    sample = Sample()
+    sample = WindowResult()
     nodes = list(cluster.addresses)
     wanted = [(nodes[number % len(nodes)], iter((_PING,))) for number in range(count)]
     async with _connections(cluster, wanted, sample) as connections:
@@ -41,10 +41,10 @@ async def idle_crowd(cluster: MeasuredCluster, count: int) -> AsyncGenerator[Non
 
 async def busy_crowd(
     cluster: MeasuredCluster, workload: Workload, count: int, window: Window
-) -> Sample:
+) -> WindowResult:
     """Opens connections to leaders, each with one outstanding request."""
     leaders = await leaders_of(cluster)
-    rng, sample = Random(count), Sample()
+    rng, sample = Random(count), WindowResult()
     partitions = list(itertools.islice(itertools.cycle(leaders), count))
     wanted = [(leaders[each], _any(rng, workload.frames[each])) for each in partitions]
     async with _connections(cluster, wanted, sample) as connections:
@@ -60,7 +60,7 @@ def _any(rng: Random, frames: list[bytes]) -> Iterator[bytes]:
 
 @asynccontextmanager
 async def _connections(
-    cluster: MeasuredCluster, wanted: list[tuple[int, Iterator[bytes]]], sample: Sample
+    cluster: MeasuredCluster, wanted: list[tuple[int, Iterator[bytes]]], sample: WindowResult
 ) -> AsyncGenerator[list[LoadConnection]]:
     """Opens connections to these nodes, for these requests."""
     allow_files()

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 
-class Observation(NamedTuple):
+class CostSample(NamedTuple):
     """One measured row."""
 
     batch: float
@@ -21,7 +21,7 @@ class Observation(NamedTuple):
     """CPU time of all nodes for one operation."""
 
 
-class Costs(NamedTuple):
+class CpuCosts(NamedTuple):
     """In milliseconds of CPU time of all nodes."""
 
     command: float
@@ -35,7 +35,7 @@ class Costs(NamedTuple):
         """The cost of one operation."""
         return self.command + self.entry / batch + self.byte * value_bytes + self.turn / outstanding
 
-    def error(self, seen: Observation) -> float:
+    def error(self, seen: CostSample) -> float:
         """The relative error of the prediction; positive if it is too high."""
         return self.of(seen.batch, seen.outstanding, seen.value_bytes) / seen.cost_ms - 1
 
@@ -44,7 +44,7 @@ class CannotFitError(ValueError):
     """The rows do not separate the costs; the message says what is missing."""
 
 
-def fit(seen: Sequence[Observation]) -> Costs:
+def fit(seen: Sequence[CostSample]) -> CpuCosts:
     """Fits the costs by least squares of the relative errors. Raises CannotFitError.
 
     Relative, so that cheap operations count as much as those with large values.
@@ -58,7 +58,7 @@ def fit(seen: Sequence[Observation]) -> Costs:
         raise CannotFitError(
             "the cost model needs results with different batch sizes and value sizes"
         )
-    return Costs(*found)
+    return CpuCosts(*found)
 
 
 def _factors(batch: float, value_bytes: float, outstanding: float) -> tuple[float, ...]:

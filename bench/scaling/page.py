@@ -5,8 +5,8 @@ import statistics
 from collections.abc import Iterator, Sequence
 
 from bench.scaling.limits import Limit
-from bench.scaling.model import CannotFitError, Costs, Observation, fit
-from bench.scaling.points import Point, apart_ops_s, cores_used, idle_text
+from bench.scaling.model import CannotFitError, CostSample, CpuCosts, fit
+from bench.scaling.points import ScalingResult, apart_ops_s, cores_used, idle_text
 
 MODEL = "model"
 """The name of the additional text, which needs the rows of `value-bytes`."""
@@ -20,7 +20,7 @@ def mark(dimension: str) -> str:
     return f"scaling-{dimension}"
 
 
-def table(points: Sequence[Point]) -> str:
+def table(points: Sequence[ScalingResult]) -> str:
     """The rows of one dimension, with conclusions."""
     lines = [
         f"| {points[0]['dimension']} | operation | outstanding | ops/s | p50, ms | p99, ms"
@@ -50,7 +50,7 @@ def table(points: Sequence[Point]) -> str:
     return "\n".join([*lines, "", _conditions(points), _limits(points), *_gains(points)]) + "\n"
 
 
-def _conditions(points: Sequence[Point]) -> str:
+def _conditions(points: Sequence[ScalingResult]) -> str:
     sync_ms = statistics.median(each["sync_ms"] for each in points)
     others = max(each["other_cores"] for each in points)
     return (
@@ -59,13 +59,13 @@ def _conditions(points: Sequence[Point]) -> str:
     )
 
 
-def _limits(points: Sequence[Point]) -> str:
+def _limits(points: Sequence[ScalingResult]) -> str:
     counts = {limit: sum(each["limit"] == limit for each in points) for limit in _LIMITS}
     told = ", ".join(f"{limit} {count}" for limit, count in counts.items() if count)
     return f"Rows by what limits them: {told}."
 
 
-def _gains(points: Sequence[Point]) -> list[str]:
+def _gains(points: Sequence[ScalingResult]) -> list[str]:
     """The gain from more nodes if each has its own core, relative to the smallest replicated
     cluster."""
     if points[0]["dimension"] != "nodes":
@@ -89,7 +89,7 @@ def _gains(points: Sequence[Point]) -> list[str]:
     return lines if len(lines) > 1 else []
 
 
-def model_rows(points: Sequence[Point]) -> list[Point]:
+def model_rows(points: Sequence[ScalingResult]) -> list[ScalingResult]:
     """The rows for fitting the model."""
     return [
         each
@@ -101,14 +101,14 @@ def model_rows(points: Sequence[Point]) -> list[Point]:
     ]
 
 
-def model_text(points: Sequence[Point]) -> str:
+def model_text(points: Sequence[ScalingResult]) -> str:
     """The costs of a put, the errors of the model, and predictions for nodes with one core each.
 
     Explains why if the rows do not separate the costs.
     """
     rows = model_rows(points)
     seen = [
-        Observation(p["batch"], p["outstanding"], p["value_bytes"], p["server_cpu_s_per_kop"])
+        CostSample(p["batch"], p["outstanding"], p["value_bytes"], p["server_cpu_s_per_kop"])
         for p in rows
     ]
     try:
@@ -137,7 +137,7 @@ def model_text(points: Sequence[Point]) -> str:
     )
 
 
-def _foretold(costs: Costs, rows: Sequence[Point]) -> list[str]:
+def _foretold(costs: CpuCosts, rows: Sequence[ScalingResult]) -> list[str]:
     share = statistics.median(p["busiest_cpu_s_per_kop"] / p["server_cpu_s_per_kop"] for p in rows)
     partitions = rows[0]["partitions"]
 

@@ -4,7 +4,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from bench.scaling.points import Point
+from bench.scaling.points import ScalingResult
 from bench.scenarios.plot import picture
 
 if TYPE_CHECKING:
@@ -16,7 +16,7 @@ _PANELS = ("operations/s", "latency, ms\n(p50; dotted: p99)", "memory, MiB\n(dot
 _IDLE = "idle CPU of a node,\n% of a core"
 
 
-def draw_points(points: Sequence[Point], path: Path) -> None:
+def draw_points(points: Sequence[ScalingResult], path: Path) -> None:
     """Writes the kind of picture that the name of `path` ends in, as .svg or .png.
 
     Raises CannotDrawError.
@@ -32,7 +32,7 @@ def draw_points(points: Sequence[Point], path: Path) -> None:
             _draw(panels, [each for each in points if each["dimension"] == dimension])
 
 
-def _draw(panels: "list[Axes]", points: Sequence[Point]) -> None:
+def _draw(panels: "list[Axes]", points: Sequence[ScalingResult]) -> None:
     throughput, latency, memory, idle = panels
     values = [each["at"] for each in points]
     for number, label in enumerate(dict.fromkeys(map(_label, points))):
@@ -58,7 +58,7 @@ def _draw(panels: "list[Axes]", points: Sequence[Point]) -> None:
     throughput.legend(loc="best", frameon=False)
 
 
-def _label(point: Point) -> str:
+def _label(point: ScalingResult) -> str:
     if point["operation"] == "put, each one":
         return point["operation"]
     return f"{point['operation']}, {point['outstanding']}"
@@ -66,8 +66,8 @@ def _label(point: Point) -> str:
 
 def _line(
     axes: "Axes",
-    rows: Sequence[Point],
-    value: Callable[[Point], float],
+    rows: Sequence[ScalingResult],
+    value: Callable[[ScalingResult], float],
     color: str,
     *,
     style: str = "-",

@@ -1,10 +1,10 @@
 """The results of one workload at one point of a dimension."""
 
-from bench.load.rows import Row
+from bench.load.rows import ResultRow
 from bench.scaling.limits import Limit
 
 
-class Point(Row):
+class ScalingResult(ResultRow):
     """A row with the resources that nodes used, and what limits it."""
 
     dimension: str
@@ -26,19 +26,19 @@ class Point(Row):
     limit: Limit
 
 
-def cores_used(point: Point) -> float:
+def cores_used(point: ScalingResult) -> float:
     """Cores used by nodes and generator together."""
     per_kop = point["server_cpu_s_per_kop"] + point["client_cpu_s_per_kop"]
     return per_kop * point["ops_s"] / 1000
 
 
-def apart_ops_s(point: Point) -> float:
+def apart_ops_s(point: ScalingResult) -> float:
     """Predicted throughput if each node has its own core: the busiest one is the limit."""
     busiest = point["busiest_cpu_s_per_kop"]
     return 1000 / busiest if busiest else 0.0
 
 
-def idle_text(point: Point) -> str:
+def idle_text(point: ScalingResult) -> str:
     """The text for a table column."""
     idle = point["idle_percent"]
     return "-" if idle is None else f"{idle:.1f}"
@@ -54,7 +54,7 @@ def title() -> str:
     )
 
 
-def line(point: Point) -> str:
+def line(point: ScalingResult) -> str:
     """The line of a table below `title`."""
     return (
         f"{point['dimension']:<13} {point['at']:>8} {point['operation']:<15}"

@@ -11,7 +11,7 @@ from typing import cast
 from bench.harness.cluster_view import ask, leaders_of
 from bench.harness.measured_cluster import MeasuredCluster
 from bench.load.frames import NAMESPACE, Workload, payload
-from bench.load.multi_request import Dialogue, Operation
+from bench.load.multi_request import Dialogue, MultiRequestOp
 from bench.load.operations import ids_of, sequences_of
 from bench.load.rows import VALUE_BYTES
 from flo.wire.messages.core import Body, Result
@@ -69,21 +69,21 @@ def appends() -> Workload:
     return Workload.of_names([NAME], lambda name: [StreamAppend(NAMESPACE, name, (item,))])
 
 
-def take_and_put() -> Operation:
+def take_and_put() -> MultiRequestOp:
     """Takes a message, then acknowledges it and adds another one at the same time."""
     return _again(_take_and_put)
 
 
-def follow_and_append() -> Operation:
+def follow_and_append() -> MultiRequestOp:
     """Reads a record as a group, then acknowledges it and appends another one at the same time."""
     return _again(_follow_and_append)
 
 
-def _again(dialogue: Callable[[bytes], Dialogue]) -> Operation:
+def _again(dialogue: Callable[[bytes], Dialogue]) -> MultiRequestOp:
     def begin(_name: bytes, payload: bytes) -> Iterator[Dialogue]:
         return map(dialogue, itertools.repeat(payload))
 
-    return Operation(begin)
+    return MultiRequestOp(begin)
 
 
 def _take_and_put(payload: bytes) -> Dialogue:

@@ -10,16 +10,16 @@ from typing import NamedTuple
 
 from bench.harness.calibration import calibrated
 from bench.harness.cluster_view import leaders_of, wait_until_settled
-from bench.harness.progress import Progress
+from bench.harness.progress import ProgressLine
 from bench.load.closed_loop import run_load
 from bench.load.frames import Workload, payload
-from bench.load.multi_request import Operation, TargetCluster, run_dialogues
+from bench.load.multi_request import MultiRequestOp, TargetCluster, run_dialogues
 from bench.load.rows import VALUE_BYTES, row
-from bench.load.window import Sample, Window
-from bench.load.workloads import Target, WorkloadRunner
+from bench.load.window import Window, WindowResult
+from bench.load.workloads import WorkloadRunner, WorkloadSpec
 from bench.scaling.limits import ResourceUsage, limit_of, measure_sync_ms
-from bench.scaling.points import Point, cores_used, line
-from bench.scaling.watch import WatchedCluster, applied, idle_percent
+from bench.scaling.points import ScalingResult, cores_used, line
+from bench.scaling.watch import CpuSampledCluster, applied, idle_percent
 
 _READS = frozenset({"get", "read"})
 _KEYS, _KEYS_BYTES = 10_000, 64 << 20
@@ -40,12 +40,12 @@ class ScalingPlan:
     settings: tuple[str, ...] = ()
 
 
-class Load(NamedTuple):
+class ScalingLoad(NamedTuple):
     """A row to be measured."""
 
     operation: str
     outstanding: int
-    run: Callable[[], Awaitable[Sample]]
+    run: Callable[[], Awaitable[WindowResult]]
 
 
 class DimensionPoint(NamedTuple):
@@ -53,18 +53,18 @@ class DimensionPoint(NamedTuple):
 
     dimension: str
     at: int
-    cluster: WatchedCluster
+    cluster: CpuSampledCluster
     value_bytes: int = VALUE_BYTES
 
 
 class ScalingRunner:
     """Measures one point after the other, prints each row, and passes it to `keep`."""
 
-    def __init__(self, plan: ScalingPlan, keep: Callable[[Point], object]) -> None:
+    def __init__(self, plan: ScalingPlan, keep: Callable[[ScalingResult], object]) -> None:
         self.plan = plan
         self._sync_ms = 0.0
         self._keep = keep
-        self._progress = Progress(sum(map(len, plan.points.values())))
+        self._progress = ProgressLine(sum(map(len, plan.points.values())))
 
     def begin(self, dimension: str, at: int) -> None:
         """Measures the disk's sync time before each point, while there is no load."""
@@ -78,10 +78,10 @@ class ScalingRunner:
     @asynccontextmanager
     async def cluster(
         self, *, nodes: int | None = None, partitions: int | None = None
-    ) -> AsyncGenerator[WatchedCluster]:
+    ) -> AsyncGenerator[CpuSampledCluster]:
         """A running cluster, of the plan's size by default, with preferred leaders."""
         plan = self.plan
-        with WatchedCluster(
+        with CpuSampledCluster(
             nodes or plan.nodes,
             partitions or plan.partitions,
             plan.directory,
@@ -94,20 +94,22 @@ class ScalingRunner:
         """Measures operations on keys with the given concurrency."""
         keys = max(1, min(_KEYS, _KEYS_BYTES // place.value_bytes))
         workbench = WorkloadRunner(place.cluster, place.value_bytes, keys)
-        await workbench.sample(Target("put", "leaders", 1), Window(count=1, warmup_s=0.0))
+        await workbench.sample(WorkloadSpec("put", "leaders", 1), Window(count=1, warmup_s=0.0))
 
-        def load(operation: str, outstanding: int) -> Load:
-            target = Target(operation, "leaders", outstanding)
-            return Load(operation, outstanding, lambda: workbench.sample(target, self.plan.window))
+        def load(operation: str, outstanding: int) -> ScalingLoad:
+            target = WorkloadSpec(operation, "leaders", outstanding)
+            return ScalingLoad(
+                operation, outstanding, lambda: workbench.sample(target, self.plan.window)
+            )
 
         await self.measure(place, [load(*case) for case in cases])
 
     def framed(
-        self, cluster: WatchedCluster, operation: str, workload: Workload, outstanding: int
-    ) -> Load:
+        self, cluster: CpuSampledCluster, operation: str, workload: Workload, outstanding: int
+    ) -> ScalingLoad:
         """A load of encoded requests."""
 
-        async def run() -> Sample:
+        async def run() -> WindowResult:
             return await run_load(
                 cluster.addresses,
                 workload,
@@ -117,14 +119,14 @@ class ScalingRunner:
                 cpu_seconds=cluster.cpu_seconds,
             )
 
-        return Load(operation, outstanding, run)
+        return ScalingLoad(operation, outstanding, run)
 
     def talked(
-        self, cluster: WatchedCluster, name: str, operation: Operation, outstanding: int
-    ) -> Load:
+        self, cluster: CpuSampledCluster, name: str, operation: MultiRequestOp, outstanding: int
+    ) -> ScalingLoad:
         """A load of operations with several requests, whose data exists."""
 
-        async def run() -> Sample:
+        async def run() -> WindowResult:
             stage = TargetCluster(
                 cluster.addresses, await leaders_of(cluster), payload(VALUE_BYTES)
             )
@@ -137,10 +139,10 @@ class ScalingRunner:
                 cpu_seconds=cluster.cpu_seconds,
             )
 
-        return Load(name, outstanding, run)
+        return ScalingLoad(name, outstanding, run)
 
     async def measure(
-        self, place: DimensionPoint, loads: Sequence[Load], *, idle: bool = True
+        self, place: DimensionPoint, loads: Sequence[ScalingLoad], *, idle: bool = True
     ) -> None:
         """Measures the loads in turn, then the CPU usage of idle nodes."""
         points = [await self._point(place, load) for load in loads]
@@ -151,9 +153,9 @@ class ScalingRunner:
             print(line(point), flush=True)
             self._keep(point)
 
-    async def _point(self, place: DimensionPoint, load: Load) -> Point:
+    async def _point(self, place: DimensionPoint, load: ScalingLoad) -> ScalingResult:
         cluster = place.cluster
-        samples: list[Sample] = []
+        samples: list[WindowResult] = []
         busiest: list[float] = []
         before = await applied(cluster)
         for _ in range(self.plan.repetitions):
@@ -171,7 +173,7 @@ class ScalingRunner:
             samples,
             value_bytes=place.value_bytes,
         )
-        point: Point = {
+        point: ScalingResult = {
             **made,
             "dimension": place.dimension,
             "at": place.at,
@@ -188,7 +190,7 @@ class ScalingRunner:
         point["limit"] = limit_of(self._use(point, writes=writes))
         return point
 
-    def _use(self, point: Point, *, writes: bool) -> ResourceUsage:
+    def _use(self, point: ScalingResult, *, writes: bool) -> ResourceUsage:
         kops_s = point["ops_s"] / 1000
         replicas = min(3, point["nodes"])
         # The leader and the fastest follower share this disk, so their syncs run one after the

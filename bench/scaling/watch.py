@@ -12,7 +12,7 @@ _CALM_S = 1.0
 """Pause after a load, in which most of its background work ends."""
 
 
-class WatchedCluster(MeasuredCluster):
+class CpuSampledCluster(MeasuredCluster):
     """Records the CPU time of each node whenever `cpu_seconds` is called."""
 
     looks: tuple[dict[int, float], ...] = ()

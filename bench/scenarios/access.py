@@ -8,9 +8,9 @@ from pathlib import Path
 from timeit import Timer
 
 from bench.harness.measured_cluster import MeasuredCluster
-from bench.peers import Peer
+from bench.peers import ComparedSystem
 from bench.scenarios.flo_peer import FloCluster, flo
-from cluster.gate.callers import Caller, Origin
+from cluster.gate.callers import Caller, ConnectionOrigin
 from cluster.gate.gate import AccessGate
 from cluster.gate.grants import ApiKey, KeyTable
 from flo._util.api_keys import digest_of, new_key
@@ -35,7 +35,7 @@ class PlaintextCluster(MeasuredCluster):
         return [*command[:at], "-c", _WITHOUT_TLS, *command[at + 2 :]]
 
 
-def systems(settings: tuple[str, ...]) -> tuple[Peer, Peer]:
+def systems(settings: tuple[str, ...]) -> tuple[ComparedSystem, ComparedSystem]:
     """Flo as it is, and without TLS between its nodes."""
 
     @contextmanager
@@ -74,7 +74,7 @@ def check_costs(calls: int) -> dict[str, float]:
 
 
 def _caller(gate: AccessGate, key: bytes | None) -> Caller:
-    caller = gate.enter("flo", Origin("127.0.0.1", is_local=True))
+    caller = gate.enter("flo", ConnectionOrigin("127.0.0.1", is_local=True))
     if key is not None:
         caller.present(key)
     return caller

@@ -7,8 +7,8 @@ from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 
-from bench.harness.cluster_view import Replica, replicas_of
-from bench.harness.footprint import Memory, snapshots_in, written_mb
+from bench.harness.cluster_view import ReplicaStatus, replicas_of
+from bench.harness.footprint import MemoryUsage, snapshots_in, written_mb
 from bench.harness.measured_cluster import MeasuredCluster
 from bench.harness.tcp_stats import ReceivedBytes
 
@@ -26,9 +26,9 @@ class RestartTimings:
     """When it listens."""
     level_s: float
     """When it has applied all committed entries, in every partition, and votes."""
-    memory: Memory
+    memory: MemoryUsage
     """At that time."""
-    memory_most: Memory
+    memory_most: MemoryUsage
     received_mb: float
     """From the other nodes."""
     written_mb: float
@@ -50,7 +50,7 @@ class _RestartMonitor:
         self._sent: set[Path] = set()
         """Snapshots of the other nodes. If this node has the same one, it was sent to it."""
         self._own: set[Path] = set()
-        self._memory: list[Memory] = []
+        self._memory: list[MemoryUsage] = []
         self._received = ReceivedBytes(
             cluster.processes[node].pid, but_port=cluster.client_ports[node]
         )
@@ -143,6 +143,6 @@ def _partitions_of(cluster: MeasuredCluster, node: int) -> set[int]:
     return {row["partition"] for row in rows if node in row["replicas"]}
 
 
-def _counts(row: Replica) -> bool:
+def _counts(row: ReplicaStatus) -> bool:
     is_whole = row["takes_part"] and not row["learning"] and row["broken"] is None
     return is_whole and row.get("votes", True)

@@ -4,14 +4,14 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import NamedTuple, TypeAlias, cast
 
-from bench.load.rows import Row
-from bench.scenarios.results import Header, Results, ResultsError
+from bench.load.rows import ResultRow
+from bench.scenarios.results import ResultsError, ResultsFile, ResultsHeader
 
 Key: TypeAlias = tuple[str, str, str, int, int]
 """System, operation, clients, outstanding, bytes of a value."""
 
 MARKED_FROM = 0.15
-_FIGURES: dict[str, Callable[[Row], float]] = {
+_FIGURES: dict[str, Callable[[ResultRow], float]] = {
     "ops/s": lambda row: row["ops_s"],
     "p50": lambda row: row["p50_ms"],
     "p99": lambda row: row["p99_ms"],
@@ -32,8 +32,8 @@ class ComparedRow(NamedTuple):
     """One row of both files."""
 
     key: Key
-    first: Row
-    second: Row
+    first: ResultRow
+    second: ResultRow
 
     def ratios(self) -> dict[str, float]:
         """Second divided by first, except where the first is 0, or only one row has costs."""
@@ -57,7 +57,7 @@ class ComparedRow(NamedTuple):
         return min(one) <= max(other) and min(other) <= max(one)
 
 
-def rows_of(results: Results, path: Path) -> list[Row]:
+def rows_of(results: ResultsFile, path: Path) -> list[ResultRow]:
     """The rows of `run` or `peers`. Raises ResultsError for a file of another command."""
     rows = results["rows"]
     if not all(isinstance(row, dict) and row.keys() >= _NEEDED for row in rows):
@@ -65,10 +65,10 @@ def rows_of(results: Results, path: Path) -> list[Row]:
         raise ResultsError(
             f"{path} contains results of `{command}`: pass result files of `run` or `peers`"
         )
-    return cast("list[Row]", list(rows))
+    return cast("list[ResultRow]", list(rows))
 
 
-def comparison(first: Sequence[Row], second: Sequence[Row]) -> str:
+def comparison(first: Sequence[ResultRow], second: Sequence[ResultRow]) -> str:
     """A table of ratios, and which rows only one of them has."""
     firsts, seconds = ({_key(row): row for row in rows} for rows in (first, second))
     lines = [
@@ -83,7 +83,7 @@ def comparison(first: Sequence[Row], second: Sequence[Row]) -> str:
     return "\n".join(lines)
 
 
-def differences(first: Header, second: Header) -> list[str]:
+def differences(first: ResultsHeader, second: ResultsHeader) -> list[str]:
     """Settings and machines that differ, which makes the runs hard to compare."""
     found: list[str] = []
     for part in ("settings", "machine"):
@@ -96,7 +96,7 @@ def differences(first: Header, second: Header) -> list[str]:
     return found
 
 
-def _key(row: Row) -> Key:
+def _key(row: ResultRow) -> Key:
     return (
         row["system"],
         row["operation"],

@@ -46,7 +46,7 @@ class RedisClient(Protocol):
     def aclose(self) -> Awaitable[None]: ...
 
 
-class _Meter:
+class _CpuMeter:
     def __init__(self) -> None:
         self._cpu_s, self._begun = _cpu_s(), time.perf_counter()
 
@@ -97,7 +97,7 @@ async def _measure(put: Call, calls: list[Call], work: WorkloadConfig) -> CpuCos
     for key in _keys(0, min(_KEYS, work.operations)):
         await put(key)
     await _all_tasks(calls, work, work.operations // _WARM_UP_PART)
-    meter = _Meter()
+    meter = _CpuMeter()
     await _all_tasks(calls, work, work.operations)
     return meter.read(work.operations)
 
@@ -126,7 +126,7 @@ def run_flo_sync(endpoints: str, work: WorkloadConfig) -> CpuCost:
         for key in _keys(0, min(_KEYS, work.operations)):
             put(key)
         _all_threads(call, work, work.operations // _WARM_UP_PART)
-        meter = _Meter()
+        meter = _CpuMeter()
         _all_threads(call, work, work.operations)
         return meter.read(work.operations)
 

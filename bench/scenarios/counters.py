@@ -37,7 +37,7 @@ _ABOVE, _BELOW = 1.05, 0.8
 costs."""
 
 
-class _Client:
+class _SequentialClient:
     """Runs one operation after the other."""
 
     def __init__(
@@ -97,10 +97,10 @@ def measure(workload: Workload, outstanding: int) -> dict[str, int]:
 def _run(
     cluster: CountedCluster, dialogues: "Iterator[tuple[int, Dialogue]]", outstanding: int
 ) -> None:
-    clients: list[_Client] = []
+    clients: list[_SequentialClient] = []
     while not (len(clients) == outstanding and all(client.ended for client in clients)):
         begin = min(_BEGIN_AT_ONCE, outstanding - len(clients))
-        clients += [_Client(cluster, dialogues) for _ in range(begin)]
+        clients += [_SequentialClient(cluster, dialogues) for _ in range(begin)]
         cluster.round()
         for client in clients:
             if client.refusal is not None:

@@ -19,11 +19,11 @@ from flo.wire.messages.queue import (
 from flo.wire.messages.run import (
     Commit,
     FunctionDefine,
+    LeasedTasks,
     RunReport,
     RunStart,
-    RunTake,
+    RunTaskPoll,
     ServedFunction,
-    Tasks,
 )
 from flo.wire.messages.run_ids import new_id
 from flo.wire.messages.stream import Records, StreamAppend, StreamItem
@@ -105,7 +105,7 @@ def _job(name: bytes, number: int) -> Dialogue:
     slot = _slot(name)
     yield RunStart(NAMESPACE, new_id(slot, 0, number), name, PAYLOAD)
     (task,) = cast(
-        Tasks, (yield RunTake(NAMESPACE, slot, (ServedFunction(name),), _CONSUMER))
+        LeasedTasks, (yield RunTaskPoll(NAMESPACE, slot, (ServedFunction(name),), _CONSUMER))
     ).tasks
     yield RunReport(NAMESPACE, task.run, task.task, 1, _CONSUMER, Next.COMPLETE.value, PAYLOAD)
 

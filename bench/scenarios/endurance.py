@@ -16,7 +16,7 @@ from bench.harness.footprint import snapshots_in
 from bench.harness.measured_cluster import MeasuredCluster
 from bench.load.closed_loop import (
     LoadConnection,
-    Sample,
+    WindowResult,
     Workload,
     close_load,
     connect_load,
@@ -113,7 +113,7 @@ async def run_endurance(
         "outstanding; disk and memory are the maximum over all nodes",
     )
     print(_TITLE, flush=True)
-    sample = Sample()
+    sample = WindowResult()
     connections = await _load(cluster, puts, outstanding, sample)
     try:
         return await _watch(cluster, minutes * 60, sample, connections)
@@ -122,7 +122,7 @@ async def run_endurance(
 
 
 async def _load(
-    cluster: MeasuredCluster, puts: Workload, outstanding: int, sample: Sample
+    cluster: MeasuredCluster, puts: Workload, outstanding: int, sample: WindowResult
 ) -> list[LoadConnection]:
     """Uses one connection per partition, so that partitions do not delay each other's responses."""
     rng = Random(1)
@@ -138,7 +138,10 @@ async def _load(
 
 
 async def _watch(
-    cluster: MeasuredCluster, seconds: float, sample: Sample, connections: list[LoadConnection]
+    cluster: MeasuredCluster,
+    seconds: float,
+    sample: WindowResult,
+    connections: list[LoadConnection],
 ) -> list[ClusterSample]:
     watch = await asyncio.to_thread(_ClusterMonitor, cluster)
     rows: list[ClusterSample] = []
@@ -147,7 +150,7 @@ async def _watch(
     while before - begun < seconds:
         await asyncio.sleep(max(0.0, begun + len(rows) + 1 - time.perf_counter()))
         now = time.perf_counter()
-        seen = Sample(now - before, 0.0, sample.latencies, sample.errors)
+        seen = WindowResult(now - before, 0.0, sample.latencies, sample.errors)
         sample.latencies, sample.errors = [], 0
         before = now
         if any(connection.lost.done() for connection in connections):

@@ -16,7 +16,7 @@ from typing import TypedDict
 
 from bench.harness.cluster_view import leaders_of, wait_until_settled
 from bench.harness.local_cluster import LocalCluster
-from bench.load.closed_loop import LoadConnection, Sample, Workload
+from bench.load.closed_loop import LoadConnection, WindowResult, Workload
 from flo import FloClient, FloError
 from flo.wire.routing import partition_of
 
@@ -25,13 +25,13 @@ _TIMEOUT_S = 15.0
 _VALUE_BYTES = 128
 
 
-class _Writer:
+class _PartitionWriter:
     """Writes to one partition, one at a time, and notes when each write was acknowledged."""
 
     def __init__(self, frame: bytes) -> None:
         self._frame = frame
         self.acknowledged: list[float] = []
-        self.sample = Sample()
+        self.sample = WindowResult()
         self._running = True
 
     def frames(self) -> Iterator[bytes]:
@@ -45,7 +45,7 @@ class _Writer:
         self._running = False
 
 
-class Trial(TypedDict):
+class FailoverResult(TypedDict):
     """One fault."""
 
     node: int
@@ -56,9 +56,9 @@ class Trial(TypedDict):
 
 async def run_failover(
     cluster: LocalCluster, trials: int, *, freeze: bool = False, client: bool = False
-) -> list[Trial]:
+) -> list[FailoverResult]:
     """Prints and returns each trial; then median and maximum, in seconds."""
-    rows: list[Trial] = []
+    rows: list[FailoverResult] = []
     for trial in range(trials):
         await wait_until_settled(cluster)
         victim = sorted(cluster.client_ports)[trial % len(cluster.client_ports)]
@@ -116,7 +116,7 @@ async def _through(
         keys=1000, value_bytes=_VALUE_BYTES, partitions=cluster.partitions
     ).frames
     loop = asyncio.get_running_loop()
-    writers = [_Writer(frames[partition][0]) for partition in partitions]
+    writers = [_PartitionWriter(frames[partition][0]) for partition in partitions]
     with ExitStack() as stack:
         for writer in writers:
             make = partial(LoadConnection, writer.frames(), writer.sample)

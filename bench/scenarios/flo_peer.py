@@ -7,12 +7,12 @@ from pathlib import Path
 
 from bench.harness.cluster_view import wait_until_settled
 from bench.harness.measured_cluster import MeasuredCluster
-from bench.harness.releases import Program
+from bench.harness.releases import ReleaseCommand
 from bench.load.operations import OPERATIONS as OF_SEVERAL_REQUESTS
 from bench.load.rows import Clients
-from bench.load.window import Sample
-from bench.load.workloads import Target, WorkloadRunner
-from bench.peers.peer import Load, Peer, PrefillEstimator, version_of
+from bench.load.window import WindowResult
+from bench.load.workloads import WorkloadRunner, WorkloadSpec
+from bench.peers.peer import ComparedSystem, LoadParameters, PrefillEstimator, version_of
 from flo import __version__
 
 OPERATIONS = {
@@ -47,11 +47,11 @@ class FloCluster:
         self._stock = PrefillEstimator(_RATE_MAX)
         self._workbench: WorkloadRunner | None = None
 
-    async def sample(self, operation: str, load: Load) -> Sample:
+    async def sample(self, operation: str, load: LoadParameters) -> WindowResult:
         await wait_until_settled(self._cluster)
         if self._workbench is None:
             self._workbench = WorkloadRunner(self._cluster, load.value_bytes)
-        target = Target(operation, self._clients, load.outstanding)
+        target = WorkloadSpec(operation, self._clients, load.outstanding)
         if operation in OF_SEVERAL_REQUESTS:
             once = partial(self._workbench.sample_from, target, load.window)
             return await self._stock.take(operation, load, once)
@@ -63,8 +63,8 @@ def flo(
     partitions: int,
     settings: tuple[str, ...],
     clients: Clients = "leaders",
-    program: Program | None = None,
-) -> Peer:
+    program: ReleaseCommand | None = None,
+) -> ComparedSystem:
     """Flo as a system to measure; with `program`, another build or release."""
 
     @contextmanager
@@ -77,4 +77,4 @@ def flo(
             yield FloCluster(cluster, clients, version or __version__)
 
     about = f"nodes: {nodes}, partitions: {partitions}; a write is synced by a majority"
-    return Peer("flo", about, OPERATIONS, lambda: None, start, clients)
+    return ComparedSystem("flo", about, OPERATIONS, lambda: None, start, clients)

@@ -8,9 +8,9 @@ from pathlib import Path
 
 from bench.harness.cluster_view import wait_until_settled
 from bench.harness.measured_cluster import MeasuredCluster
-from bench.load.window import Sample
-from bench.peers.closed_loop import Link, connect, drive, forever, send_all, shares
-from bench.peers.peer import Load, Peer
+from bench.load.window import WindowResult
+from bench.peers.closed_loop import PeerConnection, connect, drive, forever, send_all, shares
+from bench.peers.peer import ComparedSystem, LoadParameters
 from flo import __version__
 
 OPERATIONS = {"put": "PUT /v1/kv/{key}", "get": "GET /v1/kv/{key}, linearizable"}
@@ -21,8 +21,8 @@ _KEYS_PER_SECOND = 20_000
 """Keys for each second of the window, so that a short run does not spend its time on filling."""
 
 
-class HttpLink(Link):
-    def __init__(self, sample: Sample, requests: Iterator[bytes]) -> None:
+class HttpLink(PeerConnection):
+    def __init__(self, sample: WindowResult, requests: Iterator[bytes]) -> None:
         super().__init__(sample)
         self._requests = requests
         self._begun = 0.0
@@ -58,7 +58,7 @@ class _HttpCluster:
         self._keys_max = max(_FILL_OUTSTANDING, int(seconds * _KEYS_PER_SECOND))
         self._is_filled = False
 
-    async def sample(self, operation: str, load: Load) -> Sample:
+    async def sample(self, operation: str, load: LoadParameters) -> WindowResult:
         keys = load.keys[: self._keys_max]
         tail = b"Content-Length: %d\r\n\r\n%b" % (load.value_bytes, load.value)
         requests = [b"PUT /v1/kv/%b HTTP/1.1\r\n%b%b" % (key, _HEADERS, tail) for key in keys]
@@ -73,14 +73,17 @@ class _HttpCluster:
         return await drive(links, load.outstanding, load.window, self.cpu_seconds)
 
     async def _links(self, requests: Iterator[bytes], count: int) -> list[HttpLink]:
-        ports, make = self._cluster.client_ports.values(), partial(HttpLink, Sample(), requests)
+        ports, make = (
+            self._cluster.client_ports.values(),
+            partial(HttpLink, WindowResult(), requests),
+        )
         links: list[HttpLink] = []
         for port, share in zip(ports, shares(count, len(ports)), strict=True):
             links += await connect(port, [make] * share)
         return links
 
 
-def over_http(settings: tuple[str, ...], seconds: float) -> Peer:
+def over_http(settings: tuple[str, ...], seconds: float) -> ComparedSystem:
     """Three nodes with eight partitions as a system to measure, in windows of this length."""
 
     @contextmanager
@@ -89,4 +92,4 @@ def over_http(settings: tuple[str, ...], seconds: float) -> Peer:
             yield _HttpCluster(cluster, seconds)
 
     about = "three nodes; a connection for each outstanding request"
-    return Peer("http", about, OPERATIONS, lambda: None, start, "spread")
+    return ComparedSystem("http", about, OPERATIONS, lambda: None, start, "spread")

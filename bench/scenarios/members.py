@@ -17,9 +17,9 @@ from bench.harness.cluster_view import (
     wait_until_settled,
 )
 from bench.harness.measured_cluster import MeasuredCluster
-from bench.harness.releases import Program
+from bench.harness.releases import ReleaseCommand
 from bench.load.audited import AuditedLoad
-from bench.scenarios.timeline import Audit, Outcome, Timeline
+from bench.scenarios.timeline import DataAuditResult, Timeline, TimelineResult
 from flo.wire.messages.member import (
     CONTROL,
     REMOVE,
@@ -51,7 +51,7 @@ class LoadPlan:
     the stop of the next."""
 
 
-async def run_members(cluster: MeasuredCluster, plan: LoadPlan) -> Outcome:
+async def run_members(cluster: MeasuredCluster, plan: LoadPlan) -> TimelineResult:
     """Two nodes join three founders, and two founders are removed. One node is killed during each
     change. Raises RuntimeError if the cluster does not get there."""
     load = AuditedLoad(cluster.partitions, plan.value_bytes)
@@ -110,8 +110,8 @@ async def _kill_while_replicas_move(
 
 
 async def run_rolling(
-    cluster: MeasuredCluster, plan: LoadPlan, former: Program | None = None
-) -> Outcome:
+    cluster: MeasuredCluster, plan: LoadPlan, former: ReleaseCommand | None = None
+) -> TimelineResult:
     """Restarts each node with the present release, and raises the level if they ran another.
 
     If the nodes do not run `former` (None is the present release) yet, all are first stopped and
@@ -161,7 +161,7 @@ def _on_all(cluster: MeasuredCluster, action: Callable[[int], None]) -> Awaitabl
     return asyncio.gather(*(asyncio.to_thread(action, node) for node in cluster.client_ports))
 
 
-async def _audit(cluster: MeasuredCluster, load: AuditedLoad) -> Audit:
+async def _audit(cluster: MeasuredCluster, load: AuditedLoad) -> DataAuditResult:
     lost = await load.count_lost(cluster.endpoints)
     digests: dict[int, list[str | None]] = {}
 
@@ -175,7 +175,7 @@ async def _audit(cluster: MeasuredCluster, load: AuditedLoad) -> Audit:
             f"all replicas of partition {partition} have caught up", partial(is_level, partition)
         )
     is_equal = all(len(set(each)) == 1 and None not in each for each in digests.values())
-    return Audit(lost, sum(map(len, digests.values())), is_equal)
+    return DataAuditResult(lost, sum(map(len, digests.values())), is_equal)
 
 
 async def _until(what: str, condition: Callable[[], bool]) -> None:

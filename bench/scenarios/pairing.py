@@ -10,10 +10,10 @@ import statistics
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from bench.load.rows import PairedRatios, Ratio
-from bench.load.window import Sample
+from bench.load.rows import PairedRatios, PeerRatio
+from bench.load.window import WindowResult
 
-Turn = Callable[[float], Sample]
+Turn = Callable[[float], WindowResult]
 """Runs one system for so many seconds."""
 
 STOLEN_SHARE_MAX = 0.125
@@ -26,7 +26,7 @@ class SilentError(RuntimeError):
 
 
 @dataclass(frozen=True)
-class Schedule:
+class AlternationPlan:
     """The turns of one row. Seconds are those of each system."""
 
     seconds: float
@@ -54,10 +54,10 @@ class Schedule:
 
 
 @dataclass
-class Outcome:
+class PairedResult:
     """The results of one row."""
 
-    samples: dict[str, list[Sample]]
+    samples: dict[str, list[WindowResult]]
     """The repetitions of each system that has not failed."""
     failures: dict[str, Exception] = field(default_factory=dict[str, Exception])
     rounds: int = 0
@@ -77,7 +77,7 @@ class InterleavedMeasurement:
     def __init__(
         self,
         turns: Mapping[str, Turn],
-        schedule: Schedule,
+        schedule: AlternationPlan,
         cores: int,
         tolerated: tuple[type[Exception], ...] = (),
     ) -> None:
@@ -87,9 +87,9 @@ class InterleavedMeasurement:
         self._cores = cores
         self._tolerated = tolerated
         self._silent_s = dict.fromkeys(turns, 0.0)
-        self._outcome = Outcome({name: [] for name in turns})
+        self._outcome = PairedResult({name: [] for name in turns})
 
-    def run(self, tell: Callable[[str], object]) -> Outcome:
+    def run(self, tell: Callable[[str], object]) -> PairedResult:
         """`tell` gets the progress."""
         schedule = self._schedule
         tell("warm-up")
@@ -104,13 +104,13 @@ class InterleavedMeasurement:
                 samples.append(joined([each[name] for each in rounds]))
         return self._outcome
 
-    def _least_answered(self, rounds: Sequence[Mapping[str, Sample]]) -> int:
+    def _least_answered(self, rounds: Sequence[Mapping[str, WindowResult]]) -> int:
         return min(
             sum(len(each[name].latencies) + each[name].errors for each in rounds)
             for name in self._turns
         )
 
-    def _quiet_round(self) -> dict[str, Sample]:
+    def _quiet_round(self) -> dict[str, WindowResult]:
         outcome = self._outcome
         outcome.rounds += 1
         errors = dict.fromkeys(self._turns, 0)
@@ -128,8 +128,8 @@ class InterleavedMeasurement:
                 return found
             outcome.repeated += 1
 
-    def _round(self, seconds: float) -> dict[str, Sample]:
-        found: dict[str, Sample] = {}
+    def _round(self, seconds: float) -> dict[str, WindowResult]:
+        found: dict[str, WindowResult] = {}
         for name in list(self._turns):
             try:
                 found[name] = self._turn(name, seconds)
@@ -140,7 +140,7 @@ class InterleavedMeasurement:
                 del self._turns[name], self._outcome.samples[name]
         return found
 
-    def _turn(self, name: str, seconds: float) -> Sample:
+    def _turn(self, name: str, seconds: float) -> WindowResult:
         sample = self._turns[name](seconds)
         has_answered = sample.latencies or sample.errors
         self._silent_s[name] = 0.0 if has_answered else self._silent_s[name] + sample.seconds
@@ -149,9 +149,9 @@ class InterleavedMeasurement:
         return sample
 
 
-def joined(turns: Sequence[Sample]) -> Sample:
+def joined(turns: Sequence[WindowResult]) -> WindowResult:
     """The turns of a system as one window."""
-    whole = Sample()
+    whole = WindowResult()
     for turn in turns:
         while (missing_s := len(whole.by_second) + 1 - whole.seconds) <= turn.seconds:
             until_then = len(whole.latencies) + round(missing_s * turn.per_second)
@@ -166,11 +166,11 @@ def joined(turns: Sequence[Sample]) -> Sample:
     return whole
 
 
-def paired(outcome: Outcome, ours: str, theirs: str) -> PairedRatios:
+def paired(outcome: PairedResult, ours: str, theirs: str) -> PairedRatios:
     """Our figures divided by theirs, repetition by repetition."""
     pairs = list(zip(outcome.samples[ours], outcome.samples[theirs], strict=True))
 
-    def ratio(figure: Callable[[Sample], float]) -> Ratio | None:
+    def ratio(figure: Callable[[WindowResult], float]) -> PeerRatio | None:
         figures = [(figure(own), figure(other)) for own, other in pairs]
         if not all(own and other for own, other in figures):
             return None  # Leaving out the repetition in which a system stood still would favour it.

@@ -15,14 +15,14 @@ from typing import NamedTuple, Self
 import uvloop
 
 from bench.harness.servers import ProcessTree
-from bench.load.window import Sample, machine_cpu_seconds
-from bench.peers import Load, PeerCluster
+from bench.load.window import WindowResult, machine_cpu_seconds
+from bench.peers import LoadParameters, PeerCluster
 
 
 class _RunningLoad(NamedTuple):
     """See `measure`."""
 
-    sample: Sample
+    sample: WindowResult
     pause: Callable[[float], Awaitable[None]]
 
 
@@ -33,14 +33,16 @@ class PausableLoad:
     `PeerCluster.sample` does.
     """
 
-    def __init__(self, cluster: PeerCluster, operation: str, load: Load, prepare_s: float) -> None:
+    def __init__(
+        self, cluster: PeerCluster, operation: str, load: LoadParameters, prepare_s: float
+    ) -> None:
         self._cluster = cluster
         self._operation = operation
         self._load = load._replace(window=replace(load.window, hand_over=self._hold))
         self._prepare_s = prepare_s
         self._runner = asyncio.Runner(loop_factory=uvloop.new_event_loop)
         self._started: asyncio.Future[_RunningLoad] = self._runner.get_loop().create_future()
-        self._task: asyncio.Task[Sample] | None = None
+        self._task: asyncio.Task[WindowResult] | None = None
         self._servers = ProcessTree([])
         self._held_since = 0.0
         self._pauses: list[tuple[float, float]] = []
@@ -68,7 +70,7 @@ class PausableLoad:
         """Until the next turn."""
         self._servers.suspend()
 
-    def turn(self, seconds: float) -> Sample:
+    def turn(self, seconds: float) -> WindowResult:
         """Its `other_cpu_s` may be below zero: the kernel counts in ticks, and sums are exact."""
         sample, pause = self._started.result()
 
@@ -86,7 +88,7 @@ class PausableLoad:
         servers, own, machine = (a - b for a, b in zip(self._cpu_seconds(), before, strict=True))
         self._pauses.append((self._held_since, begun))
         latencies = without_pauses(sample.latencies, self._pauses, self._load.outstanding)
-        found = Sample(
+        found = WindowResult(
             ended - begun, servers, latencies, sample.errors, own, machine - servers - own
         )
         sample.latencies.clear()
@@ -96,7 +98,7 @@ class PausableLoad:
 
     async def _start(self) -> None:
         self._task = asyncio.create_task(self._cluster.sample(self._operation, self._load))
-        waited: list[asyncio.Future[Sample] | asyncio.Future[_RunningLoad]] = [
+        waited: list[asyncio.Future[WindowResult] | asyncio.Future[_RunningLoad]] = [
             self._task,
             self._started,
         ]
@@ -106,9 +108,11 @@ class PausableLoad:
         if not self._started.done():
             raise TimeoutError(f"the load has not begun within {self._prepare_s:.0f} s")
 
-    async def _hold(self, sample: Sample, pause: Callable[[float], Awaitable[None]]) -> Sample:
+    async def _hold(
+        self, sample: WindowResult, pause: Callable[[float], Awaitable[None]]
+    ) -> WindowResult:
         self._started.set_result(_RunningLoad(sample, pause))
-        never: asyncio.Future[Sample] = asyncio.get_running_loop().create_future()
+        never: asyncio.Future[WindowResult] = asyncio.get_running_loop().create_future()
         return await never
 
     def _cpu_seconds(self) -> tuple[float, float, float]:

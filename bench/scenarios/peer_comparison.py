@@ -12,12 +12,12 @@ from typing import NamedTuple
 import uvloop
 
 from bench.harness.calibration import calibrate
-from bench.harness.progress import Progress
+from bench.harness.progress import ProgressLine
 from bench.load.multi_request import RanDryError
-from bench.load.rows import PairedRatios, Ratio, Row, line, row, title
+from bench.load.rows import PairedRatios, PeerRatio, ResultRow, line, row, title
 from bench.load.window import Window
-from bench.peers import Load, Peer, PeerCluster
-from bench.scenarios.pairing import InterleavedMeasurement, Outcome, Schedule, paired
+from bench.peers import ComparedSystem, LoadParameters, PeerCluster
+from bench.scenarios.pairing import AlternationPlan, InterleavedMeasurement, PairedResult, paired
 from bench.scenarios.pausable_load import PausableLoad
 
 TURN_S = 0.25
@@ -29,7 +29,7 @@ _STOCKS = (1, 2, 6)
 """How much of the estimated data is prepared in each attempt of a row."""
 
 
-class Case(NamedTuple):
+class ComparisonCase(NamedTuple):
     """The operation and concurrency of a row."""
 
     operation: str
@@ -40,9 +40,9 @@ class Case(NamedTuple):
 class ComparisonPlan:
     """What is measured."""
 
-    systems: tuple[Peer, ...]
+    systems: tuple[ComparedSystem, ...]
     """The first one is ours, and has all operations."""
-    cases: tuple[Case, ...]
+    cases: tuple[ComparisonCase, ...]
     value_bytes: int
     repetitions: int
     window: Window
@@ -50,13 +50,13 @@ class ComparisonPlan:
     directory: Path | None = None
     turn_s: float = TURN_S
     retries: int | None = None
-    """See `Schedule`."""
+    """See `AlternationPlan`."""
 
 
-class _System:
+class _RunningSystem:
     """A system whose servers run while the rows need them."""
 
-    def __init__(self, peer: Peer, directory: Path | None) -> None:
+    def __init__(self, peer: ComparedSystem, directory: Path | None) -> None:
         self.peer = peer
         self.version: str | None = None
         self.can_start = True
@@ -81,7 +81,11 @@ class _Comparison:
     """Measures one row."""
 
     def __init__(
-        self, plan: ComparisonPlan, case: Case, systems: Sequence[_System], progress: Progress
+        self,
+        plan: ComparisonPlan,
+        case: ComparisonCase,
+        systems: Sequence[_RunningSystem],
+        progress: ProgressLine,
     ) -> None:
         self._plan = plan
         self._case = case
@@ -90,7 +94,7 @@ class _Comparison:
         self._tell = progress.detail
         self.failures: dict[str, Exception] = {}
 
-    def rows(self) -> list[Row]:
+    def rows(self) -> list[ResultRow]:
         """Ours first. Raises the errors of our system; the others' are in `failures`."""
         rates: list[float] = []
         self._each(lambda system: rates.append(self._pilot(system)))
@@ -99,7 +103,7 @@ class _Comparison:
         unit_s = (unit_s + calibrate(repetitions=1)) / 2
         self.failures |= outcome.failures
         (operation, outstanding), size = self._case, self._plan.value_bytes
-        rows: list[Row] = []
+        rows: list[ResultRow] = []
         for name, samples in outcome.samples.items():
             for sample in samples:
                 sample.unit_s = unit_s
@@ -109,7 +113,7 @@ class _Comparison:
                 rows[-1]["paired"] = paired(outcome, self._ours, name)
         return rows
 
-    def _each(self, step: Callable[[_System], object]) -> None:
+    def _each(self, step: Callable[[_RunningSystem], object]) -> None:
         for name, system in list(self._systems.items()):
             try:
                 step(system)
@@ -122,7 +126,7 @@ class _Comparison:
         self.failures[name] = error
         self._systems.pop(name).stop()
 
-    def _pilot(self, system: _System) -> float:
+    def _pilot(self, system: _RunningSystem) -> float:
         """A short run by itself, which loads the keys and shows how fast data will be taken."""
         self._tell(f"preparing {system.peer.name}")
         window = self._plan.window
@@ -133,14 +137,14 @@ class _Comparison:
         sample = uvloop.run(asyncio.wait_for(sampling, _PREPARE_S))
         return max(1, len(sample.latencies) + sample.errors) / sample.seconds
 
-    def _schedule(self, slowest_rate: float) -> Schedule:
+    def _schedule(self, slowest_rate: float) -> AlternationPlan:
         plan, window = self._plan, self._plan.window
         seconds = window.seconds if window.count is None else window.count / slowest_rate
-        return Schedule(
+        return AlternationPlan(
             seconds, plan.turn_s, window.warmup_s, plan.repetitions, plan.retries, window.count or 0
         )
 
-    def _with_enough_data(self, schedule: Schedule) -> Outcome:
+    def _with_enough_data(self, schedule: AlternationPlan) -> PairedResult:
         # `PrefillEstimator` adds half as much again, which covers the other retries or a faster
         # system.
         rounds = schedule.rounds * schedule.repetitions + schedule.retries_max / 2
@@ -153,12 +157,12 @@ class _Comparison:
         return self._alternate(schedule, _STOCKS[-1] * seconds, (*_FAILURES, RanDryError))
 
     def _alternate(
-        self, schedule: Schedule, stock_s: float, tolerated: tuple[type[Exception], ...]
-    ) -> Outcome:
+        self, schedule: AlternationPlan, stock_s: float, tolerated: tuple[type[Exception], ...]
+    ) -> PairedResult:
         loads: dict[str, PausableLoad] = {}
         with ExitStack() as stack:
 
-            def start(system: _System) -> None:
+            def start(system: _RunningSystem) -> None:
                 self._tell(f"starting the load of {system.peer.name}")
                 load = self._load(Window(stock_s, 0.0))
                 held = PausableLoad(system.cluster(), self._case.operation, load, _PREPARE_S)
@@ -172,23 +176,23 @@ class _Comparison:
                 self._tell
             )
 
-    def _load(self, window: Window) -> Load:
-        return Load(self._case.outstanding, window, self._plan.value_bytes)
+    def _load(self, window: Window) -> LoadParameters:
+        return LoadParameters(self._case.outstanding, window, self._plan.value_bytes)
 
 
 def run_beside(
     plan: ComparisonPlan,
     complain: Callable[[str], object],
-    keep: Callable[[list[Row]], object] = lambda _rows: None,
-) -> list[Row]:
+    keep: Callable[[list[ResultRow]], object] = lambda _rows: None,
+) -> list[ResultRow]:
     """Prints a table with ratios to the other systems, and returns its rows.
 
     `keep` gets all rows so far, after each case. If another system fails, `complain` gets the
     error, and the next case has new servers; one that does not start is left out for good.
     """
-    systems = [_System(peer, plan.directory) for peer in plan.systems]
-    progress = Progress(len(plan.cases))
-    rows: list[Row] = []
+    systems = [_RunningSystem(peer, plan.directory) for peer in plan.systems]
+    progress = ProgressLine(len(plan.cases))
+    rows: list[ResultRow] = []
     print(title(), "  ours / theirs: median (lowest to highest)", flush=True)
     with ExitStack() as stack:
         stack.callback(progress.clear)
@@ -217,7 +221,7 @@ def run_beside(
     return rows
 
 
-def _taking_part(systems: Sequence[_System], case: Case) -> list[_System]:
+def _taking_part(systems: Sequence[_RunningSystem], case: ComparisonCase) -> list[_RunningSystem]:
     """Stops the others, which would use the machine meanwhile."""
     found = [each for each in systems if each.can_start and case.operation in each.peer.operations]
     for system in systems:
@@ -227,10 +231,10 @@ def _taking_part(systems: Sequence[_System], case: Case) -> list[_System]:
 
 
 def _ratios(found: PairedRatios) -> str:
-    def median(ratio: Ratio | None) -> str:
+    def median(ratio: PeerRatio | None) -> str:
         return f"{ratio['median']:.2f}" if ratio else "-"
 
-    def spread(ratio: Ratio | None) -> str:
+    def spread(ratio: PeerRatio | None) -> str:
         return (
             f"{median(ratio)} ({ratio['lowest']:.2f} to {ratio['highest']:.2f})" if ratio else "-"
         )

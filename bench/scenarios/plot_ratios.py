@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
-from bench.load.rows import PairedRatios, Row
+from bench.load.rows import PairedRatios, ResultRow
 from bench.scenarios.plot import picture
 from bench.scenarios.results import ResultsError
 
@@ -19,13 +19,13 @@ _GAP = 0.6
 _ROOM = 1.15
 
 
-class _Line(NamedTuple):
+class _RatioSeries(NamedTuple):
     place: float
     label: str
     paired: PairedRatios
 
 
-def draw_ratios(files: Sequence[tuple[str, Sequence[Row]]], path: Path) -> None:
+def draw_ratios(files: Sequence[tuple[str, Sequence[ResultRow]]], path: Path) -> None:
     """Writes a picture of the files' rows. A comparison that an earlier file has too is labelled
     with the name of its file.
 
@@ -48,7 +48,7 @@ def draw_ratios(files: Sequence[tuple[str, Sequence[Row]]], path: Path) -> None:
         figure.supxlabel(note, color=_TEXT, fontsize=9)
 
 
-def _lines(files: Sequence[tuple[str, Sequence[Row]]]) -> list[_Line]:
+def _lines(files: Sequence[tuple[str, Sequence[ResultRow]]]) -> list[_RatioSeries]:
     groups: dict[str, list[tuple[int, PairedRatios]]] = {}
     for name, rows in files:
         earlier = set(groups)
@@ -62,15 +62,17 @@ def _lines(files: Sequence[tuple[str, Sequence[Row]]]) -> list[_Line]:
             "the results contain no ratios: pass result files of `peers` or `redis` with at "
             "least two systems"
         )
-    lines: list[_Line] = []
+    lines: list[_RatioSeries] = []
     for number, (label, group) in enumerate(groups.items()):
         for outstanding, paired in group:
-            lines.append(_Line(len(lines) + _GAP * number, f"{label}, {outstanding}", paired))
+            lines.append(
+                _RatioSeries(len(lines) + _GAP * number, f"{label}, {outstanding}", paired)
+            )
     return lines
 
 
 def _draw(
-    axes: "Axes", lines: Sequence[_Line], figure: Literal["ops_s", "p99_ms"], title: str
+    axes: "Axes", lines: Sequence[_RatioSeries], figure: Literal["ops_s", "p99_ms"], title: str
 ) -> None:
     least, most = 0.5, 2.0
     for place, _, paired in lines:

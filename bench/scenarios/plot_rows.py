@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
-from bench.load.rows import Row
+from bench.load.rows import ResultRow
 from bench.scenarios.plot import picture
 
 if TYPE_CHECKING:
@@ -17,15 +17,17 @@ _COLORS = 10
 _MARKERS = "os^vD"
 
 
-class _Line(NamedTuple):
+class _PlotSeries(NamedTuple):
     """Rows that differ only in concurrency, sorted by it."""
 
     label: str
     color: str
     marker: str
-    rows: list[Row]
+    rows: list[ResultRow]
 
-    def over_outstanding(self, axes: "Axes", value: Callable[[Row], float], style: str) -> None:
+    def over_outstanding(
+        self, axes: "Axes", value: Callable[[ResultRow], float], style: str
+    ) -> None:
         """Omits zeros: nothing succeeded, or the CPU time was too short to measure."""
         points = [(row["outstanding"], value(row)) for row in self.rows if value(row) > 0]
         if points:
@@ -53,7 +55,7 @@ class _Line(NamedTuple):
         )
 
 
-def draw_rows(files: Sequence[tuple[str, Sequence[Row]]], path: Path) -> None:
+def draw_rows(files: Sequence[tuple[str, Sequence[ResultRow]]], path: Path) -> None:
     """Writes a picture of the rows of one or several files, each with the name it is to have.
 
     `path` ends in .svg or .png. Raises CannotDrawError.
@@ -84,15 +86,15 @@ def draw_rows(files: Sequence[tuple[str, Sequence[Row]]], path: Path) -> None:
         figure.legend(handles, labels, loc="outside right upper", frameon=False)
 
 
-def _lines(files: Sequence[tuple[str, Sequence[Row]]]) -> list[_Line]:
-    found: dict[str, list[Row]] = {}
+def _lines(files: Sequence[tuple[str, Sequence[ResultRow]]]) -> list[_PlotSeries]:
+    found: dict[str, list[ResultRow]] = {}
     for name, rows in files:
         for row in rows:
             parts = (name, row["system"], row["operation"], row["clients"])
             label = " ".join(filter(None, parts)) + f" {row['value_bytes']} B"
             found.setdefault(label, []).append(row)
     return [
-        _Line(
+        _PlotSeries(
             label,
             f"C{number % _COLORS}",
             _MARKERS[number // _COLORS % len(_MARKERS)],
@@ -102,6 +104,6 @@ def _lines(files: Sequence[tuple[str, Sequence[Row]]]) -> list[_Line]:
     ]
 
 
-def _cost_us(row: Row) -> float:
+def _cost_us(row: ResultRow) -> float:
     """1,000 operations in seconds are one in milliseconds."""
     return 1_000 * row["server_cpu_s_per_kop"]

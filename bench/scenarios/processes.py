@@ -6,7 +6,7 @@ import time
 from contextlib import suppress
 from typing import NamedTuple
 
-from bench.harness.machines import Machines
+from bench.harness.machines import MultiProcessCluster
 from bench.load.closed_loop import run_load
 from bench.load.frames import Workload
 from bench.load.window import Window
@@ -27,7 +27,9 @@ class ThroughputResult(NamedTuple):
     errors: int
 
 
-async def measure_spread(machine: Machines, outstanding: int, window: Window) -> ThroughputResult:
+async def measure_spread(
+    machine: MultiProcessCluster, outstanding: int, window: Window
+) -> ThroughputResult:
     """Puts go to the leaders of one machine's members, as from Flo's client."""
     leaders = await machine.settled()
     readings: list[dict[int, float]] = []
@@ -53,7 +55,7 @@ async def measure_spread(machine: Machines, outstanding: int, window: Window) ->
     )
 
 
-async def measure_gap_s(machines: Machines, victim: int) -> float:
+async def measure_gap_s(machines: MultiProcessCluster, victim: int) -> float:
     """The longest time without an acknowledged put in any partition, around a kill -9 of one
     machine's supervisor, which takes its members along. The machine is then started again."""
     await machines.settled()

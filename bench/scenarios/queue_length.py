@@ -25,7 +25,7 @@ from bench.load.multi_request import (
     watch,
 )
 from bench.load.operations import sequences_of
-from bench.load.window import Sample
+from bench.load.window import WindowResult
 from flo import FloClient
 from flo.wire.messages.queue import QueueAck, QueueDequeue, QueueEnqueueBatch, QueueItem
 from flo.wire.routing import partition_of
@@ -41,7 +41,7 @@ _TITLE = (
 )
 
 
-class Row(TypedDict):
+class QueueLengthResult(TypedDict):
     """One operation on one queue: medians over the repetitions."""
 
     operation: str
@@ -75,7 +75,7 @@ class QueueLengthPlan:
 
 
 @dataclass
-class _MessageSample(Sample):
+class _MessageSample(WindowResult):
     """Also counts messages; `in_window` has only those of the window."""
 
     taken: int = 0
@@ -85,7 +85,9 @@ class _MessageSample(Sample):
     stopping: bool = False
 
 
-async def run_queue_length(cluster: MeasuredCluster, plan: QueueLengthPlan) -> list[Row]:
+async def run_queue_length(
+    cluster: MeasuredCluster, plan: QueueLengthPlan
+) -> list[QueueLengthResult]:
     """Prints a table and returns its rows: the first queue alone, then all of them alternating.
 
     Raises RanDryError if a queue is too short for this concurrency.
@@ -95,9 +97,9 @@ async def run_queue_length(cluster: MeasuredCluster, plan: QueueLengthPlan) -> l
         f"{len(cluster.client_ports)} nodes, {plan.payload_bytes}-byte messages; each operation "
         "dequeues and acknowledges a batch, while the queue is refilled at the same rate"
     )
-    rows: list[Row] = []
+    rows: list[QueueLengthResult] = []
     async with FloClient(cluster.endpoints, namespace=NAMESPACE.decode()) as client:
-        bench = _Bench(cluster, plan, client)
+        bench = _QueueLengthBench(cluster, plan, client)
         for filled in dict.fromkeys((plan.lengths[:1], plan.lengths)):
             for length in filled:
                 await bench.fill(length)
@@ -109,7 +111,7 @@ async def run_queue_length(cluster: MeasuredCluster, plan: QueueLengthPlan) -> l
     return rows
 
 
-class _Bench:
+class _QueueLengthBench:
     def __init__(self, cluster: MeasuredCluster, plan: QueueLengthPlan, client: FloClient) -> None:
         self._cluster = cluster
         self._plan = plan
@@ -129,7 +131,7 @@ class _Bench:
             seconds = time.perf_counter() - begun
             print(f"put {length} messages into a queue in {seconds:.1f} s", flush=True)
 
-    async def measure(self, lengths: tuple[int, ...]) -> list[Row]:
+    async def measure(self, lengths: tuple[int, ...]) -> list[QueueLengthResult]:
         """Every operation on each queue, one queue after the other in each repetition."""
         cases = list(itertools.product(self._plan.sizes, lengths))
         passes: dict[tuple[int, int], list[_MessageSample]] = {case: [] for case in cases}
@@ -151,7 +153,7 @@ class _Bench:
         return TargetCluster(self._cluster.addresses, leaders, payload)
 
     async def _put(self, length: int, missing: int) -> None:
-        stage, sample = await self._stage(), Sample()
+        stage, sample = await self._stage(), WindowResult()
         most = max(1, min(_FILL_BATCH, _FILL_BATCH_BYTES // max(1, len(stage.payload))))
         sizes = [most] * (missing // most) + [missing % most] * bool(missing % most)
         batches = iter([_put(_name(length), stage.payload, size) for size in sizes])
@@ -225,7 +227,7 @@ async def _feed(
     talk: MultiplexedConnection, payload: bytes, name: bytes, seen: _MessageSample
 ) -> None:
     """Puts back as many messages as were taken. Refusals count as errors."""
-    fed = Sample()
+    fed = WindowResult()
     while True:
         while seen.taken - seen.fed >= _FEED_BATCH:
             seen.fed += _FEED_BATCH
@@ -237,7 +239,7 @@ async def _feed(
 
 def _row(
     plan: QueueLengthPlan, size: int, length: int, beside: int, passes: list[_MessageSample]
-) -> Row:
+) -> QueueLengthResult:
     def median(value: Callable[[_MessageSample], float]) -> float:
         return statistics.median(map(value, passes))
 
@@ -259,7 +261,7 @@ def _row(
     }
 
 
-def _line(row: Row) -> str:
+def _line(row: QueueLengthResult) -> str:
     return (
         f"{row['operation']:<10} {row['in_queue']:>9} {row['beside']:>9} {row['outstanding']:>11}"
         f" {row['messages_s']:>10.0f} {row['p50_ms']:>7.2f} {row['p99_ms']:>7.2f}"
@@ -267,7 +269,7 @@ def _line(row: Row) -> str:
     )
 
 
-def comparison(rows: Sequence[Row]) -> str:
+def comparison(rows: Sequence[QueueLengthResult]) -> str:
     """Compares the last queue with the first, for alternating measurements."""
     shown: list[str] = []
     for operation in dict.fromkeys(row["operation"] for row in rows):

@@ -19,7 +19,7 @@ from functools import partial
 from bench.harness.cluster_view import leaders_of, wait_until_settled
 from bench.harness.footprint import distrust_states
 from bench.harness.measured_cluster import MeasuredCluster
-from bench.load.closed_loop import Sample, Workload, preload
+from bench.load.closed_loop import WindowResult, Workload, preload
 from bench.load.paced import PacedLoad
 from bench.scenarios.catch_up import RestartTimings, start_and_watch
 
@@ -49,7 +49,7 @@ class RecoveryPlan:
     """Pause after the elections, and before the load ends."""
 
 
-class _Bench:
+class _RecoveryBench:
     """Runs all scenarios on one cluster."""
 
     def __init__(self, cluster: MeasuredCluster, plan: RecoveryPlan) -> None:
@@ -109,7 +109,7 @@ class _Bench:
         await asyncio.to_thread(shutil.rmtree, self.cluster.data_dir(_VICTIM))
 
 
-SCENARIOS: dict[str, Callable[[_Bench], Callable[[], Awaitable[None]]]] = {
+SCENARIOS: dict[str, Callable[[_RecoveryBench], Callable[[], Awaitable[None]]]] = {
     "restart": lambda bench: bench.nothing,
     "missed": lambda bench: partial(bench.fill, bench.plan.missed_writes),
     "rebuild": lambda bench: bench.lose_trust,
@@ -126,7 +126,7 @@ async def run_recovery(
     cluster: MeasuredCluster, plan: RecoveryPlan, scenarios: list[str]
 ) -> list[dict[str, object]]:
     """Prints a table and returns its rows, one of each scenario."""
-    bench = _Bench(cluster, plan)
+    bench = _RecoveryBench(cluster, plan)
     begun = time.perf_counter()
     await bench.fill()
     print(f"{plan.keys} keys of {plan.value_bytes} bytes in {time.perf_counter() - begun:.0f} s")
@@ -157,7 +157,7 @@ def _sentence(row: dict[str, object]) -> str:
     )
 
 
-def _window(scenario: str, window: str, operation: str, sample: Sample) -> dict[str, object]:
+def _window(scenario: str, window: str, operation: str, sample: WindowResult) -> dict[str, object]:
     row: dict[str, object] = {
         "window": window,
         "seconds": round(sample.seconds, 1),

@@ -14,7 +14,7 @@ from flo import __version__
 from flo._version import commit_of
 
 
-class Machine(TypedDict):
+class MachineInfo(TypedDict):
     """Where it was measured."""
 
     cpu: str
@@ -23,7 +23,7 @@ class Machine(TypedDict):
     python: str
 
 
-class Header(TypedDict):
+class ResultsHeader(TypedDict):
     """What was measured."""
 
     command: str
@@ -33,15 +33,15 @@ class Header(TypedDict):
     flo: str
     commit: str | None
     """The git commit, with "-dirty" if files were changed; None if it is not known."""
-    machine: Machine
+    machine: MachineInfo
     settings: dict[str, object]
     """The options of the command."""
 
 
-class Results(TypedDict):
+class ResultsFile(TypedDict):
     """A whole file."""
 
-    header: Header
+    header: ResultsHeader
     rows: Sequence[object]
 
 
@@ -49,7 +49,7 @@ class ResultsError(Exception):
     """The file was not written by a benchmark; the message names it."""
 
 
-def header(command: str, settings: Mapping[str, object]) -> Header:
+def header(command: str, settings: Mapping[str, object]) -> ResultsHeader:
     """The header for new results."""
     other = {NODE_PYTHON: os.environ[NODE_PYTHON]} if NODE_PYTHON in os.environ else {}
     return {
@@ -67,12 +67,12 @@ def header(command: str, settings: Mapping[str, object]) -> Header:
     }
 
 
-def save(path: Path, head: Header, rows: Sequence[object]) -> None:
+def save(path: Path, head: ResultsHeader, rows: Sequence[object]) -> None:
     """Writes or overwrites the file."""
     path.write_text(json.dumps({"header": head, "rows": rows}, indent=1) + "\n")
 
 
-def load(path: Path) -> Results:
+def load(path: Path) -> ResultsFile:
     """Reads a file written by `save`. Raises ResultsError."""
     try:
         content = cast(object, json.loads(path.read_text()))
@@ -82,7 +82,7 @@ def load(path: Path) -> Results:
         raise ResultsError(f"{path} is not valid JSON: pass a file that --json wrote") from error
     if not isinstance(content, dict) or not {"header", "rows"} <= content.keys():
         raise ResultsError(f"{path} is not a benchmark result file: pass a file that --json wrote")
-    return cast(Results, content)
+    return cast(ResultsFile, content)
 
 
 def _plain(value: object) -> object:

@@ -7,10 +7,10 @@ from dataclasses import dataclass
 from bench.harness.calibration import calibrated
 from bench.harness.cluster_view import wait_until_settled
 from bench.harness.measured_cluster import MeasuredCluster
-from bench.harness.progress import Progress
-from bench.load.rows import Clients, Row, line, row, title
-from bench.load.window import Sample, Window
-from bench.load.workloads import ANYWHERE, MeasurableCluster, Target, WorkloadRunner
+from bench.harness.progress import ProgressLine
+from bench.load.rows import Clients, ResultRow, line, row, title
+from bench.load.window import Window, WindowResult
+from bench.load.workloads import ANYWHERE, MeasurableCluster, WorkloadRunner, WorkloadSpec
 
 
 @dataclass(frozen=True)
@@ -26,16 +26,16 @@ class RunPlan:
     repetitions: int
     window: Window
 
-    def targets(self) -> Iterator[Target]:
+    def targets(self) -> Iterator[WorkloadSpec]:
         """The targets for each size of values, in the order of measurement."""
         for operation in self.operations:
             clients = ("spread",) if operation in ANYWHERE else self.clients
             for each, outstanding in itertools.product(clients, self.outstanding):
-                yield Target(operation, each, outstanding)
+                yield WorkloadSpec(operation, each, outstanding)
 
 
 async def run_plan(
-    cluster: MeasurableCluster, plan: RunPlan, keep: Callable[[Row], object]
+    cluster: MeasurableCluster, plan: RunPlan, keep: Callable[[ResultRow], object]
 ) -> None:
     """Prints a table, and passes each complete row to `keep`.
 
@@ -51,7 +51,7 @@ async def run_plan(
         )
     print(title(), flush=True)
     targets = list(plan.targets())
-    progress = Progress(len(plan.value_bytes) * len(targets) * plan.repetitions)
+    progress = ProgressLine(len(plan.value_bytes) * len(targets) * plan.repetitions)
     try:
         for value_bytes in plan.value_bytes:
             workbench = WorkloadRunner(cluster, value_bytes, plan.keys)
@@ -65,10 +65,14 @@ async def run_plan(
 
 
 async def _row(
-    workbench: WorkloadRunner, target: Target, plan: RunPlan, value_bytes: int, progress: Progress
-) -> Row:
+    workbench: WorkloadRunner,
+    target: WorkloadSpec,
+    plan: RunPlan,
+    value_bytes: int,
+    progress: ProgressLine,
+) -> ResultRow:
     operation, clients, outstanding = target
-    samples: list[Sample] = []
+    samples: list[WindowResult] = []
     for number in range(1, plan.repetitions + 1):
         progress.doing(
             f"{operation} of {value_bytes} bytes, {clients}, {outstanding} outstanding,"

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import NamedTuple, TypedDict
 
 from bench.load.audited import AuditedLoad
-from bench.load.window import Sample
+from bench.load.window import WindowResult
 from bench.scenarios.plot import picture
 
 _SLICE_S = 0.25
@@ -17,7 +17,7 @@ _ERRORS_KEPT = 10
 _INCHES = (9.0, 6.0)
 
 
-class Step(TypedDict):
+class TimelinePeriod(TypedDict):
     """A period of the run, with the requests that were due in it and the gaps that began in it."""
 
     step: str
@@ -34,7 +34,7 @@ class Step(TypedDict):
     """The longest time between two acknowledged puts of one partition."""
 
 
-class Event(TypedDict):
+class TimelineEvent(TypedDict):
     """Something that was done to the cluster, or that it reached."""
 
     at_s: float
@@ -51,12 +51,12 @@ class TimeBucket(TypedDict):
     max_ms: float
 
 
-class Outcome(TypedDict):
+class TimelineResult(TypedDict):
     """A whole run."""
 
-    total: Step
-    steps: list[Step]
-    events: list[Event]
+    total: TimelinePeriod
+    steps: list[TimelinePeriod]
+    events: list[TimelineEvent]
     acknowledged_writes: int
     lost_writes: int
     wrong_reads: int
@@ -69,7 +69,7 @@ class Outcome(TypedDict):
     slices: list[TimeBucket]
 
 
-class Audit(NamedTuple):
+class DataAuditResult(NamedTuple):
     """What was found after the load."""
 
     lost_writes: int
@@ -84,7 +84,7 @@ class Timeline:
         self._load = load
         self._begun = time.perf_counter()
         self._steps: list[tuple[str, float, float]] = []
-        self._events: list[Event] = []
+        self._events: list[TimelineEvent] = []
 
     @contextmanager
     def step(self, name: str) -> Generator[None]:
@@ -99,7 +99,7 @@ class Timeline:
         self._events.append({"at_s": round(at_s, 2), "event": event})
         print(f"{at_s:7.2f} s  {event}", flush=True)
 
-    def outcome(self, audit: Audit) -> Outcome:
+    def outcome(self, audit: DataAuditResult) -> TimelineResult:
         """Call it when the load has ended."""
         load, ended = self._load, self._steps[-1][2]
         return {
@@ -116,7 +116,7 @@ class Timeline:
             "slices": self._slices(ended),
         }
 
-    def _summary(self, name: str, begun: float, ended: float) -> Step:
+    def _summary(self, name: str, begun: float, ended: float) -> TimelinePeriod:
         load = self._load
         pairs = zip(load.due, load.answered, strict=True)
         sample = _sample([answered - due for due, answered in pairs if begun <= due < ended])
@@ -168,16 +168,16 @@ def longest_gap_s(
     return max([0.0, *(after - before for before, after in pairs if begun <= before < ended)])
 
 
-def _sample(latencies: list[float]) -> Sample:
-    return Sample(latencies=latencies)
+def _sample(latencies: list[float]) -> WindowResult:
+    return WindowResult(latencies=latencies)
 
 
-def is_sound(outcome: Outcome) -> bool:
+def is_sound(outcome: TimelineResult) -> bool:
     """Whether the data is as it must be, however long clients waited."""
     return outcome["replicas_equal"] and not (outcome["lost_writes"] or outcome["wrong_reads"])
 
 
-def outcome_table(outcome: Outcome) -> str:
+def outcome_table(outcome: TimelineResult) -> str:
     """The steps as a Markdown table, and a sentence about the data."""
     lines = [
         "| step | seconds | requests | failed | p50, ms | p99, ms | longest, ms"
@@ -200,7 +200,7 @@ def outcome_table(outcome: Outcome) -> str:
     return "\n".join([*lines, "", sentence])
 
 
-def draw_outcome(outcome: Outcome, path: Path) -> None:
+def draw_outcome(outcome: TimelineResult, path: Path) -> None:
     """Writes throughput and latency over time, with the events. Raises CannotDrawError."""
     slices = outcome["slices"]
     seconds = [each["at_s"] for each in slices]

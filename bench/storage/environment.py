@@ -6,10 +6,10 @@ from dataclasses import dataclass
 
 from bench.harness.cluster_view import wait_until_settled
 from bench.harness.measured_cluster import MeasuredCluster
-from bench.harness.tables import Tables
+from bench.harness.tables import TablePrinter
 from bench.load.frames import NAMESPACE, payload
-from bench.load.window import Sample
-from bench.storage.load import Keys, send
+from bench.load.window import WindowResult
+from bench.storage.load import NumberedKeys, send
 from bench.storage.nodes import MB
 from flo import FloClient, NamespaceConfigureOptions
 from flo.wire.messages.core import Body, KvPut
@@ -34,18 +34,18 @@ class StoragePlan:
 class StorageBench:
     """What the rows share."""
 
-    def __init__(self, cluster: MeasuredCluster, plan: StoragePlan, tables: Tables) -> None:
+    def __init__(self, cluster: MeasuredCluster, plan: StoragePlan, tables: TablePrinter) -> None:
         self.cluster = cluster
         self.plan = plan
         self.tables = tables
-        self.all_keys: list[Keys] = []
+        self.all_keys: list[NumberedKeys] = []
         self.keys = self.new_keys(b"key", plan.mb * KEYS_PER_MB)
         self.preferred: dict[int, int] = {}
         """The leader of each partition when the row began."""
         self._row = ""
 
-    def new_keys(self, prefix: bytes, total: int) -> Keys:
-        self.all_keys.append(Keys(prefix, total, self.cluster.partitions))
+    def new_keys(self, prefix: bytes, total: int) -> NumberedKeys:
+        self.all_keys.append(NumberedKeys(prefix, total, self.cluster.partitions))
         return self.all_keys[-1]
 
     async def measure(self, row: str, step: "Callable[[StorageBench], Awaitable[None]]") -> None:
@@ -73,10 +73,12 @@ class StorageBench:
         sample = await self.put(self.keys.each())
         self.note("filled at", self.plan.mb / sample.seconds, "MB/s")
 
-    async def send(self, make: Callable[[bytes], Body], keys: Sequence[Iterator[bytes]]) -> Sample:
+    async def send(
+        self, make: Callable[[bytes], Body], keys: Sequence[Iterator[bytes]]
+    ) -> WindowResult:
         return await send(self.cluster, make, keys, self.tables.progress.detail)
 
-    async def put(self, keys: Sequence[Iterator[bytes]], size: int = VALUE_BYTES) -> Sample:
+    async def put(self, keys: Sequence[Iterator[bytes]], size: int = VALUE_BYTES) -> WindowResult:
         value = payload(size)
         return await self.send(lambda key: KvPut(NAMESPACE, key, value), keys)
 

@@ -10,7 +10,7 @@ from random import Random
 
 from bench.harness.measured_cluster import MeasuredCluster
 from bench.load.frames import NAMESPACE
-from bench.load.window import Sample
+from bench.load.window import WindowResult
 from flo.wire.connection import ClientConnection
 from flo.wire.messages.core import Body
 from flo.wire.routing import partition_of
@@ -21,7 +21,7 @@ _PATIENCE_S = 120.0
 _RETRY_S = 0.05
 
 
-class Keys:
+class NumberedKeys:
     """Numbered keys. Its methods return an iterator for each partition."""
 
     def __init__(self, prefix: bytes, total: int, partitions: int) -> None:
@@ -58,12 +58,12 @@ async def send(
     keys: Sequence[Iterator[bytes]],
     tell: Callable[[str], None],
     outstanding: int = _OUTSTANDING,
-) -> Sample:
+) -> WindowResult:
     """Sends a request for each key to its leader, and repeats refused ones.
 
     Raises ConnectionError, and RuntimeError if a partition makes no progress.
     """
-    leaders, sample = await cluster.leaders(), Sample()
+    leaders, sample = await cluster.leaders(), WindowResult()
     begun, share = time.perf_counter(), max(1, outstanding // len(keys))
     tasks = [
         asyncio.create_task(_send(cluster.addresses[leaders[at]], map(make, own), share, sample))
@@ -84,7 +84,7 @@ async def send(
 
 
 async def _send(
-    address: tuple[str, int], bodies: Iterator[Body], outstanding: int, sample: Sample
+    address: tuple[str, int], bodies: Iterator[Body], outstanding: int, sample: WindowResult
 ) -> None:
     reader, writer = await asyncio.open_connection(*address, limit=1 << 20)
     codec = ClientConnection()

@@ -12,7 +12,7 @@ from typing import cast
 from bench.harness.cluster_view import ask, replicas_of
 from bench.harness.footprint import resident_of
 from bench.load.frames import NAMESPACE
-from bench.load.window import Sample
+from bench.load.window import WindowResult
 from bench.storage.environment import VALUE_BYTES, VICTIM, StorageBench
 from bench.storage.nodes import MB, catch_up, io_of
 from flo.wire.connection import ClientConnection
@@ -66,7 +66,7 @@ def _from_disk_mb(lab: StorageBench) -> float:
     return sum(io_of(lab.cluster, node).from_disk for node in lab.cluster.processes)
 
 
-def _note_load(lab: StorageBench, sample: Sample, from_disk_mb: float) -> None:
+def _note_load(lab: StorageBench, sample: WindowResult, from_disk_mb: float) -> None:
     lab.note("rate", sample.per_second, "/s")
     lab.note("p99", sample.percentile_ms(99), "ms")
     lab.note("refused", sample.errors)

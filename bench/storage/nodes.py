@@ -17,7 +17,7 @@ MB = 1_000_000
 _GIVE_UP_S = 900.0
 
 
-class Io(NamedTuple):
+class IoCounters(NamedTuple):
     """MB since the process began. Traffic of connections that have ended counts as that of
     files."""
 
@@ -26,12 +26,12 @@ class Io(NamedTuple):
     from_disk: float
 
 
-def io_of(cluster: MeasuredCluster, node: int) -> Io:
+def io_of(cluster: MeasuredCluster, node: int) -> IoCounters:
     pid = cluster.processes[node].pid
     fields = dict(line.split(": ") for line in Path(f"/proc/{pid}/io").read_text().splitlines())
     received, sent = traffic_of(pid)
     read, written = int(fields["rchar"]) - received, int(fields["wchar"]) - sent
-    return Io(read / MB, written / MB, int(fields["read_bytes"]) / MB)
+    return IoCounters(read / MB, written / MB, int(fields["read_bytes"]) / MB)
 
 
 def drop_cache(folder: Path) -> None:

@@ -10,7 +10,7 @@ from bench.harness.cluster_view import wait_until_settled
 from bench.harness.footprint import distrust_states, snapshots_in
 from bench.load.frames import NAMESPACE
 from bench.storage.environment import KEYS_PER_MB, VALUE_BYTES, VICTIM, StorageBench
-from bench.storage.nodes import Io, catch_up, drop_cache, fill_cache, io_of, start_and_serve
+from bench.storage.nodes import IoCounters, catch_up, drop_cache, fill_cache, io_of, start_and_serve
 from flo.wire.messages.core import KvDelete
 
 _HOT_KEYS = 64
@@ -23,7 +23,7 @@ copied."""
 class _StartupCost(NamedTuple):
     seconds: float
     cpu_s: float
-    io: Io
+    io: IoCounters
     log_mb: float
 
 

@@ -4,13 +4,13 @@ import signal
 from collections.abc import Callable
 
 from bench.runs import program
-from bench.runs.dbos_program import NAME, Program
+from bench.runs.dbos_program import NAME, DbosProgram
 from bench.workflows.workloads import STEPS_BY_WORKLOAD
 
 _ACTIONS = "actions"
 
 
-class _Program(Program):
+class _DbosWorkflowProgram(DbosProgram):
     def _steps(self) -> Callable[[str], str]:
         given, dbos = self._given, self._dbos
         if given.workload == "steps":
@@ -50,4 +50,6 @@ class _Program(Program):
 
 if __name__ == "__main__":
     _given = program.assignment()
-    (_Program.work if _given.role == "worker" else _Program.call)(_Program(_given))
+    (_DbosWorkflowProgram.work if _given.role == "worker" else _DbosWorkflowProgram.call)(
+        _DbosWorkflowProgram(_given)
+    )

@@ -11,7 +11,7 @@ from bench.harness.cluster_view import wait_until_settled
 from bench.harness.measured_cluster import MeasuredCluster
 from bench.load.frames import Workload
 from bench.load.paced import PacedLoad
-from bench.load.window import Sample
+from bench.load.window import WindowResult
 from bench.runs.flo_program import NAMESPACE
 from flo import FloClient
 
@@ -37,7 +37,7 @@ class DeployPlan(NamedTuple):
     """Each has a quiet window and one with deployments."""
 
 
-class Puts(TypedDict):
+class PutLatencyStats(TypedDict):
     """All windows of one kind."""
 
     puts: int
@@ -48,12 +48,12 @@ class Puts(TypedDict):
     p99_ms_reps: list[float]
 
 
-class Deploys(TypedDict):
+class DeployResults(TypedDict):
     source_bytes: int
     deployments: int
     deployment_s: float
-    quiet: Puts
-    deploying: Puts
+    quiet: PutLatencyStats
+    deploying: PutLatencyStats
 
 
 def steps_of(source_bytes: int) -> str:
@@ -68,7 +68,7 @@ def steps_of(source_bytes: int) -> str:
 
 async def run_deploys(
     cluster: MeasuredCluster, plan: DeployPlan, doing: Callable[[str], object]
-) -> Deploys:
+) -> DeployResults:
     """The first deployment is not measured, since it starts the engines."""
     await wait_until_settled(cluster)
     steps, versions = steps_of(plan.source_bytes), count()
@@ -105,8 +105,8 @@ async def run_deploys(
     }
 
 
-def _puts(windows: list[Sample]) -> Puts:
-    whole = Sample(latencies=[each for window in windows for each in window.latencies])
+def _puts(windows: list[WindowResult]) -> PutLatencyStats:
+    whole = WindowResult(latencies=[each for window in windows for each in window.latencies])
     return {
         "puts": len(whole.latencies),
         "errors": sum(window.errors for window in windows),
@@ -117,7 +117,7 @@ def _puts(windows: list[Sample]) -> Puts:
     }
 
 
-def table(row: Deploys) -> str:
+def table(row: DeployResults) -> str:
     quiet, deploying = row["quiet"], row["deploying"]
     titles = "".join(f"{each:>10}" for each in ("puts", "errors", "p50 ms", "p99 ms", "max ms"))
     lines = [f"{'':<10}{titles}   p99 of each window"]

@@ -5,9 +5,9 @@ from contextlib import contextmanager
 
 from bench.harness.isolated_env import installed_from_conda, installed_from_npm
 from bench.harness.local_cluster import free_ports
-from bench.harness.servers import Servers
+from bench.harness.servers import ServerProcesses
 from bench.runs import systems as runs
-from bench.runs.systems import Backend, ServerSetup, System
+from bench.runs.systems import BackendServers, ComparedSystem, ServerSetup
 from bench.workflows import dbos_program, flo_program, restate_program, temporal_program
 
 _UVLOOP = "uvloop==0.24.0"
@@ -33,9 +33,9 @@ tokio-console-bind-address = "127.0.0.1:{4}"
 
 
 @contextmanager
-def _temporal(place: ServerSetup) -> Generator[Backend]:
+def _temporal(place: ServerSetup) -> Generator[BackendServers]:
     program = installed_from_conda(f"temporalio-cli={_TEMPORAL_CLI}") / "temporal"
-    with Servers("temporal", place.directory) as servers:
+    with ServerProcesses("temporal", place.directory) as servers:
         port = free_ports(1)[0]
         servers.start(
             "temporal",
@@ -46,16 +46,16 @@ def _temporal(place: ServerSetup) -> Generator[Backend]:
         )
         servers.wait_for_text("temporal", f":{port}")
         about = f"development server of Temporal CLI {_TEMPORAL_CLI}, ONE node, SQLite, synced WAL"
-        yield Backend(f"127.0.0.1:{port}", about, servers.cpu_seconds)
+        yield BackendServers(f"127.0.0.1:{port}", about, servers.cpu_seconds)
 
 
 @contextmanager
-def _restate(place: ServerSetup) -> Generator[Backend]:
+def _restate(place: ServerSetup) -> Generator[BackendServers]:
     packages = installed_from_npm(f"@restatedev/restate-server@{_RESTATE}")
     program = next(packages.glob("@restatedev/restate-server-*/bin/restate-server"), None)
     if program is None:
         raise RuntimeError("npm has no restate-server for this platform")
-    with Servers("restate", place.directory) as servers:
+    with ServerProcesses("restate", place.directory) as servers:
         worker, *ports = free_ports(6)
         ingress, admin = ports[1:3]
         config = _RESTATE_CONFIG.format(*ports, partitions=place.partitions)
@@ -64,7 +64,7 @@ def _restate(place: ServerSetup) -> Generator[Backend]:
         for port in (admin, ingress):
             servers.wait_for_port("restate", port)
         about = f"Restate {_RESTATE}, ONE node, partitions: {place.partitions}; its log is synced"
-        yield Backend(f"{ingress},{admin},{worker}", about, servers.cpu_seconds)
+        yield BackendServers(f"{ingress},{admin},{worker}", about, servers.cpu_seconds)
 
 
 _DBOS = runs.SYSTEMS["dbos"]._replace(module=dbos_program.__name__)
@@ -89,7 +89,7 @@ SYSTEMS = {
     "dbos-direct": runs.SYSTEMS["dbos-direct"]._replace(
         module=dbos_program.__name__, workloads=("local",)
     ),
-    "temporal": System(
+    "temporal": ComparedSystem(
         temporal_program.__name__,
         ("temporalio==1.35.0", _UVLOOP),
         _temporal,
@@ -97,7 +97,7 @@ SYSTEMS = {
         ((), ("pollers=5", "workers=2")),
         ("steps", "event"),
     ),
-    "restate": System(
+    "restate": ComparedSystem(
         restate_program.__name__,
         ("restate-sdk==1.2.0", "granian==2.8.10", _UVLOOP),
         _restate,

@@ -10,7 +10,12 @@ from typing import Final
 from cluster.config.node import NodeConfig
 from cluster.control.bootstrap_config import DEFAULT_PARTITION_COUNT, BootstrapParameters
 from cluster.control.data_directory import DataDirectory
-from cluster.control.directory_files import NewDirectory, is_founded, read_founding, read_standing
+from cluster.control.directory_files import (
+    JoiningNodeDirectory,
+    is_founded,
+    read_founding,
+    read_standing,
+)
 from cluster.control.joining import (
     JOIN_RESPONSE,
     REFUSED,
@@ -54,7 +59,7 @@ async def join(config: NodeConfig) -> None:
     await check_address_free(config.listen, "--listen")
     await check_address_free(config.peer_listen, "--peer-listen")
     try:
-        with closing(NewDirectory(config.data_dir)) as directory:
+        with closing(JoiningNodeDirectory(config.data_dir)) as directory:
             join_response = await _JoinClient(config, directory.incarnation).until_answered()
             directory.complete(join_response)
     except DataDirectoryError as error:

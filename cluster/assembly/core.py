@@ -11,20 +11,20 @@ from math import inf
 from typing import TYPE_CHECKING
 
 from cluster.assembly.compact_calls import CompactCalls
-from cluster.assembly.members import Members
+from cluster.assembly.members import MembershipServices
 from cluster.assembly.partition_factory import PartitionFactory
 from cluster.assembly.status import NodeDescription
-from cluster.backup.repairs import Repairs
-from cluster.backup.service import Backups
-from cluster.comparison.participant import Participant
-from cluster.comparison.service import Comparisons
-from cluster.control.devices import Flusher
+from cluster.backup.repairs import ReplicaRepairer
+from cluster.backup.service import BackupService
+from cluster.comparison.participant import ComparisonResponder
+from cluster.comparison.service import ComparisonService
+from cluster.control.devices import MessageFlusher
 from cluster.control.keyring import Keyring
 from cluster.control.topology import CONTROL
-from cluster.control.upgrade import Upgrade
-from cluster.gate.admission import Admission
+from cluster.control.upgrade import UpgradeCoordinator
+from cluster.gate.admission import AdmissionControl
 from cluster.levels import ACCESS, CHECKPOINTS, LARGE_REDIS, LEVELS
-from cluster.membership.leadership import Leadership
+from cluster.membership.leadership import LeaderBalancer
 from cluster.partition.alarm import WakeupTimer
 from cluster.partition.cluster_usage import ClusterUsage
 from cluster.partition.outbox_relay import OutboxRelay
@@ -37,7 +37,7 @@ from cluster.raft.types import GroupConfig
 from cluster.routing.cursor_cache import CursorCache
 from cluster.routing.dispatch import Dispatcher
 from cluster.routing.forwarding import CallForwarder
-from cluster.routing.notifications import Notifications
+from cluster.routing.notifications import KeyspaceEventPublisher
 from cluster.services.access import ApiKeySync, gate_of
 from cluster.services.access_calls import AccessCalls
 from cluster.services.router import Router
@@ -47,7 +47,7 @@ from cluster.storage.files import DiskFailed, free_bytes, is_disk_failure
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.storage.wal_errors import WalFailed
 from cluster.upkeep.checkpointing import CheckpointScheduler
-from cluster.upkeep.clocks import ClockWatch
+from cluster.upkeep.clocks import ClockSkewMonitor
 from cluster.upkeep.compaction import INSTALLING, Compaction
 from cluster.upkeep.idle_detector import IdleDetector
 from cluster.upkeep.metering import UsageScanScheduler
@@ -68,7 +68,7 @@ if TYPE_CHECKING:
     from cluster.partition.partition import Partition
     from cluster.partition.snapshot_transfer import TransferConfig
     from cluster.raft.types import NodeId
-    from cluster.services.access import ControlData
+    from cluster.services.access import ControlPartitionData
 
 logger = logging.getLogger("flo.node")
 
@@ -98,7 +98,7 @@ class NodeAssembly:
         transfer_config: TransferConfig | None = None,
         levels: Sequence[Level] = LEVELS,
         keyring: Keyring | None = None,
-        control: ControlData | None = None,
+        control: ControlPartitionData | None = None,
     ) -> None:
         """Raises InvariantBrokenError if the data of a partition is inconsistent."""
         self._config = config
@@ -131,11 +131,11 @@ class NodeAssembly:
         self._assemble(levels)
         self._route(self._serve(), keyring or Keyring())
         self.members.serve(self.router)
-        self.backups = Backups(topology, data, devices, self)
+        self.backups = BackupService(topology, data, devices, self)
         calls, node_heartbeats = self.backups.calls, handler.node_heartbeats
-        self.repairs = Repairs(topology, self, calls, node_heartbeats, config.data_dir)
-        participant = Participant(self.groups, calls, self.repairs, devices)
-        self.comparisons = Comparisons(topology, self, calls, participant, node_heartbeats)
+        self.repairs = ReplicaRepairer(topology, self, calls, node_heartbeats, config.data_dir)
+        participant = ComparisonResponder(self.groups, calls, self.repairs, devices)
+        self.comparisons = ComparisonService(topology, self, calls, participant, node_heartbeats)
         self.reclaiming = SpaceReclaimer(
             self.partitions,
             self.compaction,
@@ -166,7 +166,7 @@ class NodeAssembly:
         self.usage = ClusterUsage(self._topology.partition_count)
         self.metering = UsageScanScheduler(self.partitions, clock)
         self.storing = StoreScheduler(self.groups, clock)
-        self.upgrade = Upgrade(
+        self.upgrade = UpgradeCoordinator(
             config.node_id,
             self._topology.document.nodes,
             self.groups,
@@ -179,8 +179,8 @@ class NodeAssembly:
         )
         for number in data.replicas:
             self._add(number)
-        self.clocks = ClockWatch(config.node_id, self.partitions, clock, self._handler.clocks)
-        self.leadership = Leadership(
+        self.clocks = ClockSkewMonitor(config.node_id, self.partitions, clock, self._handler.clocks)
+        self.leadership = LeaderBalancer(
             config.node_id,
             self.groups,
             devices.network,
@@ -218,14 +218,16 @@ class NodeAssembly:
             member_count=config.member_count,
         )
 
-    def _serve(self) -> Admission:
+    def _serve(self) -> AdmissionControl:
         """Creates what runs requests, for this node's clients and for other nodes."""
         config, devices = self._config, self._devices
-        admission = Admission(config.limits, gate_of(config, devices.clock), self._maker.memory)
+        admission = AdmissionControl(
+            config.limits, gate_of(config, devices.clock), self._maker.memory
+        )
         self.forwarding = CallForwarder(
             devices.network,
             self.groups,
-            flush_soon=Flusher(devices).flush_soon,
+            flush_soon=MessageFlusher(devices).flush_soon,
             request_turn=self.request_turn,
             token=devices.rng.getrandbits(63),
         )
@@ -270,7 +272,7 @@ class NodeAssembly:
             levels = [LARGE_REDIS]
         return max([data.directory.level, data.directory.bootstrap_level(), *levels])
 
-    def _route(self, admission: Admission, keyring: Keyring) -> None:
+    def _route(self, admission: AdmissionControl, keyring: Keyring) -> None:
         """Lets messages of other nodes and requests of clients in."""
         config, devices = self._config, self._devices
         for partition in self.groups.values():
@@ -287,7 +289,7 @@ class NodeAssembly:
             )
             keys = AccessCalls(self.access, self.dispatcher, config.node_id, self.want_control)
             self.dispatcher.on_tick.append(keys.tick)
-        self.members = Members(
+        self.members = MembershipServices(
             self._topology,
             self._data,
             devices,
@@ -376,7 +378,9 @@ class NodeAssembly:
         if partition.partition_id != CONTROL:
             look = partial(self.outbox_relay.look_at, partition.partition_id)
             partition.waiting.watchers[POSTED] = look
-            Notifications(self._handler.broadcast, self._config.redis_databases).connect(partition)
+            KeyspaceEventPublisher(self._handler.broadcast, self._config.redis_databases).connect(
+                partition
+            )
         if self._devices.call_later is not None:
             WakeupTimer(partition, self.turns, self._devices.call_later)
 

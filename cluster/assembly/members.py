@@ -11,7 +11,7 @@ from cluster.control.reconfiguration import ReplicaReconfiguration
 from cluster.errors import NodeFailedError, NodeRemovedError, removed_message
 from cluster.membership.member_calls import MemberCalls
 from cluster.membership.reconciler import MembershipReconciler
-from cluster.membership.registry import Registry
+from cluster.membership.registry import MembershipStore
 from cluster.peers.identity import RefusalCode
 from cluster.storage.sealed_files import DataDirectoryError
 
@@ -24,13 +24,13 @@ if TYPE_CHECKING:
     from cluster.membership.peer_handler import NodePeerHandler
     from cluster.peers.identity import PeerRefusal
     from cluster.raft.types import NodeId
-    from cluster.services.audit import Audit
+    from cluster.services.audit import AuditLog
     from cluster.services.router import Router
 
 logger = logging.getLogger("flo.members")
 
 
-class Members:
+class MembershipServices:
     """Without an `audit` the node has no control partition, and the bootstrap plan stays."""
 
     def __init__(
@@ -41,7 +41,7 @@ class Members:
         parts: NodeAssembly,
         *,
         handler: NodePeerHandler,
-        audit: Audit | None,
+        audit: AuditLog | None,
         zone: str,
         machine: str,
         on_failure: Callable[[BaseException], None],
@@ -62,10 +62,10 @@ class Members:
             hand_over=parts.leadership.move,
             on_committed=handler.configurations.tell,
         )
-        self.registry: Registry | None = None
+        self.registry: MembershipStore | None = None
         self._reconciler: MembershipReconciler | None = None
         if audit is not None:
-            self.registry = Registry(
+            self.registry = MembershipStore(
                 topology,
                 data.directory.founding,
                 parts.dispatcher,

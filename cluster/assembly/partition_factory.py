@@ -7,7 +7,7 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from cluster.partition.partition import Partition
-from cluster.partition.transactions import Budget
+from cluster.partition.transactions import TransactionBudget
 from cluster.raft.election_log import ElectionLog
 from cluster.raft.group import RaftGroup
 from cluster.storage.missing_store import MissingStore
@@ -44,7 +44,7 @@ class PartitionFactory:
         self._node_heartbeats = node_heartbeats
         self._group_config = group_config
         self._transfer_config = transfer_config
-        self._transaction_budget = Budget()
+        self._transaction_budget = TransactionBudget()
         self.commands_budget = ByteBudget(limits.calls_bytes_max)
         self.memory = MemoryBudget(limits.answers_bytes_max)
         self.election_log = ElectionLog(devices.clock)

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, cast
 
 from cluster.control.progress import present_plan
 from cluster.findings import cluster_view as knowledge
-from cluster.findings.moves import Plan
+from cluster.findings.moves import PlacementProgress
 from cluster.findings.rows import Finding
 from cluster.findings.table import find
 from cluster.levels import NEWEST
@@ -23,8 +23,8 @@ if TYPE_CHECKING:
     from cluster.raft.types import NodeId
     from cluster.routing.dispatch import Dispatcher
     from cluster.routing.forwarding import MessageSender
-    from cluster.upkeep.clocks import ClockWatch
-    from cluster.upkeep.reports import Reports
+    from cluster.upkeep.clocks import ClockSkewMonitor
+    from cluster.upkeep.reports import PeerReports
     from cluster.util.addresses import Member
 
 
@@ -44,8 +44,8 @@ class NodeDescription:
         dispatcher: "Dispatcher",
         network: "MessageSender",
         takes_part: "Callable[[int], bool]",
-        reports: "Reports",
-        clocks: "ClockWatch",
+        reports: "PeerReports",
+        clocks: "ClockSkewMonitor",
         version: str,
         pending_upgrade: "Callable[[], str | None]",
         bootstrap_level: "Callable[[], int]",
@@ -75,11 +75,11 @@ class NodeDescription:
         """Set by the monitor. It adds what must show at once, such as the end of a backup."""
         self.read_identity: Callable[[], str] = lambda: ""
         """Set by the node; a simulated cluster has no identity."""
-        self._plan = Plan()
+        self._plan = PlacementProgress()
         self._plan_at = 0
         topology.on_document.append(self._forget_removed)
 
-    def plan(self) -> Plan:
+    def plan(self) -> PlacementProgress:
         if self._plan_at != self._topology.version:
             self._plan, self._plan_at = present_plan(self._topology), self._topology.version
         return self._plan
@@ -231,7 +231,7 @@ class NodeDescription:
 
     def _known_partitions(
         self, told: dict[int, list[list[object]]], there: set[int], cuts: dict[int, tuple[int, ...]]
-    ) -> "Sequence[knowledge.Partition]":
+    ) -> "Sequence[knowledge.PartitionView]":
         """Those of the last look, unless anything has changed that they are made of."""
         topology = self._topology
         own = {number: self._row(number) for number in self._partitions}
@@ -259,7 +259,7 @@ class NodeDescription:
         there: set[int],
         heard: set[int],
         cuts: dict[int, tuple[int, ...]],
-    ) -> knowledge.Partition:
+    ) -> knowledge.PartitionView:
         topology = self._topology
         named = {*topology.configurations[number].nodes, *topology.document.plan[number].nodes}
         told = {node: row for node, row in rows.items() if node in named and node in there}

@@ -32,7 +32,7 @@ class _DigestJob(NamedTuple):
     first_bytes: int
 
 
-class Digests:
+class StateDigestJobs:
     """One for each partition at a time. Call `tick` often."""
 
     def __init__(self, devices: NodeEnvironment, growth_bytes: int = _GROWTH_BYTES) -> None:

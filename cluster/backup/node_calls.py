@@ -9,14 +9,14 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from cluster.routing.calls import Call, CallOwner
-from cluster.routing.deadlines import Deadlines
+from cluster.routing.deadlines import CallDeadlines
 from flo.wire.status import Ran, Reason, Refusal
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Container
 
     from cluster.primitives.view import Result
-    from cluster.raft.timing import Timing
+    from cluster.raft.timing import LatencyTracker
     from cluster.raft.types import NodeId
     from cluster.routing.calls import Outcome
     from cluster.routing.forwarding import CallForwarder
@@ -68,7 +68,7 @@ class NodeCalls(CallOwner):
         replicas: Container[int],
         forwarding: CallForwarder,
         clock: Clock,
-        timing: Timing,
+        timing: LatencyTracker,
     ) -> None:
         self.timing = timing
         self._node_id = node_id
@@ -77,7 +77,7 @@ class NodeCalls(CallOwner):
         self._needs: dict[int, str] = {}
         self._forwarding = forwarding
         self._clock = clock
-        self._deadlines = Deadlines()
+        self._deadlines = CallDeadlines()
 
     def serve(
         self, code: int, shape: Shape, serve: Serve, *fields: Shape, needs: str = _BACKUPS_NEED

@@ -48,13 +48,13 @@ _REFUSALS_MAX: Final = 3
 
 
 @dataclass(slots=True)
-class _Attempts:
+class _RepairAttempts:
     next_at: float
     copies: int = 0
     refusals: int = 0
 
 
-class _Download:
+class _SnapshotDownload:
     """One attempt to get a snapshot. If the source lags, this replica's log has the rest."""
 
     def __init__(self, partition: Partition, node: NodeId, calls: NodeCalls) -> None:
@@ -152,7 +152,7 @@ class _RejectedState:
     is_recorded: bool = False
 
 
-class Repairs:
+class ReplicaRepairer:
     """Repairs one replica at a time. Call `tick` after that of `compaction`, which first tries the
     node's own files."""
 
@@ -171,8 +171,8 @@ class Repairs:
         self._calls = calls
         self._node_heartbeats = node_heartbeats
         self._data_dir = data_dir
-        self._download: _Download | None = None
-        self._attempts: dict[int, _Attempts] = {}
+        self._download: _SnapshotDownload | None = None
+        self._attempts: dict[int, _RepairAttempts] = {}
         self._rejected: dict[int, _RejectedState] = {}
         for number, partition in self._groups.items():
             sources = read_mark(data_dir, number)
@@ -293,17 +293,17 @@ class Repairs:
     def _begin(self, number: int, partition: Partition) -> None:
         now, attempts = self._calls.now(), self._attempts.get(number)
         if attempts is None or now > attempts.next_at + _FORGET_S:
-            attempts = self._attempts[number] = _Attempts(now)
+            attempts = self._attempts[number] = _RepairAttempts(now)
         sources = self._sources(number)
         if not sources or now < attempts.next_at or self._compaction.receives(number):
             return
         if self._record(number):
             node = sources[(attempts.copies + attempts.refusals) % len(sources)]
-            self._download = _Download(partition, node, self._calls)
+            self._download = _SnapshotDownload(partition, node, self._calls)
         else:
             attempts.next_at = now + _REFUSED_MAX_S
 
-    def _go_on(self, download: _Download) -> None:
+    def _go_on(self, download: _SnapshotDownload) -> None:
         number, incoming = download.partition.partition_id, download.incoming
         if not awaits_copy(download.partition.broken):  # It was deleted.
             self.stop()
@@ -320,7 +320,7 @@ class Repairs:
             self._compaction.snapshot_received(number, incoming)
             self._end(download)
 
-    def _end(self, download: _Download) -> None:
+    def _end(self, download: _SnapshotDownload) -> None:
         """Backs off also after a success: the disk may damage the new state too."""
         attempts = self._attempts[download.partition.partition_id]
         if download.incoming is None:

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from cluster.backup.node_calls import Serve, Tell
     from cluster.partition.partition import Partition
     from cluster.primitives.view import Result
-    from cluster.storage.snapshots import Source
+    from cluster.storage.snapshots import OutgoingSnapshot
     from cluster.storage.wal import Wal
     from cluster.upkeep.compaction import Compaction
     from cluster.util.clock import Clock
@@ -42,7 +42,7 @@ class ReplicaReader:
         self._compaction = compaction
         self._clock = clock
         self._streamed = StreamedSnapshots(wal, clock)
-        self._open: dict[tuple[int, bytes], tuple[Source, float]] = {}
+        self._open: dict[tuple[int, bytes], tuple[OutgoingSnapshot, float]] = {}
         """By partition and digest, with the time of the last read; the oldest first."""
 
     def serving(self, read: Callable[[Partition, Any], Result]) -> Serve:
@@ -140,7 +140,7 @@ class ReplicaReader:
         self._open.pop(key)[0].close()
 
 
-def _opened(partition: Partition, digest: bytes) -> Source | None:
+def _opened(partition: Partition, digest: bytes) -> OutgoingSnapshot | None:
     """None unless it is the newest snapshot, which another thread may replace at any moment."""
     latest = partition.snapshots.latest
     if latest is None or latest.digest != digest:

@@ -6,7 +6,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 
 from cluster.backup import write_barriers
-from cluster.backup.digests import Digests
+from cluster.backup.digests import StateDigestJobs
 from cluster.backup.last_restore_point import LastRestorePoint, commit_of, read_last_cut
 from cluster.backup.node_calls import NodeCalls
 from cluster.backup.replica_reader import ReplicaReader
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from cluster.partition.partition import Partition
     from cluster.primitives.operation import DoneCallback
     from cluster.raft.configuration import Configuration
-    from cluster.raft.timing import Timing
+    from cluster.raft.timing import LatencyTracker
     from cluster.routing.dispatch import Dispatcher
     from cluster.routing.forwarding import CallForwarder
     from cluster.services.router import Router
@@ -48,12 +48,12 @@ class BackupDependencies(Protocol):
     dispatcher: Dispatcher
     forwarding: CallForwarder
     router: Router
-    timing: Timing
+    timing: LatencyTracker
 
     def request_turn(self, partition: int) -> None: ...
 
 
-class Backups:
+class BackupService:
     """Serves from its creation on. Call `tick` often, and `stop` before the node's data closes."""
 
     def __init__(
@@ -72,7 +72,7 @@ class Backups:
         self.calls = calls = NodeCalls(
             topology.node_id, groups, parts.forwarding, devices.clock, parts.timing
         )
-        self._digests = Digests(devices)
+        self._digests = StateDigestJobs(devices)
         self._holds = write_barriers.WriteBarriers(
             topology.node_id,
             groups,

@@ -19,7 +19,7 @@ _FINISHED_S: Final = 2.0
 """For a repeated read of the last piece."""
 
 
-class _Stream:
+class _SnapshotStream:
     def __init__(self, partition: Partition, state: PinnedState, term: int) -> None:
         self.partition = partition
         self.state = state
@@ -41,7 +41,7 @@ class StreamedSnapshots:
     def __init__(self, wal: Wal, clock: Clock) -> None:
         self._wal = wal
         self._clock = clock
-        self._streams: dict[int, _Stream] = {}
+        self._streams: dict[int, _SnapshotStream] = {}
 
     def prepares(self, number: int) -> bool:
         return number in self._streams and self._streams[number].info is None
@@ -87,7 +87,7 @@ class StreamedSnapshots:
         for number in list(self._streams):
             self._close(number)
 
-    def _begin(self, partition: Partition, least: int) -> _Stream | None:
+    def _begin(self, partition: Partition, least: int) -> _SnapshotStream | None:
         partition.store()
         store, index = partition.replica.backing, partition.replica.stored_index
         term = self._wal.group(partition.partition_id).term_at(index)
@@ -95,7 +95,9 @@ class StreamedSnapshots:
             return None
         if store.is_merging:
             return None
-        stream = self._streams[partition.partition_id] = _Stream(partition, store.pin(), term)
+        stream = self._streams[partition.partition_id] = _SnapshotStream(
+            partition, store.pin(), term
+        )
         return stream
 
     def _close(self, number: int) -> None:

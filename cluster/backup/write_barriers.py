@@ -12,18 +12,18 @@ from cluster.storage.records import COMMANDS_KIND
 from cluster.storage.wal_errors import WalFailed
 from flo.wire.crc import crc32
 from flo.wire.messages.backup import RestorePointEntry
-from flo.wire.shapes import Bool, Int, Many, Record
+from flo.wire.shapes import Bool, Int, ListShape, Record
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from cluster.backup.digests import Digests
+    from cluster.backup.digests import StateDigestJobs
     from cluster.backup.node_calls import Tell
     from cluster.control.devices import NodeEnvironment
     from cluster.partition.partition import Partition
     from cluster.primitives.view import Result
-    from cluster.raft.timing import Timing
+    from cluster.raft.timing import LatencyTracker
     from cluster.raft.types import NodeId
 
 LEADS: Final = 0x1F0A0
@@ -39,13 +39,13 @@ _REST_FACTOR: Final = 2
 """After a hold, writes have so many times its duration before the next one."""
 
 
-def _hold_s(timing: Timing) -> float:
+def _hold_s(timing: LatencyTracker) -> float:
     """A hold must last for a round trip between the asked node and the leader farthest from it,
     which is at most two of those that this node measures."""
     return HOLD_S + 2 * timing.round_trip_s
 
 
-def commit_s(timing: Timing, now: float) -> float:
+def commit_s(timing: LatencyTracker, now: float) -> float:
     return COMMIT_S + timing.commit_s(now)
 
 
@@ -59,9 +59,9 @@ class BarrierRequest(NamedTuple):
 
 _U16: Final = Int(0, 2**16 - 1)
 _U64: Final = Int(0, 2**64 - 1)
-ORDER: Final = Record(BarrierRequest, Int(1, 2**64 - 1), Many(_U16, 2**16, least=1), Bool())
-LED: Final = Many(_U16, 2**16)
-MARKS: Final = Many(Record(RestorePointEntry, _U16, _U16, _U64, _U64, _U64, _U64), 2**16)
+ORDER: Final = Record(BarrierRequest, Int(1, 2**64 - 1), ListShape(_U16, 2**16, least=1), Bool())
+LED: Final = ListShape(_U16, 2**16)
+MARKS: Final = ListShape(Record(RestorePointEntry, _U16, _U16, _U64, _U64, _U64, _U64), 2**16)
 
 
 class _AppendedMarkers(NamedTuple):
@@ -80,9 +80,9 @@ class WriteBarriers:
         groups: Mapping[int, Partition],
         devices: NodeEnvironment,
         request_turn: Callable[[int], None],
-        digests: Digests,
+        digests: StateDigestJobs,
         *,
-        timing: Timing,
+        timing: LatencyTracker,
     ) -> None:
         self._timing = timing
         self._node_id = node_id

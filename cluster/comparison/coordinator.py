@@ -6,7 +6,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 
-from cluster.comparison.ranges import END, LATE, RANGE_S, Range, RangeDigest, no_digest
+from cluster.comparison.ranges import END, LATE, RANGE_S, RangeDigest, RowRange, no_digest
 from cluster.comparison.tally import DigestTally
 from flo.wire.messages import comparison as wire
 from flo.wire.status import Reason, Refusal
@@ -31,7 +31,7 @@ _IDLE_FACTOR: Final = 20
 _IDLE_MAX_S: Final = 30.0
 
 
-class Verdict(NamedTuple):
+class ComparisonResult(NamedTuple):
     partition: int
     is_complete: bool
     """Whether all replicas were checked."""
@@ -46,7 +46,7 @@ class Verdict(NamedTuple):
     sources: tuple[int, ...]
 
 
-class Comparison:
+class ReplicaComparison:
     """One pass over the rows of a partition that this node leads. Call `tick` until `progress` is
     no longer `RUNNING`; it then calls `on_end`."""
 
@@ -101,7 +101,7 @@ class Comparison:
     def _ask(self) -> None:
         """Links keep their order, so the request reaches a follower before any later entry."""
         number = self._partition.partition_id
-        asked = tuple(Range(number, self._partition.group.last_index, *self._after, RANGE_BYTES))
+        asked = tuple(RowRange(number, self._partition.group.last_index, *self._after, RANGE_BYTES))
         self._digests, self._is_waiting, self._asked_at = {}, True, self._calls.now()
         for node in list(self._tally.agreeing):
             self._calls.ask((node, number), DIGEST, asked, RANGE_S, partial(self._answered, node))
@@ -153,7 +153,7 @@ class Comparison:
         self._has_verdict = True
         replaced = tally.to_replace(may_interrupt=not self.is_background)
         is_repairing = bool(replaced or tally.having(wire.REPAIRING))
-        verdict = Verdict(
+        verdict = ComparisonResult(
             number,
             not tally.having(wire.UNCHECKED, wire.REPAIRING),
             bool(tally.having(wire.DIFFERS, wire.DAMAGED)) and not is_repairing,

@@ -5,19 +5,19 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from cluster.backup.node_calls import refused
-from cluster.comparison.coordinator import DIGEST, VERDICT, Verdict
-from cluster.comparison.ranges import END, LATE, Range, RangeDigest, RangeDigests, no_digest
+from cluster.comparison.coordinator import DIGEST, VERDICT, ComparisonResult
+from cluster.comparison.ranges import END, LATE, RangeDigest, RangeDigests, RowRange, no_digest
 from cluster.upkeep.compaction import INSTALLING
 from flo._version import full_version
 from flo.wire.messages import comparison as wire
-from flo.wire.shapes import Blob, Bool, Int, Many, Record
+from flo.wire.shapes import Blob, Bool, Int, ListShape, Record
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from cluster.backup.node_calls import NodeCalls, Tell
-    from cluster.backup.repairs import Repairs
+    from cluster.backup.repairs import ReplicaRepairer
     from cluster.control.devices import NodeEnvironment
     from cluster.partition.partition import Partition
 
@@ -31,19 +31,21 @@ U16: Final = Int(0, 2**16 - 1)
 U64: Final = Int(0, 2**64 - 1)
 TEXT: Final = Blob(0, wire.DETAIL_BYTES_MAX)
 _KEY: Final = Blob(0, 2**32)
-_RANGE: Final = Record(Range, U16, U64, Int(0, END), _KEY, U64)
+_RANGE: Final = Record(RowRange, U16, U64, Int(0, END), _KEY, U64)
 _DIGEST: Final = Record(RangeDigest, TEXT, TEXT, TEXT, Int(0, END), _KEY, U64, U64)
-_VERDICT: Final = Record(Verdict, U16, Bool(), Bool(), U16, U64, TEXT, TEXT, Many(U16, 2**16))
+_VERDICT: Final = Record(
+    ComparisonResult, U16, Bool(), Bool(), U16, U64, TEXT, TEXT, ListShape(U16, 2**16)
+)
 
 
-class Participant:
+class ComparisonResponder:
     """Call `tick` often."""
 
     def __init__(
         self,
         groups: Mapping[int, Partition],
         calls: NodeCalls,
-        repairs: Repairs,
+        repairs: ReplicaRepairer,
         devices: NodeEnvironment,
     ) -> None:
         self.release = full_version().encode()
@@ -78,7 +80,7 @@ class Participant:
             known = self._instances[partition.partition_id] = partition, self.next_serial()
         return known[1]
 
-    def _digest(self, asked: Range, tell: Tell) -> None:
+    def _digest(self, asked: RowRange, tell: Tell) -> None:
         partition = self._groups.get(asked.partition)
         if partition is None:
             tell(refused(Reason.SHARD_BUSY, "the node has no replica of this partition yet"))
@@ -98,7 +100,7 @@ class Participant:
         else:
             self._digests.begin(partition, asked, done)
 
-    def _follow(self, verdict: Verdict, tell: Tell) -> None:
+    def _follow(self, verdict: ComparisonResult, tell: Tell) -> None:
         number, partition = verdict.partition, self._groups.get(verdict.partition)
         # An only replica reports its damage itself.
         if verdict.is_unresolved and partition is not None and self._repairs.has_peers(number):
@@ -114,7 +116,7 @@ class Participant:
         else:
             tell((0,))
 
-    def _replace(self, partition: Partition, verdict: Verdict) -> bool:
+    def _replace(self, partition: Partition, verdict: ComparisonResult) -> bool:
         if verdict.instance != self._instance_of(partition):
             return False
         why, differs = verdict.detail.decode(errors="replace"), verdict.status == wire.DIFFERS

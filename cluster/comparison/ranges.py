@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from cluster.primitives.checking import checked_rows
 from cluster.primitives.kv import keyspace
-from cluster.state.checked_pages import CheckedPages
+from cluster.state.checked_pages import PageCheckingReader
 from cluster.state.checksum import corrupt
 from cluster.state.errors import CorruptState
 from cluster.state.store import FileTransaction, ReadTransaction, Table
@@ -42,7 +42,7 @@ _SMALL_FILE_BYTES: Final = 64 << 20
 _TABLES: Final = list(Table)
 
 
-class Range(NamedTuple):
+class RowRange(NamedTuple):
     """The rows after `key` of `table`, up to about `nbytes`, in the state after `entry`."""
 
     partition: int
@@ -68,13 +68,13 @@ def no_digest(status: bytes, detail: str) -> RangeDigest:
 
 
 def digest_steps(
-    txn: Overlay, stored: ReadTransaction, asked: Range, *, checks_free_pages: bool = False
+    txn: Overlay, stored: ReadTransaction, asked: RowRange, *, checks_free_pages: bool = False
 ) -> Iterator[RangeDigest | None]:
     """Yields None after each short step, and at last the result. Equal states end the range at the
     same row. Raises `CorruptState`."""
     pages = stored.stored_rows() if isinstance(stored, FileTransaction) else None
     if pages is not None:
-        txn.move_to(CheckedPages(stored, pages))
+        txn.move_to(PageCheckingReader(stored, pages))
     digest = blake2b(digest_size=16)
     rows = nbytes = 0
     step_end, last = _STEP_BYTES, (END, b"")
@@ -102,7 +102,7 @@ def digest_steps(
 @dataclass(slots=True)
 class _DigestJob:
     partition: Partition
-    asked: Range
+    asked: RowRange
     done: Callable[[RangeDigest], None]
     began_at: float
     steps: Iterator[RangeDigest | None] | None = None
@@ -118,7 +118,7 @@ class RangeDigests:
         self._is_scheduled = False
 
     def begin(
-        self, partition: Partition, asked: Range, done: Callable[[RangeDigest], None]
+        self, partition: Partition, asked: RowRange, done: Callable[[RangeDigest], None]
     ) -> None:
         if asked.partition in self._works:
             self._end(asked.partition, no_digest(LATE, "another replica comparison has started"))

@@ -8,19 +8,19 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
 
-from cluster.comparison.coordinator import Comparison
+from cluster.comparison.coordinator import ReplicaComparison
 from cluster.comparison.participant import NEEDS, TEXT, U16, U64
 from cluster.gate.refusals import out_of_range
 from flo.wire.admin.member_ops import COMPARE
 from flo.wire.messages import comparison as wire
 from flo.wire.registry import OP_OF_REQUEST
-from flo.wire.shapes import Many, Record
+from flo.wire.shapes import ListShape, Record
 from flo.wire.status import Reason, Refusal
 
 if TYPE_CHECKING:
     from cluster.backup.node_calls import NodeCalls, Tell
     from cluster.backup.service import BackupDependencies
-    from cluster.comparison.participant import Participant
+    from cluster.comparison.participant import ComparisonResponder
     from cluster.control.topology import Topology
     from cluster.gate.request import ClientRequest
     from cluster.primitives.operation import DoneCallback
@@ -36,19 +36,19 @@ _LOOK_EVERY_S: Final = 5.0
 _POLL_S: Final = 0.5
 _ANSWER_S: Final = 3.0
 _CODE: Final = OP_OF_REQUEST[wire.ReplicasCompare].code
-_RESULTS: Final = Many(Record(wire.ReplicaResult, U16, TEXT, TEXT), 2**16)
+_RESULTS: Final = ListShape(Record(wire.ReplicaResult, U16, TEXT, TEXT), 2**16)
 _PROGRESS: Final = Record(wire.ReplicasCompared, TEXT, TEXT, U16, U64, U64, U64, _RESULTS)
 _NO_LEADER: Final = wire.ReplicasCompared(wire.INTERRUPTED, b"the partition has no leader")
 
 
 @dataclass(slots=True)
-class _Job:
-    comparison: Comparison
+class _ComparisonJob:
+    comparison: ReplicaComparison
     asked_at: float
     polls: list[Tell] = field(default_factory=list)
 
 
-class Comparisons:
+class ComparisonService:
     """Serves from its creation on. Call `tick` often, and `stop` before the node's data closes."""
 
     def __init__(
@@ -56,7 +56,7 @@ class Comparisons:
         topology: Topology,
         parts: BackupDependencies,
         calls: NodeCalls,
-        participant: Participant,
+        participant: ComparisonResponder,
         node_heartbeats: NodeHeartbeats,
     ) -> None:
         self.participant = participant
@@ -67,7 +67,7 @@ class Comparisons:
         self._compaction = parts.compaction
         self._calls = calls
         self._node_heartbeats = node_heartbeats
-        self._jobs: dict[int, _Job] = {}
+        self._jobs: dict[int, _ComparisonJob] = {}
         self._first_at = calls.now() + FIRST_S
         self._look_at = 0.0
         calls.serve(_CODE, COMPARE, self._serve, _PROGRESS, needs=NEEDS)
@@ -100,14 +100,14 @@ class Comparisons:
         if due and min(due)[0] <= now:
             self._begin(min(due)[1], is_background=True)
 
-    def _begin(self, number: int, *, is_background: bool) -> _Job:
+    def _begin(self, number: int, *, is_background: bool) -> _ComparisonJob:
         if number in self._jobs:
             self._jobs[number].comparison.cancel(b"another replica comparison has started")
         serial, ended = self.participant.next_serial(), partial(self._ended, number)
-        comparison = Comparison(
+        comparison = ReplicaComparison(
             self._groups[number], self._calls, serial, ended, is_background=is_background
         )
-        job = self._jobs[number] = _Job(comparison, self._calls.now())
+        job = self._jobs[number] = _ComparisonJob(comparison, self._calls.now())
         comparison.tick()
         return job
 
@@ -177,11 +177,11 @@ class Comparisons:
             _answer(job)
 
 
-def _is_meant(comparison: Comparison, asked: wire.ReplicasCompare) -> bool:
+def _is_meant(comparison: ReplicaComparison, asked: wire.ReplicasCompare) -> bool:
     is_shared = comparison.is_running and not comparison.is_background
     return is_shared or asked.comparison == comparison.progress.comparison
 
 
-def _answer(job: _Job) -> None:
+def _answer(job: _ComparisonJob) -> None:
     while job.polls:
         job.polls.pop()((0, job.comparison.progress))

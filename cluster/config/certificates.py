@@ -24,7 +24,7 @@ _HANGS_S = 30.0
 FILE_BYTES_MAX = 1 << 20
 
 
-class _UnusableError(Exception):
+class _InvalidTlsFileError(Exception):
     """The message names the file."""
 
 
@@ -77,7 +77,7 @@ class Certificates:
         self._clock = clock
         try:
             self._in_force = _load(tls, _content(tls))
-        except _UnusableError as error:
+        except _InvalidTlsFileError as error:
             raise StartError(
                 f"{error}.\nCorrect the file, or its path in [tls]; see "
                 "docs/operate/security.md#tls"
@@ -151,7 +151,7 @@ class Certificates:
                     self._found = known
                     return
             self._found = _load(self._tls, content)
-        except _UnusableError as error:
+        except _InvalidTlsFileError as error:
             self._found = str(error)
 
 
@@ -164,13 +164,13 @@ def _content(tls: TlsConfig) -> tuple[bytes, ...]:
 def _bytes_of(path: Path) -> bytes:
     try:
         if not stat.S_ISREG(os.stat(path).st_mode):
-            raise _UnusableError(f"{path} is not a regular file")
+            raise _InvalidTlsFileError(f"{path} is not a regular file")
         with open(path, "rb") as file:
             content = file.read(FILE_BYTES_MAX + 1)
     except OSError as error:
-        raise _UnusableError(f"cannot read {path}: {error.strerror}") from error
+        raise _InvalidTlsFileError(f"cannot read {path}: {error.strerror}") from error
     if len(content) > FILE_BYTES_MAX:
-        raise _UnusableError(f"{path} has more than {FILE_BYTES_MAX} bytes")
+        raise _InvalidTlsFileError(f"{path} has more than {FILE_BYTES_MAX} bytes")
     return content
 
 
@@ -185,19 +185,21 @@ def _load(tls: TlsConfig, content: tuple[bytes, ...]) -> _LoadedCertificate:
         try:
             context.load_verify_locations(tls.client_ca)
         except OSError as error:
-            raise _UnusableError(
+            raise _InvalidTlsFileError(
                 f"{tls.client_ca} contains no certificate in PEM format"
             ) from error
     # OpenSSL has read the files by their names.
     if _content(tls) != content:
-        raise _UnusableError(f"{tls.certificate} or another TLS file changed while being read")
+        raise _InvalidTlsFileError(
+            f"{tls.certificate} or another TLS file changed while being read"
+        )
     return _LoadedCertificate(content, context, begins_ms, ends_ms)
 
 
 def _load_chain(context: ssl.SSLContext, tls: TlsConfig) -> None:
     def refuse_password() -> bytes:
         # Without this OpenSSL asks on the terminal.
-        raise _UnusableError(
+        raise _InvalidTlsFileError(
             f"the key in {tls.key} has a password, which is not supported: use an unencrypted key"
         )
 
@@ -212,7 +214,7 @@ def _load_chain(context: ssl.SSLContext, tls: TlsConfig) -> None:
             problem = f"OpenSSL refuses {tls.certificate} with {tls.key}: {words}"
         else:
             problem = f"{tls.key} contains no private key in PEM format"
-        raise _UnusableError(problem) from error
+        raise _InvalidTlsFileError(problem) from error
 
 
 def _validity(path: Path, content: bytes) -> tuple[int, int]:
@@ -223,7 +225,7 @@ def _validity(path: Path, content: bytes) -> tuple[int, int]:
         own = x509.load_pem_x509_certificates(content)[0]
         begins, ends = own.not_valid_before_utc, own.not_valid_after_utc
     except (ValueError, x509.InvalidVersion) as error:
-        raise _UnusableError(
+        raise _InvalidTlsFileError(
             f"{path} contains no certificate in PEM format, or a damaged one"
         ) from error
     return int(begins.timestamp()) * 1000, int(ends.timestamp()) * 1000

@@ -8,13 +8,13 @@ from cluster.storage.wal_config import WalConfig
 from flo.wire.messages.redis import LARGE_VALUE_BYTES_MAX, LARGE_WORDS_MAX
 
 
-class _Default(int):
+class _DefaultInt(int):
     """The number of a setting that was left out."""
 
 
-_VALUE_BYTES_MAX = _Default(1 << 20)
-_64_MIB, _128_MIB = _Default(64 << 20), _Default(128 << 20)
-_MEMORY_BYTES = _Default(2 << 30)
+_VALUE_BYTES_MAX = _DefaultInt(1 << 20)
+_64_MIB, _128_MIB = _DefaultInt(64 << 20), _DefaultInt(128 << 20)
+_MEMORY_BYTES = _DefaultInt(2 << 30)
 """The memory budget at which the byte budgets have their defaults."""
 _MEMORY_BYTES_MIN = 256 << 20
 _WORD_BYTES, _OTHER_BYTES, _WORDS_MIN = 512, 500 << 20, 1 << 18
@@ -119,7 +119,7 @@ class Limits:
     @property
     def redis_value_bytes_max(self) -> int:
         """The maximum size in bytes of a value from a Redis client, from cluster level 19 on."""
-        is_default = isinstance(self.value_bytes_max, _Default)
+        is_default = isinstance(self.value_bytes_max, _DefaultInt)
         return LARGE_VALUE_BYTES_MAX if is_default else self.value_bytes_max
 
     def within(self, system_bytes: int) -> "Limits":
@@ -129,11 +129,11 @@ class Limits:
             system_bytes: The memory of the machine or its cgroup, in bytes.
         """
         budget = self.memory_bytes_max
-        if isinstance(budget, _Default):
-            budget = _Default(min(budget, system_bytes))
+        if isinstance(budget, _DefaultInt):
+            budget = _DefaultInt(min(budget, system_bytes))
 
         def scaled(value: int, least: int) -> int:
-            is_default = isinstance(value, _Default)
+            is_default = isinstance(value, _DefaultInt)
             return int(max(least, value * budget // _MEMORY_BYTES)) if is_default else value
 
         answers = scaled(self.answers_bytes_max, _ANSWERS_BYTES_MIN)
@@ -163,7 +163,7 @@ class Limits:
         Args:
             system_bytes: The memory of the machine or its cgroup, in bytes.
         """
-        if not isinstance(self.memory_bytes_max, _Default):
+        if not isinstance(self.memory_bytes_max, _DefaultInt):
             system_bytes = min(system_bytes, max(self.memory_bytes_max, 1 << 30))
         return system_bytes * 3 // 4
 
@@ -178,7 +178,7 @@ class Limits:
         """
         return replace(
             self,
-            memory_bytes_max=_Default(self.memory_bytes_max // member_count),
+            memory_bytes_max=_DefaultInt(self.memory_bytes_max // member_count),
             requests_bytes_max=max(1, self.requests_bytes_max // member_count),
             answers_bytes_max=max(self.answer_bytes_max, self.answers_bytes_max // member_count),
             calls_bytes_max=max(int(self.value_bytes_max), self.calls_bytes_max // member_count),
@@ -194,5 +194,5 @@ class Limits:
 
 def check_whole(setting: str, value: object) -> None:
     """Compiled code would raise a TypeError where it uses the value."""
-    if type(value) not in (int, _Default):
+    if type(value) not in (int, _DefaultInt):
         raise ConfigError(f"{setting} must be a whole number, not {value!r}", setting)

@@ -24,11 +24,11 @@ PARTITIONS_MAX = 1024
 """Maximum number of groups in a write-ahead log. Their LMDB maps share the address space."""
 
 
-class _Default(int):
+class _DefaultInt(int):
     """A number that the caller has left out."""
 
 
-_PARTITIONS = _Default(8)
+_PARTITIONS = _DefaultInt(8)
 _REPLICATION = 3
 _DATABASE_MAX = 15
 _MASTER_NAME = re.compile(r"[!-~]{1,128}")

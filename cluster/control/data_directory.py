@@ -38,7 +38,7 @@ from cluster.control.directory_files import (
     FOUNDING_FILE,
     MEMBERS_FILE,
     PEERS_FILE,
-    Owner,
+    DirectoryOwner,
     check_empty,
     create_directory,
     forget_join,
@@ -340,7 +340,7 @@ class DataDirectory:
         self._write_founding(FIRST)
 
     def _write_founding(self, level: int) -> None:
-        owner = Owner(
+        owner = DirectoryOwner(
             self.node_id,
             self.incarnation,
             self.generation,

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from cluster.util.clock import Clock
 
 
-class Network(Protocol):
+class PeerTransport(Protocol):
     def connected(self, node_id: NodeId) -> bool: ...
 
     def has_capacity(self, node_id: NodeId) -> bool: ...
@@ -38,7 +38,7 @@ class NodeEnvironment(NamedTuple):
     # Quoted, since mypyc would look for these names in this module.
     clock: "Clock"  # noqa: UP037
     rng: Random
-    network: Network
+    network: PeerTransport
     executor: "Executor"  # noqa: UP037
     """Syncs the log."""
     snapshot_executor: "Executor"  # noqa: UP037
@@ -51,7 +51,7 @@ class NodeEnvironment(NamedTuple):
     """Syncs states. Without it, they wait for snapshots."""
 
 
-class Flusher:
+class MessageFlusher:
     """Writes queued messages before the event loop polls again, once for many."""
 
     def __init__(self, devices: NodeEnvironment) -> None:

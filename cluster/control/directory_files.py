@@ -53,7 +53,7 @@ _HARMLESS: Final = {
 }
 
 
-class Owner(NamedTuple):
+class DirectoryOwner(NamedTuple):
     """Whose directory it is: see `DataDirectory`."""
 
     node_id: int
@@ -72,7 +72,7 @@ class DirectoryState(NamedTuple):
     document: MembershipDocument | None
 
 
-class NewDirectory:
+class JoiningNodeDirectory:
     """The locked directory of a node that asks to join. Raises DataDirectoryError.
 
     Its incarnation is synced before the node asks, so that asking again gets the same id.
@@ -104,7 +104,7 @@ class NewDirectory:
         )
         write_sealed(path / MEMBERS_FILE, join_response.document.to_json(), fsync)
         store_keys(path, join_response.keys)
-        owner = Owner(
+        owner = DirectoryOwner(
             join_response.node_id, self.incarnation, 0, join_response.founding, has_holdings=True
         )
         write_founding(path, owner, MEMBERS, fsync)
@@ -186,7 +186,7 @@ def forget_join(path: Path) -> None:
         (path / name).unlink(missing_ok=True)
 
 
-def write_founding(directory: Path, owner: Owner, level: int, fsync: Fsync) -> None:
+def write_founding(directory: Path, owner: DirectoryOwner, level: int, fsync: Fsync) -> None:
     """Raises DataDirectoryError."""
     content: dict[str, object] = {**owner._asdict(), "founding": owner.founding.to_json()}
     if not owner.has_holdings:

@@ -36,7 +36,7 @@ _PARTITIONS_PER_COPY: Final = 64
 """A node receives one copy at a time, and one more for so many partitions: those are small."""
 
 
-class Host(Protocol):
+class PartitionHost(Protocol):
     """The owner of a node's partitions."""
 
     @property
@@ -63,7 +63,7 @@ class ReplicaManager:
         topology: Topology,
         data: NodeStorage,
         devices: NodeEnvironment,
-        host: Host,
+        host: PartitionHost,
         *,
         has_control: bool,
     ) -> None:

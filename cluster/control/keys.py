@@ -63,7 +63,7 @@ def audit_key(time_ms: int, number: int, node_id: int) -> bytes:
     return AUDIT + b"%012x%012x%04x" % (_LAST - time_ms, _LAST - number, node_id)
 
 
-class TableReader:
+class KeyTableReader:
     """Reads the keys from a replica's state, and parses only those that have changed."""
 
     def __init__(self) -> None:

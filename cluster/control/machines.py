@@ -5,7 +5,7 @@ from collections.abc import Collection
 from cluster.control.document import LEAVING, MembershipDocument, Placement
 
 
-class Machines:
+class MachineGrouping:
     """The machines that stay, each under the id of one member
     (`MembershipDocument.machine_ids`)."""
 

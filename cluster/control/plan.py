@@ -15,7 +15,7 @@ from typing import Final
 
 from cluster.control.balance import evening_moves, lowest
 from cluster.control.document import CONTROL, LEAVING, MembershipDocument, Placement
-from cluster.control.machines import Machines
+from cluster.control.machines import MachineGrouping
 
 CONTROL_VOTERS_MAX: Final = 5
 _SCATTER: Final = 40_503
@@ -27,7 +27,7 @@ def planned(document: MembershipDocument, away: Collection[int] = ()) -> Members
 
     Nodes that are `away` keep what they have, but are the first to go if fewer are needed.
     """
-    machines = Machines(document, away)
+    machines = MachineGrouping(document, away)
     zones, away = machines.zones, machines.away
     present = [document.plan[number] for number in range(document.partition_count)]
     before = [machines.merged(each) for each in present]
@@ -35,8 +35,8 @@ def planned(document: MembershipDocument, away: Collection[int] = ()) -> Members
     # Only a bootstrap makes an even number of voters. It lasts as long as the number of replicas,
     # since one voter fewer would acknowledge writes that fewer disks have.
     voter_count = before[0].voter_count if len(before[0].nodes) == count else _odd(count)
-    sets = _Replicas(zones, before, away).spread(count)
-    ranked = _Leaders(zones, before, away, voter_count).rank(sets)
+    sets = _ReplicaPlanner(zones, before, away).spread(count)
+    ranked = _LeaderPlanner(zones, before, away, voter_count).rank(sets)
     plan = dict(enumerate(machines.assigned(ranked, present)))
     plan[CONTROL] = _control(document, machines)
     if plan == document.plan:
@@ -58,7 +58,7 @@ def _bits_by_node(nodes: Iterable[int], sets: Iterable[Sequence[int]]) -> dict[i
     return bits
 
 
-class _Replicas:
+class _ReplicaPlanner:
     """Chooses the nodes of all partitions."""
 
     def __init__(
@@ -169,7 +169,7 @@ def _count_up(crowds: list[int], bits: int) -> None:
         crowds[at], bits = crowd | bits, crowd & bits
 
 
-class _Leaders:
+class _LeaderPlanner:
     """Chooses the voters of all partitions, and the preferred leader among them."""
 
     def __init__(
@@ -269,7 +269,7 @@ def _voters(
     return [node for node in nodes if node in chosen]
 
 
-def _control(document: MembershipDocument, machines: Machines) -> Placement:
+def _control(document: MembershipDocument, machines: MachineGrouping) -> Placement:
     """Every node has a replica; a leaving one needs it to learn of its removal. At most one member
     of each machine votes."""
     before = document.plan[CONTROL]

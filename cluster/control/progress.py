@@ -4,15 +4,21 @@ from collections import Counter
 from typing import TYPE_CHECKING
 
 from cluster.control.document import CONTROL, LEAVING, MembershipDocument
-from cluster.findings.moves import Move, NeededMachine, NeededZone, Plan, ZoneConflict
+from cluster.findings.moves import (
+    PartitionMove,
+    PlacementProgress,
+    QuorumCriticalMachine,
+    QuorumCriticalZone,
+    ZoneConflict,
+)
 
 if TYPE_CHECKING:
     from cluster.control.topology import Topology
 
 
-def present_plan(topology: "Topology") -> Plan:
+def present_plan(topology: "Topology") -> PlacementProgress:
     document = topology.document
-    return Plan(
+    return PlacementProgress(
         document.version,
         document.plan_version,
         document.replication,
@@ -26,10 +32,10 @@ def present_plan(topology: "Topology") -> Plan:
     )
 
 
-def _move(topology: "Topology", number: int) -> Move:
+def _move(topology: "Topology", number: int) -> PartitionMove:
     reached, wanted = topology.configurations[number], topology.document.plan[number]
     learners = tuple([each.node for each in reached.learners])
-    return Move(number, topology.groups[number], learners, wanted.nodes, wanted.voters)
+    return PartitionMove(number, topology.groups[number], learners, wanted.nodes, wanted.voters)
 
 
 def _crowded(topology: "Topology") -> tuple[ZoneConflict, ...]:
@@ -49,7 +55,7 @@ def _crowded(topology: "Topology") -> tuple[ZoneConflict, ...]:
     return tuple(found)
 
 
-def needed_zones(document: MembershipDocument) -> tuple[NeededZone, ...]:
+def needed_zones(document: MembershipDocument) -> tuple[QuorumCriticalZone, ...]:
     """A cluster in one zone was not meant to outlast it, and a node without a zone fails alone."""
     zones = {at: e.zone for at, e in document.nodes.items() if e.zone and e.state != LEAVING}
     found: dict[str, list[int]] = {}
@@ -58,10 +64,10 @@ def needed_zones(document: MembershipDocument) -> tuple[NeededZone, ...]:
         for zone, count in Counter([zones[node] for node in voters if node in zones]).items():
             if 2 * count >= len(voters):
                 found.setdefault(zone, []).append(number)
-    return tuple([NeededZone(zone, tuple(found[zone])) for zone in sorted(found)])
+    return tuple([QuorumCriticalZone(zone, tuple(found[zone])) for zone in sorted(found)])
 
 
-def needed_machines(document: MembershipDocument) -> tuple[NeededMachine, ...]:
+def needed_machines(document: MembershipDocument) -> tuple[QuorumCriticalMachine, ...]:
     """Only if a machine has several members: the number of nodes then suggests more safety than
     there is."""
     ids = document.machine_ids()
@@ -71,4 +77,6 @@ def needed_machines(document: MembershipDocument) -> tuple[NeededMachine, ...]:
         for machine, count in Counter([ids[node] for node in voters]).items():
             if 2 * count >= len(voters):
                 found.setdefault(machine, []).append(number)
-    return tuple([NeededMachine(document.siblings(at), tuple(found[at])) for at in sorted(found)])
+    return tuple(
+        [QuorumCriticalMachine(document.siblings(at), tuple(found[at])) for at in sorted(found)]
+    )

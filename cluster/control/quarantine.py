@@ -20,7 +20,7 @@ from cluster.control.directory_files import (
     INITIALIZED,
     MEMBERS_FILE,
     PEERS_FILE,
-    Owner,
+    DirectoryOwner,
     founding_of,
     lock_directory,
     read_founding_file,
@@ -106,7 +106,7 @@ def _follow_plan(directory: Path, fsync: Fsync) -> Path:
     node_id, founding = cast("int", former["node_id"]), founding_of(former)
     held = local_replicas.LocalReplicas({}, is_founder=False)
     write_sealed(directory / local_replicas.FILE, held.to_json(), fsync)
-    owner = Owner(node_id, secrets.token_hex(16), 0, founding, has_holdings=True)
+    owner = DirectoryOwner(node_id, secrets.token_hex(16), 0, founding, has_holdings=True)
     write_founding(directory, owner, MEMBERS, fsync)
     write_sealed(directory / PEERS_FILE, {}, fsync)
     (directory / _PLAN_FILE).unlink()

@@ -8,7 +8,12 @@ from typing import TYPE_CHECKING, Final
 from cluster.levels import MEMBERS
 from cluster.raft.configuration import ReplicaId
 from cluster.raft.follower import UNKNOWN
-from cluster.raft.steps import Step, TargetConfiguration, next_configuration, spare_voters
+from cluster.raft.steps import (
+    ReconfigurationStep,
+    TargetConfiguration,
+    next_configuration,
+    spare_voters,
+)
 from cluster.raft.types import LogFullError
 
 if TYPE_CHECKING:
@@ -131,7 +136,7 @@ class ReplicaReconfiguration:
         step = next_configuration(
             current, goal, group.members.own, fit=fit, answering=answering, is_copying=is_copying
         )
-        is_same = step == Step(current.voters, current.learners)
+        is_same = step == ReconfigurationStep(current.voters, current.learners)
         if is_same and current.plan == document.plan_version:
             self._leave(number, group, goal, fit, is_copying=is_copying)
         elif partition.replica.level >= MEMBERS and not partition.is_held:
@@ -141,7 +146,7 @@ class ReplicaReconfiguration:
             if is_risky and marks.repeated_at != current.entry:
                 # A replica is fit for a while after its disk is lost, but not without this entry.
                 step, marks.repeated_at = (
-                    Step(current.voters, current.learners),
+                    ReconfigurationStep(current.voters, current.learners),
                     group.last_index + 1,
                 )
             try:
@@ -194,7 +199,9 @@ def _goal(
     return TargetConfiguration(replicas, voters, placement.voter_count, machines)
 
 
-def _needs_every_disk(current: Configuration, step: Step, fit: set[ReplicaId]) -> bool:
+def _needs_every_disk(
+    current: Configuration, step: ReconfigurationStep, fit: set[ReplicaId]
+) -> bool:
     """Whether a step changes the voters so that the loss of one follower would stop the group."""
     is_change = set(step.voters) != set(current.voters)
     return is_change and len(step.voters) > 1 and spare_voters(step.voters, fit) == 0

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
 
     from cluster.levels import Level
-    from cluster.raft.types import NodeId, Position
+    from cluster.raft.types import LogPosition, NodeId
     from cluster.state.commands import Command, Result
     from cluster.util.clock import Clock
 
@@ -34,7 +34,7 @@ _AGAIN_S = 10.0
 """Delay after a failure such as a full disk; each attempt is logged."""
 
 
-class LevelledGroup(Protocol):
+class UpgradableGroup(Protocol):
     """The part of `RaftGroup` that raises a level."""
 
     @property
@@ -46,33 +46,33 @@ class LevelledGroup(Protocol):
     @property
     def is_ready(self) -> bool: ...
 
-    def propose(self, payload: bytes, kind: int) -> Position: ...
+    def propose(self, payload: bytes, kind: int) -> LogPosition: ...
 
 
-class LevelledState(Protocol):
+class UpgradableState(Protocol):
     """The part of `Replica` that knows its level."""
 
     @property
     def level(self) -> int: ...
 
 
-class LevelledPartition(Protocol):
+class UpgradablePartition(Protocol):
     """The part of `Partition` that has a level."""
 
     @property
     def partition_id(self) -> int: ...
 
     @property
-    def group(self) -> LevelledGroup: ...
+    def group(self) -> UpgradableGroup: ...
 
     @property
-    def replica(self) -> LevelledState: ...
+    def replica(self) -> UpgradableState: ...
 
     @property
     def broken(self) -> str | None: ...
 
 
-class Upgrade:
+class UpgradeCoordinator:
     """Tracks the levels that the nodes of a cluster know, and raises the level of partitions.
 
     `note_level` records the level in the data directory. `levels` are those that this node's
@@ -84,7 +84,7 @@ class Upgrade:
         self,
         node_id: NodeId,
         node_ids: Iterable[NodeId],
-        partitions: Mapping[int, LevelledPartition],
+        partitions: Mapping[int, UpgradablePartition],
         clock: Clock,
         request_turn: Callable[[int], None],
         *,
@@ -143,7 +143,7 @@ class Upgrade:
         """The highest level that both a node and this one know; 0 if they have not met."""
         return max(self._since(node_id), default=0)
 
-    def refuse_new(self, partition: LevelledPartition, command: Command) -> Result | None:
+    def refuse_new(self, partition: UpgradablePartition, command: Command) -> Result | None:
         """The refusal of a command that the partition's level does not allow yet; else None."""
         if partition.replica.level >= self._newest:
             return None
@@ -199,7 +199,7 @@ class Upgrade:
             for partition in self._partitions.values():
                 self.look_at(partition)
 
-    def look_at(self, partition: LevelledPartition) -> None:
+    def look_at(self, partition: UpgradablePartition) -> None:
         """Raises the level of a partition if this node leads it and the waiting time is over.
 
         It is called before a new leader proposes anything, so the log of a new cluster begins with
@@ -233,7 +233,7 @@ class Upgrade:
         logger.debug("partition %d is raised to level %d", partition.partition_id, level.number)
         self._request_turn(partition.partition_id)
 
-    def _allowed(self, partition: LevelledPartition) -> Level:
+    def _allowed(self, partition: UpgradablePartition) -> Level:
         """The highest level that a partition may have now."""
         control = self._partitions.get(CONTROL)
         # Older programs cannot open a directory with the control partition anyway.

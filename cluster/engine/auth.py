@@ -7,7 +7,7 @@ if TYPE_CHECKING:
     from ssl import SSLContext
 
 
-class Denial(NamedTuple):
+class AccessDenial(NamedTuple):
     code: str
     """One of Connect."""
     message: str
@@ -58,15 +58,15 @@ class CallerContext(Protocol):
         """The namespace of its key, if that holds for only one."""
         ...
 
-    def present(self, key: bytes) -> Denial | None: ...
+    def present(self, key: bytes) -> AccessDenial | None: ...
 
-    def refuse(self, right: int, namespace: bytes | None, what: str) -> Denial | None:
+    def refuse(self, right: int, namespace: bytes | None, what: str) -> AccessDenial | None:
         """None stands for all namespaces. With the right 0 any key will do."""
         ...
 
     def audit(self, action: str, namespace: bytes, name: bytes) -> None: ...
 
-    async def order(self, order: KeyRequest) -> KeyReport | Denial:
+    async def order(self, order: KeyRequest) -> KeyReport | AccessDenial:
         """The node runs it with this caller's permissions, never with the engine's."""
         ...
 

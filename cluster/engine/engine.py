@@ -13,7 +13,7 @@ from typing import Any
 from cluster.engine import handlers
 from cluster.engine.auth import Authenticator
 from cluster.engine.loop import WorkerLoop
-from cluster.engine.push.pusher import Pusher
+from cluster.engine.push.pusher import PushDispatcher
 from flo._rpc.retry_loop import PAUSES
 from flo.client import FloClient
 from flo.exceptions import FloError
@@ -36,7 +36,7 @@ class Engine:
     def __init__(self, client: FloClient, worker: bytes) -> None:
         self._gateway_of = lru_cache(_GATEWAYS_MAX)(partial(Gateway, client._open_caller))
         self._worker = worker
-        self._handlers = handlers.Handlers()
+        self._handlers = handlers.HandlerRegistry()
         self._loop = asyncio.get_running_loop()
         self._worker_loops: dict[int, WorkerLoop] = {}
         self._pollers: dict[int, asyncio.Task[None]] = {}
@@ -46,7 +46,7 @@ class Engine:
         self._tasks: set[asyncio.Task[None]] = set()
         self._failure: asyncio.Future[BaseException] = self._loop.create_future()
         self._is_stopping = False
-        self._pusher = Pusher(worker)
+        self._pusher = PushDispatcher(worker)
         self._loading = 0
 
     @property

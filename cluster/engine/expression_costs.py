@@ -42,7 +42,7 @@ class Node(NamedTuple):
             yield from part.walk()
 
 
-class _Message:
+class _ProtobufFields:
     """The fields of a protobuf message that are texts or messages."""
 
     def __init__(self, data: bytes) -> None:
@@ -65,8 +65,8 @@ class _Message:
             if byte < 128:
                 return value
 
-    def all(self, *numbers: int) -> list["_Message"]:
-        return [_Message(data) for number in numbers for data in self.fields.get(number, ())]
+    def all(self, *numbers: int) -> list["_ProtobufFields"]:
+        return [_ProtobufFields(data) for number in numbers for data in self.fields.get(number, ())]
 
     def text(self, number: int) -> str:
         return b"".join(self.fields.get(number, ())).decode(errors="replace")
@@ -74,13 +74,13 @@ class _Message:
 
 def tree_of(serialized: bytes) -> Node:
     """The tree in a `google.protobuf.Any`. Raises ValidationError for what a filter may not do."""
-    return _node(_Message(serialized).all(2)[0].all(2)[0], frozenset())
+    return _node(_ProtobufFields(serialized).all(2)[0].all(2)[0], frozenset())
 
 
-def _node(expression: _Message, bound: frozenset[str]) -> Node:
+def _node(expression: _ProtobufFields, bound: frozenset[str]) -> Node:
     """The numbers are those of the fields of `cel.expr.Expr` and of its parts."""
 
-    def nodes(messages: list[_Message], *names: str) -> tuple[Node, ...]:
+    def nodes(messages: list[_ProtobufFields], *names: str) -> tuple[Node, ...]:
         return tuple([_node(message, bound.union(names)) for message in messages])
 
     (kind,) = expression.fields

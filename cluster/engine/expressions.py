@@ -36,7 +36,7 @@ class MissingLibraryError(FloError):
     """This node can neither check nor evaluate a filter."""
 
 
-class _Program(NamedTuple):
+class _CompiledExpression(NamedTuple):
     compiled: "Expression"
     tree: Node
     paths: tuple[Path, ...]
@@ -79,7 +79,7 @@ def holds(expression: str, variables: Mapping[str, object]) -> bool:
 
 
 @lru_cache(maxsize=1024)
-def _program(expression: str) -> _Program | str:
+def _program(expression: str) -> _CompiledExpression | str:
     """The program, or what is wrong with the expression."""
     if _UNREADABLE.search(expression):
         return "the expression contains a NUL character or invalid Unicode"
@@ -100,7 +100,7 @@ def _described(line: str, column: str, mistake: str) -> str:
     return f"line {line}, column {column}: {mistake:.200}"
 
 
-def _compiled(expression: str) -> _Program:
+def _compiled(expression: str) -> _CompiledExpression:
     try:
         from cel_expr_python import cel
     except ImportError:
@@ -127,7 +127,9 @@ def _compiled(expression: str) -> _Program:
             if mistake.startswith("undeclared"):
                 raise ValidationError(_described(line, column, mistake)) from None
     compiled = environment.compile(expression, disable_check=True)
-    return _Program(compiled, tree, tuple(sorted(read, key=lambda path: (len(path), path))))
+    return _CompiledExpression(
+        compiled, tree, tuple(sorted(read, key=lambda path: (len(path), path)))
+    )
 
 
 def _check_pattern(pattern: str) -> None:

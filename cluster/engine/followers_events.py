@@ -58,7 +58,7 @@ class OutboxBatch:
         return True
 
 
-class _Record(NamedTuple):
+class _EventRecord(NamedTuple):
     position: bytes
     event: Event | None
     """None if it cannot be read. Its `starts` are only those of this partition."""
@@ -73,7 +73,7 @@ class EventFollower:
         self._partition = partition
         self._stored: wire.SystemRow | None = None
         self._cursor = b""
-        self._pending: list[_Record] = []
+        self._pending: list[_EventRecord] = []
         """Read, and not yet worked off."""
 
     async def round(self, wait_ms: int = 0) -> bool:
@@ -115,7 +115,7 @@ class EventFollower:
         page: Records = await gateway.ask(body, gateway.home(EVENTS), wait_ms)
         self._pending = list(map(self._decode, page.records))
 
-    def _decode(self, record: StreamRecord) -> _Record:
+    def _decode(self, record: StreamRecord) -> _EventRecord:
         position = position_of(record.id)
         try:
             event, data = decode_event(record.payload)
@@ -125,15 +125,15 @@ class EventFollower:
                 "skipping record %d-%d of @events in namespace %r, which is not a valid event: %s"
             )
             _logger.warning(message, *record.id, namespace, error)
-            return _Record(position, None)
+            return _EventRecord(position, None)
         starts = tuple(filter(self._is_here, event.starts))
-        return _Record(position, event._replace(starts=starts), data)
+        return _EventRecord(position, event._replace(starts=starts), data)
 
     def _is_here(self, start: TriggeredRun) -> bool:
         count = self._gateway.partition_count
         return partition_of_slot(slot_of_id(start.run), count) == self._partition
 
-    def _batch(self) -> list[_Record]:
+    def _batch(self) -> list[_EventRecord]:
         """Ends before an event to which a run of the batch listens, as that has no row yet."""
         names: set[str] = set()
         heard: set[str] = set()
@@ -151,19 +151,21 @@ class EventFollower:
         return self._pending[:]
 
     async def _listeners(
-        self, batch: list[_Record]
-    ) -> tuple[list[_Record], dict[bytes, list[wire.Listener]], bool]:
+        self, batch: list[_EventRecord]
+    ) -> tuple[list[_EventRecord], dict[bytes, list[wire.EventListener]], bool]:
         """The records whose listeners were read, these by position, and whether the last record
         may have more."""
         gateway, slot = self._gateway, self._partition
         names = tuple(dict.fromkeys([each.event.name.encode() for each in batch if each.event]))
-        paths: wire.Paths = await gateway.ask(wire.EventPaths(gateway.namespace, slot, names), slot)
+        paths: wire.EventMatchPaths = await gateway.ask(
+            wire.EventPaths(gateway.namespace, slot, names), slot
+        )
         batch, matches = _matches(batch, dict(zip(names, paths.paths, strict=True)))
         if not matches:
             return batch, {}, False
         body = wire.EventListeners(gateway.namespace, slot, tuple(matches), POSTS_MAX)
-        page: wire.Listeners = await gateway.ask(body, slot)
-        found: dict[bytes, list[wire.Listener]] = {}
+        page: wire.EventListenerPage = await gateway.ask(body, slot)
+        found: dict[bytes, list[wire.EventListener]] = {}
         for listener in page.listeners:
             found.setdefault(matches[listener.match].position, []).append(listener)
         if page.more:
@@ -172,7 +174,11 @@ class EventFollower:
         return batch, found, page.more
 
     def _decide(
-        self, batch: list[_Record], listeners: dict[bytes, list[wire.Listener]], *, is_cut: bool
+        self,
+        batch: list[_EventRecord],
+        listeners: dict[bytes, list[wire.EventListener]],
+        *,
+        is_cut: bool,
     ) -> list[Post]:
         """Moves the cursor as far as the effects fit. Listeners need no count: who has heard is
         not found again."""
@@ -190,7 +196,7 @@ class EventFollower:
         return posts.taken
 
     def _hear(
-        self, posts: OutboxBatch, position: bytes, event: Event, listeners: list[wire.Listener]
+        self, posts: OutboxBatch, position: bytes, event: Event, listeners: list[wire.EventListener]
     ) -> bool:
         if not listeners:
             return True
@@ -204,7 +210,7 @@ class EventFollower:
                 return False
         return True
 
-    def _start(self, posts: OutboxBatch, event: Event, record: _Record) -> bool:
+    def _start(self, posts: OutboxBatch, event: Event, record: _EventRecord) -> bool:
         event = sifted(record.data, event)
         if not event.starts:
             return True
@@ -232,10 +238,10 @@ class EventFollower:
 
 
 def _matches(
-    batch: list[_Record], paths: dict[bytes, tuple[bytes, ...]]
-) -> tuple[list[_Record], list[wire.Match]]:
+    batch: list[_EventRecord], paths: dict[bytes, tuple[bytes, ...]]
+) -> tuple[list[_EventRecord], list[wire.EventPathValue]]:
     """The first records, whose matches fit into one request, and these matches."""
-    matches: list[wire.Match] = []
+    matches: list[wire.EventPathValue] = []
     room = DATA_BYTES_MAX
     for at, (position, event, data) in enumerate(batch):
         if event is None:
@@ -246,7 +252,7 @@ def _matches(
                 headed(event.head(), data) if path.startswith(_INTO_HEAD) else data, path
             )
             if value is not None and len(value) <= MATCH_BYTES_MAX:
-                matches.append(wire.Match(name, path, value, position))
+                matches.append(wire.EventPathValue(name, path, value, position))
                 room -= POST_BYTES + len(value)
         if at and (room < 0 or len(matches) > ITEMS_MAX):
             return batch[:at], matches[:before]

@@ -54,7 +54,7 @@ LOADERS: dict[bytes, Callable[[], Awaitable[Handler]]] = {
 """By the name of a function, up to and with its first `/`."""
 
 
-class Handlers:
+class HandlerRegistry:
     """The handlers of one engine. Each is made once, as it may keep state in memory."""
 
     def __init__(self) -> None:

@@ -4,11 +4,11 @@ import asyncio
 import logging
 from functools import partial
 
-from cluster.engine.handlers import Handlers
+from cluster.engine.handlers import HandlerRegistry
 from cluster.engine.task import TaskExecution
 from cluster.engine.work import GatewayOf, TaskContext
 from flo.functions._store.leases import RunLeaseRenewer, give_back
-from flo.wire.messages.engine import EngineTake, EngineTask, EngineTasks
+from flo.wire.messages.engine import EngineTask, EngineTaskPoll, EngineTasks
 from flo.wire.messages.engine_terms import ENGINE
 from flo.wire.messages.run import Lease
 from flo.wire.run_terms import CrashedRunFilter
@@ -29,7 +29,7 @@ class WorkerLoop:
     """It has no timer while it holds no run."""
 
     def __init__(
-        self, partition: int, gateway_of: GatewayOf, handlers: Handlers, worker: bytes
+        self, partition: int, gateway_of: GatewayOf, handlers: HandlerRegistry, worker: bytes
     ) -> None:
         self._partition = partition
         self._gateway_of = gateway_of
@@ -78,7 +78,7 @@ class WorkerLoop:
     async def _ask(
         self, limit: int, suspects: CrashedRunFilter, wait_ms: int
     ) -> tuple[EngineTask, ...]:
-        body = EngineTake(ENGINE, self._partition, self._worker, limit, suspects.value, wait_ms)
+        body = EngineTaskPoll(ENGINE, self._partition, self._worker, limit, suspects.value, wait_ms)
         found: EngineTasks = await self._gateway.ask(body, self._partition, wait_ms)
         return found.tasks
 

@@ -25,7 +25,7 @@ from cluster.config.certificates import LOOK_S, Certificates
 from cluster.engine.engine import FINISH_S, Engine
 from cluster.engine.host.auth import GateAuthenticator
 from cluster.engine.host.ipc import Inbox, IpcMessage, Outbox
-from cluster.engine.host.key_replica import KeyCopy
+from cluster.engine.host.key_replica import ApiKeyReplica
 from cluster.engine.host.socket_pairs import PairConnector
 from cluster.errors import StartError
 from cluster.util.clock import SystemClock
@@ -108,7 +108,7 @@ async def _run(settings: dict[str, Any]) -> None:
     loop = asyncio.get_running_loop()
     node = socket.socket(fileno=os.dup(sys.stdin.fileno()))
     outbox = Outbox(node)
-    keys = KeyCopy(outbox)
+    keys = ApiKeyReplica(outbox)
     client = FloClient(_OWN_NODE, tracing=False, connector=PairConnector(outbox))
     async with await _connected(client, settings["parent"]):
         engine = Engine(client, settings["worker"].encode())
@@ -144,7 +144,7 @@ async def _run(settings: dict[str, Any]) -> None:
             api.result()
 
 
-def _take_keys(keys: KeyCopy, message: IpcMessage) -> None:
+def _take_keys(keys: ApiKeyReplica, message: IpcMessage) -> None:
     """The engine must not continue with keys that may be withdrawn."""
     try:
         keys.receive(message)
@@ -154,7 +154,10 @@ def _take_keys(keys: KeyCopy, message: IpcMessage) -> None:
 
 
 async def _serve_api(
-    engine: Engine, lent: asyncio.Future[socket.socket], keys: KeyCopy, settings: dict[str, Any]
+    engine: Engine,
+    lent: asyncio.Future[socket.socket],
+    keys: ApiKeyReplica,
+    settings: dict[str, Any],
 ) -> None:
     """Waits for the listening socket. Then it follows the clock and the files of [tls] for ever."""
     listener = await lent
@@ -207,7 +210,7 @@ def _listen(
     os._exit(1)  # The loop is blocked.
 
 
-def _beat(outbox: Outbox, keys: KeyCopy) -> None:
+def _beat(outbox: Outbox, keys: ApiKeyReplica) -> None:
     if outbox.is_empty:
         outbox.put(keys.news())
     asyncio.get_running_loop().call_later(HEARTBEAT_S, _beat, outbox, keys)

@@ -30,19 +30,19 @@ _AHEAD_MS = 500
 """A partition whose time is further ahead than this counts as going at half speed."""
 
 
-class Decision(NamedTuple):
+class ScheduleDecision(NamedTuple):
     slot_ms: int | None
     """The slot that is due."""
     memo: ScheduleState
     wake_ms: int
 
 
-def decide(stored: StoredSchedule, memo: ScheduleState, now_ms: int) -> Decision:
+def decide(stored: StoredSchedule, memo: ScheduleState, now_ms: int) -> ScheduleDecision:
     """What a schedule does at a time, which may be earlier than that of its last decision."""
     floor_ms = min(memo.floor_ms if memo.since_ms == stored.since_ms else stored.since_ms, now_ms)
     memo = memo._replace(since_ms=stored.since_ms, floor_ms=floor_ms)
     if stored.paused:
-        return Decision(None, memo, now_ms + STRETCH_MS)
+        return ScheduleDecision(None, memo, now_ms + STRETCH_MS)
     slots = slots_of(stored.schedule)
     wake_ms = min(slots.after(now_ms) or now_ms + STRETCH_MS, now_ms + STRETCH_MS)
     slot_ms = slots.latest(now_ms) or 0
@@ -51,9 +51,9 @@ def decide(stored: StoredSchedule, memo: ScheduleState, now_ms: int) -> Decision
     # After the clock went back, slots that it had jumped over get their turn; old ones do not.
     is_stale = bool(memo.done) and slot_ms < min(memo.done[-1][1], now_ms - 2 * STRETCH_MS)
     if not 0 < slot_ms <= now_ms or is_stale or memo.has(slot_ms):
-        return Decision(None, memo, wake_ms)
+        return ScheduleDecision(None, memo, wake_ms)
     done = _with_slot(memo.done, slot_ms, slots.latest(slot_ms - 1))
-    return Decision(slot_ms, memo._replace(done=done), wake_ms)
+    return ScheduleDecision(slot_ms, memo._replace(done=done), wake_ms)
 
 
 def _with_slot(

@@ -3,7 +3,7 @@
 import logging
 from functools import partial
 
-from cluster.engine.handlers import Handlers
+from cluster.engine.handlers import HandlerRegistry
 from cluster.engine.work import TaskContext
 from flo._rpc.retry_loop import insist
 from flo._util.cancellation import FAILURES, is_interruption
@@ -38,7 +38,7 @@ class TaskExecution:
         task = self.work.task
         return len(task.input) + len(task.memo) + sum([len(each.output) for each in task.steps])
 
-    async def run(self, handlers: Handlers) -> None:
+    async def run(self, handlers: HandlerRegistry) -> None:
         report = await self._decide(handlers)
         self.is_reporting = True
         refusal = await self._send(report)
@@ -49,7 +49,7 @@ class TaskExecution:
             )
             await self._send(self.work.report(Next.FAIL, output=describe(refusal)))
 
-    async def _decide(self, handlers: Handlers) -> RunReport:
+    async def _decide(self, handlers: HandlerRegistry) -> RunReport:
         work = self.work
         try:
             return await (await handlers.of(work.task.function))(work)

@@ -6,7 +6,7 @@ add one.
 """
 
 from cluster.findings.members import moves_in_words
-from cluster.findings.moves import Plan, plan_of
+from cluster.findings.moves import PlacementProgress, plan_of
 from cluster.findings.nodes import CLOCKS_DIFFER_MS, RELEASES_DIFFER_S, release
 from cluster.findings.rows import Finding, FindingRule, Problem, Severity, listed
 from cluster.findings.table import TABLE, find
@@ -19,7 +19,7 @@ __all__ = [
     "TABLE",
     "Finding",
     "FindingRule",
-    "Plan",
+    "PlacementProgress",
     "Problem",
     "Severity",
     "find",

@@ -3,7 +3,7 @@
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-from cluster.findings.moves import LEAVING, Plan
+from cluster.findings.moves import LEAVING, PlacementProgress
 
 ENGINE_STARTING: Final = "starting"
 ENGINE_UP: Final = "up"
@@ -15,7 +15,7 @@ SPACE_FULL: Final = "full"
 SPACE_CRITICAL: Final = "critical"
 
 
-class Replica(NamedTuple):
+class ReplicaView(NamedTuple):
     """One replica, by what its node told last."""
 
     node: int
@@ -35,15 +35,15 @@ class Replica(NamedTuple):
         return self.takes_part and not self.learning and self.broken is None
 
 
-_WELL: Final = tuple(Replica(0))[1:]
+_WELL: Final = tuple(ReplicaView(0))[1:]
 
 
-class Partition(NamedTuple):
+class PartitionView(NamedTuple):
     """One partition. `leader` is 0 if no node knows one. All but `copies` are about its voters."""
 
     number: int
     leader: int
-    replicas: tuple[Replica, ...]
+    replicas: tuple[ReplicaView, ...]
     away: tuple[int, ...] = ()
     """Nodes with a replica that nobody is connected to."""
     untold: tuple[int, ...] = ()
@@ -52,7 +52,7 @@ class Partition(NamedTuple):
     """Nodes with a replica that run without a connection to the leader."""
     lost: tuple[int, ...] = ()
     """Nodes that run without the replica that votes: a new one does not stand for it."""
-    copies: tuple[Replica, ...] = ()
+    copies: tuple[ReplicaView, ...] = ()
     """Replicas that do not vote."""
     level: int = 0
     """The highest of its replicas; 0 if none has told it."""
@@ -67,7 +67,7 @@ class Partition(NamedTuple):
         return not self.lost and all(each[1:] == _WELL for each in self.all_replicas)
 
     @property
-    def all_replicas(self) -> tuple[Replica, ...]:
+    def all_replicas(self) -> tuple[ReplicaView, ...]:
         return self.replicas + self.copies
 
     @property
@@ -113,12 +113,12 @@ def partition_of(
     there: Collection[int],
     heard: Collection[int],
     cut: Collection[int],
-) -> Partition:
+) -> PartitionView:
     """`rows` are those of the status document, by node. Of the nodes that are `there`, the `heard`
     ones have told all their replicas; the `cut` ones have no connection to the leader."""
     commit = max([row["commit_index"] for row in rows.values()], default=0)
     told = [
-        Replica(
+        ReplicaView(
             node,
             behind=commit - row["applied_index"],
             takes_part=row["takes_part"] is not False,
@@ -134,7 +134,7 @@ def partition_of(
     others = sorted([node for node in voters if node not in voting])
     whole = [each.node for each in told if each.votes]
     levels = [row["level"] for row in rows.values() if type(row["level"]) is int]
-    return Partition(
+    return PartitionView(
         number,
         leader,
         tuple([each for each in told if each.node in voting]),
@@ -348,10 +348,10 @@ class ClusterView(NamedTuple):
     """What one or several nodes know of their cluster at one moment."""
 
     nodes: Sequence[Node]
-    partitions: Sequence[Partition]
+    partitions: Sequence[PartitionView]
     releases_differ_s: float = 0.0
     """For how long nodes of different releases have been seen."""
-    plan: Plan = Plan()
+    plan: PlacementProgress = PlacementProgress()
 
     @property
     def machines(self) -> list[list[Node]]:

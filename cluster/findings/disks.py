@@ -8,7 +8,7 @@ from cluster.findings.cluster_view import (
     SPACE_LOW,
     ClusterView,
     NodeHealth,
-    Partition,
+    PartitionView,
 )
 from cluster.findings.rows import Problem, by_partition, size, span
 
@@ -23,7 +23,7 @@ _NO_SNAPSHOTS = ", and no space for snapshots: only a backup can repair a damage
 def full(known: ClusterView) -> list[Problem]:
     uses = {each.node: f" ({_use(each.vitals)})" for each in known.nodes if each.vitals.data_dir}
 
-    def look(partition: Partition) -> Iterable[Problem]:
+    def look(partition: PartitionView) -> Iterable[Problem]:
         return [
             Problem(
                 f"node {each.node} refuses writes: its disk is full{uses.get(each.node, '')}",

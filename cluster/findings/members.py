@@ -2,15 +2,15 @@
 
 from collections.abc import Iterable, Sequence
 
-from cluster.findings.cluster_view import CONTROL_LED, CONTROL_UNLED, ClusterView, Partition
-from cluster.findings.moves import CONTROL, Move
+from cluster.findings.cluster_view import CONTROL_LED, CONTROL_UNLED, ClusterView, PartitionView
+from cluster.findings.moves import CONTROL, PartitionMove
 from cluster.findings.nodes import release
 from cluster.findings.rows import RESTORE, Problem, about, by_partition, listed
 from cluster.levels import MEMBERS, release_of
 
 
 def no_spare(known: ClusterView) -> list[Problem]:
-    def look(partition: Partition) -> Iterable[Problem]:
+    def look(partition: PartitionView) -> Iterable[Problem]:
         # With one or two voters there is never one to spare.
         if partition.has_leader and partition.size > 2 and partition.spare_voters <= 0:
             names = partition.unfit
@@ -24,7 +24,7 @@ def no_spare(known: ClusterView) -> list[Problem]:
     return by_partition(known, look)
 
 
-def _way_to_spare(known: ClusterView, partition: Partition) -> str:
+def _way_to_spare(known: ClusterView, partition: PartitionView) -> str:
     away = [node for node in partition.away if node not in known.leaving]
     if away:
         return _start_or_remove(known, away)
@@ -82,12 +82,12 @@ def copies_waiting(known: ClusterView) -> list[Problem]:
     return found
 
 
-def _removals(known: ClusterView, moves: Sequence[Move]) -> str:
+def _removals(known: ClusterView, moves: Sequence[PartitionMove]) -> str:
     held = sorted({node for move in moves for node in move.voters if node in known.leaving})
     return f"; the removal of {listed('node', held)} waits for it" if held else ""
 
 
-def _about_moves(moves: Sequence[Move], trouble: Problem) -> Problem:
+def _about_moves(moves: Sequence[PartitionMove], trouble: Problem) -> Problem:
     return _about_partitions([move.partition for move in moves], trouble)
 
 
@@ -98,9 +98,9 @@ def _about_partitions(partitions: Sequence[int], trouble: Problem) -> Problem:
     return trouble._replace(sentence=f"the control partition: {trouble.sentence}")
 
 
-def moves_in_words(moving: Sequence[Move]) -> list[str]:
+def moves_in_words(moving: Sequence[PartitionMove]) -> list[str]:
     """A sentence for all partitions that make the same move."""
-    alike: dict[str, list[Move]] = {}
+    alike: dict[str, list[PartitionMove]] = {}
     for move in moving:
         held = {*move.voters, *move.learners}
         repaired = [node for node in move.learners if node in move.voters]
@@ -192,7 +192,7 @@ def no_control_leader(known: ClusterView) -> list[Problem]:
 def upgrade_awaited(known: ClusterView) -> list[Problem]:
     versions = {each.node: release(each.version or "") for each in known.nodes}
 
-    def look(partition: Partition) -> Iterable[Problem]:
+    def look(partition: PartitionView) -> Iterable[Problem]:
         if not 0 < partition.level < MEMBERS:
             return
         for node in partition.lost:

@@ -8,7 +8,7 @@ LEAVING: Final = "leaving"
 """Both as in `cluster/control/document.py`, which findings may not import."""
 
 
-class Move(NamedTuple):
+class PartitionMove(NamedTuple):
     """A partition that has not reached the plan. All others are node ids."""
 
     partition: int
@@ -36,21 +36,21 @@ class ZoneConflict(NamedTuple):
     free_zone: str
 
 
-class NeededZone(NamedTuple):
+class QuorumCriticalZone(NamedTuple):
     """A zone without whose nodes the planned voters of these partitions are no majority."""
 
     zone: str
     partitions: tuple[int, ...]
 
 
-class NeededMachine(NamedTuple):
+class QuorumCriticalMachine(NamedTuple):
     """The same for the nodes of one machine."""
 
     nodes: tuple[int, ...]
     partitions: tuple[int, ...]
 
 
-class Plan(NamedTuple):
+class PlacementProgress(NamedTuple):
     """The defaults stand for a node before 0.12.0."""
 
     revision: int = 0
@@ -59,11 +59,11 @@ class Plan(NamedTuple):
     replication: int = 0
     level: int = 0
     is_held: bool = False
-    moving: tuple[Move, ...] = ()
+    moving: tuple[PartitionMove, ...] = ()
     crowded: tuple[ZoneConflict, ...] = ()
     control_voters: tuple[int, ...] = ()
-    needed_zones: tuple[NeededZone, ...] = ()
-    needed_machines: tuple[NeededMachine, ...] = ()
+    needed_zones: tuple[QuorumCriticalZone, ...] = ()
+    needed_machines: tuple[QuorumCriticalMachine, ...] = ()
 
     def document(self) -> dict[str, object]:
         """`plan` of the status document."""
@@ -81,12 +81,12 @@ class Plan(NamedTuple):
         }
 
 
-def plan_of(told: Mapping[str, Any] | None) -> Plan:
-    """Reads `Plan.document` after its way through JSON."""
+def plan_of(told: Mapping[str, Any] | None) -> PlacementProgress:
+    """Reads `PlacementProgress.document` after its way through JSON."""
     if not told:
-        return Plan()
+        return PlacementProgress()
     moving = [
-        Move(
+        PartitionMove(
             each["partition"],
             tuple(each["voters"]),
             tuple(each["learners"]),
@@ -100,13 +100,14 @@ def plan_of(told: Mapping[str, Any] | None) -> Plan:
         for each in told.get("crowded", ())
     ]
     needed = [
-        NeededZone(each["zone"], tuple(each["partitions"])) for each in told.get("needed_zones", ())
+        QuorumCriticalZone(each["zone"], tuple(each["partitions"]))
+        for each in told.get("needed_zones", ())
     ]
     machines = [
-        NeededMachine(tuple(each["nodes"]), tuple(each["partitions"]))
+        QuorumCriticalMachine(tuple(each["nodes"]), tuple(each["partitions"]))
         for each in told.get("needed_machines", ())
     ]
-    return Plan(
+    return PlacementProgress(
         told.get("revision", 0),
         told["version"],
         told["replication"],

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from cluster.findings.cluster_view import ClusterView, Partition
+from cluster.findings.cluster_view import ClusterView, PartitionView
 from cluster.findings.nodes import CLOCKS_DIFFER_MS
 from cluster.findings.rows import (
     CAUSE_HIDDEN,
@@ -33,7 +33,7 @@ def no_leader(known: ClusterView) -> list[Problem]:
     return by_partition(known, lambda each: _no_leader(each, moved_aside))
 
 
-def _no_leader(partition: Partition, moved_aside: set[int]) -> Iterable[Problem]:
+def _no_leader(partition: PartitionView, moved_aside: set[int]) -> Iterable[Problem]:
     if partition.has_leader:
         return
     able = len(partition.replicas) + len(partition.untold)
@@ -76,13 +76,13 @@ def _no_leader(partition: Partition, moved_aside: set[int]) -> Iterable[Problem]
         yield Problem("no leader: an election is in progress", "wait a few seconds")
 
 
-def _lost(partition: Partition) -> str:
+def _lost(partition: PartitionView) -> str:
     nodes = partition.lost
     has_lost = "has lost its" if len(nodes) == 1 else "have lost their"
     return f" {listed('node', nodes)} {has_lost} data," if nodes else ""
 
 
-def _lost_majority(partition: Partition, moved_aside: list[int]) -> Problem:
+def _lost_majority(partition: PartitionView, moved_aside: list[int]) -> Problem:
     """New replicas get no vote without a leader, so waiting does not help."""
     if moved_aside:
         left = (
@@ -110,7 +110,7 @@ def _way_out(replicas_left: int) -> str:
     return f"stop the other nodes and {RESTORE}, or the data directories that are left"
 
 
-def stopped(partition: Partition) -> Iterable[Problem]:
+def stopped(partition: PartitionView) -> Iterable[Problem]:
     left = partition.size - sum(each.broken is not None for each in partition.replicas)
     for each in partition.all_replicas:
         if each.broken is not None:
@@ -152,7 +152,7 @@ def _after_stop(number: int, node: int, reason: str, has_majority: bool) -> str:
     return f"{first}; if that does not help, {dropping(number, entry)}"
 
 
-def not_accepted(partition: Partition) -> Iterable[Problem]:
+def not_accepted(partition: PartitionView) -> Iterable[Problem]:
     others = partition.away
     for each in partition.all_replicas:
         if each.takes_part:
@@ -176,7 +176,7 @@ def not_accepted(partition: Partition) -> Iterable[Problem]:
             )
 
 
-def learning(partition: Partition) -> Iterable[Problem]:
+def learning(partition: PartitionView) -> Iterable[Problem]:
     for node in partition.being_repaired:
         # Without a majority of former replicas, nothing repairs it.
         if partition.size - len(partition.lost) >= partition.majority:
@@ -187,7 +187,7 @@ def learning(partition: Partition) -> Iterable[Problem]:
             )
 
 
-def time_ahead(partition: Partition) -> Iterable[Problem]:
+def time_ahead(partition: PartitionView) -> Iterable[Problem]:
     ahead = [each for each in partition.replicas if each.time_ahead_ms > CLOCKS_DIFFER_MS]
     if ahead:
         # The leader's clock continues with it.

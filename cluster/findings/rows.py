@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable, Sequence
 from typing import Literal, NamedTuple, TypeAlias
 
-from cluster.findings.cluster_view import ClusterView, Partition
+from cluster.findings.cluster_view import ClusterView, PartitionView
 
 Severity: TypeAlias = Literal["critical", "warning", "advisory"]
 """`critical`: some requests fail now. `warning`: none does, but somebody should look.
@@ -83,7 +83,7 @@ class FindingRule(NamedTuple):
 
 
 def by_partition(
-    known: ClusterView, look: Callable[[Partition], Iterable[Problem]]
+    known: ClusterView, look: Callable[[PartitionView], Iterable[Problem]]
 ) -> list[Problem]:
     """Makes one trouble of the equal ones of all partitions."""
     found: dict[Problem, list[int]] = {}

@@ -15,7 +15,7 @@ from cluster.findings.access import (
     unusable,
 )
 from cluster.findings.backups import UNFREEZE, frozen, late
-from cluster.findings.cluster_view import ClusterView, Partition
+from cluster.findings.cluster_view import ClusterView, PartitionView
 from cluster.findings.comparison import VERIFY, differing, set_aside
 from cluster.findings.disks import (
     damaged_files,
@@ -76,7 +76,9 @@ def find(known: ClusterView) -> list[Finding]:
     return [finding for row in TABLE for finding in row.find(known)]
 
 
-def _each(look: Callable[[Partition], Iterable[Problem]]) -> Callable[[ClusterView], list[Problem]]:
+def _each(
+    look: Callable[[PartitionView], Iterable[Problem]],
+) -> Callable[[ClusterView], list[Problem]]:
     return lambda known: by_partition(known, look)
 
 

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 class AdmissionLimits(Protocol):
-    """The part of `cluster.config.node.Limits` that `Admission` uses."""
+    """The part of `cluster.config.node.Limits` that `AdmissionControl` uses."""
 
     @property
     def calls_max(self) -> int: ...
@@ -31,7 +31,7 @@ class AdmissionLimits(Protocol):
     def answers_bytes_max(self) -> int: ...
 
 
-class Admission:
+class AdmissionControl:
     """One per node, shared by all protocols and the in-process client."""
 
     __slots__ = (

@@ -23,7 +23,7 @@ UNKNOWN: Final = "unknown"
 """The protocol of a connection before its first byte."""
 
 
-class Origin:
+class ConnectionOrigin:
     """Where a connection comes from."""
 
     __slots__ = ("host", "is_encrypted", "is_local")
@@ -45,12 +45,12 @@ class Origin:
 
 def origin_of(
     peer: Sequence[Any] | None, own: Sequence[Any] | None, *, is_encrypted: bool = False
-) -> Origin:
+) -> ConnectionOrigin:
     """Of a socket with these `peername` and `sockname`."""
     host: str = peer[0].removeprefix("::ffff:") if peer else ""
     is_own = bool(peer and own and peer[0] == own[0])
     is_local = is_own or host.startswith("127.") or host == "::1"
-    return Origin(host, is_local=is_local, is_encrypted=is_encrypted)
+    return ConnectionOrigin(host, is_local=is_local, is_encrypted=is_encrypted)
 
 
 class Caller:
@@ -71,7 +71,7 @@ class Caller:
         self,
         gate: AccessGate,
         protocol: str,
-        origin: Origin,
+        origin: ConnectionOrigin,
         on_withdrawn: Callable[[], None] | None,
     ) -> None:
         self.gate = gate

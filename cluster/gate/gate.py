@@ -6,7 +6,7 @@ import logging
 from typing import TYPE_CHECKING, Final
 
 from cluster.gate import refusals
-from cluster.gate.callers import Caller, Origin
+from cluster.gate.callers import Caller, ConnectionOrigin
 from cluster.gate.grants import ANYBODY, NOBODY, OWN, ROOT, Grant, KeyTable
 from cluster.util.clock import SystemClock
 from flo._util.api_keys import digest_of, root_key
@@ -68,7 +68,10 @@ class AccessGate:
         return self.is_required or self.table.is_closed
 
     def enter(
-        self, protocol: str, origin: Origin, on_withdrawn: Callable[[], None] | None = None
+        self,
+        protocol: str,
+        origin: ConnectionOrigin,
+        on_withdrawn: Callable[[], None] | None = None,
     ) -> Caller:
         """A new caller without a key. When it loses all permissions, `on_withdrawn` must end what
         it waits for. Call `Caller.leave` at its end."""
@@ -79,7 +82,7 @@ class AccessGate:
 
     def own_caller(self, protocol: str) -> Caller:
         """A caller with all permissions, for what runs as a part of the node."""
-        caller = Caller(self, protocol, Origin("", is_local=True), None)
+        caller = Caller(self, protocol, ConnectionOrigin("", is_local=True), None)
         caller.grant = OWN
         return caller
 
@@ -152,7 +155,7 @@ class AccessGate:
             return ROOT
         return NOBODY if self.is_closed else ANYBODY
 
-    def _grant_of_network(self, origin: Origin) -> Grant:
+    def _grant_of_network(self, origin: ConnectionOrigin) -> Grant:
         address = origin.address() if self._networks else None
         found = [each for each in self._networks if address is not None and address in each.network]
         if not found:

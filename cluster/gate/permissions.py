@@ -14,7 +14,7 @@ from flo.wire.admin import backup_ops, member_ops
 from flo.wire.messages import access
 from flo.wire.messages import core as wire
 from flo.wire.messages.access import ADMIN, READ, WRITE
-from flo.wire.messages.engine import EngineTake, SystemChange, SystemCommit, SystemRead
+from flo.wire.messages.engine import EngineTaskPoll, SystemChange, SystemCommit, SystemRead
 from flo.wire.messages.engine_terms import ENDPOINT_END, ENGINE, REGISTRY, owner_of_entries
 from flo.wire.messages.export import ExportRead, ImportRows
 from flo.wire.messages.export_runs import OF_POSTS
@@ -131,7 +131,7 @@ _SPECIAL: Final[dict[type, Callable[[Any], list[Need]]]] = {
     NamespaceLimit: _all_rights,
     ExportRead: _export,
     ImportRows: _all_rights,
-    EngineTake: _writes_everywhere,
+    EngineTaskPoll: _writes_everywhere,
     Commit: _with_posts,
     TxnCommitPosts: _with_posts,
     RunReport: _with_posts,

@@ -15,7 +15,7 @@ from cluster.raft.messages import MalformedMessageError
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from cluster.control.devices import Network
+    from cluster.control.devices import PeerTransport
     from cluster.control.topology import Topology
     from cluster.raft.types import NodeId
 
@@ -27,7 +27,7 @@ class ConfigurationGossip:
 
     def __init__(self, topology: Topology) -> None:
         self._topology = topology
-        self.network: Network | None = None
+        self.network: PeerTransport | None = None
         self._linked: set[NodeId] = set()
 
     def connected(self, node_id: NodeId) -> None:

@@ -13,7 +13,7 @@ from cluster.util.addresses import Address, AddressError, parse_address
 
 if TYPE_CHECKING:
     from cluster.control.topology import Topology
-    from cluster.raft.timing import Timing
+    from cluster.raft.timing import LatencyTracker
     from cluster.raft.types import NodeId
     from cluster.upkeep.clocks import PeerClocks
     from cluster.util.clock import Clock
@@ -23,7 +23,7 @@ NEWS: Final = 48
 
 class PeerGossip:
     def __init__(
-        self, topology: "Topology", clocks: "PeerClocks", clock: "Clock", timing: "Timing"
+        self, topology: "Topology", clocks: "PeerClocks", clock: "Clock", timing: "LatencyTracker"
     ) -> None:
         self._timing = timing
         self._topology = topology

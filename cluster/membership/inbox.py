@@ -23,7 +23,7 @@ handled at once, which slows down the reading of its connection."""
 _PORTION: Final = 128
 
 
-class Inbox:
+class PeerMessageQueue:
     """Each peer's messages keep their order, so waiting here is like a delay in the network."""
 
     def __init__(

@@ -11,7 +11,7 @@ from cluster.control.changes import ChangeRefused
 from cluster.control.document import ACTIVE, LEAVING, NodeRecord
 from cluster.control.joining import REFUSED, WAIT, JoinResponse, join_request_of
 from cluster.levels import MACHINES, MEMBERS, release_of
-from cluster.membership.registry import Change
+from cluster.membership.registry import MembershipEdit
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.util.addresses import is_every_interface, is_this_machine
 from flo.wire.status import Refusal
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from cluster.control.document import MembershipDocument
     from cluster.control.joining import JoinRequest
     from cluster.control.topology import Topology
-    from cluster.membership.registry import ChangeResult, Registry
+    from cluster.membership.registry import ChangeResult, MembershipStore
     from cluster.peers.identity import Identity
     from cluster.services.access import ApiKeySync
     from cluster.util.addresses import Address
@@ -38,7 +38,7 @@ class JoinHandler:
         self,
         topology: Topology,
         directory: DataDirectory,
-        registry: Registry,
+        registry: MembershipStore,
         access: ApiKeySync,
         linked: Mapping[int, Identity],
         *,
@@ -79,7 +79,7 @@ class JoinHandler:
         else:
             refusals: list[str] = []
             edit = partial(self._join, join_request, guest.incarnation, refusals)
-            change = Change(edit, "node.join", str(join_request.address), join_request.zone)
+            change = MembershipEdit(edit, "node.join", str(join_request.address), join_request.zone)
             self._registry.change(
                 change, partial(self._changed, guest.incarnation, refusals, answer)
             )
@@ -94,7 +94,9 @@ class JoinHandler:
 
         own_id = self._topology.node_id
         edit = partial(changes.set_machine, node_id=own_id, machine=self._machine)
-        self._registry.change(Change(edit, "node.machine", str(own_id), self._machine), named)
+        self._registry.change(
+            MembershipEdit(edit, "node.machine", str(own_id), self._machine), named
+        )
 
     def _unreachable(self, address: Address) -> str:
         """Why the two nodes could not dial each other; empty if they can."""

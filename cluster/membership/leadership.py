@@ -4,7 +4,7 @@ import asyncio
 import logging
 from typing import TYPE_CHECKING, NamedTuple
 
-from cluster.raft.timing import Timing
+from cluster.raft.timing import LatencyTracker
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -29,7 +29,7 @@ _SLOW_MAX_S = 2.0
 _CLOSE = 100
 
 
-class _Drain(NamedTuple):
+class _PendingTransfer(NamedTuple):
     """A leadership transfer that waits for open transactions."""
 
     peer: "NodeId"
@@ -38,7 +38,7 @@ class _Drain(NamedTuple):
     """It ends the transactions that are still open then."""
 
 
-class Leadership:
+class LeaderBalancer:
     """Transfers the leadership of this node's partitions, also when its disk is full or stuck.
 
     The first replica of a partition is its preferred leader, which spreads the load: after a
@@ -53,9 +53,9 @@ class Leadership:
         clock: "Clock",
         request_turn: "Callable[[int], None]",
         *,
-        timing: Timing | None = None,
+        timing: LatencyTracker | None = None,
     ) -> None:
-        self._timing = timing or Timing()
+        self._timing = timing or LatencyTracker()
         self._node_id = node_id
         self._partitions = partitions
         self._network = network
@@ -69,7 +69,7 @@ class Leadership:
         for the case that the next leader's disk is no better."""
         self._without_space: set[int] = set()
         self._move_again_at: dict[int, float] = {}
-        self._drains: dict[int, _Drain] = {}
+        self._drains: dict[int, _PendingTransfer] = {}
         self.resting: set[NodeId] = set()
         """Nodes that an operator has asked to lead nothing for now."""
         self.full: Mapping[NodeId, int] = {}
@@ -112,7 +112,7 @@ class Leadership:
             elif now >= self._unstable_until.get(number, 0.0):
                 self._unstable_until[number] = now + 6 * _STABLE_S
                 partition.transactions.pause_begins(self._moved_by(now))
-                self._drains[number] = _Drain(preferred, now + _DRAIN_S)
+                self._drains[number] = _PendingTransfer(preferred, now + _DRAIN_S)
                 self._go_on(number, now)
 
     def _lacks_space(self, number: int, partition: "LocalPartition") -> bool:
@@ -138,7 +138,7 @@ class Leadership:
         if number not in self._drains and now >= self._move_again_at.get(number, 0.0):
             self._move_again_at[number] = until = self._moved_by(now)
             partition.transactions.pause_begins(until)
-            self._drains[number] = _Drain(peer, now + _DRAIN_S, is_urgent=True)
+            self._drains[number] = _PendingTransfer(peer, now + _DRAIN_S, is_urgent=True)
             self._go_on(number, now)
 
     def _moved_by(self, now: float) -> float:

@@ -8,7 +8,7 @@ from cluster.control import operator_commands
 from cluster.control.changes import ChangeRefused
 from cluster.control.document import CONTROL
 from cluster.gate import refusals
-from cluster.membership.registry import Change, ChangeResult, refusal_of
+from cluster.membership.registry import ChangeResult, MembershipEdit, refusal_of
 from flo.wire.messages import member as wire
 from flo.wire.status import Refusal
 
@@ -17,9 +17,9 @@ if TYPE_CHECKING:
 
     from cluster.control.document import MembershipDocument, Placement
     from cluster.control.topology import Topology
-    from cluster.control.upgrade import Upgrade
+    from cluster.control.upgrade import UpgradeCoordinator
     from cluster.gate.request import ClientRequest
-    from cluster.membership.registry import Registry
+    from cluster.membership.registry import MembershipStore
     from cluster.partition.partition import Partition
     from cluster.primitives.operation import DoneCallback
     from cluster.services.router import Router
@@ -47,9 +47,9 @@ class MemberCalls:
     def __init__(
         self,
         topology: Topology,
-        registry: Registry,
+        registry: MembershipStore,
         groups: Mapping[int, Partition],
-        upgrade: Upgrade,
+        upgrade: UpgradeCoordinator,
         is_linked_elsewhere: Callable[[int], bool],
     ) -> None:
         self._topology = topology
@@ -93,7 +93,7 @@ class MemberCalls:
             done(wire.MembersChanged(after != before, tuple(steps), tuple(notes)))
 
         action, detail = _AUDITED[order.kind]
-        change = Change(
+        change = MembershipEdit(
             edit, action, str(order.node or ""), detail or _settings(order), order.is_dry
         )
         self._registry.change(change, changed, asked)

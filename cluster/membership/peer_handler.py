@@ -12,7 +12,7 @@ from cluster.levels import MEMBERS, NODE_HEARTBEATS
 from cluster.membership.configuration_gossip import CONFIGURATIONS, ConfigurationGossip
 from cluster.membership.duplicates import DuplicateNodeDetector
 from cluster.membership.gossip import NEWS, PeerGossip
-from cluster.membership.inbox import Inbox
+from cluster.membership.inbox import PeerMessageQueue
 from cluster.membership.mark_gossip import MARKS, SyncPositionGossip
 from cluster.raft.configuration import FOUNDING
 from cluster.raft.heartbeats import NodeHeartbeats
@@ -23,7 +23,7 @@ from cluster.raft.messages import (
     PREVOTE_REPLY,
     MalformedMessageError,
 )
-from cluster.raft.timing import Timing
+from cluster.raft.timing import LatencyTracker
 from cluster.raft.types import ELECTION_TIMEOUT_S
 from cluster.routing.broadcast import ANSWER, QUESTION, Broadcast
 from cluster.routing.messages import FORWARD_KINDS
@@ -31,13 +31,13 @@ from cluster.routing.node_calls import CALL, CALL_ANSWER, NodeCalls
 from cluster.services.access import ACCESS
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.upkeep.clocks import PeerClocks
-from cluster.upkeep.reports import REPORT, Reports
+from cluster.upkeep.reports import REPORT, PeerReports
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from cluster.control.topology import Topology
-    from cluster.control.upgrade import Upgrade
+    from cluster.control.upgrade import UpgradeCoordinator
     from cluster.peers.identity import Identity, PeerRefusal
     from cluster.raft.types import NodeId
     from cluster.routing.dispatch import Dispatcher
@@ -79,9 +79,9 @@ class NodePeerHandler:
         self._topology = topology
         self._clock = clock
         self.clocks = PeerClocks(clock)
-        self.timing = Timing()
+        self.timing = LatencyTracker()
         self.news = PeerGossip(topology, self.clocks, clock, self.timing)
-        self.reports = Reports(clock)
+        self.reports = PeerReports(clock)
         self.node_heartbeats = NodeHeartbeats(self.timing, election_timeout_s)
         self.duplicates = DuplicateNodeDetector(clock, self.node_heartbeats)
         self.marks: SyncPositionGossip | None = None
@@ -93,8 +93,8 @@ class NodePeerHandler:
         self._forwarding: CallForwarder
         self._dispatcher: Dispatcher
         self._request_turn: Callable[[int], None]
-        self._upgrade: Upgrade
-        self.inbox: Inbox
+        self._upgrade: UpgradeCoordinator
+        self.inbox: PeerMessageQueue
         self._access: ApiKeySync | None = None
         self._on_control: Callable[[], None] | None = None
         self._verified: dict[NodeId, Identity] = {}
@@ -106,7 +106,7 @@ class NodePeerHandler:
         forwarding: "CallForwarder",
         dispatcher: "Dispatcher",
         request_turn: "Callable[[int], None]",
-        upgrade: "Upgrade",
+        upgrade: "UpgradeCoordinator",
         call_soon: "Callable[[Callable[[], None]], object]",
         access: "ApiKeySync | None" = None,
         on_control: "Callable[[], None] | None" = None,
@@ -122,7 +122,7 @@ class NodePeerHandler:
         self._dispatcher = dispatcher
         self._request_turn = request_turn
         self._upgrade = upgrade
-        self.inbox = Inbox(self._take_or_drop, call_soon)
+        self.inbox = PeerMessageQueue(self._take_or_drop, call_soon)
         self.find_who_takes_part()
 
     def may_take_part(self, partition: int) -> bool:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.control import changes
 from cluster.control.document import CONTROL, LEAVING, decode_document, read_document
-from cluster.membership.registry import Change, ChangeResult
+from cluster.membership.registry import ChangeResult, MembershipEdit
 from cluster.util.addresses import is_every_interface
 from flo.wire.status import Refusal
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from cluster.control.topology import Topology
-    from cluster.membership.registry import Registry
+    from cluster.membership.registry import MembershipStore
     from cluster.partition.partition import Partition
 
 logger = logging.getLogger("flo.members")
@@ -33,7 +33,7 @@ class MembershipReconciler:
         self,
         topology: Topology,
         groups: Mapping[int, Partition],
-        registry: Registry,
+        registry: MembershipStore,
         zone: str,
         machine: str = "",
     ) -> None:
@@ -73,7 +73,7 @@ class MembershipReconciler:
             self._look_at = begun_at + _AGAIN_S
             logger.debug("the membership change is postponed: %s", outcome.message)
 
-    def _own_change(self) -> Change | None:
+    def _own_change(self) -> MembershipEdit | None:
         """What this node's settings say of it, where the document says something else."""
         topology, own = self._topology, self._topology.node_id
         record = topology.document.nodes.get(own)
@@ -83,14 +83,14 @@ class MembershipReconciler:
             self._zone = ""
         if self._zone:
             edit = partial(changes.set_zone, node_id=own, zone=self._zone)
-            return Change(edit, "node.zone", str(own), self._zone, may_raise_level=False)
+            return MembershipEdit(edit, "node.zone", str(own), self._zone, may_raise_level=False)
         known = [each for each in topology.own_peer_addresses if not is_every_interface(each.host)]
         if topology.document.version and known and record.address != str(known[0]):
             moved = partial(changes.set_address, node_id=own, address=str(known[0]))
-            return Change(moved, "node.address", str(own), str(known[0]))
+            return MembershipEdit(moved, "node.address", str(own), str(known[0]))
         return self._renaming(record.machine)
 
-    def _renaming(self, written: str) -> Change | None:
+    def _renaming(self, written: str) -> MembershipEdit | None:
         own, nodes = self._topology.node_id, self._topology.document.nodes
         if written == self._machine:
             self._machine = ""
@@ -98,12 +98,14 @@ class MembershipReconciler:
         if not (written and self._machine and is_free):
             return None
         edit = partial(changes.set_machine, node_id=own, machine=self._machine)
-        return Change(edit, "node.machine", str(own), self._machine, may_raise_level=False)
+        return MembershipEdit(edit, "node.machine", str(own), self._machine, may_raise_level=False)
 
-    def _removal(self) -> Change | None:
+    def _removal(self) -> MembershipEdit | None:
         for node, record in self._topology.document.nodes.items():
             if record.state == LEAVING and not self._is_needed(node):
-                return Change(partial(changes.forget, node_id=node), "node.removed", str(node))
+                return MembershipEdit(
+                    partial(changes.forget, node_id=node), "node.removed", str(node)
+                )
         return None
 
     def _is_needed(self, node: int) -> bool:

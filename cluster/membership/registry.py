@@ -31,11 +31,11 @@ if TYPE_CHECKING:
 
     from cluster.control.bootstrap_config import BootstrapConfig
     from cluster.control.topology import Topology
-    from cluster.control.upgrade import Upgrade
+    from cluster.control.upgrade import UpgradeCoordinator
     from cluster.partition.partition import Partition
     from cluster.primitives.operation import Answer
     from cluster.routing.dispatch import Dispatcher
-    from cluster.services.audit import Audit
+    from cluster.services.audit import AuditLog
     from cluster.services.multi_step import Script
 
 _REFRESH_S: Final = 1.0
@@ -46,7 +46,7 @@ _TOO_LARGE: Final = Refusal(
 )
 
 
-class Change(NamedTuple):
+class MembershipEdit(NamedTuple):
     edit: Callable[[MembershipDocument], MembershipDocument]
     """It raises ChangeRefused, and may be called several times."""
     action: str
@@ -64,7 +64,7 @@ class ChangeResult(NamedTuple):
     after: MembershipDocument
 
 
-class Registry:
+class MembershipStore:
     """`open_control` creates this node's replica of the control partition, or says why the cluster
     cannot have one yet."""
 
@@ -75,8 +75,8 @@ class Registry:
         dispatcher: Dispatcher,
         *,
         groups: Mapping[int, Partition],
-        upgrade: Upgrade,
-        audit: Audit,
+        upgrade: UpgradeCoordinator,
+        audit: AuditLog,
         open_control: Callable[[], Refusal | None],
     ) -> None:
         self._topology = topology
@@ -92,7 +92,7 @@ class Registry:
 
     def change(
         self,
-        change: Change,
+        change: MembershipEdit,
         done: Callable[[ChangeResult | Refusal], None],
         asked: ClientRequest | None = None,
     ) -> None:
@@ -145,14 +145,14 @@ class Registry:
             self._topology.adopt(decode_document(row.value))
         return Done()
 
-    def _tried(self, change: Change, before: MembershipDocument) -> ChangeResult | Refusal:
+    def _tried(self, change: MembershipEdit, before: MembershipDocument) -> ChangeResult | Refusal:
         try:
             return ChangeResult(before, self._with_level(change, before, change.edit(before)))
         except ChangeRefused as refused:
             return refusal_of(refused)
 
     def _commit(
-        self, change: Change, asked: ClientRequest, outcome: list[ChangeResult]
+        self, change: MembershipEdit, asked: ClientRequest, outcome: list[ChangeResult]
     ) -> Script[Answer]:
         """It begins again whenever another change has come between."""
         while True:
@@ -196,7 +196,7 @@ class Registry:
         return first._replace(cluster_id=topology.cluster_id, nodes=nodes)
 
     def _with_level(
-        self, change: Change, before: MembershipDocument, after: MembershipDocument
+        self, change: MembershipEdit, before: MembershipDocument, after: MembershipDocument
     ) -> MembershipDocument:
         """Only nodes that know configuration entries follow a change of members or plan, and only
         those that know machines keep them."""

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from cluster.monitor.sources import MonitoredComponents
 
 
-class AccessWatch:
+class SecurityMonitor:
     def __init__(self, sources: "MonitoredComponents") -> None:
         self._sources = sources
         self._everybody = every_address(sources.config.trusted_networks)

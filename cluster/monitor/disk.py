@@ -50,7 +50,7 @@ def full_in_s(looks: "Sequence[tuple[float, int]]") -> int:
     return max(1, int(looks[-1][1] / bytes_per_s)) if bytes_per_s > 0 else 0
 
 
-class DiskWatch:
+class DiskMonitor:
     """Call `look` about once a second."""
 
     def __init__(self, sources: "MonitoredComponents") -> None:

@@ -21,7 +21,7 @@ _READY = next(each for each in METRICS if each.name == "flo_ready")
 _SILENT: _Plain = (_READY.name, f"{_READY.help}.", _READY.kind, [(_READY.name, {}, 0.0)])
 
 
-class _Families(Collector):
+class _MetricFamilyCollector(Collector):
     def __init__(self, found: Iterable[Family]) -> None:
         self._found = found
 
@@ -68,14 +68,16 @@ def merged(by_node: Mapping[int, object], *, as_openmetrics: bool) -> bytes:
             for sample, labels, value in samples:
                 family.add_sample(sample, {**labels, MEMBER_LABEL: str(node)}, value)
     registry = CollectorRegistry()
-    registry.register(_Families(found.values()))
+    registry.register(_MetricFamilyCollector(found.values()))
     return _text(registry, as_openmetrics)
 
 
 def _registry(series: Mapping[str, Sequence[Series]]) -> CollectorRegistry:
     registry = CollectorRegistry()
     present = [each for each in METRICS if series[each.name]]
-    registry.register(_Families([_family(each, series[each.name]) for each in present]))
+    registry.register(
+        _MetricFamilyCollector([_family(each, series[each.name]) for each in present])
+    )
     ProcessCollector(registry=registry)
     return registry
 

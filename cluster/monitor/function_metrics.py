@@ -29,7 +29,7 @@ Seen: TypeAlias = dict[tuple[int, bytes, int], int]
 """By partition, number of a run and its task: when it was first seen ready."""
 
 
-class FunctionRuns:
+class FunctionRunCounts:
     """What one survey has found in the `partitions` that the node led."""
 
     def __init__(self, before: Seen) -> None:
@@ -95,7 +95,7 @@ def _first_runs(txn: "ReadTransaction", function: "Function") -> list[bytes]:
     return found
 
 
-class FunctionEnds:
+class FinishedRunCounts:
     """The runs that have ended while this node led their partition."""
 
     def __init__(self) -> None:

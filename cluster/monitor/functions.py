@@ -12,7 +12,7 @@ from cluster.monitor.labels import text_of
 from cluster.monitor.records import Name
 from cluster.primitives.kv import keyspace
 from cluster.primitives.runs.functions import decode_function, function_key
-from cluster.services.relay import Relay
+from cluster.services.relay import SubrequestRunner
 from flo.wire.messages.worker import WorkerEntry, WorkerList, WorkerPage
 from flo.wire.messages.worker_apps import SILENT_MS, is_pushed, owner_in, served_by
 from flo.wire.routing import partition_of
@@ -36,11 +36,11 @@ Portion: TypeAlias = dict[bytes, dict[bytes, bool]]
 """By namespace and function: whether it needs a worker, which that of an endpoint does not."""
 
 
-class FunctionWatch:
+class FunctionMonitor:
     def __init__(self, sources: "MonitoredComponents") -> None:
         self._partitions = sources.parts.partitions
         self._clock = sources.clock
-        self._relay = Relay(
+        self._relay = SubrequestRunner(
             sources.parts.router.run, sources.topology.partition_count, sources.clock
         )
         self._next_pass = 0.0

@@ -10,7 +10,7 @@ from cluster.routing.node_calls import HAND_OVER, ISSUES, METRICS, Answer, NodeC
 
 if TYPE_CHECKING:
     from cluster.control.topology import Topology
-    from cluster.monitor.monitor import Monitor
+    from cluster.monitor.monitor import NodeMonitor
 
 ISSUES_WAIT_S: Final = 1.0
 WORK_WAIT_S: Final = 5.0
@@ -19,7 +19,7 @@ WORK_WAIT_S: Final = 5.0
 class MachineMonitor:
     """Implements `flo.web._node.HostMachine`, and answers the other members."""
 
-    def __init__(self, monitor: "Monitor", topology: "Topology", calls: NodeCalls) -> None:
+    def __init__(self, monitor: "NodeMonitor", topology: "Topology", calls: NodeCalls) -> None:
         self._monitor = monitor
         self._topology = topology
         self._calls = calls

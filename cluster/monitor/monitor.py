@@ -7,18 +7,24 @@ from typing import TYPE_CHECKING, Final
 from cluster.findings.rows import listed
 from cluster.gate.counts import Histogram
 from cluster.monitor import readings, usage
-from cluster.monitor.access import AccessWatch, with_control
+from cluster.monitor.access import SecurityMonitor, with_control
 from cluster.monitor.backups import with_last_cut
-from cluster.monitor.disk import DiskWatch
-from cluster.monitor.function_metrics import FunctionEnds
-from cluster.monitor.functions import FunctionWatch
-from cluster.monitor.rates import Rates, Sample, traffic_of
+from cluster.monitor.disk import DiskMonitor
+from cluster.monitor.function_metrics import FinishedRunCounts
+from cluster.monitor.functions import FunctionMonitor
+from cluster.monitor.rates import RateSample, RequestRateHistory, traffic_of
 from cluster.monitor.readings import MetricValues
-from cluster.monitor.replicas import BusyWatch, CopyWatch, LevelWatch, PlanWatch, RestartWatch
+from cluster.monitor.replicas import (
+    OverloadMonitor,
+    RebalanceStallMonitor,
+    ReplicaLagMonitor,
+    SnapshotLoopMonitor,
+    SnapshotStallMonitor,
+)
 from cluster.monitor.round_trips import RoundTripWatch
-from cluster.monitor.slow_commands import SlowCommandWatch
-from cluster.monitor.survey import SizeScanner, SizeSurvey
-from cluster.monitor.work import WorkWatch
+from cluster.monitor.slow_commands import SlowCommandMonitor
+from cluster.monitor.survey import SizeScanner, SizeScanResult
+from cluster.monitor.work import WorkloadMonitor
 
 if TYPE_CHECKING:
     from cluster.findings.cluster_view import NodeHealth
@@ -49,7 +55,7 @@ _OF_REPLICA: Final = frozenset(
 _QUALITY: Final = re.compile(r";\s*q=([01](?:\.\d{0,3})?)")
 
 
-class Monitor:
+class NodeMonitor:
     """Call `tick` with every tick of the node."""
 
     def __init__(self, sources: "MonitoredComponents") -> None:
@@ -62,19 +68,19 @@ class Monitor:
         self._next_sample = 0.0
         self._rests_until = 0.0
         self._delays = Histogram()
-        self._disk = DiskWatch(sources)
+        self._disk = DiskMonitor(sources)
         self._distance = RoundTripWatch(sources.parts.timing)
-        self._functions = FunctionWatch(sources)
-        self._work = WorkWatch(sources)
-        self._ends = FunctionEnds()
-        self._access = AccessWatch(sources)
-        self._level = LevelWatch(sources)
-        self._copies = CopyWatch(sources)
-        self._restarts = RestartWatch(sources.parts.partitions)
-        self._plan = PlanWatch(sources)
-        self._busy = BusyWatch(sources)
-        self._hold_ups = SlowCommandWatch(sources.in_flight)
-        self._rates = Rates()
+        self._functions = FunctionMonitor(sources)
+        self._work = WorkloadMonitor(sources)
+        self._ends = FinishedRunCounts()
+        self._access = SecurityMonitor(sources)
+        self._level = ReplicaLagMonitor(sources)
+        self._copies = SnapshotStallMonitor(sources)
+        self._restarts = SnapshotLoopMonitor(sources.parts.partitions)
+        self._plan = RebalanceStallMonitor(sources)
+        self._busy = OverloadMonitor(sources)
+        self._hold_ups = SlowCommandMonitor(sources.in_flight)
+        self._rates = RequestRateHistory()
         self._size_scanner = SizeScanner(sources.parts.partitions, self._is_closed)
         self._scrapes: dict[tuple[str, frozenset[bytes] | None], asyncio.Task[bytes]] = {}
         """Those in progress, by content type and namespaces."""
@@ -152,7 +158,7 @@ class Monitor:
                 self._rates.sample(self._clock.wall_ms())
             self._next_sample = now + SAMPLE_EVERY_S
 
-    def rates(self) -> list[Sample]:
+    def rates(self) -> list[RateSample]:
         """The last hour, oldest first."""
         return list(self._rates.samples)
 
@@ -272,7 +278,7 @@ class Monitor:
         survey, found = await self._read(only)
         return await asyncio.to_thread(_families, found, survey, self._led())
 
-    async def _read(self, only: frozenset[bytes] | None) -> tuple[SizeSurvey, MetricValues]:
+    async def _read(self, only: frozenset[bytes] | None) -> tuple[SizeScanResult, MetricValues]:
         survey = await self._size_scanner.recent()
         if only is not None:
             survey = survey.within(only)
@@ -300,7 +306,9 @@ class Monitor:
         return self._sources.gateway.is_stopping
 
 
-def _written(found: MetricValues, survey: SizeSurvey, led: set[int], content_type: str) -> bytes:
+def _written(
+    found: MetricValues, survey: SizeScanResult, led: set[int], content_type: str
+) -> bytes:
     # Late, and in a thread: the library takes memory, and a while to load.
     from cluster.monitor.exposition import written
 
@@ -308,7 +316,7 @@ def _written(found: MetricValues, survey: SizeSurvey, led: set[int], content_typ
     return written(found.series, as_openmetrics=content_type == OPENMETRICS)
 
 
-def _families(found: MetricValues, survey: SizeSurvey, led: set[int]) -> object:
+def _families(found: MetricValues, survey: SizeScanResult, led: set[int]) -> object:
     from cluster.monitor.exposition import families
 
     readings.read_survey(survey, led, found)

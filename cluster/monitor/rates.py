@@ -19,7 +19,7 @@ _SAMPLES_MAX = 720
 _COUNTERS = 2 + len(BOUNDS_S) + 1
 
 
-class Sample(TypedDict):
+class RateSample(TypedDict):
     """The requests to all nodes during one interval, which ends at `at_ms`."""
 
     at_ms: int
@@ -42,9 +42,9 @@ def traffic_of(counts: "RequestStats", running_s: float) -> tuple[int, ...]:
     return (int(running_s * 1000), *counters)
 
 
-class Rates:
+class RequestRateHistory:
     def __init__(self) -> None:
-        self.samples: deque[Sample] = deque(maxlen=_SAMPLES_MAX)
+        self.samples: deque[RateSample] = deque(maxlen=_SAMPLES_MAX)
         self._traffic: dict[int, tuple[int, ...]] = {}
         self._per_s: dict[int, list[float]] = {}
 

@@ -19,9 +19,9 @@ from flo.wire.run_terms import RunState
 
 if TYPE_CHECKING:
     from cluster.gate.counts import Histogram
-    from cluster.monitor.function_metrics import FunctionEnds, FunctionRuns
+    from cluster.monitor.function_metrics import FinishedRunCounts, FunctionRunCounts
     from cluster.monitor.sources import MonitoredComponents
-    from cluster.monitor.survey import SizeSurvey
+    from cluster.monitor.survey import SizeScanResult
 
 _QUEUE_STATES = ("ready", "delayed", "leased", "dead")
 _RUN_STATES = [each.name.lower() for each in RunState]
@@ -148,7 +148,7 @@ def _read_memory(sources: "MonitoredComponents", into: MetricValues) -> None:
     into.add("flo_memory_refused_total", (), memory.refused)
 
 
-def read_survey(survey: "SizeSurvey", led: set[int], into: MetricValues) -> None:
+def read_survey(survey: "SizeScanResult", led: set[int], into: MetricValues) -> None:
     """Leaves out partitions that are no longer `led`: their new leader tells of them. It needs
     nothing of the node, so any thread may call it."""
     for _, names, counts, number in survey.queues.entries:
@@ -179,7 +179,7 @@ def read_survey(survey: "SizeSurvey", led: set[int], into: MetricValues) -> None
         into.add("flo_runs", (run_state.name.lower(),), sum(each[run_state] for each in runs))
 
 
-def _read_functions(functions: "FunctionRuns", into: MetricValues) -> None:
+def _read_functions(functions: "FunctionRunCounts", into: MetricValues) -> None:
     for _, name, numbers in functions.shown:
         namespace, function = text_of(name[0]), text_of(name[1])
         for state, word in enumerate(_RUN_STATES):
@@ -187,7 +187,7 @@ def _read_functions(functions: "FunctionRuns", into: MetricValues) -> None:
         into.add("flo_function_oldest_ready_seconds", (namespace, function), numbers[-1] / 1000)
 
 
-def read_ends(ends: "FunctionEnds", only: frozenset[bytes] | None, into: MetricValues) -> None:
+def read_ends(ends: "FinishedRunCounts", only: frozenset[bytes] | None, into: MetricValues) -> None:
     """With `only`, it leaves out the functions of other namespaces."""
     for name, counts in ends.totals.items():
         if only is None or name[0] in only or not name[0]:

@@ -48,7 +48,7 @@ class _LagTracker:
         self.led_since = inf
 
 
-class LevelWatch:
+class ReplicaLagMonitor:
     """Knows when each replica was last level with its leader. Call `look` about once a second."""
 
     def __init__(self, sources: "MonitoredComponents") -> None:
@@ -115,7 +115,7 @@ def _has_excuse(partition: "Partition") -> bool:
     return is_copied or partition.disk_full or partition.log_full
 
 
-class CopyWatch:
+class SnapshotStallMonitor:
     """Notices snapshots that get no further than they have been, also if they begin again."""
 
     def __init__(self, sources: "MonitoredComponents") -> None:
@@ -140,7 +140,7 @@ class CopyWatch:
         return tuple(found)
 
 
-class RestartWatch:
+class SnapshotLoopMonitor:
     """Notices followers that get one snapshot after the other, whole or in part."""
 
     def __init__(self, partitions: "Mapping[int, Partition]") -> None:
@@ -168,7 +168,7 @@ class RestartWatch:
         )
 
 
-class PlanWatch:
+class RebalanceStallMonitor:
     """Notices that this node gets no further with the replicas that the plan gives it."""
 
     def __init__(self, sources: "MonitoredComponents") -> None:
@@ -219,7 +219,7 @@ def _progress(partition: "Partition | None") -> tuple[int, ...]:
     return partition.group.last_index, partition.group.applied_index, partition.transfer.received[0]
 
 
-class BusyWatch:
+class OverloadMonitor:
     """Notices partitions that keep refusing work."""
 
     def __init__(self, sources: "MonitoredComponents") -> None:

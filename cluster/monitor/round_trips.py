@@ -7,14 +7,14 @@ from cluster.findings.nodes import DISTANT_MS
 
 if TYPE_CHECKING:
     from cluster.findings.cluster_view import NodeHealth
-    from cluster.raft.timing import Timing
+    from cluster.raft.timing import LatencyTracker
 
 LASTING_S: Final = 60.0
 """A busy moment makes no finding."""
 
 
 class RoundTripWatch:
-    def __init__(self, timing: "Timing") -> None:
+    def __init__(self, timing: "LatencyTracker") -> None:
         self._timing = timing
         self._since = inf
 

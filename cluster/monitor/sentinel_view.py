@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING
 
 from cluster.control.topology import CONTROL
-from cluster.protocols.resp.masters import NodeState, View
+from cluster.protocols.resp.masters import ClusterView, NodeState
 
 if TYPE_CHECKING:
     from cluster.assembly.core import NodeAssembly
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 def view_of(
     topology: "Topology", handler: "NodePeerHandler", parts: "NodeAssembly", partition: int
-) -> View:
+) -> ClusterView:
     """A killed node is down once its link has closed, and a paused one once it is silent."""
     nodes: dict[int, NodeState] = {}
     for node in topology.document.nodes:
@@ -29,4 +29,4 @@ def view_of(
             address if is_told else "", is_up, rests or node in topology.draining
         )
     leader, groups = parts.dispatcher.leader_of(partition), topology.groups
-    return View(nodes, leader, groups[partition], groups[CONTROL], topology.cluster_id)
+    return ClusterView(nodes, leader, groups[partition], groups[CONTROL], topology.cluster_id)

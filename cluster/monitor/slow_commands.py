@@ -12,13 +12,13 @@ from cluster.protocols.resp.table import find
 
 if TYPE_CHECKING:
     from cluster.primitives.redis.command import Words
-    from cluster.protocols.resp.in_flight import InFlight, SlowCommand
+    from cluster.protocols.resp.in_flight import InFlightRequests, SlowCommand
 
 logger = logging.getLogger("flo.gateway")
 
 
-class SlowCommandWatch:
-    def __init__(self, in_flight: "InFlight") -> None:
+class SlowCommandMonitor:
+    def __init__(self, in_flight: "InFlightRequests") -> None:
         self._latest: dict[tuple[int, str, str], tuple[float, AffectedObject]] = {}
         """With the time at which each was last seen, oldest first."""
         in_flight.on_hold_up = self._note

@@ -10,8 +10,8 @@ if TYPE_CHECKING:
     from cluster.control.topology import Topology
     from cluster.peers.network import PeerNetwork
     from cluster.protocols.gateway import Gateway
-    from cluster.protocols.resp.in_flight import InFlight
-    from cluster.upkeep.reports import Reports
+    from cluster.protocols.resp.in_flight import InFlightRequests
+    from cluster.upkeep.reports import PeerReports
     from cluster.util.clock import Clock
 
 
@@ -26,9 +26,9 @@ class MonitoredComponents:
         data: "NodeStorage",
         parts: "NodeAssembly",
         gateway: "Gateway",
-        in_flight: "InFlight",
+        in_flight: "InFlightRequests",
         network: "PeerNetwork",
-        reports: "Reports",
+        reports: "PeerReports",
         clock: "Clock",
         certificates: "Certificates | None" = None,
     ) -> None:

@@ -10,7 +10,7 @@ from heapq import heappush, heappushpop
 from time import monotonic
 from typing import TYPE_CHECKING, Final, TypeAlias, cast
 
-from cluster.monitor.function_metrics import FunctionRuns
+from cluster.monitor.function_metrics import FunctionRunCounts
 from cluster.monitor.records import (
     FUNCTION_KIND,
     dead_letters_of,
@@ -66,10 +66,10 @@ class LargestObjects:
             self.omitted += 1
 
 
-class SizeSurvey:
+class SizeScanResult:
     """What one pass has found."""
 
-    def __init__(self, functions: FunctionRuns) -> None:
+    def __init__(self, functions: FunctionRunCounts) -> None:
         self.functions = functions
         self.queues = LargestObjects()
         """Ready, delayed, leased and dead messages; bytes, or -1 if unknown; both limits."""
@@ -79,9 +79,9 @@ class SizeSurvey:
         """By partition and `RunState`."""
         self.worked_s = 0.0
 
-    def within(self, namespaces: frozenset[bytes]) -> "SizeSurvey":
+    def within(self, namespaces: frozenset[bytes]) -> "SizeScanResult":
         """Without the queues, groups and functions of other namespaces."""
-        part = SizeSurvey(FunctionRuns({}))
+        part = SizeScanResult(FunctionRunCounts({}))
         part.functions.shown = [each for each in self.functions.shown if each[1][0] in namespaces]
         part.functions.partitions = self.functions.partitions
         part.functions.omitted = self.functions.omitted
@@ -140,11 +140,11 @@ class SizeScanner:
     ) -> None:
         self._partitions = partitions
         self._is_stopping = is_stopping
-        self._last = SizeSurvey(FunctionRuns({}))
+        self._last = SizeScanResult(FunctionRunCounts({}))
         self._good_until = 0.0
         self._task: asyncio.Task[None] | None = None
 
-    async def recent(self) -> SizeSurvey:
+    async def recent(self) -> SizeScanResult:
         """The newest complete survey, after a new one if that is due and does not take long."""
         if (self._task is None or self._task.done()) and monotonic() >= self._good_until:
             self._task = asyncio.create_task(self._run(), name="flo survey")
@@ -153,7 +153,7 @@ class SizeScanner:
         return self._last
 
     async def _run(self) -> None:
-        survey, paused_at = SizeSurvey(FunctionRuns(self._last.functions.seen)), 0.0
+        survey, paused_at = SizeScanResult(FunctionRunCounts(self._last.functions.seen)), 0.0
         for number in list(self._partitions):
             for kind in (QUEUE_KIND, GROUP_KIND, FUNCTION_KIND):
                 after = self._portion(survey, number, kind, b"")
@@ -168,7 +168,7 @@ class SizeScanner:
             has_more = survey.rank()
         self._last, self._good_until = survey, monotonic() + _REST * survey.worked_s
 
-    def _portion(self, survey: SizeSurvey, number: int, kind: bytes, after: bytes) -> bytes:
+    def _portion(self, survey: SizeScanResult, number: int, kind: bytes, after: bytes) -> bytes:
         partition = self._partitions.get(number)
         if partition is None or self._is_stopping() or not partition.group.is_ready:
             return b""

@@ -9,10 +9,10 @@ from time import monotonic, thread_time
 from typing import TYPE_CHECKING, Final
 
 from cluster.findings.applications import FAILING, FAILING_HOURS, UNSERVED_RUNS
-from cluster.monitor.work_scan import KINDS, WorkScan
+from cluster.monitor.work_scan import KINDS, WorkloadScan
 from cluster.monitor.worker_capabilities import WorkerCapabilities, lack
 from cluster.primitives.runs.record import FAILED, TIMED_OUT
-from cluster.services.relay import Relay
+from cluster.services.relay import SubrequestRunner
 
 if TYPE_CHECKING:
     from cluster.findings.cluster_view import AffectedObject
@@ -26,16 +26,16 @@ _SHARE: Final = 100
 """Passes begin at least so many times their processor time apart."""
 
 
-class WorkWatch:
+class WorkloadMonitor:
     def __init__(self, sources: "MonitoredComponents") -> None:
         self.affected: tuple[AffectedObject, ...] = ()
         """As of the last complete pass."""
         self._partitions = sources.parts.partitions
         self._clock = sources.clock
-        self._relay = Relay(
+        self._relay = SubrequestRunner(
             sources.parts.router.run, sources.topology.partition_count, sources.clock
         )
-        self._scan: WorkScan | None = None
+        self._scan: WorkloadScan | None = None
         self._began = -PASS_EVERY_S
         self._worked_s = 0.0
         self._left: list[int] = []
@@ -58,7 +58,7 @@ class WorkWatch:
         if scan is None:
             if now < self._began + max(PASS_EVERY_S, _SHARE * self._worked_s):
                 return
-            scan = WorkScan(now, self._clock.wall_ms(), self._since)
+            scan = WorkloadScan(now, self._clock.wall_ms(), self._since)
             self._scan, self._left = scan, list(self._partitions)
             self._began, self._worked_s = now, 0.0
         before_s, until = thread_time(), monotonic() + SLICE_S
@@ -73,7 +73,7 @@ class WorkWatch:
                 if name in failures:
                     failures[name] = (failures[name][0], now)
 
-    def _step(self, scan: WorkScan, until: float) -> bool:
+    def _step(self, scan: WorkloadScan, until: float) -> bool:
         """Returns whether there is more to do at once."""
         if self._left:
             self._read(scan, self._left[-1], until)
@@ -88,7 +88,7 @@ class WorkWatch:
             return False
         return True
 
-    def _read(self, scan: WorkScan, number: int, until: float) -> None:
+    def _read(self, scan: WorkloadScan, number: int, until: float) -> None:
         partition = self._partitions.get(number)
         if partition is not None and partition.group.is_ready:
             if not self._kind and not self._after:
@@ -105,7 +105,7 @@ class WorkWatch:
         self._left.pop()
         self._kind, self._after = 0, b""
 
-    def _judge_failures(self, scan: WorkScan, name: "Name", failed: int) -> None:
+    def _judge_failures(self, scan: WorkloadScan, name: "Name", failed: int) -> None:
         before, failed_at = self._failures.get(name, (0, 0.0))
         if failed > before:
             failed_at = self._began
@@ -113,7 +113,7 @@ class WorkWatch:
         if self._began - failed_at < FAILING_HOURS * 3600:
             scan.worst.add(FAILING, failed, (name[0], name[1], b""), "")
 
-    def _compare_with_workers(self, scan: WorkScan) -> bool:
+    def _compare_with_workers(self, scan: WorkloadScan) -> bool:
         offers = self._offers
         if offers is None:
             offers = WorkerCapabilities(self._relay, next(iter(scan.needs)))
@@ -131,7 +131,7 @@ class WorkWatch:
 
 
 def _judge_needs(
-    scan: WorkScan, offers: WorkerCapabilities, function: bytes, needs: "list[UnservedQueue]"
+    scan: WorkloadScan, offers: WorkerCapabilities, function: bytes, needs: "list[UnservedQueue]"
 ) -> None:
     offered = offers.of(function)
     if not offered and (offers.namespace, function) in scan.running:

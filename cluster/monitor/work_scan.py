@@ -77,7 +77,7 @@ class WorstCases:
         return tuple(found)
 
 
-class WorkScan:
+class WorkloadScan:
     """What one pass has read. Functions are judged later, with their runs in all partitions."""
 
     def __init__(self, now: float, wall_ms: int, before: Since) -> None:

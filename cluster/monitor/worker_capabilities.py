@@ -11,7 +11,7 @@ from flo.wire.run_terms import TAKE_MAX
 if TYPE_CHECKING:
     from cluster.monitor.work_scan import UnservedQueue
     from cluster.primitives.operation import Answer
-    from cluster.services.relay import Relay
+    from cluster.services.relay import SubrequestRunner
 
 _WORKERS_PAGE: Final = 1000
 _ANY_VERSION: Final = 1 << 32
@@ -26,7 +26,7 @@ class WorkerCapability(NamedTuple):
 class WorkerCapabilities:
     """Call `step` until it `is_complete` or `has_failed`, but not while it `is_waiting`."""
 
-    def __init__(self, relay: "Relay", namespace: bytes) -> None:
+    def __init__(self, relay: "SubrequestRunner", namespace: bytes) -> None:
         self.namespace = namespace
         self.is_waiting = False
         self.has_failed = False

@@ -23,7 +23,7 @@ _APPLY_S: Final = 0.02
 _FIRST_SLICES: Final = 3
 """Longer than that, so that ordinary entries do not rest."""
 LARGE_ENTRY_BYTES = 16 << 20
-"""A node applies and stores one entry at a time whose `Meter` is above this."""
+"""A node applies and stores one entry at a time whose `MemoryMeter` is above this."""
 BUFFERED_BYTES_MAX = 40 << 20
 """After a store of more changes, LMDB's buffers are freed."""
 _CHECKPOINT_WAIT_S: Final = 3.0

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from typing import TypeAlias
 
     from cluster.partition.reads import CallWaiter, Waiter
-    from cluster.partition.transactions import Transactions
+    from cluster.partition.transactions import OpenTransactions
     from cluster.primitives.view import Result
     from cluster.raft.types import NodeId
     from cluster.state.commands import Command
@@ -47,7 +47,7 @@ class OperationCollector:
 
     def __init__(
         self,
-        transactions: Transactions,
+        transactions: OpenTransactions,
         args: Sequence[Any],
         triple: tuple[int, int, int],
         submit: Submit,
@@ -88,7 +88,7 @@ class _CommitWaiter:
 
     __slots__ = ("_transactions", "_txn_id", "_waiter")
 
-    def __init__(self, transactions: Transactions, txn_id: int, waiter: Waiter) -> None:
+    def __init__(self, transactions: OpenTransactions, txn_id: int, waiter: Waiter) -> None:
         self._transactions = transactions
         self._txn_id = txn_id
         self._waiter = waiter

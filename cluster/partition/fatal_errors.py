@@ -7,7 +7,7 @@ from cluster.partition.reads import BUGS
 from cluster.raft.types import InvariantBrokenError
 from cluster.state.errors import CorruptState, UnknownCommand
 from cluster.storage.wal_errors import WalDamaged, WalFailed
-from cluster.util.failure import Failure, described
+from cluster.util.failure import ApplyFailure, described
 
 logger = logging.getLogger("flo.partition")
 
@@ -19,7 +19,7 @@ BROKEN: Final = (
 every exception that an entry causes (`Replica.failure`)."""
 
 
-def tell_of(partition: int, error: BaseException, failure: Failure | None) -> str:
+def tell_of(partition: int, error: BaseException, failure: ApplyFailure | None) -> str:
     """Logs that a replica stops, and returns the reason. After a `failure`, `error` may only be a
     consequence."""
     what = described(error) if failure is None else failure.reason

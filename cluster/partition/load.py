@@ -17,7 +17,7 @@ _NAMES_MAX: Final = 256
 _NAME_BYTES: Final = 64
 
 
-class Load:
+class PartitionLoadStats:
     """Counts since the start of a replica."""
 
     __slots__ = ("_names", "answered", "refused", "waited_s")

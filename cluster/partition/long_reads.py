@@ -34,7 +34,7 @@ _RETRIES_MAX: Final = 16
 """Waiting reads that one turn looks at, besides the oldest."""
 
 
-class IsLongError(Exception):
+class ReadTooLongError(Exception):
     """Ends the first attempt of a read."""
 
 
@@ -53,7 +53,7 @@ class FirstReadAttempt:
         if self.until is None:
             self.until = now + slices.FIRST_SLICE_S
         if now >= self.until:
-            raise IsLongError
+            raise ReadTooLongError
 
 
 class LongRead:
@@ -90,7 +90,7 @@ def is_shared(code: int, args: Sequence[object]) -> bool:
     return code == REDIS_READ and is_joined(cast(bytes, args[2]))
 
 
-class LongReads:
+class LongReadScheduler:
     """`run` runs a read, and sets its result."""
 
     def __init__(

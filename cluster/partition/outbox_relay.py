@@ -25,7 +25,7 @@ _AGAIN_S: Final = 0.1
 """The pause after a refusal, and between two removals of delivered rows."""
 
 
-class Writer(Protocol):
+class CommandDispatcher(Protocol):
     """The part of the dispatcher that the outbox relay uses."""
 
     def write(
@@ -38,7 +38,7 @@ class Writer(Protocol):
     ) -> object: ...
 
 
-class _Route:
+class _RelayRoute:
     """The way from one partition to another; one delivery is in progress at a time."""
 
     def __init__(self, source: int, target: int) -> None:
@@ -54,14 +54,18 @@ class _Route:
 
 class OutboxRelay:
     def __init__(
-        self, partitions: Mapping[int, Partition], writer: Writer, clock: Clock, bytes_max: int
+        self,
+        partitions: Mapping[int, Partition],
+        writer: CommandDispatcher,
+        clock: Clock,
+        bytes_max: int,
     ) -> None:
         """`bytes_max`: what a log entry holds."""
         self._bytes_max = bytes_max
         self._partitions = partitions
         self._writer = writer
         self._clock = clock
-        self._routes: dict[int, dict[int, _Route]] = {}
+        self._routes: dict[int, dict[int, _RelayRoute]] = {}
         """By source and target, for the partitions that may have rows."""
         self._round_at = 0.0
 
@@ -80,7 +84,7 @@ class OutboxRelay:
         routes = self._routes.setdefault(source, {})
         for target in targets:
             if target not in routes:
-                routes[target] = _Route(source, target)
+                routes[target] = _RelayRoute(source, target)
             self._deliver(routes[target])
 
     def tick(self) -> None:
@@ -94,7 +98,7 @@ class OutboxRelay:
                 self._remove(route)
             self.look_at(source)
 
-    def _deliver(self, route: _Route) -> None:
+    def _deliver(self, route: _RelayRoute) -> None:
         partition = self._partitions.get(route.source)
         if partition is None or not partition.group.is_leader:
             return
@@ -105,7 +109,7 @@ class OutboxRelay:
             route.is_delivering = True
             self._writer.write(route.target, DELIVER, args, None, partial(self._answered, route))
 
-    def _answered(self, route: _Route, outcome: Result | Refusal) -> None:
+    def _answered(self, route: _RelayRoute, outcome: Result | Refusal) -> None:
         route.is_delivering = False
         if isinstance(outcome, Refusal) or outcome[0] != 0:
             route.is_refused = True
@@ -113,19 +117,19 @@ class OutboxRelay:
             route.arrived = cast(int, outcome[1])
             self._deliver(route)
 
-    def _remove(self, route: _Route) -> None:
+    def _remove(self, route: _RelayRoute) -> None:
         if route.arrived > route.removed and not route.is_removing:
             route.is_removing = True
             done = partial(_removed, route, route.arrived)
             self._writer.write(route.source, DELIVERED, (route.target, route.arrived), None, done)
 
 
-def _next_delivery(route: _Route, bytes_max: int, txn: ReadTransaction) -> tuple[object, ...]:
+def _next_delivery(route: _RelayRoute, bytes_max: int, txn: ReadTransaction) -> tuple[object, ...]:
     numbers, posts = read_batch(txn, route.target, route.arrived, bytes_max)
     return (route.source, numbers, posts) if posts else ()
 
 
-def _removed(route: _Route, last: int, outcome: Result | Refusal) -> None:
+def _removed(route: _RelayRoute, last: int, outcome: Result | Refusal) -> None:
     route.is_removing = False
     if not isinstance(outcome, Refusal) and outcome[0] == 0 and outcome[1]:
         route.removed = last

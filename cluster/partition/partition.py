@@ -23,7 +23,7 @@ from cluster.partition.script_rounds import ScriptRounds
 from cluster.partition.snapshot_transfer import SnapshotTransfer, TransferConfig
 from cluster.partition.space_admission import SpaceAdmission
 from cluster.partition.timestamps import LeaderTimestamps
-from cluster.partition.transactions import TXN_COMMIT_ASKED, Budget, Transactions
+from cluster.partition.transactions import TXN_COMMIT_ASKED, OpenTransactions, TransactionBudget
 from cluster.partition.waiting import BlockedCalls
 from cluster.partition.waiting_commands import WaitingCommands
 from cluster.primitives.table import SINCE
@@ -69,7 +69,7 @@ class Partition:
     """What is damaged in its state. The replica has then stopped, or is degraded."""
     log_full = False
     log_too_long = False
-    """Set by `LogGuard`: the write-ahead log has no space, or exceeds its limit."""
+    """Set by `LogSizeGuard`: the write-ahead log has no space, or exceeds its limit."""
     is_held = False
     """Set for a moment by a cut (`cluster/backup/write_barriers.py`): commands stay queued."""
     is_asleep = False
@@ -97,7 +97,7 @@ class Partition:
         has_capacity: Callable[[NodeId], bool] = lambda _peer: True,
         transfer_config: TransferConfig | None = None,
         room: ByteBudget | None = None,
-        transaction_budget: Budget | None = None,
+        transaction_budget: TransactionBudget | None = None,
         memory: MemoryBudget | None = None,
     ) -> None:
         """`room`: the byte budget for waiting commands, shared by all partitions of the node."""
@@ -142,7 +142,9 @@ class Partition:
         self.load = self._commands.load
         self.waiting = BlockedCalls(limits.partition_waiting_max)
         """Blocked calls: they found nothing and wait for data."""
-        self.transactions = Transactions(partition_id, clock, transaction_budget or Budget())
+        self.transactions = OpenTransactions(
+            partition_id, clock, transaction_budget or TransactionBudget()
+        )
         self._reads = PartitionReads(
             partition_id,
             group,

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from cluster.partition.replica import Replica
     from cluster.partition.script_rounds import ScriptRounds
     from cluster.partition.timestamps import LeaderTimestamps
-    from cluster.partition.waiting_commands import Batch
+    from cluster.partition.waiting_commands import CommandBatch
 
 logger = logging.getLogger("flo.partition")
 
@@ -97,7 +97,7 @@ class Proposer:
             if not self._propose(commands.next_batch(), self._stamps.now_ms(), False):
                 return
 
-    def _propose(self, batch: Batch, stamp_ms: int, is_old: bool) -> bool:
+    def _propose(self, batch: CommandBatch, stamp_ms: int, is_old: bool) -> bool:
         """False if no further entry can be proposed now. A time that `is_old` serves no read."""
         commands, reads = self._commands, self._reads
         self.time_due = self.time_due and is_old
@@ -132,7 +132,7 @@ class Proposer:
             reads.wait_for_entry(position.index)
         return True
 
-    def _screen(self, batch: Batch, stamp_ms: int) -> int | None:
+    def _screen(self, batch: CommandBatch, stamp_ms: int) -> int | None:
         """The `DEFER_` flags of the entry; None if there is none to propose."""
         screening = DamagedRowFilter(self._replica, self._group.config.group_id, stamp_ms)
         if not screening.screen(batch):

@@ -15,16 +15,16 @@ from typing import TYPE_CHECKING, Final, Protocol, cast
 from cluster.gate.refusals import MEMORY_FULL
 from cluster.partition.long_reads import (
     FirstReadAttempt,
-    IsLongError,
     LongRead,
-    LongReads,
+    LongReadScheduler,
+    ReadTooLongError,
     is_shared,
 )
 from cluster.partition.queue_limit import AdaptiveQueueLimit
 from cluster.partition.transactions import MOVING
 from cluster.primitives.redis.running import NOT_YET
 from cluster.primitives.table import READS
-from cluster.primitives.view import ClockBehindError, Result, View, bytes_in
+from cluster.primitives.view import ClockBehindError, ReadView, Result, bytes_in
 from cluster.raft.types import NodeId, NotLeaderError
 from cluster.state.errors import CorruptState, StoreFull
 from cluster.util.byte_budget import LARGE_BYTES
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from cluster.config.node import Limits
     from cluster.partition.replica import Replica
     from cluster.partition.timestamps import LeaderTimestamps
-    from cluster.partition.transactions import Transactions
+    from cluster.partition.transactions import OpenTransactions
     from cluster.raft.group import RaftGroup
     from cluster.state.store import ReadTransaction
     from cluster.state.yield_points import YieldPoints
@@ -91,7 +91,7 @@ class CallWaiter(Waiter, Protocol):
         ...
 
 
-class _Read:
+class _PendingRead:
     __slots__ = ("args", "call", "code", "term", "waiter")
 
     def __init__(
@@ -122,7 +122,7 @@ class _ConfirmedReads:
     def __init__(
         self,
         applied_at: int,
-        reads: list[_Read],
+        reads: list[_PendingRead],
         by_stamp: bool,
         asked_at: float = 0.0,
         waiting: int = 0,
@@ -143,7 +143,7 @@ class _UnconfirmedReads:
 
     __slots__ = ("at", "reads", "waiting")
 
-    def __init__(self, reads: list[_Read], at: float, waiting: int) -> None:
+    def __init__(self, reads: list[_PendingRead], at: float, waiting: int) -> None:
         self.reads = reads
         self.at = at
         self.waiting = waiting
@@ -158,7 +158,7 @@ class PartitionReads:
         group: "RaftGroup",
         replica: "Replica",
         *,
-        transactions: "Transactions",
+        transactions: "OpenTransactions",
         stamps: "LeaderTimestamps",
         clock: "Clock",
         limits: "Limits",
@@ -175,12 +175,12 @@ class PartitionReads:
         self._stamps = stamps
         self._clock = clock
         self._queue_limit = AdaptiveQueueLimit.of(limits)
-        self._new: list[_Read] = []
+        self._new: list[_PendingRead] = []
         self._asked: dict[int, _UnconfirmedReads] = {}
         self._confirmed: list[_ConfirmedReads] = []
-        self._behind_clock: list[_Read] = []
+        self._behind_clock: list[_PendingRead] = []
         self._first_try = FirstReadAttempt(clock)
-        self.long = LongReads(clock, self._run_long, memory)
+        self.long = LongReadScheduler(clock, self._run_long, memory)
         self._token = 0
         self._calls: Counter[object] = Counter()
         """Number of waiting calls of each transaction."""
@@ -194,10 +194,10 @@ class PartitionReads:
         self.waiting += 1
         if code == TRANSACT:
             call, term = cast("CallWaiter", waiter), self._group.leads_term
-            self._new.append(_Read(code, args, waiter, call, term))
+            self._new.append(_PendingRead(code, args, waiter, call, term))
             self._calls[args[4]] += 1
         else:
-            self._new.append(_Read(code, args, waiter))
+            self._new.append(_PendingRead(code, args, waiter))
 
     def transact_at_once(self, args: Sequence[object], waiter: CallWaiter) -> bool:
         """Answers a call of a transaction without a read index; false when it needs one."""
@@ -205,7 +205,7 @@ class PartitionReads:
             return False
         if self._calls[args[4]]:
             return False  # Calls of one transaction keep their order.
-        read = _Read(TRANSACT, args, waiter, waiter, self._group.leads_term)
+        read = _PendingRead(TRANSACT, args, waiter, waiter, self._group.leads_term)
         try:
             with self._replica.view(whole=False) as (txn, stamp_ms):
                 view = self._view(txn, stamp_ms, self._stamps.now_ms())
@@ -291,7 +291,7 @@ class PartitionReads:
         if read is None:
             return
         if read.result is None:
-            self._behind_clock.append(_Read(read.code, read.args, read.waiter))
+            self._behind_clock.append(_PendingRead(read.code, read.args, read.waiter))
             return
         self.waiting -= 1
         self.served += 1
@@ -330,7 +330,7 @@ class PartitionReads:
         lost = [read for asked in self._asked.values() for read in asked.reads]
         lost += [read for each in self._confirmed for read in each.reads]
         lost += self._new + self._behind_clock
-        lost += [_Read(each.code, each.args, each.waiter) for each in self.long.take_all()]
+        lost += [_PendingRead(each.code, each.args, each.waiter) for each in self.long.take_all()]
         self._asked, self._confirmed, self._new, self._behind_clock = {}, [], [], []
         self._refuse(lost)
 
@@ -340,24 +340,24 @@ class PartitionReads:
         self._first_try.until = None
         try:
             return self.query(self._view(txn, self._replica.stamp_ms, None), code, args)
-        except IsLongError:
+        except ReadTooLongError:
             return ()
 
     def add_long(self, code: int, args: Sequence[object], waiter: Waiter) -> None:
         self.waiting += 1
         self.long.add(LongRead(code, args, waiter, True))
 
-    def _view(self, txn: "ReadTransaction", stamp_ms: int, now_ms: int | None) -> View:
+    def _view(self, txn: "ReadTransaction", stamp_ms: int, now_ms: int | None) -> ReadView:
         replica = self._replica
         due_ms = replica.timers_due_ms
-        view = View(txn, stamp_ms, now_ms, due_ms, level=replica.level, recent=replica.recent)
+        view = ReadView(txn, stamp_ms, now_ms, due_ms, level=replica.level, recent=replica.recent)
         view.partition, view.partition_count = self._partition_id, replica.partition_count
         view.yield_points = self._first_try.yield_points
         view.meter, view.quotas = replica.meter, replica.quotas
         view.applied_index = replica.applied_index
         return view
 
-    def query(self, view: View, code: int, args: Sequence[object]) -> Result:
+    def query(self, view: ReadView, code: int, args: Sequence[object]) -> Result:
         """Runs one query. Reads change nothing, so a bug costs only this response, not the
         replica."""
         try:
@@ -371,7 +371,7 @@ class PartitionReads:
                 raise
             return DAMAGED_ROW
 
-    def _transact(self, view: View, read: _Read) -> Result:
+    def _transact(self, view: ReadView, read: _PendingRead) -> Result:
         if self._group.leads_term != read.term:
             # A leader of a term in between may have committed changes that this transaction did not
             # see.
@@ -419,7 +419,7 @@ class PartitionReads:
                             result = self._transact(view, read)
                     except ClockBehindError:
                         self._behind_clock.append(read)
-                    except IsLongError:
+                    except ReadTooLongError:
                         self.long.add(LongRead(read.code, read.args, read.waiter, each.by_stamp))
                     except Exception:  # The replica stops, and refuses the reads that are left.
                         each.reads = each.reads[number:]
@@ -437,7 +437,7 @@ class PartitionReads:
                     self._queue_limit.done(each.waiting, 0, self._clock.monotonic() - each.asked_at)
         return []
 
-    def _defers(self, read: _Read, nbytes: int, by_stamp: bool) -> bool:
+    def _defers(self, read: _PendingRead, nbytes: int, by_stamp: bool) -> bool:
         """False if a large result may be delivered. Only Redis clients wait for capacity: the
         others retry after a refusal."""
         if is_shared(read.code, read.args):
@@ -453,17 +453,17 @@ class PartitionReads:
             self._tell([read], partial(_tell_call, result=MEMORY_FULL))
         return True
 
-    def _refuse(self, reads: list[_Read]) -> None:
+    def _refuse(self, reads: list[_PendingRead]) -> None:
         leader = self._group.leader
         self._tell(reads, lambda waiter: waiter.on_not_leader(leader))
 
-    def _tell(self, reads: list[_Read], tell: Callable[[Waiter], None]) -> None:
+    def _tell(self, reads: list[_PendingRead], tell: Callable[[Waiter], None]) -> None:
         for read in reads:
             self._end(read)
         for read in reads:
             tell(read.waiter)
 
-    def _end(self, read: _Read) -> None:
+    def _end(self, read: _PendingRead) -> None:
         """Removes a read from the counts of waiting ones."""
         self.waiting -= 1
         if read.call is not None:

@@ -12,7 +12,7 @@ import lmdb
 from cluster.levels import PENDING_CHANGES
 from cluster.partition.progress import CountedReads, CountedWrites, RowCounter
 from cluster.primitives.redis.scripts.rounds import ScriptRound
-from cluster.primitives.usage.meter import Meter
+from cluster.primitives.usage.meter import UsageMeter
 from cluster.raft.configuration import Configuration, decode_configuration
 from cluster.state.errors import CorruptState, MapFull, StoreFull, StoreMerging, UnknownCommand
 from cluster.state.machine import read_configuration, write_configuration
@@ -31,7 +31,7 @@ from cluster.storage.records import (
     NOOP_KIND,
     PART_KIND,
 )
-from cluster.util.failure import Failure
+from cluster.util.failure import ApplyFailure
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Iterator, Sequence
@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     from cluster.partition.store_throttle import StoreThrottle
     from cluster.primitives.context import Context
     from cluster.primitives.kv.notifier import Notifier
-    from cluster.primitives.runs.end_counts import EndCounts
+    from cluster.primitives.runs.end_counts import EndedRunCounts
     from cluster.primitives.usage.quotas import Quotas
     from cluster.state.commands import Result
     from cluster.state.machine import StateMachine
@@ -156,7 +156,7 @@ class Replica:
         self.is_unstorable = False
         self.is_degraded = False
         """Whether it runs on a damaged state; see `cluster/upkeep/degrading.py`."""
-        self.failure: Failure | None = None
+        self.failure: ApplyFailure | None = None
         """Set by the first exception that an entry has caused, whatever its type."""
         if isinstance(store, LmdbStore):
             store.load_pending()
@@ -167,7 +167,7 @@ class Replica:
         self.stored_index = machine.applied_index
         """The last entry whose changes are in the store."""
         self.quotas: Quotas = cast("Context", machine.context).quotas
-        self.meter = Meter(self.stored_index)
+        self.meter = UsageMeter(self.stored_index)
         self.uncheckpointed_bytes = 0
         """Size of the changes that were stored since the last checkpoint began."""
         self._flushed_index = self._finished_index = machine.applied_index
@@ -256,11 +256,11 @@ class Replica:
         return cast("Context", self._machine.context).posts.partition_count
 
     @property
-    def ends(self) -> EndCounts:
+    def ends(self) -> EndedRunCounts:
         return cast("Context", self._machine.context).ends
 
     def recall(self, session: int, sequence: int) -> Result | None:
-        """What a session knows of one of its commands; see `Sessions.recall`."""
+        """What a session knows of one of its commands; see `SessionTable.recall`."""
         return self._machine.context.sessions.recall(session, sequence, self.stamp_ms)
 
     def begin_round(
@@ -344,13 +344,13 @@ class Replica:
         """Notes that an entry has caused `error`, and raises it."""
         self._usable = False
         if self.failure is None:
-            self.failure = Failure(error, index, index)
+            self.failure = ApplyFailure(error, index, index)
         raise error
 
     def _fail_to_store(self, error: Exception) -> NoReturn:
         """The same for the entries that are not stored yet, unless the disk is the cause."""
         if self.failure is None and not isinstance(error, (CorruptState, *DISK_ERRORS)):
-            self.failure = Failure(error, self.stored_index + 1, self._machine.applied_index)
+            self.failure = ApplyFailure(error, self.stored_index + 1, self._machine.applied_index)
         raise error
 
     def freeze_at(self, index: int) -> None:

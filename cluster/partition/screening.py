@@ -24,7 +24,7 @@ from flo.wire.status import Reason
 if TYPE_CHECKING:
     from cluster.partition.reads import Waiter
     from cluster.partition.replica import Replica
-    from cluster.partition.waiting_commands import Batch
+    from cluster.partition.waiting_commands import CommandBatch
     from cluster.primitives.view import Result
     from cluster.state.commands import Command
 
@@ -42,7 +42,7 @@ class DamagedRowFilter:
         self.deferred = 0
         """After `screen`, the `DEFER_` flags that the entry needs."""
 
-    def screen(self, batch: Batch) -> bool:
+    def screen(self, batch: CommandBatch) -> bool:
         """Answers and removes the commands that cannot be applied. False if no entry can."""
         if self._replica.level < DEFERRED_WORK:
             return self._remove_failing(batch)
@@ -59,7 +59,7 @@ class DamagedRowFilter:
             self.deferred |= DEFER_CLEANUP
         return True
 
-    def _remove_failing(self, batch: Batch) -> bool:
+    def _remove_failing(self, batch: CommandBatch) -> bool:
         commands, searches = batch.commands, 0
         while self._fails(commands):
             count = bisect_left(range(len(commands)), True, key=lambda n: self._fails(commands[:n]))
@@ -73,7 +73,7 @@ class DamagedRowFilter:
             self._refuse(commands.pop(count - 1), batch.waiters.pop(count - 1), DAMAGED_ROW)
         return True
 
-    def _refuse_from(self, batch: Batch, first: int, refusal: Result) -> None:
+    def _refuse_from(self, batch: CommandBatch, first: int, refusal: Result) -> None:
         while len(batch.commands) > first:
             self._refuse(batch.commands.pop(first), batch.waiters.pop(first), refusal)
 

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.partition.reads import BUGS, DAMAGED_ROW, Waiter
 from cluster.partition.slices import TimeSlicer
-from cluster.partition.waiting_commands import Batch, sender_of
+from cluster.partition.waiting_commands import CommandBatch, sender_of
 from cluster.state.yield_points import NO_YIELD_POINTS
 from flo.wire.status import Reason
 
@@ -99,7 +99,7 @@ class ScriptRounds:
     def may_begin(self) -> bool:
         return self.group.applied_index == self.group.last_index
 
-    def run(self, now_ms: int) -> Batch | None:
+    def run(self, now_ms: int) -> CommandBatch | None:
         """Runs a slice. After the last one it returns the entry to propose, with `stamp_ms`."""
         if self._index != self.group.last_index:
             self.drop()  # A backup or a new level has added an entry.
@@ -187,8 +187,8 @@ class ScriptRounds:
             if current.is_over or self.has_rested or not has_capacity:
                 return
 
-    def _batch(self) -> Batch:
-        commands, batch = self.commands, Batch([], [], 0)
+    def _batch(self) -> CommandBatch:
+        commands, batch = self.commands, CommandBatch([], [], 0)
         for effects in self._effects:
             commands.move_scripted(batch, effects)
         self._effects, self._yield_points = [], NO_YIELD_POINTS

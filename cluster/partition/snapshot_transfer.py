@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from cluster.raft.group import RaftGroup
     from cluster.raft.types import NodeId, Outgoing
     from cluster.storage.group_log import GroupLog
-    from cluster.storage.snapshots import IncomingSnapshot, Snapshots, Source
+    from cluster.storage.snapshots import IncomingSnapshot, OutgoingSnapshot, Snapshots
     from cluster.util.clock import Clock
 
 logger = logging.getLogger("flo.snapshot")
@@ -45,7 +45,7 @@ class TransferConfig(NamedTuple):
     """The window grows to at most so many times that."""
 
 
-class _Window:
+class _SendWindow:
     """Doubles with each round trip until pieces queue up on the way, and shrinks while they do:
     the link also carries entries and node heartbeats, which would wait behind them."""
 
@@ -78,8 +78,8 @@ class _OutgoingTransfer:
 
     __slots__ = ("answered", "came_whole", "heard_at", "next", "source", "window")
 
-    def __init__(self, source: Source, now: float, config: TransferConfig) -> None:
-        self.window = _Window(config)
+    def __init__(self, source: OutgoingSnapshot, now: float, config: TransferConfig) -> None:
+        self.window = _SendWindow(config)
         self.source = source
         self.next = 0
         self.answered: int | None = None
@@ -166,7 +166,7 @@ class SnapshotSender:
         anew = sending.answered is None or reply.offset < sending.answered
         if anew or reply.offset > sending.next:
             sending.next = reply.offset
-            sending.window = _Window(self._config)
+            sending.window = _SendWindow(self._config)
         sending.answered = reply.offset
         sending.heard_at = self._clock.monotonic()
         sending.window.confirmed(reply.offset, sending.heard_at)

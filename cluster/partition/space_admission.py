@@ -214,10 +214,12 @@ class SpaceAdmission:
         return cost <= credit
 
     def _refuse(self, command: Command, size: int, waiter: Waiter, refusal: Result) -> None:
-        self._read(EXISTS, (b"", b""), _RefusalWaiter(self, command, size, waiter, refusal=refusal))
+        self._read(
+            EXISTS, (b"", b""), _DuplicateCheckWaiter(self, command, size, waiter, refusal=refusal)
+        )
 
 
-class _RefusalWaiter(Waiter):
+class _DuplicateCheckWaiter(Waiter):
     """Waits for the read before a refusal."""
 
     def __init__(

@@ -14,9 +14,9 @@ from cluster.state.parts import numbered
 from cluster.storage.records import JOIN_KIND, PART_KIND
 
 if TYPE_CHECKING:
-    from cluster.partition.waiting_commands import Batch
+    from cluster.partition.waiting_commands import CommandBatch
     from cluster.raft.group import RaftGroup
-    from cluster.raft.types import Position
+    from cluster.raft.types import LogPosition
 
 PART_BYTES = 256 << 10
 _WINDOW: Final = 4
@@ -26,7 +26,9 @@ _WINDOW: Final = 4
 class StagedBatch:
     """`payload` is that of a single entry with the time `stamp_ms`."""
 
-    def __init__(self, group: RaftGroup, batch: Batch, payload: bytes, stamp_ms: int) -> None:
+    def __init__(
+        self, group: RaftGroup, batch: CommandBatch, payload: bytes, stamp_ms: int
+    ) -> None:
         self.batch = batch
         self.stamp_ms = stamp_ms
         self.is_round = batch.commands[0][0] == EFFECTS
@@ -46,7 +48,7 @@ class StagedBatch:
         """Whether a backup or a new level has added an entry since the round."""
         return self.is_round and self._index != self._group.last_index
 
-    def advance(self, now_ms: int) -> Position | None:
+    def advance(self, now_ms: int) -> LogPosition | None:
         """Proposes what the window allows; returns the position of the JOIN entry if that was among
         it. Raises what `RaftGroup.propose` raises."""
         while self._at < len(self._payload):

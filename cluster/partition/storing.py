@@ -17,7 +17,7 @@ _WORK_S = 0.005
 """Time limit of one tick; the remaining partitions are checked in the next ones."""
 
 
-class StoringPartition(Protocol):
+class FlushablePartition(Protocol):
     """The part of `Partition` that stores changes."""
 
     def store(self) -> None:
@@ -31,7 +31,7 @@ class StoreScheduler:
     A partition with many changes stores them without being told; see `Replica.apply`.
     """
 
-    def __init__(self, partitions: "Mapping[int, StoringPartition]", clock: "Clock") -> None:
+    def __init__(self, partitions: "Mapping[int, FlushablePartition]", clock: "Clock") -> None:
         self._partitions = partitions
         self._clock = clock
         self._turn: list[int] = []

@@ -9,7 +9,7 @@ from cluster.raft.messages import NODE_HEARTBEAT, PROBE, PROBE_REPLY
 
 if TYPE_CHECKING:
     from cluster.partition.partition import Partition
-    from cluster.partition.turn import Network, SyncSendLoop
+    from cluster.partition.turn import PeerSender, SyncSendLoop
     from cluster.raft.group import RaftGroup
     from cluster.util.clock import Clock
 
@@ -26,7 +26,7 @@ class Ticker:
         partitions: "dict[int, Partition]",
         node_heartbeats: NodeHeartbeats,
         turns: "SyncSendLoop",
-        network: "Network",
+        network: "PeerSender",
         clock: "Clock",
     ) -> None:
         self._partitions = partitions

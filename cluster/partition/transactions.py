@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from typing import TypeAlias
 
     from cluster.primitives.kv.keyspace import Record
-    from cluster.primitives.view import Result, View
+    from cluster.primitives.view import ReadView, Result
     from cluster.state.commands import Item
     from cluster.util.clock import Clock
 
@@ -116,7 +116,7 @@ def is_transaction_call(code: int, args: Sequence[object]) -> bool:
     )
 
 
-class Budget:
+class TransactionBudget:
     """Limits on the open transactions of a node, shared by all its partitions."""
 
     __slots__ = ("open", "open_max", "room")
@@ -157,10 +157,10 @@ class _OpenTransaction:
         twice."""
 
 
-class Transactions:
+class OpenTransactions:
     """The open transactions of one partition; empty unless this replica leads."""
 
-    def __init__(self, partition_id: int, clock: Clock, budget: Budget) -> None:
+    def __init__(self, partition_id: int, clock: Clock, budget: TransactionBudget) -> None:
         self._partition_id = partition_id
         self._clock = clock
         self._budget = budget
@@ -171,7 +171,7 @@ class Transactions:
     def __len__(self) -> int:
         return len(self._open)
 
-    def run(self, view: View, term: int, args: Sequence[object], recall: Recall) -> Result:
+    def run(self, view: ReadView, term: int, args: Sequence[object], recall: Recall) -> Result:
         """Runs one call, whose code and arguments `is_transaction_call` has accepted.
 
         `args` are the code, session and sequence number, and the arguments. The caller has a read
@@ -209,7 +209,7 @@ class Transactions:
                     # One response per operation at most: a refused one had no effect and can run
                     # again.
                     entry.answers[session, sequence] = known_answer
-        except _TooMuchError:
+        except _TransactionLimitError:
             return _TOO_LARGE
         return known_answer
 
@@ -280,7 +280,7 @@ class Transactions:
         self._budget.open += 1
         return 0, txn_id, pinned
 
-    def _do(self, entry: _OpenTransaction, view: View, operation: Sequence[Item]) -> Result:
+    def _do(self, entry: _OpenTransaction, view: ReadView, operation: Sequence[Item]) -> Result:
         size = sum(len(each) for each in operation if isinstance(each, bytes))
         size -= len(entry.namespace)
         if len(entry.operations) >= OPERATIONS_MAX or entry.nbytes + size > BYTES_MAX:
@@ -294,7 +294,7 @@ class Transactions:
             return _without_own_version(result)
         written += key_view.written
         if entry.written + written > WRITTEN_MAX:
-            raise _TooMuchError
+            raise _TransactionLimitError
         entry.operations.append(tuple(operation))
         entry.nbytes += size
         entry.written += written
@@ -304,7 +304,7 @@ class Transactions:
         return (0, None, *result[2:])
 
 
-class _TooMuchError(Exception):
+class _TransactionLimitError(Exception):
     """The transaction writes more than `WRITTEN_MAX`."""
 
 
@@ -316,8 +316,8 @@ class _KeyView:
 
     __slots__ = ("_context", "_key", "_namespace", "written")
 
-    def __init__(self, entry: _OpenTransaction, view: View, key: bytes) -> None:
-        """Raises `_TooMuchError` if values have grown beyond the limit since, and
+    def __init__(self, entry: _OpenTransaction, view: ReadView, key: bytes) -> None:
+        """Raises `_TransactionLimitError` if values have grown beyond the limit since, and
         `ClockBehindError`."""
         find(view, entry.namespace, key)
         self._namespace, self._key = entry.namespace, key
@@ -346,7 +346,7 @@ class _KeyView:
             record = self.record
             self.written += 0 if record is None else len(record.value)
             if self.written > WRITTEN_MAX:
-                raise _TooMuchError
+                raise _TransactionLimitError
         return result
 
 
@@ -370,7 +370,7 @@ def partition_of_id(txn_id: int) -> int:
     return txn_id >> 48
 
 
-def _outcome(view: View, namespace: bytes, txn_id: int, recalled: Result | None) -> Result:
+def _outcome(view: ReadView, namespace: bytes, txn_id: int, recalled: Result | None) -> Result:
     """The response to the commit of a transaction that is not open.
 
     Outcomes are deleted by the applied time, which a clock can move on between two attempts. So
@@ -385,7 +385,7 @@ def _outcome(view: View, namespace: bytes, txn_id: int, recalled: Result | None)
     return _UNKNOWN
 
 
-def _read(entry: _OpenTransaction, view: View, code: int, key: bytes) -> Result:
+def _read(entry: _OpenTransaction, view: ReadView, code: int, key: bytes) -> Result:
     record = _KeyView(entry, view, key).record
     if code == EXISTS:
         return (0, False, 0) if record is None else (0, True, _shown(record.version))

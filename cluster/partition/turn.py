@@ -26,7 +26,7 @@ from cluster.storage.wal_errors import WalFull
 
 if TYPE_CHECKING:
     from cluster.partition.partition import Partition
-    from cluster.raft.timing import Timing
+    from cluster.raft.timing import LatencyTracker
     from cluster.raft.types import NodeId, Outgoing
     from cluster.storage.wal import Wal
     from cluster.storage.wal_buffer import SyncTicket
@@ -45,7 +45,7 @@ _WORK_S: Final = 0.02
 in the next one."""
 
 
-class Network(Protocol):
+class PeerSender(Protocol):
     """The part of the peer network that turns and ticks use."""
 
     def connected(self, node_id: "NodeId") -> bool: ...
@@ -104,13 +104,13 @@ class SyncSendLoop:
         self,
         *,
         wal: "Wal",
-        network: Network,
+        network: PeerSender,
         clock: "Clock",
         call_soon: Callable[[Callable[[], None]], object],
         call_soon_threadsafe: Callable[[Callable[[], None]], object],
         on_failure: Callable[[BaseException], None],
         executor: Executor,
-        timing: "Timing",
+        timing: "LatencyTracker",
     ) -> None:
         self._timing = timing
         self._wal = wal

@@ -5,11 +5,11 @@ from math import inf
 from typing import TYPE_CHECKING, Final
 
 from cluster.partition.expansions import EXPANSIONS
-from cluster.partition.load import Load
+from cluster.partition.load import PartitionLoadStats
 from cluster.partition.queue_limit import AdaptiveQueueLimit
 from cluster.partition.reads import Waiter
 from cluster.primitives.table import announced_by, is_scripted, work_of
-from cluster.raft.pending import PendingTable
+from cluster.raft.pending import PendingProposals
 from cluster.raft.types import NotLeaderError
 from cluster.util.byte_budget import LARGE_BYTES
 from flo.wire.messages.redis import REDIS_TAKE, REDIS_WRITE
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from cluster.partition.staging import StagedBatch
     from cluster.primitives.operation import Expansion
     from cluster.primitives.view import Result
-    from cluster.raft.types import NodeId, Position
+    from cluster.raft.types import LogPosition, NodeId
     from cluster.state.commands import Command
     from cluster.util.byte_budget import ByteBudget
     from cluster.util.clock import Clock
@@ -45,7 +45,7 @@ def tell_refused(waiters: "list[Waiter]", error: Exception) -> None:
             waiter.on_result((Reason.WRITES_STOPPED,))
 
 
-class Batch:
+class CommandBatch:
     """Commands that become one log entry."""
 
     __slots__ = ("commands", "nbytes", "waiters")
@@ -76,7 +76,7 @@ class ProposedCommands:
 
     def __init__(
         self,
-        batch: Batch,
+        batch: CommandBatch,
         expansions: "list[Expansion | None] | None",
         nbytes: int,
         at: float,
@@ -131,7 +131,7 @@ class WaitingCommands:
         self._clock = clock
         self._room = room
         self._queue_limit = AdaptiveQueueLimit.of(limits)
-        self.load = Load()
+        self.load = PartitionLoadStats()
         self._queue: list[Command] = []
         self._waiters: list[Waiter] = []
         self._sizes: list[int] = []
@@ -145,7 +145,7 @@ class WaitingCommands:
         """Of `scripted` and `deferred`."""
         self.long_work_at = -inf
         """When the partition was last seen at long work."""
-        self._in_log: PendingTable[ProposedCommands] = PendingTable()
+        self._in_log: PendingProposals[ProposedCommands] = PendingProposals()
         self._in_log_commands = 0
         self._in_log_bytes = 0
         self._large_bytes = 0
@@ -255,7 +255,7 @@ class WaitingCommands:
             return None
         return sender_of(proposed.waiters[place])
 
-    def next_batch(self) -> Batch:
+    def next_batch(self) -> CommandBatch:
         """Takes the oldest commands of the queue, as many as fit in one entry."""
         limits = self._limits
         commands, waiters, nbytes = self._queue, self._waiters, self._queue_bytes
@@ -263,14 +263,14 @@ class WaitingCommands:
         if is_long or len(commands) > limits.batch_commands_max:
             return self._cut_batch()
         self._queue, self._waiters, self._sizes, self._queue_bytes = [], [], [], 0
-        return Batch(commands, waiters, nbytes)
+        return CommandBatch(commands, waiters, nbytes)
 
     def has_capacity_for(self, count: int, nbytes: int) -> bool:
         """Whether so many effects, of so many bytes, may get another one, whose size is unknown."""
         limits = self._limits
         return count < limits.batch_commands_max and 4 * nbytes < limits.batch_bytes_max
 
-    def move_scripted(self, batch: Batch, effects: "Command") -> None:
+    def move_scripted(self, batch: CommandBatch, effects: "Command") -> None:
         """Takes the oldest command with scripts, and adds its effects to the batch."""
         scripted = self.scripted.popleft()
         self._scripted_bytes -= scripted.size
@@ -296,7 +296,7 @@ class WaitingCommands:
             code = self.scripted[0].command[0]
             self.load.refuse(self.drop_scripted(), code, ())
 
-    def fill(self, batch: Batch, nbytes: int) -> None:
+    def fill(self, batch: CommandBatch, nbytes: int) -> None:
         """Adds the queue to a batch of effects with so many bytes, if it all fits."""
         limits, count = self._limits, len(batch.commands) + len(self._queue)
         is_short = nbytes + self._queue_bytes <= limits.batch_bytes_max
@@ -306,11 +306,11 @@ class WaitingCommands:
             batch.waiters += others.waiters
             batch.nbytes += others.nbytes
 
-    def refused(self, batch: Batch) -> None:
+    def refused(self, batch: CommandBatch) -> None:
         """Releases the budget of a batch that was not proposed; the caller tells its waiters."""
         self._room.give(batch.nbytes)
 
-    def proposed(self, batch: Batch, position: "Position") -> None:
+    def proposed(self, batch: CommandBatch, position: "LogPosition") -> None:
         """Notes a batch that is in the log now."""
         self._in_log_commands += len(batch.waiters)
         self._in_log_bytes += batch.nbytes
@@ -357,7 +357,7 @@ class WaitingCommands:
             queued.append(self.drop_scripted())
         return in_log, queued
 
-    def _cut_batch(self) -> Batch:
+    def _cut_batch(self) -> CommandBatch:
         limits = self._limits
         count, nbytes = 0, 0
         for size in self._sizes:
@@ -373,4 +373,4 @@ class WaitingCommands:
         waiters, self._waiters = self._waiters[:count], self._waiters[count:]
         self._sizes = self._sizes[count:]
         self._queue_bytes -= nbytes
-        return Batch(commands, waiters, nbytes)
+        return CommandBatch(commands, waiters, nbytes)

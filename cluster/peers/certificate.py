@@ -27,7 +27,7 @@ def no_tls(error: OSError) -> str:
     return f"cannot set up TLS between nodes: {error}. It needs /dev/fd, and TLS 1.3"
 
 
-class Contexts(NamedTuple):
+class TlsContexts(NamedTuple):
     dialing: ssl.SSLContext
     accepting: ssl.SSLContext
     digest: bytes
@@ -38,7 +38,7 @@ class Certificate:
     """It is made at the first use, so a node without peers does not spend the time."""
 
     @cached_property
-    def contexts(self) -> Contexts:
+    def contexts(self) -> TlsContexts:
         """Raises OSError."""
         dialing = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         dialing.check_hostname = False
@@ -51,7 +51,7 @@ class Certificate:
         with ExitStack() as stack:
             accepting.load_cert_chain(_piped(certificate, stack), _piped(key, stack))
         digest = sha256(ssl.PEM_cert_to_DER_cert(certificate.decode())).digest()
-        return Contexts(dialing, accepting, digest)
+        return TlsContexts(dialing, accepting, digest)
 
 
 def _self_signed() -> tuple[bytes, bytes]:

@@ -50,7 +50,7 @@ async def keep_dialing(
         await sleep(timers, backoff.next_pause_s())
 
 
-class Dialers:
+class PeerDialers:
     """One task of `keep_dialing` for each peer, at first for those of `config`."""
 
     def __init__(

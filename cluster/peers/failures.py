@@ -9,14 +9,14 @@ REASONS: Final = ("proof", "malformed", "unfinished", "refused")
 """The labels of `flo_peer_handshake_failures_total`."""
 
 
-class Failure(NamedTuple):
+class HandshakeFailure(NamedTuple):
     source: str
     trouble: str
     reason: str
     """One of `REASONS`."""
 
 
-def failure_of(link: Link) -> Failure:
+def failure_of(link: Link) -> HandshakeFailure:
     handshake = link.handshake
     if handshake.peer is not None:
         source = f"node {handshake.peer.node_id}"
@@ -27,15 +27,15 @@ def failure_of(link: Link) -> Failure:
     # If both sides refuse, ours comes first: the newer release has the better advice.
     ours, theirs = handshake.refused_by_us, handshake.refused_by_peer
     if ours is not None:
-        return Failure(source, f"refused by this node: {ours.message}", "refused")
+        return HandshakeFailure(source, f"refused by this node: {ours.message}", "refused")
     if theirs is not None:
-        return Failure(source, f"the peer refuses this node: {theirs.message}", "refused")
+        return HandshakeFailure(source, f"the peer refuses this node: {theirs.message}", "refused")
     if link.error is not None:
         is_proof = isinstance(link.error, WrongProofError)
-        return Failure(source, link.reason, "proof" if is_proof else "malformed")
+        return HandshakeFailure(source, link.reason, "proof" if is_proof else "malformed")
     trouble = link.reason
     if handshake.awaits_trust:
         trouble += " (does it have the same cluster secret?)"
     elif not link.was_dropped:
         trouble += " during the handshake"
-    return Failure(source, trouble, "unfinished")
+    return HandshakeFailure(source, trouble, "unfinished")

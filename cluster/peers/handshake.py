@@ -33,7 +33,7 @@ from cluster.peers.identity import (
     encode_verdict,
     with_supplement,
 )
-from cluster.peers.tls import Tls, TlsError
+from cluster.peers.tls import TlsError, TlsSession
 from flo._util.key_files import accepted_secrets, offered_secrets
 
 HANDSHAKE_VERSION = 1
@@ -60,14 +60,17 @@ class WrongProofError(HandshakeError):
     """The peer has another secret, or its handshake is not the one that this side has seen."""
 
 
-class Role(IntEnum):
+class HandshakeRole(IntEnum):
     """Part of every proof, so that a proof cannot be sent back to its author."""
 
     DIALER = 1
     ACCEPTOR = 2
 
 
-_LABEL = {Role.DIALER: b"flo peer dialer\x00", Role.ACCEPTOR: b"flo peer acceptor\x00"}
+_LABEL = {
+    HandshakeRole.DIALER: b"flo peer dialer\x00",
+    HandshakeRole.ACCEPTOR: b"flo peer acceptor\x00",
+}
 
 
 class Handshake:
@@ -80,7 +83,7 @@ class Handshake:
 
     def __init__(
         self,
-        role: Role,
+        role: HandshakeRole,
         identity: Identity,
         *,
         secret: bytes,
@@ -99,7 +102,7 @@ class Handshake:
         self.peer: Identity | None = None
         self.refused_by_us: PeerRefusal | None = None
         self.refused_by_peer: PeerRefusal | None = None
-        self.tls: Tls | None = None
+        self.tls: TlsSession | None = None
         self._role = role
         lines, offered = accepted_secrets(secret), offered_secrets(secret)
         # Releases before 0.8.0 take the whole file for one secret.
@@ -133,7 +136,7 @@ class Handshake:
 
     def start(self) -> bytes:
         """The first bytes to send: the dialer begins, the acceptor waits."""
-        return self._hello if self._role is Role.DIALER else b""
+        return self._hello if self._role is HandshakeRole.DIALER else b""
 
     def receive(self, data: bytes) -> bytes:
         """Returns the bytes to send in answer to `data`. After a HandshakeError nothing may be
@@ -177,10 +180,10 @@ class Handshake:
             )
         if bool(flags & _IS_LOCAL) != self.is_local:
             raise HandshakeError("one side is on a Unix socket, the other on TCP")
-        accepts = self._role is Role.ACCEPTOR
+        accepts = self._role is HandshakeRole.ACCEPTOR
         if self._certificate is not None and flags & _OFFERS_TLS:
             try:
-                self.tls = Tls(self._certificate.contexts, accepts=accepts)
+                self.tls = TlsSession(self._certificate.contexts, accepts=accepts)
             except OSError as error:
                 raise HandshakeError(no_tls(error)) from error
         if self.tls is not None or self.is_local:
@@ -195,7 +198,9 @@ class Handshake:
     def _converse(self, data: bytes) -> bytes:
         """The part after the hellos, from and to bytes that are not encrypted."""
         self._buffer += data
-        answer = self._prove() if self._role is Role.DIALER and not self._has_proved else b""
+        answer = (
+            self._prove() if self._role is HandshakeRole.DIALER and not self._has_proved else b""
+        )
         while not self.done and len(self._buffer) >= self._wanted:
             frame = bytes(self._buffer[: self._wanted])
             del self._buffer[: self._wanted]
@@ -217,10 +222,12 @@ class Handshake:
         self._wanted = VERDICT_BYTES
         self._step = self._receive_verdict
         verdict = encode_verdict(self.refused_by_us)
-        return verdict if self._role is Role.DIALER else self._prove() + verdict
+        return verdict if self._role is HandshakeRole.DIALER else self._prove() + verdict
 
     def _secret_of(self, proof: bytes) -> bytes:
-        peer_role = Role.ACCEPTOR if self._role is Role.DIALER else Role.DIALER
+        peer_role = (
+            HandshakeRole.ACCEPTOR if self._role is HandshakeRole.DIALER else HandshakeRole.DIALER
+        )
         for secret in self._accepted:
             if hmac.compare_digest(proof, self._mac(secret, peer_role)):
                 return secret
@@ -248,5 +255,5 @@ class Handshake:
         self._transcript += self._identity
         return self._identity + self._mac(self._secret, self._role)
 
-    def _mac(self, secret: bytes, role: Role) -> bytes:
+    def _mac(self, secret: bytes, role: HandshakeRole) -> bytes:
         return hmac.digest(secret, _LABEL[role] + self._transcript, "sha256")

@@ -11,7 +11,7 @@ from typing import Final
 
 from cluster.peers.certificate import Certificate
 from cluster.peers.frames import DEFAULT_FRAME_BYTES_MAX
-from cluster.peers.handshake import NONCE_BYTES, Handshake, Role
+from cluster.peers.handshake import NONCE_BYTES, Handshake, HandshakeRole
 from cluster.peers.identity import Identity, PeerRefusal
 from cluster.peers.link import Link, LinkLimits
 from cluster.peers.packing import Message, pack_message
@@ -58,7 +58,7 @@ class OutgoingJoin:
         self._question = question
         self._is_open = False
         handshake = Handshake(
-            Role.DIALER,
+            HandshakeRole.DIALER,
             identity,
             secret=secret or b"",
             nonce=secrets.token_bytes(NONCE_BYTES),

@@ -17,8 +17,8 @@ from cluster.peers.frames import (
 )
 from cluster.peers.handshake import Handshake, HandshakeError
 from cluster.peers.packing import ITEMS_MAX, Message
-from cluster.peers.parts import QUEUED_BYTES_MAX, PartSender
-from cluster.peers.tls import Tls, TlsError
+from cluster.peers.parts import QUEUED_BYTES_MAX, LargeMessageSender
+from cluster.peers.tls import TlsError, TlsSession
 from cluster.util.memory_budget import MemoryBudget
 
 if TYPE_CHECKING:
@@ -33,7 +33,7 @@ class LinkLimits(NamedTuple):
     silent_ticks_max: int
 
 
-class LinkEvents(Protocol):
+class LinkCallbacks(Protocol):
     """Callbacks to the owner of a link; `link_closed` comes last and exactly once."""
 
     def link_opened(self, link: "Link") -> str | None:
@@ -58,7 +58,7 @@ class Link(asyncio.Protocol):
     def __init__(
         self,
         handshake: Handshake,
-        events: LinkEvents,
+        events: LinkCallbacks,
         on_messages: Callable[[int, list[Message]], None],
         limits: LinkLimits,
         *,
@@ -95,10 +95,10 @@ class Link(asyncio.Protocol):
         self._decoder = FrameDecoder(limits.frame_bytes_max)
         self._memory = memory or MemoryBudget(QUEUED_BYTES_MAX)
         self._arrived_bytes = 0
-        self._parts = PartSender(self._memory)
+        self._parts = LargeMessageSender(self._memory)
         self.on_part: Callable[[int], None] = tell_nobody
         """Called with the peer's id when a part of a large message has come, or reached it."""
-        self._tls: Tls | None = None
+        self._tls: TlsSession | None = None
         """Set by the handshake, but not on a Unix socket, nor for a release without TLS."""
         self._transport: asyncio.Transport
 

@@ -11,10 +11,10 @@ from typing import Final
 
 from cluster.peers.certificate import Certificate, knows_tls, no_tls
 from cluster.peers.config import PeerConfig, PeerHandler
-from cluster.peers.dialing import Dialers
+from cluster.peers.dialing import PeerDialers
 from cluster.peers.failures import REASONS, failure_of
 from cluster.peers.frames import FRAME_OVERHEAD_BYTES, PARTED_BYTES_MAX
-from cluster.peers.handshake import NONCE_BYTES, Handshake, Role
+from cluster.peers.handshake import NONCE_BYTES, Handshake, HandshakeRole
 from cluster.peers.identity import Identity, PeerRefusal, RefusalCode
 from cluster.peers.join_connections import GUEST, VISIT_S, IncomingJoin, OnGuest
 from cluster.peers.link import Link, LinkLimits, tell_nobody
@@ -96,7 +96,7 @@ class PeerNetwork:
         self._server: asyncio.Server | None = None
         self._local: LocalSockets | None = None
         self._local_server: asyncio.Server | None = None
-        self._dialers = Dialers(config, self._dial, self._timers, random)
+        self._dialers = PeerDialers(config, self._dial, self._timers, random)
         self.memory = MemoryBudget(QUEUED_BYTES_MAX)
         """Counts large messages. Replace it before `start`."""
         self.on_guest: OnGuest | None = None
@@ -246,7 +246,7 @@ class PeerNetwork:
     # Called by the links
 
     def link_opened(self, link: Link) -> str | None:
-        """See LinkEvents."""
+        """See LinkCallbacks."""
         self._open.add(link)
         timeout_s = self._config.handshake_timeout_s
         link.deadline = self._timers.call_later(
@@ -265,7 +265,7 @@ class PeerNetwork:
         return None
 
     def link_established(self, link: Link) -> None:
-        """See LinkEvents."""
+        """See LinkCallbacks."""
         node_id = link.node_id
         if link.deadline is not None:
             link.deadline.cancel()
@@ -295,7 +295,7 @@ class PeerNetwork:
         self._tell_news(link)
 
     def link_closed(self, link: Link) -> None:
-        """See LinkEvents."""
+        """See LinkCallbacks."""
         self._open.discard(link)
         if link.deadline is not None:
             link.deadline.cancel()
@@ -340,7 +340,7 @@ class PeerNetwork:
 
     def _new_link(self, expected_id: int, is_local: bool = False) -> Link:
         handshake = Handshake(
-            Role.DIALER if expected_id else Role.ACCEPTOR,
+            HandshakeRole.DIALER if expected_id else HandshakeRole.ACCEPTOR,
             self._identity(),
             secret=self._config.secret or b"",
             nonce=secrets.token_bytes(NONCE_BYTES),

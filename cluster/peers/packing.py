@@ -6,7 +6,7 @@ from typing import Final, Protocol, cast
 import msgpack  # type: ignore[import-untyped]  # it ships no type information
 
 
-class _Unpack(Protocol):
+class _UnpackFunction(Protocol):
     def __call__(
         self, packed: bytes | memoryview, *, max_array_len: int, max_map_len: int
     ) -> object: ...
@@ -17,7 +17,7 @@ def _new_pack() -> Callable[[object], bytes]:
 
 
 _packers: Final = [_new_pack()]
-_unpack: Final = cast(_Unpack, msgpack.unpackb)
+_unpack: Final = cast(_UnpackFunction, msgpack.unpackb)
 
 ITEMS_MAX: Final = 65_535
 """Maximum items of the list of messages and of a map; below level 19 also of any array."""

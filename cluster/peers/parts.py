@@ -38,7 +38,7 @@ def slices_of(data: bytes | memoryview) -> Iterator[bytes]:
         yield bytes(data[at : at + PART_BYTES])
 
 
-class PartSender:
+class LargeMessageSender:
     """The large messages for one connection, which leave one after another."""
 
     __slots__ = ("_memory", "_messages", "_nbytes", "_sent")

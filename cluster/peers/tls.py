@@ -4,7 +4,7 @@ import ssl
 from hashlib import sha256
 from typing import Final
 
-from cluster.peers.certificate import Contexts
+from cluster.peers.certificate import TlsContexts
 
 _RECORD_BYTES: Final = 1 << 14
 """The most that one record of TLS holds."""
@@ -16,10 +16,10 @@ class TlsError(Exception):
     """The peer's bytes are no valid TLS, so the connection must be closed."""
 
 
-class Tls:
+class TlsSession:
     """Call `shake_hands` until `is_ready`, then `encrypt` and `decrypt`."""
 
-    def __init__(self, contexts: Contexts, *, accepts: bool) -> None:
+    def __init__(self, contexts: TlsContexts, *, accepts: bool) -> None:
         self.is_ready = False
         self.digest = contexts.digest if accepts else b""
         """Of the acceptor's certificate, as this side sees it once it is ready."""

@@ -13,20 +13,20 @@ from cluster.primitives.kv.databases import KeyAccounting
 from cluster.primitives.kv.expiry import ExpiryIndex
 from cluster.primitives.kv.flushes import first_mark
 from cluster.primitives.kv.history import Tombstones
-from cluster.primitives.kv.notifier import Events, Notifier
+from cluster.primitives.kv.notifier import KeyspaceEvents, Notifier
 from cluster.primitives.kv.removal import sweep
-from cluster.primitives.objects import Objects
+from cluster.primitives.objects import ObjectTable
 from cluster.primitives.queue import backfill
 from cluster.primitives.queue.dedup import drop_dedup, drop_pending, drop_ready
-from cluster.primitives.queue.leases import Leases
+from cluster.primitives.queue.leases import UnwrittenLeases
 from cluster.primitives.queue.rows import Queue, decode_queue
 from cluster.primitives.redis.zsets import index_backfill as zset_sweep
-from cluster.primitives.runs.end_counts import EndCounts
+from cluster.primitives.runs.end_counts import EndedRunCounts
 from cluster.primitives.runs.functions import Function, decode_function
 from cluster.primitives.runs.posts import PartitionOutbox
 from cluster.primitives.stream.commands import drop_stream
 from cluster.primitives.stream.rows import STREAM_KIND, Stream, decode_stream, drop_part
-from cluster.primitives.transaction.outcomes import Outcomes
+from cluster.primitives.transaction.outcomes import CommitOutcomeTable
 from cluster.primitives.usage.quotas import Quotas
 from cluster.state.checksum import corrupt
 from cluster.state.context import BaseContext
@@ -94,16 +94,16 @@ class Context(BaseContext):
         self.bounds = HistoryLimits()
         self.tombstones = Tombstones()
         self.ledger = KeyAccounting()
-        self.outcomes = Outcomes()
-        self.queues: Objects[Queue] = Objects(decode_queue)
-        self.leases = Leases()
-        self.streams: Objects[Stream] = Objects(decode_stream)
-        self.groups: Objects[Group] = Objects(decode_group)
+        self.outcomes = CommitOutcomeTable()
+        self.queues: ObjectTable[Queue] = ObjectTable(decode_queue)
+        self.leases = UnwrittenLeases()
+        self.streams: ObjectTable[Stream] = ObjectTable(decode_stream)
+        self.groups: ObjectTable[Group] = ObjectTable(decode_group)
         self.fresh_entries = UnwrittenEntries()
         self.opened_groups: dict[tuple[bytes, bytes], CachedGroup] = {}
         """By full key of the stream and name of the group."""
-        self.functions: Objects[Function] = Objects(decode_function)
-        self.ends = EndCounts()
+        self.functions: ObjectTable[Function] = ObjectTable(decode_function)
+        self.ends = EndedRunCounts()
         self.posts = PartitionOutbox(partition, partition_count)
         self.quiet: set[bytes] = set()
         """Namespaces that are known to have no key `ANNOUNCE`, which saves their runs a read."""
@@ -126,7 +126,7 @@ class Context(BaseContext):
         """Whether queues from a lower level may lack their count of bytes."""
         self.quotas = Quotas()
         self.notifier = Notifier()
-        self.events: Events | None = None
+        self.events: KeyspaceEvents | None = None
         """Set during a log entry whose keyspace notifications this replica sends."""
 
     @property

@@ -34,7 +34,7 @@ class Storable(Protocol):
 T = TypeVar("T", bound=Storable)
 
 
-class Objects(Generic[T]):
+class ObjectTable(Generic[T]):
     """The records of one kind, by full key (see `object_key`).
 
     After changing a record in place, call `changed`.

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from flo.wire.messages.outcomes import Retries
+    from flo.wire.messages.outcomes import RetryBackoff
 
 _DOUBLINGS_MAX = 32
 """A pause has 32 bits, so further doublings make no difference."""
@@ -17,7 +17,7 @@ _MIX = 0x9E3779B97F4A7C15
 """An odd number whose multiples are spread evenly over 64 bits."""
 
 
-def pause_ms(retries: Retries, attempts: int, sequence: int, token: int) -> int:
+def pause_ms(retries: RetryBackoff, attempts: int, sequence: int, token: int) -> int:
     """The pause after the failure of a delivery, the `attempts`-th that counts.
 
     It doubles with each attempt. What failed together is spread: the pause is up to a quarter

@@ -11,7 +11,7 @@ from cluster.state.yield_points import NO_YIELD_POINTS
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from cluster.primitives.usage.meter import Meter
+    from cluster.primitives.usage.meter import UsageMeter
     from cluster.primitives.usage.quotas import Quotas
     from cluster.state.recent import RecentChanges
     from cluster.state.store import ReadTransaction
@@ -29,7 +29,7 @@ class ClockBehindError(Exception):
     """
 
 
-class View:
+class ReadView:
     """A consistent view of a partition's state. With `now_ms` None, reads use the applied time.
 
     No timer is due before `timers_due_ms`. `level` is that of the partition, and `recent` has the
@@ -67,7 +67,7 @@ class View:
         self.partition = 0
         self.partition_count = 1
         self.applied_index = 0
-        self.meter: Meter | None = None
+        self.meter: UsageMeter | None = None
         self.quotas: Quotas | None = None
         self.yield_points = NO_YIELD_POINTS
         """Where a read that may be long counts its steps."""

@@ -40,7 +40,7 @@ class ClientConnection(asyncio.BufferedProtocol):
 
     It stops reading while the client has too many unanswered requests or does not read its
     responses. A client that reads nothing for too long is disconnected. Implements `Connection`,
-    `Sender` and `HandlerConnection`.
+    `RequestSource` and `HandlerConnection`.
     """
 
     __slots__ = (

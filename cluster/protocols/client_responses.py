@@ -15,7 +15,7 @@ from flo.wire.messages import core as wire
 from flo.wire.messages.access import Auth
 from flo.wire.messages.core import CancelWait
 from flo.wire.messages.deliveries import REPORTS, TAKES, delivers, without_deliveries
-from flo.wire.messages.redis import RedisReplies, RedisTake
+from flo.wire.messages.redis import RedisBlockingPop, RedisReplies
 from flo.wire.registry import OP_OF_REQUEST
 from flo.wire.status import Refusal
 
@@ -62,7 +62,7 @@ class _ResponseSlot:
         assert received is not None, "the protocol handler has already sent the response"
         if type(received.body) in TAKES:
             answer = answers.deliver(self, received, answer)
-        elif type(received.body) is RedisTake and _has_popped(answer):
+        elif type(received.body) is RedisBlockingPop and _has_popped(answer):
             answers.note_delivery()
         if received.context is not None and received.context.pings:
             answers.pinging -= 1

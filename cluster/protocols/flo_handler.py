@@ -38,7 +38,7 @@ V2 = ProtocolLimits(
 )
 
 
-class _Encoder:
+class _ResponseEncoder:
     """Encodes the response to one request."""
 
     __slots__ = ("detailed", "extended", "op", "request_id", "revision")
@@ -126,7 +126,7 @@ class FloHandler:
                     op, self._is_plain = PLAIN_INVOKE, True
                 elif self._is_plain and isinstance(body, ActionAwait):
                     op = PLAIN_AWAIT
-            encode = _Encoder(revision, request_id, op, extended, detailed)
+            encode = _ResponseEncoder(revision, request_id, op, extended, detailed)
             protocol_limits = self._v1 if revision == 1 else self._v2
             received = ReceivedRequest(
                 body, context, protocol_limits, encode

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING
 from cluster.gate.refusals import CONNECTIONS_FULL, STOPPING
 from cluster.protocols.client_connection import ClientConnection
 from cluster.protocols.flo_handler import FloHandler
-from cluster.protocols.handshakes import HANDSHAKES_MAX, Handshake, Handshakes
-from cluster.protocols.plain_handler import PlainHandler
+from cluster.protocols.handshakes import HANDSHAKES_MAX, TlsHandshake, TlsHandshakePool
+from cluster.protocols.plain_handler import PlaintextPortHandler
 from cluster.protocols.request_scheduler import READ_BYTES, RequestScheduler
 from cluster.util.listening import listen, outer_address, port_of, stop_listening
 
@@ -72,7 +72,7 @@ class Gateway:
         self._shared_from = 0
         self._dialects: dict[int, Dialect] = {}
         """By the ports that have one."""
-        self.handshakes: Handshakes | None = None
+        self.handshakes: TlsHandshakePool | None = None
         self.outer_address = ""
         """Where it listens beyond loopback; empty if it does not."""
         self._stopping = False
@@ -84,7 +84,7 @@ class Gateway:
         if tls is None:
             self._connections_max = min(self.limits.connections_max, files)
             return await self._listen(self._new_connection, host, port)
-        handshakes = self.handshakes = Handshakes(
+        handshakes = self.handshakes = TlsHandshakePool(
             tls,
             self.loop,
             self.scheduler,
@@ -124,7 +124,7 @@ class Gateway:
         if self.handshakes is None or is_plain:
             await self._listen(connect, host, port)
         else:
-            await self._listen(partial(Handshake, self.handshakes, connect), host, port)
+            await self._listen(partial(TlsHandshake, self.handshakes, connect), host, port)
 
     def dialect_of(self, transport: asyncio.BaseTransport) -> "Dialect | None":
         """That of the address to which a client has connected."""
@@ -143,11 +143,13 @@ class Gateway:
         return ClientConnection(self)
 
     def _new_plain_connection(self) -> ClientConnection:
-        return ClientConnection(self, only=PlainHandler(self.new_handler(self.limits)))
+        return ClientConnection(self, only=PlaintextPortHandler(self.new_handler(self.limits)))
 
     def _new_dialect_connection(self, dialect: "Dialect", is_plain: bool) -> ClientConnection:
         handler = FloHandler(self.limits, dialect=dialect.tcp)
-        return ClientConnection(self, only=PlainHandler(handler) if is_plain else None, flo=handler)
+        return ClientConnection(
+            self, only=PlaintextPortHandler(handler) if is_plain else None, flo=handler
+        )
 
     async def close(self) -> None:
         """Stops accepting, and closes every connection once its running requests are answered and

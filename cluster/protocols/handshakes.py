@@ -6,7 +6,7 @@ import ssl
 from typing import TYPE_CHECKING, Final, cast
 
 from cluster.protocols.connection import address_of
-from cluster.protocols.tls_transport import Cipher, TlsTransport
+from cluster.protocols.tls_transport import TlsSession, TlsTransport
 from cluster.protocols.wrong_port import needs_tls
 
 if TYPE_CHECKING:
@@ -29,7 +29,7 @@ _QUIET_S: Final = 60.0
 """Between two lines of the log about the same kind of trouble."""
 
 
-class Handshakes:
+class TlsHandshakePool:
     """Those of one node. A finished one becomes a connection of `new_protocol`.
 
     Beyond `most`, the oldest is dropped: idle sockets must not keep clients out.
@@ -54,15 +54,15 @@ class Handshakes:
         self.wait_s = HANDSHAKE_S
         self.dropped = 0
         """For lack of room."""
-        self.pending: dict[Handshake, None] = {}
+        self.pending: dict[TlsHandshake, None] = {}
         """The oldest first."""
         self._is_closed = False
         self._quiet_until: dict[str, float] = {}
 
-    def accept(self) -> "Handshake":
-        return Handshake(self, self.new_protocol)
+    def accept(self) -> "TlsHandshake":
+        return TlsHandshake(self, self.new_protocol)
 
-    def add(self, handshake: "Handshake") -> None:
+    def add(self, handshake: "TlsHandshake") -> None:
         if len(self.pending) >= self.most:
             oldest = next(iter(self.pending))
             self.dropped += 1
@@ -89,18 +89,18 @@ class Handshakes:
             each.abort()
 
 
-class Handshake(asyncio.BufferedProtocol):
-    """One socket until its handshake is complete. Implements `Sender`: signing takes a millisecond,
-    so handshakes take turns with requests."""
+class TlsHandshake(asyncio.BufferedProtocol):
+    """One socket until its handshake is complete. Implements `RequestSource`: signing takes a
+    millisecond, so handshakes take turns with requests."""
 
     def __init__(
-        self, owner: Handshakes, new_protocol: "Callable[[], asyncio.BufferedProtocol]"
+        self, owner: TlsHandshakePool, new_protocol: "Callable[[], asyncio.BufferedProtocol]"
     ) -> None:
         self._owner = owner
         self._new_protocol = new_protocol
         self._raw: asyncio.Transport
         self._timer: asyncio.TimerHandle | None = None
-        self._cipher: Cipher | None = None
+        self._cipher: TlsSession | None = None
         """Made with the first byte: a silent socket costs little."""
         self._received_bytes = 0
         self._waits = False
@@ -126,7 +126,7 @@ class Handshake(asyncio.BufferedProtocol):
                 self.tell("plain", "it connected without TLS, but this address requires TLS")
                 self._refuse(needs_tls(bytes(owner.buffer[: min(nbytes, _START_BYTES)])))
                 return
-            cipher = self._cipher = Cipher(owner.context)
+            cipher = self._cipher = TlsSession(owner.context)
         self._received_bytes += nbytes
         cipher.incoming.write(owner.buffer[:nbytes])
         if self._waits:

@@ -42,7 +42,7 @@ class _AddressHidingEncoder:
         return self._encode(PartitionTable(answer.table_version, tuple(rows)))
 
 
-class PlainHandler:
+class PlaintextPortHandler:
     """Implements `ProtocolHandler`."""
 
     __slots__ = ("_flo", "_is_new")

@@ -17,7 +17,7 @@ READ_BYTES: Final = 32 << 10
 """Maximum size of one read from a connection. Each connection may always hold this much."""
 
 
-class Sender(Protocol):
+class RequestSource(Protocol):
     """A connection with pending requests."""
 
     def run_more(self) -> bool:
@@ -53,15 +53,15 @@ class RequestScheduler:
         self._stall_s = stall_s
         self._in_pass = False
         self._until = 0.0
-        self._new: deque[Sender] = deque()
-        self._waiting: deque[Sender] = deque()
-        self._held: dict[Sender, int] = {}
+        self._new: deque[RequestSource] = deque()
+        self._waiting: deque[RequestSource] = deque()
+        self._held: dict[RequestSource, int] = {}
         """Bytes held by each connection with more than READ_BYTES."""
-        self._unread: dict[Sender, None] = {}
+        self._unread: dict[RequestSource, None] = {}
         """Connections that must not read, because the byte budget is used up."""
-        self._favoured: Sender | None = None
+        self._favoured: RequestSource | None = None
         """The connection that may read even so: otherwise no request might ever be completed."""
-        self._watched: dict[Sender, int] = {}
+        self._watched: dict[RequestSource, int] = {}
         """What each reading connection held when the timer started, without those that have
         completed a request since, or were stopped."""
         self._watch_timer: asyncio.TimerHandle | None = None
@@ -85,7 +85,7 @@ class RequestScheduler:
         """Counts the time of work that was begun in this pass, and runs later."""
         self._until -= seconds
 
-    def wait(self, sender: Sender) -> None:
+    def wait(self, sender: RequestSource) -> None:
         """Queues a connection with pending requests."""
         self._new.append(sender)
         if not self._in_pass:
@@ -110,7 +110,7 @@ class RequestScheduler:
 
     # --- memory ---
 
-    def hold(self, sender: Sender, nbytes: int) -> bool:
+    def hold(self, sender: RequestSource, nbytes: int) -> bool:
         """Notes the size of pending requests. If it returns false, `sender` must not read until
         `read_on`."""
         if nbytes <= READ_BYTES:
@@ -130,7 +130,7 @@ class RequestScheduler:
         self._watched.pop(sender, None)
         return False
 
-    def forget(self, sender: Sender) -> None:
+    def forget(self, sender: RequestSource) -> None:
         """Releases the bytes of a connection that completed a request or closed, so that others may
         read."""
         self.held_bytes -= self._held.pop(sender, 0)

@@ -76,7 +76,7 @@ class ResponseSlot(Protocol):
         ...
 
 
-class _Delivery:
+class _UnconfirmedDelivery:
     """A response with deliveries that the client may not have."""
 
     __slots__ = ("context", "end", "is_heard", "place", "unseen")
@@ -105,7 +105,7 @@ class SentDeliveries:
 
     def __init__(self, router: RequestRunner) -> None:
         self._router = router
-        self.unsure: list[_Delivery] = []
+        self.unsure: list[_UnconfirmedDelivery] = []
         """Answers that the client may lack."""
         self.held: dict[bool, UnsettledDeliveries] = {}
         """What comes back when the connection ends, or (True) soon after; tell them of the client's
@@ -129,7 +129,7 @@ class SentDeliveries:
         unseen = report(body, answer, Outcome.UNSEEN)
         if unseen is None:
             return
-        self.unsure.append(_Delivery(place, unseen, context, is_heard=is_heard))
+        self.unsure.append(_UnconfirmedDelivery(place, unseen, context, is_heard=is_heard))
         if context is not None and (context.returns or context.expires):
             expires = not context.returns
             if expires not in self.held:

@@ -19,7 +19,7 @@ _PASS_BYTES: Final = 8 << 20
 """What one pass of the event loop encrypts for a client."""
 
 
-class Cipher:
+class TlsSession:
     """The state of TLS of one connection, without I/O."""
 
     __slots__ = ("incoming", "outgoing", "tls")
@@ -44,7 +44,7 @@ class TlsTransport(asyncio.BufferedProtocol):
     def __init__(
         self,
         raw: asyncio.Transport,
-        cipher: Cipher,
+        cipher: TlsSession,
         buffer: memoryview,
         protocol: asyncio.BufferedProtocol,
     ) -> None:

@@ -3,15 +3,15 @@
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
-from cluster.raft.library import CoreEvents, Peer, PySyncObjAdapter, use_clock
+from cluster.raft.library import ConsensusCallbacks, PeerNodeId, PySyncObjAdapter, use_clock
 from cluster.raft.types import GroupConfig, NodeId, Role
 
 if TYPE_CHECKING:
-    from cluster.raft.journal import CoreJournal
+    from cluster.raft.journal import JournalAdapter
     from cluster.util.clock import Clock
 
 
-class Core:
+class ConsensusCore:
     """Gives the library its clock and messages, and has a copy of its state.
 
     The library decides on terms, votes, and logs that differ. While a leader only appends, and its
@@ -19,7 +19,11 @@ class Core:
     """
 
     def __init__(
-        self, config: GroupConfig, journal: "CoreJournal", clock: "Clock", events: CoreEvents
+        self,
+        config: GroupConfig,
+        journal: "JournalAdapter",
+        clock: "Clock",
+        events: ConsensusCallbacks,
     ) -> None:
         self._clock = clock
         self._journal = journal
@@ -38,7 +42,7 @@ class Core:
         self._library._SyncObj__raftCommitIndex = self.commit_index
         use_clock(self._clock.monotonic)
         try:
-            self._library._SyncObj__onMessageReceived(Peer(sender), message)
+            self._library._SyncObj__onMessageReceived(PeerNodeId(sender), message)
         finally:
             self._journal.end_message()
             self._read_back()
@@ -80,10 +84,10 @@ class Core:
         return index
 
     def peer_connected(self, peer: NodeId) -> None:
-        self._library.wire.connected(Peer(peer))
+        self._library.wire.connected(PeerNodeId(peer))
 
     def peer_disconnected(self, peer: NodeId) -> None:
-        self._library.wire.disconnected(Peer(peer))
+        self._library.wire.disconnected(PeerNodeId(peer))
 
     def _read_back(self) -> None:
         library = self._library

@@ -9,7 +9,7 @@ UNKNOWN: Final = -1
 """In place of a replica's number."""
 
 
-class Follower:
+class FollowerProgress:
     __slots__ = (
         "acked",
         "answered",

@@ -12,27 +12,27 @@ from typing import TYPE_CHECKING
 
 from cluster.raft import messages
 from cluster.raft.configuration import Configuration, encode_configuration
-from cluster.raft.core import Core
+from cluster.raft.core import ConsensusCore
 from cluster.raft.election import Election
 from cluster.raft.election_log import ElectionLog
 from cluster.raft.heartbeats import NodeHeartbeats
 from cluster.raft.inbound import InboundFilter
-from cluster.raft.journal import CoreJournal
+from cluster.raft.journal import JournalAdapter
 from cluster.raft.legacy_repair import LegacyReplicaRepair
 from cluster.raft.membership import Membership
-from cluster.raft.outbox import Outbox, SyncedLog
-from cluster.raft.reads import ReadIndex, ReadReady, Token
+from cluster.raft.outbox import Outbox, WriteAheadLog
+from cluster.raft.reads import ConfirmedReads, ReadIndex, Token
 from cluster.raft.replication import Replication
-from cluster.raft.steps import Step
-from cluster.raft.timing import SYNC_MAX_S, Timing
+from cluster.raft.steps import ReconfigurationStep
+from cluster.raft.timing import SYNC_MAX_S, LatencyTracker
 from cluster.raft.types import (
     GroupConfig,
     LogFullError,
+    LogPosition,
     NodeId,
     NotLeaderError,
     NotNowError,
     Outgoing,
-    Position,
     Role,
 )
 from cluster.storage.records import COMMANDS_KIND, CONFIGURATION_KIND
@@ -60,7 +60,7 @@ class RaftGroup:
         self,
         config: GroupConfig,
         *,
-        wal: SyncedLog,
+        wal: WriteAheadLog,
         log: "GroupLog",
         clock: "Clock",
         rng: Random,
@@ -99,7 +99,7 @@ class RaftGroup:
         self._legacy_repair = LegacyReplicaRepair(
             config.group_id, log=log, outbox=self._outbox, replication=self._replication
         )
-        journal = CoreJournal(log, applied_index, members)
+        journal = JournalAdapter(log, applied_index, members)
         self._inbound = InboundFilter(
             config=config,
             clock=clock,
@@ -115,13 +115,13 @@ class RaftGroup:
             note_level=note_level,
             election_log=election_log or ElectionLog(clock),
         )
-        self._core = Core(config, journal, clock, self)
+        self._core = ConsensusCore(config, journal, clock, self)
         self._inbound.attach(self._core)
         self._begin(applied_index)
 
     # --- input ---
 
-    def propose(self, payload: bytes, kind: int = COMMANDS_KIND) -> Position:
+    def propose(self, payload: bytes, kind: int = COMMANDS_KIND) -> LogPosition:
         """Appends one entry. It is committed when an entry with this position is applied.
 
         Raises NotLeaderError or LogFullError; nothing was appended then.
@@ -131,9 +131,9 @@ class RaftGroup:
         if not self._wal.has_capacity(len(payload)):
             raise LogFullError
         term = self._core.term
-        return Position(term, self._core.append(kind.to_bytes(1, "big") + payload, term))
+        return LogPosition(term, self._core.append(kind.to_bytes(1, "big") + payload, term))
 
-    def reconfigure(self, step: Step, plan: int) -> None:
+    def reconfigure(self, step: ReconfigurationStep, plan: int) -> None:
         """Appends a configuration entry, which is in force at once. Raises NotNowError unless
         `may_reconfigure`, at most one voter comes or goes, and this one stays; and LogFullError."""
         members = self.members
@@ -257,7 +257,7 @@ class RaftGroup:
         """Notes that the state machine has applied everything up to `index`."""
         self.applied_index = self._inbound.applied_index = index
 
-    def take_reads(self) -> list[ReadReady]:
+    def take_reads(self) -> list[ConfirmedReads]:
         """Reads whose index a majority has confirmed; answer them once it is applied."""
         return self._reads.take_ready()
 
@@ -266,7 +266,7 @@ class RaftGroup:
         lost, self._lost_reads = self._lost_reads, []
         return lost
 
-    # --- callbacks of the core (CoreEvents) ---
+    # --- callbacks of the core (ConsensusCallbacks) ---
 
     def core_sends(self, peer: NodeId, message: Mapping[str, object]) -> None:
         self._inbound.core_sends(peer, message)
@@ -287,7 +287,7 @@ class RaftGroup:
             self._election.restart_deadline(self._clock.monotonic())
 
     @property
-    def timing(self) -> Timing:
+    def timing(self) -> LatencyTracker:
         return self._node_heartbeats.timing
 
     @property

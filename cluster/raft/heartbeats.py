@@ -9,7 +9,7 @@ safety depends on them.
 from typing import Final
 
 from cluster.raft.messages import decode_node_heartbeat
-from cluster.raft.timing import Timing
+from cluster.raft.timing import LatencyTracker
 from cluster.raft.types import ELECTION_TIMEOUT_S, NodeId
 
 NODE_HEARTBEAT_S: Final = 0.05
@@ -25,7 +25,7 @@ _LATE_S: Final = 0.15
 """So long before its own patience ends, a replica supports others whose patience has ended."""
 
 
-class _Peer:
+class _PeerHeartbeatState:
     __slots__ = (
         "heard_at",
         "is_silent",
@@ -53,11 +53,13 @@ class NodeHeartbeats:
     """What the groups of a node know of the other nodes. Of a peer that has sent no node heartbeat,
     as one of an earlier release, they know nothing: it is neither alive nor silent."""
 
-    def __init__(self, timing: Timing | None = None, timeout_s: float = ELECTION_TIMEOUT_S) -> None:
+    def __init__(
+        self, timing: LatencyTracker | None = None, timeout_s: float = ELECTION_TIMEOUT_S
+    ) -> None:
         """Patience grows by as much as the election timeout `timeout_s` exceeds its default."""
         self._patience_min_s = PATIENCE_S + (timeout_s - ELECTION_TIMEOUT_S)
-        self.timing = timing or Timing()
-        self.peers: dict[NodeId, _Peer] = {}
+        self.timing = timing or LatencyTracker()
+        self.peers: dict[NodeId, _PeerHeartbeatState] = {}
         """Connected peers that expect node heartbeats."""
         self.has_news = False
         """Set when any response below may have changed; the owner clears it."""
@@ -65,7 +67,7 @@ class NodeHeartbeats:
         """A node heartbeat is overdue, so time should be measured in short ticks."""
 
     def connected(self, node: NodeId) -> None:
-        self.peers[node] = _Peer()
+        self.peers[node] = _PeerHeartbeatState()
 
     def disconnected(self, node: NodeId) -> None:
         self.peers.pop(node, None)
@@ -131,7 +133,7 @@ class NodeHeartbeats:
         peer = self.peers.get(node)
         return peer is not None and not peer.is_silent and peer.leads.get(group) == term
 
-    def _patience_s(self, peer: _Peer) -> float:
+    def _patience_s(self, peer: _PeerHeartbeatState) -> float:
         """A node that stutters gets more time, so that it does not lose its groups each time. A
         lost packet delays all later ones by a round trip."""
         least_s = max(self._patience_min_s, min(2 * peer.pause_s, _PATIENCE_MAX_S))

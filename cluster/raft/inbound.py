@@ -15,13 +15,13 @@ from cluster.raft.messages import MalformedMessageError
 from cluster.raft.types import InvariantBrokenError, NodeId, Role
 
 if TYPE_CHECKING:
-    from cluster.raft.core import Core
+    from cluster.raft.core import ConsensusCore
     from cluster.raft.election import Election
     from cluster.raft.election_log import ElectionLog
-    from cluster.raft.journal import CoreJournal, Truncation
+    from cluster.raft.journal import JournalAdapter, Truncation
     from cluster.raft.legacy_repair import LegacyReplicaRepair
     from cluster.raft.membership import Membership
-    from cluster.raft.outbox import Outbox, SyncedLog
+    from cluster.raft.outbox import Outbox, WriteAheadLog
     from cluster.raft.reads import ReadIndex
     from cluster.raft.replication import Replication
     from cluster.raft.types import GroupConfig
@@ -35,7 +35,7 @@ _LEVEL_AGAIN_S: Final = 1.0
 """Delay before entries are accepted again after a level could not be recorded."""
 
 
-class _HeldVote(NamedTuple):
+class _DeferredVote(NamedTuple):
     """A vote that was given on a notice. It leaves only in answer to the request itself."""
 
     candidate: NodeId
@@ -52,9 +52,9 @@ class InboundFilter:
         *,
         config: "GroupConfig",
         clock: "Clock",
-        wal: "SyncedLog",
+        wal: "WriteAheadLog",
         log: "GroupLog",
-        journal: "CoreJournal",
+        journal: "JournalAdapter",
         election: "Election",
         replication: "Replication",
         reads: "ReadIndex",
@@ -74,7 +74,7 @@ class InboundFilter:
         """The number of the replica whose vote request the core handles."""
         self._notice: messages.Vote | None = None
         """Set while the core handles a notice."""
-        self._held_vote: _HeldVote | None = None
+        self._held_vote: _DeferredVote | None = None
         self._clock = clock
         self._wal = wal
         self._log = log
@@ -88,7 +88,7 @@ class InboundFilter:
         self._note_level = note_level
         self._take_from = 0.0
         """No entries are accepted before this time, since a level could not be recorded."""
-        self._core: Core
+        self._core: ConsensusCore
         self._voters: set[tuple[int, NodeId]] = set()
         self._handling: messages.Append | None = None
         self._verified = (0, 0)
@@ -110,7 +110,7 @@ class InboundFilter:
             messages.LEARN: legacy_repair.on_learn,
         }
 
-    def attach(self, core: "Core") -> None:
+    def attach(self, core: "ConsensusCore") -> None:
         """Sets the core, which needs this object to be constructed first."""
         self._core = core
         self._legacy_repair.attach(core)
@@ -232,7 +232,7 @@ class InboundFilter:
             if self._notice is None:
                 self._outbox.send_synced((peer, vote))
             else:
-                self._held_vote = _HeldVote(peer, self._notice, self._outbox.needed_lsn(), vote)
+                self._held_vote = _DeferredVote(peer, self._notice, self._outbox.needed_lsn(), vote)
             self._election.voted(self._clock.monotonic(), peer)
             self.report(cast(int, term), f"voted for node {peer}: its log is up to date")
         else:

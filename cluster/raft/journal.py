@@ -27,7 +27,7 @@ class Truncation(NamedTuple):
     new_term: int
 
 
-class CoreJournal:
+class JournalAdapter:
     """Adapts a `GroupLog` to the core: has the methods of a `pysyncobj.journal.Journal`. The core
     sees terms, never payloads."""
 

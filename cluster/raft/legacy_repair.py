@@ -11,7 +11,7 @@ from cluster.raft import messages
 from cluster.raft.types import NodeId
 
 if TYPE_CHECKING:
-    from cluster.raft.core import Core
+    from cluster.raft.core import ConsensusCore
     from cluster.raft.outbox import Outbox
     from cluster.raft.replication import Replication
     from cluster.storage.group_log import GroupLog
@@ -27,11 +27,11 @@ class LegacyReplicaRepair:
         self._log = log
         self._outbox = outbox
         self._replication = replication
-        self._core: Core
+        self._core: ConsensusCore
         self._arrivals: dict[NodeId, tuple[int, int]] = {}
         """By node, the last known arrival and the term in which it was first seen."""
 
-    def attach(self, core: "Core") -> None:
+    def attach(self, core: "ConsensusCore") -> None:
         self._core = core
 
     def on_learn(self, sender: NodeId, fields: list[object]) -> None:

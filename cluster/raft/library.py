@@ -20,7 +20,7 @@ from pysyncobj.transport import Transport
 from cluster.raft.types import GroupConfig, InvariantBrokenError, NodeId, Role
 
 if TYPE_CHECKING:
-    from cluster.raft.journal import CoreJournal
+    from cluster.raft.journal import JournalAdapter
     from cluster.util.clock import Clock
 
 # The library logs warnings for its own users ("truncating already-applied log entries"); here the
@@ -62,7 +62,7 @@ def _library_now() -> float:
 syncobj.monotonicTime = _library_now
 
 
-class CoreEvents(Protocol):
+class ConsensusCallbacks(Protocol):
     """Callbacks from the core to the group that owns it."""
 
     def core_sends(self, peer: NodeId, message: Mapping[str, object]) -> None:
@@ -76,14 +76,14 @@ class CoreEvents(Protocol):
     def core_changed_role(self, old: Role, new: Role) -> None: ...
 
 
-class Peer(int, Node):
+class PeerNodeId(int, Node):
     """A node that is hashed and compared as the number it is."""
 
     def __init__(self, node: NodeId) -> None:
         Node.__init__(self, node)
 
 
-class _NoPoller:
+class _NullPoller:
     def poll(self, timeout: float) -> None:
         """Does nothing: the node's event loop polls, the core only computes."""
 
@@ -93,7 +93,7 @@ class _CoreTransport(Transport):
 
     ready = True
 
-    def __init__(self, events: CoreEvents) -> None:
+    def __init__(self, events: ConsensusCallbacks) -> None:
         super().__init__(None, None, ())
         self._events = events
 
@@ -118,7 +118,11 @@ class PySyncObjAdapter(SyncObj):
     """pysyncobj without its storage, network, clock, sending and applying."""
 
     def __init__(
-        self, config: GroupConfig, journal: "CoreJournal", clock: "Clock", events: CoreEvents
+        self,
+        config: GroupConfig,
+        journal: "JournalAdapter",
+        clock: "Clock",
+        events: ConsensusCallbacks,
     ) -> None:
         self._clock = clock
         self._events = events
@@ -126,16 +130,16 @@ class PySyncObjAdapter(SyncObj):
         self.wire = _CoreTransport(events)
         use_clock(self._clock.monotonic)
         super().__init__(
-            Peer(config.node_id),
+            PeerNodeId(config.node_id),
             [],
             conf=_core_conf(config, journal, events),
             transport=self.wire,
         )
-        self._poller = _NoPoller()
+        self._poller = _NullPoller()
 
     def set_peers(self, peers: tuple[NodeId, ...]) -> None:
         """The other voters, whom it asks in an election and of whom it needs half."""
-        self._SyncObj__otherNodes = {Peer(node) for node in peers}
+        self._SyncObj__otherNodes = {PeerNodeId(node) for node in peers}
 
     def _checkCommandsToApply(self) -> None:
         """Proposals are appended directly, never queued or forwarded."""
@@ -184,7 +188,9 @@ class PySyncObjAdapter(SyncObj):
         chunks."""
 
 
-def _core_conf(config: GroupConfig, journal: "CoreJournal", events: CoreEvents) -> SyncObjConf:
+def _core_conf(
+    config: GroupConfig, journal: "JournalAdapter", events: ConsensusCallbacks
+) -> SyncObjConf:
     def changed(old: int, new: int) -> None:
         events.core_changed_role(Role(old), Role(new))
 

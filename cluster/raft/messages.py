@@ -143,7 +143,7 @@ class PrevoteReply(NamedTuple):
     granted: bool
 
 
-class Probe:
+class LeadershipProbe:
     """Asks whether the sender still leads `term`; the reply echoes both numbers."""
 
     __slots__ = ("round", "term")
@@ -243,9 +243,9 @@ def decode_prevote_reply(fields: list[object]) -> PrevoteReply:
     return PrevoteReply(_number(fields[0]), _number(fields[1]), _flag(fields[2]))
 
 
-def decode_probe(fields: list[object]) -> Probe:
+def decode_probe(fields: list[object]) -> LeadershipProbe:
     _count(fields, 2)
-    return Probe(_number(fields[0]), _number(fields[1]))
+    return LeadershipProbe(_number(fields[0]), _number(fields[1]))
 
 
 def decode_node_heartbeat(fields: list[object]) -> dict[int, int]:

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from cluster.storage.group_log import GroupLog
 
 
-class SyncedLog(Protocol):
+class WriteAheadLog(Protocol):
     """The part of the node's write-ahead log that a group uses."""
 
     @property
@@ -34,7 +34,7 @@ class SyncedLog(Protocol):
 class Outbox:
     """Outgoing messages of one group, in order."""
 
-    def __init__(self, wal: SyncedLog, log: "GroupLog") -> None:
+    def __init__(self, wal: WriteAheadLog, log: "GroupLog") -> None:
         self._wal = wal
         self._log = log
         self._early: list[Outgoing] = []

@@ -3,12 +3,12 @@
 from collections import deque
 from typing import Generic, TypeVar
 
-from cluster.raft.types import InvariantBrokenError, Position
+from cluster.raft.types import InvariantBrokenError, LogPosition
 
 T = TypeVar("T")
 
 
-class PendingTable(Generic[T]):
+class PendingProposals(Generic[T]):
     """Maps positions of own proposals to their waiters, in log order.
 
     If leadership is lost, or another entry or a snapshot takes their place, the outcome is
@@ -16,7 +16,7 @@ class PendingTable(Generic[T]):
     """
 
     def __init__(self) -> None:
-        self._waiting: deque[tuple[Position, T]] = deque()
+        self._waiting: deque[tuple[LogPosition, T]] = deque()
 
     def __len__(self) -> int:
         return len(self._waiting)
@@ -25,7 +25,7 @@ class PendingTable(Generic[T]):
     def waiters(self) -> list[T]:
         return [waiter for _, waiter in self._waiting]
 
-    def add(self, position: Position, waiter: T) -> None:
+    def add(self, position: LogPosition, waiter: T) -> None:
         if self._waiting and self._waiting[-1][0].index >= position.index:
             raise InvariantBrokenError(f"proposals out of order at entry {position.index}")
         self._waiting.append((position, waiter))

@@ -20,7 +20,7 @@ Token = int
 
 
 @dataclass(slots=True, init=False)
-class ReadReady:
+class ConfirmedReads:
     """Reads `tokens` may be answered once the entry `index` is applied."""
 
     index: int
@@ -31,7 +31,7 @@ class ReadReady:
         self.tokens = tokens
 
 
-class _Round:
+class _ReadIndexRound:
     __slots__ = ("acks", "index", "number", "tokens")
 
     def __init__(self, number: int, index: int, tokens: list[Token], acks: list[NodeId]) -> None:
@@ -48,7 +48,7 @@ class ReadIndex:
         self._node_id = node_id
         self._majority = majority
         self._waiting: list[Token] = []
-        self._rounds: deque[_Round] = deque()
+        self._rounds: deque[_ReadIndexRound] = deque()
         self._number = 0
         self._quick: tuple[NodeId, ...] = ()
         """The followers that made up the last majority."""
@@ -86,7 +86,7 @@ class ReadIndex:
         """Moves the waiting reads into a new round and returns its number for the probes."""
         self._number += 1
         acks = [self._node_id]
-        self._rounds.append(_Round(self._number, commit_index, self._waiting, acks))
+        self._rounds.append(_ReadIndexRound(self._number, commit_index, self._waiting, acks))
         self._waiting = []
         return self._number
 
@@ -100,12 +100,12 @@ class ReadIndex:
                 if len(current.acks) == self._majority:
                     self._quick = tuple(current.acks[1:])
 
-    def take_ready(self) -> list[ReadReady]:
+    def take_ready(self) -> list[ConfirmedReads]:
         """The rounds that a majority has confirmed, oldest first."""
-        ready: list[ReadReady] = []
+        ready: list[ConfirmedReads] = []
         while self.has_ready:
             first = self._rounds.popleft()
-            ready.append(ReadReady(first.index, first.tokens))
+            ready.append(ConfirmedReads(first.index, first.tokens))
         return ready
 
     def drop_all(self) -> list[Token]:

@@ -9,14 +9,14 @@ answers a message sent after the last accepted reset.
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
-from cluster.raft.follower import UNKNOWN, Follower
+from cluster.raft.follower import UNKNOWN, FollowerProgress
 from cluster.raft.messages import APPEND, AppendReply, MalformedMessageError
 from cluster.raft.types import InvariantBrokenError, NodeId, Outgoing
 
 if TYPE_CHECKING:
     from cluster.raft.heartbeats import NodeHeartbeats
     from cluster.raft.membership import Membership
-    from cluster.raft.timing import Timing
+    from cluster.raft.timing import LatencyTracker
     from cluster.storage.group_log import GroupLog
 
 
@@ -32,7 +32,7 @@ _QUIET_S: Final = 1.0
 """A follower does not answer if its reply is overdue by so long."""
 
 
-class _Batch:
+class _AppendBatch:
     __slots__ = ("first", "last", "message", "size")
 
     def __init__(self, first: int, last: int, size: int, message: tuple[object, ...]) -> None:
@@ -54,7 +54,7 @@ class Replication:
         window_bytes: int,
         message_bytes: int,
         has_capacity: Callable[[NodeId], bool],
-        timing: "Timing",
+        timing: "LatencyTracker",
     ) -> None:
         self._group_id = group_id
         self._log = log
@@ -63,9 +63,9 @@ class Replication:
         self._has_capacity = has_capacity
         self._members = members
         self._expected: tuple[NodeId, ...] = ()
-        self._followers: dict[NodeId, Follower] = {}
-        self._linked: list[Follower] = []
-        self._voters: list[Follower] = []
+        self._followers: dict[NodeId, FollowerProgress] = {}
+        self._linked: list[FollowerProgress] = []
+        self._voters: list[FollowerProgress] = []
         """The followers whose acknowledgements count."""
         self._needed = 0
         """Voters that make a majority with the leader."""
@@ -86,7 +86,7 @@ class Replication:
             if node != members.own.node and node not in self._followers:
                 follower = known.get(node)
                 if follower is None:
-                    follower = Follower(node, numbers.get(node, UNKNOWN))
+                    follower = FollowerProgress(node, numbers.get(node, UNKNOWN))
                     self._begin(follower)
                 self._followers[node] = follower
         self._needed = members.majority - 1
@@ -274,7 +274,7 @@ class Replication:
         Followers with the same next entry get the same message object.
         """
         outgoing: list[Outgoing] = []
-        shared: list[_Batch] = []
+        shared: list[_AppendBatch] = []
         self._sequence += 1
         for follower in self._linked:
             if not heartbeat and follower.next > self._log.last_index:
@@ -318,7 +318,7 @@ class Replication:
         is_settled = commit >= self._members.current.entry and self._log.term_at(commit) == term
         return self._log.last_index if is_settled else commit
 
-    def _begin(self, follower: Follower) -> None:
+    def _begin(self, follower: FollowerProgress) -> None:
         follower.begin(self._log.last_index + 1, self._now, self._sequence)
 
     def _sort(self) -> None:
@@ -329,7 +329,9 @@ class Replication:
         self._voters = [each for each in followers if each.votes]
         self.connected = tuple([node for node in members.peers if node in members.linked])
 
-    def _batch(self, shared: list[_Batch], first: int, end: int, commit: int, term: int) -> _Batch:
+    def _batch(
+        self, shared: list[_AppendBatch], first: int, end: int, commit: int, term: int
+    ) -> _AppendBatch:
         for batch in shared:
             if batch.first == first and batch.last <= end:
                 return batch
@@ -341,7 +343,7 @@ class Replication:
             flat.append(entry.data)
             size += len(entry.data)
         last = first + len(flat) // 2 - 1
-        shared.append(_Batch(first, last, size, self._encode(first, flat, commit, term)))
+        shared.append(_AppendBatch(first, last, size, self._encode(first, flat, commit, term)))
         return shared[-1]
 
     def _encode(self, first: int, flat: list[object], commit: int, term: int) -> tuple[object, ...]:
@@ -352,12 +354,12 @@ class Replication:
             )
         return APPEND, self._group_id, term, self._sequence, commit, first - 1, previous_term, flat
 
-    def _acknowledge(self, follower: Follower, index: int) -> None:
+    def _acknowledge(self, follower: FollowerProgress, index: int) -> None:
         if index > follower.acked:
             follower.acked = index
         self._received(follower, index)
 
-    def _received(self, follower: Follower, index: int) -> None:
+    def _received(self, follower: FollowerProgress, index: int) -> None:
         if index >= self._log.base_index:
             follower.needs_snapshot = False
         if index >= follower.next:
@@ -366,10 +368,10 @@ class Replication:
         while in_flight and in_flight[0][0] <= index:
             follower.in_flight_bytes -= in_flight.popleft()[1]
 
-    def _is_reset(self, follower: Follower, reply: AppendReply) -> bool:
+    def _is_reset(self, follower: FollowerProgress, reply: AppendReply) -> bool:
         return reply.reset and reply.sequence > follower.resets_after
 
-    def _go_back(self, follower: Follower, next_index: int) -> None:
+    def _go_back(self, follower: FollowerProgress, next_index: int) -> None:
         # The log's first entry is the same everywhere, so never go back below it.
         least = max(self._log.base_index, 1) + 1
         follower.next = min(max(next_index, least), self._log.last_index + 1)

@@ -24,7 +24,7 @@ class TargetConfiguration(NamedTuple):
         return {each for together in found if len(together) > 1 for each in together}
 
 
-class Step(NamedTuple):
+class ReconfigurationStep(NamedTuple):
     voters: tuple[ReplicaId, ...]
     learners: tuple[ReplicaId, ...]
 
@@ -37,7 +37,7 @@ def next_configuration(
     fit: Collection[ReplicaId],
     answering: Collection[ReplicaId],
     is_copying: bool,
-) -> Step:
+) -> ReconfigurationStep:
     """The next step; it has the present voters if none is possible now.
 
     `fit` are those of the `answering` replicas that have caught up, the leader among them.
@@ -90,7 +90,7 @@ def spare_voters(voters: Collection[ReplicaId], fit: Collection[ReplicaId]) -> i
     return sum([each in fit for each in voters]) - (len(voters) // 2 + 1)
 
 
-def _step(voters: frozenset[ReplicaId], goal: TargetConfiguration) -> Step:
+def _step(voters: frozenset[ReplicaId], goal: TargetConfiguration) -> ReconfigurationStep:
     planned = [each for each in goal.replicas if each in voters]
     learners = [each for each in goal.replicas if each not in voters]
-    return Step((*planned, *sorted(voters - set(planned))), tuple(learners))
+    return ReconfigurationStep((*planned, *sorted(voters - set(planned))), tuple(learners))

@@ -27,7 +27,7 @@ _MICRO: Final = 1_000_000
 _CLOCK_MAX: Final = 1 << 61
 
 
-class _Peer:
+class _PeerLatency:
     __slots__ = ("offset_s", "round_trips", "sync_s")
 
     def __init__(self) -> None:
@@ -41,14 +41,14 @@ class _Peer:
         return min(self.round_trips, default=0.0)
 
 
-class Timing:
+class LatencyTracker:
     """What a node has measured, and what its connected peers have told. Earlier releases tell
     nothing: they count as near, and their disks as equal to this node's."""
 
     def __init__(self) -> None:
         self.round_trip_s = 0.0
         """To the most distant peer."""
-        self._peers: dict[NodeId, _Peer] = {}
+        self._peers: dict[NodeId, _PeerLatency] = {}
         self._sync_s = 0.0
         self._synced_at = -inf
         self._syncing_since = inf
@@ -71,7 +71,7 @@ class Timing:
         """Takes the result of a peer's `tell`. Raises MalformedMessageError."""
         match told:
             case [int(clock), int(sync), list(echoes), *_] if 0 <= clock < _CLOCK_MAX:
-                peer = self._peers.get(teller) or _Peer()
+                peer = self._peers.get(teller) or _PeerLatency()
                 for echo in cast("list[object]", echoes):
                     node, reading = _echo(echo)
                     if node == own:

@@ -20,7 +20,7 @@ class Role(IntEnum):
 
 
 @dataclass(slots=True, init=False)
-class Position:
+class LogPosition:
     """Position of a proposal in the log. It is committed if the entry applied there has *this*
     term."""
 

@@ -16,14 +16,14 @@ from cluster.control.keyring import FILE as KEYRING
 from cluster.control.topology import CONTROL
 from cluster.levels import ACCESS
 from cluster.primitives.transfer.commands import VERSIONS_APART
-from cluster.restore.states import States
+from cluster.restore.states import PartitionStates
 from cluster.state.freeze import FREEZE_KEY
 from cluster.state.machine import CONFIGURATION_KEY, skip_numbers
 from cluster.state.store import Table
 from cluster.storage.files import DiskStorage, sync_path
 from cluster.storage.records import HardState
 from cluster.storage.sealed_files import write_sealed
-from cluster.storage.snapshots import DiskSnapshots, FileCopy, SnapshotInfo
+from cluster.storage.snapshots import DiskSnapshots, PendingSnapshotFile, SnapshotInfo
 from cluster.storage.wal import Wal
 from cluster.storage.wal_config import WalConfig
 from flo._backup.files import Advance, make_folder, quiet
@@ -34,7 +34,7 @@ _TERM = 1
 
 
 def write_directories(
-    states: States,
+    states: PartitionStates,
     parameters: BootstrapParameters,
     paths: Mapping[int, Path],
     advance: Advance = quiet,
@@ -88,7 +88,7 @@ def write_directories(
     return cluster_id
 
 
-def _write_snapshots(states: States, number: int, paths: list[Path]) -> SnapshotInfo:
+def _write_snapshots(states: PartitionStates, number: int, paths: list[Path]) -> SnapshotInfo:
     # A copy is changed, so that the state is still that of the backup after an interruption.
     folder = paths[0] / "copy"
     states.open_store(number, folder).discard()
@@ -108,7 +108,7 @@ def _write_snapshots(states: States, number: int, paths: list[Path]) -> Snapshot
         store.discard()
     snapshots = DiskSnapshots(snapshot_folder(paths[0], number), store.copy_to)
     applied_index = states.replicas[number].applied_index
-    info = FileCopy(snapshots, folder / "data.mdb", applied_index).publish(_TERM)
+    info = PendingSnapshotFile(snapshots, folder / "data.mdb", applied_index).publish(_TERM)
     shutil.rmtree(folder)
     first = snapshots.path_of(info)
     for path in paths[1:]:

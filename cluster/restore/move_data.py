@@ -21,20 +21,20 @@ from cluster.primitives.kv.system import system_namespace
 from cluster.primitives.queue import dedup
 from cluster.primitives.runs.system import call_engine, needs_engine
 from cluster.primitives.transfer.elements import scan_elements
-from cluster.primitives.transfer.export import Scope, export_rows
+from cluster.primitives.transfer.export import ExportScope, export_rows
 from cluster.primitives.usage.quotas import Quotas
 from cluster.restore.moving import PartitionMover
 from cluster.state.store import ReadTransaction, Table
 from flo.functions._store.followers import followed_by
 from flo.wire.messages.engine_terms import ENGINE, REGISTRY, home_of, name_key
-from flo.wire.messages.export import SECTIONS, STREAMS, Kind, Place, Row
+from flo.wire.messages.export import SECTIONS, STREAMS, Place, Row, RowKind
 from flo.wire.routing import partition_of
 
 _AFTER_OBJECTS = b"\x00\xff"
 _KEPT_GROUPS = b"\x00k"
 _WORKERS = b"{workers}"
 _NO_QUEUE = 0
-_BEFORE_QUEUES: Place = (int(Kind.QUEUE), b"", b"")
+_BEFORE_QUEUES: Place = (int(RowKind.QUEUE), b"", b"")
 _PAGE_BYTES = 256 << 10
 _ROWS_MAX = 16
 
@@ -89,7 +89,7 @@ def _limit_namespaces(old: Quotas, context: Context) -> None:
             context.quotas.set_namespace(context.txn, name, nbytes, is_full=name in old.full)
 
 
-def _remember_deleted_queue(digest: bytes, known: dedup.Dedup, context: Context) -> None:
+def _remember_deleted_queue(digest: bytes, known: dedup.DedupEntry, context: Context) -> None:
     key = _NO_QUEUE.to_bytes(8, "big") + digest
     other = dedup.get_dedup(context.txn, key)
     if other is not None:
@@ -180,7 +180,7 @@ def _exported(move: PartitionMover, txn: ReadTransaction) -> Iterator[Row]:
     """The rows of all queues and streams."""
     after: Place | None = _BEFORE_QUEUES
     while after is not None:
-        scope = Scope(None, b"")
+        scope = ExportScope(None, b"")
         rows, after = export_rows(txn, move.new.now_ms, scope, after, max_bytes=_PAGE_BYTES)
         yield from rows
 

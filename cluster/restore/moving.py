@@ -8,7 +8,7 @@ from cluster.primitives.context import Context
 from cluster.primitives.sizes import bytes_of
 from cluster.primitives.transfer.commands import restore
 from cluster.primitives.transfer.import_runs import restore_runs
-from cluster.primitives.view import View
+from cluster.primitives.view import ReadView
 from cluster.restore.offline import OfflineCaller
 from flo._backup.files import Advance, BackupError
 from flo._export.documents import describe
@@ -28,7 +28,7 @@ class PartitionMover:
     """From all old partitions to the share that `new` has. The changes of one partition keep their
     order; those for other shares are ignored."""
 
-    def __init__(self, old: Sequence[View], new: OfflineCaller, on_objects: Advance) -> None:
+    def __init__(self, old: Sequence[ReadView], new: OfflineCaller, on_objects: Advance) -> None:
         self.old = old
         self.new = new
         self.share = frozenset(new.partitions)

@@ -18,10 +18,10 @@ from cluster.restore.replay import KEEP_EVERY_BYTES, apply_all
 from cluster.restore.salvage.losses import LostObject
 from cluster.restore.salvage.nodes import salvage_best
 from cluster.restore.salvage.rebuilding import rejoin_callers
-from cluster.restore.states import States
+from cluster.restore.states import PartitionStates
 from cluster.state.errors import CorruptState, UnknownCommand
 from cluster.storage.log_marks import marked_batch
-from cluster.util.failure import Failure, described
+from cluster.util.failure import ApplyFailure, described
 from flo._backup.files import Advance, BackupError, quiet
 
 _NOTE = "note.json"
@@ -39,7 +39,7 @@ class CopyExtent(NamedTuple):
     """Entries at its end that are not known to be committed."""
 
 
-class NodeCopies:
+class NodeDirectoryRestorer:
     """The directories stay locked until `stack` is closed. Raises BackupError."""
 
     def __init__(
@@ -118,7 +118,7 @@ class NodeCopies:
     def keyring(self) -> list[str]:
         return merged_keyrings([each.path for each in self._nodes], self._warn)
 
-    def build(self, states: States, advance: Advance) -> list[CopyExtent]:
+    def build(self, states: PartitionStates, advance: Advance) -> list[CopyExtent]:
         """Continues with what an interrupted call with the same `identity` has left in `states`."""
         path = states.folder / _NOTE
         if path.exists():
@@ -137,7 +137,7 @@ class NodeCopies:
         self._warn_of_troubles()
         return found
 
-    def _build_all(self, states: States, advance: Advance) -> list[CopyExtent]:
+    def _build_all(self, states: PartitionStates, advance: Advance) -> list[CopyExtent]:
         found = [self._build_best(states, number, advance) for number in self._copies]
         for each in found:
             if each.node is None:
@@ -172,7 +172,7 @@ class NodeCopies:
             except BackupError as error:
                 self._troubles[number].append(str(error))
 
-    def _build_best(self, states: States, number: int, advance: Advance) -> CopyExtent:
+    def _build_best(self, states: PartitionStates, number: int, advance: Advance) -> CopyExtent:
         copies = self._copies[number]
         while copies:
             try:
@@ -188,7 +188,7 @@ class NodeCopies:
         self._refuse_missing()
         return CopyExtent(number)
 
-    def _salvage(self, states: States, number: int, advance: Advance) -> CopyExtent:
+    def _salvage(self, states: PartitionStates, number: int, advance: Advance) -> CopyExtent:
         end = self._stop_before[number] - 1 if number in self._stop_before else None
         found = salvage_best(states, number, self._nodes, end, advance)
         if found is None:
@@ -204,7 +204,7 @@ class NodeCopies:
         self._sure_posts[number] = last_post(states.replicas[number])
         return CopyExtent(number, node.node_id, salvaged.entry, salvaged.stamp_ms)
 
-    def _begin(self, states: States, copy: NodeReplica) -> Replica:
+    def _begin(self, states: PartitionStates, copy: NodeReplica) -> Replica:
         """A state has only committed entries, so that of a directory which is behind can stand in
         for a damaged one, and the longer log still counts."""
         try:
@@ -219,7 +219,7 @@ class NodeCopies:
                         return replica
             raise
 
-    def _build(self, states: States, copy: NodeReplica, advance: Advance) -> CopyExtent:
+    def _build(self, states: PartitionStates, copy: NodeReplica, advance: Advance) -> CopyExtent:
         number, path = copy.number, states.folder_of(copy.number) / _NOTE
         known = [each.committed for each in self._copies[number] if not copy.lacks_what(each)]
         note = json.loads(path.read_bytes()) if path.exists() else {}
@@ -289,7 +289,7 @@ def _best_first(copies: Sequence[NodeReplica]) -> list[NodeReplica]:
     return sorted(copies, key=rank)
 
 
-def _apply(states: States, copy: NodeReplica, last: int, advance: Advance) -> None:
+def _apply(states: PartitionStates, copy: NodeReplica, last: int, advance: Advance) -> None:
     replica, unkept = states.replicas[copy.number], 0
     for entries in copy.batches(replica.applied_index, last):
         apply_all(replica, entries)
@@ -300,7 +300,7 @@ def _apply(states: States, copy: NodeReplica, last: int, advance: Advance) -> No
         advance(len(entries))
 
 
-def _damage_or_raise(states: States, copy: NodeReplica, error: Exception) -> str:
+def _damage_or_raise(states: PartitionStates, copy: NodeReplica, error: Exception) -> str:
     """What is wrong with a copy, if another one may do. None does for an entry that cannot be
     applied: a copy that lacks it would drop it unasked."""
     replica, name = states.replicas.get(copy.number), _name(copy.number)
@@ -321,7 +321,7 @@ def _damage_or_raise(states: States, copy: NodeReplica, error: Exception) -> str
     ) from error
 
 
-def _failing_entry(states: States, copy: NodeReplica, failure: Failure) -> int:
+def _failing_entry(states: PartitionStates, copy: NodeReplica, failure: ApplyFailure) -> int:
     """Of several entries, the first after which the state cannot be stored."""
     if failure.first == failure.last:
         return failure.last
@@ -347,7 +347,7 @@ def _write_note(path: Path, note: dict[str, Any]) -> dict[str, Any]:
     return note
 
 
-def _remove(states: States, number: int) -> None:
+def _remove(states: PartitionStates, number: int) -> None:
     states.drop(number)
     folder = states.folder_of(number)
     (folder / _NOTE).unlink(missing_ok=True)

@@ -9,7 +9,7 @@ from cluster.control.topology import CONTROL
 from cluster.gate.grants import KeyTable, table_of_json
 from cluster.levels import ACCESS
 from cluster.restore.replay import apply_all
-from cluster.restore.states import States, raise_level
+from cluster.restore.states import PartitionStates, raise_level
 from cluster.state.commands import encode_entry
 from cluster.storage.records import COMMANDS_KIND, Entry
 from cluster.storage.sealed_files import DataDirectoryError, read_sealed
@@ -29,7 +29,9 @@ def merged_keyrings(nodes: Sequence[Path], warn: Callable[[str], None]) -> list[
     return list(dict.fromkeys(found))
 
 
-def update_keys(states: States, nodes: Sequence[Path], warn: Callable[[str], None]) -> None:
+def update_keys(
+    states: PartitionStates, nodes: Sequence[Path], warn: Callable[[str], None]
+) -> None:
     """Writes API keys that are newer than the control partition into it. In a file alone, they
     would hide the next changes, whose versions would be lower."""
     stored = states.api_keys() or KeyTable()
@@ -51,7 +53,7 @@ def update_keys(states: States, nodes: Sequence[Path], warn: Callable[[str], Non
         write_keys(states, newest)
 
 
-def write_keys(states: States, newest: KeyTable) -> None:
+def write_keys(states: PartitionStates, newest: KeyTable) -> None:
     stored = states.api_keys() or KeyTable()
     replica = states.replicas.get(CONTROL) or states.add(CONTROL)
     raise_level(replica, ACCESS)

@@ -15,7 +15,7 @@ from cluster.primitives.runs.layouts import DELIVER
 from cluster.primitives.runs.posts import read_batch
 from cluster.primitives.table import RULES
 from cluster.restore.node_replica import NodeReplica
-from cluster.restore.states import States
+from cluster.restore.states import PartitionStates
 from cluster.state.checksum import seal, unseal
 from cluster.state.commands import decode_entry
 from cluster.state.packing import pack
@@ -33,7 +33,7 @@ def last_post(replica: Replica) -> int:
 
 
 def set_marks(
-    states: States, copies: Mapping[int, NodeReplica | None], sure: Mapping[int, int]
+    states: PartitionStates, copies: Mapping[int, NodeReplica | None], sure: Mapping[int, int]
 ) -> None:
     """`sure` has, for each partition, the last post of a committed entry. A salvaged partition has
     no copy."""

@@ -10,7 +10,7 @@ from cluster.partition.replica import Replica
 from cluster.raft.configuration import FOUNDING, ReplicaId, decode_configuration
 from cluster.restore.node_files import NodeFiles
 from cluster.restore.replay import BATCH_BYTES, check_snapshot
-from cluster.restore.states import States
+from cluster.restore.states import PartitionStates
 from cluster.state.errors import CorruptState
 from cluster.storage.checkpoint_file import has_checkpoint
 from cluster.storage.records import Entry
@@ -59,8 +59,8 @@ class NodeReplica:
         index = other.committed
         return index > self.base and self._term_at(index) != other._term_at(index)
 
-    def begin(self, states: States) -> Replica:
-        """Adds a state that the log continues. Raises what `States.add` raises."""
+    def begin(self, states: PartitionStates) -> Replica:
+        """Adds a state that the log continues. Raises what `PartitionStates.add` raises."""
         replica = self._first_state(states)
         # A new replica is complete once it has the entry that names it.
         known = [decode_configuration(each.data[1:]) for each in self._log.configurations]
@@ -69,7 +69,7 @@ class NodeReplica:
             raise BackupError(f"{self.node.path} {_UNFINISHED}")
         return replica
 
-    def _first_state(self, states: States) -> Replica:
+    def _first_state(self, states: PartitionStates) -> Replica:
         """The node's own state is the last choice: it has no digest, and in a snapshot of a volume
         it may be torn although it has the present boot id, unless it has a checkpoint."""
         if read_mark(self.node.path, self.number) is not None:  # Its snapshot may be as wrong.

@@ -14,8 +14,8 @@ from cluster.primitives.runs.posts import read_batch, read_targets
 from cluster.primitives.table import READS, REQUESTS, RULES
 from cluster.primitives.transfer.export_queries import EXPORT
 from cluster.primitives.transfer.export_runs import EXPORT_RUNS
-from cluster.primitives.view import Result, View
-from cluster.restore.states import States
+from cluster.primitives.view import ReadView, Result
+from cluster.restore.states import PartitionStates
 from cluster.state.commands import Command, encode_entry
 from cluster.state.freeze import FREEZE
 from cluster.state.machine import StateMachine
@@ -37,7 +37,7 @@ _ANSWER_BYTES = 4 << 20
 _LAST_SERIAL = 1 << 63
 
 
-def read_page(view: View, read: ExportRead, partition_count: int) -> ExportPage:
+def read_page(view: ReadView, read: ExportRead, partition_count: int) -> ExportPage:
     size = min(_PAGE_BYTES, _PAGES_BYTES // partition_count)
     args = (read.namespace or b"", read.prefix, pack_place(read.after), size)
     if read.after and read.after[0] in RUN_KINDS:
@@ -51,7 +51,7 @@ def read_page(view: View, read: ExportRead, partition_count: int) -> ExportPage:
 class OfflineCaller:
     """Stands in for the `Caller` of a client. Raises CorruptState, StoreFull and BackupError."""
 
-    def __init__(self, states: States, share: Sequence[int] = ()) -> None:
+    def __init__(self, states: PartitionStates, share: Sequence[int] = ()) -> None:
         """`share` names the partitions that are open, if not all are."""
         self.states = states
         self.partition_count = states.partition_count
@@ -119,10 +119,10 @@ class OfflineCaller:
         states.load(number)
 
     @contextmanager
-    def view(self, number: int) -> Iterator[View]:
+    def view(self, number: int) -> Iterator[ReadView]:
         replica = self.states.replicas[number]
         with replica.view() as (txn, stamp_ms):
-            yield View(txn, stamp_ms, None, level=replica.level)
+            yield ReadView(txn, stamp_ms, None, level=replica.level)
 
     def apply(self, number: int, *commands: Command) -> Result:
         """Applies an entry; returns the result of its last command."""

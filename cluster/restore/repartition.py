@@ -14,20 +14,20 @@ from cluster.restore.move_runs import count_runs
 from cluster.restore.moving import is_power_of_two
 from cluster.restore.offline import OfflineCaller
 from cluster.restore.shares import fill
-from cluster.restore.states import States, plain_errors
+from cluster.restore.states import PartitionStates, plain_errors
 from cluster.storage.records import LEVEL_KIND, Entry
 from flo._backup.files import BackupError, make_folder
 
 
 class RepartitionResult(NamedTuple):
-    states: States
+    states: PartitionStates
     objects: int
     dropped_runs: int
 
 
 @contextmanager
 def repartitioned(
-    states: States,
+    states: PartitionStates,
     count: int,
     folder: Path,
     on_objects: Callable[[int], None],
@@ -46,7 +46,7 @@ def repartitioned(
     if folder.exists():
         shutil.rmtree(folder)
     make_folder(folder)
-    with plain_errors(folder), States(folder, count) as made:
+    with plain_errors(folder), PartitionStates(folder, count) as made:
         old = OfflineCaller(states)
         _check_runs(old, count, drop_runs=drop_runs)
         _settle(old)
@@ -84,7 +84,7 @@ def _settle(old: OfflineCaller) -> None:
     old.settle()
 
 
-def _found(old: OfflineCaller, made: States) -> OfflineCaller:
+def _found(old: OfflineCaller, made: PartitionStates) -> OfflineCaller:
     """Empty partitions with the level and settings of the old ones, and numbers above theirs."""
     level = max(old.states.replicas[number].level for number in old.partitions)
     entry = Entry(1, 1, bytes([LEVEL_KIND]) + encode_level(level, release_of(level)))
@@ -113,7 +113,7 @@ def _found(old: OfflineCaller, made: States) -> OfflineCaller:
     return new
 
 
-def _copy_control(states: States, made: States) -> None:
+def _copy_control(states: PartitionStates, made: PartitionStates) -> None:
     if CONTROL in states.replicas:
         states.replicas[CONTROL].store()
         path = made.folder / "control.snapshot"

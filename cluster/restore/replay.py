@@ -9,7 +9,7 @@ from shutil import copyfile
 from tempfile import TemporaryDirectory
 
 from cluster.partition.replica import Replica
-from cluster.restore.states import States, plain_errors
+from cluster.restore.states import PartitionStates, plain_errors
 from cluster.state.errors import CorruptState, UnknownCommand
 from cluster.storage.copy_check import check_copy
 from cluster.storage.records import Entry
@@ -38,7 +38,7 @@ def replayed(
     advance: Advance = quiet,
     on_compared: Callable[[RestorePoint], None] = lambda _: None,
     on_mismatch: Callable[[MismatchError], None] | None = None,
-) -> Iterator[States]:
+) -> Iterator[PartitionStates]:
     """The states at the last restore point of a chain (`flo._backup.sets.chain_to`), kept in
     `folder`. That is empty, or has what a call with the same chain has left since the machine was
     started.
@@ -48,7 +48,7 @@ def replayed(
     these too. With `on_mismatch`, a state that differs from its digest is only reported.
     """
     first = read_manifest(chain[0])
-    with plain_errors(folder), States(folder, first.partition_count) as states:
+    with plain_errors(folder), PartitionStates(folder, first.partition_count) as states:
         numbers = [part.partition for part in first.parts]
         for cut in replay(states, map(read_manifest, chain), numbers, advance, on_mismatch):
             on_compared(cut)
@@ -57,7 +57,7 @@ def replayed(
 
 
 def replay(
-    states: States,
+    states: PartitionStates,
     cuts: Iterable[RestorePoint],
     numbers: Collection[int],
     advance: Advance,
@@ -72,7 +72,7 @@ def replay(
     with _naming_entry(states):
         parts = [part for part in first.parts if part.partition in numbers]
         ends = {part.partition: _load(states, first, part, advance, checked) for part in parts}
-        log = _Log(states, ends, advance)
+        log = _LogReplayer(states, ends, advance)
         for cut in itertools.chain([first], rest):
             log.apply(cut)
             last = compared[-1] if compared else None
@@ -115,7 +115,7 @@ def apply_all(replica: Replica, entries: list[Entry]) -> None:
 
 
 def _load(
-    states: States,
+    states: PartitionStates,
     cut: RestorePoint,
     part: PartitionManifest,
     advance: Advance,
@@ -138,11 +138,11 @@ def _load(
     return applied
 
 
-class _Log:
+class _LogReplayer:
     """Applies the entries of one restore point after the other, but for those that a state has
     already."""
 
-    def __init__(self, states: States, ends: dict[int, int], advance: Advance) -> None:
+    def __init__(self, states: PartitionStates, ends: dict[int, int], advance: Advance) -> None:
         self._states = states
         self._ends = ends
         """The last entry of each partition in the files so far."""
@@ -193,7 +193,7 @@ class _Log:
 
 
 def _mismatches(
-    states: States,
+    states: PartitionStates,
     first: RestorePoint,
     compared: RestorePoint | None,
     cut: RestorePoint,
@@ -222,7 +222,7 @@ def _mismatches(
 
 
 @contextmanager
-def _naming_entry(states: States) -> Iterator[None]:
+def _naming_entry(states: PartitionStates) -> Iterator[None]:
     try:
         yield
     except Exception as error:

@@ -17,14 +17,14 @@ from cluster.primitives.kv import keyspace
 from cluster.primitives.kv.system import system_namespace
 from cluster.restore.directories import write_directories
 from cluster.restore.dropped import DroppedEntries
-from cluster.restore.node_copies import CopyExtent, NodeCopies
+from cluster.restore.node_copies import CopyExtent, NodeDirectoryRestorer
 from cluster.restore.node_files import FOUNDING
 from cluster.restore.repartition import repartitioned
 from cluster.restore.replay import replayed
 from cluster.restore.salvage.backups import salvage_backup
 from cluster.restore.salvage.losses import LostObject
 from cluster.restore.staging import StagingDirectory
-from cluster.restore.states import States, plain_errors
+from cluster.restore.states import PartitionStates, plain_errors
 from cluster.restore.workers import default_count
 from cluster.storage.files import NO_SPACE
 from cluster.util.addresses import Address, Member
@@ -46,7 +46,7 @@ class RequestError(ValueError):
     """The arguments do not fit together."""
 
 
-class Request(NamedTuple):
+class RestoreRequest(NamedTuple):
     """The arguments of `flo restore`."""
 
     sources: Sequence[Path]
@@ -69,7 +69,7 @@ class Request(NamedTuple):
         return {each.node_id: f"node-{each.node_id}" for each in self.members} or {1: ""}
 
 
-class Report(NamedTuple):
+class RestoreReport(NamedTuple):
     cluster_id: str = ""
     at_ms: int = 0
     partitions: int = 0
@@ -87,9 +87,9 @@ class Report(NamedTuple):
     """What a salvage has left out."""
 
 
-def restore(request: Request, stage: Stage, warn: Callable[[str], None]) -> Report:
+def restore(request: RestoreRequest, stage: Stage, warn: Callable[[str], None]) -> RestoreReport:
     """Raises RequestError before anything is written, BackupError and OSError."""
-    kind = _Nodes if _check(request) else _Backup
+    kind = _NodeDirectorySource if _check(request) else _BackupSource
     with _advising(), ExitStack() as stack:
         source = kind(request, stack, warn)
         staging = stack.enter_context(StagingDirectory(request.data_dir, request.folders.values()))
@@ -110,7 +110,7 @@ def restore(request: Request, stage: Stage, warn: Callable[[str], None]) -> Repo
                 report = _write(request, states, report, staging, stage, keyring=source.keyring())
             staging.finish(asked, report)
         else:
-            report = Report(*stored)
+            report = RestoreReport(*stored)
             report = report._replace(
                 copies=[CopyExtent(*each) for each in report.copies],
                 lost=[LostObject(*each) for each in report.lost],
@@ -140,7 +140,7 @@ def _telling_how_to_go_on(again: str, warn: Callable[[str], None]) -> Iterator[N
         raise
 
 
-def _check(request: Request) -> bool:
+def _check(request: RestoreRequest) -> bool:
     """Returns whether the sources are directories of nodes."""
     try:
         effective_replication(request.replication, len(request.folders))
@@ -173,13 +173,15 @@ def _check(request: Request) -> bool:
     return not backups
 
 
-def _attempt(request: Request) -> list[str]:
+def _attempt(request: RestoreRequest) -> list[str]:
     """Keeps a salvage from resuming, which would forget what it has dropped."""
     return [secrets.token_hex(8)] * request.salvage
 
 
-class _Backup:
-    def __init__(self, request: Request, _stack: ExitStack, warn: Callable[[str], None]) -> None:
+class _BackupSource:
+    def __init__(
+        self, request: RestoreRequest, _stack: ExitStack, warn: Callable[[str], None]
+    ) -> None:
         self._warn, self._partitions = warn, request.partitions
         self._on_mismatch = (lambda error: warn(str(error))) if request.allow_mismatch else None
         self._attempt = _attempt(request)
@@ -197,23 +199,25 @@ class _Backup:
 
     def build(
         self, staging: StagingDirectory, stack: ExitStack, stage: Stage
-    ) -> tuple[States, Report]:
+    ) -> tuple[PartitionStates, RestoreReport]:
         if staging.begin([self.name, self._partitions, self._on_mismatch is None, *self._attempt]):
             self._warn(_GOING_ON)
         total = sum(size for path in self._chain for _, size in read_manifest(path).files)
         with stage("restored", total, "bytes") as advance:
             if self._attempt:
                 count = read_manifest(self._chain[0]).partition_count
-                states = stack.enter_context(States(staging.work, count))
+                states = stack.enter_context(PartitionStates(staging.work, count))
                 lost = salvage_backup(states, self._chain, advance, self._warn)
-                return states, Report(manifest=str(self._chain[-1]), lost=lost)
+                return states, RestoreReport(manifest=str(self._chain[-1]), lost=lost)
             replaying = replayed(self._chain, staging.work, advance, on_mismatch=self._on_mismatch)
             states = stack.enter_context(replaying)
-        return states, Report(manifest=str(self._chain[-1]))
+        return states, RestoreReport(manifest=str(self._chain[-1]))
 
 
-class _Nodes:
-    def __init__(self, request: Request, stack: ExitStack, warn: Callable[[str], None]) -> None:
+class _NodeDirectorySource:
+    def __init__(
+        self, request: RestoreRequest, stack: ExitStack, warn: Callable[[str], None]
+    ) -> None:
         self._warn, self._partitions = warn, request.partitions
         members = [each for path in request.sources for each in member_directories(path).values()]
         given = [*request.sources, *filter(is_founded, members)]
@@ -225,7 +229,7 @@ class _Nodes:
                     f"{folder} is not used: unless its node was repaired since, it may have the "
                     "latest writes, so pass it too"
                 )
-        self._copies = NodeCopies(
+        self._copies = NodeDirectoryRestorer(
             paths,
             stack,
             warn,
@@ -242,27 +246,27 @@ class _Nodes:
 
     def build(
         self, staging: StagingDirectory, stack: ExitStack, stage: Stage
-    ) -> tuple[States, Report]:
+    ) -> tuple[PartitionStates, RestoreReport]:
         copies = self._copies
         copies.choose()
         if staging.begin([copies.identity, self._partitions, *self._attempt]):
             self._warn(_GOING_ON)
-        states = stack.enter_context(States(staging.work, copies.partition_count))
+        states = stack.enter_context(PartitionStates(staging.work, copies.partition_count))
         with stage("restored", copies.entries, "entries") as advance:
-            return states, Report(
+            return states, RestoreReport(
                 copies=copies.build(states, advance), dropped=copies.dropped, lost=copies.lost
             )
 
 
 def _write(
-    request: Request,
-    states: States,
-    report: Report,
+    request: RestoreRequest,
+    states: PartitionStates,
+    report: RestoreReport,
     staging: StagingDirectory,
     stage: Stage,
     *,
     keyring: list[str],
-) -> Report:
+) -> RestoreReport:
     count = request.partitions or states.partition_count
     api_keys = states.api_keys()
     report = report._replace(
@@ -297,7 +301,7 @@ def _write(
     return report._replace(cluster_id=cluster_id)
 
 
-def _has_secrets(states: States) -> bool:
+def _has_secrets(states: PartitionStates) -> bool:
     """Whether a namespace has sealed secrets; it reads one system key of each."""
     head, home = system_namespace(b""), system_key(SECRETS, b"")
     for replica in states.replicas.values():

@@ -11,12 +11,12 @@ from math import gcd
 from pathlib import Path
 from typing import NamedTuple
 
-from cluster.primitives.view import View
+from cluster.primitives.view import ReadView
 from cluster.restore.move_data import move_data, move_settings
 from cluster.restore.move_runs import RunMover
 from cluster.restore.moving import PartitionMover
 from cluster.restore.offline import OfflineCaller
-from cluster.restore.states import States, plain_errors
+from cluster.restore.states import PartitionStates, plain_errors
 from cluster.restore.workers import run_all
 from cluster.state.errors import CorruptState
 from cluster.storage.lmdb_errors import DAMAGE
@@ -29,7 +29,7 @@ class MoveCounts(NamedTuple):
     dropped_runs: int
 
 
-class _Source(NamedTuple):
+class _SourceStateFile(NamedTuple):
     file: Path
     stamp_ms: int
     level: int
@@ -54,7 +54,9 @@ def fill(old: OfflineCaller, new: OfflineCaller, processes: int, on_objects: Adv
     sources = []
     for number in old.partitions:
         replica = old.states.replicas[number]
-        sources.append(_Source(old.states.file_of(number), replica.stamp_ms, replica.level))
+        sources.append(
+            _SourceStateFile(old.states.file_of(number), replica.stamp_ms, replica.level)
+        )
     made = new.states
     made.store()
     made.close()
@@ -66,7 +68,7 @@ def fill(old: OfflineCaller, new: OfflineCaller, processes: int, on_objects: Adv
 
 
 def _fill_share(
-    sources: Sequence[_Source],
+    sources: Sequence[_SourceStateFile],
     folder: Path,
     count: int,
     share: Sequence[int],
@@ -74,9 +76,9 @@ def _fill_share(
     *,
     now_ms: int,
 ) -> MoveCounts:
-    with plain_errors(folder), States(folder, count) as made, ExitStack() as stack:
+    with plain_errors(folder), PartitionStates(folder, count) as made, ExitStack() as stack:
         views = [
-            View(stack.enter_context(read_copy(file)), stamp_ms, None, level=level)
+            ReadView(stack.enter_context(read_copy(file)), stamp_ms, None, level=level)
             for file, stamp_ms, level in sources
         ]
         # Again, since `read_copy` would take a full disk for damage.

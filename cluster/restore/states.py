@@ -8,7 +8,7 @@ from pathlib import Path
 
 import lmdb
 
-from cluster.control.keys import TableReader
+from cluster.control.keys import KeyTableReader
 from cluster.control.topology import CONTROL
 from cluster.gate.grants import KeyTable
 from cluster.levels import NEWEST, encode_level, release_of
@@ -30,7 +30,7 @@ from flo._util.system import allow_files
 _UNSTORED_BYTES_MAX, _UNSTORED_BYTES_LEAST = 64 << 20, 256 << 10
 
 
-class States:
+class PartitionStates:
     """They are kept in `folder`, and never synced: its content is of no use after a reboot."""
 
     def __init__(self, folder: Path, partition_count: int) -> None:
@@ -45,7 +45,7 @@ class States:
         """By partition, with the control partition if the cluster had one."""
         self.stores: dict[int, LmdbStore] = {}
 
-    def __enter__(self) -> "States":
+    def __enter__(self) -> "PartitionStates":
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -131,7 +131,7 @@ class States:
         if CONTROL not in self.replicas:
             return None
         with self.replicas[CONTROL].view() as (txn, _):
-            return TableReader().read(0, txn)
+            return KeyTableReader().read(0, txn)
 
     def drop(self, number: int) -> None:
         """Closes a state, if it is open."""

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias, cast
 
 from cluster.levels import SCRIPTS
 from cluster.raft.messages import MalformedMessageError
-from cluster.raft.timing import Timing
+from cluster.raft.timing import LatencyTracker
 from cluster.state.packing import pack, unpack
 
 if TYPE_CHECKING:
@@ -48,7 +48,7 @@ Work: TypeAlias = "Generator[int, None, Parts]"
 """Yields how much it has worked, and returns the response."""
 
 
-class Poll:
+class BroadcastQuery:
     """One question, which carries this many `messages`, and its responses so far."""
 
     __slots__ = ("answers", "asked_at", "awaited", "messages", "nbytes", "number", "on_done")
@@ -59,11 +59,11 @@ class Poll:
         self.messages = messages
         self.asked_at = asked_at
         self.answers: list[Parts] = []
-        self.awaited: set[_Node] = set()
+        self.awaited: set[_BroadcastPeer] = set()
         self.on_done: Callable[[], None] | None = None
         """Called when nothing is `awaited` any more."""
 
-    def go_without(self, node: _Node) -> None:
+    def go_without(self, node: _BroadcastPeer) -> None:
         self.awaited.discard(node)
         on_done = self.on_done
         if not self.awaited and on_done is not None:
@@ -71,25 +71,25 @@ class Poll:
             on_done()
 
 
-class _Node:
+class _BroadcastPeer:
     """A peer for the time of one connection, or this node with the id 0."""
 
     __slots__ = ("asked", "asked_bytes", "id", "is_silent", "unsent", "unsent_bytes")
 
     def __init__(self, node_id: NodeId) -> None:
         self.id = node_id
-        self.unsent: deque[tuple[Poll, bytes]] = deque()
+        self.unsent: deque[tuple[BroadcastQuery, bytes]] = deque()
         self.unsent_bytes = 0
-        self.asked: deque[Poll] = deque()
+        self.asked: deque[BroadcastQuery] = deque()
         self.asked_bytes = 0
         self.is_silent = False
         """It has missed a question's time, and answered nothing since: nobody waits for it."""
 
 
-class _Job:
+class _QueuedQuery:
     __slots__ = ("nbytes", "number", "requester", "work")
 
-    def __init__(self, requester: _Node, number: int, nbytes: int, work: Work) -> None:
+    def __init__(self, requester: _BroadcastPeer, number: int, nbytes: int, work: Work) -> None:
         self.requester = requester
         self.number = number
         self.nbytes = nbytes
@@ -105,28 +105,30 @@ class Broadcast:
     """`serve` answers the questions. Without `devices` there are no peers, and work has no pauses.
     Call `tick` often."""
 
-    def __init__(self, clock: Clock, timing: Timing | None = None) -> None:
-        self._timing = timing or Timing()
+    def __init__(self, clock: Clock, timing: LatencyTracker | None = None) -> None:
+        self._timing = timing or LatencyTracker()
         self.serve: Callable[[Parts], Work] = _know_nothing
         self.devices: NodeEnvironment | None = None
         self.dropped = {"backlog": 0, "peer": 0, "subscriber": 0}
         """Messages, by the reason."""
         self._clock = clock
-        self._own = _Node(0)
-        self._peers: dict[NodeId, _Node] = {}
-        self._polls: deque[Poll] = deque()
+        self._own = _BroadcastPeer(0)
+        self._peers: dict[NodeId, _BroadcastPeer] = {}
+        self._polls: deque[BroadcastQuery] = deque()
         """Those that may wait for peers, the oldest first."""
         self._asked = 0
-        self._jobs: deque[_Job] = deque()
+        self._jobs: deque[_QueuedQuery] = deque()
         self._worked = 0
         self._is_working = False
         self._is_scheduled = False
 
-    def ask(self, question: Parts, messages: int = 0) -> Poll:
+    def ask(self, question: Parts, messages: int = 0) -> BroadcastQuery:
         """The poll may be complete at once. A response that is missing or late is left out."""
         packed, own = pack(question), self._own
         self._asked += 1
-        poll = Poll(self._asked, len(packed) + _QUESTION_BYTES, messages, self._clock.monotonic())
+        poll = BroadcastQuery(
+            self._asked, len(packed) + _QUESTION_BYTES, messages, self._clock.monotonic()
+        )
         nbytes = min(poll.nbytes, WINDOW_BYTES)  # So that the largest transaction fits.
         poll.asked_at += (poll.nbytes - nbytes) / _BYTES_PER_S
         for peer in self._peers.values():
@@ -146,7 +148,7 @@ class Broadcast:
             poll.awaited.add(own)
             own.asked.append(poll)
             own.asked_bytes += poll.nbytes
-            self._jobs.append(_Job(own, poll.number, len(packed), self.serve(question)))
+            self._jobs.append(_QueuedQuery(own, poll.number, len(packed), self.serve(question)))
         self._work()
         return poll
 
@@ -162,7 +164,7 @@ class Broadcast:
 
     def connected(self, node_id: NodeId, level: int) -> None:
         if level >= SCRIPTS and self.devices is not None:
-            self._peers[node_id] = _Node(node_id)
+            self._peers[node_id] = _BroadcastPeer(node_id)
 
     def disconnected(self, node_id: NodeId) -> None:
         peer = self._peers.pop(node_id, None)
@@ -180,14 +182,14 @@ class Broadcast:
         number, packed = cast(int, message[1]), cast(bytes, message[2])
         parts = _parts_of(packed)
         if message[0] == QUESTION:
-            self._jobs.append(_Job(peer, number, len(packed), self.serve(parts)))
+            self._jobs.append(_QueuedQuery(peer, number, len(packed), self.serve(parts)))
             self._work()
         else:
             peer.is_silent = False
             self._answered(peer, number, parts)
             self._send_more(peer)
 
-    def _send_more(self, peer: _Node) -> None:
+    def _send_more(self, peer: _BroadcastPeer) -> None:
         while peer.unsent and peer.asked_bytes < WINDOW_BYTES:
             poll, packed = peer.unsent.popleft()
             peer.unsent_bytes -= poll.nbytes
@@ -197,13 +199,13 @@ class Broadcast:
             else:  # Too many large messages wait. No response would ever free its place.
                 self.dropped["peer"] += poll.messages
 
-    def _send(self, peer: _Node, message: list[object]) -> bool:
+    def _send(self, peer: _BroadcastPeer, message: list[object]) -> bool:
         assert self.devices is not None, "cannot send to peers without a peer network"
         is_sent = self.devices.network.send(peer.id, message)
         self._schedule()
         return is_sent
 
-    def _answered(self, node: _Node, number: int, answer: Parts) -> None:
+    def _answered(self, node: _BroadcastPeer, number: int, answer: Parts) -> None:
         while node.asked and node.asked[0].number <= number:
             poll = node.asked.popleft()
             node.asked_bytes -= poll.nbytes
@@ -228,7 +230,7 @@ class Broadcast:
             self._is_working = False
             self._schedule()
 
-    def _advance(self, job: _Job) -> Parts | None:
+    def _advance(self, job: _QueuedQuery) -> Parts | None:
         """Returns the response when the job is done."""
         try:
             # Compiled, `next` would drop the value of the end.
@@ -241,7 +243,7 @@ class Broadcast:
             return ()
         return None
 
-    def _finish(self, job: _Job, answer: Parts) -> None:
+    def _finish(self, job: _QueuedQuery, answer: Parts) -> None:
         requester = job.requester
         if requester is self._own:
             self._answered(requester, job.number, answer)

@@ -19,8 +19,8 @@ from flo.wire.status import Ran, Reason, Refusal
 
 if TYPE_CHECKING:
     from cluster.primitives.operation import Answer, DoneCallback
-    from cluster.routing.deadlines import Bucket
-    from cluster.routing.leader_wait import LeaderWait
+    from cluster.routing.deadlines import DeadlineBucket
+    from cluster.routing.leader_wait import LeaderBlockingCall
     from cluster.routing.node_sessions import NodeSession
 
 Outcome: TypeAlias = "Result | Refusal"
@@ -128,9 +128,9 @@ class Call(BlockingCallWaiter):
         """The latest deadline that `DeadlineExtension` gives it; 0 until its first has passed."""
         self.alone_until = inf
         """From then on, it is refused if this node is cut off from the others."""
-        self.bucket: Bucket | None = None
+        self.bucket: DeadlineBucket | None = None
         self.place = 0
-        """Where `Deadlines` keeps it."""
+        """Where `CallDeadlines` keeps it."""
         self.ambiguous = False
         """An earlier attempt may have taken effect."""
         self.lost_at = inf
@@ -153,7 +153,7 @@ class Call(BlockingCallWaiter):
         self.wait_until = 0.0
         """An empty result blocks the call until then, in monotonic seconds; 0 if it does not
         block."""
-        self.waits_here: LeaderWait | None = None
+        self.waits_here: LeaderBlockingCall | None = None
         """Set while the call runs or is blocked at this node's replica."""
         self.may_wait_elsewhere = False
         """It blocks for Flo's client, which continues at another node after a refusal."""
@@ -173,7 +173,7 @@ class Call(BlockingCallWaiter):
             return
         code = result[0]
         if code == 0:
-            if self.waits and self.node_session is not None:  # Only `WaitSessions` asks.
+            if self.waits and self.node_session is not None:  # Only `BlockingCallSessions` asks.
                 self.node_session.known_at = self.dispatcher.now()
             self.finish(result)
         elif code == SESSION_UNKNOWN:

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 _BUCKET_S: Final = 0.05
 
 
-class Bucket:
+class DeadlineBucket:
     """Calls with nearly the same deadline. Each knows its place, so none is ever looked up."""
 
     __slots__ = ("_count", "_places")
@@ -40,14 +40,14 @@ class Bucket:
         return [call for call in self._places if call is not None]
 
 
-class Deadlines:
+class CallDeadlines:
     """A call that ends takes itself out of its `bucket`."""
 
     __slots__ = ("_latest", "_latest_number", "buckets")
 
     def __init__(self) -> None:
-        self.buckets: dict[int, Bucket] = {}
-        self._latest: Bucket | None = None
+        self.buckets: dict[int, DeadlineBucket] = {}
+        self._latest: DeadlineBucket | None = None
         self._latest_number = 0
         """The bucket that got the last call, and most likely gets the next."""
 
@@ -57,7 +57,7 @@ class Deadlines:
         call.deadline = deadline
         number, bucket = int(deadline / _BUCKET_S), self._latest
         if bucket is None or number != self._latest_number:
-            bucket = self.buckets.setdefault(number, Bucket())
+            bucket = self.buckets.setdefault(number, DeadlineBucket())
             self._latest, self._latest_number = bucket, number
         bucket.add(call)
 

@@ -13,10 +13,10 @@ from cluster.primitives.table import CONSUMES
 from cluster.raft.types import NodeId
 from cluster.routing.calls import Call, CallOwner, Outcome
 from cluster.routing.deadline_extension import DeadlineExtension
-from cluster.routing.deadlines import Deadlines
-from cluster.routing.leader_wait import BlockingCallWaiter, BlockingRequest, LeaderWait
+from cluster.routing.deadlines import CallDeadlines
+from cluster.routing.leader_wait import BlockingCallWaiter, BlockingRequest, LeaderBlockingCall
 from cluster.routing.messages import TOO_LARGE_FOR_PEER
-from cluster.routing.node_sessions import NodeSession, WaitSessions, has_exclusive_session
+from cluster.routing.node_sessions import BlockingCallSessions, NodeSession, has_exclusive_session
 from cluster.routing.parked import ParkedCalls
 from cluster.routing.reachability import Reachability
 from cluster.state.commands import OPEN_SESSION
@@ -26,7 +26,7 @@ from flo.wire.status import Refusal
 if TYPE_CHECKING:
     from cluster.config.node import Limits
     from cluster.control.topology import Topology
-    from cluster.gate.admission import Admission
+    from cluster.gate.admission import AdmissionControl
     from cluster.routing.forwarding import CallForwarder
     from cluster.routing.partitions import LocalPartition
     from cluster.util.clock import Clock
@@ -56,7 +56,7 @@ class Dispatcher(CallOwner):
         clock: "Clock",
         rng: Random,
         limits: "Limits",
-        admission: "Admission",
+        admission: "AdmissionControl",
         request_timeout_ms: int,
         request_turn: Callable[[int], None],
     ) -> None:
@@ -85,14 +85,16 @@ class Dispatcher(CallOwner):
         self.on_tick: list[Callable[[float], None]] = []
         self._hints: dict[int, NodeId] = dict.fromkeys(replicas, 0)
         self._parked = ParkedCalls()
-        self._deadlines = Deadlines()
+        self._deadlines = CallDeadlines()
         self._is_stopping = False
 
         def make(partition: int) -> NodeSession:
             return NodeSession(partition, rng, self._open_session)
 
         self._sessions = {number: make(number) for number in replicas}
-        self._wait_sessions = {number: WaitSessions(partial(make, number)) for number in replicas}
+        self._wait_sessions = {
+            number: BlockingCallSessions(partial(make, number)) for number in replicas
+        }
 
     # --- entry points ---
 
@@ -160,11 +162,13 @@ class Dispatcher(CallOwner):
 
     def wait_here(
         self, partition: "LocalPartition", asked: BlockingRequest, waiter: BlockingCallWaiter
-    ) -> LeaderWait:
+    ) -> LeaderBlockingCall:
         """Creates a blocking call at this node's replica, for a client of this node or for another
         node. The caller must start it."""
         now = self.clock.monotonic()
-        return LeaderWait(partition, asked, waiter, now=now, request_turn=self._request_turn)
+        return LeaderBlockingCall(
+            partition, asked, waiter, now=now, request_turn=self._request_turn
+        )
 
     def open_session(
         self,

@@ -11,7 +11,7 @@ from cluster.primitives.view import Result
 from cluster.raft.messages import MalformedMessageError
 from cluster.raft.types import NodeId
 from cluster.routing.arrivals import AttemptOrdering
-from cluster.routing.leader_wait import BlockingCallWaiter, BlockingRequest, LeaderWait
+from cluster.routing.leader_wait import BlockingCallWaiter, BlockingRequest, LeaderBlockingCall
 from cluster.routing.messages import (
     ARGUMENTS,
     FORWARD,
@@ -33,7 +33,7 @@ from cluster.routing.messages import (
     WORKING,
     WRITE,
 )
-from cluster.routing.routes import Routes
+from cluster.routing.routes import RelayRoutes
 from cluster.routing.transit import CallRelay
 from cluster.state.commands import REPLIES, Command
 from cluster.util.byte_budget import LARGE_BYTES
@@ -46,7 +46,9 @@ if TYPE_CHECKING:
     from cluster.routing.partitions import LocalPartition
 
 _WITHDRAWABLE: Final = frozenset((REDIS_READ, REDIS_TAKE, REDIS_WRITE))
-_WaitHere: TypeAlias = "Callable[[LocalPartition, BlockingRequest, BlockingCallWaiter], LeaderWait]"
+_WaitHere: TypeAlias = (
+    "Callable[[LocalPartition, BlockingRequest, BlockingCallWaiter], LeaderBlockingCall]"
+)
 _NodeCall: TypeAlias = "Callable[[tuple[object, ...], Callable[[Result], None]], None]"
 
 
@@ -69,7 +71,7 @@ class MessageSender(Protocol):
 
 
 class _BlockedCall(NamedTuple):
-    wait: LeaderWait
+    wait: LeaderBlockingCall
     partition_id: int
     origin: int | None
     """The token of the process that has sent it; None for a release without relays."""
@@ -113,7 +115,7 @@ class CallForwarder:
         self.losses: dict[NodeId, int] = {}
         """How often the link to each node was lost. If it has changed since a request, the response
         must not be sent."""
-        self.routes = Routes(token, self._send)
+        self.routes = RelayRoutes(token, self._send)
         self.transit = CallRelay(self.routes, self._send, self.has_capacity)
         self._arrivals = AttemptOrdering(self._end_waits_of_other_links)
 

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from cluster.util.byte_budget import ByteBudget
 
 
-class Gather:
+class ResultGatherer:
     """Waits for a result of each partition; the first refusal answers the whole request.
 
     `budget` is the byte budget for results that are kept until the last partition has answered.

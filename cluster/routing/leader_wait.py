@@ -65,7 +65,7 @@ class BlockingRequest:
         """The call has not queued before, and no earlier attempt may have taken something."""
 
 
-class LeaderWait(Waiter):
+class LeaderBlockingCall(Waiter):
     """Implements `BlockingCall` too. The sender gets exactly one outcome, or none after
     `cancel`: a result, `(EMPTY,)` after a timeout, or that this node does not lead."""
 

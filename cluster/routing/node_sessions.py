@@ -131,7 +131,7 @@ class NodeSession:
         return list(waiting)
 
 
-class WaitSessions:
+class BlockingCallSessions:
     """The sessions of blocking calls in one partition; each serves one call at a time."""
 
     def __init__(self, make: Callable[[], NodeSession]) -> None:

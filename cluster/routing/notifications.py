@@ -16,7 +16,7 @@ NOTIFY: Final = 3
 questions are in `protocols/resp/subscriptions.py`."""
 
 
-class Notifications:
+class KeyspaceEventPublisher:
     def __init__(self, broadcast: Broadcast, redis_databases: tuple[tuple[int, str], ...]) -> None:
         self._broadcast = broadcast
         self._numbers: dict[bytes, tuple[int, ...]] = {}

@@ -51,7 +51,7 @@ class LocalGroup(Protocol):
 
 
 class LocalTransactions(Protocol):
-    """The part of `Transactions` that routing uses."""
+    """The part of `OpenTransactions` that routing uses."""
 
     def __len__(self) -> int: ...
 

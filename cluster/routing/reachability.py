@@ -4,7 +4,7 @@ from collections.abc import Callable, Mapping, Sequence
 
 from cluster.gate import refusals
 from cluster.raft.types import NodeId
-from cluster.routing.routes import Routes
+from cluster.routing.routes import RelayRoutes
 from flo.wire.status import Refusal
 
 
@@ -16,7 +16,7 @@ class Reachability:
         node_id: NodeId,
         replicas: Mapping[int, Sequence[NodeId]],
         is_connected: Callable[[NodeId], bool],
-        routes: Routes,
+        routes: RelayRoutes,
     ) -> None:
         self._node_id = node_id
         self._replicas = replicas

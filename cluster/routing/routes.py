@@ -16,7 +16,7 @@ GRACE_S: Final = 0.5
 have withdrawn their offers by then, and no call becomes one that "may have run"."""
 
 
-class Routes:
+class RelayRoutes:
     """`token` tells this process from all others, also from earlier ones of its node."""
 
     def __init__(self, token: int, send: Send) -> None:

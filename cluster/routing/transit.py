@@ -8,7 +8,7 @@ from typing import NamedTuple, cast
 
 from cluster.raft.types import NodeId
 from cluster.routing import messages
-from cluster.routing.routes import Routes
+from cluster.routing.routes import RelayRoutes
 
 
 class _RelayedCall(NamedTuple):
@@ -24,7 +24,7 @@ class CallRelay:
     limits of the origins bound the number."""
 
     def __init__(
-        self, routes: Routes, send: messages.Send, has_capacity: Callable[[NodeId], bool]
+        self, routes: RelayRoutes, send: messages.Send, has_capacity: Callable[[NodeId], bool]
     ) -> None:
         self._routes = routes
         self._send = send

@@ -14,7 +14,7 @@ import logging
 from functools import partial
 from typing import TYPE_CHECKING, Final, Protocol
 
-from cluster.control.keys import TableReader
+from cluster.control.keys import KeyTableReader
 from cluster.control.topology import CONTROL
 from cluster.gate.gate import AccessGate
 from cluster.raft.messages import MalformedMessageError
@@ -48,7 +48,7 @@ def gate_of(config: NodeConfig, clock: Clock) -> AccessGate:
     return AccessGate(is_required=is_required, secret=config.secret, networks=networks, clock=clock)
 
 
-class ControlData(Protocol):
+class ControlPartitionData(Protocol):
     """What a node stores for the control partition; see `cluster.assembly.data.NodeData`."""
 
     def open_control(self) -> None:
@@ -68,7 +68,7 @@ class ApiKeySync:
     def __init__(
         self,
         gate: AccessGate,
-        data: ControlData,
+        data: ControlPartitionData,
         devices: NodeEnvironment,
         *,
         groups: Mapping[int, Partition],
@@ -87,7 +87,7 @@ class ApiKeySync:
         self.used_ms: dict[bytes, int] = {}
         """The last use of each key on any node, by its digest."""
         self._untold: set[bytes] = set()
-        self._reader = TableReader()
+        self._reader = KeyTableReader()
         self._read_at = -1
         gate.set_table(data.load_keys())
         self.confirmed = self._stored = gate.table.version

@@ -11,7 +11,7 @@ from cluster.gate import refusals
 from cluster.gate.grants import ANYBODY, ApiKey
 from cluster.gate.request import KeyRotate
 from cluster.services.access import LAG_S
-from cluster.services.audit import Audit, log_record
+from cluster.services.audit import AuditLog, log_record
 from cluster.services.control_calls import control_relay, read_page, read_row
 from cluster.services.multi_step import MultiStepExecution, refusing
 from flo._util.api_keys import name_problem
@@ -39,14 +39,14 @@ _MARGIN_S: Final = 0.5
 """The response names the nodes that are late so long before the client's deadline."""
 
 
-class _Decision(NamedTuple):
+class _KeyChangePlan(NamedTuple):
     """What a request makes of the present keys. Without writes, it has nothing left to do."""
 
     head: keys.KeyTableHeader
     writes: tuple[SystemChange, ...] = ()
 
 
-class _Change:
+class _KeyChangeRequest:
     """One request that changes keys."""
 
     def __init__(self, asked: ClientRequest, done: DoneCallback) -> None:
@@ -75,11 +75,11 @@ class AccessCalls:
         self._open_control = open_control
         self._relay = control_relay(dispatcher)
         self._timeout_s = dispatcher.timeout_s
-        self.audit = Audit(self._relay, access.gate, node_id, dispatcher.timeout_s)
-        self._queued: deque[tuple[MultiStepExecution, _Change]] = deque()
+        self.audit = AuditLog(self._relay, access.gate, node_id, dispatcher.timeout_s)
+        self._queued: deque[tuple[MultiStepExecution, _KeyChangeRequest]] = deque()
         """A node makes one change at a time, since each expects the version of the one before."""
         self._is_changing = self._is_beginning = False
-        self._committed: list[_Change] = []
+        self._committed: list[_KeyChangeRequest] = []
 
     def handlers(self) -> dict[type, Callable[[ClientRequest, DoneCallback], None]]:
         return {
@@ -148,7 +148,7 @@ class AccessCalls:
             return
         if asked.caller is not None:
             asked.caller.changes += 1
-        change = _Change(asked, done)
+        change = _KeyChangeRequest(asked, done)
         execution = MultiStepExecution(
             self._relay, asked, self._timeout_s, partial(self._decided, change)
         )
@@ -181,7 +181,7 @@ class AccessCalls:
             execution.begin(self._commit(change))
             self._is_beginning = False
 
-    def _decided(self, change: _Change, answer: Answer) -> None:
+    def _decided(self, change: _KeyChangeRequest, answer: Answer) -> None:
         if isinstance(answer, Refusal):
             self._answer(change, answer)
         else:
@@ -189,12 +189,12 @@ class AccessCalls:
         self._is_changing = False
         self._begin_next()
 
-    def _answer(self, change: _Change, answer: Answer) -> None:
+    def _answer(self, change: _KeyChangeRequest, answer: Answer) -> None:
         if change.asked.caller is not None:
             change.asked.caller.changes -= 1
         change.done(answer)
 
-    def _commit(self, change: _Change) -> Script[Answer]:
+    def _commit(self, change: _KeyChangeRequest) -> Script[Answer]:
         """It begins again whenever another node's change has come between."""
         while True:
             head, version = yield from _read_head()
@@ -219,7 +219,7 @@ class AccessCalls:
             if answer.reason is not Reason.CAS_MISMATCH:
                 return answer
 
-    def _decide(self, asked: ClientRequest, head: keys.KeyTableHeader) -> Script[_Decision]:
+    def _decide(self, asked: ClientRequest, head: keys.KeyTableHeader) -> Script[_KeyChangePlan]:
         """The last write of a decision is its record for the audit."""
         body = cast(object, asked.body)
         if isinstance(body, wire.KeyCreate):
@@ -230,19 +230,19 @@ class AccessCalls:
             return (yield from self._remove(asked, body, head))
         is_required = cast(wire.KeyRequire, body).is_required
         if is_required == head.closed:
-            return _Decision(head)
+            return _KeyChangePlan(head)
         if is_required and not head.keys:
             raise refusing(_NO_KEY_YET)
         record = self.audit.record(asked.caller, "key.require", b"", b"", _ON_OFF[is_required])
-        return _Decision(head._replace(closed=is_required), (record,))
+        return _KeyChangePlan(head._replace(closed=is_required), (record,))
 
     def _create(
         self, asked: ClientRequest, body: wire.KeyCreate, head: keys.KeyTableHeader
-    ) -> Script[_Decision]:
+    ) -> Script[_KeyChangePlan]:
         name = body.name.decode()
         row = yield from read_row(keys.KEY + body.name)
         if row is not None and keys.key_of(row.value).digest == body.digest:
-            return _Decision(head)
+            return _KeyChangePlan(head)
         if row is not None:
             raise refusing(
                 _conflict(f"the API key {name!r} already exists: remove it, or choose another name")
@@ -266,39 +266,39 @@ class AccessCalls:
             self.audit.record(asked.caller, "key.create", body.scope, body.name, right),
         )
         closed = head.closed or not body.keeps_open
-        return _Decision(head._replace(closed=closed, keys=head.keys + 1), writes)
+        return _KeyChangePlan(head._replace(closed=closed, keys=head.keys + 1), writes)
 
     def _rotate(
         self, asked: ClientRequest, body: KeyRotate, head: keys.KeyTableHeader
-    ) -> Script[_Decision]:
+    ) -> Script[_KeyChangePlan]:
         row = yield from read_row(keys.KEY + body.name)
         if row is None:
             raise refusing(_no_such_key(body.name))
         key = keys.key_of(row.value)
         if key.digest == body.digest:
-            return _Decision(head)
+            return _KeyChangePlan(head)
         rotated = key._replace(digest=body.digest)
         writes = (
             SystemChange(keys.KEY + body.name, keys.encoded(rotated.to_json())),
             self.audit.record(asked.caller, "key.rotate", key.scope, body.name),
         )
-        return _Decision(head, writes)
+        return _KeyChangePlan(head, writes)
 
     def _remove(
         self, asked: ClientRequest, body: wire.KeyRemove, head: keys.KeyTableHeader
-    ) -> Script[_Decision]:
+    ) -> Script[_KeyChangePlan]:
         row = yield from read_row(keys.KEY + body.name)
         if row is None:
             if (yield from read_row(keys.REMOVED + body.name)) is None:
                 raise refusing(_no_such_key(body.name))
-            return _Decision(head)
+            return _KeyChangePlan(head)
         key = keys.key_of(row.value)
         writes = (
             SystemChange(keys.KEY + body.name, None),
             SystemChange(keys.REMOVED + body.name, key.digest, keys.REMOVED_MS),
             self.audit.record(asked.caller, "key.remove", key.scope, body.name),
         )
-        return _Decision(head._replace(keys=head.keys - 1), writes)
+        return _KeyChangePlan(head._replace(keys=head.keys - 1), writes)
 
 
 def _no_such_key(name: bytes) -> Refusal:

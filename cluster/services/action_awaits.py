@@ -16,13 +16,13 @@ from cluster.services.relay import ignore, without_session
 from flo.wire.messages.action import ActionAwait, ActionAwaitResult
 from flo.wire.messages.run import (
     Lease,
+    LeasedTasks,
     RunDetails,
     RunGet,
-    RunTake,
+    RunTaskPoll,
     RunTouch,
     ServedFunction,
     Task,
-    Tasks,
 )
 from flo.wire.messages.run_ids import slot_of_id
 from flo.wire.messages.worker import DRAINING, UNHEALTHY
@@ -34,7 +34,7 @@ from flo.wire.status import Refusal
 if TYPE_CHECKING:
     from cluster.gate.request import ClientRequest
     from cluster.primitives.operation import Answer, DoneCallback
-    from cluster.services.relay import BlockingRequest, Relay
+    from cluster.services.relay import BlockingRequest, SubrequestRunner
     from cluster.services.worker_calls import Name, WorkerCalls, WorkerRecord
 
 _TURNS_S: Final = 0.1
@@ -55,8 +55,8 @@ class _AwaitHistory:
         """A run that may be a suspect (see `CrashedRunFilter`). Its holder gets no other one."""
 
 
-class ActionAwaits:
-    def __init__(self, relay: Relay, workers: WorkerCalls) -> None:
+class ActionTaskPoller:
+    def __init__(self, relay: SubrequestRunner, workers: WorkerCalls) -> None:
         self._relay = relay
         self._workers = workers
         self._pasts: dict[Name, _AwaitHistory] = {}
@@ -69,18 +69,18 @@ class ActionAwaits:
         self._pasts[name] = past
         if len(self._pasts) > _WORKERS_MAX:
             del self._pasts[next(iter(self._pasts))]
-        waiting = _Await(self._relay, self._workers, past, client_request, done=done)
+        waiting = _PendingTaskPoll(self._relay, self._workers, past, client_request, done=done)
         self._workers.look_up(name, waiting.begin)
         return waiting
 
 
-class _Await:
+class _PendingTaskPoll:
     """One request; it implements `BlockingRequest`. It takes in *rounds*, of one partition or of
     all."""
 
     def __init__(
         self,
-        relay: Relay,
+        relay: SubrequestRunner,
         workers: WorkerCalls,
         past: _AwaitHistory,
         client_request: ClientRequest,
@@ -167,7 +167,7 @@ class _Await:
         self._takes = takes
         for home in partitions:
             served = tuple(self._homes[home])
-            take = RunTake(
+            take = RunTaskPoll(
                 body.namespace, home, served, body.worker, 1, self._labels, suspects, wait_ms
             )
             context = self._first_context if home == next(iter(self._homes)) else self._context
@@ -186,7 +186,7 @@ class _Await:
 
     def _taken(self, home: int, answer: Answer) -> None:
         del self._takes[home]
-        if isinstance(answer, Tasks) and answer.tasks:
+        if isinstance(answer, LeasedTasks) and answer.tasks:
             self._found(home, answer.tasks[0])
         elif isinstance(answer, Refusal):
             self._refusal = answer

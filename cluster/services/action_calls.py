@@ -6,7 +6,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final, cast
 
 from cluster.gate import refusals
-from cluster.services.action_awaits import ActionAwaits
+from cluster.services.action_awaits import ActionTaskPoller
 from cluster.services.function_deletion import delete_function
 from cluster.services.relay import translating, without_session
 from flo.wire.errors import ProtocolError
@@ -29,7 +29,7 @@ from flo.wire.messages.action import (
 from flo.wire.messages.core import Done
 from flo.wire.messages.run import (
     FunctionList,
-    Functions,
+    FunctionPage,
     Lease,
     RunDetails,
     RunGet,
@@ -51,7 +51,7 @@ if TYPE_CHECKING:
 
     from cluster.gate.request import ClientRequest
     from cluster.primitives.operation import Answer, DoneCallback
-    from cluster.services.relay import BlockingRequest, Relay
+    from cluster.services.relay import BlockingRequest, SubrequestRunner
     from cluster.services.worker_calls import WorkerCalls
     from flo.wire.messages.core import Body, Result
     from flo.wire.shapes import Record
@@ -60,7 +60,7 @@ _PAGE_MAX: Final = 256
 """So many actions with the longest descriptions fit in a response."""
 
 
-class _Plan:
+class _TranslatedRequest:
     """The one request that stands for that of a client, and what becomes of its result."""
 
     __slots__ = ("body", "translate")
@@ -73,7 +73,7 @@ class _Plan:
 
 
 class ActionCalls:
-    def __init__(self, relay: Relay, workers: WorkerCalls, rng: Random) -> None:
+    def __init__(self, relay: SubrequestRunner, workers: WorkerCalls, rng: Random) -> None:
         self._relay = relay
         self._workers = workers
         self._rng = rng
@@ -92,43 +92,43 @@ class ActionCalls:
             ActionFail: _PlanHandler(self._relay, self._fail),
             ActionTouch: _PlanHandler(self._relay, _touch),
             ActionList: self._list,
-            ActionAwait: ActionAwaits(self._relay, self._workers).run,
+            ActionAwait: ActionTaskPoller(self._relay, self._workers).run,
         }
 
-    def _register(self, body: ActionRegister) -> _Plan:
+    def _register(self, body: ActionRegister) -> _TranslatedRequest:
         slot = self._relay.slot_of(body.namespace, body.action)
-        return _Plan(shapes.DEFINE, define_of(body, slot), _done)
+        return _TranslatedRequest(shapes.DEFINE, define_of(body, slot), _done)
 
-    def _invoke(self, body: ActionInvoke) -> _Plan:
+    def _invoke(self, body: ActionInvoke) -> _TranslatedRequest:
         slot = self._relay.slot_of(body.namespace, body.action)
         start = start_of(body, slot, self._relay.clock.wall_ms(), self._rng.getrandbits(64))
         invoked = ActionInvoked(format_id(start.run).encode())
-        return _Plan(shapes.START, start, lambda _: invoked)
+        return _TranslatedRequest(shapes.START, start, lambda _: invoked)
 
-    def _list_runs(self, body: ActionListRuns) -> _Plan:
+    def _list_runs(self, body: ActionListRuns) -> _TranslatedRequest:
         def listed(page: Result) -> Answer:
             runs = [run_of(RunDetails(each)) for each in cast(RunPage, page).runs]
             return ActionRuns(body.action, tuple(runs))
 
         slot = self._relay.slot_of(body.namespace, body.action)
-        return _Plan(
+        return _TranslatedRequest(
             shapes.LIST, RunList(body.namespace, slot, body.action, limit=body.limit), listed
         )
 
-    def _complete(self, body: ActionComplete) -> _Plan:
+    def _complete(self, body: ActionComplete) -> _TranslatedRequest:
         excess = excess_of(body)
         if excess is None:
             return self._report(body, Next.COMPLETE, body.result, Done())
         refusal = Refusal(Reason.FIELD_TOO_LONG, Ran.NO, f"{excess}. The run has failed")
         return self._report(body, Next.FAIL, excess.encode(), refusal)
 
-    def _fail(self, body: ActionFail) -> _Plan:
+    def _fail(self, body: ActionFail) -> _TranslatedRequest:
         then = Next.AGAIN if body.retry else Next.FAIL
         return self._report(body, then, cut_text(body.error), Done())
 
     def _report(
         self, body: ActionComplete | ActionFail, then: Next, output: bytes, answer: Answer
-    ) -> _Plan:
+    ) -> _TranslatedRequest:
         namespace, worker, failed = body.namespace, body.worker, then is not Next.COMPLETE
 
         def reported(_result: Result) -> Answer:
@@ -137,7 +137,7 @@ class ActionCalls:
 
         outcome = b"" if failed else cast(ActionComplete, body).outcome or b"success"
         report = RunReport(namespace, id_of(body.run), 0, 0, worker, int(then), output, outcome)
-        return _Plan(shapes.REPORT, report, reported)
+        return _TranslatedRequest(shapes.REPORT, report, reported)
 
     def _list(self, client_request: ClientRequest, done: DoneCallback) -> None:
         body = cast(ActionList, client_request.body)
@@ -157,7 +157,7 @@ class ActionCalls:
 class _PlanHandler:
     """The handler of requests that have a plan."""
 
-    def __init__(self, relay: Relay, plan_of: Callable[..., _Plan]) -> None:
+    def __init__(self, relay: SubrequestRunner, plan_of: Callable[..., _TranslatedRequest]) -> None:
         self._relay = relay
         self._plan_of = plan_of
 
@@ -180,15 +180,15 @@ def _done(_result: Result) -> Answer:
     return Done()
 
 
-def _status(body: ActionStatus) -> _Plan:
+def _status(body: ActionStatus) -> _TranslatedRequest:
     get = RunGet(body.namespace, id_of(body.run), whole=True)
-    return _Plan(shapes.GET, get, lambda details: run_of(cast(RunDetails, details)))
+    return _TranslatedRequest(shapes.GET, get, lambda details: run_of(cast(RunDetails, details)))
 
 
-def _touch(body: ActionTouch) -> _Plan:
+def _touch(body: ActionTouch) -> _TranslatedRequest:
     run = id_of(body.run)
     touch = RunTouch(body.namespace, slot_of_id(run), body.worker, (Lease(run, 0),), body.extend_ms)
-    return _Plan(shapes.TOUCH, touch, _touched)
+    return _TranslatedRequest(shapes.TOUCH, touch, _touched)
 
 
 def _touched(result: Result) -> Answer:
@@ -203,7 +203,7 @@ def _merged(answers: list[Answer], limit: int) -> Answer:
     for answer in answers:
         if isinstance(answer, Refusal):
             return answer
-    pages = [cast(Functions, answer) for answer in answers]
+    pages = [cast(FunctionPage, answer) for answer in answers]
     # What a partition has left out may come right after its last name.
     end = min([page.functions[-1].name for page in pages if page.more], default=None)
     functions = [each for page in pages for each in page.functions]

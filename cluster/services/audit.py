@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from cluster.gate.request import ClientRequest
     from cluster.primitives.operation import Answer, DoneCallback
     from cluster.services.multi_step import Script
-    from cluster.services.relay import Relay
+    from cluster.services.relay import SubrequestRunner
 
 logger = logging.getLogger("flo.audit")
 
@@ -41,8 +41,10 @@ _IMPORT_S: Final = 60.0
 """An import comes in many requests, and gets one record in this time."""
 
 
-class Audit:
-    def __init__(self, relay: Relay, gate: AccessGate, node_id: int, timeout_s: float) -> None:
+class AuditLog:
+    def __init__(
+        self, relay: SubrequestRunner, gate: AccessGate, node_id: int, timeout_s: float
+    ) -> None:
         self._relay = relay
         self._gate = gate
         self._node_id = node_id

@@ -9,7 +9,7 @@ from cluster.control.topology import CONTROL
 from cluster.primitives.operation import to_answer
 from cluster.primitives.table import REQUESTS
 from cluster.services.multi_step import ask
-from cluster.services.relay import Relay
+from cluster.services.relay import SubrequestRunner
 from flo.wire.messages.engine import SystemRead, SystemRow, SystemRows
 from flo.wire.run_terms import ITEMS_MAX
 from flo.wire.status import Refusal
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from cluster.services.multi_step import Script
 
 
-def control_relay(dispatcher: Dispatcher) -> Relay:
+def control_relay(dispatcher: Dispatcher) -> SubrequestRunner:
     """A relay for `SystemRead` and `SystemCommit`."""
 
     def run(asked: ClientRequest, done: DoneCallback) -> None:
@@ -37,7 +37,7 @@ def control_relay(dispatcher: Dispatcher) -> Relay:
         else:
             dispatcher.read(CONTROL, operation.code, args, asked.context, finished)
 
-    return Relay(run, 1, dispatcher.clock)
+    return SubrequestRunner(run, 1, dispatcher.clock)
 
 
 def read_row(key: bytes) -> Script[SystemRow | None]:

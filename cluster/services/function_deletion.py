@@ -16,11 +16,13 @@ from flo.wire.status import Refusal
 if TYPE_CHECKING:
     from cluster.gate.request import ClientRequest
     from cluster.primitives.operation import Answer, DoneCallback
-    from cluster.services.relay import Relay
+    from cluster.services.relay import SubrequestRunner
     from flo.wire.messages.action import ActionDelete
 
 
-def delete_function(relay: Relay, client_request: ClientRequest, done: DoneCallback) -> None:
+def delete_function(
+    relay: SubrequestRunner, client_request: ClientRequest, done: DoneCallback
+) -> None:
     """The definition goes last, so that a repeated request completes one that was cut off."""
     body = cast("ActionDelete", client_request.body)
     slot = relay.slot_of(body.namespace, body.action)

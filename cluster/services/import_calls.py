@@ -26,7 +26,7 @@ from flo.wire.messages.export import (
     RUN_KINDS,
     SECTIONS,
     STREAMS,
-    Kind,
+    RowKind,
     needs_types,
 )
 from flo.wire.messages.export_runs import needs_engine
@@ -38,8 +38,15 @@ if TYPE_CHECKING:
     from flo.wire.messages.export import ImportRows, Row
     from flo.wire.status import Refusal
 
-_GROUP_KINDS = (Kind.GROUP, Kind.CONSUMER, Kind.PENDING)
-_REDIS_KINDS = (Kind.KEY, Kind.VERSION, Kind.MEMBER, Kind.FIELD, Kind.SET_MEMBER, Kind.ELEMENT)
+_GROUP_KINDS = (RowKind.GROUP, RowKind.CONSUMER, RowKind.PENDING)
+_REDIS_KINDS = (
+    RowKind.KEY,
+    RowKind.VERSION,
+    RowKind.MEMBER,
+    RowKind.FIELD,
+    RowKind.SET_MEMBER,
+    RowKind.ELEMENT,
+)
 """Rows whose value a Redis client may have written."""
 
 
@@ -80,7 +87,7 @@ def refuse_page(packed: bytes, flags: int) -> Refusal | None:
     for row in () if flags == KNOWS_ALL else unpack_rows(packed):
         if not flags & KNOWS_TYPES and needs_types(row):
             return _too_old(row, "hashes, sets, lists or streams of Redis", "0.10.0")
-        if row[0] == Kind.MEMBER and not flags & KNOWS_MEMBERS:
+        if row[0] == RowKind.MEMBER and not flags & KNOWS_MEMBERS:
             return _too_old(row, "sorted sets", "0.6.0")
         if not flags & KNOWS_ENGINE and needs_engine(row):
             return _too_old(row, "workflows, schedules, events or limits of functions", "0.7.0")
@@ -101,14 +108,14 @@ def _refuse_runs(request: ImportRows, partition_count: int) -> Refusal | None:
             check_namespace(cast(bytes, row[1]))
         except ProtocolError as error:
             return error.refusal
-        if row[0] == Kind.SYSTEM:
+        if row[0] == RowKind.SYSTEM:
             namespace, key = cast("tuple[bytes, bytes]", row[1:3])
             home = home_of(key)
             if home is None or 0 in key:
                 return refusals.malformed("a system key is malformed")
             if home and partition_of(namespace, home, partition_count) != request.partition:
                 return refusals.lives_elsewhere(home, request.partition)
-        elif row[0] != Kind.FUNCTION:
+        elif row[0] != RowKind.FUNCTION:
             run = cast(bytes, row[4])
             if partition_of_slot(slot_of_id(run), partition_count) != request.partition:
                 return refusals.lives_elsewhere(format_id(run).encode(), request.partition)
@@ -125,16 +132,16 @@ def _check_row(row: Row, value_bytes_max: int) -> None:
         refusal = refusals.malformed("the namespace is empty")
     if refusal is not None:
         raise ProtocolError(refusal, closes=False)
-    if kind == Kind.RECORD and stream_home(name) == TOPICS:
+    if kind == RowKind.RECORD and stream_home(name) == TOPICS:
         # Partitions announce runs there, with their outputs, whatever the limit is.
         value_bytes_max = max(value_bytes_max, VALUE_BYTES_MAX_DEFAULT)
     if kind in _GROUP_KINDS:
         # Redis clients may give names that are not UTF-8.
         check_name("group", cast(bytes, row[3]))
-        consumer = cast(bytes, row[4] if kind == Kind.CONSUMER else row[-1])
-        if consumer or kind == Kind.CONSUMER:
+        consumer = cast(bytes, row[4] if kind == RowKind.CONSUMER else row[-1])
+        if consumer or kind == RowKind.CONSUMER:
             check_name("consumer", consumer)
     elif type(row[-1]) is bytes:
         check_length("value", row[-1], value_bytes_max)
-    if kind == Kind.FIELD:
+    if kind == RowKind.FIELD:
         check_length("field", cast(bytes, row[4]), value_bytes_max)

@@ -9,7 +9,7 @@ from cluster.primitives.queue.operations import to_summary as to_queue
 from cluster.primitives.queue.queries import QUEUE_LIST
 from cluster.primitives.stream.operations import to_summary as to_stream
 from cluster.primitives.stream.queries import STREAM_LIST
-from cluster.routing.gather import Gather
+from cluster.routing.gather import ResultGatherer
 from flo.wire.messages.queue import QueueList, QueueListing
 from flo.wire.messages.stream import StreamList, StreamListing
 
@@ -33,7 +33,7 @@ Numbered: TypeAlias = tuple[bytes, int, int, int, int, int]
 """A queue or stream as returned by the state machine."""
 
 
-class Listings:
+class ListingService:
     def __init__(
         self,
         dispatcher: Dispatcher,
@@ -82,7 +82,7 @@ class Listings:
         def ask_all(after: bytes) -> None:
             bytes_max = min(self._bytes_max, client_request.protocol_limits.answer_bytes_max)
             args = (body.namespace, body.prefix, after, limit)
-            gather = Gather(
+            gather = ResultGatherer(
                 self._partition_count,
                 self._budget,
                 lambda results: gathered(*merge(list(results.values()), limit, bytes_max)),

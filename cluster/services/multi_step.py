@@ -15,7 +15,7 @@ from flo.wire.status import Refusal
 if TYPE_CHECKING:
     from cluster.gate.request import ClientRequest
     from cluster.primitives.operation import Answer, DoneCallback
-    from cluster.services.relay import BlockingRequest, Relay
+    from cluster.services.relay import BlockingRequest, SubrequestRunner
     from flo.wire.messages.core import Body
 
 _T = TypeVar("_T")
@@ -39,7 +39,7 @@ class MultiStepExecution:
     """Runs one script, within the time of the client's request."""
 
     def __init__(
-        self, relay: Relay, asked: ClientRequest, timeout_s: float, done: DoneCallback
+        self, relay: SubrequestRunner, asked: ClientRequest, timeout_s: float, done: DoneCallback
     ) -> None:
         self.relay = relay
         self.asked = asked

@@ -8,7 +8,7 @@ from cluster.gate import refusals
 from cluster.primitives.kv.namespaces import NAMESPACE_LIST, NAMESPACE_SET
 from cluster.primitives.usage.operations import to_limits
 from cluster.routing.calls import answering
-from cluster.routing.gather import Gather
+from cluster.routing.gather import ResultGatherer
 from flo.wire.admin.usage_ops import NAMESPACE_LIMIT, NAMESPACE_USAGE
 from flo.wire.limits import NAMESPACE_BYTES_MAX
 from flo.wire.messages import core as wire
@@ -66,7 +66,7 @@ class NamespaceCalls:
 
         # Even an empty page tells the default.
         starts = [_before(name) for name in names] or [b""]
-        gather = Gather(len(starts), self._budget, gathered, done)
+        gather = ResultGatherer(len(starts), self._budget, gathered, done)
         for at, start in enumerate(starts):
             self._dispatcher.read(
                 partition, NAMESPACE_LIST, (start, 1), client_request.context, gather.slot(at)

@@ -32,7 +32,7 @@ class BlockingRequest(Protocol):
         ...
 
 
-class Relay:
+class SubrequestRunner:
     def __init__(
         self,
         run: Callable[[ClientRequest, DoneCallback], BlockingRequest | None],

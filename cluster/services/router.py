@@ -17,7 +17,7 @@ from cluster.primitives.table import READS, topics_of
 from cluster.primitives.transfer.export_queries import EXPORT
 from cluster.primitives.transfer.export_runs import EXPORT_RUNS
 from cluster.routing.calls import answering
-from cluster.routing.gather import Gather
+from cluster.routing.gather import ResultGatherer
 from cluster.routing.node_sessions import new_token
 from cluster.services.action_calls import ActionCalls
 from cluster.services.authorization import PermissionFilter
@@ -25,11 +25,11 @@ from cluster.services.freeze_calls import freeze_all
 from cluster.services.import_calls import code_of_import, refuse_import, refuse_page
 from cluster.services.key_calls import KeyCalls
 from cluster.services.later_fields import falling_back, has_later_fields, without_later_fields
-from cluster.services.listings import Listings
+from cluster.services.listings import ListingService
 from cluster.services.namespace_calls import NamespaceCalls
-from cluster.services.relay import BlockingRequest, Relay, ignore
+from cluster.services.relay import BlockingRequest, SubrequestRunner, ignore
 from cluster.services.routes import PartitionLookupCache, ResponseBuilder, ResponseCounter, Route
-from cluster.services.scans import Scans
+from cluster.services.scans import KeyScanService
 from cluster.services.secret_calls import SecretCalls
 from cluster.services.transaction_calls import TransactionCalls
 from cluster.services.worker_calls import WorkerCalls
@@ -42,8 +42,8 @@ from flo.wire.messages.export import (
     RUN_KINDS,
     ExportPage,
     ExportRead,
-    Imported,
     ImportRows,
+    ImportRowsResult,
 )
 from flo.wire.messages.kv import NamespaceList, NamespaceSet, TxnBegin, TxnCommit, TxnRollback
 from flo.wire.messages.kv_watch import KvDeletePrefix, KvWatch
@@ -77,7 +77,7 @@ if TYPE_CHECKING:
 
     from cluster.config.node import Limits
     from cluster.control.keyring import Keyring
-    from cluster.gate.admission import Admission
+    from cluster.gate.admission import AdmissionControl
     from cluster.gate.request import ClientRequest, ProtocolLimits
     from cluster.primitives.operation import Arguments, DoneCallback
     from cluster.primitives.view import Result
@@ -114,7 +114,7 @@ class Router:
         describe: NodeDescriber,
         rng: Random,
         limits: "Limits",
-        admission: "Admission",
+        admission: "AdmissionControl",
         keyring: "Keyring",
         disk: "Executor",
         keys: "AccessCalls | None" = None,
@@ -135,19 +135,19 @@ class Router:
         self._partition_cache = PartitionLookupCache(partition_count)
         self._transactions = TransactionCalls(dispatcher, partition_count)
         self._keys = keys
-        relay = Relay(self.run, partition_count, dispatcher.clock)
+        relay = SubrequestRunner(self.run, partition_count, dispatcher.clock)
         self.secrets = SecretCalls(relay, dispatcher.timeout_s, keyring, disk)
         self._others = self._handlers(relay)
         if keys is not None:
             self._others.update(keys.handlers())
 
     def _handlers(
-        self, relay: Relay
+        self, relay: SubrequestRunner
     ) -> "dict[type, Callable[[ClientRequest, DoneCallback], BlockingRequest | None]]":
         """For the requests that are not one call of one partition."""
         dispatcher, partition_count = self._dispatcher, self._partition_count
         cursors, limits, admission, rng = self._cursors, self._limits, self.admission, self._rng
-        listings = Listings(dispatcher, partition_count, cursors, limits, admission.gathered)
+        listings = ListingService(dispatcher, partition_count, cursors, limits, admission.gathered)
         namespaces = NamespaceCalls(dispatcher, partition_count, admission.gathered)
         keys = KeyCalls(dispatcher, partition_count, limits)
         workers = WorkerCalls(relay, dispatcher)
@@ -165,7 +165,7 @@ class Router:
             SecretSeal: self.secrets.seal,
             SecretOpen: self.secrets.open,
             wire.KvMget: self._mget,
-            wire.KvScan: Scans(
+            wire.KvScan: KeyScanService(
                 dispatcher, partition_count, cursors, limits, admission.gathered
             ).scan,
             QueueList: listings.queues,
@@ -303,7 +303,7 @@ class Router:
             else:
                 done(refusals.values_too_long(max_bytes))
 
-        gather = Gather(len(places), self.admission.gathered, gathered, done)
+        gather = ResultGatherer(len(places), self.admission.gathered, gathered, done)
         for partition, wanted in places.items():
             args = (body.namespace, [body.keys[place] for place in wanted], max_bytes)
             self._dispatcher.read(
@@ -382,7 +382,7 @@ class Router:
 
         def imported(result: "Result") -> wire.Result:
             outcomes, more = cast("tuple[bytes, int]", result[1:])
-            return Imported(outcomes, bool(more))
+            return ImportRowsResult(outcomes, bool(more))
 
         args = (body.source, body.flags, body.rows)
         done_import = answering(imported, done)

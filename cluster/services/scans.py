@@ -7,7 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING, cast
 
 from cluster.primitives.kv.queries import SCAN
-from cluster.routing.gather import Gather
+from cluster.routing.gather import ResultGatherer
 from cluster.util.byte_budget import LARGE_BYTES
 from flo.wire.messages import core as wire
 from flo.wire.status import Refusal
@@ -27,11 +27,11 @@ if TYPE_CHECKING:
 _LIMIT_DEFAULT = 100
 
 
-class _LargeValues:
+class _LargeValueLimiter:
     """Keeps only the first of the large values with which the pages of partitions begin. The others
     belong to later pages, and all of them might exceed the budget."""
 
-    def __init__(self, gather: Gather) -> None:
+    def __init__(self, gather: ResultGatherer) -> None:
         self._gather = gather
         self._first: tuple[bytes, int] | None = None
         """Its key and partition."""
@@ -50,7 +50,7 @@ class _LargeValues:
         self._gather.slot(partition)(outcome)
 
 
-class Scans:
+class KeyScanService:
     def __init__(
         self,
         dispatcher: Dispatcher,
@@ -101,18 +101,18 @@ class Scans:
             asking = True
             while empty_up_to is not None:
                 start, empty_up_to = empty_up_to, None
-                gather = Gather(self._partition_count, self._budget, gathered, done)
+                gather = ResultGatherer(self._partition_count, self._budget, gathered, done)
                 self._ask_all(client_request, start, limit, gather)
             asking = False
 
         ask_on()
 
     def _ask_all(
-        self, client_request: ClientRequest, after: bytes, limit: int, gather: Gather
+        self, client_request: ClientRequest, after: bytes, limit: int, gather: ResultGatherer
     ) -> None:
         body = cast(wire.KvScan, client_request.body)
         args = (body.namespace, body.prefix, after, limit, self._bytes_max, body.keys_only)
-        large = _LargeValues(gather)
+        large = _LargeValueLimiter(gather)
         for partition in range(self._partition_count):
             slot = partial(large.take, partition)
             self._dispatcher.read(partition, SCAN, args, client_request.context, slot)

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from cluster.control.keyring import Keyring
     from cluster.primitives.operation import Answer, DoneCallback
     from cluster.services.multi_step import Script
-    from cluster.services.relay import Relay
+    from cluster.services.relay import SubrequestRunner
 
 logger = logging.getLogger("flo.node")
 
@@ -33,7 +33,9 @@ _AGAIN_S: Final = 2.0
 
 
 class SecretCalls:
-    def __init__(self, relay: Relay, timeout_s: float, keyring: Keyring, disk: Executor) -> None:
+    def __init__(
+        self, relay: SubrequestRunner, timeout_s: float, keyring: Keyring, disk: Executor
+    ) -> None:
         """`timeout_s` is the time of a request that names none."""
         self._relay = relay
         self._timeout_s = timeout_s

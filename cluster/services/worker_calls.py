@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from cluster.primitives.operation import Answer, DoneCallback
     from cluster.primitives.view import Result
     from cluster.routing.dispatch import Dispatcher
-    from cluster.services.relay import Relay
+    from cluster.services.relay import SubrequestRunner
 
 HEALTHY_MS: Final = 90_000
 KEPT_MS: Final = 600_000
@@ -67,7 +67,7 @@ _KNOWN: Final = shapes.Answer(WorkerRecord, entry=shapes.Answer(WorkerEntry))
 
 
 class WorkerCalls:
-    def __init__(self, relay: Relay, dispatcher: Dispatcher) -> None:
+    def __init__(self, relay: SubrequestRunner, dispatcher: Dispatcher) -> None:
         self._relay = relay
         self._dispatcher = dispatcher
         self._memory: dict[Name, WorkerRecord | None] = {}

@@ -26,7 +26,7 @@ from flo.wire.messages.access import READ
 from flo.wire.messages.core import Done
 from flo.wire.messages.engine import FunctionRule, SystemChange, SystemCommit
 from flo.wire.messages.engine_terms import DEPLOY, ENGINE
-from flo.wire.messages.run import RunAwait, RunEnd, RunOrder, RunSend, RunStart
+from flo.wire.messages.run import RunAwait, RunControl, RunEnd, RunSend, RunStart
 from flo.wire.messages.run_ids import format_id, new_id, slot_of_id
 from flo.wire.messages.workflow_terms import (
     DEPLOY_RULES,
@@ -53,7 +53,7 @@ if TYPE_CHECKING:
     from cluster.gate.request import ClientRequest
     from cluster.primitives.operation import Answer, DoneCallback
     from cluster.services.multi_step import Script
-    from cluster.services.relay import BlockingRequest, Relay
+    from cluster.services.relay import BlockingRequest, SubrequestRunner
     from flo.wire.messages.core import Body
 
 _DEPLOYMENTS: Final = (wire.WorkflowCreate, wire.WorkflowDisable, wire.WorkflowEnable)
@@ -64,7 +64,7 @@ _STATUS_BYTES: Final = 4096
 
 
 class WorkflowCalls:
-    def __init__(self, relay: Relay, timeout_s: float, rng: Random) -> None:
+    def __init__(self, relay: SubrequestRunner, timeout_s: float, rng: Random) -> None:
         """`timeout_s` is the time of a request that names none."""
         self._relay = relay
         self._timeout_s = timeout_s
@@ -204,5 +204,5 @@ def _cancel(execution: MultiStepExecution, body: wire.WorkflowCancel) -> Script[
     details = yield from find_run(execution.relay, body.namespace, body.run, whole=False)
     assert details.summary is not None
     reason = body.reason or b"cancelled by user"
-    yield from ask(RunOrder(body.namespace, details.summary.run, int(Order.CANCEL), None, reason))
+    yield from ask(RunControl(body.namespace, details.summary.run, int(Order.CANCEL), None, reason))
     return Done()

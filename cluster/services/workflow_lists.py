@@ -11,7 +11,7 @@ from flo.wire.errors import ProtocolError, refused
 from flo.wire.limits import U64_MAX, cut_text
 from flo.wire.messages.engine import NotePage, RunNotes
 from flo.wire.messages.engine_terms import WORKFLOW
-from flo.wire.messages.run import FunctionList, Functions, RunDetails
+from flo.wire.messages.run import FunctionList, FunctionPage, RunDetails
 from flo.wire.messages.run_ids import slot_of_id
 from flo.wire.messages.workflow import (
     STATUSES,
@@ -37,7 +37,7 @@ from flo.wire.status import Reason
 if TYPE_CHECKING:
     from cluster.primitives.operation import Answer
     from cluster.services.multi_step import MultiStepExecution, Script
-    from cluster.services.relay import Relay
+    from cluster.services.relay import SubrequestRunner
 
 _CURSOR: Final = b"@at."
 _HISTORY_BYTES_MAX: Final = 512 << 10
@@ -47,13 +47,13 @@ _OF_TASKS: Final = (b"failed", b"lost")
 _ORDERS: Final = (b"cancelled", b"paused", b"resumed", b"retried", b"patched")
 
 
-def list_definitions(relay: Relay, body: WorkflowListDefinitions) -> Script[Answer]:
+def list_definitions(relay: SubrequestRunner, body: WorkflowListDefinitions) -> Script[Answer]:
     after = WORKFLOW + body.cursor if body.cursor else b""
     found: list[DefinitionEntry] = []
     ends: list[bytes] = []
     for partition in range(relay.partition_count):
         request = FunctionList(body.namespace, partition, WORKFLOW, after, body.limit)
-        page: Functions = yield from ask(request)
+        page: FunctionPage = yield from ask(request)
         for function in page.functions:
             newest = newest_version(function.about)
             if newest is not None and not function.deleted:
@@ -69,7 +69,7 @@ def list_definitions(relay: Relay, body: WorkflowListDefinitions) -> Script[Answ
     return DefinitionPage(tuple(found[: body.limit]), cursor)
 
 
-def history(relay: Relay, body: WorkflowHistory) -> Script[Answer]:
+def history(relay: SubrequestRunner, body: WorkflowHistory) -> Script[Answer]:
     """The cursor is the number of the next note."""
     if body.cursor and not (body.cursor.isdigit() and int(body.cursor) < U64_MAX):
         raise _bad_cursor()

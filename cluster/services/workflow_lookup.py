@@ -8,15 +8,15 @@ from cluster.services.multi_step import ask, refusing
 from flo.wire.errors import ProtocolError, refused
 from flo.wire.messages.engine import SystemRead, SystemRow, SystemRows
 from flo.wire.messages.engine_terms import WORKFLOW, name_key
-from flo.wire.messages.run import FunctionInfo, FunctionList, Functions, RunDetails, RunGet
+from flo.wire.messages.run import FunctionInfo, FunctionList, FunctionPage, RunDetails, RunGet
 from flo.wire.messages.run_ids import ID_BYTES
-from flo.wire.messages.workflow_terms import Version, function_name, version_key
+from flo.wire.messages.workflow_terms import WorkflowVersion, function_name, version_key
 from flo.wire.runs.workflow_runs import id_in, name_value, newest_version, stored_version
 from flo.wire.status import Ran, Reason, Refusal, Status
 
 if TYPE_CHECKING:
     from cluster.services.multi_step import Script
-    from cluster.services.relay import Relay
+    from cluster.services.relay import SubrequestRunner
 
 _NEWEST: Final = (b"", b"latest")
 
@@ -46,7 +46,7 @@ def read_key(namespace: bytes, slot: int, key: bytes) -> Script[SystemRow | None
 
 def find_workflow(namespace: bytes, slot: int, workflow: bytes) -> Script[FunctionInfo]:
     name = function_name(workflow)
-    page: Functions = yield from ask(FunctionList(namespace, slot, name, b"", 1))
+    page: FunctionPage = yield from ask(FunctionList(namespace, slot, name, b"", 1))
     if not page.functions or page.functions[0].name != name or page.functions[0].deleted:
         raise no_workflow(workflow)
     return page.functions[0]
@@ -54,7 +54,7 @@ def find_workflow(namespace: bytes, slot: int, workflow: bytes) -> Script[Functi
 
 def find_version(
     namespace: bytes, slot: int, function: FunctionInfo, version: bytes
-) -> Script[Version]:
+) -> Script[WorkflowVersion]:
     workflow, newest = function.name[len(WORKFLOW) :], newest_version(function.about)
     if newest is None:
         raise no_workflow(workflow)
@@ -77,7 +77,9 @@ def read_run(namespace: bytes, run: bytes, *, whole: bool) -> Script[RunDetails 
     return None
 
 
-def find_run(relay: Relay, namespace: bytes, run: bytes, *, whole: bool) -> Script[RunDetails]:
+def find_run(
+    relay: SubrequestRunner, namespace: bytes, run: bytes, *, whole: bool
+) -> Script[RunDetails]:
     """The run of a workflow with this id or name."""
     run_id = id_in(run)
     if run_id is None:

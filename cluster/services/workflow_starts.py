@@ -20,7 +20,7 @@ from cluster.services.workflow_lookup import (
 from flo.wire.errors import ProtocolError, refused
 from flo.wire.messages.engine import SystemChange, SystemCommit
 from flo.wire.messages.engine_terms import NAME_MARK, name_key
-from flo.wire.messages.run import ExpectedVersion, Post, RunOrder, RunStart
+from flo.wire.messages.run import ExpectedVersion, Post, RunControl, RunStart
 from flo.wire.messages.run_ids import ID_BYTES, derived_id, format_id, new_id
 from flo.wire.messages.workflow import OWN_KEY, WorkflowStart, WorkflowText
 from flo.wire.messages.workflow_terms import function_name
@@ -33,7 +33,7 @@ from flo.wire.status import Ran, Reason, Refusal
 if TYPE_CHECKING:
     from cluster.primitives.operation import Answer
     from cluster.services.multi_step import Script
-    from cluster.services.relay import Relay
+    from cluster.services.relay import SubrequestRunner
 
 CLAIM_MS: Final = 10_000
 """After this time, a name without a run counts as one whose START was refused."""
@@ -41,7 +41,7 @@ _TRIES: Final = 4
 _CANCEL: Final = int(Order.CANCEL)
 
 
-def start(relay: Relay, body: WorkflowStart, chance: int) -> Script[Answer]:
+def start(relay: SubrequestRunner, body: WorkflowStart, chance: int) -> Script[Answer]:
     """`chance` are 64 random bits."""
     namespace, workflow, key, name = body.namespace, body.workflow, body.idempotency_key, body.run
     labels: tuple[bytes, ...] = () if name is None else (_label_of(name),)
@@ -109,7 +109,7 @@ class _NamedStart:
     """Starts a run under a name. The name's key holds the id, a time and the function."""
 
     def __init__(
-        self, relay: Relay, body: WorkflowStart, request: RunStart, *, has_key: bool
+        self, relay: SubrequestRunner, body: WorkflowStart, request: RunStart, *, has_key: bool
     ) -> None:
         self._clock = relay.clock
         self._workflow = body.workflow
@@ -177,8 +177,8 @@ class _NamedStart:
         expected, writes = (ExpectedVersion(self._key, version),), (SystemChange(self._key, value),)
         return SystemCommit(self._request.namespace, self._slot, expected, writes, posts)
 
-    def _cancel(self, run: bytes) -> RunOrder:
-        return RunOrder(
+    def _cancel(self, run: bytes) -> RunControl:
+        return RunControl(
             self._request.namespace, run, _CANCEL, None, b"the request that started this run failed"
         )
 

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from cluster.state.store import ReadTransaction, StoredRows, Table
 
 
-class CheckedPages(ReadTransaction):
+class PageCheckingReader(ReadTransaction):
     """Scans check each page before a lookup of their rows lets LMDB read it."""
 
     def __init__(self, stored: ReadTransaction, pages: StoredRows) -> None:

@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from cluster.levels import FIRST
-from cluster.state.freeze import Freeze
+from cluster.state.freeze import WriteFreeze
 from cluster.state.garbage import GarbageCollector
 from cluster.state.recent import RecentChanges
-from cluster.state.sessions import Sessions
+from cluster.state.sessions import SessionTable
 from cluster.state.timers import Timers
 from cluster.state.yield_points import YieldPoints
 
@@ -52,8 +52,8 @@ class BaseContext:
 
     def __init__(self, drops: Mapping[Table, Drop]) -> None:
         """`drops`: functions that delete further rows together with a garbage row, by table."""
-        self.sessions = Sessions()
-        self.freeze = Freeze()
+        self.sessions = SessionTable()
+        self.freeze = WriteFreeze()
         self.timers = Timers()
         self.garbage = GarbageCollector(drops)
         self.stamp_ms = 0

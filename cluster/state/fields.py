@@ -71,7 +71,7 @@ class SequenceOf(NamedTuple):
         return len(items) <= self.most and all(self.field.allows(item) for item in items)
 
 
-class Commands(NamedTuple):
+class CommandListField(NamedTuple):
     """At most `most` commands without session, sequence number and floor: a code, then arguments
     in its layout."""
 

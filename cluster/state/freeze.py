@@ -17,7 +17,7 @@ FREEZE_KEY: Final = b"freeze"
 _ROW: Final = Struct("<Q?")  # serial, is_on
 
 
-class Freeze:
+class WriteFreeze:
     __slots__ = ("is_on", "serial")
 
     def __init__(self) -> None:

@@ -50,7 +50,7 @@ class DeferredRows(Protocol):
         ...
 
 
-class _Changes:
+class _TableChanges:
     """The changes of one table."""
 
     __slots__ = (
@@ -157,7 +157,7 @@ class Overlay(WriteTransaction):
         self._below = below
         self.nbytes = 0
         """Approximate memory taken by the changes."""
-        self._tables: list[_Changes | None] = [None] * len(_TABLES)
+        self._tables: list[_TableChanges | None] = [None] * len(_TABLES)
         self.long_keys: set[bytes] = set()
         """Changed keys of the keyspace that take several rows, none of which has the whole key."""
 
@@ -363,20 +363,20 @@ class Overlay(WriteTransaction):
         """Reads from another transaction, which must show the same state."""
         self._below = below
 
-    def _changes_of(self, table: int) -> _Changes | None:
+    def _changes_of(self, table: int) -> _TableChanges | None:
         """Compiled code indexes a list faster with an `int` than with a `Table`."""
         return self._tables[table]
 
-    def _change(self, table: int) -> _Changes:
+    def _change(self, table: int) -> _TableChanges:
         changes = self._tables[table]
         if changes is None:
-            changes = self._tables[table] = _Changes()
+            changes = self._tables[table] = _TableChanges()
         return changes
 
-    def _lacks(self, table: Table, changes: _Changes, key: bytes) -> bool:
+    def _lacks(self, table: Table, changes: _TableChanges, key: bytes) -> bool:
         return (changes.old[key] if key in changes.old else self._below.get(table, key)) is None
 
-    def _write_late(self, changes: _Changes) -> None:
+    def _write_late(self, changes: _TableChanges) -> None:
         late = changes.late
         if late is not None:
             changes.late = None
@@ -384,7 +384,7 @@ class Overlay(WriteTransaction):
                 rows.write(self)
 
     def _forwards(
-        self, table: Table, changes: _Changes, start: bytes, keys: list[bytes], at: int
+        self, table: Table, changes: _TableChanges, start: bytes, keys: list[bytes], at: int
     ) -> Iterator[tuple[bytes, bytes]]:
         row = changes.gap_end
         unchanged: Iterator[tuple[bytes, bytes]] | None = None
@@ -409,7 +409,7 @@ class Overlay(WriteTransaction):
             at += 1
 
     def _backwards(
-        self, table: Table, changes: _Changes, start: bytes, keys: list[bytes]
+        self, table: Table, changes: _TableChanges, start: bytes, keys: list[bytes]
     ) -> Iterator[tuple[bytes, bytes]]:
         at = bisect_right(keys, start) - 1
         for row in self._unchanged(table, changes, start, -1):
@@ -422,7 +422,7 @@ class Overlay(WriteTransaction):
             at -= 1
 
     def _unchanged(
-        self, table: Table, changes: _Changes, start: bytes, step: int
+        self, table: Table, changes: _TableChanges, start: bytes, step: int
     ) -> Iterator[tuple[bytes, bytes]]:
         """Unchanged rows of `below`, beginning with `start`; backwards if `step` is -1."""
         old, skips = changes.old, changes.skips if step > 0 else changes.skips_back

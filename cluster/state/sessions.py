@@ -61,7 +61,7 @@ _TOO_MANY_RESULTS: Final[Result] = (int(Reason.TOO_MANY_PROPOSALS),)
 _TOO_MANY_SESSIONS: Final[Result] = (int(Reason.TOO_MANY_WAITERS),)
 
 
-class _Row:
+class _SessionRow:
     """The sequence numbers of one session that ran in the entry `index`; `last` is the highest."""
 
     __slots__ = ("index", "last", "sequences")
@@ -72,11 +72,11 @@ class _Row:
         self.last = last
 
 
-def _last_of(row: _Row) -> int:
+def _last_of(row: _SessionRow) -> int:
     return row.last
 
 
-def _index_of(row: _Row) -> int:
+def _index_of(row: _SessionRow) -> int:
     return row.index
 
 
@@ -103,8 +103,8 @@ class _Session:
         self.floor = floor
         self.last_stamp_ms = last_stamp_ms
         self.results: dict[int, Result] = {}
-        self.rows: list[_Row] = []
-        self.ran: _Row | None = None
+        self.rows: list[_SessionRow] = []
+        self.ran: _SessionRow | None = None
         self.nbytes = 0
         self.large_bytes = 0
         self.is_changed = False
@@ -115,7 +115,7 @@ class _Session:
         if nbytes > _LARGE_RESULT_BYTES:
             self.large_bytes += sign * nbytes
 
-    def add_row(self, row: _Row) -> None:
+    def add_row(self, row: _SessionRow) -> None:
         """Adds the row of an entry, whose results must be in `results` already."""
         rows = self.rows
         if rows and row.last < rows[-1].last:
@@ -130,7 +130,7 @@ class _Session:
             if nbytes > _LARGE_RESULT_BYTES:
                 self.results[sequence] = (0, _IN_ROW, nbytes, index)
 
-    def forget(self, row: _Row) -> None:
+    def forget(self, row: _SessionRow) -> None:
         """Drops the results of a row."""
         results = self.results
         for sequence in row.sequences:
@@ -139,7 +139,7 @@ class _Session:
             del results[sequence]
 
 
-class Sessions:
+class SessionTable:
     """All sessions of a partition.
 
     For each entry call `begin`, then for each command `admit` and, if that returned None, `keep`;
@@ -200,7 +200,7 @@ class Sessions:
         for result in results.values():
             session.count(_bytes_in(result), 1)
         session.unload_large(index, results)
-        session.add_row(_Row(index, list(results), max(results)))
+        session.add_row(_SessionRow(index, list(results), max(results)))
         self._written_index = max(self._written_index, index)
 
     def begin(self, txn: WriteTransaction, index: int, stamp_ms: int) -> None:
@@ -260,7 +260,7 @@ class Sessions:
         session.results[sequence] = result
         row = session.ran
         if row is None:
-            session.ran = _Row(self._index, [sequence], sequence)
+            session.ran = _SessionRow(self._index, [sequence], sequence)
             self._ran.append(session)
         else:
             row.sequences.append(sequence)
@@ -350,7 +350,7 @@ class Sessions:
         elif passed:
             del rows[:passed]
 
-    def _delete(self, session: _Session, row: _Row) -> None:
+    def _delete(self, session: _Session, row: _SessionRow) -> None:
         if row.index <= self._written_index:
             self._txn.delete(Table.RESULTS, _RESULTS_KEY.pack(session.id, row.index))
 
@@ -385,7 +385,7 @@ class Sessions:
 
 
 def lacks_content(result: Result) -> bool:
-    """Whether a result of `Sessions.recall` is only a reference to its row."""
+    """Whether a result of `SessionTable.recall` is only a reference to its row."""
     return len(result) == 4 and result[1] is _IN_ROW
 
 

@@ -8,7 +8,7 @@ from cluster.storage.records import CONFIGURATION_KIND, Entry
 from cluster.storage.wal_index import EntryIndex, TermRuns
 
 if TYPE_CHECKING:
-    from cluster.storage.wal_index import Location
+    from cluster.storage.wal_index import WalLocation
     from cluster.storage.wal_reader import LogReader
 
 # Memory of an `Entry` and its fields beside the data.
@@ -63,7 +63,7 @@ class GroupEntries:
         self._tail_bytes += nbytes + ENTRY_OVERHEAD_BYTES
         self._index.add(offset, entry.data)
 
-    def place(self, records: Location) -> None:
+    def place(self, records: WalLocation) -> None:
         """Note where the records of the open batch begin."""
         self._index.place(records)
 

@@ -23,7 +23,7 @@ from cluster.storage.records import (
 
 if TYPE_CHECKING:
     from cluster.storage.wal_buffer import LogBuffer
-    from cluster.storage.wal_index import Location
+    from cluster.storage.wal_index import WalLocation
     from cluster.storage.wal_reader import LogReader
 
 
@@ -231,7 +231,7 @@ class GroupLog:
 
     # The buffer and the log call these in this order, for each group in a batch or ticket.
 
-    def on_placed(self, records: Location) -> None:
+    def on_placed(self, records: WalLocation) -> None:
         """Note that the records since the last call are in a batch whose records begin there."""
         self._entries.place(records)
         self.head = self._make_head()

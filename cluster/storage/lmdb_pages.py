@@ -41,7 +41,7 @@ _TREE: Final = Struct("<4xHHQQQQQ")
 _META: Final = Struct("<16x8s16x48s48sQQ")
 
 
-class Tree(NamedTuple):
+class BTreeRecord(NamedTuple):
     """LMDB's record of one B-tree."""
 
     flags: int
@@ -53,24 +53,24 @@ class Tree(NamedTuple):
     root: int
 
 
-class Meta(NamedTuple):
+class MetaPage(NamedTuple):
     """One committed version of the file."""
 
     transaction: int
     page_count: int
-    free: Tree
-    main: Tree
+    free: BTreeRecord
+    main: BTreeRecord
 
 
-def tree_of(record: bytes) -> Tree:
+def tree_of(record: bytes) -> BTreeRecord:
     if len(record) != _TREE.size:
         raise CorruptState(
             f"an LMDB table descriptor has the invalid length of {len(record)} bytes"
         )
-    return Tree(*_TREE.unpack(record))
+    return BTreeRecord(*_TREE.unpack(record))
 
 
-def read_meta(descriptor: int, offset: int) -> Meta | None:
+def read_meta(descriptor: int, offset: int) -> MetaPage | None:
     """None for another format, and while a commit overwrites it. Raises OSError."""
     data = os.pread(descriptor, _META.size, offset)
     if len(data) < _META.size or data != os.pread(descriptor, _META.size, offset):
@@ -78,7 +78,7 @@ def read_meta(descriptor: int, offset: int) -> Meta | None:
     magic, free, main, last_page, transaction = _META.unpack(data)
     if magic != _FORMAT:
         return None
-    return Meta(transaction, last_page + 1, tree_of(free), tree_of(main))
+    return MetaPage(transaction, last_page + 1, tree_of(free), tree_of(main))
 
 
 def bad_page(number: int, what: str) -> CorruptState:
@@ -152,7 +152,7 @@ class PageFile:
         self._page_bytes = page_bytes
         self.page_count = os.fstat(descriptor).st_size // page_bytes
 
-    def metas(self) -> list[Meta | None]:
+    def metas(self) -> list[MetaPage | None]:
         return [read_meta(self._descriptor, offset) for offset in (0, self._page_bytes)]
 
     def page(self, number: int, kind: int, row_flags: int) -> Page:

@@ -96,7 +96,7 @@ def read_copy(path: Path) -> Generator[LmdbReadTransaction]:
         env.close()
 
 
-class _Reader:
+class _SharedReadTxn:
     """One read transaction that serves all reads until the next commit.
 
     Opening one costs more than the read itself. It does not prevent the reuse of pages: the store
@@ -140,7 +140,7 @@ class _Reader:
             self._txn.abort()
 
 
-class _Writer:
+class _WriteTxnContext:
     """One write transaction: commits at the end of its block, or is rolled back."""
 
     __slots__ = ("_store", "_tables", "_txn")
@@ -237,7 +237,7 @@ class LmdbStore:
             if isinstance(failure, DAMAGE):
                 raise CorruptState(f"{path}: {failure}") from failure
             raise
-        self._reader: _Reader | None = None
+        self._reader: _SharedReadTxn | None = None
         self._pinned: list[PinnedState] = []
         self.holes = HolePuncher(self._tables, self._file)
 
@@ -314,14 +314,14 @@ class LmdbStore:
         """The last committed state; all reads until the next commit share one LMDB transaction."""
         reader = self._reader
         if reader is None:
-            reader = self._reader = _Reader(self, self._tables, self._pending)
+            reader = self._reader = _SharedReadTxn(self, self._tables, self._pending)
         return reader
 
     def write(self) -> AbstractContextManager[LmdbWriteTransaction]:
         """A transaction that commits without a sync; see `cluster.state.store.Store.write`."""
         assert not self.is_merging, "pending changes would overwrite these"
         self._was_merge_last = False
-        return _Writer(self, self._tables)
+        return _WriteTxnContext(self, self._tables)
 
     def write_pending(self, changes: Overlay, yield_points: YieldPoints) -> None:
         """Commits changes in little space; see `pending_changes`. Raises `StoreFull`."""
@@ -366,7 +366,7 @@ class LmdbStore:
         return self._was_merge_last and not self.checkpoints.is_current
 
     def _merge_part(self) -> None:
-        with _Writer(self, self._tables) as txn:
+        with _WriteTxnContext(self, self._tables) as txn:
             has_more = pending_changes.merge_part(verified_writes(txn))
         if not has_more:
             self._set_pending(None)

@@ -18,10 +18,10 @@ from cluster.storage.lmdb_pages import (
     LEAF,
     META_PAGES,
     NO_PAGE,
-    Meta,
+    BTreeRecord,
+    MetaPage,
     Page,
     PageFile,
-    Tree,
     bad_page,
     tree_of,
 )
@@ -44,7 +44,7 @@ class TreeWalker:
     """Goes through the trees of one version, each at most once as a whole. Raises
     `CorruptState`."""
 
-    def __init__(self, file: PageFile, meta: Meta | None) -> None:
+    def __init__(self, file: PageFile, meta: MetaPage | None) -> None:
         self.file = file
         self.meta = meta
         self._page_count = file.page_count if meta is None else meta.page_count
@@ -52,11 +52,11 @@ class TreeWalker:
         """A bit for each page, in groups of 256."""
         self._recent: dict[tuple[int, int], Page] = {}
 
-    def tables(self) -> dict[bytes, Tree]:
+    def tables(self) -> dict[bytes, BTreeRecord]:
         """The content of the main database."""
         if self.meta is None:
             raise CorruptState("a meta page is damaged")
-        trees: dict[bytes, Tree] = {}
+        trees: dict[bytes, BTreeRecord] = {}
         for leaf in self.all_leaves(self.meta.main, row_flags=IS_TABLE):
             for position, name in enumerate(leaf.keys):
                 trees[name] = tree_of(self.file.value(leaf, position))
@@ -67,7 +67,7 @@ class TreeWalker:
             _check_record(tree, 0)
         return trees
 
-    def check_free_list(self, tables: list[Tree]) -> None:
+    def check_free_list(self, tables: list[BTreeRecord]) -> None:
         meta = self.meta
         if meta is None:
             return
@@ -88,7 +88,7 @@ class TreeWalker:
             )
 
     def all_leaves(
-        self, tree: Tree, *, row_flags: int = 0, is_free_list: bool = False
+        self, tree: BTreeRecord, *, row_flags: int = 0, is_free_list: bool = False
     ) -> Iterator[Page]:
         _check_record(tree, _FREE_FLAGS if is_free_list else 0)
         rows = overflows = 0
@@ -104,7 +104,7 @@ class TreeWalker:
             yield leaf
         check_counts(tree, rows, overflows)
 
-    def leaves_from(self, tree: Tree, start: bytes) -> Iterator[Page]:
+    def leaves_from(self, tree: BTreeRecord, start: bytes) -> Iterator[Page]:
         """May be called many times, and counts nothing."""
         for number, low, high in self.places(tree, start):
             yield self.leaf(number, low, high)
@@ -122,7 +122,7 @@ class TreeWalker:
         return numbers
 
     def places(
-        self, tree: Tree, start: bytes | None, *, is_free_list: bool = False
+        self, tree: BTreeRecord, start: bytes | None, *, is_free_list: bool = False
     ) -> Iterator[tuple[int, bytes, bytes]]:
         """The number of each leaf with the bounds of its keys; reads only branches. Without a
         `start` it notes the pages as used."""
@@ -164,7 +164,7 @@ class TreeWalker:
 class PageRows(StoredRows):
     """The rows of `tables`, read from checked pages."""
 
-    def __init__(self, walk: TreeWalker, tables: dict[bytes, Tree]) -> None:
+    def __init__(self, walk: TreeWalker, tables: dict[bytes, BTreeRecord]) -> None:
         self._walk = walk
         self._tables = tables
 
@@ -183,7 +183,7 @@ class PageRows(StoredRows):
         self._walk.check_free_list(list(self._tables.values()))
 
 
-def check_counts(tree: Tree, rows: int, overflows: int) -> None:
+def check_counts(tree: BTreeRecord, rows: int, overflows: int) -> None:
     if rows != tree.rows or overflows != tree.overflows:
         raise CorruptState(
             f"found {rows} rows and {overflows} overflow pages, expected {tree.rows} and "
@@ -191,7 +191,7 @@ def check_counts(tree: Tree, rows: int, overflows: int) -> None:
         )
 
 
-def _check_record(tree: Tree, flags: int) -> None:
+def _check_record(tree: BTreeRecord, flags: int) -> None:
     is_empty = tree.root == NO_PAGE
     if (
         (tree.flags & _TREE_FLAGS if flags else tree.flags) != flags

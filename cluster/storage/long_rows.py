@@ -17,7 +17,7 @@ _INNER_BYTES: Final = _ID_BYTES + PIECE_BYTES
 _PATHS_MAX: Final = 8192
 
 
-class LongRows:
+class LongRowVerifier:
     """Remembers the CRC of the pieces above each child id. A lookup passes them on its way down."""
 
     def __init__(self) -> None:

@@ -8,11 +8,11 @@ from cluster.storage.group_log import GroupLog
 from cluster.storage.records import BadRecord, GroupHead, HardState
 
 if TYPE_CHECKING:
-    from cluster.storage.wal_index import Location
+    from cluster.storage.wal_index import WalLocation
 
 
 class RestoredLog(GroupLog):
-    """`Replay` calls one of its methods for each record."""
+    """`WalReplayer` calls one of its methods for each record."""
 
     __slots__ = ()
 
@@ -99,7 +99,7 @@ class RestoredLog(GroupLog):
         """Repeat a drop from the log."""
         self._clear()
 
-    def on_restored_batch(self, records: Location) -> None:
+    def on_restored_batch(self, records: WalLocation) -> None:
         """Note that all records of a batch, which begin there, were restored; they are durable."""
         self.on_placed(records)
         self.on_sealed()

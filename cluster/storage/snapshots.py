@@ -47,7 +47,7 @@ class SnapshotDamaged(Exception):
     """A snapshot does not match its digest, or has damaged rows; the message names the file."""
 
 
-class Copy(Protocol):
+class PendingSnapshot(Protocol):
     """A copy of a state that is not published as a snapshot yet."""
 
     @property
@@ -62,7 +62,7 @@ class Copy(Protocol):
         ...
 
 
-class Source(Protocol):
+class OutgoingSnapshot(Protocol):
     """A snapshot that is being sent; it remains readable when a newer one replaces it."""
 
     @property
@@ -112,7 +112,7 @@ class Snapshots(Protocol):
         """The newest complete snapshot."""
         ...
 
-    def take(self) -> Copy:
+    def take(self) -> PendingSnapshot:
         """Copies the state, which may be in use. Blocks; callable in any thread. Raises OSError,
         and CorruptState."""
         ...
@@ -121,7 +121,7 @@ class Snapshots(Protocol):
         """Checks the newest snapshot. Blocks. Raises OSError and SnapshotDamaged."""
         ...
 
-    def open(self) -> Source:
+    def open(self) -> OutgoingSnapshot:
         """Opens the newest snapshot for sending. Raises OSError."""
         ...
 
@@ -172,7 +172,7 @@ class DiskSnapshots:
         self.note_level = note_level
         self.is_kept = True
         self.is_staged = False
-        self._sources: list[FileSource] = []
+        self._sources: list[OutgoingSnapshotFile] = []
         self.staged_path = folder / f"staged{_UNFINISHED}"
         self._copy_state = copy_state
         _create_folder(folder)
@@ -184,7 +184,7 @@ class DiskSnapshots:
         found = [info for path in folder.iterdir() if (info := _parse(path)) is not None]
         self.latest = max(found, default=None)
 
-    def take(self) -> FileCopy:
+    def take(self) -> PendingSnapshotFile:
         path = self.folder / f"copy{_UNFINISHED}"
         try:
             with path.open("wb") as file:
@@ -198,11 +198,11 @@ class DiskSnapshots:
         except BaseException:
             path.unlink(missing_ok=True)
             raise
-        return FileCopy(self, path, applied_index)
+        return PendingSnapshotFile(self, path, applied_index)
 
-    def open(self) -> FileSource:
+    def open(self) -> OutgoingSnapshotFile:
         assert self.latest is not None, "there is no snapshot"
-        source = FileSource(self.path_of(self.latest), self.latest)
+        source = OutgoingSnapshotFile(self.path_of(self.latest), self.latest)
         self._sources = [*[each for each in self._sources if each.is_open], source]
         return source
 
@@ -216,8 +216,8 @@ class DiskSnapshots:
         is_read = any(each.is_open and each.info == latest for each in self._sources)
         return not is_read and self.path_of(latest).stat().st_nlink == 1
 
-    def receive(self, info: SnapshotInfo) -> FileIncoming:
-        return FileIncoming(self, self.folder / f"incoming{_UNFINISHED}", info)
+    def receive(self, info: SnapshotInfo) -> IncomingSnapshotFile:
+        return IncomingSnapshotFile(self, self.folder / f"incoming{_UNFINISHED}", info)
 
     def stage(self) -> None:
         source = self.verified_path(with_rows=True)
@@ -278,8 +278,8 @@ class DiskSnapshots:
                 other.unlink()
 
 
-class FileCopy:
-    """See `Copy`."""
+class PendingSnapshotFile:
+    """See `PendingSnapshot`."""
 
     def __init__(self, snapshots: DiskSnapshots, path: Path, applied_index: int) -> None:
         self._snapshots = snapshots
@@ -297,8 +297,8 @@ class FileCopy:
         delete_file(self._path)
 
 
-class FileSource:
-    """See `Source`."""
+class OutgoingSnapshotFile:
+    """See `OutgoingSnapshot`."""
 
     def __init__(self, path: Path, info: SnapshotInfo) -> None:
         self.info = info
@@ -315,7 +315,7 @@ class FileSource:
         close_file(self._file)
 
 
-class FileIncoming:
+class IncomingSnapshotFile:
     """See `IncomingSnapshot`."""
 
     def __init__(self, snapshots: DiskSnapshots, path: Path, info: SnapshotInfo) -> None:

@@ -11,7 +11,7 @@ from cluster.storage.lmdb_trees import END, NAMES, check_counts
 from cluster.storage.verified_table import DamagedRange
 
 if TYPE_CHECKING:
-    from cluster.storage.lmdb_pages import Tree
+    from cluster.storage.lmdb_pages import BTreeRecord
     from cluster.storage.lmdb_trees import TreeWalker
 
 _log = logging.getLogger(__name__)
@@ -50,12 +50,12 @@ def check_pages(walk: TreeWalker, budget: int | None) -> list[DamagedRange]:
     return damaged
 
 
-def _cost(tree: Tree) -> int:
+def _cost(tree: BTreeRecord) -> int:
     return tree.rows + _PAGE_COST * (tree.leaves + tree.overflows)
 
 
 def _check_leaves(
-    walk: TreeWalker, table: Table, tree: Tree, *, reads_values: bool
+    walk: TreeWalker, table: Table, tree: BTreeRecord, *, reads_values: bool
 ) -> list[DamagedRange]:
     """A range includes two rows on either side, so that no cursor steps into the damaged leaf."""
     damaged: list[DamagedRange] = []

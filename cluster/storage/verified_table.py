@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from cluster.state.checksum import corrupt, is_sealed
 from cluster.state.store import PIECE_BYTES, Table
 from cluster.storage.lmdb_trees import END
-from cluster.storage.long_rows import LongRows
+from cluster.storage.long_rows import LongRowVerifier
 from flo.wire.crc import crc32
 
 if TYPE_CHECKING:
@@ -46,7 +46,7 @@ class VerificationState:
     """What the transactions of one store have in common."""
 
     def __init__(self) -> None:
-        self.long_rows = LongRows()
+        self.long_rows = LongRowVerifier()
         self.large: list[set[bytes]] = [set() for _ in Table]
         """Keys with a large value that has matched its checksum, by table."""
         self.damaged: list[DamagedRange] = []
@@ -245,7 +245,7 @@ class VerifiedTable:
             self._check_beyond(self._cursor, key, side)
 
     def _verify(self, key: bytes, value: bytes, sought: bytes) -> bool:
-        """False if the checksum cannot be computed; see `LongRows.verify`."""
+        """False if the checksum cannot be computed; see `LongRowVerifier.verify`."""
         if len(key) >= PIECE_BYTES:
             self._long_rows.note(self._table, key, value)
         if self._is_long:

@@ -12,12 +12,12 @@ from typing import TYPE_CHECKING
 from cluster.storage.files import NO_SPACE
 from cluster.storage.records import ENTRY, GROUP_ID_MAX, BadRecord
 from cluster.storage.restored_log import RestoredLog
-from cluster.storage.wal_buffer import LogBuffer, Position, SyncTicket
+from cluster.storage.wal_buffer import LogBuffer, SyncTicket, WritePosition
 from cluster.storage.wal_errors import WalDamaged, WalFull
 from cluster.storage.wal_format import BATCH_HEADER, UNFINISHED_SUFFIX, segment_name
 from cluster.storage.wal_reader import LogReader
 from cluster.storage.wal_recovery import check_end, recover, settle_tail, trim_unused
-from cluster.storage.wal_replay import Replay
+from cluster.storage.wal_replay import WalReplayer
 from cluster.storage.wal_segments import SegmentPool
 from cluster.storage.wal_writer import SegmentWriter
 
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from cluster.storage.files import File, Storage
     from cluster.storage.group_log import GroupLog
     from cluster.storage.log_marks import SyncPositions
-    from cluster.storage.wal_buffer import Batch
+    from cluster.storage.wal_buffer import WriteBatch
     from cluster.storage.wal_config import WalConfig
 
 _LOG = logging.getLogger("flo.storage")
@@ -63,7 +63,7 @@ class Wal:
         self._warned = False
         self.written_lsn = 0
         self._reader = LogReader(storage)
-        self._buffer = LogBuffer(config, self._groups, Position(0, 0, 0, 1), self._ends)
+        self._buffer = LogBuffer(config, self._groups, WritePosition(0, 0, 0, 1), self._ends)
         storage.sync_directory()
         self._recover()
 
@@ -158,7 +158,7 @@ class Wal:
                 size = self.segment_bytes if batch.opens_segment else marks.segment_bytes
                 marks.note_synced(batch.number, batch.sequence, size)
 
-    def _write(self, batch: Batch) -> tuple[File, int]:
+    def _write(self, batch: WriteBatch) -> tuple[File, int]:
         try:
             written = self._writer.write(batch)
         except OSError as error:
@@ -315,7 +315,7 @@ class Wal:
 
     def _recover(self) -> None:
         storage, config = self._storage, self._config
-        replay = Replay(self._groups, self._new_group)
+        replay = WalReplayer(self._groups, self._new_group)
         recovered = recover(storage, replay)
         try:
             replay.finish()
@@ -341,7 +341,7 @@ class Wal:
         capacity = file.size() if file else 0
         if self._marks is not None:
             self._marks.note_synced(tail.number, tail.sequence, capacity)
-        self._buffer.position = Position(tail.sequence, tail.end, capacity, tail.number + 1)
+        self._buffer.position = WritePosition(tail.sequence, tail.end, capacity, tail.number + 1)
         self._pool = SegmentPool(
             storage,
             config.segment_bytes,

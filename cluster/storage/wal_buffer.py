@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 from cluster.storage.records import COMMIT, COMMIT_KIND, HEAD, HEAD_KIND
 from cluster.storage.wal_errors import WalFailed
 from cluster.storage.wal_format import BATCH_HEADER, SEGMENT_HEADER
-from cluster.storage.wal_index import Location
+from cluster.storage.wal_index import WalLocation
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -23,7 +23,7 @@ _HEADER_BYTES: Final[int] = BATCH_HEADER.size
 _COMMIT_BYTES: Final[int] = COMMIT.size
 
 
-class Position:
+class WritePosition:
     """Position of the next batch. Before the first segment, the sequence and capacity are 0."""
 
     __slots__ = ("capacity", "number", "offset", "sequence")
@@ -35,7 +35,7 @@ class Position:
         self.number = number
 
 
-class Batch:
+class WriteBatch:
     """One write: `parts` are its payload."""
 
     __slots__ = ("number", "offset", "opens_segment", "parts", "previous_end", "sequence")
@@ -63,7 +63,9 @@ class SyncTicket:
 
     __slots__ = ("batches", "groups", "lsn", "nbytes", "written")
 
-    def __init__(self, batches: list[Batch], groups: list[GroupLog], lsn: int, nbytes: int) -> None:
+    def __init__(
+        self, batches: list[WriteBatch], groups: list[GroupLog], lsn: int, nbytes: int
+    ) -> None:
         self.batches = batches
         self.groups = groups
         self.lsn = lsn
@@ -83,7 +85,7 @@ class LogBuffer:
         self,
         config: WalConfig,
         groups: Mapping[int, GroupLog],
-        position: Position,
+        position: WritePosition,
         ends: dict[int, int],
     ) -> None:
         self.lsn = 0
@@ -96,7 +98,7 @@ class LogBuffer:
         self._batch_bytes_max = config.batch_bytes_max
         self._parts: list[bytes] = [b""]  # the first part is space for the heads
         self._bytes = 0
-        self._closed: list[Batch] = []
+        self._closed: list[WriteBatch] = []
         self._closed_bytes = 0
         self._touched: list[GroupLog] = []
         self._noted: list[GroupLog] = []
@@ -180,16 +182,16 @@ class LogBuffer:
             )
             parts[0] = heads
             nbytes += len(heads)
-        records = Location(sequence, offset + _HEADER_BYTES + len(parts[0]))
+        records = WalLocation(sequence, offset + _HEADER_BYTES + len(parts[0]))
         for group in self._touched:
             group.on_placed(records)
         self._closed.append(
-            Batch(number, sequence, offset, previous_end, opens_segment, parts=parts)
+            WriteBatch(number, sequence, offset, previous_end, opens_segment, parts=parts)
         )
         self._closed_bytes += nbytes
         end = offset + _HEADER_BYTES + nbytes
         self._ends[sequence] = end
-        self.position = Position(sequence, end, capacity, number + 1)
+        self.position = WritePosition(sequence, end, capacity, number + 1)
 
     def _add_commits(self) -> int:
         if not self._noted:

@@ -15,7 +15,7 @@ entry, and some commit records, fit in."""
 
 
 @dataclass(slots=True, init=False)
-class Location:
+class WalLocation:
     """A position in the log."""
 
     sequence: int
@@ -80,7 +80,7 @@ class TermRuns:
 
 
 @dataclass(slots=True, init=False)
-class Extent:
+class EntryExtent:
     """Where the data of an entry are in its segment, and their checksum."""
 
     offset: int
@@ -122,7 +122,7 @@ class EntryIndex:
         self._lengths.append(len(data))
         self._crcs.append(crc32(data))
 
-    def place(self, records: Location) -> None:
+    def place(self, records: WalLocation) -> None:
         """Note where the records of the open batch begin."""
         offsets = self._offsets
         start, count = self.placed_last + 1 - self._first, len(offsets)
@@ -165,16 +165,18 @@ class EntryIndex:
         count = bisect_right(self._sequences, sequence)
         return self._last_of_segment(count - 1) if count else None
 
-    def adjacent(self, lo: int, hi: int) -> tuple[int, list[Extent]]:
+    def adjacent(self, lo: int, hi: int) -> tuple[int, list[EntryExtent]]:
         """Return the segment of the placed entry `lo`, and the extents of it and of the entries
         before `hi` that follow it closely."""
         segment = bisect_right(self._starts, lo) - 1
         assert segment >= 0, f"entry {lo} has no recorded position in a log segment"
         stop = min(hi, self._last_of_segment(segment) + 1)
-        found: list[Extent] = []
+        found: list[EntryExtent] = []
         end = 0
         for position in range(lo - self._first, stop - self._first):
-            extent = Extent(self._offsets[position], self._lengths[position], self._crcs[position])
+            extent = EntryExtent(
+                self._offsets[position], self._lengths[position], self._crcs[position]
+            )
             if found and extent.offset - end > _JOINED_GAP_BYTES:
                 break
             found.append(extent)

@@ -10,7 +10,7 @@ from flo.wire.crc import crc32
 
 if TYPE_CHECKING:
     from cluster.storage.files import File, Storage
-    from cluster.storage.wal_index import Extent
+    from cluster.storage.wal_index import EntryExtent
 
 
 class LogReader:
@@ -22,7 +22,7 @@ class LogReader:
         self._sequence = 0
         self.damage: WalDamaged | None = None
 
-    def read(self, sequence: int, extents: list[Extent]) -> list[bytes]:
+    def read(self, sequence: int, extents: list[EntryExtent]) -> list[bytes]:
         """Return the data of adjacent entries, with one read. Raises `WalDamaged`."""
         start, last = extents[0].offset, extents[-1]
         try:

@@ -25,7 +25,7 @@ from cluster.storage.wal_format import (
     unpack_batch_header,
     unpack_segment_header,
 )
-from cluster.storage.wal_index import Location
+from cluster.storage.wal_index import WalLocation
 from cluster.storage.wal_segments import fill_zeros
 
 if TYPE_CHECKING:
@@ -36,10 +36,10 @@ if TYPE_CHECKING:
     from cluster.storage.wal_config import WalConfig
     from cluster.storage.wal_format import BatchHeader, SegmentHeader
 
-    Replay = Callable[[Location, memoryview], None]
+    Replay = Callable[[WalLocation, memoryview], None]
 
 
-class Tail(NamedTuple):
+class LogTail(NamedTuple):
     """The last batch of a log; without any batch, the position before the first segment."""
 
     sequence: int
@@ -49,17 +49,17 @@ class Tail(NamedTuple):
     crc: int
 
 
-NO_TAIL = Tail(sequence=0, start=0, end=0, number=0, crc=0)
+NO_TAIL = LogTail(sequence=0, start=0, end=0, number=0, crc=0)
 
 
 class RecoveryResult(NamedTuple):
     """The result of reading the log; `ends` has the end of the last batch of each segment in
     use."""
 
-    tail: Tail
+    tail: LogTail
     ends: dict[int, int]
     spares: list[int]
-    torn: Location | None = None
+    torn: WalLocation | None = None
     """Where a batch after the last one was begun, if its first bytes are there."""
     is_cut: bool = False
     """Whether its file ends within that batch."""
@@ -83,7 +83,7 @@ def list_segments(storage: Storage) -> list[int]:
 def recover(storage: Storage, replay: Replay) -> RecoveryResult:
     """Pass every batch of the log to `replay`, in order; changes no file. Raises `WalDamaged`."""
     sequences = list_segments(storage)
-    scan = _Scan(replay, oldest=sequences[0] if sequences else 1)
+    scan = _SegmentScanner(replay, oldest=sequences[0] if sequences else 1)
     for sequence in sequences:
         scan.segment(sequence, _read(storage, sequence))
     spares = [sequence for sequence in sequences if sequence > scan.tail.sequence]
@@ -166,19 +166,19 @@ def _read(storage: Storage, sequence: int) -> bytes:
     return data
 
 
-class _Scan:
+class _SegmentScanner:
     """Reads the segments in order: replays batches up to the end, then checks the rest for
     damage."""
 
     def __init__(self, replay: Replay, oldest: int) -> None:
         self.tail = NO_TAIL
         self.ends: dict[int, int] = {}
-        self.torn: Location | None = None
+        self.torn: WalLocation | None = None
         self.is_cut = False
         self._replay = replay
         self._oldest = oldest
         self._next_number = 1
-        self._bad = Location(oldest, 0)  # where the next batch should be, but is not
+        self._bad = WalLocation(oldest, 0)  # where the next batch should be, but is not
 
     def segment(self, sequence: int, data: bytes) -> None:
         """Read the next segment; raises `WalDamaged`."""
@@ -234,7 +234,7 @@ class _Scan:
         while (header := unpack_batch_header(data, offset)) is not None:
             if header.sequence != sequence or header.number < self._next_number:
                 break  # of a former use of the file
-            self._bad = Location(sequence, offset)
+            self._bad = WalLocation(sequence, offset)
             if header.number > self._next_number:
                 self._refuse(sequence, offset)
             start = offset + BATCH_HEADER.size
@@ -247,12 +247,12 @@ class _Scan:
             self._take(self._bad, header, payload)
             offset = start + header.payload_bytes
             search_from = offset + 1
-        self._bad = Location(sequence, offset)
+        self._bad = WalLocation(sequence, offset)
         if header is None and data.startswith(BATCH_MAGIC, offset):
             self.torn, self.is_cut = self._bad, offset + BATCH_HEADER.size > len(data)
         self._search(sequence, data, search_from)
 
-    def _take(self, location: Location, header: BatchHeader, payload: memoryview) -> None:
+    def _take(self, location: WalLocation, header: BatchHeader, payload: memoryview) -> None:
         sequence, offset = location.sequence, location.offset
         tail = self.tail
         first_of_all = tail is NO_TAIL and sequence > 1
@@ -267,14 +267,14 @@ class _Scan:
         except BadRecord as error:
             raise WalDamaged(segment_name(sequence), offset, str(error)) from error
         end = offset + BATCH_HEADER.size + header.payload_bytes
-        self.tail = Tail(sequence, offset, end, header.number, header.crc)
+        self.tail = LogTail(sequence, offset, end, header.number, header.crc)
         self.torn, self.is_cut = None, False
         self.ends[sequence] = end
         self._next_number = header.number + 1
 
     def _unused(self, sequence: int, data: bytes) -> None:
         """Check a segment without a valid header, which may be unused."""
-        self._bad = Location(sequence, 0)
+        self._bad = WalLocation(sequence, 0)
         self._search(sequence, data, 0)
 
     def _search(self, sequence: int, data: bytes, start: int) -> None:

@@ -18,7 +18,7 @@ from cluster.storage.records import (
     decode_records,
 )
 from cluster.storage.wal_format import BATCH_HEADER, SEGMENT_HEADER
-from cluster.storage.wal_index import Location
+from cluster.storage.wal_index import WalLocation
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from cluster.storage.restored_log import RestoredLog
 
 
-class Replay:
+class WalReplayer:
     """Called with each batch, oldest first; raises `BadRecord` if one contradicts another."""
 
     def __init__(
@@ -36,7 +36,7 @@ class Replay:
         self._new_group = new_group
         self._is_first = True
 
-    def __call__(self, location: Location, payload: memoryview) -> None:
+    def __call__(self, location: WalLocation, payload: memoryview) -> None:
         touched: dict[int, RestoredLog] = {}
         heads: list[GroupHead] = []
         known = len(self._groups)
@@ -54,7 +54,7 @@ class Replay:
                 "groups"
             )
         self._is_first = False
-        records = Location(location.sequence, location.offset + BATCH_HEADER.size)
+        records = WalLocation(location.sequence, location.offset + BATCH_HEADER.size)
         for group in touched.values():
             group.on_restored_batch(records)
 

@@ -8,7 +8,7 @@ from cluster.storage.wal_format import pack_batch_header, pack_segment_header
 
 if TYPE_CHECKING:
     from cluster.storage.files import File
-    from cluster.storage.wal_buffer import Batch
+    from cluster.storage.wal_buffer import WriteBatch
     from cluster.storage.wal_segments import SegmentPool
 
 
@@ -23,7 +23,7 @@ class SegmentWriter:
         self._sequence = sequence
         self._previous_crc = previous_crc
 
-    def write(self, batch: Batch) -> tuple[File, int]:
+    def write(self, batch: WriteBatch) -> tuple[File, int]:
         """Write `batch` without a sync; return the file to sync and the `crc` for `batch_synced`.
 
         After an `OSError` nothing is lost, as another attempt writes the same bytes to the same
@@ -49,7 +49,7 @@ class SegmentWriter:
             self._file.close()
             self._file = None
 
-    def _open(self, batch: Batch) -> File:
+    def _open(self, batch: WriteBatch) -> File:
         if self._file is None or batch.sequence != self._sequence:
             file = self._pool.take(batch.sequence)
             self.close()

@@ -36,7 +36,7 @@ class PartitionWithTime(Protocol):
     def stamps(self) -> LeaderTimestamps: ...
 
 
-class TimeAhead(NamedTuple):
+class PartitionClockSkew(NamedTuple):
     """The time of a partition is ahead of this node's clock, and goes at half speed."""
 
     node_id: NodeId
@@ -67,7 +67,7 @@ class PeerClocks:
         return {node_id: max(samples) for node_id, samples in self._samples.items()}
 
 
-class ClockWatch:
+class ClockSkewMonitor:
     """Tells whose clock is wrong. For findings: `wrong` are the clocks that differ now, `ahead` the
     partitions whose time has still to be caught up with.
 
@@ -81,7 +81,7 @@ class ClockWatch:
         clock: Clock,
         peers: PeerClocks,
     ) -> None:
-        self.ahead: dict[int, TimeAhead] = {}
+        self.ahead: dict[int, PartitionClockSkew] = {}
         """By partition."""
         self.wrong: dict[NodeId, int] = {}
         """By node, the milliseconds that its clock is ahead of the others; behind, if negative."""
@@ -125,7 +125,7 @@ class ClockWatch:
                 node_id = self._culprit(number, partition.group.leader, jump_ms)
             else:
                 node_id = known.node_id
-            self.ahead[number] = TimeAhead(node_id, ahead_ms)
+            self.ahead[number] = PartitionClockSkew(node_id, ahead_ms)
 
     def _compare(self) -> None:
         """Finds the clocks that most others disagree with."""

@@ -22,8 +22,8 @@ from cluster.storage.sealed_files import DataDirectoryError
 from cluster.storage.snapshots import SnapshotDamaged
 from cluster.storage.wal_errors import WalFailed
 from cluster.upkeep.disk_limits import DiskLimits
-from cluster.upkeep.log_bound import LogBound
-from cluster.upkeep.log_guard import LogGuard
+from cluster.upkeep.log_bound import LogSizeLimit
+from cluster.upkeep.log_guard import LogSizeGuard
 from cluster.upkeep.replica_host import ReplicaHost as ReplicaHost  # noqa: TC001
 from cluster.upkeep.retention import Retention
 from cluster.upkeep.space import space_of
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 
     from cluster.partition.partition import Partition
     from cluster.storage.group_log import GroupLog
-    from cluster.storage.snapshots import Copy, IncomingSnapshot, SnapshotInfo
+    from cluster.storage.snapshots import IncomingSnapshot, PendingSnapshot, SnapshotInfo
     from cluster.storage.wal import Wal
     from cluster.upkeep.checkpointing import CheckpointScheduler
     from cluster.util.clock import Clock
@@ -125,10 +125,10 @@ class Compaction:
         self._call_soon_threadsafe = call_soon_threadsafe
         self._request_turn = request_turn
         self._on_failure = on_failure
-        self._log_bound = LogBound(wal, clock, log_bytes_max, free_bytes, member_count)
+        self._log_bound = LogSizeLimit(wal, clock, log_bytes_max, free_bytes, member_count)
         self._bound = log_bytes_max
         # The log may be from a time when this member had the whole budget.
-        self._guard = LogGuard(wal, partitions, log_bytes_max * member_count)
+        self._guard = LogSizeGuard(wal, partitions, log_bytes_max * member_count)
         self._busy = False
         self._busy_with = _NO_PARTITION
         self._stopped = False
@@ -388,7 +388,7 @@ class Compaction:
         return stores or self._busy
 
     def _take(self, number: int, partition: Partition) -> None:
-        def copied(copy: Copy) -> None:
+        def copied(copy: PendingSnapshot) -> None:
             term = self._wal.group(number).term_at(copy.applied_index)
             if term is None:
                 # Its log was replaced meanwhile, because a snapshot was installed.

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from cluster.storage.wal import Wal
     from cluster.upkeep.compaction import Compaction
     from cluster.upkeep.replica_host import ReplicaHost
-    from cluster.upkeep.reports import Reports
+    from cluster.upkeep.reports import PeerReports
     from cluster.util.clock import Clock
 
 logger = logging.getLogger("flo.snapshot")
@@ -41,7 +41,7 @@ class DegradedRestart:
         host: ReplicaHost,
         *,
         wal: Wal,
-        reports: Reports,
+        reports: PeerReports,
         clock: Clock,
         voters: Callable[[int], list[NodeId]],
         reopen: Callable[[int], None],

@@ -20,8 +20,8 @@ STATES_MAX: Final = 4
 LONG_BYTES_MAX: Final = 8 << 30
 """Nor does speed make it longer than this, since a start reads all of it."""
 ROOM_SHARES: Final = 8
-"""A longer log takes one of so many shares of its disk's space. At the hard limits of `LogGuard`,
-half of that space is still free."""
+"""A longer log takes one of so many shares of its disk's space. At the hard limits of
+`LogSizeGuard`, half of that space is still free."""
 _MEAN_OVER_S: Final = 5.0
 
 
@@ -37,7 +37,7 @@ class LogSizes(Protocol):
     def last_sequence_before(self, *, keep_bytes: int) -> int: ...
 
 
-class LogBound:
+class LogSizeLimit:
     """The limit of the log: `least`, or half the size of the states, or more while writes are fast.
 
     `free_bytes` tells the free space of the disk, or None if that is unknown. The logs of

@@ -27,7 +27,7 @@ _ROOM_BYTES = 1 << 20
 """A log with less free space counts as full: about the largest batch of one message."""
 
 
-class LogGuard:
+class LogSizeGuard:
     """Checks the size of a node's log and informs its partitions."""
 
     def __init__(self, wal: "Wal", partitions: "dict[int, Partition]", bound: int) -> None:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.kv.bounds import HistoryLimits
 from cluster.primitives.usage.meter import LAZILY, SOON
-from cluster.primitives.usage.scan import Scan
+from cluster.primitives.usage.scan import UsageScan
 from cluster.state.errors import CorruptState
 
 if TYPE_CHECKING:
@@ -72,9 +72,9 @@ class UsageScanScheduler:
             meter.wants_store = False
             partition.store()
         if is_due:
-            meter.scan = Scan(meter.index, self._clock.wall_ms(), frozenset(quotas.namespaces))
+            meter.scan = UsageScan(meter.index, self._clock.wall_ms(), frozenset(quotas.namespaces))
 
-    def _advance(self, partition: Partition, scan: Scan, until: float) -> None:
+    def _advance(self, partition: Partition, scan: UsageScan, until: float) -> None:
         meter, number = partition.replica.meter, partition.partition_id
         try:
             with partition.replica.backing.read() as txn:
@@ -89,7 +89,7 @@ class UsageScanScheduler:
             meter.last, meter.scan, meter.wanted = scan, None, 0
             self._ended_at[number] = self._clock.monotonic()
 
-    def _read(self, txn: ReadTransaction, scan: Scan, until: float) -> CorruptState | None:
+    def _read(self, txn: ReadTransaction, scan: UsageScan, until: float) -> CorruptState | None:
         """A damaged row that no client has asked for is left to the scrubber."""
         most = scan.rows + _TICK_ROWS
         try:

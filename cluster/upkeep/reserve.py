@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from cluster.upkeep.checkpointing import CheckpointScheduler
     from cluster.upkeep.compaction import Compaction
     from cluster.upkeep.reclaiming import SpaceReclaimer
-    from cluster.upkeep.reports import Reports
+    from cluster.upkeep.reports import PeerReports
     from cluster.util.clock import Clock
 
 logger = logging.getLogger("flo.storage")
@@ -62,7 +62,13 @@ class DiskReserve:
     """Call `tick` often."""
 
     def __init__(
-        self, config: NodeConfig, parts: DiskConsumers, wal: Wal, reports: Reports, *, clock: Clock
+        self,
+        config: NodeConfig,
+        parts: DiskConsumers,
+        wal: Wal,
+        reports: PeerReports,
+        *,
+        clock: Clock,
     ) -> None:
         self.pressure = ""
         self.marks: Watermarks | None = None

@@ -15,7 +15,7 @@ _MESSAGE_CHARS_MAX: Final = 1000
 _PLACE: Final = re.compile(r"\(while (?:applying entry (\d+)|storing entries \d+ to \d+)\)$")
 
 
-class Failure:
+class ApplyFailure:
     """An exception that one of the entries `first` to `last` has caused. They are several if it
     came later, when the changes of these entries were turned into rows."""
 
@@ -38,6 +38,6 @@ def described(error: BaseException) -> str:
 
 
 def entry_in(reason: str) -> int | None:
-    """The entry that a `Failure.reason` names; 0 for several, and None for any other text."""
+    """The entry that a `ApplyFailure.reason` names; 0 for several, and None for any other text."""
     found = _PLACE.search(reason)
     return None if found is None else int(found[1] or 0)

@@ -20,7 +20,7 @@ class _LineHandler(logging.StreamHandler):  # type: ignore[type-arg]  # the clas
             super().handleError(record)
 
 
-class _JsonLines(logging.Formatter):
+class _JsonLogFormatter(logging.Formatter):
     """One object on each line, also for a message or a traceback of several."""
 
     def __init__(self, member: int | None = None) -> None:
@@ -43,7 +43,9 @@ class _JsonLines(logging.Formatter):
 
 def is_json() -> bool:
     """Whether everything on stderr should be a line of the log."""
-    return any(isinstance(each.formatter, _JsonLines) for each in logging.getLogger().handlers)
+    return any(
+        isinstance(each.formatter, _JsonLogFormatter) for each in logging.getLogger().handlers
+    )
 
 
 def log_level() -> int:
@@ -64,7 +66,7 @@ def log_to_stderr(
         f"%(asctime)s.%(msecs)03dZ %(levelname)s {name}%(message)s", _TIME
     )
     if as_json:
-        formatter = _JsonLines(member)
+        formatter = _JsonLogFormatter(member)
         logging.captureWarnings(True)
     formatter.converter = time.gmtime
     handler = _LineHandler(sys.stderr)

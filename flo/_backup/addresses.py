@@ -26,7 +26,7 @@ _PROOF_MS = 1000
 _PROOF_AGAIN_S = 60.0
 
 
-class Addresses:
+class NodeAddresses:
     def __init__(self, caller: Caller, given: Iterable[Endpoint]) -> None:
         self._caller = caller
         self._usable = list(given)

@@ -8,7 +8,7 @@ from flo._backup.manifests import RestorePoint, read_manifest
 from flo._backup.sets import check_follows, check_same_cluster
 
 
-class Verifier:
+class ContentVerifier:
     """Checks what files contain. That needs the server, so this base class accepts everything; see
     `cluster/restore/verifying.py`. Its methods block, and raise BackupError and OSError."""
 
@@ -21,7 +21,7 @@ class Verifier:
         return []
 
 
-class Checker:
+class BackupChecker:
     """For the sets of one directory."""
 
     def __init__(self, advance: Advance) -> None:

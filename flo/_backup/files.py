@@ -117,7 +117,7 @@ async def cancellable(work: Callable[[Advance], _T], advance: Advance) -> _T:
         await asyncio.gather(running, return_exceptions=True)
 
 
-class NewFile:
+class BackupFileWriter:
     """A file that gets its name, `stem-digest.suffix`, when it is complete. Raises OSError."""
 
     def __init__(self, unfinished: Path, *, resume: bool = False) -> None:
@@ -130,7 +130,7 @@ class NewFile:
             self._digest.update(block)
             self.size += len(block)
 
-    def __enter__(self) -> "NewFile":
+    def __enter__(self) -> "BackupFileWriter":
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -8,12 +8,12 @@ from contextlib import suppress
 from typing import NoReturn
 
 from flo._backup.files import DamagedError
-from flo._backup.logs import GapError
+from flo._backup.logs import LogGapError
 from flo._backup.manifests import RestorePoint, read_manifest
-from flo._backup.recorder import BaseSnapshots, OutrunError, Recorder
+from flo._backup.recorder import BackupWriter, BaseSnapshots, LogCompactedError
 from flo._backup.sets import chain_to
-from flo._backup.source import Source
-from flo._backup.target import Target
+from flo._backup.source import SourceCluster
+from flo._backup.target import TargetDirectory
 from flo._util.display import span
 from flo.exceptions import BadRequestError, FloError, UnauthorizedError
 
@@ -36,7 +36,7 @@ _RENEW_AGAIN_S, _RENEW_AGAIN_MAX_S = 30.0, 3600.0
 """Pauses after failures, which double from the first to the second."""
 
 
-class _CurrentSet:
+class _ActiveBackupSet:
     """The set that grows."""
 
     def __init__(self, first: RestorePoint) -> None:
@@ -63,9 +63,9 @@ class ContinuousBackup:
 
     def __init__(
         self,
-        source: Source,
-        target: Target,
-        recorder: Recorder,
+        source: SourceCluster,
+        target: TargetDirectory,
+        recorder: BackupWriter,
         *,
         every_ms: int,
         keep_ms: int,
@@ -100,7 +100,7 @@ class ContinuousBackup:
                     again_s = _AGAIN_S
                 except (UnauthorizedError, BadRequestError):
                     raise
-                except (FloError, OutrunError) as error:
+                except (FloError, LogCompactedError) as error:
                     self._warn(f"{error}; trying again")
                     begun, pause_s = time.monotonic(), min(pause_s, again_s)
                     again_s = min(2 * again_s, _AGAIN_MAX_S)
@@ -138,7 +138,7 @@ class ContinuousBackup:
         if present is not None:
             try:
                 return await self._extend(present)
-            except GapError as gap:
+            except LogGapError as gap:
                 self._warn(f"{gap}: starting a new full backup")
                 self._set = None
                 await self.stop()
@@ -148,7 +148,7 @@ class ContinuousBackup:
         self._renewal = None
         try:
             first = await self._recorder.cut(renewal.result(), with_digests=True)
-        except (FloError, GapError) as error:
+        except (FloError, LogGapError) as error:
             pause_s = self._renew_pause_s
             self._warn(f"{error}: retrying the full backup in {span(round(1000 * pause_s))}")
             self._renew_at = time.monotonic() + pause_s
@@ -158,7 +158,7 @@ class ContinuousBackup:
         self._on_cut(self._begin_set(first))
         return first
 
-    async def _extend(self, present: _CurrentSet) -> RestorePoint:
+    async def _extend(self, present: _ActiveBackupSet) -> RestorePoint:
         begun = time.monotonic()
         with_digests = begun >= self._digests_at and present.nbytes <= _DIGESTS_BYTES_MAX
         present.add(await self._recorder.cut(present.last, with_digests=with_digests))
@@ -168,18 +168,18 @@ class ContinuousBackup:
         return present.last
 
     def _begin_set(self, first: RestorePoint) -> RestorePoint:
-        self._set = _CurrentSet(first)
+        self._set = _ActiveBackupSet(first)
         self._digests_at = max(self._digests_at, time.monotonic() + _DIGESTS_S)
         return first
 
-    def _resume(self) -> _CurrentSet | None:
+    def _resume(self) -> _ActiveBackupSet | None:
         newest = self._target.newest()
         if newest is None:
             return None
         try:
             first, *later = chain_to(newest)
             self._recorder.check_set([first, *later])
-            found = _CurrentSet(read_manifest(first))
+            found = _ActiveBackupSet(read_manifest(first))
             for path in later:
                 found.add(read_manifest(path))
         except DamagedError as error:

@@ -4,9 +4,9 @@ import asyncio
 import time
 from collections.abc import Iterator
 
-from flo._backup.files import Advance, NewFile
+from flo._backup.files import Advance, BackupFileWriter
 from flo._backup.manifests import PartitionManifest
-from flo._backup.source import Source
+from flo._backup.source import SourceCluster
 from flo.exceptions import FloError, NotFoundError, UnavailableError
 from flo.wire.crc import crc32
 from flo.wire.messages.backup import RECORD_HEAD, LogRead, RestorePointEntry
@@ -16,25 +16,25 @@ _BEHIND_S = 1.0
 _POLL_S = 0.02
 
 
-class GapError(Exception):
+class LogGapError(Exception):
     """The cluster's log does not continue what the backup has: it needs new snapshots."""
 
 
 async def copy_log(
-    source: Source,
+    source: SourceCluster,
     after: int | PartitionManifest,
     mark: RestorePointEntry,
-    file: NewFile,
+    file: BackupFileWriter,
     advance: Advance,
 ) -> None:
     """Appends the entries after a snapshot's last one, or after an earlier restore point. Raises
-    GapError, FloError and OSError."""
+    LogGapError, FloError and OSError."""
     # The last entry of the earlier restore point is read again: nodes that were started on old
     # copies of their disks have the same identity, and another log.
     known = after if isinstance(after, PartitionManifest) else None
     index = after.entry if isinstance(after, PartitionManifest) else after + 1
     if index > mark.entry - (known is not None):
-        raise GapError(
+        raise LogGapError(
             f"the log of partition {mark.partition} is shorter than at the previous restore point"
         )
     while index <= mark.entry:
@@ -42,19 +42,19 @@ async def copy_log(
         for term, crc, record in _split(records):
             if known is not None and index == known.entry:
                 if (term, crc) != (known.term, known.crc):
-                    raise GapError(
+                    raise LogGapError(
                         f"the log of partition {mark.partition} was replaced since the previous "
                         "restore point"
                     )
             else:
                 file.write(record)
             if index == mark.entry and (term, crc) != (mark.term, mark.crc):
-                raise GapError(f"the log of partition {mark.partition} lacks the restore point")
+                raise LogGapError(f"the log of partition {mark.partition} lacks the restore point")
             index += 1
         advance(len(records))
 
 
-async def _read(source: Source, request: LogRead) -> bytes:
+async def _read(source: SourceCluster, request: LogRead) -> bytes:
     """At least one entry, from the first replica that has it."""
     failure: Exception = UnavailableError(
         f"no replica of partition {request.partition} has the restore point"
@@ -69,9 +69,9 @@ async def _read(source: Source, request: LogRead) -> bytes:
                 await asyncio.sleep(_POLL_S)
             source.avoid(node)
         except NotFoundError:
-            failure = GapError(f"the log of partition {request.partition} has been compacted")
+            failure = LogGapError(f"the log of partition {request.partition} has been compacted")
         except FloError as error:
-            failure = failure if isinstance(failure, GapError) else error
+            failure = failure if isinstance(failure, LogGapError) else error
     raise failure
 
 

@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import NamedTuple, TypeVar, cast
 
-from flo._backup.files import UNFINISHED, DamagedError, NewFile, verified_blocks
+from flo._backup.files import UNFINISHED, BackupFileWriter, DamagedError, verified_blocks
 from flo._version import __version__
 
 FORMAT = 1
@@ -99,7 +99,7 @@ def write_manifest(folder: Path, cut: RestorePoint) -> RestorePoint:
     ]
     content = {"format": FORMAT, "release": __version__, **cut._asdict(), "parts": parts}
     del content["path"]
-    with NewFile(folder / NEXT_MANIFEST) as file:
+    with BackupFileWriter(folder / NEXT_MANIFEST) as file:
         file.write(json.dumps(content).encode() + b"\n")
         return cut._replace(path=file.publish(stamp_of(cut.at_ms), ".json"))
 

@@ -7,9 +7,16 @@ from pathlib import Path
 from statistics import median_high
 from typing import NamedTuple
 
-from flo._backup.checking import Checker, Verifier
-from flo._backup.files import Advance, BackupError, DamagedError, NewFile, cancellable, in_thread
-from flo._backup.logs import GapError, copy_log
+from flo._backup.checking import BackupChecker, ContentVerifier
+from flo._backup.files import (
+    Advance,
+    BackupError,
+    BackupFileWriter,
+    DamagedError,
+    cancellable,
+    in_thread,
+)
+from flo._backup.logs import LogGapError, copy_log
 from flo._backup.manifests import (
     PartitionManifest,
     RestorePoint,
@@ -21,8 +28,8 @@ from flo._backup.manifests import (
 )
 from flo._backup.sets import chain_to
 from flo._backup.snapshots import SnapshotSourcePolicy, copy_snapshots
-from flo._backup.source import Source
-from flo._backup.target import Target, check_founding, new_log
+from flo._backup.source import SourceCluster
+from flo._backup.target import TargetDirectory, check_founding, new_log
 from flo._util.display import now_ms
 from flo.exceptions import UnavailableError
 from flo.wire.messages.backup import RestorePointEntry
@@ -32,11 +39,11 @@ SKEW_MS = 60_000
 """A clock that is further ahead of the others is wrong."""
 
 
-class OutrunError(BackupError):
+class LogCompactedError(BackupError):
     """The nodes compact their logs faster than the snapshots are copied."""
 
 
-class DivergedError(GapError):
+class StateDivergedError(LogGapError):
     """A restore would not give the state that a leader has."""
 
 
@@ -58,19 +65,19 @@ def time_of_cut(stamps: list[int], own_ms: int) -> int:
     return max((each for each in stamps if each <= usual + SKEW_MS), default=usual)
 
 
-class Recorder:
+class BackupWriter:
     """Its methods raise FloError, BackupError and OSError. Whatever interrupts them, the restore
     points that have a manifest stay whole."""
 
     def __init__(
         self,
-        source: Source,
-        target: Target,
+        source: SourceCluster,
+        target: TargetDirectory,
         advance: Advance,
         warn: Callable[[str], None] = lambda _: None,
-        verifier: Verifier | None = None,
+        verifier: ContentVerifier | None = None,
     ) -> None:
-        self._verifier = verifier or Verifier()
+        self._verifier = verifier or ContentVerifier()
         self._origins = SnapshotSourcePolicy(self._verifier, warn)
         self._damaged: set[Path] = set()
         """The first manifests of sets that cannot replace older ones."""
@@ -94,11 +101,11 @@ class Recorder:
         for _ in range(_TRIES):
             try:
                 return await self.cut(await self.begin(), with_digests=True)
-            except GapError as error:
+            except LogGapError as error:
                 gap = error
-        if isinstance(gap, DivergedError):
+        if isinstance(gap, StateDivergedError):
             raise UnavailableError(f"{gap}: run `flo cluster verify`")
-        raise OutrunError(
+        raise LogCompactedError(
             f"{gap} while the snapshots were copied, {_TRIES} times: run the backup closer to the"
             " nodes, or raise their log_bytes_max"
         )
@@ -111,7 +118,7 @@ class Recorder:
         )
 
     async def cut(self, after: BaseSnapshots | RestorePoint, *, with_digests: bool) -> RestorePoint:
-        """Adds a restore point to a set. Raises GapError too."""
+        """Adds a restore point to a set. Raises LogGapError too."""
         source = self._source
         marks = await source.cut(with_digests=with_digests)
         self._check_cluster()
@@ -139,7 +146,8 @@ class Recorder:
             digests.cancel()
 
     async def remove_before(self, at_ms: int) -> int:
-        """See `Target.remove_before`; the set that replaces the others must be restorable."""
+        """See `TargetDirectory.remove_before`; the set that replaces the others must be
+        restorable."""
 
         def remove(advance: Advance) -> int:
             return self._target.remove_before(at_ms, partial(self._is_restorable, advance))
@@ -149,7 +157,7 @@ class Recorder:
     def check_set(self, manifests: list[Path], advance: Advance | None = None) -> None:
         """Verifies all files, and restores up to the last digest. Blocks."""
         advance = advance or (lambda _: self._advance(0))
-        for fault in Checker(advance).faults_of(manifests):
+        for fault in BackupChecker(advance).faults_of(manifests):
             raise fault
         compared = (
             count
@@ -184,7 +192,7 @@ class Recorder:
         cut: RestorePoint,
         marks: tuple[RestorePointEntry, ...],
     ) -> RestorePoint:
-        """Restores a restore point before it gets its manifest. Raises GapError."""
+        """Restores a restore point before it gets its manifest. Raises LogGapError."""
         try:
             earlier = [] if isinstance(after, BaseSnapshots) else chain_to(after.path)
             cuts = [*map(read_manifest, earlier), cut]
@@ -192,13 +200,13 @@ class Recorder:
         except DamagedError as error:
             if isinstance(after, BaseSnapshots):
                 raise
-            raise GapError(str(error)) from error
+            raise LogGapError(str(error)) from error
         leaders = {each.partition: each.node for each in marks}
         unclear = differing
         if isinstance(after, BaseSnapshots):
             unclear = [at for at in differing if not self._blames_leader(after, at, leaders[at])]
         if unclear:
-            raise DivergedError(
+            raise StateDivergedError(
                 f"the copy of partition {unclear[0]} differs from its leader's state"
             )
         self._origins.doubted.clear()
@@ -224,7 +232,7 @@ class Recorder:
         self,
         after: BaseSnapshots | RestorePoint,
         marks: tuple[RestorePointEntry, ...],
-        file: NewFile,
+        file: BackupFileWriter,
     ) -> list[PartitionManifest]:
         snapshots = after.snapshots if isinstance(after, BaseSnapshots) else {}
         starts: dict[int, int | PartitionManifest] = {
@@ -233,13 +241,15 @@ class Recorder:
         if isinstance(after, RestorePoint):
             starts = {each.partition: each for each in after.parts}
         if starts.keys() != {each.partition for each in marks}:
-            raise GapError("the cluster's partitions have changed since the previous restore point")
+            raise LogGapError(
+                "the cluster's partitions have changed since the previous restore point"
+            )
         parts: list[PartitionManifest] = []
         for mark in marks:
             number, begun = mark.partition, file.size
             try:
                 await copy_log(self._source, starts[number], mark, file, self._advance)
-            except GapError:
+            except LogGapError:
                 if isinstance(after, BaseSnapshots):
                     # A replica that is far behind would offer the same snapshot again.
                     (after.folder / snapshots[number].file).unlink()
@@ -264,7 +274,7 @@ class Recorder:
         if self._last_ms <= at_ms + SKEW_MS:
             at_ms = max(at_ms, self._last_ms + 1)
         if isinstance(after, RestorePoint) and at_ms <= after.at_ms:
-            raise GapError("the previous restore point has a time in the future")
+            raise LogGapError("the previous restore point has a time in the future")
         self._last_ms = at_ms
         return at_ms
 

@@ -7,18 +7,18 @@ from functools import partial
 from itertools import chain
 from pathlib import Path
 
-from flo._backup.checking import Verifier
+from flo._backup.checking import ContentVerifier
 from flo._backup.files import (
     UNFINISHED,
     Advance,
+    BackupFileWriter,
     DamagedError,
-    NewFile,
     cancellable,
     in_thread,
     verify,
 )
 from flo._backup.manifests import Snapshot
-from flo._backup.source import Source
+from flo._backup.source import SourceCluster
 from flo.exceptions import FloError, UnauthorizedError, UnavailableError
 from flo.wire.messages.backup import NewestSnapshot, SnapshotRead, SnapshotTake
 
@@ -31,7 +31,7 @@ _POLL_FIRST_S, _POLL_S = 0.02, 0.2
 class SnapshotSourcePolicy:
     """Decides whose snapshots are acceptable."""
 
-    verifier: Verifier
+    verifier: ContentVerifier
     warn: Callable[[str], None]
     nodes: dict[int, int] = field(default_factory=dict)
     """By partition, the node that gave the last one."""
@@ -40,7 +40,7 @@ class SnapshotSourcePolicy:
 
 
 async def copy_snapshots(
-    source: Source, folder: Path, advance: Advance, origins: SnapshotSourcePolicy
+    source: SourceCluster, folder: Path, advance: Advance, origins: SnapshotSourcePolicy
 ) -> dict[int, Snapshot]:
     """Continues with what an interrupted run has left, where a node still has that snapshot. Raises
     FloError and OSError."""
@@ -66,7 +66,11 @@ async def copy_snapshots(
 
 
 async def _copy(
-    source: Source, partition: int, folder: Path, advance: Advance, origins: SnapshotSourcePolicy
+    source: SourceCluster,
+    partition: int,
+    folder: Path,
+    advance: Advance,
+    origins: SnapshotSourcePolicy,
 ) -> Snapshot:
     failure: FloError = UnavailableError(f"no replica of partition {partition} can be reached")
     begun = await _find_begun(source, partition, folder)
@@ -95,7 +99,7 @@ async def _copy(
 
 
 async def _find_begun(
-    source: Source, partition: int, folder: Path
+    source: SourceCluster, partition: int, folder: Path
 ) -> list[tuple[int, NewestSnapshot]]:
     names = {name.removesuffix(UNFINISHED) for name in _names_of(folder, partition)}
     for node in source.replicas(partition) if names else ():
@@ -108,7 +112,9 @@ async def _find_begun(
     return []
 
 
-async def _take(source: Source, node: int, partition: int, advance: Advance) -> NewestSnapshot:
+async def _take(
+    source: SourceCluster, node: int, partition: int, advance: Advance
+) -> NewestSnapshot:
     """A snapshot that has all that the replica has applied by now."""
     newest: NewestSnapshot = await source.ask(SnapshotTake(node, partition))
     least, pause_s = newest.applied, 0.0
@@ -123,13 +129,17 @@ async def _take(source: Source, node: int, partition: int, advance: Advance) -> 
 
 
 async def _download(
-    source: Source, request: SnapshotRead, newest: NewestSnapshot, folder: Path, advance: Advance
+    source: SourceCluster,
+    request: SnapshotRead,
+    newest: NewestSnapshot,
+    folder: Path,
+    advance: Advance,
 ) -> Snapshot:
     node, partition = request[:2]
     path = folder / _name(partition, newest)
     if not await in_thread(_is_there, path, newest.size):
         unfinished = path.with_name(path.name + UNFINISHED)
-        with NewFile(unfinished, resume=True) as file:
+        with BackupFileWriter(unfinished, resume=True) as file:
             while file.size < newest.size:
                 data = (await source.ask(request._replace(offset=file.size))).data
                 if not data:

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from typing import Any, cast
 
-from flo._backup.addresses import Addresses
+from flo._backup.addresses import NodeAddresses
 from flo._backup.files import Advance
 from flo._rpc.caller import Caller
 from flo._rpc.endpoints import Endpoint
@@ -38,13 +38,13 @@ _PASSING = (
 )
 
 
-class Source:
+class SourceCluster:
     """Call `refresh` first. Its methods raise FloError, after attempts for `timeout_ms`."""
 
     plan: wire.BackupSources
 
     def __init__(self, caller: Caller, given: Iterable[Endpoint], timeout_ms: float) -> None:
-        self._addresses = Addresses(caller, given)
+        self._addresses = NodeAddresses(caller, given)
         self._timeout_ms = timeout_ms
         self._leaders: dict[int, int] = {}
         self._holders: dict[int, tuple[int, ...]] = {}

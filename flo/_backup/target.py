@@ -6,13 +6,7 @@ from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from flo._backup.files import (
-    UNFINISHED,
-    BackupError,
-    DamagedError,
-    NewFile,
-    make_folder,
-)
+from flo._backup.files import UNFINISHED, BackupError, BackupFileWriter, DamagedError, make_folder
 from flo._backup.manifests import NEXT_MANIFEST, SET_NAME, read_manifest, stamp_of, time_of
 from flo._backup.sets import chain_to, logs_without_cut, manifests_of, names_in, sets_in
 from flo._util.display import now_ms
@@ -40,13 +34,13 @@ def check_founding(
 
 
 @contextmanager
-def new_log(folder: Path) -> Iterator[NewFile]:
+def new_log(folder: Path) -> Iterator[BackupFileWriter]:
     """The log of a set's next restore point, whose manifest the block writes too. Raises
     OSError."""
     _drop_unfinished_cut(folder)
     (folder / NEXT_MANIFEST).touch(0o600)
     try:
-        with NewFile(folder / _NEXT_LOG) as file:
+        with BackupFileWriter(folder / _NEXT_LOG) as file:
             yield file
     finally:
         with suppress(OSError):
@@ -67,7 +61,7 @@ def _has_its_files(manifests: list[Path]) -> bool:
     return True
 
 
-class Target:
+class TargetDirectory:
     """Locked against other writers until the end of its block. Raises BackupError and OSError."""
 
     def __init__(self, path: Path) -> None:
@@ -86,7 +80,7 @@ class Target:
             os.close(self._lock)
             raise
 
-    def __enter__(self) -> "Target":
+    def __enter__(self) -> "TargetDirectory":
         return self
 
     def __exit__(self, *_: object) -> None:

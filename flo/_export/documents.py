@@ -7,16 +7,16 @@ from typing import cast
 
 from flo._export.fields import (
     U64_MAX,
-    Choice,
-    Deliveries,
-    Digest,
+    DeliveryCountField,
+    DigestField,
     Document,
+    EnumField,
     Field,
-    Headers,
-    Id,
+    HeadersField,
     Malformed,
     Number,
-    Score,
+    RecordIdField,
+    ScoreField,
     Text,
 )
 from flo._export.runs import (
@@ -41,13 +41,13 @@ from flo.wire.messages.export import (
     ELEMENT_KINDS,
     PLACE_FIELDS,
     POSITION,
-    Kind,
     Place,
     Row,
+    RowKind,
     member_digest,
 )
 from flo.wire.messages.export_runs import LAST_PART
-from flo.wire.messages.outcomes import Retries
+from flo.wire.messages.outcomes import RetryBackoff
 from flo.wire.messages.run_ids import format_id
 
 _VALUE_BYTES_MAX = 1 << 31
@@ -63,78 +63,83 @@ _VALUE, _PAYLOAD = Text("value", _VALUE_BYTES_MAX), Text("payload", _VALUE_BYTES
 _MEMBER = Text("member", _VALUE_BYTES_MAX)
 
 _EXPIRES = Number("expires_at_ms", without=0, most=TTL_MS_MAX)
-_DELIVERIES = Deliveries("delivery_count")
+_DELIVERIES = DeliveryCountField("delivery_count")
 
-_NAMES: dict[Kind, str] = {
-    Kind.VERSION: "version",
-    Kind.KEY: "key",
-    Kind.MEMBER: "member",
-    Kind.FIELD: "field",
-    Kind.SET_MEMBER: "set_member",
-    Kind.ELEMENT: "element",
-    Kind.QUEUE: "queue",
-    Kind.MESSAGE: "message",
-    Kind.DEDUP: "dedup",
-    Kind.STREAM: "stream",
-    Kind.RECORD: "record",
-    Kind.GROUP: "group",
-    Kind.CONSUMER: "consumer",
-    Kind.PENDING: "pending",
-    Kind.FUNCTION: "function",
-    Kind.SYSTEM: "system",
+_NAMES: dict[RowKind, str] = {
+    RowKind.VERSION: "version",
+    RowKind.KEY: "key",
+    RowKind.MEMBER: "member",
+    RowKind.FIELD: "field",
+    RowKind.SET_MEMBER: "set_member",
+    RowKind.ELEMENT: "element",
+    RowKind.QUEUE: "queue",
+    RowKind.MESSAGE: "message",
+    RowKind.DEDUP: "dedup",
+    RowKind.STREAM: "stream",
+    RowKind.RECORD: "record",
+    RowKind.GROUP: "group",
+    RowKind.CONSUMER: "consumer",
+    RowKind.PENDING: "pending",
+    RowKind.FUNCTION: "function",
+    RowKind.SYSTEM: "system",
 }
 
-_FIELDS: dict[Kind, tuple[Field, ...]] = {
-    Kind.VERSION: (_NAMESPACE, _KEY, Number("version"), Number("at_ms"), _VALUE),
-    Kind.KEY: (_NAMESPACE, _KEY, Number("version"), Number("at_ms"), _EXPIRES, _VALUE),
-    Kind.MEMBER: (_NAMESPACE, _KEY, _EXPIRES, Score(), _MEMBER),
-    Kind.FIELD: (_NAMESPACE, _KEY, _EXPIRES, Text("field", _VALUE_BYTES_MAX), _VALUE),
-    Kind.SET_MEMBER: (_NAMESPACE, _KEY, _EXPIRES, _MEMBER),
-    Kind.ELEMENT: (
+_FIELDS: dict[RowKind, tuple[Field, ...]] = {
+    RowKind.VERSION: (_NAMESPACE, _KEY, Number("version"), Number("at_ms"), _VALUE),
+    RowKind.KEY: (_NAMESPACE, _KEY, Number("version"), Number("at_ms"), _EXPIRES, _VALUE),
+    RowKind.MEMBER: (_NAMESPACE, _KEY, _EXPIRES, ScoreField(), _MEMBER),
+    RowKind.FIELD: (_NAMESPACE, _KEY, _EXPIRES, Text("field", _VALUE_BYTES_MAX), _VALUE),
+    RowKind.SET_MEMBER: (_NAMESPACE, _KEY, _EXPIRES, _MEMBER),
+    RowKind.ELEMENT: (
         *(_NAMESPACE, _KEY, _EXPIRES),
         *(Number("position", least=-_I64_MAX, most=_I64_MAX, without=0), _VALUE),
     ),
-    Kind.QUEUE: (
-        *(_NAMESPACE, _QUEUE, Choice("delivery", "lease", "consume")),
+    RowKind.QUEUE: (
+        *(_NAMESPACE, _QUEUE, EnumField("delivery", "lease", "consume")),
         Number("visibility_ms", least=1, most=LEASE_MS_MAX),
         Number("max_attempts", least=1, most=QUEUE_ATTEMPTS_MAX),
         Number("last_seq"),
     ),
-    Kind.MESSAGE: (
+    RowKind.MESSAGE: (
         *(_NAMESPACE, _QUEUE, Number("seq", least=1)),
-        Choice("state", "ready", "delayed", "leased", "dead"),
+        EnumField("state", "ready", "delayed", "leased", "dead"),
         *(Number("until_ms", without=0), Number("death", without=0)),
         *(_DELIVERIES, Number("priority", most=255)),
         *(Number("enqueued_at_ms"), _PAYLOAD),
     ),
-    Kind.DEDUP: (
-        *(_NAMESPACE, _QUEUE, Digest("key_hash", 16), Number("seq", least=1)),
+    RowKind.DEDUP: (
+        *(_NAMESPACE, _QUEUE, DigestField("key_hash", 16), Number("seq", least=1)),
         Number("until_ms"),
     ),
-    Kind.STREAM: (
+    RowKind.STREAM: (
         *(_NAMESPACE, _STREAM, Number("partitions", without=0, most=STREAM_PARTITIONS_MAX)),
         *(Number("maxlen", without=0, most=U64_MAX), Number("max_age_ms", without=0)),
-        *(Number("maxbytes", without=0, most=U64_MAX), Id("last_id")),
+        *(Number("maxbytes", without=0, most=U64_MAX), RecordIdField("last_id")),
     ),
-    Kind.RECORD: (
-        *(_NAMESPACE, _STREAM, Id("id"), Number("partition", most=STREAM_PARTITIONS_MAX - 1)),
-        *(Number("key_hash", without=0, most=_U32_MAX), Headers(), _PAYLOAD),
+    RowKind.RECORD: (
+        *(
+            _NAMESPACE,
+            _STREAM,
+            RecordIdField("id"),
+            Number("partition", most=STREAM_PARTITIONS_MAX - 1),
+        ),
+        *(Number("key_hash", without=0, most=_U32_MAX), HeadersField(), _PAYLOAD),
     ),
-    Kind.GROUP: (
-        *(_NAMESPACE, _STREAM, _GROUP, Choice("mode", "shared", "exclusive", "key-shared")),
+    RowKind.GROUP: (
+        *(_NAMESPACE, _STREAM, _GROUP, EnumField("mode", "shared", "exclusive", "key-shared")),
         Number("ack_timeout_ms", most=LEASE_MS_MAX),
         Number("max_deliver", most=GROUP_DELIVERIES_MAX),
         Number("max_standbys", most=GROUP_STANDBYS_MAX),
-        *(Number("slots", least=1, most=0xFFFF), Id("cursor", is_cursor=True)),
+        *(Number("slots", least=1, most=0xFFFF), RecordIdField("cursor", is_cursor=True)),
         *(Number("lease_until_ms", without=0), Text("holder", GROUP_NAME_BYTES_MAX, optional=True)),
     ),
-    Kind.CONSUMER: (
+    RowKind.CONSUMER: (
         *(_NAMESPACE, _STREAM, _GROUP, Text("consumer", GROUP_NAME_BYTES_MAX, is_name=True)),
         Number("seen_ms", without=0),
     ),
-    Kind.PENDING: (
-        *(_NAMESPACE, _STREAM, _GROUP, Id("id")),
-        Choice("state", "parked", "leased", "delayed", "due"),
+    RowKind.PENDING: (
+        *(_NAMESPACE, _STREAM, _GROUP, RecordIdField("id")),
+        EnumField("state", "parked", "leased", "delayed", "due"),
         *(
             Number("due_ms", without=None, most=U64_MAX),
             _DELIVERIES,
@@ -142,31 +147,31 @@ _FIELDS: dict[Kind, tuple[Field, ...]] = {
         Number("delivered_ms", without=0),
         Text("consumer", GROUP_NAME_BYTES_MAX, optional=True),
     ),
-    Kind.FUNCTION: FUNCTION_FIELDS,
-    Kind.SYSTEM: SYSTEM_FIELDS,
+    RowKind.FUNCTION: FUNCTION_FIELDS,
+    RowKind.SYSTEM: SYSTEM_FIELDS,
 }
 
 _PAUSES = (
-    Number("first_pause_ms", without=Retries().first_ms, most=_U32_MAX),
-    Number("longest_pause_ms", without=Retries().max_ms, most=_U32_MAX),
+    Number("first_pause_ms", without=RetryBackoff().first_ms, most=_U32_MAX),
+    Number("longest_pause_ms", without=RetryBackoff().max_ms, most=_U32_MAX),
 )
 _IS_COUNTER = Number("is_counter", without=0, most=1)
-_EXCUSED = Deliveries("excused_count", without=0)
-_MORE_FIELDS: dict[Kind, tuple[Field, ...]] = {
-    Kind.VERSION: (_IS_COUNTER,),
-    Kind.KEY: (_IS_COUNTER,),
-    Kind.QUEUE: _PAUSES,
-    Kind.MESSAGE: (_EXCUSED, Digest("key_hash", 16, optional=True)),
-    Kind.DEDUP: (Number("until_delivered", without=0, most=1),),
-    Kind.STREAM: (Number("key_expires_at_ms", most=TTL_MS_MAX),),
-    Kind.GROUP: _PAUSES,
-    Kind.FUNCTION: RULE_FIELDS,
-    Kind.PENDING: (
+_EXCUSED = DeliveryCountField("excused_count", without=0)
+_MORE_FIELDS: dict[RowKind, tuple[Field, ...]] = {
+    RowKind.VERSION: (_IS_COUNTER,),
+    RowKind.KEY: (_IS_COUNTER,),
+    RowKind.QUEUE: _PAUSES,
+    RowKind.MESSAGE: (_EXCUSED, DigestField("key_hash", 16, optional=True)),
+    RowKind.DEDUP: (Number("until_delivered", without=0, most=1),),
+    RowKind.STREAM: (Number("key_expires_at_ms", most=TTL_MS_MAX),),
+    RowKind.GROUP: _PAUSES,
+    RowKind.FUNCTION: RULE_FIELDS,
+    RowKind.PENDING: (
         *(_EXCUSED, Number("paused", without=0, most=1), Number("dead", without=0, most=1)),
     ),
 }
 """Fields at the end of a row, which it has only if one of them is no default."""
-_LATEST_FIELDS: dict[Kind, tuple[Field, ...]] = {Kind.FUNCTION: LATER_RULE_FIELDS}
+_LATEST_FIELDS: dict[RowKind, tuple[Field, ...]] = {RowKind.FUNCTION: LATER_RULE_FIELDS}
 """The same for fields behind these."""
 
 _KINDS = {name: kind for kind, name in _NAMES.items()}
@@ -218,9 +223,9 @@ def to_row(document: Document) -> Row:
 
 def place_of(row: Row) -> Place:
     """The place of a row, after which a read continues."""
-    if row[0] == Kind.RUN_INPUT:
-        return int(Kind.RUN), *row[1:5], LAST_PART
-    if row[0] == Kind.ELEMENT:
+    if row[0] == RowKind.RUN_INPUT:
+        return int(RowKind.RUN), *row[1:5], LAST_PART
+    if row[0] == RowKind.ELEMENT:
         return *row[:3], POSITION.pack(cast(int, row[4]) >= 0, row[4])
     if row[0] in ELEMENT_KINDS:
         return *row[:3], member_digest(_element_in(row))
@@ -228,17 +233,17 @@ def place_of(row: Row) -> Place:
 
 
 def _element_in(row: Row) -> bytes:
-    return cast(bytes, row[4] if row[0] == Kind.FIELD else row[-1])
+    return cast(bytes, row[4] if row[0] == RowKind.FIELD else row[-1])
 
 
 def describe(row: Row) -> str:
     """Describes a row in words: message seq 7 of queue 'mail'."""
-    if row[0] == Kind.RUN_INPUT:
-        return f"run {format_id(cast(bytes, row[4]))} of {describe((Kind.FUNCTION, *row[1:3]))}"
+    if row[0] == RowKind.RUN_INPUT:
+        return f"run {format_id(cast(bytes, row[4]))} of {describe((RowKind.FUNCTION, *row[1:3]))}"
     if row[0] in ELEMENT_KINDS:
         noun = _BY_NUMBER[row[0]][0].removeprefix("set_")
         element = _element_in(row)[:_SHOWN_BYTES_MAX].decode(errors="replace")
-        return f"{describe((Kind.KEY, *row[1:3]))} (for its {noun} {element!r})"
+        return f"{describe((RowKind.KEY, *row[1:3]))} (for its {noun} {element!r})"
     document = to_document(row)
     kind, fields = _BY_NUMBER[cast(int, row[0])]
     names = [field.names[0] for field in fields[1 : len(place_of(row)) - 1]]

@@ -25,9 +25,9 @@ from flo.wire.messages.export import (
     SECTIONS,
     ExportPage,
     ExportRead,
-    Kind,
     Place,
     Row,
+    RowKind,
 )
 from flo.wire.messages.export_runs import BEFORE_FUNCTIONS
 from flo.wire.messages.run_ids import format_id
@@ -71,11 +71,11 @@ async def _functions_and_runs(rows: AsyncGenerator[Row, None]) -> AsyncGenerator
         if named and row[:3] != named[:3]:
             yield to_document(named)
             named = ()
-        if row[0] == Kind.FUNCTION:
+        if row[0] == RowKind.FUNCTION:
             named = max(named, row)  # Prefers one that is marked as spread.
-        elif row[0] == Kind.SYSTEM:
+        elif row[0] == RowKind.SYSTEM:
             named = min(named or row, row)  # Of the cursors of a stream, the one that is behind.
-        elif row[0] == Kind.RUN:
+        elif row[0] == RowKind.RUN:
             readings = readings + 1 if parts and parts[0][1:5] == row[1:5] else 1
             if readings > _READINGS_MAX:
                 run = format_id(cast(bytes, row[4]))
@@ -87,7 +87,7 @@ async def _functions_and_runs(rows: AsyncGenerator[Row, None]) -> AsyncGenerator
             parts = [row]
         else:
             parts.append(row)
-            if row[0] == Kind.RUN_INPUT:
+            if row[0] == RowKind.RUN_INPUT:
                 yield run_document(parts)
     if named:
         yield to_document(named)
@@ -100,7 +100,7 @@ async def read_rows(
     count = caller.partition_count
     max_bytes = _PAGES_BYTES // count | KNOWS_ALL
     sources = [
-        _Source(caller, ExportRead(partition, max_bytes, namespace, prefix, after))
+        _PartitionRows(caller, ExportRead(partition, max_bytes, namespace, prefix, after))
         for partition in range(count)
     ]
     try:
@@ -121,7 +121,7 @@ async def read_rows(
         await asyncio.gather(*(source.close() for source in sources))
 
 
-class _Source:
+class _PartitionRows:
     """The rows of one partition."""
 
     def __init__(self, caller: Caller, read: ExportRead) -> None:

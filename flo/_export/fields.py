@@ -103,7 +103,7 @@ class Text:
         raise Malformed(f"{self._name!r} must be a string")
 
 
-class Digest:
+class DigestField:
     """A hash, as hexadecimal digits. An `optional` one is omitted if empty."""
 
     def __init__(self, name: str, size: int, *, optional: bool = False) -> None:
@@ -162,7 +162,7 @@ class Number:
         return given
 
 
-class Deliveries(Number):
+class DeliveryCountField(Number):
     """A count of deliveries. `XCLAIM` can set it to the most that an import takes, and later
     deliveries add to that; such a count is lowered again."""
 
@@ -173,7 +173,7 @@ class Deliveries(Number):
         return min(super().read(document) or 0, IMPORT_DELIVERIES_MAX)
 
 
-class Score:
+class ScoreField:
     """A floating-point number; the infinities are strings, since JSON has none."""
 
     names = ("score",)
@@ -190,7 +190,7 @@ class Score:
         return SCORE.pack(float(cast("float | str", given)))
 
 
-class Choice:
+class EnumField:
     """One of several words, which stand for 0, 1, 2 and so on."""
 
     def __init__(self, name: str, *words: str) -> None:
@@ -211,7 +211,7 @@ class Choice:
         return self._words.index(given)
 
 
-class Id:
+class RecordIdField:
     """A record id. A cursor may lie beyond every id that a record can have; it is then lowered to
     the highest such id, which skips the same records."""
 
@@ -238,7 +238,7 @@ class Id:
         raise Malformed(f"{self._name!r} must be an id such as 1700000000000-0")
 
 
-class Headers:
+class HeadersField:
     """An object, or a list of pairs if a name occurs twice. Fields of Redis clients that are not
     all UTF-8 are a list of pairs in base64."""
 

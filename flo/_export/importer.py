@@ -30,11 +30,11 @@ from flo.wire.messages.export import (
     SECTIONS,
     STREAMS,
     SYSTEM,
-    Imported,
     ImportRows,
-    Kind,
+    ImportRowsResult,
     Numbered,
     Row,
+    RowKind,
 )
 from flo.wire.messages.run_ids import slot_of_id
 from flo.wire.routing import partition_of_slot, stream_home
@@ -62,7 +62,7 @@ async def import_objects(
     overwrite: bool,
 ) -> ImportResult:
     """Writes the objects in their order. Raises FloError."""
-    work = _Import(caller, source, IMPORT_REPLACE * overwrite)
+    work = _ImportJob(caller, source, IMPORT_REPLACE * overwrite)
     try:
         if isinstance(objects, Iterable):
             for each in objects:
@@ -85,7 +85,7 @@ def _rows_of(document: Mapping[str, object]) -> list[Row]:
         raise ValidationError(str(error)) from error
 
 
-class _Import:
+class _ImportJob:
     def __init__(self, caller: Caller, source: str, flags: int) -> None:
         self._caller = caller
         self._source = int.from_bytes(blake2b(source.encode(), digest_size=8).digest())
@@ -164,7 +164,7 @@ class _Import:
 
     def _home_of(self, row: Row) -> int:
         namespace, name = cast("tuple[bytes, bytes]", row[1:3])
-        home = home_of(name) or b"" if row[0] == Kind.SYSTEM else name
+        home = home_of(name) or b"" if row[0] == RowKind.SYSTEM else name
         return self._caller.partition_of(namespace, home)
 
     async def _add_data(self, row: Row) -> None:
@@ -211,7 +211,7 @@ class _Import:
             imported = await self.send(partition, tuple(rows), self._flags)
         for (_, row), outcome in zip(rows, imported.outcomes, strict=True):
             section = SECTIONS[cast(int, row[0])]
-            if row[0] == Kind.RUN_INPUT:
+            if row[0] == RowKind.RUN_INPUT:
                 self._count(row, outcome, _RUN_REFUSED)
             elif section == SYSTEM and row[1] == ENGINE:
                 continue  # No object of the file.
@@ -224,12 +224,14 @@ class _Import:
         if outcome in (EXISTS, REFUSED) and len(self._problems) < PROBLEMS_MAX:
             self._problems.append(f"{describe(row)} {why}")
 
-    async def send(self, partition: int, rows: tuple[Numbered, ...], flags: int) -> Imported:
+    async def send(
+        self, partition: int, rows: tuple[Numbered, ...], flags: int
+    ) -> ImportRowsResult:
         request = ImportRows(partition, self._source, flags, rows)
         is_large = len(rows) == 1 and _bytes_of(rows[0][1]) > _LARGE_ROW_BYTES
         timeout_ms = max(_LARGE_ROW_MS, self._caller.timeout_ms) if is_large else None
         call = self._caller.call(request, partition=partition, is_write=True, timeout_ms=timeout_ms)
-        return cast(Imported, await call)
+        return cast(ImportRowsResult, await call)
 
     def result(self) -> ImportResult:
         written, there, existing, left, expired, refused = self._counts
@@ -251,7 +253,7 @@ def _bytes_of(fields: tuple[object, ...]) -> int:
 class _PartitionBatches:
     """Rows for one partition: a batch that is being sent, and the next one."""
 
-    def __init__(self, work: _Import) -> None:
+    def __init__(self, work: _ImportJob) -> None:
         self._work = work
         self._rows: list[Numbered] = []
         self._bytes = 0

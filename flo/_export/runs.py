@@ -4,13 +4,13 @@ from collections.abc import Sequence
 from enum import IntEnum
 from typing import Any, cast
 
-from flo._export.fields import Choice, Document, Field, Malformed, Number, Text
+from flo._export.fields import Document, EnumField, Field, Malformed, Number, Text
 from flo.wire import run_terms as terms
 from flo.wire.errors import ProtocolError
 from flo.wire.limits import NAMESPACE_BYTES_MAX, TTL_MS_MAX, U8_MAX, U32_MAX
 from flo.wire.messages.engine_terms import SYSTEM_KEY_BYTES_MAX, home_of, system_key
 from flo.wire.messages.export import Field as Value
-from flo.wire.messages.export import Kind, Row
+from flo.wire.messages.export import Row, RowKind
 from flo.wire.messages.export_runs import (
     COUNT_MAX,
     KEPT_MESSAGES_MAX,
@@ -25,7 +25,7 @@ from flo.wire.run_terms import DATA_BYTES_MAX, NAME_BYTES_MAX, STEPS_MAX, TEXT_B
 from flo.wire.runs.run_shapes import HEADERS
 
 
-class _Name(Text):
+class _NameField(Text):
     """Any bytes, but at least one."""
 
     def __init__(self, name: str) -> None:
@@ -38,7 +38,7 @@ class _Name(Text):
         return data
 
 
-class _RunId:
+class _RunIdField:
     def __init__(self, name: str, *, optional: bool = False) -> None:
         self.names = (name,)
         self._optional = optional
@@ -59,7 +59,7 @@ class _RunId:
         return run
 
 
-class _List:
+class _ListField:
     """A list of objects, which is omitted if empty."""
 
     def __init__(self, name: str, most: int, *fields: Field) -> None:
@@ -87,11 +87,11 @@ class _List:
         return rows
 
 
-class _Labels:
+class _LabelsField:
     names = ("labels",)
 
     def __init__(self) -> None:
-        self._list = _List("labels", terms.LABELS_MAX, _Name("label"))
+        self._list = _ListField("labels", terms.LABELS_MAX, _NameField("label"))
 
     def write(self, document: Document, value: Value) -> None:
         self._list.write(document, [(label,) for label in cast("tuple[bytes, ...]", value)])
@@ -100,12 +100,12 @@ class _Labels:
         return tuple(cast(bytes, row[0]) for row in self._list.read(document))
 
 
-class _Headers:
+class _HeadersField:
     names = ("headers",)
 
     def __init__(self) -> None:
         name, value = (_text(each, terms.HEADERS_BYTES_MAX) for each in ("name", "value"))
-        self._list = _List("headers", terms.HEADERS_MAX, name, value)
+        self._list = _ListField("headers", terms.HEADERS_MAX, name, value)
 
     def write(self, document: Document, value: Value) -> None:
         self._list.write(document, cast(Headers, value))
@@ -117,11 +117,13 @@ class _Headers:
             raise Malformed(error.refusal.message) from error
 
 
-class _CancelOn:
+class _CancelOnField:
     names = ("cancel_on",)
 
     def __init__(self) -> None:
-        self._list = _List("cancel_on", terms.CANCEL_ON_MAX, _Name("event"), _text("path"))
+        self._list = _ListField(
+            "cancel_on", terms.CANCEL_ON_MAX, _NameField("event"), _text("path")
+        )
 
     def write(self, document: Document, value: Value) -> None:
         self._list.write(document, cast("tuple[tuple[bytes, bytes], ...]", value))
@@ -130,7 +132,7 @@ class _CancelOn:
         return cast("tuple[tuple[bytes, bytes], ...]", tuple(self._list.read(document)))
 
 
-class _SystemKey:
+class _SystemKeyField:
     def __init__(self) -> None:
         self._home, self._name = (
             _text("home", SYSTEM_KEY_BYTES_MAX),
@@ -176,10 +178,10 @@ def _text(name: str, bytes_max: int = NAME_BYTES_MAX) -> Field:
 
 
 def _choice(name: str, values: type[IntEnum]) -> Field:
-    return Choice(name, *(each.name.lower() for each in values))
+    return EnumField(name, *(each.name.lower() for each in values))
 
 
-_NAMES = (Text("namespace", NAMESPACE_BYTES_MAX, is_name=True), _Name("function"))
+_NAMES = (Text("namespace", NAMESPACE_BYTES_MAX, is_name=True), _NameField("function"))
 FUNCTION_FIELDS: tuple[Field, ...] = (
     *(*_NAMES, *_numbers(1, "spread", "deleted"), Number("revision", most=COUNT_MAX)),
     Number("attempts", least=1, most=U32_MAX),
@@ -189,7 +191,7 @@ FUNCTION_FIELDS: tuple[Field, ...] = (
 RULE_FIELDS: tuple[Field, ...] = (
     *(*_numbers(1, "engine"), *_numbers(U32_MAX, "version"), *_numbers(1, "disabled")),
     *(_text("lane_key"), *_numbers(U32_MAX, "concurrency")),
-    *(*_numbers(TTL_MS_MAX, "debounce_ms", "debounce_max_ms", "throttle_ms"), _CancelOn()),
+    *(*_numbers(TTL_MS_MAX, "debounce_ms", "debounce_max_ms", "throttle_ms"), _CancelOnField()),
 )
 LATER_RULE_FIELDS: tuple[Field, ...] = (
     *_numbers(1, "release_paused"),
@@ -197,15 +199,15 @@ LATER_RULE_FIELDS: tuple[Field, ...] = (
 )
 SYSTEM_FIELDS: tuple[Field, ...] = (
     _NAMES[0],
-    _SystemKey(),
+    _SystemKeyField(),
     *_numbers(TTL_MS_MAX, "expires_at_ms"),
     Text("value", DATA_BYTES_MAX),
 )
 _RUN: tuple[Field, ...] = (
-    *(*_NAMES, Number("seq", most=SEQ_MAX), _RunId("run"), _choice("state", RunState)),
+    *(*_NAMES, Number("seq", most=SEQ_MAX), _RunIdField("run"), _choice("state", RunState)),
     *(*_numbers(1, "paused", "suspect", "only_called"), Number("priority", most=U8_MAX)),
-    *(_Labels(), *_numbers(U32_MAX, "asked_version", "version")),
-    *(_RunId("parent", optional=True), _text("parent_function")),
+    *(_LabelsField(), *_numbers(U32_MAX, "asked_version", "version")),
+    *(_RunIdField("parent", optional=True), _text("parent_function")),
     *(*_numbers(COUNT_MAX, "attempt", "failures"), _text("worker")),
     *_numbers(TIME_MS_MAX, "created_ms", "taken_ms", "ended_ms", "until_ms", "deadline_ms"),
     *(*_numbers(STEPS_MAX, "wakes_after"), _text("memo", terms.MEMO_BYTES_MAX)),
@@ -213,23 +215,23 @@ _RUN: tuple[Field, ...] = (
     Text("input", DATA_BYTES_MAX),
     *(
         _text("idempotency_key", terms.KEY_BYTES_MAX),
-        _Headers(),
+        _HeadersField(),
         *_numbers(TIME_MS_MAX, "scheduled_ms"),
     ),
 )
 _STEP: tuple[Field, ...] = (
     *(_text("id", terms.STEP_ID_BYTES_MAX), _text("name")),
     *(_choice("kind", terms.StepKind), _choice("status", terms.StepStatus)),
-    *(_text("output", DATA_BYTES_MAX), _RunId("child", optional=True), _text("detail")),
+    *(_text("output", DATA_BYTES_MAX), _RunIdField("child", optional=True), _text("detail")),
     *(*_numbers(STEPS_MAX, "order"), *_numbers(TIME_MS_MAX, "began_ms", "ended_ms")),
     *_numbers(1, "pooled"),
 )
-_MESSAGE = (_Name("name"), Text("data", DATA_BYTES_MAX))
-_NOTE = (_Name("kind"), _text("detail", EDITED_BYTES_MAX), Number("at_ms", most=TIME_MS_MAX))
+_MESSAGE = (_NameField("name"), Text("data", DATA_BYTES_MAX))
+_NOTE = (_NameField("kind"), _text("detail", EDITED_BYTES_MAX), Number("at_ms", most=TIME_MS_MAX))
 _LISTS = {
-    int(Kind.RUN_MESSAGE): _List("messages", KEPT_MESSAGES_MAX, *_MESSAGE),
-    int(Kind.RUN_NOTE): _List("notes", terms.HISTORY_MAX, *_NOTE),
-    int(Kind.RUN_STEP): _List("steps", STEPS_MAX, *_STEP),
+    int(RowKind.RUN_MESSAGE): _ListField("messages", KEPT_MESSAGES_MAX, *_MESSAGE),
+    int(RowKind.RUN_NOTE): _ListField("notes", terms.HISTORY_MAX, *_NOTE),
+    int(RowKind.RUN_STEP): _ListField("steps", STEPS_MAX, *_STEP),
 }
 _KNOWN = {"type", *_names_of(_RUN), *(each.name for each in _LISTS.values())}
 
@@ -254,9 +256,9 @@ def run_parts(document: Document) -> list[Row]:
     *fields, data, key, headers, scheduled_ms = _read(_RUN, document, _KNOWN)
     origin = (key, headers, scheduled_ms) if key or headers or scheduled_ms else ()
     of = fields[:4]
-    parts: list[Row] = [(int(Kind.RUN), *fields)]
+    parts: list[Row] = [(int(RowKind.RUN), *fields)]
     parts += [(kind, *of, *item) for kind, items in _LISTS.items() for item in items.read(document)]
-    parts.append((int(Kind.RUN_INPUT), *of, data, *origin))
+    parts.append((int(RowKind.RUN_INPUT), *of, data, *origin))
     flaw = WholeRun(parts).flaw()
     if flaw:
         raise Malformed(flaw)

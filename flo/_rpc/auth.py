@@ -28,7 +28,7 @@ class NotYetError(OSError):
     """The node cannot check the key, or name its cluster, at the moment."""
 
 
-class KeyConnector:
+class ApiKeyConnector:
     """Implements `Connector`: opens channels with another one, and presents a key on them."""
 
     def __init__(self, connector: Connector, key: str) -> None:
@@ -61,7 +61,7 @@ def connector_of(
         raise ValidationError("tls has no effect on a custom connector: pass only one of them")
     stays = tls is None and key is not None and key.startswith(ROOT_PREFIX)
     connector = TcpConnector(tls=tls, is_local=stays) if given is None else given
-    return connector if key is None else KeyConnector(connector, key), stays
+    return connector if key is None else ApiKeyConnector(connector, key), stays
 
 
 def checked_key(key: object) -> str | None:

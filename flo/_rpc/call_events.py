@@ -5,7 +5,7 @@ from collections.abc import Coroutine
 from typing import Literal
 
 from flo._rpc.call import Call
-from flo._rpc.observer import CallFinished, Reporter
+from flo._rpc.observer import CallFinished, EventReporter
 from flo._rpc.tracing import CallTracer, untraced
 from flo.exceptions import FloError, NotFoundError
 from flo.wire.messages.core import KvGet, Result
@@ -15,7 +15,7 @@ from flo.wire.status import Reason
 class CallReporter:
     """Only created if there is an observer or tracer, since it makes each call more expensive."""
 
-    def __init__(self, reporter: Reporter, tracer: CallTracer | None) -> None:
+    def __init__(self, reporter: EventReporter, tracer: CallTracer | None) -> None:
         self._reporter = reporter
         self.tracer = tracer
         self._loop = asyncio.get_running_loop()

@@ -12,13 +12,13 @@ from flo._rpc import errors as failures
 from flo._rpc.call import Call, CancellationScope, RepeatedCommits
 from flo._rpc.call_events import CallReporter
 from flo._rpc.connection import Connection
-from flo._rpc.deadlines import Deadlines
+from flo._rpc.deadlines import DeadlineTimer
 from flo._rpc.endpoints import Endpoint
-from flo._rpc.held_leases import HolderRegistry
+from flo._rpc.held_leases import LeaseHolderRegistry
 from flo._rpc.loop_guard import OwningLoop
-from flo._rpc.observer import CallRetried, Reporter
+from flo._rpc.observer import CallRetried, EventReporter
 from flo._rpc.router import Router
-from flo._rpc.sessions import Session, Sessions
+from flo._rpc.sessions import PartitionSessions, Session
 from flo._rpc.transport import CallMoved, Channel, ChannelLost, DeadlineExpired, Reply
 from flo._util.concurrency_limit import ConcurrencyLimiter
 from flo._validation.checks import number_of
@@ -71,7 +71,7 @@ class Caller:
     def __init__(
         self,
         router: Router,
-        reporter: Reporter,
+        reporter: EventReporter,
         *,
         timeout_ms: Duration,
         retry: RetryPolicy,
@@ -93,13 +93,13 @@ class Caller:
         self.tracer = None if watch is None else watch.tracer
         self.slots = ConcurrencyLimiter(in_flight_max)
         self.home = OwningLoop()
-        self.kept = HolderRegistry()
+        self.kept = LeaseHolderRegistry()
         self.interruptions = 0
         self.wall_ms: Callable[[], int] = lambda: time_ns() // 1_000_000
         """The time that functions see; an embedded node sets its own clock here."""
         self._loop = self.home.loop
-        self._deadlines: Deadlines[Call] = Deadlines(self._loop)
-        self.sessions = Sessions(self._open_session)
+        self._deadlines: DeadlineTimer[Call] = DeadlineTimer(self._loop)
+        self.sessions = PartitionSessions(self._open_session)
         self._scope = CancellationScope()
         self._for_one_node: set[Call] = set()
 

@@ -12,7 +12,7 @@ TICK_S = 0.02
 _T = TypeVar("_T")
 
 
-class Deadlines(Generic[_T]):
+class DeadlineTimer(Generic[_T]):
     """Resolves futures with EXPIRED at their deadline.
 
     A timer per call would cost as much as encoding the request. Instead, calls of one tick share a

@@ -27,7 +27,7 @@ class LeaseHolder(Protocol):
         ...
 
 
-class HolderRegistry:
+class LeaseHolderRegistry:
     """The lease holders of one client."""
 
     def __init__(self) -> None:

@@ -40,7 +40,7 @@ class OtherClusterError(OSError):
     """The node belongs to another cluster than the client expects."""
 
 
-class IdentityConnector:
+class ClusterPinningConnector:
     """Implements `Connector`: opens channels with another one, and refuses other clusters' nodes.
 
     `given` are the user's endpoints, and `known` returns all addresses that the client may dial.

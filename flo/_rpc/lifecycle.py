@@ -12,8 +12,8 @@ from flo._rpc.discovery import NodeDiscovery
 from flo._rpc.endpoints import Endpoint
 from flo._rpc.failover import FailoverMonitor
 from flo._rpc.health import ClientHealth
-from flo._rpc.identity import IdentityConnector
-from flo._rpc.observer import ClientObserver, Reporter
+from flo._rpc.identity import ClusterPinningConnector
+from flo._rpc.observer import ClientObserver, EventReporter
 from flo._rpc.pool import Pool
 from flo._rpc.router import Router
 from flo._rpc.tracing import find_tracer
@@ -51,11 +51,11 @@ class ClusterConnection:
     def __init__(self, settings: LinkSettings) -> None:
         self._settings = settings
         self._tasks = TaskOwner()
-        reporter = Reporter(settings.observer)
+        reporter = EventReporter(settings.observer)
         tracer = find_tracer(settings.tracing)
         watched = settings.observer is not None or tracer is not None
         self._router = Router(self._forget_sessions)
-        self._connector = IdentityConnector(
+        self._connector = ClusterPinningConnector(
             settings.connector,
             settings.endpoints,
             settings.cluster_identity,

@@ -106,7 +106,7 @@ ClientObserver: TypeAlias = Callable[[ClientEvent], None]
 """Called with each event, in the client's event loop: it must return quickly and not block."""
 
 
-class Reporter:
+class EventReporter:
     """Passes events to the observer, if there is one, and logs retries and connection events."""
 
     def __init__(self, observer: ClientObserver | None = None) -> None:

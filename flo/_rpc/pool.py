@@ -6,7 +6,7 @@ from contextlib import suppress
 
 from flo._rpc.endpoints import Endpoint
 from flo._rpc.health import NodeHealth
-from flo._rpc.observer import Connected, ConnectFailed, Disconnected, Reporter
+from flo._rpc.observer import Connected, ConnectFailed, Disconnected, EventReporter
 from flo._rpc.pool_node import (
     PING,
     REFUSED_PAUSE_S,
@@ -61,7 +61,7 @@ class Pool:
         tasks: TaskOwner,
         on_change: Callable[[], None],
         *,
-        reporter: Reporter,
+        reporter: EventReporter,
         stays: bool = False,
         unconfirmed: Mapping[Endpoint, Channel] | None = None,
     ) -> None:

@@ -54,7 +54,7 @@ class Session:
         self.floor = floor
 
 
-class Sessions:
+class PartitionSessions:
     """The current session of each partition, opened when it is first needed.
 
     `open_session` registers a session and returns its id. It gets the partition and the deadline of

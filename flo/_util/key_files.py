@@ -11,17 +11,17 @@ SECRET_LENGTH_MIN = 32
 FILE_BYTES_MAX = 4096
 
 
-class Lines(NamedTuple):
+class KeyFileContents(NamedTuple):
     values: list[bytes]
     comments: list[bytes]
 
 
-def read_lines(content: bytes) -> Lines:
+def read_lines(content: bytes) -> KeyFileContents:
     """The lines that are not blank, without byte order marks and surrounding white space."""
     if content.startswith((BOM_UTF16_LE, BOM_UTF16_BE)) and b"\0" in content:
         # Stripping the content as bytes may have cut its last line break in half.
         content = content.decode("utf-16", "ignore").encode()
-    lines = Lines([], [])
+    lines = KeyFileContents([], [])
     for line in _bare_lines(content):
         (lines.comments if line.startswith(b"#") else lines.values).append(line)
     return lines

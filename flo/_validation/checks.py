@@ -15,7 +15,7 @@ from flo.wire.limits import (
     QUEUE_SEQUENCES_MAX,
     WAIT_MS_MAX,
 )
-from flo.wire.messages.outcomes import Retries
+from flo.wire.messages.outcomes import RetryBackoff
 
 _O = TypeVar("_O")
 
@@ -94,13 +94,13 @@ def lease_ms_of(name: str, lease_ms: Duration | None) -> int | None:
     return ms_within_if_given(name, lease_ms, 1, LEASE_MS_MAX)
 
 
-def retries_of(retry_ms: Duration | None, retry_max_ms: Duration | None) -> Retries | None:
+def retries_of(retry_ms: Duration | None, retry_max_ms: Duration | None) -> RetryBackoff | None:
     """The pauses after failures; None if neither is given."""
     given_ms = ms_within_if_given("retry_ms", retry_ms, 0, LEASE_MS_MAX)
     most_ms = ms_within_if_given("retry_max_ms", retry_max_ms, 0, LEASE_MS_MAX)
     if given_ms is None and most_ms is None:
         return None
-    usual = Retries()
+    usual = RetryBackoff()
     if given_ms is None:
         given_ms = min(usual.first_ms, most_ms or 0)
     if most_ms is None:
@@ -109,7 +109,7 @@ def retries_of(retry_ms: Duration | None, retry_max_ms: Duration | None) -> Retr
         raise ValidationError(
             f"retry_max_ms of {most_ms}: it must not be less than retry_ms of {given_ms}"
         )
-    return Retries(given_ms, most_ms)
+    return RetryBackoff(given_ms, most_ms)
 
 
 def count_of(count: int) -> int:

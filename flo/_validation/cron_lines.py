@@ -30,7 +30,7 @@ _WEEKDAYS = "SUNDAY MONDAY TUESDAY WEDNESDAY THURSDAY FRIDAY SATURDAY"
 _logger = logging.getLogger("flo")
 
 
-class Field(NamedTuple):
+class CronField(NamedTuple):
     name: str
     cycle: range
     names: str = ""
@@ -48,18 +48,18 @@ class Field(NamedTuple):
         return next((at for at, name in names if word[2:] and name.startswith(word.upper())), None)
 
 
-DAY = Field("day of month", range(1, 32))
-WEEKDAY = Field("day of week", range(7), _WEEKDAYS)
+DAY = CronField("day of month", range(1, 32))
+WEEKDAY = CronField("day of week", range(7), _WEEKDAYS)
 FIELDS = (
-    Field("minute", range(60)),
-    Field("hour", range(24)),
+    CronField("minute", range(60)),
+    CronField("hour", range(24)),
     DAY,
-    Field("month", range(1, 13), _MONTHS),
+    CronField("month", range(1, 13), _MONTHS),
     WEEKDAY,
 )
 
 
-class Term(NamedTuple):
+class CronRange(NamedTuple):
     """One item of a field's list: every `step`th number of `span`."""
 
     span: list[int]
@@ -71,7 +71,7 @@ class Term(NamedTuple):
         return self.span[:: self.step]
 
 
-def term_of(text: str, field: Field) -> Term | None:
+def term_of(text: str, field: CronField) -> CronRange | None:
     """None for a mistake, and for the forms with L and #."""
     found = _TERM.fullmatch(text)
     if found is None:
@@ -84,11 +84,11 @@ def term_of(text: str, field: Field) -> Term | None:
         return None
     step = int(found["step"] or 1)
     if first <= last:
-        return Term(list(range(first, last + 1)), step, wraps=False)
+        return CronRange(list(range(first, last + 1)), step, wraps=False)
     if field is DAY and step > 1:  # Months differ in length.
         return None
     span = [*range(first, field.cycle.stop), *range(field.cycle.start, last + 1)]
-    return Term(span, step, wraps=True)
+    return CronRange(span, step, wraps=True)
 
 
 def plain_rules(lines: str, timezone: str | None = None) -> tuple[str, str]:
@@ -138,7 +138,7 @@ def warn_of_long_steps(rules: str) -> None:
                     )
 
 
-def _is_beyond(term: Term, field: Field) -> bool:
+def _is_beyond(term: CronRange, field: CronField) -> bool:
     """A step of one whole cycle, as 60 minutes, does what it says."""
     return len(term.values) == 1 and term.step not in (1, len(field.cycle))
 
@@ -151,7 +151,7 @@ def _plain_rule(rule: str) -> str:
     return rule if plain == rule.split() else " ".join(plain)
 
 
-def _plain_field(text: str, field: Field) -> str:
+def _plain_field(text: str, field: CronField) -> str:
     if text == "?" and field in (DAY, WEEKDAY):
         return "*"
     text = re.sub(
@@ -160,7 +160,7 @@ def _plain_field(text: str, field: Field) -> str:
     return ",".join([_unwrapped(each, field) for each in text.split(",")])
 
 
-def _unwrapped(text: str, field: Field) -> str:
+def _unwrapped(text: str, field: CronField) -> str:
     term = term_of(text, field)
     if term is None or not term.wraps:
         return text

@@ -29,7 +29,7 @@ _SHOWN: dict[type, str] = {
 _Kinds: TypeAlias = tuple[type, ...]
 
 
-class _Field(NamedTuple):
+class _OptionField(NamedTuple):
     name: str
     exact: frozenset[type]
     """Types whose values need no closer look."""
@@ -47,8 +47,8 @@ def check_types(options: object) -> None:
 
 
 @cache
-def _fields_of(cls: Hashable) -> tuple[_Field, ...]:
-    fields: list[_Field] = []
+def _fields_of(cls: Hashable) -> tuple[_OptionField, ...]:
+    fields: list[_OptionField] = []
     for name, annotation in get_type_hints(cls).items():
         is_union = get_origin(annotation) in (Union, UnionType)
         members = get_args(annotation) if is_union else (annotation,)
@@ -56,7 +56,7 @@ def _fields_of(cls: Hashable) -> tuple[_Field, ...]:
         is_plain = all(isinstance(each, type) for each in types)
         if name not in _IGNORED and is_plain and not types & {timedelta, memoryview}:
             kinds = tuple(sorted(types - {NoneType}, key=lambda kind: kind.__name__))
-            fields.append(_Field(name, frozenset(types), kinds))
+            fields.append(_OptionField(name, frozenset(types), kinds))
     return tuple(fields)
 
 

@@ -23,7 +23,7 @@ Key: TypeAlias = int | StreamID
 """The number of a message or the id of a record, with the token of its delivery if it has one."""
 
 
-class Report(NamedTuple):
+class DeliveryReport(NamedTuple):
     """What becomes of a delivery. `ms` is for the outcomes that have a time."""
 
     key: Key
@@ -48,7 +48,7 @@ class Acknowledger:
         """Whether the server is known to hand out tokens: then it understands every outcome."""
 
     async def report(
-        self, reports: Sequence[Report], *, timeout_ms: Duration | None = None
+        self, reports: Sequence[DeliveryReport], *, timeout_ms: Duration | None = None
     ) -> tuple[int, ...]:
         """Returns the places of reports that changed nothing: another consumer has the delivery.
 
@@ -77,12 +77,12 @@ class Acknowledger:
     ) -> None:
         plain = None if any(map(token_of, keys)) else self._plain(keys, outcome, ms)
         if plain is None:
-            await self._settle([Report(key, outcome, ms) for key in keys], timeout_ms)
+            await self._settle([DeliveryReport(key, outcome, ms) for key in keys], timeout_ms)
         else:
             await self._send(plain, timeout_ms)
 
     async def _settle(
-        self, reports: Sequence[Report], timeout_ms: Duration | None
+        self, reports: Sequence[DeliveryReport], timeout_ms: Duration | None
     ) -> tuple[int, ...]:
         return cast(SettleResult, await self._send(self._settlement(reports), timeout_ms)).lost
 
@@ -91,7 +91,7 @@ class Acknowledger:
         partition = caller.partition_of(self.where[0], self._home)
         return await caller.call(body, partition=partition, is_write=True, timeout_ms=timeout_ms)
 
-    def _settlement(self, reports: Sequence[Report]) -> Body:
+    def _settlement(self, reports: Sequence[DeliveryReport]) -> Body:
         raise NotImplementedError
 
     def _plain(self, keys: Sequence[Key], outcome: Outcome, ms: int | None) -> Body | None:
@@ -106,7 +106,7 @@ class QueueAcknowledger(Acknowledger):
         self._where = (namespace, queue)
         super().__init__(caller, self._where, queue)
 
-    def _settlement(self, reports: Sequence[Report]) -> Body:
+    def _settlement(self, reports: Sequence[DeliveryReport]) -> Body:
         return queue_messages.QueueSettle(
             *self._where,
             tuple(
@@ -135,7 +135,7 @@ class GroupAcknowledger(Acknowledger):
         super().__init__(caller, where, stream_home(where[1]))
         self._where = (*where, consumer)
 
-    def _settlement(self, reports: Sequence[Report]) -> Body:
+    def _settlement(self, reports: Sequence[DeliveryReport]) -> Body:
         return group_messages.GroupSettle(
             *self._where,
             tuple(
@@ -155,7 +155,7 @@ class GroupAcknowledger(Acknowledger):
         return group_messages.GroupNack(*self._where, ids, ms or 0)
 
 
-def _alike(reports: Iterable[Report]) -> list[tuple[Outcome, int | None, list[Key]]]:
+def _alike(reports: Iterable[DeliveryReport]) -> list[tuple[Outcome, int | None, list[Key]]]:
     """The reports by outcome, in the order in which each was first reported."""
     found: dict[tuple[Outcome, int | None], list[Key]] = {}
     for key, outcome, ms in reports:

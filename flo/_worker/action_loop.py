@@ -44,14 +44,17 @@ _TOUCHES_PER_LEASE = 5
 _logger = logging.getLogger("flo.worker")
 
 
-class Action(NamedTuple):
+class RegisteredAction(NamedTuple):
     handler: ActionHandler
     options: ActionRegisterOptions
 
 
 class ActionWorkerLoop:
     def __init__(
-        self, client: "FloClient", config: ActionWorkerOptions, actions: Mapping[str, Action]
+        self,
+        client: "FloClient",
+        config: ActionWorkerOptions,
+        actions: Mapping[str, RegisteredAction],
     ) -> None:
         self._client = client
         self._config = config
@@ -145,7 +148,7 @@ class ActionWorkerLoop:
         self._capacity.release()
 
     async def _handle(self, task: TaskAssignment) -> None:
-        attempt = _Attempt(self._client, self._config, task)
+        attempt = _TaskAttempt(self._client, self._config, task)
         report = await attempt.run(self._actions[task.task_type])
         try:
             await insist(report, gives_up=lambda: self._is_stopping)
@@ -153,7 +156,7 @@ class ActionWorkerLoop:
             _logger.warning("%s: the cluster did not accept the result: %s", attempt, error)
 
 
-class _Attempt:
+class _TaskAttempt:
     """One task with its handler."""
 
     def __init__(
@@ -175,7 +178,7 @@ class _Attempt:
     def __str__(self) -> str:
         return f"run {self._context.task_id} of {self._context.action_name!r}"
 
-    async def run(self, action: Action) -> Callable[[], Awaitable[None]]:
+    async def run(self, action: RegisteredAction) -> Callable[[], Awaitable[None]]:
         """Runs the handler, and returns the call that reports its end."""
         lease_ms = ms_of("timeout_ms", action.options.timeout_ms)
         renews = self._config.auto_touch and lease_ms

@@ -14,7 +14,7 @@ from flo._worker.priorities import outranked
 from flo._worker.rotation import FunctionRotation
 from flo.action_types import TaskAssignment
 from flo.exceptions import FloError
-from flo.wire.messages.action import ActionAwait, ActionAwaitResult, Assignment
+from flo.wire.messages.action import ActionAwait, ActionAwaitResult, AssignedTask
 from flo.wire.messages.run import Lease, RunGet, RunTouch
 from flo.wire.messages.run_ids import slot_of_id
 from flo.wire.runs.action_runs import id_of
@@ -58,7 +58,7 @@ class ActionRotation:
     def _partition_of(self, action: bytes) -> int:
         return self._caller().partition_of(self._namespace, action)
 
-    async def _await(self, actions: tuple[bytes, ...]) -> Assignment | None:
+    async def _await(self, actions: tuple[bytes, ...]) -> AssignedTask | None:
         request = ActionAwait(self._namespace, self._worker, actions, 0)
         with suppress(FloError):  # The usual take tells of it.
             # The node of the usual takes, which knows whether the worker holds a suspect.

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from flo._validation.action_fields import name_of
 from flo._validation.checks import options_of
-from flo._worker.action_loop import Action, ActionWorkerLoop
+from flo._worker.action_loop import ActionWorkerLoop, RegisteredAction
 from flo._worker.base import BaseWorker
 from flo.action_context import ActionHandler, ActionWorkerOptions
 from flo.action_types import ActionRegisterOptions
@@ -64,7 +64,7 @@ class ActionWorker(BaseWorker):
         )
         self.config: ActionWorkerOptions = options_of(options, ActionWorkerOptions)
         self._client = parent_client
-        self._actions: dict[str, Action] = {}
+        self._actions: dict[str, RegisteredAction] = {}
 
     def action(self, name: str, options: ActionRegisterOptions | None = None) -> Callable[[_H], _H]:
         """Returns a decorator that adds an action's handler, as `register_action` does.
@@ -111,7 +111,7 @@ class ActionWorker(BaseWorker):
         if name in self._actions:
             raise ValueError(f"this worker has a handler for {name!r} already")
         given = options_of(options, ActionRegisterOptions)
-        self._actions[name] = Action(handler, replace(given, namespace=None))
+        self._actions[name] = RegisteredAction(handler, replace(given, namespace=None))
 
     def _new_worker_loop(self) -> ActionWorkerLoop:
         if not self._actions:

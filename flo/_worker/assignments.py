@@ -1,10 +1,10 @@
 """Converts the task of an action to its public type."""
 
 from flo.action_types import TaskAssignment
-from flo.wire.messages.action import Assignment
+from flo.wire.messages.action import AssignedTask
 
 
-def task_of(task: Assignment) -> TaskAssignment:
+def task_of(task: AssignedTask) -> TaskAssignment:
     return TaskAssignment(
         task.run.decode(),
         task.action.decode(),

@@ -8,8 +8,8 @@ from time import perf_counter
 from flo._rpc.caller import Caller
 from flo._rpc.held_leases import CLOSE_S
 from flo._rpc.retry_loop import persist
-from flo._worker.acks import Key, QueueAcknowledger, Report
-from flo._worker.leases import Leases
+from flo._worker.acks import DeliveryReport, Key, QueueAcknowledger
+from flo._worker.leases import DeliveryLeases
 from flo._worker.prefetch import DurationEstimator
 from flo.queue_types import DequeueResult, Message
 from flo.wire.messages.outcomes import Outcome
@@ -42,7 +42,9 @@ class ConsumedMessages:
         self._dequeue = dequeue
         self._most = most
         self._loop = asyncio.get_running_loop()
-        self._leases = None if lease_ms is None else Leases(acknowledger, lease_ms, self._on_lost)
+        self._leases = (
+            None if lease_ms is None else DeliveryLeases(acknowledger, lease_ms, self._on_lost)
+        )
         self._durations = DurationEstimator()
         self._ahead: dict[int, Message] = {}
         self._in_flight: Message | None = None
@@ -127,7 +129,7 @@ class ConsumedMessages:
     def _return_ahead(self) -> None:
         if self._leases is not None and self._ahead:
             ahead, self._ahead = self._ahead, {}
-            self._leases.post([Report(each.seq, Outcome.UNSEEN) for each in ahead.values()])
+            self._leases.post([DeliveryReport(each.seq, Outcome.UNSEEN) for each in ahead.values()])
 
     def _on_lost(self, key: Key) -> None:
         if isinstance(key, int) and self._ahead.pop(key, None) is None:

@@ -8,8 +8,8 @@ from time import perf_counter
 from typing import NamedTuple, Protocol
 
 from flo._rpc.observer import ClientEvent
-from flo._worker.acks import Acknowledger, Key, Report, token_of
-from flo._worker.leases import LEASE_MS, Filed, Leases
+from flo._worker.acks import Acknowledger, DeliveryReport, Key, token_of
+from flo._worker.leases import LEASE_MS, DeliveryLeases, Filed
 from flo._worker.ordering import OrderingGroups
 from flo.exceptions import FloError, LeaseLostError, NonRetryableError
 from flo.wire.messages.outcomes import Outcome
@@ -29,7 +29,7 @@ class FetchedDelivery(NamedTuple):
     group: int | None = None
 
 
-class Source(Protocol):
+class DeliverySource(Protocol):
     """Where deliveries come from."""
 
     @property
@@ -102,13 +102,13 @@ class Consumer:
     """Implements `LeaseHolder`. `begin` is called with each delivery that may be handled now."""
 
     def __init__(
-        self, name: str, source: Source, begin: Callable[[InFlightDelivery], None]
+        self, name: str, source: DeliverySource, begin: Callable[[InFlightDelivery], None]
     ) -> None:
         self.name = name
         self.source = source
         self.deliveries: dict[Key, InFlightDelivery] = {}
         self._begin = begin
-        self._leases = Leases(source.acknowledger, LEASE_MS, self._on_lost)
+        self._leases = DeliveryLeases(source.acknowledger, LEASE_MS, self._on_lost)
         self._ordering_groups: OrderingGroups[InFlightDelivery] = OrderingGroups()
         self._requests = 0
 
@@ -132,7 +132,7 @@ class Consumer:
         }
         if early:
             self._leases.post(
-                [Report(each.key, Outcome.UNSEEN) for each in taken if each.group in early]
+                [DeliveryReport(each.key, Outcome.UNSEEN) for each in taken if each.group in early]
             )
         for each in taken:
             if each.group not in early:
@@ -143,14 +143,16 @@ class Consumer:
     ) -> asyncio.Future[Filed]:
         """Reports what becomes of a delivery; what has to wait for it goes back."""
         if outcome is Outcome.HELD:
-            filed = self._leases.post([Report(delivery.key, outcome, LEASE_MS)])
+            filed = self._leases.post([DeliveryReport(delivery.key, outcome, LEASE_MS)])
             self._leases.hold(delivery.key)
             return filed
         delivery.outcome = outcome
         behind: list[InFlightDelivery] = []
         if delivery.group is not None and outcome in _IN_ORDER:
             behind = self._ordering_groups.fail(delivery.group, delivery.key)
-        return self._post([(delivery, Report(delivery.key, outcome, ms)), *map(_unseen, behind)])
+        return self._post(
+            [(delivery, DeliveryReport(delivery.key, outcome, ms)), *map(_unseen, behind)]
+        )
 
     def finish(self, delivery: InFlightDelivery, error: Exception | None) -> None:
         """The handler has ended: reports the outcome, and begins what has waited for it."""
@@ -209,7 +211,7 @@ class Consumer:
             if known.outcome is None:
                 self._leases.hold(key, at_once=not self.source.is_leased)
             else:
-                self._leases.post([Report(key, Outcome.DONE)])
+                self._leases.post([DeliveryReport(key, Outcome.DONE)])
             return
         delivery = self.deliveries[key] = InFlightDelivery(self, taken)
         self._leases.hold(key, at_once=not self.source.is_leased)
@@ -223,7 +225,9 @@ class Consumer:
         """Gives back what nobody has begun."""
         return self._post([_unseen(each) for each in deliveries]) if deliveries else None
 
-    def _post(self, reports: list[tuple[InFlightDelivery, Report]]) -> asyncio.Future[Filed]:
+    def _post(
+        self, reports: list[tuple[InFlightDelivery, DeliveryReport]]
+    ) -> asyncio.Future[Filed]:
         for delivery, report in reports:
             delivery.outcome = report.outcome
         filed = self._leases.post([report for _, report in reports])
@@ -272,5 +276,5 @@ def lease_lost(delivery: InFlightDelivery) -> LeaseLostError:
     return LeaseLostError(f"{delivery}: its lease expired, and another consumer has received it")
 
 
-def _unseen(delivery: InFlightDelivery) -> tuple[InFlightDelivery, Report]:
-    return delivery, Report(delivery.key, Outcome.UNSEEN)
+def _unseen(delivery: InFlightDelivery) -> tuple[InFlightDelivery, DeliveryReport]:
+    return delivery, DeliveryReport(delivery.key, Outcome.UNSEEN)

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple, TypeAlias
 
 from flo._rpc.retry_loop import PAUSES
-from flo._worker.acks import Acknowledger, Key, Report, token_of
+from flo._worker.acks import Acknowledger, DeliveryReport, Key, token_of
 from flo.exceptions import FloError
 from flo.wire.limits import GROUP_IDS_MAX
 from flo.wire.messages.outcomes import Outcome
@@ -23,11 +23,11 @@ Filed: TypeAlias = tuple[Key, ...] | FloError
 
 
 class _ReportBatch(NamedTuple):
-    reports: Sequence[Report]
+    reports: Sequence[DeliveryReport]
     filed: asyncio.Future[Filed]
 
 
-class Leases:
+class DeliveryLeases:
     """The leases of one queue or group.
 
     One request is in progress at a time, and takes everything that was reported meanwhile. It is
@@ -64,7 +64,7 @@ class Leases:
         for key in keys:
             self._held.pop(key, None)  # type: ignore[call-overload]
 
-    def post(self, reports: Sequence[Report]) -> asyncio.Future[Filed]:
+    def post(self, reports: Sequence[DeliveryReport]) -> asyncio.Future[Filed]:
         """Reports outcomes, in this order; the future never raises."""
         self.release(report.key for report in reports)
         filed: asyncio.Future[Filed] = self._loop.create_future()
@@ -123,7 +123,7 @@ class Leases:
     async def _report(self, posts: list[_ReportBatch], renewals: list[Key]) -> FloError | None:
         """Returns an error if another attempt may help."""
         reports = [report for post in posts for report in post.reports]
-        reports += [Report(key, Outcome.HELD, self._lease_ms) for key in renewals]
+        reports += [DeliveryReport(key, Outcome.HELD, self._lease_ms) for key in renewals]
         try:
             lost = set(await self._acknowledger.report(reports)) if reports else set[int]()
         except FloError as error:

@@ -8,11 +8,11 @@ from functools import partial
 from time import perf_counter
 from typing import NamedTuple
 
-from flo._rpc.held_leases import HolderRegistry
-from flo._rpc.observer import Reporter
+from flo._rpc.held_leases import LeaseHolderRegistry
+from flo._rpc.observer import EventReporter
 from flo._rpc.retry_loop import PAUSES
 from flo._worker.handler import NotAsyncError, cancelled, run_handler, too_long
-from flo._worker.inflight import Consumer, InFlightDelivery, Source, lease_lost
+from flo._worker.inflight import Consumer, DeliverySource, InFlightDelivery, lease_lost
 from flo._worker.prefetch import DurationEstimator
 from flo.exceptions import FloError, LeaseLostError, ValidationError
 from flo.wire.messages.outcomes import Outcome
@@ -41,11 +41,11 @@ class WorkerLoop:
     def __init__(
         self,
         handler: Callable[[DeliveryContext], Awaitable[None]],
-        sources: Mapping[str, Source],
+        sources: Mapping[str, DeliverySource],
         measures: WorkerLimits,
         *,
-        kept: HolderRegistry,
-        reporter: Reporter,
+        kept: LeaseHolderRegistry,
+        reporter: EventReporter,
     ) -> None:
         """`sources` are by the name that the log has for their work."""
         self._handler = handler

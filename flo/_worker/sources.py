@@ -7,7 +7,7 @@ from itertools import groupby
 from typing import TYPE_CHECKING
 
 from flo._rpc.observer import ClientEvent, MessageHandled, RecordHandled
-from flo._worker.acks import Key, Report
+from flo._worker.acks import DeliveryReport, Key
 from flo._worker.inflight import FetchedDelivery
 from flo._worker.leases import LEASE_MS
 from flo.queue_types import Delivery, DequeueOptions
@@ -24,7 +24,7 @@ RECOVER_INTERVAL_S = 30.0
 
 
 class QueueSource:
-    """Implements `Source` for a queue."""
+    """Implements `DeliverySource` for a queue."""
 
     is_leased = True
 
@@ -61,7 +61,7 @@ class QueueSource:
 
 
 class StreamSource:
-    """Implements `Source` for one stream of a worker."""
+    """Implements `DeliverySource` for one stream of a worker."""
 
     # The group's own timeout counts until the first renewal.
     is_leased = False
@@ -110,7 +110,9 @@ class StreamSource:
         self._is_member = False
         missed = [each for run in await self._find_missed(in_flight) for each in run]
         if missed:
-            await self.acknowledger.report([Report(each, Outcome.UNSEEN) for each in missed])
+            await self.acknowledger.report(
+                [DeliveryReport(each, Outcome.UNSEEN) for each in missed]
+            )
         await self._client.stream.group_leave(*self._place)
 
     def event(self, key: Key, duration_ms: float, error: Exception | None) -> ClientEvent:

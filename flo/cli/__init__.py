@@ -4,7 +4,7 @@ import click
 
 from flo._util.system import IS_POSIX
 from flo._version import full_version
-from flo.cli.common.groups import TopGroup
+from flo.cli.common.groups import RootCommandGroup
 from flo.cli.common.output import need_server
 from flo.cli.common.settings import global_options
 from flo.cli.common.terminal import echo
@@ -30,7 +30,7 @@ def _print_version(ctx: click.Context, _: click.Parameter, asked: bool) -> None:
 
 
 main = click.group(
-    name="flo", cls=TopGroup, context_settings={"help_option_names": ["--help", "-h"]}
+    name="flo", cls=RootCommandGroup, context_settings={"help_option_names": ["--help", "-h"]}
 )(
     click.option(
         "--version",

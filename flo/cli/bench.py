@@ -7,7 +7,7 @@ from pathlib import Path
 
 import click
 
-from flo.cli.common.groups import Group
+from flo.cli.common.groups import CommandGroup
 from flo.cli.common.output import EXIT_FAILED, EXIT_INTERRUPTED, need_server
 from flo.cli.common.terminal import echo
 
@@ -32,7 +32,7 @@ def need_benches() -> None:
     raise SystemExit(EXIT_FAILED)
 
 
-class _Benches(Group):
+class _LazyBenchGroup(CommandGroup):
     """The list of commands in `flo --help` needs none of them."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:
@@ -63,7 +63,7 @@ def _commands() -> Mapping[str, click.Command]:
 
 
 @click.group(
-    "bench", cls=_Benches, context_settings={"show_default": True, "max_content_width": 100}
+    "bench", cls=_LazyBenchGroup, context_settings={"show_default": True, "max_content_width": 100}
 )
 def bench_group() -> None:
     """Benchmark this machine, your cluster, or other systems.

@@ -114,9 +114,9 @@ def chaos_command(settings: Settings, /, *, as_json: bool, **options: Any) -> No
             echo(f"flo: {problem}", err=True)
         raise SystemExit(output.EXIT_FAILED)
     need_benches()
-    from bench.chaos.command import Options, carry_out
+    from bench.chaos.command import ChaosOptions, carry_out
 
-    raise SystemExit(carry_out(settings, Options(**options)))
+    raise SystemExit(carry_out(settings, ChaosOptions(**options)))
 
 
 def _why_not_here() -> str:

@@ -7,7 +7,7 @@ import click
 from flo._util.display import moment, now_ms, relative
 from flo.cli.common import output
 from flo.cli.common.connecting import with_client
-from flo.cli.common.groups import Group
+from flo.cli.common.groups import CommandGroup
 from flo.cli.common.output import EXIT_OK
 from flo.cli.common.parameters import duration_option, limit_option
 from flo.cli.common.settings import Settings, global_options, pass_settings
@@ -27,7 +27,7 @@ _BY_SECRET = (
 )
 
 
-@click.group("key", cls=Group)
+@click.group("key", cls=CommandGroup)
 def key_group() -> None:
     """Create, list and remove API keys.
 

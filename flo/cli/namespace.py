@@ -7,7 +7,7 @@ import click
 from flo._util.display import moment, now_ms
 from flo.cli.common import output
 from flo.cli.common.connecting import with_client
-from flo.cli.common.groups import Group
+from flo.cli.common.groups import CommandGroup
 from flo.cli.common.output import EXIT_OK
 from flo.cli.common.parameters import limit_option
 from flo.cli.common.progress import Progress
@@ -28,7 +28,7 @@ from flo.wire.limits import NAMESPACES_MAX
 _RECENT_MS = 5000
 
 
-@click.group("namespace", cls=Group)
+@click.group("namespace", cls=CommandGroup)
 def namespace_group() -> None:
     """List namespaces, and change their settings.
 

@@ -6,7 +6,7 @@ from typing import NamedTuple
 from flo.exceptions import ValidationError
 
 
-class Policy(NamedTuple):
+class WorkerPolicy(NamedTuple):
     """How workers treat the runs of a function. The defaults are those of edition 1."""
 
     blocks_mismatch: bool = False
@@ -33,15 +33,15 @@ class Policy(NamedTuple):
 
 
 class Edition(NamedTuple):
-    policy: Policy
+    policy: WorkerPolicy
     options: Mapping[str, object]
     """Defaults of `App.function` that differ from its signature."""
 
 
 _EDITIONS = {
-    1: Edition(Policy(), {}),
+    1: Edition(WorkerPolicy(), {}),
     2: Edition(
-        Policy(
+        WorkerPolicy(
             blocks_mismatch=True,
             owns_name=True,
             leaves_input=True,

@@ -22,7 +22,7 @@ from flo._util.annotations import signature_of
 from flo._validation.checks import within
 from flo.argument_types import Duration
 from flo.exceptions import ValidationError
-from flo.functions._editions import Policy, edition_of
+from flo.functions._editions import WorkerPolicy, edition_of
 from flo.functions._options import LEASE_MS_MIN as LEASE_MS_MIN
 from flo.functions._options import (
     Cancellers,
@@ -50,7 +50,7 @@ if TYPE_CHECKING:
     from flo.functions.current import Middleware
 
 _NO_RULES = Rules()
-_FIRST_POLICY = Policy()
+_FIRST_POLICY = WorkerPolicy()
 
 In = TypeVar("In")
 Out = TypeVar("Out")
@@ -85,7 +85,7 @@ class Function(Generic[In, Out]):
         on: tuple[str, ...] = (),
         schedule: Schedule | None = None,
         secrets: tuple[str, ...] = (),
-        policy: Policy = _FIRST_POLICY,
+        policy: WorkerPolicy = _FIRST_POLICY,
         run_options: tuple[str, ...] = (),
         middleware: "Sequence[Middleware]" = (),
         lifespan: _Lifespan | None = None,
@@ -171,7 +171,7 @@ class Function(Generic[In, Out]):
         return () if self._parameter is None else (value,)
 
 
-def _read_by_cluster(policy: Policy) -> dict[str, object]:
+def _read_by_cluster(policy: WorkerPolicy) -> dict[str, object]:
     return {"keep_failed_ms": policy.keep_failed_ms} if policy.keep_failed_ms else {}
 
 

@@ -26,10 +26,10 @@ from flo.functions.outbox import Outbox
 _P = ParamSpec("_P")
 _T = TypeVar("_T")
 
-_bridge: ContextVar["_Bridge"] = ContextVar("flo bridge")
+_bridge: ContextVar["_ThreadToLoopBridge"] = ContextVar("flo bridge")
 
 
-class _Bridge:
+class _ThreadToLoopBridge:
     """Carries the requests of one thread to its branch."""
 
     def __init__(self) -> None:
@@ -60,7 +60,7 @@ class _Bridge:
 
 async def in_thread(replay: Replay, code: Callable[[], _T]) -> _T:
     """Runs code that uses a blocking context."""
-    branch, bridge = replay.branch(), _Bridge()
+    branch, bridge = replay.branch(), _ThreadToLoopBridge()
     _bridge.set(bridge)
     thread = replay.host.in_thread(code)
     thread.add_done_callback(lambda _: bridge.requests.put_nowait(None))

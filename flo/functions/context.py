@@ -182,7 +182,7 @@ class Context:
         mistake = "pass a function: ctx.compensate(f, x), not ctx.compensate(f(x))"
         name, work = _work_of(undo, args, keywords, mistake)
         mark = self._mark_of(undo, work)
-        registered = saga.Undo(work, self._rules, _function_in(undo))
+        registered = saga.Compensation(work, self._rules, _function_in(undo))
         saga.register(self._replay, self._rules.name or name, registered, mark)
 
     @overload

@@ -14,8 +14,8 @@ from flo.functions.worker import check_app, new_worker_id
 
 if TYPE_CHECKING:
     from flo.client import FloClient
-    from flo.functions._runtime.ownership import Ownership
-    from flo.functions._runtime.push_handler import Route
+    from flo.functions._runtime.ownership import FunctionOwnership
+    from flo.functions._runtime.push_handler import PushRoute
 
 
 class FunctionEndpoint:
@@ -47,7 +47,7 @@ class FunctionEndpoint:
         self._app = app
         self._url = url
         self._signing_key = signing_key
-        self._route: Route | None = None
+        self._route: PushRoute | None = None
         self._has_opened = False
         self._id = new_worker_id().encode()
 
@@ -108,22 +108,22 @@ class FunctionEndpoint:
         else:
             await send({"type": "websocket.close"})
 
-    def _routed(self) -> "Route":
+    def _routed(self) -> "PushRoute":
         if self._route is None:
             # Imported late: most programs only start runs.
-            from flo.functions._runtime.push_handler import Route
+            from flo.functions._runtime.push_handler import PushRoute
 
             gateway = self._client.runs._gateway
-            self._route = Route(gateway, self._app, self._signing_key, self._open)
+            self._route = PushRoute(gateway, self._app, self._signing_key, self._open)
         return self._route
 
-    async def _announce(self) -> "Ownership":
+    async def _announce(self) -> "FunctionOwnership":
         from flo.functions._runtime.blocked import BlockedRuns, unblock_untried
-        from flo.functions._runtime.ownership import Ownership
+        from flo.functions._runtime.ownership import FunctionOwnership
 
         await self._open()
         gateway, functions = self._client.runs._gateway, list(self._app.functions.values())
-        ownership = Ownership(gateway, map(_as_pushed, functions), self._id, self._url)
+        ownership = FunctionOwnership(gateway, map(_as_pushed, functions), self._id, self._url)
         await ownership.announce_all()
         await unblock_untried(gateway, functions, BlockedRuns())
         return ownership

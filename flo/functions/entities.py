@@ -8,7 +8,7 @@ from flo._rpc.caller import Caller
 from flo._validation.checks import within_if_given
 from flo.functions._sourcing import entities as _entities
 from flo.functions._sourcing.entity_appends import append
-from flo.functions._sourcing.entity_rows import VERSION_MAX, Entity
+from flo.functions._sourcing.entity_rows import VERSION_MAX, EntityKeys
 from flo.functions._sourcing.log import public
 from flo.functions._store.arguments import name_of
 from flo.functions._store.event_records import checked_metadata, decode_event, new_event
@@ -63,7 +63,7 @@ class EntityOperations:
             first = await client.entities.append("cart-1", "cart.opened", expected_version=0)
             print(first.version)  # 1
         """
-        entity = Entity(self._gateway, entity_id)
+        entity = EntityKeys(self._gateway, entity_id)
         expected = within_if_given("expected_version", expected_version, 0, VERSION_MAX)
         event = new_event(name, data, self._gateway.now_ms(), key)
         if metadata is not None:
@@ -93,7 +93,7 @@ class EntityOperations:
         """
         within_if_given("start", start, 1, VERSION_MAX)
         within_if_given("limit", limit, 0, VERSION_MAX)
-        entity = Entity(self._gateway, entity_id)
+        entity = EntityKeys(self._gateway, entity_id)
         if (info := await entity.info()) is not None:
             versions = _entities.span_of(info, start, limit, backwards=backwards)
             async with aclosing(_entities.records(entity, versions)) as records:
@@ -109,7 +109,7 @@ class EntityOperations:
         Example:
             print(await client.entities.info("cart-0"))  # None
         """
-        return await Entity(self._gateway, entity_id).info()
+        return await EntityKeys(self._gateway, entity_id).info()
 
     async def list(
         self,
@@ -154,7 +154,7 @@ class EntityOperations:
             added = await client.entities.append("cart-3", "item.added", {"sku": "tea"})
             await client.entities.save_snapshot("cart-3", added.version, {"items": ["tea"]})
         """
-        await _entities.save_snapshot(Entity(self._gateway, entity_id), version, state)
+        await _entities.save_snapshot(EntityKeys(self._gateway, entity_id), version, state)
 
     async def snapshot(
         self, entity_id: str, *, at_most: int | None = None
@@ -170,7 +170,7 @@ class EntityOperations:
             start = saved.version + 1 if saved else 1
         """
         within_if_given("at_most", at_most, 1, VERSION_MAX)
-        entity = Entity(self._gateway, entity_id)
+        entity = EntityKeys(self._gateway, entity_id)
         info = await entity.info()
         return None if info is None else await _entities.snapshot(entity, info, at_most)
 
@@ -189,4 +189,4 @@ class EntityOperations:
             await client.entities.append("cart-5", "cart.opened")
             print(await client.entities.delete("cart-5", purge=True))  # True
         """
-        return await _entities.delete(Entity(self._gateway, entity_id), purge=purge) is not None
+        return await _entities.delete(EntityKeys(self._gateway, entity_id), purge=purge) is not None

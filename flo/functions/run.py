@@ -333,7 +333,7 @@ class Run(Generic[Out]):
         return await history_of(self._gateway, found)
 
     async def _order(self, order: Order, step: int | None = None, data: bytes = b"") -> bool:
-        body = wire.RunOrder(self._gateway.namespace, self._run, order.value, step, data)
+        body = wire.RunControl(self._gateway.namespace, self._run, order.value, step, data)
         return bool((await self._found(partial(self._gateway.write, body, self._slot))).changed)
 
     async def _details(self, seen: int | None) -> tuple[int, RunDetails]:

@@ -16,7 +16,7 @@ from flo.functions.app import App
 from flo.wire.run_terms import WORKER_LABELS_MAX
 
 if TYPE_CHECKING:
-    from flo.functions._runtime.monitor import Monitor
+    from flo.functions._runtime.monitor import TaskMonitor
 
 CONCURRENCY_MAX = 10_000
 
@@ -68,7 +68,7 @@ class FunctionWorker(BaseWorker):
         self._labels = labels_of(labels, WORKER_LABELS_MAX)
         self._metadata = json.dumps(dict(labels)).encode() if labels else None
         self._id = name_of("worker_id", worker_id)
-        self._monitor: Monitor | None = None
+        self._monitor: TaskMonitor | None = None
         """Set in a process of `flo worker`."""
 
     @property
@@ -90,9 +90,11 @@ class FunctionWorker(BaseWorker):
         Example:
             await client.new_worker(app).announce()
         """
-        from flo.functions._runtime.ownership import Ownership
+        from flo.functions._runtime.ownership import FunctionOwnership
 
-        await Ownership(self._gateway, self._app.functions.values(), self._id).announce_all()
+        await FunctionOwnership(
+            self._gateway, self._app.functions.values(), self._id
+        ).announce_all()
         for projection in self._app.projections.values():
             await Projections(self._gateway).define(projection._definition)
 
@@ -108,9 +110,9 @@ class FunctionWorker(BaseWorker):
 
     def _new_worker_loop(self) -> WorkerLoopInterface:
         # Imported late: most programs only start runs.
-        from flo.functions._runtime.host import Host
+        from flo.functions._runtime.host import WorkerHost
         from flo.functions._runtime.loop import WorkerLoop
 
-        host = Host(self._gateway, self._id, self._concurrency)
+        host = WorkerHost(self._gateway, self._id, self._concurrency)
         host.state = self._state
         return WorkerLoop(host, self._app, self._labels, self._metadata, self._monitor)

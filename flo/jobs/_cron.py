@@ -7,7 +7,7 @@ from datetime import date, timedelta
 from flo._validation.cron_lines import (
     ALIASES,
     FIELDS,
-    Field,
+    CronField,
     plain_rules,
     term_of,
     warn_of_long_steps,
@@ -48,7 +48,7 @@ def flowli_rule(line: object) -> str:
     return rule
 
 
-def _numeric(text: str, field: Field) -> str:
+def _numeric(text: str, field: CronField) -> str:
     """A list of numbers in place of a field that Flowli cannot read."""
     with suppress(FlowliSchedulingError):
         _values(text, field)
@@ -93,7 +93,7 @@ def _not_a_rule(given: object) -> FlowliSchedulingError:
     )
 
 
-def _values(text: str, field: Field) -> set[int]:
+def _values(text: str, field: CronField) -> set[int]:
     name, least, most = field.name, field.cycle[0], field.cycle[-1]
     if text == "*":
         return set(range(least, most + 1))

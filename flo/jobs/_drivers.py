@@ -138,7 +138,7 @@ class KeyDriver:
         self.kind = kind
         self.transport = transport
         with refusing(FlowliDriverError):
-            self.keys = transitions.Keys(name_of("prefix", prefix))
+            self.keys = transitions.RedisKeyLayout(name_of("prefix", prefix))
         self._retry_s = retry_s
 
     async def enqueue(self, record: JobRecord) -> None:

@@ -7,7 +7,7 @@ from dataclasses import fields, is_dataclass
 from functools import partial
 from typing import Any, NamedTuple, get_origin
 
-from flo.functions._store.converters import ANY, MismatchError, Scope, shape_of
+from flo.functions._store.converters import ANY, ConverterCache, MismatchError, shape_of
 from flo.jobs._calling import resolved
 from flo.jobs._errors import FlowliDefinitionError, FlowliValidationError, Issue
 
@@ -58,7 +58,7 @@ def _of_function(function: Callable[[Any], Any]) -> Schema:
 def _of_annotation(annotation: object) -> Schema:
     try:
         # A schema checks input from outside, which must not decide what a constructor sets.
-        shape = shape_of(annotation, Scope(restores=False))
+        shape = shape_of(annotation, ConverterCache(restores=False))
     except (TypeError, NameError) as error:
         raise FlowliDefinitionError(
             f"{annotation!r:.80} is not a schema: {error}. Pass a dataclass, TypedDict, pydantic "

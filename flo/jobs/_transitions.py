@@ -25,7 +25,7 @@ _Score: TypeAlias = bytes | float | None
 _logger = logging.getLogger("flo")
 
 
-class Keys:
+class RedisKeyLayout:
     """The keys of one prefix. `job`, `lease` and the like precede an id or a schedule's key."""
 
     def __init__(self, prefix: bytes) -> None:
@@ -54,7 +54,7 @@ def parsed(kind: type[_R], key: bytes, text: _Text) -> _R | None:
         return None
 
 
-def _job_of(keys: Keys, job: bytes, text: _Text) -> JobRecord | None:
+def _job_of(keys: RedisKeyLayout, job: bytes, text: _Text) -> JobRecord | None:
     record = parsed(JobRecord, keys.job + job, text)
     if record is not None and record.id != job.decode(errors="surrogateescape"):
         _logger.error("the record %r is damaged: its id does not match its key", keys.job + job)
@@ -62,7 +62,7 @@ def _job_of(keys: Keys, job: bytes, text: _Text) -> JobRecord | None:
     return record
 
 
-def _store(keys: Keys, record: JobRecord, *leaves: bytes) -> list[Command]:
+def _store(keys: RedisKeyLayout, record: JobRecord, *leaves: bytes) -> list[Command]:
     """Writes a job, and moves it to the set of its state."""
     score = record.scheduled_for if record.state == "queued" else record.updated_at
     return [
@@ -72,13 +72,15 @@ def _store(keys: Keys, record: JobRecord, *leaves: bytes) -> list[Command]:
     ]
 
 
-def _discard(keys: Keys, job: bytes, text: _Text, leaves: bytes, now: int) -> list[Command]:
+def _discard(
+    keys: RedisKeyLayout, job: bytes, text: _Text, leaves: bytes, now: int
+) -> list[Command]:
     """A job without a record is forgotten; one with a damaged record counts as failed."""
     leave = ("ZREM", leaves, job)
     return [leave] if text is None else [leave, ("ZADD", keys.of_state["failed"], now, job)]
 
 
-def abandon(keys: Keys, job: bytes, now: int) -> Transaction[None]:
+def abandon(keys: RedisKeyLayout, job: bytes, now: int) -> Transaction[None]:
     """Counts a job as failed, without writing its record."""
     writes: list[Command] = [
         ("ZREM", keys.pending, job),
@@ -88,11 +90,11 @@ def abandon(keys: Keys, job: bytes, now: int) -> Transaction[None]:
     return Transaction((), (), lambda: (writes, None))
 
 
-def enqueue(keys: Keys, record: JobRecord) -> Transaction[None]:
+def enqueue(keys: RedisKeyLayout, record: JobRecord) -> Transaction[None]:
     return Transaction((), (), lambda: (_store(keys, record), None))
 
 
-def enqueue_if_absent(keys: Keys, record: JobRecord) -> Transaction[None]:
+def enqueue_if_absent(keys: RedisKeyLayout, record: JobRecord) -> Transaction[None]:
     key = keys.job + record.id.encode()
     return Transaction(
         [key], [("EXISTS", key)], lambda exists: ([] if exists else _store(keys, record), None)
@@ -100,7 +102,7 @@ def enqueue_if_absent(keys: Keys, record: JobRecord) -> Transaction[None]:
 
 
 def take(
-    keys: Keys, job: bytes, token: str, now: int, lease_ms: int
+    keys: RedisKeyLayout, job: bytes, token: str, now: int, lease_ms: int
 ) -> Transaction[JobRecord | None]:
     watched = (keys.lease + job, keys.job + job)
     hold = ("SET", keys.lease + job, token, "PX", lease_ms)
@@ -120,7 +122,7 @@ def take(
     return Transaction(watched, [("MGET", *watched), ("ZSCORE", keys.pending, job)], decide)
 
 
-def renew(keys: Keys, job: bytes, token: str, lease_ms: int) -> Transaction[bool]:
+def renew(keys: RedisKeyLayout, job: bytes, token: str, lease_ms: int) -> Transaction[bool]:
     key = keys.lease + job
 
     def decide(lease: _Text) -> Decision[bool]:
@@ -131,7 +133,7 @@ def renew(keys: Keys, job: bytes, token: str, lease_ms: int) -> Transaction[bool
     return Transaction([key], [("GET", key)], decide)
 
 
-def finish(keys: Keys, acquired: AcquiredJob, after: JobRecord) -> Transaction[bool]:
+def finish(keys: RedisKeyLayout, acquired: AcquiredJob, after: JobRecord) -> Transaction[bool]:
     """Ends an attempt; False if the job is no longer this runner's."""
     job = after.id.encode()
     key = keys.lease + job
@@ -152,7 +154,7 @@ def finish(keys: Keys, acquired: AcquiredJob, after: JobRecord) -> Transaction[b
     return Transaction(watched, [("MGET", *watched)], decide)
 
 
-def recover(keys: Keys, job: bytes, now: int) -> Transaction[JobRecord | None]:
+def recover(keys: RedisKeyLayout, job: bytes, now: int) -> Transaction[JobRecord | None]:
     watched = (keys.lease + job, keys.job + job)
 
     def decide(found: list[_Text], since: _Score) -> Decision[JobRecord | None]:
@@ -171,15 +173,15 @@ def recover(keys: Keys, job: bytes, now: int) -> Transaction[JobRecord | None]:
     return Transaction(watched, [("MGET", *watched), ("ZSCORE", keys.active, job)], decide)
 
 
-def _store_schedule(keys: Keys, key: bytes, record: ScheduleRecord) -> list[Command]:
+def _store_schedule(keys: RedisKeyLayout, key: bytes, record: ScheduleRecord) -> list[Command]:
     return [("SET", keys.schedule + key, record.json), ("ZADD", keys.due, record.next_run_at, key)]
 
 
-def register(keys: Keys, record: ScheduleRecord) -> Transaction[None]:
+def register(keys: RedisKeyLayout, record: ScheduleRecord) -> Transaction[None]:
     return Transaction((), (), lambda: (_store_schedule(keys, record.key.encode(), record), None))
 
 
-def materialize(keys: Keys, key: bytes, now: int) -> Transaction[bool]:
+def materialize(keys: RedisKeyLayout, key: bytes, now: int) -> Transaction[bool]:
     """Makes the job of a due schedule. Only JavaScript runners need a lease for that."""
     watched = (keys.schedule_lease + key, keys.schedule + key)
 

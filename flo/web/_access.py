@@ -5,7 +5,16 @@ from dataclasses import asdict
 from flo._validation.names import decode_key
 from flo.key_types import KeyChange, NewKey
 from flo.web._answers import Document, cursor_of
-from flo.web._inputs import REQUIRED, Choice, Duration, Field, Flag, Name, Pattern, Record
+from flo.web._inputs import (
+    REQUIRED,
+    BoolInput,
+    ChoiceInput,
+    Duration,
+    Field,
+    NameInput,
+    Record,
+    RegexInput,
+)
 from flo.web._route import ANY_KEY, PAGE, Request, Routes
 from flo.web._schemas import FLAG, INTEGER, TEXT, array, nullable, page, record, told, words
 from flo.wire.limits import NAMESPACE_BYTES_MAX
@@ -13,7 +22,7 @@ from flo.wire.messages.access import ADMIN, KEY_NAME_BYTES_MAX, KEY_TTL_MS_MAX, 
 
 _NAME = Field(
     "name",
-    Pattern(
+    RegexInput(
         "[A-Za-z0-9][A-Za-z0-9._-]*",
         f"up to {KEY_NAME_BYTES_MAX} letters, digits, dots, dashes and underscores, starting with "
         "a letter or digit",
@@ -86,7 +95,7 @@ async def get_access(request: Request) -> Document:
 @routes.add(
     "PUT /v1/access",
     "Turns API key authentication on or off for the cluster.",
-    body=Record(Field("required", Flag(), "Whether clients must send an API key.", REQUIRED)),
+    body=Record(Field("required", BoolInput(), "Whether clients must send an API key.", REQUIRED)),
     answer=record(None, **_CHANGE),
     is_global=True,
     right=ADMIN,
@@ -116,13 +125,13 @@ async def list_api_keys(request: Request) -> Document:
         _NAME,
         Field(
             "allow",
-            Choice(*RIGHTS),
+            ChoiceInput(*RIGHTS),
             "The permission to grant. Each one includes those listed before it.",
             REQUIRED,
         ),
         Field(
             "namespace",
-            Name(NAMESPACE_BYTES_MAX),
+            NameInput(NAMESPACE_BYTES_MAX),
             "Restricts the key to this namespace. Default: all namespaces.",
         ),
         Field(
@@ -132,7 +141,7 @@ async def list_api_keys(request: Request) -> Document:
         ),
         Field(
             "keep_open",
-            Flag(),
+            BoolInput(),
             "If the cluster does not require API keys yet, keeps them optional.",
             False,
         ),

@@ -52,7 +52,7 @@ class Answer:
         self.body = body
 
 
-class Events(NamedTuple):
+class SseResponse(NamedTuple):
     """Server-sent events. The next chunk is asked for when the client has taken the last one."""
 
     chunks: AsyncGenerator[bytes, None]

@@ -18,9 +18,9 @@ from flo.web._answers import (
     NO_STORE,
     Answer,
     Document,
-    Events,
     Headers,
     ProblemError,
+    SseResponse,
     encoded,
     malformed,
     problem_of,
@@ -90,7 +90,7 @@ def _description() -> bytes:
     return encoded(document_of(TABLE))
 
 
-class _GoneError(Exception):
+class _ClientDisconnectedError(Exception):
     """The client has hung up."""
 
 
@@ -120,13 +120,13 @@ class App:
             answer = await self._answer(scope, headers, receive)
         except ProblemError as problem:
             answer = problem.answer()
-        except _GoneError:
+        except _ClientDisconnectedError:
             return
         except Exception:
             _logger.exception("unexpected error while handling an HTTP request")
             detail = "internal error: see the server's log for details"
             answer = ProblemError(500, "internal", detail, ran="unknown").answer()
-        if isinstance(answer, Events):
+        if isinstance(answer, SseResponse):
             await _send_events(answer, common, scope["method"], receive, send)
             return
         if not isinstance(answer, Answer):
@@ -184,7 +184,7 @@ class App:
 
     async def _answer(
         self, scope: Message, headers: dict[bytes, bytes], receive: Receive
-    ) -> Document | Answer | Events:
+    ) -> Document | Answer | SseResponse:
         admitted = self._admit(scope, headers)
         if isinstance(admitted, Answer):
             return admitted
@@ -221,7 +221,7 @@ class App:
         while True:
             message = await receive()
             if message["type"] != "http.request":
-                raise _GoneError
+                raise _ClientDisconnectedError
             part: bytes = message.get("body", b"")
             if len(collected) + len(part) > most:
                 raise _too_large(most)
@@ -327,12 +327,13 @@ def _without_route(
     return Answer(204, [*allow, NO_STORE])
 
 
-async def _handled(route: Route, request: Request) -> Document | Answer | Events:
+async def _handled(route: Route, request: Request) -> Document | Answer | SseResponse:
     return await route.handler(request)
 
 
 async def _while_connected(work: Coroutine[None, None, _T], receive: Receive) -> _T:
-    """Returns the result of `work`; cancels it and raises _GoneError if the client hangs up.
+    """Returns the result of `work`; cancels it and raises _ClientDisconnectedError if the client
+    hangs up.
 
     The work runs in the request's own task, so nothing lies between its result and the response.
     """
@@ -351,12 +352,12 @@ async def _while_connected(work: Coroutine[None, None, _T], receive: Receive) ->
                 watcher.cancel()
     except TimeoutError:
         if connected.expired():
-            raise _GoneError from None
+            raise _ClientDisconnectedError from None
         raise
 
 
 async def _send_events(
-    events: Events, common: Headers, method: str, receive: Receive, send: Send
+    events: SseResponse, common: Headers, method: str, receive: Receive, send: Send
 ) -> None:
     async def pass_on() -> None:
         # Some servers and browsers hold the head back until a part of the body is there.
@@ -370,6 +371,6 @@ async def _send_events(
         try:
             if method != "HEAD":
                 await _while_connected(pass_on(), receive)
-        except _GoneError:
+        except _ClientDisconnectedError:
             return
     await send({"type": "http.response.body", "body": b""})

@@ -3,7 +3,7 @@
 from collections import Counter
 
 from flo.functions._search.filters import RunFilter, mask_of
-from flo.functions._search.listing import Source, for_each, sources_of
+from flo.functions._search.listing import FunctionRunSource, for_each, sources_of
 from flo.functions._store.values import text_of
 from flo.web._answers import Document
 from flo.web._route import Request, Routes
@@ -32,7 +32,7 @@ async def count_blocked_runs(request: Request) -> Document:
     gateway = request.client.runs._gateway
     counts: Counter[bytes] = Counter()
 
-    async def add(source: Source) -> None:
+    async def add(source: FunctionRunSource) -> None:
         name, partition = source
         body = RunList(gateway.namespace, partition, name, OF_BLOCKED, 0, COUNTED_MAX + 1)
         page: RunPage = await gateway.ask(body, partition)

@@ -17,13 +17,13 @@ from flo.web._answers import (
     not_found,
 )
 from flo.web._context import AppContext
-from flo.web._inputs import REQUIRED, Field, Integer
+from flo.web._inputs import REQUIRED, Field, IntInput
 from flo.web._route import ANY_KEY, NO_KEY, PAGE, RawBody, Request, Routes
 from flo.web._schemas import FLAG, INTEGER, NUMBER, TEXT, array, nullable, page, record, told, words
 from flo.wire.limits import U64_MAX
 from flo.wire.messages.access import ADMIN
 
-routes = Routes("Cluster", Field("id", Integer(0, U64_MAX), "The connection's id.", REQUIRED))
+routes = Routes("Cluster", Field("id", IntInput(0, U64_MAX), "The connection's id.", REQUIRED))
 
 _READY = record(status=words("ready", "not_ready"), issues=array(TEXT))
 _OBJECTS = array({"type": "object"})

@@ -2,9 +2,9 @@
 
 from typing import cast
 
-from flo.web._inputs import Field, Pattern
+from flo.web._inputs import Field, RegexInput
 
-_ONE_VERSION = Pattern(r'\*|"[1-9][0-9]{0,18}"', 'one version in quotes, such as "7", or *', 21)
+_ONE_VERSION = RegexInput(r'\*|"[1-9][0-9]{0,18}"', 'one version in quotes, such as "7", or *', 21)
 IF_MATCH = Field(
     "If-Match",
     _ONE_VERSION,

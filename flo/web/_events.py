@@ -5,7 +5,7 @@ from base64 import b64encode
 from collections.abc import AsyncGenerator, Awaitable, Callable
 
 from flo.exceptions import FloError, OverloadedError
-from flo.web._answers import Events, problem_of
+from flo.web._answers import SseResponse, problem_of
 
 QUIET_MS = 15_000
 """After this time without an event, a comment keeps proxies awake."""
@@ -29,7 +29,7 @@ def event(number: object, data: bytes, kind: bytes = b"") -> bytes:
     )
 
 
-def following(fetch: Callable[[int], Awaitable[bytes]], first: bytes = b"") -> Events:
+def following(fetch: Callable[[int], Awaitable[bytes]], first: bytes = b"") -> SseResponse:
     """Sends `first`, then what `fetch` returns. That waits for at most so many milliseconds."""
 
     async def chunks() -> AsyncGenerator[bytes, None]:
@@ -46,4 +46,4 @@ def following(fetch: Callable[[int], Awaitable[bytes]], first: bytes = b"") -> E
                 chunk = b""
             yield chunk or _COMMENT
 
-    return Events(chunks())
+    return SseResponse(chunks())

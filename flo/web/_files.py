@@ -6,7 +6,7 @@ from pathlib import Path
 
 from flo.web._answers import NO_STORE, Answer, not_found
 from flo.web._conditions import matches
-from flo.web._inputs import REQUIRED, Field, Name
+from flo.web._inputs import REQUIRED, Field, NameInput
 from flo.web._route import NO_KEY, Request, Routes
 
 FOLDER = Path(__file__).with_name("console")
@@ -20,7 +20,7 @@ _TYPES = {
     ".txt": b"text/plain; charset=utf-8",
 }
 
-routes = Routes("Console", Field("key", Name(), "The file's path.", REQUIRED))
+routes = Routes("Console", Field("key", NameInput(), "The file's path.", REQUIRED))
 
 
 @routes.add("GET /", "Returns the web console.", is_local=True, right=NO_KEY)

@@ -14,7 +14,7 @@ from flo.stream_types import (
 )
 from flo.streams import group_name
 from flo.web._answers import Document, malformed, not_found
-from flo.web._inputs import REQUIRED, Duration, Field, Integer, ListOf, Name, Record
+from flo.web._inputs import REQUIRED, Duration, Field, IntInput, ListInput, NameInput, Record
 from flo.web._queues import ASKED, REMOVED
 from flo.web._route import ALL, LIMIT, PAUSE, WAIT, Request, Routes
 from flo.web._rows import rows_after
@@ -28,7 +28,7 @@ from flo.wire.limits import (
     U64_MAX,
 )
 from flo.wire.messages.access import ADMIN
-from flo.wire.messages.export import ENTRY_LEASED, ENTRY_PARKED, Kind
+from flo.wire.messages.export import ENTRY_LEASED, ENTRY_PARKED, RowKind
 from flo.wire.routing import stream_home
 
 if TYPE_CHECKING:
@@ -41,11 +41,11 @@ _PENDING_PAGES_MAX = 40
 _PAGE_BYTES = 32 << 10
 _ROW_BYTES = 256
 
-_NAME = Name(GROUP_NAME_BYTES_MAX)
+_NAME = NameInput(GROUP_NAME_BYTES_MAX)
 _CONSUMER = Field("consumer", _NAME, "The consumer's name.", REQUIRED)
 _HOLDER = _CONSUMER._replace(default="")
-_IDS = Field("ids", ListOf(ID, GROUP_IDS_MAX), "The record ids.", REQUIRED)
-_COUNT = Field("count", Integer(1, READ_LIMIT_MAX), "The maximum number of items to return.", 100)
+_IDS = Field("ids", ListInput(ID, GROUP_IDS_MAX), "The record ids.", REQUIRED)
+_COUNT = Field("count", IntInput(1, READ_LIMIT_MAX), "The maximum number of items to return.", 100)
 _PENDING = record(
     id=TEXT,
     consumer=TEXT,
@@ -87,7 +87,7 @@ async def _pending(
 ) -> tuple[list[Document], str | None]:
     """Pending records after an id, and the id to continue after."""
     namespace, name = request.client.stream._place(request.names[0], None)
-    head = (Kind.PENDING.value, namespace, name, group_name(request.names[1], "group"))
+    head = (RowKind.PENDING.value, namespace, name, group_name(request.names[1], "group"))
     place: Place | None = (*head, (after.timestamp_ms, after.sequence))
     found: list[Document] = []
     last, size = None, min(_PAGE_BYTES, (limit + 8) * _ROW_BYTES)
@@ -221,7 +221,7 @@ async def touch_records(request: Request) -> Document:
         _CONSUMER,
         Field(
             "ids",
-            ListOf(ID, _CLAIMED_IDS_MAX),
+            ListInput(ID, _CLAIMED_IDS_MAX),
             "The ids of the records to claim. Cannot be combined with `from` or `count`.",
         ),
         Field(

@@ -18,7 +18,7 @@ REQUIRED: Any = object()
 _INTEGER = re.compile(rb"-?[0-9]{1,20}")
 
 
-class Kind:
+class InputType:
     """Both methods raise ProblemError, in which `name` stands for the value."""
 
     schema: Schema
@@ -39,17 +39,17 @@ class Field(NamedTuple):
     """A parameter of a path or a query, or a field of a JSON object."""
 
     name: str
-    kind: Kind
+    kind: InputType
     about: str
     default: object = None
 
     @property
     def schema(self) -> Schema:
-        is_plain = type(self.default) is int and isinstance(self.kind, Integer)
+        is_plain = type(self.default) is int and isinstance(self.kind, IntInput)
         return {**self.kind.schema, **({"default": self.default} if is_plain else {})}
 
 
-class Integer(Kind):
+class IntInput(InputType):
     def __init__(self, least: int, most: int) -> None:
         self._least, self._most = least, most
         self.schema = {"type": "integer", "minimum": least, "maximum": most}
@@ -70,7 +70,7 @@ class Integer(Kind):
         return given
 
 
-class Flag(Kind):
+class BoolInput(InputType):
     def __init__(self) -> None:
         self.schema = {"type": "boolean"}
         self.wanted = "true or false"
@@ -84,7 +84,7 @@ class Flag(Kind):
         return given
 
 
-class TrueFlag(Kind):
+class TrueFlag(InputType):
     def __init__(self) -> None:
         self.schema = {"type": "boolean", "const": True}
         self.wanted = "true (or omit the field)"
@@ -95,7 +95,7 @@ class TrueFlag(Kind):
         return given
 
 
-class Choice(Kind):
+class ChoiceInput(InputType):
     def __init__(self, *words: str) -> None:
         self._words = words
         self.schema = {"type": "string", "enum": list(words)}
@@ -107,7 +107,7 @@ class Choice(Kind):
         return given
 
 
-class Name(Kind):
+class NameInput(InputType):
     """Text without NUL. Bytes that are no UTF-8 become surrogates, as in the SDK."""
 
     def __init__(self, most: int = KEY_WITH_NAMESPACE_BYTES_MAX, *, least: int = 1) -> None:
@@ -133,7 +133,7 @@ class Name(Kind):
         return self.of_text(name, _bytes_of(self, name, given))
 
 
-class Pattern(Kind):
+class RegexInput(InputType):
     """Text that matches a regular expression."""
 
     def __init__(self, pattern: str, wanted: str, most: int) -> None:
@@ -151,7 +151,7 @@ class Pattern(Kind):
         return text
 
 
-class Duration(Pattern):
+class Duration(RegexInput):
     """A duration with its unit; the value is milliseconds."""
 
     def __init__(self, most_ms: int, *, least_ms: int = 0) -> None:
@@ -171,7 +171,7 @@ class Duration(Pattern):
         return ms
 
 
-class Cursor(Pattern):
+class CursorInput(RegexInput):
     def __init__(self) -> None:
         super().__init__("(?:[0-9a-f]{2})*", "the cursor returned with the previous page", 8400)
 
@@ -179,7 +179,7 @@ class Cursor(Pattern):
         return bytes.fromhex(text)
 
 
-class RecordId(Pattern):
+class RecordIdInput(RegexInput):
     def __init__(self) -> None:
         super().__init__("[0-9]{1,19}(?:-[0-9]{1,20})?", "a record id, such as 1700000000000-0", 40)
 
@@ -190,7 +190,7 @@ class RecordId(Pattern):
         return found
 
 
-class Text(Kind):
+class TextInput(InputType):
     """A value as text. The body's limit is its limit."""
 
     def __init__(self) -> None:
@@ -201,7 +201,7 @@ class Text(Kind):
         return _bytes_of(self, name, given)
 
 
-class Base64(Kind):
+class Base64Input(InputType):
     def __init__(self) -> None:
         pattern = "^(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?$"
         self.schema = {"type": "string", "pattern": pattern}
@@ -216,10 +216,10 @@ class Base64(Kind):
             raise self.wrong(name, given) from None
 
 
-class ListOf(Kind):
+class ListInput(InputType):
     """An array; in a query, items with commas between."""
 
-    def __init__(self, item: Kind, most: int, *, least: int = 1) -> None:
+    def __init__(self, item: InputType, most: int, *, least: int = 1) -> None:
         self._item, self._least, self._most = item, least, most
         self.schema = {"type": "array", "items": item.schema, "minItems": least, "maxItems": most}
         self.wanted = "an array"
@@ -237,7 +237,7 @@ class ListOf(Kind):
         return [self._item.of_json(f"{name}[{at}]", each) for at, each in enumerate(given)]
 
 
-class Record(Kind):
+class Record(InputType):
     """A JSON object with these fields, and exactly one of those named in `one_of`."""
 
     def __init__(self, *fields: Field, one_of: tuple[str, ...] = ()) -> None:
@@ -272,8 +272,8 @@ class Record(Kind):
 
 def value_fields(name: str, about: str) -> tuple[Field, Field]:
     """The two forms of a value in a request; `value_in` reads them."""
-    return Field(name, Text(), about), Field(
-        f"{name}_base64", Base64(), f"A base64 alternative to `{name}`, for binary data."
+    return Field(name, TextInput(), about), Field(
+        f"{name}_base64", Base64Input(), f"A base64 alternative to `{name}`, for binary data."
     )
 
 
@@ -306,7 +306,7 @@ def unknown(what: str, name: str, allowed: Iterable[str]) -> ProblemError:
     return malformed(f"unknown {what} {shown(name)}; supported: {', '.join(allowed) or 'none'}")
 
 
-def _bytes_of(kind: Kind, name: str, given: object) -> bytes:
+def _bytes_of(kind: InputType, name: str, given: object) -> bytes:
     if not isinstance(given, str):
         raise kind.wrong(name, given)
     try:

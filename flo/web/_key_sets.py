@@ -28,7 +28,16 @@ from flo.web._answers import (
     value_fields,
 )
 from flo.web._conditions import tag_of
-from flo.web._inputs import REQUIRED, Field, Flag, Integer, ListOf, Name, Record, value_in
+from flo.web._inputs import (
+    REQUIRED,
+    BoolInput,
+    Field,
+    IntInput,
+    ListInput,
+    NameInput,
+    Record,
+    value_in,
+)
 from flo.web._keys import BY, ETAG, FAILED, KEY, TTL, VERSION, versioned
 from flo.web._route import PAGE, PREFIX, STALE, RawBody, Request, Routes
 from flo.web._schemas import FLAG, INTEGER, TEXT, array, nullable, record, told, value
@@ -49,7 +58,7 @@ _VALUE = {
 _ENTRY = record({**_VALUE, "version": INTEGER}, key=TEXT, found=FLAG)
 _PATH = Field(
     "path",
-    Name(JSON_PATH_BYTES_MAX),
+    NameInput(JSON_PATH_BYTES_MAX),
     "A JSON path, such as $.items[0].name. Default: $, the whole document.",
     "$",
 )
@@ -89,7 +98,7 @@ def _entry(found: MGetEntry) -> Document:
     "Lists keys by name.",
     query=(
         PREFIX,
-        Field("values", Flag(), "Also returns the keys' values, in `entries`.", False),
+        Field("values", BoolInput(), "Also returns the keys' values, in `entries`.", False),
         *PAGE,
         STALE,
     ),
@@ -135,7 +144,7 @@ async def _first_entries(
     "POST /v1/mget",
     "Reads several keys.",
     query=(STALE,),
-    body=Record(Field("keys", ListOf(Name(), MGET_KEYS_MAX), "The keys.", REQUIRED)),
+    body=Record(Field("keys", ListInput(NameInput(), MGET_KEYS_MAX), "The keys.", REQUIRED)),
     answer=record(entries=array(_ENTRY)),
     right=READ,
 )
@@ -150,7 +159,7 @@ async def get_keys(request: Request) -> Document:
     "Lists the versions of a key, newest first.",
     query=(
         Field(
-            "limit", Integer(1, HISTORY_ENTRIES_MAX), "The maximum number of items to return.", 10
+            "limit", IntInput(1, HISTORY_ENTRIES_MAX), "The maximum number of items to return.", 10
         ),
     ),
     answer=record(entries=array(record(_VALUE, version=INTEGER, at_ms=INTEGER))),
@@ -210,7 +219,7 @@ async def delete_json(request: Request) -> Document:
     body=Record(
         Field(
             "operations",
-            ListOf(_OPERATION, OPERATIONS_MAX),
+            ListInput(_OPERATION, OPERATIONS_MAX),
             "The operations, applied in order.",
             REQUIRED,
         )

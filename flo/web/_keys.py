@@ -25,25 +25,34 @@ from flo.web._answers import (
     PROBLEM,
     Answer,
     Document,
-    Events,
     ProblemError,
+    SseResponse,
     malformed,
     not_found,
     shown,
 )
 from flo.web._conditions import IF_MATCH, matches, tag_of, version_in
 from flo.web._events import event, following
-from flo.web._inputs import REQUIRED, Choice, Duration, Field, Flag, Integer, Name, Text
+from flo.web._inputs import (
+    REQUIRED,
+    BoolInput,
+    ChoiceInput,
+    Duration,
+    Field,
+    IntInput,
+    NameInput,
+    TextInput,
+)
 from flo.web._route import STALE, WAIT, RawBody, Request, Routes
 from flo.web._schemas import FLAG, INTEGER, nullable, record
 from flo.wire.counters import COUNTER_MARK, number_of
 from flo.wire.limits import I64_MAX, I64_MIN, TTL_MS_MAX, U64_MAX
 from flo.wire.messages.kv_watch import KvChange, KvChanges, KvWatch, KvWatchCursor
 
-KEY = Field("key", Name(), "The key, which may contain slashes.", REQUIRED)
+KEY = Field("key", NameInput(), "The key, which may contain slashes.", REQUIRED)
 TTL = Field("ttl", Duration(TTL_MS_MAX), "The time to live; 0 means no expiry.", 0)
-BY = Field("by", Integer(I64_MIN, I64_MAX), "The amount to add.", 1)
-VERSION = Integer(0, U64_MAX)
+BY = Field("by", IntInput(I64_MIN, I64_MAX), "The amount to add.", 1)
+VERSION = IntInput(0, U64_MAX)
 FAILED = {412: RawBody("A precondition of the request failed.", (PROBLEM,))}
 ETAG = {"ETag": "The key's version, in quotes."}
 _EVENTS = EVENTS.encode()
@@ -59,22 +68,22 @@ routes = Routes("Keys", KEY)
         STALE,
         Field(
             "expires",
-            Flag(),
+            BoolInput(),
             "Adds the Flo-Expires-Ms response header, at the cost of a second read.",
             False,
         ),
     ),
     headers=(
-        Field("If-Match", Text(), "Returns 412 unless the key is at this version."),
+        Field("If-Match", TextInput(), "Returns 412 unless the key is at this version."),
         Field(
             "If-None-Match",
-            Text(),
+            TextInput(),
             'Returns 304 if the key is at this version, such as "7". With `wait`, first '
             "waits for a change.",
         ),
         Field(
             "Last-Event-ID",
-            Text(),
+            TextInput(),
             "For server-sent events: the last version that the client received.",
         ),
     ),
@@ -89,7 +98,7 @@ routes = Routes("Keys", KEY)
         **FAILED,
     },
 )
-async def get_key(request: Request) -> Answer | Events:
+async def get_key(request: Request) -> Answer | SseResponse:
     client, key, args, headers = request.client, request.names[0], request.args, request.headers
     if _EVENTS in headers.get(b"accept", b""):
         return await _follow(request)
@@ -153,7 +162,7 @@ async def _watch(client: FloClient, key: str, place: KvWatchCursor, wait_ms: int
     return cast(KvChanges, await caller.call(body, partition=partition, wait_ms=wait_ms))
 
 
-async def _follow(request: Request) -> Events:
+async def _follow(request: Request) -> SseResponse:
     if request.args["wait"] or request.args["stale"]:
         raise malformed("wait and stale cannot be used with server-sent events: omit them")
     last = request.headers.get(b"last-event-id")
@@ -184,13 +193,13 @@ def _event_of(change: KvChange) -> bytes:
         TTL,
         Field(
             "if",
-            Choice("present", "absent"),
+            ChoiceInput("present", "absent"),
             "Writes only if the key exists (present) or does not exist (absent).",
         ),
     ),
     headers=(
         IF_MATCH,
-        Field("If-None-Match", Choice("*"), "Pass * to write only if the key does not exist."),
+        Field("If-None-Match", ChoiceInput("*"), "Pass * to write only if the key does not exist."),
     ),
     body=RawBody("The value to store, with any content type."),
     answer=record(version=INTEGER),

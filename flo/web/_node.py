@@ -25,7 +25,7 @@ class ConnectionInfo(TypedDict):
     """The name of its API key."""
 
 
-class Sample(TypedDict):
+class RequestRateSample(TypedDict):
     """The requests to all nodes during one interval, which ends at `at_ms`."""
 
     at_ms: int
@@ -83,7 +83,7 @@ class HostNode(Protocol):
         series of other namespaces."""
         ...
 
-    def rates(self) -> list[Sample]:
+    def rates(self) -> list[RequestRateSample]:
         """The last hour, oldest first."""
         ...
 

@@ -5,7 +5,7 @@ from http import HTTPStatus
 
 from flo._version import __version__
 from flo.web._answers import JSON, PROBLEM, Document
-from flo.web._inputs import REQUIRED, Field, ListOf, Record, Schema
+from flo.web._inputs import REQUIRED, Field, ListInput, Record, Schema
 from flo.web._route import ANY_KEY, NO_KEY, RawBody, Route
 from flo.web._schemas import INTEGER, TEXT, record, told, words
 from flo.wire.messages.access import RIGHT_NAMES
@@ -106,7 +106,7 @@ def _parameter(field: Field, place: str) -> Document:
         "description": field.about,
         "required": field.default is REQUIRED,
         "schema": field.schema,
-        **({"explode": False} if isinstance(field.kind, ListOf) else {}),
+        **({"explode": False} if isinstance(field.kind, ListInput) else {}),
     }
 
 

@@ -16,7 +16,16 @@ from flo.queue_types import (
     QueueTouchOptions,
 )
 from flo.web._answers import Document, cursor_of, malformed, not_found, value_fields
-from flo.web._inputs import REQUIRED, Duration, Field, Flag, Integer, ListOf, Name, Record
+from flo.web._inputs import (
+    REQUIRED,
+    BoolInput,
+    Duration,
+    Field,
+    IntInput,
+    ListInput,
+    NameInput,
+    Record,
+)
 from flo.web._route import ALL, FORCE, LIMIT, PAGE, PAUSE, PREFIX, WAIT, RawBody, Request, Routes
 from flo.web._rows import rows_after
 from flo.web._schemas import FLAG, INTEGER, TEXT, array, nullable, page, record, told, value, words
@@ -29,13 +38,13 @@ from flo.wire.limits import (
     U64_MAX,
 )
 from flo.wire.messages.access import ADMIN
-from flo.wire.messages.export import Kind
+from flo.wire.messages.export import RowKind
 
 _DETAILS_AT_ONCE = 16
 _LEASE = Duration(LEASE_MS_MAX, least_ms=1)
 _SEQS = Field(
     "seqs",
-    ListOf(Integer(0, U64_MAX), QUEUE_SEQUENCES_MAX),
+    ListInput(IntInput(0, U64_MAX), QUEUE_SEQUENCES_MAX),
     "The messages' sequence numbers.",
     REQUIRED,
 )
@@ -66,7 +75,7 @@ ASKED = record(
 )
 REMOVED = record(removed=INTEGER)
 
-routes = Routes("Queues", Field("queue", Name(), "The queue.", REQUIRED))
+routes = Routes("Queues", Field("queue", NameInput(), "The queue.", REQUIRED))
 
 
 def _counts(info: QueueInfo) -> Document:
@@ -84,8 +93,8 @@ async def _details(client: FloClient, info: QueueInfo) -> Document:
     """Empty if the queue does not exist."""
     namespace = client.kv._default_namespace
     name = encode_key(namespace, info.name)
-    rows, _ = await rows_after(client, name, name, (Kind.QUEUE.value, namespace, name[:-1]), 1)
-    if not rows or rows[0][:3] != (Kind.QUEUE, namespace, name):
+    rows, _ = await rows_after(client, name, name, (RowKind.QUEUE.value, namespace, name[:-1]), 1)
+    if not rows or rows[0][:3] != (RowKind.QUEUE, namespace, name):
         return {}
     visibility_ms, max_attempts, last_seq = rows[0][4:7]
     first = (await client.queue.peek(info.name)).messages if info.ready else []
@@ -118,7 +127,10 @@ def _messages(found: DequeueResult) -> Document:
         PREFIX,
         *PAGE,
         Field(
-            "details", Flag(), "Includes each queue's details, as in GET /v1/queues/{queue}.", False
+            "details",
+            BoolInput(),
+            "Includes each queue's details, as in GET /v1/queues/{queue}.",
+            False,
         ),
     ),
     answer=page("queues", record(_DETAILS, **_COUNTS)),
@@ -168,14 +180,14 @@ async def delete_queue(request: Request) -> Document:
     query=(
         Field(
             "priority",
-            Integer(0, U8_MAX),
+            IntInput(0, U8_MAX),
             "The message's priority; lower values are delivered first.",
             0,
         ),
         Field("delay", Duration(TTL_MS_MAX), "Delays delivery by this duration.", 0),
         Field(
             "dedup",
-            Name(255),
+            NameInput(255),
             "A deduplication key: further messages with this key are skipped for five minutes.",
         ),
     ),
@@ -199,7 +211,7 @@ async def enqueue(request: Request) -> Document:
     query=(
         Field(
             "limit",
-            Integer(1, QUEUE_COUNT_MAX),
+            IntInput(1, QUEUE_COUNT_MAX),
             "The maximum number of items to return.",
             QUEUE_COUNT_MAX,
         ),
@@ -214,7 +226,7 @@ async def peek(request: Request) -> Document:
     "POST /v1/queues/{queue}/dequeue",
     "Leases messages, which are redelivered unless acknowledged in time.",
     query=(
-        Field("count", Integer(1, QUEUE_COUNT_MAX), "The maximum number of items to return.", 1),
+        Field("count", IntInput(1, QUEUE_COUNT_MAX), "The maximum number of items to return.", 1),
         WAIT,
         Field("visibility", _LEASE, "The lease duration. Default: the queue's setting."),
     ),
@@ -242,7 +254,9 @@ async def ack_messages(request: Request) -> Document:
     "Releases leased messages for redelivery, or dead-letters them.",
     body=Record(
         _SEQS,
-        Field("dead", Flag(), "Dead-letters the messages instead of redelivering them.", False),
+        Field(
+            "dead", BoolInput(), "Dead-letters the messages instead of redelivering them.", False
+        ),
         PAUSE,
     ),
     answer=ASKED,

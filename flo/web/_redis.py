@@ -19,15 +19,15 @@ from flo.web._answers import (
 )
 from flo.web._inputs import (
     REQUIRED,
-    Choice,
+    BoolInput,
+    ChoiceInput,
     Field,
-    Flag,
-    Integer,
-    Kind,
-    ListOf,
-    Name,
-    Pattern,
+    InputType,
+    IntInput,
+    ListInput,
+    NameInput,
     Record,
+    RegexInput,
     value_in,
 )
 from flo.web._keys import FAILED, TTL
@@ -65,7 +65,7 @@ _SIZES = {
 Command: TypeAlias = tuple[bytes | str | int, ...]
 
 
-class _Score(Kind):
+class _ScoreInput(InputType):
     def __init__(self) -> None:
         finite = {"type": "number", "minimum": -1.7e308, "maximum": 1.7e308}
         self.schema = {"anyOf": [finite, words(*_INFINITE)]}
@@ -79,8 +79,8 @@ class _Score(Kind):
         return repr(float(given))
 
 
-_SCORE = _Score()
-_BOUND = Pattern(
+_SCORE = _ScoreInput()
+_BOUND = RegexInput(
     r"\(?-?(?:inf|[0-9]{1,30}(?:\.[0-9]{1,30})?(?:e[-+]?[0-9]{1,2})?)",
     "a score, prefixed with ( for an exclusive bound",
     70,
@@ -98,8 +98,8 @@ _KEY = record(
 )
 AT = "/v1/redis/{database}"
 NAMES = (
-    Field("database", Integer(0, len(DATABASES) - 1), "The Redis database number.", REQUIRED),
-    Field("key", Name(_KEY_BYTES_MAX), "The key, which may contain slashes.", REQUIRED),
+    Field("database", IntInput(0, len(DATABASES) - 1), "The Redis database number.", REQUIRED),
+    Field("key", NameInput(_KEY_BYTES_MAX), "The key, which may contain slashes.", REQUIRED),
 )
 
 routes = Routes("Redis", *NAMES)
@@ -173,8 +173,8 @@ async def list_databases(request: Request) -> Document:
     f"GET {AT}/keys",
     "Lists keys with type, size and time to live.",
     query=(
-        Field("match", Name(), "A glob pattern as in Redis SCAN, such as user:*.", "*"),
-        Field("type", Choice(*_SIZES), "Only keys of this type."),
+        Field("match", NameInput(), "A glob pattern as in Redis SCAN, such as user:*.", "*"),
+        Field("type", ChoiceInput(*_SIZES), "Only keys of this type."),
         *PAGE,
     ),
     answer=page("keys", _KEY),
@@ -252,7 +252,7 @@ async def get_string(request: Request) -> Answer:
         TTL,
         Field(
             "if",
-            Choice("present", "absent"),
+            ChoiceInput("present", "absent"),
             "Writes only if the key exists (present) or does not exist (absent).",
         ),
     ),
@@ -278,8 +278,8 @@ async def put_string(request: Request) -> Document:
     query=(
         Field("min", _BOUND, "The minimum score; prefix it with ( for an exclusive bound.", "-inf"),
         Field("max", _BOUND, "The maximum score; prefix it with ( for an exclusive bound.", "inf"),
-        Field("reverse", Flag(), "Returns the highest scores first.", False),
-        Field("offset", Integer(0, U32_MAX), "The number of items to skip.", 0),
+        Field("reverse", BoolInput(), "Returns the highest scores first.", False),
+        Field("offset", IntInput(0, U32_MAX), "The number of items to skip.", 0),
         LIMIT,
     ),
     answer=record(
@@ -306,8 +306,8 @@ async def get_members(request: Request) -> Document:
     f"POST {AT}/zsets/{{key}}",
     "Adds members to a sorted set or sets their scores, or removes members.",
     body=Record(
-        Field("add", ListOf(_ADDED, MEMBERS_MAX), "Members with their scores."),
-        Field("remove", ListOf(Record(*_MEMBER, one_of=_ONE_FORM), MEMBERS_MAX), "Members."),
+        Field("add", ListInput(_ADDED, MEMBERS_MAX), "Members with their scores."),
+        Field("remove", ListInput(Record(*_MEMBER, one_of=_ONE_FORM), MEMBERS_MAX), "Members."),
         one_of=("add", "remove"),
     ),
     answer=record(added=INTEGER, removed=INTEGER),

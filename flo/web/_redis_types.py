@@ -5,7 +5,7 @@ from typing import Any
 
 from flo.web import _inputs
 from flo.web._answers import Document, cursor_of, malformed, not_found, value_fields
-from flo.web._inputs import Field, Flag, Integer, ListOf, Name, Record, value_in
+from flo.web._inputs import BoolInput, Field, IntInput, ListInput, NameInput, Record, value_in
 from flo.web._redis import AT, MEMBERS_MAX, NAMES, Command, run
 from flo.web._route import LIMIT, PAGE, Request, Routes
 from flo.web._schemas import INTEGER, TEXT, array, nullable, record, told, value
@@ -16,7 +16,7 @@ def _one(name: str) -> Record:
     return Record(*_inputs.value_fields(name, f"The {name}."), one_of=(name, f"{name}_base64"))
 
 
-class _Pair(Record):
+class _FieldValueInput(Record):
     """A field and its value, each in one of its forms."""
 
     _VALUES = ("value", "value_base64")
@@ -34,11 +34,11 @@ class _Pair(Record):
         return found
 
 
-_PAIRS = ListOf(_Pair(), MEMBERS_MAX)
+_PAIRS = ListInput(_FieldValueInput(), MEMBERS_MAX)
 _FIELDS, _MEMBERS, _VALUES = (
-    ListOf(_one(name), MEMBERS_MAX) for name in ("field", "member", "value")
+    ListInput(_one(name), MEMBERS_MAX) for name in ("field", "member", "value")
 )
-_MATCH = Field("match", Name(), "A glob pattern as in Redis SCAN, such as user:*.", "*")
+_MATCH = Field("match", NameInput(), "A glob pattern as in Redis SCAN, such as user:*.", "*")
 _COUNT = told(INTEGER, "The total number of elements in the key.")
 _CURSOR = told(nullable(TEXT), "The cursor for the next page; null on the last page.")
 _FIELD = record(value("field") | value("value"))
@@ -145,7 +145,7 @@ async def change_set(request: Request) -> Document:
 @routes.add(
     f"GET {AT}/lists/{{key}}",
     "Reads elements of a list, from the left.",
-    query=(Field("offset", Integer(0, U32_MAX), "The number of items to skip.", 0), LIMIT),
+    query=(Field("offset", IntInput(0, U32_MAX), "The number of items to skip.", 0), LIMIT),
     answer=record(count=_COUNT, elements=array(record(value("value"), index=INTEGER))),
     in_database=True,
 )
@@ -182,7 +182,7 @@ async def change_list(request: Request) -> Document:
 @routes.add(
     f"GET {AT}/streams/{{key}}",
     "Reads entries of a stream.",
-    query=(Field("reverse", Flag(), "Returns the newest entries first.", False), *PAGE),
+    query=(Field("reverse", BoolInput(), "Returns the newest entries first.", False), *PAGE),
     answer=record(
         count=_COUNT, cursor=_CURSOR, entries=array(record(id=TEXT, fields=array(_FIELD)))
     ),

@@ -5,16 +5,16 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple, TypeAlias, TypedDict, Unpack
 
 from flo.client import FloClient
-from flo.web._answers import BYTES, JSON, Answer, Document, Events
+from flo.web._answers import BYTES, JSON, Answer, Document, SseResponse
 from flo.web._context import AppContext
 from flo.web._inputs import (
     REQUIRED,
-    Cursor,
+    BoolInput,
+    CursorInput,
     Duration,
     Field,
-    Flag,
-    Integer,
-    Name,
+    IntInput,
+    NameInput,
     Record,
     Schema,
     TrueFlag,
@@ -28,19 +28,21 @@ NO_KEY = -1
 """In place of a permission."""
 
 NAMESPACE = Field(
-    "namespace", Name(NAMESPACE_BYTES_MAX, least=0), "The namespace to use. Default: `default`."
+    "namespace",
+    NameInput(NAMESPACE_BYTES_MAX, least=0),
+    "The namespace to use. Default: `default`.",
 )
 WAIT = Field(
     "wait", Duration(WAIT_MS_MAX), "Long polling: waits up to this duration for a result.", 0
 )
 STALE = Field(
-    "stale", Flag(), "Reads from the nearest replica, which may return outdated data.", False
+    "stale", BoolInput(), "Reads from the nearest replica, which may return outdated data.", False
 )
-PREFIX = Field("prefix", Name(least=0), "Lists only names with this prefix.", "")
-LIMIT = Field("limit", Integer(1, 1000), "The maximum number of items to return.", 100)
-CURSOR = Field("cursor", Cursor(), "The cursor returned with the previous page.")
+PREFIX = Field("prefix", NameInput(least=0), "Lists only names with this prefix.", "")
+LIMIT = Field("limit", IntInput(1, 1000), "The maximum number of items to return.", 100)
+CURSOR = Field("cursor", CursorInput(), "The cursor returned with the previous page.")
 PAGE = (LIMIT, CURSOR)
-FORCE = Field("force", Flag(), "Deletes the queue or stream even if it is not empty.", False)
+FORCE = Field("force", BoolInput(), "Deletes the queue or stream even if it is not empty.", False)
 PAUSE = Field("delay", Duration(LEASE_MS_MAX), "Delays redelivery by this duration.", 0)
 ALL = Field("all", TrueFlag(), "Selects all dead letters.")
 
@@ -79,7 +81,7 @@ class Request:
             self.visitor.audit(action, name.encode())
 
 
-Handler: TypeAlias = Callable[[Request], Awaitable[Document | Answer | Events]]
+Handler: TypeAlias = Callable[[Request], Awaitable[Document | Answer | SseResponse]]
 
 
 class RawBody(NamedTuple):
@@ -89,7 +91,7 @@ class RawBody(NamedTuple):
     types: tuple[str, ...] = (BYTES,)
 
 
-class Details(TypedDict, total=False):
+class RouteOptions(TypedDict, total=False):
     query: tuple[Field, ...]
     body: Record | RawBody
     answer: Schema | RawBody
@@ -153,7 +155,7 @@ class Routes(list[Route]):
         self._names = {f"{{{each.name}}}": each for each in names}
 
     def add(
-        self, line: str, summary: str, **details: Unpack[Details]
+        self, line: str, summary: str, **details: Unpack[RouteOptions]
     ) -> Callable[[Handler], Handler]:
         method, path = line.split()
         names = tuple(self._names[part] for part in path.split("/") if part.startswith("{"))

@@ -5,7 +5,7 @@ from flo.functions._history.entries import behind, entry_of, marks_of
 from flo.functions.run_types import RunEntry
 from flo.web import _json
 from flo.web._answers import JSON, Document, cursor_of, malformed, value_fields
-from flo.web._inputs import REQUIRED, Field, Flag, Integer, Name
+from flo.web._inputs import REQUIRED, BoolInput, Field, IntInput, NameInput
 from flo.web._route import PAGE, RawBody, Request, Routes
 from flo.web._runs import RUN, handle_of
 from flo.web._schemas import FLAG, INTEGER, TEXT, nullable, page, record, told, value
@@ -26,14 +26,16 @@ _ENTRY = record(
     by=told(TEXT, "For an edit: the name of the API key that was used."),
 )
 
-routes = Routes("Runs", RUN, Field("step", Integer(0, STEPS_MAX), "The step number.", REQUIRED))
+routes = Routes("Runs", RUN, Field("step", IntInput(0, STEPS_MAX), "The step number.", REQUIRED))
 
 
 @routes.add(
     "GET /v1/runs/{run}/history",
     "Returns a run's event history, oldest first.",
     query=(
-        Field("significant", Flag(), "Omits the events for steps starting or succeeding.", False),
+        Field(
+            "significant", BoolInput(), "Omits the events for steps starting or succeeding.", False
+        ),
         *PAGE,
     ),
     answer=page("entries", _ENTRY),
@@ -70,7 +72,7 @@ def _entry(entry: RunEntry) -> Document:
     query=(
         Field(
             "reason",
-            Name(REASON_BYTES_MAX, least=0),
+            NameInput(REASON_BYTES_MAX, least=0),
             "A reason to record in the run's history.",
             "",
         ),
@@ -92,7 +94,7 @@ async def patch_step(request: Request) -> Document:
     query=(
         Field(
             "reason",
-            Name(REASON_BYTES_MAX, least=0),
+            NameInput(REASON_BYTES_MAX, least=0),
             "A reason to record in the run's history.",
             "",
         ),

@@ -5,7 +5,7 @@ from struct import Struct
 
 from flo._validation.names import encode_text
 from flo.functions._history.conversions import listed_fields, status_of
-from flo.functions._search.bulk import PAGE_RUNS, BulkCancel, BulkOperation, BulkRetry, Position
+from flo.functions._search.bulk import PAGE_RUNS, BulkCancel, BulkCursor, BulkOperation, BulkRetry
 from flo.functions._search.filters import (
     FILTER_STATES,
     TIME_MS_MAX,
@@ -13,35 +13,35 @@ from flo.functions._search.filters import (
     RunFilter,
     filter_of,
 )
-from flo.functions._search.listing import Source
+from flo.functions._search.listing import FunctionRunSource
 from flo.web._answers import Document, cursor_of, malformed
-from flo.web._inputs import Choice, Field, Flag, Integer, ListOf, Name
+from flo.web._inputs import BoolInput, ChoiceInput, Field, IntInput, ListInput, NameInput
 from flo.web._route import CURSOR, PAGE, Request, Routes
 from flo.web._run_pages import page_of_runs
-from flo.web._runs import LISTED_RUN, REASON, Labels
+from flo.web._runs import LISTED_RUN, REASON, LabelsInput
 from flo.web._schemas import INTEGER, TEXT, nullable, page, record, told
 from flo.wire.run_terms import NAME_BYTES_MAX
 
 _CURSOR = Struct(">QHQ")
 """When the pass began, a partition, and the node's cursor there. The function's name follows."""
 
-_STATES = ListOf(Choice(*FILTER_STATES), len(FILTER_STATES))
-_TIME = Integer(TIME_MS_MIN, TIME_MS_MAX)
+_STATES = ListInput(ChoiceInput(*FILTER_STATES), len(FILTER_STATES))
+_TIME = IntInput(TIME_MS_MIN, TIME_MS_MAX)
 _FILTER = (
-    Field("function", Name(NAME_BYTES_MAX), "Selects runs of this function or action."),
+    Field("function", NameInput(NAME_BYTES_MAX), "Selects runs of this function or action."),
     Field("states", _STATES, "Selects runs in these states.", ()),
     Field("state", _STATES, "An alias of `states`.", ()),
-    Field("key", Name(), "Selects runs started with this idempotency key."),
-    Field("labels", Labels(), "Selects runs that have all the labels in this JSON object."),
+    Field("key", NameInput(), "Selects runs started with this idempotency key."),
+    Field("labels", LabelsInput(), "Selects runs that have all the labels in this JSON object."),
     Field("since", _TIME, "Selects runs created at or after this time, in Unix milliseconds."),
     Field("until", _TIME, "Selects runs created before this time, in Unix milliseconds."),
 )
 _BULK = (
     *_FILTER,
-    Field("dry_run", Flag(), "Counts the matching runs without changing them.", False),
+    Field("dry_run", BoolInput(), "Counts the matching runs without changing them.", False),
     Field(
         "limit",
-        Integer(1, PAGE_RUNS),
+        IntInput(1, PAGE_RUNS),
         "The maximum number of runs to process in this request.",
         PAGE_RUNS,
     ),
@@ -114,7 +114,7 @@ async def cancel_runs(request: Request) -> Document:
     return await _page(bulk, *_read_cursor(request), args["limit"])
 
 
-async def _page(bulk: BulkOperation, began_ms: int, position: Position, limit: int) -> Document:
+async def _page(bulk: BulkOperation, began_ms: int, position: BulkCursor, limit: int) -> Document:
     cursor = None
     if (following := await bulk.page(position, limit)) is not None:
         function, partition = following.source
@@ -122,11 +122,11 @@ async def _page(bulk: BulkOperation, began_ms: int, position: Position, limit: i
     return {**asdict(bulk.result), "cursor": cursor_of(cursor)}
 
 
-def _read_cursor(request: Request) -> tuple[int, Position]:
+def _read_cursor(request: Request) -> tuple[int, BulkCursor]:
     cursor = request.args["cursor"]
     if not cursor:
-        return request.client.runs._gateway.now_ms(), Position()
+        return request.client.runs._gateway.now_ms(), BulkCursor()
     if not _CURSOR.size < len(cursor) <= _CURSOR.size + NAME_BYTES_MAX:
         raise malformed("invalid cursor for this request: pass the previous page's cursor")
     began_ms, partition, at = _CURSOR.unpack_from(cursor)
-    return began_ms, Position(Source(cursor[_CURSOR.size :], partition), at)
+    return began_ms, BulkCursor(FunctionRunSource(cursor[_CURSOR.size :], partition), at)

@@ -13,7 +13,7 @@ from flo.functions.run import Run
 from flo.functions.run_types import STATES, RunDetails, RunStep
 from flo.web import _json
 from flo.web._answers import JSON, Document, cursor_of, value_fields
-from flo.web._inputs import REQUIRED, Duration, Field, Integer, Kind, Name, Pattern
+from flo.web._inputs import REQUIRED, Duration, Field, InputType, IntInput, NameInput, RegexInput
 from flo.web._route import PAGE, PREFIX, WAIT, RawBody, Request, Routes
 from flo.web._schemas import (
     FLAG,
@@ -41,9 +41,9 @@ from flo.wire.run_terms import (
 )
 
 
-class Labels(Kind):
+class LabelsInput(InputType):
     def __init__(self) -> None:
-        self._text = Name(TEXT_BYTES_MAX, least=2)
+        self._text = NameInput(TEXT_BYTES_MAX, least=2)
         self.schema = {**self._text.schema, "contentMediaType": JSON, "examples": ['{"gpu": true}']}
         self.wanted = 'a JSON object, such as {"gpu": true}'
 
@@ -54,7 +54,7 @@ class Labels(Kind):
         return found
 
 
-_NAME = Name(NAME_BYTES_MAX)
+_NAME = NameInput(NAME_BYTES_MAX)
 _START = (
     Field(
         "key",
@@ -64,12 +64,14 @@ _START = (
     Field("delay", Duration(TTL_MS_MAX), "Delays the start of the run by this duration.", 0),
     Field(
         "priority",
-        Integer(0, U8_MAX),
+        IntInput(0, U8_MAX),
         "The run's priority; higher values run first.",
         DEFAULT_PRIORITY,
     ),
     Field(
-        "labels", Labels(), "A JSON object of labels that a worker must have to execute the run."
+        "labels",
+        LabelsInput(),
+        "A JSON object of labels that a worker must have to execute the run.",
     ),
 )
 _TIME_MS_MAX = (1 << 53) - 1
@@ -152,10 +154,12 @@ _WORKER = record(
 )
 _ACTION = record(action=TEXT, timeout_ms=INTEGER, max_retries=INTEGER, owner=nullable(TEXT))
 _CHANGED = record(id=TEXT, changed=told(FLAG, "Whether the request changed anything."))
-RUN = Field("run", Pattern("r[0-7][0-9a-v]{25}", "the id of a run", 27), "The run's id.", REQUIRED)
+RUN = Field(
+    "run", RegexInput("r[0-7][0-9a-v]{25}", "the id of a run", 27), "The run's id.", REQUIRED
+)
 REASON = Field(
     "reason",
-    Name(TEXT_BYTES_MAX, least=0),
+    NameInput(TEXT_BYTES_MAX, least=0),
     "The reason for cancelling, stored as the run's error.",
     "",
 )
@@ -234,7 +238,7 @@ async def start_run(request: Request) -> Document:
     query=(
         Field(
             "at",
-            Integer(0, _TIME_MS_MAX),
+            IntInput(0, _TIME_MS_MAX),
             "Returns the run as it was at this time, in Unix milliseconds.",
         ),
     ),
@@ -322,7 +326,9 @@ async def cancel_run(request: Request) -> Document:
 @routes.add(
     "POST /v1/runs/{run}/retry",
     "Retries a finished run, keeping the results of successful steps.",
-    query=(Field("from_step", Integer(0, STEPS_MAX), "Re-executes this step and all later ones."),),
+    query=(
+        Field("from_step", IntInput(0, STEPS_MAX), "Re-executes this step and all later ones."),
+    ),
     answer=_CHANGED,
 )
 async def retry_run(request: Request) -> Document:
@@ -347,7 +353,7 @@ async def resume_run(request: Request) -> Document:
 @routes.add(
     "GET /v1/actions",
     "Lists actions.",
-    query=(PREFIX._replace(kind=Name(NAME_BYTES_MAX, least=0)), *PAGE),
+    query=(PREFIX._replace(kind=NameInput(NAME_BYTES_MAX, least=0)), *PAGE),
     answer=page("actions", _ACTION),
 )
 async def list_actions(request: Request) -> Document:

@@ -19,8 +19,8 @@ from flo.web._answers import (
     BYTES,
     EVENTS,
     Document,
-    Events,
     ProblemError,
+    SseResponse,
     cursor_of,
     encoded,
     malformed,
@@ -30,7 +30,15 @@ from flo.web._answers import (
     value_fields,
 )
 from flo.web._events import event, following
-from flo.web._inputs import REQUIRED, Choice, Field, Flag, Integer, Name, RecordId
+from flo.web._inputs import (
+    REQUIRED,
+    BoolInput,
+    ChoiceInput,
+    Field,
+    IntInput,
+    NameInput,
+    RecordIdInput,
+)
 from flo.web._route import FORCE, LIMIT, PAGE, PREFIX, WAIT, RawBody, Request, Routes
 from flo.web._schemas import FLAG, INTEGER, TEXT, array, nullable, page, record, told, value, words
 from flo.wire.limits import APPEND_RECORDS_MAX, HEADERS_MAX, RETENTION_MAX, STREAM_PARTITIONS_MAX
@@ -43,12 +51,12 @@ _FOLLOW_COUNT = 100
 _LINE_ENDS_MAX = 4 * APPEND_RECORDS_MAX
 """With those of blank lines."""
 
-STREAM = Field("stream", Name(), "The stream.", REQUIRED)
-ID = RecordId()
+STREAM = Field("stream", NameInput(), "The stream.", REQUIRED)
+ID = RecordIdInput()
 FROM = Field("from", ID, "The record id to start from (inclusive).")
-_TAIL = Field("tail", Flag(), "Reads only records that are appended from now on.", False)
+_TAIL = Field("tail", BoolInput(), "Reads only records that are appended from now on.", False)
 _PARTITION = Field(
-    "partition", Integer(0, STREAM_PARTITIONS_MAX - 1), "The stream partition to use."
+    "partition", IntInput(0, STREAM_PARTITIONS_MAX - 1), "The stream partition to use."
 )
 
 MODE = words("shared", "exclusive", "key_shared")
@@ -163,7 +171,7 @@ async def delete_stream(request: Request) -> Document:
 @routes.add(
     "POST /v1/streams/{stream}/records",
     "Appends the request body to a stream. `Flo-Header-NAME` headers become record headers.",
-    query=(Field("key", Name(), "Records with the same key go to one partition."), _PARTITION),
+    query=(Field("key", NameInput(), "Records with the same key go to one partition."), _PARTITION),
     body=RawBody(f"The payload. With {LINES}, each line is a record.", (BYTES, LINES)),
     answer=record(id=told(TEXT, "The id of the first appended record."), ids=array(TEXT)),
 )
@@ -267,7 +275,7 @@ async def read_records(request: Request) -> Document:
         _PARTITION,
         Field(
             "format",
-            Choice("payload", "json"),
+            ChoiceInput("payload", "json"),
             "With `json`, each event holds the whole record instead of only its payload.",
         ),
     ),
@@ -276,7 +284,7 @@ async def read_records(request: Request) -> Document:
     ),
     answer=RawBody("One server-sent event per record.", (EVENTS,)),
 )
-async def follow(request: Request) -> Events:
+async def follow(request: Request) -> SseResponse:
     _check_start(request)
     args, name, streams = request.args, request.names[0], request.client.stream
     start: StreamID = args["from"] or FIRST_ID
@@ -308,7 +316,9 @@ async def follow(request: Request) -> Events:
     "POST /v1/streams/{stream}/trim",
     "Deletes all but the newest records.",
     query=(
-        Field("keep", Integer(1, RETENTION_MAX), "The number of newest records to keep.", REQUIRED),
+        Field(
+            "keep", IntInput(1, RETENTION_MAX), "The number of newest records to keep.", REQUIRED
+        ),
     ),
     answer=record(removed=INTEGER),
 )

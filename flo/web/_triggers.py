@@ -6,7 +6,7 @@ from json import JSONEncoder
 from struct import Struct
 
 from flo.functions._sourcing.event_search import backwards
-from flo.functions._sourcing.log import Log, before, name_in
+from flo.functions._sourcing.log import EventLogReader, before, name_in
 from flo.functions._store.event_records import (
     EVENT_BYTES_MAX,
     decode_event,
@@ -16,7 +16,7 @@ from flo.functions._store.event_records import (
 )
 from flo.web import _json
 from flo.web._answers import JSON, Document, ProblemError, cursor_of, malformed
-from flo.web._inputs import REQUIRED, Field, Name
+from flo.web._inputs import REQUIRED, Field, NameInput
 from flo.web._route import PAGE, RawBody, Request, Routes
 from flo.web._schemas import FLAG, INTEGER, TEXT, array, nullable, page, record, told
 from flo.wire.messages.engine_terms import EVENTS
@@ -26,7 +26,7 @@ from flo.wire.run_terms import NAME_BYTES_MAX
 
 _encode = JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
 
-_NAME = Name(NAME_BYTES_MAX)
+_NAME = NameInput(NAME_BYTES_MAX)
 _SCHEDULE = record(
     function=TEXT,
     cron=nullable(TEXT),
@@ -104,7 +104,7 @@ async def run_schedule(request: Request) -> Document:
     answer=page("events", _EVENT),
 )
 async def list_events(request: Request) -> Document:
-    args, log = request.args, Log(request.client.runs._gateway, EVENTS)
+    args, log = request.args, EventLogReader(request.client.runs._gateway, EVENTS)
     pattern, cursor = event_name(args["name"], is_pattern=True), args["cursor"]
     if cursor and len(cursor) != _POSITION.size:
         raise malformed("invalid cursor for listing events: pass the previous page's cursor")

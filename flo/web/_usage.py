@@ -3,13 +3,13 @@
 from dataclasses import asdict
 
 from flo.web._answers import Document
-from flo.web._inputs import REQUIRED, Field, Flag, Integer, Name, Record
+from flo.web._inputs import REQUIRED, BoolInput, Field, IntInput, NameInput, Record
 from flo.web._route import ANY_KEY, Request, Routes
 from flo.web._schemas import FLAG, INTEGER, TEXT, array, nullable, record, told
 from flo.wire.limits import NAMESPACE_BYTES_MAX, QUOTA_MAX
 from flo.wire.messages.access import ADMIN
 
-_LIMIT = Integer(0, QUOTA_MAX)
+_LIMIT = IntInput(0, QUOTA_MAX)
 _MAX = told(nullable(INTEGER), "The configured limit; null if unlimited.")
 _QUEUE = record(
     queue=TEXT,
@@ -36,8 +36,8 @@ _NAMESPACE = record(
 
 routes = Routes(
     "Limits",
-    Field("queue", Name(), "The queue.", REQUIRED),
-    Field("name", Name(NAMESPACE_BYTES_MAX), "The namespace.", REQUIRED),
+    Field("queue", NameInput(), "The queue.", REQUIRED),
+    Field("name", NameInput(NAMESPACE_BYTES_MAX), "The namespace.", REQUIRED),
 )
 
 
@@ -73,7 +73,7 @@ async def limit_queue(request: Request) -> Document:
     query=(
         Field(
             "stale",
-            Flag(),
+            BoolInput(),
             "Returns the last known sizes instead of waiting up to 2 s for a recount.",
             False,
         ),

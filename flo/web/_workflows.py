@@ -19,7 +19,7 @@ from flo.web._answers import (
     shown,
     value_fields,
 )
-from flo.web._inputs import REQUIRED, Choice, Field, Integer, Name
+from flo.web._inputs import REQUIRED, ChoiceInput, Field, IntInput, NameInput
 from flo.web._route import PAGE, RawBody, Request, Routes
 from flo.web._schemas import FLAG, INTEGER, TEXT, nullable, page, record, told, value, words
 from flo.wire.limits import U32_MAX
@@ -28,7 +28,7 @@ from flo.wire.messages.run_ids import slot_of_id
 from flo.wire.messages.workflow import STATUSES
 from flo.wire.messages.workflow_terms import (
     WORKFLOW_NAME_BYTES_MAX,
-    Version,
+    WorkflowVersion,
     function_name,
     program_key,
     source_key,
@@ -46,11 +46,11 @@ from flo.workflow_types import (
 
 _YAML = "application/yaml"
 _PROGRAM_BYTES_MAX = 64 << 20
-_NAME = Name(WORKFLOW_NAME_BYTES_MAX)
+_NAME = NameInput(WORKFLOW_NAME_BYTES_MAX)
 _VERSION = Field("version", _NAME, "The workflow version. Default: the most recently deployed.")
 _REVISION = Field(
     "revision",
-    Integer(1, U32_MAX),
+    IntInput(1, U32_MAX),
     "Selects the nth deployed definition. Cannot be combined with `version`.",
 )
 _STATUS = words(*STATUSES)
@@ -76,7 +76,7 @@ routes = Routes(
     "Workflows",
     Field("workflow", _NAME, "The workflow.", REQUIRED),
     Field("run", _NAME, "The id or name of the run.", REQUIRED),
-    Field("signal", Name(NAME_BYTES_MAX), "The type of the signal.", REQUIRED),
+    Field("signal", NameInput(NAME_BYTES_MAX), "The type of the signal.", REQUIRED),
 )
 
 
@@ -159,7 +159,7 @@ async def _revision(request: Request) -> tuple[bytes, int]:
     return name, found.serial
 
 
-async def _newest(request: Request, function: bytes, slot: int) -> Version | None:
+async def _newest(request: Request, function: bytes, slot: int) -> WorkflowVersion | None:
     gateway = request.client.runs._gateway
     listed = await gateway.ask(FunctionList(gateway.namespace, slot, function, limit=1), slot)
     found = [each for each in listed.functions if each.name == function and not each.deleted]
@@ -199,7 +199,7 @@ async def enable_workflow(request: Request) -> Document:
     query=(
         Field(
             "key",
-            Name(KEY_BYTES_MAX),
+            NameInput(KEY_BYTES_MAX),
             "An idempotency key: starting again with the same key returns the existing run.",
         ),
         Field("name", _NAME, "A name for the run, usable instead of its id."),
@@ -219,10 +219,10 @@ async def start_workflow(request: Request) -> Document:
     "Lists runs of workflows, newest first.",
     query=(
         Field("workflow", _NAME, "Lists only runs of this workflow."),
-        Field("status", Choice(*STATUSES), "Lists only runs with this status."),
+        Field("status", ChoiceInput(*STATUSES), "Lists only runs with this status."),
         Field(
             "search",
-            Name(KEY_BYTES_MAX),
+            NameInput(KEY_BYTES_MAX),
             "Text to search for in a run's id, workflow, step, input or attributes.",
         ),
         *PAGE,
@@ -302,7 +302,7 @@ async def signal_workflow(request: Request) -> Document:
     query=(
         Field(
             "reason",
-            Name(HISTORY_BYTES_MAX, least=0),
+            NameInput(HISTORY_BYTES_MAX, least=0),
             "A reason to record in the run's history.",
             "",
         ),

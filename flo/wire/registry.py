@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import Final
 
 from flo.wire.admin import access_ops, backup_ops, export, member_ops, own_ops, usage_ops
-from flo.wire.codec.op import KEY_READ, KEY_WRITE, NODE, TXN_END, Op, Traits, messages, row
+from flo.wire.codec.op import KEY_READ, KEY_WRITE, NODE, TXN_END, Op, OpTraits, messages, row
 from flo.wire.kv import history as kv_history
 from flo.wire.kv import json as kv_json
 from flo.wire.kv import namespaces, txn
@@ -45,7 +45,7 @@ from flo.wire.messages.core import (
     Value,
     Values,
 )
-from flo.wire.messages.export import ExportPage, ExportRead, Imported, ImportRows
+from flo.wire.messages.export import ExportPage, ExportRead, ImportRows, ImportRowsResult
 from flo.wire.messages.kv import (
     History,
     KvHistory,
@@ -91,14 +91,14 @@ _ROWS = (
     row(
         0x102,
         "kv.mget",
-        Traits("read", "keys", True),
+        OpTraits("read", "keys", True),
         messages(KvMget, Values, kv_v1.MGET, kv_v2.MGET),
     ),
     row(0x103, "kv.delete", KEY_WRITE, messages(KvDelete, Deleted, kv_v1.DELETE, kv_v2.DELETE)),
     row(
         0x104,
         "kv.scan",
-        Traits("read", "all", True),
+        OpTraits("read", "all", True),
         messages(KvScan, Page, kv_v1.SCAN, kv_v2.SCAN),
     ),
     row(
@@ -130,7 +130,7 @@ _ROWS = (
         0x110,
         "kv.txn_begin",
         # If a retry begins a second one, the first is unused and expires.
-        Traits("write", "routing_key", True),
+        OpTraits("write", "routing_key", True),
         messages(TxnBegin, TxnBegun, txn.BEGIN_V1, txn.BEGIN_V2),
     ),
     row(
@@ -170,7 +170,7 @@ _ROWS = (
         0xF001,
         "cluster.open_session",
         # If a retry opens a second one, the first is unused and expires.
-        Traits("write", "partition", True),
+        OpTraits("write", "partition", True),
         messages(OpenSession, SessionOpened, own_ops.OPEN_SESSION, None),
     ),
     row(
@@ -188,14 +188,14 @@ _ROWS = (
     row(
         0xF005,
         "cluster.export",
-        Traits("read", "partition", True),
+        OpTraits("read", "partition", True),
         messages(ExportRead, ExportPage, export.EXPORT, None),
     ),
     row(
         0xF006,
         "cluster.import",
-        Traits("write", "partition", False),
-        messages(ImportRows, Imported, export.IMPORT, None),
+        OpTraits("write", "partition", False),
+        messages(ImportRows, ImportRowsResult, export.IMPORT, None),
     ),
     row(
         0xF00E,
@@ -212,26 +212,26 @@ _ROWS = (
     row(
         0xF030,
         "namespace.list",
-        Traits("read", "partition", True),
+        OpTraits("read", "partition", True),
         messages(NamespaceList, NamespacePage, namespaces.LIST, None),
     ),
     row(
         0xF031,
         "namespace.set",
-        Traits("write", "partition", True),
+        OpTraits("write", "partition", True),
         messages(NamespaceSet, Done, namespaces.SET, None),
     ),
     row(0xF034, "kv.ttl", KEY_READ, messages(KvTtl, KvTtlLeft, kv_watch.TTL, None)),
     row(
         0xF035,
         "kv.delete_prefix",
-        Traits("write", "partition", False),
+        OpTraits("write", "partition", False),
         messages(KvDeletePrefix, KvPrefixDeleted, kv_watch.DELETE_PREFIX, None),
     ),
     row(
         0xF036,
         "kv.watch",
-        Traits("read", "partition", True),
+        OpTraits("read", "partition", True),
         messages(KvWatch, KvChanges, kv_watch.WATCH, None),
     ),
 )

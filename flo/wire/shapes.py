@@ -111,7 +111,7 @@ class Blob(Shape):
         return value
 
 
-class Maybe(Shape):
+class OptionalShape(Shape):
     """A shape, or the value that stands for its absence."""
 
     def __init__(self, shape: Shape, absent: bytes | None = None) -> None:
@@ -122,7 +122,7 @@ class Maybe(Shape):
         return value if value == self.absent else self.shape.read(value, field)
 
 
-class Many(Shape):
+class ListShape(Shape):
     def __init__(self, shape: Shape, most: int, *, least: int = 0) -> None:
         self.shape = shape
         self.most = most
@@ -135,7 +135,7 @@ class Many(Shape):
         return tuple([self.shape.read(item, field) for item in items]) if items else ()
 
 
-class Pair(Shape):
+class PairShape(Shape):
     def __init__(self, first: Shape, second: Shape) -> None:
         self.first = first
         self.second = second
@@ -151,7 +151,7 @@ class BlobPairs(Shape):
     """At most `most` names with values, which have at most `bytes_max` bytes together."""
 
     def __init__(self, most: int, bytes_max: int) -> None:
-        self.pairs = Many(Pair(Blob(1, bytes_max), Blob(0, bytes_max)), most)
+        self.pairs = ListShape(PairShape(Blob(1, bytes_max), Blob(0, bytes_max)), most)
         self.bytes_max = bytes_max
 
     def read(self, value: object, field: str) -> object:

@@ -2,7 +2,7 @@
 
 from cluster.findings import TABLE
 from cluster.monitor.table import METRICS
-from flo.cli.config.setting import Kind, Setting
+from flo.cli.config.setting import Setting, ValueType
 from flo.cli.config.table import SETTINGS, TABLES
 from scripts.reference.markdown import code, prose, table
 
@@ -40,8 +40,8 @@ def _default(setting: Setting) -> str:
     value = setting.default
     if value is None:
         return setting.unset
-    if setting.kind is Kind.BYTES:
+    if setting.kind is ValueType.BYTES:
         for power, unit in ((30, "GiB"), (20, "MiB"), (10, "KiB")):
             if value % (1 << power) == 0:
                 return code(f'"{value >> power} {unit}"')
-    return code(str(value).lower() if setting.kind is Kind.SWITCH else str(value))
+    return code(str(value).lower() if setting.kind is ValueType.SWITCH else str(value))

@@ -14,7 +14,7 @@ from flo.cli.common import credentials
 from flo.cli.common.settings import Settings
 from flo.cli.config.load import load
 from flo.cli.import_redis.command import _node_urls
-from flo.cli.import_redis.servers import ImportFailedError, Server
+from flo.cli.import_redis.servers import ImportFailedError, RedisConnection
 from flo.wire.messages.access import AuditPage, AuditRead, AuditRow, Auth, KeyRemove, KeysChanged
 from flo.wire.messages.core import Done
 from tests.access.certificates import Authority
@@ -144,7 +144,7 @@ async def test_options_for_tls_also_hold_for_the_target_of_an_import(tmp_path):
             files = credentials.TlsFiles("authority.pem", "client.pem", "client.key")
             settings = Settings(nodes.endpoint(), "default", timeout_ms=5000)
             settings.credentials = credentials.Credentials(key.strip(), files)
-            target = Server("Flo", _node_urls(settings), PATIENCE_S, password)
+            target = RedisConnection("Flo", _node_urls(settings), PATIENCE_S, password)
             try:
                 return target.call("DBSIZE")
             finally:

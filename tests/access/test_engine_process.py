@@ -16,7 +16,7 @@ from bench.harness.local_cluster import LocalCluster
 from cluster.engine.host.auth import GateAuthenticator
 from cluster.engine.host.child import ChildEngine
 from cluster.engine.host.ipc import Inbox, Outbox
-from cluster.engine.host.key_replica import KeyCopy, KeySender
+from cluster.engine.host.key_replica import ApiKeyReplica, ApiKeySender
 from cluster.gate.gate import AccessGate
 from cluster.gate.grants import ApiKey, KeyTable
 from cluster.testing import HOST, HeldPorts
@@ -159,7 +159,7 @@ async def test_a_copy_refuses_until_it_has_the_keys_and_never_holds_up_its_node(
     ours, theirs = socket.socketpair()
     with ours, theirs:
         to_engine, access = Outbox(ours), SimpleNamespace(gate=gate, holds=[])
-        sender, copy = KeySender(access, to_engine), KeyCopy(Outbox(theirs))
+        sender, copy = ApiKeySender(access, to_engine), ApiKeyReplica(Outbox(theirs))
         inboxes = {Inbox(theirs): lambda message: copy.receive(message["keys"])}
         inboxes[Inbox(ours)] = sender.receive
 

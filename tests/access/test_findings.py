@@ -12,7 +12,7 @@ from click.testing import CliRunner
 from cluster.config import certificates
 from cluster.config.access import trusted_networks_of
 from cluster.control.topology import CONTROL
-from cluster.gate.callers import Origin
+from cluster.gate.callers import ConnectionOrigin
 from cluster.gate.refusals import KEYS_BEHIND
 from cluster.monitor.access import every_address
 from flo import FloClient, FloError
@@ -217,7 +217,7 @@ async def test_keys_behind(tmp_path):
         await until(
             lambda: "catching up with the cluster's API keys" in str(third.monitor.issues())
         )
-        caller = nodes.gate(3).enter("flo", Origin("10.0.0.1"))
+        caller = nodes.gate(3).enter("flo", ConnectionOrigin("10.0.0.1"))
         assert caller.present(key.encode()) is None
         assert caller.refuse(KvGet(b"default", b"k")) is KEYS_BEHIND
         control.broken = None

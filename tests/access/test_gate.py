@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from cluster import ConfigError, NodeConfig
 from cluster.config.access import trusted_networks_of
 from cluster.gate import refusals
-from cluster.gate.callers import UNKNOWN, Origin, origin_of
+from cluster.gate.callers import UNKNOWN, ConnectionOrigin, origin_of
 from cluster.gate.gate import WRONG_KEYS_MAX, AccessGate
 from cluster.gate.grants import ApiKey, KeyTable, table_of_json
 from flo._util.api_keys import digest_of, root_key
@@ -19,7 +19,7 @@ from flo.wire.messages.queue import QueuePurge
 from tests.access.kit import SECRET
 from tests.unit.node.kit import ManualClock
 
-FAR = Origin("10.1.2.3")
+FAR = ConnectionOrigin("10.1.2.3")
 REQUESTS = {
     READ: lambda namespace: KvGet(namespace, b"k"),
     WRITE: lambda namespace: KvPut(namespace, b"k", b"v"),
@@ -131,7 +131,7 @@ def test_trusted_networks_add_up_and_hold_for_flos_protocol_alone():
     gate = closed(key("a", READ, b"mail"), networks=networks)
 
     def rights(protocol, host):
-        caller = gate.enter(protocol, Origin(host))
+        caller = gate.enter(protocol, ConnectionOrigin(host))
         return highest(caller, b"shop"), highest(caller, b"mail")
 
     assert rights("flo", "10.1.2.3") == rights("flo", "::ffff:10.1.2.3") == (WRITE, READ)
@@ -163,7 +163,7 @@ def test_wrong_keys_are_slowed_down_and_right_ones_served(caplog):
     assert (len(caplog.records), gate.refused) == (2, 100)
     assert "guess" not in caplog.text
     assert caller.present(b"a") is None
-    assert gate.enter("http", Origin("10.9.9.9")).present(b"x") is refusals.WRONG_KEY
+    assert gate.enter("http", ConnectionOrigin("10.9.9.9")).present(b"x") is refusals.WRONG_KEY
     clock.now += 61
     assert caller.present(b"x") is refusals.WRONG_KEY
 

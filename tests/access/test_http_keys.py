@@ -12,13 +12,13 @@ from websockets.asyncio.client import connect
 from websockets.exceptions import ConnectionClosed, InvalidStatus
 
 from cluster.config.http import HttpConfig
-from cluster.gate.callers import Origin
+from cluster.gate.callers import ConnectionOrigin
 from cluster.gate.gate import AccessGate
 from cluster.protocols.http.caller import HttpCaller
 from flo import FloClient
 from flo.web import create_app
 from flo.wire.messages.core import KvPut
-from flo.wire.messages.run import FunctionDefine, NewStep, RunReport, RunTake, ServedFunction
+from flo.wire.messages.run import FunctionDefine, NewStep, RunReport, RunTaskPoll, ServedFunction
 from flo.wire.messages.stream import StreamRead
 from flo.wire.run_terms import Next, StepKind, StepStatus
 from flo.wire.status import Status
@@ -102,7 +102,7 @@ async def test_many_wrong_keys_are_slowed_and_right_ones_served(nodes, http, mon
 async def test_a_node_that_is_behind_asks_to_come_again():
     gate = AccessGate(is_required=True)
     gate.is_behind = True
-    visitor = HttpCaller(gate.enter("unknown", Origin("127.0.0.1")))
+    visitor = HttpCaller(gate.enter("unknown", ConnectionOrigin("127.0.0.1")))
     for header in (None, b"Bearer flo_new"):
         assert visitor.refuse_key(header)[:2] == (503, "keys_behind")
 
@@ -288,7 +288,7 @@ async def test_an_edit_needs_write_and_names_its_key(nodes, http, name):
         await gateway.write(FunctionDefine(space, home := gateway.home(b"f"), b"f"), home)
         run = f"/v1/runs/{(await client.start('f')).id}"
         (task,) = (
-            await gateway.write(RunTake(space, home, (ServedFunction(b"f"),), b"w"), home)
+            await gateway.write(RunTaskPoll(space, home, (ServedFunction(b"f"),), b"w"), home)
         ).tasks
         steps = (NewStep(b"a", b"a", StepKind.STEP.value, StepStatus.DONE.value),)
         report = RunReport(space, task.run, task.task, 1, b"w", Next.COMPLETE.value, steps=steps)

@@ -13,11 +13,11 @@ from cluster.findings.cluster_view import (
     ClusterView,
     Node,
     NodeHealth,
-    Partition,
-    Replica,
+    PartitionView,
+    ReplicaView,
 )
 from cluster.findings.table import find
-from cluster.gate.callers import Origin
+from cluster.gate.callers import ConnectionOrigin
 from cluster.gate.request import ClientRequest, ProtocolLimits
 from cluster.services.authorization import PermissionFilter
 from cluster.state.sessions import HIDDEN_ID
@@ -32,7 +32,7 @@ from flo.wire.messages.access import Auth
 from flo.wire.messages.core import CallContext
 from flo.wire.messages.engine import SystemChange, SystemCommit, SystemRead
 from flo.wire.messages.engine_terms import ENGINE, REGISTRY, system_key
-from flo.wire.messages.export import KNOWS_ENGINE, KNOWS_MEMBERS, ExportRead, Kind
+from flo.wire.messages.export import KNOWS_ENGINE, KNOWS_MEMBERS, ExportRead, RowKind
 from flo.wire.messages.kv import NamespaceList, TxnBegin, TxnCommit, TxnRollback
 from flo.wire.messages.kv_watch import KvWatch, KvWatchCursor
 from flo.wire.messages.queue import QueueDequeue, QueueEnqueue
@@ -149,7 +149,9 @@ async def test_a_waiting_call_ends_when_its_connection_takes_another_key(nodes, 
 async def held(connection, namespace, run_id, function=b"f"):
     await connection.do(run.FunctionDefine(namespace, 0, function))
     assert await connection.do(run.RunStart(namespace, run_id, function, namespace)) == (False,)
-    taken = await connection.do(run.RunTake(namespace, 0, (run.ServedFunction(function),), b"w"))
+    taken = await connection.do(
+        run.RunTaskPoll(namespace, 0, (run.ServedFunction(function),), b"w")
+    )
     return taken.tasks[0]
 
 
@@ -160,7 +162,7 @@ async def test_a_run_is_unknown_in_other_namespaces(a, b):
         run.RunGet(A, theirs.run),
         run.RunAwait(A, theirs.run),
         run.RunSend(A, theirs.run, b"m", b""),
-        run.RunOrder(A, theirs.run, Order.CANCEL.value),
+        run.RunControl(A, theirs.run, Order.CANCEL.value),
         run.RunReport(A, theirs.run, theirs.task, 1, b"w", Next.COMPLETE.value),
     ]
     assert {reason(await a.ask(each)) for each in tries} == {Reason.NOT_FOUND}
@@ -209,13 +211,13 @@ async def test_an_export_goes_on_from_no_place_outside_its_namespace(a, b):
     await b.do(run.RunStart(B, new_id(0, 3, 1), b"x", b"theirs"))
     await b.do(SystemCommit(B, 0, (), (SystemChange(system_key(b"x", b""), b"theirs"),)))
     places = [
-        (Kind.VERSION, B, b"x", 0),
-        (Kind.VERSION, b"", b"y" + B + b"\x00x\x01", 0),
-        (Kind.QUEUE, B, b"x"),
-        (Kind.STREAM, B, b"x"),
-        (Kind.FUNCTION, B, b"x"),
-        (Kind.SYSTEM, B, b""),
-        (Kind.RUN, B, b"x", 0, b"", b""),
+        (RowKind.VERSION, B, b"x", 0),
+        (RowKind.VERSION, b"", b"y" + B + b"\x00x\x01", 0),
+        (RowKind.QUEUE, B, b"x"),
+        (RowKind.STREAM, B, b"x"),
+        (RowKind.FUNCTION, B, b"x"),
+        (RowKind.SYSTEM, B, b""),
+        (RowKind.RUN, B, b"x", 0, b"", b""),
     ]
     for kind, *fields in places:
         page = await a.do(ExportRead(0, KNOWS_MEMBERS | KNOWS_ENGINE, A, b"", (int(kind), *fields)))
@@ -245,7 +247,7 @@ async def test_a_nul_joins_no_other_namespace(a):
 
 async def test_the_status_names_nothing_of_other_namespaces(nodes, a, everywhere):
     vitals = NodeHealth(busy=(BusyPartition(0, 1, 1, "payroll"),))
-    partitions = [Partition(0, 1, (Replica(1, broken="the key payroll is damaged"),))]
+    partitions = [PartitionView(0, 1, (ReplicaView(1, broken="the key payroll is damaged"),))]
     findings = find(ClusterView([Node(1, vitals=vitals)], partitions))
     status = json.loads((await a.do(kv.ClusterStatusRequest())).document)
     status["findings"] = [each.status_document() for each in findings]
@@ -254,7 +256,7 @@ async def test_the_status_names_nothing_of_other_namespaces(nodes, a, everywhere
     status["reports"] = [{"columns": ["broken"], "rows": [["payroll"]], "vitals": status["vitals"]}]
     told = []
     for name in ("all", "a"):
-        caller = nodes.gate().enter("flo", Origin("127.0.0.1"))
+        caller = nodes.gate().enter("flo", ConnectionOrigin("127.0.0.1"))
         caller.present(nodes.keys[name].encode())
         ask = ClientRequest(kv.ClusterStatusRequest(), None, ProtocolLimits())
         done = PermissionFilter(lambda: 10).admit(ask, caller, told.append)
@@ -280,7 +282,7 @@ async def test_findings_about_a_namespace_are_told_to_the_keys_that_may_read_it(
     status["reports"] = [{"vitals": status["vitals"]}]
     told = []
     for name in ("all", "reader"):
-        caller = nodes.gate().enter("flo", Origin("127.0.0.1"))
+        caller = nodes.gate().enter("flo", ConnectionOrigin("127.0.0.1"))
         caller.present(nodes.keys[name].encode())
         ask = ClientRequest(kv.ClusterStatusRequest(), None, ProtocolLimits())
         done = PermissionFilter(lambda: 10).admit(ask, caller, told.append)

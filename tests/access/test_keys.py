@@ -11,7 +11,7 @@ from cluster.config.node import Limits
 from cluster.control.key_file import load_keys
 from cluster.control.topology import CONTROL
 from cluster.gate import refusals
-from cluster.gate.callers import Origin
+from cluster.gate.callers import ConnectionOrigin
 from cluster.gate.request import ClientRequest, ProtocolLimits
 from cluster.services import access_calls
 from cluster.testing import HeldPorts
@@ -67,7 +67,7 @@ async def test_a_node_that_was_away_is_named_and_refuses_the_key_from_its_return
         await nodes.stop(3)
         assert (await nodes.remove_key("web")).unconfirmed == (3,)
         await nodes.start(3)
-        caller = nodes.gate(3).enter("flo", Origin("10.0.0.1"))
+        caller = nodes.gate(3).enter("flo", ConnectionOrigin("10.0.0.1"))
         while (refusal := caller.present(key.encode())) is None:
             assert caller.refuse_right(wire.READ, b"default", "get") is refusals.KEYS_BEHIND
             await asyncio.sleep(0)
@@ -121,7 +121,7 @@ async def test_a_removal_waits_for_the_calls_that_were_let_in_before(tmp_path):
 async def test_queued_changes_of_a_caller_that_has_left_end_with_its_key(tmp_path, keeps_open):
     async with running(tmp_path, 3) as nodes:
         key = await nodes.create_key("leaver", "admin", keeps_open=keeps_open)
-        caller, answers = nodes.gate(2).enter("flo", Origin("10.0.0.1")), []
+        caller, answers = nodes.gate(2).enter("flo", ConnectionOrigin("10.0.0.1")), []
         caller.present(key.encode())
         for number in range(500):
             body = creation(b"k%d" % number, keeps_open=True)
@@ -213,7 +213,7 @@ async def test_mistakes_are_refused_and_repetitions_change_nothing(tmp_path):
             (wire.KeyRemove(b"b"), "there is no key 'b'"),
         ):
             assert words in (await nodes.ask(body)).message
-        stranger, answers = nodes.gate().enter("flo", Origin("10.0.0.1")), []
+        stranger, answers = nodes.gate().enter("flo", ConnectionOrigin("10.0.0.1")), []
         nodes.nodes[1]._core.router.run(
             ClientRequest(creation(b"c"), None, ProtocolLimits(), stranger), answers.append
         )

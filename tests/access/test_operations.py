@@ -3,7 +3,7 @@
 import pytest
 import pytest_asyncio
 
-from cluster.gate.callers import Origin
+from cluster.gate.callers import ConnectionOrigin
 from cluster.state.packing import pack
 from flo.wire.messages import core as kv
 from flo.wire.messages import engine, run
@@ -11,7 +11,7 @@ from flo.wire.messages.access import Auth
 from flo.wire.messages.backup import DIGEST_BYTES
 from flo.wire.messages.group import SettledRecord
 from flo.wire.messages.member import REBALANCE
-from flo.wire.messages.outcomes import Retries
+from flo.wire.messages.outcomes import RetryBackoff
 from flo.wire.messages.queue import QueueEnqueue, QueueItem, SettledMessage
 from flo.wire.messages.stream import StreamAppend, StreamId, StreamItem
 from flo.wire.registry import OPS
@@ -70,7 +70,7 @@ FIELDS = {
     "document": b"1",
     "records": (StreamItem(b"x"),),
     "ids": (StreamId(1, 1),),
-    "retries": Retries(1, 1),
+    "retries": RetryBackoff(1, 1),
     "sequences": (1,),
     "run": RUN,
     "functions": (run.ServedFunction(b"f"),),
@@ -144,7 +144,7 @@ async def test_every_operation_has_a_decision():
 async def test_a_key_gets_what_it_has_the_right_for_and_no_more(nodes, need):
     async with wire(nodes.endpoint(), nodes.keys[need]) as connection:
         assert await served(connection, above(need)) == []
-    caller = nodes.gate().enter("flo", Origin("127.0.0.1"))
+    caller = nodes.gate().enter("flo", ConnectionOrigin("127.0.0.1"))
     assert caller.present(nodes.keys[need].encode()) is None
     allowed = [op for op in OPS.values() if op not in above(need)]
     assert [op.name for op in allowed if caller.refuse(body_of(op))] == []
@@ -191,7 +191,7 @@ def posts_in(namespace):
         StreamAppend(namespace, b"s", (StreamItem(b"v"),)),
         run.RunStart(namespace, RUN, b"f", b""),
         run.RunSend(namespace, RUN, b"m", b""),
-        run.RunOrder(namespace, RUN, 0),
+        run.RunControl(namespace, RUN, 0),
         engine.RunDeliverEvent(namespace, RUN, None, b"", b""),
         engine.FunctionRule(namespace, 0, b"f"),
     ]

@@ -12,12 +12,12 @@ from cluster.levels import ACCESS
 from cluster.peers import certificate
 from cluster.peers.certificate import Certificate
 from cluster.peers.frames import PING
-from cluster.peers.handshake import Handshake, Role, WrongProofError
+from cluster.peers.handshake import Handshake, HandshakeRole, WrongProofError
 from cluster.peers.identity import RefusalCode
 from cluster.peers.packing import pack_message
 from cluster.peers.problem_log import UNPROVEN_LINES_MAX
 from cluster.peers.timers import ManualTimers
-from cluster.peers.tls import Tls, TlsError
+from cluster.peers.tls import TlsError, TlsSession
 from cluster.util.addresses import Address
 from tests.support.waiting import until
 from tests.unit.peers.kit import (
@@ -41,7 +41,7 @@ CERTIFICATE = Certificate()
 
 
 def side(role, *, level=ACCESS, secret=SECRET, tls=True):
-    own = identity(2 if role is Role.DIALER else 1)._replace(level=level)
+    own = identity(2 if role is HandshakeRole.DIALER else 1)._replace(level=level)
     return Handshake(
         role,
         own,
@@ -182,7 +182,7 @@ async def test_a_relay_that_ends_tls_on_both_sides_is_noticed(caplog):
         near, far = RawPeer(reader, writer), await it.raw()
         far.writer.write(await near.reader.readexactly(HELLO_BYTES))
         near.writer.write(await far.reader.readexactly(HELLO_BYTES))
-        to_far, to_near = (Tls(CERTIFICATE.contexts, accepts=each) for each in (False, True))
+        to_far, to_near = (TlsSession(CERTIFICATE.contexts, accepts=each) for each in (False, True))
         far.writer.write(to_far.shake_hands(b""))
         for peer, tls in ((far, to_far), (near, to_near)):
             while not tls.is_ready:
@@ -208,9 +208,12 @@ async def test_a_relay_that_removes_both_offers_of_tls_is_noticed():
 
 
 def test_a_peer_that_knows_the_level_is_refused_in_the_clear():
-    for role, other_role in ((Role.DIALER, Role.ACCEPTOR), (Role.ACCEPTOR, Role.DIALER)):
+    for role, other_role in (
+        (HandshakeRole.DIALER, HandshakeRole.ACCEPTOR),
+        (HandshakeRole.ACCEPTOR, HandshakeRole.DIALER),
+    ):
         clear, other = side(role, tls=False), side(other_role)
-        converse(*((clear, other) if role is Role.DIALER else (other, clear)))
+        converse(*((clear, other) if role is HandshakeRole.DIALER else (other, clear)))
         assert clear.refused_by_peer.code == RefusalCode.PROTOCOL_VERSION
         assert "offers no TLS" in clear.refused_by_peer.message
 
@@ -251,7 +254,7 @@ async def test_a_changed_record_breaks_the_link_and_is_not_delivered(caplog):
 
 async def test_handshakes_of_tls_are_limited_in_number_and_time(caplog):
     async with scene(unauthenticated_max=1) as it:
-        stalled, dialer = await it.raw(), side(Role.DIALER)
+        stalled, dialer = await it.raw(), side(HandshakeRole.DIALER)
         stalled.writer.write(dialer.start())
         stalled.writer.write(dialer.receive(await stalled.reader.readexactly(HELLO_BYTES)))
         assert await stalled.read()
@@ -278,7 +281,7 @@ async def test_failed_handshakes_do_not_fill_the_log(caplog):
 
 async def test_an_idle_link_is_pinged_and_a_silent_one_given_up():
     async with scene() as it:
-        peer, dialer = await it.raw(), side(Role.DIALER)
+        peer, dialer = await it.raw(), side(HandshakeRole.DIALER)
         await peer.shake_hands(dialer)
         await it.one.saw("connected")
         it.timers.advance(1.0)
@@ -291,7 +294,7 @@ async def test_an_idle_link_is_pinged_and_a_silent_one_given_up():
 
 async def test_a_peer_that_does_not_read_is_cut_off():
     async with scene(frame_bytes_max=1 << 20, unsent_bytes_max=2 << 20) as it:
-        await (await it.raw()).shake_hands(side(Role.DIALER))
+        await (await it.raw()).shake_hands(side(HandshakeRole.DIALER))
         await it.one.saw("connected")
         message, accepted = pack_message([1, bytes(1 << 19)]), 0
         while accepted < 200 and it.lower.send_packed(2, message):
@@ -303,7 +306,7 @@ async def test_a_peer_that_does_not_read_is_cut_off():
 
 @pytest.mark.parametrize("chunk_bytes", [1, 47, 49, 400])
 def test_any_split_of_the_bytes_will_do(chunk_bytes):
-    dialer, acceptor = side(Role.DIALER), side(Role.ACCEPTOR)
+    dialer, acceptor = side(HandshakeRole.DIALER), side(HandshakeRole.ACCEPTOR)
     converse(dialer, acceptor, chunk_bytes=chunk_bytes)
     assert (dialer.done, acceptor.done) == (True, True)
     assert (dialer.refused_by_peer, acceptor.refused_by_peer) == (None, None)
@@ -314,7 +317,7 @@ def test_any_split_of_the_bytes_will_do(chunk_bytes):
 
 
 def test_the_end_of_tls_ends_the_link():
-    dialer, acceptor = side(Role.DIALER), side(Role.ACCEPTOR)
+    dialer, acceptor = side(HandshakeRole.DIALER), side(HandshakeRole.ACCEPTOR)
     converse(dialer, acceptor)
     with pytest.raises(ssl.SSLWantReadError):
         dialer.tls._session.unwrap()
@@ -345,14 +348,19 @@ def test_each_start_has_its_own_certificate():
 )
 def test_neighbouring_steps_of_a_change_of_the_secret_connect(one, other):
     for first, second in ((one, other), (other, one)):
-        dialer, acceptor = side(Role.DIALER, secret=first), side(Role.ACCEPTOR, secret=second)
+        dialer, acceptor = (
+            side(HandshakeRole.DIALER, secret=first),
+            side(HandshakeRole.ACCEPTOR, secret=second),
+        )
         converse(dialer, acceptor)
         assert (dialer.done, acceptor.done) == (True, True)
 
 
 def test_a_dropped_secret_is_refused():
     with pytest.raises(WrongProofError):
-        converse(side(Role.DIALER, secret=A + b"\n" + B), side(Role.ACCEPTOR, secret=B))
+        converse(
+            side(HandshakeRole.DIALER, secret=A + b"\n" + B), side(HandshakeRole.ACCEPTOR, secret=B)
+        )
 
 
 async def test_an_earlier_release_that_has_only_one_of_the_lines_is_reached():

@@ -3,7 +3,7 @@
 import pytest
 
 from flo.wire.messages import run as wire
-from flo.wire.messages.engine import EngineTake, FunctionRule
+from flo.wire.messages.engine import EngineTaskPoll, FunctionRule
 from flo.wire.messages.engine_terms import ENGINE
 from flo.wire.messages.run_ids import derived_id
 from flo.wire.messages.run_rules import Rules, Settings
@@ -28,7 +28,7 @@ def occupied(**rules):
 @pytest.mark.parametrize("rules", [{}, {"debounce_ms": 1000, "concurrency": 1}])
 def test_a_run_outlives_the_other_one_with_its_id_and_is_removed_in_time(rules):
     runs = occupied(**rules)
-    runs.ask(wire.RunOrder(OTHER, RUN, Order.CANCEL))
+    runs.ask(wire.RunControl(OTHER, RUN, Order.CANCEL))
     runs.advance(6)
     assert [run.namespace for run in runs.audit()] == [NS]
     assert runs.ask(wire.RunStart(NS, RUN, b"f", b"again")) == wire.RunStarted(True)
@@ -42,7 +42,7 @@ def test_a_run_outlives_the_other_one_with_its_id_and_is_removed_in_time(rules):
 
 def test_the_engine_renews_the_leases_of_both():
     runs = occupied(engine=True)
-    taken = runs.ask(EngineTake(ENGINE, 1, b"w", 2)).tasks
+    taken = runs.ask(EngineTaskPoll(ENGINE, 1, b"w", 2)).tasks
     assert [(each.namespace, each.task.input) for each in taken] == [(OTHER, OTHER), (NS, NS)]
     leases = tuple(wire.Lease(RUN, each.task.task) for each in taken)
     assert runs.ask(wire.RunTouch(ENGINE, 1, b"w", leases, release=True)).reasons == (0, 0)

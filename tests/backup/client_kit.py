@@ -18,12 +18,12 @@ from cluster.restore.replay import replayed
 from cluster.restore.verifying import RestoringVerifier
 from cluster.storage.wal_config import WalConfig
 from flo import FloClient
-from flo._backup.addresses import Addresses
+from flo._backup.addresses import NodeAddresses
 from flo._backup.following import ContinuousBackup
-from flo._backup.recorder import Recorder
+from flo._backup.recorder import BackupWriter
 from flo._backup.sets import chain_to, choose
-from flo._backup.source import Source
-from flo._backup.target import Target
+from flo._backup.source import SourceCluster
+from flo._backup.target import TargetDirectory
 from flo._rpc.endpoints import parse_endpoints
 from flo.cli import main
 from tests.support.nodes import InProcessNodes
@@ -159,7 +159,7 @@ def published(directory):
 def tapped(before=None):
     """Yields the list of the backup's requests. `before(request)` runs in the test's loop, and may
     raise."""
-    loop, call, requests = asyncio.get_running_loop(), Addresses.call, []
+    loop, call, requests = asyncio.get_running_loop(), NodeAddresses.call, []
 
     async def tap(self, body, *more):
         if before is not None:
@@ -168,7 +168,7 @@ def tapped(before=None):
         return await call(self, body, *more)
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(Addresses, "call", tap)
+        patch.setattr(NodeAddresses, "call", tap)
         yield requests
 
 
@@ -189,11 +189,13 @@ async def following(cluster, directory, *, keep_ms=DAY_MS, **options):
     """What `flo backup follow` runs, with its `cuts` and `warnings`."""
     cuts, warnings = [], []
     async with cluster.client(**options) as client:
-        source = Source(client._open_caller(), parse_endpoints(cluster.address()), TIMEOUT_MS)
+        source = SourceCluster(
+            client._open_caller(), parse_endpoints(cluster.address()), TIMEOUT_MS
+        )
         await source.refresh()
-        with Target(directory) as target:
+        with TargetDirectory(directory) as target:
             verifier = RestoringVerifier(directory / ".verify.part", warnings.append)
-            recorder = Recorder(source, target, lambda _: None, warnings.append, verifier)
+            recorder = BackupWriter(source, target, lambda _: None, warnings.append, verifier)
             told = {"on_cut": cuts.append, "warn": warnings.append}
             follower = ContinuousBackup(
                 source, target, recorder, every_ms=20, keep_ms=keep_ms, **told

@@ -11,7 +11,7 @@ import pytest
 from flo._backup import files, recorder
 from flo._backup.manifests import time_of
 from flo._backup.sets import choose, finished_sets
-from flo._backup.target import Target
+from flo._backup.target import TargetDirectory
 from flo._util.display import now_ms
 from flo.exceptions import InternalServerError
 from flo.wire.messages.backup import SnapshotRead
@@ -110,7 +110,7 @@ async def test_a_disk_that_fills_up_at_any_file_is_told_and_spoils_nothing(
     node, backups, monkeypatch
 ):
     await node.create(backups)
-    before, publish = published(backups), files.NewFile.publish
+    before, publish = published(backups), files.BackupFileWriter.publish
     for full_at in (".snapshot", ".log", ".json"):
 
         def full(self, stem, suffix, full_at=full_at):
@@ -119,7 +119,7 @@ async def test_a_disk_that_fills_up_at_any_file_is_told_and_spoils_nothing(
             return publish(self, stem, suffix)
 
         with monkeypatch.context() as patch:
-            patch.setattr(files.NewFile, "publish", full)
+            patch.setattr(files.BackupFileWriter, "publish", full)
             ran = await node.flo("backup", "create", backups, "--keep", "1s")
         assert ran.exit_code == 3
         assert ran.stderr == f"flo: cannot write {backups}: No space left on device\n"
@@ -171,7 +171,7 @@ async def test_directories_that_are_not_its_own_stay_as_they_are(node, backups, 
     assert "cannot write" in await refusal(node, tmp_path / "photos" / "cat.png" / "below", 3)
     assert "is not a backup directory" in await refusal(node, tmp_path / "node-1")
     assert "is a snapshot set" in await refusal(node, choose(backups).parent)
-    with Target(backups):
+    with TargetDirectory(backups):
         assert "another `flo backup` is writing" in await refusal(node, backups)
     async with cluster_of(tmp_path / "other", partition_count=1) as other:
         assert f"{choose(backups)} is a backup of cluster" in await refusal(other, backups)

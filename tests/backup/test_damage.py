@@ -13,7 +13,7 @@ from cluster.state.store import Table
 from flo._backup import checking
 from flo._backup.manifests import read_manifest
 from flo._backup.sets import choose, finished_sets, manifests_of
-from flo._backup.target import Target
+from flo._backup.target import TargetDirectory
 from flo._util.display import moment, now_ms
 from flo.wire.crc import crc32
 from flo.wire.messages.backup import RECORD_HEAD, RestorePointCreate
@@ -197,7 +197,7 @@ def test_a_set_that_is_deleted_during_the_check_is_no_fault(backups, monkeypatch
     verify = checking.verify
 
     def pruning(*arguments):
-        with Target(backups) as target:
+        with TargetDirectory(backups) as target:
             target.remove_before(now_ms())
         verify(*arguments)
 

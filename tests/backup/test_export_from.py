@@ -14,7 +14,7 @@ import pytest
 from flo import FloClient, UnavailableError
 from flo._backup.manifests import read_manifest
 from flo._backup.sets import choose
-from flo._export.importer import _Import
+from flo._export.importer import _ImportJob
 from tests.access.kit import running
 from tests.backup.every_object import flo, objects_in
 from tests.support.processes import child_environment
@@ -155,7 +155,7 @@ async def test_some_objects_of_a_backup_come_back(made, tmp_path):
 
 
 async def test_an_interrupted_import_of_a_backup_repeats_nothing(made, tmp_path, monkeypatch):
-    write = _Import.write
+    write = _ImportJob.write
 
     async def write_a_part(work, lane, rows):
         if rows[-1][0] >= MESSAGES:
@@ -164,7 +164,7 @@ async def test_an_interrupted_import_of_a_backup_repeats_nothing(made, tmp_path,
 
     async with running(tmp_path) as nodes, FloClient(nodes.endpoint()) as client:
         with monkeypatch.context() as patch:
-            patch.setattr(_Import, "write", write_a_part)
+            patch.setattr(_ImportJob, "write", write_a_part)
             ran = await at(nodes, "import", made.backup)
         assert ran.exit_code == 3
         advised = ran.stderr.partition("the same command resumes it, with --at ")[2].split()[0]

@@ -13,9 +13,9 @@ import pytest
 from flo._backup import following as module
 from flo._backup import recorder
 from flo._backup.files import BackupError
-from flo._backup.logs import GapError
+from flo._backup.logs import LogGapError
 from flo._backup.sets import choose, finished_sets
-from flo._backup.source import Source
+from flo._backup.source import SourceCluster
 from flo._util.display import now_ms
 from flo.cli.backup import shared
 from flo.cli.common.progress import Progress
@@ -164,7 +164,7 @@ async def test_a_gap_in_the_log_or_a_damaged_set_begins_a_new_one(node, backups)
 async def test_another_log_never_continues_a_set(node, backups, writes, monkeypatch):
     """As that of nodes started on old copies of their disks. Not even the set whose snapshots wait
     for their first restore point continues."""
-    monkeypatch.setattr(Source, "directories", ())
+    monkeypatch.setattr(SourceCluster, "directories", ())
     for number in range(10):
         await node.put({"former": b"%d" % number})
     monkeypatch.setattr(module, "CUTS_MAX", 1)
@@ -199,7 +199,7 @@ async def test_a_cluster_founded_anew_adds_nothing_to_the_backups_of_the_former(
 
 async def test_it_goes_on_when_the_log_has_outrun_its_snapshots(node, backups, monkeypatch):
     async def compacted(*_):
-        raise GapError("the log has been compacted")
+        raise LogGapError("the log has been compacted")
 
     async with following(node, backups) as follower, _running(follower) as next_cut:
         with monkeypatch.context() as patch:

@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from cluster.config import node as config
 from cluster.control import topology
 from flo._backup import files, target
-from flo._backup.files import BackupError, DamagedError, NewFile
+from flo._backup.files import BackupError, BackupFileWriter, DamagedError
 from flo._backup.manifests import (
     CONTROL,
     PARTITIONS_MAX,
@@ -28,7 +28,7 @@ from flo._backup.manifests import (
 )
 from flo._backup.recorder import SKEW_MS, time_of_cut
 from flo._backup.sets import chain_to, choose, entries_of, finished_sets
-from flo._backup.target import Target
+from flo._backup.target import TargetDirectory
 from flo.wire.crc import crc32
 from flo.wire.messages.backup import RECORD_HEAD
 
@@ -50,7 +50,7 @@ def _folder():
 
 
 def _publish(folder, at_ms, suffix, data):
-    with NewFile(folder / "new.part") as file:
+    with BackupFileWriter(folder / "new.part") as file:
         file.write(data)
         return file.publish(stamp_of(at_ms), suffix)
 
@@ -175,7 +175,7 @@ def _restorable(directory, at_ms):
 
 @given(_SETS, st.integers(0, 60))
 def test_keep_deletes_nothing_that_a_restore_within_it_needs(sets, keep_ms):
-    with _folder() as directory, Target(directory) as writer:
+    with _folder() as directory, TargetDirectory(directory) as writer:
         times = _fill(directory, sets)
         since_ms = times[-1] - keep_ms
         moments = [None, since_ms, *(each for each in times if each >= since_ms)]
@@ -190,7 +190,7 @@ def test_keep_deletes_nothing_that_a_restore_within_it_needs(sets, keep_ms):
 def test_keep_deletes_nothing_for_a_set_that_has_lost_a_file(tmp_path):
     times = _fill(tmp_path, [(0, [1]), (0, [1])])
     next(choose(tmp_path).parent.glob("*.snapshot")).unlink()
-    with Target(tmp_path) as writer:
+    with TargetDirectory(tmp_path) as writer:
         assert writer.remove_before(times[-1]) == 0
     assert chain_to(choose(tmp_path, times[0]))
 
@@ -205,7 +205,7 @@ def test_an_interrupted_deletion_leaves_no_broken_set_and_is_finished_later(tmp_
         raise KeyboardInterrupt
 
     times = _fill(tmp_path, [(0, [1, 1]), (0, [1])])
-    with Target(tmp_path) as writer:
+    with TargetDirectory(tmp_path) as writer:
         with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt):  # noqa: PT012
             patch.setattr(target.shutil, "rmtree", interrupted)
             writer.remove_before(times[-1])

@@ -50,7 +50,9 @@ async def test_a_lane_keeps_its_worker_and_a_freed_place(tmp_path):
     rules = Rules(concurrency=1, release_paused=True, sticky_ms=3_600_000)
 
     async def take(gateway, worker):
-        body = wire.RunTake(b"default", slot, (wire.ServedFunction(b"f"),), worker, 9, wait_ms=50)
+        body = wire.RunTaskPoll(
+            b"default", slot, (wire.ServedFunction(b"f"),), worker, 9, wait_ms=50
+        )
         return (await gateway.write(body, slot)).tasks
 
     async with running(tmp_path / "old") as nodes, client_of(nodes) as client:

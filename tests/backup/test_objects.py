@@ -13,7 +13,7 @@ from cluster.primitives.runs.posts import read_batch, read_targets
 from cluster.restore.offline import OfflineCaller
 from cluster.restore.repartition import repartitioned
 from cluster.restore.replay import replayed
-from cluster.restore.states import States
+from cluster.restore.states import PartitionStates
 from cluster.state.checksum import unseal
 from cluster.state.store import Table
 from flo import FloClient, ScanOptions
@@ -157,7 +157,7 @@ def test_nothing_changes_on_the_way_through_several_numbers_of_partitions(source
 def test_several_processes_write_the_same_rows_as_one(source, tmp_path, monkeypatch, counts):
     def place(count, processes):
         told, folder = [], tmp_path / f"{count}-by-{processes}"
-        copy = stack.enter_context(States(folder / "old", states.partition_count))
+        copy = stack.enter_context(PartitionStates(folder / "old", states.partition_count))
         copy.at_ms = states.at_ms
         for number in states.replicas:
             copy.add(number, states.file_of(number))
@@ -184,7 +184,7 @@ def test_several_processes_write_the_same_rows_as_one(source, tmp_path, monkeypa
 def test_states_of_earlier_releases_keep_their_level_and_expire_nothing(release, tmp_path):
     kept = Kept(HERE / release / "stopped", tmp_path)
     with closing(kept.open(1)) as data:
-        states = States(tmp_path, kept.partitions)
+        states = PartitionStates(tmp_path, kept.partitions)
         states.at_ms = kept.at_ms
         for number in range(kept.partitions):
             states.replicas[number] = data.replicas[number]

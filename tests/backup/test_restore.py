@@ -39,7 +39,7 @@ from tests.support.waiting import until
 
 NS = b"default"
 RUNS = [new_id(1, 0, number) for number in range(2)]
-TAKE = wire.RunTake(NS, 1, (wire.ServedFunction(b"f", None),), b"w")
+TAKE = wire.RunTaskPoll(NS, 1, (wire.ServedFunction(b"f", None),), b"w")
 
 
 async def count_up(nodes, session, sequence):

@@ -16,9 +16,9 @@ from cluster.config.node import NodeConfig
 from cluster.errors import StartError
 from cluster.restore import node_copies, node_replica, replay, staging
 from flo import FloClient
-from flo._backup.recorder import Recorder
-from flo._backup.source import Source
-from flo._backup.target import Target
+from flo._backup.recorder import BackupWriter
+from flo._backup.source import SourceCluster
+from flo._backup.target import TargetDirectory
 from flo._rpc.endpoints import parse_endpoints
 from flo.wire.messages.core import KvIncr
 from flo.wire.messages.run import Commit
@@ -31,10 +31,10 @@ MEMBERS = "1=127.0.0.1:9500,2=127.0.0.1:9501"
 
 async def live(folder):
     async with running(folder) as nodes, FloClient(nodes.endpoint()) as client:
-        source = Source(client._open_caller(), parse_endpoints(nodes.endpoint()), 60_000)
+        source = SourceCluster(client._open_caller(), parse_endpoints(nodes.endpoint()), 60_000)
         await source.refresh()
-        with Target(folder / "backups") as target:
-            recorder = Recorder(source, target, lambda _: None)
+        with TargetDirectory(folder / "backups") as target:
+            recorder = BackupWriter(source, target, lambda _: None)
             cut = await recorder.create()
             for tag in "abc":
                 for number in range(6):

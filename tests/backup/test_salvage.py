@@ -11,7 +11,7 @@ from cluster.restore.offline import OfflineCaller
 from cluster.restore.replay import replayed
 from cluster.restore.salvage.backups import salvage_backup
 from cluster.restore.salvage.pages import DamagedFile
-from cluster.restore.states import States
+from cluster.restore.states import PartitionStates
 from cluster.state.checksum import seal
 from cluster.state.errors import CorruptState
 from cluster.state.store import Table
@@ -206,7 +206,7 @@ def test_a_state_with_every_kind_of_object_stays_usable(tmp_path):
         intact = file.read_bytes()
         for data in _damages(file, rng, tables):
             file.write_bytes(data)
-            with States(tmp_path / "work", PARTITIONS) as states:
+            with PartitionStates(tmp_path / "work", PARTITIONS) as states:
                 lost = [what for _, what in salvage_backup(states, chain, quiet, lambda _: None)]
                 left = len(_objects(states))
                 assert not any(each.startswith("all its data") for each in lost)

@@ -10,7 +10,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from cluster.storage.lmdb_store import LmdbStore
-from flo._backup.files import NewFile
+from flo._backup.files import BackupFileWriter
 from flo._backup.manifests import (
     PartitionManifest,
     RestorePoint,
@@ -116,9 +116,9 @@ def _backup(directory, *times):
     state = _empty_state()
     for at_ms in map(_ms, times):
         (folder := directory / stamp_of(at_ms)).mkdir()
-        with NewFile(folder / "new") as file:
+        with BackupFileWriter(folder / "new") as file:
             name = file.publish(stamp_of(at_ms), ".log").name
-        with NewFile(folder / "new") as file:
+        with BackupFileWriter(folder / "new") as file:
             file.write(state)
             snapshot = Snapshot(file.publish("0", ".snapshot").name, 0, len(state))
         part = PartitionManifest(0, 0, 0, 0, 0, "", snapshot)

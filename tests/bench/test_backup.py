@@ -9,12 +9,12 @@ from bench.__main__ import main
 from bench.backup.commands import TimeSpan
 from bench.backup.sizes import growth
 from bench.backup.waits import LatencyStats, spread
-from bench.load.paced import Record
+from bench.load.paced import RequestOutcomes
 
 
 def stalled(begun: float, ended: float) -> LatencyStats:
     """Ten seconds of 1,000 puts that take 2 ms each, unless they are due in this period."""
-    record = Record()
+    record = RequestOutcomes()
     for due in ((number + 0.5) / 1000 for number in range(10_000)):
         record.due.append(due)
         record.waited.append(ended - due if begun <= due < ended else 0.002)

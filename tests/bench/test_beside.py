@@ -13,18 +13,18 @@ from click.testing import CliRunner
 
 from bench.__main__ import main
 from bench.harness.local_cluster import free_ports
-from bench.harness.servers import Servers, StartError, children_of
+from bench.harness.servers import ServerProcesses, StartError, children_of
 from bench.load.multi_request import RanDryError
-from bench.load.window import Sample, Window, measure
-from bench.peers import PEERS, Load, Peer
+from bench.load.window import Window, WindowResult, measure
+from bench.peers import PEERS, ComparedSystem, LoadParameters
 from bench.peers.closed_loop import connect, drive
 from bench.peers.redis_links import CommandLink
 from bench.scenarios.pausable_load import PausableLoad
-from bench.scenarios.peer_comparison import Case, ComparisonPlan, run_beside
+from bench.scenarios.peer_comparison import ComparisonCase, ComparisonPlan, run_beside
 from bench.scenarios.results import load
 from tests.bench.kit import rows_of
 
-CASES = (Case("put", 1), Case("put", 2), Case("enqueue", 64))
+CASES = (ComparisonCase("put", 1), ComparisonCase("put", 2), ComparisonCase("enqueue", 64))
 ECHO = """
 import socket, subprocess, sys
 subprocess.Popen([sys.executable, "-c", "import time; time.sleep(600)"])
@@ -46,7 +46,7 @@ class FakeCluster:
         self._answers, self._check = answers, check
 
     async def sample(self, operation, load):
-        sample = Sample()
+        sample = WindowResult()
 
         async def pause(seconds):
             if load.window.hand_over:
@@ -69,7 +69,7 @@ def fake(name, answers, log, *, starts=True, check=id):
             log.append(f"stop {name}")
 
     operations = {"put": "", "enqueue": ""} if name == "flo" else {"put": ""}
-    return Peer(name, f"a {name}", operations, lambda: None, start)
+    return ComparedSystem(name, f"a {name}", operations, lambda: None, start)
 
 
 def failing(error, when):
@@ -143,7 +143,9 @@ class Echo:
         servers.wait_for_port("echo", self._port)
 
     async def sample(self, operation, load):
-        links = await connect(self._port, [partial(CommandLink, Sample(), repeat(b"+OK\r\n"))])
+        links = await connect(
+            self._port, [partial(CommandLink, WindowResult(), repeat(b"+OK\r\n"))]
+        )
         return await drive(links, load.outstanding, load.window, float)
 
 
@@ -154,11 +156,11 @@ def wait_until_suspended(pids, wanted):
 
 
 def test_servers_and_their_children_stand_still_between_turns(tmp_path):
-    with Servers("echo", tmp_path) as servers:
+    with ServerProcesses("echo", tmp_path) as servers:
         echo = Echo(servers)
         (child,) = children_of(servers.pids())
         pids = [*servers.pids(), child]
-        with PausableLoad(echo, "", Load(4, Window(), 1), 60) as held:
+        with PausableLoad(echo, "", LoadParameters(4, Window(), 1), 60) as held:
             turns = [held.turn(0.02)]
             wait_until_suspended(pids, True)
             time.sleep(0.2)  # The pause that no latency may include.

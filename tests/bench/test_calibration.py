@@ -5,7 +5,7 @@ import pytest
 from bench.harness import calibration
 from bench.harness.calibration import calibrate, calibrated
 from bench.load.rows import line, row
-from bench.load.window import Sample
+from bench.load.window import WindowResult
 
 
 def test_the_unit_is_some_processor_time() -> None:
@@ -23,17 +23,17 @@ async def test_a_sample_gets_the_unit_of_its_time(monkeypatch: pytest.MonkeyPatc
     def next_unit(repetitions: int) -> float:
         return next(units) / repetitions
 
-    async def measuring() -> Sample:
+    async def measuring() -> WindowResult:
         assert next(units) == 0.4, "one before, one after"
-        return Sample(1.0)
+        return WindowResult(1.0)
 
     monkeypatch.setattr(calibration, "calibrate", next_unit)
     assert (await calibrated(measuring())).unit_s == pytest.approx(0.4)
 
 
 def test_a_row_tells_what_it_cost_in_units() -> None:
-    slow = Sample(1.0, 1.5, [0.001] * 1_000, unit_s=0.5)
-    quick = Sample(1.0, 0.6, [0.001] * 1_000, unit_s=0.2)
+    slow = WindowResult(1.0, 1.5, [0.001] * 1_000, unit_s=0.5)
+    quick = WindowResult(1.0, 0.6, [0.001] * 1_000, unit_s=0.2)
     made = row("flo", "put", "leaders", 64, [slow, quick, quick])
     assert made["server_units_per_kop"] == pytest.approx(3.0)
     assert made["unit_s"] == 0.2
@@ -41,4 +41,7 @@ def test_a_row_tells_what_it_cost_in_units() -> None:
 
 
 def test_a_row_without_units_has_none() -> None:
-    assert row("flo", "put", "leaders", 64, [Sample(1.0, 1.0, [0.1])])["server_units_per_kop"] == 0
+    assert (
+        row("flo", "put", "leaders", 64, [WindowResult(1.0, 1.0, [0.1])])["server_units_per_kop"]
+        == 0
+    )

@@ -36,7 +36,7 @@ def test_both_systems_give_the_expected_replies(tmp_path, monkeypatch):
 
 def test_a_refusal_is_not_timed():
     with redis_server() as port:
-        step = large.Step("wrong", [b"GET\r\n"], b"$")
-        row = large.measure(large.Server(port, [], lambda: None), step)
+        step = large.TimedCommand("wrong", [b"GET\r\n"], b"$")
+        row = large.measure(large.ServerUnderTest(port, [], lambda: None), step)
     assert row["ms"] is None
     assert "wrong number of arguments" in row["error"]

@@ -13,7 +13,7 @@ from click.testing import CliRunner, Result
 from bench.__main__ import main as module_main
 from bench.commands.catalog import COMMANDS
 from bench.commands.measurement import measurement
-from bench.commands.options import Seconds
+from bench.commands.options import SecondsParam
 from bench.installation import own_environment
 from bench.load.workloads import WORKLOADS
 from bench.scenarios import runner
@@ -95,7 +95,7 @@ def test_sigterm_interrupts_a_bench() -> None:
 
 
 def test_seconds_take_units() -> None:
-    assert [Seconds(0)(each) for each in ("1.5", "250ms", "1m30s")] == [1.5, 0.25, 90]
+    assert [SecondsParam(0)(each) for each in ("1.5", "250ms", "1m30s")] == [1.5, 0.25, 90]
 
 
 def test_own_nodes_get_no_settings_of_the_user(

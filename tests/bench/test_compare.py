@@ -1,23 +1,23 @@
 """Two runs, row by row."""
 
-from bench.load.rows import Row, row
-from bench.load.window import Sample
+from bench.load.rows import ResultRow, row
+from bench.load.window import WindowResult
 from bench.scenarios.compare import comparison, differences
-from bench.scenarios.results import Header, header
+from bench.scenarios.results import ResultsHeader, header
 
-FAST = Sample(1.0, 0.2, [0.001] * 1_000, client_cpu_s=0.1, other_cpu_s=0.5, by_second=[1_000])
+FAST = WindowResult(1.0, 0.2, [0.001] * 1_000, client_cpu_s=0.1, other_cpu_s=0.5, by_second=[1_000])
 
 
 def measured(
     operation: str = "put", *, ops_s: float = 1_000.0, reps: tuple[int, ...] = (1_000,)
-) -> Row:
+) -> ResultRow:
     made = row("flo", operation, "leaders", 64, [FAST])
     made["ops_s"], made["ops_s_reps"] = ops_s, list(reps)
     return made
 
 
 def test_a_row_has_medians_and_costs() -> None:
-    slow = Sample(2.0, 0.2, [0.004] * 1_000, errors=3, client_cpu_s=0.1, other_cpu_s=1.0)
+    slow = WindowResult(2.0, 0.2, [0.004] * 1_000, errors=3, client_cpu_s=0.1, other_cpu_s=1.0)
     made = row("flo", "put", "leaders", 64, [FAST, FAST, slow])
     assert (made["ops_s"], made["ops_s_reps"]) == (1_000, [1_000, 1_000, 500])
     assert (made["p50_ms"], made["p99_ms"], made["errors"]) == (1.0, 1.0, 3)
@@ -27,7 +27,7 @@ def test_a_row_has_medians_and_costs() -> None:
 
 
 def test_a_row_of_nothing_but_errors_can_be_made() -> None:
-    made = row("flo", "put", "leaders", 64, [Sample(1.0, 0.2, errors=5)])
+    made = row("flo", "put", "leaders", 64, [WindowResult(1.0, 0.2, errors=5)])
     assert (made["ops_s"], made["server_cpu_s_per_kop"], made["errors"]) == (0, 0, 5)
     assert "p50" not in comparison([made], [made]).splitlines()[1]
 
@@ -72,8 +72,8 @@ def test_rows_of_one_file_alone_are_told() -> None:
 
 
 def test_what_was_set_differently_is_told() -> None:
-    first: Header = header("run", {"partitions": 8, "keys": None, "json": "a.json"})
-    second: Header = header("run", {"partitions": 16, "keys": None, "json": "b.json"})
+    first: ResultsHeader = header("run", {"partitions": 8, "keys": None, "json": "a.json"})
+    second: ResultsHeader = header("run", {"partitions": 16, "keys": None, "json": "b.json"})
     second["machine"]["cores"] = first["machine"]["cores"] + 1
     assert differences(first, second) == [
         "partitions: 8 / 16",

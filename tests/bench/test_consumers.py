@@ -5,7 +5,7 @@ import pytest
 from bench.load.consumers import ConsumeOperation, ConsumerLoop, batch_sizes
 from bench.load.frames import NAMESPACE
 from bench.load.operations import OPERATIONS
-from bench.load.window import Sample
+from bench.load.window import WindowResult
 from flo.wire.connection import encode_request
 from flo.wire.messages.core import Body, Result
 from flo.wire.messages.group import GroupAck, GroupRead
@@ -35,7 +35,7 @@ def encoded(request: Body, answer: Result) -> bytes:
     return codec.encode_result(answer)
 
 
-def taker_of(operation: str, sample: Sample) -> ConsumerLoop:
+def taker_of(operation: str, sample: WindowResult) -> ConsumerLoop:
     taking = OPERATIONS[operation].begin
     assert isinstance(taking, ConsumeOperation)
     return ConsumerLoop(4, taking, NAME, 10, sample)
@@ -48,7 +48,7 @@ def taker_of(operation: str, sample: Sample) -> ConsumerLoop:
 def test_an_operation_ends_with_the_answer_to_its_acknowledgement(
     operation: str, take: Body, answer: Result, ack: Body
 ) -> None:
-    sample = Sample()
+    sample = WindowResult()
     taker = taker_of(operation, sample)
     assert taker.begin(1.0) == frame(8, take)
     assert taker.taken(b"..." + encoded(take, answer), 3, 2.0) == frame(9, ack)
@@ -58,7 +58,7 @@ def test_an_operation_ends_with_the_answer_to_its_acknowledgement(
 
 
 def test_requests_that_go_together_wait_for_both_answers() -> None:
-    sample, answer = Sample(), encoded(DEQUEUE, MESSAGES)
+    sample, answer = WindowResult(), encoded(DEQUEUE, MESSAGES)
     taker, both = taker_of("consume", sample), frame(8, DEQUEUE) + frame(9, ACK)
     assert taker.begin(1.0) == frame(8, DEQUEUE)
     assert taker.taken(answer, 0, 2.0) == both
@@ -70,7 +70,7 @@ def test_requests_that_go_together_wait_for_both_answers() -> None:
 
 
 def test_each_record_of_a_batch_is_an_operation() -> None:
-    sample = Sample()
+    sample = WindowResult()
     taker = taker_of("pull", sample)
     taker.begin(1.0)
     assert taker.taken(encoded(READ, RECORDS), 0, 2.0) == frame(9, GROUP_ACK)

@@ -8,7 +8,7 @@ from bench.harness.cluster_view import leaders_of, wait_until_led
 from bench.harness.measured_cluster import MeasuredCluster
 from bench.load.multi_request import RanDryError, TargetCluster, run_dialogues
 from bench.load.operations import OPERATIONS
-from bench.load.window import Sample, Window
+from bench.load.window import Window, WindowResult
 from flo import FloClient
 from flo.wire.routing import partition_of
 
@@ -24,7 +24,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[MeasuredCluste
 
 async def run(
     cluster: MeasuredCluster, name: str, *, stock: int = 20_000, seconds: float = 0.5
-) -> Sample:
+) -> WindowResult:
     await wait_until_led(cluster)
     return await run_dialogues(
         TargetCluster(cluster.addresses, await leaders_of(cluster), b"x" * 100),

@@ -10,7 +10,7 @@ from click.testing import CliRunner
 
 from bench.__main__ import main
 from bench.liveness import cell
-from bench.liveness.delays import Conditions, relay, why_no_slow_syncs
+from bench.liveness.delays import InjectedDelays, relay, why_no_slow_syncs
 from bench.peers.etcd import ETCD
 from bench.scenarios.results import load
 from cluster.testing import HOST, HeldPorts
@@ -68,9 +68,9 @@ def test_both_systems_are_measured_and_nothing_is_left(tmp_path):
 
 async def test_a_node_that_ends_by_itself_is_reported_with_its_log(tmp_path):
     require_strace()
-    plan = cell.Plan(settings=("FLO_ELECTION_TIMEOUT_MS=soon",), directory=tmp_path)
+    plan = cell.LivenessPlan(settings=("FLO_ELECTION_TIMEOUT_MS=soon",), directory=tmp_path)
     with pytest.raises(RuntimeError, match=r"(?s)exited unexpectedly: .*soon"):
-        await cell.measure("flo", Conditions(0, 1), plan, asyncio.Lock())
+        await cell.measure("flo", InjectedDelays(0, 1), plan, asyncio.Lock())
     assert not os.listdir(tmp_path)
 
 

@@ -3,11 +3,11 @@
 import pytest
 
 from bench.liveness.cell import check_delays
-from bench.liveness.delays import Conditions
-from bench.liveness.load import Write, all_written_at
+from bench.liveness.delays import InjectedDelays
+from bench.liveness.load import FinishedWrite, all_written_at
 from bench.liveness.table import markdown, verdicts
 
-FAR = Conditions(round_trip_ms=150, sync_ms=600)
+FAR = InjectedDelays(round_trip_ms=150, sync_ms=600)
 
 
 def row(system, **figures):
@@ -17,15 +17,22 @@ def row(system, **figures):
 
 
 def test_failover_ends_with_the_first_acknowledgement_of_the_last_group():
-    writes = [Write(0, 0, 1, True), Write(1, 0, 2, False), Write(0, 1, 3, True)]
+    writes = [
+        FinishedWrite(0, 0, 1, True),
+        FinishedWrite(1, 0, 2, False),
+        FinishedWrite(0, 1, 3, True),
+    ]
     assert all_written_at(writes, 2) is None
-    assert all_written_at([*writes, Write(1, 2, 4, True), Write(1, 1, 5, True)], 2) == 4
+    assert (
+        all_written_at([*writes, FinishedWrite(1, 2, 4, True), FinishedWrite(1, 1, 5, True)], 2)
+        == 4
+    )
 
 
 def test_a_write_that_is_faster_than_its_delays_is_an_error():
-    check_delays("flo", FAR, [Write(0, 0, 0.75, True), Write(0, 0, 0.01, False)])
+    check_delays("flo", FAR, [FinishedWrite(0, 0, 0.75, True), FinishedWrite(0, 0, 0.01, False)])
     with pytest.raises(RuntimeError, match=r"only 700\.0 ms, so an injected delay had no effect"):
-        check_delays("flo", FAR, [Write(0, 0, 0.7, True)])
+        check_delays("flo", FAR, [FinishedWrite(0, 0, 0.7, True)])
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,7 @@ import pytest
 
 from bench.load.closed_loop import shares
 from bench.load.frames import RequestParameters, Workload, fresh_names, mgets, mixed, scans, zipfian
-from bench.load.window import Sample, Window, measure
+from bench.load.window import Window, WindowResult, measure
 from flo.wire.connection import Request, ServerConnection
 from flo.wire.messages.core import Body, KvGet, KvMget, KvPut, KvScan
 from flo.wire.routing import partition_of
@@ -82,7 +82,7 @@ class Load:
 
     def __init__(self) -> None:
         self.now = 0.0
-        self.sample = Sample()
+        self.sample = WindowResult()
         self._succeeded = 0
 
     def clock(self) -> float:
@@ -94,7 +94,7 @@ class Load:
         self._succeeded += more
         self.sample.latencies += [0.1] * more
 
-    async def measured(self, window: Window) -> Sample:
+    async def measured(self, window: Window) -> WindowResult:
         return await measure(self.sample, window, lambda: self.now, self.pause, clock=self.clock)
 
 

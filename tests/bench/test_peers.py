@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 import redis
 
-from bench.harness.servers import Servers
+from bench.harness.servers import ServerProcesses
 from bench.load.multi_request import RanDryError
-from bench.load.window import Sample, Window
-from bench.peers import PEERS, Load
+from bench.load.window import Window, WindowResult
+from bench.peers import PEERS, LoadParameters
 from bench.peers.peer import PrefillEstimator
 from bench.peers.redis import start_with_replica
 from tests.support.prerequisites import require, require_program
@@ -50,7 +50,7 @@ async def test_each_operation_of_a_peer_is_measured(name: str, tmp_path: Path) -
     with peer.start(tmp_path) as cluster:
         for operation in peer.operations:
             for value_bytes in (100, 70_000):
-                load = Load(5, Window(count=200, warmup_s=0.0), value_bytes, KEYS)
+                load = LoadParameters(5, Window(count=200, warmup_s=0.0), value_bytes, KEYS)
                 seen = await cluster.sample(operation, load)
                 assert seen.errors == 0, operation
                 assert len(seen.latencies) >= 200
@@ -74,7 +74,7 @@ def certificate_at(port):
 def test_the_replica_of_redis_is_connected_over_tls(tmp_path):
     require_program("redis-server")
     with (
-        Servers("redis", tmp_path) as servers,
+        ServerProcesses("redis", tmp_path) as servers,
         redis.Redis("127.0.0.1", start_with_replica(servers)) as primary,
     ):
         (replica,) = primary.client_list("replica")
@@ -84,14 +84,14 @@ def test_the_replica_of_redis_is_connected_over_tls(tmp_path):
 async def test_a_stock_that_runs_dry_is_made_larger() -> None:
     stocks: list[int] = []
 
-    async def once(stock: int) -> Sample:
+    async def once(stock: int) -> WindowResult:
         stocks.append(stock)
         if stock < 100_000:
             raise RanDryError
-        return Sample(seconds=1.0, latencies=[0.1] * 30_000)
+        return WindowResult(seconds=1.0, latencies=[0.1] * 30_000)
 
     stock = PrefillEstimator(20_000)
-    load = Load(8, Window(seconds=2.0, warmup_s=0.0), 100)
+    load = LoadParameters(8, Window(seconds=2.0, warmup_s=0.0), 100)
     await stock.take("dequeue", load, once)
     assert stocks == [40_016, 120_048]
     await stock.take("dequeue", load, once)
@@ -99,8 +99,8 @@ async def test_a_stock_that_runs_dry_is_made_larger() -> None:
 
 
 async def test_a_stock_that_never_suffices_is_an_error() -> None:
-    async def once(stock: int) -> Sample:
+    async def once(stock: int) -> WindowResult:
         raise RanDryError
 
     with pytest.raises(RanDryError):
-        await PrefillEstimator(100).take("dequeue", Load(1, Window(seconds=1.0), 1), once)
+        await PrefillEstimator(100).take("dequeue", LoadParameters(1, Window(seconds=1.0), 1), once)

@@ -8,14 +8,22 @@ from struct import pack
 import pytest
 
 from bench.load.multi_request import RanDryError
-from bench.load.window import Sample, Window
+from bench.load.window import Window, WindowResult
 from bench.peers import amqp, http2
-from bench.peers.amqp_links import ConfirmLink, ConsumeLink, Deliveries
-from bench.peers.call_link import CallLink, Method
-from bench.peers.closed_loop import Link, LostError, close, connect, drive, send_all, shares
-from bench.peers.nats_links import FollowLink, GroupLink, RequestReplyLink, SinglesLink
+from bench.peers.amqp_links import ConfirmLink, ConsumeLink, RemainingMessages
+from bench.peers.call_link import GrpcCallLink, GrpcMethod
+from bench.peers.closed_loop import (
+    LostError,
+    PeerConnection,
+    close,
+    connect,
+    drive,
+    send_all,
+    shares,
+)
+from bench.peers.nats_links import AckAndPullLink, BatchPullLink, RequestReplyLink, SinglePullLink
 from bench.peers.redis_links import CommandLink
-from bench.peers.redis_links import GroupLink as RedisGroupLink
+from bench.peers.redis_links import GroupConsumerLink as RedisGroupLink
 from bench.peers.resp import encode
 
 
@@ -38,7 +46,7 @@ class Wire(asyncio.Transport):
         return sent
 
 
-def wired(link: Link) -> Wire:
+def wired(link: PeerConnection) -> Wire:
     wire = Wire()
     link.connection_made(wire)
     return wire
@@ -53,8 +61,8 @@ def answer(stream: int, message: bytes = b"\x00\x00\x00\x00\x02ok") -> bytes:
     )
 
 
-def calls(requests: Iterator[bytes], *, answer_bytes_min: int = 1) -> tuple[CallLink, Wire]:
-    link = CallLink(Sample(), requests, Method(b"/a/B", answer_bytes_min))
+def calls(requests: Iterator[bytes], *, answer_bytes_min: int = 1) -> tuple[GrpcCallLink, Wire]:
+    link = GrpcCallLink(WindowResult(), requests, GrpcMethod(b"/a/B", answer_bytes_min))
     wire = wired(link)
     assert wire.take().startswith(http2.PREFACE)
     link.data_received(http2.settings({}))
@@ -128,7 +136,7 @@ async def test_a_server_that_goes_away_ends_the_link() -> None:
 
 
 async def test_answers_of_nats_find_their_requests() -> None:
-    link = RequestReplyLink(Sample(), repeat((b"PUB a ", b" 1\r\nx\r\n")))
+    link = RequestReplyLink(WindowResult(), repeat((b"PUB a ", b" 1\r\nx\r\n")))
     wire = wired(link)
     assert wire.take().endswith(b"PING\r\n")
     link.data_received(b"INFO {}\r\nPONG\r\nPING\r\n")
@@ -148,7 +156,7 @@ async def test_answers_of_nats_find_their_requests() -> None:
 
 
 async def test_a_batch_of_nats_is_pulled_acknowledged_and_confirmed() -> None:
-    link = GroupLink(Sample(), b"bench.group")
+    link = BatchPullLink(WindowResult(), b"bench.group")
     wire = wired(link)
     wire.take()
     link.begin(2)
@@ -171,7 +179,7 @@ async def test_a_batch_of_nats_is_pulled_acknowledged_and_confirmed() -> None:
 
 
 async def test_single_records_of_nats_have_a_pull_each() -> None:
-    link = SinglesLink(Sample(), b"bench.group")
+    link = SinglePullLink(WindowResult(), b"bench.group")
     wire = wired(link)
     wire.take()
     link.begin(2)
@@ -186,9 +194,9 @@ async def test_single_records_of_nats_have_a_pull_each() -> None:
     assert len(link.sample.latencies) == 1
 
 
-@pytest.mark.parametrize("kind", [GroupLink, SinglesLink])
+@pytest.mark.parametrize("kind", [BatchPullLink, SinglePullLink])
 async def test_the_last_record_of_nats_ends_the_load(kind) -> None:
-    link = kind(Sample(), b"bench.group")
+    link = kind(WindowResult(), b"bench.group")
     wired(link)
     link.begin(2)
     link.data_received(b"MSG bench.records 1 $JS.ACK.bench.group.1.7.7.99.10 1\r\nx\r\n")
@@ -198,7 +206,7 @@ async def test_the_last_record_of_nats_ends_the_load(kind) -> None:
 
 
 async def test_a_follower_of_nats_waits_for_the_record_and_the_confirmation() -> None:
-    link = FollowLink(Sample(), b"bench.group")
+    link = AckAndPullLink(WindowResult(), b"bench.group")
     wire = wired(link)
     wire.take()
     link.begin(1)
@@ -235,7 +243,7 @@ def confirm(number: int, tag: int, multiple: bool) -> bytes:
 
 
 async def test_confirms_of_one_and_of_many() -> None:
-    link = ConfirmLink(Sample(), repeat(b"message"))
+    link = ConfirmLink(WindowResult(), repeat(b"message"))
     wire = set_up(link)
     link.begin(4)
     assert wire.take() == b"message" * 4
@@ -249,7 +257,7 @@ async def test_confirms_of_one_and_of_many() -> None:
 
 
 async def test_deliveries_are_acknowledged_when_they_are_whole() -> None:
-    link = ConsumeLink(Sample(), b"bench", Deliveries(2))
+    link = ConsumeLink(WindowResult(), b"bench", RemainingMessages(2))
     wire = set_up(link)
     link.begin(1)
     frames, _ = amqp.cut_frames(wire.take())
@@ -266,7 +274,7 @@ async def test_deliveries_are_acknowledged_when_they_are_whole() -> None:
 
 
 async def test_single_deliveries_have_a_consumer_each() -> None:
-    link = ConsumeLink(Sample(), b"bench", Deliveries(9), singly=True)
+    link = ConsumeLink(WindowResult(), b"bench", RemainingMessages(9), singly=True)
     wire = set_up(link)
     link.begin(3)
     (limit, *consumers), _ = amqp.cut_frames(wire.take())
@@ -275,7 +283,7 @@ async def test_single_deliveries_have_a_consumer_each() -> None:
 
 
 async def test_rabbitmq_tells_why_it_closes() -> None:
-    link = ConfirmLink(Sample(), repeat(b"message"))
+    link = ConfirmLink(WindowResult(), repeat(b"message"))
     set_up(link)
     link.data_received(amqp.method(amqp.CHANNEL_CLOSE, b"\x01\x94\x09NOT_FOUND", bytes(4)))
     assert isinstance(link.error, LostError)
@@ -283,7 +291,7 @@ async def test_rabbitmq_tells_why_it_closes() -> None:
 
 
 async def test_commands_of_redis_and_their_replies() -> None:
-    link = CommandLink(Sample(), iter([b"1", b"2", b"3", b"4"]))
+    link = CommandLink(WindowResult(), iter([b"1", b"2", b"3", b"4"]))
     wire = wired(link)
     link.begin(3)
     assert wire.take() == b"123"
@@ -293,7 +301,7 @@ async def test_commands_of_redis_and_their_replies() -> None:
 
 
 async def test_a_list_of_redis_that_is_empty() -> None:
-    link = CommandLink(Sample(), repeat(b"RPOP"), takes=True)
+    link = CommandLink(WindowResult(), repeat(b"RPOP"), takes=True)
     wire = wired(link)
     link.begin(1)
     link.data_received(b"$-1\r\n")
@@ -302,7 +310,7 @@ async def test_a_list_of_redis_that_is_empty() -> None:
 
 
 async def test_an_entry_of_redis_is_read_and_acknowledged() -> None:
-    link = RedisGroupLink(Sample(), b"s", b"g")
+    link = RedisGroupLink(WindowResult(), b"s", b"g")
     wire = wired(link)
     link.begin(1)
     read = wire.take()
@@ -345,7 +353,7 @@ async def test_a_window_is_measured() -> None:
     loop = asyncio.get_running_loop()
     async with await loop.create_server(lambda: Redis(10**9), "127.0.0.1", 0) as server:
         port = int(server.sockets[0].getsockname()[1])
-        sample = Sample()
+        sample = WindowResult()
         links = await connect(port, [lambda: CommandLink(sample, repeat(b"x"))] * 2)
         seen = await drive(links, 5, Window(count=100, warmup_s=0.0), lambda: 7.0)
         assert len(seen.latencies) >= 100
@@ -357,7 +365,7 @@ async def test_a_load_that_runs_dry_says_so() -> None:
     loop = asyncio.get_running_loop()
     async with await loop.create_server(lambda: Redis(9, b"$-1\r\n"), "127.0.0.1", 0) as server:
         port = int(server.sockets[0].getsockname()[1])
-        links = await connect(port, [lambda: CommandLink(Sample(), repeat(b"x"), takes=True)])
+        links = await connect(port, [lambda: CommandLink(WindowResult(), repeat(b"x"), takes=True)])
         with pytest.raises(RanDryError):
             await drive(links, 2, Window(seconds=60.0), lambda: 0.0)
 
@@ -366,7 +374,7 @@ async def test_everything_is_sent_once() -> None:
     loop = asyncio.get_running_loop()
     async with await loop.create_server(lambda: Redis(1_000), "127.0.0.1", 0) as server:
         port = int(server.sockets[0].getsockname()[1])
-        links = await connect(port, [lambda: CommandLink(Sample(), iter([b"x"] * 1_000))])
+        links = await connect(port, [lambda: CommandLink(WindowResult(), iter([b"x"] * 1_000))])
         await send_all(links, 1_000, 8)
         assert len(links[0].sample.latencies) == 1_000
 
@@ -375,7 +383,7 @@ async def test_a_server_that_hangs_up_is_an_error() -> None:
     loop = asyncio.get_running_loop()
     async with await loop.create_server(lambda: Redis(50), "127.0.0.1", 0) as server:
         port = int(server.sockets[0].getsockname()[1])
-        links = await connect(port, [lambda: CommandLink(Sample(), repeat(b"x"))])
+        links = await connect(port, [lambda: CommandLink(WindowResult(), repeat(b"x"))])
         with pytest.raises(LostError):
             await drive(links, 2, Window(seconds=60.0), lambda: 0.0)
 
@@ -385,5 +393,5 @@ async def test_a_connection_that_is_refused() -> None:
     async with await loop.create_server(lambda: Redis(0), "127.0.0.1", 0) as server:
         port = int(server.sockets[0].getsockname()[1])
         with pytest.raises(LostError):
-            await connect(port, [lambda: RequestReplyLink(Sample(), repeat((b"", b"")))])
+            await connect(port, [lambda: RequestReplyLink(WindowResult(), repeat((b"", b"")))])
         await close([])

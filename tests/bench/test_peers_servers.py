@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from bench.harness.local_cluster import free_ports
-from bench.harness.servers import Servers, StartError
+from bench.harness.servers import ServerProcesses, StartError
 
 SERVER = """
 import socket, subprocess, sys, time
@@ -21,7 +21,7 @@ time.sleep(600)
 
 def test_children_are_counted_and_nothing_is_left(tmp_path: Path) -> None:
     [port] = free_ports(1)
-    with Servers("test", tmp_path) as servers:
+    with ServerProcesses("test", tmp_path) as servers:
         assert servers.directory.parent == tmp_path
         servers.start("one", sys.executable, "-c", SERVER, str(port))
         servers.wait_for_port("one", port)
@@ -36,7 +36,7 @@ def test_children_are_counted_and_nothing_is_left(tmp_path: Path) -> None:
 
 def test_they_can_be_started_again(tmp_path: Path) -> None:
     [port] = free_ports(1)
-    with Servers("test", tmp_path) as servers:
+    with ServerProcesses("test", tmp_path) as servers:
         for _ in range(2):
             servers.start("one", sys.executable, "-c", SERVER, str(port))
             servers.wait_for_port("one", port)
@@ -45,7 +45,7 @@ def test_they_can_be_started_again(tmp_path: Path) -> None:
 
 def test_one_that_does_not_start_says_why(tmp_path: Path) -> None:
     [port] = free_ports(1)
-    with Servers("test", tmp_path) as servers:
+    with ServerProcesses("test", tmp_path) as servers:
         servers.start("one", sys.executable, "-c", "raise SystemExit('no such option')")
         with pytest.raises(StartError, match="one did not start: no such option"):
             servers.wait_for_port("one", port)

@@ -8,8 +8,8 @@ from click.testing import CliRunner
 
 from bench.__main__ import main
 from bench.load.rows import row
-from bench.load.window import Sample
-from bench.scenarios.pairing import Outcome, paired
+from bench.load.window import WindowResult
+from bench.scenarios.pairing import PairedResult, paired
 from bench.scenarios.results import header, save
 from tests.bench.kit import RUN
 
@@ -19,9 +19,9 @@ def saved(path: Path, *operations: str) -> Path:
         row("flo", operation, "leaders", outstanding, [sample])
         for operation in operations
         for outstanding, sample in (
-            (1, Sample(3.0, 0.1, [0.001] * 300, by_second=[100, 0, 200])),
-            (64, Sample(0.5, 0.1, [0.002] * 300)),
-            (4_096, Sample(3.0, 0.1, errors=7, by_second=[0, 0, 0])),
+            (1, WindowResult(3.0, 0.1, [0.001] * 300, by_second=[100, 0, 200])),
+            (64, WindowResult(0.5, 0.1, [0.002] * 300)),
+            (4_096, WindowResult(3.0, 0.1, errors=7, by_second=[0, 0, 0])),
         )
     ]
     save(path, header("run", {}), rows)
@@ -41,9 +41,12 @@ def test_several_files_are_one_picture(tmp_path: Path) -> None:
 def test_ratios_of_several_files_are_one_picture(tmp_path):
     files, picture = [tmp_path / "compiled.json", tmp_path / "interpreted.json"], tmp_path / "r.svg"
     for path, ours, disturbed in zip(files, (350, 80), (0, 1), strict=True):
-        samples = {"flo": [Sample(1, 1, [0.001] * ours)], "etcd": [Sample(1, 1, [0.004] * 100)]}
+        samples = {
+            "flo": [WindowResult(1, 1, [0.001] * ours)],
+            "etcd": [WindowResult(1, 1, [0.004] * 100)],
+        }
         own, other = (row(name, "put", "leaders", 64, each) for name, each in samples.items())
-        other["paired"] = paired(Outcome(samples, disturbed=disturbed), "flo", "etcd")
+        other["paired"] = paired(PairedResult(samples, disturbed=disturbed), "flo", "etcd")
         save(path, header("peers", {}), [own, other])
     ended = CliRunner().invoke(main, ["plot", *map(str, files), "--ratios", f"--out={picture}"])
     assert ended.exit_code == 0, ended.output

@@ -6,7 +6,12 @@ import pytest
 
 from bench.harness.measured_cluster import MeasuredCluster
 from bench.load.multi_request import RanDryError
-from bench.scenarios.queue_length import QueueLengthPlan, Row, comparison, run_queue_length
+from bench.scenarios.queue_length import (
+    QueueLengthPlan,
+    QueueLengthResult,
+    comparison,
+    run_queue_length,
+)
 from flo import FloClient
 
 LENGTHS = (300, 1_500)
@@ -45,7 +50,7 @@ async def test_one_that_is_too_short_says_so(tmp_path: Path) -> None:
         await run_queue_length(cluster, plan(8, outstanding=64, seconds=60.0))
 
 
-def row(in_queue: int, beside: int, *, messages_s: float, p50_ms: float) -> Row:
+def row(in_queue: int, beside: int, *, messages_s: float, p50_ms: float) -> QueueLengthResult:
     return {
         "operation": "dequeue10",
         "in_queue": in_queue,

@@ -9,8 +9,8 @@ from click.testing import CliRunner
 from bench.__main__ import main
 from bench.harness.isolated_env import NotInstalledError
 from bench.load.rows import row
-from bench.load.window import Sample, Window
-from bench.peers import PEERS, Load
+from bench.load.window import Window, WindowResult
+from bench.peers import PEERS, LoadParameters
 from bench.resp import load
 from bench.resp.cross_check import line
 from bench.scenarios.results import load as load_results
@@ -64,7 +64,7 @@ def test_bad_options_are_refused(options, message):
 
 async def test_every_zadd_changes_the_set():
     with redis_server() as port, redis.Redis("127.0.0.1", port) as client:
-        await load.Endpoint("", port, float).sample("zadd", Load(1, Window(0, 0, 500), 8))
+        await load.Endpoint("", port, float).sample("zadd", LoadParameters(1, Window(0, 0, 500), 8))
         info = client.info("all")
     assert info["rdb_changes_since_last_save"] == info["cmdstat_zadd"]["calls"] > 500
 
@@ -83,7 +83,7 @@ class Written(list):
     ],
 )
 async def test_a_request_ends_with_its_last_reply(replies, errors):
-    sample, written = Sample(), Written()
+    sample, written = WindowResult(), Written()
     link = load.RequestLink(sample, repeat(b"command "), b"+OK\r\n", waits=True)
     link.connection_made(written)
     link.begin(2)
@@ -100,7 +100,7 @@ async def test_a_request_ends_with_its_last_reply(replies, errors):
 )
 def test_a_generator_that_may_limit_redis_is_named(cores, other, end):
     flo, single = (
-        row("", "set", "leaders", 64, [Sample(1, 0, [0.001] * count, client_cpu_s=cores)])
+        row("", "set", "leaders", 64, [WindowResult(1, 0, [0.001] * count, client_cpu_s=cores)])
         for count in (500, 1000)
     )
     printed = line(single | {"redis_benchmark_ops_s": other}, flo)

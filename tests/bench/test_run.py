@@ -10,12 +10,12 @@ import pytest
 from click.testing import CliRunner, Result
 
 from bench.__main__ import main
-from bench.harness.progress import Progress
+from bench.harness.progress import ProgressLine
 from bench.load.workloads import ANYWHERE, WORKLOADS
 from bench.scenarios.results import load
 
 if TYPE_CHECKING:
-    from bench.load.rows import Row
+    from bench.load.rows import ResultRow
 
 BRIEFLY = ("--count", "20", "--warmup", "0", "--repetitions", "1", "--keys", "1000")
 
@@ -34,7 +34,7 @@ def test_every_operation_is_measured_kept_and_compared(tmp_path: Path) -> None:
     assert ended.exit_code == 0, ended.output
     results = load(path)
     assert results["header"]["settings"]["partitions"] == 3
-    rows = cast("list[Row]", results["rows"])
+    rows = cast("list[ResultRow]", results["rows"])
     expected = [
         (operation, clients, outstanding)
         for operation in WORKLOADS
@@ -63,7 +63,7 @@ def test_a_single_node_and_values_of_several_sizes(tmp_path: Path) -> None:
         *BRIEFLY,
     )
     assert ended.exit_code == 0, ended.output
-    rows = cast("list[Row]", load(path)["rows"])
+    rows = cast("list[ResultRow]", load(path)["rows"])
     assert [row["value_bytes"] for row in rows] == [16] * 6 + [65_536] * 6
     assert not any(row["errors"] for row in rows)
 
@@ -136,7 +136,7 @@ class Terminal(io.StringIO):
 
 def told(stream: io.StringIO) -> str:
     now = itertools.count(0.0, 60.0)
-    progress = Progress(4, stream, lambda: next(now))
+    progress = ProgressLine(4, stream, lambda: next(now))
     progress.doing("put")
     progress.doing("get")
     progress.clear()

@@ -8,16 +8,16 @@ from click.testing import CliRunner, Result
 
 from bench.__main__ import main
 from bench.load.rows import row
-from bench.load.window import Sample
+from bench.load.window import WindowResult
 from bench.scaling.dimensions import DIMENSIONS
 from bench.scaling.limits import Limit, ResourceUsage, limit_of, measure_sync_ms
-from bench.scaling.model import CannotFitError, Costs, Observation, fit
+from bench.scaling.model import CannotFitError, CostSample, CpuCosts, fit
 from bench.scaling.page import MODEL, mark, model_text, table
 from bench.scaling.picture import draw_points
 from bench.scenarios.results import load
 
 if TYPE_CHECKING:
-    from bench.scaling.points import Point
+    from bench.scaling.points import ScalingResult
 
 BRIEFLY = ("--count", "40", "--warmup", "0", "--idle", "0.1")
 SMALL = ("--cluster-nodes", "1", "--cluster-partitions", "2")
@@ -33,8 +33,8 @@ def bench(*arguments: str) -> Result:
 # --- the model ---
 
 
-def observed(costs: Costs, batch: float, outstanding: int, size: int) -> Observation:
-    return Observation(batch, outstanding, size, costs.of(batch, outstanding, size))
+def observed(costs: CpuCosts, batch: float, outstanding: int, size: int) -> CostSample:
+    return CostSample(batch, outstanding, size, costs.of(batch, outstanding, size))
 
 
 EIGHT_PARTITIONS = [(1.0, 1), (1.4, 8), (8.0, 64), (60.0, 512)]
@@ -43,7 +43,7 @@ ONE_PARTITION = [(1.0, 1), (8.0, 8), (64.0, 64)]
 
 
 def test_the_costs_of_a_formula_are_found_again() -> None:
-    costs = Costs(command=0.05, entry=0.6, byte=0.00002, turn=0.5)
+    costs = CpuCosts(command=0.05, entry=0.6, byte=0.00002, turn=0.5)
     seen = [
         observed(costs, *each, size) for each in EIGHT_PARTITIONS for size in (16, 1024, 65_536)
     ]
@@ -53,16 +53,16 @@ def test_the_costs_of_a_formula_are_found_again() -> None:
 
 
 def test_where_each_turn_is_an_entry_their_costs_are_one() -> None:
-    costs = Costs(command=0.05, entry=0.6, byte=0.00002, turn=0.5)
+    costs = CpuCosts(command=0.05, entry=0.6, byte=0.00002, turn=0.5)
     seen = [observed(costs, *each, size) for each in ONE_PARTITION for size in (16, 1024)]
-    assert fit(seen) == pytest.approx(Costs(0.05, 1.1, 0.00002, 0.0), rel=1e-6)
+    assert fit(seen) == pytest.approx(CpuCosts(0.05, 1.1, 0.00002, 0.0), rel=1e-6)
 
 
 def test_cheap_rows_count_as_much_as_costly_ones() -> None:
-    costs = Costs(0.05, 1.0, 0.0002)
+    costs = CpuCosts(0.05, 1.0, 0.0002)
     cheap = [observed(costs, *each, size) for each in ONE_PARTITION for size in (16, 128)]
     costly = [
-        Observation(each, each, 65_536, factor * costs.of(each, each, 65_536))
+        CostSample(each, each, 65_536, factor * costs.of(each, each, 65_536))
         for each, factor in ((1, 1.1), (64, 0.9))
     ]
     found = fit([*cheap, *costly])
@@ -74,11 +74,11 @@ def test_cheap_rows_count_as_much_as_costly_ones() -> None:
     "seen",
     [
         [],
-        [Observation(1.0, 1, 16, 0.5)] * 5,
-        [Observation(batch, 8, 128, 0.1 + 1 / batch) for batch in (1.0, 2.0, 4.0, 8.0)],
+        [CostSample(1.0, 1, 16, 0.5)] * 5,
+        [CostSample(batch, 8, 128, 0.1 + 1 / batch) for batch in (1.0, 2.0, 4.0, 8.0)],
     ],
 )
-def test_rows_that_are_too_alike_tell_no_costs(seen: list[Observation]) -> None:
+def test_rows_that_are_too_alike_tell_no_costs(seen: list[CostSample]) -> None:
     with pytest.raises(CannotFitError, match="different batch sizes and value sizes"):
         fit(seen)
 
@@ -108,8 +108,8 @@ def test_syncs_are_timed_where_the_nodes_would_write(tmp_path: Path) -> None:
 # --- pages and pictures ---
 
 
-def point(dimension: str, at: int, *, busiest: float = 0.1, batch: float = 8.0) -> "Point":
-    sample = Sample(2.0, 0.4, [0.002] * 2_000, client_cpu_s=0.1)
+def point(dimension: str, at: int, *, busiest: float = 0.1, batch: float = 8.0) -> "ScalingResult":
+    sample = WindowResult(2.0, 0.4, [0.002] * 2_000, client_cpu_s=0.1)
     return {
         **row("flo", "put", "leaders", 64, [sample], value_bytes=at),
         "dimension": dimension,
@@ -140,8 +140,8 @@ def test_a_table_tells_what_more_nodes_would_bring() -> None:
 
 
 def test_the_model_tells_what_one_core_for_each_node_would_do() -> None:
-    costs = Costs(command=0.1, entry=1.0, byte=0.0001, turn=0.5)
-    points: list[Point] = []
+    costs = CpuCosts(command=0.1, entry=1.0, byte=0.0001, turn=0.5)
+    points: list[ScalingResult] = []
     for size in (16, 1_024, 8_192):
         for batch, outstanding in EIGHT_PARTITIONS:
             cost = costs.of(batch, outstanding, size)
@@ -214,7 +214,7 @@ def test_a_dimension_is_measured_and_told(
     )
     assert ended.exit_code == 0, ended.output
     values = [int(each) for each in points.split(",")]
-    rows = cast("list[Point]", load(path)["rows"])
+    rows = cast("list[ScalingResult]", load(path)["rows"])
     assert [(each["dimension"], each["at"], each["operation"]) for each in rows] == [
         (dimension, value, operation) for value in values for operation in operations
     ]

@@ -10,8 +10,8 @@ from random import SystemRandom
 import pytest
 
 from bench.chaos.faults import FAULTS, POWER_FAULTS
-from bench.chaos.power import PowerDisk, build_shim, find_compiler
-from bench.chaos.rounds import Settings
+from bench.chaos.power import PowerLossDisk, build_shim, find_compiler
+from bench.chaos.rounds import ChaosSettings
 from tests.support.prerequisites import require
 
 Execute = Callable[[str], None]
@@ -49,9 +49,9 @@ def shim(any_shim: Path | None) -> Path:
 
 
 @pytest.fixture
-def for_minutes(minutes: float, only_seed: int | None, any_shim: Path | None) -> Settings:
+def for_minutes(minutes: float, only_seed: int | None, any_shim: Path | None) -> ChaosSettings:
     """Of a long run: all kinds of faults, longer ones, and sometimes two at a time."""
-    return Settings(
+    return ChaosSettings(
         SystemRandom().getrandbits(32) if only_seed is None else only_seed,
         rounds_max=1 << 32,
         faults_s=60 * minutes,
@@ -63,12 +63,12 @@ def for_minutes(minutes: float, only_seed: int | None, any_shim: Path | None) ->
 
 
 @pytest.fixture
-def disk(tmp_path: Path, shim: Path) -> PowerDisk:
-    return PowerDisk(shim, tmp_path / "data")
+def disk(tmp_path: Path, shim: Path) -> PowerLossDisk:
+    return PowerLossDisk(shim, tmp_path / "data")
 
 
 @pytest.fixture
-def execute(tmp_path: Path, disk: PowerDisk) -> Execute:
+def execute(tmp_path: Path, disk: PowerLossDisk) -> Execute:
     """Runs a program in the data directory, which ends as if killed."""
 
     def run(program: str) -> None:

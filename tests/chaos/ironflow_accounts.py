@@ -8,8 +8,8 @@ from functools import partial
 from ironflow.serve import register
 
 from bench.chaos.load import LoadContext
-from bench.chaos.loads.run_workers import Workers
-from bench.chaos.rounds import TooLittle
+from bench.chaos.loads.run_workers import WorkerPool
+from bench.chaos.rounds import InconclusiveRun
 from cluster.testing import HeldPorts
 from tests.chaos import ironflow_app
 from tests.chaos.ironflow_front import Front
@@ -54,7 +54,7 @@ class Ironflow(SdkLoad):
         (port,) = stack.enter_context(closing(HeldPorts(1))).numbers
         command = [ironflow_app.__name__, str(self.scene.cluster.directory)]
         places = [("endpoint", url, str(port)), *(("worker", each) for each in others)]
-        workers = Workers(self.scene, self.name, self.rng, command, places)
+        workers = WorkerPool(self.scene, self.name, self.rng, command, places)
         self._workers = stack.enter_context(workers)
         pushed = ironflow_app.functions("push", self._ledger)
         urls = {"endpoint_url": f"http://127.0.0.1:{port}", "server_url": url}
@@ -147,7 +147,7 @@ class Ironflow(SdkLoad):
         repeats = judge.judge_repeats(ledger, runs, faults)
         kinds = Counter(line.kind for line in ledger)
         if not repeats or not all(kinds[each] for each in ("job", "stored", "saw", "passed")):
-            raise TooLittle(f"no body ran again, or the ledger lacks a kind of line: {kinds}")
+            raise InconclusiveRun(f"no body ran again, or the ledger lacks a kind of line: {kinds}")
         payments = sum(len(each.payments) for each in orders.values())
         children = sum("parent" in run.input for run in runs)
         return {

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 
 from bench.chaos.load import Load, LoadContext
 from bench.chaos.loads.stored_runs import has_no_posts
-from bench.chaos.result import Check
+from bench.chaos.result import CheckResult
 from tests.chaos.evidence import check_logs
 from tests.chaos.ironflow_ledger import Ledger
 from tests.chaos.ironflow_traffic import Calls
@@ -42,13 +42,13 @@ class SdkLoad(Load):
         await (self._go_on() if self._is_ready.is_set() else self._is_ready.wait())
         self._went_on.append(time.monotonic())
 
-    def judge(self, *, has_ended: bool) -> list[Check]:
+    def judge(self, *, has_ended: bool) -> list[CheckResult]:
         if not has_ended:
             return []
         check_logs(self.scene.cluster.directory)  # With what the nodes said while they stopped.
         found = self._findings()
         self.scene.rounds.check_enough(needs_new_leader=False)
-        return [Check(self.name, claim, evidence) for claim, evidence in found.items()]
+        return [CheckResult(self.name, claim, evidence) for claim, evidence in found.items()]
 
     async def _under_faults(self, *troubles: Callable[[], Awaitable[None]]) -> None:
         """Returns when the last fault is healed. A long run has these troubles meanwhile."""

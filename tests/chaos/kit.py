@@ -3,20 +3,20 @@
 import sys
 
 from bench.chaos.cluster import ChaosCluster
-from bench.chaos.loads.keys import Keys
-from bench.chaos.result import Check, Result, Status
-from bench.chaos.run import STATE_FILE, Run
+from bench.chaos.loads.keys import KeyLoad
+from bench.chaos.result import ChaosResult, CheckResult, CheckStatus
+from bench.chaos.run import STATE_FILE, ChaosRun
 
 
 def say(line):
     sys.stdout.write(line + "\n")
 
 
-async def run_of(directory, settings, *loads, **options) -> Result:
+async def run_of(directory, settings, *loads, **options) -> ChaosResult:
     """`options` are those of the cluster."""
     cluster = ChaosCluster(directory, settings.shim, **options)
-    blank = Result(settings.seed, command="", release="", machine="", cluster="", began="")
-    result = await Run(cluster, loads, settings, blank).go(say)
+    blank = ChaosResult(settings.seed, command="", release="", machine="", cluster="", began="")
+    result = await ChaosRun(cluster, loads, settings, blank).go(say)
     for each in result.checks:
         say(f"{each.status}: {each.subject}: {each.claim} {each.evidence}\n{each.detail}".strip())
     if (state := cluster.directory / STATE_FILE).exists():
@@ -24,14 +24,14 @@ async def run_of(directory, settings, *loads, **options) -> Result:
     return result
 
 
-async def good_run_of(directory, settings, *loads, **options) -> Result:
+async def good_run_of(directory, settings, *loads, **options) -> ChaosResult:
     result = await run_of(directory, settings, *loads, **options)
-    assert result.verdict is Status.GOOD, [each for each in result.checks if each.detail]
+    assert result.verdict is CheckStatus.GOOD, [each for each in result.checks if each.detail]
     return result
 
 
-class UnderNewLeaders(Keys):
-    def judge(self, *, has_ended: bool) -> list[Check]:
+class UnderNewLeaders(KeyLoad):
+    def judge(self, *, has_ended: bool) -> list[CheckResult]:
         checks = super().judge(has_ended=has_ended)
         if has_ended:
             self.scene.rounds.check_enough()

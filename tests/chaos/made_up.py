@@ -2,7 +2,7 @@
 
 from random import Random
 
-from bench.chaos.result import Check, Result, Round, SecondStats, Status
+from bench.chaos.result import ChaosResult, CheckResult, CheckStatus, RoundResult, SecondStats
 
 RATES = {"writes": 38, "keys": 80, "queues": 70, "transactions": 45, "redis": 60, "runs": 40}
 RATES["events"] = 50
@@ -31,7 +31,7 @@ key 'k-17' is not linearizable: no order explains this read
 def made_up(seconds, rounds):
     """A good run."""
     rng = Random(1)
-    result = Result(
+    result = ChaosResult(
         seed=3141592653,
         command=f"flo chaos --seed 3141592653 --duration {seconds}s",
         release="0.12.0",
@@ -39,14 +39,16 @@ def made_up(seconds, rounds):
         cluster="3 nodes of its own with 4 partitions",
         began="2026-01-02T03:04:05+00:00",
         seconds=seconds + 4.2,
-        verdict=Status.GOOD,
+        verdict=CheckStatus.GOOD,
     )
     lost = [0.0] * (seconds + 10)
     for index in range(rounds):
         name, group, nodes, has_majority, gap_s = KINDS[index % len(KINDS)]
         began_s = round(1 + (index + rng.random() / 4) * (seconds - 2) / rounds, 2)
         gap_s = round(max(0.1, gap_s * rng.uniform(0.7, 1.5)), 2)
-        one = Round([name], [group], nodes, began_s, began_s + rng.uniform(0.5, 2.5), has_majority)
+        one = RoundResult(
+            [name], [group], nodes, began_s, began_s + rng.uniform(0.5, 2.5), has_majority
+        )
         one.gap_s, one.recovery_s = gap_s, round(gap_s / 3, 2)
         if index % 5 == 3:
             one.names.append("kill a node")
@@ -56,17 +58,21 @@ def made_up(seconds, rounds):
             lost[at_s] = min(at_s + 1, began_s + gap_s) - max(at_s, began_s)
     result.timeline = [_second(at_s, lost[at_s], rng) for at_s in range(seconds)]
     result.checks = [
-        Check("cluster", "The replicas are equal, and no node has failed.", "4 partitions"),
-        Check("keys", "Every key is linearizable.", "4,812 calls on 64 keys, 37 without an answer"),
-        Check("queues", "No acknowledged message is lost.", "2,107 messages, 12 delivered again"),
+        CheckResult("cluster", "The replicas are equal, and no node has failed.", "4 partitions"),
+        CheckResult(
+            "keys", "Every key is linearizable.", "4,812 calls on 64 keys, 37 without an answer"
+        ),
+        CheckResult(
+            "queues", "No acknowledged message is lost.", "2,107 messages, 12 delivered again"
+        ),
     ]
     return result
 
 
 def failed(result):
     """The same run, if it had ended in its last round."""
-    result.verdict = Status.FAILED
-    result.checks[1].status, result.checks[1].detail = Status.FAILED, DETAIL
+    result.verdict = CheckStatus.FAILED
+    result.checks[1].status, result.checks[1].detail = CheckStatus.FAILED, DETAIL
     result.rounds[-1].healed_s = result.rounds[-1].recovery_s = None
     result.left_out = {"power": "there is no C compiler (gcc or cc)"}
     return result

@@ -12,9 +12,9 @@ from itertools import count, pairwise
 from ironflow.rpc import v1
 
 from bench.chaos.load import LoadContext
-from bench.chaos.loads.run_workers import Workers
-from bench.chaos.rounds import TooLittle
-from flo.functions._sourcing.log import START, Log, event_of
+from bench.chaos.loads.run_workers import WorkerPool
+from bench.chaos.rounds import InconclusiveRun
+from flo.functions._sourcing.log import START, EventLogReader, event_of
 from flo.wire.messages.engine_terms import EVENTS
 from tests.chaos import sourcing_app
 from tests.chaos.ironflow_load import LEASE_S, SdkLoad
@@ -66,7 +66,7 @@ class Sourcing(SdkLoad):
             stack.push_async_callback(front.close)
         command = [sourcing_app.__name__, str(self._cluster.directory)]
         places = [("worker", f"http://127.0.0.1:{each.port}") for each in self._fronts]
-        workers = Workers(self.scene, self.name, self.rng, command, places)
+        workers = WorkerPool(self.scene, self.name, self.rng, command, places)
         self._workers = stack.enter_context(workers)
         source = v1.CreateWebhookSourceRequest(name="Bank", event_prefix="bank")
         self._source = await self._calls.rpc(lambda rpc: rpc.webhooks.create_source(source))
@@ -191,7 +191,7 @@ class Sourcing(SdkLoad):
         """By Flo's own protocol, which none of the judged followers but the `App` uses."""
         entries, after = [], START
         async with self._cluster.reach.client(timeout_ms=1000 * _CATCH_UP_S) as client:
-            while records := await Log(client.runs._gateway, EVENTS).read(after):
+            while records := await EventLogReader(client.runs._gateway, EVENTS).read(after):
                 for event in map(event_of, records):
                     about = event.data["key"], event.data.get("account", "")
                     place = event.entity_version or 0, event.sequence
@@ -251,7 +251,7 @@ class Sourcing(SdkLoad):
         bodies = Counter((it.run, it.step) for it in self._ledger.read() if it.kind == "body")
         posts = sum(map(len, traffic.webhooks.values()))
         if not all((hits := self._hits()).values()):
-            raise TooLittle(f"some work met no fault: {hits}")
+            raise InconclusiveRun(f"some work met no fault: {hits}")
         return {
             "Each append and each delivery of a webhook is in the log once.": (
                 f"events: {len(log)}; appends: {traffic.total},"

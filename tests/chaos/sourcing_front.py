@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass
 
-from bench.chaos.proxy import Link
+from bench.chaos.proxy import ProxyLink
 
 _CHUNK_BYTES = 1 << 16
 _SAVE = b"/SaveProjectionState HTTP/1.1"
@@ -23,7 +23,7 @@ class LateSaves:
     stored: int = 0
 
 
-class Balancer(Link):
+class Balancer(ProxyLink):
     """Passes each connection to the first of the ports that listens."""
 
     def __init__(self, ports: Sequence[int], late: LateSaves) -> None:

@@ -13,10 +13,10 @@ import pytest
 from bench.chaos.cluster import ChaosCluster, Downtime
 from bench.chaos.histories.deliveries import CheckCoverage
 from bench.chaos.histories.timing import ONE_CLOCK
-from bench.chaos.loads.queue_accounts import KINDS, DeliveryHistory, Queue
-from bench.chaos.loads.queues import HISTORY_FILE, Queues, check_enough
-from bench.chaos.result import Check
-from bench.chaos.rounds import Rounds, Settings, TooLittle
+from bench.chaos.loads.queue_accounts import KINDS, DeliveryHistory, QueueTarget
+from bench.chaos.loads.queues import HISTORY_FILE, QueueLoad, check_enough
+from bench.chaos.result import CheckResult
+from bench.chaos.rounds import ChaosSettings, FaultRounds, InconclusiveRun
 from tests.chaos.evidence import check_evidence
 from tests.chaos.kit import good_run_of, say
 
@@ -35,10 +35,10 @@ _ALL_REPLACED_FROM = 40
 """With so many faults each partition has lost its leader."""
 
 
-class Demanding(Queues):
+class Demanding(QueueLoad):
     """It asks for evidence of each target, in proportion to the faults."""
 
-    def judge(self, *, has_ended: bool) -> list[Check]:
+    def judge(self, *, has_ended: bool) -> list[CheckResult]:
         checks = super().judge(has_ended=has_ended)
         if has_ended:
             rounds, accounts = self.scene.rounds, self.traffic.accounts
@@ -60,7 +60,7 @@ def stored_calls(directory: Path) -> list[dict[str, Any]]:
 @pytest.mark.early
 @pytest.mark.nightly
 async def test_most_faults_once(tmp_path: Path) -> None:
-    settings = Settings(FIXED_SEED, rounds_max=len(NAMES), fault_s=(0.3, 2.5), names=NAMES)
+    settings = ChaosSettings(FIXED_SEED, rounds_max=len(NAMES), fault_s=(0.3, 2.5), names=NAMES)
     await good_run_of(tmp_path, settings, Demanding)
     rows = stored_calls(tmp_path)
     assert {row["call"] for row in rows} == {"added", "taken", "returned"}
@@ -93,7 +93,9 @@ COUNTS = {"single": 9, "batch": 9, "taken": 9, "acknowledged": 9, "given back": 
 
 
 def check_nine_faults(evidence: CheckCoverage = GOOD, counts: Mapping[str, int] = COUNTS) -> None:
-    check_evidence(DeliveryHistory(Queue("queue"), counts=Counter(counts)), evidence, faults=9)
+    check_evidence(
+        DeliveryHistory(QueueTarget("queue"), counts=Counter(counts)), evidence, faults=9
+    )
 
 
 def test_enough_is_enough() -> None:
@@ -115,26 +117,26 @@ def test_too_little_evidence_proves_nothing(field: str) -> None:
 
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_run_without_some_kind_of_call_is_inconclusive(kind: str) -> None:
-    with pytest.raises(TooLittle, match=kind):
+    with pytest.raises(InconclusiveRun, match=kind):
         check_enough(Counter(COUNTS | {kind: 0}), GOOD, ONE_CLOCK)
 
 
 @pytest.mark.parametrize("field", ["certain", "sure"])
 def test_a_run_without_a_sure_lease_is_inconclusive(field: str) -> None:
-    with pytest.raises(TooLittle, match="no lease was provably valid"):
+    with pytest.raises(InconclusiveRun, match="no lease was provably valid"):
         check_enough(Counter(COUNTS), GOOD._replace(**{field: 0}), ONE_CLOCK)
 
 
-@pytest.mark.parametrize("rounds", [Rounds(), Rounds(Counter(kill=9))])
-def test_faults_without_effect_prove_nothing(rounds: Rounds) -> None:
-    with pytest.raises(TooLittle):
+@pytest.mark.parametrize("rounds", [FaultRounds(), FaultRounds(Counter(kill=9))])
+def test_faults_without_effect_prove_nothing(rounds: FaultRounds) -> None:
+    with pytest.raises(InconclusiveRun):
         rounds.check_enough()
 
 
 @pytest.mark.long
 @pytest.mark.timeout(0)
 async def test_for_minutes(
-    tmp_path: Path, for_minutes: Settings, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, for_minutes: ChaosSettings, capsys: pytest.CaptureFixture[str]
 ) -> None:
     with capsys.disabled():
         say(f"\nseed {for_minutes.seed}, everything is kept in {tmp_path}")

@@ -18,14 +18,14 @@ from click.testing import CliRunner
 from bench.chaos import catalog, command
 from bench.chaos.cluster import ChaosCluster
 from bench.chaos.command_folder import claim
-from bench.chaos.command_process import Interrupts
-from bench.chaos.command_progress import Progress
-from bench.chaos.command_run import Plan, conduct
+from bench.chaos.command_process import InterruptState
+from bench.chaos.command_progress import ProgressDisplay
+from bench.chaos.command_run import ChaosRunPlan, conduct
 from bench.chaos.defects import DEFECTS
 from bench.chaos.load import Load, LoadContext
 from bench.chaos.loads.catalog import LOADS
-from bench.chaos.result import Round
-from bench.chaos.rounds import Settings
+from bench.chaos.result import RoundResult
+from bench.chaos.rounds import ChaosSettings
 from flo.cli import main
 from tests.support.processes import child_environment
 
@@ -88,13 +88,13 @@ class Wrong(Load):
 
 async def test_a_failure_leaves_all_that_repeats_it(tmp_path, capsys, monkeypatch):
     arguments = ["--hurt", "it's $HOME; `x`.toml"]
-    plan = Plan(Settings(7, 3), [Wrong], ChaosCluster, "its own", arguments)
+    plan = ChaosRunPlan(ChaosSettings(7, 3), [Wrong], ChaosCluster, "its own", arguments)
     echo = tmp_path / "an echo"
     echo.write_text('#!/bin/sh\nprintf "%s\\n" "$@"\n')
     echo.chmod(0o755)
     monkeypatch.setattr("bench.chaos.command_folder.sys", SimpleNamespace(executable=str(echo)))
     folder = claim(tmp_path / "out", 7)
-    assert await conduct(plan, folder, Interrupts()) == 1
+    assert await conduct(plan, folder, InterruptState()) == 1
     kept = {"repeat.sh", "state.txt", "chaos.log", "wrong.txt", "node-1", "node-1.log"}
     assert {each.name for each in folder.iterdir()} >= REPORT | kept
     printed = capsys.readouterr()
@@ -122,7 +122,7 @@ class Starting:
 
 @pytest.mark.parametrize(("code", "told"), [(3, "node 1 did not start"), (130, "was cancelled")])
 async def test_a_run_that_ends_early_is_reported(tmp_path, capsys, code, told):
-    interrupts = Interrupts()
+    interrupts = InterruptState()
 
     async def start():
         if code == 3:
@@ -131,7 +131,9 @@ async def test_a_run_that_ends_early_is_reported(tmp_path, capsys, code, told):
         interrupts.add()
         await asyncio.Event().wait()
 
-    plan = Plan(Settings(7, 3), [], lambda folder: Starting(folder, start), "", as_json=True)
+    plan = ChaosRunPlan(
+        ChaosSettings(7, 3), [], lambda folder: Starting(folder, start), "", as_json=True
+    )
     assert await conduct(plan, tmp_path, interrupts) == code
     printed = json.loads(capsys.readouterr().out)
     assert printed["verdict"] == "inconclusive"
@@ -257,8 +259,8 @@ def test_the_list_and_the_manual_name_everything(flo):
 def test_a_terminal_has_one_line_that_changes(capsys):
     scene = LoadContext(None, 1)
     scene.meter.note("keys", None)
-    scene.rounds.done.append(Round(["kill a node"], ["kill"], [2], 0.0))
-    Progress(scene, is_live=True).show()
+    scene.rounds.done.append(RoundResult(["kill a node"], ["kill"], [2], 0.0))
+    ProgressDisplay(scene, is_live=True).show()
     shown = capsys.readouterr().err
     assert shown.startswith("\r")
     assert shown.endswith("round 1: kill a node (node 2)")

@@ -13,10 +13,10 @@ from bench.__main__ import main
 from bench.chaos import file_damage
 from bench.chaos.damage_faults import DAMAGE_FAULTS
 from bench.chaos.live_pages import live_offsets
-from bench.chaos.loads.keys import Keys
-from bench.chaos.rounds import Settings
-from bench.damage.model import Model, WrongAnswer
-from bench.damage.results import STALE_PAGE, Outcome, Result
+from bench.chaos.loads.keys import KeyLoad
+from bench.chaos.rounds import ChaosSettings
+from bench.damage.model import ExpectedData, WrongAnswer
+from bench.damage.results import STALE_PAGE, TrialOutcome, TrialResult
 from cluster import Node, NodeConfig
 from cluster.storage import wal_format
 from cluster.testing import free_ports
@@ -41,7 +41,7 @@ def test_a_short_campaign_with_every_kind_and_start_order(tmp_path):
     rows = json.loads(file.read_text())["rows"]
     assert {row["kind"] for row in rows} == set(file_damage.KINDS)
     assert len({row["order"] for row in rows}) == 6
-    assert Outcome.REFUSED not in [row["outcome"] for row in rows]
+    assert TrialOutcome.REFUSED not in [row["outcome"] for row in rows]
     assert any(row["has_backup"] for row in rows)
     assert campaign(*options) == printed, "it resumes, and finds nothing left to do"
 
@@ -74,7 +74,7 @@ async def test_the_model_notices_each_kind_of_loss(tmp_path):
         NodeConfig(tmp_path, listen=listen, peer_listen=peers, partition_count=1)
     ) as node:
         for name, lose in losses.items():
-            model, client = Model(), node.client(name)
+            model, client = ExpectedData(), node.client(name)
             await model.write(client, Random(1))
             await model.check(client)
             await lose(client)
@@ -84,10 +84,12 @@ async def test_the_model_notices_each_kind_of_loss(tmp_path):
 
 def test_a_stale_page_excuses_neither_a_lost_write_nor_a_bad_backup():
     def failures(limit):
-        return [o for o in Outcome if Result(0, "", "", 0, "", limit, o, "", True).is_failure]
+        return [
+            o for o in TrialOutcome if TrialResult(0, "", "", 0, "", limit, o, "", True).is_failure
+        ]
 
-    assert failures(STALE_PAGE) == [Outcome.LOST, Outcome.BAD_BACKUP, Outcome.STUCK]
-    assert failures("") == [Outcome.WRONG, *failures(STALE_PAGE)]
+    assert failures(STALE_PAGE) == [TrialOutcome.LOST, TrialOutcome.BAD_BACKUP, TrialOutcome.STUCK]
+    assert failures("") == [TrialOutcome.WRONG, *failures(STALE_PAGE)]
 
 
 def test_only_damage_in_the_last_batch_counts_as_a_torn_tail(tmp_path):
@@ -125,7 +127,7 @@ def test_the_live_pages_are_enough_to_read_every_row(tmp_path):
     "rounds", [2, pytest.param(3 * len(DAMAGE_FAULTS), marks=pytest.mark.nightly)]
 )
 async def test_damaged_files_under_load(rounds, tmp_path, shim):
-    settings = Settings(1, rounds, fault_s=(0.1, 0.1), names=(*DAMAGE_FAULTS,), shim=shim)
-    await good_run_of(tmp_path, settings, Keys)
+    settings = ChaosSettings(1, rounds, fault_s=(0.1, 0.1), names=(*DAMAGE_FAULTS,), shim=shim)
+    await good_run_of(tmp_path, settings, KeyLoad)
     logs = "".join(path.read_text() for path in tmp_path.rglob("node-*.log"))
     assert logs.count("chaos: ") == rounds

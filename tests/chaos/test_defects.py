@@ -10,10 +10,10 @@ import pytest
 
 from bench.chaos import defects, small_node
 from bench.chaos.catalog import GROUPS, possible
-from bench.chaos.loads.keys import Keys
-from bench.chaos.loads.queues import Queues
-from bench.chaos.result import Status
-from bench.chaos.rounds import Settings, schedule
+from bench.chaos.loads.keys import KeyLoad
+from bench.chaos.loads.queues import QueueLoad
+from bench.chaos.result import CheckStatus
+from bench.chaos.rounds import ChaosSettings, schedule
 from cluster.storage.wal import Wal
 from flo.wire.messages.core import KvGet, KvIncr, KvPut, OpenSession
 from flo.wire.messages.queue import QueueAck, QueueDequeue
@@ -137,15 +137,15 @@ def test_a_compiled_node_does_not_start_without_its_defect(monkeypatch, capsys, 
 _NO_ORDER = "no order of the calls explains"
 REVEALED = {
     "answer-before-sync": (
-        Keys,
+        KeyLoad,
         "cut the power of all",
         f"the same version|returned a lower version|{_NO_ORDER}",
     ),
-    "stale-read": (Keys, "isolate a node", _NO_ORDER),
-    "lost-lease": (Queues, "terminate a node", "two leases at once|after its acknowledgement"),
-    "double-ack": (Queues, "terminate a node", "lost: |partial batch|only partly stored"),
-    "skipped-dedup": (Queues, "cut answers of a node", "duplicated message"),
-    "stranded-delivery": (Queues, "terminate a node", "stranded"),
+    "stale-read": (KeyLoad, "isolate a node", _NO_ORDER),
+    "lost-lease": (QueueLoad, "terminate a node", "two leases at once|after its acknowledgement"),
+    "double-ack": (QueueLoad, "terminate a node", "lost: |partial batch|only partly stored"),
+    "skipped-dedup": (QueueLoad, "cut answers of a node", "duplicated message"),
+    "stranded-delivery": (QueueLoad, "terminate a node", "stranded"),
 }
 """The load, the fault, and what the judge says."""
 
@@ -157,7 +157,7 @@ def test_every_defect_is_described_and_tried():
 def test_even_a_run_of_two_rounds_has_the_only_fault_that_shows_a_missing_sync():
     kinds, _ = possible(GROUPS, Path("shim"))
     for seed in range(50):
-        turns = islice(schedule(Settings(seed, rounds_max=2, names=kinds)), 2)
+        turns = islice(schedule(ChaosSettings(seed, rounds_max=2, names=kinds)), 2)
         assert REVEALED["answer-before-sync"][1] in [each.names[0] for each in turns]
 
 
@@ -165,7 +165,7 @@ def test_even_a_run_of_two_rounds_has_the_only_fault_that_shows_a_missing_sync()
 @pytest.mark.parametrize("name", REVEALED)
 async def test_a_judge_finds(name, tmp_path, shim):
     load, fault, words = REVEALED[name]
-    settings = Settings(1, rounds_max=3, names=(fault,), shim=shim)
+    settings = ChaosSettings(1, rounds_max=3, names=(fault,), shim=shim)
     result = await run_of(tmp_path, settings, load, defect=name)
-    assert result.verdict is Status.FAILED
+    assert result.verdict is CheckStatus.FAILED
     assert any(re.search(words, each.detail) for each in result.checks if each.subject == load.name)

@@ -18,13 +18,13 @@ from bench.chaos.histories.events import (
 )
 from bench.chaos.histories.explain import Violation
 from bench.chaos.loads.event_slots import ScheduleSlots
-from bench.chaos.loads.events import Events
+from bench.chaos.loads.events import EventLoad
 from bench.chaos.loads.run_app import app
-from bench.chaos.loads.runs import Runs
+from bench.chaos.loads.runs import RunLoad
 from bench.chaos.loads.stored_runs import check_unused
-from bench.chaos.result import Check, Result, Status
-from bench.chaos.rounds import Settings, TooLittle
-from bench.chaos.run import Run
+from bench.chaos.result import ChaosResult, CheckResult, CheckStatus
+from bench.chaos.rounds import ChaosSettings, InconclusiveRun
+from bench.chaos.run import ChaosRun
 from flo.functions._store.schedules import run_of_slot
 from flo.wire.messages.run_ids import format_id
 from tests.chaos.kit import good_run_of, say
@@ -33,7 +33,7 @@ FIXED_SEED = 1
 NAMES = ("terminate a node", "all clocks an hour ahead", "all clocks seconds behind")
 
 
-class Unhurt(Events):
+class Unhurt(EventLoad):
     """A killed worker holds up its runs for a lease, which a short test has no time for."""
 
     workers_fail = False
@@ -43,7 +43,7 @@ class Unhurt(Events):
 @pytest.mark.timeout(300)
 @pytest.mark.nightly
 async def test_some_faults_once(tmp_path: Path) -> None:
-    settings = Settings(FIXED_SEED, rounds_max=len(NAMES), fault_s=(0.5, 1.0), names=NAMES)
+    settings = ChaosSettings(FIXED_SEED, rounds_max=len(NAMES), fault_s=(0.5, 1.0), names=NAMES)
     await good_run_of(tmp_path, settings, Unhurt, has_clocks=True)
 
 
@@ -60,11 +60,11 @@ class Somebodys(ChaosCluster):
     def data_directories(self) -> list[Path]:
         return []
 
-    async def check(self) -> list[Check]:
+    async def check(self) -> list[CheckResult]:
         async with self.reach.client(60_000) as client, super().reach.client(60_000) as other:
             assert [each.paused for each in await client.schedules.list()] == [True] * 3
             assert not await other.runs.functions()
-            with pytest.raises(TooLittle, match="use a new namespace"):
+            with pytest.raises(InconclusiveRun, match="use a new namespace"):
                 await check_unused(client, app.functions)
         return await super().check()
 
@@ -72,24 +72,24 @@ class Somebodys(ChaosCluster):
 @pytest.mark.early
 @pytest.mark.nightly
 async def test_beside_durable_functions_on_somebodys_cluster(tmp_path: Path) -> None:
-    settings = Settings(FIXED_SEED, rounds_max=1, fault_s=(0.5, 0.5), names=NAMES[:1])
-    blank = Result(FIXED_SEED, command="", release="", machine="", cluster="", began="")
-    run = Run(Somebodys(tmp_path, has_clocks=False), [Runs, Unhurt], settings, blank)
+    settings = ChaosSettings(FIXED_SEED, rounds_max=1, fault_s=(0.5, 0.5), names=NAMES[:1])
+    blank = ChaosResult(FIXED_SEED, command="", release="", machine="", cluster="", began="")
+    run = ChaosRun(Somebodys(tmp_path, has_clocks=False), [RunLoad, Unhurt], settings, blank)
     run.scene.pace = 0.5
     result = await run.go(say)
-    assert result.verdict is Status.GOOD, [each for each in result.checks if each.detail]
+    assert result.verdict is CheckStatus.GOOD, [each for each in result.checks if each.detail]
     assert {"runs", "events"} <= {each.subject for each in result.checks}
 
 
 @pytest.mark.long
 @pytest.mark.timeout(0)
 async def test_for_minutes(
-    tmp_path: Path, for_minutes: Settings, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, for_minutes: ChaosSettings, capsys: pytest.CaptureFixture[str]
 ) -> None:
     settings = replace(for_minutes, names=(*for_minutes.names, *ENGINE_FAULTS))
     with capsys.disabled():
         say(f"\nseed {settings.seed}, everything is kept in {tmp_path}")
-        await good_run_of(tmp_path, settings, Events, has_clocks=True)
+        await good_run_of(tmp_path, settings, EventLoad, has_clocks=True)
 
 
 @pytest.mark.parametrize(

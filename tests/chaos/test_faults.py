@@ -14,19 +14,19 @@ import pytest
 
 from bench.chaos import inspection
 from bench.chaos.catalog import GROUPS, LASTING, SECONDS, possible
-from bench.chaos.clocks import Clocks
+from bench.chaos.clocks import NodeClockOffsets
 from bench.chaos.cluster import ChaosCluster
 from bench.chaos.disk_faults import DISK_FAULTS
 from bench.chaos.engine_faults import AHEAD, ENGINE_FAULTS, LEAP
 from bench.chaos.faults import FAULTS, POWER_FAULTS, TargetPicker, start
-from bench.chaos.link_faults import Isolate
+from bench.chaos.link_faults import IsolateNode
 from bench.chaos.member_faults import MEMBER_FAULTS
 from bench.chaos.proofs import until
-from bench.chaos.rounds import Rounds, Settings, run_faults, schedule
+from bench.chaos.rounds import ChaosSettings, FaultRounds, run_faults, schedule
 from bench.chaos.waiting import eventually
 from tests.support.processes import child_environment
 
-ALL = Settings(7, rounds_max=1, names=possible(GROUPS, Path("shim"))[0], together=0.3)
+ALL = ChaosSettings(7, rounds_max=1, names=possible(GROUPS, Path("shim"))[0], together=0.3)
 
 
 def turns(settings, count):
@@ -48,7 +48,7 @@ def test_an_unknown_fault_is_refused_with_the_known_ones():
     with pytest.raises(ValueError, match="unknown fault group 'flood': choose from kill, freeze"):
         possible(["flood"], None)
     with pytest.raises(ValueError, match="no fault 'flood': choose from kill all"):
-        Settings(1, 1, names=("flood",))
+        ChaosSettings(1, 1, names=("flood",))
 
 
 def test_the_harshest_kinds_come_first_and_then_all_others():
@@ -127,8 +127,8 @@ class Noted:
 async def one_round(**options):
     groups = {name: {f"{name} a node": lambda d: Noted([d.one()])} for name in ("kill", "pause")}
     names = ("kill a node", "pause a node")
-    settings = Settings(1, 1, names=names, groups=groups, **options)
-    cluster, rounds, said = Somebodys(), Rounds(), []
+    settings = ChaosSettings(1, 1, names=names, groups=groups, **options)
+    cluster, rounds, said = Somebodys(), FaultRounds(), []
     await run_faults(cluster, cluster, settings, rounds, said.append)
     return cluster.seen, rounds, [line.partition(" s  ")[2] for line in said]
 
@@ -152,7 +152,7 @@ async def test_a_second_fault_hits_another_node_and_is_healed_first():
 
 
 def test_clocks_are_unsteady_until_all_are_right_and_the_cluster_has_settled(tmp_path):
-    clocks = Clocks(tmp_path, [1, 2])
+    clocks = NodeClockOffsets(tmp_path, [1, 2])
     clocks.set(1, 60)
     clocks.set(2, -60)
     clocks.set(1, 0)
@@ -165,7 +165,7 @@ def test_clocks_are_unsteady_until_all_are_right_and_the_cluster_has_settled(tmp
 
 
 def test_a_node_that_joins_has_the_time_of_the_others(tmp_path):
-    clocks = Clocks(tmp_path, [])
+    clocks = NodeClockOffsets(tmp_path, [])
     clocks.right_s = 3
     clocks.add(4)
     assert int.from_bytes((tmp_path / "clock-4").read_bytes(), sys.byteorder) == 3 * 10**9
@@ -234,12 +234,12 @@ async def test_a_node_that_joins_can_be_cut_off_and_its_own_end_fails_the_run(tm
         await cluster.join()
         await cluster.settle()
         assert not await is_alone()
-        await (fault := Isolate(4)).inject(cluster)
+        await (fault := IsolateNode(4)).inject(cluster)
         await eventually("node 4 has no connection", is_alone)
         await fault.heal(cluster)
-        settings = Settings(1, 1, fault_s=(0.0, 0.0), names=("delay all links",))
+        settings = ChaosSettings(1, 1, fault_s=(0.0, 0.0), names=("delay all links",))
         with pytest.raises(AssertionError, match="node 4 exited unexpectedly with code -9"):
-            await run_faults(cluster, Ends(), settings, Rounds(), [].append)
+            await run_faults(cluster, Ends(), settings, FaultRounds(), [].append)
     assert not any(map(cluster.is_running, cluster.nodes))
 
 

@@ -13,10 +13,16 @@ from click.testing import CliRunner
 
 from bench.chaos import command, hooks_cluster, hooks_faults
 from bench.chaos.client_access import ClientAccess
-from bench.chaos.faults import Ineffective, TargetPicker
-from bench.chaos.hooks_cluster import FaultCommand, HookedCluster, Layout, Unfit, layout_of
-from bench.chaos.hooks_file import HEALED_BY, Hooks
-from bench.chaos.rounds import TooLittle
+from bench.chaos.faults import FaultHadNoEffect, TargetPicker
+from bench.chaos.hooks_cluster import (
+    ClusterLayout,
+    ClusterNotReady,
+    FaultCommand,
+    HookedCluster,
+    layout_of,
+)
+from bench.chaos.hooks_file import HEALED_BY, HooksConfig
+from bench.chaos.rounds import InconclusiveRun
 from bench.chaos.waiting import eventually
 from bench.harness.cluster_view import wait_until_led
 from bench.harness.local_cluster import LocalCluster
@@ -154,8 +160,8 @@ class Pretended(HookedCluster):
     def __init__(self, directory, script='echo "$0" > "hurt-$1"', heal='rm -f "hurt-$1"'):
         commands = {name: ["sh", "-c", script, name, "{node}"] for name in HEALED_BY}
         commands |= {name: ["sh", "-c", heal, name, "{node}"] for name in HEALED_BY.values()}
-        hooks = Hooks(directory / "hooks.toml", "c1", 60, commands, {})
-        layout = Layout("c1", dict.fromkeys((1, 2, 5), ""), 1, 3)
+        hooks = HooksConfig(directory / "hooks.toml", "c1", 60, commands, {})
+        layout = ClusterLayout("c1", dict.fromkeys((1, 2, 5), ""), 1, 3)
         # Its client never connects.
         super().__init__(directory, hooks, layout, ClientAccess("127.0.0.1:1"))
         self.rows = lambda node: (7, "same")
@@ -190,7 +196,7 @@ async def test_a_fault_needs_its_proof_and_is_undone_even_without(tmp_path, monk
     monkeypatch.setattr(hooks_faults, "PROOF_S", 0.05)
     monkeypatch.setattr(hooks_faults, "SLOWER_S", 60)
     idle = Pretended(tmp_path, script='echo > "hurt-$1"')
-    with pytest.raises((Ineffective, ExceptionGroup)) as caught:
+    with pytest.raises((FaultHadNoEffect, ExceptionGroup)) as caught:
         await KINDS[kind](draw()).inject(idle)
     assert "has succeeded, but" in repr(caught.value)
     await idle.__aexit__()
@@ -214,7 +220,7 @@ async def test_a_command_that_hangs_or_fails_is_told_with_the_remedy(tmp_path):
     cluster = Pretended(tmp_path, script="sleep 300", heal="echo refused; exit 4")
     patient = cluster._hooks
     cluster._hooks = replace(patient, timeout_s=0.05)
-    with pytest.raises(Ineffective, match=r"timed out after 0\.05 s"):
+    with pytest.raises(FaultHadNoEffect, match=r"timed out after 0\.05 s"):
         await cluster.hurt(FaultCommand("freeze", 2))
     cluster._hooks = patient
     await cluster.__aexit__()
@@ -229,7 +235,7 @@ async def test_only_digests_at_the_same_index_are_compared(tmp_path, monkeypatch
     cluster.rows = lambda node: (index := next(indexes), f"at {index}")
     assert (await cluster.check())[0].evidence.startswith("3 replicas")
     cluster.rows = lambda node: (node, "same")
-    with pytest.raises(TooLittle, match="never seen at the same index"):
+    with pytest.raises(InconclusiveRun, match="never seen at the same index"):
         await cluster.check()
     cluster.rows = lambda node: (7, "other" if node == 5 else "same")
     with pytest.raises(AssertionError, match="differs at index 7"):
@@ -241,5 +247,5 @@ async def test_a_cluster_that_cannot_lose_a_node_is_refused(tmp_path):
         async def cluster_status(self):
             return {"cluster_id": "c1", "replication": 3, "nodes": [{"id": 1}]}
 
-    with pytest.raises(Unfit, match="needs at least 3 nodes"):
-        await layout_of(OneNode(), Hooks(tmp_path, "c1", 1, {}, {}), 1)
+    with pytest.raises(ClusterNotReady, match="needs at least 3 nodes"):
+        await layout_of(OneNode(), HooksConfig(tmp_path, "c1", 1, {}, {}), 1)

@@ -10,7 +10,7 @@ from bench.chaos.histories.liveness import CLAIM, covered_s
 from bench.chaos.lasting_faults import LASTING_LINKS, SustainedFault
 from bench.chaos.lost_time import StallMeter
 from bench.chaos.proofs import until
-from bench.chaos.rounds import Settings
+from bench.chaos.rounds import ChaosSettings
 from tests.chaos.kit import good_run_of
 
 
@@ -19,7 +19,9 @@ async def test_partitions_commit_in_time_with_distance_slow_syncs_and_a_kill(tmp
     groups = {
         "lasting-disks": {name: lambda draw: SustainedFault(draw.nodes, draw.one(), 0.15, 0.1)}
     }
-    result = await good_run_of(tmp_path, Settings(1, 1, names=(name,), shim=shim, groups=groups))
+    result = await good_run_of(
+        tmp_path, ChaosSettings(1, 1, names=(name,), shim=shim, groups=groups)
+    )
     assert CLAIM in [each.claim for each in result.checks]
     before, after = result.rounds[0].phases
     assert (before.killed, before.bound_s) == (None, 2.5)

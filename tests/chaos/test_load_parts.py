@@ -9,22 +9,27 @@ from types import SimpleNamespace
 
 import pytest
 
-from bench.chaos.clocks import Clocks
+from bench.chaos.clocks import NodeClockOffsets
 from bench.chaos.histories.deliveries import NEVER_ANSWERED, Added, Taken, judge_deliveries
 from bench.chaos.histories.explain import Violation
 from bench.chaos.histories.judge import Verdict
-from bench.chaos.histories.operations import Outcome, Recorder, load
-from bench.chaos.histories.timing import ONE_CLOCK, Timing
+from bench.chaos.histories.operations import HistoryRecorder, OpOutcome, load
+from bench.chaos.histories.timing import ONE_CLOCK, ClockAssumptions
 from bench.chaos.loads import keys
-from bench.chaos.loads.callers import Caller
-from bench.chaos.loads.key_traffic import UNKNOWN_MAX, Traffic, padded, unpadded
+from bench.chaos.loads.callers import LoadClient
+from bench.chaos.loads.key_traffic import UNKNOWN_MAX, KeyTraffic, padded, unpadded
 from bench.chaos.loads.pacer import Pacer
-from bench.chaos.loads.queue_accounts import DeliveryHistory, Item, Queue, Stream
+from bench.chaos.loads.queue_accounts import (
+    DeliveredItem,
+    DeliveryHistory,
+    QueueTarget,
+    StreamTarget,
+)
 from bench.chaos.loads.queue_verdict import store, timing_of
 from bench.chaos.loads.queues import targets_in
 from bench.chaos.loads.worker_load import WorkerLoad
 from bench.chaos.meter import ThroughputMeter
-from bench.chaos.rounds import TooLittle
+from bench.chaos.rounds import InconclusiveRun
 from flo import BadRequestError, UnavailableError
 from flo.wire.routing import partition_of
 
@@ -40,10 +45,10 @@ async def answer(result):
 
 async def test_a_caller_tells_what_became_of_a_call():
     meter = ThroughputMeter()
-    caller = Caller(None, meter=meter, load="some")
+    caller = LoadClient(None, meter=meter, load="some")
     errors = [UnavailableError("no", outcome=each) for each in ("not_applied", "unknown")]
     ended = [await caller.ended(answer(each)) for each in (7, *errors)]
-    assert [each.outcome for each in ended] == [Outcome.OK, Outcome.FAILED, Outcome.UNKNOWN]
+    assert [each.outcome for each in ended] == [OpOutcome.OK, OpOutcome.FAILED, OpOutcome.UNKNOWN]
     assert (ended[0].answer, ended[2].end, meter.total) == (7, NEVER_ANSWERED, 1)
     with pytest.raises(BadRequestError):
         await caller.ended(answer(BadRequestError("no fault explains it")))
@@ -51,7 +56,7 @@ async def test_a_caller_tells_what_became_of_a_call():
 
 async def test_a_caller_insists():
     results = [7, UnavailableError("not yet")]
-    assert await Caller(None).insist(lambda _: answer(results.pop())) == 7
+    assert await LoadClient(None).insist(lambda _: answer(results.pop())) == 7
 
 
 async def test_a_rush_ends_pauses_and_prevents_new_ones():
@@ -78,7 +83,7 @@ def test_a_value_with_another_padding_matches_no_write(stored):
 
 
 async def test_no_key_collects_many_writes_without_an_answer(tmp_path):
-    traffic, recorder, calls = Traffic(Random(1), pace=1), Recorder(tmp_path / "keys"), []
+    traffic, recorder, calls = KeyTraffic(Random(1), pace=1), HistoryRecorder(tmp_path / "keys"), []
 
     def lose(*_, **__):
         calls.append(None)
@@ -86,17 +91,19 @@ async def test_no_key_collects_many_writes_without_an_answer(tmp_path):
             traffic.close()
         return answer(UnavailableError("lost", outcome="unknown"))
 
-    caller = Caller(SimpleNamespace(kv=SimpleNamespace(get=lose, put=lose, incr=lose, delete=lose)))
+    caller = LoadClient(
+        SimpleNamespace(kv=SimpleNamespace(get=lose, put=lose, incr=lose, delete=lose))
+    )
     traffic.pacer.rush(math.inf)
     await traffic.run([caller, caller], recorder)
     recorder.close()
-    unknown = [each.key for each in load(tmp_path / "keys") if each.outcome is Outcome.UNKNOWN]
+    unknown = [each.key for each in load(tmp_path / "keys") if each.outcome is OpOutcome.UNKNOWN]
     assert len(unknown) > 500
     assert max(map(unknown.count, unknown)) < 2 * UNKNOWN_MAX
 
 
 def test_keys_without_calls_prove_nothing():
-    with pytest.raises(TooLittle, match="no get succeeded"):
+    with pytest.raises(InconclusiveRun, match="no get succeeded"):
         keys.check_enough(Verdict())
 
 
@@ -108,8 +115,8 @@ async def test_a_cancelled_call_may_have_taken_effect():
 
     account = DeliveryHistory(SimpleNamespace(add=hang, give=hang))
     for call in (
-        account.add(Caller(None), [b"a"], 0),
-        account.give(Caller(None), [Item((1,), b"a", 1, 0)], done=False),
+        account.add(LoadClient(None), [b"a"], 0),
+        account.give(LoadClient(None), [DeliveredItem((1,), b"a", 1, 0)], done=False),
     ):
         task = asyncio.create_task(call)
         await asyncio.sleep(0)
@@ -124,13 +131,13 @@ async def test_a_cancelled_call_may_have_taken_effect():
 @pytest.mark.parametrize(("partitions", "queues", "streams"), [(1, 1, 1), (4, 4, 2), (64, 4, 2)])
 def test_the_queues_lie_in_different_partitions(partitions, queues, streams):
     targets = targets_in("theirs", partitions)
-    names = [each.name.encode() for each in targets if isinstance(each, Queue)]
+    names = [each.name.encode() for each in targets if isinstance(each, QueueTarget)]
     assert [partition_of(b"theirs", name, partitions) for name in names] == list(range(queues))
-    assert sum(isinstance(each, Stream) for each in targets) == streams
+    assert sum(isinstance(each, StreamTarget) for each in targets) == streams
 
 
 def test_the_timing_follows_from_the_cluster(tmp_path):
-    accounts, clocks = [DeliveryHistory(Queue("queue"))], Clocks(tmp_path, [1])
+    accounts, clocks = [DeliveryHistory(QueueTarget("queue"))], NodeClockOffsets(tmp_path, [1])
     assert not timing_of(accounts, None, is_local=False).has_own_clock
     assert not timing_of(accounts, clocks, is_local=True).unsteady
     clocks.set(1, 60)
@@ -139,7 +146,7 @@ def test_the_timing_follows_from_the_cluster(tmp_path):
 
 
 def test_leases_are_trusted_less_when_the_clock_of_this_machine_was_set():
-    account = DeliveryHistory(Queue("queue"))
+    account = DeliveryHistory(QueueTarget("queue"))
     account.clock_offset_s -= 100
     timing = timing_of([account], None, is_local=True)
     assert timing.slack_s > 99 + ONE_CLOCK.slack_s
@@ -147,9 +154,9 @@ def test_leases_are_trusted_less_when_the_clock_of_this_machine_was_set():
 
 
 def test_a_history_is_stored_as_strict_json(tmp_path):
-    account = DeliveryHistory(Queue("queue"))
-    account.history.added.append(Added(1.5, NEVER_ANSWERED, Outcome.UNKNOWN, (b"a\xff",)))
-    store(tmp_path / "history", [account], Timing.with_jumps([(1, math.inf)], 60))
+    account = DeliveryHistory(QueueTarget("queue"))
+    account.history.added.append(Added(1.5, NEVER_ANSWERED, OpOutcome.UNKNOWN, (b"a\xff",)))
+    store(tmp_path / "history", [account], ClockAssumptions.with_jumps([(1, math.inf)], 60))
     timing, call = map(json.loads, (tmp_path / "history").read_text().splitlines())
     assert timing["timing"]["unsteady"] == [[1, None]]
     assert call == {

@@ -7,7 +7,13 @@ from random import Random
 
 import pytest
 
-from bench.chaos.power import LosesAll, NoShim, PowerDisk, build_shim, find_compiler
+from bench.chaos.power import (
+    PowerLossDisk,
+    ShimUnavailable,
+    TotalLossRandom,
+    build_shim,
+    find_compiler,
+)
 from cluster.storage.wal_format import segment_name
 from tests.chaos.conftest import Execute
 from tests.support.old_release import ROOT
@@ -29,7 +35,7 @@ def names(tmp_path: Path) -> set[str]:
 
 @pytest.mark.parametrize("seed", range(20))
 def test_what_was_synced_stays_and_of_the_rest_any_sector(
-    seed: int, tmp_path: Path, disk: PowerDisk, execute: Execute
+    seed: int, tmp_path: Path, disk: PowerLossDisk, execute: Execute
 ) -> None:
     execute("write('a', 0, b'o' * 8192); sync_directory()")
     execute("write('a', 1024, b'n' * 2048, sync=False); write('a', 8192, b'n' * 1000, sync=False)")
@@ -47,7 +53,7 @@ def test_what_was_synced_stays_and_of_the_rest_any_sector(
 
 
 def test_every_kind_of_loss_comes_with_some_seed(
-    tmp_path: Path, disk: PowerDisk, execute: Execute
+    tmp_path: Path, disk: PowerLossDisk, execute: Execute
 ) -> None:
     seen: set[tuple[bool, bool]] = set()
     for seed in range(40):
@@ -61,7 +67,7 @@ def test_every_kind_of_loss_comes_with_some_seed(
 
 
 def test_names_are_durable_with_their_directory(
-    tmp_path: Path, disk: PowerDisk, execute: Execute
+    tmp_path: Path, disk: PowerLossDisk, execute: Execute
 ) -> None:
     execute("for name in 'abc': write(name, 0, name.encode())\nsync_directory()")
     execute(
@@ -72,29 +78,29 @@ def test_names_are_durable_with_their_directory(
         "os.mkdir('folder')"
     )
     assert names(tmp_path) == {"new", "c", "folder"}
-    disk.cut(LosesAll(0))
+    disk.cut(TotalLossRandom(0))
     assert names(tmp_path) == {"a", "b", "c"}
     for name in "abc":
         assert (tmp_path / "data" / name).read_text() == name
     execute("os.remove('a'); sync_directory(); os.remove('b')")
-    disk.cut(LosesAll(0))
+    disk.cut(TotalLossRandom(0))
     assert names(tmp_path) == {"b", "c"}
 
 
 def test_a_truncated_file_gets_its_content_back(
-    tmp_path: Path, disk: PowerDisk, execute: Execute
+    tmp_path: Path, disk: PowerLossDisk, execute: Execute
 ) -> None:
     execute("write('a', 0, b'o' * 5000); sync_directory()")
     execute("open('a', 'wb').write(b'new')")
     assert (tmp_path / "data" / "a").read_bytes() == b"new"
-    disk.cut(LosesAll(0))
+    disk.cut(TotalLossRandom(0))
     assert (tmp_path / "data" / "a").read_bytes() == b"o" * 5000
 
 
 def test_reserved_space_is_lost_without_a_sync(tmp_path, disk, execute):
     execute("write('a', 0, b'o'); sync_directory()")
     execute("os.posix_fallocate(os.open('a', os.O_RDWR), 0, 9000)")
-    disk.cut(LosesAll(0))
+    disk.cut(TotalLossRandom(0))
     assert (tmp_path / "data" / "a").read_bytes() == b"o"
 
 
@@ -105,32 +111,32 @@ def test_a_reserved_segment_is_whole_after_a_cut(tmp_path, disk, execute):
         "from cluster.storage.wal_segments import create_segment\n"
         "create_segment(DiskStorage(os.getcwd()), 1, 9000, fill=False)"
     )
-    disk.cut(LosesAll(0))
+    disk.cut(TotalLossRandom(0))
     assert (tmp_path / "data" / segment_name(1)).read_bytes() == bytes(9000)
 
 
 def test_a_disk_that_lies_loses_what_was_synced(
-    tmp_path: Path, disk: PowerDisk, execute: Execute
+    tmp_path: Path, disk: PowerLossDisk, execute: Execute
 ) -> None:
     disk.lie()
     execute("write('a', 0, b'data'); sync_directory()")
-    disk.cut(LosesAll(0))
+    disk.cut(TotalLossRandom(0))
     assert names(tmp_path) == set()
 
 
 def test_a_kill_loses_nothing_and_forgets_nothing(
-    tmp_path: Path, disk: PowerDisk, execute: Execute
+    tmp_path: Path, disk: PowerLossDisk, execute: Execute
 ) -> None:
     execute("write('a', 0, b'old'); sync_directory(); write('a', 0, b'new', sync=False)")
     with (tmp_path / "data.power" / "journal").open("ab") as journal:
         journal.write(b"W\0\0\0a record of which the rest is missing")
     execute("assert open('a').read() == 'new'; write('b', 0, b'more')")
-    disk.cut(LosesAll(0))
+    disk.cut(TotalLossRandom(0))
     assert (tmp_path / "data" / "a").read_bytes() == b"old"
     assert names(tmp_path) == {"a"}
 
 
-def test_a_cut_is_another_boot(execute: Execute, disk: PowerDisk) -> None:
+def test_a_cut_is_another_boot(execute: Execute, disk: PowerLossDisk) -> None:
     read = "open('/proc/sys/kernel/random/boot_id').read().strip()"
     execute(f"assert {read} == 'first boot'")
     disk.cut(Random(0))
@@ -151,10 +157,10 @@ def test_a_removed_directory_comes_back_until_its_parent_is_synced(tmp_path, dis
         "shutil.rmtree('d'); os.mkdir('d/'); write('d/a', 0, b'another')"
     )
     disk.tidy()
-    disk.cut(LosesAll(0))
+    disk.cut(TotalLossRandom(0))
     assert (tmp_path / "data/d/a").read_bytes() == b"a"
     execute("import shutil; shutil.rmtree('d'); sync_directory()")
-    disk.cut(LosesAll(0))
+    disk.cut(TotalLossRandom(0))
     assert names(tmp_path) == set()
 
 
@@ -173,7 +179,7 @@ def test_thousands_of_files_leave_nothing_behind(tmp_path, disk, execute):
     journal = (side / "journal").stat()
     assert journal.st_blocks * 512 < journal.st_size / 4
     execute("for name in 'abc': write(name, 0, b'synced')\nsync_directory()")
-    assert disk.cut(LosesAll(0)).unsynced == 1
+    assert disk.cut(TotalLossRandom(0)).unsynced == 1
     found = {path.name: path.read_bytes() for path in (tmp_path / "data").iterdir()}
     assert found == {"kept": b"old", **dict.fromkeys("abc", b"synced")}
 
@@ -184,18 +190,18 @@ def test_a_record_that_is_cut_short_hides_no_later_one(tmp_path, disk, execute):
     journal = tmp_path / "data.power/journal"
     journal.write_bytes(journal.read_bytes()[:-4000])
     execute("write('a', 0, b'n'); write('a', 0, b'x', sync=False)")
-    disk.cut(LosesAll(0))
+    disk.cut(TotalLossRandom(0))
     assert (tmp_path / "data/a").read_bytes() == b"n" + b"o" * 4095
 
 
 def test_a_directory_behind_a_symbolic_link_is_watched(tmp_path, shim):
     (tmp_path / "link").symlink_to(tmp_path)
-    disk = PowerDisk(shim, tmp_path / "link/data")
+    disk = PowerLossDisk(shim, tmp_path / "link/data")
     (tmp_path / "data/a").touch()
     program = "import os, sys; os.rename(sys.argv[1] + '/a', sys.argv[1] + '/b')"
     command = [sys.executable, "-c", program, tmp_path / "link/data"]
     subprocess.run(command, env=disk.environment(), check=True)
-    disk.cut(LosesAll(0))
+    disk.cut(TotalLossRandom(0))
     assert names(tmp_path) == {"a"}
 
 
@@ -227,7 +233,7 @@ def test_a_lost_disk_is_empty_and_stays_so_through_a_cut(tmp_path, disk, execute
     disk.wipe()
     assert names(tmp_path) == set()
     execute("write('b', 0, b'new', sync=False)")
-    disk.cut(LosesAll(0))
+    disk.cut(TotalLossRandom(0))
     assert names(tmp_path) == set()
 
 
@@ -237,7 +243,7 @@ def test_the_shim_has_no_warnings(tmp_path):
 
 
 def test_a_shim_that_cannot_be_had_says_why(tmp_path):
-    with pytest.raises(NoShim, match="needs Linux and the headers of glibc"):
+    with pytest.raises(ShimUnavailable, match="needs Linux and the headers of glibc"):
         build_shim("false", tmp_path)
-    with pytest.raises(NoShim, match="without spaces and colons"):
+    with pytest.raises(ShimUnavailable, match="without spaces and colons"):
         build_shim("false", tmp_path / "my runs")

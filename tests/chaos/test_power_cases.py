@@ -1,6 +1,6 @@
 """Losses that runs have found, each with the few steps that led to it."""
 
-from bench.chaos.power import LosesAll, PowerDisk
+from bench.chaos.power import PowerLossDisk, TotalLossRandom
 from tests.chaos.conftest import Execute
 
 _OPEN = """
@@ -13,7 +13,7 @@ info = module.SnapshotInfo(5, 1, 7, bytes(16))
 
 
 def test_a_snapshot_that_a_start_finds_survives_a_power_cut(
-    disk: PowerDisk, execute: Execute
+    disk: PowerLossDisk, execute: Execute
 ) -> None:
     """A kill came between its rename and the sync of the folder. The next process let the log
     forget what it holds, and then a power cut took its name."""
@@ -25,5 +25,5 @@ snapshots.adopt(Path("snapshots/new.tmp"), info)
     execute(_OPEN + "assert snapshots.latest is None")
     execute(_OPEN + rename_and_die)
     execute(_OPEN + "assert snapshots.latest == info")
-    disk.cut(LosesAll(0))
+    disk.cut(TotalLossRandom(0))
     execute(_OPEN + "assert snapshots.latest == info")

@@ -5,7 +5,7 @@ from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager, suppress
 
 from bench.chaos.proofs import until
-from bench.chaos.proxy import Direction, Link, LinkDelay
+from bench.chaos.proxy import LinkDelay, LinkDirection, ProxyLink
 
 
 class Echo:
@@ -23,10 +23,10 @@ class Echo:
 
 
 @asynccontextmanager
-async def linked_echo() -> AsyncGenerator[tuple[Link, Echo]]:
+async def linked_echo() -> AsyncGenerator[tuple[ProxyLink, Echo]]:
     echo = Echo()
     server = await asyncio.start_server(echo.serve, "127.0.0.1", 0)
-    link = Link(server.sockets[0].getsockname()[1])
+    link = ProxyLink(server.sockets[0].getsockname()[1])
     await link.open()
     try:
         yield link, echo
@@ -36,7 +36,7 @@ async def linked_echo() -> AsyncGenerator[tuple[Link, Echo]]:
         await server.wait_closed()
 
 
-async def until_held(link: Link) -> None:
+async def until_held(link: ProxyLink) -> None:
     await until("bytes are held", lambda: link.forward.held + link.backward.held > 0)
 
 
@@ -110,7 +110,7 @@ async def test_a_slow_way_delivers_late_and_in_order() -> None:
 
 
 async def test_a_slow_way_reads_on_while_bytes_are_under_way_and_a_cut_holds_them() -> None:
-    class Counting(Direction):
+    class Counting(LinkDirection):
         taken = 0
 
         def due(self, count: int, now: float) -> float:
@@ -136,7 +136,7 @@ async def test_a_slow_way_reads_on_while_bytes_are_under_way_and_a_cut_holds_the
 
 
 def test_bandwidth_adds_up_and_delay_does_not() -> None:
-    way = Direction()
+    way = LinkDirection()
     way.slowness = LinkDelay(10.0, bytes_per_s=100)
     assert [way.due(100, now) for now in (0.0, 0.0, 5.0)] == [11.0, 12.0, 16.0]
 

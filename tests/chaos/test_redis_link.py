@@ -7,11 +7,11 @@ from types import SimpleNamespace
 import pytest
 
 from bench.chaos.client_access import ClientAccess
-from bench.chaos.histories.operations import Outcome
+from bench.chaos.histories.operations import OpOutcome
 from bench.chaos.load import LoadContext
 from bench.chaos.loads import redis
 from bench.chaos.loads.redis_link import RedisLink
-from bench.chaos.result import Status
+from bench.chaos.result import CheckStatus
 from bench.chaos.waiting import eventually
 from cluster.held_ports import HeldPorts
 from tests.access.certificates import Authority
@@ -22,7 +22,7 @@ WRITE = [("INCR", "n")]
 MULTI = [("MULTI",), *WRITE, ("EXEC",)]
 
 
-async def outcome_after(replies: bytes, commands: list[tuple[str, ...]]) -> Outcome:
+async def outcome_after(replies: bytes, commands: list[tuple[str, ...]]) -> OpOutcome:
     """The server hangs up after `replies`. It must get one copy."""
     got: list[list[bytes]] = []
 
@@ -49,20 +49,20 @@ async def outcome_after(replies: bytes, commands: list[tuple[str, ...]]) -> Outc
 @pytest.mark.parametrize(
     ("replies", "commands", "outcome"),
     [
-        (b":1\r\n", WRITE, Outcome.OK),
-        (b"-LOADING not run: no leader\r\n", WRITE, Outcome.FAILED),
-        (b"-TRYAGAIN not run: no leader\r\n", WRITE, Outcome.FAILED),
-        (b"-MISCONF not run: the disk is full\r\n", WRITE, Outcome.FAILED),
-        (b"-ERR script ran too long\r\n", WRITE, Outcome.FAILED),
-        (b"-ERR outcome unknown: this copy did not run: expired\r\n", WRITE, Outcome.UNKNOWN),
-        (b"", WRITE, Outcome.UNKNOWN),
-        (b"+OK\r\n+QUEUED\r\n-LOADING not run: no leader\r\n", MULTI, Outcome.FAILED),
-        (b"+OK\r\n-LOADING not run: no leader\r\n", MULTI, Outcome.UNKNOWN),
-        (b"+OK\r\n+QUEUED\r\n", MULTI, Outcome.UNKNOWN),
+        (b":1\r\n", WRITE, OpOutcome.OK),
+        (b"-LOADING not run: no leader\r\n", WRITE, OpOutcome.FAILED),
+        (b"-TRYAGAIN not run: no leader\r\n", WRITE, OpOutcome.FAILED),
+        (b"-MISCONF not run: the disk is full\r\n", WRITE, OpOutcome.FAILED),
+        (b"-ERR script ran too long\r\n", WRITE, OpOutcome.FAILED),
+        (b"-ERR outcome unknown: this copy did not run: expired\r\n", WRITE, OpOutcome.UNKNOWN),
+        (b"", WRITE, OpOutcome.UNKNOWN),
+        (b"+OK\r\n+QUEUED\r\n-LOADING not run: no leader\r\n", MULTI, OpOutcome.FAILED),
+        (b"+OK\r\n-LOADING not run: no leader\r\n", MULTI, OpOutcome.UNKNOWN),
+        (b"+OK\r\n+QUEUED\r\n", MULTI, OpOutcome.UNKNOWN),
     ],
 )
 async def test_a_reply_tells_the_outcome(
-    replies: bytes, commands: list[tuple[str, ...]], outcome: Outcome
+    replies: bytes, commands: list[tuple[str, ...]], outcome: OpOutcome
 ) -> None:
     assert await outcome_after(replies, commands) is outcome
 
@@ -78,7 +78,7 @@ async def test_other_errors_are_findings(reply: bytes) -> None:
 async def test_a_command_that_was_never_sent_has_not_run() -> None:
     with HeldPorts(1) as held:
         link = RedisLink(ClientAccess(f"127.0.0.1:{held.numbers[0]}"), 1, 60)
-        assert await link.call(WRITE) == (Outcome.FAILED, None)
+        assert await link.call(WRITE) == (OpOutcome.FAILED, None)
 
 
 async def test_it_leaves_a_cluster_with_tls_as_it_found_it(
@@ -94,7 +94,7 @@ async def test_it_leaves_a_cluster_with_tls_as_it_found_it(
         async with reach.client(60_000) as client:
             await client.kv.put("theirs", b"")
             cluster = SimpleNamespace(reach=reach, partitions=1, directory=tmp_path)
-            load = redis.Redis(LoadContext(cluster, seed=1))
+            load = redis.RedisLoad(LoadContext(cluster, seed=1))
 
             async def has_deleted() -> bool:
                 return any(each.is_deleted for each in load._all)
@@ -105,4 +105,4 @@ async def test_it_leaves_a_cluster_with_tls_as_it_found_it(
                 await eventually("old keys are deleted", has_deleted)
                 load.scene.healed.set()
             assert (await client.kv.scan("")).names == ["theirs"]
-    assert {each.status for each in load.judge(has_ended=True)} == {Status.GOOD}
+    assert {each.status for each in load.judge(has_ended=True)} == {CheckStatus.GOOD}

@@ -12,7 +12,7 @@ from bench.chaos.report import stored, terminal
 from bench.chaos.report.columns import columns_of
 from bench.chaos.report.page import ROUNDS_MAX, page_of
 from bench.chaos.report.picture import alone
-from bench.chaos.result import Check, Result, Round, SecondStats, Status
+from bench.chaos.result import ChaosResult, CheckResult, CheckStatus, RoundResult, SecondStats
 from tests.chaos.made_up import DETAIL, failed, made_up
 from tests.support.browser import chromium
 
@@ -22,13 +22,15 @@ ODD = "<b id='x'>&amp;\"{0}[red]\x1b[2J\x00\udcff\uffff"
 
 
 def blank():
-    return Result(1, command="flo chaos --seed 1", release="", machine="", cluster="", began="")
+    return ChaosResult(
+        1, command="flo chaos --seed 1", release="", machine="", cluster="", began=""
+    )
 
 
 def odd():
-    result = Result(1, *[ODD] * 5, verdict=Status.FAILED, left_out={ODD: ODD})
-    result.checks = [Check(ODD, ODD, ODD, Status.FAILED, f"{ODD}\n{'x' * 300}")]
-    result.rounds = [Round([ODD], [ODD], [1], 1.0, 2.0, gap_s=1.0)]
+    result = ChaosResult(1, *[ODD] * 5, verdict=CheckStatus.FAILED, left_out={ODD: ODD})
+    result.checks = [CheckResult(ODD, ODD, ODD, CheckStatus.FAILED, f"{ODD}\n{'x' * 300}")]
+    result.rounds = [RoundResult([ODD], [ODD], [1], 1.0, 2.0, gap_s=1.0)]
     result.timeline = [SecondStats(at_s, {ODD: 1}, 0, 1.0, 1.0) for at_s in range(200)]
     return result
 
@@ -174,8 +176,10 @@ def test_a_long_run_shows_the_minute_of_its_longest_gap_again():
 def test_gaps_are_summed_up_by_kind_and_apart_without_a_majority():
     result = blank()
     for has_majority, gap_s in [(True, 0.2), (True, 0.4), (True, 0.9), (False, 7.0)]:
-        result.rounds.append(Round(["cut"], ["cut"], [1], 1, 2, has_majority, gap_s, gap_s / 2))
-    result.rounds.append(Round(["cut", "kill"], ["cut", "kill"], [1, 2], 3, gap_s=0.5))
+        result.rounds.append(
+            RoundResult(["cut"], ["cut"], [1], 1, 2, has_majority, gap_s, gap_s / 2)
+        )
+    result.rounds.append(RoundResult(["cut", "kill"], ["cut", "kill"], [1, 2], 3, gap_s=0.5))
     page = page_of(result)
     assert [each[:5] for each in rows(page, "kinds")] == [
         ["With a majority"],
@@ -189,7 +193,7 @@ def test_gaps_are_summed_up_by_kind_and_apart_without_a_majority():
 
 def test_the_checks_of_a_subject_stand_together():
     result = made_up(10, 2)
-    result.checks.append(Check("cluster", "Every fault has happened.", "2 faults"))
+    result.checks.append(CheckResult("cluster", "Every fault has happened.", "2 faults"))
     subjects = [each[0] for each in rows(page_of(result), "checks")]
     assert subjects == ["cluster", "", "", "keys", "", "queues", ""]
 
@@ -198,7 +202,7 @@ def test_a_run_that_ended_at_once_has_a_report():
     result = blank()
     assert "No calls were counted." in texts(alone(result), "text")
     assert report.summary(result).endswith("\ninconclusive")
-    result.rounds = [Round(["kill all"], ["kill"], [1, 2, 3], 0.2)]
+    result.rounds = [RoundResult(["kill all"], ["kill"], [1, 2, 3], 0.2)]
     result.timeline = [SecondStats(0, {}, 0, None, None)]
     assert "0:00 kill all; nodes 1, 2, 3; never healed" in texts(alone(result), "title")
     assert rows(page_of(result), "rounds")[0][4] == "never healed"

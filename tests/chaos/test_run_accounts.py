@@ -9,16 +9,16 @@ import pytest
 from bench.chaos.histories.explain import Violation
 from bench.chaos.histories.runs import (
     STEPS,
-    Result,
-    RunAccount,
+    ObservedRun,
+    RunOutput,
     judge_counters,
     judge_kept,
     judge_results,
     judge_runs,
     repeated,
 )
-from bench.chaos.loads.runs import Runs
-from bench.chaos.rounds import Settings
+from bench.chaos.loads.runs import RunLoad
+from bench.chaos.rounds import ChaosSettings
 from tests.chaos.kit import good_run_of, say
 
 FIXED_SEED = 1
@@ -27,28 +27,28 @@ NAMES = ("kill a node", "kill all", "pause a node", "isolate a node")
 
 @pytest.mark.early
 async def test_some_faults_once(tmp_path: Path) -> None:
-    settings = Settings(FIXED_SEED, rounds_max=len(NAMES), fault_s=(0.5, 1.5), names=NAMES)
-    await good_run_of(tmp_path, settings, Runs)
+    settings = ChaosSettings(FIXED_SEED, rounds_max=len(NAMES), fault_s=(0.5, 1.5), names=NAMES)
+    await good_run_of(tmp_path, settings, RunLoad)
 
 
 @pytest.mark.long
 @pytest.mark.timeout(0)
 async def test_for_minutes(
-    tmp_path: Path, for_minutes: Settings, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, for_minutes: ChaosSettings, capsys: pytest.CaptureFixture[str]
 ) -> None:
     with capsys.disabled():
         say(f"\nseed {for_minutes.seed}, everything is kept in {tmp_path}")
-        await good_run_of(tmp_path, for_minutes, Runs)
+        await good_run_of(tmp_path, for_minutes, RunLoad)
 
 
 DRAWN = [f"7 {step} aa" for step in STEPS]
 EXECUTED = {*DRAWN, "7 first bb"}
-RESULT = Result(DRAWN, ["7 one", "7 two", "7 three"], 0)
-GOOD = RunAccount("7", 1, ["7 one", "7 three"], ["7 two", "7 four"], [RESULT, RESULT])
+RESULT = RunOutput(DRAWN, ["7 one", "7 two", "7 three"], 0)
+GOOD = ObservedRun("7", 1, ["7 one", "7 three"], ["7 two", "7 four"], [RESULT, RESULT])
 EFFECTS = RESULT.drawn + RESULT.received
 
 
-def with_result(**changes: list[str]) -> RunAccount:
+def with_result(**changes: list[str]) -> ObservedRun:
     return replace(GOOD, results=[replace(RESULT, **changes)])
 
 
@@ -68,7 +68,7 @@ def with_result(**changes: list[str]) -> RunAccount:
         (GOOD, [*EFFECTS, "8 one"], "without a run"),
     ],
 )
-def test_judge_notices(account: RunAccount, effects: list[str], verdict: str) -> None:
+def test_judge_notices(account: ObservedRun, effects: list[str], verdict: str) -> None:
     judge_runs([GOOD], EXECUTED, EFFECTS)
     with pytest.raises(Violation, match=verdict):
         judge_runs([account], EXECUTED, effects)

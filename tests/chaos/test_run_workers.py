@@ -29,12 +29,12 @@ import asyncio, os, signal, sys
 from pathlib import Path
 
 sys.path.insert(0, sys.argv[1])
-from bench.chaos.loads.run_workers import Process
+from bench.chaos.loads.run_workers import WorkerProcess
 from bench.chaos.client_access import ClientAccess
 
 async def main():
     given = {**ClientAccess("unused:1").environment(), "PYTHONPATH": "modules"}
-    worker = Process(["idle"], given, Path("out"), Path("log"))
+    worker = WorkerProcess(["idle"], given, Path("out"), Path("log"))
     await worker.busy()
     assert worker.popen.poll() is None, Path("log").read_text()
     worker.popen.send_signal(getattr(signal, sys.argv[2]))

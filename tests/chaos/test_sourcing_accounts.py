@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from bench.chaos.rounds import Settings
+from bench.chaos.rounds import ChaosSettings
 from tests.chaos.kit import good_run_of, say
 from tests.chaos.sourcing_accounts import LongSourcing, Sourcing
 from tests.ironflow.conftest import no_discovery  # noqa: F401 - a fixture for every test here
@@ -20,14 +20,14 @@ KILLS = (*NAMES, "kill an engine")
 @pytest.mark.timeout(900)
 async def test_one_kill_of_each_kind(tmp_path: Path) -> None:
     # The holder of the leases is killed last. Faults below half a second wait for no election.
-    settings = Settings(FIXED_SEED, rounds_max=len(NAMES), fault_s=(0.3, 0.4), names=NAMES)
+    settings = ChaosSettings(FIXED_SEED, rounds_max=len(NAMES), fault_s=(0.3, 0.4), names=NAMES)
     await good_run_of(tmp_path, settings, Sourcing)
 
 
 @pytest.mark.long
 @pytest.mark.timeout(0)
 async def test_for_minutes(
-    tmp_path: Path, for_minutes: Settings, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, for_minutes: ChaosSettings, capsys: pytest.CaptureFixture[str]
 ) -> None:
     # The SDK does not pass the links of Flo's clients.
     of_links = ("refuse clients of a node", "cut requests to a node", "cut answers of a node")

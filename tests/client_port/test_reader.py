@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given, seed
 from hypothesis import strategies as st
 
-from cluster.protocols.http.reader import HEAD_BYTES_MAX, Reader, RequestError
+from cluster.protocols.http.reader import HEAD_BYTES_MAX, RequestError, RequestParser
 from tests.client_port.kit import request
 
 BODY_BYTES_MAX = 200
@@ -31,7 +31,7 @@ def requests(draw):
 
 
 def read_all(data, sizes):
-    reader, found, at = Reader(BODY_BYTES_MAX), [], 0
+    reader, found, at = RequestParser(BODY_BYTES_MAX), [], 0
     while at < len(data):
         size = sizes[at % len(sizes)]
         reader.add(data[at : at + size])
@@ -70,7 +70,7 @@ def test_a_head_may_have_exactly_its_limit():
 
 
 def test_a_pipeline_is_parsed_one_request_at_a_time():
-    reader, one = Reader(0), request("GET /")
+    reader, one = RequestParser(0), request("GET /")
     reader.add(one * 500)
     assert reader.next_request().target == b"/"
     assert reader.unread_bytes == 499 * len(one)

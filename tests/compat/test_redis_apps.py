@@ -8,7 +8,7 @@ import json
 
 import pytest
 
-from bench.chaos.proxy import Direction, Link
+from bench.chaos.proxy import LinkDirection, ProxyLink
 from bench.harness.cluster_view import leader_of_database
 from tests.compat.redis_apps import APPS, running
 
@@ -35,7 +35,7 @@ async def test_clients_of_surviving_nodes_lose_nothing_and_do_nothing_twice(clus
         assert apps.findings() == {}
 
 
-class Balancer(Link):
+class Balancer(ProxyLink):
     """Passes connections to one node at a time."""
 
     async def hold_replies(self):
@@ -49,7 +49,7 @@ class Balancer(Link):
     def switch_to(self, port):
         """Ends all connections. The replies that are held are lost."""
         self.refuse()
-        self._target_port, self.backward = port, Direction()
+        self._target_port, self.backward = port, LinkDirection()
         self.accept()
 
 

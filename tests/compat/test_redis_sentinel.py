@@ -21,7 +21,9 @@ def packages():
 
 @pytest.mark.parametrize("is_secured", [False, True], ids=["plain", "key and TLS"])
 def test_clients_go_on_and_find_all_acknowledged_writes(packages, tmp_path, is_secured):
-    outcomes = failover.run_trial(failover.Trial(packages, is_secured, tmp_path, timeout_s=5))
+    outcomes = failover.run_trial(
+        failover.FailoverTrial(packages, is_secured, tmp_path, timeout_s=5)
+    )
     wrong = {name: each.wrong for name, each in outcomes.items()}
     assert wrong == dict.fromkeys(failover.CLIENTS, 0)
 
@@ -34,5 +36,5 @@ def test_the_stall_is_the_longest_time_without_a_success_after_the_kill():
         (12, 13, "ok"),
         (13, 14, "wrong"),
     ]
-    records = [failover._Record(*each) for each in lines]
+    records = [failover._TimedCall(*each) for each in lines]
     assert failover._outcome_of(records, killed_at=10) == (2.5, ["refused"], 1)

@@ -15,7 +15,7 @@ import pytest
 from bench.harness.local_cluster import LocalCluster, free_ports
 from flo import FloClient, NotFoundError
 from flo.wire.messages.engine import FunctionRule
-from flo.wire.messages.run import RunList, RunOrder, Settings
+from flo.wire.messages.run import RunControl, RunList, Settings
 from flo.wire.messages.run_rules import Rules
 from flo.wire.run_terms import Define, Order
 from tests.docs.pages import ROOT
@@ -161,7 +161,7 @@ async def _delete_function(gateway, partition: int, name: bytes, rules) -> None:
     for run in (await gateway.ask(RunList(*where), partition)).runs:
         with suppress(NotFoundError):
             if run.ended_ms:
-                await gateway.write(RunOrder(where[0], run.run, Order.RETRY, 0), partition)
-            await gateway.write(RunOrder(where[0], run.run, Order.CANCEL), partition)
+                await gateway.write(RunControl(where[0], run.run, Order.RETRY, 0), partition)
+            await gateway.write(RunControl(where[0], run.run, Order.CANCEL), partition)
     await gateway.write(brief._replace(mode=Define.DELETE), partition)
     await asyncio.sleep(0.002)

@@ -7,7 +7,7 @@ import time
 from collections import deque
 from pathlib import Path
 
-from bench.harness.cluster_view import Replica, replicas_of
+from bench.harness.cluster_view import ReplicaStatus, replicas_of
 from bench.harness.local_cluster import LocalCluster
 from tests.integration.kit import eventually
 
@@ -138,7 +138,7 @@ async def wait_until_settled(cluster: LocalCluster) -> None:
     await eventually("the preferred nodes lead", settled)
 
 
-async def _replicas(cluster: LocalCluster) -> list[tuple[int, Replica]]:
+async def _replicas(cluster: LocalCluster) -> list[tuple[int, ReplicaStatus]]:
     return [
         (node, row)
         for node, port in cluster.client_ports.items()

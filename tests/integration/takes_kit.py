@@ -10,7 +10,7 @@ from flo import Delivery, QueueConfigureOptions
 from flo.wire.messages.action import ActionAwait
 from flo.wire.messages.group import GroupRead
 from flo.wire.messages.queue import QueueDequeue
-from flo.wire.messages.run import RunTake, ServedFunction
+from flo.wire.messages.run import RunTaskPoll, ServedFunction
 from tests.support.nodes import EmbeddedNodes
 from tests.support.waiting import TIMEOUT_S, until
 
@@ -20,7 +20,7 @@ TAKES = {
     "queue": QueueDequeue(NS, b"x", 1, WAIT_MS),
     "consumed": QueueDequeue(NS, b"x", 1, WAIT_MS),
     "group": GroupRead(NS, b"x", b"g", b"c", 1, WAIT_MS),
-    "run": RunTake(NS, 0, (ServedFunction(b"x"),), b"w", wait_ms=WAIT_MS),
+    "run": RunTaskPoll(NS, 0, (ServedFunction(b"x"),), b"w", wait_ms=WAIT_MS),
     "action": ActionAwait(NS, b"w", (b"x",), WAIT_MS),
 }
 

@@ -20,7 +20,7 @@ from typing import NamedTuple
 
 import pytest
 
-from bench.chaos.power import JournalRecord, PowerDisk, build_shim, find_compiler, read_journal
+from bench.chaos.power import JournalRecord, PowerLossDisk, build_shim, find_compiler, read_journal
 from cluster.levels import CHECKPOINTS
 from cluster.storage.lmdb_store import LmdbStore
 from cluster.storage.snapshots import SnapshotInfo
@@ -299,7 +299,7 @@ class Recording:
     """What a program did to its disk, operation by operation."""
 
     def __init__(self, root: Path, program: str, library: Path, *, begin_with: Path | None) -> None:
-        disk = PowerDisk(library, root)
+        disk = PowerLossDisk(library, root)
         if begin_with is not None:
             shutil.copytree(begin_with, root, dirs_exist_ok=True)
         environment = {**disk.environment(), "POWER_EVERY": "1", "PYTHONPATH": os.fspath(_ROOT)}

@@ -30,9 +30,9 @@ from flo.wire.messages import run as runs
 from flo.wire.messages import stream as streams
 from flo.wire.messages.core import KvPut
 from flo.wire.messages.engine_terms import TOPICS
-from flo.wire.messages.export import ImportRows, Kind
+from flo.wire.messages.export import ImportRows, RowKind
 from flo.wire.messages.export_runs import TIME_MS_MAX
-from flo.wire.messages.outcomes import Retries
+from flo.wire.messages.outcomes import RetryBackoff
 from flo.wire.messages.run_ids import derived_id
 from flo.wire.routing import slot_of
 from flo.wire.run_terms import Next, Order, StepKind
@@ -112,7 +112,7 @@ async def write_data(send, rng, namespace, name):
 
     for _ in range(2):
         await send(KvPut(namespace, name, text()))
-    of, retries = (namespace, name), Retries(rng.choice([0, U32_MAX]), U32_MAX)
+    of, retries = (namespace, name), RetryBackoff(rng.choice([0, U32_MAX]), U32_MAX)
     await send(queues.QueueConfigure(*of, 0, U32_MAX, rng.choice([0, 1, 0xFFFF])))
     await send(queues.QueueSetRetries(*of, retries))
     for delay_ms in (0, 0, rng.choice(LONG_MS)):
@@ -150,7 +150,7 @@ async def write_runs(send, rng, namespace, name):
         await send(runs.RunSend(namespace, run, text(), text()))
         worker = text()
         taken = await send(
-            runs.RunTake(namespace, slot, (runs.ServedFunction(name),), worker, 1, labels)
+            runs.RunTaskPoll(namespace, slot, (runs.ServedFunction(name),), worker, 1, labels)
         )
         for task in taken.tasks if taken else ():
             steps = (
@@ -159,7 +159,7 @@ async def write_runs(send, rng, namespace, name):
             )
             said = (text(), text(), ms, steps, (), text(), (runs.Note(text(), text(), U64_MAX),))
             await send(runs.RunReport(namespace, task.run, task.task, 1, worker, int(then), *said))
-        await send(runs.RunOrder(namespace, run, int(rng.choice([*Order])), 0, text()))
+        await send(runs.RunControl(namespace, run, int(rng.choice([*Order])), 0, text()))
 
 
 async def write_wire(endpoint, rng):
@@ -328,7 +328,7 @@ async def test_numbers_beyond_the_reach_of_any_record_are_lowered(target):
 
 def test_announcements_of_runs_may_exceed_a_small_limit_of_values():
     def refusal(stream):
-        record = (int(Kind.RECORD), b"default", stream, (1, 1), 0, 0, (), bytes(16 << 10))
+        record = (int(RowKind.RECORD), b"default", stream, (1, 1), 0, 0, (), bytes(16 << 10))
         return refuse_import(ImportRows(0, 1, 0, ((1, record),)), 1, Limits(value_bytes_max=1024))
 
     assert refusal(TOPICS) is None

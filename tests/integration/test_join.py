@@ -12,10 +12,10 @@ import pytest
 from cluster import Node, NodeConfig
 from cluster.control import changes
 from cluster.control.data_directory import DataDirectory
-from cluster.control.directory_files import NewDirectory
+from cluster.control.directory_files import JoiningNodeDirectory
 from cluster.control.joining import REFUSED
 from cluster.errors import ConfigError, NodeRemovedError, StartError
-from cluster.membership.registry import Change, ChangeResult
+from cluster.membership.registry import ChangeResult, MembershipEdit
 from cluster.peers import Identity
 from cluster.peers.join_connections import OutgoingJoin
 from cluster.storage.sealed_files import DataDirectoryError
@@ -41,7 +41,7 @@ def document(nodes, node=1):
 
 async def change(nodes, edit):
     done = asyncio.get_running_loop().create_future()
-    nodes.running[1]._parts.members.registry.change(Change(edit, "test"), done.set_result)
+    nodes.running[1]._parts.members.registry.change(MembershipEdit(edit, "test"), done.set_result)
     assert isinstance(await done, ChangeResult), done.result()
 
 
@@ -176,7 +176,7 @@ async def test_a_join_that_was_cut_off_gets_the_same_id(tmp_path, monkeypatch):
 
     async with nodes_here(tmp_path, founders=1) as nodes:
         with monkeypatch.context() as patch:
-            patch.setattr(NewDirectory, "complete", fail)
+            patch.setattr(JoiningNodeDirectory, "complete", fail)
             with pytest.raises(StartError, match="the disk is full"):
                 await nodes.start(2)
         await nodes.start(2, peer_listen=nodes.peers[3])

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 from prometheus_client.openmetrics.parser import text_string_to_metric_families
 
-from bench.harness.machines import Machines, status_at
+from bench.harness.machines import MultiProcessCluster, status_at
 from bench.harness.servers import children_of
 from cluster.testing import HeldPorts
 from flo import FloClient
@@ -89,7 +89,7 @@ async def restart(machines, machine, processes):
 async def test_the_life_of_one_machine(tmp_path):
     deep = tmp_path / ("longer than the path of a socket may be" * 3)
     deep.mkdir()
-    with Machines(1, 4, deep, processes=2, keep=True) as machine:
+    with MultiProcessCluster(1, 4, deep, processes=2, keep=True) as machine:
         assert set((await machine.settled()).values()) == set(machine.member_ports(1))
         await until_ready(machine, 1)
         async with FloClient(machine.endpoints) as client:
@@ -187,7 +187,7 @@ async def check_that_nothing_outlives_the_supervisor(machine):
 @pytest.mark.early
 async def test_three_machines_grow_lose_one_and_shrink(tmp_path):
     """From data of 0.12.0, under load, and without a failed call."""
-    machines = Machines(3, 4, tmp_path, processes=2, keep=True)
+    machines = MultiProcessCluster(3, 4, tmp_path, processes=2, keep=True)
     machines.counts = dict.fromkeys(machines.counts, 1)
     kept = Kept(HERE / "0.12.0" / "three", machines.directory)
     with machines:

@@ -6,9 +6,14 @@ import asyncio
 import signal
 from random import Random
 
-from bench.chaos.loads.callers import Caller
-from bench.chaos.loads.queue_accounts import DeliveryHistory, Queue, Stream, Target
-from bench.chaos.loads.queue_load import Traffic
+from bench.chaos.loads.callers import LoadClient
+from bench.chaos.loads.queue_accounts import (
+    DeliveryHistory,
+    DeliveryTarget,
+    QueueTarget,
+    StreamTarget,
+)
+from bench.chaos.loads.queue_load import QueueTraffic
 from bench.chaos.loads.queue_verdict import collect, judge_traffic, reading
 from bench.harness.cluster_view import leaders_of
 from bench.harness.local_cluster import LocalCluster
@@ -22,7 +27,7 @@ _PATIENT_MS, _HASTY_MS = 30_000, 50
 """Time-outs of clients. The hasty one is often left without a response while nobody leads."""
 
 
-async def kill_leader(cluster: LocalCluster, account: DeliveryHistory, load: Traffic) -> None:
+async def kill_leader(cluster: LocalCluster, account: DeliveryHistory, load: QueueTraffic) -> None:
     """kill -9 of the node that leads where the account is; it comes back after a while."""
     home = stream_home(account.target.name.encode())
     partition = partition_of(_DEFAULT_NAMESPACE, home, cluster.partitions)
@@ -38,24 +43,24 @@ async def kill_leader(cluster: LocalCluster, account: DeliveryHistory, load: Tra
 
 
 async def run(cluster: LocalCluster, faults: int) -> None:
-    targets: list[Target] = [
-        Queue("queue-0"),
-        Queue("queue-1"),
-        Stream("stream-0"),
-        Stream("stream-1"),
+    targets: list[DeliveryTarget] = [
+        QueueTarget("queue-0"),
+        QueueTarget("queue-1"),
+        StreamTarget("stream-0"),
+        StreamTarget("stream-1"),
     ]
-    load = Traffic(targets, Random())
+    load = QueueTraffic(targets, Random())
     async with (
         FloClient(cluster.endpoints, timeout_ms=_PATIENT_MS) as client,
         FloClient(cluster.endpoints, timeout_ms=_HASTY_MS) as hasty,
         reading(client, load.readers),
     ):
-        async with load.running([Caller(client), Caller(hasty)]):
+        async with load.running([LoadClient(client), LoadClient(hasty)]):
             await load.more(5)
             for number in range(faults):
                 await kill_leader(cluster, load.accounts[number % len(load.accounts)], load)
                 await load.more(5)
-        logs = await collect(load, [Caller(client)])
+        logs = await collect(load, [LoadClient(client)])
     found = judge_traffic(load, logs)
     for account in load.accounts:
         check_evidence(account, found[account.target.name], faults)

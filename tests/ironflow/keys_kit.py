@@ -13,7 +13,7 @@ from websockets.sync.client import connect
 
 from cluster.engine.host.child import ChildEngine
 from cluster.engine.ironflow import catalog
-from cluster.engine.ironflow.calls import Duplex, ServerStream
+from cluster.engine.ironflow.calls import BidiStream, ServerStream
 from cluster.engine.ironflow.http.connect import frame
 from cluster.engine.ironflow.http.routing import CONNECT_PREFIX
 from cluster.engine.ironflow.routes import ROUTES
@@ -25,7 +25,7 @@ from tests.access.kit import PATIENCE_S, SECRET
 from tests.ironflow.conftest import running_node
 from tests.support.waiting import until_sync
 
-STREAMS = {each.method for each in ROUTES if isinstance(each, ServerStream | Duplex)}
+STREAMS = {each.method for each in ROUTES if isinstance(each, ServerStream | BidiStream)}
 HEALTH = "IronflowService/Health"
 
 _HANDSHAKE = {

@@ -11,7 +11,14 @@ from websockets.asyncio.client import connect
 
 from cluster.engine.host.auth import GateAuthenticator
 from cluster.engine.ironflow import server
-from cluster.engine.ironflow.calls import Reply, RestRoute, Rpc, ServerStream, WatchRoute, not_found
+from cluster.engine.ironflow.calls import (
+    RestReply,
+    RestRoute,
+    ServerStream,
+    UnaryRpc,
+    WatchRoute,
+    not_found,
+)
 from cluster.engine.ironflow.http import app, probes
 from cluster.gate.gate import AccessGate
 from cluster.gate.grants import ApiKey, KeyTable
@@ -35,7 +42,7 @@ class Door:
             *probes.ROUTES,
             RestRoute("POST", "/echo/{word}/{rest*}", self.echo),
             RestRoute("GET", "/do/{word}", self.echo),
-            Rpc("IronflowService/TriggerSync", self.sync),
+            UnaryRpc("IronflowService/TriggerSync", self.sync),
             ServerStream("PubSubService/Subscribe", lambda _, asked: self.items(asked["pattern"])),
             WatchRoute("/watch/{word}", self.watch),
         ]
@@ -53,7 +60,7 @@ class Door:
     async def echo(self, call):
         await self.do(call.path["word"])
         seen = {"in": call.environment_id, "bytes": len(call.body), **call.path, **call.query}
-        return Reply(seen, 201, (("etag", "1"),))
+        return RestReply(seen, 201, (("etag", "1"),))
 
     async def sync(self, call, request):
         await self.do(request.get("event"))

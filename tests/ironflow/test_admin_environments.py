@@ -123,7 +123,9 @@ def test_of_racing_creations_one_wins(url, env, monkeypatch):
             return error.status_code
 
     create(f"{env}-first")  # The engine has its registry now.
-    monkeypatch.setattr(records.Registry, "_turn", property(lambda _: nullcontext()), raising=False)
+    monkeypatch.setattr(
+        records.ProjectRegistry, "_turn", property(lambda _: nullcontext()), raising=False
+    )
     with ThreadPoolExecutor(8) as pool:
         outcomes = list(pool.map(create, [env, f"{env}-2"] * 4))
     assert sorted(map(str, outcomes)) == [*["409"] * 6, env, f"{env}-2"]

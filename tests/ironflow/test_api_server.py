@@ -199,7 +199,7 @@ async def test_a_handler_is_cancelled_when_its_client_leaves(door):
         async with door.socket("/watch/wait"):
             await until(lambda: door.waiting == 3)
         await until(lambda: door.waiting == 2)
-    await until(lambda: not door.api.part(probes.Counts).under_way)
+    await until(lambda: not door.api.part(probes.CallCounters).under_way)
     metrics = (await door.http.get("/metrics")).text
     assert 'flo_ironflow_calls_total{call="GET /do/{word}",status="499"} 1\n' in metrics
 
@@ -289,5 +289,5 @@ async def test_a_client_that_gives_up_ends_its_call(door):
     with pytest.raises(ironflow.IronflowError, match="timed out") as caught:
         await asyncio.to_thread(client.request, "GET", "/do/wait")
     assert caught.value.retryable
-    await until(lambda: "499" in door.api.part(probes.Counts).text())
+    await until(lambda: "499" in door.api.part(probes.CallCounters).text())
     assert door.waiting == 0

@@ -10,7 +10,7 @@ import pytest
 from ironflow.rpc import v1
 
 from cluster.engine.ironflow import catalog
-from cluster.engine.ironflow.calls import Duplex, Rpc, ServerStream
+from cluster.engine.ironflow.calls import BidiStream, ServerStream, UnaryRpc
 from cluster.engine.ironflow.http.routing import Router
 from cluster.engine.ironflow.routes import ROUTES
 from cluster.engine.ironflow.schema import METHODS
@@ -46,7 +46,9 @@ def test_no_route_of_the_sdk_is_unknown():
 
 def test_each_route_is_in_the_catalog_once_and_has_its_messages():
     assert len(CALLS) - len(catalog.missing(ROUTES)) == len(ROUTES)
-    methods = [each.method for each in ROUTES if isinstance(each, Rpc | ServerStream | Duplex)]
+    methods = [
+        each.method for each in ROUTES if isinstance(each, UnaryRpc | ServerStream | BidiStream)
+    ]
     assert sorted(methods) == sorted(METHODS)
 
 

@@ -9,8 +9,8 @@ import flo.sync
 from flo import App, ConflictError, FloClient, NotFoundError, ValidationError
 from flo.exceptions import UnavailableError, ValueTooLargeError
 from flo.functions._sourcing import entity_contention as _entity_line
-from flo.functions._sourcing.entity_rows import Entity
-from flo.functions._sourcing.log import START, Log, event_of
+from flo.functions._sourcing.entity_rows import EntityKeys
+from flo.functions._sourcing.log import START, EventLogReader, event_of
 from flo.functions._store import system_keys as _system
 from flo.functions._store.events import Trigger
 from flo.wire.messages.engine_terms import EVENTS, system_key
@@ -31,7 +31,10 @@ async def versions(client, entity="o1", **options):
 
 
 async def logged(client):
-    return [event_of(each) async for each in Log(client.entities._gateway, EVENTS).between(START)]
+    return [
+        event_of(each)
+        async for each in EventLogReader(client.entities._gateway, EVENTS).between(START)
+    ]
 
 
 async def stored(client):
@@ -129,7 +132,7 @@ async def test_many_writers_of_one_entity_take_turns(own, endpoint, env, client_
 
 async def test_a_writer_that_has_died_in_the_line_is_passed(own, monkeypatch):
     monkeypatch.setattr(_entity_line, "PLACE_MS", 200)
-    await _entity_line.QueuePosition(Entity(own.entities._gateway, "o1")).wait()
+    await _entity_line.QueuePosition(EntityKeys(own.entities._gateway, "o1")).wait()
     assert (await own.entities.append("o1", "a")).version == 1
 
 

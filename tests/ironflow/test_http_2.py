@@ -16,7 +16,7 @@ from websockets.asyncio.client import connect
 
 from cluster.config.certificates import Certificates
 from cluster.engine.ironflow import server
-from cluster.engine.ironflow.calls import Duplex, Reply, RestRoute
+from cluster.engine.ironflow.calls import BidiStream, RestReply, RestRoute
 from cluster.engine.ironflow.http import bodies, connections, http_2, probes
 from cluster.engine.ironflow.http import frames as http_2_frames
 from cluster.engine.ironflow.http.connect import frame
@@ -34,7 +34,7 @@ class TwoWayDoor(Door):
     def __init__(self):
         super().__init__()
         self.routes += [
-            Duplex("WorkerService/Connect", self.talk),
+            BidiStream("WorkerService/Connect", self.talk),
             RestRoute("PUT", "/back", self.back),
         ]
 
@@ -45,7 +45,7 @@ class TwoWayDoor(Door):
             yield {"registered": {"worker_id": word}}
 
     async def back(self, call):
-        return Reply(call.body)
+        return RestReply(call.body)
 
 
 class Client:
@@ -231,7 +231,7 @@ async def test_a_reset_ends_one_call_and_a_lost_connection_all(door):
         client.h2.reset_stream(first)
         assert await client.is_served()
         await until(lambda: door.waiting == 2)
-    await until(lambda: not door.api.part(probes.Counts).under_way)
+    await until(lambda: not door.api.part(probes.CallCounters).under_way)
 
 
 async def test_a_message_right_before_a_reset_is_read(door, monkeypatch):

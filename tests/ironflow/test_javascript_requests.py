@@ -7,7 +7,7 @@ import pytest
 
 from cluster.engine.ironflow.admin.keys import _order_of
 from cluster.engine.ironflow.calls import ApiError
-from cluster.engine.ironflow.pubsub.deliveries import Selection
+from cluster.engine.ironflow.pubsub.deliveries import TopicSelector
 from cluster.engine.ironflow.runs import definitions
 from cluster.engine.ironflow.runs.inputs import comparison_in
 from flo import FloClient
@@ -114,7 +114,7 @@ def test_an_approval_ends_only_the_wait_of_its_run(http):
     ],
 )
 def test_a_filter_may_name_a_field_and_its_value(text, kept, skipped):
-    selection = Selection("events:>", text)
+    selection = TopicSelector("events:>", text)
     assert [selection.holds(SimpleNamespace(data=it)) for it in (kept, skipped)] == [True, False]
 
 

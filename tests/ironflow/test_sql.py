@@ -249,7 +249,7 @@ def test_a_query_of_a_store_that_is_behind_tells_the_progress(http, monkeypatch)
     create(http)
     with monkeypatch.context() as patch:
         patch.setattr(stores, "WAIT_S", 0.1)
-        patch.setattr(store.Store, "apply", lambda *_: 0)
+        patch.setattr(store.ProjectionStore, "apply", lambda *_: 0)
         add(http, "a", "b")
         refusal = ask(http, "QuerySQLProjection", 503, name="sums")
     assert "2 of 2 events are left" in refusal["message"]

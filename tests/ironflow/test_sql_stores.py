@@ -91,7 +91,7 @@ def test_files_go_when_their_projections_do(tmp_path, monkeypatch):
         assert files_in(tmp_path) == []
         create(http)
         with monkeypatch.context() as elsewhere:
-            elsewhere.setattr("cluster.engine.ironflow.sql.stores.Stores.forget", _unheard)
+            elsewhere.setattr("cluster.engine.ironflow.sql.stores.SqlStoreManager.forget", _unheard)
             ask(http, "UnregisterProjection", name="sums")
         until_sync(lambda: files_in(tmp_path) == [])
         create(http)
@@ -100,7 +100,7 @@ def test_files_go_when_their_projections_do(tmp_path, monkeypatch):
     with started(tmp_path) as http:
         monkeypatch.setattr("cluster.engine.ironflow.sql.stores._SWEEP_S", 0.02)
         with monkeypatch.context() as elsewhere:
-            elsewhere.setattr("cluster.engine.ironflow.sql.stores.Stores.forget", _unheard)
+            elsewhere.setattr("cluster.engine.ironflow.sql.stores.SqlStoreManager.forget", _unheard)
             ask(http, "UnregisterProjection", name="sums")
         create(http, TABLE.replace("sums", "kept"), ADD.replace("sums", "kept"), name="kept")
         until_sync(lambda: len({each.stem for each in files_in(tmp_path)}) == 1)

@@ -56,16 +56,16 @@ async def test_a_watch_has_the_present_values_and_then_every_change(client, url,
 async def test_changes_while_a_watch_begins_come_once_and_in_order(client, monkeypatch):
     client.kv_buckets({"name": "b"})
     put(client, "late", 0)
-    revision, changes = kv_store.Store.revision, []
+    revision, changes = kv_store.BucketStore.revision, []
 
     async def between_writes(store):
-        changes.append(("early", b"1", await store.put("early", b"1", kv_store.Condition())))
+        changes.append(("early", b"1", await store.put("early", b"1", kv_store.WriteCondition())))
         floor = await revision(store)
-        changes.append(("late", b"2", await store.put("late", b"2", kv_store.Condition())))
-        changes.append(("late", b"3", await store.put("late", b"3", kv_store.Condition())))
+        changes.append(("late", b"2", await store.put("late", b"2", kv_store.WriteCondition())))
+        changes.append(("late", b"3", await store.put("late", b"3", kv_store.WriteCondition())))
         return floor
 
-    monkeypatch.setattr(kv_store.Store, "revision", between_writes)
+    monkeypatch.setattr(kv_store.BucketStore, "revision", between_writes)
     async with aclosing(client.watch_kv("b")) as watch:
         assert seen(await take(watch, 3)) == changes
         last = put(client, "last", 4)
@@ -80,7 +80,7 @@ async def test_a_watch_that_the_feed_has_left_behind_says_so(client, monkeypatch
 
     async def late(store, after):
         for _ in range(4):
-            await store.put("k", b"x" * 300, kv_store.Condition())
+            await store.put("k", b"x" * 300, kv_store.WriteCondition())
         return await read(store, after)
 
     monkeypatch.setattr(kv_watch, "_read", late)

@@ -16,8 +16,8 @@ from ironflow.worker import function
 
 from cluster.engine.ironflow.calls import ApiError
 from cluster.engine.ironflow.webhooks import deliveries, sources
-from cluster.engine.ironflow.webhooks.posts import Post
-from cluster.engine.ironflow.webhooks.signatures import Scheme
+from cluster.engine.ironflow.webhooks.posts import WebhookRequest
+from cluster.engine.ironflow.webhooks.signatures import SignatureScheme
 from flo import FloClient
 from tests.integration.kit import eventually
 from tests.ironflow import webhooks_kit as kit
@@ -237,9 +237,9 @@ async def test_the_log_is_bounded_and_rejections_displace_no_others(endpoint, en
     monkeypatch.setattr(deliveries, "monotonic", lambda: 1.0)
     for stream, limits in list(deliveries._LIMITS.items()):
         monkeypatch.setitem(deliveries._LIMITS, stream, limits._replace(max_len=60))
-    source, other = (sources.Source(32 * digit, "p", 0, 0) for digit in "01")
+    source, other = (sources.WebhookSource(32 * digit, "p", 0, 0) for digit in "01")
     async with FloClient(endpoint, namespace=env) as flo:
-        gateway, recorder = flo.runs._gateway, deliveries.Recorder(None)
+        gateway, recorder = flo.runs._gateway, deliveries.DeliveryRecorder(None)
 
         async def flood(one):
             await asyncio.gather(
@@ -325,7 +325,7 @@ async def test_concurrent_creations_stop_at_the_limit(endpoint, env, monkeypatch
     monkeypatch.setattr(sources, "SOURCES_MAX", 3)
     async with FloClient(endpoint, namespace=env) as flo:
         gateway = flo.runs._gateway
-        adding = [sources.add(gateway, sources.Source(32 * n, "p", 0, 0)) for n in "01234"]
+        adding = [sources.add(gateway, sources.WebhookSource(32 * n, "p", 0, 0)) for n in "01234"]
         errors = list(filter(None, await asyncio.gather(*adding, return_exceptions=True)))
         assert [each.code for each in errors] == 2 * ["failed_precondition"]
         assert len(await sources.listing(gateway)) == 3
@@ -341,11 +341,11 @@ def test_random_headers_and_bodies_never_verify_or_raise():
     for _ in range(3000):
         config = chance.choice([kit.GITHUB, kit.STRIPE, kit.SLACK, kit.SHOPIFY, kit.STANDARD])
         try:
-            scheme = Scheme.checked(config | {chance.choice([*config][:3]): text()})
+            scheme = SignatureScheme.checked(config | {chance.choice([*config][:3]): text()})
         except ApiError:
-            scheme = Scheme.checked(config)
+            scheme = SignatureScheme.checked(config)
         names = scheme.signature_header, scheme.timestamp_header, "webhook-id"
-        post = Post.of({name.lower(): text() for name in names} | FORM, text().encode())
+        post = WebhookRequest.of({name.lower(): text() for name in names} | FORM, text().encode())
         assert scheme.objection(post, SECRET.encode(), 0)
         assert post.body in scheme.signed_text(post)
         assert " " not in scheme.type_of(post)

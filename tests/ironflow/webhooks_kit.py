@@ -8,7 +8,7 @@ from contextlib import contextmanager
 import pytest
 from ironflow import IronflowRPCError
 
-from flo.functions._sourcing.log import START, Log, event_of
+from flo.functions._sourcing.log import START, EventLogReader, event_of
 from flo.wire.messages.engine_terms import EVENTS
 from tests.ironflow.stores_kit import with_flo
 
@@ -131,7 +131,7 @@ class Hook:
 
 def events_in(endpoint, env):
     async def read(flo):
-        log = Log(flo.runs._gateway, EVENTS)
+        log = EventLogReader(flo.runs._gateway, EVENTS)
         return [event_of(each) async for each in log.between(START)]
 
     return with_flo(endpoint, env, read)

@@ -78,7 +78,7 @@ class Requests(Random):
     def take(self):
         served = tuple(wire.ServedFunction(name, self.pick(None, 1, U32_MAX)) for name in _NAMES)
         wanted = (self.pick(1, terms.TAKE_MAX), self.rarely((), _LABELS), self.pick(0, 0, 1, 2))
-        return wire.RunTake(*self.home(), served, self.name(), *wanted)
+        return wire.RunTaskPoll(*self.home(), served, self.name(), *wanted)
 
     def report(self):
         run = self.held()
@@ -124,7 +124,7 @@ class Requests(Random):
             self.pick(*terms.Order, terms.Order.RETRY, terms.Order.PAUSE, terms.Order.RESUME)
         )
         data = self.pick(b"{}\n", b"{}\n\xff", self.data())
-        return wire.RunOrder(*self.target(), order, self.step_number(), data)
+        return wire.RunControl(*self.target(), order, self.step_number(), data)
 
     def commit(self):
         expected = self.rarely(

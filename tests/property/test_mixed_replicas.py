@@ -8,7 +8,7 @@ import pytest
 from cluster.partition.replica import Replica
 from cluster.primitives.kv import databases, keyspace
 from cluster.primitives.table import COMMANDS, READS, is_command, new_machine
-from cluster.primitives.view import View
+from cluster.primitives.view import ReadView
 from cluster.state.errors import StoreFull
 from cluster.state.packing import pack, unpack
 from flo.wire.messages.redis import REDIS_READ, TAGGED
@@ -104,7 +104,9 @@ class Leader(Bench):
         words = words_of(self.rng.pick("XPENDING s g", "XINFO GROUPS s", "DBSIZE", "KEYS *"))
         with self.replica.view(whole=False) as (txn, stamp_ms):
             self.rng.run_requests.runs = runs_of(txn)
-            view = View(txn, stamp_ms, None, level=self.replica.level, recent=self.replica.recent)
+            view = ReadView(
+                txn, stamp_ms, None, level=self.replica.level, recent=self.replica.recent
+            )
             return READS[REDIS_READ].run(view, (DATABASE, TAGGED, pack([words])))
 
 

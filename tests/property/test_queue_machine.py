@@ -15,7 +15,7 @@ from cluster.primitives.queue.dedup import DEDUP_MS
 from cluster.state.commands import BELOW_FLOOR, EMPTY, OPEN_SESSION, SESSION_UNKNOWN
 from cluster.state.sessions import SESSION_IDLE_MS
 from cluster.state.store import Table
-from flo.wire.messages.outcomes import Outcome, Retries
+from flo.wire.messages.outcomes import Outcome, RetryBackoff
 from flo.wire.messages.queue import DELIVERY_CONSUME
 from flo.wire.status import Reason
 from tests.property.machines import BatchMachine
@@ -73,7 +73,7 @@ class ModelQueue:
     delivery: int = 0
     visibility_ms: int = LEASE_MS
     max_attempts: int = 5
-    retries: Retries = field(default_factory=Retries)
+    retries: RetryBackoff = field(default_factory=RetryBackoff)
 
     def at(self, place: str) -> list[ModelMessage]:
         found = [each for each in self.messages.values() if each.place == place]
@@ -215,7 +215,7 @@ class Model:
             queue.max_attempts = max_attempts or queue.max_attempts
             return (0,)
         if code == codes.SET_RETRIES:
-            queue.retries = Retries(*cast("tuple[int, int]", arguments))
+            queue.retries = RetryBackoff(*cast("tuple[int, int]", arguments))
             return (0,)
         if code == codes.SETTLE:
             return self._settle(queue, cast("tuple[codes.Report, ...]", arguments[0]))

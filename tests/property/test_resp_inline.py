@@ -10,7 +10,7 @@ from cluster.peers.join_connections import OutgoingJoin
 from cluster.primitives.redis.replies import bulks
 from cluster.protocols.detection import FIRST_LINE_BYTES, FLO, HTTP, RESP, protocol_of
 from cluster.protocols.resp.inline import LINE_BYTES_MAX
-from cluster.protocols.resp.reader import InvalidRequest, Reader
+from cluster.protocols.resp.reader import InvalidRequest, RespParser
 
 BODY = b"\r\nSET stolen 1\r\n" + bulks([b"SET", b"stolen", b"1"])
 METHODS = b"GET POST PUT PRI COPY UNLINK SUBSCRIBE M-SEARCH SET del FLO F *1 ' x".split()
@@ -19,7 +19,7 @@ TARGETS = (b"/", b"/x", b"*", b"key", b'/"', b"/a'b", b"/a b", b"http://a/b", b"
 
 def parsed(*pieces):
     found = deque()
-    reader = Reader(found, 1 << 20)
+    reader = RespParser(found, 1 << 20)
     for piece in pieces:
         reader.feed(piece)
     return list(found)

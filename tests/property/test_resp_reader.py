@@ -6,14 +6,14 @@ from random import Random
 import pytest
 
 from cluster.primitives.redis.replies import bulks, too_long
-from cluster.protocols.resp.reader import InvalidRequest, Reader
+from cluster.protocols.resp.reader import InvalidRequest, RespParser
 
 VALUE_BYTES_MAX = 10_000
 
 
 def parsed(data, rng=None):
     found = deque()
-    reader, at = Reader(found, VALUE_BYTES_MAX), 0
+    reader, at = RespParser(found, VALUE_BYTES_MAX), 0
     while at < len(data):
         step = len(data) if rng is None else rng.choice((1, 1, 2, 3, 7, 50, 4000))
         reader.feed(data[at : at + step])
@@ -66,7 +66,7 @@ def test_damaged_input_means_the_same_however_it_is_split():
 )
 def test_a_refused_command_is_answered_at_once_and_not_kept(head, piece):
     found = deque()
-    reader = Reader(found, VALUE_BYTES_MAX)
+    reader = RespParser(found, VALUE_BYTES_MAX)
     reader.feed(head)
     assert not found.pop().is_fatal
     for _ in range(100):

@@ -13,13 +13,13 @@ from cluster.primitives.runs.posts import read_batch, read_count, read_targets
 from cluster.primitives.table import REQUESTS, is_command, is_read, new_machine
 from cluster.primitives.transfer.export_runs import export_runs
 from cluster.primitives.transfer.run_layouts import IMPORT_RUNS
-from cluster.primitives.view import View
+from cluster.primitives.view import ReadView
 from cluster.services.later_fields import has_later_fields
 from cluster.storage.lmdb_store import LmdbStore
 from flo.wire.admin.export import unpack_rows
 from flo.wire.errors import ProtocolError
 from flo.wire.limits import VALUE_BYTES_MAX_DEFAULT
-from flo.wire.messages.export import IMPORT_FINISH, REFUSED, Kind
+from flo.wire.messages.export import IMPORT_FINISH, REFUSED, RowKind
 from flo.wire.registry import OP_OF_REQUEST
 from flo.wire.routing import partition_of_slot
 from flo.wire.run_terms import RunState
@@ -58,7 +58,7 @@ class Leader:
 
     def query(self, read, args):
         with self.replica.view() as (txn, stamp_ms):
-            return read(View(txn, stamp_ms, None), args)
+            return read(ReadView(txn, stamp_ms, None), args)
 
     def serve(self, calls):
         """Applies writes as one entry, and makes their responses."""
@@ -153,8 +153,8 @@ def imported(leader):
         _, page, place = leader.query(export_runs, args)
         parts = []
         for row in unpack_rows(page):
-            number = 0 if row[0] in (Kind.FUNCTION, Kind.SYSTEM, Kind.RUN) else number + 1
-            parts.append((number, row[:-2] if row[0] == Kind.RUN else row))
+            number = 0 if row[0] in (RowKind.FUNCTION, RowKind.SYSTEM, RowKind.RUN) else number + 1
+            parts.append((number, row[:-2] if row[0] == RowKind.RUN else row))
         for at in range(0, len(parts), 500):
             [result] = copy.run((IMPORT_RUNS, *NO_SESSION, 1, 0, parts[at : at + 500]))
             assert REFUSED not in result[1]

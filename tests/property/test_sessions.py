@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from cluster.state import sessions as module
 from cluster.state.commands import BELOW_FLOOR, CONSUMED, Result
-from cluster.state.sessions import Sessions
+from cluster.state.sessions import SessionTable
 from cluster.state.store import Table
 from flo.wire.status import Reason
 from tests.support.cases import examples
@@ -24,7 +24,7 @@ entries = st.lists(st.lists(commands, max_size=5), max_size=10)
 
 
 def run(
-    sessions: Sessions, store: MemoryStore, index: int, entry: list[tuple[int, int, Result]]
+    sessions: SessionTable, store: MemoryStore, index: int, entry: list[tuple[int, int, Result]]
 ) -> list[Result | None]:
     """The responses; None for what has run."""
     with store.write() as txn:
@@ -41,8 +41,8 @@ def run(
     return answers
 
 
-def loaded(store: MemoryStore) -> Sessions:
-    sessions = Sessions(results_max=RESULTS_MAX)
+def loaded(store: MemoryStore) -> SessionTable:
+    sessions = SessionTable(results_max=RESULTS_MAX)
     with store.read() as txn:
         sessions.load(txn, 1)
     return sessions
@@ -56,7 +56,7 @@ def test_a_restart_changes_no_answer_and_no_limit(
     with pytest.MonkeyPatch.context() as patched:
         patched.setattr(module, "RESULTS_BYTES_MAX", BYTES_MAX)
         going_on, restarted = MemoryStore(), MemoryStore()
-        first, second = (Sessions(results_max=RESULTS_MAX) for _ in range(2))
+        first, second = (SessionTable(results_max=RESULTS_MAX) for _ in range(2))
         for index, entry in enumerate(log, 1):
             assert run(first, going_on, index, entry) == run(second, restarted, index, entry)
             second = loaded(restarted)
@@ -69,7 +69,7 @@ def test_stored_results_are_those_that_may_be_repeated(
     log: list[list[tuple[int, int, Result]]],
 ) -> None:
     """All results of a row are kept if any of them may be requested, otherwise none."""
-    store, sessions = MemoryStore(), Sessions(results_max=RESULTS_MAX)
+    store, sessions = MemoryStore(), SessionTable(results_max=RESULTS_MAX)
     kept: dict[int, Result] = {}
     rows: list[list[int]] = []
     floor = 0

@@ -12,7 +12,7 @@ from hypothesis.stateful import invariant, rule
 from cluster.primitives.kv import json_path
 from cluster.primitives.kv.bounds import DEFAULT_BYTES
 from cluster.primitives.kv.commands import EXPIRES_AT_MS_MAX, TTL_TOO_LONG, kv_scan
-from cluster.primitives.kv.history import DEAD_MS, Version
+from cluster.primitives.kv.history import DEAD_MS, KeyVersion
 from cluster.primitives.kv.json_path import JsonError
 from cluster.primitives.kv.keyspace import Record
 from cluster.primitives.kv.layouts import (
@@ -77,7 +77,7 @@ class Model:
         self.all_counted = True
         """Whether nothing was written before there was a bound."""
         self.keys: dict[bytes, Record] = {}
-        self.written: dict[bytes, list[Version]] = {}
+        self.written: dict[bytes, list[KeyVersion]] = {}
         """The versions that a key keeps, also one that died less than an hour ago."""
         self.writes: dict[bytes, int] = {}
         self.died_ms: dict[bytes, int] = {}
@@ -98,7 +98,7 @@ class Model:
                 del self.died_ms[key], self.written[key], self.writes[key]
         return results
 
-    def history(self, key: bytes) -> list[Version]:
+    def history(self, key: bytes) -> list[KeyVersion]:
         return self.written[key][::-1]
 
     def live(self) -> dict[bytes, Record]:
@@ -182,7 +182,7 @@ class Model:
 
     def _trim(self, key: bytes, most: int) -> None:
         """Leaves the newest versions that fit in the bound."""
-        kept: list[Version] = []
+        kept: list[KeyVersion] = []
         left = self.history_bytes
         for version in self.written[key][: -most - 1 : -1] if most else ():
             if left is not None:
@@ -271,7 +271,7 @@ class Model:
         self.writes.setdefault(key, 0)
         self._trim(key, RING)
         kept = self._kept(key)
-        self.written[key].append(Version(self.revision, self.stamp_ms, value, counter))
+        self.written[key].append(KeyVersion(self.revision, self.stamp_ms, value, counter))
         self.writes[key] += 1
         self.died_ms.pop(key, None)
         self.keys[key] = Record(

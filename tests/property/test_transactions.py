@@ -15,14 +15,14 @@ from cluster.partition.transactions import (
     TXN_DO,
     TXN_READ,
     TXN_ROLLBACK,
-    Budget,
-    Transactions,
+    OpenTransactions,
+    TransactionBudget,
 )
 from cluster.primitives.kv.keyspace import PIECE_BYTES
 from cluster.primitives.kv.layouts import DELETE, EXPIRE, IF_ABSENT, IF_PRESENT, INCR, PUT
 from cluster.primitives.kv.queries import EXISTS, GET
 from cluster.primitives.transaction.layouts import TXN_COMMIT
-from cluster.primitives.view import View
+from cluster.primitives.view import ReadView
 from flo.wire.status import Reason
 from tests.property.machines import ReplicaMachine
 from tests.support.cases import examples
@@ -117,7 +117,7 @@ class Machine(ReplicaMachine):
 
     def __init__(self) -> None:
         super().__init__(Bench())
-        self.transactions = Transactions(0, ManualClock(), Budget())
+        self.transactions = OpenTransactions(0, ManualClock(), TransactionBudget())
         self.state: dict[bytes, Held] = {}
         self.open: list[Txn] = []
         self.committed: dict[int, Result] = {}
@@ -125,7 +125,7 @@ class Machine(ReplicaMachine):
     def call(self, *args: object) -> Result:
         code, *rest = args
         with self.bench.replica.view() as (txn, stamp_ms):
-            view = View(txn, stamp_ms, START_MS)
+            view = ReadView(txn, stamp_ms, START_MS)
             answer = self.transactions.run(view, 1, (code, 0, 0, NAMESPACE, *rest), lambda *_: None)
         return cast("Result", answer)
 

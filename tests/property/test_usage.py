@@ -9,7 +9,7 @@ from cluster.primitives.objects import read_object
 from cluster.primitives.queue import backfill, layouts, rows
 from cluster.primitives.queue.messages import DEAD
 from cluster.primitives.queue.moves import find_with
-from cluster.primitives.usage.scan import Scan
+from cluster.primitives.usage.scan import UsageScan
 from cluster.primitives.usage.weights import ITEM_BYTES, QUEUES, STREAMS
 from cluster.state.commands import QUEUE_FULL
 from cluster.state.store import Table
@@ -64,7 +64,7 @@ def queues_of(bench):
 
 def scanned(bench):
     bench.replica.store()
-    return finish(Scan(0, 0, frozenset()), bench.replica)
+    return finish(UsageScan(0, 0, frozenset()), bench.replica)
 
 
 @pytest.mark.extended(after=2)
@@ -118,7 +118,7 @@ def test_a_scan_during_writes_ends_with_the_sums_of_a_new_one(seed):
     rng, bench = Random(seed), Bench()
     bench.rise(founds=bool(seed % 2))
     bench.run(*[any_command(rng) for _ in range(400)])
-    scan = bench.replica.meter.scan = Scan(0, 0, frozenset([NAMESPACE]))
+    scan = bench.replica.meter.scan = UsageScan(0, 0, frozenset([NAMESPACE]))
     for now in range(12):
         bench.run(*[any_command(rng) for _ in range(30)], at_ms=now)
         if now % 3 != 1:
@@ -150,7 +150,7 @@ def test_a_stream_that_counts_records_which_it_lacks_is_weighed():
 
 def test_chunked_strings_count_with_their_length():
     bench = RedisBench()
-    scan = bench.replica.meter.last = finish(Scan(0, 0, frozenset([DATABASE])), bench.replica)
+    scan = bench.replica.meter.last = finish(UsageScan(0, 0, frozenset([DATABASE])), bench.replica)
     for command, nbytes in (
         (["SET", "a", bytes(70_000)], 70_000),
         (["APPEND", "a", bytes(20_000)], 90_000),

@@ -10,7 +10,7 @@ from cluster.primitives.kv.layouts import DELETE, PUT
 from cluster.primitives.kv.removal import DELETE_PREFIX
 from cluster.primitives.kv.watch import WatchCursor, watch
 from cluster.primitives.transaction.layouts import TXN_COMMIT
-from cluster.primitives.view import View
+from cluster.primitives.view import ReadView
 from cluster.state.commands import EMPTY
 from cluster.state.recent import ChangeBuffer
 from flo.wire.status import Reason
@@ -39,7 +39,7 @@ class Watcher:
         """Asks once; false when there was nothing new."""
         replica = self.bench.replica
         with replica.view() as (txn, stamp_ms):
-            view = View(txn, stamp_ms, None, level=replica.level, recent=replica.recent)
+            view = ReadView(txn, stamp_ms, None, level=replica.level, recent=replica.recent)
             result = watch(view, (*self._asked, False, *self.place))
         if result[0] == EMPTY:
             self.place = WatchCursor(*cast("tuple[int, int, int, bytes]", result[1])[5:])
@@ -151,6 +151,6 @@ def test_below_level_6_a_watch_is_refused_and_expiries_have_no_version() -> None
     assert bench.one(put(b"a/2", b"v"), at_ms=5) == (0, 2)
     replica = bench.replica
     with replica.view() as (txn, stamp_ms):
-        view = View(txn, stamp_ms, None, level=replica.level, recent=replica.recent)
+        view = ReadView(txn, stamp_ms, None, level=replica.level, recent=replica.recent)
         result = watch(view, (NAMESPACE, b"a/", False, 100, False, 0, 0, 0, b""))
     assert result[0] == Reason.UNKNOWN_OP

@@ -54,7 +54,7 @@ from flo.wire import (
     ValueEntry,
     Values,
 )
-from flo.wire.messages.export import ExportPage, ExportRead, Imported, ImportRows
+from flo.wire.messages.export import ExportPage, ExportRead, ImportRows, ImportRowsResult
 from flo.wire.messages.node import (
     ClusterIdentity,
     ClusterIdentityRequest,
@@ -216,7 +216,7 @@ V1_EXCHANGES: st.SearchStrategy[tuple[Body, Result]] = st.one_of(
     st.tuples(st.just(CancelWait(1)), st.just(Done())),
     st.tuples(st.just(ClusterStatusRequest()), st.builds(ClusterStatus, BLOBS)),
     st.tuples(st.just(ExportRead(1)), st.builds(ExportPage, BLOBS, st.none() | PLACES)),
-    st.tuples(st.just(ImportRows(1, 2, 3, ())), st.builds(Imported, BLOBS, st.booleans())),
+    st.tuples(st.just(ImportRows(1, 2, 3, ())), st.builds(ImportRowsResult, BLOBS, st.booleans())),
 )
 
 REFUSALS = st.builds(

@@ -28,11 +28,11 @@ from flo.wire import (
 )
 from flo.wire.codec.payload import DEFAULT_NAMESPACE
 from flo.wire.limits import TTL_MS_MAX, check_namespace
-from flo.wire.messages.engine import Match, SystemChange
+from flo.wire.messages.engine import EventPathValue, SystemChange
 from flo.wire.messages.export import ExportRead, ImportRows
 from flo.wire.messages.group import SettledRecord
 from flo.wire.messages.kv_watch import KvWatch, KvWatchCursor
-from flo.wire.messages.outcomes import Outcome, Retries
+from flo.wire.messages.outcomes import Outcome, RetryBackoff
 from flo.wire.messages.queue import (
     QueueDequeue,
     QueueEnqueue,
@@ -131,7 +131,7 @@ VALUES: dict[object, tuple[object, ...]] = {
         tuple[type(each), ...]: some(varied(each), 257, 1001)
         for each in (ServedFunction(b"f"), Lease(RUN, 1), ExpectedVersion(b"k", 1), NEW_STEP, NOTE)
     },
-    tuple[Match, ...]: some(varied(Match(b"e", b"id", b"7", b"0f")), 1001),
+    tuple[EventPathValue, ...]: some(varied(EventPathValue(b"e", b"id", b"7", b"0f")), 1001),
     tuple[SystemChange, ...]: some(varied(SystemChange(b"k", b"v")), 257),
     GroupMode: (*GroupMode, 3, None),
     Retention: tuple(Retention(*([None] * at), number) for at in range(3) for number in NUMBERS),
@@ -149,7 +149,9 @@ VALUES: dict[object, tuple[object, ...]] = {
     tuple[bytes, ...]: some(TEXTS, 256, 257),
     tuple[StreamId, ...]: some(IDS, 10_001),
     tuple[SettledRecord, ...]: some(REPORTS, 10_000, 10_001),
-    Retries: tuple(Retries(*pair) for number in NUMBERS for pair in ((0, number), (number, 5))),
+    RetryBackoff: tuple(
+        RetryBackoff(*pair) for number in NUMBERS for pair in ((0, number), (number, 5))
+    ),
     tuple[QueueItem, ...]: some(ITEMS, 1000, 1001),
     tuple[SettledMessage, ...]: some(OUTCOMES, 10_000, 10_001),
     tuple[StreamItem, ...]: some(RECORDS, 33, 34, 1001),

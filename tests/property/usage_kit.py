@@ -1,6 +1,6 @@
 """A second count of a replica's usage, to compare its meter with."""
 
-from cluster.primitives.usage.scan import Scan
+from cluster.primitives.usage.scan import UsageScan
 
 
 def finish(scan, replica):
@@ -12,7 +12,7 @@ def finish(scan, replica):
 
 def recount(replica, like):
     """The sums of the namespaces that `like` tracks, by a new scan of the store."""
-    scan = Scan(0, 0, like.tracked)
+    scan = UsageScan(0, 0, like.tracked)
     scan.all_counted = like.all_counted
     return tracked_sums(finish(scan, replica))
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import strategies as st
 
 from flo.wire import Body, Deleted, Done, Result
-from flo.wire.messages.outcomes import Outcome, Retries, SettleResult
+from flo.wire.messages.outcomes import Outcome, RetryBackoff, SettleResult
 from flo.wire.messages.queue import (
     Enqueued,
     EnqueuedBatch,
@@ -57,7 +57,7 @@ _SEQUENCES = st.lists(_U64, max_size=40).map(tuple)
 _REPORTS = st.lists(
     st.builds(SettledMessage, _U64, _U32, st.sampled_from(Outcome), st.none() | _U32), max_size=40
 ).map(tuple)
-_RETRIES = st.tuples(_U32, _U32).map(sorted).map(lambda pauses: Retries(*pauses))
+_RETRIES = st.tuples(_U32, _U32).map(sorted).map(lambda pauses: RetryBackoff(*pauses))
 
 COMMON: st.SearchStrategy[Body] = st.one_of(
     st.builds(QueueEnqueue, _NAMESPACES, _QUEUES, _BLOBS, _U8, _DELAYS, _DEDUP_KEYS),
@@ -139,7 +139,7 @@ V1_EXCHANGES: st.SearchStrategy[tuple[Body, Result]] = st.one_of(
         st.just(QueueSettle(b"default", b"q", ())),
         st.builds(SettleResult, st.lists(_U32).map(tuple)),
     ),
-    st.tuples(st.just(QueueSetRetries(b"default", b"q", Retries())), st.just(Done())),
+    st.tuples(st.just(QueueSetRetries(b"default", b"q", RetryBackoff())), st.just(Done())),
     st.tuples(st.just(QueueDlqRequeueAfter(b"default", b"q")), st.builds(Purged, _U64)),
     st.tuples(st.just(QueueDlqPurge(b"default", b"q")), st.builds(Purged, _U64)),
     st.tuples(st.just(QueuePurge(b"default", b"q")), st.builds(Purged, _U64)),

@@ -8,7 +8,7 @@ from flo.wire import Body, KvDelete, KvExpire, KvIncr, KvPut, Result
 from flo.wire.limits import TTL_MS_MAX
 from flo.wire.messages import action, engine, run, workflow
 from flo.wire.messages.queue import QueueEnqueue
-from flo.wire.messages.redis import RedisAwait, RedisRead, RedisTake, RedisWrite
+from flo.wire.messages.redis import RedisBlockingPop, RedisBlockingRead, RedisRead, RedisWrite
 from flo.wire.messages.run_rules import CancelOn, Rules
 from flo.wire.messages.secret import SecretOpen, SecretSeal
 from flo.wire.messages.stream import StreamAppend, StreamItem
@@ -50,7 +50,7 @@ _ORIGIN = st.just((b"", (), 0)) | st.tuples(DATA, few(st.tuples(NAME, DATA)), up
 _PLAIN_START = st.tuples(NS, RUN, NAME, DATA, MS, U8, few(NAME), U32)
 _START = st.builds(lambda plain, origin: run.RunStart(*plain, *origin), _PLAIN_START, _ORIGIN)
 _SEND = st.builds(run.RunSend, NS, RUN, NAME, DATA)
-_ORDER = st.builds(run.RunOrder, NS, RUN, upto(4), maybe(STEP), DATA)
+_ORDER = st.builds(run.RunControl, NS, RUN, upto(4), maybe(STEP), DATA)
 _KEYS = st.tuples(NS, NAME)
 _CHANGE = st.one_of(
     _KEYS.map(lambda key: KvPut(*key, b"v", 1500, cas=3)),
@@ -77,7 +77,7 @@ _RULES = st.builds(
     Rules, FLAG, U32, FLAG, DATA, U32, MS, MS, MS, few(st.builds(CancelOn, NAME, DATA)), FLAG, MS
 )
 _POSITION = st.binary(max_size=32)
-_MATCHES = few(st.builds(engine.Match, NAME, DATA, DATA, _POSITION))
+_MATCHES = few(st.builds(engine.EventPathValue, NAME, DATA, DATA, _POSITION))
 _EXPECTED = few(st.builds(run.ExpectedVersion, NAME, U64))
 _WRITES = few(st.builds(engine.SystemChange, NAME, maybe(DATA), MS))
 _SHORT = NAME.map(lambda name: name[:200])
@@ -85,7 +85,7 @@ _STATUS_NAME = st.sampled_from([b"", *[each.encode() for each in workflow.STATUS
 _OF_ENGINE = {
     workflow.WorkflowScan: (U16, DATA, DATA, U64, RUN, U64, maybe(upto(6)), DATA, LIMIT),
     engine.FunctionRule: (U16, NAME, upto(2), _SETTINGS, DATA, _RULES),
-    engine.EngineTake: (U16, NAME, st.integers(1, 256), upto(2), WAIT),
+    engine.EngineTaskPoll: (U16, NAME, st.integers(1, 256), upto(2), WAIT),
     engine.RunNotes: (RUN, U64, LIMIT),
     engine.EventPaths: (U16, few(NAME)),
     engine.EventListeners: (U16, _MATCHES, LIMIT),
@@ -100,21 +100,21 @@ RUN_REQUESTS: dict[type, st.SearchStrategy[Body]] = {
     run.FunctionDefine: st.builds(run.FunctionDefine, NS, U16, NAME, upto(2), _SETTINGS, DATA),
     run.FunctionList: st.builds(run.FunctionList, NS, U16, DATA, DATA, LIMIT),
     run.RunStart: _START,
-    run.RunTake: st.builds(
-        run.RunTake, NS, U16, _SERVED, NAME, st.integers(1, 256), few(NAME), upto(2), WAIT
+    run.RunTaskPoll: st.builds(
+        run.RunTaskPoll, NS, U16, _SERVED, NAME, st.integers(1, 256), few(NAME), upto(2), WAIT
     ),
     run.RunReport: st.builds(run.RunReport, *_REPORT, maybe(DATA), _NOTES, _POSTS),
     run.RunTouch: st.builds(
         run.RunTouch, NS, U16, NAME, few(st.builds(run.Lease, RUN, U64)), MS, FLAG
     ),
     run.RunSend: _SEND,
-    run.RunOrder: _ORDER,
+    run.RunControl: _ORDER,
     run.RunGet: st.builds(run.RunGet, NS, RUN, maybe(STEP), FLAG, maybe(U64), WAIT),
     run.RunAwait: st.builds(run.RunAwait, NS, RUN, WAIT),
     RedisRead: st.builds(RedisRead, NS, U16, upto(15), DATA),
     RedisWrite: st.builds(RedisWrite, NS, U16, upto(15), DATA, few(st.tuples(NAME, U64))),
-    RedisTake: st.builds(RedisTake, NS, U16, upto(15), DATA, WAIT),
-    RedisAwait: st.builds(RedisAwait, NS, U16, upto(15), DATA, WAIT),
+    RedisBlockingPop: st.builds(RedisBlockingPop, NS, U16, upto(15), DATA, WAIT),
+    RedisBlockingRead: st.builds(RedisBlockingRead, NS, U16, upto(15), DATA, WAIT),
     run.RunList: st.builds(run.RunList, NS, U16, NAME, U8, U64, LIMIT, few(NAME), U64, U64, FLAG),
     run.Commit: st.builds(run.Commit, NS, U16, _EXPECTED, few(_CHANGE), _POSTS),
     run.TxnCommitPosts: st.builds(run.TxnCommitPosts, NS, U64, _POSTS),
@@ -159,7 +159,7 @@ TRIED, TRIED_V1 = set(_FIELDS), set(RUN_REQUESTS)
 _AWAIT = action.ActionAwait(b"default", b"w", (b"a",))
 _STATUS = action.ActionStatus(b"default", b"r")
 _INVOCATION = action.ActionInvoke(b"default", b"a", b"")
-_ASSIGNMENT = st.builds(action.Assignment, NAME, NAME, MS, U32, DATA, NAME, DATA, st.just(0))
+_ASSIGNMENT = st.builds(action.AssignedTask, NAME, NAME, MS, U32, DATA, NAME, DATA, st.just(0))
 _ACTIONS = few(st.builds(action.ActionEntry, NAME, U32, MS, U32, DATA))
 _RUN = (st.just(b"r"), upto(5), MS, MS, maybe(MS), LIMIT, maybe(DATA), maybe(DATA), st.none())
 _WORKER = (NAME, U8, U8, U32, U32, U64, U64, MS, MS, maybe(NAME), few(NAME), maybe(DATA))

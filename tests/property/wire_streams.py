@@ -58,7 +58,7 @@ from flo.wire.messages.group import (
     GroupSummary,
     SettledRecord,
 )
-from flo.wire.messages.outcomes import Outcome, Retries, SettleResult
+from flo.wire.messages.outcomes import Outcome, RetryBackoff, SettleResult
 from flo.wire.messages.queue import Purged
 
 NS, S, G, C = b"default", b"events", b"g", b"w1"
@@ -101,7 +101,7 @@ _SETTINGS = st.builds(
 _REPORTS = st.lists(
     st.builds(SettledRecord, _IDS, _U32, st.sampled_from(Outcome), st.none() | _U32), max_size=40
 ).map(tuple)
-_RETRIES = st.tuples(_U32, _U32).map(lambda pair: Retries(min(pair), max(pair)))
+_RETRIES = st.tuples(_U32, _U32).map(lambda pair: RetryBackoff(min(pair), max(pair)))
 _BEFORE = _IDS.filter(lambda one: one != (0, 0))
 
 
@@ -211,7 +211,7 @@ V1_EXCHANGES: st.SearchStrategy[tuple[Body, Result]] = st.one_of(
                 GroupCreate(NS, S, G),
                 GroupConfigure(NS, S, G),
                 GroupTouch(NS, S, G, b"", ()),
-                GroupSetRetries(NS, S, G, Retries()),
+                GroupSetRetries(NS, S, G, RetryBackoff()),
                 GroupDlqRequeue(NS, S, G, ()),
             )
         ),
@@ -249,7 +249,7 @@ V1_EXCHANGES: st.SearchStrategy[tuple[Body, Result]] = st.one_of(
             st.lists(_CONSUMERS, max_size=20).map(tuple),
             has_more=st.just(False),
             dead=st.just(0),
-            retries=st.just(Retries()),
+            retries=st.just(RetryBackoff()),
         ),
     ),
 )

@@ -42,7 +42,7 @@ class Driver:
 
     async def take(self, name):
         served = (wire.ServedFunction(name, 3),)
-        taken = await self.ask(wire.RunTake(NS, self.slot(name), served, b"w", wait_ms=10_000))
+        taken = await self.ask(wire.RunTaskPoll(NS, self.slot(name), served, b"w", wait_ms=10_000))
         return taken.tasks[0]
 
     async def work(self, name, what, **fields):
@@ -64,7 +64,7 @@ async def write_runs(client: FloClient) -> None:
         await driver.start(name)
         await driver.work(name, what, output=name, amount=HOUR_MS)
     for name, order in ((b"paused", Order.PAUSE), (b"cancelled", Order.CANCEL)):
-        await driver.ask(wire.RunOrder(NS, await driver.start(name), order))
+        await driver.ask(wire.RunControl(NS, await driver.start(name), order))
     await driver.start(b"deleted")
     await driver.ask(wire.FunctionDefine(NS, driver.slot(b"deleted"), b"deleted", Define.DELETE))
     await driver.ask(await driver.define(b"timed-out", run_ms=1, keep_ms=0, counts_all=True))

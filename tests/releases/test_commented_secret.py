@@ -7,7 +7,7 @@ from ast import literal_eval
 from cluster.control.keyring import Keyring
 from cluster.peers.secret import checked_key
 from flo import FloClient
-from flo._rpc.auth import KeyConnector
+from flo._rpc.auth import ApiKeyConnector
 from flo._rpc.connection import TcpConnector
 from flo._rpc.endpoints import Endpoint
 from flo._util.api_keys import root_key_of_file
@@ -54,7 +54,7 @@ def test_each_release_decrypts_what_the_other_encrypts_with_any_form_of_file(rel
 
 async def ask(cluster, node, body):
     """The response of this very node."""
-    connector = KeyConnector(TcpConnector(), root_key_of_file(CONTENT))
+    connector = ApiKeyConnector(TcpConnector(), root_key_of_file(CONTENT))
     endpoint = Endpoint("127.0.0.1", cluster.client_ports[node])
     channel = await connector.connect(endpoint, lambda *_: None)
     try:

@@ -14,10 +14,10 @@ import pytest
 from cluster.assembly import data
 from cluster.partition.partition import Partition
 from cluster.raft import messages
-from cluster.raft.core import Core
+from cluster.raft.core import ConsensusCore
 from cluster.raft.group import RaftGroup
 from cluster.raft.inbound import InboundFilter
-from cluster.raft.journal import CoreJournal
+from cluster.raft.journal import JournalAdapter
 from cluster.raft.messages import AppendReply
 from cluster.raft.outbox import Outbox
 from cluster.raft.reads import ReadIndex
@@ -28,7 +28,7 @@ from cluster.routing.dispatch import Dispatcher
 from cluster.routing.forwarding import CallForwarder
 from cluster.routing.messages import FORWARD_REPLY
 from cluster.state.commands import Result
-from cluster.state.sessions import Sessions
+from cluster.state.sessions import SessionTable
 from cluster.storage.records import HardState
 from cluster.storage.snapshots import SnapshotInfo
 from cluster.storage.wal import Wal
@@ -72,31 +72,31 @@ def inner(owner: object, name: str) -> object:
     return getattr(owner, name)
 
 
-def core_of(inbound: InboundFilter) -> Core:
-    return cast("Core", inner(inbound, "_core"))
+def core_of(inbound: InboundFilter) -> ConsensusCore:
+    return cast("ConsensusCore", inner(inbound, "_core"))
 
 
 def truncate_unconditionally(patch: pytest.MonkeyPatch) -> None:
     """Truncates as the library does, for each message whose previous entry is not the last
     one."""
 
-    def delete(self: CoreJournal, entryFrom: int) -> None:
+    def delete(self: JournalAdapter, entryFrom: int) -> None:
         log = cast("GroupLog", inner(self, "_log"))
         index = log.first_index + entryFrom
         if index <= log.last_index:
             log.truncate_from(index)
         self.end_message()
 
-    patch.setattr(CoreJournal, "deleteEntriesFrom", delete)
+    patch.setattr(JournalAdapter, "deleteEntriesFrom", delete)
 
 
 def hide_nothing(patch: pytest.MonkeyPatch) -> None:
     """The core treats entries as verified that the message did not mention."""
 
-    def delete(self: CoreJournal, entryFrom: int) -> None:
+    def delete(self: JournalAdapter, entryFrom: int) -> None:
         pass
 
-    patch.setattr(CoreJournal, "deleteEntriesFrom", delete)
+    patch.setattr(JournalAdapter, "deleteEntriesFrom", delete)
 
 
 def replies_without_term(patch: pytest.MonkeyPatch) -> None:
@@ -128,7 +128,7 @@ def leader_counts_what_it_has_not_synced(patch: pytest.MonkeyPatch) -> None:
     """The leader counts its own unsynced entries."""
 
     def count(self: RaftGroup) -> None:
-        core = cast("Core", inner(self, "_core"))
+        core = cast("ConsensusCore", inner(self, "_core"))
         index = cast("Replication", inner(self, "_replication")).majority_index(self.last_index)
         if index >= core.noop_index:
             core.commit(index)
@@ -149,27 +149,27 @@ def votes_counted_by_message(patch: pytest.MonkeyPatch) -> None:
 def votes_forgotten(patch: pytest.MonkeyPatch) -> None:
     """A restarted node knows its term, but not its vote."""
 
-    def set_term(self: CoreJournal, term: int, votedForNodeId: int | None) -> None:
+    def set_term(self: JournalAdapter, term: int, votedForNodeId: int | None) -> None:
         log = cast("GroupLog", inner(self, "_log"))
         log.set_hard_state(HardState(term, 0, self.committed))
 
-    patch.setattr(CoreJournal, "setCurrentTerm", set_term)
+    patch.setattr(JournalAdapter, "setCurrentTerm", set_term)
 
 
 def commit_index_goes_back(patch: pytest.MonkeyPatch) -> None:
     """A short message lowers the commit index."""
 
-    def commit(self: Core, index: int) -> None:
+    def commit(self: ConsensusCore, index: int) -> None:
         self.commit_index = index
 
-    patch.setattr(Core, "commit", commit)
+    patch.setattr(ConsensusCore, "commit", commit)
 
 
 def campaign_without_asking(patch: pytest.MonkeyPatch) -> None:
     """Candidates skip the pre-vote."""
 
     def campaign(self: RaftGroup, now: float) -> None:
-        cast("Core", inner(self, "_core")).campaign(self.members.peers)
+        cast("ConsensusCore", inner(self, "_core")).campaign(self.members.peers)
 
     patch.setattr(RaftGroup, "_campaign", campaign)
 
@@ -299,10 +299,10 @@ def snapshots_are_believed(patch: pytest.MonkeyPatch) -> None:
 def repeated_commands_run_again(patch: pytest.MonkeyPatch) -> None:
     """Sessions do not store their responses."""
 
-    def keep(self: Sessions, session_id: int, sequence: int, result: Result) -> None:
+    def keep(self: SessionTable, session_id: int, sequence: int, result: Result) -> None:
         pass
 
-    patch.setattr(Sessions, "keep", keep)
+    patch.setattr(SessionTable, "keep", keep)
 
 
 def new_tries_take_new_sequences(patch: pytest.MonkeyPatch) -> None:

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, TypeVar
 
 from bench.chaos.histories.deliveries import NEVER_ANSWERED
-from bench.chaos.histories.operations import Outcome
+from bench.chaos.histories.operations import OpOutcome
 from flo.wire.messages import core as messages
 from flo.wire.messages import group as group_messages
 from flo.wire.messages import queue as queue_messages
@@ -46,7 +46,7 @@ class AccountCall(Call):
 
     start: float = 0.0
     end: float = NEVER_ANSWERED
-    outcome: Outcome = Outcome.UNKNOWN
+    outcome: OpOutcome = OpOutcome.UNKNOWN
     also: list[tuple[float, Answer]] = field(default_factory=list["tuple[float, Answer]"])
     """Further answers with their times: a take that found nothing is not stored, and its retry runs
     again."""
@@ -89,10 +89,10 @@ class Account:
         self._numbers += 1
         return self._numbers
 
-    def outcome_of(self, call: AccountCall) -> tuple[float, float, Outcome]:
+    def outcome_of(self, call: AccountCall) -> tuple[float, float, OpOutcome]:
         """Start, end and outcome of a call that adds data."""
         if call.end > self.closed_at:
-            return call.start, NEVER_ANSWERED, Outcome.UNKNOWN
+            return call.start, NEVER_ANSWERED, OpOutcome.UNKNOWN
         return call.start, call.end, call.outcome
 
     def parts_of(self, added: Added) -> list[Added]:
@@ -153,10 +153,10 @@ class AccountClient(Client[AccountCall]):
         return self.give_sequence(call)
 
     def heard(self, call: AccountCall, answer: Answer) -> None:
-        call.end, call.outcome = self.account.now(), Outcome.OK
+        call.end, call.outcome = self.account.now(), OpOutcome.OK
 
     def heard_again(self, call: AccountCall, answer: Answer) -> None:
-        if call.said is None and call.outcome is Outcome.UNKNOWN:
+        if call.said is None and call.outcome is OpOutcome.UNKNOWN:
             # The session was lost during retries, and an earlier attempt now reports the result.
             call.said = answer
             self.heard(call, answer)
@@ -164,4 +164,4 @@ class AccountClient(Client[AccountCall]):
             call.also.append((self.account.now(), answer))
 
     def not_run(self, call: AccountCall) -> None:
-        call.end, call.outcome = self.account.now(), Outcome.FAILED
+        call.end, call.outcome = self.account.now(), OpOutcome.FAILED

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from math import inf
 
 from bench.chaos.histories.operations import counter_bytes
-from cluster.control.keys import TableReader
+from cluster.control.keys import KeyTableReader
 from cluster.control.topology import CONTROL
 from cluster.partition.replica import Replica
 from cluster.primitives.kv.commands import kv_get
@@ -62,7 +62,7 @@ class Restored:
         if CONTROL not in self.replicas:
             return set()
         with self.replicas[CONTROL].view() as (txn, _):
-            return {each.name.encode() for each in TableReader().read(-1, txn).keys}
+            return {each.name.encode() for each in KeyTableReader().read(-1, txn).keys}
 
     def delivered(self):
         """A copy in which all pending posts were delivered, as after a restore."""

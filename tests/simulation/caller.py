@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING, Generic, Protocol, TypeVar
 
 from cluster.gate.request import ClientRequest, ProtocolLimits
 from flo.wire.messages import core as wire
-from flo.wire.messages.engine import EngineTake, SystemRead
+from flo.wire.messages.engine import EngineTaskPoll, SystemRead
 from flo.wire.messages.group import GroupRead
 from flo.wire.messages.queue import QueueDequeue
-from flo.wire.messages.redis import RedisTake
-from flo.wire.messages.run import RunAwait, RunTake
+from flo.wire.messages.redis import RedisBlockingPop
+from flo.wire.messages.run import RunAwait, RunTaskPoll
 from flo.wire.messages.stream import StreamRead
 from flo.wire.status import Ran, Reason, Refusal
 
@@ -42,7 +42,16 @@ _NOT_NOW = frozenset(
 """Refusals that faults explain. Any other one is a bug."""
 
 _WAITING = (
-    *(QueueDequeue, StreamRead, GroupRead, RunTake, RunAwait, EngineTake, SystemRead, RedisTake),
+    *(
+        QueueDequeue,
+        StreamRead,
+        GroupRead,
+        RunTaskPoll,
+        RunAwait,
+        EngineTaskPoll,
+        SystemRead,
+        RedisBlockingPop,
+    ),
 )
 
 

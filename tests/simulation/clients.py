@@ -5,7 +5,14 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, cast
 
-from bench.chaos.histories.operations import NEVER, Answer, Kind, Operation, Outcome, counter_bytes
+from bench.chaos.histories.operations import (
+    NEVER,
+    Operation,
+    OpKind,
+    OpOutcome,
+    OpResponse,
+    counter_bytes,
+)
 from flo.wire.messages import core as wire
 from flo.wire.routing import partition_of
 from flo.wire.status import Reason, Refusal
@@ -19,10 +26,10 @@ if TYPE_CHECKING:
     from flo.wire.messages.core import Body
     from tests.simulation.world import World
 
-_REGISTER = (Kind.PUT, Kind.CAS, Kind.PUT_IF_ABSENT, Kind.DELETE, Kind.GET, Kind.GET)
-KEYS: dict[str, tuple[Kind, ...]] = {
-    "count": (Kind.INCR, Kind.INCR, Kind.GET),
-    "score": (Kind.INCR, Kind.DELETE, Kind.GET),
+_REGISTER = (OpKind.PUT, OpKind.CAS, OpKind.PUT_IF_ABSENT, OpKind.DELETE, OpKind.GET, OpKind.GET)
+KEYS: dict[str, tuple[OpKind, ...]] = {
+    "count": (OpKind.INCR, OpKind.INCR, OpKind.GET),
+    "score": (OpKind.INCR, OpKind.DELETE, OpKind.GET),
     "one": _REGISTER,
     "two": _REGISTER,
     "three": _REGISTER,
@@ -49,13 +56,13 @@ class History:
         return self._names
 
     def begin(
-        self, client: int, kind: Kind, key: str, *, value: bytes = b"", number: int = 0
+        self, client: int, kind: OpKind, key: str, *, value: bytes = b"", number: int = 0
     ) -> Operation:
-        begun = Operation(client, kind, key, self._tick(), NEVER, Outcome.UNKNOWN, value, number)
+        begun = Operation(client, kind, key, self._tick(), NEVER, OpOutcome.UNKNOWN, value, number)
         self._open[begun.start] = begun
         return begun
 
-    def end(self, begun: Operation, outcome: Outcome, answer: Answer | None = None) -> None:
+    def end(self, begun: Operation, outcome: OpOutcome, answer: OpResponse | None = None) -> None:
         del self._open[begun.start]
         self.ended.append(replace(begun, end=self._tick(), outcome=outcome, answer=answer))
 
@@ -90,7 +97,7 @@ class Worker(Client[KeyCall]):
         self.kept: dict[str, bytes] = {}
         """Acknowledged puts to keys that only this client writes."""
 
-    def ask_for(self, kind: Kind, keys: list[str], node_id: NodeId) -> None:
+    def ask_for(self, kind: OpKind, keys: list[str], node_id: NodeId) -> None:
         """Makes one call at the given node, after all faults."""
         call = self._call(kind, keys[0], unique=False) if len(keys) == 1 else self._read(keys)
         self.ask(call, node_id)
@@ -106,18 +113,18 @@ class Worker(Client[KeyCall]):
             return KeyCall(rng.choice((wire.PartitionTableRequest(), wire.KvScan(NAMESPACE, b""))))
         if draw < _READ_ALL + _LOOK_ROUND + _UNIQUE:
             self._values += 1
-            return self._call(Kind.PUT, f"only {self._name}-{self._values}", unique=True)
+            return self._call(OpKind.PUT, f"only {self._name}-{self._values}", unique=True)
         key = rng.choice(list(KEYS))
         return self._call(rng.choice(KEYS[key]), key, unique=False)
 
     def _read(self, keys: list[str]) -> KeyCall:
-        begun = [self._history.begin(self._name, Kind.GET, key) for key in keys]
+        begun = [self._history.begin(self._name, OpKind.GET, key) for key in keys]
         body = wire.KvMget(NAMESPACE, tuple(key.encode() for key in keys))
         return KeyCall(body, is_write=False, begun=begun)
 
-    def _call(self, kind: Kind, key: str, *, unique: bool) -> KeyCall:
+    def _call(self, kind: OpKind, key: str, *, unique: bool) -> KeyCall:
         slot = None
-        is_write = kind is not Kind.GET
+        is_write = kind is not OpKind.GET
         if self.session is not None and is_write:
             partition = partition_of(NAMESPACE, key.encode(), self._partition_count)
             slot = self.slot_of(partition)
@@ -125,7 +132,7 @@ class Worker(Client[KeyCall]):
                 return KeyCall(wire.OpenSession(partition))
         self._values += 1
         value = b"%d-%d" % (self._name, self._values) if kind.name.endswith(_STORES) else b""
-        number = self._versions.get(key, 0) if kind is Kind.CAS else int(kind is Kind.INCR)
+        number = self._versions.get(key, 0) if kind is OpKind.CAS else int(kind is OpKind.INCR)
         begun = self._history.begin(self._name, kind, key, value=value, number=number)
         return self.give_sequence(KeyCall(_body(begun), slot, is_write=is_write, begun=[begun]))
 
@@ -138,7 +145,7 @@ class Worker(Client[KeyCall]):
 
     def heard(self, call: KeyCall, answer: WireAnswer) -> None:
         for begun, each in zip(call.begun, _said(answer), strict=True):
-            self._history.end(begun, Outcome.OK, each)
+            self._history.end(begun, OpOutcome.OK, each)
             if each.version:
                 self._versions[begun.key] = each.version
             if begun.key.startswith("only"):
@@ -146,7 +153,7 @@ class Worker(Client[KeyCall]):
 
     def not_run(self, call: KeyCall) -> None:
         for begun in call.begun:
-            self._history.end(begun, Outcome.FAILED)
+            self._history.end(begun, OpOutcome.FAILED)
 
     def left(self, call: KeyCall) -> None:
         if call.begun and not call.ended:
@@ -158,34 +165,34 @@ _STORES = ("PUT", "CAS", "ABSENT")
 
 def _body(call: Operation) -> Body:
     key = call.key.encode()
-    if call.kind is Kind.GET:
+    if call.kind is OpKind.GET:
         return wire.KvGet(NAMESPACE, key)
-    if call.kind is Kind.DELETE:
+    if call.kind is OpKind.DELETE:
         return wire.KvDelete(NAMESPACE, key)
-    if call.kind is Kind.INCR:
+    if call.kind is OpKind.INCR:
         return wire.KvIncr(NAMESPACE, key, call.number)
-    is_cas = call.kind is Kind.CAS
-    absent = call.kind is Kind.PUT_IF_ABSENT
+    is_cas = call.kind is OpKind.CAS
+    absent = call.kind is OpKind.PUT_IF_ABSENT
     cas = call.number if is_cas else None
     return wire.KvPut(NAMESPACE, key, call.value, if_absent=absent, cas=cas)
 
 
-def _said(answer: WireAnswer) -> list[Answer]:
+def _said(answer: WireAnswer) -> list[OpResponse]:
     """Converts a response to the result of each operation."""
     if isinstance(answer, Refusal):
-        return [Answer(happened=answer.reason is Reason.NOT_FOUND)]
+        return [OpResponse(happened=answer.reason is Reason.NOT_FOUND)]
     if isinstance(answer, wire.Stored):
-        return [Answer(version=cast("int", answer.version))]
+        return [OpResponse(version=cast("int", answer.version))]
     if isinstance(answer, wire.Value):
-        return [Answer(version=answer.version, value=answer.value)]
+        return [OpResponse(version=answer.version, value=answer.value)]
     if isinstance(answer, wire.Deleted):
-        return [Answer(happened=bool(answer.existed))]
+        return [OpResponse(happened=bool(answer.existed))]
     if isinstance(answer, wire.Counter):
         count = counter_bytes(cast("int", answer.value))
-        return [Answer(version=cast("int", answer.version), value=count)]
+        return [OpResponse(version=cast("int", answer.version), value=count)]
     if isinstance(answer, wire.Values):
         return [
-            Answer(version=each.version, value=each.value) if each.found else Answer()
+            OpResponse(version=each.version, value=each.value) if each.found else OpResponse()
             for each in answer.entries
         ]
     return []

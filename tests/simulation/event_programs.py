@@ -19,7 +19,7 @@ from flo.functions._store.gateway import Gateway
 from flo.functions._store.schedules import Schedule, ScheduleState, set_schedule
 from flo.functions._store.triggers import StreamTrigger, set_stream_trigger
 from flo.wire.messages import run as wire
-from flo.wire.messages.engine import EngineTake, SystemRead
+from flo.wire.messages.engine import EngineTaskPoll, SystemRead
 from flo.wire.messages.engine_terms import ENGINE, SCHEDULE, WORKFLOW, encode_listen
 from flo.wire.messages.run_ids import format_id, new_id, slot_of_id
 from flo.wire.messages.stream import StreamAppend, StreamItem
@@ -31,7 +31,7 @@ from tests.simulation.event_ledger import Emit, EventLedger, Serving, Span, Wait
 from tests.simulation.programs import LostError, Program
 
 if TYPE_CHECKING:
-    from flo.functions._runtime.host import Host
+    from flo.functions._runtime.host import WorkerHost
 
 _EVENTS = (*[names.OPEN, names.WORK] * 2, *[names.PAID] * 3, names.STOP)
 _PARSED = parse(names.DEFINITION)
@@ -62,7 +62,7 @@ async def announce(ledger: EventLedger, name: bytes, program: Program) -> None:
     while name not in ledger.announced:
         with suppress(LostError):
             if name == names.FLOW:
-                await deploy._Workflow(gateway, name).create(names.DEFINITION, *_PARSED[:2])
+                await deploy._StoredWorkflow(gateway, name).create(names.DEFINITION, *_PARSED[:2])
             else:
                 function, home = ledger.functions[name], home_of(gateway, name)
                 await _announcing._define(gateway, function, home)
@@ -161,7 +161,7 @@ async def work(ledger: EventLedger, partition: int, program: Program) -> None:
     gateway = program.gateway_of(NAMESPACE)
     served = tuple(wire.ServedFunction(each) for each in names.SERVED)
     while True:
-        take = wire.RunTake(NAMESPACE, partition, served, b"worker", wait_ms=program.wait_ms)
+        take = wire.RunTaskPoll(NAMESPACE, partition, served, b"worker", wait_ms=program.wait_ms)
         with suppress(LostError, ServerError):
             for task in (await gateway.ask(take, partition)).tasks:
                 await _work_on(ledger, program, gateway, task)
@@ -174,7 +174,7 @@ async def _work_on(
     ledger.shown[task.run].update(each for each in enumerate(task.steps) if each[1].order)
     host = SimpleNamespace(gateway=gateway, worker=b"worker", uses_markers=False)
     function, rng = ledger.functions[task.function], program.rng
-    journal = Journal(cast("Host", host), task, function._policy, function._rules)
+    journal = Journal(cast("WorkerHost", host), task, function._policy, function._rules)
     journal.load(task.steps)
     step_id = b"%d" % ledger.tick()
     if task.function == names.WAITER and _replay_waits(journal):
@@ -253,7 +253,7 @@ async def serve(ledger: EventLedger, partition: int, program: Program) -> None:
     gateway, interpreter = program.gateway, _Interpreter()
     interpreter._chance = program.rng
     while True:
-        take = EngineTake(ENGINE, partition, b"engine", wait_ms=program.wait_ms)
+        take = EngineTaskPoll(ENGINE, partition, b"engine", wait_ms=program.wait_ms)
         with suppress(LostError, ServerError):
             for _, task in (await gateway.ask(take, partition)).tasks:
                 turn = TaskContext(gateway, task, b"engine")

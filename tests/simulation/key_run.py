@@ -7,7 +7,7 @@ from random import Random
 
 from cluster.control.topology import CONTROL
 from cluster.gate import refusals
-from cluster.gate.callers import Origin
+from cluster.gate.callers import ConnectionOrigin
 from cluster.gate.request import ClientRequest, ProtocolLimits
 from cluster.peers.packing import pack_message
 from cluster.services.access import ACCESS
@@ -102,7 +102,9 @@ class KeyRun(Run):
         if key.removed and node.node_id not in key.excused:
             self.forbidden.append(body.key.decode())
             self.met["put with a removed key"] += 1
-        caller = node.router.admission.gate.enter("flo", Origin(f"10.0.0.{self._puts % 250}"))
+        caller = node.router.admission.gate.enter(
+            "flo", ConnectionOrigin(f"10.0.0.{self._puts % 250}")
+        )
         refusal = caller.present(key.name) or caller.refuse(body)
         caller.leave()
         self.met["behind"] += refusal is refusals.KEYS_BEHIND

@@ -7,7 +7,7 @@ from random import Random
 
 from cluster.control import changes
 from cluster.control.document import CONTROL, LEAVING, NodeRecord
-from cluster.membership.registry import Change
+from cluster.membership.registry import MembershipEdit
 from tests.simulation.faults import heal
 from tests.simulation.member_aims import AIMS
 from tests.simulation.member_run import MemberRun
@@ -121,20 +121,22 @@ def add_member(world, node=0):
     def edit(document):
         return changes.join(changes.set_machine(document, node, machine), record)
 
-    world.order(Change(edit, "join"))
+    world.order(MembershipEdit(edit, "join"))
 
 
 def add_machine(world):
     machine = f"new-{world.rng.getrandbits(32)}"
     for _ in range(2 if _has_capacity(world, 2) else 0):
         edit = partial(changes.join, record=_record(world, machine), member_count=2)
-        world.order(Change(edit, "join"))
+        world.order(MembershipEdit(edit, "join"))
 
 
 def remove_member(world):
     shared = [at for at in world.document.nodes if len(world.document.siblings(at)) > 1]
     if shared:
-        world.order(Change(partial(changes.remove, node_id=world.rng.choice(shared)), "remove"))
+        world.order(
+            MembershipEdit(partial(changes.remove, node_id=world.rng.choice(shared)), "remove")
+        )
 
 
 def _members_of(world, node):
@@ -168,7 +170,7 @@ def lose_machine(world):
             world.switch_on(node)
 
     edit = partial(changes.remove, node_id=ids[0], machine=True)
-    world.order(Change(edit, "remove machine"), switch_on)
+    world.order(MembershipEdit(edit, "remove machine"), switch_on)
 
 
 def machine_crashes(world, move, _rng):

@@ -9,7 +9,7 @@ import pytest
 
 from cluster.control import reconfiguration
 from cluster.control.hosting import ReplicaManager
-from cluster.control.upgrade import Upgrade
+from cluster.control.upgrade import UpgradeCoordinator
 from cluster.membership.reconciler import MembershipReconciler
 from cluster.raft import steps
 from cluster.raft.group import RaftGroup
@@ -50,7 +50,7 @@ def last_change_is_not_awaited(patch: pytest.MonkeyPatch) -> None:
 def voters_change_at_once(patch: pytest.MonkeyPatch) -> None:
     """All steps that are possible now become one."""
 
-    def all_steps(current: Any, *arguments: Any, **options: Any) -> steps.Step:
+    def all_steps(current: Any, *arguments: Any, **options: Any) -> steps.ReconfigurationStep:
         for _ in range(9):
             step = steps.next_configuration(current, *arguments, **options)
             current = current._replace(voters=step.voters, learners=step.learners)
@@ -89,4 +89,4 @@ def nodes_are_removed_at_once(patch: pytest.MonkeyPatch) -> None:
 
 def members_change_before_the_upgrade(patch: pytest.MonkeyPatch) -> None:
     """Nobody asks whether all nodes know the level of configuration entries."""
-    patch.setattr(Upgrade, "lacking", lambda _self, _level: None)
+    patch.setattr(UpgradeCoordinator, "lacking", lambda _self, _level: None)

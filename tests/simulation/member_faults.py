@@ -5,7 +5,7 @@ from functools import partial
 
 from cluster.control import changes
 from cluster.control.document import DRAINING, LEAVING, MembershipDocument, NodeRecord
-from cluster.membership.registry import Change
+from cluster.membership.registry import MembershipEdit
 from tests.simulation.faults import FAULTS, Fault, lose_disk, victim
 from tests.simulation.member_world import MemberWorld
 from tests.simulation.node import peer_address_of
@@ -29,12 +29,12 @@ def join(world: MemberWorld) -> None:
         address=str(peer_address_of(world.document.next_id)),
         incarnation=f"{world.rng.getrandbits(128):032x}",
     )
-    world.order(Change(partial(changes.join, record=record), "join"))
+    world.order(MembershipEdit(partial(changes.join, record=record), "join"))
 
 
 def _remove(world: MemberWorld) -> None:
     node_id = victim(world).node_id
-    world.order(Change(partial(changes.remove, node_id=node_id), "remove"))
+    world.order(MembershipEdit(partial(changes.remove, node_id=node_id), "remove"))
 
 
 def _remove_dead(world: MemberWorld) -> None:
@@ -43,7 +43,7 @@ def _remove_dead(world: MemberWorld) -> None:
     is_possible = len(_staying(world)) > world.document.replication
     if is_possible and node.release is not FORMER and world.crash_for_good(node, Crash.SYNCED):
         world.switch_off(node.node_id)
-        change = Change(partial(changes.remove, node_id=node.node_id), "remove dead")
+        change = MembershipEdit(partial(changes.remove, node_id=node.node_id), "remove dead")
         world.order(change, partial(world.switch_on, node.node_id))
 
 
@@ -51,7 +51,7 @@ def _drain(world: MemberWorld) -> None:
     node_id = victim(world).node_id
     record = world.document.nodes.get(node_id)
     undo = record is not None and record.state == DRAINING
-    world.order(Change(partial(changes.drain, node_id=node_id, undo=undo), "drain"))
+    world.order(MembershipEdit(partial(changes.drain, node_id=node_id, undo=undo), "drain"))
 
 
 def set_replication(world: MemberWorld, replication: int = 0) -> None:
@@ -59,7 +59,7 @@ def set_replication(world: MemberWorld, replication: int = 0) -> None:
     edit = partial(
         changes.configure, zones={}, replication=replication or world.rng.choice(possible)
     )
-    world.order(Change(edit, "replication"))
+    world.order(MembershipEdit(edit, "replication"))
 
 
 def _set_zone(world: MemberWorld) -> None:
@@ -68,7 +68,9 @@ def _set_zone(world: MemberWorld) -> None:
     if node.release is not FORMER and world.rng.random() < 0.3:
         node.zone = zone
     else:
-        world.order(Change(partial(changes.set_zone, node_id=node.node_id, zone=zone), "zone"))
+        world.order(
+            MembershipEdit(partial(changes.set_zone, node_id=node.node_id, zone=zone), "zone")
+        )
 
 
 def hold_level(world: MemberWorld, *, is_held: bool | None = None) -> None:
@@ -78,7 +80,7 @@ def hold_level(world: MemberWorld, *, is_held: bool | None = None) -> None:
         return document._replace(is_held=wanted)
 
     if all(each.release is not FORMER for each in world.nodes.values()):
-        world.order(Change(edit, "hold"))
+        world.order(MembershipEdit(edit, "hold"))
 
 
 def _upgrade(world: MemberWorld) -> None:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 from cluster.control.document import MembershipDocument, founding_document
 from cluster.errors import NodeRemovedError
 from cluster.levels import MEMBERS
-from cluster.membership.registry import Change, ChangeResult
+from cluster.membership.registry import ChangeResult, MembershipEdit
 from cluster.raft import messages
 from cluster.raft.configuration import FOUNDING, ReplicaId
 from cluster.raft.types import NodeId
@@ -36,7 +36,7 @@ _TRIES = 6
 class Order:
     """A change that an operator asks for at any node, until it is made or refused for a reason."""
 
-    def __init__(self, change: Change, on_refused: Callable[[], None] | None) -> None:
+    def __init__(self, change: MembershipEdit, on_refused: Callable[[], None] | None) -> None:
         self.change, self.on_refused = change, on_refused
         self.ask_at, self.tries = 0.0, 0
         self.outcome: ChangeResult | Refusal | None = None
@@ -61,7 +61,7 @@ class MemberWorld(World):
 
     # --- the operator ---
 
-    def order(self, change: Change, on_refused: Callable[[], None] | None = None) -> None:
+    def order(self, change: MembershipEdit, on_refused: Callable[[], None] | None = None) -> None:
         self.orders.append(Order(change, on_refused))
 
     def follow_orders(self) -> None:

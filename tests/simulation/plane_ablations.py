@@ -8,10 +8,10 @@ import pytest
 from cluster.partition.partition import Partition
 from cluster.partition.reads import CallWaiter
 from cluster.primitives.context import Context
-from cluster.primitives.transaction.outcomes import Outcome, Outcomes
+from cluster.primitives.transaction.outcomes import CommitOutcome, CommitOutcomeTable
 from cluster.routing.calls import Call
 from cluster.state.commands import Result
-from cluster.state.sessions import Sessions
+from cluster.state.sessions import SessionTable
 from cluster.state.store import WriteTransaction
 from cluster.state.timers import Timers
 from tests.simulation import releases
@@ -42,22 +42,24 @@ def leases_end_by_the_local_clock(patch: pytest.MonkeyPatch) -> None:
 
 def repeated_dequeues_run_again(patch: pytest.MonkeyPatch) -> None:
     """Sessions do not store the messages of a dequeue."""
-    remember = Sessions.keep
+    remember = SessionTable.keep
 
-    def keep(self: Sessions, session_id: int, sequence: int, result: Result) -> None:
+    def keep(self: SessionTable, session_id: int, sequence: int, result: Result) -> None:
         if result[1:2] != (b"leased",):
             remember(self, session_id, sequence, result)
 
-    patch.setattr(Sessions, "keep", keep)
+    patch.setattr(SessionTable, "keep", keep)
 
 
 def outcomes_of_transactions_are_forgotten(patch: pytest.MonkeyPatch) -> None:
     """A repeated commit is answered with "no such transaction"."""
 
-    def keep(self: Outcomes, txn: WriteTransaction, txn_id: int, outcome: Outcome) -> None:
+    def keep(
+        self: CommitOutcomeTable, txn: WriteTransaction, txn_id: int, outcome: CommitOutcome
+    ) -> None:
         pass
 
-    patch.setattr(Outcomes, "keep", keep)
+    patch.setattr(CommitOutcomeTable, "keep", keep)
 
 
 def calls_of_transactions_are_never_in_progress(patch: pytest.MonkeyPatch) -> None:

@@ -15,8 +15,8 @@ from flo._rpc import call as _call
 from flo._rpc.errors import refusal_error
 from flo.functions._store.gateway import BLOCK_MS, Gateway
 from flo.wire.messages.core import OpenSession
-from flo.wire.messages.engine import EngineTake
-from flo.wire.messages.run import RunTake
+from flo.wire.messages.engine import EngineTaskPoll
+from flo.wire.messages.run import RunTaskPoll
 from flo.wire.status import Reason, Refusal
 from tests.simulation.caller import NAMESPACE, Call, Client, Session
 
@@ -219,7 +219,9 @@ class Fiber(Client[Call]):
         assert self.request is not None
         body, partition, is_write = self.request
         if not is_write:
-            return Call(body, is_write=isinstance(body, RunTake | EngineTake), may_repeat=True)
+            return Call(
+                body, is_write=isinstance(body, RunTaskPoll | EngineTaskPoll), may_repeat=True
+            )
         slot = self.slot_of(partition)
         if slot is None:
             return Call(OpenSession(partition), may_repeat=True)

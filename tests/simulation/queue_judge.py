@@ -8,13 +8,13 @@ from bench.chaos.histories.deliveries import (
     NEVER_ANSWERED,
     Added,
     CheckCoverage,
-    Deliveries,
+    DeliveryLog,
     Returned,
     Taken,
     judge_deliveries,
 )
 from bench.chaos.histories.explain import Violation
-from bench.chaos.histories.operations import Outcome
+from bench.chaos.histories.operations import OpOutcome
 from cluster.primitives.queue.dedup import DEDUP_MS
 from flo.wire.messages import queue as wire
 from flo.wire.messages.outcomes import Outcome as Report
@@ -43,7 +43,7 @@ class _Message(NamedTuple):
 def judge_queue(account: Account, dead: Iterable[wire.QueueMessage]) -> CheckCoverage:
     """Checks that nothing is lost, invented, duplicated, leased twice at once, or delivered out of
     order."""
-    history = Deliveries(added=_added(account))
+    history = DeliveryLog(added=_added(account))
     for call, body in account.of(wire.QueueDequeue):
         history.taken += _taken(call, body)
     for call, ack in account.of(wire.QueueAck):
@@ -126,7 +126,7 @@ def _reported(
     ]
 
 
-def _split_forgotten(account: Account, history: Deliveries) -> None:
+def _split_forgotten(account: Account, history: DeliveryLog) -> None:
     """After a deduplication key expires, a repeated call adds another message."""
     now = account.now()
     forgotten = {
@@ -141,21 +141,21 @@ def _split_forgotten(account: Account, history: Deliveries) -> None:
             again = b"%s at %d" % (each.payload, each.place[0])
             history.taken[number] = each._replace(payload=again)
             start = forgotten[each.payload].start
-            added = Added(start, NEVER_ANSWERED, Outcome.UNKNOWN, (again,))
+            added = Added(start, NEVER_ANSWERED, OpOutcome.UNKNOWN, (again,))
             if added not in history.added:
                 history.added.append(added)
 
 
-def _add_dead(account: Account, dead: Iterable[wire.QueueMessage], history: Deliveries) -> None:
+def _add_dead(account: Account, dead: Iterable[wire.QueueMessage], history: DeliveryLog) -> None:
     """Counts dead letters as taken for the last time, and finished."""
     refused = {
         sequence
         for call, body in account.of(wire.QueueNack)
-        if body.to_dead_letter and call.outcome is not Outcome.FAILED
+        if body.to_dead_letter and call.outcome is not OpOutcome.FAILED
         for sequence in body.sequences
     }
     for call, settle in account.of(wire.QueueSettle):
-        if call.outcome is not Outcome.FAILED:
+        if call.outcome is not OpOutcome.FAILED:
             refused.update(_reported(call, settle, (Report.DEAD,)))
     for each in dead:
         if each.delivery_count < _MAX_ATTEMPTS and each.sequence not in refused:
@@ -163,13 +163,13 @@ def _add_dead(account: Account, dead: Iterable[wire.QueueMessage], history: Deli
         start, end = account.now(), account.now()
         place = (each.sequence,)
         history.taken.append(Taken(start, end, place, each.payload, 0, _LAST_DELIVERY))
-        history.returned.append(Returned(end, end, Outcome.OK, (place,), done=True))
+        history.returned.append(Returned(end, end, OpOutcome.OK, (place,), done=True))
 
 
-def _check_touches(account: Account, history: Deliveries) -> None:
+def _check_touches(account: Account, history: DeliveryLog) -> None:
     """Checks that a touch in time extends a lease, unless another client may have ended it."""
     for call, body in account.of(wire.QueueTouch):
-        if call.outcome is not Outcome.OK:
+        if call.outcome is not OpOutcome.OK:
             continue
         until = call.start + EXTEND_MS / 1000
         for place in _places(body.sequences):
@@ -183,11 +183,11 @@ def _check_touches(account: Account, history: Deliveries) -> None:
                     raise Violation(f"touched, and taken nevertheless: {one}, {body}, {deliveries}")
 
 
-def _check_order(account: Account, history: Deliveries) -> None:
+def _check_order(account: Account, history: DeliveryLog) -> None:
     """Checks that each dequeue got the first available messages, and as many as possible."""
     ready = _surely_ready(account, history)
     for call, body in account.of(wire.QueueDequeue):
-        if call.outcome is not Outcome.OK or call.also or call.tries > 1:
+        if call.outcome is not OpOutcome.OK or call.also or call.tries > 1:
             continue
         assert isinstance(call.said, wire.QueueMessages)
         got = [(each.priority, each.sequence) for each in call.said.messages]
@@ -209,7 +209,7 @@ def _check_order(account: Account, history: Deliveries) -> None:
                     )
 
 
-def _surely_ready(account: Account, history: Deliveries) -> list[_Message]:
+def _surely_ready(account: Account, history: DeliveryLog) -> list[_Message]:
     """Messages that no client took before, including takes without a response."""
     first: dict[int, float] = {
         each.place[0]: each.start for each in history.taken if each.delivery == 1

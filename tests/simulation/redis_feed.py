@@ -10,7 +10,7 @@ from collections import Counter
 from itertools import permutations
 from typing import TYPE_CHECKING
 
-from bench.chaos.histories.operations import Outcome
+from bench.chaos.histories.operations import OpOutcome
 from flo.wire.messages import redis as wire
 from tests.simulation.redis_clients import RedisCall, RedisClient, text_of
 
@@ -49,7 +49,7 @@ class FeedClient(RedisClient):
             return self.write((_PUSHES[key].format(token), *[_CREATE] * (key == "s")), token)
         command, account = self.rng.choice(list(_POPS)), self.account
         wait_ms = self.rng.choice(_WAITS_MS)
-        body = wire.RedisTake(
+        body = wire.RedisBlockingPop(
             account.name, account.partition, wire.TAGGED, self.packed((command,)), wait_ms
         )
         return self.record(RedisCall(body, commands=(command,)))
@@ -62,7 +62,7 @@ class FeedClient(RedisClient):
 def judge_feed(account: Account, last: RedisCall) -> Counter[str]:
     calls = [each for each in account.calls if isinstance(each, RedisCall)]
     pushes = {each.token: each for each in calls if each.token}
-    pops = [each for each in calls if isinstance(each.body, wire.RedisTake)]
+    pops = [each for each in calls if isinstance(each.body, wire.RedisBlockingPop)]
     met: Counter[str] = Counter()
     taken: dict[str, RedisCall] = {}
     for pop in pops:
@@ -72,14 +72,14 @@ def judge_feed(account: Account, last: RedisCall) -> Counter[str]:
             taken[token] = pop
             met[pop.commands[0].split()[0]] += 1
             met["woken"] += pushes[token].start > pop.start
-        met["timed out"] += pop.outcome is Outcome.OK and not pop.replies
+        met["timed out"] += pop.outcome is OpOutcome.OK and not pop.replies
     moved = set(text_of(last.replies[3]).split())
     assert {token for token, pop in taken.items() if "BLMOVE" in pop.commands[0]} <= moved
     left = set(_tokens(last))
     doubled = [each for each in (left - moved) & set(taken) if taken[each].end < last.start]
     assert not doubled, f"{doubled} were popped, and are still there"
     for token in left | set(taken):
-        assert pushes[token].outcome is not Outcome.FAILED, f"{token} was refused, yet pushed"
+        assert pushes[token].outcome is not OpOutcome.FAILED, f"{token} was refused, yet pushed"
     _check_losses(pushes, pops, left | set(taken), last)
     _check_order(pushes, taken)
     return met
@@ -95,7 +95,7 @@ def _check_losses(
 ) -> None:
     """Only a pop without a response explains a missing token, and only one."""
     stored = {token for token, push in pushes.items() if push.replies and push.end < last.start}
-    silent = [_POPS[pop.commands[0]] for pop in pops if pop.outcome is Outcome.UNKNOWN]
+    silent = [_POPS[pop.commands[0]] for pop in pops if pop.outcome is OpOutcome.UNKNOWN]
     for keys in ("ab", "z", "s"):
         missing = sorted(token for token in stored - seen if token[1] in keys)
         assert len(missing) <= sum(each[0] in keys for each in silent), f"{missing} are lost"

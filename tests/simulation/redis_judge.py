@@ -2,7 +2,7 @@
 
 from collections import Counter, defaultdict
 
-from bench.chaos.histories.operations import Outcome
+from bench.chaos.histories.operations import OpOutcome
 from tests.simulation.accounts import Account
 from tests.simulation.redis_clients import TTL_MS, RedisCall, text_of
 
@@ -25,11 +25,11 @@ def judge_database(account: Account, last: RedisCall) -> Counter[str]:
         elif call.is_put_off:
             assert not is_applied, f"write {token} was put off, yet applied"
             model.met["put off"] += 1
-        elif call.outcome is Outcome.UNKNOWN:
+        elif call.outcome is OpOutcome.UNKNOWN:
             model.met["unknown, applied" if is_applied else "unknown, not applied"] += 1
         else:
             assert not is_applied, f"write {token} was refused, yet applied"
-            model.met["not run" if call.outcome is Outcome.FAILED else "aborted"] += 1
+            model.met["not run" if call.outcome is OpOutcome.FAILED else "aborted"] += 1
     reads: defaultdict[str, list[RedisCall]] = defaultdict(list)
     for call in calls:
         if call.replies and not call.is_write and call.end <= last.end:

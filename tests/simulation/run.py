@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from unittest.mock import patch
 
 from bench.chaos.histories.judge import Verdict, judge
-from bench.chaos.histories.operations import Kind, Outcome
+from bench.chaos.histories.operations import OpKind, OpOutcome
 from cluster.primitives.kv.queries import GET
 from cluster.primitives.redis.scripts import stopwatch
 from cluster.primitives.view import Result
@@ -247,10 +247,10 @@ class Run:
         self.workers += [keys, last]
         node_ids = self.world.node_ids
         asks: list[tuple[Actor, Callable[[], None]]] = [
-            (keys, partial(keys.ask_for, Kind.INCR, ["count"], each)) for each in node_ids
+            (keys, partial(keys.ask_for, OpKind.INCR, ["count"], each)) for each in node_ids
         ]
         node_id = self._rng.choice(node_ids)
-        asks.append((keys, partial(keys.ask_for, Kind.GET, list(KEYS), node_id)))
+        asks.append((keys, partial(keys.ask_for, OpKind.GET, list(KEYS), node_id)))
         asks.append((last, lambda: last.ask(last.read(), node_id)))
         for asked, ask in asks:
             answered = self.answered
@@ -278,7 +278,7 @@ class Run:
 
     @property
     def answered(self) -> int:
-        return sum(each.outcome is Outcome.OK for each in self.history.ended)
+        return sum(each.outcome is OpOutcome.OK for each in self.history.ended)
 
     @property
     def trace(self) -> list[str]:

@@ -61,7 +61,7 @@ class Caller(LedgerClient):
     def heard(self, call: RunCall, answer: Answer) -> None:
         super().heard(call, answer)
         body, ledger = call.body, self.ledger
-        if isinstance(body, wire.FunctionDefine) and isinstance(answer, wire.Functions):
+        if isinstance(body, wire.FunctionDefine) and isinstance(answer, wire.FunctionPage):
             defined = (body.slot, body.function)
             ledger.undefined = [each for each in ledger.undefined if each != defined]
         elif isinstance(body, wire.RunStart) and isinstance(answer, wire.RunStarted):
@@ -161,7 +161,7 @@ class RunWorker(Caller):
         self, slot: int, wait_ms: int, suspects: CrashedRunFilter = CrashedRunFilter.TOO
     ) -> RunCall:
         limit = self.rng.choice((1, 2, 3))
-        body = wire.RunTake(NAMESPACE, slot, self.served, self.name, limit, self.labels)
+        body = wire.RunTaskPoll(NAMESPACE, slot, self.served, self.name, limit, self.labels)
         return self.made(body._replace(suspects=suspects.value, wait_ms=wait_ms), slot)
 
     def fence(self, task: wire.Task) -> int:
@@ -225,7 +225,7 @@ class RunWorker(Caller):
 
     def heard(self, call: RunCall, answer: Answer) -> None:
         super().heard(call, answer)
-        if isinstance(answer, wire.Tasks):
+        if isinstance(answer, wire.LeasedTasks):
             self.held += map(_Held, answer.tasks)
             self.ledger.lively += [each.run for each in answer.tasks]
         for held in [each for each in self.held if each.unanswered is call.body]:

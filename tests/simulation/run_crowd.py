@@ -141,7 +141,7 @@ class RunCrowd:
 
     def _resume(self, runs: list[wire.RunSummary], until: Until) -> None:
         paused = [each.run for each in runs if each.paused and each.state < RunState.COMPLETED]
-        orders = [wire.RunOrder(NAMESPACE, run, Order.RESUME.value) for run in paused]
+        orders = [wire.RunControl(NAMESPACE, run, Order.RESUME.value) for run in paused]
         for order in orders:
             self.ledger.calls.append(RunCall(order, start=self.ledger.now(slot_of_id(order.run))))
         self._ask(orders, until)

@@ -37,7 +37,7 @@ class Taken(NamedTuple):
     """A task, the call that got it, and when."""
 
     task: wire.Task
-    take: wire.RunTake
+    take: wire.RunTaskPoll
     call: RunCall
     end: Moment
 
@@ -76,9 +76,9 @@ class Story:
         """The orders of one kind that may have changed the run."""
         return [
             call
-            for call, body in self.of(wire.RunOrder)
+            for call, body in self.of(wire.RunControl)
             if body.order == order
-            and (not isinstance(call.said, wire.RunOrderResult) or call.said.changed)
+            and (not isinstance(call.said, wire.RunControlResult) or call.said.changed)
         ]
 
 
@@ -139,7 +139,7 @@ def stories_of(ledger: Ledger, found: Found, carriers: list[Carrier]) -> dict[by
     """Sorts calls, posts and tasks by their runs."""
     stories = {run: Story(name, found.runs.get(run)) for run, name in ledger.functions.items()}
     require(found.runs.keys() <= stories.keys(), "there is a run that nobody has named")
-    about_one = (wire.RunStart, wire.RunReport, wire.RunSend, wire.RunOrder, wire.RunAwait)
+    about_one = (wire.RunStart, wire.RunReport, wire.RunSend, wire.RunControl, wire.RunAwait)
     for call in ledger.calls:
         body = call.body
         if isinstance(body, about_one):
@@ -147,14 +147,14 @@ def stories_of(ledger: Ledger, found: Found, carriers: list[Carrier]) -> dict[by
         elif isinstance(body, wire.RunTouch):
             for lease in body.leases:
                 stories[lease.run].calls.append(call)
-        elif isinstance(body, wire.RunTake):
+        elif isinstance(body, wire.RunTaskPoll):
             for end, answer in call.answers:
-                for task in answer.tasks if isinstance(answer, wire.Tasks) else ():
+                for task in answer.tasks if isinstance(answer, wire.LeasedTasks) else ():
                     stories[task.run].tasks.append(Taken(task, body, call, end))
     for carrier in carriers:
         steps = carrier.body.steps if isinstance(carrier.body, wire.RunReport) else ()
         for post in carrier.body.posts:
-            if isinstance(post, wire.RunStart | wire.RunSend | wire.RunOrder):
+            if isinstance(post, wire.RunStart | wire.RunSend | wire.RunControl):
                 stories[post.run].calls.append(Posted(post, start=carrier.start._replace(ms=0)))
             if isinstance(post, wire.RunStart) and any(each.child == post.run for each in steps):
                 stories[post.run].called.add(post)

@@ -60,7 +60,7 @@ class _RunJudge:
         """Those with numbers that were accepted, in the order of the log."""
         self._asked = [step for report in self._reports for step in report.steps]
         self._retries = len(story.orders(Order.RETRY))
-        orders = [body for _, body in story.of(wire.RunOrder)]
+        orders = [body for _, body in story.of(wire.RunControl)]
         self._patched = {each.step for each in orders if each.order == Order.PATCH}
         self._abandoned = {number for report in self._reports for number in report.abandoned}
 

@@ -10,10 +10,10 @@ from flo.wire.messages.core import KvIncr, OpenSession
 from flo.wire.messages.run import (
     FunctionDefine,
     RunAwait,
-    RunOrder,
+    RunControl,
     RunSend,
     RunStart,
-    RunTake,
+    RunTaskPoll,
     Settings,
 )
 from flo.wire.messages.run_ids import derived_id, new_id, slot_of_id
@@ -162,14 +162,14 @@ class LedgerClient(Client[RunCall]):
         self.ledger.calls.append(call)
         return self.give_sequence(call)
 
-    def about(self, body: RunStart | RunSend | RunOrder | RunAwait) -> RunCall:
+    def about(self, body: RunStart | RunSend | RunControl | RunAwait) -> RunCall:
         return self.made(body, slot_of_id(body.run))
 
     def is_answer(self, call: RunCall, refusal: Refusal) -> bool:
         if refusal.reason is Reason.OUT_OF_RANGE:
-            return isinstance(call.body, RunOrder) and call.body.step is not None
+            return isinstance(call.body, RunControl) and call.body.step is not None
         if refusal.reason is Reason.UNKNOWN_OP:  # The partition is below the level of runs.
-            return isinstance(call.body, FunctionDefine | RunTake | RunAwait)
+            return isinstance(call.body, FunctionDefine | RunTaskPoll | RunAwait)
         return refusal.reason in _ANSWERS
 
     def heard(self, call: RunCall, answer: Answer) -> None:
@@ -206,11 +206,11 @@ class LedgerClient(Client[RunCall]):
         name = self.rng.choice(MESSAGES)
         return RunSend(NAMESPACE, self.some_run(), name, self.ledger.new_token())
 
-    def new_order(self) -> RunOrder:
+    def new_order(self) -> RunControl:
         order = self.rng.choice(_ORDERS)
         has_step = order is Order.PATCH or (order is Order.RETRY and self.rng.random() < 0.5)
         step = self.rng.randrange(3) if has_step else None
-        return RunOrder(NAMESPACE, self.some_run(), order.value, step, self.ledger.new_token())
+        return RunControl(NAMESPACE, self.some_run(), order.value, step, self.ledger.new_token())
 
     def new_posts(self) -> list[Post]:
         """Begins with an append, whose record shows that the posts were made."""

@@ -7,15 +7,15 @@ from typing import TYPE_CHECKING, NamedTuple
 from bench.chaos.histories.deliveries import (
     Added,
     CheckCoverage,
-    Deliveries,
+    DeliveryLog,
     Returned,
-    Stored,
+    StoredRecord,
     Taken,
     judge_deliveries,
     judge_log,
 )
 from bench.chaos.histories.explain import Violation
-from bench.chaos.histories.operations import Outcome
+from bench.chaos.histories.operations import OpOutcome
 from flo.wire.messages import group as groups
 from flo.wire.messages import stream as wire
 from tests.simulation.stream_clients import LEASE_MS
@@ -37,9 +37,9 @@ def judge_stream(account: Account, log: Sequence[wire.StreamRecord]) -> CheckCov
     """Checks that nothing is lost, invented, duplicated or out of order, and that each read was
     complete."""
     added = [_added(account, call, body) for call, body in account.of(wire.StreamAppend)]
-    judge_log(added, [Stored(tuple(each.id), each.payload) for each in log])
+    judge_log(added, [StoredRecord(tuple(each.id), each.payload) for each in log])
     _check_reads(account, log)
-    history = Deliveries(added=[part for each in added for part in account.parts_of(each)])
+    history = DeliveryLog(added=[part for each in added for part in account.parts_of(each)])
     for kind in (groups.GroupRead, groups.GroupClaim):
         for call, _ in account.of(kind):
             history.taken += _taken(call)
@@ -85,7 +85,7 @@ def _check_reads(account: Account, log: Sequence[wire.StreamRecord]) -> None:
     records known when it began."""
     known = _known(account)
     for call, body in account.of(wire.StreamRead):
-        if call.outcome is not Outcome.OK:
+        if call.outcome is not OpOutcome.OK:
             continue
         assert isinstance(call.said, wire.Records)
         records = call.said.records

@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from cluster.control.topology import CONTROL
-from cluster.gate.callers import Origin
+from cluster.gate.callers import ConnectionOrigin
 from cluster.gate.request import ClientRequest, ProtocolLimits
 from cluster.services.access import ApiKeySync
 from flo._util.api_keys import digest_of
@@ -100,5 +100,5 @@ def test_a_removal_waits_until_a_node_that_only_others_reach_has_stopped_serving
     world.parted.add(tuple(sorted((leader.node_id, far.node_id))))
     world.disconnect(leader.node_id, far.node_id)
     assert change(KeyRemove(b"k")) == KeysChanged(True, (far.node_id,))
-    caller = far.router.admission.gate.enter("flo", Origin("10.0.0.1"))
+    caller = far.router.admission.gate.enter("flo", ConnectionOrigin("10.0.0.1"))
     assert caller.present(b"k") or caller.refuse(KvPut(b"n", b"k", b"v"))

@@ -61,17 +61,19 @@ class Operator(Client[Call]):
             self._runs.append(next(self._ids))
             return wire.RunStart(SPACE, self._runs[-1], b"f", b"")
         if draw < 0.55:
-            return wire.RunTake(SPACE, self._slot, (wire.ServedFunction(b"f"),), self._name)
+            return wire.RunTaskPoll(SPACE, self._slot, (wire.ServedFunction(b"f"),), self._name)
         edit = encode_edit(b"{}", b"2")
-        return wire.RunOrder(SPACE, rng.choice(self._runs[-5:]), rng.choice(ORDERS).value, 0, edit)
+        return wire.RunControl(
+            SPACE, rng.choice(self._runs[-5:]), rng.choice(ORDERS).value, 0, edit
+        )
 
     def is_answer(self, call, refusal):
         return refusal.reason in ANSWERS or refusal.reason is Reason.UNKNOWN_OP
 
     def heard(self, call, answer):
-        if isinstance(answer, wire.Tasks):
+        if isinstance(answer, wire.LeasedTasks):
             self._tasks += answer.tasks
-        elif isinstance(answer, wire.RunOrderResult):
+        elif isinstance(answer, wire.RunControlResult):
             self._met[Order(call.body.order).name] += answer.changed
         elif hasattr(answer, "commit_index"):
             self._setup = None

@@ -5,7 +5,7 @@ import pytest
 from cluster.control.document import Placement
 from cluster.gate.request import ClientRequest, ProtocolLimits
 from cluster.levels import NEWEST
-from cluster.membership.registry import Change
+from cluster.membership.registry import MembershipEdit
 from flo.wire.messages.backup import RestorePointCreate, RestorePointCreated
 from tests.simulation.lasting import Conditions, Lasting
 
@@ -164,7 +164,7 @@ def test_a_replica_moves_under_load():
 
     def has_moved():
         if not first.topology.document.plan_version:
-            first.parts.members.registry.change(Change(edit, "plan"), lambda _: None)
+            first.parts.members.registry.change(MembershipEdit(edit, "plan"), lambda _: None)
         cluster.run(10)
         return set(first.group.members.voters) == {1, 2, 4}
 

@@ -9,7 +9,7 @@ from secrets import randbits
 
 import pytest
 
-from bench.chaos.histories.operations import Kind, Outcome
+from bench.chaos.histories.operations import OpKind, OpOutcome
 from tests.simulation.keeper import kept
 from tests.simulation.kit import run
 from tests.simulation.plan import SIZES, plan_of
@@ -169,9 +169,9 @@ def test_faults_take_effect_and_work_gets_done(size: int) -> None:
             said[f"{kind} {outcome}"] += count
         found += done_with_the_rest(simulation)
     assert terms > 60, "leaders come and go"
-    few_done = {kind: said[f"{kind} ok"] for kind in Kind if said[f"{kind} ok"] < 30}
+    few_done = {kind: said[f"{kind} ok"] for kind in OpKind if said[f"{kind} ok"] < 30}
     assert not few_done
-    assert sum(said[f"{kind} unknown"] for kind in Kind) > 50
+    assert sum(said[f"{kind} unknown"] for kind in OpKind) > 50
     for least, counts in ((AT_LEAST, faults), (AT_LEAST_OF_THE_REST, found)):
         too_few = {name: counts[name] for name, count in least.items() if counts[name] < count}
         assert not too_few
@@ -181,11 +181,11 @@ def done_with_the_rest(simulation: Run) -> Counter[str]:
     """Counts what was done with queue, stream and transactions."""
     crowd = simulation.crowd
     calls = crowd.queue.calls + crowd.stream.calls
-    done = Counter(type(each.body).__name__ for each in calls if each.outcome is Outcome.OK)
+    done = Counter(type(each.body).__name__ for each in calls if each.outcome is OpOutcome.OK)
     for name, evidence in simulation.evidence.items():
         done[f"{name}: delivered again"] += evidence.again
         done[f"{name}: surely acknowledged"] += evidence.certain
-    commits = [each for each in crowd.history.ended if each.key == PAIR and each.kind is Kind.PUT]
+    commits = [each for each in crowd.history.ended if each.key == PAIR and each.kind is OpKind.PUT]
     done.update(f"commit {each.outcome}" for each in commits)
     return done
 

@@ -6,7 +6,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, NamedTuple
 
-from bench.chaos.histories.operations import Answer, Kind, Operation, Outcome
+from bench.chaos.histories.operations import Operation, OpKind, OpOutcome, OpResponse
 from cluster.primitives.transaction.outcomes import OUTCOME_MS
 from flo.wire.messages import core as wire
 from flo.wire.messages.kv import TxnBegin, TxnBegun, TxnCommit, TxnCommitted, TxnRollback
@@ -88,7 +88,7 @@ class TxnClient(Client[TxnCall]):
 
     def read(self) -> TxnCall:
         """Reads all keys at once, which is atomic in one partition."""
-        begun = self._history.begin(self._name, Kind.GET, PAIR)
+        begun = self._history.begin(self._name, OpKind.GET, PAIR)
         body = wire.KvMget(NAMESPACE, _KEYS)
         return TxnCall(body, is_write=False, begun=begun)
 
@@ -109,7 +109,7 @@ class TxnClient(Client[TxnCall]):
             return self._careful(TxnRollback(NAMESPACE, None, self._txn))
         call = self._careful(TxnCommit(NAMESPACE, None, self._txn))
         if isinstance(call.body, TxnCommit):
-            call.begun = self._history.begin(self._name, Kind.PUT, PAIR, value=self._value)
+            call.begun = self._history.begin(self._name, OpKind.PUT, PAIR, value=self._value)
             call.writes = self._writes
         return call
 
@@ -159,7 +159,7 @@ class TxnClient(Client[TxnCall]):
 
     def not_run(self, call: TxnCall) -> None:
         if call.begun is not None:
-            self._history.end(call.begun, Outcome.FAILED)
+            self._history.end(call.begun, OpOutcome.FAILED)
 
     def left(self, call: TxnCall) -> None:
         if call.said is None:
@@ -193,7 +193,7 @@ class TxnClient(Client[TxnCall]):
         assert isinstance(answer, TxnCommitted)
         if call.begun is not None:
             assert answer.operations == call.writes, f"{body}: {answer}, not {call.writes}"
-            self._history.end(call.begun, Outcome.OK, Answer(version=answer.commit_index))
+            self._history.end(call.begun, OpOutcome.OK, OpResponse(version=answer.commit_index))
         elif call is self.call and self._committed is not None:
             assert self._committed.answer == answer, f"{self._committed}, then {answer}"
         if call is self.call:
@@ -219,4 +219,4 @@ class TxnClient(Client[TxnCall]):
         assert one[1:] == two[1:], f"half a transaction: {answer}"
         assert call.begun is not None
         value = one.value if one.found else None
-        self._history.end(call.begun, Outcome.OK, Answer(version=one.version, value=value))
+        self._history.end(call.begun, OpOutcome.OK, OpResponse(version=one.version, value=value))

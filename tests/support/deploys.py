@@ -3,8 +3,8 @@
 import asyncio
 
 from flo.functions._runtime.attempt import Attempt
-from flo.functions._runtime.host import Host
-from flo.wire.messages.run import RunTake, ServedFunction
+from flo.functions._runtime.host import WorkerHost
+from flo.wire.messages.run import RunTaskPoll, ServedFunction
 from flo.wire.run_terms import TAKE_MAX
 
 
@@ -12,12 +12,12 @@ async def take(client, name):
     """The tasks of all ready runs of a function."""
     gateway, encoded = client.runs._gateway, name.encode()
     slot = gateway.home(encoded)
-    body = RunTake(gateway.namespace, slot, (ServedFunction(encoded),), b"test", TAKE_MAX)
+    body = RunTaskPoll(gateway.namespace, slot, (ServedFunction(encoded),), b"test", TAKE_MAX)
     return (await gateway.write(body, slot)).tasks
 
 
 async def serve(client, function, task):
-    host = Host(client.runs._gateway, b"test", 1)
+    host = WorkerHost(client.runs._gateway, b"test", 1)
     try:
         await Attempt(host, function, task).run()
     finally:

@@ -76,7 +76,7 @@ class MemorySnapshots:
 
 
 class MemoryCopy:
-    """See `cluster.storage.snapshots.Copy`."""
+    """See `cluster.storage.snapshots.PendingSnapshot`."""
 
     def __init__(self, snapshots: MemorySnapshots, content: bytes) -> None:
         self._snapshots = snapshots
@@ -95,7 +95,7 @@ class MemoryCopy:
 
 
 class MemorySource:
-    """See `cluster.storage.snapshots.Source`."""
+    """See `cluster.storage.snapshots.OutgoingSnapshot`."""
 
     def __init__(self, snapshots: MemorySnapshots, info: SnapshotInfo, content: bytes) -> None:
         self.info = info

@@ -8,12 +8,12 @@ from cluster import levels
 from cluster.control.bootstrap_config import BootstrapParameters
 from cluster.control.data_directory import DataDirectory, read_founding
 from cluster.control.topology import CONTROL
-from cluster.control.upgrade import Upgrade
+from cluster.control.upgrade import UpgradeCoordinator
 from cluster.levels import FIRST, LEVELS, NEWEST, Level, decode_level, encode_level
 from cluster.partition.replica import Replica
 from cluster.primitives.kv.layouts import PUT
 from cluster.primitives.table import COMMANDS, SINCE, new_machine
-from cluster.raft.types import LogFullError, Position
+from cluster.raft.types import LogFullError, LogPosition
 from cluster.state.errors import UnknownCommand
 from cluster.storage.records import LEVEL_KIND
 from cluster.storage.sealed_files import FIRST_FORMAT, LEVEL_FORMAT, DataDirectoryError
@@ -190,7 +190,7 @@ class Group(FakeGroup):
             raise LogFullError
         assert kind == LEVEL_KIND
         self.proposed.append(decode_level(payload))
-        return Position(self.term, len(self.proposed))
+        return LogPosition(self.term, len(self.proposed))
 
 
 class OneState:
@@ -206,7 +206,7 @@ class Cluster:
         self.group = self.partition.group = Group()
         self.partition.replica = OneState()
         self.noted = []
-        self.upgrade = Upgrade(
+        self.upgrade = UpgradeCoordinator(
             1,
             (1, 2, 3),
             {0: self.partition},

@@ -10,7 +10,12 @@ import pytest
 from cluster.control.admission import admit, own_identity
 from cluster.control.bootstrap_config import found_cluster
 from cluster.control.data_directory import DataDirectory, IncarnationMismatch
-from cluster.control.directory_files import NewDirectory, Owner, is_founded, write_founding
+from cluster.control.directory_files import (
+    DirectoryOwner,
+    JoiningNodeDirectory,
+    is_founded,
+    write_founding,
+)
 from cluster.control.document import founding_document
 from cluster.control.joining import JoinResponse
 from cluster.control.key_file import load_keys
@@ -24,7 +29,7 @@ from tests.unit.bootstrap_kit import THREE
 def opened(path: Path, node_id: int = 1, *, repair_ms: int = 0) -> DataDirectory:
     """With `repair_ms`, as `--repair` of a release before 0.12.0 has left it."""
     if repair_ms:
-        owner = Owner(node_id, f"{repair_ms:032x}", repair_ms, found_cluster(THREE))
+        owner = DirectoryOwner(node_id, f"{repair_ms:032x}", repair_ms, found_cluster(THREE))
         path.mkdir(exist_ok=True)
         write_sealed(path / "peers.json", {}, os.fsync)
         write_sealed(path / "repair.json", {"partitions": []}, os.fsync)
@@ -65,7 +70,7 @@ def test_a_node_that_cannot_tell_what_it_may_do_does_not_start(tmp_path: Path, d
 def test_a_directory_that_has_joined_never_passes_for_a_founder(
     tmp_path: Path, damage: str
 ) -> None:
-    with closing(NewDirectory(tmp_path)) as new:
+    with closing(JoiningNodeDirectory(tmp_path)) as new:
         new.complete(join_response(2))
     path = tmp_path / "replicas.json"
     if damage == "gone":
@@ -91,11 +96,11 @@ def test_a_join_that_is_cut_off_at_any_sync_keeps_its_incarnation(tmp_path: Path
 
     for syncs in range(20):
         path, counter, asked = tmp_path / str(syncs), count(), ""
-        with suppress(Crash), closing(NewDirectory(path, fsync)) as new:
+        with suppress(Crash), closing(JoiningNodeDirectory(path, fsync)) as new:
             asked = new.incarnation
             new.complete(join_response(4))
         if not is_founded(path):
-            with closing(NewDirectory(path)) as again:
+            with closing(JoiningNodeDirectory(path)) as again:
                 again.complete(join_response(4))
         with closing(DataDirectory(path, 4, None)) as directory:
             assert asked in ("", directory.incarnation)

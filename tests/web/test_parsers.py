@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from flo.web import _json
 from flo.web._answers import ProblemError, encoded
 from flo.web._events import event
-from flo.web._inputs import Name, Record, query_of
+from flo.web._inputs import NameInput, Record, query_of
 from flo.web._route import PREFIX
 from flo.web._routing import Router
 from flo.web._streams import lines_of
@@ -47,7 +47,7 @@ def test_a_name_arrives_as_it_was(name, prefix):
     assert (list(methods), found) == (["POST"], [name])
     assert ROUTER.find(f"/v1/kv/{quote(name)}".encode())[1] == [name]
     text = query_of(f"prefix={quote_plus(prefix)}".encode(), {"prefix": PREFIX})["prefix"]
-    assert Name().of_json("", json.loads(encoded({"": text}))[""]) == text
+    assert NameInput().of_json("", json.loads(encoded({"": text}))[""]) == text
     assert text.encode(errors="surrogateescape") == prefix
 
 

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from itertools import pairwise
 
 from bench.chaos.histories.explain import Violation, table
-from bench.chaos.histories.operations import Kind, Operation, Outcome, counter_value
+from bench.chaos.histories.operations import Operation, OpKind, OpOutcome, counter_value
 from bench.chaos.histories.versions import version_made
 
 
@@ -13,8 +13,8 @@ def check_increments(operations: Sequence[Operation], final: bytes | None) -> No
 
     `final` is what the key holds after all calls have ended. Raises Violation.
     """
-    increments = [each for each in operations if each.kind is Kind.INCR]
-    answered = [each for each in increments if each.outcome is Outcome.OK]
+    increments = [each for each in operations if each.kind is OpKind.INCR]
+    answered = [each for each in increments if each.outcome is OpOutcome.OK]
     for one, other in pairwise(sorted(answered, key=_total)):
         if _total(one) == _total(other):
             raise Violation(
@@ -25,7 +25,7 @@ def check_increments(operations: Sequence[Operation], final: bytes | None) -> No
                 f"{one.key}: a higher counter value has a lower version\n{table([one, other])}"
             )
     least = sum(each.number for each in answered)
-    most = least + sum(each.number for each in increments if each.outcome is Outcome.UNKNOWN)
+    most = least + sum(each.number for each in increments if each.outcome is OpOutcome.UNKNOWN)
     count = counter_value(final)
     if count is None or not least <= count <= most:
         raise Violation(

@@ -3,8 +3,8 @@
 Times are of one monotonic clock, in seconds. A lease begins at some moment between the start and
 the end of the call that took it: when the leader stamped the entry. What is judged holds wherever
 that moment was: no verdict rests on a guess. It rests on one thing, that the clocks of leaders go
-as `Timing` says; what they say of each message is held against that. So a leader that was paused
-may answer late, and the lease may be over by then, but it began within the call.
+as `ClockAssumptions` says; what they say of each message is held against that. So a leader that was
+paused may answer late, and the lease may be over by then, but it began within the call.
 Every violation raises `Violation`, with the calls that show it.
 """
 
@@ -16,8 +16,8 @@ from itertools import combinations, pairwise
 from typing import NamedTuple, TypeAlias
 
 from bench.chaos.histories.explain import Violation
-from bench.chaos.histories.operations import Outcome
-from bench.chaos.histories.timing import ONE_CLOCK, Span, Timing
+from bench.chaos.histories.operations import OpOutcome
+from bench.chaos.histories.timing import ONE_CLOCK, ClockAssumptions, Span
 
 NEVER_ANSWERED = math.inf
 
@@ -33,7 +33,7 @@ class Added(NamedTuple):
 
     start: float
     end: float
-    outcome: Outcome
+    outcome: OpOutcome
     payloads: tuple[bytes, ...]
     places: tuple[Place, ...] = ()
     """As answered."""
@@ -58,12 +58,12 @@ class Returned(NamedTuple):
 
     start: float
     end: float
-    outcome: Outcome
+    outcome: OpOutcome
     places: tuple[Place, ...]
     done: bool
 
 
-class Stored(NamedTuple):
+class StoredRecord(NamedTuple):
     """One record of a stream."""
 
     place: Place
@@ -72,7 +72,7 @@ class Stored(NamedTuple):
 
 
 @dataclass
-class Deliveries:
+class DeliveryLog:
     """All that clients did with one queue, or with one stream and one group of it."""
 
     added: list[Added] = field(default_factory=list[Added])
@@ -103,7 +103,7 @@ class CheckCoverage(NamedTuple):
 
 
 def judge_deliveries(
-    history: Deliveries, timing: Timing = ONE_CLOCK, *, drained: bool = True
+    history: DeliveryLog, timing: ClockAssumptions = ONE_CLOCK, *, drained: bool = True
 ) -> CheckCoverage:
     """Judges a queue, or a group, that was drained: there is nothing left to take.
 
@@ -115,7 +115,7 @@ def judge_deliveries(
     found: defaultdict[Place, list[Taken]] = defaultdict(list)
     for each in history.taken:
         found[each.place].append(each)
-    _check_origin(history.added, [Stored(each.place, each.payload) for each in history.taken])
+    _check_origin(history.added, [StoredRecord(each.place, each.payload) for each in history.taken])
     origin = _by_payload(history.added)
     for each in history.taken:
         added = origin[each.payload]
@@ -127,19 +127,19 @@ def judge_deliveries(
         _check_nothing_lost(history, found)
     returned: defaultdict[Place, list[Returned]] = defaultdict(list)
     for call in history.returned:
-        if call.outcome is not Outcome.FAILED:
+        if call.outcome is not OpOutcome.FAILED:
             for place in call.places:
                 returned[place].append(call)
     certain = sure = 0
     for place, deliveries in found.items():
         since = origin[deliveries[0].payload].start
-        leases = _Leases(since, deliveries, returned[place], timing)
+        leases = _MessageLeases(since, deliveries, returned[place], timing)
         certain += leases.check()
         sure += leases.count_sure()
     return CheckCoverage(len(found), len(history.taken) - len(found), certain, sure)
 
 
-def judge_log(added: Sequence[Added], log: Sequence[Stored]) -> None:
+def judge_log(added: Sequence[Added], log: Sequence[StoredRecord]) -> None:
     """Judges a stream by all its records, read at the end."""
     _check_places(added)
     for one, other in pairwise(log):
@@ -148,7 +148,7 @@ def judge_log(added: Sequence[Added], log: Sequence[Stored]) -> None:
     order = {each.payload: number for number, each in enumerate(log)}
     for call in added:
         numbers = [order[payload] for payload in call.payloads if payload in order]
-        if numbers or call.outcome is Outcome.OK:
+        if numbers or call.outcome is OpOutcome.OK:
             _require(
                 len(numbers) == len(call.payloads),
                 "records were lost, or a batch was only partly stored",
@@ -159,7 +159,7 @@ def judge_log(added: Sequence[Added], log: Sequence[Stored]) -> None:
             _require(together, "the records of a batch are not contiguous", call)
 
 
-def judge_reader(seen: Sequence[Stored], log: Sequence[Stored]) -> None:
+def judge_reader(seen: Sequence[StoredRecord], log: Sequence[StoredRecord]) -> None:
     """Judges one that followed from the first record to the last."""
     for number, (one, other) in enumerate(zip(seen, log, strict=False)):
         if one != other:
@@ -191,7 +191,7 @@ def _by_payload(added: Iterable[Added]) -> dict[bytes, Added]:
 
 def _check_places(added: Sequence[Added]) -> None:
     """Places are unique, and rise within a batch and from one call to the next."""
-    answered = [each for each in added if each.outcome is Outcome.OK]
+    answered = [each for each in added if each.outcome is OpOutcome.OK]
     owner: dict[Place, Added] = {}
     for call in answered:
         _require(
@@ -218,7 +218,7 @@ def _check_places(added: Sequence[Added]) -> None:
             _require(newest.places[-1] < call.places[0], "reordered", newest, call)
 
 
-def _check_origin(added: Sequence[Added], found: Iterable[Stored]) -> None:
+def _check_origin(added: Sequence[Added], found: Iterable[StoredRecord]) -> None:
     """Everything found was added, and is at one place, the one that was answered."""
     origin = _by_payload(added)
     place_of = {
@@ -231,7 +231,7 @@ def _check_origin(added: Sequence[Added], found: Iterable[Stored]) -> None:
         call = origin.get(each.payload)
         _require(call is not None, "phantom message: no client added it", each)
         _require(
-            call is None or call.outcome is not Outcome.FAILED,
+            call is None or call.outcome is not OpOutcome.FAILED,
             "phantom message: its write was rejected",
             each,
             call,
@@ -242,18 +242,18 @@ def _check_origin(added: Sequence[Added], found: Iterable[Stored]) -> None:
         _require(other == each.payload, f"the message {other!r} has the same id", each)
 
 
-def _check_clock(added: Added, taken: Taken, timing: Timing) -> None:
+def _check_clock(added: Added, taken: Taken, timing: ClockAssumptions) -> None:
     """The leader stamped the message within the call that added it."""
     if taken.added_at is not None:
         within = timing.may_stamp(added.start, min(added.end, taken.end), taken.added_at)
         _require(within, "the leader's clock was outside the expected range", added, taken)
 
 
-def _check_nothing_lost(history: Deliveries, found: dict[Place, list[Taken]]) -> None:
+def _check_nothing_lost(history: DeliveryLog, found: dict[Place, list[Taken]]) -> None:
     delivered = {each.payload for each in history.taken}
     for call in history.added:
         missing = [payload for payload in call.payloads if payload not in delivered]
-        if call.outcome is Outcome.OK:
+        if call.outcome is OpOutcome.OK:
             _require(not missing, f"lost: {missing}", call)
         _require(
             len(missing) in (0, len(call.payloads)), f"partial batch: {missing} is missing", call
@@ -261,7 +261,7 @@ def _check_nothing_lost(history: Deliveries, found: dict[Place, list[Taken]]) ->
     done = {
         place
         for call in history.returned
-        if call.done and call.outcome is not Outcome.FAILED
+        if call.done and call.outcome is not OpOutcome.FAILED
         for place in call.places
     }
     for place, deliveries in found.items():
@@ -272,11 +272,11 @@ def _check_nothing_lost(history: Deliveries, found: dict[Place, list[Taken]]) ->
         )
 
 
-class _Leases:
+class _MessageLeases:
     """The deliveries of one message, and the calls that may have ended its leases."""
 
     def __init__(
-        self, since: float, taken: list[Taken], returned: list[Returned], timing: Timing
+        self, since: float, taken: list[Taken], returned: list[Returned], timing: ClockAssumptions
     ) -> None:
         self._timing = timing
         self._taken = sorted(taken, key=lambda each: (each.delivery, each.end))
@@ -325,7 +325,7 @@ class _Leases:
     def _certain_ack(self, taken: Taken) -> Returned | None:
         """The answered acknowledgement that fell into this lease, wherever that began."""
         for ack in self._returned:
-            if not ack.done or ack.outcome is not Outcome.OK or ack.start < taken.end:
+            if not ack.done or ack.outcome is not OpOutcome.OK or ack.start < taken.end:
                 continue
             if ack.end < self._earliest_end(taken, acks=False):
                 return ack

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from bench.chaos.histories.operations import NEVER, Operation, Outcome
+from bench.chaos.histories.operations import NEVER, Operation, OpOutcome
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from bench.chaos.histories.linearizable import Search
+    from bench.chaos.histories.linearizable import LinearizationSearch
 
 _ROWS_MAX = 40
 
@@ -30,7 +30,7 @@ def table(operations: Iterable[Operation]) -> str:
     )
 
 
-def explain(search: Search) -> str:
+def explain(search: LinearizationSearch) -> str:
     """The call at which no order continues, what it could have found, and what led there."""
     wrong = next(each for each in search.answered if each.end == search.furthest_end)
     states = sorted({str(each.state) for each in search.furthest})
@@ -58,7 +58,7 @@ def explain(search: Search) -> str:
     return "\n".join(lines)
 
 
-def _around(search: Search, wrong: Operation) -> tuple[list[Operation], str]:
+def _around(search: LinearizationSearch, wrong: Operation) -> tuple[list[Operation], str]:
     """The answered calls since the last quiet moment, and before it the one that wrote last."""
     before = [each for each in search.answered if each.start <= wrong.end]
     quiet = wrong.start
@@ -67,7 +67,7 @@ def _around(search: Search, wrong: Operation) -> tuple[list[Operation], str]:
             break
         quiet = min(quiet, each.start)
     recent = [each for each in before if each.end >= quiet]
-    earlier = [each for each in before if each.end < quiet and each.outcome is Outcome.OK]
+    earlier = [each for each in before if each.end < quiet and each.outcome is OpOutcome.OK]
     found = [*sorted(earlier, key=lambda one: one.end)[-3:], *recent]
     if len(found) <= _ROWS_MAX:
         return found, " and the three before"

@@ -6,10 +6,10 @@ from dataclasses import dataclass, field
 
 from bench.chaos.histories.accounting import check_increments
 from bench.chaos.histories.linearizable import check_key
-from bench.chaos.histories.operations import Kind, Operation, Outcome
+from bench.chaos.histories.operations import Operation, OpKind, OpOutcome
 from bench.chaos.histories.versions import check_versions
 
-_SUMMED = frozenset((Kind.GET, Kind.INCR))
+_SUMMED = frozenset((OpKind.GET, OpKind.INCR))
 
 
 @dataclass
@@ -17,11 +17,13 @@ class Verdict:
     """What a history held that was found to be right."""
 
     keys: int = 0
-    operations: Counter[tuple[Kind, Outcome]] = field(default_factory=Counter[tuple[Kind, Outcome]])
+    operations: Counter[tuple[OpKind, OpOutcome]] = field(
+        default_factory=Counter[tuple[OpKind, OpOutcome]]
+    )
     configurations: int = 0
     """How many the search for an order took."""
 
-    def count(self, kind: Kind, outcome: Outcome) -> int:
+    def count(self, kind: OpKind, outcome: OpOutcome) -> int:
         return self.operations[kind, outcome]
 
 
@@ -31,7 +33,7 @@ def judge(
     """Checks each key, each counter, and the versions of each partition.
 
     With `ended` each counter that is only incremented has been read after everything else, and its
-    increments are summed up. Raises Violation, Undecided.
+    increments are summed up. Raises Violation, SearchLimitExceeded.
     """
     verdict = Verdict()
     keys: defaultdict[str, list[Operation]] = defaultdict(list)
@@ -46,15 +48,15 @@ def judge(
         verdict.keys += 1
         verdict.configurations += check_key(found)
         kinds = {each.kind for each in found}
-        if ended and Kind.INCR in kinds and kinds <= _SUMMED:
+        if ended and OpKind.INCR in kinds and kinds <= _SUMMED:
             check_increments(found, _last_read(found))
     return verdict
 
 
 def _last_read(operations: list[Operation]) -> bytes | None:
-    reads = [each for each in operations if each.kind is Kind.GET and each.answer is not None]
+    reads = [each for each in operations if each.kind is OpKind.GET and each.answer is not None]
     last = max(reads, key=lambda each: each.start)
-    late = [each for each in operations if each.outcome is Outcome.OK and each.end > last.start]
+    late = [each for each in operations if each.outcome is OpOutcome.OK and each.end > last.start]
     assert late == [last], f"the history of {last.key} must end with a read after all other calls"
     assert last.answer is not None
     return last.answer.value

@@ -28,37 +28,37 @@ from bench.chaos.histories.explain import Violation, explain
 from bench.chaos.histories.operations import (
     NEVER,
     PUTS,
-    Answer,
-    Kind,
     Operation,
-    Outcome,
+    OpKind,
+    OpOutcome,
+    OpResponse,
     counter_value,
 )
-from bench.chaos.histories.register import ABSENT, State, effect, step
+from bench.chaos.histories.register import ABSENT, RegisterState, effect, step
 from bench.chaos.histories.versions import check_versions
 
 CONFIGURATIONS_MAX = 500_000
 """About ten seconds and half a gigabyte; an ordinary history needs one for each call."""
 
-_OVERWRITING = (Kind.PUT, Kind.DELETE)
+_OVERWRITING = (OpKind.PUT, OpKind.DELETE)
 
 
-class Undecided(Exception):
+class SearchLimitExceeded(Exception):
     """Too many orders to try: fewer clients per key, or fewer calls with unknown outcome."""
 
 
 def check_key(operations: Sequence[Operation], configurations_max: int = CONFIGURATIONS_MAX) -> int:
     """Judges all calls on one key, absent at first; returns how many configurations it took.
 
-    Raises Violation, Undecided.
+    Raises Violation, SearchLimitExceeded.
     """
-    search = Search(operations, configurations_max)
+    search = LinearizationSearch(operations, configurations_max)
     if not search.run():
         raise Violation(explain(search))
     return search.tried
 
 
-class Configuration(NamedTuple):
+class SearchState(NamedTuple):
     """What has been put in order: all answered calls before `first`, those of `mask`, and `used`.
 
     Bit n of `mask` stands for call `first` + n. Together with the state, that is all that counts
@@ -68,25 +68,25 @@ class Configuration(NamedTuple):
     first: int
     mask: int
     used: int
-    state: State
+    state: RegisterState
 
 
-class Search:
+class LinearizationSearch:
     """One search through the orders of the calls on one key."""
 
     def __init__(self, operations: Sequence[Operation], configurations_max: int) -> None:
         """Raises Violation when versions alone tell that something is wrong."""
         writes_by_version = check_versions(operations, operations[0].key) if operations else []
         by_start = sorted(operations, key=lambda each: each.start)
-        self.answered = [each for each in by_start if each.outcome is Outcome.OK]
+        self.answered = [each for each in by_start if each.outcome is OpOutcome.OK]
         self.open = [
             each
             for each in by_start
-            if each.outcome is Outcome.UNKNOWN and each.kind is not Kind.GET
+            if each.outcome is OpOutcome.UNKNOWN and each.kind is not OpKind.GET
         ]
         """A read without a response says nothing, and a call that failed did nothing."""
         self.tried = 0
-        self.furthest: list[Configuration] = []
+        self.furthest: list[SearchState] = []
         """Those that got past the most ends of calls: what comes next in them cannot be."""
         self.furthest_end = -1
         self._limit = configurations_max
@@ -101,7 +101,7 @@ class Search:
 
     def run(self) -> bool:
         """Whether there is an order."""
-        todo = [(Configuration(0, 0, 0, ABSENT), self._first_write)]
+        todo = [(SearchState(0, 0, 0, ABSENT), self._first_write)]
         seen = _VisitedStates()
         while todo:
             configuration, next_write = todo.pop()
@@ -113,7 +113,7 @@ class Search:
             todo.extend(self._follow(configuration, next_write))
         return False
 
-    def candidates(self, configuration: Configuration) -> tuple[list[int], int]:
+    def candidates(self, configuration: SearchState) -> tuple[list[int], int]:
         """The answered calls that can come next, and the first end among those that must."""
         mask = configuration.mask
         end = NEVER
@@ -128,8 +128,8 @@ class Search:
         return found, end
 
     def _follow(
-        self, configuration: Configuration, next_write: int
-    ) -> Iterator[tuple[Configuration, int]]:
+        self, configuration: SearchState, next_write: int
+    ) -> Iterator[tuple[SearchState, int]]:
         candidates, end = self.candidates(configuration)
         self._note(configuration, end)
         state = configuration.state
@@ -137,7 +137,7 @@ class Search:
         if reads:
             yield _taken(configuration, reads, state), next_write
             return
-        chains: list[tuple[State, int]] | None = None
+        chains: list[tuple[RegisterState, int]] | None = None
         for index in self._worth_trying(candidates, next_write):
             operation = self.answered[index]
             write_after = self._next_write.get(index, next_write)
@@ -155,7 +155,7 @@ class Search:
     def _worth_trying(self, candidates: list[int], next_write: int) -> list[int]:
         """Of calls that asked and were told the same, the one that ended first can come first."""
         chosen: list[int] = []
-        alike: set[tuple[Kind, bytes, int, Answer | None]] = set()
+        alike: set[tuple[OpKind, bytes, int, OpResponse | None]] = set()
         for index in sorted(candidates, key=lambda each: self.answered[each].end):
             each = self.answered[index]
             what = (each.kind, each.value, each.number, each.answer)
@@ -165,7 +165,9 @@ class Search:
         # The search continues with the last: the call that ended first.
         return chosen[::-1]
 
-    def _chains(self, state: State, used: int, end: int) -> Iterator[tuple[State, int]]:
+    def _chains(
+        self, state: RegisterState, used: int, end: int
+    ) -> Iterator[tuple[RegisterState, int]]:
         """What calls without a response can make of a state, with all that are then used.
 
         A call that overwrites is only tried first: what came before it would leave no trace.
@@ -192,13 +194,13 @@ class Search:
     def _count(self) -> None:
         self.tried += 1
         if self.tried > self._limit:
-            raise Undecided(
+            raise SearchLimitExceeded(
                 f"the linearizability check gave up after {self.tried} configurations, with "
                 f"{len(self.answered)} completed calls and {len(self.open)} without a response; "
                 "the possible violation is:\n" + explain(self)
             )
 
-    def _note(self, configuration: Configuration, end: int) -> None:
+    def _note(self, configuration: SearchState, end: int) -> None:
         if end > self.furthest_end:
             self.furthest_end = end
             self.furthest.clear()
@@ -212,7 +214,7 @@ class _VisitedStates:
     def __init__(self) -> None:
         self._tried: dict[tuple[int, int, bytes | None, int], list[tuple[int, int]]] = {}
 
-    def covers(self, configuration: Configuration) -> bool:
+    def covers(self, configuration: SearchState) -> bool:
         """Whether one at least as good was given before; remembers this one."""
         first, mask, used, state = configuration
         told = state.version if state.exact and state.value is not None else -1
@@ -234,8 +236,11 @@ def _unread(operation: Operation, read: set[bytes | None]) -> Operation:
 
 
 def _taken(
-    configuration: Configuration, indexes: Sequence[int], state: State, used: int | None = None
-) -> Configuration:
+    configuration: SearchState,
+    indexes: Sequence[int],
+    state: RegisterState,
+    used: int | None = None,
+) -> SearchState:
     """With these answered calls added, and `state` as what they leave."""
     first, mask = configuration.first, configuration.mask
     for index in indexes:
@@ -243,12 +248,12 @@ def _taken(
     while mask & 1:
         mask >>= 1
         first += 1
-    return Configuration(first, mask, configuration.used if used is None else used, state)
+    return SearchState(first, mask, configuration.used if used is None else used, state)
 
 
 def _equal_before(operations: Sequence[Operation]) -> list[int]:
     """For each call the bit of the last equal one before it."""
-    last: dict[tuple[Kind, bytes, int], int] = {}
+    last: dict[tuple[OpKind, bytes, int], int] = {}
     bits: list[int] = []
     for index, each in enumerate(operations):
         what = (each.kind, each.value, each.number)

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from operator import itemgetter
 
-from bench.chaos.result import Check, Phase, Round, Status, WriteWait
+from bench.chaos.result import CheckResult, CheckStatus, PhaseResult, RoundResult, WriteWait
 
 CLAIM = "While a majority is connected, every partition commits within the bound."
 RULE = "1 s + 6 round trips + 4 syncs after a kill, plus 2 syncs during leadership transfers"
@@ -21,7 +21,7 @@ Span = tuple[float, float]
 
 
 @dataclass
-class Write:
+class ProbeWrite:
     """Times are on the clock of its phase."""
 
     node: int
@@ -46,7 +46,7 @@ def covered_s(spans: Sequence[Span], since: float, to: float) -> float:
     return total
 
 
-def measured(phase: Phase, writes: Iterable[Write], lost: Sequence[Span]) -> Phase:
+def measured(phase: PhaseResult, writes: Iterable[ProbeWrite], lost: Sequence[Span]) -> PhaseResult:
     """The phase with its worst wait. In the `lost` spans the machine did not run the nodes."""
     waits = _waits(phase, writes, lost)
     worst = max(waits, key=lambda each: each.seconds - each.allowance_s, default=None)
@@ -55,7 +55,9 @@ def measured(phase: Phase, writes: Iterable[Write], lost: Sequence[Span]) -> Pha
     )
 
 
-def _waits(phase: Phase, writes: Iterable[Write], lost: Sequence[Span]) -> Iterator[WriteWait]:
+def _waits(
+    phase: PhaseResult, writes: Iterable[ProbeWrite], lost: Sequence[Span]
+) -> Iterator[WriteWait]:
     ends: defaultdict[tuple[int, int], float] = defaultdict(lambda: phase.ended_s)
     within = (each for each in writes if phase.began_s <= each.began_s < phase.ended_s)
     for each in sorted(within, key=lambda one: -one.began_s):
@@ -65,7 +67,7 @@ def _waits(phase: Phase, writes: Iterable[Write], lost: Sequence[Span]) -> Itera
         yield WriteWait(*target, each.began_s, seconds, round(allowance_s, 3), end < phase.ended_s)
 
 
-def is_late(phase: Phase) -> bool:
+def is_late(phase: PhaseResult) -> bool:
     """Whether a wait broke the promise."""
     worst = phase.worst
     if worst is None or not phase.has_majority:
@@ -73,7 +75,7 @@ def is_late(phase: Phase) -> bool:
     return worst.seconds - worst.allowance_s > phase.bound_s
 
 
-def checks(subject: str, rounds: Iterable[Round]) -> list[Check]:
+def checks(subject: str, rounds: Iterable[RoundResult]) -> list[CheckResult]:
     """One check, or none if no round had a lasting condition."""
     phases = [phase for each in rounds for phase in each.phases]
     if not phases:
@@ -84,7 +86,7 @@ def checks(subject: str, rounds: Iterable[Round]) -> list[Check]:
             "The machine was too busy to check liveness: in no phase did a majority of the nodes "
             "get CPU time for the length of the time limit."
         )
-        return [Check(subject, CLAIM, "", Status.INCONCLUSIVE, why)]
+        return [CheckResult(subject, CLAIM, "", CheckStatus.INCONCLUSIVE, why)]
     phase, wait = max(judged, key=lambda x: (x[1].seconds - x[1].allowance_s) / x[0].bound_s)
     evidence = (
         f"{len(judged)} of {len(phases)} phases checked; worst wait {wait.seconds:.1f} s, with a"
@@ -92,18 +94,22 @@ def checks(subject: str, rounds: Iterable[Round]) -> list[Check]:
     )
     late = [_explained(*each) for each in judged if is_late(each[0])]
     if not late:
-        return [Check(subject, CLAIM, evidence)]
+        return [CheckResult(subject, CLAIM, evidence)]
     rule = f"The bound is {RULE}. The allowance is time in which the machine did not run the nodes."
-    return [Check(subject, CLAIM, evidence, Status.FAILED, "\n".join([*late[:_SHOWN_MAX], rule]))]
+    return [
+        CheckResult(
+            subject, CLAIM, evidence, CheckStatus.FAILED, "\n".join([*late[:_SHOWN_MAX], rule])
+        )
+    ]
 
 
-def could_fail(phase: Phase) -> bool:
+def could_fail(phase: PhaseResult) -> bool:
     """Whether the machine ran a majority for longer than the bound."""
     has_run_s = phase.ended_s - phase.began_s - phase.lost_s
     return phase.has_majority and has_run_s > phase.bound_s
 
 
-def conditions(phase: Phase) -> str:
+def conditions(phase: PhaseResult) -> str:
     """In a few words."""
     parts = (
         phase.round_trip_s and f"a round trip of {phase.round_trip_s * 1000:.0f} ms",
@@ -114,7 +120,7 @@ def conditions(phase: Phase) -> str:
     return ", ".join(each for each in parts if each)
 
 
-def _explained(phase: Phase, wait: WriteWait) -> str:
+def _explained(phase: PhaseResult, wait: WriteWait) -> str:
     return (
         f"With {conditions(phase)}: from {wait.began_s:.1f} s on, node {wait.node} acknowledged no"
         f" write of partition {wait.partition} for {'' if wait.has_ended else 'at least '}"

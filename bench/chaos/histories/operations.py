@@ -15,7 +15,7 @@ NEVER = 1 << 62
 """The end of a call that was never answered: after everything else."""
 
 
-class Kind(StrEnum):
+class OpKind(StrEnum):
     """What a call asks for."""
 
     GET = "get"
@@ -27,10 +27,10 @@ class Kind(StrEnum):
     INCR = "incr"
 
 
-PUTS = (Kind.PUT, Kind.PUT_IF_ABSENT, Kind.CAS)
+PUTS = (OpKind.PUT, OpKind.PUT_IF_ABSENT, OpKind.CAS)
 
 
-class Outcome(StrEnum):
+class OpOutcome(StrEnum):
     """What is known about a call. A response that says no, as a conflict, is `OK` too."""
 
     OK = "ok"
@@ -40,7 +40,7 @@ class Outcome(StrEnum):
     """It may have had its effect, may have it later, or never."""
 
 
-class Answer(NamedTuple):
+class OpResponse(NamedTuple):
     """What the cluster said."""
 
     happened: bool = True
@@ -57,25 +57,25 @@ class Operation:
     """One call. `start` and `end` are on one clock: equal ends and starts do not occur."""
 
     client: int
-    kind: Kind
+    kind: OpKind
     key: str
     start: int
     end: int
-    outcome: Outcome
+    outcome: OpOutcome
     value: bytes = b""
     """What a put stores."""
     number: int = 0
     """The version that a CAS requires, or what an increment adds."""
-    answer: Answer | None = None
+    answer: OpResponse | None = None
     """Only with outcome OK."""
 
     def __str__(self) -> str:
         return f"{self.kind}{self._argument()} -> {self._result()}"
 
     def _argument(self) -> str:
-        if self.kind is Kind.INCR:
+        if self.kind is OpKind.INCR:
             return f" by {self.number}"
-        if self.kind is Kind.CAS:
+        if self.kind is OpKind.CAS:
             return f" of version {self.number} to {show_value(self.value)}"
         return f" {show_value(self.value)}" if self.kind in PUTS else ""
 
@@ -84,8 +84,8 @@ class Operation:
         if answer is None:
             return str(self.outcome)
         if not answer.happened:
-            return "nothing there" if self.kind is Kind.DELETE else "refused"
-        if self.kind is Kind.DELETE:
+            return "nothing there" if self.kind is OpKind.DELETE else "refused"
+        if self.kind is OpKind.DELETE:
             return "deleted"
         if self.kind in PUTS:
             return f"version {answer.version}"
@@ -120,7 +120,7 @@ def show_value(value: bytes) -> str:
     return repr(value[:_SHOWN_BYTES])[1:] + rest
 
 
-class Recorder:
+class HistoryRecorder:
     """Writes calls to a file as they end, and holds in memory only those in progress.
 
     Its clock counts the beginnings and ends of calls. That is their real order, as all of them are
@@ -133,18 +133,20 @@ class Recorder:
         self._open: dict[int, Operation] = {}
 
     def begin(
-        self, client: int, kind: Kind, key: str, *, value: bytes = b"", number: int = 0
+        self, client: int, kind: OpKind, key: str, *, value: bytes = b"", number: int = 0
     ) -> Operation:
         """A call is about to be made."""
-        begun = Operation(client, kind, key, self._tick(), NEVER, Outcome.UNKNOWN, value, number)
+        begun = Operation(client, kind, key, self._tick(), NEVER, OpOutcome.UNKNOWN, value, number)
         self._open[begun.start] = begun
         return begun
 
-    def end(self, begun: Operation, outcome: Outcome, answer: Answer | None = None) -> Operation:
+    def end(
+        self, begun: Operation, outcome: OpOutcome, answer: OpResponse | None = None
+    ) -> Operation:
         """The call is over, as far as its client is concerned."""
-        assert (answer is not None) == (outcome is Outcome.OK)
+        assert (answer is not None) == (outcome is OpOutcome.OK)
         del self._open[begun.start]
-        end = NEVER if outcome is Outcome.UNKNOWN else self._tick()
+        end = NEVER if outcome is OpOutcome.UNKNOWN else self._tick()
         ended = Operation(
             begun.client,
             begun.kind,
@@ -178,10 +180,10 @@ def load(path: Path) -> Iterator[Operation]:
     """The calls of a file, in the order in which they ended."""
     with path.open() as file:
         for line in file:
-            yield _from_row(cast(_Row, json.loads(line)))
+            yield _from_row(cast(_OperationJson, json.loads(line)))
 
 
-class _Row(TypedDict):
+class _OperationJson(TypedDict):
     client: int
     kind: str
     key: str
@@ -193,7 +195,7 @@ class _Row(TypedDict):
     answer: tuple[bool, int, str | None] | None
 
 
-def _to_row(operation: Operation) -> _Row:
+def _to_row(operation: Operation) -> _OperationJson:
     answer = operation.answer
     return {
         "client": operation.client,
@@ -214,18 +216,18 @@ def _to_row(operation: Operation) -> _Row:
     }
 
 
-def _from_row(row: _Row) -> Operation:
-    answer: Answer | None = None
+def _from_row(row: _OperationJson) -> Operation:
+    answer: OpResponse | None = None
     if row["answer"] is not None:
         happened, version, value = row["answer"]
-        answer = Answer(happened, version, None if value is None else value.encode("latin-1"))
+        answer = OpResponse(happened, version, None if value is None else value.encode("latin-1"))
     return Operation(
         row["client"],
-        Kind(row["kind"]),
+        OpKind(row["kind"]),
         row["key"],
         row["start"],
         row["end"],
-        Outcome(row["outcome"]),
+        OpOutcome(row["outcome"]),
         row["value"].encode("latin-1"),
         row["number"],
         answer,

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from itertools import pairwise
 
 from bench.chaos.histories.explain import Violation
-from bench.chaos.histories.operations import Outcome
+from bench.chaos.histories.operations import OpOutcome
 
 ORDERED = ("string", "list", "stream")
 """The keys that show the order of their tokens."""
@@ -25,7 +25,7 @@ Tokens = tuple[str, ...]
 
 
 @dataclass(slots=True)
-class Call:
+class RedisCall:
     """A command, a transaction or a script. Times are seconds."""
 
     node: int
@@ -36,7 +36,7 @@ class Call:
     start: float
     end: float = math.inf
     """Infinite while the outcome is unknown."""
-    outcome: Outcome = Outcome.UNKNOWN
+    outcome: OpOutcome = OpOutcome.UNKNOWN
     found: tuple[Tokens, ...] = ()
     """Of a read, by key."""
     counts: tuple[int, ...] = ()
@@ -50,19 +50,19 @@ class Call:
         )
 
 
-def check_keys(name: str, calls: Sequence[Call]) -> int:
+def check_keys(name: str, calls: Sequence[RedisCall]) -> int:
     """Judges all calls on keys that were absent at first. Raises Violation.
 
     Returns how many writes without a response were seen to have taken effect.
     """
     writes = {each.token: each for each in calls if each.token is not None}
-    reads = [each for each in calls if each.token is None and each.outcome is Outcome.OK]
+    reads = [each for each in calls if each.token is None and each.outcome is OpOutcome.OK]
     seen: set[str] = set()
     for read in reads:
         for key, tokens in zip(read.keys, read.found, strict=True):
             _check_tokens(name, read, key, tokens, writes)
             seen.update(tokens)
-    applied = [one for token, one in writes.items() if token in seen or one.outcome is Outcome.OK]
+    applied = [one for token, one in writes.items() if token in seen or one.outcome is OpOutcome.OK]
     for write in applied:
         for key, count in zip(write.keys, write.counts, strict=False):
             if count != 1 and key not in _ANSWER_LENGTH:
@@ -78,10 +78,12 @@ def check_keys(name: str, calls: Sequence[Call]) -> int:
         for one, other in pairwise([*cycle, cycle[0]]):
             lines += [f"  {one}", f"    must precede the next call, because {_reason(one, other)}"]
         raise Violation("\n".join([*lines, f"  {cycle[0]}"]))
-    return sum(each.outcome is Outcome.UNKNOWN for each in applied)
+    return sum(each.outcome is OpOutcome.UNKNOWN for each in applied)
 
 
-def _check_tokens(name: str, read: Call, key: str, tokens: Tokens, writes: dict[str, Call]) -> None:
+def _check_tokens(
+    name: str, read: RedisCall, key: str, tokens: Tokens, writes: dict[str, RedisCall]
+) -> None:
     if len(set(tokens)) < len(tokens):
         twice = next(each for each in tokens if tokens.count(each) > 1)
         raise Violation(f"{name}: the {key} has {twice} twice: {read}")
@@ -91,7 +93,7 @@ def _check_tokens(name: str, read: Call, key: str, tokens: Tokens, writes: dict[
             raise Violation(
                 f"{name}: a read found {token!r} in the {key}, but no client added it: {read}"
             )
-        if write.outcome is Outcome.FAILED:
+        if write.outcome is OpOutcome.FAILED:
             raise Violation(
                 f"{name}: the reply was 'not run', but the write took effect in the {key}: {write}"
             )
@@ -103,7 +105,7 @@ def _check_tokens(name: str, read: Call, key: str, tokens: Tokens, writes: dict[
             )
 
 
-def _constraints(order: Sequence[Call]) -> list[int]:
+def _constraints(order: Sequence[RedisCall]) -> list[int]:
     """For each call, as bits, those that must come before it. `order` is by end."""
     ends = [each.end for each in order]
     before = [(1 << bisect_left(ends, each.start)) - 1 for each in order]
@@ -155,7 +157,7 @@ def _cycle_of(last: int, before: list[int], stuck: list[int]) -> Iterator[list[i
         reached.update(earlier)
 
 
-def _reason(one: Call, other: Call) -> str:
+def _reason(one: RedisCall, other: RedisCall) -> str:
     if one.end < other.start:
         return "it ended before the next call began"
     for key, tokens in zip(other.keys, other.found, strict=False):

@@ -10,19 +10,19 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from bench.chaos.histories.explain import Violation
-from bench.chaos.histories.operations import Outcome
-from bench.chaos.histories.redis_keys import Call, Tokens
+from bench.chaos.histories.operations import OpOutcome
+from bench.chaos.histories.redis_keys import RedisCall, Tokens
 
 
 @dataclass(slots=True)
-class Pop:
+class PopCall:
     """It takes the first element. Times are seconds."""
 
     node: int
     is_blocking: bool
     start: float
     end: float = math.inf
-    outcome: Outcome = Outcome.UNKNOWN
+    outcome: OpOutcome = OpOutcome.UNKNOWN
     token: str | None = None
 
     def __str__(self) -> str:
@@ -32,26 +32,28 @@ class Pop:
         )
 
 
-def check_pops(name: str, pushes: Sequence[Call], pops: Sequence[Pop], left: Tokens | None) -> None:
+def check_pops(
+    name: str, pushes: Sequence[RedisCall], pops: Sequence[PopCall], left: Tokens | None
+) -> None:
     """`left` is what the list held after all these calls, if it was read. Raises Violation."""
     pushed = {each.token: each for each in pushes}
-    answered = [each for each in pops if each.outcome is Outcome.OK]
+    answered = [each for each in pops if each.outcome is OpOutcome.OK]
     taken = {each.token: each for each in answered if each.token is not None}
     found = Counter([*(each.token for each in answered if each.token is not None), *(left or ())])
     for token, count in found.items():
         push = pushed.get(token)
         if push is None or (token in taken and taken[token].end < push.start):
             raise Violation(f"{name}: the list returned {token!r}, which nobody had pushed")
-        if push.outcome is Outcome.FAILED:
+        if push.outcome is OpOutcome.FAILED:
             raise Violation(f"{name}: the reply was 'not run', but the push took effect: {push}")
         if count > 1:
             raise Violation(f"{name}: the list returned the same element {count} times: {push}")
     wrong = [
         f"  {push}\n    {fate}"
         for push in pushes
-        if push.outcome is Outcome.OK and (fate := _fate(push, pushed, answered, left))
+        if push.outcome is OpOutcome.OK and (fate := _fate(push, pushed, answered, left))
     ]
-    unknown = sum(each.outcome is Outcome.UNKNOWN for each in pops)
+    unknown = sum(each.outcome is OpOutcome.UNKNOWN for each in pops)
     if len(wrong) > unknown:
         first = (
             f"{name}: more elements are lost or out of order than {unknown} pops without a "
@@ -61,7 +63,10 @@ def check_pops(name: str, pushes: Sequence[Call], pops: Sequence[Pop], left: Tok
 
 
 def _fate(
-    push: Call, pushed: dict[str | None, Call], answered: Sequence[Pop], left: Tokens | None
+    push: RedisCall,
+    pushed: dict[str | None, RedisCall],
+    answered: Sequence[PopCall],
+    left: Tokens | None,
 ) -> str | None:
     """What only a pop without a response explains about an acknowledged element."""
     own = next((each for each in answered if each.token == push.token), None)

@@ -8,15 +8,15 @@ the state has only the lowest version that is possible, until a read says which 
 from typing import NamedTuple
 
 from bench.chaos.histories.operations import (
-    Kind,
     Operation,
+    OpKind,
     counter_bytes,
     counter_value,
     show_value,
 )
 
 
-class State(NamedTuple):
+class RegisterState(NamedTuple):
     """A key between two calls."""
 
     value: bytes | None
@@ -33,65 +33,65 @@ class State(NamedTuple):
         return f"{show_value(self.value)} at version {self.version}{more}"
 
 
-ABSENT = State(None, 0)
+ABSENT = RegisterState(None, 0)
 
 
-def step(state: State, operation: Operation) -> State | None:
+def step(state: RegisterState, operation: Operation) -> RegisterState | None:
     """The state after a call that was answered; None if the response cannot be right."""
     answer = operation.answer
     assert answer is not None
-    if operation.kind is Kind.GET:
+    if operation.kind is OpKind.GET:
         return _read(state, answer.value, answer.version)
-    if operation.kind is Kind.DELETE:
+    if operation.kind is OpKind.DELETE:
         return _deleted(state) if answer.happened == (state.value is not None) else None
     if not answer.happened:
         return None if _must_happen(state, operation) else state
     if not _may_happen(state, operation):
         return None
     floor = state.version
-    if operation.kind is Kind.CAS and state.value is not None:
+    if operation.kind is OpKind.CAS and state.value is not None:
         floor = operation.number
     value = _written(state, operation)
     if value is None or answer.version <= floor:
         return None
     if answer.value is not None and answer.value != value:
         return None
-    return State(value, answer.version)
+    return RegisterState(value, answer.version)
 
 
-def effect(state: State, operation: Operation) -> State:
+def effect(state: RegisterState, operation: Operation) -> RegisterState:
     """The state after a call without a response, if it took effect here; the same if it has
     none."""
-    if operation.kind is Kind.DELETE:
+    if operation.kind is OpKind.DELETE:
         return _deleted(state)
     if not _may_happen(state, operation):
         return state
     value = _written(state, operation)
     if value is None:
         return state
-    known = operation.number if operation.kind is Kind.CAS and state.value is not None else 0
-    return State(value, max(state.version, known) + 1, exact=False)
+    known = operation.number if operation.kind is OpKind.CAS and state.value is not None else 0
+    return RegisterState(value, max(state.version, known) + 1, exact=False)
 
 
-def _read(state: State, value: bytes | None, version: int) -> State | None:
+def _read(state: RegisterState, value: bytes | None, version: int) -> RegisterState | None:
     if value != state.value:
         return None
     if value is None:
         return state
     if version == state.version or (not state.exact and version > state.version):
-        return State(value, version)
+        return RegisterState(value, version)
     return None
 
 
-def _deleted(state: State) -> State:
-    return state if state.value is None else State(None, state.version + 1)
+def _deleted(state: RegisterState) -> RegisterState:
+    return state if state.value is None else RegisterState(None, state.version + 1)
 
 
-def _may_happen(state: State, operation: Operation) -> bool:
+def _may_happen(state: RegisterState, operation: Operation) -> bool:
     """Whether the condition of a put can hold. Of an inexact version more than one thing can."""
-    if operation.kind is Kind.PUT_IF_ABSENT:
+    if operation.kind is OpKind.PUT_IF_ABSENT:
         return state.value is None
-    if operation.kind is not Kind.CAS:
+    if operation.kind is not OpKind.CAS:
         return True
     if state.value is None or operation.number == 0:
         return state.value is None and operation.number == 0
@@ -100,14 +100,14 @@ def _may_happen(state: State, operation: Operation) -> bool:
     )
 
 
-def _must_happen(state: State, operation: Operation) -> bool:
+def _must_happen(state: RegisterState, operation: Operation) -> bool:
     exact = state.exact or state.value is None
     return exact and _may_happen(state, operation)
 
 
-def _written(state: State, operation: Operation) -> bytes | None:
+def _written(state: RegisterState, operation: Operation) -> bytes | None:
     """What a write leaves there; None when it cannot be done to what is there."""
-    if operation.kind is not Kind.INCR:
+    if operation.kind is not OpKind.INCR:
         return operation.value
     count = counter_value(state.value)
     return None if count is None else counter_bytes(count + operation.number)

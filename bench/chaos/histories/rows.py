@@ -2,12 +2,12 @@
 
 import math
 
-from bench.chaos.histories.redis_keys import Call
-from bench.chaos.histories.redis_pops import Pop
-from bench.chaos.histories.transfers import Read, Transfer
+from bench.chaos.histories.redis_keys import RedisCall
+from bench.chaos.histories.redis_pops import PopCall
+from bench.chaos.histories.transfers import BalanceRead, Transfer
 
 
-def row_of(call: Call | Pop | Read | Transfer) -> dict[str, object]:
+def row_of(call: RedisCall | PopCall | BalanceRead | Transfer) -> dict[str, object]:
     """Its fields; an end that never came is null.
 
     `asdict` would take ten times as long, as it copies each value.

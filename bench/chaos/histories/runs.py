@@ -16,7 +16,7 @@ CLOSING = "closing"
 
 
 @dataclass
-class Result:
+class RunOutput:
     """What a run returns."""
 
     drawn: list[str]
@@ -25,7 +25,7 @@ class Result:
 
 
 @dataclass
-class RunAccount:
+class ObservedRun:
     """What the client of one run was told."""
 
     key: str
@@ -34,12 +34,12 @@ class RunAccount:
     sent: list[str] = field(default_factory=list[str])
     """Acknowledged messages, one after the other."""
     maybe_sent: list[str] = field(default_factory=list[str])
-    results: list[Result] = field(default_factory=list[Result])
+    results: list[RunOutput] = field(default_factory=list[RunOutput])
     began_s: float = 0.0
     """By a clock that is right."""
 
 
-def judge_runs(accounts: list[RunAccount], executed: set[str], effects: list[str]) -> None:
+def judge_runs(accounts: list[ObservedRun], executed: set[str], effects: list[str]) -> None:
     """`executed`: the results of all executions of steps. Raises Violation."""
     posted: defaultdict[str, list[str]] = defaultdict(list)
     for each in effects:
@@ -52,7 +52,7 @@ def judge_runs(accounts: list[RunAccount], executed: set[str], effects: list[str
         raise Violation(f"found outbox effects without a run that wrote them: {dict(posted)}")
 
 
-def judge_results(accounts: Iterable[RunAccount], executed: set[str]) -> None:
+def judge_results(accounts: Iterable[ObservedRun], executed: set[str]) -> None:
     """What can be said without the effects. Raises Violation."""
     for account in accounts:
         if mistake := _mistake(account, executed, None):
@@ -104,7 +104,7 @@ def repeated(executed: set[str]) -> int:
     return len(executed) - len({each.rpartition(" ")[0] for each in executed})
 
 
-def _mistake(account: RunAccount, executed: set[str], effects: list[str] | None) -> str | None:
+def _mistake(account: ObservedRun, executed: set[str], effects: list[str] | None) -> str | None:
     if not account.results:
         return "a run has not ended"
     result = account.results[0]

@@ -16,7 +16,7 @@ Span = tuple[float, float]
 
 
 @dataclass(frozen=True)
-class Timing:
+class ClockAssumptions:
     """By default all leaders have the judge's clock."""
 
     slack_s: float = CLOCKS_S
@@ -29,7 +29,7 @@ class Timing:
     """Whether the stamps of leaders can be held against the judge's clock."""
 
     @classmethod
-    def with_jumps(cls, unsteady: Iterable[Span], ahead_s: float) -> "Timing":
+    def with_jumps(cls, unsteady: Iterable[Span], ahead_s: float) -> "ClockAssumptions":
         """For leaders on this machine whose clocks were set within these spans."""
         merged: list[Span] = []
         for since, to in sorted(unsteady):
@@ -40,7 +40,7 @@ class Timing:
         return cls(unsteady=tuple(merged), ahead_s=ahead_s)
 
     @classmethod
-    def of_other_machines(cls, offsets: Iterable[Span]) -> "Timing":
+    def of_other_machines(cls, offsets: Iterable[Span]) -> "ClockAssumptions":
         """Each of `offsets` bounds how far the clock of some leader was ahead of the judge's.
 
         Where they prove that the clocks differ, leases are trusted so much less.
@@ -78,4 +78,4 @@ class Timing:
         return self.unsteady[index] if index < len(self.unsteady) else None
 
 
-ONE_CLOCK = Timing()
+ONE_CLOCK = ClockAssumptions()

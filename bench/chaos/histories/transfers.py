@@ -11,10 +11,10 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from bench.chaos.histories.explain import Violation
-from bench.chaos.histories.operations import Outcome
+from bench.chaos.histories.operations import OpOutcome
 
 
-class State(NamedTuple):
+class AccountState(NamedTuple):
     """Of an account. The defaults are those of one that nobody has written."""
 
     account: int
@@ -29,12 +29,12 @@ class Transfer:
     """It also counts itself in a key, and posts its number to a journal."""
 
     number: int
-    read: tuple[State, ...]
-    written: tuple[State, ...]
+    read: tuple[AccountState, ...]
+    written: tuple[AccountState, ...]
     start: float = math.inf
     """Of the commit, in seconds; infinite if there was none."""
     end: float = math.inf
-    outcome: Outcome = Outcome.FAILED
+    outcome: OpOutcome = OpOutcome.FAILED
 
     def __str__(self) -> str:
         told = f"{self.outcome}, from {self.start:.4f} to {self.end:.4f}"
@@ -45,12 +45,12 @@ class Transfer:
 
 
 @dataclass(slots=True)
-class Read:
+class BalanceRead:
     """Of all accounts at one moment, or of one within a transaction."""
 
     start: float
     end: float
-    states: tuple[State, ...]
+    states: tuple[AccountState, ...]
     count: int | None = None
     """The counter of transfers, if all accounts were read."""
 
@@ -59,7 +59,10 @@ class Read:
 
 
 def check_transfers(
-    name: str, transfers: Sequence[Transfer], reads: Sequence[Read], journal: Sequence[int] | None
+    name: str,
+    transfers: Sequence[Transfer],
+    reads: Sequence[BalanceRead],
+    journal: Sequence[int] | None,
 ) -> set[int]:
     """Returns the numbers of those that took effect. Raises Violation.
 
@@ -69,7 +72,7 @@ def check_transfers(
     for read in reads:
         _check_read(name, read, writers)
     known = [state for each in reads for state in each.states]
-    known += (state for each in transfers if each.outcome is Outcome.OK for state in each.written)
+    known += (state for each in transfers if each.outcome is OpOutcome.OK for state in each.written)
     applied = _applied(name, known, writers)
     _check_fresh(name, transfers, reads)
     if journal is not None:
@@ -82,14 +85,14 @@ def check_transfers(
     return applied
 
 
-def _check_read(name: str, read: Read, writers: dict[State, Transfer]) -> None:
+def _check_read(name: str, read: BalanceRead, writers: dict[AccountState, Transfer]) -> None:
     for state in read.states:
-        if state == State(state.account):
+        if state == AccountState(state.account):
             continue
         writer = writers.get(state)
         if writer is None:
             raise Violation(f"{name}: no transfer wrote {state}, which appears in {read}")
-        if writer.outcome is Outcome.FAILED or read.end < writer.start:
+        if writer.outcome is OpOutcome.FAILED or read.end < writer.start:
             raise Violation(f"{name}: {read} shows a transfer that was not committed: {writer}")
         for other in writer.written if read.count is not None else ():
             if read.states[other.account].changes < other.changes:
@@ -104,7 +107,9 @@ def _check_read(name: str, read: Read, writers: dict[State, Transfer]) -> None:
         )
 
 
-def _applied(name: str, known: list[State], writers: dict[State, Transfer]) -> set[int]:
+def _applied(
+    name: str, known: list[AccountState], writers: dict[AccountState, Transfer]
+) -> set[int]:
     """The writers of these states. What a transfer has read is among them."""
     applied = {writers[each].number: writers[each] for each in known if each.changes}
     successors: dict[tuple[int, int], Transfer] = {}
@@ -119,14 +124,14 @@ def _applied(name: str, known: list[State], writers: dict[State, Transfer]) -> s
     return set(applied)
 
 
-def _check_fresh(name: str, transfers: Sequence[Transfer], reads: Sequence[Read]) -> None:
+def _check_fresh(name: str, transfers: Sequence[Transfer], reads: Sequence[BalanceRead]) -> None:
     """No read shows an older state than one that was acknowledged or read before it began."""
-    facts: list[tuple[float, tuple[State, ...], Read | Transfer]] = [
+    facts: list[tuple[float, tuple[AccountState, ...], BalanceRead | Transfer]] = [
         *((each.end, each.states, each) for each in reads),
-        *((each.end, each.written, each) for each in transfers if each.outcome is Outcome.OK),
+        *((each.end, each.written, each) for each in transfers if each.outcome is OpOutcome.OK),
     ]
     facts.sort(key=lambda each: -each[0])
-    newest: dict[int, tuple[int, Read | Transfer | None]] = {}
+    newest: dict[int, tuple[int, BalanceRead | Transfer | None]] = {}
     for read in sorted(reads, key=lambda each: each.start):
         while facts and facts[-1][0] < read.start:
             _, states, source = facts.pop()

@@ -4,13 +4,13 @@ from collections.abc import Iterable
 from itertools import pairwise
 
 from bench.chaos.histories.explain import Violation, table
-from bench.chaos.histories.operations import Kind, Operation
+from bench.chaos.histories.operations import Operation, OpKind
 
 
 def version_made(operation: Operation) -> int:
     """By a write that was told its version; 0 for every other call."""
     answer = operation.answer
-    return 0 if answer is None or operation.kind is Kind.GET else answer.version
+    return 0 if answer is None or operation.kind is OpKind.GET else answer.version
 
 
 def check_versions(operations: Iterable[Operation], what: str) -> list[Operation]:

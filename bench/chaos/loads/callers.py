@@ -9,7 +9,7 @@ from typing import Generic, NamedTuple, TypeVar
 
 from bench.chaos.cluster_under_test import ClusterUnderTest
 from bench.chaos.histories.deliveries import NEVER_ANSWERED
-from bench.chaos.histories.operations import Outcome
+from bench.chaos.histories.operations import OpOutcome
 from bench.chaos.meter import ThroughputMeter
 from bench.chaos.waiting import EXPECTED, PATIENCE_S
 from flo import FloClient
@@ -27,7 +27,7 @@ class CallOutcome(NamedTuple, Generic[_T]):
 
     start: float
     end: float
-    outcome: Outcome
+    outcome: OpOutcome
     answer: _T | None
 
 
@@ -35,7 +35,7 @@ def _as_asked(start: float) -> float:
     return start
 
 
-class Caller(NamedTuple):
+class LoadClient(NamedTuple):
     """One client."""
 
     client: FloClient
@@ -57,10 +57,10 @@ class Caller(NamedTuple):
             self.note(start, is_ok=False)
             start = self.earliest(start)
             if error.outcome == "unknown":
-                return CallOutcome(start, NEVER_ANSWERED, Outcome.UNKNOWN, None)
-            return CallOutcome(start, time.monotonic(), Outcome.FAILED, None)
+                return CallOutcome(start, NEVER_ANSWERED, OpOutcome.UNKNOWN, None)
+            return CallOutcome(start, time.monotonic(), OpOutcome.FAILED, None)
         self.note(None if waits else start)
-        return CallOutcome(self.earliest(start), time.monotonic(), Outcome.OK, answer)
+        return CallOutcome(self.earliest(start), time.monotonic(), OpOutcome.OK, answer)
 
     async def insist(self, call: Callable[[FloClient], Awaitable[_T]]) -> _T:
         """Repeats a call until it is answered. Raises its last error after a minute."""
@@ -75,13 +75,15 @@ class Caller(NamedTuple):
 @asynccontextmanager
 async def open_callers(
     subject: ClusterUnderTest, meter: ThroughputMeter | None = None, load: str = ""
-) -> AsyncGenerator[list[Caller]]:
+) -> AsyncGenerator[list[LoadClient]]:
     """A patient one, a hasty one, and one for each entrance, which reaches that one alone."""
     reach = subject.reach
-    callers = [Caller(reach.client(ms), _as_asked, meter, load) for ms in (PATIENT_MS, HASTY_MS)]
+    callers = [
+        LoadClient(reach.client(ms), _as_asked, meter, load) for ms in (PATIENT_MS, HASTY_MS)
+    ]
     for node, entrance in enumerate(reach.entrances, 1):
         client = reach.client(CALL_MS, only=entrance)
-        callers.append(Caller(client, partial(_earliest, subject, node), meter, load))
+        callers.append(LoadClient(client, partial(_earliest, subject, node), meter, load))
     async with AsyncExitStack() as stack:
         for caller in callers:
             # A loaded machine may take longer to connect than the hasty one waits.

@@ -1,20 +1,20 @@
 """The loads that `flo chaos --loads` names."""
 
 from bench.chaos.load import Load
-from bench.chaos.loads.events import Events
-from bench.chaos.loads.keys import Keys
-from bench.chaos.loads.queues import Queues
-from bench.chaos.loads.redis import Redis
-from bench.chaos.loads.runs import Runs
-from bench.chaos.loads.transactions import Transactions
+from bench.chaos.loads.events import EventLoad
+from bench.chaos.loads.keys import KeyLoad
+from bench.chaos.loads.queues import QueueLoad
+from bench.chaos.loads.redis import RedisLoad
+from bench.chaos.loads.runs import RunLoad
+from bench.chaos.loads.transactions import TransactionLoad
 
 _ABOUT: dict[type[Load], str] = {
-    Keys: "reads, writes, compare-and-swap and counters",
-    Queues: "queues, streams, consumer groups and workers",
-    Transactions: "transactions over several keys",
-    Redis: "Redis data types, over the Redis protocol",
-    Runs: "durable functions, including worker failures",
-    Events: "events, schedules and workflows",
+    KeyLoad: "reads, writes, compare-and-swap and counters",
+    QueueLoad: "queues, streams, consumer groups and workers",
+    TransactionLoad: "transactions over several keys",
+    RedisLoad: "Redis data types, over the Redis protocol",
+    RunLoad: "durable functions, including worker failures",
+    EventLoad: "events, schedules and workflows",
 }
 LOADS = {each.name: each for each in _ABOUT}
 ABOUT = {each.name: text for each, text in _ABOUT.items()}

@@ -1,4 +1,4 @@
-"""The part of the load `Runs` that deploys hit: orders, with workers of their own."""
+"""The part of the load `RunLoad` that deploys hit: orders, with workers of their own."""
 
 import asyncio
 import json
@@ -12,7 +12,7 @@ from bench.chaos.load import LoadContext
 from bench.chaos.loads import deploy_app
 from bench.chaos.loads.deploy_app import FIRST, order
 from bench.chaos.loads.run_calls import RetryingCaller, ScenarioRunner
-from bench.chaos.loads.run_workers import Workers
+from bench.chaos.loads.run_workers import WorkerPool
 from bench.chaos.loads.stored_runs import ENDS
 from bench.chaos.waiting import eventually
 from flo import ConflictError, FloClient, RunFailedError, RunInfo
@@ -23,13 +23,13 @@ _PAUSE_S = 0.5
 _LOOK_S = 0.1
 
 
-class Deploys:
+class DeployLoad:
     """The `WorkerFleet` of a run. `calls` has its callers before `work` begins."""
 
     def __init__(self, scene: LoadContext, calls: RetryingCaller, rng: Random) -> None:
         self._scene, self._calls, self._rng = scene, calls, rng
         places = [("worker", FIRST)] * _PLACES
-        self._workers = Workers(scene, "deploys", rng, [deploy_app.__name__], places)
+        self._workers = WorkerPool(scene, "deploys", rng, [deploy_app.__name__], places)
         self._stories = ScenarioRunner(rng)
         self._ends: dict[str, list[str] | str | None] = {}
         self._is_working = asyncio.Event()

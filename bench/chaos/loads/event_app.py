@@ -1,4 +1,4 @@
-"""The functions and workflows of the load `Events`; as a program, their worker.
+"""The functions and workflows of the load `EventLoad`; as a program, their worker.
 
 Each run posts a line to the ledger through its outbox, so a line is there once for a run.
 """

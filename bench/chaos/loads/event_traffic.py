@@ -12,8 +12,8 @@ from typing import Any
 
 from bench.chaos.histories.events import END, LANE_PLACES, Line, lane_of
 from bench.chaos.histories.explain import Violation
-from bench.chaos.histories.operations import Outcome
-from bench.chaos.loads.callers import Caller
+from bench.chaos.histories.operations import OpOutcome
+from bench.chaos.loads.callers import LoadClient
 from bench.chaos.loads.event_app import ARRIVALS, LEDGER, ShopApps
 from bench.chaos.loads.run_calls import Call, RetryingCaller, StreamTail
 from flo import BadRequestError, ConflictError, FloClient, RunFailedError
@@ -37,14 +37,14 @@ class PostedLines:
         self.written_at: dict[str, float] = {}
         """When the last line of each book was read."""
 
-    async def follow(self, caller: Caller) -> None:
+    async def follow(self, caller: LoadClient) -> None:
         """Until it is cancelled."""
         while True:
             ended = await caller.ended(self._tail.page(caller.client, block_ms=1000), waits=True)
             self._add(ended.answer or [])
             await asyncio.sleep(_POLL_S)
 
-    async def read(self, caller: Caller) -> None:
+    async def read(self, caller: LoadClient) -> None:
         """Reads to the end, when `follow` is over."""
         async for page in self._tail.pages(caller):
             self._add(page)
@@ -148,9 +148,9 @@ class SimulatedCustomers:
     async def _once(self, name: str, key: str, call: Call[object]) -> bool:
         """Whether it was acknowledged."""
         outcome = await self._calls.once(call)
-        if outcome is not Outcome.FAILED:
-            (self.told if outcome is Outcome.OK else self.maybe)[name].append(key)
-        return outcome is Outcome.OK
+        if outcome is not OpOutcome.FAILED:
+            (self.told if outcome is OpOutcome.OK else self.maybe)[name].append(key)
+        return outcome is OpOutcome.OK
 
     async def _result(self, run: str) -> object:
         """The result, or the state of a run that has none."""

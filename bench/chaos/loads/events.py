@@ -15,7 +15,7 @@ from bench.chaos.histories.events import (
     judge_lanes,
     judge_stored,
 )
-from bench.chaos.histories.operations import Outcome
+from bench.chaos.histories.operations import OpOutcome
 from bench.chaos.load import Load, LoadContext
 from bench.chaos.loads import event_app
 from bench.chaos.loads.callers import open_callers
@@ -23,10 +23,10 @@ from bench.chaos.loads.event_app import ARRIVALS, LEDGER, ShopApps
 from bench.chaos.loads.event_slots import ScheduleSlots
 from bench.chaos.loads.event_traffic import SimulatedCustomers
 from bench.chaos.loads.run_calls import OVERDUE_S, RetryingCaller, ScenarioRunner, StreamTail
-from bench.chaos.loads.run_workers import Workers
+from bench.chaos.loads.run_workers import WorkerPool
 from bench.chaos.loads.stored_runs import check_unused, read_copies, unfinished, wait_for_posts
-from bench.chaos.result import Check
-from bench.chaos.rounds import TooLittle
+from bench.chaos.result import CheckResult
+from bench.chaos.rounds import InconclusiveRun
 from bench.chaos.waiting import eventually
 from flo import FloClient, FloError, NotFoundError, StreamCreateOptions
 
@@ -43,7 +43,7 @@ _DOUBT_MS = 86_400_000
 _CENTURY_S = 100 * 365 * 86_400
 
 
-class Events(Load):
+class EventLoad(Load):
     """Each customer goes through one kind of story again and again, beside three schedules."""
 
     name = "events"
@@ -57,7 +57,9 @@ class Events(Load):
         self._stories = ScenarioRunner(self.rng)
         self._customers = SimulatedCustomers(self._shop, self._calls, self.rng)
         self._ledger = self._customers.ledger
-        self._workers = Workers(scene, self.name, self.rng, [event_app.__name__, *map(str, sizes)])
+        self._workers = WorkerPool(
+            scene, self.name, self.rng, [event_app.__name__, *map(str, sizes)]
+        )
         self._tails = StreamTail(_EVENTS), StreamTail(ARRIVALS)
         self._stored: defaultdict[str, list[str]] = defaultdict(list)
         """The keys of the events by name, and those of the records."""
@@ -91,7 +93,7 @@ class Events(Load):
             if not self._ledger.lines:
                 return False
             patient = self._calls.patient
-            return (await patient.ended(patient.client.emit("probe", None))).outcome is Outcome.OK
+            return (await patient.ended(patient.client.emit("probe", None))).outcome is OpOutcome.OK
 
         await eventually("another event is stored", is_stored)
         self._stories.check_going()
@@ -101,7 +103,7 @@ class Events(Load):
                 f"the schedule of {name} has not fired for {silent_s:.0f} s"
             )
 
-    def judge(self, *, has_ended: bool) -> list[Check]:
+    def judge(self, *, has_ended: bool) -> list[CheckResult]:
         customers, ledger = self._customers, self._ledger
         history = {"told": customers.told, "maybe": customers.maybe, "stored": self._stored}
         text = json.dumps({**history, "ledger": ledger.lines})
@@ -117,8 +119,8 @@ class Events(Load):
             judge_book(book, set(keys), ledger.books[book].elements())
         found = [*self._findings(filled), self._judge_slots(), *self._judge_files()]
         if not filled:
-            raise TooLittle("no concurrency limit was ever reached")
-        return [Check(self.name, claim, evidence) for claim, evidence in found]
+            raise InconclusiveRun("no concurrency limit was ever reached")
+        return [CheckResult(self.name, claim, evidence) for claim, evidence in found]
 
     async def _deploy(self, client: FloClient) -> None:
         if self.scene.cluster.clocks is not None:  # They may leap beyond the usual seven days.

@@ -9,14 +9,14 @@ from collections.abc import Iterator, Sequence
 from random import Random
 
 from bench.chaos.histories.operations import (
-    Answer,
-    Kind,
+    HistoryRecorder,
     Operation,
-    Outcome,
-    Recorder,
+    OpKind,
+    OpOutcome,
+    OpResponse,
     counter_bytes,
 )
-from bench.chaos.loads.callers import Caller
+from bench.chaos.loads.callers import LoadClient
 from bench.chaos.loads.pacer import Pacer
 from bench.chaos.waiting import eventually
 from flo import Condition, ConflictError, FloClient, PutOptions
@@ -36,7 +36,14 @@ _LARGE, _LARGE_BYTES_MAX = 0.1, 24_000
 _READING_BACK = 16
 """Calls at a time."""
 
-_G, _P, _C, _A, _D, _I = Kind.GET, Kind.PUT, Kind.CAS, Kind.PUT_IF_ABSENT, Kind.DELETE, Kind.INCR
+_G, _P, _C, _A, _D, _I = (
+    OpKind.GET,
+    OpKind.PUT,
+    OpKind.CAS,
+    OpKind.PUT_IF_ABSENT,
+    OpKind.DELETE,
+    OpKind.INCR,
+)
 _MIX = {
     "register": (*[_G] * 4, *[_P] * 5, *[_C] * 4, *[_A] * 2, _D),
     "counter": (*[_I] * 5, _G),
@@ -47,7 +54,7 @@ _IN_RUSH = 0.7
 """The share of increments before a fault: of all writes, they best show a second execution."""
 
 
-class Traffic:
+class KeyTraffic:
     """Workers that make all kinds of calls, and at each single node one that only reads.
 
     A worker at a node that was cut off soon waits for a write; the reader continues asking there.
@@ -68,10 +75,10 @@ class Traffic:
         self._keys = list(map(self._new_key, _KEYS))
         self._renewed = time.monotonic()
         self._unknown: Counter[str] = Counter()
-        self._untried = list(Kind)
+        self._untried = list(OpKind)
         """Also a short run has each kind of call."""
 
-    async def run(self, callers: Sequence[Caller], recorder: Recorder) -> None:
+    async def run(self, callers: Sequence[LoadClient], recorder: HistoryRecorder) -> None:
         """Until `close`; `callers` as `open_callers` gives them. Raises what no fault explains."""
         patient, _, *singles = callers
         workers = [*[patient] * _PATIENT_WORKERS, *singles, *singles]
@@ -87,7 +94,7 @@ class Traffic:
         self._is_closing = True
         self.pacer.rush(math.inf)
 
-    async def read_back(self, callers: Sequence[Caller], recorder: Recorder) -> None:
+    async def read_back(self, callers: Sequence[LoadClient], recorder: HistoryRecorder) -> None:
         """After `run`: every client writes and reads, and every key is read once more."""
         patient, _, *singles = callers
         for caller in (patient, *singles):
@@ -113,18 +120,18 @@ class Traffic:
             ended = await client.call(kind, key, value, number)
             if ended.answer is not None and ended.answer.version:
                 versions[key] = ended.answer.version
-            self.writes += ended.outcome is Outcome.OK and kind is not _G
-            if ended.outcome is Outcome.UNKNOWN:
+            self.writes += ended.outcome is OpOutcome.OK and kind is not _G
+            if ended.outcome is OpOutcome.UNKNOWN:
                 self._note_unknown(key)
             await self.pacer.pause(pause_s)
 
     async def _read(self, client: "_Client", pause_s: float) -> None:
         while not self._is_closing:
             ended = await client.call(_G, self._rng.choice(self._keys))
-            self.single_reads += ended.outcome is Outcome.OK
+            self.single_reads += ended.outcome is OpOutcome.OK
             await self.pacer.pause(pause_s)
 
-    def _choose(self) -> tuple[Kind, str]:
+    def _choose(self) -> tuple[OpKind, str]:
         rng = self._rng
         if time.monotonic() > self._renewed + GENERATION_S:
             self._keys, self._renewed = list(map(self._new_key, _KEYS)), time.monotonic()
@@ -157,8 +164,8 @@ class _Client:
 
     def __init__(
         self,
-        caller: Caller,
-        recorder: Recorder,
+        caller: LoadClient,
+        recorder: HistoryRecorder,
         names: Iterator[int],
         read_ms: int | None = None,
     ) -> None:
@@ -168,19 +175,19 @@ class _Client:
         self._name = next(names)
         self._read_ms = read_ms
 
-    async def call(self, kind: Kind, key: str, value: bytes = b"", number: int = 0) -> Operation:
+    async def call(self, kind: OpKind, key: str, value: bytes = b"", number: int = 0) -> Operation:
         begun = self._recorder.begin(self._name, kind, key, value=value, number=number)
         call = await self._caller.ended(_ask(self._caller.client, begun, self._read_ms))
         outcome = call.outcome
-        if outcome is Outcome.UNKNOWN and kind is _G:
-            outcome = Outcome.FAILED
-        elif outcome is Outcome.UNKNOWN:
+        if outcome is OpOutcome.UNKNOWN and kind is _G:
+            outcome = OpOutcome.FAILED
+        elif outcome is OpOutcome.UNKNOWN:
             self._name = next(self._names)
         return self._recorder.end(begun, outcome, call.answer)
 
-    async def insist(self, kind: Kind, key: str, value: bytes = b"") -> None:
+    async def insist(self, kind: OpKind, key: str, value: bytes = b"") -> None:
         async def is_answered() -> bool:
-            return (await self.call(kind, key, value)).outcome is Outcome.OK
+            return (await self.call(kind, key, value)).outcome is OpOutcome.OK
 
         await eventually(f"a {kind} of {key} gets a response after the last fault", is_answered)
 
@@ -200,26 +207,26 @@ def unpadded(stored: bytes) -> bytes:
     return value if is_whole else b"damaged " + stored
 
 
-async def _ask(client: FloClient, call: Operation, read_ms: int | None) -> Answer:
+async def _ask(client: FloClient, call: Operation, read_ms: int | None) -> OpResponse:
     """The response to one call. Raises FloError; a condition that does not hold is a response."""
     key, kv = call.key, client.kv
-    if call.kind is Kind.GET:
+    if call.kind is OpKind.GET:
         found = await kv.get(key, timeout_ms=read_ms)
         if found is None:
-            return Answer()
-        return Answer(version=found.version, value=unpadded(found.value))
-    if call.kind is Kind.DELETE:
-        return Answer(happened=await kv.delete(key))
-    if call.kind is Kind.INCR:
+            return OpResponse()
+        return OpResponse(version=found.version, value=unpadded(found.value))
+    if call.kind is OpKind.DELETE:
+        return OpResponse(happened=await kv.delete(key))
+    if call.kind is OpKind.INCR:
         counted = await kv.incr(key)
-        return Answer(version=counted.version, value=counter_bytes(counted.value))
+        return OpResponse(version=counted.version, value=counter_bytes(counted.value))
     options = PutOptions()
-    if call.kind is Kind.PUT_IF_ABSENT:
+    if call.kind is OpKind.PUT_IF_ABSENT:
         options = PutOptions(condition=Condition.IF_ABSENT)
-    elif call.kind is Kind.CAS:
+    elif call.kind is OpKind.CAS:
         options = PutOptions(cas_version=call.number)
     try:
         stored = await kv.put(key, padded(call.value), options)
     except ConflictError:
-        return Answer(happened=False)
-    return Answer(version=stored.version)
+        return OpResponse(happened=False)
+    return OpResponse(version=stored.version)

@@ -4,12 +4,12 @@ import asyncio
 from functools import cache
 
 from bench.chaos.histories.judge import Verdict, judge
-from bench.chaos.histories.operations import Kind, Outcome, Recorder, load
+from bench.chaos.histories.operations import HistoryRecorder, OpKind, OpOutcome, load
 from bench.chaos.load import Load, LoadContext
 from bench.chaos.loads.callers import open_callers
-from bench.chaos.loads.key_traffic import Traffic
-from bench.chaos.result import Check
-from bench.chaos.rounds import TooLittle
+from bench.chaos.loads.key_traffic import KeyTraffic
+from bench.chaos.result import CheckResult
+from bench.chaos.rounds import InconclusiveRun
 from bench.chaos.waiting import eventually
 from flo.wire.routing import partition_of
 
@@ -17,20 +17,20 @@ HISTORY_FILE = "keys.jsonl"
 _MORE_WRITES = 5
 
 
-class Keys(Load):
+class KeyLoad(Load):
     """Gets, puts, conditional puts, deletions and increments, through all nodes and each alone."""
 
     name = "keys"
 
     def __init__(self, scene: LoadContext) -> None:
         super().__init__(scene)
-        self._traffic = Traffic(self.rng, scene.pace)
+        self._traffic = KeyTraffic(self.rng, scene.pace)
         self._history = scene.cluster.directory / HISTORY_FILE
         self._namespace = scene.cluster.reach.namespace.encode()
         scene.rounds.before_fault.append(self._traffic.pacer.rush)
 
     async def work(self) -> None:
-        scene, traffic, recorder = self.scene, self._traffic, Recorder(self._history)
+        scene, traffic, recorder = self.scene, self._traffic, HistoryRecorder(self._history)
         try:
             async with open_callers(scene.cluster, scene.meter, self.name) as callers:
                 async with asyncio.TaskGroup() as group:
@@ -50,7 +50,7 @@ class Keys(Load):
         self._traffic.pacer.wake()
         await eventually("writes of keys succeed", has_grown)
 
-    def judge(self, *, has_ended: bool) -> list[Check]:
+    def judge(self, *, has_ended: bool) -> list[CheckResult]:
         @cache
         def partition(key: str) -> int:
             return partition_of(self._namespace, key.encode(), self.scene.cluster.partitions)
@@ -59,12 +59,12 @@ class Keys(Load):
         if not has_ended:
             return []
         check_enough(verdict)
-        return [Check(self.name, *each) for each in self._claims(verdict)]
+        return [CheckResult(self.name, *each) for each in self._claims(verdict)]
 
     def _claims(self, verdict: Verdict) -> list[tuple[str, str]]:
         answered, refused, unknown = (
-            sum(verdict.count(kind, outcome) for kind in Kind)
-            for outcome in (Outcome.OK, Outcome.FAILED, Outcome.UNKNOWN)
+            sum(verdict.count(kind, outcome) for kind in OpKind)
+            for outcome in (OpOutcome.OK, OpOutcome.FAILED, OpOutcome.UNKNOWN)
         )
         return [
             (
@@ -82,8 +82,8 @@ class Keys(Load):
             (
                 "No increment counts twice, and none that was acknowledged is missing.",
                 (
-                    f"{verdict.count(Kind.INCR, Outcome.OK):,} acknowledged, "
-                    f"{verdict.count(Kind.INCR, Outcome.UNKNOWN):,} without a response"
+                    f"{verdict.count(OpKind.INCR, OpOutcome.OK):,} acknowledged, "
+                    f"{verdict.count(OpKind.INCR, OpOutcome.UNKNOWN):,} without a response"
                 ),
             ),
             (
@@ -94,7 +94,7 @@ class Keys(Load):
 
 
 def check_enough(verdict: Verdict) -> None:
-    """Raises TooLittle unless each kind of call was answered."""
-    for kind in Kind:
-        if not verdict.count(kind, Outcome.OK):
-            raise TooLittle(f"no {kind} succeeded: let the run last longer")
+    """Raises InconclusiveRun unless each kind of call was answered."""
+    for kind in OpKind:
+        if not verdict.count(kind, OpOutcome.OK):
+            raise InconclusiveRun(f"no {kind} succeeded: let the run last longer")

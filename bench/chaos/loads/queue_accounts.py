@@ -10,14 +10,14 @@ from typing import NamedTuple, Protocol, TypeVar
 from bench.chaos.histories.deliveries import (
     NEVER_ANSWERED,
     Added,
-    Deliveries,
+    DeliveryLog,
     Place,
     Returned,
-    Stored,
+    StoredRecord,
     Taken,
 )
-from bench.chaos.histories.operations import Outcome
-from bench.chaos.loads.callers import Caller, CallOutcome
+from bench.chaos.histories.operations import OpOutcome
+from bench.chaos.loads.callers import CallOutcome, LoadClient
 from bench.chaos.waiting import eventually
 from flo import (
     DequeueOptions,
@@ -48,7 +48,7 @@ _AHEAD_MAX = 100
 _T = TypeVar("_T")
 
 
-class Item(NamedTuple):
+class DeliveredItem(NamedTuple):
     """What a consumer was given."""
 
     place: Place
@@ -58,7 +58,7 @@ class Item(NamedTuple):
     """As the leader says."""
 
 
-class Target(Protocol):
+class DeliveryTarget(Protocol):
     """A queue, or a stream with a group."""
 
     @property
@@ -75,7 +75,7 @@ class Target(Protocol):
 
     async def take(
         self, client: FloClient, consumer: str, count: int, block_ms: int
-    ) -> list[Item]: ...
+    ) -> list[DeliveredItem]: ...
 
     async def give(self, client: FloClient, places: Sequence[Place], *, done: bool) -> None: ...
 
@@ -93,8 +93,8 @@ def clock_offset_s() -> float:
 class DeliveryHistory:
     """One target and all that happened to it."""
 
-    target: Target
-    history: Deliveries = field(default_factory=Deliveries)
+    target: DeliveryTarget
+    history: DeliveryLog = field(default_factory=DeliveryLog)
     counts: Counter[str] = field(default_factory=Counter[str])
     """Answered calls of each kind; "refused" and "unknown" are the others."""
     clock_offset_s: float = field(default_factory=clock_offset_s)
@@ -106,13 +106,13 @@ class DeliveryHistory:
         return min(self.counts[kind] for kind in KINDS)
 
     def count(self, kind: str, call: CallOutcome[_T]) -> None:
-        found = {Outcome.OK: kind, Outcome.FAILED: "refused", Outcome.UNKNOWN: "unknown"}
+        found = {OpOutcome.OK: kind, OpOutcome.FAILED: "refused", OpOutcome.UNKNOWN: "unknown"}
         self.counts[found[call.outcome]] += 1
 
-    async def add(self, caller: Caller, payloads: Sequence[bytes], number: int) -> Outcome:
+    async def add(self, caller: LoadClient, payloads: Sequence[bytes], number: int) -> OpOutcome:
         # It is noted first, as a call that is cancelled may take effect too.
         added, index = self.history.added, len(self.history.added)
-        added.append(Added(time.monotonic(), NEVER_ANSWERED, Outcome.UNKNOWN, tuple(payloads)))
+        added.append(Added(time.monotonic(), NEVER_ANSWERED, OpOutcome.UNKNOWN, tuple(payloads)))
         call = await caller.ended(self.target.add(caller.client, payloads, number))
         places = tuple(call.answer or ())
         added[index] = Added(call.start, call.end, call.outcome, tuple(payloads), places)
@@ -121,21 +121,21 @@ class DeliveryHistory:
         return call.outcome
 
     async def take(
-        self, caller: Caller, consumer: str, count: int, block_ms: int = 0
-    ) -> list[Item]:
+        self, caller: LoadClient, consumer: str, count: int, block_ms: int = 0
+    ) -> list[DeliveredItem]:
         return await self._take(self.target, caller, consumer, count, block_ms)
 
-    async def take_for_long(self, caller: Caller) -> list[Item]:
+    async def take_for_long(self, caller: LoadClient) -> list[DeliveredItem]:
         """One message with a long lease; only a queue has leases of different lengths."""
-        assert isinstance(self.target, Queue)
+        assert isinstance(self.target, QueueTarget)
         target = replace(self.target, lease_ms=LONG_LEASE_MS)
         items = await self._take(target, caller, "holder", 1, BLOCK_MS)
         self.counts["held"] += len(items)
         return items
 
     async def _take(
-        self, target: Target, caller: Caller, consumer: str, count: int, block_ms: int
-    ) -> list[Item]:
+        self, target: DeliveryTarget, caller: LoadClient, consumer: str, count: int, block_ms: int
+    ) -> list[DeliveredItem]:
         taking = target.take(caller.client, consumer, count, block_ms)
         call = await caller.ended(taking, waits=block_ms > 0)
         items = call.answer or []
@@ -151,16 +151,16 @@ class DeliveryHistory:
             )
             for item in items
         ]
-        if items or call.outcome is not Outcome.OK:
+        if items or call.outcome is not OpOutcome.OK:
             self.count("taken", call)
         return items
 
-    async def give(self, caller: Caller, items: Sequence[Item], *, done: bool) -> None:
+    async def give(self, caller: LoadClient, items: Sequence[DeliveredItem], *, done: bool) -> None:
         places = tuple(item.place for item in items)
         if not places:
             return
         returned, index = self.history.returned, len(self.history.returned)
-        returned.append(Returned(time.monotonic(), NEVER_ANSWERED, Outcome.UNKNOWN, places, done))
+        returned.append(Returned(time.monotonic(), NEVER_ANSWERED, OpOutcome.UNKNOWN, places, done))
         call = await caller.ended(self.target.give(caller.client, places, done=done))
         returned[index] = Returned(call.start, call.end, call.outcome, places, done)
         self.count("acknowledged" if done else "given back", call)
@@ -173,7 +173,7 @@ class DeliveryHistory:
         else:
             self.room.set()
 
-    async def drain(self, caller: Caller) -> None:
+    async def drain(self, caller: LoadClient) -> None:
         """Takes and acknowledges all that is left."""
 
         async def nothing_left() -> bool:
@@ -185,7 +185,7 @@ class DeliveryHistory:
 
 
 @dataclass(frozen=True)
-class Queue:
+class QueueTarget:
     """Messages that are delivered until they are acknowledged, never dead letters."""
 
     name: str
@@ -200,7 +200,9 @@ class Queue:
             return [(await client.queue.enqueue(self.name, payloads[0]),)]
         return [(seq,) for seq in await client.queue.enqueue_batch(self.name, payloads)]
 
-    async def take(self, client: FloClient, consumer: str, count: int, block_ms: int) -> list[Item]:
+    async def take(
+        self, client: FloClient, consumer: str, count: int, block_ms: int
+    ) -> list[DeliveredItem]:
         options = DequeueOptions(block_ms=block_ms)
         if self.lease_ms != LEASE_MS:
             options.visibility_ms = self.lease_ms
@@ -208,7 +210,7 @@ class Queue:
         # Without its delivery: an ack then counts whoever has the message, and its response says
         # so.
         return [
-            Item((int(each.seq),), each.payload, each.delivery_count, each.enqueued_at_ms)
+            DeliveredItem((int(each.seq),), each.payload, each.delivery_count, each.enqueued_at_ms)
             for each in found
         ]
 
@@ -222,7 +224,7 @@ class Queue:
 
 
 @dataclass(frozen=True)
-class Stream:
+class StreamTarget:
     """A stream, a group that shares it, and readers of everything."""
 
     name: str
@@ -241,10 +243,15 @@ class Stream:
             ids = await client.stream.append_batch(self.name, payloads, options)
         return [(each.timestamp_ms, each.sequence) for each in ids]
 
-    async def take(self, client: FloClient, consumer: str, count: int, block_ms: int) -> list[Item]:
+    async def take(
+        self, client: FloClient, consumer: str, count: int, block_ms: int
+    ) -> list[DeliveredItem]:
         options = StreamGroupReadOptions(count=count, block_ms=block_ms)
         found = (await client.stream.group_read(self.name, GROUP, consumer, options)).records
-        return [Item(stored(each).place, each.payload, 0, each.id.timestamp_ms) for each in found]
+        return [
+            DeliveredItem(stored(each).place, each.payload, 0, each.id.timestamp_ms)
+            for each in found
+        ]
 
     async def give(self, client: FloClient, places: Sequence[Place], *, done: bool) -> None:
         ids = [StreamID(*place) for place in places]
@@ -255,7 +262,9 @@ class Stream:
         info = await client.stream.group_info(self.name, GROUP)
         return info.pending + info.lag
 
-    async def read_all(self, client: FloClient, known: Sequence[Stored] = ()) -> list[Stored]:
+    async def read_all(
+        self, client: FloClient, known: Sequence[StoredRecord] = ()
+    ) -> list[StoredRecord]:
         """All records, page by page; the first of them may be `known`."""
         found = list(known)
         start = StreamID(*found[-1].place).next() if found else StreamID()
@@ -268,7 +277,7 @@ class Stream:
             start = page[-1].id.next()
 
 
-def stored(record: StreamRecord) -> Stored:
+def stored(record: StreamRecord) -> StoredRecord:
     """What the judge knows of a record."""
     place = (record.id.timestamp_ms, record.id.sequence)
-    return Stored(place, record.payload, record.partition)
+    return StoredRecord(place, record.payload, record.partition)

@@ -8,17 +8,17 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from random import Random
 
-from bench.chaos.histories.deliveries import Stored
-from bench.chaos.loads.callers import Caller
+from bench.chaos.histories.deliveries import StoredRecord
+from bench.chaos.loads.callers import LoadClient
 from bench.chaos.loads.pacer import Pacer
 from bench.chaos.loads.queue_accounts import (
     BLOCK_MS,
     KINDS,
+    DeliveredItem,
     DeliveryHistory,
-    Item,
-    Queue,
-    Stream,
-    Target,
+    DeliveryTarget,
+    QueueTarget,
+    StreamTarget,
     stored,
 )
 from bench.chaos.waiting import eventually
@@ -35,12 +35,12 @@ _READ_MAX = 3
 
 
 @dataclass
-class Reader:
+class StreamReader:
     """One that follows a stream, or a partition of it, from the first record on."""
 
     stream: str
     partition: int | None
-    seen: list[Stored] = field(default_factory=list[Stored])
+    seen: list[StoredRecord] = field(default_factory=list[StoredRecord])
 
     async def follow(self, client: FloClient) -> None:
         start = StreamID()
@@ -58,11 +58,11 @@ class Reader:
                     raise
             await asyncio.sleep(_AGAIN_S)
 
-    def own(self, log: Sequence[Stored]) -> list[Stored]:
+    def own(self, log: Sequence[StoredRecord]) -> list[StoredRecord]:
         """Those of the stream's records that it should read."""
         return [each for each in log if self.partition in (None, each.partition)]
 
-    async def reach_end(self, log: Sequence[Stored]) -> None:
+    async def reach_end(self, log: Sequence[StoredRecord]) -> None:
         """Waits until it has read the last of them."""
         own = self.own(log)
 
@@ -72,14 +72,16 @@ class Reader:
         await eventually(f"a reader reaches the end of {self.stream}", has_all)
 
 
-class Traffic:
+class QueueTraffic:
     """Producers and consumers on several targets, and readers of the streams among them."""
 
-    def __init__(self, targets: Sequence[Target], rng: Random) -> None:
-        self.streams = [target for target in targets if isinstance(target, Stream)]
+    def __init__(self, targets: Sequence[DeliveryTarget], rng: Random) -> None:
+        self.streams = [target for target in targets if isinstance(target, StreamTarget)]
         self.accounts = [DeliveryHistory(target) for target in targets]
         self.readers = [
-            Reader(stream.name, partition) for stream in self.streams for partition in (None, 1)
+            StreamReader(stream.name, partition)
+            for stream in self.streams
+            for partition in (None, 1)
         ]
         self._rng = rng
         self._pause_s = 0.0
@@ -90,7 +92,7 @@ class Traffic:
 
     @asynccontextmanager
     async def running(
-        self, callers: Sequence[Caller], pause_s: float = 0.01
+        self, callers: Sequence[LoadClient], pause_s: float = 0.01
     ) -> AsyncGenerator[None]:
         """All of them at work within the body. An error that no fault explains is raised.
 
@@ -113,7 +115,7 @@ class Traffic:
                     account.room.set()
 
     def _start(
-        self, group: asyncio.TaskGroup, callers: Sequence[Caller], account: DeliveryHistory
+        self, group: asyncio.TaskGroup, callers: Sequence[LoadClient], account: DeliveryHistory
     ) -> None:
         for number, caller in enumerate(callers):
             name = f"{account.target.name} client-{number}"
@@ -121,7 +123,7 @@ class Traffic:
             group.create_task(self._produce(caller, account, name, pacer))
             group.create_task(self._consume(caller, account, f"{name} 0", 0, self._steady))
             group.create_task(self._consume(caller, account, f"{name} waits", BLOCK_MS, pacer))
-        if isinstance(account.target, Queue):
+        if isinstance(account.target, QueueTarget):
             group.create_task(self._hold(callers[0], account))
 
     def account_of(self, name: str) -> DeliveryHistory:
@@ -143,7 +145,7 @@ class Traffic:
                 account
                 for account, was in before
                 if any(account.counts[kind] < was[kind] + calls for kind in KINDS)
-                or (isinstance(account.target, Queue) and not account.counts["held"])
+                or (isinstance(account.target, QueueTarget) and not account.counts["held"])
             ]
             for account in behind:
                 self._eager[account.target.name].wake()
@@ -156,7 +158,7 @@ class Traffic:
             raise AssertionError(f"{error}: {counts}") from error
 
     async def _produce(
-        self, caller: Caller, account: DeliveryHistory, name: str, pacer: Pacer
+        self, caller: LoadClient, account: DeliveryHistory, name: str, pacer: Pacer
     ) -> None:
         number = 0
         while not self._closing:
@@ -168,7 +170,12 @@ class Traffic:
             await pacer.pause(self._pause_s)
 
     async def _consume(
-        self, caller: Caller, account: DeliveryHistory, consumer: str, block_ms: int, pacer: Pacer
+        self,
+        caller: LoadClient,
+        account: DeliveryHistory,
+        consumer: str,
+        block_ms: int,
+        pacer: Pacer,
     ) -> None:
         rng = self._rng
         while not self._closing:
@@ -185,9 +192,9 @@ class Traffic:
         """In the end everything is acknowledged, as the drain would wait for each lease."""
         return 1.0 if self._closing else self._rng.random()
 
-    async def _hold(self, caller: Caller, account: DeliveryHistory) -> None:
+    async def _hold(self, caller: LoadClient, account: DeliveryHistory) -> None:
         """Other leases are too short to tell whether a new leader has kept them."""
-        held: deque[Item] = deque()
+        held: deque[DeliveredItem] = deque()
         while not self._closing:
             held += await account.take_for_long(caller)
             if len(held) > _HELD:

@@ -7,30 +7,30 @@ from contextlib import asynccontextmanager
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
-from bench.chaos.clocks import Clocks
+from bench.chaos.clocks import NodeClockOffsets
 from bench.chaos.histories.deliveries import (
     NEVER_ANSWERED,
     Added,
     CheckCoverage,
     Returned,
-    Stored,
+    StoredRecord,
     Taken,
     judge_deliveries,
     judge_log,
     judge_reader,
 )
 from bench.chaos.histories.explain import Violation
-from bench.chaos.histories.operations import Outcome
-from bench.chaos.histories.timing import CLOCKS_S, ONE_CLOCK, Timing
-from bench.chaos.loads.callers import Caller
-from bench.chaos.loads.queue_accounts import DeliveryHistory, Stream, clock_offset_s
-from bench.chaos.loads.queue_load import Reader, Traffic
+from bench.chaos.histories.operations import OpOutcome
+from bench.chaos.histories.timing import CLOCKS_S, ONE_CLOCK, ClockAssumptions
+from bench.chaos.loads.callers import LoadClient
+from bench.chaos.loads.queue_accounts import DeliveryHistory, StreamTarget, clock_offset_s
+from bench.chaos.loads.queue_load import QueueTraffic, StreamReader
 from bench.chaos.waiting import eventually
 from flo import FloClient
 
 
 @asynccontextmanager
-async def reading(client: FloClient, readers: Sequence[Reader]) -> AsyncGenerator[None]:
+async def reading(client: FloClient, readers: Sequence[StreamReader]) -> AsyncGenerator[None]:
     """They follow while the body runs. An error in one of them is raised."""
     async with asyncio.TaskGroup() as group:
         tasks = [group.create_task(reader.follow(client)) for reader in readers]
@@ -42,15 +42,17 @@ async def reading(client: FloClient, readers: Sequence[Reader]) -> AsyncGenerato
 
 
 @dataclass
-class Log:
+class FinalStreamContents:
     """A stream as it was read in the end, and what its readers had seen by then."""
 
     stream: str
-    records: list[Stored]
-    read: list[tuple[Reader, list[Stored]]]
+    records: list[StoredRecord]
+    read: list[tuple[StreamReader, list[StoredRecord]]]
 
 
-async def collect(traffic: Traffic, callers: Sequence[Caller]) -> list[Log]:
+async def collect(
+    traffic: QueueTraffic, callers: Sequence[LoadClient]
+) -> list[FinalStreamContents]:
     """Lets every client add once more, drains everything with the first, and reads the streams.
 
     The traffic has ended, its readers continue. Raises AssertionError when something does not come
@@ -62,18 +64,20 @@ async def collect(traffic: Traffic, callers: Sequence[Caller]) -> list[Log]:
     return [await _read(traffic, stream, callers[0]) for stream in traffic.streams]
 
 
-async def _finish(account: DeliveryHistory, callers: Sequence[Caller]) -> None:
+async def _finish(account: DeliveryHistory, callers: Sequence[LoadClient]) -> None:
     for number, caller in enumerate(callers):
 
-        async def has_added(number: int = number, caller: Caller = caller) -> bool:
+        async def has_added(number: int = number, caller: LoadClient = caller) -> bool:
             payload = f"last {len(account.history.added)}".encode()
-            return await account.add(caller, [payload], number) is Outcome.OK
+            return await account.add(caller, [payload], number) is OpOutcome.OK
 
         await eventually(f"client {number} adds to {account.target.name}", has_added)
     await account.drain(callers[0])
 
 
-async def _read(traffic: Traffic, stream: Stream, caller: Caller) -> Log:
+async def _read(
+    traffic: QueueTraffic, stream: StreamTarget, caller: LoadClient
+) -> FinalStreamContents:
     readers = [reader for reader in traffic.readers if reader.stream == stream.name]
     first = await caller.insist(stream.read_all)
     for reader in readers:
@@ -81,11 +85,13 @@ async def _read(traffic: Traffic, stream: Stream, caller: Caller) -> Log:
     read = [(reader, list(reader.seen)) for reader in readers]
     # What had no response may have been appended only now: then readers have not all of it.
     records = await caller.insist(lambda client: stream.read_all(client, first))
-    return Log(stream.name, records, read)
+    return FinalStreamContents(stream.name, records, read)
 
 
 def judge_traffic(
-    traffic: Traffic, logs: Sequence[Log] | None, timing: Timing = ONE_CLOCK
+    traffic: QueueTraffic,
+    logs: Sequence[FinalStreamContents] | None,
+    timing: ClockAssumptions = ONE_CLOCK,
 ) -> dict[str, CheckCoverage]:
     """By target. Without what `collect` gives, what is missing says nothing. Raises Violation."""
     found: dict[str, CheckCoverage] = {}
@@ -105,16 +111,16 @@ def judge_traffic(
 
 
 def timing_of(
-    accounts: Sequence[DeliveryHistory], clocks: Clocks | None, *, is_local: bool
-) -> Timing:
+    accounts: Sequence[DeliveryHistory], clocks: NodeClockOffsets | None, *, is_local: bool
+) -> ClockAssumptions:
     """Leaders on this machine have the judge's clock, unless somebody has set that meanwhile."""
     moved_s = max(abs(clock_offset_s() - each.clock_offset_s) for each in accounts)
     if clocks is not None and clocks.unsteady:
-        timing = Timing.with_jumps(clocks.unsteady, clocks.furthest_s)
+        timing = ClockAssumptions.with_jumps(clocks.unsteady, clocks.furthest_s)
     elif is_local:
         timing = ONE_CLOCK
     else:
-        return Timing.of_other_machines(
+        return ClockAssumptions.of_other_machines(
             offset for each in accounts for offset in each.history.clock_offsets()
         )
     if moved_s < CLOCKS_S / 2:
@@ -122,7 +128,7 @@ def timing_of(
     return replace(timing, slack_s=timing.slack_s + moved_s, has_own_clock=False)
 
 
-def store(path: Path, accounts: Sequence[DeliveryHistory], timing: Timing) -> None:
+def store(path: Path, accounts: Sequence[DeliveryHistory], timing: ClockAssumptions) -> None:
     """As JSON lines: first what is assumed of clocks, then each call and each delivery."""
     encode = json.JSONEncoder(separators=(",", ":"), default=_as_text).encode
     with path.open("w") as file:

@@ -5,16 +5,23 @@ from collections.abc import Callable
 from itertools import count
 
 from bench.chaos.histories.deliveries import CheckCoverage
-from bench.chaos.histories.timing import Timing
+from bench.chaos.histories.timing import ClockAssumptions
 from bench.chaos.load import Load, LoadContext
 from bench.chaos.loads.callers import open_callers
-from bench.chaos.loads.queue_accounts import KINDS, Queue, Stream, Target
-from bench.chaos.loads.queue_load import Traffic
-from bench.chaos.loads.queue_verdict import Log, collect, judge_traffic, reading, store, timing_of
+from bench.chaos.loads.queue_accounts import KINDS, DeliveryTarget, QueueTarget, StreamTarget
+from bench.chaos.loads.queue_load import QueueTraffic
+from bench.chaos.loads.queue_verdict import (
+    FinalStreamContents,
+    collect,
+    judge_traffic,
+    reading,
+    store,
+    timing_of,
+)
 from bench.chaos.loads.restart_flows import RestartFlows
 from bench.chaos.loads.worker_load import WorkerLoad, working
-from bench.chaos.result import Check
-from bench.chaos.rounds import TooLittle
+from bench.chaos.result import CheckResult
+from bench.chaos.rounds import InconclusiveRun
 from flo.wire.routing import partition_of, stream_home
 
 HISTORY_FILE = "queues.jsonl"
@@ -25,7 +32,7 @@ _WORKED_PER_S = 5
 """At the full pace, for the queue and for the stream of the workers."""
 
 
-class Queues(Load):
+class QueueLoad(Load):
     """Every client adds, takes, acknowledges, gives back, and lets leases run out."""
 
     name = "queues"
@@ -33,12 +40,12 @@ class Queues(Load):
     def __init__(self, scene: LoadContext) -> None:
         super().__init__(scene)
         targets = targets_in(scene.cluster.reach.namespace, scene.cluster.partitions)
-        self.traffic = Traffic(targets, self.rng)
+        self.traffic = QueueTraffic(targets, self.rng)
         self.evidence: dict[str, CheckCoverage] = {}
         """By target, once it is judged."""
         self._worked = (WorkerLoad("worked-queue", self.rng), WorkerLoad("worked-stream", self.rng))
         self._flows = RestartFlows(scene.rounds)
-        self._logs: list[Log] | None = None
+        self._logs: list[FinalStreamContents] | None = None
         scene.rounds.before_fault.append(self.traffic.rush)
 
     async def work(self) -> None:
@@ -60,7 +67,7 @@ class Queues(Load):
     async def more(self) -> None:
         await self.traffic.more()
 
-    def judge(self, *, has_ended: bool) -> list[Check]:
+    def judge(self, *, has_ended: bool) -> list[CheckResult]:
         cluster, accounts = self.scene.cluster, self.traffic.accounts
         timing = timing_of(accounts, cluster.clocks, is_local=cluster.is_local)
         store(cluster.directory / HISTORY_FILE, accounts, timing)
@@ -74,9 +81,9 @@ class Queues(Load):
         evidence = CheckCoverage(*map(sum, zip(*self.evidence.values(), strict=True)))
         check_enough(counts, evidence, timing)
         if not all(each.certain for each in self._worked):
-            raise TooLittle("the workers received no messages: let the run last longer")
+            raise InconclusiveRun("the workers received no messages: let the run last longer")
         claims = [*_of_deliveries(counts, evidence, timing), self._of_logs(), self._of_workers()]
-        return [Check(self.name, *each) for each in (*claims, *of_restarts)]
+        return [CheckResult(self.name, *each) for each in (*claims, *of_restarts)]
 
     def _of_logs(self) -> tuple[str, str]:
         logs = self._logs or []
@@ -97,7 +104,7 @@ class Queues(Load):
 
 
 def _of_deliveries(
-    counts: Counter[str], evidence: CheckCoverage, timing: Timing
+    counts: Counter[str], evidence: CheckCoverage, timing: ClockAssumptions
 ) -> list[tuple[str, str]]:
     return [
         (
@@ -122,19 +129,21 @@ def _of_deliveries(
     ]
 
 
-def check_enough(counts: Counter[str], evidence: CheckCoverage, timing: Timing) -> None:
-    """Raises TooLittle if a claim would rest on nothing."""
+def check_enough(counts: Counter[str], evidence: CheckCoverage, timing: ClockAssumptions) -> None:
+    """Raises InconclusiveRun if a claim would rest on nothing."""
     for kind in KINDS:
         if not counts[kind]:
-            raise TooLittle(f"no call of the kind {kind!r} succeeded: let the run last longer")
+            raise InconclusiveRun(
+                f"no call of the kind {kind!r} succeeded: let the run last longer"
+            )
     if not evidence.sure or not evidence.certain:
-        raise TooLittle(
+        raise InconclusiveRun(
             "cannot check acknowledgements: no lease was provably valid when its message was "
             f"acknowledged ({timing})"
         )
 
 
-def targets_in(namespace: str, partitions: int) -> list[Target]:
+def targets_in(namespace: str, partitions: int) -> list[DeliveryTarget]:
     """A queue in each of the first partitions, so that most changes of a leader meet a long lease,
     and a stream in every other one."""
 
@@ -148,6 +157,6 @@ def targets_in(namespace: str, partitions: int) -> list[Target]:
 
     first = range(min(partitions, _QUEUES_MAX))
     return [
-        *(Queue(name_in(partition, "queue", bytes)) for partition in first),
-        *(Stream(name_in(partition, "stream", stream_home)) for partition in first[::2]),
+        *(QueueTarget(name_in(partition, "queue", bytes)) for partition in first),
+        *(StreamTarget(name_in(partition, "stream", stream_home)) for partition in first[::2]),
     ]

@@ -10,16 +10,16 @@ from functools import partial
 from itertools import count
 from sys import intern
 
-from bench.chaos.histories.operations import Outcome
-from bench.chaos.histories.redis_keys import KEYS, Call, Tokens, check_keys
-from bench.chaos.histories.redis_pops import Pop, check_pops
+from bench.chaos.histories.operations import OpOutcome
+from bench.chaos.histories.redis_keys import KEYS, RedisCall, Tokens, check_keys
+from bench.chaos.histories.redis_pops import PopCall, check_pops
 from bench.chaos.histories.rows import row_of
 from bench.chaos.load import Load, LoadContext
 from bench.chaos.loads.pacer import Pacer
 from bench.chaos.loads.redis_link import Command, RedisLink, Reply
 from bench.chaos.loads.tags import tags_of
-from bench.chaos.result import Check
-from bench.chaos.rounds import TooLittle
+from bench.chaos.result import CheckResult
+from bench.chaos.rounds import InconclusiveRun
 from bench.chaos.waiting import eventually
 
 HISTORY_FILE = "redis.jsonl"
@@ -60,9 +60,9 @@ class KeyGeneration:
     """One key of each type in one partition, and all calls on them. Short histories judge fast."""
 
     name: str
-    calls: list[Call] = field(default_factory=list[Call])
-    pushes: list[Call] = field(default_factory=list[Call])
-    pops: list[Pop] = field(default_factory=list[Pop])
+    calls: list[RedisCall] = field(default_factory=list[RedisCall])
+    pushes: list[RedisCall] = field(default_factory=list[RedisCall])
+    pops: list[PopCall] = field(default_factory=list[PopCall])
     left: Tokens | None = None
     """What the last read found in the list that is popped."""
     begun: int = 0
@@ -72,8 +72,8 @@ class KeyGeneration:
     @property
     def may_have_keys(self) -> bool:
         """A write without a response may make a key again after its deletion."""
-        calls: list[Call | Pop] = [*self.calls, *self.pushes, *self.pops]
-        return not self.is_deleted or any(each.outcome is Outcome.UNKNOWN for each in calls)
+        calls: list[RedisCall | PopCall] = [*self.calls, *self.pushes, *self.pops]
+        return not self.is_deleted or any(each.outcome is OpOutcome.UNKNOWN for each in calls)
 
     def key(self, kind: str) -> str:
         return f"{self.name}-{kind}"
@@ -99,7 +99,7 @@ class KeyGeneration:
 _Step = Callable[[RedisLink, KeyGeneration], Awaitable[None]]
 
 
-class Redis(Load):
+class RedisLoad(Load):
     """It selects the namespace of the run, whose keys lie in all partitions, and no database."""
 
     name = "redis"
@@ -145,7 +145,7 @@ class Redis(Load):
 
         await eventually("writes of Redis clients are acknowledged", has_grown)
 
-    def judge(self, *, has_ended: bool) -> list[Check]:
+    def judge(self, *, has_ended: bool) -> list[CheckResult]:
         with (self.scene.cluster.directory / HISTORY_FILE).open("w") as file:
             for each in self._all:
                 rows = {
@@ -164,36 +164,38 @@ class Redis(Load):
         """The kinds of calls that the verdict speaks of, but that have not succeeded yet."""
         missing = {"MULTI", "script", "read", "pop"}
         for each in self._all:
-            done = (call for call in each.calls if call.outcome is Outcome.OK)
+            done = (call for call in each.calls if call.outcome is OpOutcome.OK)
             missing -= {call.form if call.token else "read" for call in done}
             missing -= {"pop" for pop in each.pops if pop.token}
             if not missing:
                 break
         return missing
 
-    def _checks(self, late: int) -> list[Check]:
+    def _checks(self, late: int) -> list[CheckResult]:
         calls = [call for each in self._all for call in each.calls]
         writes = Counter(each.outcome for each in calls if each.token)
-        forms = Counter(each.form for each in calls if each.token and each.outcome is Outcome.OK)
+        forms = Counter(each.form for each in calls if each.token and each.outcome is OpOutcome.OK)
         reads = sum(each.token is None for each in calls)
-        pushed = sum(one.outcome is Outcome.OK for each in self._all for one in each.pushes)
+        pushed = sum(one.outcome is OpOutcome.OK for each in self._all for one in each.pushes)
         pops = [pop for each in self._all for pop in each.pops]
         taken = Counter(each.is_blocking for each in pops if each.token)
         if missing := self._missing():
-            raise TooLittle(f"these Redis operations never succeeded: {', '.join(sorted(missing))}")
+            raise InconclusiveRun(
+                f"these Redis operations never succeeded: {', '.join(sorted(missing))}"
+            )
         keys = (
             f"{forms.total()} writes ({forms['MULTI']} by MULTI, {forms['script']} by scripts) "
-            f"and {reads} reads in {len(self._tags)} partitions; {writes[Outcome.FAILED]} writes "
-            f"not run; {writes[Outcome.UNKNOWN]} without a response, of which {late} took effect"
+            f"and {reads} reads in {len(self._tags)} partitions; {writes[OpOutcome.FAILED]} writes "
+            f"not run; {writes[OpOutcome.UNKNOWN]} without a response, of which {late} took effect"
         )
         lists = (
             f"{pushed} pushed, {taken.total()} popped ({taken[True]} by BLPOP); "
-            f"{sum(each.outcome is Outcome.UNKNOWN for each in pops)} pops without a response"
+            f"{sum(each.outcome is OpOutcome.UNKNOWN for each in pops)} pops without a response"
         )
         claim = "Each command, MULTI and script on six Redis types ran once, atomically."
         return [
-            Check(self.name, claim, keys),
-            Check(self.name, "Lists returned each element once, and in order.", lists),
+            CheckResult(self.name, claim, keys),
+            CheckResult(self.name, "Lists returned each element once, and in order.", lists),
         ]
 
     def _generation(self, tag: str) -> KeyGeneration:
@@ -223,21 +225,21 @@ class Redis(Load):
         elif form == "script":
             keys = map(generation.key, kinds)
             commands = [("EVAL", _SCRIPT, str(len(kinds)), *keys, *map(json.dumps, commands))]
-        call = Call(link.node, form, kinds, token, time.monotonic())
+        call = RedisCall(link.node, form, kinds, token, time.monotonic())
         generation.calls.append(call)
         reply = await self._send(link, call, commands)
-        if call.outcome is Outcome.OK:
+        if call.outcome is OpOutcome.OK:
             call.counts = tuple(map(_count_in, kinds, [reply] if form == "command" else reply))
             self._acknowledged += 1
 
     async def _push(self, link: RedisLink, generation: KeyGeneration) -> None:
         token = self._token()
-        call = Call(link.node, "command", (_JOBS,), token, time.monotonic())
+        call = RedisCall(link.node, "command", (_JOBS,), token, time.monotonic())
         generation.pushes.append(call)
         await self._send(link, call, [generation.add(_JOBS, token)])
 
     async def _pop(self, link: RedisLink, generation: KeyGeneration) -> None:
-        pop = Pop(link.node, self.rng.random() < 0.6, time.monotonic())
+        pop = PopCall(link.node, self.rng.random() < 0.6, time.monotonic())
         generation.pops.append(pop)
         key = generation.key(_JOBS)
         command = ("BLPOP", key, _BLOCK_S) if pop.is_blocking else ("LPOP", key)
@@ -253,22 +255,26 @@ class Redis(Load):
     ) -> None:
         """Reads keys at one moment."""
         commands, is_single = list(map(generation.read, kinds)), len(kinds) == 1
-        call = Call(link.node, "command" if is_single else "MULTI", kinds, None, time.monotonic())
+        call = RedisCall(
+            link.node, "command" if is_single else "MULTI", kinds, None, time.monotonic()
+        )
         sent = commands if is_single else [("MULTI",), *commands, ("EXEC",)]
         reply = await self._send(link, call, sent)
-        if call.outcome is Outcome.OK:
+        if call.outcome is OpOutcome.OK:
             found = dict(zip(kinds, [reply] if is_single else reply, strict=True))
             if _JOBS in found:
                 generation.left = tuple(found.pop(_JOBS))
             call.keys, call.found = tuple(found), tuple(map(_tokens_in, found, found.values()))
             generation.calls.append(call)
 
-    async def _send(self, link: RedisLink, call: Call | Pop, commands: Sequence[Command]) -> Reply:
+    async def _send(
+        self, link: RedisLink, call: RedisCall | PopCall, commands: Sequence[Command]
+    ) -> Reply:
         call.outcome, reply = await link.call(commands)
-        if call.outcome is not Outcome.UNKNOWN:
+        if call.outcome is not OpOutcome.UNKNOWN:
             call.end = time.monotonic()
-        start = None if isinstance(call, Pop) and call.is_blocking else call.start
-        self.scene.meter.note(self.name, start, is_ok=call.outcome is Outcome.OK)
+        start = None if isinstance(call, PopCall) and call.is_blocking else call.start
+        self.scene.meter.note(self.name, start, is_ok=call.outcome is OpOutcome.OK)
         return reply
 
     def _token(self) -> str:
@@ -296,11 +302,11 @@ class Redis(Load):
         if generation.left is None:
             return False
         outcome, _ = await link.call([("DEL", *map(generation.key, _READS))])
-        return outcome is Outcome.OK
+        return outcome is OpOutcome.OK
 
 
 def _count_in(kind: str, reply: Reply) -> int:
-    """What `Call.counts` has of the reply to `KeyGeneration.add`."""
+    """What `RedisCall.counts` has of the reply to `KeyGeneration.add`."""
     if kind == "stream":
         return 1
     return int(reply) // _TOKEN_BYTES if kind == "string" else int(reply)

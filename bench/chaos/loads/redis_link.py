@@ -9,7 +9,7 @@ from redis import exceptions
 from redis.asyncio import Connection, SSLConnection
 
 from bench.chaos.client_access import ClientAccess
-from bench.chaos.histories.operations import Outcome
+from bench.chaos.histories.operations import OpOutcome
 from flo.wire.phrases import NOT_RUN, OUTCOME_UNKNOWN, SCRIPT_TOO_LONG
 
 Command = tuple[str, ...]
@@ -49,7 +49,7 @@ class RedisLink:
             }
         self._connection = (SSLConnection if reach.has_tls else Connection)(**options)
 
-    async def call(self, commands: Sequence[Command]) -> tuple[Outcome, Reply]:
+    async def call(self, commands: Sequence[Command]) -> tuple[OpOutcome, Reply]:
         """Sends the commands at once; the outcome and the reply are those of the last one.
 
         Raises AssertionError for an error that no fault explains.
@@ -69,23 +69,23 @@ class RedisLink:
             if outcome is None:
                 raise AssertionError(f"node {self.node} replied {error!r} to {commands}") from error
             if unread is None:
-                return Outcome.FAILED, None
-            return Outcome.UNKNOWN if unread else outcome, None
+                return OpOutcome.FAILED, None
+            return OpOutcome.UNKNOWN if unread else outcome, None
         if isinstance(reply, list) and any(isinstance(each, Exception) for each in reply):
             raise AssertionError(f"node {self.node} replied {reply!r} to {commands}")
-        return Outcome.OK, reply
+        return OpOutcome.OK, reply
 
     async def close(self) -> None:
         """The next call connects again."""
         await self._connection.disconnect(nowait=True)
 
 
-def outcome_of(error: Exception) -> Outcome | None:
+def outcome_of(error: Exception) -> OpOutcome | None:
     """For the command that met the error; None if no fault explains it."""
     if isinstance(error, exceptions.AuthenticationError):
         return None
     if _NOT_RUN.match(str(error)):
-        return Outcome.FAILED
+        return OpOutcome.FAILED
     if isinstance(error, _BROKEN) or str(error).startswith(OUTCOME_UNKNOWN):
-        return Outcome.UNKNOWN
+        return OpOutcome.UNKNOWN
     return None

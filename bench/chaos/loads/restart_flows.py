@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 from bench.chaos.histories.explain import Violation
 from bench.chaos.loads.queue_accounts import BLOCK_MS
 from bench.chaos.loads.stranded import BOUND_S, MessageFlow, through_group, through_queue
-from bench.chaos.rounds import Rounds
+from bench.chaos.rounds import FaultRounds
 from flo import FloClient
 
 _KINDS = (through_queue, through_group) * 3
@@ -19,7 +19,7 @@ _AFTERMATH_S = 2 * BLOCK_MS / 1000
 class RestartFlows:
     """Their producers rest in other rounds, where consumers are not connected all the time."""
 
-    def __init__(self, rounds: Rounds) -> None:
+    def __init__(self, rounds: FaultRounds) -> None:
         self._flows = [MessageFlow(f"flow-{number}") for number in range(len(_KINDS))]
         self._calm_at = 0.0
         self._is_on = False

@@ -1,4 +1,4 @@
-"""The functions of the load `Runs`; as a program, their worker.
+"""The functions of the load `RunLoad`; as a program, their worker.
 
 Steps never give the same result twice. So results and effects show which execution has counted.
 """
@@ -8,7 +8,7 @@ import os
 import sys
 from secrets import token_hex
 
-from bench.chaos.histories.runs import CLOSING, Result
+from bench.chaos.histories.runs import CLOSING, RunOutput
 from bench.chaos.loads.run_worker import main, sturdy, tell_busy
 from flo import App, Context
 
@@ -39,9 +39,9 @@ async def job(key: str) -> str:
     return await draw(key, "job")
 
 
-async def _flow(ctx: Context, key: str) -> Result:
+async def _flow(ctx: Context, key: str) -> RunOutput:
     """Returns everything that it has learned, and has posted each piece when it learned it."""
-    result = Result([], [], 0)
+    result = RunOutput([], [], 0)
 
     def note(learned: list[str], text: str) -> None:
         learned.append(text)

@@ -1,4 +1,4 @@
-"""How the customers of `Runs` and `Events` call, read streams, and come to an end."""
+"""How the customers of `RunLoad` and `EventLoad` call, read streams, and come to an end."""
 
 import asyncio
 import time
@@ -9,8 +9,8 @@ from itertools import count
 from random import Random
 from typing import TypeVar, cast
 
-from bench.chaos.histories.operations import Outcome
-from bench.chaos.loads.callers import Caller
+from bench.chaos.histories.operations import OpOutcome
+from bench.chaos.loads.callers import LoadClient
 from bench.chaos.waiting import EXPECTED, PATIENCE_S
 from flo import FloClient, StreamID, StreamReadOptions
 
@@ -29,18 +29,18 @@ class RetryingCaller:
 
     def __init__(self, rng: Random) -> None:
         self._rng = rng
-        self.callers: list[Caller] = []
+        self.callers: list[LoadClient] = []
         self.unanswered = 0
 
     @property
-    def patient(self) -> Caller:
+    def patient(self) -> LoadClient:
         """The one that reaches every node."""
         return self.callers[0]
 
-    async def once(self, call: Call[object]) -> Outcome:
+    async def once(self, call: Call[object]) -> OpOutcome:
         caller = self._rng.choice(self.callers)
         outcome = (await caller.ended(call(caller.client))).outcome
-        self.unanswered += outcome is not Outcome.OK
+        self.unanswered += outcome is not OpOutcome.OK
         return outcome
 
     async def insist(self, call: Call[T]) -> T:
@@ -48,7 +48,7 @@ class RetryingCaller:
         while True:
             caller = self._rng.choice(self.callers)
             ended = await caller.ended(call(caller.client))
-            if ended.outcome is Outcome.OK:
+            if ended.outcome is OpOutcome.OK:
                 return cast(T, ended.answer)
             self.unanswered += 1
             await asyncio.sleep(AGAIN_S)
@@ -79,7 +79,7 @@ class StreamTail:
             self._next = records[-1].id.next()
         return [each.payload.decode() for each in records]
 
-    async def pages(self, caller: Caller) -> AsyncIterator[list[str]]:
+    async def pages(self, caller: LoadClient) -> AsyncIterator[list[str]]:
         """All further records."""
         while page := await caller.insist(self.page):
             yield page

@@ -25,7 +25,7 @@ _PR_SET_PDEATHSIG = 1
 _AGAIN_S = 0.05
 
 
-class Options(TypedDict):
+class FunctionOptions(TypedDict):
     """Of a function."""
 
     attempts: int
@@ -34,7 +34,7 @@ class Options(TypedDict):
     keep: int
 
 
-def sturdy(keep_s: int = KEEP_S) -> Options:
+def sturdy(keep_s: int = KEEP_S) -> FunctionOptions:
     """For a function whose runs outlast any number of faults. The backoff after crashes stays
     short, since every run has to end soon after the last fault."""
     return {"attempts": 1000, "backoff": (1, LEASE_S), "lease": LEASE_S, "keep": keep_s}

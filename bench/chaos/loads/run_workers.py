@@ -21,7 +21,7 @@ _PACKAGES = Path(__file__).parents[3]
 _LOG_BYTES = 4000
 
 
-class Process:
+class WorkerProcess:
     """One worker. It must be started by a thread that outlives it."""
 
     def __init__(self, command: list[str], given: dict[str, str], output: Path, log: Path) -> None:
@@ -50,7 +50,7 @@ class Process:
         self._line.close()
 
 
-class Workers:
+class WorkerPool:
     """A process in each place; one that is killed is replaced. Used with `with`."""
 
     def __init__(
@@ -69,14 +69,14 @@ class Workers:
         self._log = scene.cluster.directory / f"{name}-workers.log"
         self._rng = rng
         self._started = 0
-        self.processes: list[Process] = []
+        self.processes: list[WorkerProcess] = []
         self.names = [""] * len(places)
         """By place: the kind and the number of the start, such as worker-4."""
         self.faults: Counter[str] = Counter()
         self.spans: list[tuple[str, str, float, float]] = []
         """Of each kill and pause: what it was, the name of its process, its start and its end."""
 
-    def __enter__(self) -> "Workers":
+    def __enter__(self) -> "WorkerPool":
         self._output.write_bytes(b"")
         self.processes += map(self._start, range(len(self._places)))
         return self
@@ -88,12 +88,12 @@ class Workers:
     def __str__(self) -> str:
         return f"{self.faults['killed']} kills and {self.faults['paused']} pauses of workers"
 
-    def _start(self, place: int) -> Process:
+    def _start(self, place: int) -> WorkerProcess:
         kind, *arguments = self._places[place]
         self._started += 1
         name = self.names[place] = f"{kind}-{self._started}"
         environment = self._scene.cluster.reach.environment() | {NAME_VARIABLE: name}
-        return Process([*self._command, *arguments], environment, self._output, self._log)
+        return WorkerProcess([*self._command, *arguments], environment, self._output, self._log)
 
     def check_alive(self) -> None:
         """Raises AssertionError."""

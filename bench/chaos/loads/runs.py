@@ -7,11 +7,11 @@ from contextlib import suppress
 from dataclasses import asdict
 from functools import partial
 
-from bench.chaos.histories.operations import Outcome, counter_value
+from bench.chaos.histories.operations import OpOutcome, counter_value
 from bench.chaos.histories.runs import (
     CLOSING,
-    Result,
-    RunAccount,
+    ObservedRun,
+    RunOutput,
     judge_counters,
     judge_kept,
     judge_results,
@@ -21,14 +21,14 @@ from bench.chaos.histories.runs import (
 from bench.chaos.load import Load, LoadContext
 from bench.chaos.loads import run_app
 from bench.chaos.loads.callers import open_callers
-from bench.chaos.loads.deploys import Deploys
+from bench.chaos.loads.deploys import DeployLoad
 from bench.chaos.loads.run_app import TARGETS, app, flow, flow_edition_1, job, ping
 from bench.chaos.loads.run_calls import RetryingCaller, ScenarioRunner, StreamTail
 from bench.chaos.loads.run_worker import KEEP_S
-from bench.chaos.loads.run_workers import Workers
+from bench.chaos.loads.run_workers import WorkerPool
 from bench.chaos.loads.stored_runs import check_unused, read_copies, wait_for_posts
-from bench.chaos.result import Check
-from bench.chaos.rounds import TooLittle
+from bench.chaos.result import CheckResult
+from bench.chaos.rounds import InconclusiveRun
 from bench.chaos.waiting import EXPECTED, eventually
 from flo import ConflictError, FloClient, NotFoundError
 
@@ -43,7 +43,7 @@ _BEHIND_S = 2 * 3600
 """More than the time of a partition is ever behind a clock that is right."""
 
 
-class Runs(Load):
+class RunLoad(Load):
     """Each customer starts a run, sends it messages, waits for its result, and begins again."""
 
     name = "runs"
@@ -52,11 +52,11 @@ class Runs(Load):
         super().__init__(scene)
         self._calls = RetryingCaller(self.rng)
         self._stories = ScenarioRunner(self.rng)
-        self._workers = Workers(scene, self.name, self.rng, [run_app.__name__])
-        self._accounts: list[RunAccount] = []
+        self._workers = WorkerPool(scene, self.name, self.rng, [run_app.__name__])
+        self._accounts: list[ObservedRun] = []
         self._effects: dict[str, list[str]] = {name: [] for name in TARGETS}
         self._counters: dict[str, int] = {}
-        self._deploys = scene.rounds.fleet = Deploys(scene, self._calls, self.rng)
+        self._deploys = scene.rounds.fleet = DeployLoad(scene, self._calls, self.rng)
 
     async def work(self) -> None:
         scene = self.scene
@@ -100,7 +100,7 @@ class Runs(Load):
         await eventually("another run finishes", has_ended)
         self._stories.check_going()
 
-    def judge(self, *, has_ended: bool) -> list[Check]:
+    def judge(self, *, has_ended: bool) -> list[CheckResult]:
         with (self.scene.cluster.directory / "runs-history.jsonl").open("w") as file:
             file.writelines(json.dumps(asdict(each)) + "\n" for each in self._accounts)
             file.write(json.dumps({"effects": self._effects, "counters": self._counters}) + "\n")
@@ -116,15 +116,15 @@ class Runs(Load):
         judge_counters(self._counters, self._effects)
         found = [*self._findings(len(effects), repeated(executed)), *deployed, *self._judge_files()]
         if not self._is_enough(executed):
-            raise TooLittle(
+            raise InconclusiveRun(
                 f"too few worker faults took effect: {repeated(executed)} steps were executed "
                 f"again after {self._workers}"
             )
-        return [Check(self.name, claim, evidence) for claim, evidence in found]
+        return [CheckResult(self.name, claim, evidence) for claim, evidence in found]
 
     async def run(self, key: str) -> None:
         """The story of one run."""
-        account = RunAccount(key, began_s=self._right_s())
+        account = ObservedRun(key, began_s=self._right_s())
         self._accounts.append(account)
         function = flow if len(self._accounts) % _EDITION_1_EVERY else flow_edition_1
 
@@ -137,7 +137,7 @@ class Runs(Load):
             with suppress(ConflictError):  # An earlier attempt has ended the run.
                 await client.runs.get(await start(client)).send("word", CLOSING)
 
-        async def result(client: FloClient) -> Result:
+        async def result(client: FloClient) -> RunOutput:
             return await client.runs.get(await start(client), function).result(timeout="3s")
 
         run_id = await self._calls.insist(start)
@@ -148,11 +148,11 @@ class Runs(Load):
         for _ in range(2):
             account.results.append(await self._calls.wait(result))
 
-    async def _send(self, run_id: str, account: RunAccount, word: str) -> None:
+    async def _send(self, run_id: str, account: ObservedRun, word: str) -> None:
         outcome = await self._calls.once(lambda client: client.runs.get(run_id).send("word", word))
-        if outcome is Outcome.OK:
+        if outcome is OpOutcome.OK:
             account.sent.append(word)
-        elif outcome is Outcome.UNKNOWN:
+        elif outcome is OpOutcome.UNKNOWN:
             account.maybe_sent.append(word)
 
     def _right_s(self) -> float:

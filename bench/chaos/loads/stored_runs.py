@@ -7,7 +7,7 @@ from typing import NamedTuple
 from bench.chaos.cluster_under_test import ClusterUnderTest
 from bench.chaos.histories.explain import Violation
 from bench.chaos.loads.run_audit import audit
-from bench.chaos.rounds import TooLittle
+from bench.chaos.rounds import InconclusiveRun
 from bench.chaos.waiting import eventually
 from cluster.primitives.runs import rows
 from cluster.primitives.runs.record import Run
@@ -39,9 +39,10 @@ class ReplicaRuns(NamedTuple):
 
 
 async def check_unused(client: FloClient, functions: Collection[str]) -> None:
-    """Raises TooLittle, since the keys of an earlier run would look like runs that began twice."""
+    """Raises InconclusiveRun, since the keys of an earlier run would look like runs that began
+    twice."""
     if found := [each.name for each in await client.runs.functions() if each.name in functions]:
-        raise TooLittle(
+        raise InconclusiveRun(
             f"the namespace {client.namespace!r} already has the function {found[0]!r}: use a new "
             "namespace"
         )

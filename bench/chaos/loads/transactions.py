@@ -11,15 +11,15 @@ from functools import partial
 from itertools import count
 from typing import TypeVar
 
-from bench.chaos.histories.operations import Outcome
+from bench.chaos.histories.operations import OpOutcome
 from bench.chaos.histories.rows import row_of
-from bench.chaos.histories.transfers import Read, State, Transfer, check_transfers
+from bench.chaos.histories.transfers import AccountState, BalanceRead, Transfer, check_transfers
 from bench.chaos.load import Load, LoadContext
-from bench.chaos.loads.callers import Caller, open_callers
+from bench.chaos.loads.callers import LoadClient, open_callers
 from bench.chaos.loads.pacer import Pacer
 from bench.chaos.loads.tags import tags_of
-from bench.chaos.result import Check
-from bench.chaos.rounds import TooLittle
+from bench.chaos.result import CheckResult
+from bench.chaos.rounds import InconclusiveRun
 from bench.chaos.waiting import EXPECTED, eventually
 from flo import (
     ConflictError,
@@ -51,7 +51,7 @@ class Bank:
     tag: str
     stream: str
     transfers: list[Transfer] = field(default_factory=list[Transfer])
-    reads: list[Read] = field(default_factory=list[Read])
+    reads: list[BalanceRead] = field(default_factory=list[BalanceRead])
     journal: list[int] | None = None
     """As it was read at the end."""
 
@@ -59,7 +59,7 @@ class Bank:
         return f"{self.tag}{account}"
 
 
-class Transactions(Load):
+class TransactionLoad(Load):
     """A transaction may conflict with another, or be lost with its leader."""
 
     name = "transactions"
@@ -94,7 +94,7 @@ class Transactions(Load):
 
         await eventually("a transaction is committed", has_grown)
 
-    def judge(self, *, has_ended: bool) -> list[Check]:
+    def judge(self, *, has_ended: bool) -> list[CheckResult]:
         with (self.scene.cluster.directory / HISTORY_FILE).open("w") as file:
             for bank in self._banks:
                 for row in (*map(row_of, bank.transfers), *map(row_of, bank.reads)):
@@ -105,22 +105,22 @@ class Transactions(Load):
             applied |= check_transfers(bank.tag, bank.transfers, bank.reads, bank.journal)
         return self._checks(len(applied)) if has_ended else []
 
-    def _checks(self, applied: int) -> list[Check]:
+    def _checks(self, applied: int) -> list[CheckResult]:
         outcomes = Counter(each.outcome for bank in self._banks for each in bank.transfers)
         reads = Counter(each.count is None for bank in self._banks for each in bank.reads)
         if self._committed <= len(self._banks) * _ACCOUNTS // 2:
-            raise TooLittle("no transaction was committed before the end of the faults")
+            raise InconclusiveRun("no transaction was committed before the end of the faults")
         commits = (
             f"{self._committed} commits in {len(self._banks)} partitions; "
             f"{self._refusals[ConflictError]} conflicts; {self._refusals[NoSuchTransactionError]} "
-            f"aborted by a leader change; {outcomes[Outcome.UNKNOWN]} without a response, of "
+            f"aborted by a leader change; {outcomes[OpOutcome.UNKNOWN]} without a response, of "
             f"which {applied - self._committed} took effect"
         )
         seen = f"{reads[False]} reads of all accounts, {reads[True]} within transactions"
         claim = "Each transaction and its outbox applied once or not at all, as reported."
         return [
-            Check(self.name, claim, commits),
-            Check(self.name, "Balances added up in every read, and none was stale.", seen),
+            CheckResult(self.name, claim, commits),
+            CheckResult(self.name, "Balances added up in every read, and none was stale.", seen),
         ]
 
     async def _call_on(self, step: Callable[[Bank], Awaitable[bool]], pause_s: float) -> None:
@@ -128,12 +128,12 @@ class Transactions(Load):
             await step(self.rng.choice(self._banks))
             await self._pacer.pause(pause_s)
 
-    async def _transfer_any(self, caller: Caller, bank: Bank) -> bool:
+    async def _transfer_any(self, caller: LoadClient, bank: Bank) -> bool:
         accounts = self.rng.sample(range(_ACCOUNTS), 2)
         return await self._transfer(caller, bank, accounts, self.rng.random() >= _ROLLED_BACK)
 
     async def _transfer(
-        self, caller: Caller, bank: Bank, accounts: Sequence[int], commits: bool
+        self, caller: LoadClient, bank: Bank, accounts: Sequence[int], commits: bool
     ) -> bool:
         """Whether it was acknowledged."""
         try:
@@ -151,19 +151,19 @@ class Transactions(Load):
         return False
 
     async def _prepare(
-        self, caller: Caller, bank: Bank, txn: Transaction, accounts: Sequence[int]
+        self, caller: LoadClient, bank: Bank, txn: Transaction, accounts: Sequence[int]
     ) -> Transfer:
-        read: list[State] = []
+        read: list[AccountState] = []
         versions: list[int] = []
         for account in accounts:
             start = time.monotonic()
             found = await self._noted(caller, txn.get(bank.key(account)))
             read.append(_state_in(account, b"" if found is None else found.value))
             versions.append(0 if found is None else found.version)
-            bank.reads.append(Read(start, time.monotonic(), (read[-1],)))
+            bank.reads.append(BalanceRead(start, time.monotonic(), (read[-1],)))
         number, amount = next(self._numbers), self.rng.randint(1, 99)
         written = tuple(
-            State(each.account, each.balance + change, each.changes + 1, number)
+            AccountState(each.account, each.balance + change, each.changes + 1, number)
             for each, change in zip(read, (-amount, amount), strict=True)
         )
         transfer = Transfer(number, tuple(read), written)
@@ -175,9 +175,9 @@ class Transactions(Load):
         txn.outbox.stream.append(bank.stream, b"%d" % number)
         return transfer
 
-    async def _commit(self, caller: Caller, txn: Transaction, transfer: Transfer) -> bool:
+    async def _commit(self, caller: LoadClient, txn: Transaction, transfer: Transfer) -> bool:
         """Asks a second time after an unknown outcome, as the documentation allows."""
-        transfer.start, transfer.outcome = time.monotonic(), Outcome.UNKNOWN
+        transfer.start, transfer.outcome = time.monotonic(), OpOutcome.UNKNOWN
         for is_first in (True, False):
             try:
                 await self._noted(caller, txn.commit())
@@ -185,15 +185,15 @@ class Transactions(Load):
                 is_refused = is_first or isinstance(error, _REFUSALS)
                 if error.outcome == "unknown" or not is_refused:
                     continue
-                transfer.outcome = Outcome.FAILED
+                transfer.outcome = OpOutcome.FAILED
             else:
-                transfer.outcome = Outcome.OK
+                transfer.outcome = OpOutcome.OK
                 self._committed += 1
             transfer.end = time.monotonic()
             break
-        return transfer.outcome is Outcome.OK
+        return transfer.outcome is OpOutcome.OK
 
-    async def _noted(self, caller: Caller, call: Awaitable[_T]) -> _T:
+    async def _noted(self, caller: LoadClient, call: Awaitable[_T]) -> _T:
         start = time.monotonic()
         try:
             answer = await call
@@ -204,16 +204,16 @@ class Transactions(Load):
         caller.note(start)
         return answer
 
-    async def _read(self, caller: Caller, bank: Bank) -> bool:
+    async def _read(self, caller: LoadClient, bank: Bank) -> bool:
         keys = [*map(bank.key, range(_ACCOUNTS)), bank.key("count")]
         start, end, _, entries = await caller.ended(caller.client.kv.mget(keys))
         if entries is not None:
             *values, counter = (each.value for each in entries)
             states = tuple(map(_state_in, range(_ACCOUNTS), values))
-            bank.reads.append(Read(start, end, states, int.from_bytes(counter, "little")))
+            bank.reads.append(BalanceRead(start, end, states, int.from_bytes(counter, "little")))
         return entries is not None
 
-    async def _close(self, caller: Caller, bank: Bank) -> None:
+    async def _close(self, caller: LoadClient, bank: Bank) -> None:
         """Writes every account once more, so that a commit which comes late has to conflict."""
         for first in range(0, _ACCOUNTS, 2):
             transfer = partial(self._transfer, caller, bank, (first, first + 1), True)
@@ -236,5 +236,5 @@ class Transactions(Load):
         bank.journal = journal
 
 
-def _state_in(account: int, value: bytes) -> State:
-    return State(account, *map(int, value.split()))
+def _state_in(account: int, value: bytes) -> AccountState:
+    return AccountState(account, *map(int, value.split()))

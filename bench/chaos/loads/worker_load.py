@@ -10,9 +10,9 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from bench.chaos.histories.explain import Violation
-from bench.chaos.histories.operations import Outcome
-from bench.chaos.loads.callers import Caller
-from bench.chaos.loads.queue_accounts import GROUP, Queue, Stream
+from bench.chaos.histories.operations import OpOutcome
+from bench.chaos.loads.callers import LoadClient
+from bench.chaos.loads.queue_accounts import GROUP, QueueTarget, StreamTarget
 from bench.chaos.waiting import eventually
 from flo import QueueConfigureOptions, StreamGroupCreateOptions
 
@@ -48,7 +48,7 @@ class WorkerLoad:
         self.handled[ctx.text()] += 1
 
     async def produce(
-        self, caller: Caller, put: Callable[[bytes], Awaitable[object]], pause_s: float
+        self, caller: LoadClient, put: Callable[[bytes], Awaitable[object]], pause_s: float
     ) -> None:
         """Puts in one after the other until it is cancelled."""
         number = 0
@@ -57,9 +57,9 @@ class WorkerLoad:
             name = f"{self.name} {number}"
             self.unknown.add(name)
             outcome = (await caller.ended(put(name.encode()))).outcome
-            if outcome is not Outcome.UNKNOWN:
+            if outcome is not OpOutcome.UNKNOWN:
                 self.unknown.discard(name)
-            if outcome is Outcome.OK:
+            if outcome is OpOutcome.OK:
                 self.certain.add(name)
             await asyncio.sleep(pause_s)
 
@@ -101,7 +101,7 @@ def unsaid() -> Generator[None]:
 
 @asynccontextmanager
 async def working(
-    caller: Caller, queue: WorkerLoad, stream: WorkerLoad, pause_s: float
+    caller: LoadClient, queue: WorkerLoad, stream: WorkerLoad, pause_s: float
 ) -> AsyncGenerator[None]:
     """Workers on a queue and on a stream, and producers, at work within the body.
 
@@ -133,8 +133,8 @@ async def working(
                 for producer in producers:
                     producer.cancel()
                 await asyncio.wait(producers)
-            await queue.wait_until_done(partial(caller.insist, Queue(queue.name).left))
-            await stream.wait_until_done(partial(caller.insist, Stream(stream.name).left))
+            await queue.wait_until_done(partial(caller.insist, QueueTarget(queue.name).left))
+            await stream.wait_until_done(partial(caller.insist, StreamTarget(stream.name).left))
             for worker in workers:
                 worker.stop()
     queue.dead = (await caller.insist(lambda each: each.queue.info(queue.name))).dead

@@ -7,7 +7,7 @@ from contextlib import suppress
 from itertools import count, pairwise
 
 from bench.chaos.load import Load, LoadContext
-from bench.chaos.result import Check, Round
+from bench.chaos.result import CheckResult, RoundResult
 from bench.chaos.waiting import EXPECTED, eventually
 from flo import FloClient
 from flo.wire.routing import partition_of
@@ -17,7 +17,7 @@ PAUSE_S = 0.1
 _TIMEOUT_MS = 5_000
 
 
-class Writes(Load):
+class WriteLoad(Load):
     """Every run has it."""
 
     name = "writes"
@@ -47,7 +47,7 @@ class Writes(Load):
 
         await eventually("every partition acknowledges a write", has_grown)
 
-    def judge(self, *, has_ended: bool) -> list[Check]:
+    def judge(self, *, has_ended: bool) -> list[CheckResult]:
         rounds = self.scene.rounds.done
         ends_s = [*(each.began_s for each in rounds[1:]), self._ended_s]
         for each, until_s in zip(rounds, ends_s, strict=False):
@@ -57,7 +57,7 @@ class Writes(Load):
         slowest_s = max((each.recovery_s or 0.0 for each in rounds), default=0.0)
         claim = "After every fault, every partition accepts writes again."
         evidence = f"{len(rounds)} rounds; at most {slowest_s:.1f} s after the fault was healed"
-        return [Check(self.name, claim, evidence)]
+        return [CheckResult(self.name, claim, evidence)]
 
     async def _write(self, client: FloClient, partition: int) -> None:
         namespace, partitions = client.namespace.encode(), len(self._answered)
@@ -76,7 +76,7 @@ class Writes(Load):
         return time.monotonic() - self.scene.meter.began
 
 
-def measure(one: Round, until_s: float, answered: list[list[float]]) -> None:
+def measure(one: RoundResult, until_s: float, answered: list[list[float]]) -> None:
     """Fills in gap and recovery, from the moments at which each partition has answered."""
     gaps_s, firsts_s = [0.0], []
     for moments in answered:

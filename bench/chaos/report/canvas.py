@@ -20,7 +20,7 @@ Legend = Sequence[tuple[str, str]]
 
 
 @dataclass(frozen=True)
-class Scale:
+class AxisScale:
     """Of a panel."""
 
     share: Callable[[float], float]
@@ -28,21 +28,21 @@ class Scale:
     ticks: Sequence[float]
 
 
-def linear(highest: float, parts: int) -> Scale:
+def linear(highest: float, parts: int) -> AxisScale:
     """From zero, with round ticks."""
     needed = max(1.0, highest / parts)
     power = 10 ** math.floor(math.log10(needed))
     step = next(power * each for each in (1, 2, 5, 10) if power * each >= needed)
     count = max(1, math.ceil(highest / step))
-    return Scale(lambda value: value / step / count, [step * each for each in range(count + 1)])
+    return AxisScale(lambda value: value / step / count, [step * each for each in range(count + 1)])
 
 
-def logarithmic(values: Sequence[float], lowest: float) -> Scale:
+def logarithmic(values: Sequence[float], lowest: float) -> AxisScale:
     """In whole decades. Values below `lowest` lie on the bottom."""
     high = math.ceil(math.log10(max(*values, lowest * 10)))
     low = min(high - 1, math.floor(math.log10(max(min(values), lowest))))
     low = max(low, high - _DECADES_MAX)
-    return Scale(
+    return AxisScale(
         lambda value: (math.log10(max(value, 10.0**low)) - low) / (high - low),
         [10.0**each for each in range(low, high + 1)],
     )
@@ -97,7 +97,7 @@ class Canvas:
         self.path("axis", f"M{LEFT} {self.y + 0.5}H{self.right}")
 
     def panel(
-        self, height: int, scale: Scale, label: Callable[[float], str]
+        self, height: int, scale: AxisScale, label: Callable[[float], str]
     ) -> Callable[[float], int]:
         """Draws a frame with a scale, and returns what gives the y of a value."""
         bottom = self.y + height

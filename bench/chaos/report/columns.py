@@ -6,14 +6,14 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from bench.chaos.result import Result, SecondStats
+from bench.chaos.result import ChaosResult, SecondStats
 
 _STEPS_S = (1, 2, 5, 10, 15, 20, 30, 60, 120, 300, 600, 900, 1200, 1800, 3600, 7200, 14400, 21600)
 CLOSE_UP_S = 60
 
 
 @dataclass(frozen=True)
-class Column:
+class TimeBucket:
     """A mean alone would hide a second without a response, so the worst second is kept as well."""
 
     from_s: int
@@ -37,19 +37,19 @@ def step_s(span_s: float, count: float) -> int:
     return next((each for each in _STEPS_S if each >= needed_s), longest_s)
 
 
-def columns_of(timeline: Iterable[SecondStats], width_s: int) -> list[Column]:
+def columns_of(timeline: Iterable[SecondStats], width_s: int) -> list[TimeBucket]:
     parts: dict[int, list[SecondStats]] = defaultdict(list)
     for each in timeline:
         parts[each.at_s // width_s].append(each)
     return [_column(parts[index]) for index in sorted(parts)]
 
 
-def _column(seconds: list[SecondStats]) -> Column:
+def _column(seconds: list[SecondStats]) -> TimeBucket:
     sums: Counter[str] = Counter()
     for each in seconds:
         sums.update(each.succeeded)
     medians = [each.p50_ms for each in seconds if each.p50_ms is not None]
-    return Column(
+    return TimeBucket(
         seconds[0].at_s,
         seconds[-1].at_s + 1,
         {load: count / len(seconds) for load, count in sums.items()},
@@ -60,14 +60,14 @@ def _column(seconds: list[SecondStats]) -> Column:
     )
 
 
-def end_s(result: Result) -> int:
+def end_s(result: ChaosResult) -> int:
     """Of the time with loads and faults; `result.seconds` includes the judging."""
     moments_s: list[float] = [1, *(each.at_s + 1 for each in result.timeline[-1:])]
     moments_s += (each.healed_s or each.began_s + 1 for each in result.rounds)
     return math.ceil(max(moments_s))
 
 
-def minute_around(result: Result, at_s: float) -> range:
+def minute_around(result: ChaosResult, at_s: float) -> range:
     """The seconds of a close-up."""
     from_s = max(0, min(int(at_s) - CLOSE_UP_S // 3, end_s(result) - CLOSE_UP_S))
     return range(from_s, from_s + CLOSE_UP_S)

@@ -3,7 +3,7 @@
 import html
 from collections import Counter
 
-from bench.chaos.result import Check, Result, Round, Status
+from bench.chaos.result import ChaosResult, CheckResult, CheckStatus, RoundResult
 from flo._util.display import escaped
 
 NONE = "\N{EN DASH}"
@@ -19,7 +19,7 @@ def clipped(text: str, length: int) -> str:
     return text if len(text) <= length else text[: length - 1] + "\N{HORIZONTAL ELLIPSIS}"
 
 
-def explanation(check: Check, length: int) -> str:
+def explanation(check: CheckResult, length: int) -> str:
     """Both ends of a long detail, as a traceback has its point at the end."""
     text = check.detail.strip("\n")
     if len(text) <= length:
@@ -59,57 +59,57 @@ def latency(ms: float | None) -> str:
     return f"{amount:.0f} {unit}" if amount >= 100 else f"{amount:.3g} {unit}"
 
 
-def nodes(one: Round) -> str:
+def nodes(one: RoundResult) -> str:
     return ", ".join(map(str, one.nodes))
 
 
-def kind(one: Round) -> str:
+def kind(one: RoundResult) -> str:
     return " + ".join(one.names)
 
 
-def faults(result: Result) -> int:
+def faults(result: ChaosResult) -> int:
     return sum(len(each.names) for each in result.rounds)
 
 
-def calls(result: Result) -> int:
+def calls(result: ChaosResult) -> int:
     """Those that have succeeded."""
     return sum(sum(each.succeeded.values()) for each in result.timeline)
 
 
-def longest_gap_s(result: Result) -> float | None:
+def longest_gap_s(result: ChaosResult) -> float | None:
     """Of the rounds with a majority: without one, a gap is as long as the fault."""
     gaps_s = (each.gap_s for each in result.rounds if each.has_majority)
     return max((each for each in gaps_s if each is not None), default=None)
 
 
-def findings(result: Result) -> list[Check]:
+def findings(result: ChaosResult) -> list[CheckResult]:
     """The checks that are not good, the failed ones first."""
-    found = [each for each in result.checks if each.status is not Status.GOOD]
-    return sorted(found, key=lambda each: each.status is not Status.FAILED)
+    found = [each for each in result.checks if each.status is not CheckStatus.GOOD]
+    return sorted(found, key=lambda each: each.status is not CheckStatus.FAILED)
 
 
-def by_subject(checks: list[Check]) -> dict[str, list[Check]]:
-    found: dict[str, list[Check]] = {}
+def by_subject(checks: list[CheckResult]) -> dict[str, list[CheckResult]]:
+    found: dict[str, list[CheckResult]] = {}
     for each in checks:
         found.setdefault(each.subject, []).append(each)
     return found
 
 
-def mark(status: Status) -> str:
+def mark(status: CheckStatus) -> str:
     """Of a check. A search for "all good" must find only the verdict of the run."""
-    return "ok" if status is Status.GOOD else status
+    return "ok" if status is CheckStatus.GOOD else status
 
 
-def outcome(result: Result) -> str:
+def outcome(result: ChaosResult) -> str:
     """One sentence on what the verdict rests on."""
     found = Counter(each.status for each in result.checks)
     checks = counted(len(result.checks), "check")
     run = f"{counted(faults(result), 'fault')} in {duration(result.seconds)}"
     if not result.checks:
         return f"Nothing was checked, after {run}."
-    if result.verdict is Status.GOOD:
+    if result.verdict is CheckStatus.GOOD:
         return f"{checks} passed, after {run}."
-    if result.verdict is Status.FAILED:
-        return f"{found[Status.FAILED]} of {checks} failed, after {run}."
-    undecided = found[Status.INCONCLUSIVE]
+    if result.verdict is CheckStatus.FAILED:
+        return f"{found[CheckStatus.FAILED]} of {checks} failed, after {run}."
+    undecided = found[CheckStatus.INCONCLUSIVE]
     return f"Nothing wrong was seen, but {undecided} of {checks} could not be decided, after {run}."

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from bench.chaos.report import formatting
 from bench.chaos.report.canvas import LEFT, LETTER, Canvas
 from bench.chaos.report.columns import step_s
-from bench.chaos.result import Round
+from bench.chaos.result import RoundResult
 
 STATES = {
     "majority": "with a majority",
@@ -21,24 +21,24 @@ _MARK_MIN = 1.5
 _BYTES_MAX = 85_000
 """Of all marks with their titles. Beyond it, one mark stands for several faults."""
 
-Mark = tuple[Round, str]
+Mark = tuple[RoundResult, str]
 """A round, and the names of its faults in one lane."""
 
 
-def state_of(one: Round) -> str:
+def state_of(one: RoundResult) -> str:
     if one.healed_s is None:
         return "unhealed"
     return "majority" if one.has_majority else "minority"
 
 
-def span(canvas: Canvas, one: Round) -> tuple[float, float]:
+def span(canvas: Canvas, one: RoundResult) -> tuple[float, float]:
     """Where the mark of a round begins, and its length."""
     x = min(canvas.x(one.began_s), canvas.right - _MARK_MIN)
     until = canvas.right if one.healed_s is None else canvas.x(one.healed_s)
     return x, round(max(_MARK_MIN, until - x), 1)
 
 
-def draw_lanes(canvas: Canvas, rounds: Sequence[Round], *, are_named: bool) -> None:
+def draw_lanes(canvas: Canvas, rounds: Sequence[RoundResult], *, are_named: bool) -> None:
     lanes = _lanes(rounds)
     cell_s = 0
     while sum(
@@ -67,7 +67,7 @@ def _wider_s(canvas: Canvas, cell_s: int) -> int:
     return step_s(cell_s + 1, 1) if cell_s else step_s(len(canvas.seconds), canvas.width / 4)
 
 
-def _lanes(rounds: Sequence[Round]) -> dict[str, list[Mark]]:
+def _lanes(rounds: Sequence[RoundResult]) -> dict[str, list[Mark]]:
     lanes: dict[str, list[Mark]] = defaultdict(list)
     for one in rounds:
         pairs = list(zip(one.groups, one.names, strict=False))
@@ -80,7 +80,7 @@ def _lanes(rounds: Sequence[Round]) -> dict[str, list[Mark]]:
 def _marks(canvas: Canvas, marks: list[Mark], cell_s: int) -> str:
     """Of one lane. The worse states come last, and so lie on top."""
     found: dict[str, list[str]] = {state: [] for state in STATES}
-    cells: dict[int, list[Round]] = defaultdict(list)
+    cells: dict[int, list[RoundResult]] = defaultdict(list)
     for one, names in marks:
         if cell_s and one.healed_s is not None:
             cells[int(one.began_s // cell_s)].append(one)
@@ -105,7 +105,7 @@ def _mark(x: float, length: float, title: str) -> str:
     return f'<path d="M{x:g} 0h{length:.1f}"><title>{formatting.markup(title)}</title></path>'
 
 
-def _title(one: Round, names: str) -> str:
+def _title(one: RoundResult, names: str) -> str:
     parts = [f"{formatting.clock(one.began_s)} {names}"]
     if one.nodes:
         parts.append(f"node{'s' * (len(one.nodes) > 1)} {formatting.nodes(one)}")

@@ -9,7 +9,7 @@ from bench.chaos.report import formatting, picture, style
 from bench.chaos.report.columns import CLOSE_UP_S, end_s, minute_around
 from bench.chaos.report.formatting import markup, tenths
 from bench.chaos.report.picture import tone
-from bench.chaos.result import Phase, Result, Round, Status
+from bench.chaos.result import ChaosResult, CheckStatus, PhaseResult, RoundResult
 
 ROUNDS_MAX = 1000
 """Rows of the table of all rounds."""
@@ -51,7 +51,7 @@ _SIDES = {
 }
 
 
-def page_of(result: Result) -> str:
+def page_of(result: ChaosResult) -> str:
     parts = [
         "<!doctype html>",
         '<html lang="en"><head><meta charset="utf-8">',
@@ -107,19 +107,19 @@ def _facts(pairs: Iterable[tuple[str, object]]) -> str:
     return f'<dl class="inside facts">{_pairs(pairs)}</dl>'
 
 
-def _badge(status: Status) -> str:
+def _badge(status: CheckStatus) -> str:
     return f'<span class="badge {tone(status)}">{formatting.mark(status)}</span>'
 
 
-def _command(result: Result) -> str:
+def _command(result: ChaosResult) -> str:
     return (
         '<div class="inside"><p class="muted">This command repeats the run, with the same faults '
         f'in the same order:</p><pre class="command">{markup(result.command)}</pre></div>'
     )
 
 
-def _findings(result: Result) -> str:
-    if result.verdict is Status.GOOD:
+def _findings(result: ChaosResult) -> str:
+    if result.verdict is CheckStatus.GOOD:
         return ""
     parts: list[str] = []
     for each in formatting.findings(result):
@@ -127,11 +127,13 @@ def _findings(result: Result) -> str:
         detail = markup(formatting.explanation(each, _DETAIL_MAX), "\n\t")
         shown = f'<pre tabindex="0">{detail}</pre>' if detail else ""
         parts.append(f'<div class="inside"><h3>{title}</h3>{shown}</div>')
-    title = "What went wrong" if result.verdict is Status.FAILED else "What could not be decided"
+    title = (
+        "What went wrong" if result.verdict is CheckStatus.FAILED else "What could not be decided"
+    )
     return _card(title, "".join(parts) + _command(result))
 
 
-def _figures(result: Result) -> str:
+def _figures(result: ChaosResult) -> str:
     kinds = {name for each in result.rounds for name in each.names}
     figures = [
         (f"Faults, of {formatting.counted(len(kinds), 'kind')}", f"{formatting.faults(result):,}"),
@@ -143,18 +145,18 @@ def _figures(result: Result) -> str:
     return f'<dl class="figures">{_pairs(figures, "<div>{}</div>")}</dl>'
 
 
-def _slowest_recovery(rounds: Sequence[Round]) -> str:
+def _slowest_recovery(rounds: Sequence[RoundResult]) -> str:
     """A round without a recovery must not hide behind those with one."""
     times_s = [each.recovery_s for each in rounds if each.recovery_s is not None]
     return "not seen" if len(times_s) < len(rounds) else tenths(max(times_s, default=None))
 
 
-def _pictures(result: Result, seconds: range) -> str:
+def _pictures(result: ChaosResult, seconds: range) -> str:
     drawn = "\n".join(picture.inline(result, seconds, size) for size in style.WIDTHS)
     return f'<div class="inside">{drawn}</div>'
 
 
-def _close_up(result: Result) -> str:
+def _close_up(result: ChaosResult) -> str:
     """A long run has no space for names and single seconds, so one minute of it is shown
     again."""
     if end_s(result) <= 3 * CLOSE_UP_S or not result.rounds:
@@ -171,7 +173,7 @@ def _close_up(result: Result) -> str:
     return _card(title, _pictures(result, minute_around(result, one.began_s)), remark)
 
 
-def _checks(result: Result) -> str:
+def _checks(result: ChaosResult) -> str:
     header = ("Result", "Claim", "Evidence")
     rows: list[str] = []
     for subject, checks in formatting.by_subject(result.checks).items():
@@ -180,7 +182,7 @@ def _checks(result: Result) -> str:
     return _card("What was checked", _table("checks", header, rows)) if rows else ""
 
 
-def _gaps(rounds: list[Round]) -> str:
+def _gaps(rounds: list[RoundResult]) -> str:
     if not rounds:
         return ""
     scale_s = max(each.gap_s or 0 for each in rounds) or 1
@@ -194,17 +196,17 @@ def _gaps(rounds: list[Round]) -> str:
     return _card("The gap after each fault", _table("kinds", header, rows) + _rounds(rounds), _GAP)
 
 
-def _by_kind(rounds: list[Round]) -> list[tuple[str, list[Round]]]:
+def _by_kind(rounds: list[RoundResult]) -> list[tuple[str, list[RoundResult]]]:
     """The longest gaps first. Faults that came together count for neither of their kinds."""
     pairs = {formatting.kind(each) for each in rounds if len(each.names) > 1}
-    kinds: dict[str, list[Round]] = defaultdict(list)
+    kinds: dict[str, list[RoundResult]] = defaultdict(list)
     for each in rounds:
         is_pooled = len(each.names) > 1 and len(pairs) > _PAIRS_MAX
         kinds["several faults at once" if is_pooled else formatting.kind(each)].append(each)
     return sorted(kinds.items(), key=lambda pair: -max(each.gap_s or 0 for each in pair[1]))
 
 
-def _kind(name: str, rounds: list[Round], side: str, scale_s: float) -> str:
+def _kind(name: str, rounds: list[RoundResult], side: str, scale_s: float) -> str:
     gaps_s = [each.gap_s for each in rounds if each.gap_s is not None]
     median_s, longest_s = (statistics.median(gaps_s), max(gaps_s)) if gaps_s else (None, None)
     bar = ""
@@ -215,7 +217,7 @@ def _kind(name: str, rounds: list[Round], side: str, scale_s: float) -> str:
     return _row(markup(name), *figures, bar)
 
 
-def _rounds(rounds: list[Round]) -> str:
+def _rounds(rounds: list[RoundResult]) -> str:
     shown, title = rounds, f"Every round ({len(rounds):,})"
     if len(rounds) > ROUNDS_MAX:
         worst = sorted(rounds, key=lambda each: (each.recovery_s is not None, -(each.gap_s or 0)))
@@ -237,7 +239,7 @@ def _rounds(rounds: list[Round]) -> str:
     return f"<details><summary>{title}</summary>{_table('rounds', header, rows)}</details>"
 
 
-def _phases(phases: list[Phase]) -> str:
+def _phases(phases: list[PhaseResult]) -> str:
     if not phases:
         return ""
     shown = sorted(phases, key=lambda each: not liveness.is_late(each))[:ROUNDS_MAX]
@@ -257,13 +259,13 @@ def _phases(phases: list[Phase]) -> str:
     return _card("Under sustained faults", _table("rounds", header, rows), _PHASES)
 
 
-def _judged(phase: Phase) -> str:
+def _judged(phase: PhaseResult) -> str:
     if liveness.could_fail(phase):
-        return _badge(Status.FAILED if liveness.is_late(phase) else Status.GOOD)
+        return _badge(CheckStatus.FAILED if liveness.is_late(phase) else CheckStatus.GOOD)
     return "machine too busy" if phase.has_majority else "no majority"
 
 
-def _run(result: Result) -> str:
+def _run(result: ChaosResult) -> str:
     facts = {
         "Seed": str(result.seed),
         "Release": result.release,
@@ -272,5 +274,5 @@ def _run(result: Result) -> str:
         "Began": result.began,
         "Took": formatting.duration(result.seconds),
     }
-    command = _command(result) if result.verdict is Status.GOOD else ""
+    command = _command(result) if result.verdict is CheckStatus.GOOD else ""
     return _card("This run", _facts(pair for pair in facts.items() if pair[1]) + command)

@@ -4,10 +4,10 @@ import statistics
 from collections.abc import Callable
 
 from bench.chaos.report import formatting, style
-from bench.chaos.report.canvas import LEFT, Canvas, Scale, linear, logarithmic
+from bench.chaos.report.canvas import LEFT, AxisScale, Canvas, linear, logarithmic
 from bench.chaos.report.columns import columns_of, end_s, step_s
 from bench.chaos.report.lanes import STATES, draw_lanes, span, state_of
-from bench.chaos.result import Result
+from bench.chaos.result import ChaosResult
 
 _COLUMN_MIN = 2.6
 _MEAN_COLUMN_MIN = 7
@@ -20,17 +20,17 @@ _GAP_MIN_S = 0.1
 _LATENCY_MIN_MS = 0.1
 
 
-def inline(result: Result, seconds: range, size: str) -> str:
+def inline(result: ChaosResult, seconds: range, size: str) -> str:
     """For the page, in one of `style.WIDTHS`."""
     canvas = Canvas(style.WIDTHS[size], seconds)
-    _Panels(result, canvas).draw()
+    _ChartPanels(result, canvas).draw()
     return (
         f'<svg class="tl {size}" viewBox="0 0 {canvas.width} {canvas.y}" role="img" '
         f'aria-label="Faults, throughput, latency and gaps over time">{"".join(canvas.parts)}</svg>'
     )
 
 
-def alone(result: Result) -> str:
+def alone(result: ChaosResult) -> str:
     """A file that needs nothing around it: it has the verdict, its style and a background."""
     canvas = Canvas(style.WIDTHS["wide"], range(end_s(result)))
     calls = formatting.counted(formatting.calls(result), "call")
@@ -39,7 +39,7 @@ def alone(result: Result) -> str:
     canvas.text(0, 36, f"{formatting.outcome(result)} {calls} succeeded.", "name")
     canvas.text(0, 52, formatting.clipped(f"{facts}; {result.machine}", 160))
     canvas.y = 66
-    _Panels(result, canvas).draw()
+    _ChartPanels(result, canvas).draw()
     width, height = canvas.width + 2 * _MARGIN, canvas.y + 2 * _MARGIN - 10
     lines = [
         f'<svg xmlns="http://www.w3.org/2000/svg" class="tl" width="{width}" height="{height}" '
@@ -58,10 +58,10 @@ def tone(status: str) -> str:
     return status.replace(" ", "-")
 
 
-class _Panels:
+class _ChartPanels:
     """Of the seconds that the canvas shows. A panel without data is left out."""
 
-    def __init__(self, result: Result, canvas: Canvas) -> None:
+    def __init__(self, result: ChaosResult, canvas: Canvas) -> None:
         shown, room = canvas.seconds, canvas.right - LEFT
         self._canvas = canvas
         self._column_s = step_s(len(shown), room / _COLUMN_MIN)
@@ -118,7 +118,7 @@ class _Panels:
         each_s = formatting.duration(self._column_s)
         canvas.heading("Dips below the mean of the run", [("", f"worst second of each {each_s}")])
         top = canvas.y
-        scale = Scale(lambda share: min(1.0, share), (0, 0.5, 1))
+        scale = AxisScale(lambda share: min(1.0, share), (0, 0.5, 1))
         y_of = self._panel(42, scale, lambda share: f"{share - 1:.0%}".replace("%", " %"))
         steps = [(each.from_s, each.until_s, y_of(each.least / mean)) for each in self._columns]
         canvas.area("dips", steps, top)
@@ -186,7 +186,7 @@ class _Panels:
         canvas.times()
 
     def _panel(
-        self, height: int, scale: Scale, label: Callable[[float], str]
+        self, height: int, scale: AxisScale, label: Callable[[float], str]
     ) -> Callable[[float], int]:
         """Shades the time of each fault, if there is space."""
         canvas = self._canvas

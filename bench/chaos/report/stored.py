@@ -7,7 +7,7 @@ from pathlib import Path
 from types import UnionType
 from typing import TypeVar, cast, get_args, get_origin, get_type_hints
 
-from bench.chaos.result import Result, Status
+from bench.chaos.result import ChaosResult, CheckStatus
 
 JSON_FILE = "report.json"
 FORMAT = 1
@@ -20,12 +20,12 @@ _NUMBER_MAX = 1e15
 _hints = cache(get_type_hints)
 
 
-def document(result: Result) -> dict[str, object]:
+def document(result: ChaosResult) -> dict[str, object]:
     """The object that report.json holds."""
     return {"format": FORMAT, **asdict(result)}
 
 
-def read(path: Path) -> Result:
+def read(path: Path) -> ChaosResult:
     """The result in a report.json, or in that of a folder. Raises OSError and ValueError."""
     if path.is_dir():
         path /= JSON_FILE
@@ -37,7 +37,7 @@ def read(path: Path) -> Result:
         found = json.loads(text)
         version = _checked(int, _checked(dict, found, "the file").get("format"), "format")
         if version <= FORMAT:
-            return cast(Result, _loaded(Result, found, "report"))
+            return cast(ChaosResult, _loaded(ChaosResult, found, "report"))
     except (ValueError, RecursionError) as error:
         remedy = f"pass the {JSON_FILE} that `flo chaos` wrote"
         raise ValueError(f"{path} is not a report ({error}): {remedy}") from error
@@ -63,8 +63,8 @@ def _loaded(kind: object, value: object, where: str) -> object:
                 raise ValueError(f"{where}.{each.name} is missing")
         known = ((name, hint) for name, hint in _hints(kind).items() if name in given)
         return kind(**{name: _loaded(hint, given[name], f"{where}.{name}") for name, hint in known})
-    if kind is Status:
-        return Status(_checked(str, value, where))
+    if kind is CheckStatus:
+        return CheckStatus(_checked(str, value, where))
     if kind in (int, float) and isinstance(value, int | float) and where != "report.seed":
         if not abs(value) < _NUMBER_MAX:
             raise ValueError(f"{where} is out of range")

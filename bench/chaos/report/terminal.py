@@ -10,19 +10,23 @@ from rich.table import Table
 from rich.text import Text
 
 from bench.chaos.report import formatting
-from bench.chaos.result import Check, Result, Status
+from bench.chaos.result import ChaosResult, CheckResult, CheckStatus
 from flo._util.display import escaped
 from flo.cli.common.output import is_terminal
 
-_COLOURS = {Status.GOOD: "green", Status.FAILED: "red", Status.INCONCLUSIVE: "yellow"}
+_COLOURS = {
+    CheckStatus.GOOD: "green",
+    CheckStatus.FAILED: "red",
+    CheckStatus.INCONCLUSIVE: "yellow",
+}
 _DETAIL_MAX = 6000
 
 
-def summary(result: Result) -> str:
+def summary(result: ChaosResult) -> str:
     """A table with colours if stdout is a terminal, else plain lines. The last is the verdict."""
     has_colours = is_terminal("stdout")
 
-    def coloured(text: str, status: Status) -> str:
+    def coloured(text: str, status: CheckStatus) -> str:
         return click.style(text, fg=_COLOURS[status], bold=True) if has_colours else text
 
     parts = [_table(result.checks) if has_colours else "\n".join(map(_line, result.checks))]
@@ -32,7 +36,7 @@ def summary(result: Result) -> str:
         title = coloured(escaped(f"{each.status}: {each.subject}: {each.claim}"), each.status)
         detail = indent(escaped(formatting.explanation(each, _DETAIL_MAX), "\n\t"), "    ")
         parts.append(f"{title}\n{detail}".rstrip())
-    if result.verdict is not Status.GOOD:
+    if result.verdict is not CheckStatus.GOOD:
         parts.append(f"This command repeats the run:\n    {escaped(result.command)}")
     ending = [
         formatting.outcome(result),
@@ -42,19 +46,19 @@ def summary(result: Result) -> str:
     return "\n\n".join(filter(None, [*parts, "\n".join(ending)]))
 
 
-def _figures(result: Result) -> str:
+def _figures(result: ChaosResult) -> str:
     text = f"{formatting.counted(formatting.calls(result), 'call')} succeeded."
     if (gap_s := formatting.longest_gap_s(result)) is None:
         return text
     return f"{text} With a majority, the longest gap in writes was {formatting.tenths(gap_s)}."
 
 
-def _line(check: Check) -> str:
+def _line(check: CheckResult) -> str:
     cells = (formatting.mark(check.status), check.subject, check.claim, check.evidence)
     return "\t".join(map(escaped, cells))
 
 
-def _table(checks: list[Check]) -> str:
+def _table(checks: list[CheckResult]) -> str:
     table = Table(box=None, show_header=False, pad_edge=False)
     table.add_column(no_wrap=True)
     table.add_column(no_wrap=True)

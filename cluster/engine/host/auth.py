@@ -5,12 +5,12 @@ from collections.abc import Callable, Sequence
 from ssl import SSLContext
 from typing import Any
 
-from cluster.engine.auth import Denial, KeyRequest
+from cluster.engine.auth import AccessDenial, KeyRequest
 from cluster.engine.host.key_requests import PROTOCOL, KeyHandler, Outcome, denial_of, who_is
 from cluster.gate.callers import Caller, origin_of
 from cluster.gate.gate import AccessGate
 
-_NO_KEY_HANDLER = Denial("unimplemented", "this engine cannot manage API keys: use `flo key`")
+_NO_KEY_HANDLER = AccessDenial("unimplemented", "this engine cannot manage API keys: use `flo key`")
 
 
 class GateAuthenticator:
@@ -55,11 +55,11 @@ class GateCallerContext:
         grant = self._caller.grant
         return None if grant.everywhere else next(iter(grant.rights), None)
 
-    def present(self, key: bytes) -> Denial | None:
+    def present(self, key: bytes) -> AccessDenial | None:
         refusal = self._caller.present(key)
         return None if refusal is None else denial_of(refusal)
 
-    def refuse(self, right: int, namespace: bytes | None, what: str) -> Denial | None:
+    def refuse(self, right: int, namespace: bytes | None, what: str) -> AccessDenial | None:
         refusal = self._caller.refuse_right(right, namespace, what)
         return None if refusal is None else denial_of(refusal)
 

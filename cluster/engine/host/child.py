@@ -18,7 +18,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from cluster.engine.host.ipc import Inbox, IpcMessage, Outbox
-from cluster.engine.host.key_replica import KeySender, answer_order
+from cluster.engine.host.key_replica import ApiKeySender, answer_order
 from cluster.protocols.client_connection import ClientConnection
 from cluster.util.log_lines import is_json, log_level
 
@@ -111,7 +111,7 @@ class _ChildSocket:
         self._socket = ours
         self._loop = asyncio.get_running_loop()
         self._inbox, self._outbox = Inbox(ours), Outbox(ours)
-        self._keys = KeySender(site.access, self._outbox)
+        self._keys = ApiKeySender(site.access, self._outbox)
         self._assignment: PartitionAssignment | None = None
         self._opening: set[asyncio.Task[None]] = set()
         self._was_heard = self.has_begun = False

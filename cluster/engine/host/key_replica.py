@@ -1,15 +1,16 @@
-"""The engine's process checks keys with a copy of its node's gate. `KeySender` is the node's side,
-and `KeyCopy` the other. Orders about keys go to the node, which answers each by its number."""
+"""The engine's process checks keys with a copy of its node's gate. `ApiKeySender` is the node's
+side, and `ApiKeyReplica` the other. Orders about keys go to the node, which answers each by its
+number."""
 
 import asyncio
 from collections.abc import Callable
 from itertools import count
 from typing import TYPE_CHECKING
 
-from cluster.engine.auth import Denial, KeyEntry, KeyReport, KeyRequest
+from cluster.engine.auth import AccessDenial, KeyEntry, KeyReport, KeyRequest
 from cluster.engine.host.ipc import IpcMessage, Outbox
 from cluster.engine.host.key_requests import PROTOCOL, CallerIdentity, Outcome, run_order
-from cluster.gate.callers import Caller, Origin
+from cluster.gate.callers import Caller, ConnectionOrigin
 from cluster.gate.gate import AccessGate
 from cluster.gate.grants import Grant, KeyTable, table_of_json
 
@@ -18,7 +19,7 @@ if TYPE_CHECKING:
     from cluster.services.access import ApiKeySync
 
 
-class KeySender:
+class ApiKeySender:
     """From its first `send` until `close`, the node confirms no table that the engine lacks."""
 
     def __init__(self, access: "ApiKeySync", outbox: Outbox) -> None:
@@ -54,7 +55,7 @@ class KeySender:
             self._access.note_used([bytes.fromhex(each) for each in message["used"]])
         if "audit" in message:
             who, host, action, namespace, name = message["audit"]
-            caller = Caller(self._gate, PROTOCOL, Origin(host), None)
+            caller = Caller(self._gate, PROTOCOL, ConnectionOrigin(host), None)
             caller.grant = Grant(who, 0)
             caller.audit(action, bytes.fromhex(namespace), bytes.fromhex(name))
 
@@ -72,17 +73,17 @@ class KeySender:
 def answer_order(
     router: "RequestRunner", message: IpcMessage, send: Callable[[IpcMessage], None]
 ) -> None:
-    """The node's side of `KeyCopy.order`."""
+    """The node's side of `ApiKeyReplica.order`."""
     number, who, order = message["order"]
 
     def answer(outcome: "asyncio.Future[Outcome]") -> None:
         result = outcome.result()
-        send({"outcome": (number, isinstance(result, Denial), result)})
+        send({"outcome": (number, isinstance(result, AccessDenial), result)})
 
     run_order(router, CallerIdentity(*who), KeyRequest(*order)).add_done_callback(answer)
 
 
-class KeyCopy:
+class ApiKeyReplica:
     """Its gate refuses everybody until the first table has come."""
 
     def __init__(self, outbox: Outbox) -> None:
@@ -120,7 +121,7 @@ class KeyCopy:
         if outcome is None or outcome.done():
             return
         if is_denial:
-            outcome.set_result(Denial(first, *rest))
+            outcome.set_result(AccessDenial(first, *rest))
         else:
             outcome.set_result(KeyReport([KeyEntry(*each) for each in first], *rest))
 

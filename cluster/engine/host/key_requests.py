@@ -7,9 +7,9 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias, cast
 
-from cluster.engine.auth import Denial, KeyEntry, KeyReport, KeyRequest
+from cluster.engine.auth import AccessDenial, KeyEntry, KeyReport, KeyRequest
 from cluster.gate import refusals
-from cluster.gate.callers import Caller, Origin
+from cluster.gate.callers import Caller, ConnectionOrigin
 from cluster.gate.request import ClientRequest, KeyRotate, ProtocolLimits
 from flo.wire.messages.access import KeyCreate, KeyList, KeyPage, KeyRemove, KeyRow, KeysChanged
 from flo.wire.messages.core import Body, CallContext
@@ -49,7 +49,7 @@ class CallerIdentity(NamedTuple):
     is_encrypted: bool
 
 
-Outcome: TypeAlias = KeyReport | Denial
+Outcome: TypeAlias = KeyReport | AccessDenial
 KeyHandler: TypeAlias = Callable[[CallerIdentity, KeyRequest], Awaitable[Outcome]]
 
 
@@ -58,11 +58,11 @@ def who_is(caller: Caller) -> CallerIdentity:
     return CallerIdentity(digest or None, origin.host, origin.is_local, origin.is_encrypted)
 
 
-def denial_of(refusal: Refusal) -> Denial:
+def denial_of(refusal: Refusal) -> AccessDenial:
     if refusal.ran is not Ran.NO:
-        return Denial("deadline_exceeded", f"{refusal.message}; see `flo key list`")
+        return AccessDenial("deadline_exceeded", f"{refusal.message}; see `flo key list`")
     code = _OF_KEYS.get(refusal) or _OF_STATUS.get(refusal.status, "unavailable")
-    return Denial(code, refusal.message)
+    return AccessDenial(code, refusal.message)
 
 
 def run_order(
@@ -71,7 +71,7 @@ def run_order(
     """With its router, it is a `KeyHandler`. The order continues if the future is cancelled."""
     outcome: asyncio.Future[Outcome] = asyncio.get_running_loop().create_future()
     gate, body = router.admission.gate, _request_of(order)
-    origin = Origin(who.host, is_local=who.is_local, is_encrypted=who.is_encrypted)
+    origin = ConnectionOrigin(who.host, is_local=who.is_local, is_encrypted=who.is_encrypted)
     caller = gate.enter(PROTOCOL, origin)
     caller.become(None if who.digest is None else bytes.fromhex(who.digest))
 

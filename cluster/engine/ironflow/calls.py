@@ -87,7 +87,7 @@ class Call(NamedTuple):
         return "env_" + self.gateway.namespace.decode()
 
 
-class Reply(NamedTuple):
+class RestReply(NamedTuple):
     """Of a REST call. The body is sent as JSON, bytes as they are, and None as no body."""
 
     body: object = None
@@ -95,7 +95,7 @@ class Reply(NamedTuple):
     headers: tuple[tuple[str, str], ...] = ()
 
 
-class Batch:
+class StreamBatch:
     """One or more items of a stream or a WebSocket, for one write. Calls that yield the same batch
     share the work of encoding it."""
 
@@ -106,7 +106,7 @@ class Batch:
         self.encoded: dict[object, Any] = {}
 
 
-class Rpc(NamedTuple):
+class UnaryRpc(NamedTuple):
     method: str
     """Such as "IronflowService/GetRun"."""
     handle: Callable[[Call, Message], Awaitable[Message]]
@@ -114,23 +114,23 @@ class Rpc(NamedTuple):
 
 class ServerStream(NamedTuple):
     method: str
-    handle: Callable[[Call, Message], AsyncIterator[Message | Batch]]
+    handle: Callable[[Call, Message], AsyncIterator[Message | StreamBatch]]
     refusal: Callable[[Call], ApiError | None] | None = None
     """For an error that the client must see in the HTTP status, which a begun stream has sent."""
 
 
-class Duplex(NamedTuple):
+class BidiStream(NamedTuple):
     """A method that streams both ways. The requests end when the client has closed its side."""
 
     method: str
-    handle: Callable[[Call, AsyncIterator[Message]], AsyncIterator[Message | Batch]]
+    handle: Callable[[Call, AsyncIterator[Message]], AsyncIterator[Message | StreamBatch]]
 
 
 class RestRoute(NamedTuple):
     verb: str
     pattern: str
     """Such as "/api/v1/config/{name}". A last part `{name*}` may contain slashes."""
-    handle: Callable[[Call], Awaitable[Reply]]
+    handle: Callable[[Call], Awaitable[RestReply]]
     bytes_max: int = 0
     """For the body, if it has a limit of its own."""
     unread: Callable[[Call, ApiError], Awaitable[None]] | None = None
@@ -155,5 +155,5 @@ class SocketRoute(NamedTuple):
     handle: Callable[[Call, AsyncIterator[bytes]], AsyncIterator[object]]
 
 
-Route: TypeAlias = Rpc | ServerStream | Duplex | RestRoute | WatchRoute | SocketRoute
+Route: TypeAlias = UnaryRpc | ServerStream | BidiStream | RestRoute | WatchRoute | SocketRoute
 """A module of handlers lists its own as `ROUTES`."""

@@ -17,7 +17,7 @@ from uvicorn.server import ServerState
 
 from cluster.engine.auth import Authenticator
 from cluster.engine.ironflow.http.app import Api
-from cluster.engine.ironflow.http.bodies import Budget
+from cluster.engine.ironflow.http.bodies import BodyMemoryBudget
 from cluster.engine.ironflow.http.connections import (
     HEAD_S,
     IDLE_S,
@@ -27,7 +27,7 @@ from cluster.engine.ironflow.http.connections import (
 )
 from cluster.engine.ironflow.http.http_2 import ALPN, Http2Connection
 from cluster.engine.ironflow.routes import ROUTES
-from cluster.engine.ironflow.runs.feeds import OpenFeeds
+from cluster.engine.ironflow.runs.feeds import TaskFeedRegistry
 from flo.functions._store.gateway import Gateway
 
 CONNECTIONS_MAX = 8_192
@@ -53,7 +53,7 @@ async def serve(
     memory_bytes: int,
 ) -> None:
     """Runs until it is cancelled. The socket stays open."""
-    budget = Budget(memory_bytes)
+    budget = BodyMemoryBudget(memory_bytes)
     api = Api(ROUTES, gateway_of, authenticator, origins, hosts, folder=folder, budget=budget)
     await Server(api, listener).run()
 
@@ -143,7 +143,7 @@ class Server:
 
     async def _stop(self) -> None:
         state = self._state
-        self._api.part(OpenFeeds).close()
+        self._api.part(TaskFeedRegistry).close()
         try:
             if self._opening:
                 await asyncio.wait(self._opening, timeout=FINISH_S)

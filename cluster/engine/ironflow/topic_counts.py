@@ -16,7 +16,7 @@ from typing import NamedTuple
 from cluster.engine.ironflow.calls import ApiContext, Call
 from cluster.engine.ironflow.kv.rows import read_all
 from flo.exceptions import FloError
-from flo.functions._sourcing.log import Log, name_in
+from flo.functions._sourcing.log import EventLogReader, name_in
 from flo.functions._sourcing.wildcards import Pattern
 from flo.functions._store import system_keys as system
 from flo.functions._store.topics import TOPICS
@@ -35,28 +35,28 @@ _RENEW_S = 30
 _PROGRESS_S = 1
 
 
-class Count(NamedTuple):
+class TopicCount(NamedTuple):
     messages: int
     first: StreamId
     last: StreamId
 
 
 @dataclass
-class _Span:
+class _StreamIdRange:
     first: StreamId
     last: StreamId
     records: int = 0
-    counts: dict[str, Count] = field(default_factory=dict)
+    counts: dict[str, TopicCount] = field(default_factory=dict)
 
 
 class TopicCounts:
     """The spans of one environment."""
 
     def __init__(self) -> None:
-        self._spans: deque[_Span] = deque()
+        self._spans: deque[_StreamIdRange] = deque()
         self._lock = asyncio.Lock()
 
-    async def counts(self, log: Log, after: StreamId = _START) -> dict[str, Count]:
+    async def counts(self, log: EventLogReader, after: StreamId = _START) -> dict[str, TopicCount]:
         """Of the messages behind a position, by topic."""
         async with self._lock:
             spans, info = self._spans, await log.info()
@@ -64,24 +64,24 @@ class TopicCounts:
                 spans.popleft()
             async for record in log.between(spans[-1].last if spans else _START, info.last):
                 if not spans or spans[-1].records == SPAN_RECORDS:
-                    spans.append(_Span(record.id, record.id))
+                    spans.append(_StreamIdRange(record.id, record.id))
                 spans[-1].last = record.id
                 spans[-1].records += 1
-                _add(spans[-1].counts, [(name_in(record), Count(1, record.id, record.id))])
-            found: dict[str, Count] = {}
+                _add(spans[-1].counts, [(name_in(record), TopicCount(1, record.id, record.id))])
+            found: dict[str, TopicCount] = {}
             for span in spans:
                 if span.first > after and span.first >= info.first:
                     _add(found, span.counts.items())
                     continue
                 async for record in log.between(after, span.last):
-                    _add(found, [(name_in(record), Count(1, record.id, record.id))])
+                    _add(found, [(name_in(record), TopicCount(1, record.id, record.id))])
             return found
 
 
-def _add(counts: dict[str, Count], later: Iterable[tuple[str, Count]]) -> None:
+def _add(counts: dict[str, TopicCount], later: Iterable[tuple[str, TopicCount]]) -> None:
     for name, new in later:
         old = counts.get(name)
-        counts[name] = Count(old.messages + new.messages, old.first, new.last) if old else new
+        counts[name] = TopicCount(old.messages + new.messages, old.first, new.last) if old else new
 
 
 class TopicCountCache:
@@ -105,7 +105,7 @@ class Subscriber:
     """It has been sent all messages up to here."""
 
 
-async def subscribers(log: Log) -> list[tuple[Pattern, StreamId]]:
+async def subscribers(log: EventLogReader) -> list[tuple[Pattern, StreamId]]:
     """Those of all nodes."""
     found = [json.loads(row.value) async for row in read_all(log.gateway, log.slot, _SUBSCRIBERS)]
     return [(Pattern(each["pattern"]), StreamId(*each["position"])) for each in found]

@@ -4,7 +4,7 @@ from functools import partial
 
 from cluster.engine.ironflow.calls import Call
 from cluster.engine.ironflow.shared_state import SharedState
-from flo.functions._sourcing.log import Log
+from flo.functions._sourcing.log import EventLogReader
 from flo.functions._sourcing.subscribing import keep
 from flo.functions._store.events import KEEP_S
 from flo.functions._store.gateway import BLOCK_MS
@@ -16,7 +16,7 @@ KEEP_MS = 1000 * KEEP_S
 _RENEW_MS = 60_000
 
 
-class SharedLog(Log):
+class SharedLog(EventLogReader):
     def __init__(self, call: Call, stream: bytes = TOPICS) -> None:
         super().__init__(call.gateway, stream)
         self._sharing = call.site.part(SharedState)

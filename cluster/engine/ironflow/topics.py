@@ -3,12 +3,12 @@
 import json
 from contextlib import suppress
 
-from cluster.engine.ironflow.calls import Call, Message, Route, Rpc, invalid
+from cluster.engine.ironflow.calls import Call, Message, Route, UnaryRpc, invalid
 from cluster.engine.ironflow.topic_counts import TopicCountCache, subscribers
 from cluster.engine.ironflow.topic_log import KEEP_MS, SharedLog
 from cluster.engine.ironflow.values import dump
 from flo.exceptions import ConflictError
-from flo.functions._sourcing.log import Log, sequence_of
+from flo.functions._sourcing.log import EventLogReader, sequence_of
 from flo.functions._store import system_keys as system
 from flo.functions._store.event_records import EVENT_BYTES_MAX, Event
 from flo.functions._store.topics import PUBLISHED, TOPICS, append_of, new_message
@@ -44,7 +44,7 @@ async def publish(call: Call, request: Message) -> Message:
     return {"event_id": message.id, "sequence": sequence_of(done.id)}
 
 
-async def _publish_once(log: Log, message: Event, key: bytes) -> Message:
+async def _publish_once(log: EventLogReader, message: Event, key: bytes) -> Message:
     """A commit does not answer with the ids of its records. So the key has the message's id and a
     position shortly before it, and the first call finds the record as a repetition does."""
     gateway, after = log.gateway, (await log.info()).last
@@ -117,7 +117,7 @@ def _is_word(text: str, bytes_max: int) -> bool:
 
 
 ROUTES: tuple[Route, ...] = (
-    Rpc("PubSubService/Publish", publish),
-    Rpc("PubSubService/ListTopics", list_topics),
-    Rpc("PubSubService/GetTopicStats", get_topic_stats),
+    UnaryRpc("PubSubService/Publish", publish),
+    UnaryRpc("PubSubService/ListTopics", list_topics),
+    UnaryRpc("PubSubService/GetTopicStats", get_topic_stats),
 )

@@ -28,7 +28,7 @@ _FLO_GRACE_MS = 5000
 _logger = logging.getLogger("flo.engine")
 
 
-class Call:
+class EndpointCall:
     def __init__(
         self,
         poster: EndpointClient,

@@ -17,12 +17,12 @@ from flo.functions._store.endpoints import FLO, Endpoint, endpoint_of
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.leases import give_back, lease_of
 from flo.functions._store.push import WORKER
-from flo.wire.messages.run import RunTake, ServedFunction, Task, Tasks
+from flo.wire.messages.run import LeasedTasks, RunTaskPoll, ServedFunction, Task
 from flo.wire.routing import partition_of_slot
 from flo.wire.run_terms import TAKE_MAX
 
 if TYPE_CHECKING:
-    from cluster.engine.push.call import Call
+    from cluster.engine.push.call import EndpointCall
     from cluster.engine.push.http_client import EndpointClient
 
 FUNCTION_CALLS_MAX = 64
@@ -38,7 +38,7 @@ _Name: TypeAlias = tuple[bytes, bytes]
 _logger = logging.getLogger("flo.engine")
 
 
-class _Target:
+class _PushTarget:
     """A function with the endpoint that it has now."""
 
     def __init__(self, gateway: Gateway, function: bytes, endpoint: Endpoint) -> None:
@@ -52,20 +52,20 @@ class _Target:
         """Its partitions without a take in progress."""
 
 
-class Pusher:
+class PushDispatcher:
     """One for each engine. Takes and calls outlast `serve`: a cancelled take may have runs, and a
     call that is cut off repeats steps."""
 
     def __init__(self, worker: bytes) -> None:
         self._worker = worker
         self._loop = asyncio.get_running_loop()
-        self._targets: dict[_Name, _Target] = {}
-        self._unasked: set[_Target] = set()
+        self._targets: dict[_Name, _PushTarget] = {}
+        self._unasked: set[_PushTarget] = set()
         self._releases: set[asyncio.Task[None]] = set()
         self._is_planned = self._is_stopping = False
         self._numbers = count(1)
         self._takes: set[asyncio.Task[None]] = set()
-        self._calls: dict[Call, asyncio.Task[None]] = {}
+        self._calls: dict[EndpointCall, asyncio.Task[None]] = {}
         self._busy: Counter[_Name] = Counter()
         self._poster: EndpointClient | None = None
         self.loading = 0
@@ -75,7 +75,7 @@ class Pusher:
         target = None
         if (endpoint := await endpoint_of(gateway, function)) is not None:
             await self._load(endpoint)
-            target = _Target(gateway, function, endpoint)
+            target = _PushTarget(gateway, function, endpoint)
             self._targets[target.name] = target
             self._unasked.add(target)
             self._plan_soon()
@@ -115,10 +115,10 @@ class Pusher:
         finally:
             self.loading -= 1
 
-    def _is_current(self, target: _Target) -> bool:
+    def _is_current(self, target: _PushTarget) -> bool:
         return self._targets.get(target.name) is target and not self._is_stopping
 
-    def _room(self, target: _Target) -> int:
+    def _room(self, target: _PushTarget) -> int:
         busy = self._busy[target.name]
         shared = min(FUNCTION_CALLS_MAX - busy, CALLS_MAX - len(self._calls))
         return max(shared, CALLS_ASSURED - busy, 0)
@@ -132,7 +132,7 @@ class Pusher:
         """Sends takes for the functions that have capacity and none in progress."""
         self._is_planned = False
         self._unasked = set(filter(self._is_current, self._unasked))
-        groups: dict[tuple[bytes, int], list[_Target]] = {}
+        groups: dict[tuple[bytes, int], list[_PushTarget]] = {}
         for target in list(filter(self._room, self._unasked)):
             self._unasked.remove(target)
             while target.unasked:
@@ -146,16 +146,17 @@ class Pusher:
         self._takes.add(task)
         task.add_done_callback(self._takes.discard)
 
-    async def _take(self, partition: int, targets: list[_Target]) -> None:
+    async def _take(self, partition: int, targets: list[_PushTarget]) -> None:
         gateway, named = targets[0].gateway, {each.function: each for each in targets}
         served = tuple([ServedFunction(each.function, each.endpoint.version) for each in targets])
-        # A name for each take: `Call` reports by it where it does not know the report's number.
+        # A name for each take: `EndpointCall` reports by it where it does not know the report's
+        # number.
         worker = b"%b/push-%d" % (self._worker, next(self._numbers))
         wait_ms = 1 + int(1000 * (_WAIT_S - self._loop.time() % _WAIT_S))
         limit = max(1, min(map(self._room, targets)))
-        body = RunTake(gateway.namespace, partition, served, worker, limit, wait_ms=wait_ms)
+        body = RunTaskPoll(gateway.namespace, partition, served, worker, limit, wait_ms=wait_ms)
         try:
-            found: Tasks = await gateway.ask(body, partition, wait_ms)
+            found: LeasedTasks = await gateway.ask(body, partition, wait_ms)
             for task in found.tasks:
                 self._begin(named[task.function], task, worker)
             if not found.tasks:
@@ -176,8 +177,8 @@ class Pusher:
             self._unasked.update(targets)
             self._plan_soon()
 
-    def _begin(self, target: _Target, task: Task, worker: bytes) -> None:
-        from cluster.engine.push.call import Call
+    def _begin(self, target: _PushTarget, task: Task, worker: bytes) -> None:
+        from cluster.engine.push.call import EndpointCall
         from cluster.engine.push.http_client import EndpointClient
 
         if not (self._is_current(target) and self._room(target)):
@@ -186,12 +187,12 @@ class Pusher:
             back.add_done_callback(self._releases.discard)
             return
         self._poster = self._poster or EndpointClient()
-        call = Call(self._poster, target.gateway, target.endpoint, task, worker)
+        call = EndpointCall(self._poster, target.gateway, target.endpoint, task, worker)
         self._busy[target.name] += 1
         self._calls[call] = self._loop.create_task(call.run(), name="flo pusher")
         self._calls[call].add_done_callback(partial(self._forget, target.name, call))
 
-    def _forget(self, name: _Name, call: "Call", _task: object) -> None:
+    def _forget(self, name: _Name, call: "EndpointCall", _task: object) -> None:
         del self._calls[call]
         self._busy[name] -= 1
         if not self._busy[name]:

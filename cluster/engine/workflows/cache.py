@@ -4,7 +4,7 @@ from collections import OrderedDict
 from collections.abc import Hashable
 from typing import Any, Generic, NamedTuple, TypeVar
 
-from cluster.engine.workflows.program import Executor, Health, Program
+from cluster.engine.workflows.program import CompiledWorkflow, ExecutorSpec, HealthTrackingSpec
 
 _ENTRY_BYTES = 256
 
@@ -41,7 +41,7 @@ class LruCache(Generic[_T]):
 class ExecutorHealth:
     """The breaker, the rate limits and the health of one executor."""
 
-    def __init__(self, executor: Executor, health: Health) -> None:
+    def __init__(self, executor: ExecutorSpec, health: HealthTrackingSpec) -> None:
         self._breaker = executor["breaker"]
         self._health = health
         self._failures = 0
@@ -130,7 +130,7 @@ class CachedResult(NamedTuple):
 class LoadedProgram:
     """A program, and what this engine has learned about its plans."""
 
-    def __init__(self, program: Program, stamp: int) -> None:
+    def __init__(self, program: CompiledWorkflow, stamp: int) -> None:
         self.program = program
         self.stamp = stamp
         self.gauges: dict[str, list[ExecutorHealth]] = {}

@@ -1,13 +1,13 @@
 """Decides a task: from the program, the state and the wait that has ended follows the report.
 
 It does nothing itself, and reads only through the `ClusterAccess` of its `WorkflowTask`. A method
-that returns a `Result` or None has ended the present step, or has made the run wait.
+that returns a `StepResult` or None has ended the present step, or has made the run wait.
 """
 
 from cluster.engine.workflows import fanout
-from cluster.engine.workflows.plans import PlanCall
+from cluster.engine.workflows.plans import PlanExecution
 from cluster.engine.workflows.program import Step
-from cluster.engine.workflows.state import Phase
+from cluster.engine.workflows.state import RunPhase
 from cluster.engine.workflows.task import (
     BROKEN,
     DISABLED,
@@ -16,12 +16,12 @@ from cluster.engine.workflows.task import (
     PENDING,
     SUCCESS,
     TIMEOUT,
-    Result,
     StepError,
+    StepResult,
     WorkflowTask,
     is_failure,
 )
-from cluster.engine.workflows.values import Values
+from cluster.engine.workflows.values import ValueResolver
 from flo.wire.limits import cut_text
 from flo.wire.messages import run as wire
 from flo.wire.run_terms import Next, StepKind, StepStatus
@@ -56,7 +56,7 @@ class _TaskDecider:
         self._turn = turn
         self._state = turn.state
         self._steps = turn.program["steps"]
-        self._values = Values(turn)
+        self._values = ValueResolver(turn)
 
     async def run(self) -> None:
         turn, state = self._turn, self._state
@@ -64,8 +64,8 @@ class _TaskDecider:
             turn.note(b"workflow_started", turn.task.input)
             await self._values.update_attributes(None)
         elif await self._is_retried():
-            state.phase, state.advances = Phase.NOTHING, 0
-        elif state.phase != Phase.NOTHING:
+            state.phase, state.advances = RunPhase.NOTHING, 0
+        elif state.phase != RunPhase.NOTHING:
             result = await self._resume(self._steps[state.step], turn.task.steps[-1])
             if result is None or not await self._leave(result):
                 return
@@ -84,13 +84,13 @@ class _TaskDecider:
         turn, state, task = self._turn, self._state, self._turn.task
         last = task.steps[-1] if task.steps else None
         if last is None or last.status != StepStatus.DROPPED or state.redone == task.step_count:
-            if state.phase != Phase.ENDED:
+            if state.phase != RunPhase.ENDED:
                 return False
             state.place = state.step
             step = self._steps[state.step]
             is_patched = last and last.status == StepStatus.DONE and last.kind != StepKind.VALUE
             if last and is_patched and state.has_failed and SUCCESS in step["transitions"]:
-                await self._leave(Result(SUCCESS, last.output, task.step_count - 1))
+                await self._leave(StepResult(SUCCESS, last.output, task.step_count - 1))
             return True
         steps: list[wire.Step] = []
         while len(steps) < task.step_count:
@@ -107,7 +107,7 @@ class _TaskDecider:
         }
         return True
 
-    async def _enter(self) -> Result | None:
+    async def _enter(self) -> StepResult | None:
         turn, state = self._turn, self._state
         if state.advances >= ADVANCES_MAX:
             raise StepError(
@@ -121,22 +121,22 @@ class _TaskDecider:
         step = self._steps[state.step]
         turn.note(b"step_started", state.step)
         if "signal" in step:
-            turn.wait(Phase.SIGNAL, StepKind.RECEIVE, step["signal"], step["timeout_ms"] or None)
+            turn.wait(RunPhase.SIGNAL, StepKind.RECEIVE, step["signal"], step["timeout_ms"] or None)
             turn.signal = step["signal"]
             turn.note(b"waiting_for_signal", turn.signal)
             return None
         if "sleep_ms" in step:
-            turn.wait(Phase.SLEEP, StepKind.SLEEP, state.step, step["sleep_ms"])
+            turn.wait(RunPhase.SLEEP, StepKind.SLEEP, state.step, step["sleep_ms"])
             return None
         return await self._call(step)
 
-    async def _call(self, step: Step) -> Result | None:
+    async def _call(self, step: Step) -> StepResult | None:
         turn, values = self._turn, self._values
         if "each" in step:
             return await fanout.FanOut(turn, values, step).go_on()
         try:
             if "plan" in step:
-                result = await PlanCall(turn, values, step).call()
+                result = await PlanExecution(turn, values, step).call()
             else:
                 await turn.call(step["target"], await values.render(step.get("input")))
                 turn.note(b"awaiting_action", step["target"]["function"])
@@ -146,34 +146,36 @@ class _TaskDecider:
         last = turn.task.steps[-1] if self._state.tries else None
         return None if result is None else self._settle(step, result, last)
 
-    async def _resume(self, step: Step, last: wire.Step) -> Result | None:
+    async def _resume(self, step: Step, last: wire.Step) -> StepResult | None:
         turn, state = self._turn, self._state
         number, phase = turn.task.step_count - 1, state.phase
-        if phase != Phase.ITEMS and last.status == StepStatus.OPEN:
+        if phase != RunPhase.ITEMS and last.status == StepStatus.OPEN:
             turn.signal = step.get("signal", "")
             return None
-        if phase in (Phase.PAUSE, Phase.ITEMS):
+        if phase in (RunPhase.PAUSE, RunPhase.ITEMS):
             return await self._call(step)
-        if phase == Phase.SLEEP:
-            return Result(SUCCESS)
+        if phase == RunPhase.SLEEP:
+            return StepResult(SUCCESS)
         state.has_failed = last.status != StepStatus.DONE
-        if phase == Phase.SIGNAL:
+        if phase == RunPhase.SIGNAL:
             if state.has_failed:
-                turn.note(b"signal_timeout", self._target(step, Result(TIMEOUT)) or "")
-                return Result(TIMEOUT)
+                turn.note(b"signal_timeout", self._target(step, StepResult(TIMEOUT)) or "")
+                return StepResult(TIMEOUT)
             turn.note(b"signal_matched", step["signal"])
-            return Result(SUCCESS, last.output, number)
-        result: Result | None
+            return StepResult(SUCCESS, last.output, number)
+        result: StepResult | None
         result = turn.result_of(last, number)
         turn.note_end(last.name, result)
         if state.plan is not None:
             try:
-                result = await PlanCall(turn, self._values, step).take(state.plan, last, result)
+                result = await PlanExecution(turn, self._values, step).take(
+                    state.plan, last, result
+                )
             except StepError as error:
                 result = error.result
         return None if result is None else self._settle(step, result, last)
 
-    def _settle(self, step: Step, result: Result, last: wire.Step | None) -> Result | None:
+    def _settle(self, step: Step, result: StepResult, last: wire.Step | None) -> StepResult | None:
         """Applies `retry` and `poll`. The times of `last` are the partition's, so no clocks are
         compared."""
         turn, state = self._turn, self._state
@@ -199,7 +201,7 @@ class _TaskDecider:
         turn.note(b"step_retry", state.step)
         return None
 
-    def _target(self, step: Step, result: Result) -> str | None:
+    def _target(self, step: Step, result: StepResult) -> str | None:
         transitions, outcome = step["transitions"], result.outcome
         if outcome == TIMEOUT and "signal" in step:
             return step.get("on_timeout") or transitions.get(TIMEOUT, "flo.TimedOut")
@@ -208,7 +210,7 @@ class _TaskDecider:
         others = _FALLBACKS.get(outcome, (FAILURE,) if result.is_error else ())
         return next((transitions[each] for each in others if each in transitions), None)
 
-    async def _leave(self, result: Result) -> bool:
+    async def _leave(self, result: StepResult) -> bool:
         """Follows the transition; without one the run fails."""
         state = self._state
         step = self._steps[state.step]
@@ -226,7 +228,7 @@ class _TaskDecider:
         if target is None:
             self.fail(state.cause)
             return False
-        state.phase, state.place = Phase.NOTHING, target
+        state.phase, state.place = RunPhase.NOTHING, target
         return True
 
     async def _end(self) -> None:
@@ -240,10 +242,10 @@ class _TaskDecider:
         elif status != "completed":
             turn.output = f"{state.place}: {state.cause}".encode()
         turn.note(b"workflow_%b" % status.encode(), state.place)
-        turn.next, state.phase, state.cause = _ENDS[status], Phase.ENDED, ""
+        turn.next, state.phase, state.cause = _ENDS[status], RunPhase.ENDED, ""
 
     def fail(self, reason: str) -> None:
         turn = self._turn
         turn.note(b"workflow_failed", reason)
         turn.next, turn.output = Next.FAIL, reason.encode()
-        self._state.phase, self._state.cause = Phase.ENDED, ""
+        self._state.phase, self._state.cause = RunPhase.ENDED, ""

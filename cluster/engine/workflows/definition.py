@@ -4,7 +4,7 @@ from typing import Any, NamedTuple
 
 from cluster.engine.workflows import document
 from cluster.engine.workflows.document import Diagnostic, Node
-from cluster.engine.workflows.fields import Fields, Reader, quoted
+from cluster.engine.workflows.fields import FieldMap, FieldReader, quoted
 from cluster.engine.workflows.policies import (
     TARGET_BYTES_MAX,
     read_plan,
@@ -16,13 +16,13 @@ from cluster.engine.workflows.program import (
     FORMAT,
     START,
     TERMINALS,
-    Attribute,
-    Program,
+    CompiledWorkflow,
+    SearchAttribute,
     Step,
-    Terminal,
+    TerminalState,
     pack_program,
 )
-from cluster.engine.workflows.templates import Templates
+from cluster.engine.workflows.templates import TemplateParser
 from flo.exceptions import ValidationError
 from flo.functions._store.schedules import Schedule, check_schedule, cron_schedule
 from flo.functions._store.triggers import BATCH_SIZE_MAX
@@ -50,7 +50,7 @@ _STATUSES = ("failed", "completed", "cancelled", "timed_out")
 
 
 class ParseResult(NamedTuple):
-    program: Program | None
+    program: CompiledWorkflow | None
     """None if there are mistakes."""
     stored: bytes
     mistakes: list[Diagnostic]
@@ -65,7 +65,7 @@ def parse(source: bytes, name: str | None = None) -> ParseResult:
     """With `name`, any other name in the text is a mistake."""
     root, mistakes = document.read(source)
     if root is not None:
-        program = _Definition(Reader(mistakes), root).read(name)
+        program = _DefinitionParser(FieldReader(mistakes), root).read(name)
         if not mistakes:
             stored = pack_program(program)
             if len(stored) <= SOURCE_BYTES_MAX:
@@ -74,10 +74,10 @@ def parse(source: bytes, name: str | None = None) -> ParseResult:
     return ParseResult(None, b"", sorted(dict.fromkeys(mistakes), key=lambda each: each[:2]))
 
 
-class _Definition:
-    def __init__(self, reader: Reader, root: Node) -> None:
+class _DefinitionParser:
+    def __init__(self, reader: FieldReader, root: Node) -> None:
         self._reader = reader
-        self._top = top = Fields(reader, root, "the workflow", _TOP)
+        self._top = top = FieldMap(reader, root, "the workflow", _TOP)
         self._steps = {START: top.node("start", needed=True)}
         for name, key, node in top.entries("steps", STEPS_MAX):
             if name in (START, "_start") or name in TERMINALS:
@@ -85,7 +85,7 @@ class _Definition:
             else:
                 self._steps[name] = node
         self._numbers = {name: number for number, name in enumerate(self._steps)}
-        self._templates = Templates(reader, self._numbers)
+        self._templates = TemplateParser(reader, self._numbers)
         self._terminals = self._read_terminals()
         self._places = dict.fromkeys([*self._steps, *self._terminals])
         self._plans = {
@@ -93,7 +93,7 @@ class _Definition:
             for name, _, node in top.entries("plans", ENTRIES_MAX)
         }
 
-    def read(self, wanted: str | None) -> Program:
+    def read(self, wanted: str | None) -> CompiledWorkflow:
         top = self._top
         top.node("kind", needed=True)
         top.choice("kind", ("Workflow",))
@@ -106,7 +106,7 @@ class _Definition:
                 "name", f"{differs}, the name it is deployed under: use the same name for both"
             )
         output = top.node("output")
-        program: Program = {
+        program: CompiledWorkflow = {
             "format": FORMAT,
             "name": name,
             "version": top.name("version", needed=True),
@@ -124,8 +124,10 @@ class _Definition:
                 step["is_read"] = True
         return program
 
-    def _read_terminals(self) -> dict[str, Terminal]:
-        found = {name: Terminal(status=status, output=None) for name, status in TERMINALS.items()}
+    def _read_terminals(self) -> dict[str, TerminalState]:
+        found = {
+            name: TerminalState(status=status, output=None) for name, status in TERMINALS.items()
+        }
         for name, key, node in self._top.entries("terminals", ENTRIES_MAX):
             if name in found or name in self._steps:
                 other = "built-in terminal" if name in found else "step"
@@ -133,7 +135,7 @@ class _Definition:
                     key, f"a {other} already has the name {quoted(name)}: choose another"
                 )
             what, keys = f"the terminal {quoted(name)}", "status output description"
-            fields = Fields(self._reader, None if node.is_null else node, what, keys)
+            fields = FieldMap(self._reader, None if node.is_null else node, what, keys)
             fields.text("description")
             output = fields.node("output")
             found[name] = {
@@ -143,7 +145,7 @@ class _Definition:
         return found
 
     def _step(self, name: str, node: Node | None) -> Step:
-        fields = Fields(self._reader, node, f"the step {quoted(name)}", _STEP)
+        fields = FieldMap(self._reader, node, f"the step {quoted(name)}", _STEP)
         fields.text("description")
         transitions = {
             outcome: self._place(target)
@@ -180,7 +182,7 @@ class _Definition:
             self._reader.tell(node, f"there is no step or terminal {quoted(name)}; {advice}")
         return name or ""
 
-    def _call(self, fields: Fields, step: Step) -> None:
+    def _call(self, fields: FieldMap, step: Step) -> None:
         node, text = fields.node("run"), fields.name("run", most=TARGET_BYTES_MAX)
         if node is not None and text.startswith("@plan/"):
             step["plan"] = plan = text.removeprefix("@plan/")
@@ -207,10 +209,10 @@ class _Definition:
         elif "concurrency" in fields:
             fields.tell("concurrency", "only a step with 'for_each' can have 'concurrency'")
 
-    def _attributes(self) -> list[Attribute]:
-        found: dict[str, Attribute] = {}
+    def _attributes(self) -> list[SearchAttribute]:
+        found: dict[str, SearchAttribute] = {}
         for item in self._top.items("search_attributes", ATTRIBUTES_MAX):
-            fields = Fields(self._reader, item, "a search attribute", "name from|path type")
+            fields = FieldMap(self._reader, item, "a search attribute", "name from|path type")
             name = fields.name("name", needed=True, most=64)
             if name and name in found:
                 fields.tell("name", f"duplicate search attribute {quoted(name)}: rename one")

@@ -14,7 +14,7 @@ import msgpack  # type: ignore[import-untyped]
 
 from cluster.engine.work import TaskContext
 from cluster.engine.workflows.definition import parse
-from cluster.engine.workflows.program import Program, unpack_program
+from cluster.engine.workflows.program import CompiledWorkflow, unpack_program
 from flo.exceptions import ConflictError
 from flo.functions._store import system_keys as system
 from flo.functions._store.gateway import Gateway
@@ -23,9 +23,9 @@ from flo.functions._store.triggers import StreamTrigger, may_follow, set_stream_
 from flo.wire.messages import workflow_terms as terms
 from flo.wire.messages.engine import FunctionRule, SystemChange, SystemRead, SystemRows
 from flo.wire.messages.engine_terms import DEPLOY, ENGINE, system_key
-from flo.wire.messages.run import FunctionList, Functions, RunReport
+from flo.wire.messages.run import FunctionList, FunctionPage, RunReport
 from flo.wire.messages.run_rules import Rules, Settings
-from flo.wire.messages.workflow_terms import DeployAction, Deployment, Version, program_key
+from flo.wire.messages.workflow_terms import DeployAction, Deployment, WorkflowVersion, program_key
 from flo.wire.run_terms import Define, Next
 
 SETTINGS = Settings(attempts=5, lease_ms=10_000, backoff_max_ms=10_000, task_ms=60_000)
@@ -39,7 +39,7 @@ _NOT_PERMITTED = (
 class _LatestDefinition(NamedTuple):
     """The newest text of a workflow. Every change writes this key, and is guarded by it."""
 
-    newest: Version
+    newest: WorkflowVersion
     digest: bytes
     disabled: bool
 
@@ -49,7 +49,7 @@ async def serve(work: TaskContext) -> RunReport:
     if deployment is None:
         message = b"the input is not a workflow deployment: use `flo workflow create`"
         return work.report(Next.COMPLETE, output=message, outcome=terms.REFUSED)
-    workflow = _Workflow(work.gateway, deployment.name)
+    workflow = _StoredWorkflow(work.gateway, deployment.name)
     shown = deployment.name.decode(errors="surrogateescape")
     if deployment.verb == DeployAction.CREATE:
         # The loop, which may be a node's, continues while a large text is read.
@@ -83,7 +83,7 @@ def _deployment(data: bytes) -> Deployment | None:
     return None
 
 
-class _Workflow:
+class _StoredWorkflow:
     def __init__(self, gateway: Gateway, name: bytes) -> None:
         self._gateway = gateway
         self._name = name
@@ -93,7 +93,7 @@ class _Workflow:
         self._permitted: tuple[bytes, bytes] | None = None
         """The stream and its namespace, if this deployment has a permit for them."""
 
-    async def permits(self, source: bytes, program: Program) -> bool:
+    async def permits(self, source: bytes, program: CompiledWorkflow) -> bool:
         """Whether the author of a text may have its trigger."""
         gateway, trigger = self._gateway, _trigger(program)
         if trigger is None or await self._may_follow(trigger):
@@ -109,13 +109,13 @@ class _Workflow:
             return True
         return await may_follow(self._gateway, self._function, trigger)
 
-    async def _set_trigger(self, program: Program, head: _LatestDefinition) -> None:
+    async def _set_trigger(self, program: CompiledWorkflow, head: _LatestDefinition) -> None:
         """The stored program proves nothing: whoever writes in the namespace can replace it."""
         trigger = _trigger(program, paused=head.disabled)
         if trigger is None or await self._may_follow(trigger):
             await set_stream_trigger(self._gateway, self._function, trigger)
 
-    async def create(self, source: bytes, program: Program, stored: bytes) -> None:
+    async def create(self, source: bytes, program: CompiledWorkflow, stored: bytes) -> None:
         name, digest = self._name, blake2b(source, digest_size=16).digest()
         while True:
             old, guard = await self._head()
@@ -127,7 +127,7 @@ class _Workflow:
             else:
                 serial = 1 if old is None else old.newest.serial + 1
                 now_ms = self._gateway.now_ms()
-                newest = Version(serial, program["version"], program["idempotency"], now_ms)
+                newest = WorkflowVersion(serial, program["version"], program["idempotency"], now_ms)
                 head, row = (
                     _LatestDefinition(newest, digest, bool(old and old.disabled)),
                     msgpack.packb(newest),
@@ -169,7 +169,7 @@ class _Workflow:
             await self._set_trigger(program, head)
             followed = guard
 
-    async def _program(self, head: _LatestDefinition) -> Program | None:
+    async def _program(self, head: _LatestDefinition) -> CompiledWorkflow | None:
         key = program_key(self._name, head.newest.serial)
         row = await system.get(self._gateway, self._slot, key)
         return None if row is None else (await asyncio.to_thread(unpack_program, row.value))[0]
@@ -179,12 +179,12 @@ class _Workflow:
         if row is None:
             return None, 0
         newest, digest, disabled = msgpack.unpackb(row.value)
-        return _LatestDefinition(Version(*newest), digest, disabled), row.version
+        return _LatestDefinition(WorkflowVersion(*newest), digest, disabled), row.version
 
     async def _is_defined(self) -> bool:
         """The function can be deleted like any other, and its keys stay."""
         body = FunctionList(self._gateway.namespace, self._slot, self._function, limit=1)
-        page: Functions = await self._gateway.ask(body, self._slot)
+        page: FunctionPage = await self._gateway.ask(body, self._slot)
         return any(each.name == self._function and not each.deleted for each in page.functions)
 
     async def _commit(
@@ -203,7 +203,7 @@ class _Workflow:
         await system.commit(self._gateway, self._slot, {self._key: guard}, writes, (rule,))
 
 
-def _schedule(program: Program, head: _LatestDefinition) -> Schedule | None:
+def _schedule(program: CompiledWorkflow, head: _LatestDefinition) -> Schedule | None:
     fields = program["schedule"]
     if fields is None:
         return None
@@ -211,7 +211,7 @@ def _schedule(program: Program, head: _LatestDefinition) -> Schedule | None:
     return Schedule(**{**fields, "input": fields["input"].encode(), "paused": is_paused})
 
 
-def _trigger(program: Program, *, paused: bool = False) -> StreamTrigger | None:
+def _trigger(program: CompiledWorkflow, *, paused: bool = False) -> StreamTrigger | None:
     fields = program["trigger"]
     if fields is None:
         return None

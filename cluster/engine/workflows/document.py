@@ -69,7 +69,7 @@ class _UnreadableError(Exception):
 
 def read(source: bytes) -> tuple[Node | None, list[Diagnostic]]:
     """The root, unless the text cannot be read to its end."""
-    builder = _Builder()
+    builder = _NodeTreeBuilder()
     try:
         text = _decoded(source)
         try:
@@ -78,7 +78,7 @@ def read(source: bytes) -> tuple[Node | None, list[Diagnostic]]:
             lenient = _as_yaml(text)
             if lenient == text:
                 raise
-        builder = _Builder()
+        builder = _NodeTreeBuilder()
         return builder.build(lenient), builder.mistakes
     except _UnreadableError as error:
         return None, [*builder.mistakes, Diagnostic(*error.args)]
@@ -132,7 +132,7 @@ class _OpenContainer:
     items: list[Node]
 
 
-class _Builder:
+class _NodeTreeBuilder:
     def __init__(self) -> None:
         self.mistakes: list[Diagnostic] = []
         self._open: list[_OpenContainer] = []

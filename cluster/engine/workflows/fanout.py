@@ -6,16 +6,16 @@ The run is woken when half of the window has ended, and reads only around the ca
 from typing import Any
 
 from cluster.engine.workflows.program import Step, Template
-from cluster.engine.workflows.state import FanState
+from cluster.engine.workflows.state import FanOutState
 from cluster.engine.workflows.task import (
     BROKEN,
     SUCCESS,
-    Result,
     StepError,
+    StepResult,
     WorkflowTask,
     is_failure,
 )
-from cluster.engine.workflows.values import Values, decoded, encoded, too_large
+from cluster.engine.workflows.values import ValueResolver, decoded, encoded, too_large
 from flo.wire.messages import run as wire
 from flo.wire.run_terms import DATA_BYTES_MAX, ITEMS_MAX, STEPS_MAX, Next, StepStatus
 
@@ -27,16 +27,16 @@ _RETRY_NOTES_MAX = 20
 
 
 class FanOut:
-    def __init__(self, turn: WorkflowTask, values: Values, step: Step) -> None:
+    def __init__(self, turn: WorkflowTask, values: ValueResolver, step: Step) -> None:
         self._turn = turn
         self._values = values
         self._step = step
 
-    async def go_on(self) -> Result | None:
+    async def go_on(self) -> StepResult | None:
         """The result of the step, or None if the run waits. Raises `StepError`."""
         turn, state = self._turn, self._turn.state
         is_new = state.fan is None
-        fan = state.fan = state.fan or FanState(turn.step_count, turn.task.order)
+        fan = state.fan = state.fan or FanOutState(turn.step_count, turn.task.order)
         key = (turn.task.run, turn.task.created_ms, state.stamp, fan.first)
         known = None if is_new else turn.memory.documents.get(key)
         if known is not None:
@@ -52,7 +52,7 @@ class FanOut:
             turn.memory.documents.put(key, self._values.known, self._values.nbytes)
         return result
 
-    async def _advance(self, fan: FanState, *, is_new: bool) -> Result | None:
+    async def _advance(self, fan: FanOutState, *, is_new: bool) -> StepResult | None:
         turn, function = self._turn, self._step["target"]["function"]
         items = await self._values.at(self._step["each"])
         if not isinstance(items, list):
@@ -77,9 +77,9 @@ class FanOut:
         if items:
             turn.note(b"action_completed", SUCCESS)
         is_wanted = self._step.get("is_read", False)
-        return Result(SUCCESS, await self._outputs(fan, len(items)) if is_wanted else b"")
+        return StepResult(SUCCESS, await self._outputs(fan, len(items)) if is_wanted else b"")
 
-    async def _ends(self, fan: FanState) -> list[tuple[int, wire.Step]]:
+    async def _ends(self, fan: FanOutState) -> list[tuple[int, wire.Step]]:
         """The calls that had ended when the task began. The newest are read first, so an old one
         that takes long costs nothing until it ends."""
         task = self._turn.task
@@ -100,7 +100,7 @@ class FanOut:
         fan.order = task.order
         return sorted(found, key=lambda each: each[1].order)
 
-    def _take(self, fan: FanState, number: int, ended: wire.Step) -> Result | None:
+    def _take(self, fan: FanOutState, number: int, ended: wire.Step) -> StepResult | None:
         """Deals with the end of a call, and returns its result if that ends the step."""
         turn = self._turn
         index, tries, first_ms = fan.calls.pop(number)
@@ -121,7 +121,7 @@ class FanOut:
         fan.again.append([index, tries, first_ms])
         return None
 
-    async def _fill(self, fan: FanState, items: list[Any]) -> None:
+    async def _fill(self, fan: FanOutState, items: list[Any]) -> None:
         """Starts calls until the window is full. If the report is full first, a task follows."""
         turn, step = self._turn, self._step
         template, rule = step.get("input", _ITEM), step.get("retry")
@@ -143,7 +143,7 @@ class FanOut:
             is_last_window = fan.begun == len(items)
             turn.least = len(fan.calls) if is_last_window else max(1, len(fan.calls) // 2)
 
-    async def _outputs(self, fan: FanState, count: int) -> bytes:
+    async def _outputs(self, fan: FanOutState, count: int) -> bytes:
         """The list of all outputs. The last call of each item is the one that has succeeded."""
         outputs, number, room = [b"null"] * count, fan.first, DATA_BYTES_MAX - 2
         while number < self._turn.task.step_count and count:

@@ -31,7 +31,7 @@ def quoted(text: str) -> str:
     return repr(text if len(text) <= 60 else text[:57] + "...")
 
 
-class Reader:
+class FieldReader:
     """Collects the mistakes of one text."""
 
     def __init__(self, mistakes: list[Diagnostic]) -> None:
@@ -70,13 +70,13 @@ class Reader:
         return text
 
 
-class Fields:
+class FieldMap:
     """A map with known keys. One that is absent or no map has no values, and misses none.
 
     `keys` has the allowed keys in snake case, each with its other names behind `|`.
     """
 
-    def __init__(self, reader: Reader, node: Node | None, what: str, keys: str) -> None:
+    def __init__(self, reader: FieldReader, node: Node | None, what: str, keys: str) -> None:
         self.reader = reader
         self.what = what
         self._node = node if node is not None and isinstance(node.value, dict) else None
@@ -125,8 +125,8 @@ class Fields:
     def _named(self, key: str) -> str:
         return shown(self._found[key][0])
 
-    def part(self, key: str, keys: str) -> "Fields":
-        return Fields(self.reader, self.node(key), repr(key), keys)
+    def part(self, key: str, keys: str) -> "FieldMap":
+        return FieldMap(self.reader, self.node(key), repr(key), keys)
 
     def name(self, key: str, *, needed: bool = False, most: int = WORKFLOW_NAME_BYTES_MAX) -> str:
         node = self.node(key, needed=needed)

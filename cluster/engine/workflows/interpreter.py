@@ -23,7 +23,7 @@ from flo.wire.messages.engine_terms import EVENTS, WORKFLOW
 from flo.wire.messages.run import RunDetails, RunGet, RunReport, Step
 from flo.wire.messages.run_ids import near_engine_id, new_id, slot_of_id
 from flo.wire.messages.stream import Records, StreamRead
-from flo.wire.messages.workflow_terms import Version, program_key, serial_key, version_key
+from flo.wire.messages.workflow_terms import WorkflowVersion, program_key, serial_key, version_key
 from flo.wire.routing import partition_of_slot
 from flo.wire.run_terms import Next
 
@@ -57,7 +57,9 @@ class Interpreter:
             )
             return work.report(Next.FAIL, output=reason)
         state.stamp = loaded.stamp
-        turn = WorkflowTask(loaded, state, task, _Cluster(work, self._chance), self._memory)
+        turn = WorkflowTask(
+            loaded, state, task, _TaskClusterAccess(work, self._chance), self._memory
+        )
         await decide(turn)
         return work.report(
             turn.next,
@@ -105,7 +107,7 @@ class Interpreter:
         return loaded
 
 
-class _Cluster:
+class _TaskClusterAccess:
     """The `ClusterAccess` of a task."""
 
     def __init__(self, work: TaskContext, chance: Random) -> None:
@@ -140,7 +142,7 @@ class _Cluster:
     async def serial(self, workflow: bytes, version: bytes) -> int | None:
         slot = self._gateway.home(WORKFLOW + workflow)
         row = await system.get(self._gateway, slot, version_key(workflow, version))
-        return None if row is None else Version(*msgpack.unpackb(row.value)[:4]).serial
+        return None if row is None else WorkflowVersion(*msgpack.unpackb(row.value)[:4]).serial
 
     async def events_end(self) -> bytes:
         return await end_of(self._gateway, self.namespace, EVENTS)

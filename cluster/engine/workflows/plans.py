@@ -6,23 +6,23 @@ Each function returns the plan's result, or None if the run waits.
 from hashlib import blake2b
 
 from cluster.engine.workflows.cache import CachedResult, ExecutorHealth
-from cluster.engine.workflows.program import Cache, Plan, Step
+from cluster.engine.workflows.program import CacheSpec, ExecutorPlan, Step
 from cluster.engine.workflows.state import PlanState
 from cluster.engine.workflows.task import (
     FAILURE,
     SUCCESS,
     TIMEOUT,
-    Result,
     StepError,
+    StepResult,
     WorkflowTask,
     is_failure,
 )
-from cluster.engine.workflows.values import Values, decoded, encoded, follow
+from cluster.engine.workflows.values import ValueResolver, decoded, encoded, follow
 from flo.wire.messages import run as wire
 
 
-class PlanCall:
-    def __init__(self, turn: WorkflowTask, values: Values, step: Step) -> None:
+class PlanExecution:
+    def __init__(self, turn: WorkflowTask, values: ValueResolver, step: Step) -> None:
         self._turn = turn
         self._values = values
         self._step = step
@@ -34,7 +34,7 @@ class PlanCall:
             gauges[name] = [ExecutorHealth(each, plan["health"]) for each in plan["executors"]]
         self._gauges = gauges[name]
 
-    async def call(self) -> Result | None:
+    async def call(self) -> StepResult | None:
         """Begins the plan, or continues after the pause before an executor's next attempt."""
         turn, cache = self._turn, self._plan["cache"]
         data = await self._values.render(self._step.get("input"))
@@ -45,12 +45,12 @@ class PlanCall:
             if cache is not None and key:
                 output = await self._cached(cache, key)
                 if output is not None:
-                    return Result(SUCCESS, output)
+                    return StepResult(SUCCESS, output)
                 position = await turn.world.events_end() if cache["events"] else b""
             way = turn.state.plan = PlanState(self._order(), key, position)
         return await self._try(way, data, None)
 
-    async def take(self, way: PlanState, ended: wire.Step, result: Result) -> Result | None:
+    async def take(self, way: PlanState, ended: wire.Step, result: StepResult) -> StepResult | None:
         """Continues after the end of an executor's call."""
         turn, plan = self._turn, self._plan
         executor = plan["executors"][way.order[0]]
@@ -78,7 +78,7 @@ class PlanCall:
         data = await self._values.render(self._step.get("input")) if way.order else b""
         return await self._try(way, data, result)
 
-    async def _try(self, way: PlanState, data: bytes, last: Result | None) -> Result | None:
+    async def _try(self, way: PlanState, data: bytes, last: StepResult | None) -> StepResult | None:
         turn, now_ms = self._turn, self._now_ms
         while way.order:
             gauge = self._gauges[way.order[0]]
@@ -101,10 +101,10 @@ class PlanCall:
             return None
         fallback = self._plan["fallback"]
         if fallback is not None:
-            return Result(SUCCESS, fallback.encode())
+            return StepResult(SUCCESS, fallback.encode())
         if last is None:
             reason = f"the circuit breakers of the plan {self._name!r} are open"
-            return Result(FAILURE, reason.encode(), is_error=True)
+            return StepResult(FAILURE, reason.encode(), is_error=True)
         return last._replace(outcome=FAILURE)
 
     def _give_up(self, way: PlanState, kind: bytes, *, has_failed: bool) -> None:
@@ -135,7 +135,7 @@ class PlanCall:
             order.sort(key=lambda place: -self._gauges[place].score(self._now_ms))
         return order
 
-    def _key(self, cache: Cache, data: bytes) -> bytes:
+    def _key(self, cache: CacheSpec, data: bytes) -> bytes:
         """Empty if the input lacks a part of the key: such inputs must not share a result."""
         turn = self._turn
         owner = (turn.world.namespace, turn.task.function, turn.loaded.stamp, self._name)
@@ -149,7 +149,7 @@ class PlanCall:
             digest.update(b"%d:%b" % (len(part), part))
         return digest.digest()
 
-    async def _cached(self, cache: Cache, key: bytes) -> bytes | None:
+    async def _cached(self, cache: CacheSpec, key: bytes) -> bytes | None:
         results = self._turn.memory.results
         found = results.get(key)
         if found is None or not 0 <= self._now_ms - found.at_ms < cache["ttl_ms"]:
@@ -164,11 +164,11 @@ class PlanCall:
         return found.output
 
 
-def _has_failed(plan: Plan, result: Result) -> bool:
+def _has_failed(plan: ExecutorPlan, result: StepResult) -> bool:
     return is_failure(result) or result.outcome == TIMEOUT or _is_among(result, plan["retryable"])
 
 
-def _is_among(result: Result, codes: list[str]) -> bool:
+def _is_among(result: StepResult, codes: list[str]) -> bool:
     """Whether a code is the outcome, or stands in the text of a failure."""
     if result.outcome in codes:
         return True

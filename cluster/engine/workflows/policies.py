@@ -3,9 +3,17 @@
 import re
 
 from cluster.engine.workflows.document import Node
-from cluster.engine.workflows.fields import COUNT_MAX, Fields, Reader, quoted
-from cluster.engine.workflows.program import Breaker, Cache, Executor, Path, Plan, Retry, Target
-from cluster.engine.workflows.templates import Templates
+from cluster.engine.workflows.fields import COUNT_MAX, FieldMap, FieldReader, quoted
+from cluster.engine.workflows.program import (
+    CacheSpec,
+    CallTarget,
+    CircuitBreakerSpec,
+    ExecutorPlan,
+    ExecutorSpec,
+    Path,
+    RetryPolicy,
+)
+from cluster.engine.workflows.templates import TemplateParser
 from flo.wire.messages.workflow_terms import WORKFLOW_NAME_BYTES_MAX
 from flo.wire.run_terms import NAME_BYTES_MAX, STEPS_MAX
 
@@ -21,7 +29,7 @@ _WINDOWS_MS = {"max_per_second": 1000, "max_per_minute": 60_000, "max_per_hour":
 _PLACEHOLDER = re.compile(r"\{([^{}]*)\}")
 
 
-def read_target(fields: Fields, text: str, forms: str) -> Target:
+def read_target(fields: FieldMap, text: str, forms: str) -> CallTarget:
     """`text` is the value of `run`, and `forms` says what it may be."""
     kind, _, name = text.partition("/")
     if kind == "@workflow":
@@ -41,7 +49,7 @@ def read_target(fields: Fields, text: str, forms: str) -> Target:
     return {"function": name, "version": ""}
 
 
-def read_retry(owner: Fields) -> Retry | None:
+def read_retry(owner: FieldMap) -> RetryPolicy | None:
     keys = "max_attempts|max backoff initial_delay_ms|backoff_ms max_delay_ms within_ms"
     fields = owner.part("retry", keys)
     if not fields:
@@ -58,7 +66,7 @@ def read_retry(owner: Fields) -> Retry | None:
     }
 
 
-def read_poll(owner: Fields) -> Retry | None:
+def read_poll(owner: FieldMap) -> RetryPolicy | None:
     keys = "max_attempts|max initial_delay_ms backoff base_delay_ms max_delay_ms"
     fields = owner.part("poll", keys)
     if not fields:
@@ -75,7 +83,7 @@ def read_poll(owner: Fields) -> Retry | None:
     }
 
 
-def _backoff(fields: Fields) -> tuple[str, int]:
+def _backoff(fields: FieldMap) -> tuple[str, int]:
     """The rule, and the default of its first pause: `exp-jitter-200ms` names both."""
     node = fields.node("backoff")
     short = _SHORT_BACKOFF.fullmatch(node.value) if node and isinstance(node.value, str) else None
@@ -84,11 +92,13 @@ def _backoff(fields: Fields) -> tuple[str, int]:
     return short[1].replace("exp", "exponential").replace("-", "_"), int(short[2] or 1000)
 
 
-def read_plan(reader: Reader, templates: Templates, name: str, node: Node) -> Plan:
+def read_plan(
+    reader: FieldReader, templates: TemplateParser, name: str, node: Node
+) -> ExecutorPlan:
     keys = "executors selection health cache fallback errors|classify_error description"
-    fields = Fields(reader, node, f"the plan {quoted(name)}", keys)
+    fields = FieldMap(reader, node, f"the plan {quoted(name)}", keys)
     fields.text("description")
-    executors: dict[str, Executor] = {}
+    executors: dict[str, ExecutorSpec] = {}
     for item in fields.items("executors", EXECUTORS_MAX):
         executor = _executor(reader, item)
         if executors.setdefault(executor["name"], executor) is not executor and executor["name"]:
@@ -118,9 +128,9 @@ def read_plan(reader: Reader, templates: Templates, name: str, node: Node) -> Pl
     }
 
 
-def _executor(reader: Reader, node: Node) -> Executor:
+def _executor(reader: FieldReader, node: Node) -> ExecutorSpec:
     keys = "name run|action priority retry breaker rate_limit tracking"
-    fields = Fields(reader, node, "an executor", keys)
+    fields = FieldMap(reader, node, "an executor", keys)
     text = fields.name("run", needed=True, most=TARGET_BYTES_MAX)
     if text and not text.startswith("@"):
         text = f"@actions/{text}"
@@ -138,7 +148,7 @@ def _executor(reader: Reader, node: Node) -> Executor:
     }
 
 
-def _breaker(owner: Fields) -> Breaker | None:
+def _breaker(owner: FieldMap) -> CircuitBreakerSpec | None:
     fields = owner.part("breaker", "failure_threshold cooldown_ms half_open_max_calls")
     if not fields:
         return None
@@ -149,7 +159,7 @@ def _breaker(owner: Fields) -> Breaker | None:
     }
 
 
-def _cache(templates: Templates, fields: Fields) -> Cache | None:
+def _cache(templates: TemplateParser, fields: FieldMap) -> CacheSpec | None:
     """Only the placeholders of a key count, since every plan has a cache of its own."""
     if not fields:
         return None

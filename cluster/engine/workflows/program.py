@@ -24,7 +24,7 @@ Template: TypeAlias = list[str | Path]
 """Pieces of JSON text, and the paths whose values stand between them."""
 
 
-class Retry(TypedDict):
+class RetryPolicy(TypedDict):
     """Also the rule of a poll."""
 
     attempts: int
@@ -37,7 +37,7 @@ class Retry(TypedDict):
     """The pause before the first poll."""
 
 
-class Target(TypedDict):
+class CallTarget(TypedDict):
     function: str
     version: str
     """Of a child workflow; empty for the newest."""
@@ -50,11 +50,11 @@ class Step(TypedDict, total=False):
     transitions: dict[str, str]
     is_read: bool
     """A path refers to its result."""
-    target: Target
+    target: CallTarget
     plan: str
     input: Template
-    retry: Retry
-    poll: Retry
+    retry: RetryPolicy
+    poll: RetryPolicy
     each: Path
     concurrency: int
     signal: str
@@ -63,78 +63,78 @@ class Step(TypedDict, total=False):
     sleep_ms: int
 
 
-class Terminal(TypedDict):
+class TerminalState(TypedDict):
     status: str
     output: Template | None
 
 
-class Breaker(TypedDict):
+class CircuitBreakerSpec(TypedDict):
     threshold: int
     cooldown_ms: int
     probes: int
 
 
-class Executor(TypedDict):
+class ExecutorSpec(TypedDict):
     name: str
-    target: Target
+    target: CallTarget
     priority: int
-    retry: Retry | None
-    breaker: Breaker | None
+    retry: RetryPolicy | None
+    breaker: CircuitBreakerSpec | None
     rates: list[list[int]]
     """For each limit the length of its window in milliseconds, and the calls in it."""
     timeout_ms: int
 
 
-class Health(TypedDict):
+class HealthTrackingSpec(TypedDict):
     window_ms: int
     decay: float
     samples: int
 
 
-class Cache(TypedDict):
+class CacheSpec(TypedDict):
     ttl_ms: int
     key: list[Path]
     events: list[str]
 
 
-class Plan(TypedDict):
+class ExecutorPlan(TypedDict):
     selection: str
-    executors: list[Executor]
+    executors: list[ExecutorSpec]
     """The highest priority comes first."""
-    health: Health
-    cache: Cache | None
+    health: HealthTrackingSpec
+    cache: CacheSpec | None
     fallback: str | None
     falls_early: bool
     retryable: list[str]
     fatal: list[str]
 
 
-class Attribute(TypedDict):
+class SearchAttribute(TypedDict):
     name: str
     type: str
     path: Path
 
 
-class Program(TypedDict):
+class CompiledWorkflow(TypedDict):
     format: int
     name: str
     version: str
     idempotency: str
     steps: dict[str, Step]
-    terminals: dict[str, Terminal]
-    plans: dict[str, Plan]
-    attributes: list[Attribute]
+    terminals: dict[str, TerminalState]
+    plans: dict[str, ExecutorPlan]
+    attributes: list[SearchAttribute]
     output: Template | None
     schedule: dict[str, Any] | None
     trigger: dict[str, Any] | None
     """These two have the fields of `Schedule` and `StreamTrigger`, with text in place of bytes."""
 
 
-def pack_program(program: Program) -> bytes:
+def pack_program(program: CompiledWorkflow) -> bytes:
     return zlib.compress(json.dumps(program, separators=(",", ":")).encode(), 1)
 
 
-def unpack_program(stored: bytes) -> tuple[Program, int]:
+def unpack_program(stored: bytes) -> tuple[CompiledWorkflow, int]:
     """The program, and the length of its JSON."""
     text = zlib.decompress(stored)
-    return cast(Program, json.loads(text)), len(text)
+    return cast(CompiledWorkflow, json.loads(text)), len(text)

@@ -11,7 +11,7 @@ from flo.wire.messages.workflow_terms import MEMO_FORMAT, WorkflowMemo
 from flo.wire.shapes import pack
 
 
-class Phase(IntEnum):
+class RunPhase(IntEnum):
     """What a run waits for. The numbers are stored."""
 
     NOTHING = 0
@@ -39,7 +39,7 @@ class PlanState:
 
 
 @dataclass(slots=True)
-class FanState:
+class FanOutState:
     """The progress of a step with `for_each`."""
 
     first: int
@@ -54,12 +54,12 @@ class FanState:
 
 
 @dataclass(slots=True)
-class State:
+class WorkflowState:
     stamp: int = 0
     """The version of the key of the run's serial. It tells two texts with one serial apart."""
     step: str = START
     attributes: str = "{}"
-    phase: int = Phase.NOTHING
+    phase: int = RunPhase.NOTHING
     place: str = START
     """The step or terminal at which the run is."""
     tries: int = 0
@@ -78,14 +78,14 @@ class State:
     result, or a list of that number, the outcome and the output."""
     result_bytes: int = 0
     plan: PlanState | None = None
-    fan: FanState | None = None
+    fan: FanOutState | None = None
 
 
 class LaterFormatError(Exception):
     """A later release has written the memo or the program."""
 
 
-def encode_memo(state: State, version: str, signal: str) -> bytes:
+def encode_memo(state: WorkflowState, version: str, signal: str) -> bytes:
     plan, fan = state.plan, state.fan
     own = (
         (state.stamp, state.phase, state.place, state.tries, state.first_ms, state.polls),
@@ -94,7 +94,7 @@ def encode_memo(state: State, version: str, signal: str) -> bytes:
         plan and (plan.order, plan.key, plan.position, plan.tries, plan.first_ms),
         fan and (fan.first, fan.order, fan.begun, fan.calls, fan.again),
     )
-    is_waiting = Phase.SIGNAL <= state.phase <= Phase.PAUSE
+    is_waiting = RunPhase.SIGNAL <= state.phase <= RunPhase.PAUSE
     packed = pack(own)
     standing = WorkflowMemo(
         MEMO_FORMAT, version, state.step, is_waiting, signal, state.attributes, packed
@@ -102,15 +102,15 @@ def encode_memo(state: State, version: str, signal: str) -> bytes:
     return pack(standing)
 
 
-def decode_memo(memo: bytes) -> State:
+def decode_memo(memo: bytes) -> WorkflowState:
     """Raises `LaterFormatError`."""
     if not memo:
-        return State()
+        return WorkflowState()
     fields = msgpack.unpackb(memo, strict_map_key=False)
     if fields[0] > MEMO_FORMAT:
         raise LaterFormatError
     standing = WorkflowMemo(*fields)
     head, way, results, plan, fan = msgpack.unpackb(standing.state, strict_map_key=False)
-    state = State(head[0], standing.step, standing.attributes, *head[1:], *way, *results)
-    state.plan, state.fan = plan and PlanState(*plan), fan and FanState(*fan)
+    state = WorkflowState(head[0], standing.step, standing.attributes, *head[1:], *way, *results)
+    state.plan, state.fan = plan and PlanState(*plan), fan and FanOutState(*fan)
     return state

@@ -5,8 +5,8 @@ from random import Random
 from typing import NamedTuple, Protocol
 
 from cluster.engine.workflows.cache import LoadedProgram, WorkflowCache
-from cluster.engine.workflows.program import Retry, Target
-from cluster.engine.workflows.state import Phase, State
+from cluster.engine.workflows.program import CallTarget, RetryPolicy
+from cluster.engine.workflows.state import RunPhase, WorkflowState
 from flo.wire import phrases
 from flo.wire.limits import cut_text
 from flo.wire.messages.engine_terms import MARK, WORKFLOW, marked
@@ -55,7 +55,7 @@ class ClusterAccess(Protocol):
         """The end of the events, if none of these has come after the position."""
 
 
-class Result(NamedTuple):
+class StepResult(NamedTuple):
     """How a call or a step has ended."""
 
     outcome: str
@@ -70,15 +70,15 @@ class StepError(Exception):
     """The step cannot be carried out. Its arguments are the outcome and the reason."""
 
     @property
-    def result(self) -> Result:
-        return Result(self.args[0], self.args[1].encode(), is_error=True)
+    def result(self) -> StepResult:
+        return StepResult(self.args[0], self.args[1].encode(), is_error=True)
 
 
 class WorkflowTask:
     def __init__(
         self,
         loaded: LoadedProgram,
-        state: State,
+        state: WorkflowState,
         task: Task,
         world: ClusterAccess,
         memory: WorkflowCache,
@@ -124,16 +124,16 @@ class WorkflowTask:
         self.nbytes += len(step_id) + len(new.name) + len(new.output) + 48
         return number
 
-    def wait(self, phase: Phase, kind: StepKind, name: str, ms: int | None) -> None:
+    def wait(self, phase: RunPhase, kind: StepKind, name: str, ms: int | None) -> None:
         self.add(NewStep(b"", name.encode(), kind.value, _OPEN, ms=ms))
         self.state.phase, self.state.advances = phase, 0
 
     def pause(self, ms: int) -> None:
-        self.wait(Phase.PAUSE, StepKind.SLEEP, self.state.step, ms)
+        self.wait(RunPhase.PAUSE, StepKind.SLEEP, self.state.step, ms)
 
     async def call(
         self,
-        target: Target,
+        target: CallTarget,
         data: bytes,
         *,
         delay_ms: int = 0,
@@ -155,7 +155,7 @@ class WorkflowTask:
         start = (world.namespace, child, function, data, delay_ms, DEFAULT_PRIORITY)
         self.posts.append(RunStart(*start, labels, version))
         self.nbytes += len(function) + len(data) + 160
-        self.state.phase = Phase.CALL if item is None else Phase.ITEMS
+        self.state.phase = RunPhase.CALL if item is None else RunPhase.ITEMS
         self.state.advances = 0
         return number
 
@@ -164,7 +164,7 @@ class WorkflowTask:
             self._labels = await self.world.labels()
         return self._labels
 
-    async def _serial(self, target: Target) -> int:
+    async def _serial(self, target: CallTarget) -> int:
         key = function, version = target["function"], target["version"]
         if not version:
             return 0
@@ -189,14 +189,14 @@ class WorkflowTask:
             )
         return b"%b%d" % (_DEPTH_MARK, depth + 1)
 
-    def result_of(self, call: Step, number: int) -> Result:
+    def result_of(self, call: Step, number: int) -> StepResult:
         """What the end of a call means."""
         if call.status == StepStatus.DONE:
             is_patched = call.detail in (b"", b"refused")
             outcome = SUCCESS if is_patched else call.detail.decode(errors="replace")
-            return Result(outcome, call.output, number)
+            return StepResult(outcome, call.output, number)
         if call.status == StepStatus.ELAPSED:
-            return Result(TIMEOUT, b"the call did not end within its timeout_ms", is_error=True)
+            return StepResult(TIMEOUT, b"the call did not end within its timeout_ms", is_error=True)
         outcome = FAILURE
         if call.detail == b"refused":
             outcome = BROKEN
@@ -206,16 +206,16 @@ class WorkflowTask:
                 outcome = DISABLED
         elif call.detail == b"timed_out" and not call.name.startswith(WORKFLOW):
             outcome = TIMEOUT
-        return Result(outcome, call.output, is_error=True)
+        return StepResult(outcome, call.output, is_error=True)
 
-    def note_end(self, function: bytes, result: Result) -> None:
+    def note_end(self, function: bytes, result: StepResult) -> None:
         if result.is_error and result.outcome in (NOT_FOUND, DISABLED):
             is_missing = result.outcome == NOT_FOUND
             self.note(b"action_not_found" if is_missing else b"action_disabled", function)
         else:
             self.note(b"action_completed", result.outcome)
 
-    def backoff_ms(self, rule: Retry, before: int) -> int:
+    def backoff_ms(self, rule: RetryPolicy, before: int) -> int:
         """The pause after `before` earlier ones."""
         ms, backoff = rule["first_ms"], rule["backoff"]
         if backoff == "linear":
@@ -227,7 +227,7 @@ class WorkflowTask:
             ms += self.world.chance.randint(0, ms // 4)
         return ms
 
-    def retry_ms(self, rule: Retry | None, tries: int, spent_ms: int) -> int | None:
+    def retry_ms(self, rule: RetryPolicy | None, tries: int, spent_ms: int) -> int | None:
         """The pause after so many failed attempts; None if there is no further one."""
         if rule is None or tries >= rule["attempts"]:
             return None
@@ -235,6 +235,6 @@ class WorkflowTask:
         return None if 0 < rule["within_ms"] < spent_ms + ms else ms
 
 
-def is_failure(result: Result) -> bool:
+def is_failure(result: StepResult) -> bool:
     """Whether `retry` applies."""
     return result.is_error or result.outcome in FAILURES

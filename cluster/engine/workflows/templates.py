@@ -6,7 +6,7 @@ import re
 from itertools import groupby
 
 from cluster.engine.workflows.document import DEPTH_MAX, Node
-from cluster.engine.workflows.fields import Reader, quoted
+from cluster.engine.workflows.fields import FieldReader, quoted
 from cluster.engine.workflows.program import START, Path, Template
 
 _KEY = re.compile(r"""\.([^.\[\]\s]+)|\[(-?[0-9]{1,9})\]|\["([^"]*)"\]|\['([^']*)'\]""")
@@ -26,10 +26,10 @@ class _JsonNumberText(str):
     __slots__ = ()
 
 
-class Templates:
+class TemplateParser:
     """Reads the paths of one workflow, and notes whose results they need."""
 
-    def __init__(self, reader: Reader, steps: dict[str, int]) -> None:
+    def __init__(self, reader: FieldReader, steps: dict[str, int]) -> None:
         self._reader = reader
         self._steps = steps
         self.needed: set[int] = set()

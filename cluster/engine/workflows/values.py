@@ -4,7 +4,7 @@ import json
 from typing import Any
 
 from cluster.engine.workflows.program import Path, Template
-from cluster.engine.workflows.task import BROKEN, SUCCESS, Result, StepError, WorkflowTask
+from cluster.engine.workflows.task import BROKEN, SUCCESS, StepError, StepResult, WorkflowTask
 from flo.wire.messages.engine_terms import NAME_MARK, marked
 from flo.wire.messages.run import NewStep
 from flo.wire.messages.run_ids import format_id
@@ -62,14 +62,14 @@ def too_large(what: str) -> StepError:
     return StepError(BROKEN, f"{what} has more than {DATA_BYTES_MAX} bytes: {remedy}")
 
 
-def output_of(result: Result) -> bytes:
+def output_of(result: StepResult) -> bytes:
     """What paths see. An error is `{"error": text}`, unless it is a JSON object itself."""
     if not result.is_error or isinstance(decoded(result.output), dict):
         return result.output
     return encoded({"error": result.output.decode(errors="replace")})
 
 
-class Values:
+class ValueResolver:
     def __init__(self, turn: WorkflowTask) -> None:
         self._turn = turn
         self.known: dict[object, Any] = {}
@@ -134,7 +134,7 @@ class Values:
         outcome, output = self.known[number]
         return outcome, output
 
-    def keep(self, number: int, result: Result) -> None:
+    def keep(self, number: int, result: StepResult) -> None:
         """Makes a result that of a step. A large one stays in a step of the run."""
         turn, state = self._turn, self._turn.state
         output = output_of(result)

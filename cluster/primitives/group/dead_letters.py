@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from cluster.primitives.context import Context
-    from cluster.primitives.group.rows import Entry, Group
+    from cluster.primitives.group.rows import Group, UnackedEntry
     from cluster.primitives.stream.rows import Id, Stream
     from cluster.state.store import ReadTransaction
 
@@ -27,7 +27,7 @@ LETTERS_MAX = 10_000
 """Dead letters that a group remembers: those with the newest records."""
 
 
-def add(context: Context, group: Group, of: Id, entry: Entry) -> None:
+def add(context: Context, group: Group, of: Id, entry: UnackedEntry) -> None:
     """Remembers the last entry of a record that became a dead letter."""
     if not group.letters_id:
         group.letters_id = context.new_id()
@@ -39,7 +39,7 @@ def add(context: Context, group: Group, of: Id, entry: Entry) -> None:
         forget(context, group, oldest)
 
 
-def find(txn: ReadTransaction, group: Group, of: Id) -> Entry | None:
+def find(txn: ReadTransaction, group: Group, of: Id) -> UnackedEntry | None:
     """The entry of a dead letter."""
     return rows.find_entry(txn, rows.entry_key(_prefix(group), of)) if group.letters else None
 
@@ -78,7 +78,7 @@ def forget_all(context: Context, group: Group) -> None:
     group.letters_id = group.letters = 0
 
 
-def scan(txn: ReadTransaction, group: Group, start: Id) -> Iterator[tuple[Id, Entry]]:
+def scan(txn: ReadTransaction, group: Group, start: Id) -> Iterator[tuple[Id, UnackedEntry]]:
     """Dead letters by id, beginning with record `start`."""
     if group.letters:
         for key, entry in rows.scan_entries(txn, _prefix(group), start):
@@ -87,7 +87,7 @@ def scan(txn: ReadTransaction, group: Group, start: Id) -> Iterator[tuple[Id, En
 
 def remaining(
     txn: ReadTransaction, stream: Stream, group: Group, start: Id = FIRST_ID
-) -> Iterator[tuple[Id, Entry]]:
+) -> Iterator[tuple[Id, UnackedEntry]]:
     """Like `scan`, for those whose records are still in the stream."""
     for of, entry in scan(txn, group, max(start, stream.first)):
         if not is_gone(txn, stream, of):

@@ -18,7 +18,7 @@ from flo.wire.limits import WAIT_MS_MAX
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
-    from cluster.primitives.group.rows import Entry
+    from cluster.primitives.group.rows import UnackedEntry
     from cluster.primitives.group.work import GroupUpdate
     from cluster.primitives.stream.rows import Id
 
@@ -140,7 +140,7 @@ def _give_back_some(work: GroupUpdate, holder: bytes) -> bool:
     group = work.group
     if not work.member(holder).entries:
         return True
-    found: list[tuple[Id, Entry]] = []
+    found: list[tuple[Id, UnackedEntry]] = []
     start = max(group.given, work.stream.first)
     is_all = True
     entries = rows.scan_entries(work.context.txn, work.prefix, start)

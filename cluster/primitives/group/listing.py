@@ -15,7 +15,7 @@ from cluster.primitives.stream.rows import GROUP_KIND, STREAM_KIND, records_pref
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from cluster.primitives.view import View
+    from cluster.primitives.view import ReadView
     from cluster.state.commands import Result
 
 Listed: TypeAlias = tuple[bytes, int, int, int, int, int, bool]
@@ -24,7 +24,7 @@ _Found: TypeAlias = tuple[bytes, bool, int]
 """name, whether only its settings are left, rows to look at"""
 
 
-def list_groups(view: View, names: tuple[bytes, bytes], after: bytes, *, limit: int) -> Result:
+def list_groups(view: ReadView, names: tuple[bytes, bytes], after: bytes, *, limit: int) -> Result:
     """`(0, groups, more)`: the groups after a name, in order, with the counts of `group_info`.
 
     A page ends early when these take long to find.
@@ -44,7 +44,7 @@ def list_groups(view: View, names: tuple[bytes, bytes], after: bytes, *, limit: 
     return 0, listed, False
 
 
-def _live(view: View, names: tuple[bytes, bytes], after: bytes) -> Iterator[_Found]:
+def _live(view: ReadView, names: tuple[bytes, bytes], after: bytes) -> Iterator[_Found]:
     stream = find_stream(view.txn, names[0], names[1], view.now_ms)
     if stream is None or not stream.groups:
         return
@@ -56,6 +56,6 @@ def _live(view: View, names: tuple[bytes, bytes], after: bytes) -> Iterator[_Fou
         yield full[len(head) :], False, 1 + group.members + trimmed + deleted
 
 
-def _kept(view: View, names: tuple[bytes, bytes], after: bytes) -> Iterator[_Found]:
+def _kept(view: ReadView, names: tuple[bytes, bytes], after: bytes) -> Iterator[_Found]:
     for name in scan_kept(view.txn, object_key(STREAM_KIND, *names), after):
         yield name, True, 1

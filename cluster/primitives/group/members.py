@@ -87,7 +87,7 @@ def scan_members(
         yield key[PREFIX_BYTES:], Member(key, row)
 
 
-class Slot:
+class KeyHashSlot:
     """Entries whose keys hash to the same slot."""
 
     __slots__ = ("consumer", "due", "entries", "paused")
@@ -113,10 +113,10 @@ class Slot:
         return self.entries > 0 or self.due > 0 or self.paused > 0
 
 
-FREE_SLOT: Final = Slot(0, 0, b"", 0)
+FREE_SLOT: Final = KeyHashSlot(0, 0, b"", 0)
 
 
-def find_slot(txn: ReadTransaction, prefix: bytes, slot: int) -> Slot | None:
+def find_slot(txn: ReadTransaction, prefix: bytes, slot: int) -> KeyHashSlot | None:
     key = prefix + _SLOT_KEY.pack(0, slot)
     row = txn.get(Table.GROUP_MEMBERS, key)
     if row is None:
@@ -128,10 +128,12 @@ def find_slot(txn: ReadTransaction, prefix: bytes, slot: int) -> Slot | None:
         entries ^= _MORE_IN_SLOT
         (paused,) = _PAUSED.unpack_from(body, end)
         end += _PAUSED.size
-    return Slot(entries, due, body[end:], paused)
+    return KeyHashSlot(entries, due, body[end:], paused)
 
 
-def write_slot(txn: WriteTransaction, prefix: bytes, slot: int, before: Slot, held: Slot) -> None:
+def write_slot(
+    txn: WriteTransaction, prefix: bytes, slot: int, before: KeyHashSlot, held: KeyHashSlot
+) -> None:
     """Stores a slot that was `before`."""
     key = prefix + _SLOT_KEY.pack(0, slot)
     if not held.is_used:

@@ -36,7 +36,7 @@ from cluster.state.fields import (
 from flo.wire.limits import GROUP_NAME_BYTES_MAX, READ_LIMIT_MAX
 from flo.wire.messages import group as wire
 from flo.wire.messages.group import GroupMode
-from flo.wire.messages.outcomes import Outcome, Retries, SettleResult
+from flo.wire.messages.outcomes import Outcome, RetryBackoff, SettleResult
 from flo.wire.messages.queue import Purged
 from flo.wire.messages.stream import Records, StreamId
 from flo.wire.tuples import build
@@ -148,7 +148,7 @@ def _info(result: Result) -> WireResult:
     if len(result) == 7:
         return info  # The partition is below level 5.
     has_more, dead, retries = cast("tuple[bool, int, Sequence[int]]", result[7:])
-    return info._replace(has_more=has_more, dead=dead, retries=Retries(*retries))
+    return info._replace(has_more=has_more, dead=dead, retries=RetryBackoff(*retries))
 
 
 def _settle_arguments(body: wire.GroupSettle) -> Arguments:

@@ -14,7 +14,7 @@ from cluster.primitives.group.rows import Group, decode_group
 from cluster.primitives.group.take import DELIVERY
 from cluster.primitives.objects import name_of_id, object_key, read_object
 from cluster.primitives.stream.gaps import count_from
-from cluster.primitives.stream.pages import Page
+from cluster.primitives.stream.pages import RecordPage
 from cluster.primitives.stream.reads import PAGE_BYTES_MAX, find_stream, headers_of, recorded
 from cluster.primitives.stream.rows import (
     GROUP_KIND,
@@ -181,7 +181,7 @@ def dead_letters(
     if found is None:
         return 0, names[1], (), None
     stream, group, _ = found
-    page, cursor = Page(names[1], max_bytes, PAGE_BYTES_MAX), None
+    page, cursor = RecordPage(names[1], max_bytes, PAGE_BYTES_MAX), None
     tokens: list[int] = []
     for of, entry in letters.remaining(txn, stream, group, start):
         if len(tokens) == limit or not page.add(get_record(txn, stream.stream_id, of)):

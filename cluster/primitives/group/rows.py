@@ -26,7 +26,7 @@ from cluster.state.checksum import corrupt, seal, unseal
 from cluster.state.store import Table
 from cluster.state.timers import NEVER_MS, discard_timer
 from flo.wire.messages.group import GroupMode
-from flo.wire.messages.outcomes import Retries
+from flo.wire.messages.outcomes import RetryBackoff
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -38,7 +38,7 @@ ACK_TIMEOUT_MS_DEFAULT = 330_000
 MAX_DELIVER_DEFAULT = 10
 MAX_STANDBYS_DEFAULT = 2**16 - 1
 SLOTS_DEFAULT = 1024
-RETRIES_DEFAULT: Final = Retries()
+RETRIES_DEFAULT: Final = RetryBackoff()
 
 LEASED: Final = 1
 DELAYED: Final = 2
@@ -117,7 +117,7 @@ class Group:
     given_ms: int = 0
     given_sequence: int = 0
     holder: bytes = b""
-    retries: Retries = RETRIES_DEFAULT
+    retries: RetryBackoff = RETRIES_DEFAULT
     paused: int = 0
     letters_id: int = 0
     letters: int = 0
@@ -178,14 +178,14 @@ def decode_group(body: bytes) -> Group:
     if group.mode & _MORE_IN_BYTE:
         group.mode ^= _MORE_IN_BYTE
         first_ms, max_ms, *counts = _GROUP_MORE.unpack_from(body, end)
-        group.retries = Retries(first_ms, max_ms)
+        group.retries = RetryBackoff(first_ms, max_ms)
         group.paused, group.letters_id, group.letters = counts
         end += _GROUP_MORE.size
     group.holder = body[end:]
     return group
 
 
-class Entry:
+class UnackedEntry:
     """A record that was delivered and not acknowledged."""
 
     __slots__ = ("consumer", "delivered_ms", "deliveries", "due_ms", "excused", "slot", "state")
@@ -212,9 +212,9 @@ class Entry:
         self.excused = excused
         """Deliveries that do not count."""
 
-    def moved(self, state: int, due_ms: int = NEVER_MS) -> Entry:
+    def moved(self, state: int, due_ms: int = NEVER_MS) -> UnackedEntry:
         """A copy in another state."""
-        return Entry(
+        return UnackedEntry(
             state,
             due_ms,
             self.deliveries,
@@ -258,16 +258,16 @@ def id_of_key(key: bytes) -> Id:
 # --- entries ---
 
 
-def put_entry(txn: WriteTransaction, key: bytes, entry: Entry) -> None:
+def put_entry(txn: WriteTransaction, key: bytes, entry: UnackedEntry) -> None:
     txn.put(Table.GROUP_PENDING, key, _encode_entry(key, entry))
 
 
-def insert_entry(txn: WriteTransaction, key: bytes, entry: Entry) -> None:
+def insert_entry(txn: WriteTransaction, key: bytes, entry: UnackedEntry) -> None:
     """For a record that has no entry. If it is acknowledged soon, the store never sees it."""
     txn.insert(Table.GROUP_PENDING, key, _encode_entry(key, entry))
 
 
-def find_entry(txn: ReadTransaction, key: bytes) -> Entry | None:
+def find_entry(txn: ReadTransaction, key: bytes) -> UnackedEntry | None:
     row = txn.get(Table.GROUP_PENDING, key)
     return None if row is None else _decode_entry(key, row)
 
@@ -276,7 +276,9 @@ def delete_entry(txn: WriteTransaction, key: bytes) -> None:
     delete_row(txn, Table.GROUP_PENDING, key)
 
 
-def scan_entries(txn: ReadTransaction, prefix: bytes, start: Id) -> Iterator[tuple[bytes, Entry]]:
+def scan_entries(
+    txn: ReadTransaction, prefix: bytes, start: Id
+) -> Iterator[tuple[bytes, UnackedEntry]]:
     """Keys and entries in order, beginning with record `start`."""
     for key, row in txn.scan(Table.GROUP_PENDING, entry_key(prefix, start)):
         if not key.startswith(prefix):
@@ -289,7 +291,7 @@ def drop_entry_timer(txn: WriteTransaction, key: bytes, row: bytes) -> None:
     discard_timer(txn, _decode_entry(key, row).due_ms, ENTRY_TIMER, key)
 
 
-def _encode_entry(key: bytes, entry: Entry) -> bytes:
+def _encode_entry(key: bytes, entry: UnackedEntry) -> bytes:
     state, rest = entry.state, entry.consumer
     if entry.excused:
         state |= _MORE_IN_BYTE
@@ -298,7 +300,7 @@ def _encode_entry(key: bytes, entry: Entry) -> bytes:
     return seal(key, head + rest)
 
 
-def _decode_entry(key: bytes, row: bytes) -> Entry:
+def _decode_entry(key: bytes, row: bytes) -> UnackedEntry:
     body = unseal(Table.GROUP_PENDING, key, row)
     fields: tuple[int, int, int, int, int] = _unpack_entry(body)
     state, due_ms, deliveries, delivered_ms, slot = fields
@@ -307,7 +309,7 @@ def _decode_entry(key: bytes, row: bytes) -> Entry:
         state ^= _MORE_IN_BYTE
         (excused,) = _EXCUSED.unpack_from(body, end)
         end += _EXCUSED.size
-    return Entry(
+    return UnackedEntry(
         state, due_ms, deliveries, delivered_ms, slot=slot, consumer=body[end:], excused=excused
     )
 
@@ -348,7 +350,7 @@ def delete_group_name(txn: WriteTransaction, prefix: bytes) -> None:
     delete_row(txn, Table.GROUP_MEMBERS, prefix)
 
 
-def has_timer(entry: Entry) -> bool:
+def has_timer(entry: UnackedEntry) -> bool:
     """Whether an entry has a timer."""
     return entry.state != DUE and entry.due_ms != NEVER_MS
 

@@ -13,13 +13,13 @@ from cluster.primitives.group import dead_letters
 from cluster.primitives.group.lease import renew_lease
 from cluster.primitives.group.rows import DUE, EXCLUSIVE, FIRST_TOKEN, LEASED
 from cluster.primitives.group.work import find_group, open_group
-from flo.wire.messages.outcomes import Outcome, Retries
+from flo.wire.messages.outcomes import Outcome, RetryBackoff
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
     from cluster.primitives.group.layouts import Report, SetRetriesCommand, SettleCommand
-    from cluster.primitives.group.rows import Entry
+    from cluster.primitives.group.rows import UnackedEntry
     from cluster.primitives.group.work import GroupUpdate
     from cluster.primitives.stream.rows import Id
     from cluster.state.commands import Result
@@ -52,7 +52,7 @@ def set_retries(context: Context, command: SetRetriesCommand) -> Result:
     """Sets the pauses after failures. They apply to failures from now on."""
     _, _, _, _, namespace, stream, name, first_ms, max_ms = command
     work = open_group(context, namespace, stream, name)
-    work.group.retries = Retries(first_ms, max_ms)
+    work.group.retries = RetryBackoff(first_ms, max_ms)
     work.finish()
     return (0,)
 
@@ -83,7 +83,7 @@ def _apply(work: GroupUpdate, consumer: bytes, report: Report) -> bool:
     return token == entry.deliveries and _change(work, of, entry, report)
 
 
-def _change(work: GroupUpdate, of: Id, entry: Entry, report: Report) -> bool:
+def _change(work: GroupUpdate, of: Id, entry: UnackedEntry, report: Report) -> bool:
     """Applies an outcome that leaves the record to the group."""
     _, _, _, outcome, ms = report
     if work.is_gone(of):
@@ -102,7 +102,7 @@ def _change(work: GroupUpdate, of: Id, entry: Entry, report: Report) -> bool:
     return True
 
 
-def _hold(work: GroupUpdate, of: Id, entry: Entry, ms: int | None) -> bool:
+def _hold(work: GroupUpdate, of: Id, entry: UnackedEntry, ms: int | None) -> bool:
     """Sets the end of a lease. One that has ended begins again, unless the record waits for
     something else, or another consumer has its lane."""
     if entry.state != LEASED:

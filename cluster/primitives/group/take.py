@@ -27,13 +27,13 @@ from cluster.primitives.group.rows import (
     KEY_SHARED,
     LEASED,
     NO_SLOT,
-    Entry,
+    UnackedEntry,
 )
 from cluster.primitives.group.work import DEAD_LETTERS_MAX, GroupUpdate
 from cluster.primitives.stream.pages import PageBudget
 from cluster.primitives.stream.reads import PAGE_BYTES_MAX
 from cluster.primitives.stream.rows import Id, RecordHeader, get_head, is_before, pack_id
-from flo.wire.messages.outcomes import Retries
+from flo.wire.messages.outcomes import RetryBackoff
 
 PARKED_MAX = 1_000
 """Parked records at which a key_shared group waits for the consumers that hold the slots, up to
@@ -97,7 +97,7 @@ class SelectedRecord:
 
     __slots__ = ("entry", "head", "slot")
 
-    def __init__(self, head: RecordHeader, slot: int, entry: Entry | None) -> None:
+    def __init__(self, head: RecordHeader, slot: int, entry: UnackedEntry | None) -> None:
         self.head = head
         self.slot = slot
         self.entry = entry
@@ -127,10 +127,10 @@ class DeliverySelection:
         self.taken: list[SelectedRecord] = []
         self._work = work
         self._limit = limit
-        self._spent: list[tuple[Id, Entry]] = []
+        self._spent: list[tuple[Id, UnackedEntry]] = []
         self._unfit: list[SelectedRecord] = []
         self._parked: list[tuple[Id, int]] = []
-        self._gone: list[tuple[Id, int, Entry | None]] = []
+        self._gone: list[tuple[Id, int, UnackedEntry | None]] = []
         """Deleted records that the group still knows: id, slot, and entry unless it is parked."""
         self._cursor: RecordHeader | None = None
         self._moved: set[int] | None = None
@@ -305,12 +305,12 @@ class DeliverySelection:
             work.condemn(of, entry)
         else:
             # Never at once, or this consumer would try it again and again.
-            work.pause(of, entry, max(work.pause_ms(of, entry), Retries().first_ms))
+            work.pause(of, entry, max(work.pause_ms(of, entry), RetryBackoff().first_ms))
 
     def _is_unfit(self, head: RecordHeader) -> bool:
         return self._work.context.level >= 5 and not self._room.fits(head.size)
 
-    def _take(self, head: RecordHeader, slot: int, entry: Entry | None) -> bool:
+    def _take(self, head: RecordHeader, slot: int, entry: UnackedEntry | None) -> bool:
         if len(self.taken) == self._limit:
             return False
         if self._is_unfit(head):
@@ -329,11 +329,11 @@ class DeliverySelection:
             return due + parked < PARKED_MAX
         return parked < PARKED_MAX and due + parked < PARKED_LATER_MAX
 
-    def _dead_letter(self, of: Id, entry: Entry) -> bool:
+    def _dead_letter(self, of: Id, entry: UnackedEntry) -> bool:
         self._spent.append((of, entry))
         return len(self._spent) < DEAD_LETTERS_MAX
 
-    def _forget(self, of: Id, slot: int, entry: Entry | None) -> bool:
+    def _forget(self, of: Id, slot: int, entry: UnackedEntry | None) -> bool:
         self._gone.append((of, slot, entry))
         return len(self._gone) < GONE_MAX
 
@@ -349,7 +349,7 @@ class DeliverySelection:
 
     # --- claims ---
 
-    def _claim_gone(self, of: Id, entry: Entry) -> bool:
+    def _claim_gone(self, of: Id, entry: UnackedEntry) -> bool:
         """A deleted record counts towards the limit. A worker claims as many as it has missed, and
         must not get the next one, which it may be handling."""
         if len(self.taken) == self._limit:
@@ -357,15 +357,15 @@ class DeliverySelection:
         self._limit -= 1
         return self._forget(of, entry.slot, entry)
 
-    def _has(self, entry: Entry) -> bool:
+    def _has(self, entry: UnackedEntry) -> bool:
         return entry.state == LEASED and entry.consumer == self.consumer
 
-    def _is_idle(self, entry: Entry, min_idle_ms: int) -> bool:
+    def _is_idle(self, entry: UnackedEntry, min_idle_ms: int) -> bool:
         owned = min_idle_ms > 0 or entry.consumer == self.consumer
         idle_ms = self._work.context.stamp_ms - entry.delivered_ms
         return entry.state in (LEASED, DUE) and owned and idle_ms >= min_idle_ms
 
-    def _may_claim(self, entry: Entry, min_idle_ms: int) -> bool:
+    def _may_claim(self, entry: UnackedEntry, min_idle_ms: int) -> bool:
         """Whether the entry's slot is free, belongs to the consumer, or can be taken over."""
         work, slot = self._work, entry.slot
         if work.may_have(slot, self.consumer):

@@ -10,7 +10,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.primitives.group.rows import ENTRY_TIMER, Entry, entry_key, has_timer, insert_entry
+from cluster.primitives.group.rows import (
+    ENTRY_TIMER,
+    UnackedEntry,
+    entry_key,
+    has_timer,
+    insert_entry,
+)
 from cluster.state.overlay import DeferredRows, Overlay
 from cluster.state.store import Table
 from cluster.state.timers import insert_timer
@@ -33,7 +39,7 @@ class UnwrittenEntries(DeferredRows):
     __slots__ = ("_by_group", "_count")
 
     def __init__(self) -> None:
-        self._by_group: dict[bytes, dict[Id, Entry]] = {}
+        self._by_group: dict[bytes, dict[Id, UnackedEntry]] = {}
         """By the key prefix of the group, and the id of the record."""
         self._count = 0
 
@@ -42,7 +48,7 @@ class UnwrittenEntries(DeferredRows):
         self._by_group = {}
         self._count = 0
 
-    def add(self, context: BaseContext, prefix: bytes, ids: list[Id], entry: Entry) -> None:
+    def add(self, context: BaseContext, prefix: bytes, ids: list[Id], entry: UnackedEntry) -> None:
         """Keeps the same entry for records that had none."""
         entries = self._by_group.get(prefix)
         if entries is None:
@@ -57,22 +63,22 @@ class UnwrittenEntries(DeferredRows):
         elif not before:
             txn.insert_later(self, _TABLES)
 
-    def get(self, prefix: bytes, of: Id) -> Entry | None:
+    def get(self, prefix: bytes, of: Id) -> UnackedEntry | None:
         entries = self._by_group.get(prefix)
         return None if entries is None else entries.get(of)
 
-    def replace(self, context: BaseContext, prefix: bytes, of: Id, entry: Entry) -> None:
+    def replace(self, context: BaseContext, prefix: bytes, of: Id, entry: UnackedEntry) -> None:
         """Gives another entry to a record that has one here."""
         self._by_group[prefix][of] = entry
         context.timers.expect(entry.due_ms)
 
-    def take(self, prefix: bytes, ids: Sequence[Id]) -> list[Entry | None]:
+    def take(self, prefix: bytes, ids: Sequence[Id]) -> list[UnackedEntry | None]:
         """Removes entries without a trace, and returns them; None for one that is not here."""
         entries = self._by_group.get(prefix)
         if entries is None:
             return [None] * len(ids)
         before = len(entries)
-        taken: list[Entry | None] = [entries.pop(of, None) for of in ids]
+        taken: list[UnackedEntry | None] = [entries.pop(of, None) for of in ids]
         self._count -= before - len(entries)
         if not entries:
             del self._by_group[prefix]

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 from cluster.primitives.group import dead_letters
 from cluster.primitives.group import rows as rows
 from cluster.primitives.group.cache import CachedGroup, find_opened, group_key
-from cluster.primitives.group.members import FREE_SLOT, Member, Slot, find_slot, write_slot
+from cluster.primitives.group.members import FREE_SLOT, KeyHashSlot, Member, find_slot, write_slot
 from cluster.primitives.group.retained_settings import take_kept
 from cluster.primitives.group.rows import (
     DEAD,
@@ -29,8 +29,8 @@ from cluster.primitives.group.rows import (
     LEASED,
     NO_SLOT,
     PAUSED,
-    Entry,
     Group,
+    UnackedEntry,
 )
 from cluster.primitives.objects import name_of_id, object_key
 from cluster.primitives.pauses import pause_ms
@@ -97,7 +97,7 @@ class GroupUpdate:
         self._member: Member | None = None
         """The first member that was read: most commands need no other, and no slot."""
         self._others: dict[bytes, Member] | None = None
-        self._slots: dict[int, tuple[Slot, Slot]] | None = None
+        self._slots: dict[int, tuple[KeyHashSlot, KeyHashSlot]] | None = None
         """Slots read so far: as stored, and as changed."""
         self._free_due = 0
         """New due rows that belong to no slot."""
@@ -166,7 +166,7 @@ class GroupUpdate:
 
     # --- slots ---
 
-    def slot(self, number: int) -> Slot:
+    def slot(self, number: int) -> KeyHashSlot:
         if self._slots is None:
             self._slots = {}
         if number not in self._slots:
@@ -189,7 +189,7 @@ class GroupUpdate:
                 self.prefix,
                 f"consumer group slot {number} belongs to another consumer",
             )
-        self._set_slot(number, Slot(held.entries + 1, held.due, consumer, held.paused))
+        self._set_slot(number, KeyHashSlot(held.entries + 1, held.due, consumer, held.paused))
 
     def free_slot(self, number: int) -> None:
         """Counts one leased entry less in a slot."""
@@ -201,9 +201,9 @@ class GroupUpdate:
                 Table.GROUP_MEMBERS, self.prefix, f"consumer group slot {number} has no owner"
             )
         consumer = held.consumer if held.entries > 1 else b""
-        self._set_slot(number, Slot(held.entries - 1, held.due, consumer, held.paused))
+        self._set_slot(number, KeyHashSlot(held.entries - 1, held.due, consumer, held.paused))
 
-    def _set_slot(self, number: int, held: Slot) -> None:
+    def _set_slot(self, number: int, held: KeyHashSlot) -> None:
         """Changes a slot, and who may take its due rows."""
         assert self._slots is not None, "a consumer group slot must be read before it is changed"
         stored, before = self._slots[number]
@@ -230,7 +230,9 @@ class GroupUpdate:
             self._comes_in_sight |= not self.group.paused
         else:
             held = self.slot(slot)
-            self._set_slot(slot, Slot(held.entries, held.due, held.consumer, held.paused + more))
+            self._set_slot(
+                slot, KeyHashSlot(held.entries, held.due, held.consumer, held.paused + more)
+            )
 
     # --- what is due ---
 
@@ -256,25 +258,29 @@ class GroupUpdate:
             self.group.free += more
             return
         held = self.slot(slot)
-        self._set_slot(slot, Slot(held.entries, held.due + more, held.consumer, held.paused))
+        self._set_slot(slot, KeyHashSlot(held.entries, held.due + more, held.consumer, held.paused))
 
     # --- entries ---
 
-    def find(self, of: Id) -> Entry | None:
+    def find(self, of: Id) -> UnackedEntry | None:
         return rows.find_entry(self.context.txn, rows.entry_key(self.prefix, of))
 
     def is_gone(self, of: Id) -> bool:
         """Whether the record of an entry is trimmed or deleted."""
         return is_gone(self.context.txn, self.stream, of)
 
-    def lease(self, head: RecordHeader, consumer: bytes, slot: int, before: Entry | None) -> int:
+    def lease(
+        self, head: RecordHeader, consumer: bytes, slot: int, before: UnackedEntry | None
+    ) -> int:
         """Delivers a record: for the first time, or again if it has an entry. Returns the token of
         the delivery."""
         if before is None:
             self.lease_new([head.id], consumer, slot)
             return FIRST_TOKEN
         key, token = rows.entry_key(self.prefix, head.id), before.deliveries + 1
-        entry = Entry(LEASED, 0, token, 0, slot=slot, consumer=consumer, excused=before.excused)
+        entry = UnackedEntry(
+            LEASED, 0, token, 0, slot=slot, consumer=consumer, excused=before.excused
+        )
         self._free(key, before)
         self.count_entry(before.consumer, -1)
         self._begin(entry, self.timeout_ms)
@@ -288,7 +294,7 @@ class GroupUpdate:
         if group.letters:
             for of in ids:
                 dead_letters.forget_any(context, group, of)
-        entry = Entry(LEASED, 0, FIRST_TOKEN, 0, slot=slot, consumer=consumer, excused=0)
+        entry = UnackedEntry(LEASED, 0, FIRST_TOKEN, 0, slot=slot, consumer=consumer, excused=0)
         self._begin(entry, self.timeout_ms)
         context.fresh_entries.add(context, self.prefix, ids, entry)
         group.pending += len(ids)
@@ -299,7 +305,7 @@ class GroupUpdate:
         """How long a lease lasts."""
         return self.group.ack_timeout_ms or NEVER_MS
 
-    def restore(self, of: Id, entry: Entry) -> None:
+    def restore(self, of: Id, entry: UnackedEntry) -> None:
         """Adds an entry that was imported, or a dead letter again. Its lease ends if another
         consumer holds the slot."""
         context, key = self.context, rows.entry_key(self.prefix, of)
@@ -317,7 +323,7 @@ class GroupUpdate:
         if entry.state == DUE:
             self.add_due(key, entry.slot)
 
-    def hold(self, of: Id, entry: Entry, state: int, ms: int) -> None:
+    def hold(self, of: Id, entry: UnackedEntry, state: int, ms: int) -> None:
         """Makes an entry leased, delayed or paused for `ms` from now."""
         key, held = rows.entry_key(self.prefix, of), entry.moved(state)
         self._free(key, entry)
@@ -340,7 +346,7 @@ class GroupUpdate:
         """Like `drop` for the entries that are in `UnwrittenEntries`, without a look at any row.
         Returns the places of the other ids."""
         others: list[int] = []
-        last: Entry | None = None
+        last: UnackedEntry | None = None
         count = 0
         for place, entry in enumerate(self.context.fresh_entries.take(self.prefix, ids)):
             if entry is None:
@@ -356,14 +362,14 @@ class GroupUpdate:
             self._count_out(last, count)
         return others
 
-    def drop(self, of: Id, entry: Entry) -> None:
+    def drop(self, of: Id, entry: UnackedEntry) -> None:
         """Deletes the entry of a record that is done."""
         key = rows.entry_key(self.prefix, of)
         self._free(key, entry)
         rows.delete_entry(self.context.txn, key)
         self._count_out(entry, 1)
 
-    def give_back(self, of: Id, entry: Entry, delay_ms: int = 0) -> None:
+    def give_back(self, of: Id, entry: UnackedEntry, delay_ms: int = 0) -> None:
         """Returns the record for redelivery, or makes it a dead letter after its last allowed
         delivery."""
         if self.is_spent(entry):
@@ -378,18 +384,18 @@ class GroupUpdate:
         rows.put_entry(self.context.txn, key, entry.moved(DUE))
         self.add_due(key, entry.slot)
 
-    def pause(self, of: Id, entry: Entry, ms: int) -> None:
+    def pause(self, of: Id, entry: UnackedEntry, ms: int) -> None:
         """Returns the record after a failure. Meanwhile nothing else of its lane is delivered."""
         if not ms or self.is_spent(entry) or not self.has_lane(entry.slot):
             self.give_back(of, entry, ms)
             return
         self.hold(of, entry, PAUSED, ms)
 
-    def pause_ms(self, of: Id, entry: Entry) -> int:
+    def pause_ms(self, of: Id, entry: UnackedEntry) -> int:
         """How long the record waits if its latest delivery has failed."""
         return pause_ms(self.group.retries, entry.counted, of[0] ^ of[1], entry.deliveries)
 
-    def condemn(self, of: Id, entry: Entry, waiting: int = DEAD) -> None:
+    def condemn(self, of: Id, entry: UnackedEntry, waiting: int = DEAD) -> None:
         """Makes a dead letter of the record: now, or with a later log entry if this one has copied
         enough. The record is `waiting` (a state) until then."""
         if self.may_dead_letter():
@@ -397,7 +403,7 @@ class GroupUpdate:
         else:
             self.hold(of, entry, waiting, 0)
 
-    def is_spent(self, entry: Entry) -> bool:
+    def is_spent(self, entry: UnackedEntry) -> bool:
         """Whether a record has reached the group's maximum number of deliveries."""
         if entry.state == DEAD:
             return True
@@ -408,7 +414,7 @@ class GroupUpdate:
         """Whether this command and this log entry may copy one more dead letter."""
         return self._letters > 0 and self.context.letters_room > 0
 
-    def dead_letter(self, of: Id, entry: Entry) -> None:
+    def dead_letter(self, of: Id, entry: UnackedEntry) -> None:
         """Makes a dead letter of the record: copies it to the dead letter stream, and remembers its
         entry."""
         self._letters -= 1
@@ -420,7 +426,7 @@ class GroupUpdate:
         if self.context.level >= 5:
             dead_letters.add(self.context, self.group, of, entry)
 
-    def _copy(self, of: Id, entry: Entry) -> None:
+    def _copy(self, of: Id, entry: UnackedEntry) -> None:
         """Appends the record to the dead letter stream, with headers that tell its origin."""
         full, context = self.opened.stream_full + _DEAD_LETTER_SUFFIX, self.context
         row = get_record(context.txn, self.stream.stream_id, of)
@@ -441,7 +447,7 @@ class GroupUpdate:
         group, txn, first = self.group, self.context.txn, self.stream.first
         if not is_before(group.swept, first):
             return
-        trimmed: list[tuple[Id, Entry]] = []
+        trimmed: list[tuple[Id, UnackedEntry]] = []
         for key, entry in rows.scan_entries(txn, self.prefix, group.swept):
             of = rows.id_of_key(key)
             if of >= first or len(trimmed) == TRIMMED_MAX:
@@ -489,18 +495,18 @@ class GroupUpdate:
         self._write_counts()
         self.context.groups.changed(self.opened.full, self.group)
 
-    def _count_out(self, entry: Entry, count: int) -> None:
+    def _count_out(self, entry: UnackedEntry, count: int) -> None:
         self.group.pending -= count
         self.count_entry(entry.consumer, -count)
 
-    def _put(self, key: bytes, entry: Entry) -> None:
+    def _put(self, key: bytes, entry: UnackedEntry) -> None:
         """Writes an entry and its timer, after `_free`."""
         context = self.context
         if rows.has_timer(entry):
             context.timers.insert(context.txn, entry.due_ms, ENTRY_TIMER, key)
         rows.put_entry(context.txn, key, entry)
 
-    def _begin(self, entry: Entry, ms: int) -> None:
+    def _begin(self, entry: UnackedEntry, ms: int) -> None:
         """Sets the times of an entry that stays in its state for `ms`, and updates its slot."""
         context = self.context
         entry.due_ms = NEVER_MS if ms == NEVER_MS else context.stamp_ms + ms
@@ -510,7 +516,7 @@ class GroupUpdate:
         elif entry.state == PAUSED:
             self.count_paused(entry.slot, 1)
 
-    def _free(self, key: bytes, entry: Entry) -> None:
+    def _free(self, key: bytes, entry: UnackedEntry) -> None:
         """Removes an entry's timer and its due row, and its lease from the slot; the caller writes
         or deletes the entry's own row."""
         context = self.context
@@ -542,7 +548,7 @@ class GroupUpdate:
         if free and not self.group.paused:
             context.touch(self.opened.topic, free)
 
-    def _wake_holder(self, before: Slot, held: Slot) -> int:
+    def _wake_holder(self, before: KeyHashSlot, held: KeyHashSlot) -> int:
         """Wakes the consumer of a slot if it may take more due rows now. If the slot is free,
         returns their number."""
         if not held.due or held.paused:

@@ -35,7 +35,7 @@ _ELEMENTS: Final = Table.ELEMENTS
 _LOST: Final = "a chunk of a string is missing"
 
 
-class Chunks:
+class ChunkedString:
     """The rows of one string. Whoever changes them sets `length`, and stores `head()`."""
 
     __slots__ = ("_id", "length", "rows")
@@ -74,13 +74,13 @@ def write(
     yield_points: YieldPoints,
     *,
     skips_zeros: bool = False,
-) -> Chunks:
+) -> ChunkedString:
     """Writes a whole value. It takes over the rows of the record that it replaces: as garbage, they
     would pile up in the memory of a script."""
     if stored is not None and stored.kind == CHUNKED:
-        chunks = Chunks(stored.head)
+        chunks = ChunkedString(stored.head)
     else:
-        chunks = Chunks(_HEAD.pack(context.new_id().to_bytes(ID_BYTES, "big"), 0, 0))
+        chunks = ChunkedString(_HEAD.pack(context.new_id().to_bytes(ID_BYTES, "big"), 0, 0))
     chunks.rows = 0
     for index in range(_count(max(chunks.length, len(value)))):
         yield_points.step(4)
@@ -108,7 +108,7 @@ def whole(
     for the stored record in a change, which would leave the chunks behind."""
     if record.kind != CHUNKED:
         return record
-    chunks = Chunks(record.head)
+    chunks = ChunkedString(record.head)
     parts: list[bytes] = []
     rows = 0
     for index in range(_count(chunks.length)):
@@ -126,7 +126,7 @@ def whole(
 
 def length_of(record: Record) -> int:
     """Of a string in either form."""
-    return Chunks(record.head).length if record.kind == CHUNKED else len(record.value)
+    return ChunkedString(record.head).length if record.kind == CHUNKED else len(record.value)
 
 
 def is_collection(record: Record) -> bool:

@@ -142,7 +142,7 @@ def expire(context: Context, command: ExpireCommand) -> Result:
 
 def kv_history(
     txn: ReadTransaction, namespace: bytes, key: bytes, *, limit: int, max_bytes: int
-) -> list[history.Version]:
+) -> list[history.KeyVersion]:
     """The remembered versions of a key, newest first, even if the key was deleted.
 
     Returns at most `limit` versions, and as many as fit in `max_bytes`, but at least one. Raises

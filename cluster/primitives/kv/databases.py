@@ -29,7 +29,7 @@ _COUNTS: Final = Struct("<QQ")
 _TRACES_HELD_MAX: Final = 1024
 
 
-class _Counts:
+class _KeyCounts:
     __slots__ = ("expiring", "keys")
 
     def __init__(self, keys: int, expiring: int) -> None:
@@ -43,14 +43,14 @@ class KeyAccounting:
     __slots__ = ("_counts", "_traces")
 
     def __init__(self) -> None:
-        self._counts: dict[bytes, _Counts] = {}
+        self._counts: dict[bytes, _KeyCounts] = {}
         self._traces = DeletionTraces()
 
     def add(self, txn: ReadTransaction, database: bytes, keys: int, expiring: int) -> None:
         counts = self._counts.get(database)
         if counts is None:
             stored = counts_of(txn, database)
-            counts = self._counts[database] = _Counts(stored[0], stored[1])
+            counts = self._counts[database] = _KeyCounts(stored[0], stored[1])
         counts.keys += keys
         counts.expiring += expiring
 

@@ -37,7 +37,7 @@ from cluster.primitives.kv.history_rows import (
     read_version,
     slot_of,
 )
-from cluster.primitives.kv.history_rows import Version as Version
+from cluster.primitives.kv.history_rows import KeyVersion as KeyVersion
 from cluster.primitives.kv.history_rows import digest_of as digest_of
 from cluster.primitives.kv.keyspace import Record
 from cluster.primitives.kv.retained_versions import (
@@ -122,7 +122,7 @@ def record_deletion(
             has_value = nbytes <= limit
             kept, held = counted, (counted.number, nbytes if has_value else 0)
     number = context.new_id()
-    last = Version(record.version, record.created_ms, value, record.counter)
+    last = KeyVersion(record.version, record.created_ms, value, record.counter)
     put_head(context.txn, digest, DeletedKeyHeader(writes, number, last, kept, has_value))
     context.tombstones.add(context.txn, number, context.stamp_ms, (digest, writes), held)
     if held is not None and has_value:
@@ -163,7 +163,7 @@ def erase(context: Context, full: bytes, stored: Record | None) -> None:
 
 def read_versions(
     txn: ReadTransaction, full: bytes, stored: Record | None, limit: int, max_bytes: int
-) -> list[Version]:
+) -> list[KeyVersion]:
     """The remembered versions of a key, newest first, including the current one.
 
     `stored` is the key's present record, even if that has expired. A dead key whose last value was
@@ -173,7 +173,7 @@ def read_versions(
     digest = digest_of(full)
     if stored is not None:
         writes, kept = stored.writes, stored.kept
-        newest = Version(stored.version, stored.created_ms, stored.value, stored.counter)
+        newest = KeyVersion(stored.version, stored.created_ms, stored.value, stored.counter)
     else:
         head = read_head(txn, digest)
         if head is None or not head.has_value:
@@ -192,7 +192,7 @@ def read_versions(
     return versions
 
 
-def restore(txn: WriteTransaction, full: bytes, number: int, version: Version) -> bool:
+def restore(txn: WriteTransaction, full: bytes, number: int, version: KeyVersion) -> bool:
     """Imports an earlier version of a key that does not exist yet; false when it has a history.
 
     Versions are numbered from 1. They are invisible until the key itself is imported with their
@@ -223,7 +223,7 @@ def count_earlier(context: Context, full: bytes, writes: int) -> RetainedVersion
 
 def scan_earlier(
     txn: ReadTransaction, full: bytes, record: Record, after: int
-) -> Iterator[Version]:
+) -> Iterator[KeyVersion]:
     """The versions of a key between `after` and `record`, oldest first."""
     if record.writes <= 1:
         return

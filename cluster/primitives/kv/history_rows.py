@@ -38,7 +38,7 @@ _HISTORY: Final = Table.HISTORY
 pack_version: Final = _VERSION.pack
 
 
-class Version(NamedTuple):
+class KeyVersion(NamedTuple):
     """A version of a key; `created_ms` is the applied time at which it was written."""
 
     version: int
@@ -52,7 +52,7 @@ class DeletedKeyHeader(NamedTuple):
 
     writes: int
     tombstone: int
-    last: Version
+    last: KeyVersion
     kept: RetainedVersions | None
     has_value: bool
 
@@ -74,7 +74,7 @@ def earlier_of(writes: int, kept: RetainedVersions | None) -> int:
     return min(writes - 1, RING) if kept is None else kept.number
 
 
-def put_version(txn: WriteTransaction, slot: bytes, earlier: Version) -> None:
+def put_version(txn: WriteTransaction, slot: bytes, earlier: KeyVersion) -> None:
     """Stores an earlier version in its slot."""
     version, created_ms, value, counter = earlier
     if counter:
@@ -82,7 +82,7 @@ def put_version(txn: WriteTransaction, slot: bytes, earlier: Version) -> None:
     txn.put(_HISTORY, slot, seal(slot, pack_version(version, created_ms) + value))
 
 
-def read_version(txn: ReadTransaction, digest: bytes, number: int) -> Version:
+def read_version(txn: ReadTransaction, digest: bytes, number: int) -> KeyVersion:
     """An earlier version, given its write number. Raises `CorruptState`."""
     key = digest + SLOTS[number % RING]
     row = txn.get(_HISTORY, key)
@@ -90,7 +90,7 @@ def read_version(txn: ReadTransaction, digest: bytes, number: int) -> Version:
         raise missing(key)
     body = unseal(_HISTORY, key, row)
     version, created_ms = _VERSION.unpack_from(body)
-    return Version(version & ~COUNTER, created_ms, body[_VERSION.size :], version & COUNTER != 0)
+    return KeyVersion(version & ~COUNTER, created_ms, body[_VERSION.size :], version & COUNTER != 0)
 
 
 def excess_at(txn: ReadTransaction, key: bytes) -> int:
@@ -115,7 +115,7 @@ def read_head(txn: ReadTransaction, digest: bytes) -> DeletedKeyHeader | None:
     marked, number, version, created_ms = _HEAD.unpack_from(body)
     writes, value, kept, _ = take_marks(marked, body[_HEAD.size :])
     plain = version & ~(COUNTER | _VALUE_GONE)
-    last = Version(plain, created_ms, value, version & COUNTER != 0)
+    last = KeyVersion(plain, created_ms, value, version & COUNTER != 0)
     return DeletedKeyHeader(writes, number, last, kept, version & _VALUE_GONE == 0)
 
 

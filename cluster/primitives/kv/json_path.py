@@ -16,15 +16,15 @@ from cluster.primitives.kv.json_walk import (
     DEPTH_MAX,
     LAST,
     SPACES,
+    JsonScanner,
     NoJsonError,
-    Walk,
     decode,
     is_deeper,
 )
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
-    from cluster.primitives.kv.json_walk import Members, Steps
+    from cluster.primitives.kv.json_walk import JsonContainer, Steps
     from cluster.state.commands import Result
 
 _STEP = re.compile(
@@ -121,7 +121,7 @@ def read_document(data: bytes) -> str:
     """The text of a document. Raises `JsonError` (MALFORMED) when it is not valid JSON."""
     try:
         text = decode(data)
-        Walk(text, ()).run()
+        JsonScanner(text, ()).run()
     except NoJsonError as error:
         raise JsonError(
             Reason.MALFORMED,
@@ -190,7 +190,7 @@ def _quoted(name: str | int) -> str:
     return json.dumps(name) if _HALF.search(quoted) else quoted
 
 
-def _cuts(text: str, members: Members) -> list[tuple[int, int]]:
+def _cuts(text: str, members: JsonContainer) -> list[tuple[int, int]]:
     """The text ranges to delete with the chosen members, so that commas stay correct."""
     chosen = members.chosen
     # Members at the end have no comma behind them: the comma in front is deleted instead.
@@ -212,12 +212,12 @@ def _end_before(text: str, at: int) -> int:
     return len(text[:at].rstrip(SPACES))
 
 
-def _look(data: bytes, steps: Steps) -> tuple[str, Members | None]:
+def _look(data: bytes, steps: Steps) -> tuple[str, JsonContainer | None]:
     """The text of a stored value, and the members of the array or object that holds the last
     step."""
     try:
         text = decode(data)
-        walk = Walk(text, steps)
+        walk = JsonScanner(text, steps)
         walk.run()
     except NoJsonError as error:
         raise JsonError(

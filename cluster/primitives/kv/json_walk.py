@@ -72,7 +72,7 @@ class Member(NamedTuple):
     """Start of the next member; `LAST` if there is none."""
 
 
-class Members:
+class JsonContainer:
     """The array or object in which the last step of a path is looked up."""
 
     __slots__ = ("begin", "chosen", "close", "count", "is_object")
@@ -124,7 +124,7 @@ _MISTAKES = (ValueError, StopIteration)
 """Exceptions that the scanner raises for invalid JSON."""
 
 
-class Walk:
+class JsonScanner:
     """One pass over a document; `members` is the array or object that holds the last step of the
     path."""
 
@@ -133,7 +133,7 @@ class Walk:
     def __init__(self, text: str, steps: Steps) -> None:
         self._text = text
         self._steps = steps
-        self.members: Members | None = None
+        self.members: JsonContainer | None = None
 
     def run(self) -> None:
         """Raises `NoJsonError` when the text is not a valid document, whatever the path is."""
@@ -161,7 +161,7 @@ class Walk:
         return self._skip(at)
 
     def _array(self, begin: int, depth: int, wanted: int) -> int:
-        members = self._note(depth, Members(begin, is_object=False))
+        members = self._note(depth, JsonContainer(begin, is_object=False))
         at = self._space(begin)
         if self._text[at : at + 1] == "]":
             members.close = at
@@ -204,7 +204,7 @@ class Walk:
 
     def _object(self, begin: int, depth: int, wanted: str) -> int:
         text = self._text
-        members = self._note(depth, Members(begin, is_object=True))
+        members = self._note(depth, JsonContainer(begin, is_object=True))
         at = self._space(begin)
         if text[at : at + 1] == "}":
             members.close = at
@@ -239,7 +239,7 @@ class Walk:
         members.close = close
         return close + 1
 
-    def _note(self, depth: int, members: Members) -> Members:
+    def _note(self, depth: int, members: JsonContainer) -> JsonContainer:
         if depth + 1 == len(self._steps):
             self.members = members
         return members

@@ -15,8 +15,8 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from cluster.primitives.context import Context
+    from cluster.primitives.view import ReadView
     from cluster.primitives.view import Result as ReadResult
-    from cluster.primitives.view import View
     from cluster.state.commands import Result
     from cluster.state.store import ReadTransaction
 
@@ -38,7 +38,7 @@ def set_history(context: Context, command: SetCommand) -> Result:
     return int(Reason.OUT_OF_RANGE), TOO_MANY_NAMESPACES.at(context.level, most=NAMED_MAX)
 
 
-def list_namespaces(view: View, args: Sequence[object]) -> ReadResult:
+def list_namespaces(view: ReadView, args: Sequence[object]) -> ReadResult:
     """`(0, default, entries, more)` with `(namespace, history_bytes)`, in byte order after a name.
     `default` counts for all that are not listed; None: 64 versions of any size."""
     after, limit = cast(bytes, args[0]), cast(int, args[1])

@@ -58,7 +58,7 @@ def write_setting(txn: WriteTransaction, version: int, flags: int) -> None:
     txn.put(Table.META, _ROW, seal(_ROW, body))
 
 
-class Events:
+class KeyspaceEvents:
     """Those of one log entry, in order."""
 
     __slots__ = ("_expired", "_nbytes", "_stamp_ms", "changed", "flags", "items", "lost", "served")
@@ -175,11 +175,11 @@ class Notifier:
         self._led_terms = [each for each in self._led_terms if each >= self.entry_term]
         self._led_terms.append(term)
 
-    def begin_entry(self, stamp_ms: int) -> Events | None:
+    def begin_entry(self, stamp_ms: int) -> KeyspaceEvents | None:
         is_own = self.entry_term in self._led_terms
-        return Events(self.flags, self.served, stamp_ms) if is_own else None
+        return KeyspaceEvents(self.flags, self.served, stamp_ms) if is_own else None
 
-    def end_entry(self, txn: ReadTransaction, events: Events) -> None:
+    def end_entry(self, txn: ReadTransaction, events: KeyspaceEvents) -> None:
         self.batches += events.batches(txn)
         self.lost += events.lost
 

@@ -14,7 +14,7 @@ from flo.wire.status import Reason
 
 if TYPE_CHECKING:
     from cluster.primitives.kv.keyspace import Record
-    from cluster.primitives.view import Result, View
+    from cluster.primitives.view import ReadView, Result
 
 GET = 0x101
 MGET = 0x102
@@ -33,7 +33,7 @@ def marked(version: int, *, counter: bool) -> int:
     return version | COUNTER if counter else version
 
 
-def find(view: View, namespace: bytes, key: bytes) -> Record | None:
+def find(view: ReadView, namespace: bytes, key: bytes) -> Record | None:
     """The record of a key that has not expired. Raises `ClockBehindError`."""
     record = kv_get(view.txn, view.stamp_ms, namespace, key)
     if record is not None:
@@ -41,7 +41,7 @@ def find(view: View, namespace: bytes, key: bytes) -> Record | None:
     return record
 
 
-def get(view: View, args: Sequence[object]) -> Result:
+def get(view: ReadView, args: Sequence[object]) -> Result:
     """`(0, version, value)`, with a `marked` version."""
     record = find(view, cast(bytes, args[0]), cast(bytes, args[1]))
     if record is None:
@@ -51,13 +51,13 @@ def get(view: View, args: Sequence[object]) -> Result:
     return 0, marked(record.version, counter=record.counter), record.value
 
 
-def _get_with_head(view: View, record: Record) -> Result:
+def _get_with_head(view: ReadView, record: Record) -> Result:
     if is_collection(record):
         return IS_COLLECTION
     return 0, record.version, whole(view.txn, record).value
 
 
-def wait_get(view: View, args: Sequence[object]) -> Result:
+def wait_get(view: ReadView, args: Sequence[object]) -> Result:
     """Like `get`, but returns EMPTY when the call must wait.
 
     A wait for a change returns EMPTY first with new arguments, which hold the current version (0:
@@ -75,13 +75,13 @@ def wait_get(view: View, args: Sequence[object]) -> Result:
     return 0, marked(record.version, counter=record.counter), record.value
 
 
-def exists(view: View, args: Sequence[object]) -> Result:
+def exists(view: ReadView, args: Sequence[object]) -> Result:
     """`(0, exists, version)`"""
     record = find(view, cast(bytes, args[0]), cast(bytes, args[1]))
     return (0, False, 0) if record is None else (0, True, record.version)
 
 
-def ttl(view: View, args: Sequence[object]) -> Result:
+def ttl(view: ReadView, args: Sequence[object]) -> Result:
     """`(0, version, left_ms)`; None for a key that does not expire."""
     record = find(view, cast(bytes, args[0]), cast(bytes, args[1]))
     if record is None:
@@ -89,7 +89,7 @@ def ttl(view: View, args: Sequence[object]) -> Result:
     return 0, record.version, record.expires_at_ms - view.now_ms if record.expires_at_ms else None
 
 
-def mget(view: View, args: Sequence[object]) -> Result:
+def mget(view: ReadView, args: Sequence[object]) -> Result:
     """`(0, entries)` with `(found, version, value)` of the first keys, as many as fit in the
     answer, but at least one. Versions are `marked`."""
     namespace, room = cast(bytes, args[0]), cast(int, args[2])
@@ -107,7 +107,7 @@ def mget(view: View, args: Sequence[object]) -> Result:
     return 0, found
 
 
-def history(view: View, args: Sequence[object]) -> Result:
+def history(view: ReadView, args: Sequence[object]) -> Result:
     """`(0, versions)` with `(version, created_ms, value)`; versions are `marked`. An expired key is
     not checked against the clock, as its history stays the same after its deletion."""
     namespace, key, limit, max_bytes = cast("tuple[bytes, bytes, int, int]", tuple(args))
@@ -120,14 +120,14 @@ def history(view: View, args: Sequence[object]) -> Result:
     ]
 
 
-def read_json(view: View, args: Sequence[object]) -> Result:
+def read_json(view: ReadView, args: Sequence[object]) -> Result:
     """`(0, version, part)`"""
     namespace, key, path = cast("tuple[bytes, bytes, bytes]", tuple(args))
     record = find(view, namespace, key)
     return json_get(None if record is None else whole(view.txn, record), path)
 
 
-def scan(view: View, args: Sequence[object]) -> Result:
+def scan(view: ReadView, args: Sequence[object]) -> Result:
     """`(0, entries, end)` with `(key, value)`; `end` is the last key scanned if more may follow,
     else None."""
     namespace, prefix, after = (cast(bytes, arg) for arg in args[:3])

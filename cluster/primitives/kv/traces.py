@@ -24,10 +24,10 @@ _KEYS: Final = [b"trace" + bytes((number >> 2, number & 3)) for number in range(
 _META: Final = Table.META
 
 
-class _Deletion:
+class _DeletedKeyMarker:
     __slots__ = ("hashed", "row", "version")
 
-    def __init__(self, hashed: bytes, version: int, row: list[_Deletion]) -> None:
+    def __init__(self, hashed: bytes, version: int, row: list[_DeletedKeyMarker]) -> None:
         self.hashed = hashed
         self.version = version
         self.row = row
@@ -41,8 +41,8 @@ class DeletionTraces:
     __slots__ = ("_latest", "_rows", "count")
 
     def __init__(self) -> None:
-        self._latest: dict[bytes, _Deletion] = {}
-        self._rows: dict[bytes, list[_Deletion]] = {}
+        self._latest: dict[bytes, _DeletedKeyMarker] = {}
+        self._rows: dict[bytes, list[_DeletedKeyMarker]] = {}
         self.count = 0
 
     def leave(self, full: bytes, version: int) -> None:
@@ -52,7 +52,7 @@ class DeletionTraces:
             return
         digest = digest_of(full)
         row = self._rows.setdefault(_key_of(digest), [])
-        self._latest[full] = deletion = _Deletion(digest[:_HASH_BYTES], version, row)
+        self._latest[full] = deletion = _DeletedKeyMarker(digest[:_HASH_BYTES], version, row)
         row.append(deletion)
         self.count += 1
 

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from cluster.primitives.kv.keyspace import Record
-    from cluster.primitives.view import Result, View
+    from cluster.primitives.view import ReadView, Result
 
 WATCH = 0xF036
 LEVEL = 6
@@ -54,7 +54,7 @@ class WatchCursor(NamedTuple):
     listed: bytes | None
 
 
-class _Watch(NamedTuple):
+class _WatchArguments(NamedTuple):
     """The arguments, in their order."""
 
     namespace: bytes
@@ -75,9 +75,9 @@ def place_in(args: Sequence[object]) -> WatchCursor:
     return WatchCursor(*cast("tuple[int, int, int, bytes | None]", tuple(args[5:])))
 
 
-def watch(view: View, args: Sequence[object]) -> Result:
+def watch(view: ReadView, args: Sequence[object]) -> Result:
     """`(0, lost, more, place, changes)`; EMPTY with new arguments when the call must wait."""
-    asked = _Watch(
+    asked = _WatchArguments(
         *cast("tuple[bytes, bytes, bool, int, bool, int, int, int, bytes | None]", tuple(args))
     )
     if view.level < LEVEL:
@@ -98,7 +98,7 @@ def watch(view: View, args: Sequence[object]) -> Result:
     return EMPTY, (*asked[:4], False, *place)
 
 
-def _has_lost(view: View, place: WatchCursor) -> bool:
+def _has_lost(view: ReadView, place: WatchCursor) -> bool:
     """Whether keys may be gone of which the caller can no longer be told."""
     if place.listed == b"" and not place.since:
         return False  # It knows no keys.
@@ -106,7 +106,7 @@ def _has_lost(view: View, place: WatchCursor) -> bool:
     return not view.recent.gone.floor <= place.gone <= view.recent.last
 
 
-def _look_at_key(view: View, asked: _Watch, before: WatchCursor) -> list[Change]:
+def _look_at_key(view: ReadView, asked: _WatchArguments, before: WatchCursor) -> list[Change]:
     """The state of a single key, if it may have changed. This needs no place: its version tells."""
     full, recent = asked.namespace + b"\x00" + asked.prefix, view.recent
     record = _find(view, full)
@@ -122,7 +122,9 @@ def _look_at_key(view: View, asked: _Watch, before: WatchCursor) -> list[Change]
     return [] if version is None else [(asked.prefix, version, None)]
 
 
-def _look(view: View, asked: _Watch, place: WatchCursor) -> tuple[list[Change], WatchCursor]:
+def _look(
+    view: ReadView, asked: _WatchArguments, place: WatchCursor
+) -> tuple[list[Change], WatchCursor]:
     recent, prefix = view.recent, asked.namespace + b"\x00" + asked.prefix
     if place.listed is None and place.written < recent.written.floor:
         # Begin a pass that finds what was written since.
@@ -139,7 +141,7 @@ def _look(view: View, asked: _Watch, place: WatchCursor) -> tuple[list[Change], 
 
 
 def _read_recent(
-    view: View, asked: _Watch, place: WatchCursor, prefix: bytes
+    view: ReadView, asked: _WatchArguments, place: WatchCursor, prefix: bytes
 ) -> tuple[list[Change], WatchCursor, int]:
     """The latest changes in their order, the place after them, and the bytes left.
 
@@ -180,7 +182,7 @@ def _read_recent(
 
 
 def _read_on(
-    view: View, asked: _Watch, place: WatchCursor, prefix: bytes, room: int
+    view: ReadView, asked: _WatchArguments, place: WatchCursor, prefix: bytes, room: int
 ) -> tuple[list[Change], bytes | None]:
     """Continues with the pass over all keys: those with a version after `since`, and the last key
     read; None at the end."""
@@ -199,11 +201,11 @@ def _read_on(
     return changes, None
 
 
-def _written(view: View, key: bytes, record: Record) -> Change:
+def _written(view: ReadView, key: bytes, record: Record) -> Change:
     return key, marked(record.version, counter=record.counter), whole(view.txn, record).value
 
 
-def _find(view: View, full: bytes) -> Record | None:
+def _find(view: ReadView, full: bytes) -> Record | None:
     record = live(keyspace.get(view.txn, full), view.stamp_ms)
     if record is not None:
         view.check_time(record.expires_at_ms)

@@ -13,10 +13,10 @@ from cluster.levels import QUOTAS
 from cluster.primitives.objects import name_id
 from cluster.primitives.queue import dedup
 from cluster.primitives.queue import rows as rows
-from cluster.primitives.queue.dedup import DEDUP_MS, Dedup
+from cluster.primitives.queue.dedup import DEDUP_MS, DedupEntry
 from cluster.primitives.queue.deletion import take_last
 from cluster.primitives.queue.limits import refuse_items
-from cluster.primitives.queue.messages import LEASED, READY, Body, Message
+from cluster.primitives.queue.messages import LEASED, READY, Message, MessageBody
 from cluster.primitives.queue.moves import (
     dead_letter,
     finish,
@@ -31,7 +31,7 @@ from cluster.primitives.queue.moves import (
 from cluster.primitives.queue.reads import PAGE_BYTES_MAX, choose, only_fitting, refuse_large
 from cluster.primitives.queue.rows import Queue, queue_key
 from cluster.state.commands import CONSUMED, EMPTY
-from flo.wire.messages.outcomes import Retries
+from flo.wire.messages.outcomes import RetryBackoff
 from flo.wire.messages.queue import DELIVERY_CONSUME
 
 if TYPE_CHECKING:
@@ -197,7 +197,7 @@ def set_retries(context: Context, command: SetRetriesCommand) -> Result:
     """Sets the pauses after failures. They apply to later failures."""
     full = queue_key(command[4], command[5])
     queue = open_queue(context, full)
-    queue.retries = Retries(*command[6:])
+    queue.retries = RetryBackoff(*command[6:])
     context.queues.changed(full, queue)
     return _DONE
 
@@ -228,13 +228,13 @@ def _add(context: Context, full: bytes, queue: Queue, item: BatchItem) -> tuple[
         holder = dedup.holder_of(context, queue, key)
         if holder is not None:
             return holder, True
-        known = Dedup(sequence, context.stamp_ms + DEDUP_MS)
+        known = DedupEntry(sequence, context.stamp_ms + DEDUP_MS)
         if context.level >= 5:
             known = known._replace(home=queue.live_id, waits=int(delay_ms > 0))
         dedup.remember(context, key, known)
         key = key if known.home else b""
     queue.last_sequence = sequence
-    body = Body(context.stamp_ms, priority, payload)
+    body = MessageBody(context.stamp_ms, priority, payload)
     rows.insert_body(context.txn, queue.queue_id, sequence, body)
     message = Message(READY, sequence, priority, len(payload))
     message.dedup = key

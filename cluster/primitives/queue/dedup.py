@@ -34,7 +34,7 @@ _DONE = Struct("<QQ")
 _OPEN = Struct("<QQQB")
 
 
-class Dedup(NamedTuple):
+class DedupEntry(NamedTuple):
     """The message that a deduplication key belongs to, and when the key expires.
 
     `home` is the queue's live id when the message got there; 0 if the key outlives the message. If
@@ -65,7 +65,7 @@ def holder_of(context: Context, queue: Queue, key: bytes) -> int | None:
     return None
 
 
-def is_held(txn: ReadTransaction, queue: Queue, known: Dedup) -> bool:
+def is_held(txn: ReadTransaction, queue: Queue, known: DedupEntry) -> bool:
     """Whether the message was not purged. Dead letters survive a purge."""
     return (
         known.home in (0, queue.live_id)
@@ -73,7 +73,7 @@ def is_held(txn: ReadTransaction, queue: Queue, known: Dedup) -> bool:
     )
 
 
-def remember(context: Context, key: bytes, known: Dedup) -> None:
+def remember(context: Context, key: bytes, known: DedupEntry) -> None:
     """Stores a free key."""
     _put(context.txn, key, known)
     if not known.waits:
@@ -128,12 +128,14 @@ def drop_dedup(txn: WriteTransaction, key: bytes, row: bytes) -> None:
         discard_timer(txn, known.until_ms, DEDUP_TIMER, key)
 
 
-def get_dedup(txn: ReadTransaction, key: bytes) -> Dedup | None:
+def get_dedup(txn: ReadTransaction, key: bytes) -> DedupEntry | None:
     row = txn.get(Table.QUEUE_DEDUP, key)
     return None if row is None else _decode(key, row)
 
 
-def scan_dedups(txn: ReadTransaction, queue_id: int, after: bytes) -> Iterator[tuple[bytes, Dedup]]:
+def scan_dedups(
+    txn: ReadTransaction, queue_id: int, after: bytes
+) -> Iterator[tuple[bytes, DedupEntry]]:
     """Digests of deduplication keys after `after`, with their rows."""
     prefix = rows.id_prefix(queue_id)
     for key, row in txn.scan(Table.QUEUE_DEDUP, prefix + after + b"\x00" if after else prefix):
@@ -142,17 +144,17 @@ def scan_dedups(txn: ReadTransaction, queue_id: int, after: bytes) -> Iterator[t
         yield key[len(prefix) :], _decode(key, row)
 
 
-def _put(txn: WriteTransaction, key: bytes, known: Dedup) -> None:
+def _put(txn: WriteTransaction, key: bytes, known: DedupEntry) -> None:
     row = _OPEN.pack(*known) if known.home else _DONE.pack(known.sequence, known.until_ms)
     txn.put(Table.QUEUE_DEDUP, key, seal(key, row))
 
 
-def _decode(key: bytes, row: bytes) -> Dedup:
+def _decode(key: bytes, row: bytes) -> DedupEntry:
     stored = unseal(Table.QUEUE_DEDUP, key, row)
-    return Dedup(*(_DONE if len(stored) == _DONE.size else _OPEN).unpack(stored))
+    return DedupEntry(*(_DONE if len(stored) == _DONE.size else _OPEN).unpack(stored))
 
 
-def forget(context: Context, key: bytes, known: Dedup) -> None:
+def forget(context: Context, key: bytes, known: DedupEntry) -> None:
     """Deletes a key before its time."""
     rows.delete_row(context.txn, Table.QUEUE_DEDUP, key)
     if not known.waits:

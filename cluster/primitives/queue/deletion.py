@@ -44,7 +44,7 @@ def delete(context: Context, command: DeleteCommand) -> Result:
     context.queues.delete(context.txn, full)
     context.quotas.set_queue(context.txn, full, 0, 0)
     if queue.last_sequence:
-        known = dedup.Dedup(queue.last_sequence, context.stamp_ms + KNOWN_MS)
+        known = dedup.DedupEntry(queue.last_sequence, context.stamp_ms + KNOWN_MS)
         dedup.remember(context, dedup.key_of(_NO_QUEUE, full), known)
     return 0, True
 

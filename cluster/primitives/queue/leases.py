@@ -24,7 +24,7 @@ UNWRITTEN_MAX: Final = 2048
 """Limit for a partition, as `unstored_bytes` counts a lease only when it is written."""
 
 
-class Leases(DeferredRows):
+class UnwrittenLeases(DeferredRows):
     """The unwritten leases of a partition."""
 
     __slots__ = ("_by_queue", "_count")

@@ -11,7 +11,7 @@ DEAD: Final = 3
 """The states of a message. Rows of QUEUE_STATE hold the numbers of the two in the middle."""
 
 
-class Body:
+class MessageBody:
     """A message as it was enqueued."""
 
     __slots__ = ("enqueued_at_ms", "payload", "priority")

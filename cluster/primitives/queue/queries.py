@@ -9,7 +9,7 @@ from cluster.primitives.queue import reads
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from cluster.primitives.view import Result, View
+    from cluster.primitives.view import ReadView, Result
 
 QUEUE_DLQ_LIST = 0x176
 QUEUE_STATS = 0x17B
@@ -17,7 +17,7 @@ QUEUE_PEEK = 0x17C
 QUEUE_LIST = 0x198
 
 
-def peek(view: View, args: Sequence[object]) -> Result:
+def peek(view: ReadView, args: Sequence[object]) -> Result:
     """`(0, messages)`: the next messages, without taking them."""
     view.check_timers()
     namespace, name = cast("Sequence[bytes]", args[:2])
@@ -25,7 +25,7 @@ def peek(view: View, args: Sequence[object]) -> Result:
     return reads.peek(view.txn, namespace, name, count=count, max_bytes=max_bytes)
 
 
-def dlq_list(view: View, args: Sequence[object]) -> Result:
+def dlq_list(view: ReadView, args: Sequence[object]) -> Result:
     """`(0, messages)`: dead letters."""
     view.check_timers()
     namespace, name = cast("Sequence[bytes]", args[:2])
@@ -33,14 +33,14 @@ def dlq_list(view: View, args: Sequence[object]) -> Result:
     return reads.list_dead(view.txn, namespace, name, count=count, max_bytes=max_bytes)
 
 
-def stats(view: View, args: Sequence[object]) -> Result:
+def stats(view: ReadView, args: Sequence[object]) -> Result:
     """`(0, queue)`"""
     view.check_timers()
     namespace, name = cast("Sequence[bytes]", args)
     return 0, reads.stats(view.txn, namespace, name)
 
 
-def list_names(view: View, args: Sequence[object]) -> Result:
+def list_names(view: ReadView, args: Sequence[object]) -> Result:
     """`(0, queues, more)`"""
     view.check_timers()
     namespace, prefix, after = cast("Sequence[bytes]", args[:3])

@@ -22,11 +22,11 @@ from struct import Struct
 from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.queue.front import ReadyMessageCache
-from cluster.primitives.queue.messages import DEAD, READY, Body, Message
+from cluster.primitives.queue.messages import DEAD, READY, Message, MessageBody
 from cluster.state.checksum import corrupt, seal, unseal
 from cluster.state.overlay import delete_known
 from cluster.state.store import Table
-from flo.wire.messages.outcomes import Retries
+from flo.wire.messages.outcomes import RetryBackoff
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 QUEUE_KIND: Final = b"q"
 VISIBILITY_MS_DEFAULT: Final = 30_000
 MAX_ATTEMPTS_DEFAULT: Final = 5
-RETRIES_DEFAULT: Final = Retries()
+RETRIES_DEFAULT: Final = RetryBackoff()
 ALL_UNCOUNTED: Final = 2**64 - 1
 
 MESSAGE_TIMER: Final = 1
@@ -91,7 +91,7 @@ class Queue:
     delivery: int = 0
     visibility_ms: int = VISIBILITY_MS_DEFAULT
     max_attempts: int = MAX_ATTEMPTS_DEFAULT
-    retries: Retries = RETRIES_DEFAULT
+    retries: RetryBackoff = RETRIES_DEFAULT
     nbytes: int = 0
     dead_bytes: int = 0
     """Payload bytes of all messages, and of the dead letters among them."""
@@ -136,7 +136,7 @@ class Queue:
 def decode_queue(body: bytes) -> Queue:
     queue = Queue(*_QUEUE.unpack_from(body))
     if len(body) > _QUEUE.size:
-        queue.retries = Retries(*_RETRIES.unpack_from(body, _QUEUE.size))
+        queue.retries = RetryBackoff(*_RETRIES.unpack_from(body, _QUEUE.size))
     sizes_at = _QUEUE.size + _RETRIES.size
     if len(body) > sizes_at:
         queue.nbytes, queue.dead_bytes, queue.uncounted = _SIZES.unpack_from(body, sizes_at)
@@ -173,13 +173,13 @@ def _read_more(message: Message, row: bytes, start: int) -> None:
 # --- bodies ---
 
 
-def insert_body(txn: WriteTransaction, queue_id: int, sequence: int, body: Body) -> None:
+def insert_body(txn: WriteTransaction, queue_id: int, sequence: int, body: MessageBody) -> None:
     key = _pair(queue_id, sequence)
     head = _pack_body(body.enqueued_at_ms, body.priority)
     txn.insert(Table.QUEUE_BODY, key, seal(key, head + body.payload))
 
 
-def find_body(txn: ReadTransaction, queue_id: int, sequence: int) -> Body | None:
+def find_body(txn: ReadTransaction, queue_id: int, sequence: int) -> MessageBody | None:
     key = _pair(queue_id, sequence)
     row = txn.get(_BODIES, key)
     if row is None:
@@ -187,7 +187,7 @@ def find_body(txn: ReadTransaction, queue_id: int, sequence: int) -> Body | None
     return _decode_body(key, row)
 
 
-def get_body(txn: ReadTransaction, queue_id: int, sequence: int) -> Body:
+def get_body(txn: ReadTransaction, queue_id: int, sequence: int) -> MessageBody:
     """The body of an existing message. Raises `CorruptState`."""
     body = find_body(txn, queue_id, sequence)
     if body is None:
@@ -196,7 +196,9 @@ def get_body(txn: ReadTransaction, queue_id: int, sequence: int) -> Body:
     return body
 
 
-def scan_bodies(txn: ReadTransaction, queue_id: int, after: int) -> Iterator[tuple[int, Body]]:
+def scan_bodies(
+    txn: ReadTransaction, queue_id: int, after: int
+) -> Iterator[tuple[int, MessageBody]]:
     """Sequence numbers and bodies after `after`, including those of purged messages."""
     prefix = _pack_id(queue_id)
     for key, row in txn.scan(Table.QUEUE_BODY, _pair(queue_id, after) + b"\x00"):
@@ -205,7 +207,9 @@ def scan_bodies(txn: ReadTransaction, queue_id: int, after: int) -> Iterator[tup
         yield _PAIR.unpack(key)[1], _decode_body(key, row)
 
 
-def scan_bodies_back(txn: ReadTransaction, queue_id: int, last: int) -> Iterator[tuple[int, Body]]:
+def scan_bodies_back(
+    txn: ReadTransaction, queue_id: int, last: int
+) -> Iterator[tuple[int, MessageBody]]:
     """The same from `last` down."""
     prefix = _pack_id(queue_id)
     for key, row in txn.scan_back(Table.QUEUE_BODY, _pair(queue_id, last)):
@@ -214,10 +218,10 @@ def scan_bodies_back(txn: ReadTransaction, queue_id: int, last: int) -> Iterator
         yield _PAIR.unpack(key)[1], _decode_body(key, row)
 
 
-def _decode_body(key: bytes, row: bytes) -> Body:
+def _decode_body(key: bytes, row: bytes) -> MessageBody:
     stored = unseal(_BODIES, key, row)
     enqueued_at_ms, priority = _unpack_body(stored)
-    return Body(enqueued_at_ms, priority, stored[_BODY_BYTES:])
+    return MessageBody(enqueued_at_ms, priority, stored[_BODY_BYTES:])
 
 
 def delete_body(txn: WriteTransaction, queue_id: int, sequence: int) -> None:

@@ -32,7 +32,7 @@ KEY_PAIRS: Final = (1, -1, 2)
 """Positions of keys, as `COMMAND` tells them: first, last, step."""
 
 
-class Wait:
+class BlockedOnKeys:
     """What a blocking command waits for: data in one of `keys`, which have this `kind`.
 
     `timeout_ms` is 0 for no limit. Commands with different `line`s do not take each other's data,
@@ -122,7 +122,7 @@ class Command:
         keys: tuple[int, int, int] = ONE_KEY,
         level: int = REDIS,
         find_keys: Callable[[Words], Words] | None = None,
-        blocks: Callable[[Words], Wait | None] | None = None,
+        blocks: Callable[[Words], BlockedOnKeys | None] | None = None,
     ) -> None:
         name, _, syntax = usage.partition(" ")
         self.name = name.lower()

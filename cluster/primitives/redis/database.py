@@ -34,9 +34,9 @@ if TYPE_CHECKING:
 
     from cluster.primitives.context import Context
     from cluster.primitives.kv.keyspace import Record
-    from cluster.primitives.redis.lists.search import Search
+    from cluster.primitives.redis.lists.search import ListSearchCache
     from cluster.primitives.redis.scripts.host import ScriptHost
-    from cluster.primitives.view import View
+    from cluster.primitives.view import ReadView
     from cluster.state.store import ReadTransaction
 
 _T = TypeVar("_T")
@@ -124,7 +124,7 @@ class Database:
         """If not negative, the seed of random numbers: a script's effect draws the same twice."""
         self.scripting: ScriptHost | None = None
         """Set where scripts may run, which is never in a log entry."""
-        self.searches: dict[bytes, Search] | None = None
+        self.searches: dict[bytes, ListSearchCache] | None = None
         """By the id of a list."""
         self.known_script = b""
         """The SHA that was last found in the store of scripts, until that changes."""
@@ -149,7 +149,7 @@ class Database:
         if level >= LARGE_REDIS:
             self.limits = LARGE
 
-    def read_in(self, view: View) -> None:
+    def read_in(self, view: ReadView) -> None:
         self.set_level(view.level)
         self.yield_points = view.yield_points
 
@@ -235,7 +235,7 @@ class Database:
     # --- keys ---
 
     def live(self, stored: Record | None) -> Record | None:
-        """Raises `ClockBehindError` in a read, as `View.check_time` does."""
+        """Raises `ClockBehindError` in a read, as `ReadView.check_time` does."""
         record = kv.live(stored, self._stamp_ms)
         if record is not None and 0 < record.expires_at_ms <= self.now_ms:
             raise ClockBehindError

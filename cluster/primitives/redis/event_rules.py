@@ -31,7 +31,7 @@ from cluster.primitives.redis.topics import count_of
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from cluster.primitives.kv.notifier import Events
+    from cluster.primitives.kv.notifier import KeyspaceEvents
     from cluster.primitives.redis.command import Command, Words
     from cluster.primitives.redis.database import Database
 
@@ -44,7 +44,7 @@ class _ExecutedCommand:
 
     __slots__ = ("_changed", "_events", "before", "db", "has_changed", "reply", "row", "words")
 
-    def __init__(self, db: Database, row: Command, words: Words, events: Events) -> None:
+    def __init__(self, db: Database, row: Command, words: Words, events: KeyspaceEvents) -> None:
         self.db = db
         self.row = row
         self.words = words
@@ -88,7 +88,7 @@ class _ExecutedCommand:
 _Rule: TypeAlias = "Callable[[_ExecutedCommand], None]"
 
 
-def run_observed(db: Database, row: Command, words: Words, events: Events) -> bytes:
+def run_observed(db: Database, row: Command, words: Words, events: KeyspaceEvents) -> bytes:
     """Runs a command of a log entry, and adds its events."""
     function, context = row.run, db.context
     assert function is not None, (

@@ -30,10 +30,10 @@ from flo.wire.messages.redis import (
     REDIS_TAKE,
     REDIS_WRITE,
     SCRIPTED,
-    RedisAwait,
+    RedisBlockingPop,
+    RedisBlockingRead,
     RedisRead,
     RedisReplies,
-    RedisTake,
     RedisWrite,
     Watched,
 )
@@ -45,8 +45,8 @@ if TYPE_CHECKING:
     from cluster.primitives.operation import Arguments
     from cluster.primitives.redis.command import Words
     from cluster.primitives.redis.scripts.rounds import WriteCommand
+    from cluster.primitives.view import ReadView
     from cluster.primitives.view import Result as ReadResult
-    from cluster.primitives.view import View
     from cluster.state.commands import Result
 
 
@@ -54,7 +54,7 @@ _SMALL_PACKED_BYTES_MAX: Final = (3 << 20) + 64
 """Below the level `LARGE_REDIS`, where a request must fit in one log entry."""
 
 
-def _read(view: View, args: Sequence[object]) -> ReadResult:
+def _read(view: ReadView, args: Sequence[object]) -> ReadResult:
     commands, flags = (
         running.decode(cast(bytes, args[2]), yield_points=view.yield_points),
         cast(int, args[1]),
@@ -150,7 +150,7 @@ def _slot(body: tuple[object, ...]) -> int:
     return cast(int, body[1])
 
 
-def _arguments(body: RedisRead | RedisTake | RedisAwait) -> Arguments:
+def _arguments(body: RedisRead | RedisBlockingPop | RedisBlockingRead) -> Arguments:
     return body.namespace, body.flags, body.commands
 
 
@@ -158,7 +158,7 @@ def _write_arguments(body: RedisWrite) -> Arguments:
     return body.namespace, body.flags, body.commands, body.watched
 
 
-def _wait_ms(body: RedisTake | RedisAwait) -> int:
+def _wait_ms(body: RedisBlockingPop | RedisBlockingRead) -> int:
     return body.wait_ms
 
 

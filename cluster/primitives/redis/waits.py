@@ -9,7 +9,7 @@ from cluster.levels import LARGE_REDIS, SCRIPTS
 from cluster.primitives.kv import keyspace
 from cluster.primitives.kv.retained_versions import LIST, STREAM
 from cluster.primitives.redis import running
-from cluster.primitives.redis.command import Wait
+from cluster.primitives.redis.command import BlockedOnKeys
 from cluster.primitives.redis.database import Database, prefix_of
 from cluster.primitives.redis.limits import SMALL
 from cluster.primitives.redis.replies import WRONG_TYPE, CommandError, error
@@ -25,8 +25,8 @@ if TYPE_CHECKING:
     from cluster.primitives.context import Context
     from cluster.primitives.operation import Topics
     from cluster.primitives.redis.command import Command, Words
+    from cluster.primitives.view import ReadView
     from cluster.primitives.view import Result as ReadResult
-    from cluster.primitives.view import View
     from cluster.state.commands import Result
     from cluster.state.store import ReadTransaction
 
@@ -40,7 +40,7 @@ before, so it passes over keys of another type."""
 _WRONG_TYPE: Final = error(WRONG_TYPE)
 _NULLS: Final = (b"*-1\r\n", b"$-1\r\n", b"_\r\n")
 _NOTHING: Final[Result] = (EMPTY,)
-_NO_WAIT: Final = Wait(0, (), 0)
+_NO_WAIT: Final = BlockedOnKeys(0, (), 0)
 _PUSHES: Final = frozenset((b"LPUSH", b"RPUSH", b"lpush", b"rpush"))
 _ANNOUNCED_BYTES_MAX: Final = 1 << 20
 """To look through a longer request would cost more than the early attempts save."""
@@ -147,7 +147,7 @@ def _run_narrowed(db: Database, blocking: BlockingRequest) -> bytes:
     return running.run(db, narrow(blocking.commands[0], kept)) if kept else _NULLS[0]
 
 
-def await_data(view: View, args: Sequence[object]) -> ReadResult:
+def await_data(view: ReadView, args: Sequence[object]) -> ReadResult:
     blocking = _blocking_in(args)
     if not blocking.commands:
         return running.MALFORMED
@@ -224,7 +224,7 @@ def _checked(words: Words, namespace: bytes, flags: int) -> Command | None:
     return row if is_right else None
 
 
-def _wait_of(words: Words) -> Wait:
+def _wait_of(words: Words) -> BlockedOnKeys:
     row = look_up(COMMANDS, words)
     if row is None or row.blocks is None or row.mistake_in(words, b"", True, SMALL) is not None:
         return _NO_WAIT

@@ -14,17 +14,17 @@ from cluster.primitives.runs import layouts, messages, orders, refusals, startin
 from cluster.primitives.stream.layouts import STREAM_APPEND
 from cluster.primitives.stream.operations import STREAM_OPERATIONS
 from cluster.state.checksum import seal, unseal
-from cluster.state.fields import Commands, Number
+from cluster.state.fields import CommandListField, Number
 from cluster.state.store import Table
 from flo.wire.messages.engine import FunctionRule
 from flo.wire.messages.engine_terms import MARK
-from flo.wire.messages.run import RunOrder
+from flo.wire.messages.run import RunControl
 from flo.wire.messages.run_rules import FIRST_RULES, row_of_rules
 from flo.wire.registry import OP_OF_REQUEST
 from flo.wire.run_terms import ITEMS_MAX, Order, StepStatus
 from flo.wire.runs import run_ops
 from flo.wire.runs import run_shapes as shapes
-from flo.wire.shapes import Maybe
+from flo.wire.shapes import OptionalShape
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -57,7 +57,7 @@ _OF_CLIENTS: Final[dict[object, Layout]] = {
 _TO: Final = shapes.START.shapes[:2]
 _STEP: Final = shapes.STEP_NUMBER
 _ENDED: Final[Number] = Number(int(StepStatus.DONE), int(StepStatus.DROPPED))
-_CHILD: Final[Layout] = (*shapes.PLAIN_START, shapes.RUN, shapes.ANY_NAME, Maybe(_STEP))
+_CHILD: Final[Layout] = (*shapes.PLAIN_START, shapes.RUN, shapes.ANY_NAME, OptionalShape(_STEP))
 _OF_RUNS: Final[dict[object, Layout]] = {
     layouts.START_CHILD: _CHILD,
     layouts.ORIGIN_CHILD: (*_CHILD, *shapes.ORIGIN),
@@ -69,9 +69,9 @@ _OF_RUNS: Final[dict[object, Layout]] = {
 }
 _STARTS: Final = (run_ops.START, layouts.START_CHILD)
 _OF_ENGINE: Final = frozenset((run_ops.RULE, run_ops.HEAR, layouts.FORGET))
-POSTS: Final[Commands] = Commands(_OF_CLIENTS, ITEMS_MAX)
+POSTS: Final[CommandListField] = CommandListField(_OF_CLIENTS, ITEMS_MAX)
 """The posts of a report or commit."""
-ALL_POSTS: Final[Commands] = Commands({**_OF_CLIENTS, **_OF_RUNS}, ITEMS_MAX)
+ALL_POSTS: Final[CommandListField] = CommandListField({**_OF_CLIENTS, **_OF_RUNS}, ITEMS_MAX)
 
 _HANDLERS: Final[dict[int, Callable[[Context, Any], object]]] = {
     **{code: each.run for code, each in _WRITES.items()},
@@ -113,7 +113,7 @@ def refuse_posts(requests: tuple[Any, ...]) -> Refusal | None:
         if refusal is not None:
             return refusal
         records += len(getattr(request, "records", ()))
-    orders_made = sum([isinstance(request, RunOrder | FunctionRule) for request in requests])
+    orders_made = sum([isinstance(request, RunControl | FunctionRule) for request in requests])
     if orders_made > _ORDERS_MAX:
         return out_of_range(
             f"too many run control commands among the deferred writes: {orders_made}, at most "

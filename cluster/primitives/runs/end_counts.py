@@ -1,7 +1,7 @@
 """Counts the runs that end in a partition, for metrics. The counts are not part of the state."""
 
 
-class EndCounts:
+class EndedRunCounts:
     def __init__(self) -> None:
         self.is_counting = False
         """True while the replica applies entries that it has proposed as the leader. So no end is

@@ -26,7 +26,7 @@ from flo.wire.run_terms import NAME_BYTES_MAX, PATHS_MAX
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from cluster.primitives.view import Result, View
+    from cluster.primitives.view import ReadView, Result
     from cluster.state.store import ReadTransaction, WriteTransaction
     from flo.wire.messages.run_rules import Rules
 
@@ -116,12 +116,12 @@ def _paths(txn: ReadTransaction, head: bytes) -> list[bytes]:
         start = row[0][:_PATH_END] + b"\xff" * 100
 
 
-def read_paths(view: View, args: Sequence[Any]) -> Result:
+def read_paths(view: ReadView, args: Sequence[Any]) -> Result:
     namespace, events = args
     return 0, [_paths(view.txn, _event_head(namespace, event)) for event in events]
 
 
-def read_listeners(view: View, args: Sequence[Any]) -> Result:
+def read_listeners(view: ReadView, args: Sequence[Any]) -> Result:
     """A listener is named once, so equal matches continue where the one before has stopped."""
     namespace, matches, limit = args
     found: list[tuple[int, bytes, int | None]] = []

@@ -19,7 +19,7 @@ from flo.wire.run_terms import OF_BLOCKED, SHORT_ERROR_BYTES_MAX
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from cluster.primitives.view import Result, View
+    from cluster.primitives.view import ReadView, Result
     from cluster.state.store import ReadTransaction
 
 _LOOKED_AT_MAX: Final = 2000
@@ -29,7 +29,7 @@ _READ_BYTES_MAX: Final = 8 << 20
 _NO_FILTER: Final[rows.Row] = ((), 0, 0, False)
 
 
-class _Page:
+class _RunPageBuilder:
     def __init__(self, txn: ReadTransaction, limit: int, wanted: Sequence[Any]) -> None:
         self.txn = txn
         self.found: list[rows.Row] = []
@@ -71,14 +71,14 @@ class _Page:
         return cut_text(end[2], SHORT_ERROR_BYTES_MAX)
 
 
-def list_runs(view: View, args: Sequence[Any]) -> Result:
+def list_runs(view: ReadView, args: Sequence[Any]) -> Result:
     """The arguments may end before the filter."""
     namespace, name, states, first, limit = args[:5]
     view.check_timers()
     function = read_object(view.txn, function_key(namespace, name), decode_function)
     if function is None:
         return refusals.no_function(name)
-    page = _Page(view.txn, limit, args[5:] or _NO_FILTER)
+    page = _RunPageBuilder(view.txn, limit, args[5:] or _NO_FILTER)
     if states == OF_BLOCKED:
         cursor = _add_blocked(page, function, first)
     else:
@@ -86,7 +86,7 @@ def list_runs(view: View, args: Sequence[Any]) -> Result:
     return 0, page.found, cursor, len(args) > 5
 
 
-def _add_newest(page: _Page, function: Function, states: int, first: int) -> int:
+def _add_newest(page: _RunPageBuilder, function: Function, states: int, first: int) -> int:
     """Returns the cursor: the number of the next run to look at."""
     left = sum(count for state, count in enumerate(function.counts) if states >> state & 1)
     start = function.listed_key(first.to_bytes(8, "big")) if first else function.number
@@ -104,7 +104,7 @@ def _add_newest(page: _Page, function: Function, states: int, first: int) -> int
     return 0
 
 
-def _add_blocked(page: _Page, function: Function, first: int) -> int:
+def _add_blocked(page: _RunPageBuilder, function: Function, first: int) -> int:
     """Returns the cursor: the position behind the last run that was looked at."""
     line, cursor = function.blocked_line(), 0
     for looked_at, (key, row) in enumerate(page.txn.scan(Table.LINES, function.blocked_key(first))):

@@ -235,7 +235,7 @@ RUN_OPERATIONS = (
     _operation(ops.DEFINE, shapes.DEFINE, shapes.FUNCTIONS, starting.define),
     _START,
     _operation(ops.TAKE, shapes.TAKE, shapes.TASKS, taking.take)._replace(
-        empty=wire.Tasks(()),
+        empty=wire.LeasedTasks(()),
         waits_for=_take_topics,
         finds=taking.finds,
         rows_at=7,

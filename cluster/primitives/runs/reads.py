@@ -22,7 +22,7 @@ from flo.wire.run_terms import NOTES_MAX, TEXT_BYTES_MAX
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from cluster.primitives.view import Result, View
+    from cluster.primitives.view import ReadView, Result
     from cluster.state.store import ReadTransaction
 
 PAGE_BYTES: Final = 256 << 10
@@ -40,7 +40,7 @@ def describe_function(name: bytes, function: Function) -> rows.Row:
     return *described, row_of_rules(rules)
 
 
-def list_functions(view: View, args: Sequence[Any]) -> Result:
+def list_functions(view: ReadView, args: Sequence[Any]) -> Result:
     namespace, prefix, after, limit = args
     view.check_timers()
     head = function_key(namespace, b"")
@@ -72,14 +72,14 @@ def summary_of(run: Run) -> rows.Row:
     return *what, run.attempt, run.failures, run.holder, *times, *counts, run.blocked
 
 
-def _find(view: View, namespace: bytes, run_id: bytes) -> Run | None:
+def _find(view: ReadView, namespace: bytes, run_id: bytes) -> Run | None:
     run = find_run(view.txn, namespace, run_id)
     if run is not None and 0 < run.at_ms <= view.now_ms:
         view.check_timers()
     return run
 
 
-def get(view: View, args: Sequence[Any]) -> Result:
+def get(view: ReadView, args: Sequence[Any]) -> Result:
     namespace, run_id, first_step, whole, seen = args
     txn, run = view.txn, _find(view, namespace, run_id)
     if run is None:
@@ -104,7 +104,7 @@ def get(view: View, args: Sequence[Any]) -> Result:
     return 0, summary, steps, *end, birth[0], birth[1], birth[3], notes, memo, headers, scheduled_ms
 
 
-def get_notes(view: View, args: Sequence[Any]) -> Result:
+def get_notes(view: ReadView, args: Sequence[Any]) -> Result:
     namespace, run_id, first, limit = args
     run = _find(view, namespace, run_id)
     if run is None:
@@ -122,7 +122,7 @@ def get_notes(view: View, args: Sequence[Any]) -> Result:
     return 0, first, notes, False
 
 
-def get_end(view: View, args: Sequence[Any]) -> Result:
+def get_end(view: ReadView, args: Sequence[Any]) -> Result:
     namespace, run_id = args
     run = _find(view, namespace, run_id)
     if run is None:

@@ -34,7 +34,7 @@ from cluster.primitives.runs.record import (
 )
 from cluster.primitives.runs.taking import is_of_task, release
 from flo.wire.crc import crc32
-from flo.wire.messages.outcomes import Retries
+from flo.wire.messages.outcomes import RetryBackoff
 from flo.wire.messages.run_sagas import encode_stop
 from flo.wire.run_terms import BLOCKED, Next
 from flo.wire.runs.run_ops import START
@@ -183,5 +183,5 @@ def _go_on(context: Context, run: Run, command: Fields, failed: int) -> None:
 
 def _backoff_ms(context: Context, run: Run) -> int:
     settings = function_of(context, run).settings
-    retries = Retries(settings.backoff_first_ms, settings.backoff_max_ms)
+    retries = RetryBackoff(settings.backoff_first_ms, settings.backoff_max_ms)
     return pause_ms(retries, run.failures, int.from_bytes(run.id[8:], "big"), run.task)

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from cluster.primitives.context import Context
     from cluster.primitives.operation import Topics
     from cluster.primitives.runs.layouts import Fields
-    from cluster.primitives.view import Result, View
+    from cluster.primitives.view import ReadView, Result
     from cluster.state import commands
     from cluster.state.store import ReadTransaction, WriteTransaction
 
@@ -84,7 +84,7 @@ def topics(args: Sequence[Any]) -> Topics:
     return (_topic(args[0], args[1]),)
 
 
-def read(view: View, args: Sequence[Any]) -> Result:
+def read(view: ReadView, args: Sequence[Any]) -> Result:
     namespace, prefix, after, limit, seen = args
     page = kv.kv_scan(
         view.txn,

@@ -19,7 +19,7 @@ from flo.wire.runs.workflow_runs import shown_id, standing_of, states_of, status
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from cluster.primitives.view import Result, View
+    from cluster.primitives.view import ReadView, Result
     from cluster.state.store import ReadTransaction
 
 WORKFLOWS_MAX: Final = 100
@@ -28,7 +28,7 @@ _RUN_BYTES: Final = 4096
 """What it costs to look at a run, beside its input and memo: one read looks at 256 at most."""
 
 
-def scan(view: View, args: Sequence[Any]) -> Result:
+def scan(view: ReadView, args: Sequence[Any]) -> Result:
     namespace, workflow, after, first, behind, before_ms, status, search, limit = args
     view.check_timers()
     txn = view.txn
@@ -43,7 +43,7 @@ def scan(view: View, args: Sequence[Any]) -> Result:
     states = range(len(functions[0].counts) if functions else 0)
     if status is not None:
         states = states_of(status)
-    merge = _Merge(
+    merge = _RunMerger(
         txn, [each for each in functions if any(each.counts[at] for at in states)], start
     )
     sieve = _RunFilter(txn, status, search)
@@ -78,7 +78,7 @@ def _workflows(
     return found, b""
 
 
-class _Merge:
+class _RunMerger:
     """The runs of several functions from a number on, highest first."""
 
     def __init__(self, txn: ReadTransaction, functions: list[Function], start: int) -> None:

@@ -34,7 +34,7 @@ from cluster.primitives.stream.rows import (
 )
 from cluster.primitives.stream.trim import (
     SWEPT_MIN,
-    Bounds,
+    RetentionBounds,
     drop_age_timer,
     find_first_kept,
     remove_before,
@@ -135,7 +135,7 @@ def trim(context: Context, command: TrimCommand) -> Result:
     stream = live_stream(context, full)
     if stream is None:
         return 0, 0, 0
-    bounds = Bounds(
+    bounds = RetentionBounds(
         None if before_ms is None else (before_ms, before_sequence or 0),
         None if max_age_s is None else too_old_ms(context, max_age_s * 1000) + 1,
         max_len,

@@ -22,7 +22,7 @@ from cluster.state.store import Table
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
-    from cluster.primitives.stream.rows import Row, Stream
+    from cluster.primitives.stream.rows import RecordRow, Stream
     from cluster.state.store import ReadTransaction, WriteTransaction
 
 _BITS: Final = 5
@@ -68,7 +68,7 @@ def deleted_after(txn: ReadTransaction, stream: Stream, ordinal: int) -> tuple[i
     return count, nbytes
 
 
-def count_from(txn: ReadTransaction, stream: Stream, row: Row | None) -> int:
+def count_from(txn: ReadTransaction, stream: Stream, row: RecordRow | None) -> int:
     """The remaining records from this one on; None stands for the end."""
     if row is None:
         return 0

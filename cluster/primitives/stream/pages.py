@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from cluster.primitives.stream.rows import Id, Row
+    from cluster.primitives.stream.rows import Id, RecordRow
 
 _COUNT_BYTES: Final = 4
 _OVERHEAD_BYTES: Final = 34
@@ -56,16 +56,16 @@ class PageBudget:
         ).encode()
 
 
-class Page(PageBudget):
+class RecordPage(PageBudget):
     """The records of one response."""
 
     __slots__ = ("rows",)
 
     def __init__(self, name: bytes, max_bytes: int, page_bytes: int) -> None:
         super().__init__(name, max_bytes, page_bytes)
-        self.rows: list[Row] = []
+        self.rows: list[RecordRow] = []
 
-    def add(self, row: Row) -> bool:
+    def add(self, row: RecordRow) -> bool:
         """Adds a record; false when it does not fit."""
         if not self.take(len(row.headers) + len(row.payload)):
             return False

@@ -5,14 +5,20 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, cast
 
 from cluster.primitives.group import listing, reads
-from cluster.primitives.stream.reads import Range, last_id, list_streams, read_stream, stream_info
+from cluster.primitives.stream.reads import (
+    ReadRange,
+    last_id,
+    list_streams,
+    read_stream,
+    stream_info,
+)
 from cluster.primitives.stream.rows import LAST_ID, next_id
 from cluster.state.commands import EMPTY
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from cluster.primitives.view import Result, View
+    from cluster.primitives.view import ReadView, Result
 
 STREAM_READ = 0x131
 STREAM_INFO = 0x133
@@ -27,7 +33,7 @@ NO_PARTITION = -1
 """Means all partitions; as a key hash, that no key was given."""
 
 
-def read(view: View, args: Sequence[object]) -> Result:
+def read(view: ReadView, args: Sequence[object]) -> Result:
     """`(0, stream, records)`: the records that exist now."""
     if args[9]:
         # With `tail` only later records are wanted, and this read does not wait.
@@ -35,7 +41,7 @@ def read(view: View, args: Sequence[object]) -> Result:
     return _read_range(view, args)
 
 
-def wait_read(view: View, args: Sequence[object]) -> Result:
+def wait_read(view: ReadView, args: Sequence[object]) -> Result:
     """Like `read`, but returns EMPTY when the call must wait. With `tail` it has new arguments,
     which start after the present last record."""
     namespace, name = cast("Sequence[bytes]", args[:2])
@@ -46,10 +52,10 @@ def wait_read(view: View, args: Sequence[object]) -> Result:
     return result if result[0] != 0 or result[2] else (EMPTY,)
 
 
-def _read_range(view: View, args: Sequence[object]) -> Result:
+def _read_range(view: ReadView, args: Sequence[object]) -> Result:
     namespace, name = cast("Sequence[bytes]", args[:2])
     start_ms, start, end_ms, end, partition, key_hash, limit = cast("Sequence[int]", args[2:9])
-    wanted = Range(
+    wanted = ReadRange(
         (_word(start_ms), _word(start)),
         (_word(end_ms), _word(end)),
         None if partition == NO_PARTITION else partition,
@@ -72,13 +78,13 @@ def _word(number: int) -> int:
     return min(max(number, 0), LAST_ID[0])
 
 
-def info(view: View, args: Sequence[object]) -> Result:
+def info(view: ReadView, args: Sequence[object]) -> Result:
     """`(0, ...)` as returned by `reads.stream_info`."""
     namespace, name = cast("Sequence[bytes]", args)
     return stream_info(view.txn, namespace, name, view.stamp_ms)
 
 
-def list_names(view: View, args: Sequence[object]) -> Result:
+def list_names(view: ReadView, args: Sequence[object]) -> Result:
     """`(0, streams, more)`"""
     namespace, prefix, after = cast("Sequence[bytes]", args[:3])
     streams, more = list_streams(
@@ -87,7 +93,7 @@ def list_names(view: View, args: Sequence[object]) -> Result:
     return 0, streams, more
 
 
-def pending(view: View, args: Sequence[object]) -> Result:
+def pending(view: ReadView, args: Sequence[object]) -> Result:
     """`(0, entries)` of a group, or of one consumer."""
     *names, consumer = cast("Sequence[bytes]", args[:4])
     max_bytes = cast(int, args[4])
@@ -100,13 +106,13 @@ def pending(view: View, args: Sequence[object]) -> Result:
     )
 
 
-def group_info(view: View, args: Sequence[object]) -> Result:
+def group_info(view: ReadView, args: Sequence[object]) -> Result:
     """`(0, ...)` as returned by `cluster.primitives.group.reads`."""
     names = cast("tuple[bytes, bytes, bytes]", tuple(args))
     return reads.group_info(view.txn, names, now_ms=view.now_ms, level=view.level)
 
 
-def dead_letters(view: View, args: Sequence[object]) -> Result:
+def dead_letters(view: ReadView, args: Sequence[object]) -> Result:
     """`(0, stream, records, cursor)`: the dead letters that a group remembers."""
     names = cast("tuple[bytes, bytes, bytes]", tuple(args[:3]))
     ms, sequence, limit, max_bytes = cast("Sequence[int]", args[3:])
@@ -116,7 +122,7 @@ def dead_letters(view: View, args: Sequence[object]) -> Result:
     )
 
 
-def group_list(view: View, args: Sequence[object]) -> Result:
+def group_list(view: ReadView, args: Sequence[object]) -> Result:
     """`(0, groups, more)`"""
     namespace, name, after = cast("Sequence[bytes]", args[:3])
     return listing.list_groups(view, (namespace, name), after, limit=max(1, cast(int, args[3])))

@@ -10,13 +10,13 @@ from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
 from cluster.primitives.objects import object_key, read_object, scan_objects
 from cluster.primitives.stream.keys import is_hidden
-from cluster.primitives.stream.pages import Page
+from cluster.primitives.stream.pages import RecordPage
 from cluster.primitives.stream.rows import (
     FIRST_ID,
     STREAM_KIND,
     Headers,
     Id,
-    Row,
+    RecordRow,
     Stream,
     decode_headers,
     decode_stream,
@@ -39,7 +39,7 @@ PAGE_BYTES_MAX: Final = 1 << 20
 """Maximum bytes of one response, unless its first record is larger."""
 
 
-class Range(NamedTuple):
+class ReadRange(NamedTuple):
     """The wanted records of a stream: from `start` to `end`, both included; of one partition if its
     number or the hash of a partition key is given."""
 
@@ -62,7 +62,7 @@ def read_stream(
     txn: ReadTransaction,
     namespace: bytes,
     name: bytes,
-    wanted: Range,
+    wanted: ReadRange,
     *,
     limit: int,
     max_bytes: int,
@@ -79,7 +79,7 @@ def read_stream(
         rows = scan_records(txn, stream, start)
     else:
         rows = scan_partition(txn, stream, partition, start)
-    page = Page(name, max_bytes, PAGE_BYTES_MAX)
+    page = RecordPage(name, max_bytes, PAGE_BYTES_MAX)
     for row in islice(rows, limit):
         if row.id > end or not page.add(row):
             break
@@ -129,7 +129,7 @@ def list_streams(
     return found, False
 
 
-def recorded(row: Row) -> Recorded:
+def recorded(row: RecordRow) -> Recorded:
     """Converts a record into the form of a response."""
     ms, sequence = row.id
     return ms, sequence, row.partition, headers_of(row.headers) if row.headers else (), row.payload

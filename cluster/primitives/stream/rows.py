@@ -155,7 +155,7 @@ def decode_stream(body: bytes) -> Stream:
 
 
 @dataclass(slots=True, init=False)
-class Row:
+class RecordRow:
     """A record as it is stored."""
 
     id: Id
@@ -262,7 +262,7 @@ def record_key(stream_id: int, of: Id) -> bytes:
 # --- records ---
 
 
-def put_record(txn: WriteTransaction, stream: Stream, row: Row) -> None:
+def put_record(txn: WriteTransaction, stream: Stream, row: RecordRow) -> None:
     """Writes a new record at the end."""
     ms, sequence = row.id
     partition, headers = row.partition, row.headers
@@ -306,7 +306,7 @@ def _put_part(
     txn.put(Table.STREAM_PARTS, key, seal(key, b""))
 
 
-def find_record(txn: ReadTransaction, stream_id: int, of: Id) -> Row | None:
+def find_record(txn: ReadTransaction, stream_id: int, of: Id) -> RecordRow | None:
     """A record by its id, even a trimmed one whose row still exists."""
     key = _record_key(stream_id, of[0], of[1])
     row = txn.get(Table.STREAM_RECORDS, key)
@@ -334,7 +334,7 @@ def find_content(
     return fields[2], body[_RECORD_BYTES:end], body[end:]
 
 
-def get_record(txn: ReadTransaction, stream_id: int, of: Id) -> Row:
+def get_record(txn: ReadTransaction, stream_id: int, of: Id) -> RecordRow:
     """A record that must exist. Raises `CorruptState`."""
     row = find_record(txn, stream_id, of)
     if row is None:
@@ -352,7 +352,7 @@ def get_head(txn: ReadTransaction, stream_id: int, of: Id) -> RecordHeader:
     return RecordHeader(key, row)
 
 
-def scan_records(txn: ReadTransaction, stream: Stream, start: Id) -> Iterator[Row]:
+def scan_records(txn: ReadTransaction, stream: Stream, start: Id) -> Iterator[RecordRow]:
     """The remaining records from `start` on, in order."""
     if not stream.count:
         return
@@ -365,7 +365,7 @@ def scan_records(txn: ReadTransaction, stream: Stream, start: Id) -> Iterator[Ro
         yield _decode(key, row)
 
 
-def scan_records_back(txn: ReadTransaction, stream: Stream, start: Id) -> Iterator[Row]:
+def scan_records_back(txn: ReadTransaction, stream: Stream, start: Id) -> Iterator[RecordRow]:
     """The remaining records from `start` down."""
     first = record_key(stream.stream_id, stream.first)
     for key, row in txn.scan_back(Table.STREAM_RECORDS, record_key(stream.stream_id, start)):
@@ -388,7 +388,7 @@ def newest_id(txn: ReadTransaction, stream: Stream) -> Id:
 
 def scan_partition(
     txn: ReadTransaction, stream: Stream, partition: int, start: Id
-) -> Iterator[Row]:
+) -> Iterator[RecordRow]:
     """Like `scan_records`, for one partition."""
     if partition >= stream.partition_count or not stream.count:
         return
@@ -425,14 +425,14 @@ def drop_part(txn: WriteTransaction, key: bytes, row: bytes) -> None:
     txn.delete(Table.STREAM_PARTS, _PART_KEY.pack(stream_id, partition, ms, sequence))
 
 
-def _decode(key: bytes, row: bytes) -> Row:
+def _decode(key: bytes, row: bytes) -> RecordRow:
     body = unseal(Table.STREAM_RECORDS, key, row)
     ids: tuple[int, int, int] = _unpack_key(key)
     fields: tuple[int, int, int, int, int] = _unpack_record(body)
     ordinal, bytes_before, partition, key_hash, headers_bytes = fields
     end = _RECORD_BYTES + headers_bytes
     headers = body[_RECORD_BYTES:end]
-    return Row(
+    return RecordRow(
         (ids[1], ids[2]),
         ordinal,
         bytes_before,

@@ -13,7 +13,7 @@ from cluster.primitives.objects import name_of_id
 from cluster.primitives.stream.gaps import deleted_after, pass_gaps
 from cluster.primitives.stream.rows import (
     Id,
-    Row,
+    RecordRow,
     Stream,
     delete_record,
     get_record,
@@ -42,7 +42,7 @@ SWEPT_MIN = 16
 _WORD = 64
 
 
-class Bounds(NamedTuple):
+class RetentionBounds(NamedTuple):
     """Which records to keep: those after `after`, at or after `since_ms`, the newest `max_len`, the
     newest with `max_bytes` in total, and those from `ordinal` on. None means no such bound."""
 
@@ -52,7 +52,7 @@ class Bounds(NamedTuple):
     max_bytes: int | None = None
     ordinal: int | None = None
 
-    def keep(self, txn: ReadTransaction, stream: Stream, row: Row) -> bool:
+    def keep(self, txn: ReadTransaction, stream: Stream, row: RecordRow) -> bool:
         """Whether to keep a record; if so, all later ones are kept too."""
         count, nbytes = stream.appended - row.ordinal, stream.appended_bytes - row.bytes_before
         if stream.deleted and (self.max_len is not None or self.max_bytes is not None):
@@ -67,7 +67,9 @@ class Bounds(NamedTuple):
         )
 
 
-def find_first_kept(txn: ReadTransaction, stream: Stream, bounds: Bounds) -> Row | None:
+def find_first_kept(
+    txn: ReadTransaction, stream: Stream, bounds: RetentionBounds
+) -> RecordRow | None:
     """The first record to keep; None if there is none."""
     if not stream.count:
         return None
@@ -77,7 +79,7 @@ def find_first_kept(txn: ReadTransaction, stream: Stream, bounds: Bounds) -> Row
             return row
         start = next_id(row.id)
     low, high = _number(start), _number(newest_id(txn, stream))
-    found: Row | None = None
+    found: RecordRow | None = None
     while low <= high:
         middle = (low + high) // 2
         row = next(scan_records(txn, stream, _id(middle)))
@@ -92,7 +94,7 @@ def retain(context: Context, stream: Stream, *, appended: int) -> None:
     """Removes records that exceed the stream's own limits of length and size."""
     too_long = stream.max_len and stream.count > stream.max_len
     if too_long or (stream.max_bytes and stream.payload_bytes > stream.max_bytes):
-        bounds = Bounds(max_len=stream.max_len or None, max_bytes=stream.max_bytes or None)
+        bounds = RetentionBounds(max_len=stream.max_len or None, max_bytes=stream.max_bytes or None)
         kept = find_first_kept(context.txn, stream, bounds)
         if kept is None:
             # The newest record stays even if it exceeds the size limit: its append was
@@ -102,7 +104,7 @@ def retain(context: Context, stream: Stream, *, appended: int) -> None:
         remove_before(context, stream, kept, rows=2 * appended + SWEPT_MIN)
 
 
-def remove_before(context: Context, stream: Stream, kept: Row | None, *, rows: int) -> None:
+def remove_before(context: Context, stream: Stream, kept: RecordRow | None, *, rows: int) -> None:
     """Removes the records before `kept`, or all; deletes up to `rows` of their rows at once.
 
     The caller marks the stream as changed, and wakes its groups.
@@ -150,7 +152,7 @@ def age_due(context: Context, what: bytes) -> None:
     if full is None or stream is None:
         raise corrupt(Table.TIMERS, what, "a retention timer refers to a missing stream")
     stream.age_timer_ms = 0
-    bounds = Bounds(since_ms=too_old_ms(context, stream.max_age_ms) + 1)
+    bounds = RetentionBounds(since_ms=too_old_ms(context, stream.max_age_ms) + 1)
     kept = find_first_kept(context.txn, stream, bounds)
     remove_before(context, stream, kept, rows=SWEPT_MIN)
     set_age_timer(context, stream)

@@ -17,7 +17,7 @@ from cluster.primitives.kv.operations import DELETE, EXPIRE, INCR, PUT
 from cluster.primitives.queue.limits import refuse_enqueues
 from cluster.primitives.runs.delivery import carry_out
 from cluster.primitives.runs.refusals import posts_full
-from cluster.primitives.transaction.outcomes import Outcome, read_outcome
+from cluster.primitives.transaction.outcomes import CommitOutcome, read_outcome
 from cluster.state.overlay import Overlay
 from flo.wire.routing import partition_of
 from flo.wire.status import Reason
@@ -70,7 +70,7 @@ def commit(context: Context, command: CommitCommand) -> Result:
     revision = context.revision
     if txn_id:
         owner: bytes = operations[0][1] if operations and context.level >= ACCESS else b""
-        outcome = Outcome(context.stamp_ms, revision, len(operations), owner)
+        outcome = CommitOutcome(context.stamp_ms, revision, len(operations), owner)
         context.outcomes.keep(context.txn, txn_id, outcome)
     for post in posts:
         context.posts.add(context, post)

@@ -10,7 +10,7 @@ from cluster.primitives.operation import Operation
 from cluster.primitives.runs.delivery import POSTS, level_of_posts, refuse_posts, to_posts
 from cluster.primitives.transaction.commands import WRITES, commit, commit_keys
 from cluster.primitives.transaction.layouts import OPERATIONS_MAX, TXN_COMMIT
-from cluster.state.fields import NAME, U64, Commands, ListOf
+from cluster.state.fields import NAME, U64, CommandListField, ListOf
 from flo.wire.limits import KEY_WITH_NAMESPACE_BYTES_MAX
 from flo.wire.messages.kv import TxnCommitted
 from flo.wire.registry import OP_OF_REQUEST
@@ -57,7 +57,7 @@ def to_committed(result: Result) -> TxnCommitted:
     return TxnCommitted(cast(int, result[1]), cast(int, result[2]))
 
 
-_CHANGES = Commands({code: each.layout for code, each in WRITES.items()}, OPERATIONS_MAX)
+_CHANGES = CommandListField({code: each.layout for code, each in WRITES.items()}, OPERATIONS_MAX)
 
 TRANSACTION_OPERATIONS = (
     Operation(TXN_COMMIT, "write", (U64, _CHANGES), commit_keys, requests=(), rows_at=5),

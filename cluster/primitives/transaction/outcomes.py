@@ -21,7 +21,7 @@ _ROW = Struct("<QQH")
 _NEVER_MS = 2**64
 
 
-class Outcome(NamedTuple):
+class CommitOutcome(NamedTuple):
     """The outcome of a successful commit."""
 
     stamp_ms: int
@@ -31,7 +31,7 @@ class Outcome(NamedTuple):
     """Empty without operations, and below level `ACCESS`."""
 
 
-def read_outcome(txn: ReadTransaction, txn_id: int) -> Outcome | None:
+def read_outcome(txn: ReadTransaction, txn_id: int) -> CommitOutcome | None:
     """The outcome of a committed transaction; None if unknown. Raises `CorruptState`."""
     key = _KEY.pack(txn_id)
     row = txn.get(Table.TXNS, key)
@@ -39,10 +39,10 @@ def read_outcome(txn: ReadTransaction, txn_id: int) -> Outcome | None:
         return None
     body = unseal(Table.TXNS, key, row)
     stamp_ms, revision, operations = _ROW.unpack_from(body)
-    return Outcome(stamp_ms, revision, operations, body[_ROW.size :])
+    return CommitOutcome(stamp_ms, revision, operations, body[_ROW.size :])
 
 
-class Outcomes:
+class CommitOutcomeTable:
     """The TXNS table. Ids grow with time, so the oldest rows come first."""
 
     __slots__ = ("_oldest_ms",)
@@ -57,7 +57,7 @@ class Outcomes:
             self._oldest_ms = _ROW.unpack_from(unseal(Table.TXNS, key, row))[0]
             break
 
-    def keep(self, txn: WriteTransaction, txn_id: int, outcome: Outcome) -> None:
+    def keep(self, txn: WriteTransaction, txn_id: int, outcome: CommitOutcome) -> None:
         """Stores an outcome."""
         key = _KEY.pack(txn_id)
         txn.put(Table.TXNS, key, seal(key, _ROW.pack(*outcome[:3]) + outcome.namespace))

@@ -15,7 +15,7 @@ from cluster.primitives.kv.chunks import split_if_large, whole
 from cluster.primitives.kv.commands import live
 from cluster.primitives.kv.databases import account
 from cluster.primitives.kv.flushes import database_of
-from cluster.primitives.kv.history import Version
+from cluster.primitives.kv.history import KeyVersion
 from cluster.primitives.kv.keyspace import Record
 from cluster.primitives.kv.retained_versions import STRING
 from cluster.primitives.transfer.elements import import_elements
@@ -37,9 +37,9 @@ from flo.wire.messages.export import (
     SECTIONS,
     THERE,
     WRITTEN,
-    Kind,
     Numbered,
     Row,
+    RowKind,
 )
 
 if TYPE_CHECKING:
@@ -58,7 +58,7 @@ def restore(context: Context, command: ImportCommand) -> Result:
     replace = bool(flags & IMPORT_REPLACE)
     outcomes = bytearray()
     for (section, element_kind, _, _), numbered in groupby(rows, key=_object_of):
-        if element_kind == Kind.MEMBER:
+        if element_kind == RowKind.MEMBER:
             outcomes += bytes(import_members(context, source, list(numbered), replace=replace))
         elif element_kind:
             outcomes += bytes(import_elements(context, source, list(numbered), replace=replace))
@@ -82,9 +82,9 @@ def _import_key(context: Context, numbered: Numbered, *, replace: bool) -> int:
     number, row = numbered
     full = b"\x00".join(cast("tuple[bytes, bytes]", row[1:3]))
     stored = keyspace.get(context.txn, full)
-    if row[0] == Kind.VERSION:
+    if row[0] == RowKind.VERSION:
         version, created_ms, value = cast("tuple[int, int, bytes]", row[3:6])
-        earlier = Version(version + VERSIONS_APART, created_ms, value, _is_counter(row, 6))
+        earlier = KeyVersion(version + VERSIONS_APART, created_ms, value, _is_counter(row, 6))
         if stored is not None or not history.restore(context.txn, full, number + 1, earlier):
             return LEFT
         return WRITTEN

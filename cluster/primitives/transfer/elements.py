@@ -10,12 +10,12 @@ from typing import TYPE_CHECKING, Final, cast
 
 from cluster.primitives.kv.retained_versions import HASH, LIST, SET, ZSET
 from cluster.primitives.redis.database import Database
-from cluster.primitives.redis.hashes.field_rows import Fields, split
+from cluster.primitives.redis.hashes.field_rows import HashRows, split
 from cluster.primitives.redis.lists.rows import RIGHT, ListRows
 from cluster.primitives.redis.replies import CommandError
 from cluster.primitives.transfer.marks import ImportProgress, find_mark, put_mark
 from cluster.primitives.transfer.members import id_of, scan_members
-from flo.wire.messages.export import EXISTS, EXPIRED, POSITION, REFUSED, THERE, WRITTEN, Kind
+from flo.wire.messages.export import EXISTS, EXPIRED, POSITION, REFUSED, THERE, WRITTEN, RowKind
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -26,10 +26,10 @@ if TYPE_CHECKING:
     from flo.wire.messages.export import Numbered, Place, Row
 
 ROW_KINDS: Final[dict[int, int]] = {
-    ZSET: int(Kind.MEMBER),
-    HASH: int(Kind.FIELD),
-    SET: int(Kind.SET_MEMBER),
-    LIST: int(Kind.ELEMENT),
+    ZSET: int(RowKind.MEMBER),
+    HASH: int(RowKind.FIELD),
+    SET: int(RowKind.SET_MEMBER),
+    LIST: int(RowKind.ELEMENT),
 }
 """By the kind of the key. The key of a stream has no rows: it goes with its stream."""
 _KEY_KINDS: Final[dict[int, int]] = {row: key for key, row in ROW_KINDS.items()}
@@ -43,7 +43,7 @@ def scan_elements(
     namespace, _, key = full.partition(b"\x00")
     db = Database(txn, namespace, 0, 0, 0)
     if record.kind not in ROW_KINDS:
-        yield (Kind.KEY, namespace, key), None
+        yield (RowKind.KEY, namespace, key), None
         return
     names: Place = (ROW_KINDS[record.kind], namespace, key)
     for last, fields in _contents(db, key, record, after + b"\x00"):
@@ -61,7 +61,7 @@ def _contents(
             position: int = POSITION.unpack(place)[1]
             yield place, (position, element)
     else:
-        for digest, stored in Fields(db, key, record.kind, record).by_digest(start):
+        for digest, stored in HashRows(db, key, record.kind, record).by_digest(start):
             field, value = split(stored)
             if record.kind == HASH:
                 yield digest, (field, value)
@@ -100,19 +100,19 @@ def import_elements(
     return outcomes
 
 
-def _open(db: Database, key: bytes, kind: int, record: Record | None) -> Fields | ListRows:
-    return ListRows(db, key, record) if kind == LIST else Fields(db, key, kind, record)
+def _open(db: Database, key: bytes, kind: int, record: Record | None) -> HashRows | ListRows:
+    return ListRows(db, key, record) if kind == LIST else HashRows(db, key, kind, record)
 
 
 def _pair_in(row: Row) -> tuple[bytes, bytes]:
-    return cast(bytes, row[4]), cast(bytes, row[5]) if row[0] == Kind.FIELD else b""
+    return cast(bytes, row[4]), cast(bytes, row[5]) if row[0] == RowKind.FIELD else b""
 
 
-def _compare(target: Fields | ListRows, numbered: list[Numbered]) -> list[bool]:
+def _compare(target: HashRows | ListRows, numbered: list[Numbered]) -> list[bool]:
     """Whether the key has each row; a list at the index that the row has in the file. What is too
     costly to read counts as different."""
     try:
-        if isinstance(target, Fields):
+        if isinstance(target, HashRows):
             pairs = [_pair_in(row) for _, row in numbered]
             return [target.value(field) == value for field, value in pairs]
         first = numbered[0][0]
@@ -123,7 +123,7 @@ def _compare(target: Fields | ListRows, numbered: list[Numbered]) -> list[bool]:
     return [by_index.get(number) == row[5] for number, row in numbered]
 
 
-def _add(target: Fields | ListRows, row: Row) -> int:
+def _add(target: HashRows | ListRows, row: Row) -> int:
     target.db.take_work()
     try:
         if isinstance(target, ListRows):

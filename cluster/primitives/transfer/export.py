@@ -15,7 +15,7 @@ from cluster.primitives.kv.commands import live
 from cluster.primitives.objects import object_key, read_object, scan_objects
 from cluster.primitives.queue import dedup
 from cluster.primitives.queue import rows as queues
-from cluster.primitives.queue.messages import DEAD, DELAYED, READY, Body
+from cluster.primitives.queue.messages import DEAD, DELAYED, READY, MessageBody
 from cluster.primitives.queue.moves import find_with
 from cluster.primitives.queue.rows import (
     DIGEST_BYTES,
@@ -36,9 +36,9 @@ from flo.wire.messages.export import (
     MESSAGE_READY,
     QUEUES,
     SECTIONS,
-    Kind,
     Place,
     Row,
+    RowKind,
 )
 
 if TYPE_CHECKING:
@@ -60,7 +60,7 @@ Found: TypeAlias = "tuple[Place, Row | None]"
 """A place, and its row; None if the row is skipped."""
 
 
-class Scope(NamedTuple):
+class ExportScope(NamedTuple):
     """What to export: one namespace, or all if None; only names that begin with `prefix`."""
 
     namespace: bytes | None
@@ -77,7 +77,7 @@ class Scope(NamedTuple):
 
 
 def export_rows(
-    txn: ReadTransaction, stamp_ms: int, scope: Scope, after: Place, *, max_bytes: int
+    txn: ReadTransaction, stamp_ms: int, scope: ExportScope, after: Place, *, max_bytes: int
 ) -> tuple[list[Row], Place | None]:
     """The rows after a place, as many as fit, but at least one; and the place to continue after,
     None at the end. Raises `CorruptState`."""
@@ -96,7 +96,7 @@ def export_rows(
     return rows, None
 
 
-def _scan(txn: ReadTransaction, stamp_ms: int, scope: Scope, after: Place) -> Iterator[Found]:
+def _scan(txn: ReadTransaction, stamp_ms: int, scope: ExportScope, after: Place) -> Iterator[Found]:
     section = SECTIONS[cast(int, after[0])] if after else KEYS
     if section == KEYS:
         yield from _scan_keys(txn, stamp_ms, scope, after)
@@ -114,7 +114,7 @@ def _scan(txn: ReadTransaction, stamp_ms: int, scope: Scope, after: Place) -> It
 def scan_names(
     txn: ReadTransaction,
     kind: bytes,
-    scope: Scope,
+    scope: ExportScope,
     after: Place,
     decode: Callable[[bytes], T],
 ) -> Iterator[tuple[bytes, bytes, T]]:
@@ -136,11 +136,13 @@ def scan_names(
 # --- keys ---
 
 
-def _scan_keys(txn: ReadTransaction, stamp_ms: int, scope: Scope, after: Place) -> Iterator[Found]:
+def _scan_keys(
+    txn: ReadTransaction, stamp_ms: int, scope: ExportScope, after: Place
+) -> Iterator[Found]:
     start = _BEFORE_KEYS
     if after:
         start = b"\x00".join(cast("tuple[bytes, bytes]", after[1:3]))
-        is_inside = after[0] != Kind.KEY and scope.has(after)
+        is_inside = after[0] != RowKind.KEY and scope.has(after)
         stored = keyspace.get(txn, start) if is_inside else None
         if stored is not None and after[0] in ELEMENT_KINDS:
             if ROW_KINDS.get(stored.kind) == after[0] and live(stored, stamp_ms) is not None:
@@ -150,7 +152,7 @@ def _scan_keys(txn: ReadTransaction, stamp_ms: int, scope: Scope, after: Place) 
     prefix = scope.prefix
     for full, stored in keyspace.scan(txn, scope.head, start):
         if prefix and not full.partition(b"\x00")[2].startswith(prefix):
-            yield (Kind.KEY, *full.split(b"\x00")), None
+            yield (RowKind.KEY, *full.split(b"\x00")), None
         else:
             yield from _scan_key(txn, stamp_ms, full, stored, 0)
 
@@ -159,7 +161,7 @@ def _scan_key(
     txn: ReadTransaction, stamp_ms: int, full: bytes, stored: Record, after: int
 ) -> Iterator[Found]:
     namespace, _, key = full.partition(b"\x00")
-    place = (Kind.KEY, namespace, key)
+    place = (RowKind.KEY, namespace, key)
     if live(stored, stamp_ms) is None:
         yield place, None
         return
@@ -169,7 +171,7 @@ def _scan_key(
         return
     if stored.writes > 1:
         for version, created_ms, value, counter in history.scan_earlier(txn, full, stored, after):
-            earlier = (Kind.VERSION, namespace, key, version)
+            earlier = (RowKind.VERSION, namespace, key, version)
             yield earlier, (*earlier, created_ms, value, *_COUNTER[counter])
     row = (*place, stored.version, stored.created_ms, stored.expires_at_ms, stored.value)
     yield place, (*row, *_COUNTER[stored.counter])
@@ -184,18 +186,18 @@ def _scan_queue(
     namespace, name, queue = named
     begun = after[0] if after else 0
     if not begun:
-        place: Place = (Kind.QUEUE, namespace, name)
+        place: Place = (RowKind.QUEUE, namespace, name)
         settings = (queue.delivery, queue.visibility_ms, queue.max_attempts)
         more = () if queue.retries == RETRIES_DEFAULT else queue.retries
         yield place, (*place, *settings, queue.last_sequence, *more)
-    if begun != Kind.DEDUP:
-        first = cast(int, after[3]) if begun == Kind.MESSAGE else 0
+    if begun != RowKind.DEDUP:
+        first = cast(int, after[3]) if begun == RowKind.MESSAGE else 0
         for sequence, body in queues.scan_bodies(txn, queue.queue_id, first):
-            place = (Kind.MESSAGE, namespace, name, sequence)
+            place = (RowKind.MESSAGE, namespace, name, sequence)
             yield place, _message_row(txn, queue, place, body)
-    last = cast(bytes, after[3]) if begun == Kind.DEDUP else b""
+    last = cast(bytes, after[3]) if begun == RowKind.DEDUP else b""
     for digest, known in dedup.scan_dedups(txn, queue.queue_id, last):
-        place = (Kind.DEDUP, namespace, name, digest)
+        place = (RowKind.DEDUP, namespace, name, digest)
         is_over = known.until_ms <= stamp_ms and not known.waits
         if is_over or not dedup.is_held(txn, queue, known):
             yield place, None
@@ -203,7 +205,7 @@ def _scan_queue(
             yield place, (*place, known.sequence, known.until_ms, *((1,) if known.waits else ()))
 
 
-def _message_row(txn: ReadTransaction, queue: Queue, place: Place, body: Body) -> Row | None:
+def _message_row(txn: ReadTransaction, queue: Queue, place: Place, body: MessageBody) -> Row | None:
     """The row of a message; None for a purged one."""
     sequence = cast(int, place[3])
     found = find_with(txn, queue, sequence, body.priority)

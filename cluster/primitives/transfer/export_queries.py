@@ -4,31 +4,31 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, cast
 
-from cluster.primitives.transfer.export import Scope, export_rows
+from cluster.primitives.transfer.export import ExportScope, export_rows
 from flo.wire.admin.export import pack_place, pack_rows, unpack_place
-from flo.wire.messages.export import ELEMENT_KINDS, Kind
+from flo.wire.messages.export import ELEMENT_KINDS, RowKind
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from cluster.primitives.view import Result, View
+    from cluster.primitives.view import ReadView, Result
 
 EXPORT = 0xF005
 
-_EXPIRES_AT: dict[object, int] = {Kind.KEY: 5, **dict.fromkeys(ELEMENT_KINDS, 3)}
+_EXPIRES_AT: dict[object, int] = {RowKind.KEY: 5, **dict.fromkeys(ELEMENT_KINDS, 3)}
 """Index of the expiry time in the rows that have one."""
 
 
-def export(view: View, args: Sequence[object]) -> Result:
+def export(view: ReadView, args: Sequence[object]) -> Result:
     """`(0, rows, place)`, both packed; the place is None at the end."""
     namespace, prefix, packed = cast("tuple[bytes, bytes, bytes]", tuple(args[:3]))
-    scope, after = Scope(namespace or None, prefix), unpack_place(packed)
+    scope, after = ExportScope(namespace or None, prefix), unpack_place(packed)
     max_bytes = cast(int, args[3])
     rows, last = export_rows(view.txn, view.stamp_ms, scope, after, max_bytes=max_bytes)
     for row in rows:
         if row[0] in _EXPIRES_AT:
             view.check_time(cast(int, row[_EXPIRES_AT[row[0]]]))
-        elif row[0] != Kind.VERSION:
+        elif row[0] != RowKind.VERSION:
             view.check_timers()
             break
     return 0, pack_rows(rows), None if last is None else pack_place(last)

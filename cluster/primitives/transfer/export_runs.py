@@ -17,13 +17,13 @@ from cluster.primitives.runs.posts import read_targets
 from cluster.primitives.runs.record import HELD, QUEUED, WAITING, Run, read_run
 from cluster.primitives.runs.steps import OPEN, Step
 from cluster.primitives.sizes import bytes_of
-from cluster.primitives.transfer.export import Scope, scan_names
+from cluster.primitives.transfer.export import ExportScope, scan_names
 from cluster.state.checksum import corrupt, unseal
 from cluster.state.machine import read_level
 from cluster.state.store import Table
 from flo.wire.admin.export import pack_place, pack_rows, unpack_place
 from flo.wire.messages.engine_terms import ENGINE, home_of
-from flo.wire.messages.export import Kind
+from flo.wire.messages.export import RowKind
 from flo.wire.messages.export_runs import BEFORE_FUNCTIONS, LAST_PART, OF_POSTS
 from flo.wire.messages.run_rules import row_of_rules
 from flo.wire.routing import partition_of
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from cluster.primitives.runs.layouts import Fields
-    from cluster.primitives.view import Result, View
+    from cluster.primitives.view import ReadView, Result
     from cluster.state.store import ReadTransaction
 
 EXPORT_RUNS: Final = 0x1F050
@@ -43,13 +43,13 @@ _ROW_BYTES: Final = 128
 _NUMBER_MAX: Final = 2**64 - 1
 _ACTION: Final = b"a"
 _LISTS: Final[tuple[tuple[int, bytes], ...]] = (
-    (int(Kind.RUN_MESSAGE), rows.MESSAGE),
-    (int(Kind.RUN_NOTE), rows.NOTE),
-    (int(Kind.RUN_STEP), rows.STEP),
+    (int(RowKind.RUN_MESSAGE), rows.MESSAGE),
+    (int(RowKind.RUN_NOTE), rows.NOTE),
+    (int(RowKind.RUN_STEP), rows.STEP),
 )
 
 
-def export_runs(view: View, args: Sequence[Any]) -> Result:
+def export_runs(view: ReadView, args: Sequence[Any]) -> Result:
     """`(0, rows, place)`, both packed; the place is None at the end."""
     namespace, prefix, packed, room, partition, count = args
     after = unpack_place(packed) or BEFORE_FUNCTIONS
@@ -57,31 +57,31 @@ def export_runs(view: View, args: Sequence[Any]) -> Result:
         return 0, pack_rows([_posts_row(view.txn)]), None
     view.check_timers()
     page: list[Any] = []
-    scope = Scope(namespace or None, _ACTION + prefix)
+    scope = ExportScope(namespace or None, _ACTION + prefix)
     for place, row in _scan(view, scope, after, (partition, count)):
         if row:
             page.append(row)
         room -= _ROW_BYTES + bytes_of(row)
-        is_inside = place[0] == Kind.RUN and place[5] != LAST_PART
+        is_inside = place[0] == RowKind.RUN and place[5] != LAST_PART
         if room < (-_WHOLE_BYTES if is_inside else 0):
             return 0, pack_rows(page), pack_place(place)
     return 0, pack_rows(page), None
 
 
 def _scan(
-    view: View, scope: Scope, after: Fields, here: tuple[int, int]
+    view: ReadView, scope: ExportScope, after: Fields, here: tuple[int, int]
 ) -> Iterator[tuple[Fields, Fields]]:
     """Places with their rows. An empty row only counts towards the size of the page."""
     txn = view.txn
-    if after[0] == Kind.FUNCTION:
+    if after[0] == RowKind.FUNCTION:
         for namespace, name, function in _scan_functions(txn, scope, after):
-            place: Fields = (int(Kind.FUNCTION), namespace, name)
+            place: Fields = (int(RowKind.FUNCTION), namespace, name)
             if place != after:
                 spread = partition_of(namespace, name, here[1]) != here[0]
                 numbers = (spread, function.deleted, function.revision, *function.settings)
                 yield place, (*place, *map(int, numbers), function.about, *_rules(function))
-        after = (int(Kind.SYSTEM), b"", b"")
-    if after[0] == Kind.SYSTEM:
+        after = (int(RowKind.SYSTEM), b"", b"")
+    if after[0] == RowKind.SYSTEM:
         yield from _scan_keys(view, scope, after)
         after = ()
     for namespace, name, function in _scan_functions(txn, scope, after):
@@ -93,9 +93,9 @@ def _scan(
                 begun = part if number == seq and run.id == run_id else b""
                 of: Fields = (namespace, name, number, run.id)
                 for at, kind, fields in scan_parts(txn, run, begun):
-                    yield (int(Kind.RUN), *of, at), (kind, *of, *fields)
+                    yield (int(RowKind.RUN), *of, at), (kind, *of, *fields)
         if seq < _NUMBER_MAX:
-            yield (int(Kind.RUN), *names, _NUMBER_MAX, b"", LAST_PART), ()
+            yield (int(RowKind.RUN), *names, _NUMBER_MAX, b"", LAST_PART), ()
 
 
 def _rules(function: Function) -> Fields:
@@ -105,14 +105,16 @@ def _rules(function: Function) -> Fields:
     return tuple([int(each) if isinstance(each, bool) else each for each in row_of_rules(rules)])
 
 
-def _scan_keys(view: View, scope: Scope, after: Fields) -> Iterator[tuple[Fields, Fields]]:
+def _scan_keys(
+    view: ReadView, scope: ExportScope, after: Fields
+) -> Iterator[tuple[Fields, Fields]]:
     """A prefix selects keys by their homes. An import derives those of `ENGINE` from the others."""
     head = system_namespace(b"")
     wanted = head if scope.namespace is None else head + scope.namespace + b"\x00"
     start = head + after[1] + b"\x00" + after[2] if after[1] else b""
     for full, record in keyspace.scan(view.txn, wanted, start):
         namespace, _, key = full[len(head) :].partition(b"\x00")
-        place: Fields = (int(Kind.SYSTEM), namespace, key)
+        place: Fields = (int(RowKind.SYSTEM), namespace, key)
         is_wanted = home_of(key) is not None and key.startswith(scope.prefix[len(_ACTION) :])
         if is_wanted and namespace != ENGINE and live(record, view.stamp_ms) is not None:
             yield place, (*place, record.expires_at_ms, record.value)
@@ -121,7 +123,7 @@ def _scan_keys(view: View, scope: Scope, after: Fields) -> Iterator[tuple[Fields
 
 
 def _scan_functions(
-    txn: ReadTransaction, scope: Scope, after: Fields
+    txn: ReadTransaction, scope: ExportScope, after: Fields
 ) -> Iterator[tuple[bytes, bytes, Function]]:
     start: Fields = (after[0], after[1], _ACTION + after[2]) if after else ()
     for namespace, name, function in scan_names(txn, b"f", scope, start, decode_function):
@@ -163,7 +165,7 @@ def scan_parts(txn: ReadTransaction, run: Run, after: bytes) -> Iterator[tuple[b
     after = after.removesuffix(created) if after.endswith(created) else b""
     birth = rows.need(txn, run, rows.BIRTH)
     if not after:
-        yield b"\x00" + created, int(Kind.RUN), _head(txn, run, birth)
+        yield b"\x00" + created, int(RowKind.RUN), _head(txn, run, birth)
     for kind, prefix in _LISTS:
         rank = bytes((kind,))
         if rank < after[:1]:
@@ -172,7 +174,7 @@ def scan_parts(txn: ReadTransaction, run: Run, after: bytes) -> Iterator[tuple[b
         for place, row in rows.scan(txn, run, prefix, start):
             more: Fields = (_pooled(txn, run, place, row),) if prefix == rows.STEP else ()
             yield rank + place + created, kind, row + more
-    yield LAST_PART, int(Kind.RUN_INPUT), birth[:1] + birth[rows.ORIGIN_AT :]
+    yield LAST_PART, int(RowKind.RUN_INPUT), birth[:1] + birth[rows.ORIGIN_AT :]
 
 
 def _pooled(txn: ReadTransaction, run: Run, place: bytes, row: Fields) -> int:

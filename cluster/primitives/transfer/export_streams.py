@@ -30,16 +30,16 @@ from flo.wire.messages.export import (
     ENTRY_DUE,
     ENTRY_LEASED,
     ENTRY_PARKED,
-    Kind,
     Place,
     Row,
+    RowKind,
 )
-from flo.wire.messages.outcomes import Retries
+from flo.wire.messages.outcomes import RetryBackoff
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from cluster.primitives.group.rows import Entry
+    from cluster.primitives.group.rows import UnackedEntry
     from cluster.state.store import ReadTransaction
 
 _Found: TypeAlias = "tuple[Place, Row | None]"
@@ -62,24 +62,24 @@ def scan_stream(
     place: Place
     full = object_key(STREAM_KIND, namespace, name)
     if is_hidden(txn, full, stream, stamp_ms):
-        yield (Kind.STREAM, namespace, name), None
+        yield (RowKind.STREAM, namespace, name), None
         return
     begun = after[0] if after else 0
     if not begun:
-        place = (Kind.STREAM, namespace, name)
+        place = (RowKind.STREAM, namespace, name)
         bounds = (stream.max_len, stream.max_age_ms, stream.max_bytes)
         expiry = [key_of(txn, full).expires_at_ms] if stream.has_key else []
         yield place, (*place, stream.partitions, *bounds, stream.last, *expiry)
-    if begun in (0, Kind.STREAM, Kind.RECORD):
-        start = next_id(cast("Id", after[3])) if begun == Kind.RECORD else FIRST_ID
+    if begun in (0, RowKind.STREAM, RowKind.RECORD):
+        start = next_id(cast("Id", after[3])) if begun == RowKind.RECORD else FIRST_ID
         for row in scan_records(txn, stream, start):
-            record = (Kind.RECORD, namespace, name, row.id)
+            record = (RowKind.RECORD, namespace, name, row.id)
             headers = decode_headers(row.headers)
             yield record, (*record, row.partition, row.key_hash, headers, row.payload)
         after = ()
     for group_name, group in _scan_groups(txn, stream, after):
         inside = after if after[3:4] == (group_name,) else ()
-        place = (Kind.GROUP, namespace, name, group_name)
+        place = (RowKind.GROUP, namespace, name, group_name)
         if not inside:
             yield place, (*place, *_settings(group))
         yield from _scan_group(txn, stream, group, (namespace, name, group_name), inside)
@@ -106,7 +106,7 @@ def _settings(group: Group) -> tuple[int | bytes | Id, ...]:
     return (
         *(group.mode, group.ack_timeout_ms, group.max_deliver, group.max_standbys, group.slots),
         *(group.cursor, group.lease_until_ms, group.holder),
-        *(() if group.retries == Retries() else group.retries),
+        *(() if group.retries == RetryBackoff() else group.retries),
     )
 
 
@@ -121,14 +121,14 @@ def _scan_group(
     place: Place
     prefix = groups.group_prefix(stream.stream_id, group.group_id)
     begun = after[0] if after else 0
-    if begun != Kind.PENDING:
-        last = cast(bytes, after[4]) if begun == Kind.CONSUMER else b""
+    if begun != RowKind.PENDING:
+        last = cast(bytes, after[4]) if begun == RowKind.CONSUMER else b""
         for consumer, member in scan_members(txn, prefix, last):
-            place = (Kind.CONSUMER, *names, consumer)
+            place = (RowKind.CONSUMER, *names, consumer)
             yield place, (*place, member.seen_ms) if member.joined else None
-    start = next_id(cast("Id", after[4])) if begun == Kind.PENDING else FIRST_ID
+    start = next_id(cast("Id", after[4])) if begun == RowKind.PENDING else FIRST_ID
     for of, entry in _scan_pending(txn, group, prefix, max(start, stream.first)):
-        place = (Kind.PENDING, *names, of)
+        place = (RowKind.PENDING, *names, of)
         if is_gone(txn, stream, of):
             yield place, None
             continue
@@ -144,7 +144,7 @@ def _scan_group(
 
 def _scan_pending(
     txn: ReadTransaction, group: Group, prefix: bytes, start: Id
-) -> Iterator[tuple[Id, Entry | None]]:
+) -> Iterator[tuple[Id, UnackedEntry | None]]:
     """Entries and dead letters in the order of their records; None for a parked record."""
     # Generator expressions would read them all at once when compiled.
     entries = map(_with_id, groups.scan_entries(txn, prefix, start))
@@ -158,9 +158,9 @@ def _scan_pending(
         last = of
 
 
-def _with_id(found: tuple[bytes, Entry]) -> tuple[Id, Entry | None]:
+def _with_id(found: tuple[bytes, UnackedEntry]) -> tuple[Id, UnackedEntry | None]:
     return groups.id_of_key(found[0]), found[1]
 
 
-def _without_entry(found: tuple[bytes, int]) -> tuple[Id, Entry | None]:
+def _without_entry(found: tuple[bytes, int]) -> tuple[Id, UnackedEntry | None]:
     return groups.id_of_key(found[0]), None

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, cast
 from cluster.primitives.objects import forget_id, object_key
 from cluster.primitives.queue import rows as rows
 from cluster.primitives.queue.commands import make_queue
-from cluster.primitives.queue.dedup import Dedup, get_dedup, remember
-from cluster.primitives.queue.messages import DELAYED, LEASED, READY, Body, Message
+from cluster.primitives.queue.dedup import DedupEntry, get_dedup, remember
+from cluster.primitives.queue.messages import DELAYED, LEASED, READY, Message, MessageBody
 from cluster.primitives.queue.moves import DEAD_MAX, find, hold, offer
 from cluster.primitives.queue.purge import dlq_purge, purge
 from cluster.primitives.queue.rows import QUEUE_KIND, Queue
@@ -23,11 +23,11 @@ from flo.wire.messages.export import (
     REFUSED,
     THERE,
     WRITTEN,
-    Kind,
     Numbered,
     Row,
+    RowKind,
 )
-from flo.wire.messages.outcomes import Retries
+from flo.wire.messages.outcomes import RetryBackoff
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
@@ -42,7 +42,7 @@ def import_queue(
     queue = context.queues.get(context.txn, full)
     mark = None if queue is None else find_mark(context.txn, queue.queue_id, source)
     if queue is None or mark is None:
-        if kind != Kind.QUEUE:
+        if kind != RowKind.QUEUE:
             return [REFUSED if queue is None else LEFT] * len(numbered)
         if queue is not None:
             if not replace:
@@ -69,15 +69,15 @@ def _give_up(context: Context, queue: Queue, names: tuple[bytes, bytes]) -> None
 
 
 def _import_row(context: Context, full: bytes, queue: Queue, row: Row) -> int:
-    if row[0] == Kind.MESSAGE:
+    if row[0] == RowKind.MESSAGE:
         return _import_message(context, full, queue, row)
-    if row[0] == Kind.DEDUP:
+    if row[0] == RowKind.DEDUP:
         return _import_dedup(context, queue, row)
     queue.delivery, queue.visibility_ms, queue.max_attempts, queue.last_sequence = cast(
         "tuple[int, int, int, int]", row[3:7]
     )
     if len(row) > 7:
-        queue.retries = Retries(*cast("tuple[int, int]", row[7:]))
+        queue.retries = RetryBackoff(*cast("tuple[int, int]", row[7:]))
     return WRITTEN
 
 
@@ -105,7 +105,9 @@ def _import_message(context: Context, full: bytes, queue: Queue, row: Row) -> in
         offer(context, full, queue, message)
     else:
         hold(context, queue, message, LEASED if state == MESSAGE_LEASED else DELAYED, until_ms)
-    rows.insert_body(context.txn, queue.queue_id, sequence, Body(enqueued_at_ms, priority, payload))
+    rows.insert_body(
+        context.txn, queue.queue_id, sequence, MessageBody(enqueued_at_ms, priority, payload)
+    )
     queue.nbytes += queue.counted(message)
     queue.last_sequence = max(queue.last_sequence, sequence)
     return WRITTEN
@@ -115,7 +117,7 @@ def _import_dedup(context: Context, queue: Queue, row: Row) -> int:
     """Its message was imported before, and may be done by now."""
     digest, sequence, until_ms = cast("tuple[bytes, int, int]", row[3:6])
     key = rows.id_prefix(queue.queue_id) + digest
-    known = Dedup(sequence, until_ms)
+    known = DedupEntry(sequence, until_ms)
     message = find(context, queue, sequence) if context.level >= 5 else None
     if message is not None and message.dedup == key:
         waits = len(row) > 6 and not message.deliveries

@@ -27,7 +27,7 @@ from cluster.primitives.transfer.rebuild_run import rebuild
 from cluster.state.checksum import seal, unseal
 from cluster.state.packing import pack, unpack
 from cluster.state.store import Table
-from flo.wire.messages.export import EXISTS, EXPIRED, REFUSED, THERE, WRITTEN, Kind
+from flo.wire.messages.export import EXISTS, EXPIRED, REFUSED, THERE, WRITTEN, RowKind
 from flo.wire.messages.export_runs import (
     BYTES_MAX,
     RULES_AT,
@@ -63,11 +63,11 @@ def restore_runs(context: Context, command: Fields) -> Result:
     marks = _marks_of(source)
     outcomes: list[int] = []
     for number, row in numbered:
-        if row[0] == Kind.FUNCTION:
+        if row[0] == RowKind.FUNCTION:
             outcomes.append(_import_function(context, marks, row, replace=bool(replace)))
-        elif row[0] == Kind.SYSTEM:
+        elif row[0] == RowKind.SYSTEM:
             outcomes.append(_import_key(context, row, replace=bool(replace)))
-        elif row[0] == Kind.RUN_INPUT:
+        elif row[0] == RowKind.RUN_INPUT:
             whole = _collect(context, marks, number, row)
             outcomes.append(REFUSED if whole is None else _import_run(context, marks, whole))
         else:
@@ -158,7 +158,7 @@ def _collect(context: Context, marks: bytes, count: int, last: Fields) -> WholeR
         context.txn.delete(Table.META, key)
         parts.append(_decode(key, stored))
         room -= bytes_of(parts[-1][5:])
-    if not parts or parts[0][0] != Kind.RUN:
+    if not parts or parts[0][0] != RowKind.RUN:
         return None
     whole = WholeRun([*parts, last])
     return None if whole.flaw() else whole

@@ -8,7 +8,7 @@ from cluster.levels import LARGE_REDIS, SCRIPTS
 from cluster.primitives.group import dead_letters
 from cluster.primitives.group.lease import restore_lease
 from cluster.primitives.group.retained_settings import take_kept
-from cluster.primitives.group.rows import DELAYED, DUE, LEASED, NO_SLOT, PAUSED, Entry
+from cluster.primitives.group.rows import DELAYED, DUE, LEASED, NO_SLOT, PAUSED, UnackedEntry
 from cluster.primitives.group.work import GroupUpdate, find_group, open_group
 from cluster.primitives.kv import keyspace
 from cluster.primitives.kv.commands import live
@@ -31,7 +31,7 @@ from cluster.primitives.stream.rows import (
     stream_name,
     topic_of,
 )
-from cluster.primitives.stream.rows import Row as Record
+from cluster.primitives.stream.rows import RecordRow as Record
 from cluster.primitives.stream.trim import set_age_timer
 from cluster.primitives.transfer.marks import ImportProgress, find_mark, put_mark
 from cluster.state.timers import NEVER_MS
@@ -46,12 +46,12 @@ from flo.wire.messages.export import (
     REFUSED,
     THERE,
     WRITTEN,
-    Kind,
     Numbered,
     Row,
+    RowKind,
 )
 from flo.wire.messages.group import GroupMode
-from flo.wire.messages.outcomes import Retries
+from flo.wire.messages.outcomes import RetryBackoff
 from flo.wire.routing import routing_part, stream_home
 
 if TYPE_CHECKING:
@@ -70,7 +70,7 @@ def import_stream(
     stream = live_stream(context, full)
     mark = None if stream is None else find_mark(context.txn, stream.stream_id, source)
     if stream is None or mark is None:
-        if kind != Kind.STREAM:
+        if kind != RowKind.STREAM:
             noted = find_mark(context.txn, _name_id(full), source)
             missing = REFUSED if noted is None else noted.number
             return [missing if stream is None else LEFT] * len(numbered)
@@ -139,11 +139,11 @@ class _StreamImport:
             return THERE
         self._mark = self._mark._replace(number=number + 1)
         match row[0]:
-            case Kind.STREAM:
+            case RowKind.STREAM:
                 return self._set(row)
-            case Kind.RECORD:
+            case RowKind.RECORD:
                 return self._append(row)
-            case Kind.GROUP:
+            case RowKind.GROUP:
                 return self._make_group(row)
             case _:
                 return self._add_to_group(row)
@@ -210,7 +210,7 @@ class _StreamImport:
         )
         cursor, lease_until_ms, holder = cast("tuple[Id, int, bytes]", row[9:12])
         if len(row) > 12:
-            group.retries = Retries(*cast("tuple[int, int]", row[12:]))
+            group.retries = RetryBackoff(*cast("tuple[int, int]", row[12:]))
         group.cursor_ms, group.cursor_sequence = cursor
         if cursor != FIRST_ID:
             following = next(scan_records(context.txn, self._stream, next_id(cursor)), None)
@@ -229,7 +229,7 @@ class _StreamImport:
             if work.group.group_id != self._mark.group_id:
                 return LEFT
             self._group = work
-        if row[0] == Kind.CONSUMER:
+        if row[0] == RowKind.CONSUMER:
             consumer, seen_ms = cast("tuple[bytes, int]", row[4:])
             work.set_joined(consumer, joined=True)
             work.saw(consumer, seen_ms)
@@ -263,7 +263,7 @@ class _StreamImport:
         held = _STATES.get(state, DUE)
         if held == DELAYED and is_paused and work.has_lane(slot):
             held = PAUSED
-        entry = Entry(
+        entry = UnackedEntry(
             held, due_ms, deliveries, delivered_ms, slot=slot, consumer=consumer, excused=excused
         )
         if is_dead:

@@ -29,9 +29,9 @@ from flo.wire.messages.export import (
     IMPORT_FINISH,
     IMPORT_NUMBER_MAX,
     IMPORT_REPLACE,
-    Kind,
     Numbered,
     Row,
+    RowKind,
     needs_types,
 )
 from flo.wire.messages.group import GroupMode
@@ -51,7 +51,7 @@ ImportCommand: TypeAlias = "tuple[int, int, int, int, int, int, tuple[Numbered, 
 """source, flags, rows. The source is a number that identifies the exported file."""
 
 
-class _Tuple(NamedTuple):
+class _TupleField(NamedTuple):
     """A list or tuple with exactly these fields."""
 
     fields: Layout
@@ -60,7 +60,7 @@ class _Tuple(NamedTuple):
         return is_row(value, self.fields)
 
 
-class AnyRow(NamedTuple):
+class ImportRowField(NamedTuple):
     """A row of any kind, validated by its layout. `more` has the layouts of the fields that may
     follow, and `latest` of those that may follow these."""
 
@@ -86,66 +86,66 @@ _DELIVERIES = Number(0, IMPORT_DELIVERIES_MAX)
 _TEXT = Bytes(HEADER_BYTES_MAX)
 _GROUP = Bytes(GROUP_NAME_BYTES_MAX)
 _NUMBER = Number(0, IMPORT_NUMBER_MAX)
-_ID = _Tuple((_NUMBER, U64))
+_ID = _TupleField((_NUMBER, U64))
 _NAMES: Layout = (U64, NAME, NAME)
 _HEADERS = ListOf((_TEXT, _TEXT), 1024)
 """Higher than the limit of an append, since each dead-lettering adds some."""
 
 _ROWS: dict[object, Layout] = {
-    int(Kind.VERSION): (*_NAMES, _NUMBER, _NUMBER, VALUE),
-    int(Kind.KEY): (*_NAMES, _NUMBER, _NUMBER, Number(0, TTL_MS_MAX), VALUE),
-    int(Kind.QUEUE): (
+    int(RowKind.VERSION): (*_NAMES, _NUMBER, _NUMBER, VALUE),
+    int(RowKind.KEY): (*_NAMES, _NUMBER, _NUMBER, Number(0, TTL_MS_MAX), VALUE),
+    int(RowKind.QUEUE): (
         *(*_NAMES, Number(0, DELIVERY_CONSUME), Number(1, 2**32 - 1), Number(1, 2**16 - 1)),
         _NUMBER,
     ),
-    int(Kind.MESSAGE): (
+    int(RowKind.MESSAGE): (
         *(*_NAMES, Number(1, IMPORT_NUMBER_MAX), Number(0, 3), _NUMBER, _NUMBER, _DELIVERIES),
         *(Number(0, 255), _NUMBER, VALUE),
     ),
-    int(Kind.DEDUP): (*_NAMES, Bytes(16), U64, _NUMBER),
-    int(Kind.STREAM): (*_NAMES, Number(0, STREAM_PARTITIONS_MAX), U64, _NUMBER, U64, _ID),
-    int(Kind.RECORD): (*_NAMES, _ID, U16, U32, _HEADERS, VALUE),
-    int(Kind.GROUP): (
+    int(RowKind.DEDUP): (*_NAMES, Bytes(16), U64, _NUMBER),
+    int(RowKind.STREAM): (*_NAMES, Number(0, STREAM_PARTITIONS_MAX), U64, _NUMBER, U64, _ID),
+    int(RowKind.RECORD): (*_NAMES, _ID, U16, U32, _HEADERS, VALUE),
+    int(RowKind.GROUP): (
         *(*_NAMES, _GROUP, Number(0, max(GroupMode)), U32, Number(0, 255), U16),
         *(Number(1, 2**16 - 1), _ID, _NUMBER, _GROUP),
     ),
-    int(Kind.CONSUMER): (*_NAMES, _GROUP, _GROUP, _NUMBER),
-    int(Kind.PENDING): (
+    int(RowKind.CONSUMER): (*_NAMES, _GROUP, _GROUP, _NUMBER),
+    int(RowKind.PENDING): (
         *(*_NAMES, _GROUP, _ID, Number(0, 3), OPTIONAL_U64, _DELIVERIES, _NUMBER, _GROUP),
     ),
 }
 
 _MORE: dict[object, Layout] = {
-    int(Kind.QUEUE): (U32, U32),
-    int(Kind.MESSAGE): (_DELIVERIES, Bytes(16)),
-    int(Kind.DEDUP): (Number(1, 1),),
-    int(Kind.GROUP): (U32, U32),
-    int(Kind.PENDING): (_DELIVERIES, Number(0, 1), Number(0, 1)),
+    int(RowKind.QUEUE): (U32, U32),
+    int(RowKind.MESSAGE): (_DELIVERIES, Bytes(16)),
+    int(RowKind.DEDUP): (Number(1, 1),),
+    int(RowKind.GROUP): (U32, U32),
+    int(RowKind.PENDING): (_DELIVERIES, Number(0, 1), Number(0, 1)),
 }
 """Fields at the end of rows from level 5 on. They are left out if all have their defaults."""
 
 _COUNTERS: dict[object, Layout] = {
-    int(Kind.VERSION): (Number(0, 1),),
-    int(Kind.KEY): (Number(0, 1),),
+    int(RowKind.VERSION): (Number(0, 1),),
+    int(RowKind.KEY): (Number(0, 1),),
 }
 """The same from level 6 on."""
 
 _ALL_ROWS: dict[object, Layout] = {
     **_ROWS,
-    int(Kind.MEMBER): (*_NAMES, Number(0, TTL_MS_MAX), Bytes(8), VALUE),
+    int(RowKind.MEMBER): (*_NAMES, Number(0, TTL_MS_MAX), Bytes(8), VALUE),
 }
 """The rows from level 8 on."""
 
 _EXPIRES = Number(0, TTL_MS_MAX)
 _TYPE_ROWS: dict[object, Layout] = {
     **_ALL_ROWS,
-    int(Kind.FIELD): (*_NAMES, _EXPIRES, VALUE, VALUE),
-    int(Kind.SET_MEMBER): (*_NAMES, _EXPIRES, VALUE),
-    int(Kind.ELEMENT): (*_NAMES, _EXPIRES, Number(-(2**63), 2**63 - 1), VALUE),
-    int(Kind.RECORD): (*_NAMES, _ID, U16, U32, ListOf((VALUE, VALUE), 1024), VALUE),
+    int(RowKind.FIELD): (*_NAMES, _EXPIRES, VALUE, VALUE),
+    int(RowKind.SET_MEMBER): (*_NAMES, _EXPIRES, VALUE),
+    int(RowKind.ELEMENT): (*_NAMES, _EXPIRES, Number(-(2**63), 2**63 - 1), VALUE),
+    int(RowKind.RECORD): (*_NAMES, _ID, U16, U32, ListOf((VALUE, VALUE), 1024), VALUE),
 }
 """The rows from level 12 on."""
-_TYPE_MORE: dict[object, Layout] = {**_MORE, **_COUNTERS, int(Kind.STREAM): (_EXPIRES,)}
+_TYPE_MORE: dict[object, Layout] = {**_MORE, **_COUNTERS, int(RowKind.STREAM): (_EXPIRES,)}
 
 
 def first_fields(row: Row) -> Row:
@@ -157,7 +157,7 @@ def import_code(rows: tuple[Numbered, ...]) -> int:
     """The command that can import these rows."""
     if any(needs_types(row) for _, row in rows):
         return IMPORT_TYPES
-    if any(row[0] == Kind.MEMBER for _, row in rows):
+    if any(row[0] == RowKind.MEMBER for _, row in rows):
         return IMPORT_MEMBERS
     code = IMPORT
     for _, row in rows:
@@ -172,7 +172,7 @@ def _import_layout(rows: dict[object, Layout], more: dict[object, Layout]) -> La
     return (
         U64,
         Number(0, IMPORT_REPLACE | IMPORT_FINISH),
-        ListOf((_NUMBER, AnyRow(rows, more)), IMPORT_ROWS_MAX),
+        ListOf((_NUMBER, ImportRowField(rows, more)), IMPORT_ROWS_MAX),
     )
 
 

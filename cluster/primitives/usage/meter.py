@@ -11,7 +11,7 @@ from cluster.state.errors import CorruptState
 from cluster.state.store import Table
 
 if TYPE_CHECKING:
-    from cluster.primitives.usage.scan import Scan
+    from cluster.primitives.usage.scan import UsageScan
     from cluster.state.overlay import Overlay
     from cluster.state.yield_points import YieldPoints
 
@@ -20,13 +20,13 @@ SOON: Final = 2
 """How urgently somebody wants a new scan."""
 
 
-class Meter:
+class UsageMeter:
     """A scan counts all namespaces. Each store then updates the sums of those with a limit."""
 
     def __init__(self, index: int) -> None:
-        self.last: Scan | None = None
+        self.last: UsageScan | None = None
         """The latest complete scan."""
-        self.scan: Scan | None = None
+        self.scan: UsageScan | None = None
         """The one in progress."""
         self.wanted = 0
         self.wants_store = False
@@ -63,7 +63,7 @@ class Meter:
             totals[kind] += delta
         self._deltas = []
 
-    def _compare_keys(self, scan: Scan, changes: Overlay, yield_points: YieldPoints) -> None:
+    def _compare_keys(self, scan: UsageScan, changes: Overlay, yield_points: YieldPoints) -> None:
         below, counted = changes.below, scan.all_counted
         short = [key for key in changes.changed(Table.KV) if len(key) < keyspace.PIECE_BYTES]
         for full in short + list(changes.long_keys):
@@ -75,7 +75,7 @@ class Meter:
                 delta = weigh(changes, full, record, all_counted=counted) - old
                 self._deltas.append((scan.totals[namespace], kind_of(full), delta))
 
-    def _compare_runs(self, scan: Scan, changes: Overlay, yield_points: YieldPoints) -> None:
+    def _compare_runs(self, scan: UsageScan, changes: Overlay, yield_points: YieldPoints) -> None:
         below = changes.below
         for key in changes.changed(Table.RUNS):
             yield_points.step()

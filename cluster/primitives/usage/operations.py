@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from cluster.primitives.context import Context
-    from cluster.primitives.view import Result, View
+    from cluster.primitives.view import ReadView, Result
 
 NAMESPACE_MARK: Final = 0x1F0E0
 
@@ -73,7 +73,7 @@ def _mark_namespace(context: Context, command: Sequence[Any]) -> Result:
     return (0,)
 
 
-def _queue_usage(view: View, args: Sequence[Any]) -> Result:
+def _queue_usage(view: ReadView, args: Sequence[Any]) -> Result:
     """`(0, messages, bytes or None, max_messages, max_bytes)`"""
     view.check_timers()
     assert view.quotas is not None
@@ -83,7 +83,7 @@ def _queue_usage(view: View, args: Sequence[Any]) -> Result:
     return 0, queue.held, nbytes, *view.quotas.queues.get(full, (0, 0))
 
 
-def _namespace_usage(view: View, args: Sequence[Any]) -> Result:
+def _namespace_usage(view: ReadView, args: Sequence[Any]) -> Result:
     """The fields of `PartitionUsage`. It answers from the meter, and asks that for newer sums."""
     namespace, least_index = args
     meter, quotas = view.meter, view.quotas

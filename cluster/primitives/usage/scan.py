@@ -31,8 +31,8 @@ _STREAM_ROWS: Final = 24
 """What reading costs, in rows."""
 
 
-class Scan:
-    """The sums of `tracked` namespaces follow later changes; see `Meter`."""
+class UsageScan:
+    """The sums of `tracked` namespaces follow later changes; see `UsageMeter`."""
 
     def __init__(self, index: int, at_ms: int, tracked: frozenset[bytes]) -> None:
         self.index = index
@@ -40,7 +40,7 @@ class Scan:
         self.at_ms = at_ms
         self.tracked = tracked
         self.all_counted = False
-        """See `Bounds`; set it before the first step."""
+        """See `HistoryLimits`; set it before the first step."""
         self.totals: dict[bytes, list[int]] = {each: [0, 0, 0, 0] for each in tracked}
         """By namespace and kind. Beyond `NAMESPACES_MAX`, small untracked ones may be missing."""
         self.largest: dict[int, list[tuple[int, bytes]]] = {QUEUES: [], STREAMS: []}

@@ -50,7 +50,7 @@ def kind_of(full: bytes) -> int:
 
 
 def weigh(txn: ReadTransaction, full: bytes, record: Record | None, *, all_counted: bool) -> int:
-    """For `all_counted` see `Bounds`. Raises `CorruptState`."""
+    """For `all_counted` see `HistoryLimits`. Raises `CorruptState`."""
     if record is None:
         return 0
     kind, own = kind_of(full), ITEM_BYTES + len(full)

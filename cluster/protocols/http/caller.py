@@ -17,7 +17,7 @@ from flo.wire.messages.group import GroupSettle
 from flo.wire.messages.queue import QueueSettle
 
 if TYPE_CHECKING:
-    from cluster.gate.admission import Admission
+    from cluster.gate.admission import AdmissionControl
     from cluster.gate.callers import Caller
     from cluster.gate.request import ClientRequest
     from cluster.primitives.operation import DoneCallback
@@ -100,7 +100,7 @@ class AuthorizedRunner:
         self._router = router
 
     @property
-    def admission(self) -> Admission:
+    def admission(self) -> AdmissionControl:
         return self._router.admission
 
     def run(self, client_request: ClientRequest, done: DoneCallback) -> BlockingRequest | None:

@@ -10,7 +10,7 @@ from cluster.protocols.connection import ConnectionInfo, address_of, enter, text
 from cluster.protocols.http.caller import HttpCaller
 from cluster.protocols.http.exchange import Exchange
 from cluster.protocols.http.heads import CONTINUE, problem
-from cluster.protocols.http.reader import Reader, RequestError
+from cluster.protocols.http.reader import RequestError, RequestParser
 from cluster.protocols.request_scheduler import READ_BYTES
 
 if TYPE_CHECKING:
@@ -54,14 +54,14 @@ class ServerContext(Protocol):
 
 
 class HttpConnection(asyncio.BufferedProtocol):
-    """Implements `Connection`, `Sender` and `Writer`."""
+    """Implements `Connection`, `RequestSource` and `ResponseWriter`."""
 
     def __init__(self, gateway: Gateway, site: ServerContext, transport: asyncio.Transport) -> None:
         self._gateway = gateway
         self._site = site
         self.transport = transport
         limits = gateway.limits
-        self.reader = Reader(max(limits.value_bytes_max, limits.batch_bytes_max))
+        self.reader = RequestParser(max(limits.value_bytes_max, limits.batch_bytes_max))
         self._client: Any = (transport.get_extra_info("peername") or ("", 0))[:2]
         self._server: Any = (transport.get_extra_info("sockname") or ("", 0))[:2]
         self.visitor = HttpCaller(enter(gateway.router.admission.gate, transport, self._withdrawn))

@@ -21,7 +21,7 @@ _READING_POST: Final = b"/v1/mget"
 """It changes nothing, so like a GET it may be refused when its response is there."""
 
 
-class Writer(Protocol):
+class ResponseWriter(Protocol):
     """The part of `HttpConnection` that an exchange uses."""
 
     def write(self, data: bytes) -> None: ...
@@ -40,7 +40,7 @@ class Writer(Protocol):
 
 
 class Exchange:
-    def __init__(self, request: Request, writer: Writer) -> None:
+    def __init__(self, request: Request, writer: ResponseWriter) -> None:
         self._request = request
         self._writer = writer
         self.keeps_alive = request.keeps_alive and request.version == "1.1"

@@ -51,7 +51,7 @@ class Request:
         return b",".join([value for each, value in self.headers if each == name])
 
 
-class Reader:
+class RequestParser:
     """The parser cannot pause, so it gets no byte beyond the end of the present request. A client
     that pipelines thousands of them then costs only their bytes."""
 

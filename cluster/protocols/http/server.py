@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from cluster.protocols.http.reader import Request
     from flo.web._app import App
     from flo.web._guard import OriginGuard
-    from flo.web._node import ConnectionInfo, HostMachine, Sample
+    from flo.web._node import ConnectionInfo, HostMachine, RequestRateSample
     from flo.wire.status import Refusal
 
 LOOK_S = 1.0
@@ -37,14 +37,14 @@ _HERE = Endpoint("localhost", 9000)
 """A name for the node in its own client, which opens no socket."""
 
 
-class Monitor(Protocol):
+class HealthMetricsSource(Protocol):
     """The part of `HostNode` that `cluster.monitor` implements."""
 
     def issues(self) -> list[str]: ...
 
     async def metrics(self, accept: str, only: frozenset[bytes] | None) -> tuple[bytes, str]: ...
 
-    def rates(self) -> "list[Sample]": ...
+    def rates(self) -> "list[RequestRateSample]": ...
 
     async def hand_over(self) -> list[int]: ...
 
@@ -57,7 +57,7 @@ class HttpServer:
         self,
         config: "NodeConfig",
         gateway: "Gateway",
-        monitor: Monitor,
+        monitor: HealthMetricsSource,
         machine: "HostMachine | None" = None,
     ) -> None:
         self._config = config
@@ -200,7 +200,11 @@ class _LocalHostNode:
     """Implements `HostNode`."""
 
     def __init__(
-        self, gateway: "Gateway", monitor: Monitor, machine: "HostMachine | None", own_port: int
+        self,
+        gateway: "Gateway",
+        monitor: HealthMetricsSource,
+        machine: "HostMachine | None",
+        own_port: int,
     ) -> None:
         self._gateway = gateway
         self._monitor = monitor
@@ -216,7 +220,7 @@ class _LocalHostNode:
     async def metrics(self, accept: str, only: frozenset[bytes] | None) -> tuple[bytes, str]:
         return await self._monitor.metrics(accept, only)
 
-    def rates(self) -> "list[Sample]":
+    def rates(self) -> "list[RequestRateSample]":
         return self._monitor.rates()
 
     def clients(self) -> "list[ConnectionInfo]":

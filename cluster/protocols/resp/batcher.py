@@ -12,7 +12,7 @@ from cluster.gate.refusals import CLIENT_LEFT
 from cluster.gate.request import ClientRequest
 from cluster.peers.packing import array_header
 from cluster.primitives.redis.running import joined_header
-from cluster.protocols.resp.in_flight import Group, InFlight, Request
+from cluster.protocols.resp.in_flight import InFlightRequests, PendingRequest, RequestBatch
 from cluster.routing.calls import Call
 from flo.wire.messages.redis import ATOMIC, RedisRead, RedisReplies, RedisWrite
 from flo.wire.status import Ran, Refusal
@@ -20,7 +20,7 @@ from flo.wire.status import Ran, Refusal
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from cluster.gate.admission import Admission
+    from cluster.gate.admission import AdmissionControl
     from cluster.primitives.operation import Answer, DoneCallback
     from cluster.protocols.runner import RequestRunner
     from cluster.services.relay import BlockingRequest
@@ -43,22 +43,22 @@ class CommandBatcher:
         self,
         router: RequestRunner,
         call_soon: Callable[[Callable[[], None]], object],
-        in_flight: InFlight,
+        in_flight: InFlightRequests,
     ) -> None:
         self._router = router
         self._call_soon = call_soon
         self._in_flight = in_flight
-        self._groups: dict[_Kind, Group] = {}
+        self._groups: dict[_Kind, RequestBatch] = {}
 
     @property
-    def admission(self) -> Admission:
+    def admission(self) -> AdmissionControl:
         return self._router.admission
 
     def run(self, client_request: ClientRequest, done: DoneCallback) -> BlockingRequest | None:
         body: Any = client_request.body  # A cast would be a call.
         writes = type(body) is RedisWrite
         if not (writes or type(body) is RedisRead) or client_request.context is not None:
-            if not isinstance(client_request, Request):
+            if not isinstance(client_request, PendingRequest):
                 return self._router.run(client_request, done)
             self._run_alone(client_request, done)
             return None
@@ -72,7 +72,7 @@ class CommandBatcher:
         if group is None:
             if not self._groups:
                 self._call_soon(self._send_all)
-            self._groups[kind] = Group(self._in_flight, client_request, done)
+            self._groups[kind] = RequestBatch(self._in_flight, client_request, done)
             return None
         group.asks.append(client_request)
         group.callbacks.append(done)
@@ -85,7 +85,7 @@ class CommandBatcher:
         for kind, group in groups.items():
             self._send(kind, group)
 
-    def _send(self, kind: _Kind, group: Group) -> None:
+    def _send(self, kind: _Kind, group: RequestBatch) -> None:
         if len(group.asks) == 1:
             self._start(group, group.asks[0])
             return
@@ -98,12 +98,12 @@ class CommandBatcher:
         body = RedisWrite(*fields) if kind[0] else RedisRead(*fields)
         self._start(group, ClientRequest(body, None, group.asks[0].protocol_limits))
 
-    def _start(self, group: Group, client_request: ClientRequest) -> None:
+    def _start(self, group: RequestBatch, client_request: ClientRequest) -> None:
         call: object = self._router.run(client_request, partial(self._answer, group))
         if isinstance(call, Call) and not call.finished:
             self._in_flight.add(group, call)
 
-    def _answer(self, group: Group, answer: Answer) -> None:
+    def _answer(self, group: RequestBatch, answer: Answer) -> None:
         self._in_flight.remove(group)
         if len(group.asks) == 1:
             group.callbacks[0](answer)
@@ -121,7 +121,7 @@ class CommandBatcher:
                 self._call_soon(partial(self._run_alone, group.asks[place], done))
 
     def _run_alone(self, client_request: ClientRequest, done: DoneCallback) -> None:
-        if isinstance(client_request, Request) and client_request.is_abandoned:
+        if isinstance(client_request, PendingRequest) and client_request.is_abandoned:
             done(CLIENT_LEFT)
         else:
-            self._start(Group(self._in_flight, client_request, done), client_request)
+            self._start(RequestBatch(self._in_flight, client_request, done), client_request)

@@ -16,14 +16,14 @@ from cluster.protocols.resp.reader import COMMAND_BYTES_MAX
 from cluster.protocols.resp.steps import PROTOCOL_LIMITS, RefusedError, request, values_of
 from cluster.state.packing import pack
 from flo.wire.limits import WAIT_MS_MAX
-from flo.wire.messages.redis import RedisAwait, RedisReplies, RedisTake
+from flo.wire.messages.redis import RedisBlockingPop, RedisBlockingRead, RedisReplies
 from flo.wire.resp import ReplyError, decode_reply
 from flo.wire.status import Refusal
 from flo.wire.tuples import build
 
 if TYPE_CHECKING:
     from cluster.primitives.operation import Answer
-    from cluster.primitives.redis.command import Command, Wait, Words
+    from cluster.primitives.redis.command import BlockedOnKeys, Command, Words
     from cluster.protocols.resp.client import Client
     from cluster.protocols.resp.steps import Steps
     from cluster.protocols.runner import RequestRunner
@@ -54,7 +54,7 @@ def serve(row: Command, client: Client, words: Words) -> Steps[bytes]:
     while wait is None or not (client.link.is_gone or client.is_leaving):
         wait_ms = 0 if wait is None else _next_wait_ms(wait.timeout_ms, waited_s)
         fields = (space.namespace, home, flags, packed, wait_ms)
-        body = build(RedisTake, fields) if row.is_write else build(RedisAwait, fields)
+        body = build(RedisBlockingPop, fields) if row.is_write else build(RedisBlockingRead, fields)
         client.is_blocked = wait is not None
         outcomes = yield [ClientRequest(body, None, PROTOCOL_LIMITS)]
         client.is_blocked = False
@@ -81,7 +81,7 @@ def _next_wait_ms(timeout_ms: int, waited_s: float) -> int:
     return min(WAIT_MS_MAX, max(1, ceil(timeout_ms - 1000 * waited_s)))
 
 
-def _is_given_back(client: Client, wait: Wait | None, home: int, reply: bytes) -> bool:
+def _is_given_back(client: Client, wait: BlockedOnKeys | None, home: int, reply: bytes) -> bool:
     """Returns what was taken while the client disconnected."""
     if wait is None or wait.give_back is None or not client.link.is_gone:
         return False

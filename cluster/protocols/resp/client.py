@@ -8,7 +8,7 @@ from cluster.levels import FIRST
 from cluster.primitives.redis.replies import CommandError, shown
 from cluster.primitives.redis.running import homes
 from cluster.protocols.resp.burst import PipelineTracker
-from cluster.protocols.resp.masters import Masters
+from cluster.protocols.resp.masters import MasterSelector
 from cluster.protocols.resp.subscriptions import Subscriptions
 from cluster.routing.broadcast import Broadcast
 from cluster.routing.cursor_cache import CursorCache
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from cluster.gate.counts import OperationStats
     from cluster.primitives.redis.command import Command, Words
     from cluster.protocols.handler import HandlerConnection
-    from cluster.protocols.resp.in_flight import Request
+    from cluster.protocols.resp.in_flight import PendingRequest
     from cluster.protocols.resp.steps import NodeCommand
     from cluster.protocols.runner import RequestRunner
     from cluster.util.clock import Clock
@@ -67,7 +67,7 @@ class Keyspace:
         return home
 
 
-class Server:
+class RespServerState:
     def __init__(
         self, config: NodeConfig, clock: Clock, rng: Random, broadcast: Broadcast | None = None
     ) -> None:
@@ -78,7 +78,7 @@ class Server:
         """The fewest voters that a partition has now; a node sets it."""
         self.level: Callable[[], int] = lambda: FIRST
         """One that all nodes know; a node sets it."""
-        self.masters = Masters(config)
+        self.masters = MasterSelector(config)
         self.clock = clock
         self.rng = rng
         self.cursors = CursorCache(config.node_id, rng, NodeCalls(clock))
@@ -98,10 +98,10 @@ class Server:
         self.commands = 0
         """Both since the start."""
         self.tallies: dict[str, OperationStats] = {}
-        """Those of this node's `Counts`, by command."""
+        """Those of this node's `RequestStats`, by command."""
 
 
-class Transaction:
+class MultiExecState:
     """From the first WATCH or MULTI to its end."""
 
     __slots__ = (
@@ -152,7 +152,7 @@ class Transaction:
 class Client:
     def __init__(
         self,
-        server: Server,
+        server: RespServerState,
         runner: RequestRunner,
         link: HandlerConnection,
         wake: Callable[[], None],
@@ -167,7 +167,7 @@ class Client:
         self.library = {b"lib-name": b"", b"lib-ver": b""}
         self.is_leaving = False
         self.is_blocked = False
-        self.requests: list[Request] = []
+        self.requests: list[PendingRequest] = []
         """Those in progress, except a blocking one."""
         self.has_closed = False
         self.has_given_up = False
@@ -191,7 +191,7 @@ class Client:
         """Of the database; -1 for a namespace that was selected by its name."""
         self.space = self.server.databases[0]
         self.resp3 = False
-        self.transaction: Transaction | None = None
+        self.transaction: MultiExecState | None = None
         self.is_silent = False
         self.skips = 0
         """CLIENT REPLY: no reply is sent, or the next ones are not."""

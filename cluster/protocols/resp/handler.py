@@ -17,24 +17,24 @@ from cluster.protocols.handler import DirectReply, ReceivedRequest, SerialHandle
 from cluster.protocols.resp import blocking, in_flight, pubsub, transactions
 from cluster.protocols.resp.client import Client
 from cluster.protocols.resp.errors import NO_AUTH, refused
-from cluster.protocols.resp.in_flight import Request
+from cluster.protocols.resp.in_flight import PendingRequest
 from cluster.protocols.resp.multi_partition import PAGED, SPLIT, WHOLE
 from cluster.protocols.resp.partial_replies import PartialReplies
 from cluster.protocols.resp.permissions import refusal_of
-from cluster.protocols.resp.reader import InvalidRequest, Reader, bytes_in
+from cluster.protocols.resp.reader import InvalidRequest, RespParser, bytes_in
 from cluster.protocols.resp.steps import PROTOCOL_LIMITS, NodeCommand, RefusedError
 from cluster.protocols.resp.table import find, why_not
 from cluster.state.packing import pack, unpack
 from cluster.util.byte_budget import LARGE_BYTES
 from flo.wire.messages.access import WRITE
-from flo.wire.messages.redis import SCRIPTED, RedisRead, RedisReplies, RedisTake, RedisWrite
+from flo.wire.messages.redis import SCRIPTED, RedisBlockingPop, RedisRead, RedisReplies, RedisWrite
 from flo.wire.status import Refusal
 
 if TYPE_CHECKING:
     from cluster.gate.request import ClientRequest
     from cluster.primitives.redis.command import Command, Words
     from cluster.protocols.handler import HandlerConnection
-    from cluster.protocols.resp.client import Server
+    from cluster.protocols.resp.client import RespServerState
     from cluster.protocols.resp.steps import Outcome, Serve, Steps
     from cluster.protocols.runner import RequestRunner
 
@@ -64,13 +64,15 @@ _new_tuple: Final = tuple.__new__
 
 
 class RespHandler(SerialHandler):
-    def __init__(self, server: Server, runner: RequestRunner, link: HandlerConnection) -> None:
+    def __init__(
+        self, server: RespServerState, runner: RequestRunner, link: HandlerConnection
+    ) -> None:
         self.runner = runner
         self.awaited = 0
         self._client = Client(server, runner, link, self._wake)
         self._queue: deque[Words | InvalidRequest] = deque()
         limits = server.config.limits
-        self._reader = Reader(self._queue, limits.value_bytes_max, limits.redis_value_bytes_max)
+        self._reader = RespParser(self._queue, limits.value_bytes_max, limits.redis_value_bytes_max)
         self._reader.words_max = server.words_max
         self._burst = self._client.burst
         self._batch: list[Words] = []
@@ -310,7 +312,7 @@ class RespHandler(SerialHandler):
             body = _new_tuple(RedisWrite, (namespace, home, flags, packed, ()))
         else:
             body = _new_tuple(RedisRead, (namespace, home, flags, packed))
-        received = Request(
+        received = PendingRequest(
             body, None, PROTOCOL_LIMITS, self._end_batch
         )  # Keywords would take a dictionary.
         received.minds_room = True
@@ -381,7 +383,7 @@ class RespHandler(SerialHandler):
         if refusal is not None:
             return self._step([refusal for _ in asks])
         self._only_ask = asks[0] if len(asks) == 1 else None
-        self.awaited, self._writes = len(asks), kind is RedisTake or kind is RedisWrite
+        self.awaited, self._writes = len(asks), kind is RedisBlockingPop or kind is RedisWrite
         if client.is_blocked:
             self._began = NOT_TIMED
         for place, client_request in enumerate(asks):
@@ -397,7 +399,7 @@ class RespHandler(SerialHandler):
                     )
                 )
             else:
-                request = Request(
+                request = PendingRequest(
                     client_request.body,
                     client_request.context,
                     PROTOCOL_LIMITS,

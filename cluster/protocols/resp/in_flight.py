@@ -27,7 +27,7 @@ the node may have paused between reading a command and reading the end."""
 _REPEAT_CHECKS: Final = 5
 
 
-class Request(ReceivedRequest):
+class PendingRequest(ReceivedRequest):
     """A request that does not block. `attach` completes it."""
 
     __slots__ = ("checks", "client", "commands", "dispatcher", "group", "is_abandoned", "partition")
@@ -35,7 +35,7 @@ class Request(ReceivedRequest):
     def attach(self, client: Client, commands: list[Words]) -> None:
         self.client = client
         self.commands = commands
-        self.group: Group | None = None
+        self.group: RequestBatch | None = None
         self.dispatcher: Dispatcher | None = None
         self.partition = 0
         """These two stay while it is between two groups."""
@@ -44,12 +44,14 @@ class Request(ReceivedRequest):
         client.requests.append(self)
 
 
-class Group:
+class RequestBatch:
     """The requests that share one call."""
 
     __slots__ = ("asks", "call", "callbacks", "held_since", "is_reported", "is_withdrawn", "owner")
 
-    def __init__(self, owner: InFlight, client_request: ClientRequest, done: DoneCallback) -> None:
+    def __init__(
+        self, owner: InFlightRequests, client_request: ClientRequest, done: DoneCallback
+    ) -> None:
         self.owner = owner
         self.asks = [client_request]
         self.callbacks = [done]
@@ -78,33 +80,33 @@ class SlowCommand:
         self.is_new = is_new
 
 
-class InFlight:
+class InFlightRequests:
     def __init__(self, dispatcher: Dispatcher) -> None:
         self.dispatcher = dispatcher
         self.on_hold_up: Callable[[SlowCommand, float], None] | None = None
         """Called with the time, twice a second while it lasts."""
-        self._groups: dict[Call, Group] = {}
+        self._groups: dict[Call, RequestBatch] = {}
         self._check_at = 0.0
         dispatcher.on_tick.append(self._tick)
         dispatcher.deadline_extension.on_cause = self._note_cause
 
-    def add(self, group: Group, call: Call) -> None:
+    def add(self, group: RequestBatch, call: Call) -> None:
         group.call = call
         self._groups[call] = group
         for client_request in group.asks:
-            if isinstance(client_request, Request):
+            if isinstance(client_request, PendingRequest):
                 client_request.group, client_request.dispatcher, client_request.partition = (
                     group,
                     self.dispatcher,
                     call.partition,
                 )
 
-    def remove(self, group: Group) -> None:
+    def remove(self, group: RequestBatch) -> None:
         if group.call is not None:
             del self._groups[group.call]
             group.call = None
             for client_request in group.asks:
-                if isinstance(client_request, Request):
+                if isinstance(client_request, PendingRequest):
                     client_request.group = None
 
     def _tick(self, now: float) -> None:
@@ -113,7 +115,7 @@ class InFlight:
         self._check_at = now + CHECK_EVERY_S
         for group in list(self._groups.values()):
             for client_request in group.asks:
-                if isinstance(client_request, Request) and client_request.group is group:
+                if isinstance(client_request, PendingRequest) and client_request.group is group:
                     _check(client_request, group)
 
     def _note_cause(self, call: Call, position: int, now: float) -> None:
@@ -128,7 +130,7 @@ class InFlight:
         if (
             seconds < HOLD_UP_S
             or self.on_hold_up is None
-            or not isinstance(client_request, Request)
+            or not isinstance(client_request, PendingRequest)
         ):
             return
         words = client_request.commands[min(position, len(client_request.commands) - 1)]
@@ -138,7 +140,7 @@ class InFlight:
         )
 
 
-def _check(request: Request, group: Group) -> None:
+def _check(request: PendingRequest, group: RequestBatch) -> None:
     client = request.client
     if not client.has_closed and client.link.is_gone:  # Its end is behind unread commands.
         note_close(client, is_lost=False, has_more=True)
@@ -169,7 +171,7 @@ def note_close(client: Client, *, is_lost: bool, has_more: bool) -> None:
                 request.group.withdraw()
 
 
-def _is_behind_long_work(request: Request) -> bool:
+def _is_behind_long_work(request: PendingRequest) -> bool:
     dispatcher, since = request.dispatcher, request.client.heard_at
     if dispatcher is None:
         return False

@@ -19,7 +19,7 @@ class NodeState(NamedTuple):
     """It drains, stops, or has been asked to hand over."""
 
 
-class View(NamedTuple):
+class ClusterView(NamedTuple):
     """What a node knows now of the cluster and of one partition."""
 
     nodes: dict[int, NodeState]
@@ -39,15 +39,15 @@ class View(NamedTuple):
         return 2 * len(up) > len(voters)
 
 
-class Masters:
+class MasterSelector:
     def __init__(self, config: NodeConfig) -> None:
         own = self._own = config.node_id
-        alone = View({own: NodeState(str(config.told_address or ""))}, own, (own,), (own,))
-        self.view_of: Callable[[int], View] = lambda _partition: alone
+        alone = ClusterView({own: NodeState(str(config.told_address or ""))}, own, (own,), (own,))
+        self.view_of: Callable[[int], ClusterView] = lambda _partition: alone
         """A node sets it."""
         self._named: dict[int, int] = {}
 
-    def choose(self, partition: int, view: View) -> int:
+    def choose(self, partition: int, view: ClusterView) -> int:
         """The node to name, or 0. The last choice holds during an election. Otherwise all nodes go
         by the order of the voters, so that they agree, mostly on the next leader."""
         if not view.has_majority:
@@ -59,6 +59,6 @@ class Masters:
         named = self._named[partition] = min(usable, key=lambda each: view.nodes[each].is_leaving)
         return named
 
-    def _is_usable(self, node: int, view: View) -> bool:
+    def _is_usable(self, node: int, view: ClusterView) -> bool:
         state = view.nodes.get(node)
         return state is not None and state.is_up and (bool(state.address) or node == self._own)

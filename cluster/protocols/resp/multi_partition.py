@@ -67,7 +67,7 @@ def _count(client: Client, words: Words) -> Steps[bytes]:
     return integer(sum(cast("list[int]", counts)))
 
 
-class _Pages:
+class _PartitionPager:
     """Goes through the partitions of a space, one after another; `place` is None at the end."""
 
     def __init__(self, space: Keyspace, options: Words) -> None:
@@ -93,7 +93,7 @@ class _Pages:
 def _scan(client: Client, words: Words) -> Steps[bytes]:
     cursor, cursors = to_cursor(words[1]), client.server.cursors
     count = ScanOptions(words[2:], has_type=True).count
-    pages = _Pages(client.space, words[2:])
+    pages = _PartitionPager(client.space, words[2:])
     restarts = restarts_of(cursor)
     if cursor:
         if cursors.fetch(cursor, client.wake):
@@ -118,7 +118,7 @@ def _scan(client: Client, words: Words) -> Steps[bytes]:
 
 
 def _keys(client: Client, words: Words) -> Steps[bytes]:
-    pages = _Pages(client.space, (b"MATCH", words[1], *_LARGE_PAGES))
+    pages = _PartitionPager(client.space, (b"MATCH", words[1], *_LARGE_PAGES))
     parts: list[bytes] = []
     count = nbytes = 0
     while pages.place is not None:
@@ -133,7 +133,7 @@ def _keys(client: Client, words: Words) -> Steps[bytes]:
 
 
 def _dbsize(client: Client, _words: Words) -> Steps[bytes]:
-    pages, count = _Pages(client.space, _LARGE_PAGES), 0
+    pages, count = _PartitionPager(client.space, _LARGE_PAGES), 0
     while pages.place is not None:
         page = yield from pages.read()
         count += len(page)

@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from cluster.protocols.resp.client import Client
     from cluster.protocols.resp.steps import Serve, Steps
     from cluster.protocols.resp.subscriptions import Scope
-    from cluster.routing.broadcast import Parts, Poll
+    from cluster.routing.broadcast import BroadcastQuery, Parts
 
 GLOB_BYTES_MAX: Final = 1024
 """With the longest channel, one match takes some milliseconds."""
@@ -110,7 +110,7 @@ def is_publication(words: Words) -> bool:
     return is_named and len(words[1]) <= CHANNEL_BYTES_MAX
 
 
-def _send(client: Client, commands: list[Words]) -> Poll:
+def _send(client: Client, commands: list[Words]) -> BroadcastQuery:
     messages = [
         (CHANNEL if len(words[0]) == len(b"publish") else SHARD, words[1], words[2])
         for words in commands
@@ -120,7 +120,7 @@ def _send(client: Client, commands: list[Words]) -> Poll:
     return client.server.broadcast.ask(question, len(messages))
 
 
-def _answers_to(client: Client, poll: Poll) -> Steps[list[Parts]]:
+def _answers_to(client: Client, poll: BroadcastQuery) -> Steps[list[Parts]]:
     if poll.awaited:
         poll.on_done = client.wake
         yield []

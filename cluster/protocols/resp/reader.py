@@ -49,7 +49,7 @@ class InvalidRequest(NamedTuple):
     is_fatal: bool
 
 
-class Reader:
+class RespParser:
     """Appends requests to `found`, however their bytes are split."""
 
     __slots__ = (

@@ -24,7 +24,7 @@ from cluster.util.addresses import Address, is_every_interface, is_this_machine,
 if TYPE_CHECKING:
     from cluster.primitives.redis.command import Command, Words
     from cluster.protocols.resp.client import Client
-    from cluster.protocols.resp.masters import View
+    from cluster.protocols.resp.masters import ClusterView
     from cluster.protocols.resp.steps import Steps
 
 _DOWN: Final = ",s_down,disconnected"
@@ -32,7 +32,7 @@ _CUT_OFF: Final = "This node cannot reach a majority of the cluster: try another
 _NO_MASTER: Final = error(f"MASTERDOWN {_CUT_OFF}")
 
 
-def address_for(client: Client, view: View, node: int) -> Address:
+def address_for(client: Client, view: ClusterView, node: int) -> Address:
     """Where this client reaches a node. A node that listens on every interface may know no address
     of its machine, or only loopback: then the one that the client has dialled stands in."""
     config = client.server.config

@@ -12,8 +12,8 @@ from cluster.protocols.resp.sentinel import address_for
 from cluster.protocols.resp.subscriptions import CHANNEL, PATTERN
 
 if TYPE_CHECKING:
-    from cluster.protocols.resp.client import Client, Server
-    from cluster.protocols.resp.masters import NodeState, View
+    from cluster.protocols.resp.client import Client, RespServerState
+    from cluster.protocols.resp.masters import ClusterView, NodeState
 
 SWITCH_DELAY_S: Final = 1.0
 """How long a new master must have lasted before `+switch-master`. By then an election is over, and
@@ -32,7 +32,7 @@ SENTINEL_CHANNELS: Final = frozenset(
 class SentinelEvents:
     """Call `tick` with every tick of the node."""
 
-    def __init__(self, server: Server) -> None:
+    def __init__(self, server: RespServerState) -> None:
         self._server = server
         self._partition = max(0, server.databases[0].partition)
         self._view = server.masters.view_of(self._partition)
@@ -80,11 +80,11 @@ class SentinelEvents:
         self._server.subscriptions.announce(client, [*head, message.encode()])
 
 
-def _serving(view: View) -> set[int]:
+def _serving(view: ClusterView) -> set[int]:
     return {node for node, state in view.nodes.items() if state.is_up and not state.is_leaving}
 
 
-def _message(client: Client, channel: bytes, view: View, node: int, master: int) -> str:
+def _message(client: Client, channel: bytes, view: ClusterView, node: int, master: int) -> str:
     address, old = address_for(client, view, node), address_for(client, view, master)
     of_master = f"{client.server.config.redis_master_name} {old.host} {old.port}"
     if channel == _SWITCH:

@@ -9,7 +9,7 @@ from cluster.gate.large_redis import AFTER_UPGRADE
 from cluster.gate.request import ClientRequest
 from cluster.peers.packing import array_header
 from cluster.primitives.redis.replies import OK, CommandError, array, error, null_array, wrong_arity
-from cluster.protocols.resp.client import Transaction
+from cluster.protocols.resp.client import MultiExecState
 from cluster.protocols.resp.errors import refused
 from cluster.protocols.resp.permissions import refusal_of
 from cluster.protocols.resp.pubsub import (
@@ -65,7 +65,7 @@ _OTHER_DATABASE: Final = "CROSSSLOT a transaction must stay in one database, fro
 def watch(client: Client, words: Words) -> Steps[bytes]:
     if client.is_queueing:
         raise CommandError("ERR WATCH inside MULTI is not allowed")
-    transaction = client.transaction = client.transaction or Transaction(client.space)
+    transaction = client.transaction = client.transaction or MultiExecState(client.space)
     was_spoiled, transaction.is_spoiled = transaction.is_spoiled, True
     if transaction.space.namespace != client.space.namespace:
         raise CommandError(_OTHER_DATABASE)
@@ -96,7 +96,7 @@ def _unwatch(client: Client, _words: Words) -> bytes:
 def _multi(client: Client, _words: Words) -> bytes:
     if client.is_queueing:
         raise CommandError("ERR MULTI calls can not be nested")
-    client.transaction = client.transaction or Transaction(client.space)
+    client.transaction = client.transaction or MultiExecState(client.space)
     client.transaction.is_open = True
     return OK
 
@@ -127,7 +127,7 @@ def queue(client: Client, row: Command, words: Words) -> bytes:
     return b"+QUEUED\r\n"
 
 
-def _keep(space: Keyspace, transaction: Transaction, row: Command, words: Words) -> None:
+def _keep(space: Keyspace, transaction: MultiExecState, row: Command, words: Words) -> None:
     if isinstance(row, NodeCommand):
         transaction.at_node.append((transaction.count - 1, row, words))
         return
@@ -144,7 +144,7 @@ def _keep(space: Keyspace, transaction: Transaction, row: Command, words: Words)
                 return
 
 
-def memory_of(transaction: Transaction) -> int:
+def memory_of(transaction: MultiExecState) -> int:
     watched = transaction.watched_bytes + WORD_MEMORY * len(transaction.watched)
     if transaction.is_too_large:
         return watched
@@ -168,7 +168,7 @@ def spoil(client: Client, *, is_watch: bool) -> None:
     if client.transaction is not None and client.transaction.is_open:
         client.transaction.is_refused = True
     elif is_watch:
-        client.transaction = client.transaction or Transaction(client.space)
+        client.transaction = client.transaction or MultiExecState(client.space)
         client.transaction.is_spoiled = True
 
 
@@ -176,7 +176,7 @@ def _small_bytes_max(client: Client) -> int:
     return max(BYTES_MAX, client.server.config.limits.value_bytes_max)
 
 
-def _is_too_large(client: Client, transaction: Transaction) -> bool:
+def _is_too_large(client: Client, transaction: MultiExecState) -> bool:
     count, words, nbytes = transaction.count, transaction.words, transaction.nbytes
     if not client.is_large:
         return count > COMMANDS_MAX or nbytes > _small_bytes_max(client) + SPARE_BYTES
@@ -225,7 +225,7 @@ def _exec(client: Client, _words: Words) -> Steps[bytes]:
 
 
 def _publish(
-    client: Client, transaction: Transaction, replies: tuple[bytes, ...]
+    client: Client, transaction: MultiExecState, replies: tuple[bytes, ...]
 ) -> Steps[list[bytes]]:
     """Sends all messages in their order, before anything waits and the client may be gone. Returns
     the replies, which are empty for the node's other commands."""
@@ -252,7 +252,7 @@ def _publish(
     return items
 
 
-def _check(client: Client, transaction: Transaction) -> None:
+def _check(client: Client, transaction: MultiExecState) -> None:
     if transaction.is_refused:
         raise CommandError("EXECABORT Transaction discarded because of previous errors.")
     if transaction.is_too_large:
@@ -267,7 +267,7 @@ def _check(client: Client, transaction: Transaction) -> None:
                 raise RefusedError(refusal)
 
 
-def _requests(client: Client, transaction: Transaction) -> list[ClientRequest]:
+def _requests(client: Client, transaction: MultiExecState) -> list[ClientRequest]:
     """One, or none if nothing concerns a partition."""
     space, watched, flags = client.space, transaction.watched, client.flags | ATOMIC
     commands = transaction.packed

@@ -12,7 +12,7 @@ from cluster.restore.replay import BATCH_BYTES, replay
 from cluster.restore.salvage.losses import LostObject
 from cluster.restore.salvage.partitions import SalvageSource, salvage
 from cluster.restore.salvage.rebuilding import rejoin_callers
-from cluster.restore.states import States
+from cluster.restore.states import PartitionStates
 from cluster.state.store import Table
 from cluster.storage.records import Entry
 from flo._backup.files import Advance, BackupError, DamagedError, MismatchError
@@ -21,7 +21,7 @@ from flo._backup.sets import entries_of
 
 
 def salvage_backup(
-    states: States, chain: Sequence[Path], advance: Advance, warn: Callable[[str], None]
+    states: PartitionStates, chain: Sequence[Path], advance: Advance, warn: Callable[[str], None]
 ) -> list[LostObject]:
     def tolerate(mismatch: MismatchError) -> None:
         warn(str(mismatch))
@@ -43,7 +43,11 @@ def salvage_backup(
 
 
 def _salvage(
-    states: States, chain: Sequence[Path], part: PartitionManifest, level: int, advance: Advance
+    states: PartitionStates,
+    chain: Sequence[Path],
+    part: PartitionManifest,
+    level: int,
+    advance: Advance,
 ) -> list[LostObject]:
     assert part.snapshot is not None
     number, file = part.partition, chain[0].with_name(part.snapshot.file)

@@ -7,14 +7,18 @@ from functools import partial
 from cluster.restore.node_files import NodeFiles
 from cluster.restore.node_replica import NodeReplica
 from cluster.restore.salvage.partitions import SalvageResult, SalvageSource, salvage
-from cluster.restore.states import States
+from cluster.restore.states import PartitionStates
 from cluster.storage.records import Entry
 from cluster.upkeep.damage import state_folder
 from flo._backup.files import Advance, BackupError
 
 
 def salvage_best(
-    states: States, number: int, nodes: Sequence[NodeFiles], end: int | None, advance: Advance
+    states: PartitionStates,
+    number: int,
+    nodes: Sequence[NodeFiles],
+    end: int | None,
+    advance: Advance,
 ) -> tuple[NodeFiles, SalvageResult] | None:
     """Tries each file, and takes the one that gets furthest and loses least. `end` is the last
     entry to apply."""

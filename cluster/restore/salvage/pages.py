@@ -15,7 +15,7 @@ from cluster.primitives.kv.keyspace import PIECE_BYTES
 from cluster.state.checksum import seal
 from cluster.state.store import KEY_BYTES_MAX, LATER_TABLES, Table
 from cluster.storage.copy_check import META_FORMAT, PAGE_SIZES
-from cluster.storage.lmdb_pages import BRANCH, LEAF, META_PAGES, NO_PAGE, Tree, tree_of
+from cluster.storage.lmdb_pages import BRANCH, LEAF, META_PAGES, NO_PAGE, BTreeRecord, tree_of
 from cluster.storage.lmdb_trees import END, NAMES
 
 _HEADER = Struct("<Q2xHHH")
@@ -39,7 +39,7 @@ class LostRange(NamedTuple):
     last: bytes | None = None
 
 
-class _Node(NamedTuple):
+class _BTreeNode(NamedTuple):
     key: bytes
     size: int
     """Of the value; in a branch, the child's page."""
@@ -91,7 +91,7 @@ class DamagedFile:
             return key
         return self._paths.get(key[:_ID_BYTES], b"") + key[_ID_BYTES:]
 
-    def _read_tables(self, heads: tuple[bytes, ...]) -> dict[Table, Tree]:
+    def _read_tables(self, heads: tuple[bytes, ...]) -> dict[Table, BTreeRecord]:
         metas = [_META.unpack_from(each) for each in heads]
         magic, free, main, last, _ = max(metas, key=lambda each: (each[0] == META_FORMAT, each[4]))
         rows = list(self._plain_rows(tree_of(main).root)) if magic == META_FORMAT else []
@@ -113,7 +113,7 @@ class DamagedFile:
         self._unreached += [LostRange(table, b"", END) for table in lost]
         return dict(sorted(trees.items()))
 
-    def _skip_free(self, tree: Tree) -> None:
+    def _skip_free(self, tree: BTreeRecord) -> None:
         lists = [value for _, value in self._plain_rows(tree.root)]
         self._knows_free = len(lists) == tree.rows
         for value in lists:
@@ -159,7 +159,9 @@ class DamagedFile:
             around = min(keys[at : at + 2]), max(keys[at + 2 : at + 4])
             yield from self._walk(table, node.size, (keys[at + 1], keys[at + 2]), around, depth + 1)
 
-    def _leaf(self, table: Table, nodes: list[_Node], bounds: tuple[bytes, bytes]) -> Iterator[Row]:
+    def _leaf(
+        self, table: Table, nodes: list[_BTreeNode], bounds: tuple[bytes, bytes]
+    ) -> Iterator[Row]:
         rows = [(each.key, self._value(each)) for each in nodes]
         intact = [self._is_intact(table, *each) for each in rows]
         low = bounds[0]
@@ -198,7 +200,7 @@ class DamagedFile:
                 table, gap = gaps.popitem()
                 yield from self._leaf(table, nodes, (gap.first, gap.last or END))
 
-    def _is_key(self, node: _Node) -> bool:
+    def _is_key(self, node: _BTreeNode) -> bool:
         return bool(_KEY.match(node.key) and _RECORD.match(self._value(node)))
 
     def _is_intact(self, table: Table, key: bytes, value: bytes) -> bool:
@@ -220,7 +222,7 @@ class DamagedFile:
                 return name
         return key
 
-    def _nodes(self, number: int) -> tuple[int, list[_Node]]:
+    def _nodes(self, number: int) -> tuple[int, list[_BTreeNode]]:
         """The kind of a page, and its nodes; none if it was visited before."""
         if number in self._seen or not META_PAGES <= number < self._count:
             return 0, []
@@ -233,10 +235,10 @@ class DamagedFile:
         for offset in dict.fromkeys(offsets):
             size, flags, key_bytes = _NODE.unpack_from(data, min(offset, len(data) - _NODE.size))
             rest = data[offset + _NODE.size :]
-            nodes.append(_Node(bytes(rest[:key_bytes]), size, flags, rest[key_bytes:]))
+            nodes.append(_BTreeNode(bytes(rest[:key_bytes]), size, flags, rest[key_bytes:]))
         return (BRANCH if kind & (BRANCH | LEAF) == BRANCH else kind), nodes
 
-    def _value(self, node: _Node) -> bytes:
+    def _value(self, node: _BTreeNode) -> bytes:
         if not node.flags & 1:
             return bytes(node.rest[: node.size])
         first = int.from_bytes(node.rest[:8], "little")

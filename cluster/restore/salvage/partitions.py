@@ -13,7 +13,7 @@ from cluster.restore.salvage.pages import DamagedFile, LostRange
 from cluster.restore.salvage.rebuilding import rebuild
 from cluster.restore.salvage.replaying import INCONSISTENT, Replayer
 from cluster.restore.salvage.row_repair import STATE_KEY, RowRepairer
-from cluster.restore.states import States
+from cluster.restore.states import PartitionStates
 from cluster.state.errors import CorruptState
 from cluster.state.store import Store, Table
 from cluster.storage.checkpoint_file import read_metas
@@ -45,7 +45,9 @@ class SalvageResult(NamedTuple):
     damaged: set[Table]
 
 
-def salvage(states: States, number: int, origin: SalvageSource, advance: Advance) -> SalvageResult:
+def salvage(
+    states: PartitionStates, number: int, origin: SalvageSource, advance: Advance
+) -> SalvageResult:
     """Replaces a partition of `states`. Raises BackupError if the file gives nothing."""
     folder, lost = states.folder / "readable", list[str]()
     states.drop(number)

@@ -13,14 +13,14 @@ from cluster.primitives.runs.record import read_run
 from cluster.primitives.runs.system import call_engine
 from cluster.primitives.transfer.export_runs import scan_parts
 from cluster.primitives.transfer.import_runs import join_children
-from cluster.primitives.view import View
+from cluster.primitives.view import ReadView
 from cluster.restore.move_data import move_data, move_settings
 from cluster.restore.move_runs import RunMover
 from cluster.restore.moving import PartitionMover
 from cluster.restore.offline import OfflineCaller
 from cluster.restore.salvage.losses import run_name
 from cluster.restore.salvage.replaying import INCONSISTENT
-from cluster.restore.states import States
+from cluster.restore.states import PartitionStates
 from cluster.state.store import ReadTransaction, Table
 from cluster.storage.records import LEVEL_KIND, Entry
 from flo._backup.files import Advance
@@ -33,7 +33,7 @@ class _InPlaceMove(PartitionMover):
     """From one partition into a new state of the same."""
 
     def __init__(
-        self, view: View, new: OfflineCaller, advance: Advance, lose: Callable[[str], None]
+        self, view: ReadView, new: OfflineCaller, advance: Advance, lose: Callable[[str], None]
     ) -> None:
         super().__init__([view], new, lambda _: advance(0))
         self.keeps_slots = True
@@ -50,7 +50,7 @@ class _InPlaceMove(PartitionMover):
         self.lose(describe(row))
 
 
-class _Runs(RunMover):
+class _SalvagedRunMover(RunMover):
     _move: _InPlaceMove
 
     def run_rows(self, source: int) -> Iterator[tuple[Any, ...]]:
@@ -70,7 +70,7 @@ class _Runs(RunMover):
 
 
 def rebuild(
-    states: States,
+    states: PartitionStates,
     old: Context,
     txn: ReadTransaction,
     advance: Advance,
@@ -83,15 +83,15 @@ def rebuild(
     new = OfflineCaller(states, [number])
     new.now_ms = old.stamp_ms
     new.apply(number)
-    move = _InPlaceMove(View(txn, old.stamp_ms, None, level=old.level), new, advance, lose)
+    move = _InPlaceMove(ReadView(txn, old.stamp_ms, None, level=old.level), new, advance, lose)
     move.add(number, partial(_continue, old, txn))
     move_settings(move, 0, txn)
     move_data(move, 0, txn)
-    _Runs(move).move_all()
+    _SalvagedRunMover(move).move_all()
     move.finish()
 
 
-def rejoin_callers(states: States) -> None:
+def rejoin_callers(states: PartitionStates) -> None:
     """A rebuilt run has lost its callers in other partitions. One whose child was dropped calls
     again."""
     for number in range(states.partition_count):

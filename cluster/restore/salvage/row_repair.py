@@ -6,7 +6,7 @@ from struct import pack
 
 from cluster.levels import encode_level, release_of
 from cluster.primitives.kv import keyspace
-from cluster.primitives.kv.chunks import Chunks
+from cluster.primitives.kv.chunks import ChunkedString
 from cluster.primitives.kv.history_rows import digest_of, earlier_of, slot_of
 from cluster.primitives.kv.keyspace import Record
 from cluster.primitives.kv.retained_versions import CHUNKED, ZSET
@@ -194,7 +194,10 @@ class RowRepairer:
         for full, head in [
             (full, each.head) for full, each in keyspace.scan(txn, b"", b"") if each.kind == CHUNKED
         ]:
-            if sum(1 for _ in _with_prefix(txn, Table.ELEMENTS, head[:_ID])) != Chunks(head).rows:
+            if (
+                sum(1 for _ in _with_prefix(txn, Table.ELEMENTS, head[:_ID]))
+                != ChunkedString(head).rows
+            ):
                 keyspace.delete(txn, full)
                 self._lose(named("key", full))
 

@@ -6,12 +6,12 @@ from pathlib import Path
 
 import click
 
-from flo._backup.checking import Verifier
+from flo._backup.checking import ContentVerifier
 from flo._backup.following import ContinuousBackup
 from flo._backup.manifests import RestorePoint
-from flo._backup.recorder import Recorder
-from flo._backup.source import Source
-from flo._backup.target import Target
+from flo._backup.recorder import BackupWriter
+from flo._backup.source import SourceCluster
+from flo._backup.target import TargetDirectory
 from flo._rpc.endpoints import parse_endpoints
 from flo._util.display import escaped, moment, size
 from flo._util.system import on_stop_signals
@@ -19,7 +19,7 @@ from flo.cli.backup.reading import check, list_sets
 from flo.cli.backup.shared import DIRECTORY, ProgressMeter, failures, has_server, warn
 from flo.cli.common import output
 from flo.cli.common.connecting import with_client
-from flo.cli.common.groups import Group
+from flo.cli.common.groups import CommandGroup
 from flo.cli.common.output import EXIT_OK
 from flo.cli.common.parameters import duration_option
 from flo.cli.common.settings import Settings, global_options, pass_settings
@@ -31,7 +31,7 @@ _KEEP_MS_MAX = 100 * 366 * 86_400_000
 _SECOND_MS = 1000
 
 
-@click.group("backup", cls=Group, commands=[check, list_sets])
+@click.group("backup", cls=CommandGroup, commands=[check, list_sets])
 def backup_group() -> None:
     """Back up a running cluster to a directory, and check backups.
 
@@ -80,7 +80,7 @@ def create(settings: Settings, directory: Path, keep: int | None, expect_every: 
         source = await _source_of(client, settings)
         with (
             failures(settings, directory),
-            Target(directory) as target,
+            TargetDirectory(directory) as target,
             ProgressMeter("copied") as meter,
         ):
             teller = _BackupReporter(settings, meter)
@@ -146,7 +146,7 @@ def follow(settings: Settings, directory: Path, every: int, keep: int) -> None:
         source = await _source_of(client, settings)
         with (
             failures(settings, directory),
-            Target(directory) as target,
+            TargetDirectory(directory) as target,
             ProgressMeter("copied") as meter,
         ):
             teller = _BackupReporter(settings, meter)
@@ -198,22 +198,24 @@ def forget(settings: Settings) -> None:
     with_client(settings, work)
 
 
-async def _source_of(client: FloClient, settings: Settings) -> Source:
+async def _source_of(client: FloClient, settings: Settings) -> SourceCluster:
     """Raises FloError before anything is written, if the key or the release does not suffice."""
-    source = Source(client._open_caller(), parse_endpoints(settings.host), settings.timeout_ms)
+    source = SourceCluster(
+        client._open_caller(), parse_endpoints(settings.host), settings.timeout_ms
+    )
     await source.refresh()
     return source
 
 
 def _recorder(
-    source: Source, target: Target, meter: ProgressMeter, teller: "_BackupReporter"
-) -> Recorder:
-    verifier = Verifier()
+    source: SourceCluster, target: TargetDirectory, meter: ProgressMeter, teller: "_BackupReporter"
+) -> BackupWriter:
+    verifier = ContentVerifier()
     if has_server():
         from cluster.restore.verifying import RestoringVerifier
 
         verifier = RestoringVerifier(target.path / ".verify.part", teller.warn)
-    return Recorder(source, target, meter.advance, teller.warn, verifier)
+    return BackupWriter(source, target, meter.advance, teller.warn, verifier)
 
 
 def _bytes(cut: RestorePoint) -> int:

@@ -11,7 +11,7 @@ from typing import NoReturn
 
 import click
 
-from flo._backup.checking import Checker
+from flo._backup.checking import BackupChecker
 from flo._backup.files import Advance, BackupError, DamagedError
 from flo._backup.manifests import read_manifest, time_of
 from flo._backup.sets import chain_to, choose, finished_sets, is_lost
@@ -133,7 +133,7 @@ def _faults(
     sets: list[list[Path]], advance: Advance, compared: list[int] | None, *, is_required: bool
 ) -> Iterator[DamagedError]:
     """With `compared`, whole sets are replayed too. A set that --keep deletes has no faults."""
-    checker = Checker(advance)
+    checker = BackupChecker(advance)
     for manifests in sets:
         faults = list(islice(checker.faults_of(manifests), _FAULTS_MAX + 1))
         if not faults and compared is not None:

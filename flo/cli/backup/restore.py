@@ -122,10 +122,10 @@ def restore_command(
     Example: flo restore backups --data-dir restored --at 'yesterday 14:05'
     """
     output.need_server()
-    from cluster.restore.restoring import Request, RequestError, restore
+    from cluster.restore.restoring import RequestError, RestoreRequest, restore
 
     members = () if cluster is None else _members(cluster)
-    request = Request(
+    request = RestoreRequest(
         sources,
         data_dir,
         at,

@@ -11,7 +11,7 @@ from flo.cli.common.settings import Format
 if TYPE_CHECKING:
     from cluster.restore.dropped import DroppedEntries
     from cluster.restore.node_copies import CopyExtent
-    from cluster.restore.restoring import Report, Request
+    from cluster.restore.restoring import RestoreReport, RestoreRequest
 
 _SECRET_FILE = "/etc/flo/secret"
 _NEXT = "Keep your other settings, such as access and TLS, and back up into a new directory."
@@ -24,7 +24,10 @@ _NO_CUT = (
 
 
 def print_report(
-    report: "Report", request: "Request", secret_file: str | None, output_format: Format
+    report: "RestoreReport",
+    request: "RestoreRequest",
+    secret_file: str | None,
+    output_format: Format,
 ) -> None:
     nodes = _nodes(report, request, secret_file)
     notes = _notes(report, request, secret_file)
@@ -54,7 +57,7 @@ def _row(copy: "CopyExtent") -> tuple[object, ...]:
     return name, copy.node, f"{copy.entry:,}", f"{copy.unconfirmed:,}", when
 
 
-def _summary(report: "Report") -> str:
+def _summary(report: "RestoreReport") -> str:
     what = f"the cut of {moment(report.at_ms)}" if report.manifest else "the nodes' copies"
     text = f"restored {what}: {_counted(report.partitions, 'partition')}"
     text += f", {_counted(report.replication, 'replica')} of each"
@@ -85,7 +88,9 @@ def _dropped(dropped: "DroppedEntries") -> str:
     return f"{text}."
 
 
-def _notes(report: "Report", request: "Request", secret_file: str | None) -> list[str]:
+def _notes(
+    report: "RestoreReport", request: "RestoreRequest", secret_file: str | None
+) -> list[str]:
     from cluster.restore.starts import needs_secret
 
     notes = [] if report.manifest else [_NO_CUT]
@@ -114,7 +119,7 @@ def _notes(report: "Report", request: "Request", secret_file: str | None) -> lis
 
 
 def _nodes(
-    report: "Report", request: "Request", secret_file: str | None
+    report: "RestoreReport", request: "RestoreRequest", secret_file: str | None
 ) -> list[dict[str, object]]:
     from cluster.restore.starts import client_addresses, members_text, needs_secret
 

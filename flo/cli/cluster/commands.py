@@ -11,11 +11,11 @@ from flo.cli.cluster import steps as cluster_steps
 from flo.cli.cluster.calls import NODE_TIMEOUT_MS as NODE_TIMEOUT_MS
 from flo.cli.cluster.compact import compact
 from flo.cli.cluster.freeze import freeze, unfreeze
-from flo.cli.cluster.overview import Object, Partition, Replica, Views
+from flo.cli.cluster.overview import NodeStatuses, Object, PartitionSummary, ReplicaSummary
 from flo.cli.cluster.verify import verify
 from flo.cli.common import output
 from flo.cli.common.connecting import with_client
-from flo.cli.common.groups import Group
+from flo.cli.common.groups import CommandGroup
 from flo.cli.common.output import EXIT_NO, EXIT_OK
 from flo.cli.common.settings import Settings, global_options, pass_settings
 from flo.cli.common.terminal import echo, echo_unescaped
@@ -41,7 +41,7 @@ _NODE_COLUMNS = (
 _NODE_ALIGN: tuple[Literal["<", ">"], ...] = ("<", ">", "<", "<", "<", "<", ">", ">", ">", "<", "<")
 
 
-@click.group("cluster", cls=Group)
+@click.group("cluster", cls=CommandGroup)
 def cluster_group() -> None:
     """Show the state of the cluster, and change its members.
 
@@ -102,7 +102,9 @@ def status(settings: Settings, *, check: bool) -> None:
     with_client(settings, work)
 
 
-def _document(views: Views, partitions: list[Partition], found: "list[Finding]") -> Object:
+def _document(
+    views: NodeStatuses, partitions: list[PartitionSummary], found: "list[Finding]"
+) -> Object:
     best = overview.best_informed(views)
     nodes = overview.nodes(best)
     return {
@@ -152,7 +154,7 @@ def _frozen(found: "list[Finding]") -> list[int]:
     return [number for each in found if each.code == "cluster_frozen" for number in each.partitions]
 
 
-def _print(views: Views, partitions: list[Partition], found: "list[Finding]") -> None:
+def _print(views: NodeStatuses, partitions: list[PartitionSummary], found: "list[Finding]") -> None:
     first = overview.best_informed(views)
     nodes, machines = overview.nodes(first), overview.machines(first)
     is_shared = len(machines) < len(nodes)
@@ -203,7 +205,7 @@ def _print(views: Views, partitions: list[Partition], found: "list[Finding]") ->
         echo(f"    {each.advice}")
 
 
-def _print_changes(views: Views) -> None:
+def _print_changes(views: NodeStatuses) -> None:
     plan, sentences = overview.plan(views), overview.changes(views)
     if sentences:
         echo("", *sentences)
@@ -225,7 +227,9 @@ def _print_changes(views: Views) -> None:
         )
 
 
-def _node_row(node: Object, views: Views, partitions: list[Partition]) -> tuple[object, ...]:
+def _node_row(
+    node: Object, views: NodeStatuses, partitions: list[PartitionSummary]
+) -> tuple[object, ...]:
     node_id = overview.number(node, "id")
     own = [
         (each, replica)
@@ -252,7 +256,7 @@ def _node_row(node: Object, views: Views, partitions: list[Partition]) -> tuple[
     )
 
 
-def _replica_rows(partition: Partition) -> list[tuple[object, ...]]:
+def _replica_rows(partition: PartitionSummary) -> list[tuple[object, ...]]:
     """One line per replica, the leader first."""
     replicas = sorted(
         partition.replicas, key=lambda each: (each.node != partition.leader, each.node)
@@ -283,7 +287,7 @@ def _replica_rows(partition: Partition) -> list[tuple[object, ...]]:
     return rows
 
 
-def _role(replica: Replica) -> str:
+def _role(replica: ReplicaSummary) -> str:
     if not replica.takes_part:
         return f"{replica.role} (takes no part)"
     if replica.broken is not None:

@@ -24,7 +24,7 @@ _OF_ONE_NODE = (Reason.SHARD_BUSY, Reason.UNKNOWN_OP)
 """The node is unreachable, or of an earlier release."""
 
 
-class _Outcome(NamedTuple):
+class _CompactionResult(NamedTuple):
     node: int
     before_bytes: int | None = None
     after_bytes: int | None = None
@@ -54,7 +54,7 @@ def compact(settings: Settings, nodes: tuple[int, ...]) -> None:
 
     async def work(client: FloClient) -> int:
         listed = [] if nodes else overview.nodes(await client.cluster_status())
-        outcomes: list[_Outcome] = []
+        outcomes: list[_CompactionResult] = []
         for node in nodes or [overview.number(each, "id") for each in listed]:
             outcomes.append(outcome := await _compact(client, node))
             if settings.output_format != "json":
@@ -66,7 +66,7 @@ def compact(settings: Settings, nodes: tuple[int, ...]) -> None:
     with_client(settings, work)
 
 
-async def _compact(client: FloClient, node: int) -> _Outcome:
+async def _compact(client: FloClient, node: int) -> _CompactionResult:
     async def ask(*, begins: bool) -> NodeSpace:
         return cast("NodeSpace", await cluster_calls.call(client, NodeCompact(node, begins), None))
 
@@ -81,14 +81,14 @@ async def _compact(client: FloClient, node: int) -> _Outcome:
         is_refused = isinstance(error, ServerError) and error.reason in _OF_ONE_NODE
         if not (is_refused or isinstance(error, RequestTimeoutError)):
             raise
-        return _Outcome(node, problem=str(error))
+        return _CompactionResult(node, problem=str(error))
     finally:
         progress.clear()
     problem = last.problem.decode(errors="replace") or None
-    return _Outcome(node, first.disk_bytes, last.disk_bytes, last.live_bytes, problem)
+    return _CompactionResult(node, first.disk_bytes, last.disk_bytes, last.live_bytes, problem)
 
 
-def _print(outcome: _Outcome) -> None:
+def _print(outcome: _CompactionResult) -> None:
     node, before, after, live, problem = outcome
     if before is not None:
         echo(f"node {node}: {size(after or 0)}, was {size(before)}; {size(live or 0)} of data")

@@ -10,7 +10,7 @@ from flo._rpc.tls import UntrustedCertificateError
 from flo._util.display import escaped
 from flo.cli.cluster import overview
 from flo.cli.cluster.commands import NODE_TIMEOUT_MS
-from flo.cli.cluster.overview import Object, Views
+from flo.cli.cluster.overview import NodeStatuses, Object
 from flo.cli.cluster.steps import counted
 from flo.cli.common import output
 from flo.cli.common.connecting import with_client
@@ -61,7 +61,7 @@ def doctor_command(settings: Settings, *, as_json: bool, strict: bool) -> None:
     """
     if as_json:
         settings.output_format = "json"
-    answered: list[Views] = []
+    answered: list[NodeStatuses] = []
 
     async def work(client: FloClient) -> int:
         timeout_ms = min(NODE_TIMEOUT_MS, settings.timeout_ms)
@@ -84,11 +84,11 @@ def doctor_command(settings: Settings, *, as_json: bool, strict: bool) -> None:
     with_client(settings, work, advise)
 
 
-def _node_ids(views: Views) -> list[int]:
+def _node_ids(views: NodeStatuses) -> list[int]:
     return [overview.number(node, "id") for node in overview.nodes(views.first)]
 
 
-def _document(views: Views, found: "list[Finding]") -> Object:
+def _document(views: NodeStatuses, found: "list[Finding]") -> Object:
     machines = {node.get("id"): node.get("machine") for node in overview.nodes(views.first)}
     return {
         "cluster_id": views.first.get("cluster_id"),
@@ -109,7 +109,7 @@ def _document(views: Views, found: "list[Finding]") -> Object:
     }
 
 
-def _print(views: Views, found: "list[Finding]") -> None:
+def _print(views: NodeStatuses, found: "list[Finding]") -> None:
     for each in found:
         head = click.style(each.severity, fg=_COLOURS[each.severity], bold=True)
         echo_unescaped(f"{head} {click.style(each.code, bold=True)}")

@@ -15,7 +15,7 @@ from flo.client import FloClient
 from flo.exceptions import FloError, ProtocolError
 
 if TYPE_CHECKING:
-    from cluster.findings import Finding, Plan
+    from cluster.findings import Finding, PlacementProgress
     from cluster.findings.cluster_view import ClusterView, NodeHealth
 
 Object: TypeAlias = Mapping[str, object]
@@ -25,7 +25,7 @@ UNKNOWN_ADDRESS = (
 )
 
 
-class Replica(NamedTuple):
+class ReplicaSummary(NamedTuple):
     """One replica of a partition, as reported by its node. Counts start with the node."""
 
     node: int
@@ -55,13 +55,13 @@ class Replica(NamedTuple):
     """Both of a snapshot that it receives."""
 
 
-class Partition(NamedTuple):
+class PartitionSummary(NamedTuple):
     """One partition. `leader` is 0 if no node knows one."""
 
     number: int
     leader: int
     term: int
-    replicas: tuple[Replica, ...]
+    replicas: tuple[ReplicaSummary, ...]
     missing: tuple[int, ...]
     """Nodes with a replica whose state nobody has told."""
     untold: tuple[int, ...] = ()
@@ -69,7 +69,7 @@ class Partition(NamedTuple):
     voters: tuple[int, ...] = ()
     """Empty if only nodes before 0.12.0 have told: there all replicas vote."""
 
-    def lag(self, replica: Replica) -> int:
+    def lag(self, replica: ReplicaSummary) -> int:
         """Number of committed entries that the replica has not applied."""
         committed = max(each.commit_index for each in self.replicas)
         return committed - replica.applied_index
@@ -85,7 +85,7 @@ class Partition(NamedTuple):
         return self.leader != 0 and self.leader not in self.away
 
 
-class Views(NamedTuple):
+class NodeStatuses(NamedTuple):
     """Status documents by node id, and the errors of nodes that did not answer."""
 
     first: Object
@@ -129,7 +129,7 @@ class Views(NamedTuple):
                     yield row
 
 
-async def ask_all(client: FloClient, *, timeout_ms: float, hosts: str = "") -> Views:
+async def ask_all(client: FloClient, *, timeout_ms: float, hosts: str = "") -> NodeStatuses:
     """Asks all reachable nodes for their status. Raises FloError if none answers.
 
     `hosts`: further addresses to try for missing nodes, as the first to answer may have met none.
@@ -151,10 +151,10 @@ async def ask_all(client: FloClient, *, timeout_ms: float, hosts: str = "") -> V
             if node in errors and document.get("cluster_id") == first.get("cluster_id"):
                 documents[node] = document
                 del errors[node]
-    return Views(first, documents, errors, _reports(documents))
+    return NodeStatuses(first, documents, errors, _reports(documents))
 
 
-def identity(views: Views) -> object:
+def identity(views: NodeStatuses) -> object:
     """The identity of the cluster; None if no node that answered knows it."""
     told = (each.get("cluster_identity") for each in (views.first, *views.documents.values()))
     return next(filter(None, told), None)
@@ -212,12 +212,12 @@ async def ask(
     return documents, errors
 
 
-def partitions(views: Views) -> list[Partition]:
+def partitions(views: NodeStatuses) -> list[PartitionSummary]:
     """Combines what the replicas of each partition report."""
     newest: dict[int, tuple[int, Object]] = {}
     """The row that knows most about the members, after its commit index."""
     leaders: dict[int, tuple[int, int]] = {}
-    replicas: dict[int, list[Replica]] = {}
+    replicas: dict[int, list[ReplicaSummary]] = {}
     for node_id, document in (*views.documents.items(), *views.told.items(), (0, views.first)):
         for row in _objects(document, "partitions"):
             partition, commit = number(row, "partition"), number(row, "commit_index")
@@ -232,14 +232,14 @@ def partitions(views: Views) -> list[Partition]:
             partition = number(row, "partition")
             newest.setdefault(partition, (0, row))
             leaders.setdefault(partition, (0, number(row, "leader")))
-    found: list[Partition] = []
+    found: list[PartitionSummary] = []
     for partition, (_, row) in sorted(newest.items()):
         there = tuple(sorted(replicas.get(partition, ())))
         missing = tuple(sorted(set(_ids(row, "replicas")) - {each.node for each in there}))
         untold = tuple(node for node in missing if views.is_there(node))
         term, leader = leaders[partition]
         voters = _ids(row, "voters")
-        found.append(Partition(partition, leader, term, there, missing, untold, voters))
+        found.append(PartitionSummary(partition, leader, term, there, missing, untold, voters))
     return found
 
 
@@ -247,7 +247,7 @@ def _ids(row: Object, name: str) -> tuple[int, ...]:
     return tuple(cast("list[int]", row.get(name) or ()))
 
 
-def best_informed(views: Views) -> Object:
+def best_informed(views: NodeStatuses) -> Object:
     """The status document with the newest members, and of those the one nearest to the plan."""
 
     def rank(document: Object) -> tuple[int, int]:
@@ -257,14 +257,14 @@ def best_informed(views: Views) -> Object:
     return max([views.first, *views.documents.values()], key=rank)
 
 
-def plan(views: Views) -> "Plan":
+def plan(views: NodeStatuses) -> "PlacementProgress":
     """The plan, and how far the cluster is from it."""
     from cluster.findings import plan_of
 
     return plan_of(cast("Object | None", best_informed(views).get("plan")))
 
 
-def changes(views: Views) -> list[str]:
+def changes(views: NodeStatuses) -> list[str]:
     """What is in progress without being wrong, a sentence each: drains, removals and moves."""
     from cluster.findings import moves_in_words
 
@@ -277,7 +277,7 @@ def changes(views: Views) -> list[str]:
     return said + moves_in_words(plan(views).moving)
 
 
-def find(views: Views, all_partitions: Iterable[Partition]) -> "list[Finding]":
+def find(views: NodeStatuses, all_partitions: Iterable[PartitionSummary]) -> "list[Finding]":
     """What is wrong, by the table that the nodes use for their logs."""
     # Imported late: other commands need nothing of the server.
     from cluster import findings
@@ -285,12 +285,12 @@ def find(views: Views, all_partitions: Iterable[Partition]) -> "list[Finding]":
     return findings.find(_known(views, all_partitions))
 
 
-def problems(views: Views, all_partitions: Iterable[Partition]) -> list[str]:
+def problems(views: NodeStatuses, all_partitions: Iterable[PartitionSummary]) -> list[str]:
     """Describes each problem in one line; empty if there are none."""
     return [each.sentence for each in find(views, all_partitions)]
 
 
-def _known(views: Views, all_partitions: Iterable[Partition]) -> "ClusterView":
+def _known(views: NodeStatuses, all_partitions: Iterable[PartitionSummary]) -> "ClusterView":
     from cluster.findings import cluster_view as knowledge
 
     members = {number(e, "id"): e for e in nodes(best_informed(views))} if views.first else {}
@@ -334,13 +334,13 @@ def _known(views: Views, all_partitions: Iterable[Partition]) -> "ClusterView":
     )
 
 
-def pending_upgrade(views: Views) -> str | None:
+def pending_upgrade(views: NodeStatuses) -> str | None:
     """What the cluster waits for before it enables all features of its release."""
     said = [each["upgrade"] for each in views.documents.values() if each.get("upgrade")]
     return str(said[0]) if said else None
 
 
-def newest_cut(views: Views) -> "NodeHealth":
+def newest_cut(views: NodeStatuses) -> "NodeHealth":
     """The vitals of the node that knows most about the last backup."""
     from cluster.findings import cluster_view as knowledge
 
@@ -382,9 +382,9 @@ def number(document: Object, name: str) -> int:
     return found
 
 
-def _replica(node_id: int, row: Object) -> Replica:
+def _replica(node_id: int, row: Object) -> ReplicaSummary:
     broken = row.get("broken")
-    return Replica(
+    return ReplicaSummary(
         node_id,
         str(row.get("role", "unknown")),
         number(row, "term"),

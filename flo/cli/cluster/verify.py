@@ -3,7 +3,7 @@
 import click
 
 from flo._util.display import escaped, size
-from flo._verify import REPAIR_WAIT_S, Report, VerifyProgress, verify_cluster
+from flo._verify import REPAIR_WAIT_S, VerifyProgress, VerifyReport, verify_cluster
 from flo.cli.common import output
 from flo.cli.common.connecting import with_client
 from flo.cli.common.output import EXIT_FAILED, EXIT_NO, EXIT_OK
@@ -81,7 +81,7 @@ def verify(settings: Settings, partitions: tuple[int, ...], wait: int, *, as_jso
     with_client(settings, work)
 
 
-def _document(report: Report) -> dict[str, object]:
+def _document(report: VerifyReport) -> dict[str, object]:
     partitions = [
         {
             "partition": each.partition,
@@ -95,7 +95,7 @@ def _document(report: Report) -> dict[str, object]:
     return {"status": report.status, "partitions": partitions}
 
 
-def _print(report: Report) -> None:
+def _print(report: VerifyReport) -> None:
     for each in report.partitions:
         name = "control partition" if each.partition == _CONTROL else f"partition {each.partition}"
         for node, status, detail in each.replicas:

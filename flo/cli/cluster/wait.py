@@ -72,7 +72,7 @@ def left_of_plan(goal: WaitTarget, state: MembersState) -> RemainingWork | None:
 
 
 def left_of_replicas(
-    goal: WaitTarget, state: MembersState, partitions: list[overview.Partition]
+    goal: WaitTarget, state: MembersState, partitions: list[overview.PartitionSummary]
 ) -> RemainingWork | None:
     """What only the nodes with the replicas know."""
     level = state.newest_level if goal.level and not goal.plan else state.wanted_level
@@ -96,7 +96,7 @@ def left_of_replicas(
     )
 
 
-def _level_of(partition: overview.Partition) -> int:
+def _level_of(partition: overview.PartitionSummary) -> int:
     levels = [each.level or 0 for each in partition.replicas if not each.learning]
     return min(levels, default=0)
 
@@ -150,7 +150,7 @@ class ClusterPoller:
 async def follow(settings: Settings, follower: ClusterPoller) -> bool:
     """False, after an error message, if `--timeout` was given and has run out."""
     limit_s = settings.timeout_ms / 1000 if "client.timeout_ms" in settings.flags else None
-    progress, left = _Progress(settings), RemainingWork(0, "no node answers")
+    progress, left = _ProgressDisplay(settings), RemainingWork(0, "no node answers")
     try:
         with suppress(TimeoutError):
             async with asyncio.timeout(limit_s):
@@ -175,7 +175,7 @@ async def follow(settings: Settings, follower: ClusterPoller) -> bool:
     return False
 
 
-class _Progress:
+class _ProgressDisplay:
     """A bar on a terminal; else a line, or a JSON object, when something has changed."""
 
     def __init__(self, settings: Settings) -> None:

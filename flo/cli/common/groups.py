@@ -38,7 +38,7 @@ _TAKES = {("group", "read")}
 """Commands with such a name that take something."""
 
 
-class Group(click.Group):
+class CommandGroup(click.Group):
     """A group that prints its help without a command, and suggests corrections for typos."""
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
@@ -76,7 +76,7 @@ class Group(click.Group):
         ]
 
 
-class TopGroup(Group):
+class RootCommandGroup(CommandGroup):
     """The top-level group: imports commands on use, and prints usage errors as JSON if
     requested."""
 

@@ -163,18 +163,18 @@ limit_option = click.option(
 )
 
 
-class Start(NamedTuple):
+class StartPosition(NamedTuple):
     """The start of a read: an id, only new records (`tail`), or the first record."""
 
     place: StreamID | None = None
     tail: bool = False
 
 
-def start(_ctx: click.Context, _param: click.Parameter, value: str | None) -> Start:
+def start(_ctx: click.Context, _param: click.Parameter, value: str | None) -> StartPosition:
     """Parses `--start ID|$`."""
     if value == "$":
-        return Start(tail=True)
-    return Start(None if value is None else _stream_id(value))
+        return StartPosition(tail=True)
+    return StartPosition(None if value is None else _stream_id(value))
 
 
 def first_id(_ctx: click.Context, _param: click.Parameter, value: str | None) -> StreamID | None:

@@ -55,13 +55,13 @@ class Backoff:
         self.resume_at = -inf
 
 
-class Member(Protocol):
+class SupervisedProcess(Protocol):
     process: "subprocess.Popen[bytes]"
     is_retiring: bool
     """It finishes its work, and another process takes its place meanwhile."""
 
 
-_M = TypeVar("_M", bound=Member)
+_M = TypeVar("_M", bound=SupervisedProcess)
 
 
 class ProcessGroup(Generic[_M]):

@@ -31,7 +31,7 @@ from flo.cli.config.load import (
     settings_of,
     unknown_variables,
 )
-from flo.cli.config.setting import Kind, Setting
+from flo.cli.config.setting import Setting, ValueType
 from flo.cli.config.table import CONFIG_ENVIRONMENT, CONFIG_FLAG, KEY_ENVIRONMENT
 from flo.client import FloClient
 from flo.exceptions import InvalidEndpointError, ValidationError
@@ -144,9 +144,9 @@ def option_of(
     choices = click.Choice(setting.choices, case_sensitive=not setting.ignores_case)
     choice = choices if setting.choices else click.STRING
     default = setting.unset if setting.default is None else setting.default
-    units = f" {TAKES_UNITS}" if setting.kind in (Kind.MILLISECONDS, Kind.SECONDS) else ""
+    units = f" {TAKES_UNITS}" if setting.kind in (ValueType.MILLISECONDS, ValueType.SECONDS) else ""
     short = [_SHORT[setting.flag]] if setting.flag in _SHORT else []
-    if setting.kind is Kind.SWITCH:
+    if setting.kind is ValueType.SWITCH:
         return click.option(
             setting.flag,
             setting.name,

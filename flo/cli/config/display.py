@@ -7,7 +7,7 @@ from flo._util.api_keys import looks_like_key
 from flo._util.display import escaped_json
 from flo.cli.config.errors import ConfigurationError
 from flo.cli.config.load import Configuration
-from flo.cli.config.setting import Kind, Setting, Value
+from flo.cli.config.setting import Setting, Value, ValueType
 from flo.cli.config.table import SETTINGS, TABLES
 from flo.cli.config.values import pairs_of
 
@@ -34,10 +34,10 @@ def _line(setting: Setting, value: Value | None, source: str) -> str:
         return f"# {setting.name} is not set: {setting.unset}"
     if isinstance(value, str) and looks_like_key(value):
         return f"# {setting.name} is hidden because its value looks like an API key: check {source}"
-    if setting.kind is Kind.LIST and "," in str(value):
+    if setting.kind is ValueType.LIST and "," in str(value):
         texts = [f"    {_text(setting, each.strip())}," for each in str(value).split(",")]
         return "\n".join([f"{setting.name} = [  # {source}", *texts, "]"])
-    if setting.kind is Kind.NUMBERED:
+    if setting.kind is ValueType.NUMBERED:
         pairs = [f"{at} = {_text(setting, name)}" for at, name in pairs_of(setting, str(value))]
         return f"{setting.name} = {{ {', '.join(pairs)} }}  # {source}"
     written = _text(setting, value) if isinstance(value, str) else str(value).lower()

@@ -9,7 +9,7 @@ COUNT_MAX = 1 << 53
 """Upper limit of all settings; whole numbers up to here stay exact, even as text with a unit."""
 
 
-class Kind(Enum):
+class ValueType(Enum):
     """The type of a value, described for error messages."""
 
     TEXT = "a quoted string"
@@ -25,7 +25,7 @@ class Kind(Enum):
 class Setting(NamedTuple):
     table: str
     name: str
-    kind: Kind
+    kind: ValueType
     default: Value | None
     help: str
     unset: str = ""

@@ -5,7 +5,7 @@ with `cluster.config`, and `make generate` writes them into docs/reference/setti
 """
 
 from flo._rpc.caller import TIMEOUT_MS_MAX
-from flo.cli.config.setting import COUNT_MAX, Kind, Setting
+from flo.cli.config.setting import COUNT_MAX, Setting, ValueType
 
 CONFIG_FLAG, CONFIG_ENVIRONMENT = "--config", "FLO_CONFIG"
 """They name the configuration file, and are no settings themselves."""
@@ -18,7 +18,7 @@ _NODE = (
     Setting(
         "node",
         "id",
-        Kind.WHOLE,
+        ValueType.WHOLE,
         None,
         "Id of this node.",
         unset="derived from the host name, or 1 for a single node",
@@ -31,7 +31,7 @@ _NODE = (
     Setting(
         "node",
         "listen",
-        Kind.TEXT,
+        ValueType.TEXT,
         "127.0.0.1:9000",
         "Address to listen on for clients.",
         flag="--listen",
@@ -40,7 +40,7 @@ _NODE = (
     Setting(
         "node",
         "advertise",
-        Kind.TEXT,
+        ValueType.TEXT,
         None,
         "Address that this node advertises to clients.",
         unset="as listen",
@@ -50,7 +50,7 @@ _NODE = (
     Setting(
         "node",
         "peer_listen",
-        Kind.TEXT,
+        ValueType.TEXT,
         None,
         "Address to listen on for other nodes.",
         unset="from the cluster setting, else client port + 500",
@@ -60,7 +60,7 @@ _NODE = (
     Setting(
         "node",
         "ironflow_port",
-        Kind.WHOLE,
+        ValueType.WHOLE,
         None,
         "Port for Ironflow's SDKs, on the same host as the client address; 0 disables it.",
         unset="port + 123",
@@ -72,7 +72,7 @@ _NODE = (
     Setting(
         "node",
         "data_dir",
-        Kind.TEXT,
+        ValueType.TEXT,
         "flo-data",
         "Data directory.",
         flag="--data-dir",
@@ -81,7 +81,7 @@ _NODE = (
     Setting(
         "node",
         "cluster",
-        Kind.LIST,
+        ValueType.LIST,
         None,
         "Peer addresses of the initial nodes, as H:P,H:P or 1=H:P@ZONE,2=H:P.",
         unset="a single-node cluster",
@@ -92,7 +92,7 @@ _NODE = (
     Setting(
         "node",
         "join",
-        Kind.LIST,
+        ValueType.LIST,
         None,
         "Peer addresses of nodes of a running cluster, which a new node joins.",
         unset="none",
@@ -102,7 +102,7 @@ _NODE = (
     Setting(
         "node",
         "zone",
-        Kind.TEXT,
+        ValueType.TEXT,
         None,
         "Zone of this node, such as a rack; replicas are kept in different zones.",
         unset="from the cluster setting",
@@ -112,7 +112,7 @@ _NODE = (
     Setting(
         "node",
         "processes",
-        Kind.WHOLE,
+        ValueType.WHOLE,
         1,
         "Number of cluster members to run on this machine, one process each; half the core count "
         "is enough. They use consecutive client and peer ports.",
@@ -123,7 +123,7 @@ _NODE = (
     Setting(
         "node",
         "partitions",
-        Kind.WHOLE,
+        ValueType.WHOLE,
         8,
         "Number of partitions of a new cluster; an existing data directory keeps its own.",
         flag="--partitions",
@@ -134,7 +134,7 @@ _NODE = (
     Setting(
         "node",
         "replication",
-        Kind.WHOLE,
+        ValueType.WHOLE,
         None,
         "Replicas of each partition in a new cluster; `flo cluster set` changes it later.",
         unset="3, or the node count if lower",
@@ -145,7 +145,7 @@ _NODE = (
     Setting(
         "node",
         "secret_file",
-        Kind.TEXT,
+        ValueType.TEXT,
         None,
         "File with the cluster's secret.",
         unset="local peers only",
@@ -155,7 +155,7 @@ _NODE = (
     Setting(
         "node",
         "encryption_key_file",
-        Kind.TEXT,
+        ValueType.TEXT,
         None,
         "File with the key that encrypts the secrets of functions.",
         unset="derived from the cluster's secret",
@@ -165,7 +165,7 @@ _NODE = (
     Setting(
         "node",
         "request_timeout_ms",
-        Kind.MILLISECONDS,
+        ValueType.MILLISECONDS,
         4_500,
         "Timeout for requests whose client does not set one.",
         most=TIMEOUT_MS_MAX,
@@ -173,7 +173,7 @@ _NODE = (
     Setting(
         "node",
         "election_timeout_ms",
-        Kind.MILLISECONDS,
+        ValueType.MILLISECONDS,
         500,
         "Minimum election timeout; measured network and disk sync latencies are added to it.",
         flag="--election-timeout",
@@ -184,7 +184,7 @@ _NODE = (
     Setting(
         "node",
         "level_wait_s",
-        Kind.SECONDS,
+        ValueType.SECONDS,
         3_600.0,
         "How long a rollback to the previous release stays possible after all nodes are upgraded.",
         flag="--level-wait",
@@ -195,7 +195,7 @@ _NODE = (
     Setting(
         "node",
         "log_format",
-        Kind.TEXT,
+        ValueType.TEXT,
         "text",
         "Log format on stderr: text, or json for one object per line.",
         flag="--log-format",
@@ -205,7 +205,7 @@ _NODE = (
     Setting(
         "node",
         "log_level",
-        Kind.TEXT,
+        ValueType.TEXT,
         "info",
         "The lowest level to log: debug, info, warning or error.",
         flag="--log-level",
@@ -216,7 +216,7 @@ _NODE = (
     Setting(
         "node",
         "dialect_listen",
-        Kind.LIST,
+        ValueType.LIST,
         None,
         "Extra listen addresses for upstream SDKs that use another protocol dialect, for example "
         "flo-js 127.0.0.1:9010.",
@@ -227,7 +227,7 @@ _NODE = (
     Setting(
         "node",
         "v1_append",
-        Kind.TEXT,
+        ValueType.TEXT,
         "raw",
         "How appends of v1 clients are stored: raw, or auto to unpack batches of flo-python 0.1.1.",
         choices=("raw", "auto"),
@@ -235,7 +235,7 @@ _NODE = (
     Setting(
         "node",
         "v1_assignment",
-        Kind.TEXT,
+        ValueType.TEXT,
         "caller",
         "Task format for v1 protocol workers: caller for flo-go, or plain for flo-js.",
         choices=("caller", "plain"),
@@ -243,9 +243,9 @@ _NODE = (
 )
 
 
-def _limit(name: str, kind: Kind, default: float, text: str) -> Setting:
-    least = 0.001 if kind is Kind.SECONDS else 1
-    most = 86_400 if kind is Kind.SECONDS else COUNT_MAX
+def _limit(name: str, kind: ValueType, default: float, text: str) -> Setting:
+    least = 0.001 if kind is ValueType.SECONDS else 1
+    most = 86_400 if kind is ValueType.SECONDS else COUNT_MAX
     return Setting("limits", name, kind, default, text, least=least, most=most)
 
 
@@ -255,7 +255,7 @@ _LIMITS = (
     Setting(
         "limits",
         "memory_bytes_max",
-        Kind.BYTES,
+        ValueType.BYTES,
         2 << 30,
         "Memory budget. The default is lowered to fit a smaller cgroup or machine. The defaults "
         "of `requests_bytes_max`, `answers_bytes_max` and `calls_bytes_max` scale with it.",
@@ -263,123 +263,125 @@ _LIMITS = (
     ),
     _limit(
         "value_bytes_max",
-        Kind.BYTES,
+        ValueType.BYTES,
         1 * _MIB,
         "Maximum size of a value. If this is not set, Redis clients may store up to 16 MiB.",
     ),
     _limit(
         "batch_bytes_max",
-        Kind.BYTES,
+        ValueType.BYTES,
         1 * _MIB,
         "Maximum size of a log entry that batches commands; a larger command gets its own entry.",
     ),
-    _limit("batch_commands_max", Kind.WHOLE, 1_024, "Maximum commands per log entry."),
+    _limit("batch_commands_max", ValueType.WHOLE, 1_024, "Maximum commands per log entry."),
     _limit(
         "partition_wait_s",
-        Kind.SECONDS,
+        ValueType.SECONDS,
         1.0,
         "Longest queueing time in a partition; requests that would wait longer are refused.",
     ),
     _limit(
         "partition_commands_max",
-        Kind.WHOLE,
+        ValueType.WHOLE,
         65_536,
         "Maximum queued commands per partition; reads have a separate limit of the same size.",
     ),
     _limit(
         "partition_bytes_max",
-        Kind.BYTES,
+        ValueType.BYTES,
         64 * _MIB,
         "Byte budget for queued commands per partition.",
     ),
     _limit(
         "partition_waiting_max",
-        Kind.WHOLE,
+        ValueType.WHOLE,
         10_000,
         "Maximum blocked calls per partition, such as blocking dequeues.",
     ),
     _limit(
         "connection_requests_max",
-        Kind.WHOLE,
+        ValueType.WHOLE,
         4_096,
         "Maximum in-flight requests per connection; at the limit the node stops reading from it.",
     ),
     _limit(
         "connection_unsent_bytes_max",
-        Kind.BYTES,
+        ValueType.BYTES,
         64 * _MIB,
         "Byte budget for unread responses per connection; above it reads are refused.",
     ),
     _limit(
         "connection_stall_s",
-        Kind.SECONDS,
+        ValueType.SECONDS,
         30.0,
         "How long a client may leave responses unread before it is disconnected.",
     ),
     _limit(
         "connection_close_s",
-        Kind.SECONDS,
+        ValueType.SECONDS,
         2.0,
         "How long a stopping node waits for clients to read their last responses.",
     ),
-    _limit("connections_max", Kind.WHOLE, 10_000, "Maximum client connections per node."),
+    _limit("connections_max", ValueType.WHOLE, 10_000, "Maximum client connections per node."),
     _limit(
         "requests_bytes_max",
-        Kind.BYTES,
+        ValueType.BYTES,
         64 * _MIB,
         "Byte budget for incomplete and queued requests of all clients; above it connections are "
         "read in turn.",
     ),
     _limit(
         "answers_bytes_max",
-        Kind.BYTES,
+        ValueType.BYTES,
         128 * _MIB,
         "Byte budget for unread responses of all clients; above it reads are refused.",
     ),
     _limit(
         "calls_bytes_max",
-        Kind.BYTES,
+        ValueType.BYTES,
         128 * _MIB,
         "Byte budget for this node's in-flight writes; its partitions have a separate budget of "
         "the same size.",
     ),
-    _limit("calls_max", Kind.WHOLE, 50_000, "Maximum in-flight calls per node."),
+    _limit("calls_max", ValueType.WHOLE, 50_000, "Maximum in-flight calls per node."),
     _limit(
         "waiting_max",
-        Kind.WHOLE,
+        ValueType.WHOLE,
         25_000,
         "Maximum blocked calls per node; keep it well below `calls_max`.",
     ),
     _limit(
         "peer_calls_max",
-        Kind.WHOLE,
+        ValueType.WHOLE,
         4_096,
         "Maximum in-flight calls to one other node, not counting blocked calls.",
     ),
     _limit(
         "takeover_wait_s",
-        Kind.SECONDS,
+        ValueType.SECONDS,
         10.0,
         "How long a node must be unreachable before a node with another data directory may take "
         "over its id.",
     ),
     _limit(
         "apply_bytes_per_turn",
-        Kind.BYTES,
+        ValueType.BYTES,
         256 * _KIB,
         "Bytes of log entries that a partition applies before it yields to the next partition.",
     ),
     _limit(
         "log_bytes_max",
-        Kind.BYTES,
+        ValueType.BYTES,
         256 * _MIB,
         "Log size that triggers compaction. The log may grow to half the size of the stored "
         "state while an unreachable node or a backup needs it, or with fewer than three replicas.",
     ),
-    _limit("scan_page_bytes_max", Kind.BYTES, 200_000, "Maximum size of one page of scan results."),
+    _limit(
+        "scan_page_bytes_max", ValueType.BYTES, 200_000, "Maximum size of one page of scan results."
+    ),
     _limit(
         "answer_bytes_max",
-        Kind.BYTES,
+        ValueType.BYTES,
         8 * _MIB,
         "Maximum total size of the values in one response.",
     ),
@@ -389,7 +391,7 @@ _WAL = (
     Setting(
         "wal",
         "segment_bytes",
-        Kind.BYTES,
+        ValueType.BYTES,
         32 * _MIB,
         "Size of a new log segment. Larger segments rotate less often, but take longer to read "
         "at startup. The default shrinks on a volume below 2 GiB.",
@@ -399,7 +401,7 @@ _WAL = (
     Setting(
         "wal",
         "tail_bytes",
-        Kind.BYTES,
+        ValueType.BYTES,
         4 * _MIB,
         "Cache size for each partition's newest log entries; unapplied entries may use three "
         "times as much. Older entries are read from disk.",
@@ -408,7 +410,7 @@ _WAL = (
     Setting(
         "wal",
         "warn_bytes",
-        Kind.BYTES,
+        ValueType.BYTES,
         10 << 30,
         "Log size above which a warning is logged, once.",
     ),
@@ -417,7 +419,7 @@ _WAL = (
 _DATABASES = Setting(
     "redis",
     "databases",
-    Kind.NUMBERED,
+    ValueType.NUMBERED,
     None,
     "Maps the Redis database numbers of `SELECT` to namespaces.",
     unset="redis0 to redis15",
@@ -426,7 +428,7 @@ _DATABASES = Setting(
 _MASTER_NAME = Setting(
     "redis",
     "master_name",
-    Kind.TEXT,
+    ValueType.TEXT,
     "mymaster",
     "Master name that Redis Sentinel clients ask for.",
     parameter="redis_master_name",
@@ -436,7 +438,7 @@ _ACCESS = (
     Setting(
         "node",
         "access",
-        Kind.TEXT,
+        ValueType.TEXT,
         "optional",
         "When clients need an API key: optional (once the first key is created) or required "
         "(always).",
@@ -447,7 +449,7 @@ _ACCESS = (
     Setting(
         "node",
         "open",
-        Kind.SWITCH,
+        ValueType.SWITCH,
         False,
         "Declare the network private, which silences the warning that clients need no API key.",
         flag="--open",
@@ -456,7 +458,7 @@ _ACCESS = (
     Setting(
         "node",
         "trusted_networks",
-        Kind.LIST,
+        ValueType.LIST,
         None,
         "Networks from which Flo protocol clients need no API key, with permission and "
         "namespace, for example 10.1.0.0/16 write shop.",
@@ -467,7 +469,7 @@ _ACCESS = (
     Setting(
         "node",
         "plain_listen",
-        Kind.TEXT,
+        ValueType.TEXT,
         None,
         "Extra unencrypted listen address when TLS is enabled; it serves only Flo's protocol.",
         unset="none",
@@ -480,7 +482,7 @@ _TLS = (
     Setting(
         "tls",
         "certificate",
-        Kind.TEXT,
+        ValueType.TEXT,
         None,
         "PEM file with the certificate and its chain; clients then need TLS.",
         unset="no TLS",
@@ -490,7 +492,7 @@ _TLS = (
     Setting(
         "tls",
         "key",
-        Kind.TEXT,
+        ValueType.TEXT,
         None,
         "PEM file with the certificate's private key, without a password.",
         unset="no TLS",
@@ -500,7 +502,7 @@ _TLS = (
     Setting(
         "tls",
         "client_ca",
-        Kind.TEXT,
+        ValueType.TEXT,
         None,
         "PEM file with CA certificates; clients must then present a certificate signed by one of "
         "them.",
@@ -514,7 +516,7 @@ _HTTP = (
     Setting(
         "http",
         "origins",
-        Kind.LIST,
+        ValueType.LIST,
         None,
         "Origins whose web pages may call this node (CORS), for example https://shop.example.",
         unset="none",
@@ -522,7 +524,7 @@ _HTTP = (
     Setting(
         "http",
         "hosts",
-        Kind.LIST,
+        ValueType.LIST,
         None,
         "Additional host names to accept in the Host header, such as a load balancer's.",
         unset="none",
@@ -530,14 +532,14 @@ _HTTP = (
     Setting(
         "http",
         "requests_max",
-        Kind.WHOLE,
+        ValueType.WHOLE,
         1_024,
         "Maximum concurrent HTTP requests, not counting those that wait for data.",
     ),
     Setting(
         "http",
         "address_requests_max",
-        Kind.WHOLE,
+        ValueType.WHOLE,
         256,
         "Maximum concurrent HTTP requests from one client address.",
     ),
@@ -547,7 +549,7 @@ _CLIENT = (
     Setting(
         "client",
         "host",
-        Kind.LIST,
+        ValueType.LIST,
         "localhost:9000",
         "Node to connect to, or a comma-separated list of nodes.",
         flag="--host",
@@ -556,7 +558,7 @@ _CLIENT = (
     Setting(
         "client",
         "cluster_identity",
-        Kind.TEXT,
+        ValueType.TEXT,
         None,
         "Use only nodes of the cluster with this identity.",
         unset="the identity that most hosts report",
@@ -566,7 +568,7 @@ _CLIENT = (
     Setting(
         "client",
         "namespace",
-        Kind.TEXT,
+        ValueType.TEXT,
         "default",
         "Namespace of keys, queues and streams.",
         flag="--namespace",
@@ -575,7 +577,7 @@ _CLIENT = (
     Setting(
         "client",
         "timeout_ms",
-        Kind.MILLISECONDS,
+        ValueType.MILLISECONDS,
         5_000,
         "Time limit of each request.",
         flag="--timeout",
@@ -585,7 +587,7 @@ _CLIENT = (
     Setting(
         "client",
         "format",
-        Kind.TEXT,
+        ValueType.TEXT,
         "text",
         "Output format of results and errors.",
         flag="--format",
@@ -595,18 +597,18 @@ _CLIENT = (
     Setting(
         "client",
         "key_file",
-        Kind.TEXT,
+        ValueType.TEXT,
         None,
         "File with the API key.",
         unset="none",
         flag="--key-file",
         metavar="FILE",
     ),
-    Setting("client", "tls", Kind.SWITCH, False, "Connect with TLS.", flag="--tls"),
+    Setting("client", "tls", ValueType.SWITCH, False, "Connect with TLS.", flag="--tls"),
     Setting(
         "client",
         "tls_ca",
-        Kind.TEXT,
+        ValueType.TEXT,
         None,
         "PEM file with the CA certificates to trust; implies TLS.",
         unset="the system's",
@@ -616,7 +618,7 @@ _CLIENT = (
     Setting(
         "client",
         "tls_cert",
-        Kind.TEXT,
+        ValueType.TEXT,
         None,
         "PEM file with the client's certificate; implies TLS.",
         unset="none",
@@ -627,7 +629,7 @@ _CLIENT = (
     Setting(
         "client",
         "tls_key",
-        Kind.TEXT,
+        ValueType.TEXT,
         None,
         "PEM file with the client certificate's private key.",
         unset="in the certificate's file",

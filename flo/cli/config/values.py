@@ -4,7 +4,7 @@ import re
 from typing import cast
 
 from flo._util.durations import UNITS_MS, sum_of
-from flo.cli.config.setting import COUNT_MAX, Kind, Setting, Value
+from flo.cli.config.setting import COUNT_MAX, Setting, Value, ValueType
 
 _NUMBER = re.compile(r"(-?[0-9]{1,18}(?:\.[0-9]{1,9})?)\s*([A-Za-z]*)")
 _PAIR = re.compile(r"\s*(-?[0-9]{1,18})\s*=(.*)")
@@ -18,7 +18,7 @@ _BYTES = _PLAIN | {
     "MiB": 1 << 20,
     "GiB": 1 << 30,
 }
-_TIMES = {Kind.MILLISECONDS: 1, Kind.SECONDS: 1_000}
+_TIMES = {ValueType.MILLISECONDS: 1, ValueType.SECONDS: 1_000}
 """The milliseconds of a plain number."""
 _SWITCHED = {"true": True, "1": True, "false": False, "0": False}
 _SHOWN_LENGTH_MAX = 60
@@ -30,7 +30,7 @@ class ValueProblemError(ValueError):
 
 def from_text(setting: Setting, text: str) -> Value:
     """Parses the value of an option or an environment variable. Raises ValueProblemError."""
-    if setting.kind is Kind.SWITCH:
+    if setting.kind is ValueType.SWITCH:
         if text.lower() not in _SWITCHED:
             raise _unexpected(setting, text)
         return _SWITCHED[text.lower()]
@@ -48,16 +48,16 @@ def bytes_of(text: str) -> int:
 
 def from_toml(setting: Setting, given: object) -> Value:
     """Checks a value from the file. Raises ValueProblemError."""
-    if setting.kind is Kind.NUMBERED and isinstance(given, dict):
+    if setting.kind is ValueType.NUMBERED and isinstance(given, dict):
         return _table_as_text(setting, cast("dict[str, object]", given))
-    if setting.kind is Kind.SWITCH:
+    if setting.kind is ValueType.SWITCH:
         if isinstance(given, bool):
             return given
     elif _is_text(setting):
-        text = _joined(given) if setting.kind is Kind.LIST else given
+        text = _joined(given) if setting.kind is ValueType.LIST else given
         if isinstance(text, str):
             return _checked(setting, given, text)
-    elif isinstance(given, str) and setting.kind is not Kind.WHOLE:
+    elif isinstance(given, str) and setting.kind is not ValueType.WHOLE:
         return _checked(setting, given, _number(setting, given))
     elif isinstance(given, int | float) and not isinstance(given, bool):
         return _checked(setting, given, given)
@@ -96,7 +96,7 @@ def _joined(given: object) -> object:
 
 
 def _is_text(setting: Setting) -> bool:
-    return setting.kind in (Kind.TEXT, Kind.LIST, Kind.NUMBERED)
+    return setting.kind in (ValueType.TEXT, ValueType.LIST, ValueType.NUMBERED)
 
 
 def _number(setting: Setting, text: str) -> int | float:
@@ -105,7 +105,7 @@ def _number(setting: Setting, text: str) -> int | float:
         if amount is not None:
             return amount
     found = _NUMBER.fullmatch(text.strip())
-    unit = (_BYTES if setting.kind is Kind.BYTES else _PLAIN).get(found[2]) if found else None
+    unit = (_BYTES if setting.kind is ValueType.BYTES else _PLAIN).get(found[2]) if found else None
     if found is None or unit is None:
         raise _unexpected(setting, text)
     # Whole numbers stay exact; rounding makes 0.3 s exactly 300 ms.
@@ -122,13 +122,13 @@ def _checked(setting: Setting, given: object, value: Value) -> Value:
             raise ValueProblemError(
                 f"must be a non-empty string without NUL characters, not {_shown(given)}"
             )
-        if setting.kind is Kind.NUMBERED:
+        if setting.kind is ValueType.NUMBERED:
             pairs_of(setting, value)
         return value
     # This form of the condition also refuses NaN.
     if not setting.least <= value <= setting.most:
         raise ValueProblemError(f"must be {_bounds(setting, value)}, not {_shown(given)}")
-    if setting.kind is Kind.SECONDS:
+    if setting.kind is ValueType.SECONDS:
         return float(value)
     if value != int(value):
         raise _unexpected(setting, given)
@@ -142,7 +142,9 @@ def _bounds(setting: Setting, value: float) -> str:
 
 
 def _unexpected(setting: Setting, given: object) -> ValueProblemError:
-    units = UNITS_MS if setting.kind in _TIMES else _BYTES if setting.kind is Kind.BYTES else {}
+    units = (
+        UNITS_MS if setting.kind in _TIMES else _BYTES if setting.kind is ValueType.BYTES else {}
+    )
     hint = ""
     if isinstance(given, str) and len(units) > 1:
         hint = f" (units: {', '.join(unit for unit in units if unit)})"

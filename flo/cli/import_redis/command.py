@@ -26,8 +26,13 @@ from flo.cli.common.terminal import echo
 from flo.cli.import_redis.copying import Copier
 from flo.cli.import_redis.gaps import gaps
 from flo.cli.import_redis.ledger import KeyOutcomes
-from flo.cli.import_redis.reading import Reader
-from flo.cli.import_redis.servers import PASSWORD_VARIABLE, ImportFailedError, Server, parse_url
+from flo.cli.import_redis.reading import KeyReader
+from flo.cli.import_redis.servers import (
+    PASSWORD_VARIABLE,
+    ImportFailedError,
+    RedisConnection,
+    parse_url,
+)
 from flo.client import FloClient
 from flo.exceptions import FloError
 from flo.export_types import PROBLEMS_MAX
@@ -48,7 +53,7 @@ _WORDS = {
 }
 
 
-class Selection(NamedTuple):
+class ImportScope(NamedTuple):
     """What to copy, and where to."""
 
     databases: tuple[int, ...]
@@ -58,7 +63,7 @@ class Selection(NamedTuple):
     replace: bool
 
 
-def import_redis(settings: Settings, url: str, selection: Selection) -> int:
+def import_redis(settings: Settings, url: str, selection: ImportScope) -> int:
     """Returns the exit code. Raises UsageError."""
     address, in_url = parse_url(url)
     if in_url is not None:
@@ -76,12 +81,14 @@ def import_redis(settings: Settings, url: str, selection: Selection) -> int:
     timeout_s, password = settings.timeout_ms / 1000, os.environ.get(PASSWORD_VARIABLE) or None
     try:
         with ExitStack() as stack:
-            source = Server(f"Redis at {address}", [url], timeout_s, password)
+            source = RedisConnection(f"Redis at {address}", [url], timeout_s, password)
             stack.callback(source.close)
             info = _info(source, selection, patient=False)
             routes = _routes(source, selection, info or "")
             key = settings.credentials.key
-            target = Server(f"Flo at {settings.host}", _node_urls(settings), timeout_s, key)
+            target = RedisConnection(
+                f"Flo at {settings.host}", _node_urls(settings), timeout_s, key
+            )
             target.credentials = _FLO_CREDENTIALS
             stack.callback(target.close)
             for gap in gaps(source, target, info, routes):
@@ -111,7 +118,7 @@ def import_redis(settings: Settings, url: str, selection: Selection) -> int:
     return EXIT_FAILED
 
 
-def _info(source: Server, selection: Selection, *, patient: bool) -> str | None:
+def _info(source: RedisConnection, selection: ImportScope, *, patient: bool) -> str | None:
     """None if the source refuses it, and the databases are known without it."""
     (reply,) = source.send([("INFO",)], patient=patient)
     if isinstance(reply, bytes):
@@ -122,7 +129,7 @@ def _info(source: Server, selection: Selection, *, patient: bool) -> str | None:
     raise source.failure("REFUSED", problem, reply)
 
 
-def _routes(source: Server, selection: Selection, info: str) -> dict[int, str]:
+def _routes(source: RedisConnection, selection: ImportScope, info: str) -> dict[int, str]:
     """For each database of the source, what to select in the cluster."""
     if "flo_version:" in info:
         raise click.UsageError(
@@ -201,16 +208,16 @@ def _url(address: object, tls: TlsFiles | None) -> str:
 class _KeyScanPass(NamedTuple):
     """Goes through all keys once."""
 
-    source: Server
-    target: Server
+    source: RedisConnection
+    target: RedisConnection
     ledger: KeyOutcomes
-    selection: Selection
+    selection: ImportScope
 
     def run(self, routes: dict[int, str], *, comparing: bool) -> None:
         source, target, ledger, selection = self
         _, value_bytes_max = target.call("CONFIG", "GET", "proto-max-bulk-len")
         progress = Progress("compared" if comparing else "copied", things="keys")
-        reader = Reader(source, selection.pattern, int(value_bytes_max), progress)
+        reader = KeyReader(source, selection.pattern, int(value_bytes_max), progress)
         copier = Copier(reader, target, replace=selection.replace)
         work = copier.compare if comparing else copier.copy
         try:

@@ -6,9 +6,25 @@ from itertools import islice
 
 from flo.cli.config.table import PARTITIONS_MAX
 from flo.cli.import_redis.key_types import STREAM, STRING
-from flo.cli.import_redis.ledger import DIFFERENT, EXISTING, EXPIRED, REFUSED, THERE, WRITTEN, Entry
-from flo.cli.import_redis.reading import KEY_BYTES_MAX, LASTING, MISSING, Key, Reader, Span, now_ms
-from flo.cli.import_redis.servers import Command, Reply, Server
+from flo.cli.import_redis.ledger import (
+    DIFFERENT,
+    EXISTING,
+    EXPIRED,
+    REFUSED,
+    THERE,
+    WRITTEN,
+    KeyOutcome,
+)
+from flo.cli.import_redis.reading import (
+    KEY_BYTES_MAX,
+    LASTING,
+    MISSING,
+    KeyReader,
+    RoundTripTimes,
+    SourceKey,
+    now_ms,
+)
+from flo.cli.import_redis.servers import Command, RedisConnection, Reply
 from flo.cli.import_redis.stream_groups import deleted_last_id, group_writes, same_groups
 from flo.wire.phrases import CROSS_PARTITION
 from flo.wire.routing import routing_part
@@ -26,7 +42,7 @@ _HARMLESS = ("no such key", "BUSYGROUP", "The ID specified in XADD is equal or s
 class Copier:
     """Works on the databases that source and target have selected."""
 
-    def __init__(self, reader: Reader, target: Server, *, replace: bool) -> None:
+    def __init__(self, reader: KeyReader, target: RedisConnection, *, replace: bool) -> None:
         self._reader = reader
         self._target = target
         self._replace = replace
@@ -34,39 +50,41 @@ class Copier:
         seconds, microseconds = map(int, target.call("TIME"))
         self._clock_ahead_ms = seconds * 1000 + microseconds // 1000 - now_ms()
 
-    def copy(self, group: list[Key]) -> Iterator[Entry]:
+    def copy(self, group: list[SourceKey]) -> Iterator[KeyOutcome]:
         """Yields the outcome of each key."""
-        keys: list[Key] = []
+        keys: list[SourceKey] = []
         for key in group:
             if key.problem or key.is_gone:
-                yield Entry(key.name, REFUSED if key.problem else EXPIRED, key.problem)
+                yield KeyOutcome(key.name, REFUSED if key.problem else EXPIRED, key.problem)
             else:
                 keys.append(key)
         are_new = not keys or self._target.send([("EXISTS", *(key.name for key in keys))]) == [0]
         differences = [_ABSENT] * len(keys) if are_new else self._differences(keys, exact=True)
-        small: list[Key] = []
+        small: list[SourceKey] = []
         for key, difference in zip(keys, differences, strict=True):
             if not difference:
-                yield Entry(key.name, THERE)
+                yield KeyOutcome(key.name, THERE)
             elif difference != _ABSENT and not self._replace:
-                yield Entry(key.name, EXISTING, f"{difference} in Flo, which --replace overwrites")
+                yield KeyOutcome(
+                    key.name, EXISTING, f"{difference} in Flo, which --replace overwrites"
+                )
             elif key.is_large:
                 yield _outcome(key, self._write_large(key))
             else:
                 small.append(key)
         yield from map(_outcome, small, self._send_each([self._writes(key) for key in small]))
 
-    def compare(self, group: list[Key]) -> Iterator[Entry]:
+    def compare(self, group: list[SourceKey]) -> Iterator[KeyOutcome]:
         """Yields the keys that differ."""
-        yield from (Entry(key.name, REFUSED, key.problem) for key in group if key.problem)
+        yield from (KeyOutcome(key.name, REFUSED, key.problem) for key in group if key.problem)
         keys = [key for key in group if not key.problem]
         for key, difference in zip(keys, self._differences(keys, exact=False), strict=True):
             if difference:
                 remedy = "delete the key in Flo" if key.is_gone else "repeat with --replace"
                 cause = f"{difference} in Flo after the copy: stop the writers, and {remedy}"
-                yield Entry(key.name, DIFFERENT, cause)
+                yield KeyOutcome(key.name, DIFFERENT, cause)
 
-    def _writes(self, key: Key) -> list[Command]:
+    def _writes(self, key: SourceKey) -> list[Command]:
         writes = key.type.write(key.name, key.pieces[0])
         if key.type is STRING:
             # The largest values do not fit into a transaction.
@@ -81,7 +99,7 @@ class Copier:
         delete = ("DEL", staging)
         return _transaction(delete, *build, ("RENAMENX", staging, key.name), delete)
 
-    def _write_large(self, key: Key) -> list[Reply]:
+    def _write_large(self, key: SourceKey) -> list[Reply]:
         """Builds the key under another name, so that an interruption leaves no half of it."""
         staging = self._staging_name(key.name)
         replies = self._target.send([("DEL", staging)])
@@ -95,7 +113,7 @@ class Copier:
         self._target.send([("DEL", staging)])
         return replies
 
-    def _large_writes(self, key: Key, name: bytes) -> Iterator[list[Command]]:
+    def _large_writes(self, key: SourceKey, name: bytes) -> Iterator[list[Command]]:
         for piece in self._reader.pieces(key):
             yield key.type.write(name, piece)
         if key.type is STREAM and not key.problem:
@@ -126,20 +144,20 @@ class Copier:
                 break
         return staging
 
-    def _expire(self, key: Key, name: bytes) -> Command:
+    def _expire(self, key: SourceKey, name: bytes) -> Command:
         if key.ttl_ms == LASTING:
             return "PERSIST", name
         return "PEXPIREAT", name, self._expires_at_ms(key)
 
-    def _expires_at_ms(self, key: Key) -> int:
+    def _expires_at_ms(self, key: SourceKey) -> int:
         return key.read.last_ms + key.ttl_ms + self._clock_ahead_ms
 
-    def _differences(self, keys: list[Key], *, exact: bool) -> list[str]:
+    def _differences(self, keys: list[SourceKey], *, exact: bool) -> list[str]:
         """How each key differs in the cluster; empty if it does not. Unless `exact`, a key that is
         about to expire may be gone."""
         began_ms = now_ms()
         answers = self._send_each([_questions(key) for key in keys])
-        span = Span(began_ms, now_ms())
+        span = RoundTripTimes(began_ms, now_ms())
         found: list[str] = []
         for key, replies in zip(keys, answers, strict=True):
             difference = self._difference(key, replies, span)
@@ -148,7 +166,7 @@ class Copier:
             found.append("" if difference == _ABSENT and is_ending and not exact else difference)
         return found
 
-    def _difference(self, key: Key, replies: list[Reply], span: Span) -> str:
+    def _difference(self, key: SourceKey, replies: list[Reply], span: RoundTripTimes) -> str:
         *content, ttl_ms = replies
         # A name that the cluster refuses is refused again when it is written.
         if ttl_ms == MISSING or isinstance(ttl_ms, Exception):
@@ -168,7 +186,7 @@ class Copier:
             return "has other groups, consumers or pending entries"
         return "" if _same_expiry(key, ttl_ms, span) else "has another time to live"
 
-    def _has_all_pieces(self, key: Key) -> bool:
+    def _has_all_pieces(self, key: SourceKey) -> bool:
         for piece in self._reader.pieces(key):
             (reply,) = self._target.send([key.type.look_up(key.name, piece)])
             if isinstance(reply, Exception) or not key.type.matches(reply, piece):
@@ -181,7 +199,7 @@ class Copier:
         return [list(islice(replies, len(each))) for each in lists]
 
 
-def _questions(key: Key) -> list[Command]:
+def _questions(key: SourceKey) -> list[Command]:
     """PTTL is the last, so it also tells of a key that expires between them."""
     commands: list[Command] = [] if key.type is STRING else [(key.type.size, key.name)]
     if not key.is_gone and not key.is_large:
@@ -189,7 +207,7 @@ def _questions(key: Key) -> list[Command]:
     return [*commands, ("PTTL", key.name)]
 
 
-def _same_expiry(key: Key, ttl_ms: int, span: Span) -> bool:
+def _same_expiry(key: SourceKey, ttl_ms: int, span: RoundTripTimes) -> bool:
     if LASTING in (ttl_ms, key.ttl_ms):
         return ttl_ms == key.ttl_ms
     least_ms, most_ms = span.first_ms - key.read.last_ms, span.last_ms - key.read.first_ms
@@ -208,7 +226,7 @@ def _refusal(reply: Reply) -> str:
     return str(reply) if is_error else ""
 
 
-def _outcome(key: Key, replies: list[Reply]) -> Entry:
+def _outcome(key: SourceKey, replies: list[Reply]) -> KeyOutcome:
     refusal = _refusal(replies)
     cause = f"Flo refuses the key: {refusal}" if refusal else key.problem
-    return Entry(key.name, REFUSED if cause else WRITTEN, cause)
+    return KeyOutcome(key.name, REFUSED if cause else WRITTEN, cause)

@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterator
 import redis
 
 from flo._util.display import escaped
-from flo.cli.import_redis.servers import ImportFailedError, Reply, Server
+from flo.cli.import_redis.servers import ImportFailedError, RedisConnection, Reply
 from flo.wire.phrases import UNSUPPORTED
 
 _COMMANDS_MAX = 50
@@ -26,7 +26,9 @@ _ALL_EVENTS = "g$lshzxetd"
 """What the flag A stands for."""
 
 
-def gaps(source: Server, target: Server, info: str | None, copied: Collection[int]) -> list[str]:
+def gaps(
+    source: RedisConnection, target: RedisConnection, info: str | None, copied: Collection[int]
+) -> list[str]:
     """Warnings, each with cause and remedy. `info` is the source's, unless it refuses INFO. Raises
     ImportFailedError only for the target."""
     fields = dict(re.findall(r"^(\w+):(\S*)", info or "", re.MULTILINE))
@@ -38,7 +40,7 @@ def gaps(source: Server, target: Server, info: str | None, copied: Collection[in
     ]
 
 
-def _without_info(source: Server) -> str:
+def _without_info(source: RedisConnection) -> str:
     return (
         f"{source.name} refuses INFO, so it is unknown which commands its clients use, and whether"
         " it is a replica that is out of sync or a node of a Redis Cluster: allow the user +info,"
@@ -46,7 +48,7 @@ def _without_info(source: Server) -> str:
     )
 
 
-def _ask(source: Server, *command: str) -> Reply:
+def _ask(source: RedisConnection, *command: str) -> Reply:
     """None if it is refused. Some proxies of Redis disconnect instead."""
     try:
         (reply,) = source.send([command], patient=False)
@@ -55,7 +57,7 @@ def _ask(source: Server, *command: str) -> Reply:
     return None if isinstance(reply, redis.ResponseError) else reply
 
 
-def _commands(source: Server, target: Server) -> Iterator[str]:
+def _commands(source: RedisConnection, target: RedisConnection) -> Iterator[str]:
     statistics = _ask(source, "INFO", "commandstats")
     if not isinstance(statistics, bytes) or b"cmdstat_" not in statistics:
         yield (
@@ -107,11 +109,13 @@ def _value(reply: Reply) -> str | None:
     return escaped(reply[1]) if isinstance(reply, list) and len(reply) == 2 else None
 
 
-def _setting_of(target: Server, name: str) -> str | None:
+def _setting_of(target: RedisConnection, name: str) -> str | None:
     return _value(target.send([("CONFIG", "GET", name)])[0])
 
 
-def _settings(source: Server, target: Server, fields: dict[str, str]) -> Iterator[str]:
+def _settings(
+    source: RedisConnection, target: RedisConnection, fields: dict[str, str]
+) -> Iterator[str]:
     # Hosted servers refuse CONFIG, but have these two in INFO.
     most = fields.get("maxmemory") or _value(_ask(source, "CONFIG", "GET", "maxmemory"))
     policy = fields.get("maxmemory_policy")
@@ -140,7 +144,9 @@ def _events_in(flags: str) -> set[str]:
     return {channel + each for channel in letters & {*"KE"} for each in letters - {*"KE"}}
 
 
-def _databases(target: Server, fields: dict[str, str], copied: Collection[int]) -> Iterator[str]:
+def _databases(
+    target: RedisConnection, fields: dict[str, str], copied: Collection[int]
+) -> Iterator[str]:
     used = {int(name[2:]) for name in fields if re.fullmatch("db[0-9]{1,9}", name)}
     count = int(_setting_of(target, "databases") or 0)
     if count and (beyond := sorted(each for each in used - {*copied} if each >= count)):
@@ -150,7 +156,7 @@ def _databases(target: Server, fields: dict[str, str], copied: Collection[int]) 
         )
 
 
-def _extensions(source: Server, info: str, fields: dict[str, str]) -> Iterator[str]:
+def _extensions(source: RedisConnection, info: str, fields: dict[str, str]) -> Iterator[str]:
     if modules := re.findall(r"^module:name=([\w.-]+)", info, re.MULTILINE):
         yield (
             f"Redis has modules ({', '.join(modules)}), and Flo has none: keys of their types are"

@@ -10,7 +10,7 @@ OUTCOMES = WRITTEN, THERE, EXISTING, EXPIRED, REFUSED, DIFFERENT = (
 BATCH_KEYS = 500
 
 
-class Entry(NamedTuple):
+class KeyOutcome(NamedTuple):
     key: bytes
     outcome: str
     cause: str = ""
@@ -28,7 +28,7 @@ class KeyOutcomes:
     def close(self) -> None:
         self._file.close()
 
-    def note(self, database: int, entries: Iterable[Entry]) -> None:
+    def note(self, database: int, entries: Iterable[KeyOutcome]) -> None:
         rows = [(database, *each) for each in entries]
         self._file.executemany("REPLACE INTO keys VALUES (?, ?, ?, ?)", rows)
 

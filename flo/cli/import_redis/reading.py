@@ -8,7 +8,7 @@ from typing import NamedTuple
 from flo.cli.common.progress import Progress
 from flo.cli.import_redis.key_types import KEY_TYPES, PIECE_ELEMENTS, STREAM, STRING, KeyType, Piece
 from flo.cli.import_redis.ledger import BATCH_KEYS
-from flo.cli.import_redis.servers import Reply, Server
+from flo.cli.import_redis.servers import RedisConnection, Reply
 
 KEY_BYTES_MAX = 4_085
 MISSING, LASTING = -2, -1
@@ -19,7 +19,7 @@ _ELEMENT_BYTES = 400
 """The assumed size of an element that is not read yet."""
 
 
-class Span(NamedTuple):
+class RoundTripTimes(NamedTuple):
     """When a pipeline was sent and answered, in ms of `now_ms`."""
 
     first_ms: int
@@ -27,12 +27,12 @@ class Span(NamedTuple):
 
 
 @dataclass(slots=True)
-class Key:
+class SourceKey:
     """A key of the source, with its first elements."""
 
     name: bytes
     ttl_ms: int
-    read: Span
+    read: RoundTripTimes
     """When `ttl_ms` was read."""
     type: KeyType = STRING
     size: int = 0
@@ -65,9 +65,9 @@ def now_ms() -> int:
     return time.monotonic_ns() // 1_000_000
 
 
-class Reader:
+class KeyReader:
     def __init__(
-        self, source: Server, pattern: bytes, value_bytes_max: int, progress: Progress
+        self, source: RedisConnection, pattern: bytes, value_bytes_max: int, progress: Progress
     ) -> None:
         self._progress = progress
         self.source = source
@@ -85,11 +85,11 @@ class Reader:
             if cursor == b"0":
                 return
 
-    def read(self, names: list[bytes]) -> Iterator[list[Key]]:
+    def read(self, names: list[bytes]) -> Iterator[list[SourceKey]]:
         """The keys of these names, in groups."""
         keys = self._describe(names)[::-1]
         while keys:
-            group: list[Key] = []
+            group: list[SourceKey] = []
             room = _GROUP_BYTES
             while keys and room > 0:
                 group.append(key := keys.pop())
@@ -100,7 +100,7 @@ class Reader:
                 key.cursor, key.pieces = self._parse(key, 0, reply)
             yield group
 
-    def pieces(self, key: Key) -> Iterator[Piece]:
+    def pieces(self, key: SourceKey) -> Iterator[Piece]:
         """All elements of a key, unless it gets a `problem` on the way."""
         yield from key.pieces
         cursor, pieces, count = key.cursor, key.pieces, 0
@@ -111,11 +111,11 @@ class Reader:
             cursor, pieces = self._parse(key, cursor, reply)
             yield from pieces
 
-    def _describe(self, names: list[bytes]) -> list[Key]:
+    def _describe(self, names: list[bytes]) -> list[SourceKey]:
         began_ms = now_ms()
         replies = self.source.send([(ask, name) for name in names for ask in ("TYPE", "PTTL")])
-        span = Span(began_ms, now_ms())
-        keys = [Key(name, MISSING, span) for name in names]
+        span = RoundTripTimes(began_ms, now_ms())
+        keys = [SourceKey(name, MISSING, span) for name in names]
         for key, kind, ttl_ms in zip(keys, replies[::2], replies[1::2], strict=True):
             if len(key.name) > KEY_BYTES_MAX or 0 in key.name:
                 key.problem = f"a key name may have at most {KEY_BYTES_MAX} bytes, and no NUL"
@@ -130,7 +130,7 @@ class Reader:
                 key.size = size
         return keys
 
-    def _parse(self, key: Key, cursor: int, reply: Reply) -> tuple[int, list[Piece]]:
+    def _parse(self, key: SourceKey, cursor: int, reply: Reply) -> tuple[int, list[Piece]]:
         if not key.accepts(reply):
             return 0, []
         cursor, elements = key.type.parse(reply, cursor)
@@ -147,7 +147,7 @@ class Reader:
             room -= size
         return cursor, pieces
 
-    def _fits(self, key: Key, size: int) -> bool:
+    def _fits(self, key: SourceKey, size: int) -> bool:
         if size > self._value_bytes_max:
             key.problem = f"a value has more than {self._value_bytes_max} bytes (value_bytes_max)"
         return not key.problem

@@ -35,7 +35,7 @@ class ImportFailedError(Exception):
         self.code = code
 
 
-class Server:
+class RedisConnection:
     """One connection at a time, to any of the addresses of a server."""
 
     def __init__(

@@ -5,8 +5,8 @@ from itertools import chain, zip_longest
 from typing import NamedTuple
 
 from flo.cli.import_redis.key_types import COUNT, cursor_after, id_at
-from flo.cli.import_redis.reading import Key
-from flo.cli.import_redis.servers import Command, Reply, Server
+from flo.cli.import_redis.reading import SourceKey
+from flo.cli.import_redis.servers import Command, RedisConnection, Reply
 
 _GONE = ("no such key", "NOGROUP")
 
@@ -19,7 +19,7 @@ class _CommandTemplate(NamedTuple):
     idle_ms: int | None = None
 
 
-def group_writes(source: Server, key: Key, name: bytes) -> Iterator[list[Command]]:
+def group_writes(source: RedisConnection, key: SourceKey, name: bytes) -> Iterator[list[Command]]:
     """Pipelines that complete the stream `name`, which has all entries of the key."""
     if not key.pieces:
         yield _create_empty(source, key, name)
@@ -35,20 +35,20 @@ def group_writes(source: Server, key: Key, name: bytes) -> Iterator[list[Command
         ]
 
 
-def deleted_last_id(source: Server, key: Key) -> bytes | None:
+def deleted_last_id(source: RedisConnection, key: SourceKey) -> bytes | None:
     """The last id of a stream with entries, if its own entry is deleted."""
     info = _by_name(_ask(source, key, "XINFO", "STREAM", key.name))
     newest, last = info.get(b"last-entry"), info.get(b"last-generated-id")
     return last if newest and newest[0] != last else None
 
 
-def same_groups(source: Server, target: Server, key: Key) -> bool:
+def same_groups(source: RedisConnection, target: RedisConnection, key: SourceKey) -> bool:
     """Idle times are not compared."""
     sides = (chain.from_iterable(_facts(server, key)) for server in (source, target))
     return all(one and other and one[:2] == other[:2] for one, other in zip_longest(*sides))
 
 
-def _create_empty(source: Server, key: Key, name: bytes) -> list[Command]:
+def _create_empty(source: RedisConnection, key: SourceKey, name: bytes) -> list[Command]:
     info = _by_name(_ask(source, key, "XINFO", "STREAM", key.name))
     if not info:
         return []
@@ -57,7 +57,7 @@ def _create_empty(source: Server, key: Key, name: bytes) -> list[Command]:
     return [("XGROUP", "CREATE", name, "x", 0, "MKSTREAM"), ("XGROUP", "DESTROY", name, "x")]
 
 
-def _facts(server: Server, key: Key) -> Iterator[list[_CommandTemplate]]:
+def _facts(server: RedisConnection, key: SourceKey) -> Iterator[list[_CommandTemplate]]:
     groups = map(_by_name, _ask(server, key, "XINFO", "GROUPS", key.name))
     for group, last in sorted((each[b"name"], each[b"last-delivered-id"]) for each in groups):
         yield [_CommandTemplate(("XGROUP", "CREATE"), (group, last))]
@@ -71,7 +71,9 @@ def _facts(server: Server, key: Key) -> Iterator[list[_CommandTemplate]]:
         yield from _pending(server, key, group)
 
 
-def _pending(server: Server, key: Key, group: bytes) -> Iterator[list[_CommandTemplate]]:
+def _pending(
+    server: RedisConnection, key: SourceKey, group: bytes
+) -> Iterator[list[_CommandTemplate]]:
     """Without those whose entries are deleted, which nobody can claim."""
     cursor = 0
     while True:
@@ -88,7 +90,7 @@ def _pending(server: Server, key: Key, group: bytes) -> Iterator[list[_CommandTe
             return
 
 
-def _ask(server: Server, key: Key, *command: bytes | str | int) -> list[Reply]:
+def _ask(server: RedisConnection, key: SourceKey, *command: bytes | str | int) -> list[Reply]:
     """Nothing, if the stream or group has just been deleted, or the key gets a `problem`."""
     (reply,) = server.send([command])
     if isinstance(reply, Exception) and (str(reply).startswith(_GONE) or not key.accepts(reply)):

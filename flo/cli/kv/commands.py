@@ -7,7 +7,7 @@ import click
 
 from flo.cli.common import data, output
 from flo.cli.common.connecting import with_client
-from flo.cli.common.groups import Group
+from flo.cli.common.groups import CommandGroup
 from flo.cli.common.output import EXIT_NO, EXIT_OK
 from flo.cli.common.parameters import (
     cas_option,
@@ -40,7 +40,7 @@ _stale = click.option(
 )
 
 
-@click.group("kv", cls=Group)
+@click.group("kv", cls=CommandGroup)
 def kv_group() -> None:
     """Read and write keys.
 

@@ -7,7 +7,7 @@ import click
 
 from flo.cli.common import data, output
 from flo.cli.common.connecting import with_client
-from flo.cli.common.groups import Group
+from flo.cli.common.groups import CommandGroup
 from flo.cli.common.output import EXIT_OK
 from flo.cli.common.parameters import block_option, duration_option, file_option
 from flo.cli.common.settings import Settings, global_options, pass_settings
@@ -34,7 +34,7 @@ _count = click.option(
 )
 
 
-@click.group("queue", cls=Group)
+@click.group("queue", cls=CommandGroup)
 def queue_group() -> None:
     """Enqueue and dequeue messages, and manage queues.
 

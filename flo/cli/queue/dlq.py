@@ -4,7 +4,7 @@ import click
 
 from flo.cli.common import output
 from flo.cli.common.connecting import with_client
-from flo.cli.common.groups import Group
+from flo.cli.common.groups import CommandGroup
 from flo.cli.common.output import EXIT_OK
 from flo.cli.common.parameters import SEQUENCE, duration_option
 from flo.cli.common.settings import Settings, global_options, pass_settings
@@ -14,7 +14,7 @@ from flo.queue_types import DlqListOptions, DlqRequeueOptions
 from flo.wire.limits import QUEUE_DLQ_LIMIT_MAX
 
 
-@click.group("dlq", cls=Group)
+@click.group("dlq", cls=CommandGroup)
 def dlq_group() -> None:
     """Manage dead letters: messages that were not acknowledged after five deliveries.
 

@@ -14,7 +14,7 @@ from flo.action_types import (
 from flo.cli.common import output
 from flo.cli.common.connecting import with_client
 from flo.cli.common.data import STDIN
-from flo.cli.common.groups import Group
+from flo.cli.common.groups import CommandGroup
 from flo.cli.common.output import EXIT_OK
 from flo.cli.common.parameters import duration_option, limit_option, number_option, prefix_argument
 from flo.cli.common.settings import Settings, global_options, pass_settings
@@ -32,7 +32,7 @@ from flo.client import FloClient
 from flo.wire.limits import U32_MAX
 
 
-@click.group("action", cls=Group)
+@click.group("action", cls=CommandGroup)
 def action_group() -> None:
     """Manage actions: named jobs for workers in any language.
 

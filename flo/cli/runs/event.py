@@ -10,7 +10,7 @@ import click
 from flo._util.display import escaped, moment
 from flo.cli.common import output
 from flo.cli.common.connecting import with_client
-from flo.cli.common.groups import Group
+from flo.cli.common.groups import CommandGroup
 from flo.cli.common.output import EXIT_OK
 from flo.cli.common.parameters import file_option
 from flo.cli.common.settings import Settings, global_options, idempotency_option, pass_settings
@@ -28,7 +28,7 @@ _LIST_MAX = 10_000
 _DATA_CHARACTERS = 80
 
 
-@click.group("event", cls=Group)
+@click.group("event", cls=CommandGroup)
 def event_group() -> None:
     """Emit and list events, which start, wake and cancel runs.
 

@@ -5,7 +5,7 @@ import click
 from flo._util.display import escaped
 from flo.cli.common import output
 from flo.cli.common.connecting import with_client
-from flo.cli.common.groups import Group
+from flo.cli.common.groups import CommandGroup
 from flo.cli.common.output import EXIT_OK
 from flo.cli.common.parameters import limit_option, prefix_argument
 from flo.cli.common.settings import Settings, global_options, pass_settings
@@ -17,7 +17,7 @@ _INTERNAL = "@"
 """The prefix of the functions that implement workflows, schedules and events."""
 
 
-@click.group("function", cls=Group)
+@click.group("function", cls=CommandGroup)
 def function_group() -> None:
     """List and delete functions.
 

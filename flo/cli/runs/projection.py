@@ -10,7 +10,7 @@ import click
 from flo._util.display import escaped
 from flo.cli.common import output
 from flo.cli.common.connecting import with_client
-from flo.cli.common.groups import Group
+from flo.cli.common.groups import CommandGroup
 from flo.cli.common.output import EXIT_NO, EXIT_OK
 from flo.cli.common.progress import Progress
 from flo.cli.common.settings import Settings, global_options, pass_settings
@@ -24,7 +24,7 @@ _COLOURS = {"active": "green", "paused": "yellow", "rebuilding": "yellow", "erro
 _LOOK_S = 0.25
 
 
-@click.group("projection", cls=Group)
+@click.group("projection", cls=CommandGroup)
 def projection_group() -> None:
     """List, read, pause and rebuild projections.
 

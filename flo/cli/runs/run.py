@@ -9,7 +9,7 @@ import click
 from flo._util.display import escaped
 from flo.cli.common import output
 from flo.cli.common.connecting import with_client
-from flo.cli.common.groups import Group
+from flo.cli.common.groups import CommandGroup
 from flo.cli.common.output import EXIT_NO, EXIT_OK
 from flo.cli.common.parameters import file_option, number_option
 from flo.cli.common.settings import Settings, global_options, pass_settings
@@ -32,7 +32,7 @@ from flo.functions.run import Run
 from flo.wire.run_terms import STEPS_MAX
 
 
-@click.group("run", cls=Group)
+@click.group("run", cls=CommandGroup)
 def run_group() -> None:
     """Start, inspect and control runs of functions and actions.
 

@@ -9,7 +9,7 @@ from flo._util.display import moment
 from flo._util.durations import UNITS_MS
 from flo.cli.common import output
 from flo.cli.common.connecting import with_client
-from flo.cli.common.groups import Group
+from flo.cli.common.groups import CommandGroup
 from flo.cli.common.output import EXIT_NO, EXIT_OK
 from flo.cli.common.settings import Settings, global_options, pass_settings
 from flo.cli.common.terminal import echo
@@ -22,7 +22,7 @@ _HEADER = ("FUNCTION", "RULE", "ZONE", "STATE", "NEXT", "LAST")
 _COLOURS = {"active": "green", "paused": "yellow"}
 
 
-@click.group("schedule", cls=Group)
+@click.group("schedule", cls=CommandGroup)
 def schedule_group() -> None:
     """List, pause and run the schedules of functions and workflows.
 

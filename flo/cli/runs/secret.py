@@ -10,7 +10,7 @@ from flo._util.display import moment
 from flo.cli.common import output
 from flo.cli.common.connecting import with_client
 from flo.cli.common.data import warn_about_content
-from flo.cli.common.groups import Group
+from flo.cli.common.groups import CommandGroup
 from flo.cli.common.output import EXIT_NO, EXIT_OK
 from flo.cli.common.settings import Settings, global_options, pass_settings
 from flo.cli.common.terminal import echo
@@ -22,7 +22,7 @@ from flo.wire.messages.secret import SECRET_BYTES_MAX
 _HEADER = ("NAME", "REVISION", "UPDATED", "DESCRIPTION")
 
 
-@click.group("secret", cls=Group)
+@click.group("secret", cls=CommandGroup)
 def secret_group() -> None:
     """Set, list and delete the secrets that functions read.
 

@@ -12,25 +12,25 @@ from flo.functions.run_types import RunStep
 _LIMITED_WAITS = ("receive", "event", "call")
 
 
-class Label(NamedTuple):
+class StepLabel(NamedTuple):
     kind: str
     name: str
     status: str
 
 
-def label_of(step: RunStep) -> Label:
+def label_of(step: RunStep) -> StepLabel:
     label = _unless_dropped(step)
     return label._replace(status="dropped") if step.status == "dropped" else label
 
 
-def _unless_dropped(step: RunStep) -> Label:
-    step_id, stored = step.id.encode(errors="replace"), Label(step.kind, step.name, step.status)
+def _unless_dropped(step: RunStep) -> StepLabel:
+    step_id, stored = step.id.encode(errors="replace"), StepLabel(step.kind, step.name, step.status)
     if step.kind == "try":
         return stored._replace(status="failed")
     if step.kind in _LIMITED_WAITS and step.status == "elapsed":
         return stored._replace(status="timed_out")
     if step_id.startswith(step_ids.COMPENSATE):
-        return Label("compensation", step.name.removeprefix("compensate "), "registered")
+        return StepLabel("compensation", step.name.removeprefix("compensate "), "registered")
     if step_id.startswith(step_ids.UNDO):
         return stored._replace(kind="compensation")
     if step_id == step_ids.ROLLBACK:
@@ -39,5 +39,5 @@ def _unless_dropped(step: RunStep) -> Label:
         return stored._replace(name="rollback", status="ended")
     if step_id.startswith(step_ids.MISMATCH):
         status = "accepted" if step.output == step_ids.ACCEPTED else "found"
-        return Label("mismatch", step.name.removeprefix("accept "), status)
+        return StepLabel("mismatch", step.name.removeprefix("accept "), status)
     return stored

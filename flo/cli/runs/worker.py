@@ -9,7 +9,7 @@ from flo._util.system import IS_POSIX
 from flo.action_types import WorkerInfo
 from flo.cli.common import output
 from flo.cli.common.connecting import with_client
-from flo.cli.common.groups import Group
+from flo.cli.common.groups import CommandGroup
 from flo.cli.common.output import EXIT_OK
 from flo.cli.common.parameters import duration_option, limit_option, number_option
 from flo.cli.common.settings import Settings, global_options, pass_settings
@@ -37,7 +37,7 @@ class _CommandOptions(TypedDict):
     reload: bool
 
 
-class _WorkerGroup(Group):
+class _WorkerCommandGroup(CommandGroup):
     """Gives `start` the arguments that name no command."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
@@ -46,7 +46,7 @@ class _WorkerGroup(Group):
         return super().parse_args(ctx, args)
 
 
-@click.group("worker", cls=_WorkerGroup, subcommand_metavar="MODULE:APP | COMMAND [ARGS]...")
+@click.group("worker", cls=_WorkerCommandGroup, subcommand_metavar="MODULE:APP | COMMAND [ARGS]...")
 def worker_group() -> None:
     """Serve the functions of an app; check its code; list and drain workers.
 

@@ -13,8 +13,8 @@ from flo.cli.runs.worker_state import (
     OVERDUE_AFTER_S,
     TICK_S,
     AppProfile,
-    Field,
     LeaseRow,
+    SharedField,
     SharedState,
     SupervisorCommand,
 )
@@ -30,7 +30,7 @@ _EXIT_S = 5.0
 """What a process gets for its clean-up once it has only timed-out code left."""
 
 
-class Child:
+class ChildProcess:
     def __init__(self, assignment: ProcessConfig, state: SharedState) -> None:
         """Starts the process. Raises OSError."""
         self.state = state
@@ -53,7 +53,7 @@ class Child:
 
     @property
     def is_loaded(self) -> bool:
-        return bool(self.state.fields[Field.IS_LOADED])
+        return bool(self.state.fields[SharedField.IS_LOADED])
 
     @property
     def is_blocked(self) -> bool:
@@ -62,24 +62,24 @@ class Child:
     def look(self) -> None:
         """Called once in each tick."""
         fields = self.state.fields
-        fields[Field.SUPERVISOR_HEARTBEAT] += 1
-        if fields[Field.IS_FROZEN]:
+        fields[SharedField.SUPERVISOR_HEARTBEAT] += 1
+        if fields[SharedField.IS_FROZEN]:
             self.process.send_signal(signal.SIGCONT)
-        is_silent = self.is_loaded and fields[Field.HEARTBEAT] == self._heartbeat
+        is_silent = self.is_loaded and fields[SharedField.HEARTBEAT] == self._heartbeat
         self.blocked_s = self.blocked_s + TICK_S if is_silent else 0.0
-        self._heartbeat = fields[Field.HEARTBEAT]
+        self._heartbeat = fields[SharedField.HEARTBEAT]
         self.profile = self.profile or self.state.profile()
 
     def order(self, order: SupervisorCommand) -> None:
         """Has it end after the work that has begun."""
         self.is_retiring = True
-        self.state.fields[Field.ORDER] = order
+        self.state.fields[SharedField.ORDER] = order
         # The app may have its own handler. On Windows this would be a kill.
         if not self.is_loaded or (order is SupervisorCommand.STOP and IS_POSIX):
             self.process.terminate()
 
     def pass_signal(self, number: int) -> None:
-        if self.state.fields[Field.SIGNALS] >> number & 1:
+        if self.state.fields[SharedField.SIGNALS] >> number & 1:
             self.process.send_signal(number)
 
     def kill(self, reason: str) -> None:

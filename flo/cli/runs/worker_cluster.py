@@ -6,9 +6,9 @@ from contextlib import suppress
 from time import monotonic
 
 from flo._worker.loop import LEAVE_S
-from flo.cli.runs.worker_child import Child
+from flo.cli.runs.worker_child import ChildProcess
 from flo.cli.runs.worker_leases import LeaseRenewer
-from flo.cli.runs.worker_state import TICK_S, AppProfile, Field, LeaseRow
+from flo.cli.runs.worker_state import TICK_S, AppProfile, LeaseRow, SharedField
 from flo.client import FloClient
 from flo.exceptions import FloError
 from flo.functions._runtime.presence import WorkerRegistration
@@ -22,7 +22,11 @@ class SupervisorClient:
     """All processes are one worker to the cluster, with one id and one heartbeat."""
 
     def __init__(
-        self, client: FloClient, worker: str, children: Sequence[Child], drain: Callable[[], None]
+        self,
+        client: FloClient,
+        worker: str,
+        children: Sequence[ChildProcess],
+        drain: Callable[[], None],
     ) -> None:
         self._client = client
         self._gateway = client.runs._gateway
@@ -60,7 +64,7 @@ class SupervisorClient:
                     self._stop_serving()
                 if self._listing is not None and self._listing.listed.is_set():
                     for each in self._children:
-                        each.state.fields[Field.IS_LISTED] = each.profile is not None
+                        each.state.fields[SharedField.IS_LISTED] = each.profile is not None
                 await asyncio.sleep(TICK_S)
 
     def end(self, held: Sequence[LeaseRow], *, counts: bool) -> None:
@@ -102,4 +106,4 @@ class SupervisorClient:
         return [each.blocked_s for each in self._children if each.is_blocked]
 
     def _load(self) -> int:
-        return sum(each.state.fields[Field.LOAD] for each in self._children)
+        return sum(each.state.fields[SharedField.LOAD] for each in self._children)

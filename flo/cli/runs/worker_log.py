@@ -13,7 +13,7 @@ def open_log(output_format: str, level: str) -> None:
     """Leaves the log alone if the app's module has configured it."""
     handler = logging.StreamHandler()
     text = EscapingFormatter("%(asctime)s %(levelname)s %(name)s: %(message)s")
-    handler.setFormatter(_Json() if output_format == "json" else text)
+    handler.setFormatter(_JsonLogFormatter() if output_format == "json" else text)
     logging.basicConfig(level=level.upper(), handlers=[handler])
     if level == "info" and handler in logging.root.handlers:
         # At this level the client tells of every try to connect.
@@ -25,7 +25,7 @@ def open_log(output_format: str, level: str) -> None:
             sys.stdout.reconfigure(line_buffering=True)
 
 
-class _Json(logging.Formatter):
+class _JsonLogFormatter(logging.Formatter):
     def format(self, record: logging.LogRecord) -> str:
         fields = {
             "at_ms": int(record.created * 1000),

@@ -13,14 +13,14 @@ from flo.cli.runs.worker_state import (
     TICK_S,
     AppProfile,
     ExitCause,
-    Field,
+    SharedField,
     SharedState,
     SupervisorCommand,
 )
 from flo.functions._runtime.attempt import Attempt
-from flo.functions._runtime.host import Host
+from flo.functions._runtime.host import WorkerHost
 from flo.functions._runtime.presence import WorkerPresence
-from flo.functions._runtime.timed_out import GRACE_S, Timeouts
+from flo.functions._runtime.timed_out import GRACE_S, TaskTimeouts
 from flo.functions.app import App
 
 _logger = logging.getLogger("flo.worker")
@@ -36,10 +36,10 @@ class ProcessMonitor:
         self._options = options
         self._app = app
         self._stop = stop
-        self._host: Host | None = None
+        self._host: WorkerHost | None = None
         self._rows: dict[Attempt, tuple[int, float]] = {}
         """The place in the table, and the end of the timeout."""
-        self._outliving: dict[Timeouts, int] = {}
+        self._outliving: dict[TaskTimeouts, int] = {}
         """The rows of timed-out code whose task has ended."""
         self._hung_since: dict[object, float] = {}
         self._has_timed_out = False
@@ -54,7 +54,7 @@ class ProcessMonitor:
         """Whether timed-out code may run, also in a thread that the code has started itself."""
         return self._has_timed_out or bool(self._hung_since or self._rows)
 
-    def attach(self, host: Host) -> None:
+    def attach(self, host: WorkerHost) -> None:
         self._host = host
 
     def hold(self, attempt: Attempt) -> None:
@@ -87,7 +87,7 @@ class ProcessMonitor:
         partitions = {it for each in functions for it in self._host.gateway.partitions_of(each)}
         names = tuple(each._encoded_name for each in functions)
         self._state.publish(AppProfile(registration, names, tuple(sorted(partitions))))
-        while not self._state.fields[Field.IS_LISTED]:  # noqa: ASYNC110
+        while not self._state.fields[SharedField.IS_LISTED]:  # noqa: ASYNC110
             await asyncio.sleep(TICK_S / 4)
         presence.listed.set()
 
@@ -100,18 +100,18 @@ class ProcessMonitor:
             )
         if not self._is_leaving:
             self._is_leaving = True
-            self._state.fields[Field.LEAVES] = cause
+            self._state.fields[SharedField.LEAVES] = cause
             self._stop()
 
     async def run(self) -> None:
         """Until it is cancelled."""
         fields, most = self._state.fields, self._options.max_memory
         while True:
-            fields[Field.HEARTBEAT] += 1
+            fields[SharedField.HEARTBEAT] += 1
             if (host := self._host) is not None:
-                fields[Field.LOAD] = min(host.claimed, host.concurrency)
+                fields[SharedField.LOAD] = min(host.claimed, host.concurrency)
                 self._follow_timeouts(host)
-            if order := fields[Field.ORDER]:
+            if order := fields[SharedField.ORDER]:
                 self.is_stopped |= order == SupervisorCommand.DRAIN
                 self.leave(ExitCause.SIGNAL if order == SupervisorCommand.STOP else ExitCause.ORDER)
             # A limit below the app's own size must not keep it from working.
@@ -119,7 +119,7 @@ class ProcessMonitor:
                 self.leave(ExitCause.MEMORY)
             await asyncio.sleep(TICK_S)
 
-    def _follow_timeouts(self, host: Host) -> None:
+    def _follow_timeouts(self, host: WorkerHost) -> None:
         now = monotonic()
         for timeouts in [each for each in self._outliving if not each.goes_on]:
             self._state.remove(self._outliving.pop(timeouts))

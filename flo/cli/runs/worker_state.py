@@ -27,7 +27,7 @@ PASSED_SIGNALS = [each for each in signal.Signals if each.name in ("SIGHUP", "SI
 """The supervisor passes them on if the app handles them."""
 
 
-class Field(IntEnum):
+class SharedField(IntEnum):
     # Written by the supervisor:
     SUPERVISOR_HEARTBEAT = 0
     ORDER = 1
@@ -151,8 +151,8 @@ class SharedState:
         """Returns the place of the new row, or 0 if the table is full."""
         if self._free:
             at = self._free.pop()
-        elif (rows := self.fields[Field.ROWS]) < _ROWS_MAX:
-            at, self.fields[Field.ROWS] = _TABLE_AT + rows * _ROW.size, rows + 1
+        elif (rows := self.fields[SharedField.ROWS]) < _ROWS_MAX:
+            at, self.fields[SharedField.ROWS] = _TABLE_AT + rows * _ROW.size, rows + 1
         else:
             return 0
         row = _ROW.pack(task.run, task.task, task.lease_ms, now, scope, overdue_at)
@@ -170,16 +170,16 @@ class SharedState:
             self._memory[at + _ROW.size - len(_NEVER) : at + _ROW.size] = _NEVER
 
     def held(self) -> list[LeaseRow]:
-        end = _TABLE_AT + self.fields[Field.ROWS] * _ROW.size
+        end = _TABLE_AT + self.fields[SharedField.ROWS] * _ROW.size
         return [LeaseRow(*row) for row in _ROW.iter_unpack(self._memory[_TABLE_AT:end]) if row[1]]
 
     def publish(self, profile: AppProfile) -> None:
         data = msgpack.packb(profile)
         self._memory[_PROFILE_AT : _PROFILE_AT + len(data)] = data
-        self.fields[Field.PROFILE_BYTES] = len(data)
+        self.fields[SharedField.PROFILE_BYTES] = len(data)
 
     def profile(self) -> AppProfile | None:
-        if not (size := self.fields[Field.PROFILE_BYTES]):
+        if not (size := self.fields[SharedField.PROFILE_BYTES]):
             return None
         data = self._memory[_PROFILE_AT : _PROFILE_AT + size]
         fields, functions, partitions = msgpack.unpackb(data, use_list=False)

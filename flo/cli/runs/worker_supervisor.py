@@ -16,7 +16,7 @@ from flo.cli.common import output
 from flo.cli.common.connecting import access_hint
 from flo.cli.common.processes import ProcessGroup, describe_exit
 from flo.cli.common.settings import Settings
-from flo.cli.runs.worker_child import Child
+from flo.cli.runs.worker_child import ChildProcess
 from flo.cli.runs.worker_cluster import SupervisorClient
 from flo.cli.runs.worker_log import open_log
 from flo.cli.runs.worker_options import ProcessConfig, WorkerOptions
@@ -25,7 +25,7 @@ from flo.cli.runs.worker_state import (
     PASSED_SIGNALS,
     TICK_S,
     ExitCause,
-    Field,
+    SharedField,
     SharedState,
     SupervisorCommand,
 )
@@ -112,24 +112,24 @@ class Supervisor:
                 self._crashed(output.EXIT_FAILED, is_fatal=not self._has_loaded)
         return bool(self._group.members) or not self._is_stopping
 
-    def _start(self) -> Child:
+    def _start(self) -> ChildProcess:
         state = SharedState.create()
-        state.fields[Field.IS_FIRST] = not self._is_proven
+        state.fields[SharedField.IS_FIRST] = not self._is_proven
         try:
-            return Child(
+            return ChildProcess(
                 ProcessConfig(self._settings, self._options, state.address, os.getpid()), state
             )
         except OSError:
             state.close()
             raise
 
-    def _look_at(self, child: Child) -> None:
+    def _look_at(self, child: ChildProcess) -> None:
         child.look()
         if child.is_loaded and not (child.is_retiring or self._is_proven):
             self._has_loaded = self._is_proven = True
             self._pass_signals(child)
         if not child.is_retiring:
-            if cause := _CAUSES.get(ExitCause(child.state.fields[Field.LEAVES])):
+            if cause := _CAUSES.get(ExitCause(child.state.fields[SharedField.LEAVES])):
                 _logger.info("%s is replaced: %s", child, cause)
                 child.is_retiring = True
             elif reason := child.overdue():
@@ -140,11 +140,11 @@ class Supervisor:
         elif reason := child.hangs():
             child.kill(reason)
 
-    def _ended(self, child: Child) -> None:
+    def _ended(self, child: ChildProcess) -> None:
         code, fields, now = child.process.returncode, child.state.fields, monotonic()
         held = [each for each in child.state.held() if each.overdue_at > now]
-        has_failed, is_loaded = fields[Field.HAS_FAILED], child.is_loaded
-        has_left = child.is_retiring or fields[Field.LEAVES]
+        has_failed, is_loaded = fields[SharedField.HAS_FAILED], child.is_loaded
+        has_left = child.is_retiring or fields[SharedField.LEAVES]
         child.state.close()
         self._cluster.end(held, counts=now < self._kill_at)
         if child.kill_reason:
@@ -186,7 +186,7 @@ class Supervisor:
             for child in self._group.members:
                 child.order(SupervisorCommand.RETIRE)
 
-    def _pass_signals(self, child: Child) -> None:
+    def _pass_signals(self, child: ChildProcess) -> None:
         """Those for which the app has a handler, as for a rotation of its log."""
 
         def pass_on(number: int, _frame: object) -> None:
@@ -197,5 +197,5 @@ class Supervisor:
                 each.pass_signal(number)
 
         for number in PASSED_SIGNALS:
-            if child.state.fields[Field.SIGNALS] >> number & 1:
+            if child.state.fields[SharedField.SIGNALS] >> number & 1:
                 signal.signal(number, pass_on)

@@ -11,7 +11,7 @@ from flo._validation.workflow_texts import WorkflowHeader, files_in, heading_of
 from flo.cli.common import output
 from flo.cli.common.connecting import with_client
 from flo.cli.common.data import STDIN, value_of
-from flo.cli.common.groups import Group
+from flo.cli.common.groups import CommandGroup
 from flo.cli.common.output import EXIT_NO, EXIT_OK
 from flo.cli.common.settings import Settings, global_options, pass_settings
 from flo.cli.common.terminal import echo, echo_unescaped
@@ -35,14 +35,14 @@ _ALIASES = {
 }
 
 
-class _Workflows(Group):
+class _WorkflowCommandGroup(CommandGroup):
     """Also knows the other names that the official command line has."""
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         return super().get_command(ctx, _ALIASES.get(cmd_name, cmd_name))
 
 
-@click.group("workflow", cls=_Workflows, commands=[check, *workflow_runs.COMMANDS])
+@click.group("workflow", cls=_WorkflowCommandGroup, commands=[check, *workflow_runs.COMMANDS])
 def workflow_group() -> None:
     """Deploy workflows in YAML or JSON, and start, signal and inspect their runs.
 

@@ -8,9 +8,9 @@ import click
 from flo.cli.common import data, output
 from flo.cli.common import parameters as given
 from flo.cli.common.connecting import with_client
-from flo.cli.common.groups import Group
+from flo.cli.common.groups import CommandGroup
 from flo.cli.common.output import EXIT_OK
-from flo.cli.common.parameters import Start, file_option, number_option, wait_option
+from flo.cli.common.parameters import StartPosition, file_option, number_option, wait_option
 from flo.cli.common.settings import Settings, global_options, pass_settings
 from flo.cli.stream import group as stream_group
 from flo.cli.stream import groups as stream_groups
@@ -31,7 +31,7 @@ partition_option = click.option(
 )
 
 
-@click.group("stream", cls=Group)
+@click.group("stream", cls=CommandGroup)
 def streams() -> None:
     """Append records to streams, and read them.
 
@@ -117,7 +117,7 @@ def append(
 
 
 class _ReadOptions(TypedDict):
-    start: Start
+    start: StartPosition
     end: StreamID | None
     limit: int | None
     block: int | None

@@ -8,9 +8,9 @@ import click
 from flo.cli.common import output
 from flo.cli.common import parameters as given
 from flo.cli.common.connecting import with_client
-from flo.cli.common.groups import Group
+from flo.cli.common.groups import CommandGroup
 from flo.cli.common.output import EXIT_NO, EXIT_OK
-from flo.cli.common.parameters import Start, duration_option, retry_options
+from flo.cli.common.parameters import StartPosition, duration_option, retry_options
 from flo.cli.common.settings import Settings, global_options, pass_settings
 from flo.cli.common.terminal import echo
 from flo.cli.stream import group_dlq, group_records
@@ -57,7 +57,7 @@ _SETTINGS = (
 )
 
 
-class _Settings(TypedDict):
+class _GroupOptions(TypedDict):
     ack_timeout: int | None
     max_deliver: int | None
     max_standbys: int | None
@@ -72,7 +72,7 @@ def _setting_options(command: _C) -> _C:
     return command
 
 
-@click.group("group", cls=Group)
+@click.group("group", cls=CommandGroup)
 def groups() -> None:
     """Read a stream with consumer groups.
 
@@ -121,8 +121,8 @@ def create(
     group: str,
     *,
     mode: str,
-    start: Start,
-    **options: Unpack[_Settings],
+    start: StartPosition,
+    **options: Unpack[_GroupOptions],
 ) -> None:
     """Create a consumer group with its own settings.
 
@@ -160,7 +160,9 @@ def create(
 @_setting_options
 @global_options
 @pass_settings
-def configure(settings: Settings, stream: str, group: str, **options: Unpack[_Settings]) -> None:
+def configure(
+    settings: Settings, stream: str, group: str, **options: Unpack[_GroupOptions]
+) -> None:
     """Change the settings of GROUP. Omitted settings are unchanged, but --retry and --retry-max are
     set together.
 

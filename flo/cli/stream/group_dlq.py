@@ -5,7 +5,7 @@ import click
 from flo.cli.common import output
 from flo.cli.common import parameters as given
 from flo.cli.common.connecting import with_client
-from flo.cli.common.groups import Group
+from flo.cli.common.groups import CommandGroup
 from flo.cli.common.output import EXIT_OK
 from flo.cli.common.parameters import duration_option
 from flo.cli.common.settings import Settings, global_options, pass_settings
@@ -15,7 +15,7 @@ from flo.stream_types import FIRST_ID, StreamID
 from flo.wire.limits import READ_LIMIT_MAX
 
 
-@click.group("dlq", cls=Group)
+@click.group("dlq", cls=CommandGroup)
 def dlq_group() -> None:
     """Manage dead letters: records that were not acknowledged after ten deliveries.
 

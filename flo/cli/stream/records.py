@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from flo.cli.common import output
 from flo.cli.common.output import EXIT_NO, EXIT_OK
-from flo.cli.common.parameters import Start
+from flo.cli.common.parameters import StartPosition
 from flo.cli.common.settings import Settings
 from flo.client import FloClient
 from flo.exceptions import BadRequestError
@@ -25,7 +25,7 @@ class ReadQuery(NamedTuple):
     """What to read of a stream."""
 
     stream: str
-    start: Start
+    start: StartPosition
     end: StreamID | None
     partition: int | None
     limit: int | None

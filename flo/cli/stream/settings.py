@@ -33,7 +33,7 @@ _maxlen = number_option("--maxlen", "N", "Number of records to keep.", least=0)
 _maxbytes = number_option("--maxbytes", "N", "Bytes of payload to keep.", least=0)
 
 
-class _Bounds(TypedDict):
+class _RetentionOptions(TypedDict):
     retention: int | None
     maxlen: int | None
     maxbytes: int | None
@@ -62,7 +62,9 @@ def _hours(ms: int | None) -> float | None:
 @_maxbytes
 @global_options
 @pass_settings
-def create(settings: Settings, stream: str, partitions: int, **bounds: Unpack[_Bounds]) -> None:
+def create(
+    settings: Settings, stream: str, partitions: int, **bounds: Unpack[_RetentionOptions]
+) -> None:
     """Create a stream with several partitions, or with limits.
 
     Streams with default settings are created by their first append. Exit code 1 when the stream
@@ -97,7 +99,7 @@ def create(settings: Settings, stream: str, partitions: int, **bounds: Unpack[_B
 @_maxbytes
 @global_options
 @pass_settings
-def alter(settings: Settings, stream: str, **bounds: Unpack[_Bounds]) -> None:
+def alter(settings: Settings, stream: str, **bounds: Unpack[_RetentionOptions]) -> None:
     """Change the limits of STREAM. 0 removes a limit; omitted limits are unchanged.
 
     Exit code 1 when there is no such stream.

@@ -25,19 +25,19 @@ from flo.cli.common.terminal import echo
 from flo.cli.transfer import export_file
 from flo.cli.transfer.export_backup import opened_backup
 from flo.cli.transfer.export_file import PartialExport
-from flo.cli.transfer.export_lines import Scope, end_line, header_line, to_line
+from flo.cli.transfer.export_lines import ExportScope, end_line, header_line, to_line
 from flo.client import FloClient
 from flo.exceptions import ValidationError
 
 _BLOCK_BYTES = 256 << 10
 
 
-class _Origin(NamedTuple):
+class _ExportSource(NamedTuple):
     """A cluster, or a restore point of its backup."""
 
     cluster_id: object
     cut_ms: int | None
-    objects: Callable[[Scope, Document | None], AsyncGenerator[Document, None]]
+    objects: Callable[[ExportScope, Document | None], AsyncGenerator[Document, None]]
     """Those after an object."""
 
 
@@ -76,7 +76,7 @@ def export_command(
     \b
     Example: flo export backup.jsonl
     """
-    scope = Scope(settings.namespace if settings.has_namespace else None, prefix)
+    scope = ExportScope(settings.namespace if settings.has_namespace else None, prefix)
     to_stdout = str(file) == STDOUT
     if resume and (force or to_stdout):
         raise click.UsageError("--resume needs a file, and cannot be combined with --force")
@@ -86,17 +86,17 @@ def export_command(
         )
     if not (resume or to_stdout):
         export_file.check_new(file, force=force)
-    job = _Job(settings, file, scope, resume=resume, force=force)
+    job = _ExportJob(settings, file, scope, resume=resume, force=force)
     if backup is not None:
         raise SystemExit(job.from_backup(backup, at))
     with_client(settings, job.from_cluster)
 
 
-class _Job:
+class _ExportJob:
     """Its methods return the exit code."""
 
     def __init__(
-        self, settings: Settings, file: Path, scope: Scope, *, resume: bool, force: bool
+        self, settings: Settings, file: Path, scope: ExportScope, *, resume: bool, force: bool
     ) -> None:
         self._settings = settings
         self._file = file
@@ -105,7 +105,7 @@ class _Job:
         self._force = force
 
     async def from_cluster(self, client: FloClient) -> int:
-        def objects(scope: Scope, after: Document | None) -> AsyncGenerator[Document, None]:
+        def objects(scope: ExportScope, after: Document | None) -> AsyncGenerator[Document, None]:
             return client.export(scope.namespace, prefix=scope.prefix, after=after)
 
         if self._settings.credentials.key is not None and not self._resume:
@@ -113,7 +113,7 @@ class _Job:
             async with aclosing(objects(self._scope, None)) as found:
                 await anext(found, None)
         cluster_id = (await client.cluster_status()).get("cluster_id")
-        return await self._export(_Origin(cluster_id, None, objects))
+        return await self._export(_ExportSource(cluster_id, None, objects))
 
     def from_backup(self, directory: Path, at_ms: int | None) -> int:
         namespace, prefix = self._scope
@@ -135,9 +135,9 @@ class _Job:
                 self._check_same(begun, cluster_id, cut_ms)
 
         with opened_backup(self._settings, directory, at_ms, check) as backup:
-            return asyncio.run(self._export(_Origin(*backup)))
+            return asyncio.run(self._export(_ExportSource(*backup)))
 
-    async def _export(self, origin: _Origin) -> int:
+    async def _export(self, origin: _ExportSource) -> int:
         file, scope = self._file, self._scope
         if str(file) == STDOUT:
             return await _print(origin, scope)
@@ -169,7 +169,7 @@ class _Job:
         document = {"file": str(file), "objects": count, "bytes": size}
         written = scope if begun is None else begun.scope
         # Shows the scope, so that a partial export is not mistaken for a full backup.
-        text = f"exported {count:,} objects" + f" of {written}" * (written != Scope())
+        text = f"exported {count:,} objects" + f" of {written}" * (written != ExportScope())
         if origin.cut_ms is not None:
             text += f" from the cut of {moment(origin.cut_ms)}"
         output.print_result(document, text, self._settings.output_format)
@@ -179,7 +179,7 @@ class _Job:
         """Raises UsageError if the file belongs to another export."""
         file, scope = self._file, self._scope
         # Without options, the file defines the scope.
-        if scope not in (begun.scope, Scope()):
+        if scope not in (begun.scope, ExportScope()):
             raise click.UsageError(f"{file} is an export of {begun.scope}, not of {scope}")
         if begun.cluster_id != cluster_id:
             raise click.UsageError(
@@ -196,7 +196,7 @@ class _Job:
             )
 
 
-async def _print(origin: _Origin, scope: Scope) -> int:
+async def _print(origin: _ExportSource, scope: ExportScope) -> int:
     try:
         await _write(origin, output.print_json_lines, scope, None)
         sys.stdout.buffer.flush()
@@ -209,7 +209,10 @@ async def _print(origin: _Origin, scope: Scope) -> int:
 
 
 async def _write(
-    origin: _Origin, write: Callable[[bytes], object], scope: Scope, begun: PartialExport | None
+    origin: _ExportSource,
+    write: Callable[[bytes], object],
+    scope: ExportScope,
+    begun: PartialExport | None,
 ) -> int:
     """Writes the missing objects; returns the number of all objects in the file."""
     progress = Progress("exported", 0 if begun is None else begun.objects)

@@ -13,13 +13,13 @@ from flo.cli.backup.reading import ADVICE, scratch
 from flo.cli.backup.shared import ProgressMeter, failures
 from flo.cli.common import output
 from flo.cli.common.settings import Settings
-from flo.cli.transfer.export_lines import Scope
+from flo.cli.transfer.export_lines import ExportScope
 
 
 class Backup(NamedTuple):
     cluster_id: str
     cut_ms: int
-    objects: Callable[[Scope, Document | None], AsyncGenerator[Document, None]]
+    objects: Callable[[ExportScope, Document | None], AsyncGenerator[Document, None]]
     """Those after an object."""
 
 

@@ -7,7 +7,7 @@ from typing import BinaryIO, NamedTuple
 import click
 
 from flo._export.fields import Document, Malformed
-from flo.cli.transfer.export_lines import END, HEADER, Scope, check_header, parse_line
+from flo.cli.transfer.export_lines import END, HEADER, ExportScope, check_header, parse_line
 
 _HEADER_BYTES_MAX = 64 << 10
 
@@ -16,7 +16,7 @@ class PartialExport(NamedTuple):
     """The content of an interrupted file."""
 
     cluster_id: object
-    scope: Scope
+    scope: ExportScope
     objects: int
     after: Document | None
     """The last object."""
@@ -85,7 +85,7 @@ def _read(file: BinaryIO) -> tuple[PartialExport | None, int]:
         if line.endswith(b"\n"):
             end, count, last = end + len(line), count + 1, line
     namespace, prefix = header.get("namespace"), header.get("prefix")
-    scope = Scope(None if namespace is None else str(namespace), str(prefix or ""))
+    scope = ExportScope(None if namespace is None else str(namespace), str(prefix or ""))
     cluster_id, at_ms = header.get("cluster_id"), header.get("at_ms")
     cut_ms = at_ms if header.get("from_backup") and isinstance(at_ms, int) else None
     if not count:

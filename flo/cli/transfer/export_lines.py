@@ -18,7 +18,7 @@ _NAMESPACE, *_NAMES = (
 )
 
 
-class Scope(NamedTuple):
+class ExportScope(NamedTuple):
     """The scope of an export: one namespace or all, and a prefix of names."""
 
     namespace: str | None = None
@@ -45,7 +45,9 @@ def to_line(document: Document) -> bytes:
     return _encode(document).encode(errors="backslashreplace") + b"\n"
 
 
-def header_line(cluster_id: object, scope: Scope, at_ms: int, *, of_cut: bool = False) -> bytes:
+def header_line(
+    cluster_id: object, scope: ExportScope, at_ms: int, *, of_cut: bool = False
+) -> bytes:
     """The first line."""
     return to_line(
         {

@@ -21,7 +21,7 @@ from flo.cli.common.progress import Progress
 from flo.cli.common.settings import Settings, global_options, pass_settings
 from flo.cli.common.terminal import echo
 from flo.cli.transfer.export_backup import Backup, opened_backup
-from flo.cli.transfer.export_lines import Scope
+from flo.cli.transfer.export_lines import ExportScope
 from flo.cli.transfer.import_file import ImportFile, open_file
 from flo.client import FloClient
 from flo.exceptions import FloError, ValidationError
@@ -104,10 +104,10 @@ def import_command(
         if into and not into.isprintable():
             raise click.UsageError("--into takes a database number or the name of a namespace")
         # Other commands start faster without redis-py.
-        from flo.cli.import_redis.command import Selection, import_redis
+        from flo.cli.import_redis.command import ImportScope, import_redis
 
         pattern = os.fsencode(match or re.sub(r"[][*?\\]", r"\\\g<0>", prefix) + "*")
-        raise SystemExit(import_redis(settings, url[0], Selection(db, pattern, into, overwrite)))
+        raise SystemExit(import_redis(settings, url[0], ImportScope(db, pattern, into, overwrite)))
     # The arguments are not quoted: one of them may hold a password.
     if url or (re.match("redis$|(rediss?|unix):/", str(file)) and not os.path.exists(file)):
         raise click.UsageError(
@@ -115,7 +115,7 @@ def import_command(
         )
     if db or match is not None or into is not None:
         raise click.UsageError("--db, --match and --into apply only to `flo import redis URL`")
-    scope = Scope(settings.namespace if settings.has_namespace else None, prefix)
+    scope = ExportScope(settings.namespace if settings.has_namespace else None, prefix)
     if not is_backup:
         _import_file(settings, file, scope, overwrite=overwrite, partial=partial)
     elif partial:
@@ -128,7 +128,7 @@ def import_command(
 
 
 def _import_backup(
-    settings: Settings, directory: Path, scope: Scope, at_ms: int | None, *, overwrite: bool
+    settings: Settings, directory: Path, scope: ExportScope, at_ms: int | None, *, overwrite: bool
 ) -> None:
     async def nothing(_: FloClient) -> int:
         return EXIT_OK
@@ -161,7 +161,9 @@ def _import_backup(
         with_client(settings, work)
 
 
-async def _counted(backup: Backup, scope: Scope, progress: Progress) -> AsyncIterator[Document]:
+async def _counted(
+    backup: Backup, scope: ExportScope, progress: Progress
+) -> AsyncIterator[Document]:
     async with aclosing(backup.objects(scope, None)) as objects:
         async for each in objects:
             progress.add(1)
@@ -169,7 +171,7 @@ async def _counted(backup: Backup, scope: Scope, progress: Progress) -> AsyncIte
 
 
 def _import_file(
-    settings: Settings, file: Path, scope: Scope, *, overwrite: bool, partial: bool
+    settings: Settings, file: Path, scope: ExportScope, *, overwrite: bool, partial: bool
 ) -> None:
     async def work(client: FloClient) -> int:
         with open_file(file, partial=partial) as stream:
@@ -199,7 +201,7 @@ def _import_file(
     with_client(settings, work)
 
 
-def _wanted(lines: ImportFile, scope: Scope, progress: Progress) -> Iterator[Document]:
+def _wanted(lines: ImportFile, scope: ExportScope, progress: Progress) -> Iterator[Document]:
     for count, each in enumerate(lines.objects(), 1):
         if count % _STEP == 0:
             progress.add(_STEP)

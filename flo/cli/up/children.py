@@ -26,7 +26,7 @@ def node_program() -> tuple[str, ...]:
     return (*flo_program(), "node", EXIT_WITH_PARENT)
 
 
-class Child(NodeProcess):
+class LocalNodeProcess(NodeProcess):
     """One node: its process and its log."""
 
     def __init__(self, node_id: int, base_port: int, data_dir: Path) -> None:
@@ -70,7 +70,7 @@ class Child(NodeProcess):
         """The command that starts this node again in another terminal."""
         return shlex.join(("flo", "node", *self._arguments))
 
-    async def watch(self, news: "asyncio.Queue[Child]") -> None:
+    async def watch(self, news: "asyncio.Queue[LocalNodeProcess]") -> None:
         """Copies the node's output to its log, and reports when it is ready and when it ends."""
         with self.log.open("ab", buffering=0) as log:
             async for line in self.lines():

@@ -17,7 +17,7 @@ from flo.cli.common.settings import option_of
 from flo.cli.common.terminal import echo
 from flo.cli.config.load import settings_of
 from flo.cli.up import checks
-from flo.cli.up.children import Child
+from flo.cli.up.children import LocalNodeProcess
 from flo.cli.up.errors import UpError
 from flo.cli.up.monitor import LocalClusterMonitor
 from flo.cli.up.ports import BASE_PORT_MIN, DEFAULT_BASE_PORT, HOST, PEER_PORT_DISTANCE
@@ -85,7 +85,9 @@ def up_command(
         with checks.own(data_dir):
             size = checks.size_of(data_dir, nodes, partitions)
             secret = checks.secret_file(data_dir).absolute()
-            children = [Child(each, base_port, data_dir) for each in range(1, size.nodes + 1)]
+            children = [
+                LocalNodeProcess(each, base_port, data_dir) for each in range(1, size.nodes + 1)
+            ]
             checks.check_ports(base_port, size.nodes)
             members = ",".join(f"{each.node_id}={HOST}:{each.peer_port}" for each in children)
             founding = ("--cluster", members, "--partitions", str(size.partitions))
@@ -98,7 +100,7 @@ def up_command(
 
 
 async def _up(
-    children: Sequence[Child], arguments: Sequence[str], secret: Path, *, plain: bool
+    children: Sequence[LocalNodeProcess], arguments: Sequence[str], secret: Path, *, plain: bool
 ) -> None:
     """Runs until a signal arrives. Raises UpError if the cluster does not work."""
     this = asyncio.current_task()
@@ -123,12 +125,12 @@ async def _up(
 
 
 async def _run(
-    children: Sequence[Child], arguments: Sequence[str], secret: Path, *, plain: bool
+    children: Sequence[LocalNodeProcess], arguments: Sequence[str], secret: Path, *, plain: bool
 ) -> None:
     """Runs forever. At the end, all nodes are stopped, and the terminal is restored."""
     screen = _screen(plain=plain)
     cluster_monitor = LocalClusterMonitor(children, screen, secret)
-    started: list[Child] = []
+    started: list[LocalNodeProcess] = []
     watches: list[asyncio.Task[None]] = []
     loop = asyncio.get_running_loop()
     try:

@@ -5,8 +5,8 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
 from flo._util.system import resident_bytes
-from flo.cli.cluster.overview import Partition, Replica, listed
-from flo.cli.up.children import Child
+from flo.cli.cluster.overview import PartitionSummary, ReplicaSummary, listed
+from flo.cli.up.children import LocalNodeProcess
 
 
 class NodeRow(NamedTuple):
@@ -37,7 +37,7 @@ class StatusSample(NamedTuple):
     """The responses of the nodes at one time, in seconds of the clock."""
 
     at_s: float
-    partitions: Sequence[Partition]
+    partitions: Sequence[PartitionSummary]
     answered: frozenset[int]
 
 
@@ -45,7 +45,10 @@ NOTHING_SEEN = StatusSample(0.0, (), frozenset())
 
 
 def draw(
-    children: Sequence[Child], now: StatusSample, before: StatusSample, progress: str = ""
+    children: Sequence[LocalNodeProcess],
+    now: StatusSample,
+    before: StatusSample,
+    progress: str = "",
 ) -> DisplayState:
     """Computes the displayed state; rates are the difference between the two."""
     rows = tuple(_row(child, now, before) for child in children)
@@ -53,7 +56,7 @@ def draw(
     return DisplayState(rows, len(now.partitions), leaderless, progress)
 
 
-def _row(child: Child, now: StatusSample, before: StatusSample) -> NodeRow:
+def _row(child: LocalNodeProcess, now: StatusSample, before: StatusSample) -> NodeRow:
     node = child.node_id
     pid = None if child.ended else child.pid
     blank = NodeRow(node, child.address, _state(child, now), pid=pid, memory_bytes=_memory(pid))
@@ -75,7 +78,7 @@ def _row(child: Child, now: StatusSample, before: StatusSample) -> NodeRow:
     )
 
 
-def _state(child: Child, now: StatusSample) -> str:
+def _state(child: LocalNodeProcess, now: StatusSample) -> str:
     node = child.node_id
     if child.ended:
         return "elsewhere" if node in now.answered else "ended"
@@ -102,7 +105,7 @@ def _rate(
     led: Sequence[int],
     now: StatusSample,
     before: StatusSample,
-    count: Callable[[Replica], int],
+    count: Callable[[ReplicaSummary], int],
 ) -> float | None:
     """Requests per second to the partitions that it leads; None without two responses."""
     elapsed_s = now.at_s - before.at_s
@@ -113,7 +116,9 @@ def _rate(
     return sum(max(0, new[each] - old.get(each, new[each])) for each in led) / elapsed_s
 
 
-def _counts(node: int, look: StatusSample, count: Callable[[Replica], int]) -> Mapping[int, int]:
+def _counts(
+    node: int, look: StatusSample, count: Callable[[ReplicaSummary], int]
+) -> Mapping[int, int]:
     return {
         each.number: count(replica)
         for each in look.partitions

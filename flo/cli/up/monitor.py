@@ -9,9 +9,9 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from flo.cli.cluster import overview
-from flo.cli.cluster.overview import Views, listed
+from flo.cli.cluster.overview import NodeStatuses, listed
 from flo.cli.common.credentials import key_of_secret_file
-from flo.cli.up.children import Child
+from flo.cli.up.children import LocalNodeProcess
 from flo.cli.up.display_state import NOTHING_SEEN, StatusSample, draw, moves
 from flo.cli.up.errors import UpError
 from flo.cli.up.ports import HOST
@@ -32,17 +32,17 @@ class LocalClusterMonitor:
     """Monitors the nodes of one cluster. With their `secret` it continues when they get keys."""
 
     def __init__(
-        self, children: Sequence[Child], screen: Screen, secret: Path | None = None
+        self, children: Sequence[LocalNodeProcess], screen: Screen, secret: Path | None = None
     ) -> None:
         self._secret = secret
         self._children = children
         self._screen = screen
-        self._news: asyncio.Queue[Child] = asyncio.Queue()
+        self._news: asyncio.Queue[LocalNodeProcess] = asyncio.Queue()
         self._now = NOTHING_SEEN
         self._before = NOTHING_SEEN
 
     @property
-    def news(self) -> asyncio.Queue[Child]:
+    def news(self) -> asyncio.Queue[LocalNodeProcess]:
         """The queue of nodes that became ready or ended."""
         return self._news
 
@@ -94,7 +94,7 @@ class LocalClusterMonitor:
             if child.ended:
                 raise UpError(child.obituary())
 
-    async def _next_news(self, interval_s: float | None = None) -> list[Child]:
+    async def _next_news(self, interval_s: float | None = None) -> list[LocalNodeProcess]:
         """Returns nodes that became ready or ended, as soon as there are any; empty at the end of
         the interval."""
         if interval_s is None:
@@ -106,7 +106,7 @@ class LocalClusterMonitor:
         except TimeoutError:
             return []
 
-    def _bury(self, child: Child) -> None:
+    def _bury(self, child: LocalNodeProcess) -> None:
         if not child.ended:
             return
         self._screen.say(child.obituary())
@@ -123,7 +123,7 @@ class LocalClusterMonitor:
         if not documents:
             self._now = self._now._replace(answered=frozenset())
             return
-        views = Views(next(iter(documents.values())), documents, {})
+        views = NodeStatuses(next(iter(documents.values())), documents, {})
         try:
             found = overview.partitions(views)
         except FloError as error:
@@ -157,7 +157,7 @@ class LocalClusterMonitor:
         say("Ctrl-C stops all nodes and keeps the data.")
 
 
-def _ironflow_urls(children: Sequence[Child]) -> str:
+def _ironflow_urls(children: Sequence[LocalNodeProcess]) -> str:
     return ", ".join(
         f"http://{HOST}:{each.ironflow_port}"
         if each.serves_ironflow

@@ -107,7 +107,7 @@ def record_of_mismatch(steps: Sequence[wire.Step], stored: int) -> int:
 async def edit(gateway: Gateway, run: bytes, step: int, head: bytes, output: bytes) -> None:
     """Below level 11, and if the output leaves no capacity for the head, it patches. That keeps no
     head, and only the beginning of the former output."""
-    patch = wire.RunOrder(gateway.namespace, run, Order.PATCH.value, step, output)
+    patch = wire.RunControl(gateway.namespace, run, Order.PATCH.value, step, output)
     if len(data := encode_edit(head, output)) <= DATA_BYTES_MAX:
         try:
             await gateway.write(patch._replace(order=Order.EDIT.value, data=data), slot_of_id(run))

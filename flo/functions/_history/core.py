@@ -12,7 +12,7 @@ from functools import cached_property
 from itertools import groupby
 from typing import NamedTuple
 
-from flo.functions._history.edits import Edit, edit_in
+from flo.functions._history.edits import StepEditRecord, edit_in
 from flo.wire.messages import run as wire
 from flo.wire.run_terms import HISTORY_BYTES_MAX, RunState, StepKind, StepStatus
 
@@ -50,9 +50,9 @@ class History:
         self.summary = run.summary
         self.steps = steps
         self.notes = notes
-        self.edits: dict[int, Edit] = {}
+        self.edits: dict[int, StepEditRecord] = {}
         """By the numbers of their notes."""
-        self.edits_of: dict[int, list[Edit]] = {}
+        self.edits_of: dict[int, list[StepEditRecord]] = {}
         """By the numbers of their steps."""
         for number, note in notes.items():
             if (edit := edit_in(note)) is not None and 0 <= edit.step < len(steps):

@@ -23,7 +23,7 @@ _BY_BYTES_MAX = 200
 _PATCHED = re.compile(STEP_PATCHED.replace(b"%d", b"([0-9]{1,5})"))
 
 
-class Edit(NamedTuple):
+class StepEditRecord(NamedTuple):
     at_ms: int
     step: int
     former: bytes
@@ -45,16 +45,16 @@ def head_of(kind: EditKind, reason: str, by: str = "") -> bytes:
         most //= 2  # A control character takes six bytes.
 
 
-def edit_in(note: Note) -> Edit | None:
+def edit_in(note: Note) -> StepEditRecord | None:
     """A worker may write notes of any kind and content, and any client the head of an edit."""
     if note.kind == b"patched" and (found := _PATCHED.match(note.detail)):
-        return Edit(note.at_ms, int(found[1]), note.detail[found.end() :])
+        return StepEditRecord(note.at_ms, int(found[1]), note.detail[found.end() :])
     if note.kind == EDITED:
         with suppress(ValueError):
             step, status, ended_ms, head, former = decode_edited(note.detail)
             kind, reason, by = _texts_of(head, "kind", "reason", "by")
             how: EditKind = "injected" if kind == "injected" else "patched"
-            return Edit(note.at_ms, step, former, status, ended_ms, how, reason, by)
+            return StepEditRecord(note.at_ms, step, former, status, ended_ms, how, reason, by)
     return None
 
 

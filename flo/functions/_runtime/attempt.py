@@ -22,13 +22,13 @@ from flo.functions._history.calls import read_notes
 from flo.functions._runtime import refusals, saga, tracebacks
 from flo.functions._runtime.crash_backoff import FAILURES_AT_ONCE, crash_delay_ms
 from flo.functions._runtime.failure_handlers import start_handler
-from flo.functions._runtime.host import ConcurrencySlot, Host
+from flo.functions._runtime.host import ConcurrencySlot, WorkerHost
 from flo.functions._runtime.journal import GO_ON, Entry, Journal, TaskOutcome, blocked
 from flo.functions._runtime.middleware import with_middleware
 from flo.functions._runtime.progress import is_work, without_wind_down
 from flo.functions._runtime.progress_writer import ProgressWriter
 from flo.functions._runtime.replay import Replay
-from flo.functions._runtime.scope import RunningAttempt, Scope, running
+from flo.functions._runtime.scope import RunningAttempt, TaskScope, running
 from flo.functions._runtime.steps import StepOptions, is_permanent
 from flo.functions._runtime.telemetry import observe
 from flo.functions._runtime.time_limits import Pending, TimeLimit, limited, overdue
@@ -62,7 +62,7 @@ _logger = logging.getLogger("flo.worker")
 class Attempt:
     """Claims a concurrency slot when it is made."""
 
-    def __init__(self, host: Host, function: Function[Any, Any], task: Task) -> None:
+    def __init__(self, host: WorkerHost, function: Function[Any, Any], task: Task) -> None:
         self._host = host
         self._function = function
         self._journal = Journal(host, task, function._policy, function._rules)
@@ -72,7 +72,7 @@ class Attempt:
         """What the run had stored beyond the point at which the code has failed."""
         self._missed: Entry | None = None
         """One of those that a wind-down of the saga cannot have begun."""
-        self._scope = Scope(host, function, task)
+        self._scope = TaskScope(host, function, task)
         self.task = task
         self.slot = ConcurrencySlot(host)
         self.is_reporting = False

@@ -9,9 +9,9 @@ from contextlib import suppress
 from time import monotonic
 
 from flo.exceptions import FloError, NotFoundError
-from flo.functions._store.gateway import Definition, Gateway
+from flo.functions._store.gateway import FunctionLike, Gateway
 from flo.functions._store.values import text_of
-from flo.wire.messages.run import RunList, RunOrder, RunPage, RunSummary
+from flo.wire.messages.run import RunControl, RunList, RunPage, RunSummary
 from flo.wire.messages.run_ids import format_id, slot_of_id
 from flo.wire.run_terms import ITEMS_MAX, OF_BLOCKED, Order, RunState
 
@@ -110,7 +110,7 @@ class BlockedRunQueues:
 
 
 async def unblock_untried(
-    gateway: Gateway, functions: Sequence[Definition], blocks: BlockedRuns
+    gateway: Gateway, functions: Sequence[FunctionLike], blocks: BlockedRuns
 ) -> int:
     """For an endpoint, which cannot ask for a run for itself. Returns the number of blocked runs.
     Raises FloError."""
@@ -134,7 +134,7 @@ async def unblock_untried(
 
 
 async def keep_unblocking(
-    gateway: Gateway, functions: Sequence[Definition], blocks: BlockedRuns
+    gateway: Gateway, functions: Sequence[FunctionLike], blocks: BlockedRuns
 ) -> None:
     """Runs until it is cancelled: the call for an unblocked run may reach an old instance."""
     count = 0
@@ -145,7 +145,7 @@ async def keep_unblocking(
 
 
 async def _unblock(gateway: Gateway, run: RunSummary, worker: bytes = b"") -> bool:
-    body = RunOrder(gateway.namespace, run.run, Order.UNBLOCK.value, None, worker)
+    body = RunControl(gateway.namespace, run.run, Order.UNBLOCK.value, None, worker)
     try:
         return bool((await gateway.write(body, slot_of_id(run.run))).changed)
     except NotFoundError:

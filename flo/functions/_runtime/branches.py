@@ -25,7 +25,7 @@ current: ContextVar["Branch | None"] = ContextVar("flo branch", default=None)
 """None outside of durable functions, and inside their steps."""
 
 
-class Activity(IntEnum):
+class BranchActivity(IntEnum):
     """What the branches do that are in no step or wait; the highest counts."""
 
     JOINED = 0
@@ -40,7 +40,7 @@ class Activity(IntEnum):
 class Branch:
     """One task."""
 
-    def __init__(self, tree: "Tree", path: bytes) -> None:
+    def __init__(self, tree: "BranchTree", path: bytes) -> None:
         self.tree = tree
         self.path = path
         self.task: asyncio.Future[Any] | None = None
@@ -61,7 +61,7 @@ class Branch:
         return found
 
 
-class Tree:
+class BranchTree:
     """The living branches of one replay. `on_end` is called when one has ended."""
 
     def __init__(self, on_end: Callable[[], None]) -> None:
@@ -87,7 +87,11 @@ class Tree:
         """Starts the root."""
         loop = asyncio.get_running_loop()
         installed: Any = loop.get_task_factory()
-        factory = installed if isinstance(installed, _Factory) else _Factory(installed)
+        factory = (
+            installed
+            if isinstance(installed, _BranchTaskFactory)
+            else _BranchTaskFactory(installed)
+        )
         loop.set_task_factory(cast(Any, factory))
         root = Branch(self, b"")
         root.uses_context = True
@@ -125,25 +129,25 @@ class Tree:
         }
 
     def _is_foreign(self, branch: Branch) -> bool:
-        return self._activity_of(branch) is not Activity.JOINED
+        return self._activity_of(branch) is not BranchActivity.JOINED
 
-    def activity(self) -> Activity:
+    def activity(self) -> BranchActivity:
         if self._has_stirred:
             self._has_stirred = False
-            return Activity.RUNNABLE
-        least = Activity.FOREIGN if self._foreign else Activity.JOINED
+            return BranchActivity.RUNNABLE
+        least = BranchActivity.FOREIGN if self._foreign else BranchActivity.JOINED
         if not self.loose:
             return least
         return max([least, *map(self._activity_of, list(self.loose))])
 
-    def _activity_of(self, branch: Branch) -> Activity:
+    def _activity_of(self, branch: Branch) -> BranchActivity:
         # asyncio has no public way to ask what a task waits for. Without this attribute, runs with
         # several branches stay awake.
         awaited: Any = getattr(branch.task, "_fut_waiter", branch.task)
         if awaited is None or awaited.done():
-            return Activity.RUNNABLE
+            return BranchActivity.RUNNABLE
         if branch.in_thread:
-            return Activity.THREAD
+            return BranchActivity.THREAD
         joins = awaited is not branch.task and (self._is_own(awaited) or _is_joining(branch.task))
         # A gather becomes a join when its foreign parts are done.
         if self.has_forked and (joins or not hasattr(awaited, "_children")):
@@ -153,7 +157,7 @@ class Tree:
                 self._foreign.add(branch)
                 self.lagging.add(branch.path)
             awaited.add_done_callback(partial(self._stir, branch))
-        return Activity.JOINED if joins else Activity.FOREIGN
+        return BranchActivity.JOINED if joins else BranchActivity.FOREIGN
 
     def _stir(self, branch: Branch, awaited: asyncio.Future[Any]) -> None:
         """Runs just after the branch has gone on, perhaps into a step or wait."""
@@ -196,7 +200,7 @@ def _is_in_as_completed() -> bool:
     return False
 
 
-class _Factory:
+class _BranchTaskFactory:
     """A task factory that makes a branch of each task of a branch. The program's own factory, if
     there is one, still makes the tasks."""
 
@@ -243,7 +247,7 @@ class _Factory:
 
     def _is_superseded(self, loop: asyncio.AbstractEventLoop) -> bool:
         installed: object = loop.get_task_factory()
-        return installed is not self and isinstance(installed, _Factory)
+        return installed is not self and isinstance(installed, _BranchTaskFactory)
 
 
 def _new_task(

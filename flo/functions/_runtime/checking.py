@@ -11,9 +11,9 @@ from flo.exceptions import LeaseLostError, NotFoundError, ValidationError
 from flo.functions._history.conversions import function_of
 from flo.functions._runtime import lifespan
 from flo.functions._runtime.attempt import Attempt
-from flo.functions._runtime.host import Host
+from flo.functions._runtime.host import WorkerHost
 from flo.functions._runtime.journal import TaskOutcome
-from flo.functions._runtime.matching import Mismatch
+from flo.functions._runtime.matching import ReplayMismatch
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.step_fingerprints import StepFingerprints
 from flo.functions._store.values import text_of
@@ -41,12 +41,12 @@ class _WouldWriteError(Exception):
     """The replay has come to something new."""
 
 
-class _ReadOnly(Gateway):
+class _ReadOnlyGateway(Gateway):
     def write(self, body: Body, slot: int) -> Awaitable[Any]:
         raise _WouldWriteError
 
 
-class _ReplayOnlyHost(Host):
+class _ReplayOnlyHost(WorkerHost):
     """Like a worker that stops, it replays what is stored and begins nothing."""
 
     uses_markers = False
@@ -59,13 +59,13 @@ class _ReplayOnlyHost(Host):
         raise _WouldWriteError
 
 
-class Check:
+class ReplayCheck:
     """`progress` gets the number of checked runs, and that of the open ones at the beginning."""
 
     def __init__(
         self, gateway: Gateway, app: App, progress: Callable[[int, int], object] | None
     ) -> None:
-        self._gateway = _ReadOnly(gateway._caller, gateway.namespace)
+        self._gateway = _ReadOnlyGateway(gateway._caller, gateway.namespace)
         self._host = _ReplayOnlyHost(self._gateway)
         self._app = app
         self._progress = progress
@@ -174,7 +174,7 @@ class Check:
 
     async def _replay(
         self, function: Function[Any, Any], task: wire.Task
-    ) -> tuple[TaskOutcome, Mismatch | None]:
+    ) -> tuple[TaskOutcome, ReplayMismatch | None]:
         attempt = Attempt(self._host, function, task)
         attempt.enter()
         try:

@@ -65,7 +65,7 @@ def _key_of(run: wire.RunSummary) -> str:
     return f"{format_id(run.run)}@{run.ended_ms}"
 
 
-class _Position(NamedTuple):
+class _ScanCursor(NamedTuple):
     """The value of a search's system key, a JSON list. The first two are the partition's times."""
 
     from_ms: int
@@ -78,7 +78,7 @@ class _Position(NamedTuple):
     """No search begins earlier."""
 
 
-class _Search:
+class _FailedRunScan:
     """For one function in one partition. All workers share its position."""
 
     def __init__(self, gateway: Gateway, function: Function[Any, Any], partition: int) -> None:
@@ -117,7 +117,7 @@ class _Search:
 
     async def _store_first(self) -> None:
         first_ms = 1 + max([each.ended_ms async for each in self._failed()], default=0)
-        await self._store(_Position(first_ms, first_ms, -1, 0), 0)
+        await self._store(_ScanCursor(first_ms, first_ms, -1, 0), 0)
 
     async def look(self) -> None:
         gateway = self._gateway
@@ -125,7 +125,10 @@ class _Search:
         if row is None:
             await self._store_first()
             return
-        position, (failed, timed_out) = _Position(*json.loads(row.value)[:4]), await self._counts()
+        position, (failed, timed_out) = (
+            _ScanCursor(*json.loads(row.value)[:4]),
+            await self._counts(),
+        )
         now_ms = gateway.now_ms()
         is_changed = timed_out != position.timed_out and now_ms >= position.next_ms
         # Also a time far ahead, which a worker with a wrong clock has written.
@@ -141,9 +144,9 @@ class _Search:
                 await self._handle(run)
         end_ms = gateway.now_ms()
         rest_ms = min(_REST_FACTOR * max(0, end_ms - now_ms), SEARCH_EVERY_MS // 2)
-        await self._store(_Position(position.seen_ms, seen_ms, timed_out, end_ms + rest_ms), None)
+        await self._store(_ScanCursor(position.seen_ms, seen_ms, timed_out, end_ms + rest_ms), None)
 
-    async def _store(self, position: _Position, version: int | None) -> None:
+    async def _store(self, position: _ScanCursor, version: int | None) -> None:
         change = SystemChange(self._key, json.dumps(position).encode())
         expected = {} if version is None else {self._key: version}
         await system_keys.commit(self._gateway, self._home, expected, (change,))
@@ -185,7 +188,7 @@ class _Search:
 async def searching(gateway: Gateway, app: App) -> AsyncIterator[None]:
     """Searches for the app's failed runs meanwhile."""
     searches = [
-        _Search(gateway, function, partition)
+        _FailedRunScan(gateway, function, partition)
         for function in app.functions.values()
         if function._on_failure is not None
         for partition in gateway.partitions_of(function)

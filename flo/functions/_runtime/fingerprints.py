@@ -35,7 +35,7 @@ _LAMBDA = b"<lambda>"
 _CALLS = frozenset(("CALL", "CALL_KW", "CALL_FUNCTION_EX"))
 
 
-class _UnstableError(Exception):
+class _UnstableValueError(Exception):
     """A value has no form that another process would give it too."""
 
 
@@ -226,7 +226,7 @@ def _fields_of(record: Any) -> dict[str, object]:
     elif hasattr(kind, "model_validate_json"):
         declared = kind.model_fields
     else:
-        raise _UnstableError
+        raise _UnstableValueError
     found = {}
     for name, field in declared.items():
         value, factory = getattr(record, name), field.default_factory

@@ -11,10 +11,10 @@ from flo._util.concurrency_limit import ConcurrencyLimiter
 from flo.functions._runtime.blocked import BlockedRuns
 from flo.functions._runtime.middleware import with_middleware
 from flo.functions._runtime.scope import NOT_ENTERED
-from flo.functions._runtime.threads import ThreadCall, Threads
+from flo.functions._runtime.threads import ThreadCall, ThreadPool
 from flo.functions._runtime.time_limits import current_limit
 from flo.functions._runtime.timed_out import TimedOutCalls
-from flo.functions._runtime.unread_checks import UnreadChecks
+from flo.functions._runtime.unread_checks import UnreadMessageChecks
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.secrets import reveal
 
@@ -23,7 +23,7 @@ _THREADS_SPARE = 256
 """Threads start when they are needed. A run may use several, for steps side by side."""
 
 
-class Host:
+class WorkerHost:
     """A worker, as its tasks see it."""
 
     uses_markers = True
@@ -42,10 +42,10 @@ class Host:
         self.claimed = 0
         """Tasks that have a concurrency slot or wait for one."""
         self.blocks = BlockedRuns()
-        self.unread_checks = UnreadChecks()
+        self.unread_checks = UnreadMessageChecks()
         self.freed = asyncio.Event()
         self.timed_out = TimedOutCalls()
-        self._threads = Threads(_THREADS_PER_SLOT * concurrency + _THREADS_SPARE)
+        self._threads = ThreadPool(_THREADS_PER_SLOT * concurrency + _THREADS_SPARE)
 
     async def run_step(self, name: str, work: Callable[[], object]) -> object:
         """Tries a step once; `flo.testing` replaces steps by name."""
@@ -85,7 +85,7 @@ class ConcurrencySlot:
 
     __slots__ = ("_host", "_is_claimed", "is_taken")
 
-    def __init__(self, host: Host) -> None:
+    def __init__(self, host: WorkerHost) -> None:
         self._host = host
         self._is_claimed = True
         host.claimed += 1

@@ -12,7 +12,7 @@ from typing import Any, NoReturn
 from flo.exceptions import NotConnectedError, ValidationError
 from flo.functions._runtime import lifespan
 from flo.functions._runtime.attempt import Attempt
-from flo.functions._runtime.host import Host
+from flo.functions._runtime.host import WorkerHost
 from flo.functions._store.event_records import Event, encode_event
 from flo.functions._store.events import EventLog, Triggers
 from flo.functions._store.gateway import Gateway, Target
@@ -113,7 +113,7 @@ def _stand_in(given: object) -> Callable[..., object]:
     return given if callable(given) else answer
 
 
-class _Host(Host):
+class _InMemoryHost(WorkerHost):
     uses_markers = False
     keeps_errors = True
 
@@ -131,7 +131,7 @@ class _Host(Host):
         return await super().run_step(name, work)
 
 
-class _NoEvents(EventLog):
+class _NullEventLog(EventLog):
     """What a run emits goes to the test's outbox, and nowhere else."""
 
     async def end(self) -> bytes:
@@ -159,12 +159,12 @@ class InMemoryGateway(Gateway):
         """What replaces the value of the app's lifespan."""
         self._started: list[InMemoryRun] = []
         self._posts = posts
-        self._host = _Host(self, replaced)
+        self._host = _InMemoryHost(self, replaced)
         self.secrets = self._host.secrets
         self._now_ms = time_ns() // 1_000_000
         self._functions: dict[str, Function[Any, Any]] = {}
         self._runs: dict[bytes, InMemoryRun] = {}
-        self.events = _NoEvents(self)
+        self.events = _NullEventLog(self)
         self.coming: list[Event] = []
         """Each is emitted once, when a run waits for it."""
 

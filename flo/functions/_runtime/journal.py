@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING, NamedTuple, cast
 
 from flo._rpc.retry_loop import insist
 from flo.exceptions import LeaseLostError, NotFoundError
-from flo.functions._editions import Policy
+from flo.functions._editions import WorkerPolicy
 from flo.functions._history.conversions import TRACEBACK
 from flo.functions._runtime.early_events import EarlyEvents
-from flo.functions._runtime.host import Host
+from flo.functions._runtime.host import WorkerHost
 from flo.functions._runtime.progress import Progress
-from flo.functions._runtime.timed_out import Timeouts
+from flo.functions._runtime.timed_out import TaskTimeouts
 from flo.functions._store.step_fingerprints import (
     PAGE_STEPS,
     PLAIN,
@@ -59,7 +59,7 @@ _EVENT, _POST = StepKind.EVENT.value, StepKind.POST.value
 _OPEN, _DONE = StepStatus.OPEN.value, StepStatus.DONE.value
 _WAITS = (StepKind.SLEEP.value, StepKind.RECEIVE.value)
 _LEAVES_WAITS = (Next.GO_ON, Next.WAIT, Next.RELEASE, Next.AGAIN)
-_FIRST_POLICY = Policy()
+_FIRST_POLICY = WorkerPolicy()
 _NO_RULES = Rules()
 
 
@@ -149,10 +149,14 @@ class Journal:
     )
 
     def __init__(
-        self, host: Host, task: wire.Task, policy: Policy = _FIRST_POLICY, rules: Rules = _NO_RULES
+        self,
+        host: WorkerHost,
+        task: wire.Task,
+        policy: WorkerPolicy = _FIRST_POLICY,
+        rules: Rules = _NO_RULES,
     ) -> None:
         self._host = host
-        self.timeouts = Timeouts(host, task, rules if policy.waits_for_timed_out else None)
+        self.timeouts = TaskTimeouts(host, task, rules if policy.waits_for_timed_out else None)
         marks, self.memo = split_memo(task.memo)
         """`memo` is the part that is not marks, as the cluster has it."""
         self._task = task._replace(memo=self.memo) if marks else task

@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from flo.functions._store.gateway import Gateway
 from flo.wire.messages.worker import DRAINING, WorkerEntry, WorkerList, WorkerPage
-from flo.wire.messages.worker_apps import SILENT_MS, Owner, served_by
+from flo.wire.messages.worker_apps import SILENT_MS, OwningApp, served_by
 
 SILENT_S = SILENT_MS / 1000
 WATCH_S = 8.0
@@ -15,12 +15,12 @@ _GAP_S = 6.0
 _PAGE = 1000
 
 
-class Peer(NamedTuple):
+class LiveWorker(NamedTuple):
     """A worker that is not known to be dead."""
 
     id: bytes
     registered_ms: int
-    served: dict[bytes, Owner | None]
+    served: dict[bytes, OwningApp | None]
     is_certain: bool
     """False while its heartbeat is old, and it was not watched for long enough."""
 
@@ -39,13 +39,13 @@ class LiveWorkers:
         self._heard: dict[bytes, _LastHeartbeat] = {}
         self._read_s = 0.0
 
-    async def read(self) -> list[Peer]:
+    async def read(self) -> list[LiveWorker]:
         """Leaves out drained workers, which are about to stop. Raises FloError."""
         entries = await self._entries()
         now_s, now_ms = monotonic(), self._gateway.now_ms()
         before = self._heard if now_s - self._read_s < _GAP_S else {}
         self._heard, self._read_s = {}, now_s
-        peers: list[Peer] = []
+        peers: list[LiveWorker] = []
         for each in entries:
             heard = before.get(each.worker)
             if heard is None or heard.heartbeat_ms != each.heartbeat_ms:
@@ -55,7 +55,9 @@ class LiveWorkers:
             is_recent = heard.is_new or now_ms - each.heartbeat_ms < SILENT_S * 1000
             is_dead = now_s - heard.since_s >= (SILENT_S if is_recent else WATCH_S)
             if not is_dead and each.state != DRAINING:
-                peers.append(Peer(each.worker, each.registered_ms, served_by(each), is_recent))
+                peers.append(
+                    LiveWorker(each.worker, each.registered_ms, served_by(each), is_recent)
+                )
         return peers
 
     async def _entries(self) -> list[WorkerEntry]:

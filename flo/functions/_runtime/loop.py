@@ -13,15 +13,15 @@ from flo._worker.loop import LEAVE_S
 from flo.exceptions import FloError
 from flo.functions._runtime.attempt import Attempt
 from flo.functions._runtime.blocked import BlockedRunQueues
-from flo.functions._runtime.host import Host
-from flo.functions._runtime.monitor import Monitor
-from flo.functions._runtime.ownership import Ownership
-from flo.functions._runtime.polling import Batch, PollerFairness, TaskPoller
+from flo.functions._runtime.host import WorkerHost
+from flo.functions._runtime.monitor import TaskMonitor
+from flo.functions._runtime.ownership import FunctionOwnership
+from flo.functions._runtime.polling import PollerFairness, TaskBatch, TaskPoller
 from flo.functions._runtime.presence import WorkerPresence
 from flo.functions._runtime.projection_runner import Runner
 from flo.functions._store.leases import RunLeaseRenewer, lease_of
 from flo.functions.app import App
-from flo.wire.messages.run import RunTake, ServedFunction, Task
+from flo.wire.messages.run import RunTaskPoll, ServedFunction, Task
 from flo.wire.run_terms import TAKE_MAX, CrashedRunFilter
 
 _PATIENCE_S = 0.25
@@ -41,7 +41,7 @@ _logger = logging.getLogger("flo.worker")
 _serving: ContextVar["WorkerLoop | None"] = ContextVar("flo crew", default=None)
 
 
-async def _define(ownership: Ownership, partition: int, defined: asyncio.Event) -> None:
+async def _define(ownership: FunctionOwnership, partition: int, defined: asyncio.Event) -> None:
     await insist(partial(ownership.define, partition))
     defined.set()
     await insist(partial(ownership.announce, partition))
@@ -58,11 +58,11 @@ class WorkerLoop:
 
     def __init__(
         self,
-        host: Host,
+        host: WorkerHost,
         app: App,
         labels: tuple[bytes, ...],
         metadata: bytes | None,
-        monitor: Monitor | None = None,
+        monitor: TaskMonitor | None = None,
     ) -> None:
         self._monitor = monitor
         self._host = host
@@ -131,7 +131,7 @@ class WorkerLoop:
     async def _open(self) -> None:
         _serving.set(self)
         gateway, functions = self._gateway, self._functions.values()
-        ownership = Ownership(gateway, functions, self._host.worker)
+        ownership = FunctionOwnership(gateway, functions, self._host.worker)
         await insist(ownership.check_names)
         served: dict[int, list[ServedFunction]] = {}
         for each in functions:
@@ -139,7 +139,7 @@ class WorkerLoop:
                 served.setdefault(partition, []).append(
                     ServedFunction(each._encoded_name, each.version)
                 )
-        takes: list[RunTake] = []
+        takes: list[RunTaskPoll] = []
         announcing: list[asyncio.Task[None]] = []
         for partition, found in served.items():
             defined = asyncio.Event()
@@ -158,7 +158,9 @@ class WorkerLoop:
             for at in range(0, len(found), TAKE_MAX):
                 some = tuple(found[at : at + TAKE_MAX])
                 takes.append(
-                    RunTake(gateway.namespace, partition, some, self._host.worker, 1, self._labels)
+                    RunTaskPoll(
+                        gateway.namespace, partition, some, self._host.worker, 1, self._labels
+                    )
                 )
                 self._spawn(self._pollers, self._take(takes[-1], defined))
         self._spawn(self._pollers, self._take_suspects(takes))
@@ -176,7 +178,7 @@ class WorkerLoop:
             await self._presence.keep(self.stop)
 
     async def _keep_defined(
-        self, ownership: Ownership, partition: int, announcing: asyncio.Task[None]
+        self, ownership: FunctionOwnership, partition: int, announcing: asyncio.Task[None]
     ) -> None:
         await asyncio.wait([announcing])
         await self._presence.listed.wait()
@@ -191,14 +193,14 @@ class WorkerLoop:
             host.freed.clear()
             await host.freed.wait()
 
-    async def _take(self, take: RunTake, defined: asyncio.Event) -> None:
+    async def _take(self, take: RunTaskPoll, defined: asyncio.Event) -> None:
         await defined.wait()
         with suppress(TimeoutError):
             async with asyncio.timeout(_UNLISTED_S):
                 await self._presence.listed.wait()
         await TaskPoller(self._gateway, take, self._turns, partial(self._begin, take.slot)).run()
 
-    async def _take_suspects(self, takes: Sequence[RunTake]) -> None:
+    async def _take_suspects(self, takes: Sequence[RunTaskPoll]) -> None:
         """Takes them one at a time, so that one which kills the worker ends no other."""
         while True:
             await asyncio.sleep(_SUSPECTS_EVERY_S)
@@ -212,7 +214,7 @@ class WorkerLoop:
                             break
                         await asyncio.wait([self._begin(take.slot, found.tasks[0], None)])
 
-    def _begin(self, partition: int, task: Task, batch: Batch | None) -> asyncio.Task[None]:
+    def _begin(self, partition: int, task: Task, batch: TaskBatch | None) -> asyncio.Task[None]:
         """A task without a batch waits for its concurrency slot however long."""
         attempt = Attempt(self._host, self._functions[task.function], task)
         leases = self._leases[partition]
@@ -233,7 +235,9 @@ class WorkerLoop:
             self._monitor.forget(attempt)
         attempt.slot.leave()
 
-    async def _serve(self, leases: RunLeaseRenewer, attempt: Attempt, batch: Batch | None) -> None:
+    async def _serve(
+        self, leases: RunLeaseRenewer, attempt: Attempt, batch: TaskBatch | None
+    ) -> None:
         if batch and batch.outranked and attempt.task.run in await asyncio.shield(batch.outranked):
             await _give_back(leases, attempt)
             return

@@ -18,7 +18,7 @@ _DONE = StepStatus.DONE.value
 _logger = logging.getLogger("flo.worker")
 
 
-class Mismatch(NamedTuple):
+class ReplayMismatch(NamedTuple):
     family: bytes
     """`DIFFERS` or `UNASKED`."""
     number: int
@@ -28,7 +28,7 @@ class Mismatch(NamedTuple):
     """False if the code asks for nothing in the stored step's place."""
 
 
-class Matcher:
+class StepMatcher:
     """Where mismatches block, a replay *is behind* until it has asked for every marked step. So
     long it begins and reports nothing, since any of these steps may turn out to be another one."""
 
@@ -39,7 +39,7 @@ class Matcher:
         self._journal = journal
         self._blocks = blocks
         self._is_behind = blocks and bool(journal.stored) and journal.rollback is None
-        self.found: Mismatch | None = None
+        self.found: ReplayMismatch | None = None
         """The first one of this task."""
 
     @property
@@ -52,7 +52,7 @@ class Matcher:
         """The remaining steps are compared when the code asks for them."""
         self._is_behind = False
 
-    def compare(self, step_id: bytes, mark: StepFingerprint) -> Mismatch | None:
+    def compare(self, step_id: bytes, mark: StepFingerprint) -> ReplayMismatch | None:
         """Keeps the mark for a new step. Returns a mismatch that blocks the run."""
         journal = self._journal
         entry = journal.stored.get(step_id)
@@ -69,13 +69,15 @@ class Matcher:
         else:
             return None
         text = f"the run has stored {self._describe(entry)}, and the code asks {asked}"
-        mismatch = Mismatch(DIFFERS, entry.number, text)
+        mismatch = ReplayMismatch(DIFFERS, entry.number, text)
         if self._blocks:
             return mismatch
         self._warn(mismatch)
         return None
 
-    def unasked(self, new_ids: Iterable[bytes], branches: Mapping[bytes, bool]) -> Mismatch | None:
+    def unasked(
+        self, new_ids: Iterable[bytes], branches: Mapping[bytes, bool]
+    ) -> ReplayMismatch | None:
         """The mismatch of a replay that has come to rest, unless its branches may still ask for all
         that is left. `branches` has their paths, and whether each waits for something unknown."""
 
@@ -97,10 +99,10 @@ class Matcher:
             )
             more = f" ({len(left)} stored steps were not replayed)" if len(left) > 1 else ""
             text = f"the run has stored {self._describe(entry)}, and the code {asked}{more}"
-            return Mismatch(UNASKED, entry.number or 0, text, bool(new_id))
+            return ReplayMismatch(UNASKED, entry.number or 0, text, bool(new_id))
         return None
 
-    def record(self, mismatch: Mismatch) -> None:
+    def record(self, mismatch: ReplayMismatch) -> None:
         """Stores, once, the step whose edit accepts a mismatch."""
         journal, step_id = self._journal, b"%b%d" % mismatch[:2]
         self.found = mismatch
@@ -108,7 +110,7 @@ class Matcher:
             name = b"accept step %d" % mismatch.number
             journal.add(NewStep(step_id, name, StepKind.VALUE.value, _DONE, b"false"))
 
-    def reason(self, mismatch: Mismatch) -> str:
+    def reason(self, mismatch: ReplayMismatch) -> str:
         effect = (
             "returns its stored result to the code"
             if mismatch.family == DIFFERS
@@ -120,7 +122,7 @@ class Matcher:
             f" flo run accept {format_id(self._run)} {mismatch.number}"
         )
 
-    def _warn(self, mismatch: Mismatch) -> None:
+    def _warn(self, mismatch: ReplayMismatch) -> None:
         """Once for a task. The step loses its mark, so that later tasks do not repeat it."""
         self._journal.marks.put(mismatch.number, None)
         if self.found is None:

@@ -3,11 +3,11 @@
 from typing import Protocol
 
 from flo.functions._runtime.attempt import Attempt
-from flo.functions._runtime.host import Host
+from flo.functions._runtime.host import WorkerHost
 from flo.functions._runtime.presence import WorkerPresence
 
 
-class Monitor(Protocol):
+class TaskMonitor(Protocol):
     """The first three methods are called for each task, so they must be cheap."""
 
     def hold(self, attempt: Attempt) -> None:
@@ -19,7 +19,7 @@ class Monitor(Protocol):
     def forget(self, attempt: Attempt) -> None:
         """The task has ended."""
 
-    def attach(self, host: Host) -> None:
+    def attach(self, host: WorkerHost) -> None:
         """The worker starts."""
 
     async def stay_listed(self, presence: WorkerPresence) -> None:

@@ -15,12 +15,12 @@ from typing import Any
 
 from flo.exceptions import ConflictError, FloError
 from flo.functions._runtime import registration
-from flo.functions._runtime.live_workers import LiveWorkers, Peer
+from flo.functions._runtime.live_workers import LiveWorker, LiveWorkers
 from flo.functions._store.endpoints import FLO, Endpoint, set_endpoint
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.values import text_of
 from flo.functions.app import Function
-from flo.wire.messages.worker_apps import Owner, is_pushed, owner_in
+from flo.wire.messages.worker_apps import OwningApp, is_pushed, owner_in
 from flo.wire.status import Ran, Reason
 
 LOOK_S = 3.0
@@ -34,12 +34,12 @@ _logger = logging.getLogger("flo.worker")
 
 
 @dataclass(eq=False)
-class _Claim:
+class _OwnershipClaim:
     """What a worker knows of one of its functions in one partition."""
 
     function: Function[Any, Any]
-    own: Owner
-    stored: Owner | None = None
+    own: OwningApp
+    stored: OwningApp | None = None
     """None if the function is deleted, or no app has defined it."""
     is_pushed: bool = False
     has_defined: bool = False
@@ -68,7 +68,7 @@ class _Claim:
         self.is_unsettled |= self.stored not in (None, self.own)
         self.has_defined = True
 
-    def is_held_by(self, peer: Peer) -> bool:
+    def is_held_by(self, peer: LiveWorker) -> bool:
         name = self.function._encoded_name
         if self.stored is None or name not in peer.served:
             return False
@@ -78,7 +78,7 @@ class _Claim:
         return theirs.app == self.stored.app and (self.is_foreign or theirs > self.own)
 
 
-class Ownership:
+class FunctionOwnership:
     """The functions of one worker, or with `url` of one endpoint. Methods raise FloError."""
 
     def __init__(
@@ -92,13 +92,13 @@ class Ownership:
         self._worker = worker
         self._url = url
         self._live_workers = LiveWorkers(gateway)
-        self._said: set[tuple[str, Owner | None]] = set()
-        self._claims: dict[int, list[_Claim]] = {}
+        self._said: set[tuple[str, OwningApp | None]] = set()
+        self._claims: dict[int, list[_OwnershipClaim]] = {}
         for each in functions:
             own = owner_in(each._about)
             assert own is not None, "a function must belong to an app"
             for partition in gateway.partitions_of(each):
-                self._claims.setdefault(partition, []).append(_Claim(each, own))
+                self._claims.setdefault(partition, []).append(_OwnershipClaim(each, own))
 
     @property
     def partitions(self) -> list[int]:
@@ -175,12 +175,12 @@ class Ownership:
                 await self._look(partition)
                 await self._settle(partition)
 
-    async def _look(self, partition: int) -> dict[_Claim, list[Peer]]:
+    async def _look(self, partition: int) -> dict[_OwnershipClaim, list[LiveWorker]]:
         """Takes what is due to this worker, and returns what others hold."""
         claims = await self._read(partition)
         peers = await self._live_workers.read() if any(each.is_disputed for each in claims) else []
-        due: list[_Claim] = []
-        held: dict[_Claim, list[Peer]] = {}
+        due: list[_OwnershipClaim] = []
+        held: dict[_OwnershipClaim, list[LiveWorker]] = {}
         for claim in claims:
             holders = self._holders_among(peers, claim)
             if holders or not claim.is_disputed:
@@ -221,7 +221,7 @@ class Ownership:
             foreign = list(filter(_needs_name, await self._read(partition)))
             self._refuse_names(await self._holders(foreign, is_patient=True))
 
-    async def _read(self, partition: int) -> list[_Claim]:
+    async def _read(self, partition: int) -> list[_OwnershipClaim]:
         found = await self._gateway.functions(partition)
         abouts = {each.name: each.about for each in found if not each.deleted}
         for claim in self._claims[partition]:
@@ -229,8 +229,8 @@ class Ownership:
         return self._claims[partition]
 
     async def _holders(
-        self, claims: Sequence[_Claim], *, is_patient: bool
-    ) -> dict[_Claim, list[Peer]]:
+        self, claims: Sequence[_OwnershipClaim], *, is_patient: bool
+    ) -> dict[_OwnershipClaim, list[LiveWorker]]:
         """Of those claims that have any. With `is_patient` it waits until that is certain."""
         while claims:
             peers = await self._live_workers.read()
@@ -240,18 +240,20 @@ class Ownership:
             await asyncio.sleep(_AGAIN_S)
         return {}
 
-    def _holders_among(self, peers: Sequence[Peer], claim: _Claim) -> list[Peer]:
+    def _holders_among(
+        self, peers: Sequence[LiveWorker], claim: _OwnershipClaim
+    ) -> list[LiveWorker]:
         if not claim.is_disputed:
             return []
         found = [each for each in peers if each.id != self._worker and claim.is_held_by(each)]
         return sorted(found, key=lambda each: not each.is_certain)
 
-    def _is_first(self, peers: Sequence[Peer], holders: Sequence[Peer]) -> bool:
+    def _is_first(self, peers: Sequence[LiveWorker], holders: Sequence[LiveWorker]) -> bool:
         """Whether this worker was in the list before all `holders`."""
         first = min([(each.registered_ms, each.id) for each in holders])
         return any(p.id == self._worker and (p.registered_ms, p.id) < first for p in peers)
 
-    async def _announce(self, claims: Sequence[_Claim], partition: int) -> None:
+    async def _announce(self, claims: Sequence[_OwnershipClaim], partition: int) -> None:
         gateway, functions = self._gateway, [each.function for each in claims]
         await registration.announce(gateway, functions, partition)
         for each in functions:
@@ -259,7 +261,7 @@ class Ownership:
                 limits = each._settings.task_ms, each.version, each._spread
                 await set_endpoint(gateway, each._encoded_name, Endpoint(self._url, FLO, *limits))
 
-    def _yield(self, claim: _Claim, holders: Sequence[Peer]) -> None:
+    def _yield(self, claim: _OwnershipClaim, holders: Sequence[LiveWorker]) -> None:
         claim.has_defined, claim.has_yielded = False, True
         if not any(each.is_certain for each in holders):
             return
@@ -274,17 +276,19 @@ class Ownership:
                 claim.own.version,
             )
 
-    def _tell_of_other_app(self, claim: _Claim, holders: Sequence[Peer], outcome: str) -> None:
+    def _tell_of_other_app(
+        self, claim: _OwnershipClaim, holders: Sequence[LiveWorker], outcome: str
+    ) -> None:
         if self._is_news(claim):
             effect = f"{outcome}, and the workers of both apps execute the runs"
             _logger.error("%s; %s. %s", _conflict(claim, holders), effect, _REMEDY)
 
-    def _is_news(self, claim: _Claim) -> bool:
+    def _is_news(self, claim: _OwnershipClaim) -> bool:
         count = len(self._said)
         self._said.add((claim.function.name, claim.stored))
         return len(self._said) > count
 
-    def _refuse_names(self, holders: dict[_Claim, list[Peer]]) -> None:
+    def _refuse_names(self, holders: dict[_OwnershipClaim, list[LiveWorker]]) -> None:
         for claim, peers in holders.items():
             if _needs_name(claim) and peers[0].is_certain:
                 message = f"{_conflict(claim, peers)}. {_REMEDY}"
@@ -294,11 +298,11 @@ class Ownership:
 _REMEDY = "Rename one function with name=, use another namespace, or stop the other app"
 
 
-def _needs_name(claim: _Claim) -> bool:
+def _needs_name(claim: _OwnershipClaim) -> bool:
     return claim.is_foreign and claim.function._policy.owns_name
 
 
-def _stays_vacant(claim: _Claim) -> bool:
+def _stays_vacant(claim: _OwnershipClaim) -> bool:
     # An endpoint that was only announced is in no list, and could not take its definition back.
     if claim.is_pushed and not claim.has_yielded:
         return False
@@ -307,12 +311,12 @@ def _stays_vacant(claim: _Claim) -> bool:
     return monotonic() - claim.vacant_s >= VACANT_S
 
 
-def _words(owner: Owner | None) -> str:
+def _words(owner: OwningApp | None) -> str:
     assert owner is not None, "a conflicting definition must belong to an app"
     return f"version {owner.version} of the app {owner.app!r}"
 
 
-def _conflict(claim: _Claim, holders: Sequence[Peer]) -> str:
+def _conflict(claim: _OwnershipClaim, holders: Sequence[LiveWorker]) -> str:
     assert claim.stored is not None, "a conflicting definition must belong to an app"
     return (
         f"the function {claim.function.name!r} of the app {claim.own.app!r} has the same name as "

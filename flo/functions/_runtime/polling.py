@@ -12,14 +12,14 @@ from flo._worker.priorities import outranked
 from flo._worker.rotation import FunctionRotation
 from flo.exceptions import FloError
 from flo.functions._store.gateway import BLOCK_MS, Gateway
-from flo.wire.messages.run import RunDetails, RunGet, RunTake, Task
+from flo.wire.messages.run import RunDetails, RunGet, RunTaskPoll, Task
 from flo.wire.run_terms import CrashedRunFilter
 
 _TURN_S = 1.0
 """How long a partition that does not answer in its turn holds up the others."""
 
 
-class Batch(NamedTuple):
+class TaskBatch(NamedTuple):
     """What the tasks of one take share."""
 
     on_no_slot: Callable[[Task], None]
@@ -79,9 +79,9 @@ class TaskPoller:
     def __init__(
         self,
         gateway: Gateway,
-        take: RunTake,
+        take: RunTaskPoll,
         turns: PollerFairness,
-        begin: Callable[[Task, Batch], asyncio.Task[None]],
+        begin: Callable[[Task, TaskBatch], asyncio.Task[None]],
     ) -> None:
         self._gateway = gateway
         self._take = take._replace(suspects=CrashedRunFilter.NONE.value)
@@ -93,7 +93,7 @@ class TaskPoller:
 
     async def run(self) -> None:
         """Until it is cancelled. Raises permanent refusals."""
-        usual = Batch(partial(self._note_no_slot, was_extra=False))
+        usual = TaskBatch(partial(self._note_no_slot, was_extra=False))
         while True:
             limit, is_turn = await self._turns.wait(self)
             if names := self._rotation.extra(monotonic()):
@@ -118,7 +118,7 @@ class TaskPoller:
         if tasks:
             runs = [task.run for task in tasks]
             finding = asyncio.create_task(outranked(self._read, runs, self._backlog_run))
-            batch = Batch(partial(self._note_no_slot, was_extra=True), finding)
+            batch = TaskBatch(partial(self._note_no_slot, was_extra=True), finding)
             working = {task.run: self._begin(task, batch) for task in tasks}
             if lower := await asyncio.shield(finding):
                 # The next take would overtake them on their way back.
@@ -127,7 +127,7 @@ class TaskPoller:
         self._rotation.note_extra(served, taken_s, monotonic(), is_outranked=bool(lower))
         return bool(served)
 
-    async def _ask(self, take: RunTake, limit: int, wait_ms: int) -> Sequence[Task]:
+    async def _ask(self, take: RunTaskPoll, limit: int, wait_ms: int) -> Sequence[Task]:
         gateway, body = self._gateway, take._replace(limit=limit, wait_ms=wait_ms)
         tasks: Sequence[Task] = ()
         if wait_ms:

@@ -8,9 +8,9 @@ from typing import Any, cast
 
 from flo._util.cancellation import FAILURES, is_interruption
 from flo.exceptions import ValidationError
-from flo.functions._runtime.host import Host
-from flo.functions._sourcing.projection_feed import Item
-from flo.functions._sourcing.projection_rows import STATE_BYTES_MAX, State, StoredProjection
+from flo.functions._runtime.host import WorkerHost
+from flo.functions._sourcing.projection_feed import FeedEvent
+from flo.functions._sourcing.projection_rows import STATE_BYTES_MAX, StateRecord, StoredProjection
 from flo.functions._sourcing.projections import Projections
 from flo.functions._store.system_keys import WRITES_MAX
 from flo.functions.projection import Projection
@@ -28,17 +28,17 @@ _TURN_S = 0.005
 class StuckError(Exception):
     """The code cannot handle an event; the cause says why."""
 
-    def __init__(self, item: Item) -> None:
+    def __init__(self, item: FeedEvent) -> None:
         super().__init__(f"event {item.event.id} ({item.event.name})")
         self.item = item
 
 
-class Fold:
+class ProjectionReducer:
     """It lasts for one lease, in which nobody else changes the states."""
 
     def __init__(
         self,
-        host: Host,
+        host: WorkerHost,
         projection: Projection[Any],
         projections: Projections,
         stored: StoredProjection,
@@ -52,7 +52,7 @@ class Fold:
         self._reached = stored.progress.position
         """The code has had the events up to here."""
 
-    async def apply(self, items: Sequence[Item]) -> tuple[int, dict[str, State]]:
+    async def apply(self, items: Sequence[FeedEvent]) -> tuple[int, dict[str, StateRecord]]:
         """How many of the first events it has applied, and the states to store. Raises StuckError
         for the first one. Use it no further unless the states are stored."""
         if self._known_bytes > _CACHE_BYTES_MAX:
@@ -73,7 +73,7 @@ class Fold:
             self._know(key, state.data)
         return count, states
 
-    async def _load(self, items: Sequence[Item]) -> int:
+    async def _load(self, items: Sequence[FeedEvent]) -> int:
         """Reads the states of the first events, and returns the number of these."""
         keys = list(dict.fromkeys([each.key for each in items]))[:_KEYS_MAX]
         room, taken = _COMMIT_BYTES_MAX, set[str]()
@@ -96,10 +96,10 @@ class Fold:
         self._known_bytes += len(data or b"") - len(self._known.get(key) or b"")
         self._known[key] = data
 
-    async def _fold(self, items: Sequence[Item]) -> dict[str, State]:
+    async def _fold(self, items: Sequence[FeedEvent]) -> dict[str, StateRecord]:
         if not self._projection._is_async:
             folded = await self._host.in_thread(partial(self._fold_blocking, items))
-            return cast(dict[str, State], folded)
+            return cast(dict[str, StateRecord], folded)
         values: dict[str, object] = {}
         began = monotonic()
         for item in items:
@@ -114,7 +114,7 @@ class Fold:
                 began = monotonic()
         return self._encoded(items, values)
 
-    def _fold_blocking(self, items: Sequence[Item]) -> dict[str, State]:
+    def _fold_blocking(self, items: Sequence[FeedEvent]) -> dict[str, StateRecord]:
         values: dict[str, object] = {}
         for item in items:
             try:
@@ -123,7 +123,7 @@ class Fold:
                 raise StuckError(item) from error
         return self._encoded(items, values)
 
-    def _call(self, values: dict[str, object], item: Item) -> Any:
+    def _call(self, values: dict[str, object], item: FeedEvent) -> Any:
         projection = self._projection
         if item.key in values:
             state = values[item.key]
@@ -137,7 +137,9 @@ class Fold:
         self._reached = item.position
         return projection._code(state, item.event)
 
-    def _encoded(self, items: Sequence[Item], values: dict[str, object]) -> dict[str, State]:
+    def _encoded(
+        self, items: Sequence[FeedEvent], values: dict[str, object]
+    ) -> dict[str, StateRecord]:
         states, now_ms = {}, self._host.gateway.now_ms()
         for key, item in {each.key: each for each in items}.items():
             try:
@@ -152,7 +154,9 @@ class Fold:
             except ValidationError as error:
                 # Any event may have spoilt it: half of them are tried again.
                 raise StuckError(items[len(items) // 2]) from error
-            states[key] = State(data, item.position, item.event.id, item.event.time_ms, now_ms)
+            states[key] = StateRecord(
+                data, item.position, item.event.id, item.event.time_ms, now_ms
+            )
         return states
 
 
@@ -162,5 +166,5 @@ def _given(state: object) -> object:
     return state
 
 
-def _size(states: dict[str, State]) -> int:
+def _size(states: dict[str, StateRecord]) -> int:
     return sum([_ROW_BYTES + len(key.encode()) + len(each.data) for key, each in states.items()])

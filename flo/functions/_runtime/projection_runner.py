@@ -12,12 +12,12 @@ from flo._rpc.tracing import Tracing
 from flo._util.cancellation import FAILURES, is_interruption
 from flo._worker.loop import LEAVE_S
 from flo.exceptions import ConflictError, FloError
-from flo.functions._runtime.host import Host
+from flo.functions._runtime.host import WorkerHost
 from flo.functions._runtime.middleware import with_connections
-from flo.functions._runtime.projection_fold import Fold, StuckError
+from flo.functions._runtime.projection_fold import ProjectionReducer, StuckError
 from flo.functions._sourcing import projection_leases as leases
-from flo.functions._sourcing.projection_feed import Feed, Item
-from flo.functions._sourcing.projection_rows import State, StoredProjection, state_change
+from flo.functions._sourcing.projection_feed import FeedEvent, ProjectionFeed
+from flo.functions._sourcing.projection_rows import StateRecord, StoredProjection, state_change
 from flo.functions._sourcing.projections import Projections
 from flo.functions._store.values import cut, describe, text_of
 from flo.functions.projection import Projection
@@ -36,7 +36,7 @@ _logger = logging.getLogger("flo.worker")
 
 
 class Runner:
-    def __init__(self, host: Host, projection: Projection[Any]) -> None:
+    def __init__(self, host: WorkerHost, projection: Projection[Any]) -> None:
         self._host = host
         self._projection = projection
         self._name = projection.name
@@ -115,8 +115,8 @@ class Runner:
 
     async def _follow(self, stored: StoredProjection) -> None:
         """Raises ConflictError if the projection was changed from outside."""
-        feed, log = Feed(stored.definition), self._projections.log
-        fold = Fold(self._host, self._projection, self._projections, stored)
+        feed, log = ProjectionFeed(stored.definition), self._projections.log
+        fold = ProjectionReducer(self._host, self._projection, self._projections, stored)
         position, saved_s = stored.progress.position, self._loop.time()
         while True:
             was_rebuilding = stored.progress.is_rebuilding
@@ -131,7 +131,11 @@ class Runner:
                 self._rebuilt.set()
 
     async def _work_off(
-        self, stored: StoredProjection, fold: Fold, items: list[Item], end: StreamId
+        self,
+        stored: StoredProjection,
+        fold: ProjectionReducer,
+        items: list[FeedEvent],
+        end: StreamId,
     ) -> StoredProjection:
         failures = 0
         while items:
@@ -152,7 +156,7 @@ class Runner:
                 await asyncio.sleep(STUCK_PAUSES.pause_s(failures))
         return stored
 
-    async def _react(self, items: Sequence[Item]) -> tuple[int, dict[str, State]]:
+    async def _react(self, items: Sequence[FeedEvent]) -> tuple[int, dict[str, StateRecord]]:
         projection, until = self._projection, self._loop.time() + SAVE_S
         for done, item in enumerate(items):
             if done and (self._host.stopping or self._loop.time() >= until):
@@ -172,7 +176,7 @@ class Runner:
         return len(items), {}
 
     async def _save(
-        self, stored: StoredProjection, position: StreamId, states: dict[str, State]
+        self, stored: StoredProjection, position: StreamId, states: dict[str, StateRecord]
     ) -> StoredProjection:
         writes = [state_change(stored, key, state) for key, state in states.items()]
         progress = stored.progress._replace(position=position, error="")

@@ -14,7 +14,7 @@ from flo._util.asgi import Message, Receive, Send
 from flo._worker.loop import LEAVE_S
 from flo.exceptions import FloError, NotFoundError
 from flo.functions._runtime.attempt import Attempt
-from flo.functions._runtime.host import Host
+from flo.functions._runtime.host import WorkerHost
 from flo.functions._store import push as pushing
 from flo.functions._store.arguments import id_of
 from flo.functions._store.gateway import Gateway
@@ -43,7 +43,7 @@ def _over() -> _RefusalError:
     return _RefusalError(409, "TASK_OVER", "this task was already executed, or is being executed")
 
 
-class Route:
+class PushRoute:
     def __init__(
         self, gateway: Gateway, app: App, key: str | None, connect: Callable[[], Awaitable[None]]
     ) -> None:
@@ -52,7 +52,7 @@ class Route:
         self._key = key
         self._connect = connect
         # The engine limits the calls, and only a task that it holds gets a concurrency slot.
-        self._host = Host(gateway, b"endpoint", CONCURRENCY_MAX)
+        self._host = WorkerHost(gateway, b"endpoint", CONCURRENCY_MAX)
         self.blocks = self._host.blocks
         self._serving: set[Lease] = set()
 

@@ -9,11 +9,11 @@ from heapq import heappop, heappush
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from flo.exceptions import ValidationError
-from flo.functions._editions import Policy
-from flo.functions._runtime.branches import Activity, Branch, Tree, current
-from flo.functions._runtime.host import ConcurrencySlot, Host
+from flo.functions._editions import WorkerPolicy
+from flo.functions._runtime.branches import Branch, BranchActivity, BranchTree, current
+from flo.functions._runtime.host import ConcurrencySlot, WorkerHost
 from flo.functions._runtime.journal import GO_ON, Entry, Journal, TaskOutcome, blocked
-from flo.functions._runtime.matching import Matcher, Mismatch
+from flo.functions._runtime.matching import ReplayMismatch, StepMatcher
 from flo.functions._runtime.progress import path_of
 from flo.functions._runtime.refusals import reject
 from flo.functions._store.gateway import BLOCK_MS
@@ -29,7 +29,7 @@ from flo.wire.run_terms import STEPS_MAX, Next, StepKind, StepStatus
 if TYPE_CHECKING:
     from types import FrameType
 
-    from flo.functions._runtime.saga import Undo
+    from flo.functions._runtime.saga import Compensation
 
 CHECKPOINT_S = 0.05
 """How long a new step stays unreported while the function continues."""
@@ -128,22 +128,27 @@ class Replay:
     )
 
     def __init__(
-        self, host: Host, task: Task, journal: Journal, slot: ConcurrencySlot, policy: Policy
+        self,
+        host: WorkerHost,
+        task: Task,
+        journal: Journal,
+        slot: ConcurrencySlot,
+        policy: WorkerPolicy,
     ) -> None:
         self.policy = policy
         self.host = host
         self.task = task
         self.journal = journal
-        self.matcher = Matcher(task.run, journal, blocks=policy.blocks_mismatch)
+        self.matcher = StepMatcher(task.run, journal, blocks=policy.blocks_mismatch)
         self.secrets = NO_SECRETS
         self.encode_input: Callable[[object], bytes] | None = None
         self.verify_input: Callable[[object, bytes], None] | None = None
-        self.tree = Tree(self.wake)
+        self.tree = BranchTree(self.wake)
         self.running = 0
         """Steps whose code runs."""
         self.cancelled: list[asyncio.Future[Any]] = []
         """The branches that were alive at the end."""
-        self.undos: dict[bytes, Undo] = {}
+        self.undos: dict[bytes, Compensation] = {}
         self.has_searched = False
         """The code of all branches was searched for `ctx.compensate`."""
         self.searched_frame: FrameType | None = None
@@ -370,7 +375,7 @@ class Replay:
             self._block_for(mismatch)
         return mismatch is not None
 
-    def _block_for(self, mismatch: Mismatch) -> None:
+    def _block_for(self, mismatch: ReplayMismatch) -> None:
         if cause := self.doubted():
             # Shortened, since a reason has a size limit and ends with the remedy.
             mismatch = mismatch._replace(text=f"{cause:.300}; {mismatch.text}")
@@ -418,27 +423,27 @@ class Replay:
     def _is_leaving(self) -> bool:
         return self.host.stopping or self._is_paused or self.journal.timeouts.forbids_work
 
-    async def _calm(self) -> Activity:
+    async def _calm(self) -> BranchActivity:
         """Lets the branches run until each of them waits."""
         calm = 0
         for _ in range(_PASSES_MAX):
             activity = self.tree.activity()
-            calm = 0 if activity is Activity.RUNNABLE else calm + 1
+            calm = 0 if activity is BranchActivity.RUNNABLE else calm + 1
             if calm > (_CALM_PASSES if self.tree.has_forked else 0) or self.tree.is_closed:
                 return activity
             await asyncio.sleep(0)
-        return Activity.FOREIGN
+        return BranchActivity.FOREIGN
 
-    async def _act(self, activity: Activity) -> None:
+    async def _act(self, activity: BranchActivity) -> None:
         """Does the most urgent thing, or waits for news."""
-        is_idle = not self.running and activity is not Activity.THREAD
+        is_idle = not self.running and activity is not BranchActivity.THREAD
         may_begin = self._beginning and not self._is_leaving and not self.failure
         if self.matcher.is_behind:
             await self._catch_up(activity)
         elif may_begin and not self._ready and self.journal.needs_guard:
             self._must_ask = True
             await self._sync()
-        elif (self._ready or may_begin) and activity is not Activity.THREAD:
+        elif (self._ready or may_begin) and activity is not BranchActivity.THREAD:
             await self._resume()
         elif self._must_sync:
             await self._sync()
@@ -446,7 +451,7 @@ class Replay:
             await self._wind_down(self.failure, activity)
         elif not is_idle or not (self._waiting or self._beginning):
             await self._listen()
-        elif activity is Activity.JOINED and not (self._beginning or self._is_paused):
+        elif activity is BranchActivity.JOINED and not (self._beginning or self._is_paused):
             self.end(TaskOutcome(Next.WAIT, amount=self._least()))
         elif self._is_leaving:
             self.end(TaskOutcome(Next.RELEASE))
@@ -456,27 +461,27 @@ class Replay:
             self._slot.leave()
             await self._listen()
 
-    async def _catch_up(self, activity: Activity) -> None:
+    async def _catch_up(self, activity: BranchActivity) -> None:
         """Shows the stored ends, and does nothing else."""
-        if self._ready and activity is not Activity.THREAD:
+        if self._ready and activity is not BranchActivity.THREAD:
             await self._resume()
             return
         has_work = self.journal.has_news or any(not it.future.done() for it in self._beginning)
         is_overdue, now_s = False, self._loop.time()
-        if activity is Activity.FOREIGN and (has_work or self._waiting):
+        if activity is BranchActivity.FOREIGN and (has_work or self._waiting):
             self._held_up_s = self._held_up_s or now_s
             is_overdue = now_s - self._held_up_s >= (CATCH_UP_S if has_work else _CATCH_UP_IDLE_S)
-        if activity is Activity.JOINED or is_overdue:
+        if activity is BranchActivity.JOINED or is_overdue:
             self.block_if_behind()
             return
         self._news = self._loop.create_future()
         await asyncio.wait([self._news], timeout=CHECKPOINT_S)
 
-    async def _wind_down(self, failure: TaskOutcome, activity: Activity) -> None:
+    async def _wind_down(self, failure: TaskOutcome, activity: BranchActivity) -> None:
         """Ends the code of a failed saga, unless a branch may still register an undo."""
         if self.is_sealed:
             is_behind = any(not each.startswith(UNDO) for each in self.journal.stored)
-            if is_behind and activity is Activity.FOREIGN:
+            if is_behind and activity is BranchActivity.FOREIGN:
                 await self._listen()
                 return
         elif self._is_paused:

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 from flo.exceptions import StepError
 from flo.functions._runtime import refusals, steps
-from flo.functions._runtime.branches import Tree
+from flo.functions._runtime.branches import BranchTree
 from flo.functions._runtime.journal import GO_ON, Entry, Journal, TaskOutcome, blocked
 from flo.functions._runtime.replay import Replay
 from flo.functions._store.step_fingerprints import StepFingerprint
@@ -27,14 +27,14 @@ _STEP, _VALUE, _DONE = StepKind.STEP.value, StepKind.VALUE.value, StepStatus.DON
 _logger = logging.getLogger("flo.worker")
 
 
-class Undo(NamedTuple):
+class Compensation(NamedTuple):
     work: Callable[[], object]
     rules: steps.StepOptions
     function: Function[Any, Any] | None = None
     """Whose code it is."""
 
 
-class _NoResult(Codec[None]):
+class _DiscardingCodec(Codec[None]):
     """Nobody reads what an undo returns, so it need not be JSON."""
 
     def encode(self, value: object, what: str) -> bytes:
@@ -47,10 +47,10 @@ class _NoResult(Codec[None]):
         return
 
 
-_NO_RESULT = _NoResult(None)
+_NO_RESULT = _DiscardingCodec(None)
 
 
-def register(replay: Replay, name: str, undo: Undo, mark: StepFingerprint) -> None:
+def register(replay: Replay, name: str, undo: Compensation, mark: StepFingerprint) -> None:
     """Stores that there is an undo, so that a replay which does not come here knows of its lack."""
     place = steps.place_of(replay, StepKind.VALUE, f"compensate {name}")
     replay.ask(COMPENSATE + place.id, mark)
@@ -98,7 +98,7 @@ def foresee(replay: Replay) -> None:
         journal.expects_undo = may_register(replay.tree)
 
 
-def may_register(tree: Tree) -> bool:
+def may_register(tree: BranchTree) -> bool:
     """Whether the code of a living branch has `ctx.compensate`. If a branch fails before any has
     registered an undo, only this tells a saga from a function that shall fail at once."""
     for task in tree.branches:
@@ -136,7 +136,7 @@ class Rollback(Replay):
     def _heed_stop(self) -> None:
         """A rollback continues through a cancel."""
 
-    async def run(self, undos: dict[bytes, Undo], rules: steps.StepOptions) -> TaskOutcome:
+    async def run(self, undos: dict[bytes, Compensation], rules: steps.StepOptions) -> TaskOutcome:
         """`rules` are those of the function, with its timeout. Raises what checkpoints raise."""
         journal = self.journal
         error = journal.rollback
@@ -156,14 +156,16 @@ class Rollback(Replay):
         journal.add(NewStep(ROLLED_BACK, b"rolled back", _VALUE, _DONE))
         return TaskOutcome(Next.FAIL, error)
 
-    async def _play(self, undos: dict[bytes, Undo], rules: steps.StepOptions) -> None:
+    async def _play(self, undos: dict[bytes, Compensation], rules: steps.StepOptions) -> None:
         try:
             self.end(await self._undo_all(undos, rules))
         except BaseException as error:
             self.end(TaskOutcome(Next.AGAIN, describe(error)))
             raise
 
-    async def _undo_all(self, undos: dict[bytes, Undo], rules: steps.StepOptions) -> TaskOutcome:
+    async def _undo_all(
+        self, undos: dict[bytes, Compensation], rules: steps.StepOptions
+    ) -> TaskOutcome:
         limit_ms = rules.timeout_ms
         for key, registered in reversed(self.journal.undos.items()):
             if limit_ms is not None and self.journal.has_advanced:

@@ -4,7 +4,7 @@ from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 if TYPE_CHECKING:
-    from flo.functions._runtime.host import Host
+    from flo.functions._runtime.host import WorkerHost
     from flo.functions._runtime.progress_writer import ProgressWriter
     from flo.functions._runtime.replay import Replay
     from flo.functions._runtime.telemetry import TelemetryScope
@@ -15,7 +15,7 @@ NOT_ENTERED = object()
 """In place of the value of a lifespan."""
 
 
-class Scope:
+class TaskScope:
     """One task. A context may outlive it, as in a pool's connection, so `close` drops its data."""
 
     __slots__ = (
@@ -30,7 +30,7 @@ class Scope:
         "scheduled_ms",
     )
 
-    def __init__(self, host: "Host", function: "Function[Any, Any]", task: "Task") -> None:
+    def __init__(self, host: "WorkerHost", function: "Function[Any, Any]", task: "Task") -> None:
         self.host = host
         self.function = function
         self.run = task.run
@@ -64,7 +64,7 @@ class Scope:
 class RunningAttempt(NamedTuple):
     """An attempt of a function, or of one of its steps."""
 
-    scope: Scope
+    scope: TaskScope
     step: str | None
     attempt: int
     attempts: int

@@ -15,7 +15,7 @@ from flo.functions._runtime.branches import current
 from flo.functions._runtime.fingerprints import mark_of_values
 from flo.functions._runtime.journal import Entry
 from flo.functions._runtime.replay import Replay
-from flo.functions._runtime.scope import RunningAttempt, Scope, running
+from flo.functions._runtime.scope import RunningAttempt, TaskScope, running
 from flo.functions._runtime.time_limits import limited
 from flo.functions._runtime.tracebacks import format_step
 from flo.functions._store.event_records import Event, data_of
@@ -188,7 +188,7 @@ async def _try(
     return replay.add(NewStep(*place, _OPEN, text, pause_ms))
 
 
-def _keep_traceback(replay: Replay, scope: Scope, name: str, failure: BaseException) -> None:
+def _keep_traceback(replay: Replay, scope: TaskScope, name: str, failure: BaseException) -> None:
     kept = scope.failed_steps
     kept.pop(name, None)
     kept[name] = format_step(name, failure)

@@ -76,7 +76,7 @@ class _PoolThread(Thread):
         super().run()
 
 
-class Threads:
+class ThreadPool:
     """Starts up to `most` threads when they are needed."""
 
     def __init__(self, most: int) -> None:

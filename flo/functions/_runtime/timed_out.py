@@ -19,7 +19,7 @@ from flo.wire.messages.run_ids import format_id, slot_of_id
 from flo.wire.messages.run_rules import Rules
 
 if TYPE_CHECKING:
-    from flo.functions._runtime.host import Host
+    from flo.functions._runtime.host import WorkerHost
 
 GRACE_S = 1.0
 """How long timed-out code may clean up, before it counts as hung."""
@@ -62,12 +62,12 @@ class TimedOutCalls:
         return bool(new)
 
 
-class Timeouts:
+class TaskTimeouts:
     """The timeouts of one task. `rules` is None if attempts may overlap with timed-out code."""
 
     __slots__ = ("_calls", "_host", "_marked", "_rules", "_task", "is_hung")
 
-    def __init__(self, host: "Host", task: Task, rules: Rules | None = None) -> None:
+    def __init__(self, host: "WorkerHost", task: Task, rules: Rules | None = None) -> None:
         self._host = host
         self._task = task
         self._rules = rules if host.uses_markers else None

@@ -11,7 +11,7 @@ SAMPLES_PER_S = 5
 """For each function."""
 
 
-class UnreadChecks:
+class UnreadMessageChecks:
     def __init__(self, clock: Callable[[], float] = monotonic) -> None:
         self._clock = clock
         self._expected: set[bytes] = set()

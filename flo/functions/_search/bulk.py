@@ -13,7 +13,7 @@ from typing import ClassVar, NamedTuple, TypeVar
 
 from flo.exceptions import ConflictError, FloError, NotFoundError, ValidationError
 from flo.functions._search.filters import RunFilter, mask_of, names_of
-from flo.functions._search.listing import Source, for_each, read_page, sources_of
+from flo.functions._search.listing import FunctionRunSource, for_each, read_page, sources_of
 from flo.functions._store.gateway import Gateway
 from flo.functions.run_types import BulkResult
 from flo.wire.messages import run as wire
@@ -36,10 +36,10 @@ _DAY_MS = 86_400_000
 _T = TypeVar("_T")
 
 
-class Position(NamedTuple):
+class BulkCursor(NamedTuple):
     """Where a pass continues."""
 
-    source: Source = Source(b"", 0)
+    source: FunctionRunSource = FunctionRunSource(b"", 0)
     cursor: int = 0
 
 
@@ -80,14 +80,14 @@ class BulkOperation(ABC):
     async def run(self, on_progress: Callable[[BulkResult], object] | None) -> BulkResult:
         if on_progress is not None and not callable(on_progress):
             raise ValidationError(f"invalid on_progress {on_progress!r:.80}: expected a function")
-        position: Position | None = Position()
+        position: BulkCursor | None = BulkCursor()
         while position is not None:
             position = await self.page(position, PAGE_RUNS)
             if on_progress is not None:
                 on_progress(self.result)
         return self.result
 
-    async def page(self, position: Position, limit: int) -> Position | None:
+    async def page(self, position: BulkCursor, limit: int) -> BulkCursor | None:
         """Handles up to `limit` runs. Returns None after the last page."""
         runs, following = await self._persist(partial(self._read, position, limit))
         try:
@@ -99,8 +99,8 @@ class BulkOperation(ABC):
         return following
 
     async def _read(
-        self, position: Position, limit: int
-    ) -> tuple[list[wire.RunSummary], Position | None]:
+        self, position: BulkCursor, limit: int
+    ) -> tuple[list[wire.RunSummary], BulkCursor | None]:
         runs: list[wire.RunSummary] = []
         reads = 0
         for source in await sources_of(self._gateway, self._wanted):
@@ -109,7 +109,7 @@ class BulkOperation(ABC):
             cursor = position.cursor if source == position.source else 0
             while True:
                 if len(runs) == limit or reads == _PAGE_READS:
-                    return runs, Position(source, cursor)
+                    return runs, BulkCursor(source, cursor)
                 room = limit - len(runs)
                 found, cursor, _ = await read_page(
                     self._gateway, self._wanted, source, cursor, room, detailed=False
@@ -137,7 +137,7 @@ class BulkOperation(ABC):
 
     async def _order(self, run: wire.RunSummary, order: Order, data: bytes = b"") -> None:
         """After an outage that outlasts a call, the run tells whether the order has arrived."""
-        body = wire.RunOrder(self._gateway.namespace, run.run, order.value, None, data)
+        body = wire.RunControl(self._gateway.namespace, run.run, order.value, None, data)
         was_sent = False
 
         async def send() -> bool:

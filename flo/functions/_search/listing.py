@@ -17,7 +17,7 @@ REQUESTS_AT_ONCE = 32
 _T = TypeVar("_T")
 
 
-class Source(NamedTuple):
+class FunctionRunSource(NamedTuple):
     """The runs of one function in one partition."""
 
     function: bytes
@@ -38,10 +38,10 @@ async def _by_partition(gateway: Gateway, prefix: bytes) -> list[list[wire.Funct
     return await asyncio.gather(*(gateway.functions(at, prefix) for at in partitions))
 
 
-async def sources_of(gateway: Gateway, wanted: RunFilter) -> list[Source]:
+async def sources_of(gateway: Gateway, wanted: RunFilter) -> list[FunctionRunSource]:
     """Those that may have a match, sorted. Raises NotFoundError for an undefined function."""
     found = [
-        (Source(each.name, partition), each.counts)
+        (FunctionRunSource(each.name, partition), each.counts)
         for partition, listed in enumerate(await _by_partition(gateway, wanted.function))
         for each in listed
         if wanted.function in (b"", each.name)
@@ -56,7 +56,7 @@ async def sources_of(gateway: Gateway, wanted: RunFilter) -> list[Source]:
     )
 
 
-def _is_home(gateway: Gateway, source: Source) -> bool:
+def _is_home(gateway: Gateway, source: FunctionRunSource) -> bool:
     """A run with a key lives in its function's home partition."""
     home = gateway.home(source.function)
     return source.partition == partition_of_slot(home, gateway.partition_count)
@@ -65,7 +65,7 @@ def _is_home(gateway: Gateway, source: Source) -> bool:
 async def read_page(
     gateway: Gateway,
     wanted: RunFilter,
-    source: Source,
+    source: FunctionRunSource,
     cursor: int,
     limit: int,
     *,
@@ -121,7 +121,7 @@ async def _with_key(
 async def newest(gateway: Gateway, wanted: RunFilter, limit: int) -> list[wire.RunSummary]:
     runs: list[wire.RunSummary] = []
 
-    async def add(source: Source) -> None:
+    async def add(source: FunctionRunSource) -> None:
         found: list[wire.RunSummary] = []
         cursor = 0
         while len(found) < limit:

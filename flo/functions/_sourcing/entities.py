@@ -8,13 +8,13 @@ from typing import Any
 
 from flo._validation.checks import within
 from flo.exceptions import ConflictError, ValidationError, ValueTooLargeError
-from flo.functions._sourcing.entity_appends import Append
+from flo.functions._sourcing.entity_appends import AppendCall
 from flo.functions._sourcing.entity_rows import (
     HEADS,
     TOMBSTONE,
     VERSION_MAX,
-    Entity,
     EntityDeletedError,
+    EntityKeys,
     info_of,
     page,
 )
@@ -39,7 +39,7 @@ def span_of(info: EntityInfo, start: int | None, limit: int | None, *, backwards
     return range(max(start or oldest, oldest), info.version + 1)[:limit]
 
 
-async def records(entity: Entity, versions: range) -> AsyncGenerator[bytes, None]:
+async def records(entity: EntityKeys, versions: range) -> AsyncGenerator[bytes, None]:
     """The records with these versions, a page at a time; it ends early if they are purged."""
     size = 64
     while versions:
@@ -71,7 +71,7 @@ async def heads(gateway: Gateway, prefix: bytes = b"") -> AsyncGenerator[EntityI
         after = found.rows[-1].key
 
 
-async def save_snapshot(entity: Entity, version: int, state: object) -> str:
+async def save_snapshot(entity: EntityKeys, version: int, state: object) -> str:
     """Returns its id. Raises NotFoundError and EntityDeletedError."""
     within("the snapshot's version", version, 1, VERSION_MAX)
     encoded = codec_of(Any).encode(state, "the state")
@@ -99,7 +99,9 @@ async def save_snapshot(entity: Entity, version: int, state: object) -> str:
     return snapshot_id
 
 
-async def snapshot(entity: Entity, info: EntityInfo, at_most: int | None) -> EntitySnapshot | None:
+async def snapshot(
+    entity: EntityKeys, info: EntityInfo, at_most: int | None
+) -> EntitySnapshot | None:
     if info.deleted:
         return None
     after = entity.snapshot_key(min(at_most or VERSION_MAX, info.version) + 1)
@@ -108,7 +110,11 @@ async def snapshot(entity: Entity, info: EntityInfo, at_most: int | None) -> Ent
 
 
 async def delete(
-    entity: Entity, *, purge: bool, source: str = "", sift: Callable[[Event], Event] | None = None
+    entity: EntityKeys,
+    *,
+    purge: bool,
+    source: str = "",
+    sift: Callable[[Event], Event] | None = None,
 ) -> int | None:
     """Returns the version of the tombstone; None without an entity.
 
@@ -118,7 +124,7 @@ async def delete(
         return None
     tombstone = new_event(TOMBSTONE, {}, entity.gateway.now_ms())._replace(source=source)
     with suppress(EntityDeletedError):
-        await Append(entity, tombstone, None, None, sift).run()
+        await AppendCall(entity, tombstone, None, None, sift).run()
     if (info := await entity.info()) is None:
         return None
     if purge and info.event_count > 1:
@@ -131,7 +137,7 @@ async def delete(
     return info.version
 
 
-async def _remove(entity: Entity, prefix: bytes, kept: bytes = b"") -> None:
+async def _remove(entity: EntityKeys, prefix: bytes, kept: bytes = b"") -> None:
     while True:
         rows = (await page(entity.gateway, prefix, b"", system.WRITES_MAX)).rows
         writes = tuple([SystemChange(row.key, None) for row in rows if row.key != kept])

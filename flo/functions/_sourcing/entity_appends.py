@@ -16,10 +16,10 @@ from flo.exceptions import (
     ValueTooLargeError,
 )
 from flo.functions._sourcing.entity_contention import QueuePosition
-from flo.functions._sourcing.entity_rows import TOMBSTONE, Entity, info_of, links_of
-from flo.functions._sourcing.entity_sequences import Sequences
+from flo.functions._sourcing.entity_rows import TOMBSTONE, EntityKeys, info_of, links_of
+from flo.functions._sourcing.entity_sequences import SequenceLookup
 from flo.functions._sourcing.event_search import find_event
-from flo.functions._sourcing.log import Log, sequence_of
+from flo.functions._sourcing.log import EventLogReader, sequence_of
 from flo.functions._store.arguments import name_of
 from flo.functions._store.event_records import EntityReference, Event, decode_event, encode_event
 from flo.functions._store.events import runs_of
@@ -64,14 +64,14 @@ class _AppendLock:
 
 
 _append_locks: WeakValueDictionary[tuple[Gateway, str], _AppendLock] = WeakValueDictionary()
-_sequences: WeakValueDictionary[Gateway, Sequences] = WeakValueDictionary()
+_sequences: WeakValueDictionary[Gateway, SequenceLookup] = WeakValueDictionary()
 # The appends that hold their locks continue only in the parent.
 after_fork(_append_locks.clear)
 after_fork(_sequences.clear)
 
 
 async def append(
-    entity: Entity,
+    entity: EntityKeys,
     event: Event,
     *,
     kind: str | None = None,
@@ -83,15 +83,15 @@ async def append(
         raise ValidationError(f"event name {TOMBSTONE!r} is reserved for the entity's deletion")
     if kind is not None:
         name_of("entity type", kind)
-    return await Append(entity, event, kind, expected, sift).run()
+    return await AppendCall(entity, event, kind, expected, sift).run()
 
 
-class Append:
+class AppendCall:
     """One call, with all its attempts."""
 
     def __init__(
         self,
-        entity: Entity,
+        entity: EntityKeys,
         event: Event,
         kind: str | None,
         expected: int | None,
@@ -108,7 +108,7 @@ class Append:
     async def run(self) -> Appended:
         entity = self._entity
         await entity.gateway.events.keep_all()
-        sequences = _sequences.setdefault(entity.gateway, Sequences(entity.gateway))
+        sequences = _sequences.setdefault(entity.gateway, SequenceLookup(entity.gateway))
         await sequences.prepare()
         with sequences.wanting(self._event.id):
             async with _append_locks.setdefault(
@@ -200,5 +200,5 @@ class Append:
         return *writes, *self._place.leaving
 
     async def _search(self, event_id: str) -> int:
-        found = await find_event(Log(self._entity.gateway, EVENTS), event_id)
+        found = await find_event(EventLogReader(self._entity.gateway, EVENTS), event_id)
         return 0 if found is None else sequence_of(found.id)

@@ -8,7 +8,7 @@ from contextlib import suppress
 from os import urandom
 
 from flo.exceptions import FloError
-from flo.functions._sourcing.entity_rows import Entity, page
+from flo.functions._sourcing.entity_rows import EntityKeys, page
 from flo.functions._store import system_keys as system
 from flo.wire.limits import U64_MAX
 from flo.wire.messages.engine import SystemChange, SystemRead
@@ -23,7 +23,7 @@ _LOOK_MS = 500
 class QueuePosition:
     """Of one append. Later places sort first, so the next key is that of the writer ahead."""
 
-    def __init__(self, entity: Entity) -> None:
+    def __init__(self, entity: EntityKeys) -> None:
         self._entity = entity
         self._key = b""
         self._renewed_ms = 0

@@ -36,7 +36,7 @@ class EntityDeletedError(ConflictError):
     """The entity takes no more events or snapshots."""
 
 
-class Entity:
+class EntityKeys:
     """The keys of one entity. Raises ValidationError."""
 
     def __init__(self, gateway: Gateway, entity_id: str) -> None:

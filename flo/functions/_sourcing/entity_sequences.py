@@ -7,14 +7,14 @@ import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from flo.functions._sourcing.log import START, Log, id_in, sequence_of
+from flo.functions._sourcing.log import START, EventLogReader, id_in, sequence_of
 from flo.functions._store.gateway import Gateway
 from flo.wire.messages.engine_terms import EVENTS
 
 
-class Sequences:
+class SequenceLookup:
     def __init__(self, gateway: Gateway) -> None:
-        self._log = Log(gateway, EVENTS)
+        self._log = EventLogReader(gateway, EVENTS)
         self._lock = asyncio.Lock()
         self._position = START
         """No wanted record that is still missing lies before it."""

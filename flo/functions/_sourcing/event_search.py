@@ -3,7 +3,7 @@
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 
-from flo.functions._sourcing.log import Log, has_id
+from flo.functions._sourcing.log import EventLogReader, has_id
 from flo.wire.limits import U64_MAX
 from flo.wire.messages.run_ids import parse_id, time_of_id
 from flo.wire.messages.stream import StreamId, StreamRecord
@@ -18,7 +18,7 @@ _DENSE = 200
 """A window with so many records is long enough."""
 
 
-async def find_event(log: Log, event_id: str) -> StreamRecord | None:
+async def find_event(log: EventLogReader, event_id: str) -> StreamRecord | None:
     """Searches ever wider windows around the time in the id, up to a day away, and gives up after
     `LOOKED_AT_MAX` other records."""
     parsed = parse_id("r" + event_id[1:]) if event_id.startswith("e") else None
@@ -46,7 +46,7 @@ def end_of_ms(unix_ms: int) -> StreamId:
 
 
 async def backwards(
-    log: Log, after: StreamId, last: StreamId
+    log: EventLogReader, after: StreamId, last: StreamId
 ) -> AsyncGenerator[StreamRecord, None]:
     """The records behind `after` up to `last`, newest first. It reads none twice."""
     span_ms = _FIRST_SPAN_MS
@@ -61,7 +61,9 @@ async def backwards(
         last, span_ms = start, span_ms * 4 if count < _DENSE else span_ms
 
 
-async def _window(log: Log, after: StreamId, last: StreamId) -> AsyncGenerator[StreamRecord, None]:
+async def _window(
+    log: EventLogReader, after: StreamId, last: StreamId
+) -> AsyncGenerator[StreamRecord, None]:
     """What lies behind a page is halved, so only a page for each halving waits in memory."""
     todo: list[tuple[StreamId, StreamId] | list[StreamRecord]] = [(after, last)]
     while todo:

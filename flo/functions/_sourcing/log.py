@@ -91,7 +91,7 @@ def has_id(record: StreamRecord, event_id: str) -> bool:
     return record.payload.startswith(b'{"id":"%b"' % event_id.encode(errors="replace"))
 
 
-class Log:
+class EventLogReader:
     """One of the two streams of a namespace."""
 
     def __init__(self, gateway: Gateway, stream: bytes) -> None:

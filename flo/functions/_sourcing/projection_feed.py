@@ -24,7 +24,7 @@ _FIELDS = {"id", "name", "source", "entity_id", "entity_type"}
 _logger = logging.getLogger("flo.worker")
 
 
-class Item(NamedTuple):
+class FeedEvent(NamedTuple):
     record: StreamRecord
     event: Event
     key: str
@@ -39,7 +39,7 @@ class Item(NamedTuple):
         return event_of(self.record) or self.event
 
 
-class Feed:
+class ProjectionFeed:
     def __init__(self, definition: Definition) -> None:
         # The subscriptions' `>` is taken too, as users of Ironflow write either.
         patterns = [each[:-1] + "*" if each.endswith(">") else each for each in definition.events]
@@ -48,7 +48,7 @@ class Feed:
         if self._path:
             self._path[0] = _SPELLINGS.get(self._path[0], self._path[0])
 
-    def items(self, records: Iterable[StreamRecord]) -> list[Item]:
+    def items(self, records: Iterable[StreamRecord]) -> list[FeedEvent]:
         found = []
         for record in records:
             if not (name := name_in(record)) or not self._fits(name):
@@ -58,7 +58,7 @@ class Feed:
                     "record %d-%d of @events is not a valid event, and is skipped", *record.id
                 )
             else:
-                found.append(Item(record, event, self._key_of(event)))
+                found.append(FeedEvent(record, event, self._key_of(event)))
         return found
 
     def _key_of(self, event: Event) -> str:
@@ -86,7 +86,7 @@ class CatchUpWaiter:
         """None of the events up to here is missing."""
         self._key = key
         self._of = stored.progress.life, stored.definition
-        self._feed = Feed(stored.definition)
+        self._feed = ProjectionFeed(stored.definition)
         self._next: StreamId | None = None
         """The first missing event."""
         self._seen: int | None = None
@@ -96,7 +96,7 @@ class CatchUpWaiter:
         if self._of != (stored.progress.life, stored.definition):
             self._of, self._feed = (
                 (stored.progress.life, stored.definition),
-                Feed(stored.definition),
+                ProjectionFeed(stored.definition),
             )
             self.position, self._next = START, None
         self.position = max(self.position, stored.progress.position)

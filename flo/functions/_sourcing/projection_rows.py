@@ -6,7 +6,7 @@ The home `@projections` of a namespace has these system keys:
     is/<name>/progress      the `Progress`; every other change rewrites it, so it is the fence
     is/<name>/lease         the token of the runner, for as long as that renews it
     is/<name>/batch         the events that a runner without a lease was given last; it expires
-    in/<life>/<key>         a `State`. A *life* is a random name, new for each rebuild
+    in/<life>/<key>         a `StateRecord`. A *life* is a random name, new for each rebuild
     old/<life>              says that the states of a life are still to be removed
 """
 
@@ -47,7 +47,7 @@ class Definition(NamedTuple):
     """SQL by the pattern of its events."""
 
 
-class Rebuild(NamedTuple):
+class RebuildRecord(NamedTuple):
     id: str
     started_ms: int
     target: StreamId
@@ -78,7 +78,7 @@ class Progress(NamedTuple):
     """Since they last were."""
     is_paused: bool = False
     error: str = ""
-    rebuild: Rebuild | None = None
+    rebuild: RebuildRecord | None = None
 
     @property
     def is_rebuilding(self) -> bool:
@@ -103,7 +103,7 @@ class StoredProjection(NamedTuple):
         return rows_of(self.definition.name) + part
 
 
-class State(NamedTuple):
+class StateRecord(NamedTuple):
     data: bytes
     """JSON."""
     position: StreamId = START
@@ -144,7 +144,7 @@ def stored_of(rows: Mapping[bytes, SystemRow]) -> StoredProjection | None:
     progress = json.loads(rows[PROGRESS].value)
     if rebuild := progress["rebuild"]:
         ids = {name: StreamId(*rebuild[name]) for name in ("target", "former_position", "start")}
-        progress["rebuild"] = Rebuild(**rebuild | ids)
+        progress["rebuild"] = RebuildRecord(**rebuild | ids)
     progress["position"] = StreamId(*progress["position"])
     definition = definition._replace(events=tuple(definition.events))
     version = rows[PROGRESS].version
@@ -159,13 +159,13 @@ def status_of(progress: Progress) -> Literal["active", "rebuilding", "paused", "
     return "rebuilding" if progress.is_rebuilding else "active"
 
 
-def state_change(stored: StoredProjection, key: str, state: State) -> SystemChange:
+def state_change(stored: StoredProjection, key: str, state: StateRecord) -> SystemChange:
     """Its row has a line of JSON, and the data."""
     value = b"%b\n%b" % (_write(state[1:]).encode(), state.data)
     return SystemChange(states_of(stored.progress.life) + key.encode(), value)
 
 
-def state_of(row: SystemRow) -> State:
+def state_of(row: SystemRow) -> StateRecord:
     line, _, data = row.value.partition(b"\n")
     position, *others = json.loads(line)
-    return State(data, StreamId(*position), *others)
+    return StateRecord(data, StreamId(*position), *others)

@@ -9,13 +9,13 @@ from itertools import groupby
 
 from flo.exceptions import ConflictError, NotFoundError, ValidationError
 from flo.functions._sourcing import projection_rows as rows
-from flo.functions._sourcing.log import START, Log
+from flo.functions._sourcing.log import START, EventLogReader
 from flo.functions._sourcing.projection_rows import (
     EXTERNAL,
     Definition,
     Progress,
-    Rebuild,
-    State,
+    RebuildRecord,
+    StateRecord,
     StoredProjection,
 )
 from flo.functions._store import system_keys as system
@@ -36,10 +36,10 @@ Change = tuple[Progress, Sequence[SystemChange]]
 
 
 class Projections:
-    def __init__(self, gateway: Gateway, log: Log | None = None) -> None:
+    def __init__(self, gateway: Gateway, log: EventLogReader | None = None) -> None:
         self.gateway = gateway
         self.slot = gateway.home(rows.PROJECTIONS)
-        self.log = log or Log(gateway, EVENTS)
+        self.log = log or EventLogReader(gateway, EVENTS)
 
     async def find(self, name: str) -> StoredProjection | None:
         name_of("projection name", name)
@@ -78,12 +78,12 @@ class Projections:
         page: SystemRows = await self.gateway.ask(body, self.slot, wait_ms)
         return seen if page.digest is None else page.digest
 
-    async def state(self, stored: StoredProjection, key: str) -> State | None:
+    async def state(self, stored: StoredProjection, key: str) -> StateRecord | None:
         full = rows.states_of(stored.progress.life) + key.encode()
         row = await system.get(self.gateway, self.slot, full)
         return None if row is None else rows.state_of(row)
 
-    async def states(self, stored: StoredProjection) -> AsyncIterator[tuple[str, State]]:
+    async def states(self, stored: StoredProjection) -> AsyncIterator[tuple[str, StateRecord]]:
         prefix, after = rows.states_of(stored.progress.life), b""
         while found := (await self.page(prefix, after)).rows:
             for row in found:
@@ -154,7 +154,7 @@ class Projections:
         assert rebuilt is not None
         return rebuilt
 
-    async def done(self, rebuild: Rebuild, position: StreamId) -> int:
+    async def done(self, rebuild: RebuildRecord, position: StreamId) -> int:
         """How many of its records a rebuild has read."""
         return max(0, rebuild.total - await self.log.count(position, rebuild.target))
 
@@ -232,7 +232,7 @@ class Projections:
             former = old.rebuild.former_life, old.rebuild.former_position
             writes.append(rows.discard(old.life))
         life = rows.new_life()
-        rebuild = Rebuild(life, self.gateway.now_ms(), end, total, *former, start)
+        rebuild = RebuildRecord(life, self.gateway.now_ms(), end, total, *former, start)
         return old.fenced()._replace(life=life, position=start, error="", rebuild=rebuild), writes
 
 
@@ -264,5 +264,5 @@ def _shape(definition: Definition) -> object:
     return definition._replace(events=events, description="")
 
 
-def _discarded(rebuild: Rebuild) -> list[SystemChange]:
+def _discarded(rebuild: RebuildRecord) -> list[SystemChange]:
     return [rows.discard(rebuild.former_life)] if rebuild.former_life else []

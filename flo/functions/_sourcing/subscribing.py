@@ -12,7 +12,7 @@ from functools import partial
 from time import monotonic
 
 from flo.exceptions import ConflictError, ValidationError
-from flo.functions._sourcing.log import Log, before, name_in
+from flo.functions._sourcing.log import EventLogReader, before, name_in
 from flo.functions._sourcing.wildcards import Pattern
 from flo.functions._store import system_keys as system
 from flo.functions._store.events import KEEP_S
@@ -90,7 +90,7 @@ class TopicFilter:
         return [record for record in records if self.fits(self.topic_of(record))]
 
 
-async def start_of(log: Log, pick: Pick, replay: int) -> StreamId:
+async def start_of(log: EventLogReader, pick: Pick, replay: int) -> StreamId:
     """The position before the last `replay` records that are picked. Old and new records then come
     from the same reads, so none is missed or repeated between them."""
     info = await log.info()

@@ -5,7 +5,7 @@ from types import TracebackType
 
 from flo._validation.checks import within
 from flo.exceptions import ValidationError
-from flo.functions._sourcing.log import Log, event_of, id_of
+from flo.functions._sourcing.log import EventLogReader, event_of, id_of
 from flo.functions._sourcing.subscribing import REPLAY_MAX, RunTopicKeepalive, TopicFilter, start_of
 from flo.functions._store.gateway import Gateway
 from flo.functions.event_types import Event
@@ -36,7 +36,7 @@ class Subscription:
         )
         self._gateway = gateway
         self._announcer = RunTopicKeepalive(gateway, self._choice)
-        self._log: Log | None = None
+        self._log: EventLogReader | None = None
         self._ready: deque[StreamRecord] = deque()
         self._is_closed = False
 
@@ -71,9 +71,9 @@ class Subscription:
                 self._position = records[-1].id
         raise StopAsyncIteration
 
-    async def _begin(self) -> tuple[Log, StreamId]:
+    async def _begin(self) -> tuple[EventLogReader, StreamId]:
         if self._log is None or self._position is None:
-            log = Log(self._gateway, self._choice.stream)
+            log = EventLogReader(self._gateway, self._choice.stream)
             if self._position is None:
                 self._position = await self._gateway.persist(
                     lambda: start_of(log, self._choice.pick, self._replay)

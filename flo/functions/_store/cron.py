@@ -11,7 +11,7 @@ from zoneinfo import ZoneInfo
 
 from cronsim import CronSim, CronSimError
 
-from flo._validation.cron_lines import ALIASES, Field, term_of
+from flo._validation.cron_lines import ALIASES, CronField, term_of
 from flo.exceptions import ValidationError
 
 RULE_LENGTH_MAX = 255
@@ -25,7 +25,7 @@ _ALLOWED = {
     "day-of-week": "0 to 7, or SUN to SAT",
 }
 _ZONE = re.compile(r"[A-Z][\w+-]{0,30}(/[\w+-]{1,30}){0,2}", re.ASCII)
-_SECOND = Field("second", range(60))
+_SECOND = CronField("second", range(60))
 _DAY_S = 86_400
 _YEARS_MAX = 50
 """How far a search goes. The calendar repeats after 28 years, or 40 around the year 2100."""

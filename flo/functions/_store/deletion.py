@@ -10,7 +10,7 @@ from flo.functions._store.gateway import Gateway
 from flo.functions._store.schedules import set_schedule
 from flo.wire.messages.core import Body
 from flo.wire.messages.labels import json_object
-from flo.wire.messages.run import FunctionDefine, FunctionList, Functions
+from flo.wire.messages.run import FunctionDefine, FunctionList, FunctionPage
 from flo.wire.routing import partition_of_slot
 from flo.wire.run_terms import Define
 from flo.wire.status import Reason, Refusal
@@ -23,7 +23,7 @@ async def withdraw(gateway: Gateway, function: bytes) -> None:
     """Comes before the deletion, since the definition says what there is; may be repeated.
     A plain action costs one read, in its own partition."""
     home = gateway.home(function)
-    page: Functions = await gateway.ask(
+    page: FunctionPage = await gateway.ask(
         FunctionList(gateway.namespace, home, function, limit=1), home
     )
     found = [each for each in page.functions if each.name == function and not each.rules.engine]
@@ -70,7 +70,7 @@ class FunctionCleanup:
         return answer
 
 
-class _Request:
+class _DeletionRequest:
     def __init__(self, body: Body) -> None:
         self._body = body
 
@@ -95,8 +95,8 @@ class _OfflineGateway(Gateway):
     def now_ms(self) -> int:
         return self._now_ms()
 
-    def ask(self, body: Body, slot: int, wait_ms: int = 0) -> _Request:
-        return _Request(body)
+    def ask(self, body: Body, slot: int, wait_ms: int = 0) -> _DeletionRequest:
+        return _DeletionRequest(body)
 
-    def write(self, body: Body, slot: int) -> _Request:
-        return _Request(body)
+    def write(self, body: Body, slot: int) -> _DeletionRequest:
+        return _DeletionRequest(body)

@@ -31,7 +31,7 @@ _Hit: TypeAlias = tuple[bytes, str, int]
 """The position of an event, its id, and the hash of its value."""
 
 
-class _Span:
+class _IndexedRange:
     """The events of one name behind `low` and up to `high`, by their value at one path."""
 
     def __init__(self) -> None:
@@ -55,7 +55,7 @@ class _Span:
 class EventIndex:
     def __init__(self, gateway: Gateway) -> None:
         self._gateway = gateway
-        self._spans: dict[tuple[str, bytes], _Span] = {}
+        self._spans: dict[tuple[str, bytes], _IndexedRange] = {}
         """The one that was used last comes last."""
 
     async def first(
@@ -74,16 +74,16 @@ class EventIndex:
                         return event
         return None
 
-    def _span(self, name: str, path: bytes) -> _Span:
+    def _span(self, name: str, path: bytes) -> _IndexedRange:
         spans = self._spans
-        span = spans[name, path] = spans.pop((name, path), _Span())
+        span = spans[name, path] = spans.pop((name, path), _IndexedRange())
         count = sum([len(each.hits) for each in spans.values()])
         while len(spans) > _SPANS_MAX or (count > INDEXED_MAX and len(spans) > 1):
             count -= len(spans.pop(next(iter(spans))).hits)
         return span
 
     async def _hits(
-        self, span: _Span, name: str, listen: EventWait, end: bytes
+        self, span: _IndexedRange, name: str, listen: EventWait, end: bytes
     ) -> AsyncGenerator[_Hit, None]:
         """All that may match, oldest first. What it reads goes into the span, as far as it fits."""
         after, path, value = listen

@@ -42,14 +42,14 @@ _READS_AT_ONCE = 16
 Out = TypeVar("Out")
 
 
-class _Unset(int):
+class _DefaultInt(int):
     """A default that can be told from the same number as an argument."""
 
 
-UNSET_PRIORITY: int = _Unset(DEFAULT_PRIORITY)
+UNSET_PRIORITY: int = _DefaultInt(DEFAULT_PRIORITY)
 
 
-class Definition(Protocol):
+class FunctionLike(Protocol):
     """What the requests need of a `flo.Function`."""
 
     version: int
@@ -71,7 +71,7 @@ class Definition(Protocol):
     def _encode_input(self, value: object) -> bytes: ...
 
 
-Target: TypeAlias = Definition | str
+Target: TypeAlias = FunctionLike | str
 
 _home = lru_cache(maxsize=4096)(slot_of)
 
@@ -122,7 +122,7 @@ class Gateway:
     def home(self, name: bytes) -> int:
         return _home(self.namespace, name, self.partition_count)
 
-    def partitions_of(self, function: Definition) -> list[int]:
+    def partitions_of(self, function: FunctionLike) -> list[int]:
         if function._spread:
             return list(range(self.partition_count))
         return [partition_of_slot(self.home(function._encoded_name), self.partition_count)]
@@ -192,13 +192,13 @@ class Gateway:
             return self.events.has_emitted
         return _has_cancel_on(target)
 
-    async def define(self, function: Definition, mode: Define, slot: int) -> wire.Functions:
+    async def define(self, function: FunctionLike, mode: Define, slot: int) -> wire.FunctionPage:
         name, rules = function._encoded_name, function._rules
         fields = (self.namespace, slot, name, mode.value, function._settings, function._about)
         if rules.cancel_on:
             await self.events.follow(slot)
         body = wire.FunctionDefine(*fields) if rules == Rules() else FunctionRule(*fields, rules)
-        return cast(wire.Functions, await self.write(body, slot))
+        return cast(wire.FunctionPage, await self.write(body, slot))
 
     async def ensure(self, target: Target, start: wire.RunStart) -> None:
         """Makes sure that a posted start will find its function, since a post has no response."""

@@ -54,7 +54,7 @@ async def give_back(gateway: Gateway, worker: bytes, leases: Sequence[Lease]) ->
             await touch(gateway, slot_of_id(leases[0].run), worker, leases, release=True)
 
 
-class Holder(Protocol):
+class RunLeaseHolder(Protocol):
     """The work on a task. The log names it by its `str`."""
 
     is_reporting: bool
@@ -63,7 +63,7 @@ class Holder(Protocol):
 
 @dataclass(slots=True)
 class _HeldLease:
-    holder: Holder
+    holder: RunLeaseHolder
     working: asyncio.Task[None]
     every_s: float
     due_at: float
@@ -93,7 +93,7 @@ class RunLeaseRenewer:
         self._timer: asyncio.TimerHandle | None = None
         self._timer_at = inf
 
-    def hold(self, task: Task, holder: Holder, working: asyncio.Task[None]) -> None:
+    def hold(self, task: Task, holder: RunLeaseHolder, working: asyncio.Task[None]) -> None:
         # A lease of 0 never ends.
         every_s = min((task.lease_ms or inf) / 1000 / _TOUCHES_PER_LEASE, _TOUCH_EVERY_S_MAX)
         held = _HeldLease(holder, working, every_s, self._loop.time() + every_s)

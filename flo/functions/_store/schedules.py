@@ -18,7 +18,7 @@ from flo.functions._store.arguments import span_ms
 from flo.wire.limits import TTL_MS_MAX, U32_MAX
 from flo.wire.messages.engine import FunctionRule, SystemChange
 from flo.wire.messages.engine_terms import SCHEDULE, system_key
-from flo.wire.messages.run import Post, RunDetails, RunGet, RunOrder, RunStart
+from flo.wire.messages.run import Post, RunControl, RunDetails, RunGet, RunStart
 from flo.wire.messages.run_ids import derived_id
 from flo.wire.messages.run_rules import Rules, Settings
 from flo.wire.run_terms import NAME_BYTES_MAX, Define, Order, RunState
@@ -278,7 +278,7 @@ class ScheduleLocation:
         )
         if not exists:
             reason = b"the schedule was removed"
-            return RunOrder(namespace, self.run, Order.CANCEL.value, None, reason), rule
+            return RunControl(namespace, self.run, Order.CANCEL.value, None, reason), rule
         # The orders do nothing unless the run exists, and the start nothing if it does.
         start = RunStart(namespace, self.run, self._name, memo or b"null", priority=_PRIORITY)
         return rule, *restart(namespace, self.run, b"the schedule was changed"), start
@@ -292,8 +292,8 @@ def run_of_slot(gateway: "Gateway", function: bytes, slot_ms: int) -> bytes:
 def restart(namespace: bytes, run: bytes, reason: bytes) -> tuple[Post, ...]:
     """Posts that make a run ready in any state. It keeps its memo, and forgets its failures."""
     return (
-        RunOrder(namespace, run, Order.CANCEL.value, None, reason),
-        RunOrder(namespace, run, Order.RETRY.value),
+        RunControl(namespace, run, Order.CANCEL.value, None, reason),
+        RunControl(namespace, run, Order.RETRY.value),
     )
 
 

@@ -10,7 +10,7 @@ from typing import Any, Generic, TypeVar, cast, get_args, get_origin, get_type_h
 
 from flo._util.annotations import annotations_of
 from flo.exceptions import ValidationError, ValueTooLargeError
-from flo.functions._store.converters import MismatchError, Scope, shape_of
+from flo.functions._store.converters import ConverterCache, MismatchError, shape_of
 from flo.functions._store.equality import change_of
 from flo.functions._store.restoring import MARK_PREFIX, remove_marks
 from flo.wire.run_terms import DATA_BYTES_MAX, TEXT_BYTES_MAX
@@ -39,7 +39,7 @@ class Codec(Generic[_T]):
 
     def __init__(self, annotation: object, *, is_own: bool = False) -> None:
         try:
-            self._dump, self._load = shape_of(annotation, Scope(is_own=is_own))
+            self._dump, self._load = shape_of(annotation, ConverterCache(is_own=is_own))
         except (TypeError, NameError) as error:
             raise ValidationError(
                 f"the annotation {annotation!r} cannot be used: {error}. Use plain JSON, or a"

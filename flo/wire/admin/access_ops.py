@@ -10,13 +10,13 @@ from __future__ import annotations
 from typing import Final
 
 from flo.wire.codec.base import Codec
-from flo.wire.codec.op import NODE, Op, Traits, messages, row
+from flo.wire.codec.op import NODE, Op, OpTraits, messages, row
 from flo.wire.codec.packed import node_row
 from flo.wire.codec.payload import EMPTY_PAYLOAD, Payload
 from flo.wire.limits import NAMESPACE_BYTES_MAX, U32_MAX, check_length
 from flo.wire.messages import access
 from flo.wire.messages.core import Done
-from flo.wire.shapes import Answer, Blob, Bool, Int, Many, Record, Shape
+from flo.wire.shapes import Answer, Blob, Bool, Int, ListShape, Record, Shape
 
 
 def _decode_auth(payload: Payload, _value_bytes_max: int) -> access.Auth:
@@ -51,10 +51,10 @@ _CREATE = Record(
 )
 _LIST = Record(access.KeyList, Blob(0, access.KEY_NAME_BYTES_MAX), _LIMIT)
 _AUDIT = Record(access.AuditRead, Blob(0, 64), _LIMIT)
-_CHANGED = Answer(access.KeysChanged, unconfirmed=Many(Shape(), U32_MAX))
-_KEYS = Answer(access.KeyPage, keys=Many(Answer(access.KeyRow), U32_MAX))
-_RECORDS = Answer(access.AuditPage, records=Many(Answer(access.AuditRow), U32_MAX))
-_READ, _WRITE = Traits("read", "none", True), Traits("write", "none", True)
+_CHANGED = Answer(access.KeysChanged, unconfirmed=ListShape(Shape(), U32_MAX))
+_KEYS = Answer(access.KeyPage, keys=ListShape(Answer(access.KeyRow), U32_MAX))
+_RECORDS = Answer(access.AuditPage, records=ListShape(Answer(access.AuditRow), U32_MAX))
+_READ, _WRITE = OpTraits("read", "none", True), OpTraits("write", "none", True)
 
 ROWS: Final[tuple[Op, ...]] = (
     row(0x003, "auth", NODE, messages(access.Auth, Done, _AUTH, _AUTH)),

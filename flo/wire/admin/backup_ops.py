@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from typing import Final
 
-from flo.wire.codec.op import NODE, Op, Traits
+from flo.wire.codec.op import NODE, Op, OpTraits
 from flo.wire.codec.packed import node_row
 from flo.wire.limits import U32_MAX
 from flo.wire.messages import backup
 from flo.wire.messages.core import Done
-from flo.wire.shapes import Answer, Blob, Bool, Int, Many, Record
+from flo.wire.shapes import Answer, Blob, Bool, Int, ListShape, Record
 
 _U16, _U63 = Int(0, 2**16 - 1), Int(0, 2**63 - 1)
 _ENTRY = Int(1, 2**63 - 1)
-_READ, _WRITE = Traits("read", "none", True), Traits("write", "none", True)
+_READ, _WRITE = OpTraits("read", "none", True), OpTraits("write", "none", True)
 
 CUT_DIGEST: Final = Record(backup.RestorePointDigest, _U16, _U16, _ENTRY)
 SNAPSHOT_TAKE: Final = Record(backup.SnapshotTake, _U16, _U16, _U63)
@@ -24,10 +24,12 @@ LOG_READ: Final = Record(backup.LogRead, _U16, _U16, _ENTRY, _ENTRY)
 _NOTE = Record(backup.BackupNote, Int(0, 2**47), Int(0, backup.EVERY_MS_MAX))
 _SOURCES = Answer(
     backup.BackupSources,
-    partitions=Many(Answer(backup.PartitionReplicas), U32_MAX),
-    nodes=Many(Answer(backup.NodeAddress), U32_MAX),
+    partitions=ListShape(Answer(backup.PartitionReplicas), U32_MAX),
+    nodes=ListShape(Answer(backup.NodeAddress), U32_MAX),
 )
-_MADE = Answer(backup.RestorePointCreated, marks=Many(Answer(backup.RestorePointEntry), U32_MAX))
+_MADE = Answer(
+    backup.RestorePointCreated, marks=ListShape(Answer(backup.RestorePointEntry), U32_MAX)
+)
 
 ROWS: Final[tuple[Op, ...]] = (
     node_row(0xF0A0, "backup.plan", NODE, Record(backup.BackupPlan), _SOURCES),

@@ -26,12 +26,12 @@ from flo.wire.messages.export import (
     RUN_KINDS,
     ExportPage,
     ExportRead,
-    Imported,
     ImportRows,
-    Kind,
+    ImportRowsResult,
     Numbered,
     Place,
     Row,
+    RowKind,
 )
 from flo.wire.run_terms import NAME_BYTES_MAX
 from flo.wire.status import Reason
@@ -99,7 +99,7 @@ def is_place(place: object) -> bool:
     if type(kind) is not int or PLACE_FIELDS.get(kind) != len(fields):
         return False
     if kind in ELEMENT_KINDS:
-        size = POSITION.size if kind == Kind.ELEMENT else MEMBER_DIGEST_BYTES
+        size = POSITION.size if kind == RowKind.ELEMENT else MEMBER_DIGEST_BYTES
         are_bytes = all(type(field) is bytes for field in fields[1:])
         return are_bytes and len(cast("bytes", fields[3])) == size
     if kind in RUN_KINDS and not _is_among_runs(fields):
@@ -109,7 +109,7 @@ def is_place(place: object) -> bool:
 
 def _is_among_runs(place: tuple[object, ...]) -> bool:
     kinds = (int, bytes, bytes, int, bytes, bytes)
-    most = SYSTEM_KEY_BYTES_MAX if place[0] == Kind.SYSTEM else NAME_BYTES_MAX
+    most = SYSTEM_KEY_BYTES_MAX if place[0] == RowKind.SYSTEM else NAME_BYTES_MAX
     return all(
         type(field) is kind and not (isinstance(field, bytes) and len(field) > most)
         for field, kind in zip(place, kinds, strict=False)
@@ -166,19 +166,19 @@ def _encode_import(request: ImportRows) -> Payload:
     return EMPTY_PAYLOAD._replace(value=head + _pack(request.rows))
 
 
-def _encode_imported(imported: Imported) -> bytes:
+def _encode_imported(imported: ImportRowsResult) -> bytes:
     return flag(imported.more) + imported.outcomes
 
 
-def _decode_imported(data: bytes, _request: ImportRows) -> Imported:
+def _decode_imported(data: bytes, _request: ImportRows) -> ImportRowsResult:
     reader = Reader(data)
     more = reader.flag()
-    return Imported(reader.rest(), more)
+    return ImportRowsResult(reader.rest(), more)
 
 
 EXPORT: Codec[ExportRead, ExportPage] = Codec(
     _decode_read, _encode_read, _encode_page, _decode_page
 )
-IMPORT: Codec[ImportRows, Imported] = Codec(
+IMPORT: Codec[ImportRows, ImportRowsResult] = Codec(
     _decode_import, _encode_import, _encode_imported, _decode_imported
 )

@@ -4,32 +4,34 @@ from __future__ import annotations
 
 from typing import Final
 
-from flo.wire.codec.op import Op, Traits
+from flo.wire.codec.op import Op, OpTraits
 from flo.wire.codec.packed import node_row
 from flo.wire.limits import U32_MAX
 from flo.wire.messages import member as members
 from flo.wire.messages.comparison import ReplicaResult, ReplicasCompare, ReplicasCompared
-from flo.wire.shapes import Answer, Blob, Bool, Int, Many, Pair, Record
+from flo.wire.shapes import Answer, Blob, Bool, Int, ListShape, PairShape, Record
 
-_ZONE = Pair(Int(1, members.NODE_ID_MAX), Blob(0, 4 * members.ZONE_LENGTH_MAX))
+_ZONE = PairShape(Int(1, members.NODE_ID_MAX), Blob(0, 4 * members.ZONE_LENGTH_MAX))
 _CHANGE = Record(
     members.MembersChange,
     Int(members.REMOVE, members.UNDRAIN_MACHINE),
     Int(0, members.NODE_ID_MAX),
     Int(0, members.REPLICATION_MAX),
-    Many(_ZONE, members.NODES_MAX),
+    ListShape(_ZONE, members.NODES_MAX),
     Bool(),
 )
-_STEPS = Many(Answer(members.PlanStep), U32_MAX)
+_STEPS = ListShape(Answer(members.PlanStep), U32_MAX)
 _CHANGED = Answer(members.MembersChanged, steps=_STEPS)
-_STATE = Answer(members.MembersState, nodes=Many(Answer(members.MemberRow), U32_MAX), moving=_STEPS)
+_STATE = Answer(
+    members.MembersState, nodes=ListShape(Answer(members.MemberRow), U32_MAX), moving=_STEPS
+)
 COMPACT: Final = Record(members.NodeCompact, Int(1, members.NODE_ID_MAX), Bool())
 _FREEZE = Record(members.ClusterFreeze, Bool(), Int(0, 2**63 - 1))
 COMPARE: Final = Record(
     ReplicasCompare, Int(0, 2**16 - 1), Int(0, members.NODE_ID_MAX), Int(0, 2**64 - 1)
 )
-_COMPARED = Answer(ReplicasCompared, replicas=Many(Answer(ReplicaResult), U32_MAX))
-_READ, _WRITE = Traits("read", "none", True), Traits("write", "none", True)
+_COMPARED = Answer(ReplicasCompared, replicas=ListShape(Answer(ReplicaResult), U32_MAX))
+_READ, _WRITE = OpTraits("read", "none", True), OpTraits("write", "none", True)
 
 ROWS: Final[tuple[Op, ...]] = (
     node_row(0xF0B0, "cluster.change", _WRITE, _CHANGE, _CHANGED),

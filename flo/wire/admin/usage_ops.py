@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from flo.wire.codec.base import Codec
-from flo.wire.codec.op import KEY_READ, KEY_WRITE, Op, Traits, messages, row
+from flo.wire.codec.op import KEY_READ, KEY_WRITE, Op, OpTraits, messages, row
 from flo.wire.codec.packed import node_row
 from flo.wire.codec.payload import EMPTY_PAYLOAD
 from flo.wire.limits import (
@@ -19,7 +19,17 @@ from flo.wire.limits import (
     check_queue,
 )
 from flo.wire.messages import usage
-from flo.wire.shapes import Answer, Blob, Int, Many, Maybe, Record, items_of, pack, unpack
+from flo.wire.shapes import (
+    Answer,
+    Blob,
+    Int,
+    ListShape,
+    OptionalShape,
+    Record,
+    items_of,
+    pack,
+    unpack,
+)
 
 if TYPE_CHECKING:
     from flo.wire.codec.payload import Payload
@@ -31,7 +41,7 @@ NAMESPACE_USAGE: Final = 0xF0E3
 _NUMBERS_BYTES_MAX: Final = 64
 
 
-def _row(code: int, name: str, traits: Traits, request: Record, answer: Answer) -> Op:
+def _row(code: int, name: str, traits: OpTraits, request: Record, answer: Answer) -> Op:
     """The namespace and the queue have their places in the payload; its value has the numbers."""
     names = 2 if "queue" in request.names else 1
 
@@ -62,7 +72,7 @@ ROWS: Final[tuple[Op, ...]] = (
         QUEUE_LIMIT,
         "queue.limit",
         KEY_WRITE,
-        Record(usage.QueueLimit, _NAMESPACE, _QUEUE, Maybe(_LIMIT), Maybe(_LIMIT)),
+        Record(usage.QueueLimit, _NAMESPACE, _QUEUE, OptionalShape(_LIMIT), OptionalShape(_LIMIT)),
         Answer(usage.LimitsSet),
     ),
     _row(
@@ -75,15 +85,15 @@ ROWS: Final[tuple[Op, ...]] = (
     _row(
         NAMESPACE_LIMIT,
         "namespace.limit",
-        Traits("write", "partition", True),
+        OpTraits("write", "partition", True),
         Record(usage.NamespaceLimit, _NAMESPACE, _PARTITION, _LIMIT),
         Answer(usage.LimitsSet),
     ),
     node_row(
         NAMESPACE_USAGE,
         "namespace.usage",
-        Traits("read", "partition", True),
+        OpTraits("read", "partition", True),
         Record(usage.NamespaceUsageRead, _PARTITION, Blob(0, NAMESPACE_BYTES_MAX), Int(0, U64_MAX)),
-        Answer(usage.PartitionUsage, namespaces=Many(Answer(usage.NamespaceUsed), U32_MAX)),
+        Answer(usage.PartitionUsage, namespaces=ListShape(Answer(usage.NamespaceUsed), U32_MAX)),
     ),
 )

@@ -47,7 +47,7 @@ class Op(NamedTuple):
     v2: AnyCodec | None
 
 
-class Traits(NamedTuple):
+class OpTraits(NamedTuple):
     """Properties of an operation apart from its messages; the fields are those of `Op`."""
 
     kind: Kind
@@ -55,17 +55,17 @@ class Traits(NamedTuple):
     idempotent: bool
 
 
-KEY_READ = Traits("read", "key", True)
-KEY_WRITE = Traits("write", "key", False)
-NODE = Traits("node", "none", True)
+KEY_READ = OpTraits("read", "key", True)
+KEY_WRITE = OpTraits("write", "key", False)
+NODE = OpTraits("node", "none", True)
 # The first copy uses up the id, and the outcome of a commit is stored with it.
-TXN_END = Traits("write", "txn", True)
+TXN_END = OpTraits("write", "txn", True)
 
 _B = TypeVar("_B", bound=Body)
 _R = TypeVar("_R", bound=Result)
 
 
-class Messages(NamedTuple):
+class OpMessages(NamedTuple):
     """Messages and codecs of an operation; the fields are those of `Op`."""
 
     request: type[Body]
@@ -76,11 +76,11 @@ class Messages(NamedTuple):
 
 def messages(
     request: type[_B], result: type[_R], v1: Codec[_B, _R], v2: Codec[_B, _R] | None
-) -> Messages:
+) -> OpMessages:
     """The request and result of an operation, with the codecs that fit them."""
     # This forgets the exact types, which is safe: the caller finds a row by its code or request
     # type, and passes it that request type. The parameters check that the parts of a row match.
-    return Messages(
+    return OpMessages(
         cast("type[Body]", request),
         cast("type[Result]", result),
         cast("AnyCodec", v1),
@@ -88,7 +88,7 @@ def messages(
     )
 
 
-def row(code: int, name: str, traits: Traits, messages: Messages) -> Op:
+def row(code: int, name: str, traits: OpTraits, messages: OpMessages) -> Op:
     return Op(
         code,
         name,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from flo.wire.codec.base import Codec
-from flo.wire.codec.op import Op, Traits, messages, row
+from flo.wire.codec.op import Op, OpTraits, messages, row
 from flo.wire.codec.payload import EMPTY_PAYLOAD, Payload
 from flo.wire.limits import check_length
 from flo.wire.shapes import pack, unpack
@@ -36,7 +36,7 @@ class MsgpackCodec:
     def decode_result(self, data: bytes, _request: object) -> object:
         return self._answer.read(unpack(data), "the answer")
 
-    def row(self, code: int, name: str, traits: Traits) -> Op:
+    def row(self, code: int, name: str, traits: OpTraits) -> Op:
         codec: Any = Codec(
             self.decode_request, self.encode_request, self.encode_result, self.decode_result
         )
@@ -44,5 +44,5 @@ class MsgpackCodec:
         return row(code, name, traits, messages(kinds[0], kinds[1], codec, None))
 
 
-def node_row(code: int, name: str, traits: Traits, request: Record, answer: Answer) -> Op:
+def node_row(code: int, name: str, traits: OpTraits, request: Record, answer: Answer) -> Op:
     return MsgpackCodec(request, answer).row(code, name, traits)

@@ -110,7 +110,7 @@ class ActionAwait(NamedTuple):
     wait_ms: int = AWAIT_MS_DEFAULT
 
 
-class Assignment(NamedTuple):
+class AssignedTask(NamedTuple):
     run: bytes
     action: bytes
     created_ms: int
@@ -124,7 +124,7 @@ class Assignment(NamedTuple):
 
 
 class ActionAwaitResult(NamedTuple):
-    assignment: Assignment | None = None
+    assignment: AssignedTask | None = None
 
 
 class ActionComplete(NamedTuple):

@@ -12,7 +12,7 @@ from flo.wire.messages.access import AccessBody, AccessResult
 from flo.wire.messages.action import ActionAnswer, ActionBody
 from flo.wire.messages.backup import BackupBody, BackupResult
 from flo.wire.messages.engine import EngineBody, EngineResult
-from flo.wire.messages.export import ExportPage, ExportRead, Imported, ImportRows
+from flo.wire.messages.export import ExportPage, ExportRead, ImportRows, ImportRowsResult
 from flo.wire.messages.group import GroupBody, GroupResult
 from flo.wire.messages.kv import (
     History,
@@ -45,7 +45,13 @@ from flo.wire.messages.node import (
     NodeListRequest,
 )
 from flo.wire.messages.queue import QueueBody, QueueResult
-from flo.wire.messages.redis import RedisAwait, RedisRead, RedisReplies, RedisTake, RedisWrite
+from flo.wire.messages.redis import (
+    RedisBlockingPop,
+    RedisBlockingRead,
+    RedisRead,
+    RedisReplies,
+    RedisWrite,
+)
 from flo.wire.messages.run import RunBody, RunResult
 from flo.wire.messages.secret import SecretBytes, SecretOpen, SecretSeal
 from flo.wire.messages.stream import StreamBody, StreamResult
@@ -334,8 +340,8 @@ Body: TypeAlias = (
     | EngineBody
     | RedisRead
     | RedisWrite
-    | RedisTake
-    | RedisAwait
+    | RedisBlockingPop
+    | RedisBlockingRead
     | ActionBody
     | WorkerBody
     | WorkflowBody
@@ -393,5 +399,5 @@ Result: TypeAlias = (
     | SessionOpened
     | ClusterStatus
     | ExportPage
-    | Imported
+    | ImportRowsResult
 )

@@ -14,7 +14,7 @@ from flo.wire.messages.action import (
     ActionFail,
     ActionTouch,
 )
-from flo.wire.messages.engine import EngineTake, EngineTasks
+from flo.wire.messages.engine import EngineTaskPoll, EngineTasks
 from flo.wire.messages.engine_terms import ENGINE
 from flo.wire.messages.group import (
     Claimed,
@@ -35,7 +35,7 @@ from flo.wire.messages.queue import (
     QueueTouch,
     SettledMessage,
 )
-from flo.wire.messages.run import Lease, RunTake, RunTouch, Tasks
+from flo.wire.messages.run import Lease, LeasedTasks, RunTaskPoll, RunTouch
 from flo.wire.messages.run_ids import parse_id, slot_of_id
 from flo.wire.messages.stream import Records
 from flo.wire.tuples import build
@@ -44,7 +44,9 @@ if TYPE_CHECKING:
     from flo.wire.messages.core import Body, Result
     from flo.wire.messages.outcomes import Outcome
 
-TAKES: Final = frozenset((QueueDequeue, GroupRead, GroupClaim, RunTake, ActionAwait, EngineTake))
+TAKES: Final = frozenset(
+    (QueueDequeue, GroupRead, GroupClaim, RunTaskPoll, ActionAwait, EngineTaskPoll)
+)
 """Requests that lease messages, records or runs."""
 
 _OF_MESSAGES = (QueueAck, QueueNack, QueueTouch, GroupAck, GroupNack, GroupTouch)
@@ -73,7 +75,7 @@ def report(request: Body, answer: object, outcome: Outcome) -> Settle | None:
         )
     if isinstance(request, (GroupRead, GroupClaim)):
         return _of_records(request, answer, outcome)
-    if isinstance(request, (RunTake, ActionAwait, EngineTake)):
+    if isinstance(request, (RunTaskPoll, ActionAwait, EngineTaskPoll)):
         return _release(request, answer)
     return None
 
@@ -94,9 +96,11 @@ def _of_records(
     return build(GroupSettle, fields)
 
 
-def _release(request: RunTake | ActionAwait | EngineTake, answer: object) -> RunTouch | None:
+def _release(
+    request: RunTaskPoll | ActionAwait | EngineTaskPoll, answer: object
+) -> RunTouch | None:
     leases: tuple[Lease, ...] = ()
-    if isinstance(answer, Tasks):
+    if isinstance(answer, LeasedTasks):
         leases = tuple(Lease(task.run, task.task) for task in answer.tasks)
     elif isinstance(answer, EngineTasks):
         leases = tuple(Lease(each.task.run, each.task.task) for each in answer.tasks)
@@ -106,7 +110,7 @@ def _release(request: RunTake | ActionAwait | EngineTake, answer: object) -> Run
     if not leases:
         return None
     slot = slot_of_id(leases[0].run)
-    namespace = ENGINE if isinstance(request, EngineTake) else request.namespace
+    namespace = ENGINE if isinstance(request, EngineTaskPoll) else request.namespace
     return RunTouch(namespace, slot, request.worker, leases, release=True)
 
 
@@ -116,7 +120,7 @@ def delivers(answer: object) -> bool:
         return bool(answer.messages)
     if isinstance(answer, (Records, Claimed)):
         return bool(answer.records)
-    if isinstance(answer, (Tasks, EngineTasks)):
+    if isinstance(answer, (LeasedTasks, EngineTasks)):
         return bool(answer.tasks)
     return isinstance(answer, ActionAwaitResult) and answer.assignment is not None
 
@@ -127,8 +131,8 @@ def without_deliveries(answer: object) -> Result:
         return QueueMessages(())
     if isinstance(answer, Claimed):
         return Claimed((), None)
-    if isinstance(answer, Tasks):
-        return Tasks(())
+    if isinstance(answer, LeasedTasks):
+        return LeasedTasks(())
     if isinstance(answer, EngineTasks):
         return EngineTasks(())
     if isinstance(answer, ActionAwaitResult):

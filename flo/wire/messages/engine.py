@@ -23,7 +23,7 @@ class FunctionRule(NamedTuple):
     rules: Rules = Rules()
 
 
-class EngineTake(NamedTuple):
+class EngineTaskPoll(NamedTuple):
     """Leases the next ready runs of the engine in one partition, of all namespaces."""
 
     namespace: bytes
@@ -69,12 +69,12 @@ class EventPaths(NamedTuple):
     events: tuple[bytes, ...]
 
 
-class Paths(NamedTuple):
+class EventMatchPaths(NamedTuple):
     paths: tuple[tuple[bytes, ...], ...]
     """For each event. The empty path matches every record; no path means that nobody listens."""
 
 
-class Match(NamedTuple):
+class EventPathValue(NamedTuple):
     """What the record at `position` has at a path; no value for the empty path."""
 
     event: bytes
@@ -88,11 +88,11 @@ class EventListeners(NamedTuple):
 
     namespace: bytes
     slot: int
-    matches: tuple[Match, ...]
+    matches: tuple[EventPathValue, ...]
     limit: int = 100
 
 
-class Listener(NamedTuple):
+class EventListener(NamedTuple):
     match: int
     """The index of the first match that concerns it."""
     run: bytes
@@ -100,8 +100,8 @@ class Listener(NamedTuple):
     """Its wait; None if the event cancels the run."""
 
 
-class Listeners(NamedTuple):
-    listeners: tuple[Listener, ...]
+class EventListenerPage(NamedTuple):
+    listeners: tuple[EventListener, ...]
     """In the order of the matches."""
     more: bool
 
@@ -110,7 +110,7 @@ class RunDeliverEvent(NamedTuple):
     """Ends a listener's wait with `data`; or cancels its run, with `data` as the reason.
 
     It does nothing if the listener has gone, or began at `position` or later. Answered by
-    `RunOrderResult`. It can be posted.
+    `RunControlResult`. It can be posted.
     """
 
     namespace: bytes
@@ -169,6 +169,6 @@ class SystemCommit(NamedTuple):
     posts: tuple[Post, ...] = ()
 
 
-_Writes: TypeAlias = FunctionRule | EngineTake | RunDeliverEvent | SystemCommit
+_Writes: TypeAlias = FunctionRule | EngineTaskPoll | RunDeliverEvent | SystemCommit
 EngineBody: TypeAlias = _Writes | RunNotes | EventPaths | EventListeners | SystemRead
-EngineResult: TypeAlias = EngineTasks | NotePage | Paths | Listeners | SystemRows
+EngineResult: TypeAlias = EngineTasks | NotePage | EventMatchPaths | EventListenerPage | SystemRows

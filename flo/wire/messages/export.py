@@ -44,7 +44,7 @@ from struct import Struct
 from typing import NamedTuple, TypeAlias, cast
 
 
-class Kind(IntEnum):
+class RowKind(IntEnum):
     """The kind of object in a row."""
 
     VERSION = 1
@@ -71,12 +71,12 @@ class Kind(IntEnum):
     ELEMENT = 22
 
 
-RUN_KINDS = frozenset((*range(Kind.FUNCTION, Kind.POSTS + 1), int(Kind.SYSTEM)))
+RUN_KINDS = frozenset((*range(RowKind.FUNCTION, RowKind.POSTS + 1), int(RowKind.SYSTEM)))
 """Those that `export_runs` describes."""
 
-TYPE_KINDS = frozenset((int(Kind.FIELD), int(Kind.SET_MEMBER), int(Kind.ELEMENT)))
+TYPE_KINDS = frozenset((int(RowKind.FIELD), int(RowKind.SET_MEMBER), int(RowKind.ELEMENT)))
 """Those that came with 0.10.0."""
-ELEMENT_KINDS = TYPE_KINDS | {int(Kind.MEMBER)}
+ELEMENT_KINDS = TYPE_KINDS | {int(RowKind.MEMBER)}
 """Those that stand for one element of a key."""
 
 POSITION = Struct(">?q")
@@ -98,32 +98,34 @@ Place: TypeAlias = "tuple[Field, ...]"
 """The first fields of a row; empty for the start."""
 
 PLACE_FIELDS: dict[int, int] = {
-    Kind.VERSION: 4,
-    Kind.KEY: 3,
-    Kind.QUEUE: 3,
-    Kind.MESSAGE: 4,
-    Kind.DEDUP: 4,
-    Kind.STREAM: 3,
-    Kind.RECORD: 4,
-    Kind.GROUP: 4,
-    Kind.CONSUMER: 5,
-    Kind.PENDING: 5,
-    Kind.FUNCTION: 3,
-    Kind.RUN: 6,
-    Kind.POSTS: 1,
+    RowKind.VERSION: 4,
+    RowKind.KEY: 3,
+    RowKind.QUEUE: 3,
+    RowKind.MESSAGE: 4,
+    RowKind.DEDUP: 4,
+    RowKind.STREAM: 3,
+    RowKind.RECORD: 4,
+    RowKind.GROUP: 4,
+    RowKind.CONSUMER: 5,
+    RowKind.PENDING: 5,
+    RowKind.FUNCTION: 3,
+    RowKind.RUN: 6,
+    RowKind.POSTS: 1,
     **dict.fromkeys(ELEMENT_KINDS, 4),
-    Kind.SYSTEM: 3,
+    RowKind.SYSTEM: 3,
 }
 """Number of fields in the place of each kind."""
 
 KEYS, QUEUES, STREAMS, FUNCTIONS, SYSTEM, RUNS = range(6)
 SECTIONS: dict[int, int] = {
-    **dict.fromkeys((Kind.VERSION, Kind.KEY, *ELEMENT_KINDS), KEYS),
-    **dict.fromkeys((Kind.QUEUE, Kind.MESSAGE, Kind.DEDUP), QUEUES),
-    **dict.fromkeys((Kind.STREAM, Kind.RECORD, Kind.GROUP, Kind.CONSUMER, Kind.PENDING), STREAMS),
-    Kind.FUNCTION: FUNCTIONS,
-    Kind.SYSTEM: SYSTEM,
-    **dict.fromkeys(range(Kind.RUN, Kind.RUN_INPUT + 1), RUNS),
+    **dict.fromkeys((RowKind.VERSION, RowKind.KEY, *ELEMENT_KINDS), KEYS),
+    **dict.fromkeys((RowKind.QUEUE, RowKind.MESSAGE, RowKind.DEDUP), QUEUES),
+    **dict.fromkeys(
+        (RowKind.STREAM, RowKind.RECORD, RowKind.GROUP, RowKind.CONSUMER, RowKind.PENDING), STREAMS
+    ),
+    RowKind.FUNCTION: FUNCTIONS,
+    RowKind.SYSTEM: SYSTEM,
+    **dict.fromkeys(range(RowKind.RUN, RowKind.RUN_INPUT + 1), RUNS),
 }
 """The sections come in this order; in each, names in byte order."""
 
@@ -153,10 +155,10 @@ def _is_header(text: bytes) -> bool:
 
 def needs_types(row: Row) -> bool:
     """Whether releases before 0.10.0 would lose the row or a part of it."""
-    if row[0] == Kind.RECORD:
+    if row[0] == RowKind.RECORD:
         headers = cast("tuple[tuple[bytes, bytes], ...]", row[6])
         return not all(_is_header(text) for pair in headers for text in pair)
-    return row[0] in TYPE_KINDS or (row[0] == Kind.STREAM and len(row) > _STREAM_FIELDS)
+    return row[0] in TYPE_KINDS or (row[0] == RowKind.STREAM and len(row) > _STREAM_FIELDS)
 
 
 class ExportRead(NamedTuple):
@@ -213,7 +215,7 @@ class ImportRows(NamedTuple):
     rows: tuple[Numbered, ...]
 
 
-class Imported(NamedTuple):
+class ImportRowsResult(NamedTuple):
     """The outcome of each row, one byte each. With `more`, the finish must be sent again."""
 
     outcomes: bytes

@@ -9,7 +9,7 @@ from __future__ import annotations
 from enum import IntEnum
 from typing import NamedTuple, TypeAlias
 
-from flo.wire.messages.outcomes import Outcome, Retries, SettleResult
+from flo.wire.messages.outcomes import Outcome, RetryBackoff, SettleResult
 from flo.wire.messages.stream import READ_LIMIT_DEFAULT, StreamId, StreamRecord
 
 
@@ -173,7 +173,7 @@ class GroupSetRetries(NamedTuple):
     namespace: bytes
     stream: bytes
     group: bytes
-    retries: Retries
+    retries: RetryBackoff
 
 
 class GroupDlqList(NamedTuple):
@@ -292,7 +292,7 @@ class GroupInfoResult(NamedTuple):
     consumers: tuple[ConsumerSummary, ...]
     has_more: bool = False
     dead: int = 0
-    retries: Retries = Retries()
+    retries: RetryBackoff = RetryBackoff()
 
 
 class GroupSummary(NamedTuple):

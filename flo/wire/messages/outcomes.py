@@ -22,7 +22,7 @@ class Outcome(IntEnum):
     and changes nothing if the lease has ended: what failed keeps its pause, what is dead stays
     dead."""
     FAILED = 2
-    """It is delivered again, after a pause that grows with each failure; see `Retries`."""
+    """It is delivered again, after a pause that grows with each failure; see `RetryBackoff`."""
     DEAD = 3
     """It becomes a dead letter at once."""
     UNSEEN = 4
@@ -35,7 +35,7 @@ class Outcome(IntEnum):
 _OUTCOMES: Final[tuple[Outcome, ...]] = tuple(Outcome)
 
 
-class Retries(NamedTuple):
+class RetryBackoff(NamedTuple):
     """The pause after a failure: `first_ms`, doubled after each further one, at most `max_ms`."""
 
     first_ms: int = 1_000
@@ -55,8 +55,8 @@ def check_outcome(outcome: int) -> Outcome:
     return _OUTCOMES[outcome]
 
 
-def read_retries(reader: Reader) -> Retries:
-    retries = Retries(reader.u32(), reader.u32())
+def read_retries(reader: Reader) -> RetryBackoff:
+    retries = RetryBackoff(reader.u32(), reader.u32())
     reader.finish()
     check_range(
         "initial retry delay in milliseconds", retries.first_ms, least=0, most=retries.max_ms
@@ -64,7 +64,7 @@ def read_retries(reader: Reader) -> Retries:
     return retries
 
 
-def write_retries(retries: Retries) -> bytes:
+def write_retries(retries: RetryBackoff) -> bytes:
     return u32(retries.first_ms) + u32(retries.max_ms)
 
 

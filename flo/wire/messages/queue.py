@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import NamedTuple, TypeAlias
 
-from flo.wire.messages.outcomes import Outcome, Retries, SettleResult
+from flo.wire.messages.outcomes import Outcome, RetryBackoff, SettleResult
 
 DELIVERY_LEASE = 0
 """Messages are leased, and delivered again unless they are acknowledged in time."""
@@ -132,7 +132,7 @@ class QueueSetRetries(NamedTuple):
 
     namespace: bytes
     queue: bytes
-    retries: Retries
+    retries: RetryBackoff
 
 
 class QueueDlqList(NamedTuple):

@@ -68,7 +68,7 @@ class RedisWrite(NamedTuple):
     watched: Watched = ()
 
 
-class RedisTake(NamedTuple):
+class RedisBlockingPop(NamedTuple):
     """One blocking command that takes something, such as BLPOP. It waits for `wait_ms`, whatever
     its own timeout says; if nothing came, its reply is empty."""
 
@@ -79,7 +79,7 @@ class RedisTake(NamedTuple):
     wait_ms: int = 0
 
 
-class RedisAwait(NamedTuple):
+class RedisBlockingRead(NamedTuple):
     """The same for a command that changes nothing, such as XREAD."""
 
     namespace: bytes

@@ -15,7 +15,7 @@ from flo.wire.run_terms import DEFAULT_PRIORITY
 
 Post: TypeAlias = tuple[object, ...]
 """A request that is carried out exactly once, without a response: `KvPut`, `KvDelete` and `KvIncr`
-without conditions, `QueueEnqueue`, `StreamAppend`, `RunStart`, `RunSend`, `RunOrder`,
+without conditions, `QueueEnqueue`, `StreamAppend`, `RunStart`, `RunSend`, `RunControl`,
 `RunDeliverEvent` or `FunctionRule`."""
 
 Headers: TypeAlias = tuple[tuple[bytes, bytes], ...]
@@ -23,7 +23,7 @@ Headers: TypeAlias = tuple[tuple[bytes, bytes], ...]
 
 
 class FunctionDefine(NamedTuple):
-    """Answered by `Functions` with the present definition; without one after `Define.DELETE`."""
+    """Answered by `FunctionPage` with the present definition; without one after `Define.DELETE`."""
 
     namespace: bytes
     slot: int
@@ -59,7 +59,7 @@ class FunctionInfo(NamedTuple):
     rules: Rules = Rules()
 
 
-class Functions(NamedTuple):
+class FunctionPage(NamedTuple):
     functions: tuple[FunctionInfo, ...]
     more: bool = False
 
@@ -106,7 +106,7 @@ class ServedFunction(NamedTuple):
     version: int | None = None
 
 
-class RunTake(NamedTuple):
+class RunTaskPoll(NamedTuple):
     """Leases the next ready runs of functions of one partition."""
 
     namespace: bytes
@@ -166,7 +166,7 @@ class Task(NamedTuple):
     """The slot of its schedule, or the end of its delay; 0 if it was started with neither."""
 
 
-class Tasks(NamedTuple):
+class LeasedTasks(NamedTuple):
     tasks: tuple[Task, ...]
 
 
@@ -269,7 +269,7 @@ class RunSend(NamedTuple):
     data: bytes
 
 
-class RunOrder(NamedTuple):
+class RunControl(NamedTuple):
     """Gives an `Order`; refused with CONDITION_FAILED in a state that does not allow it."""
 
     namespace: bytes
@@ -280,7 +280,7 @@ class RunOrder(NamedTuple):
     """The output of a patch, or the reason to cancel."""
 
 
-class RunOrderResult(NamedTuple):
+class RunControlResult(NamedTuple):
     changed: bool
     """False if there was nothing to do, as when an ended run is cancelled."""
     state: int
@@ -420,17 +420,17 @@ class TxnCommitPosts(NamedTuple):
     posts: tuple[Post, ...]
 
 
-_OfWorkers: TypeAlias = FunctionDefine | RunTake | RunReport | RunTouch
-_OfCallers: TypeAlias = RunStart | RunSend | RunOrder | Commit | TxnCommitPosts
+_OfWorkers: TypeAlias = FunctionDefine | RunTaskPoll | RunReport | RunTouch
+_OfCallers: TypeAlias = RunStart | RunSend | RunControl | Commit | TxnCommitPosts
 _Reads: TypeAlias = FunctionList | RunGet | RunAwait | RunList
 RunBody: TypeAlias = _OfWorkers | _OfCallers | _Reads
 RunResult: TypeAlias = (
-    Functions
+    FunctionPage
     | RunStarted
-    | Tasks
+    | LeasedTasks
     | RunReportResult
     | RunTouchResult
-    | RunOrderResult
+    | RunControlResult
     | RunDetails
     | RunEnd
     | RunPage

@@ -42,7 +42,7 @@ class Rules(NamedTuple):
     """
 
     engine: bool = False
-    """Only an `EngineTake` gets its runs. This cannot change while the function exists."""
+    """Only an `EngineTaskPoll` gets its runs. This cannot change while the function exists."""
     version: int = 0
     """The version of a run that is started with version 0."""
     disabled: bool = False

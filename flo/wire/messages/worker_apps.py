@@ -17,16 +17,16 @@ SILENT_MS: Final = 15_000
 """A worker of functions sends three heartbeats in this time."""
 
 
-class Owner(NamedTuple):
+class OwningApp(NamedTuple):
     app: str
     version: int
 
 
-def owner_in(about: bytes) -> Owner | None:
+def owner_in(about: bytes) -> OwningApp | None:
     """None for a definition that no app has made, such as that of an action."""
     fields = json_object(about) or {}
     app, version = fields.get("app"), fields.get("version")
-    return Owner(app, version) if isinstance(app, str) and isinstance(version, int) else None
+    return OwningApp(app, version) if isinstance(app, str) and isinstance(version, int) else None
 
 
 def is_pushed(about: bytes) -> bool:
@@ -50,14 +50,14 @@ def without_app(metadata: bytes | None) -> bytes | None:
     return json.dumps(fields).encode() if fields else None
 
 
-def served_by(worker: WorkerEntry) -> dict[bytes, Owner | None]:
+def served_by(worker: WorkerEntry) -> dict[bytes, OwningApp | None]:
     """By function; None if the worker does not tell, as those up to 0.12.0."""
-    served: dict[bytes, Owner | None] = dict.fromkeys(worker.processes)
+    served: dict[bytes, OwningApp | None] = dict.fromkeys(worker.processes)
     told = (json_object(worker.metadata or b"") or {}).get(APP_FIELD)
     if isinstance(told, dict):
         app, versions = told.get("name"), told.get("versions")
         if isinstance(app, str) and isinstance(versions, list):
             for name, version in zip(worker.processes, versions, strict=False):
                 if isinstance(version, int):
-                    served[name] = Owner(app, version)
+                    served[name] = OwningApp(app, version)
     return served

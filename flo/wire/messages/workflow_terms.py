@@ -41,7 +41,7 @@ class Deployment(NamedTuple):
     source: bytes = b""
 
 
-class Version(NamedTuple):
+class WorkflowVersion(NamedTuple):
     """The value of `serial_key` and of `version_key`, as msgpack.
 
     The function's `about` is a JSON object with these fields of the newest one.

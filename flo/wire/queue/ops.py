@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from flo.wire.codec.op import KEY_READ, KEY_WRITE, Op, Traits, messages, row
+from flo.wire.codec.op import KEY_READ, KEY_WRITE, Op, OpTraits, messages, row
 from flo.wire.messages.core import Deleted, Done
 from flo.wire.messages.outcomes import SettleResult
 from flo.wire.messages.queue import (
@@ -80,7 +80,7 @@ ROWS: tuple[Op, ...] = (
     row(
         0x198,
         "queue.list",
-        Traits("read", "all", True),
+        OpTraits("read", "all", True),
         messages(QueueList, QueueListing, queue_own.LIST, None),
     ),
     row(

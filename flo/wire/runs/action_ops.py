@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import cast
 
-from flo.wire.codec.op import AnyCodec, Op, Traits, messages, row
+from flo.wire.codec.op import AnyCodec, Op, OpTraits, messages, row
 from flo.wire.messages.action import (
     ActionAwait,
     ActionAwaitResult,
@@ -35,9 +35,9 @@ from flo.wire.messages.worker import (
 from flo.wire.runs import action, worker
 from flo.wire.runs import action_tasks as tasks
 
-_AT_HOME = Traits("write", "action", False)
-_REPORT = Traits("write", "run", False)
-_WORKER = Traits("write", "workers", True)
+_AT_HOME = OpTraits("write", "action", False)
+_REPORT = OpTraits("write", "run", False)
+_WORKER = OpTraits("write", "workers", True)
 
 _INVOKE: Op = row(
     0x301,
@@ -69,19 +69,19 @@ ROWS: tuple[Op, ...] = (
     row(
         0x302,
         "action.status",
-        Traits("read", "run", True),
+        OpTraits("read", "run", True),
         messages(ActionStatus, ActionRun, action.STATUS_V1, action.STATUS_V2),
     ),
     row(
         0x303,
         "action.list",
-        Traits("read", "all", True),
+        OpTraits("read", "all", True),
         messages(ActionList, ActionPage, action.LIST, action.LIST),
     ),
     row(
         0x304,
         "action.list_runs",
-        Traits("read", "action", True),
+        OpTraits("read", "action", True),
         messages(ActionListRuns, ActionRuns, action.LIST_RUNS, action.LIST_RUNS),
     ),
     row(
@@ -112,7 +112,7 @@ ROWS: tuple[Op, ...] = (
     row(
         0x323,
         "worker.list",
-        Traits("read", "workers", True),
+        OpTraits("read", "workers", True),
         messages(WorkerList, WorkerPage, worker.LIST_V1, worker.LIST_V2),
     ),
     row(0x325, "worker.drain", _WORKER, messages(WorkerDrain, Done, worker.DRAIN, worker.DRAIN)),

@@ -13,7 +13,7 @@ from flo.wire.messages.action import (
     ActionInvoke,
     ActionRegister,
     ActionRun,
-    Assignment,
+    AssignedTask,
 )
 from flo.wire.messages.engine_terms import DEPLOY, SCHEDULE, WORKFLOW
 from flo.wire.messages.labels import json_object, wanted_labels
@@ -91,8 +91,8 @@ def run_of(details: RunDetails) -> ActionRun:
     )
 
 
-def assignment_of(task: Task) -> Assignment:
-    return Assignment(
+def assignment_of(task: Task) -> AssignedTask:
+    return AssignedTask(
         format_id(task.run).encode(),
         task.function,
         task.created_ms,

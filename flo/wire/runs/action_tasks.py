@@ -26,7 +26,7 @@ from flo.wire.messages.action import (
     ActionFail,
     ActionReport,
     ActionTouch,
-    Assignment,
+    AssignedTask,
 )
 from flo.wire.run_terms import DATA_BYTES_MAX, TAKE_MAX
 from flo.wire.runs.worker import done_codec
@@ -59,7 +59,7 @@ def _encode_await(request: ActionAwait) -> Payload:
     return Payload(request.namespace, request.worker, value, options)
 
 
-def _head(task: Assignment) -> bytes:
+def _head(task: AssignedTask) -> bytes:
     return b16(task.run) + b16(task.action) + i64(task.created_ms) + u32(task.attempt)
 
 
@@ -83,7 +83,7 @@ def _decode_awaited(data: bytes, _request: ActionAwait) -> ActionAwaitResult:
     run, action, created_ms, attempt = reader.b16(), reader.b16(), reader.i64(), reader.u32()
     caller, function = (reader.b16(), reader.b16()) if reader.flag() else (b"", b"")
     return ActionAwaitResult(
-        Assignment(run, action, created_ms, attempt, reader.rest(), caller, function)
+        AssignedTask(run, action, created_ms, attempt, reader.rest(), caller, function)
     )
 
 

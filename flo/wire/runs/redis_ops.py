@@ -17,7 +17,7 @@ from flo.wire.limits import (
 )
 from flo.wire.messages import redis
 from flo.wire.runs.run_ops import SLOT_READ, SLOT_WRITE, packed_row
-from flo.wire.shapes import Answer, Blob, Int, Many, Pair, Record
+from flo.wire.shapes import Answer, Blob, Int, ListShape, PairShape, Record
 
 if TYPE_CHECKING:
     from flo.wire.codec.op import Op
@@ -25,14 +25,14 @@ if TYPE_CHECKING:
 _BYTES = Blob(0, U32_MAX)
 _COMMON = (Blob(1, NAMESPACE_BYTES_MAX), Int(0, U16_MAX), Int(0, redis.FLAGS_MAX), _BYTES)
 
-WATCHED: Final = Many(
-    Pair(Blob(0, KEY_WITH_NAMESPACE_BYTES_MAX), Int(0, U64_MAX)), redis.COMMANDS_MAX
+WATCHED: Final = ListShape(
+    PairShape(Blob(0, KEY_WITH_NAMESPACE_BYTES_MAX), Int(0, U64_MAX)), redis.COMMANDS_MAX
 )
 READ: Final = Record(redis.RedisRead, *_COMMON)
 WRITE: Final = Record(redis.RedisWrite, *_COMMON, WATCHED)
-TAKE: Final = Record(redis.RedisTake, *_COMMON, Int(0, WAIT_MS_MAX))
-AWAIT: Final = Record(redis.RedisAwait, *_COMMON, Int(0, WAIT_MS_MAX))
-REPLIES: Final = Answer(redis.RedisReplies, replies=Many(_BYTES, redis.COMMANDS_MAX))
+TAKE: Final = Record(redis.RedisBlockingPop, *_COMMON, Int(0, WAIT_MS_MAX))
+AWAIT: Final = Record(redis.RedisBlockingRead, *_COMMON, Int(0, WAIT_MS_MAX))
+REPLIES: Final = Answer(redis.RedisReplies, replies=ListShape(_BYTES, redis.COMMANDS_MAX))
 
 ROWS: Final[tuple[Op, ...]] = (
     packed_row(redis.REDIS_READ, "redis.read", SLOT_READ, READ, REPLIES),

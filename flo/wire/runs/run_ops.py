@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, cast
 
-from flo.wire.codec.op import NODE, TXN_END, Op, Traits
+from flo.wire.codec.op import NODE, TXN_END, Op, OpTraits
 from flo.wire.codec.packed import MsgpackCodec
 from flo.wire.codec.payload import Payload, join_payload, split_payload
 from flo.wire.codec.tlv import NO_OPTIONS
@@ -21,7 +21,7 @@ from flo.wire.limits import check_length, check_namespace
 from flo.wire.messages.core import KvDelete, KvExpire, KvIncr, KvPut
 from flo.wire.messages.engine import EngineTasks
 from flo.wire.messages.queue import QueueEnqueue
-from flo.wire.messages.run import Functions, RunDetails, RunPage, Tasks
+from flo.wire.messages.run import FunctionPage, LeasedTasks, RunDetails, RunPage
 from flo.wire.messages.run_rules import Rules, row_of_rules
 from flo.wire.messages.stream import StreamAppend
 from flo.wire.queue import sdk as queue
@@ -61,7 +61,7 @@ SECRET_SEAL: Final = 0xF080
 SECRET_OPEN: Final = 0xF081
 
 
-class _InNamespace(MsgpackCodec):
+class _NamespacedCodec(MsgpackCodec):
     """Encodes and decodes one operation whose first field is its namespace."""
 
     def __init__(self, request: Record, answer: Answer) -> None:
@@ -101,11 +101,11 @@ class _InNamespace(MsgpackCodec):
         return build(Payload, (fields[0], key, pack(fields[1:first]), NO_OPTIONS, None))
 
     def encode_result(self, result: object) -> bytes:
-        if isinstance(result, Functions):
+        if isinstance(result, FunctionPage):
             return pack(
                 ([(*it[:-1], row_of_rules(it.rules)) for it in result.functions], result.more)
             )
-        if isinstance(result, Tasks):
+        if isinstance(result, LeasedTasks):
             return pack(([_trimmed(task, 3) for task in result.tasks],))
         if isinstance(result, EngineTasks):
             return pack(([(it.namespace, _trimmed(it.task, 3)) for it in result.tasks],))
@@ -126,12 +126,12 @@ def _trimmed(fields: tuple[object, ...], later: int) -> tuple[object, ...]:
     return fields[:end]
 
 
-def packed_row(code: int, name: str, traits: Traits, request: Record, answer: Answer) -> Op:
-    return _InNamespace(request, answer).row(code, name, traits)
+def packed_row(code: int, name: str, traits: OpTraits, request: Record, answer: Answer) -> Op:
+    return _NamespacedCodec(request, answer).row(code, name, traits)
 
 
-_RUN_READ, _RUN_WRITE = Traits("read", "run", True), Traits("write", "run", False)
-SLOT_READ, SLOT_WRITE = Traits("read", "slot", True), Traits("write", "slot", False)
+_RUN_READ, _RUN_WRITE = OpTraits("read", "run", True), OpTraits("write", "run", False)
+SLOT_READ, SLOT_WRITE = OpTraits("read", "slot", True), OpTraits("write", "slot", False)
 
 ROWS: Final[tuple[Op, ...]] = (
     packed_row(DEFINE, "function.define", SLOT_WRITE, shapes.DEFINE, shapes.FUNCTIONS),

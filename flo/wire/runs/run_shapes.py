@@ -28,11 +28,21 @@ from flo.wire.messages.secret import (
     SecretOpen,
     SecretSeal,
 )
-from flo.wire.shapes import Answer, Blob, BlobPairs, Bool, Int, Many, Maybe, Record, Shape
+from flo.wire.shapes import (
+    Answer,
+    Blob,
+    BlobPairs,
+    Bool,
+    Int,
+    ListShape,
+    OptionalShape,
+    Record,
+    Shape,
+)
 
 FLAG: Final = Bool()
 RUN: Final = Blob(ID_BYTES, ID_BYTES)
-ANY_RUN: Final = Maybe(RUN, b"")
+ANY_RUN: Final = OptionalShape(RUN, b"")
 ANY_NAME: Final = Blob(0, terms.NAME_BYTES_MAX)
 STEP_NUMBER: Final = Int(0, terms.STEPS_MAX)
 DATA: Final = Blob(0, terms.DATA_BYTES_MAX)
@@ -43,7 +53,7 @@ _U8, _SLOT, _U32, _U64 = Int(0, U8_MAX), Int(0, U16_MAX), Int(0, U32_MAX), Int(0
 _MS = Int(0, TTL_MS_MAX)
 _WAIT = Int(0, WAIT_MS_MAX)
 _LIMIT = Int(1, terms.ITEMS_MAX)
-_POSTS = Many(Shape(), terms.ITEMS_MAX)
+_POSTS = ListShape(Shape(), terms.ITEMS_MAX)
 _CHANGES_MAX = 256
 
 SETTINGS: Final = Record(run.Settings, Int(1, U32_MAX), _MS, _MS, _MS, _MS, _MS, _MS, FLAG)
@@ -54,7 +64,7 @@ _NEW_STEP = Record(
     Int(0, terms.StepKind.EVENT.value),
     Int(0, terms.StepStatus.FAILED.value),
     DATA,
-    Maybe(_MS),
+    OptionalShape(_MS),
     ANY_RUN,
     FLAG,
 )
@@ -64,19 +74,19 @@ DEFINE: Final = Record(
     run.FunctionDefine, _NAMESPACE, _SLOT, _NAME, Int(0, terms.Define.DELETE.value), SETTINGS, _TEXT
 )
 FUNCTION_LIST: Final = Record(run.FunctionList, _NAMESPACE, _SLOT, ANY_NAME, ANY_NAME, _LIMIT)
-_LABELS = Many(_NAME, terms.LABELS_MAX)
+_LABELS = ListShape(_NAME, terms.LABELS_MAX)
 PLAIN_START: Final[tuple[Shape, ...]] = (_NAMESPACE, RUN, _NAME, DATA, _MS, _U8, _LABELS, _U32)
 HEADERS: Final = BlobPairs(terms.HEADERS_MAX, terms.HEADERS_BYTES_MAX)
 ORIGIN: Final[tuple[Shape, ...]] = (Blob(0, terms.KEY_BYTES_MAX), HEADERS, Int(0, TIME_MS_MAX))
 START: Final = Record(run.RunStart, *PLAIN_START, *ORIGIN, later=3)
 TAKE: Final = Record(
-    run.RunTake,
+    run.RunTaskPoll,
     _NAMESPACE,
     _SLOT,
-    Many(Record(run.ServedFunction, _NAME, Maybe(_U32)), terms.TAKE_MAX, least=1),
+    ListShape(Record(run.ServedFunction, _NAME, OptionalShape(_U32)), terms.TAKE_MAX, least=1),
     _NAME,
     Int(1, terms.TAKE_MAX),
-    Many(_NAME, terms.WORKER_LABELS_MAX),
+    ListShape(_NAME, terms.WORKER_LABELS_MAX),
     Int(0, terms.CrashedRunFilter.ONLY.value),
     _WAIT,
 )
@@ -90,55 +100,68 @@ REPORT: Final = Record(
     Int(0, max(terms.Next).value),
     DATA,
     ANY_NAME,
-    Maybe(_MS),
-    Many(_NEW_STEP, terms.ITEMS_MAX),
-    Many(STEP_NUMBER, terms.ITEMS_MAX),
-    Maybe(Blob(0, terms.MEMO_BYTES_MAX)),
-    Many(_NOTE, terms.NOTES_MAX),
+    OptionalShape(_MS),
+    ListShape(_NEW_STEP, terms.ITEMS_MAX),
+    ListShape(STEP_NUMBER, terms.ITEMS_MAX),
+    OptionalShape(Blob(0, terms.MEMO_BYTES_MAX)),
+    ListShape(_NOTE, terms.NOTES_MAX),
     _POSTS,
 )
-_LEASES = Many(Record(run.Lease, RUN, _U64), terms.ITEMS_MAX)
+_LEASES = ListShape(Record(run.Lease, RUN, _U64), terms.ITEMS_MAX)
 TOUCH: Final = Record(run.RunTouch, _NAMESPACE, _SLOT, ANY_NAME, _LEASES, _MS, FLAG)
 SEND: Final = Record(run.RunSend, _NAMESPACE, RUN, _NAME, DATA)
 ORDER: Final = Record(
-    run.RunOrder, _NAMESPACE, RUN, Int(0, max(terms.Order).value), Maybe(STEP_NUMBER), DATA
+    run.RunControl,
+    _NAMESPACE,
+    RUN,
+    Int(0, max(terms.Order).value),
+    OptionalShape(STEP_NUMBER),
+    DATA,
 )
-GET: Final = Record(run.RunGet, _NAMESPACE, RUN, Maybe(STEP_NUMBER), FLAG, Maybe(_U64), _WAIT)
+GET: Final = Record(
+    run.RunGet, _NAMESPACE, RUN, OptionalShape(STEP_NUMBER), FLAG, OptionalShape(_U64), _WAIT
+)
 AWAIT: Final = Record(run.RunAwait, _NAMESPACE, RUN, _WAIT)
 LIST: Final = Record(
     run.RunList, _NAMESPACE, _SLOT, _NAME, _U8, _U64, _LIMIT, _LABELS, _U64, _U64, FLAG, later=4
 )
-EXPECTED: Final = Many(
+EXPECTED: Final = ListShape(
     Record(run.ExpectedVersion, Blob(1, KEY_WITH_NAMESPACE_BYTES_MAX), _U64), _CHANGES_MAX
 )
-COMMIT: Final = Record(run.Commit, _NAMESPACE, _SLOT, EXPECTED, Many(Shape(), _CHANGES_MAX), _POSTS)
+COMMIT: Final = Record(
+    run.Commit, _NAMESPACE, _SLOT, EXPECTED, ListShape(Shape(), _CHANGES_MAX), _POSTS
+)
 TXN_COMMIT: Final = Record(run.TxnCommitPosts, _NAMESPACE, _U64, _POSTS)
 
-_CANCEL_ON = Many(Record(CancelOn, _NAME, ANY_NAME), terms.CANCEL_ON_MAX)
+_CANCEL_ON = ListShape(Record(CancelOn, _NAME, ANY_NAME), terms.CANCEL_ON_MAX)
 RULES: Final = Record(
     Rules, FLAG, _U32, FLAG, ANY_NAME, _U32, _MS, _MS, _MS, _CANCEL_ON, FLAG, _MS, later=2
 )
 RULE: Final = Record(engine.FunctionRule, *DEFINE.shapes, RULES)
 ENGINE_TAKE: Final = Record(
-    engine.EngineTake, _NAMESPACE, _SLOT, _NAME, Int(1, terms.TAKE_MAX), *TAKE.shapes[-2:]
+    engine.EngineTaskPoll, _NAMESPACE, _SLOT, _NAME, Int(1, terms.TAKE_MAX), *TAKE.shapes[-2:]
 )
 NOTES: Final = Record(engine.RunNotes, _NAMESPACE, RUN, _U64, _LIMIT)
 _POSITION = Blob(0, POSITION_BYTES_MAX)
-EVENT_PATHS: Final = Record(engine.EventPaths, _NAMESPACE, _SLOT, Many(_NAME, terms.PATHS_MAX))
-_MATCHES = Many(Record(engine.Match, _NAME, ANY_NAME, DATA, _POSITION), terms.ITEMS_MAX)
+EVENT_PATHS: Final = Record(engine.EventPaths, _NAMESPACE, _SLOT, ListShape(_NAME, terms.PATHS_MAX))
+_MATCHES = ListShape(
+    Record(engine.EventPathValue, _NAME, ANY_NAME, DATA, _POSITION), terms.ITEMS_MAX
+)
 EVENT_LISTENERS: Final = Record(engine.EventListeners, _NAMESPACE, _SLOT, _MATCHES, _LIMIT)
-HEAR: Final = Record(engine.RunDeliverEvent, _NAMESPACE, RUN, Maybe(STEP_NUMBER), _POSITION, DATA)
+HEAR: Final = Record(
+    engine.RunDeliverEvent, _NAMESPACE, RUN, OptionalShape(STEP_NUMBER), _POSITION, DATA
+)
 SYSTEM_KEY: Final = Blob(1, SYSTEM_KEY_BYTES_MAX)
 _ANY_KEY = Blob(0, SYSTEM_KEY_BYTES_MAX)
 SYSTEM_READ: Final = Record(
-    engine.SystemRead, _NAMESPACE, _SLOT, _ANY_KEY, _ANY_KEY, _LIMIT, Maybe(_U64), _WAIT
+    engine.SystemRead, _NAMESPACE, _SLOT, _ANY_KEY, _ANY_KEY, _LIMIT, OptionalShape(_U64), _WAIT
 )
 SYSTEM_COMMIT: Final = Record(
     engine.SystemCommit,
     _NAMESPACE,
     _SLOT,
-    Many(Record(run.ExpectedVersion, SYSTEM_KEY, _U64), _CHANGES_MAX),
-    Many(Record(engine.SystemChange, SYSTEM_KEY, Maybe(DATA), _MS), _CHANGES_MAX),
+    ListShape(Record(run.ExpectedVersion, SYSTEM_KEY, _U64), _CHANGES_MAX),
+    ListShape(Record(engine.SystemChange, SYSTEM_KEY, OptionalShape(DATA), _MS), _CHANGES_MAX),
     _POSTS,
 )
 _SECRET_NAME = Blob(1, SECRET_NAME_BYTES_MAX)
@@ -146,8 +169,8 @@ SECRET_SEAL: Final = Record(SecretSeal, _NAMESPACE, _SECRET_NAME, Blob(0, SECRET
 SECRET_OPEN: Final = Record(SecretOpen, _NAMESPACE, _SECRET_NAME, DATA)
 
 
-def _all(shape: Shape) -> Many:
-    return Many(shape, U32_MAX)
+def _all(shape: Shape) -> ListShape:
+    return ListShape(shape, U32_MAX)
 
 
 _PLAIN = _all(Shape())
@@ -157,16 +180,16 @@ _RULES = Answer(Rules, 2, cancel_on=_all(Answer(CancelOn)))
 _FUNCTION = Answer(run.FunctionInfo, 1, settings=Answer(run.Settings), counts=_PLAIN, rules=_RULES)
 _TASK = Answer(run.Task, 3, steps=_STEPS)
 
-FUNCTIONS: Final = Answer(run.Functions, functions=_all(_FUNCTION))
+FUNCTIONS: Final = Answer(run.FunctionPage, functions=_all(_FUNCTION))
 STARTED: Final = Answer(run.RunStarted)
-TASKS: Final = Answer(run.Tasks, tasks=_all(_TASK))
+TASKS: Final = Answer(run.LeasedTasks, tasks=_all(_TASK))
 REPORTED: Final = Answer(run.RunReportResult)
 TOUCHED: Final = Answer(run.RunTouchResult, reasons=_PLAIN)
-ORDERED: Final = Answer(run.RunOrderResult)
+ORDERED: Final = Answer(run.RunControlResult)
 DETAILS: Final = Answer(
     run.RunDetails,
     3,
-    summary=Maybe(_SUMMARY),
+    summary=OptionalShape(_SUMMARY),
     steps=_STEPS,
     labels=_PLAIN,
     notes=_all(Answer(run.Note)),
@@ -176,7 +199,7 @@ PAGE: Final = Answer(run.RunPage, 1, runs=_all(_SUMMARY))
 COMMITTED: Final = Answer(TxnCommitted)
 ENGINE_TASKS: Final = Answer(engine.EngineTasks, tasks=_all(Answer(engine.EngineTask, task=_TASK)))
 NOTE_PAGE: Final = Answer(engine.NotePage, notes=_all(Answer(run.Note)))
-PATHS: Final = Answer(engine.Paths, paths=_all(_PLAIN))
-LISTENERS: Final = Answer(engine.Listeners, listeners=_all(Answer(engine.Listener)))
+PATHS: Final = Answer(engine.EventMatchPaths, paths=_all(_PLAIN))
+LISTENERS: Final = Answer(engine.EventListenerPage, listeners=_all(Answer(engine.EventListener)))
 SYSTEM_ROWS: Final = Answer(engine.SystemRows, rows=_all(Answer(engine.SystemRow)))
 SECRET_BYTES: Final = Answer(SecretBytes)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from flo.wire.codec.op import Op, Traits, messages, row
+from flo.wire.codec.op import Op, OpTraits, messages, row
 from flo.wire.limits import U64_MAX
 from flo.wire.messages import workflow as wire
 from flo.wire.messages.core import Done
@@ -13,7 +13,7 @@ from flo.wire.run_terms import ITEMS_MAX
 from flo.wire.runs import workflow
 from flo.wire.runs.run_ops import SLOT_READ, packed_row
 from flo.wire.runs.run_shapes import ANY_RUN, LIST
-from flo.wire.shapes import Answer, Blob, Int, Many, Maybe, Record
+from flo.wire.shapes import Answer, Blob, Int, ListShape, OptionalShape, Record
 
 if TYPE_CHECKING:
     from flo.wire.codec.base import Codec
@@ -30,21 +30,21 @@ SCAN_SHAPE: Final[Record] = Record(
     _U64,
     ANY_RUN,
     _U64,
-    Maybe(Int(0, len(wire.STATUSES) - 1)),
+    OptionalShape(Int(0, len(wire.STATUSES) - 1)),
     Blob(0, workflow.KEY_BYTES_MAX),
     Int(1, ITEMS_MAX),
 )
 SCANNED_SHAPE: Final[Answer] = Answer(
-    wire.ScannedRuns, runs=Many(Answer(wire.ScannedRun), ITEMS_MAX + 1)
+    wire.ScannedRuns, runs=ListShape(Answer(wire.ScannedRun), ITEMS_MAX + 1)
 )
 
-_CHANGE, _READ = Traits("write", "action", False), Traits("read", "action", True)
-_RUN_CHANGE, _RUN_READ = Traits("write", "run", False), Traits("read", "run", True)
-_LIST = Traits("read", "all", True)
+_CHANGE, _READ = OpTraits("write", "action", False), OpTraits("read", "action", True)
+_RUN_CHANGE, _RUN_READ = OpTraits("write", "run", False), OpTraits("read", "run", True)
+_LIST = OpTraits("read", "all", True)
 
 
 def _row(
-    code: int, name: str, traits: Traits, kinds: tuple[Any, Any], codec: Codec[Any, Any]
+    code: int, name: str, traits: OpTraits, kinds: tuple[Any, Any], codec: Codec[Any, Any]
 ) -> Op:
     return row(code, f"workflow.{name}", traits, messages(kinds[0], kinds[1], codec, codec))
 

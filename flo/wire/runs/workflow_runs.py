@@ -14,7 +14,7 @@ from flo.wire.messages.engine_terms import NAME_MARK, WORKFLOW, marked
 from flo.wire.messages.labels import json_object
 from flo.wire.messages.run_ids import format_id, parse_id
 from flo.wire.messages.workflow import STATUSES, WorkflowRun
-from flo.wire.messages.workflow_terms import Version, WorkflowMemo
+from flo.wire.messages.workflow_terms import WorkflowMemo, WorkflowVersion
 from flo.wire.run_terms import RunState
 from flo.wire.shapes import items_of, unpack
 
@@ -70,21 +70,23 @@ def standing_of(memo: bytes) -> WorkflowMemo | None:
     return WorkflowMemo(0, version, step, fields[3] is True, signal, attributes, b"")
 
 
-def _version_of(fields: tuple[object, ...]) -> Version | None:
-    if len(fields) < len(Version._fields):
+def _version_of(fields: tuple[object, ...]) -> WorkflowVersion | None:
+    if len(fields) < len(WorkflowVersion._fields):
         return None
     if not in_range(fields[0], 1, U32_MAX) or not in_range(fields[3], 0, I64_MAX):
         return None
-    return Version(int(str(fields[0])), _text(fields[1]), _text(fields[2]), int(str(fields[3])))
+    return WorkflowVersion(
+        int(str(fields[0])), _text(fields[1]), _text(fields[2]), int(str(fields[3]))
+    )
 
 
-def stored_version(packed: bytes) -> Version | None:
+def stored_version(packed: bytes) -> WorkflowVersion | None:
     return _version_of(_fields(packed))
 
 
-def newest_version(about: bytes) -> Version | None:
+def newest_version(about: bytes) -> WorkflowVersion | None:
     document = json_object(about) or {}
-    return _version_of(tuple([document.get(name) for name in Version._fields]))
+    return _version_of(tuple([document.get(name) for name in WorkflowVersion._fields]))
 
 
 def status_of(state: int, standing: WorkflowMemo | None) -> int:

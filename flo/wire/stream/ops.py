@@ -5,7 +5,7 @@ A group's read or claim is a write, since it leases records.
 
 from __future__ import annotations
 
-from flo.wire.codec.op import Op, Traits, messages, row
+from flo.wire.codec.op import Op, OpTraits, messages, row
 from flo.wire.messages.core import Deleted, Done
 from flo.wire.messages.group import (
     Claimed,
@@ -52,8 +52,8 @@ from flo.wire.stream import admin as stream_admin
 from flo.wire.stream import group, group_admin, group_list, group_settle
 from flo.wire.stream import sdk as stream
 
-_READ = Traits("read", "stream", True)
-_WRITE = Traits("write", "stream", False)
+_READ = OpTraits("read", "stream", True)
+_WRITE = OpTraits("write", "stream", False)
 
 STREAM_ROWS: tuple[Op, ...] = (
     row(
@@ -75,7 +75,7 @@ STREAM_ROWS: tuple[Op, ...] = (
     row(
         0x13B,
         "stream.list",
-        Traits("read", "all", True),
+        OpTraits("read", "all", True),
         messages(StreamList, StreamListing, stream_admin.LIST, None),
     ),
     row(0x13D, "stream.create", _WRITE, messages(StreamCreate, Done, stream_admin.CREATE, None)),

@@ -16,7 +16,7 @@ from bench.harness.cluster_view import wait_until_led
 from cluster.testing import HeldPorts
 from flo.cli import main
 from flo.cli.import_redis.copying import STAGING_PREFIX, Copier
-from flo.cli.import_redis.servers import Server
+from flo.cli.import_redis.servers import RedisConnection
 from tests.integration.redis_data import content, fill
 from tests.support.redis_server import redis_server
 
@@ -107,14 +107,14 @@ def test_all_types_arrive_once_though_every_pipeline_is_repeated(move, monkeypat
     source.rpush("long", b"a", bytes(16 << 20), b"b")
     for key in source.keys("*:*")[::2]:
         source.expire(key, 9000)
-    send = Server.send
+    send = RedisConnection.send
 
     def send_twice(server, commands, **options):
         send(server, commands, **options)
         return send(server, commands, **options)
 
     with monkeypatch.context() as patched:
-        patched.setattr(Server, "send", send_twice)
+        patched.setattr(RedisConnection, "send", send_twice)
         assert move() == {"written": 9}
     assert content(target) == content(source)
     for key in source.scan_iter():
@@ -305,7 +305,7 @@ def test_a_source_may_refuse_info_and_config(move):
 def test_statistics_of_other_versions_and_of_modules(move, monkeypatch):
     lines = ["client:calls=3", "flushall|async:calls=1", "JSON.GET:calls=9", "config:calls=1"]
     lines += [f"x.c{number}:calls=1,usec=1" for number in range(51)]
-    send = Server.send
+    send = RedisConnection.send
 
     def as_another_redis(server, commands, **options):
         replies = send(server, commands, **options)
@@ -315,7 +315,7 @@ def test_statistics_of_other_versions_and_of_modules(move, monkeypatch):
             [replies[0] + b"module:name=ReJSON,ver=1\r\n"] if commands == [("INFO",)] else replies
         )
 
-    monkeypatch.setattr(Server, "send", as_another_redis)
+    monkeypatch.setattr(RedisConnection, "send", as_another_redis)
     move.target.set("stays", 1)
     known, unknown, more, modules = warnings_of(move, move.url)
     assert "use JSON.GET (9 calls), which Flo does not serve: use the JSON documents" in known
@@ -332,7 +332,7 @@ def test_a_replica_without_its_master_is_refused(move):
 
 def test_a_pipeline_is_repeated_after_tryagain(move):
     script = "return redis.call('INCR', 'tries') > 1 or redis.error_reply('TRYAGAIN not run')"
-    with closing(Server("Redis", [move.url], 60)) as server:
+    with closing(RedisConnection("Redis", [move.url], 60)) as server:
         assert server.send([("EVAL", script, 0), ("GET", "tries")]) == [1, b"2"]
 
 

@@ -75,7 +75,7 @@ async def block(endpoints, namespace, count):
     async with flo.FloClient(endpoints, namespace=namespace) as client:
         gateway = client.runs._gateway
         slot = gateway.home(b"a")
-        take = wire.RunTake(gateway.namespace, slot, (wire.ServedFunction(b"a"),), b"w", count)
+        take = wire.RunTaskPoll(gateway.namespace, slot, (wire.ServedFunction(b"a"),), b"w", count)
         for task in (await gateway.write(take, slot)).tasks:
             head = gateway.namespace, task.run, task.task, 1, b"w", Next.RELEASE.value
             await gateway.write(wire.RunReport(*head, b"why", BLOCKED, amount=3_600_000), slot)

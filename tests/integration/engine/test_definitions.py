@@ -7,7 +7,7 @@ import msgpack
 import pytest
 
 from cluster.engine.work import TaskContext
-from cluster.engine.workflows.deploy import _Workflow
+from cluster.engine.workflows.deploy import _StoredWorkflow
 from cluster.engine.workflows.interpreter import Interpreter
 from cluster.testing import ClockedNode
 from flo import App, Context, FloError, NonRetryableError, NotFoundError
@@ -170,7 +170,7 @@ async def test_no_record_is_lost_while_a_workflow_is_being_disabled(node):
     client = node.client()
     await deploy(client, f"start: {{sleep: 0, {DONE}}}\ntrigger: {{stream: s}}")
     # The engine has got this far, and dies.
-    await _Workflow(client.runs._gateway, b"w").switch(disabled=True)
+    await _StoredWorkflow(client.runs._gateway, b"w").switch(disabled=True)
     await client.stream.append("s", b"7")
     await node.clock.advance(0)
     await client.workflow.enable("w")

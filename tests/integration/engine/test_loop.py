@@ -104,7 +104,7 @@ async def test_a_long_task_keeps_its_lease_until_its_run_is_cancelled(node, monk
         await node.clock.jump("1h")
     summary = (await runs.get(run)).summary
     assert (summary.state, summary.failures, seen) == (RunState.HELD, 0, ["begun"])
-    await runs.gateway.write(wire.RunOrder(runs.namespace, run, Order.CANCEL), 0)
+    await runs.gateway.write(wire.RunControl(runs.namespace, run, Order.CANCEL), 0)
     await until(lambda: seen == ["begun", "interrupted"])
 
 
@@ -148,7 +148,9 @@ async def test_the_moved_clock_waits_for_followers(node, monkeypatch):
             await gateway.write(wire.RunTouch(b"shop", partition, b"w", ()), partition)
         finished.append(partition)
         await gateway.ask(
-            wire.RunTake(b"shop", partition, (wire.ServedFunction(b"f"),), b"w", wait_ms=60_000),
+            wire.RunTaskPoll(
+                b"shop", partition, (wire.ServedFunction(b"f"),), b"w", wait_ms=60_000
+            ),
             partition,
             60_000,
         )

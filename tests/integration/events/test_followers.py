@@ -17,7 +17,7 @@ from flo.functions._store.events import CURSOR
 from flo.functions._store.followers import FollowerEntry, set_entry
 from flo.functions._store.triggers import StreamTrigger, set_stream_trigger
 from flo.wire.messages.engine_terms import EventWait, encode_listen
-from flo.wire.messages.run import NewStep, RunReport, RunTake, ServedFunction
+from flo.wire.messages.run import NewStep, RunReport, RunTaskPoll, ServedFunction
 from flo.wire.run_terms import Next, StepKind, StepStatus
 from tests.integration.functions.kit import PATIENCE_S, in_state
 
@@ -67,7 +67,7 @@ async def open_waits(client, app, runs, each):
     listen = encode_listen(EventWait(await gateway.events.end()))
     steps = (NewStep(b"", b"go", StepKind.EVENT.value, StepStatus.OPEN.value, listen),) * each
     started = [await client.start(function) for _ in range(runs)]
-    take = RunTake(b"default", slot, (ServedFunction(b"{t}waits"),), b"w")
+    take = RunTaskPoll(b"default", slot, (ServedFunction(b"{t}waits"),), b"w")
     for _ in started:
         (task,) = (await gateway.write(take, slot)).tasks
         report = RunReport(b"default", task.run, task.task, 1, b"w", Next.WAIT.value, steps=steps)

@@ -6,9 +6,9 @@ import pytest
 
 from flo import App, Context, Failure, ValidationError
 from flo.functions._runtime import failure_handlers
-from flo.functions._runtime.failure_handlers import _Search
+from flo.functions._runtime.failure_handlers import _FailedRunScan
 from flo.testing import record
-from flo.wire.messages.run import RunTake, ServedFunction
+from flo.wire.messages.run import RunTaskPoll, ServedFunction
 from tests.integration.functions.kit import PATIENCE_S, error_of
 
 
@@ -31,7 +31,7 @@ def next_of(heard):
 
 def search_of(client, function):
     gateway = client.runs._gateway
-    return _Search(gateway, function, gateway.partitions_of(function)[0])
+    return _FailedRunScan(gateway, function, gateway.partitions_of(function)[0])
 
 
 async def handler_runs(client):
@@ -68,7 +68,7 @@ async def test_an_end_that_no_worker_reports_is_found(node, client, app, alert, 
     if end == "lost lease":
         home = gateway.home(b"job")
         await gateway.ask(
-            RunTake(gateway.namespace, home, (ServedFunction(b"job"),), b"doomed"), home
+            RunTaskPoll(gateway.namespace, home, (ServedFunction(b"job"),), b"doomed"), home
         )
     await node.clock.jump("2m")
     error = await error_of(run)
@@ -102,7 +102,7 @@ async def test_the_search_covers_the_first_task_of_the_first_worker(
     node, client, app, alert, monkeypatch
 ):
     """That task may kill the worker before it has searched."""
-    monkeypatch.setattr(_Search, "keep", lambda _: asyncio.Event().wait())
+    monkeypatch.setattr(_FailedRunScan, "keep", lambda _: asyncio.Event().wait())
     begun = asyncio.Event()
 
     @app.function(deadline="1m", on_failure=alert)

@@ -11,7 +11,7 @@ import pytest
 import flo.sync
 import flo.testing
 from flo import App, Context, RunFailedError, StepError
-from flo.functions._runtime.branches import Tree
+from flo.functions._runtime.branches import BranchTree
 from tests.integration.functions.kit import PATIENCE_S, error_of, in_state
 from tests.support.waiting import until
 
@@ -43,8 +43,8 @@ async def test_as_completed_gives_no_task_the_steps_of_another(app):
 
 
 async def test_waiting_tasks_are_not_examined_after_each_step(app, monkeypatch):
-    looks, look = [], Tree._activity_of
-    monkeypatch.setattr(Tree, "_activity_of", lambda *args: looks.append(1) or look(*args))
+    looks, look = [], BranchTree._activity_of
+    monkeypatch.setattr(BranchTree, "_activity_of", lambda *args: looks.append(1) or look(*args))
 
     @app.function
     async def flow(ctx: Context) -> list[list[int]]:

@@ -125,7 +125,7 @@ async def test_a_late_schedule_of_the_replaced_version_is_withdrawn(client) -> N
     gateway, app = client.runs._gateway, App("shop", edition=2)
     app.function(name="clean", version=3)(lambda: None)
     await client.new_worker(release(2)).announce()
-    owner = ownership.Ownership(gateway, app.functions.values(), b"third")
+    owner = ownership.FunctionOwnership(gateway, app.functions.values(), b"third")
     await owner.announce_all()
     (home,) = owner.partitions
     await registration.announce(gateway, [release(2).functions["clean"]], home)

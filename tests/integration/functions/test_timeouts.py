@@ -55,13 +55,13 @@ class Hang:
 
 @pytest.fixture
 def hang(monkeypatch):
-    hang, is_marked = Hang(), timed_out.Timeouts.is_marked
+    hang, is_marked = Hang(), timed_out.TaskTimeouts.is_marked
 
     async def counted(self):
         hang.refusals += (found := await is_marked(self))
         return found
 
-    monkeypatch.setattr(timed_out.Timeouts, "is_marked", counted)
+    monkeypatch.setattr(timed_out.TaskTimeouts, "is_marked", counted)
     yield hang
     hang.end.set()
 

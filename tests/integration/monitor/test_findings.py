@@ -20,7 +20,7 @@ from redis.asyncio import Redis, RedisError
 from cluster import Node
 from cluster.engine.host.inline import InlineEngine
 from cluster.findings import TABLE
-from cluster.monitor.work import WorkWatch
+from cluster.monitor.work import WorkloadMonitor
 from cluster.services.authorization import without_names
 from flo import App, Context, FloClient, FloError, NackOptions, StreamGroupReadOptions
 from flo.wire.messages.run_ids import format_id
@@ -739,7 +739,7 @@ async def test_a_pass_over_many_names_takes_many_ticks_and_keeps_the_worst(
     async with one.client() as client:
         await asyncio.gather(*(bury(f"queue-{n}", 1 if n % 5 else 2) for n in range(100)))
     monkeypatch.setattr("cluster.monitor.work.SLICE_S", -1.0)
-    watch = WorkWatch(one.running[1].monitor._sources)
+    watch = WorkloadMonitor(one.running[1].monitor._sources)
     for _ in range(100):
         watch.tick(0.0)
     assert not watch.affected

@@ -12,7 +12,7 @@ import pytest
 from cluster.assembly.data import NodeData
 from cluster.control.document import MembershipDocument
 from cluster.levels import LEVELS, MEMBERS
-from cluster.membership.registry import Change
+from cluster.membership.registry import MembershipEdit
 from tests.integration.kit import eventually
 from tests.integration.monitor.watched import Watched
 from tests.integration.nodes_here import check_written, write
@@ -143,7 +143,9 @@ async def test_zone_shared(three: Watched) -> None:
     await three.order("cluster", "set", "replication=2", "--wait")
     # The commands would plan anew at once.
     changed = asyncio.get_running_loop().create_future()
-    three.running[1]._parts.members.registry.change(Change(crowd, "test"), changed.set_result)
+    three.running[1]._parts.members.registry.change(
+        MembershipEdit(crowd, "test"), changed.set_result
+    )
     await changed
     async with three.finding("zone_shared", "both in zone a, while zone b has no") as found:
         await three.carry_out(found["advice"])

@@ -12,7 +12,7 @@ from cluster.testing import ClockedNode
 from flo import App
 from flo.functions._store import leases
 from flo.functions._store.endpoints import endpoint_of
-from flo.wire.messages.run import RunTake
+from flo.wire.messages.run import RunTaskPoll
 from tests.integration.functions.kit import PATIENCE_S, error_of, in_state, seen
 from tests.integration.push.kit import answering
 from tests.support.waiting import until
@@ -101,7 +101,7 @@ async def test_idle_functions_of_a_partition_share_a_take(client, port, monkeypa
     ask = type(gateway).ask
 
     def noting(self, body, slot, wait_ms=0):
-        if isinstance(body, RunTake):
+        if isinstance(body, RunTaskPoll):
             assert wait_ms
             takes[slot] = len(body.functions)
         return ask(self, body, slot, wait_ms)

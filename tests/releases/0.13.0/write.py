@@ -59,11 +59,11 @@ async def _write_runs(driver: Driver, suffix: bytes) -> None:
     for name in (blocked, unblocked):
         await driver.start(name)
         await driver.work(name, Next.RELEASE, outcome=BLOCKED, output=b"why", amount=HOUR_MS)
-    await driver.ask(wire.RunOrder(NS, driver.id_of(unblocked), Order.UNBLOCK))
+    await driver.ask(wire.RunControl(NS, driver.id_of(unblocked), Order.UNBLOCK))
     for name, then in ((stopping, Next.GO_ON), (rolling, Next.WAIT), (rolled, Next.WAIT)):
         run = await driver.start(name)
         await driver.work(name, then, steps=(_BOOKED, _PAYMENT), memo=COMPENSATES)
-        await driver.ask(wire.RunOrder(NS, run, Order.CANCEL, None, b"no need"))
+        await driver.ask(wire.RunControl(NS, run, Order.CANCEL, None, b"no need"))
     await driver.work(rolled, Next.FAIL, steps=(_LAST,), output=b"no need")
     await driver.ask(wire.RunSend(NS, await driver.start(continued), b"unread", b"1"))
     await driver.work(continued, Next.CONTINUE, steps=(_BOOKED, _PAYMENT), output=b'"next"')

@@ -59,7 +59,7 @@ async def _write_runs(driver: Driver, suffix: bytes) -> None:
     await driver.work(parent, Next.WAIT, steps=(call,), posts=(called, started))
     run = await driver.start(retried, **_ORIGIN)
     await driver.work(retried, Next.FAIL, output=b"boom")
-    await driver.ask(wire.RunOrder(NS, run, Order.RETRY))
+    await driver.ask(wire.RunControl(NS, run, Order.RETRY))
 
 
 async def _serve(client: FloClient) -> None:

@@ -45,7 +45,9 @@ async def _write_runs(gateway: Gateway, slot: int) -> None:
     step = wire.NewStep(b"a", b"a.b", StepKind.STEP, StepStatus.DONE, b'"%b"' % (b"x" * 20_000))
     notes = (wire.Note(b"note", b"y" * 2000),) * 100
     for _ in range(2):
-        taken = await gateway.write(wire.RunTake(NS, slot, (wire.Served(b"actor"),), b"w"), slot)
+        taken = await gateway.write(
+            wire.RunTaskPoll(NS, slot, (wire.ServedFunction(b"actor"),), b"w"), slot
+        )
         report = wire.RunReport(NS, *taken.tasks[0][:2], 1, b"w", Next.COMPLETE, b"[1]")
         await gateway.write(report._replace(steps=(step,), notes=notes), slot)
     for run, *order in (
@@ -53,4 +55,4 @@ async def _write_runs(gateway: Gateway, slot: int) -> None:
         (runs[1], Order.EDIT, 0, encode_edit(b'{"kind":"injected"}', b"2")),
         (runs[2], Order.PAUSE),
     ):
-        await gateway.write(wire.RunOrder(NS, run, *order), slot)
+        await gateway.write(wire.RunControl(NS, run, *order), slot)

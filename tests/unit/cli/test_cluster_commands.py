@@ -4,7 +4,14 @@ import json
 
 import pytest
 
-from flo.cli.cluster.overview import Partition, Replica, Views, listed, partitions, problems
+from flo.cli.cluster.overview import (
+    NodeStatuses,
+    PartitionSummary,
+    ReplicaSummary,
+    listed,
+    partitions,
+    problems,
+)
 from tests.unit.cli.conftest import Run
 from tests.unit.client.fake_node import FakeCluster
 
@@ -172,7 +179,7 @@ def test_a_document_of_another_kind_is_refused(run: Run, cluster: FakeCluster) -
 def test_lag_and_leader_come_from_all_views() -> None:
     leader = {"partitions": [_row(0, 1, "leader", commit=9, applied=8)]}
     behind = {"partitions": [{**_row(0, 0, "follower", commit=5, applied=4), "term": 3}]}
-    (partition,) = partitions(Views(behind, {2: behind, 1: leader}, {}))
+    (partition,) = partitions(NodeStatuses(behind, {2: behind, 1: leader}, {}))
     assert (partition.leader, partition.term, partition.missing) == (1, 4, ())
     assert {each.node: partition.lag(each) for each in partition.replicas} == {1: 1, 2: 5}
 
@@ -229,17 +236,17 @@ def test_a_partition_without_a_replica_where_it_is_asked_counts_too(run, cluster
     assert [each["partitions"] for each in found] == [[1]]
 
 
-def _replica(node: int, *, disk_full: bool = False, broken: str | None = None) -> Replica:
-    return Replica(node, "follower", 3, 9, 9, 9, True, disk_full, broken, 0, 0)
+def _replica(node: int, *, disk_full: bool = False, broken: str | None = None) -> ReplicaSummary:
+    return ReplicaSummary(node, "follower", 3, 9, 9, 9, True, disk_full, broken, 0, 0)
 
 
-def _problems(partition: Partition) -> list[str]:
-    return problems(Views({}, {}, {}), [partition])
+def _problems(partition: PartitionSummary) -> list[str]:
+    return problems(NodeStatuses({}, {}, {}), [partition])
 
 
 def test_a_healthy_partition_is_no_problem() -> None:
-    assert _problems(Partition(3, 1, 3, (_replica(1), _replica(2), _replica(3)), ())) == []
-    assert _problems(Partition(3, 1, 3, (_replica(1), _replica(2)), (3,), (3,))) == []
+    assert _problems(PartitionSummary(3, 1, 3, (_replica(1), _replica(2), _replica(3)), ())) == []
+    assert _problems(PartitionSummary(3, 1, 3, (_replica(1), _replica(2)), (3,), (3,))) == []
 
 
 @pytest.mark.parametrize(
@@ -260,22 +267,22 @@ def test_why_a_partition_has_no_leader(
     leader: int, there: tuple[int, ...], missing: tuple[int, ...], why: str
 ) -> None:
     replicas = tuple(_replica(node) for node in there)
-    found = _problems(Partition(3, leader, 3, replicas, missing))
+    found = _problems(PartitionSummary(3, leader, 3, replicas, missing))
     assert found == [f"partition 3: no leader: {why}"]
 
 
 def test_what_ails_a_replica_is_said() -> None:
     shut_out = _replica(3)._replace(takes_part=False)
     replicas = (_replica(1, broken="WalDamaged: record 7"), _replica(2, disk_full=True), shut_out)
-    stopped, full, out, *_ = _problems(Partition(0, 2, 3, replicas, ()))
+    stopped, full, out, *_ = _problems(PartitionSummary(0, 2, 3, replicas, ()))
     assert stopped == "partition 0: the replica on node 1 has stopped: WalDamaged: record 7"
     assert full == "partition 0: node 2 refuses writes: its disk is full"
     assert out.startswith("partition 0: node 3 cannot participate")
 
 
 def test_partitions_with_one_trouble_share_a_line() -> None:
-    ill = [Partition(number, 0, 3, (_replica(1),), (2, 3)) for number in range(20)]
-    (line,) = problems(Views({}, {}, {}), ill)
+    ill = [PartitionSummary(number, 0, 3, (_replica(1),), (2, 3)) for number in range(20)]
+    (line,) = problems(NodeStatuses({}, {}, {}), ill)
     assert line.startswith("partitions 0-19: no leader")
 
 

@@ -11,10 +11,10 @@ from cluster.config.membership import MEMBER_COUNT_MAX
 from cluster.config.node import Limits, NodeConfig
 from cluster.storage.wal_config import WalConfig
 from cluster.util.addresses import NODE_ID_MAX
-from flo.cli.config.setting import Kind, Setting
+from flo.cli.config.setting import Setting, ValueType
 from flo.cli.config.table import PARTITIONS_MAX, SETTINGS, TABLES
 
-NUMBERS = (Kind.WHOLE, Kind.BYTES, Kind.MILLISECONDS)
+NUMBERS = (ValueType.WHOLE, ValueType.BYTES, ValueType.MILLISECONDS)
 SERVERS_OWN = {"batch_bytes_max", "groups_max"}
 """Of the log, and no settings: they decide what data a node can read."""
 
@@ -33,7 +33,7 @@ def test_each_field_of_the_server_has_a_row_with_its_default(
     assert {setting.field: setting.default for setting in rows(table)} == defaults
     for setting in rows(table):
         seconds = isinstance(setting.default, float)
-        assert setting.kind is Kind.SECONDS if seconds else setting.kind in NUMBERS
+        assert setting.kind is ValueType.SECONDS if seconds else setting.kind in NUMBERS
 
 
 def test_each_parameter_of_a_node_has_a_row_with_its_default() -> None:
@@ -81,4 +81,4 @@ def test_no_two_settings_share_a_name() -> None:
     assert {setting.table for setting in SETTINGS} == set(TABLES)
     for setting in SETTINGS:
         assert setting.unset or setting.default is not None
-        assert bool(setting.metavar) == bool(setting.flag and setting.kind is not Kind.SWITCH)
+        assert bool(setting.metavar) == bool(setting.flag and setting.kind is not ValueType.SWITCH)

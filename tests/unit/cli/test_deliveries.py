@@ -7,7 +7,7 @@ import pytest
 from flo.wire.messages import core as base
 from flo.wire.messages import group as groups
 from flo.wire.messages import queue as queues
-from flo.wire.messages.outcomes import Outcome, Retries, SettleResult
+from flo.wire.messages.outcomes import Outcome, RetryBackoff, SettleResult
 from flo.wire.messages.stream import StreamId, StreamRecord
 from tests.unit.cli.conftest import Run
 from tests.unit.client.fake_node import Action, FakeCluster
@@ -77,7 +77,7 @@ def test_pauses_of_a_queue(run: Run, asked: list[base.Body]) -> None:
         "retry_ms": 50,
         "retry_max_ms": 80,
     }
-    assert asked == [queues.QueueSetRetries(*MAIL, Retries(50, 80))]
+    assert asked == [queues.QueueSetRetries(*MAIL, RetryBackoff(50, 80))]
     assert run("queue", "configure", "mail").exit_code == 2
 
 
@@ -94,7 +94,7 @@ def test_all_dead_letters_of_a_queue(run: Run, asked: list[base.Body]) -> None:
 def test_settings_of_a_group(run: Run, asked: list[base.Body]) -> None:
     group = ("events", "billing")
     assert run("stream", "group", "create", *group, "--retry", "50").exit_code == 0
-    assert asked[1:] == [groups.GroupSetRetries(*BILLING, Retries(50, 300_000))]
+    assert asked[1:] == [groups.GroupSetRetries(*BILLING, RetryBackoff(50, 300_000))]
     found = printed(run, "stream", "group", "configure", *group, "--max-deliver", "3")
     assert found == {
         "stream": "events",

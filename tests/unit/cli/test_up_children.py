@@ -12,13 +12,13 @@ from tests.support.processes import child_environment
 from tests.unit.cli.up_kit import started
 
 if TYPE_CHECKING:
-    from flo.cli.up.children import Child
+    from flo.cli.up.children import LocalNodeProcess
 
 
 async def test_it_notices_ready_nodes_and_dead_ones(tmp_path: Path) -> None:
     script = "import sys; print('flo node ready: id 1', flush=True); sys.stdin.read(); sys.exit(5)"
     child = await started(1, tmp_path, script)
-    news: asyncio.Queue[Child] = asyncio.Queue()
+    news: asyncio.Queue[LocalNodeProcess] = asyncio.Queue()
     async with asyncio.TaskGroup() as group:
         group.create_task(child.watch(news))
         assert await news.get() is child
@@ -36,7 +36,7 @@ async def test_it_notices_ready_nodes_and_dead_ones(tmp_path: Path) -> None:
 async def test_it_stops_its_nodes(tmp_path: Path) -> None:
     wait = "import signal; print('flo node ready', flush=True); signal.pause()"
     child = await started(2, tmp_path, wait)
-    news: asyncio.Queue[Child] = asyncio.Queue()
+    news: asyncio.Queue[LocalNodeProcess] = asyncio.Queue()
     async with asyncio.TaskGroup() as group:
         group.create_task(child.watch(news))
         await news.get()

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from flo.cli.up import monitor
-from flo.cli.up.children import Child
+from flo.cli.up.children import LocalNodeProcess
 from flo.cli.up.errors import UpError
 from flo.cli.up.monitor import LocalClusterMonitor
 from flo.wire.messages.access import Auth
@@ -36,7 +36,9 @@ def _lead(cluster: FakeCluster, leader: int) -> None:
 class Running:
     """Two processes that say that they are ready, and a fake cluster that answers for them."""
 
-    def __init__(self, cluster: FakeCluster, children: list[Child], screen: Recorder) -> None:
+    def __init__(
+        self, cluster: FakeCluster, children: list[LocalNodeProcess], screen: Recorder
+    ) -> None:
         self.cluster = cluster
         self.children = children
         self.screen = screen

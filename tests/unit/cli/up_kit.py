@@ -5,29 +5,31 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
-from flo.cli.cluster.overview import Partition, Replica
-from flo.cli.up.children import Child
+from flo.cli.cluster.overview import PartitionSummary, ReplicaSummary
+from flo.cli.up.children import LocalNodeProcess
 from flo.cli.up.display_state import DisplayState
 
 READY = "import sys; print('flo node ready', flush=True); sys.stdin.read(); sys.exit(5)"
 """Ends when its stdin is closed."""
 
 
-async def started(node_id: int, directory: Path, script: str = READY) -> Child:
+async def started(node_id: int, directory: Path, script: str = READY) -> LocalNodeProcess:
     """A child whose process runs a script instead of a node."""
-    child = Child(node_id, 9000, directory)
+    child = LocalNodeProcess(node_id, 9000, directory)
     await child.start([], program=(sys.executable, "-c", script))
     return child
 
 
-def replica(node: int, *, role: str = "follower", commands: int = 0, reads: int = 0) -> Replica:
+def replica(
+    node: int, *, role: str = "follower", commands: int = 0, reads: int = 0
+) -> ReplicaSummary:
     """A replica in good health that has applied 9 entries."""
-    return Replica(node, role, 1, 9, 9, 9, True, False, None, commands, reads)
+    return ReplicaSummary(node, role, 1, 9, 9, 9, True, False, None, commands, reads)
 
 
-def partition(number: int, leader: int, *replicas: Replica) -> Partition:
+def partition(number: int, leader: int, *replicas: ReplicaSummary) -> PartitionSummary:
     """A partition of which every replica answered."""
-    return Partition(number, leader, 1, replicas, ())
+    return PartitionSummary(number, leader, 1, replicas, ())
 
 
 class Recorder:

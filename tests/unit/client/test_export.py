@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from flo._export.exporter import read_rows
 from flo.wire.admin.export import pack_rows
-from flo.wire.messages.export import ExportPage, ExportRead, Kind, Place, Row
+from flo.wire.messages.export import ExportPage, ExportRead, Place, Row, RowKind
 
 if TYPE_CHECKING:
     from flo._rpc.caller import Caller
@@ -19,11 +19,11 @@ NAMES = st.sampled_from([b"a", b"b", b"c", b"d", b"e"])
 
 def rows_of(partition: int, names: list[bytes], sizes: list[int]) -> list[Row]:
     """Keys and queues of one partition: no other has the same names."""
-    rows: list[Row] = [(Kind.KEY, b"n", b"%s%d" % (name, partition)) for name in names]
+    rows: list[Row] = [(RowKind.KEY, b"n", b"%s%d" % (name, partition)) for name in names]
     for name, size in zip(names, sizes, strict=False):
         queue = b"%s%d" % (name, partition)
-        rows.append((Kind.QUEUE, b"n", queue))
-        rows += [(Kind.MESSAGE, b"n", queue, number) for number in range(1, size + 1)]
+        rows.append((RowKind.QUEUE, b"n", queue))
+        rows += [(RowKind.MESSAGE, b"n", queue, number) for number in range(1, size + 1)]
     return rows
 
 
@@ -61,5 +61,5 @@ async def test_pages_of_all_partitions_are_merged(
     caller = cast("Caller", Partitions(partitions, pages))
     found = [row async for row in read_rows(caller, None, b"", ())]
     everything = [row for rows in partitions for row in rows]
-    section = {Kind.KEY: 0, Kind.QUEUE: 1, Kind.MESSAGE: 1}
-    assert found == sorted(everything, key=lambda row: (section[cast("Kind", row[0])], row[2]))
+    section = {RowKind.KEY: 0, RowKind.QUEUE: 1, RowKind.MESSAGE: 1}
+    assert found == sorted(everything, key=lambda row: (section[cast("RowKind", row[0])], row[2]))

@@ -9,8 +9,8 @@ import pytest
 
 import flo
 from flo._rpc.call import Call, CancellationScope
-from flo._rpc.deadlines import TICK_S, Deadlines
-from flo._rpc.sessions import WINDOW_MAX, Session, Sessions
+from flo._rpc.deadlines import TICK_S, DeadlineTimer
+from flo._rpc.sessions import WINDOW_MAX, PartitionSessions, Session
 from flo._rpc.transport import EXPIRED, Reply
 from flo._util.concurrency_limit import ConcurrencyLimiter
 from flo._util.tasks import TaskOwner
@@ -51,7 +51,7 @@ class TestSession:
             opened.append(partition)
             return 70 + len(opened)
 
-        sessions = Sessions(open_session)
+        sessions = PartitionSessions(open_session)
         async with asyncio.TaskGroup() as group:
             waiting = [group.create_task(sessions.obtain(3, 0.0)) for _ in range(5)]
             gate.set()
@@ -65,7 +65,7 @@ class TestSession:
         async def open_session(_partition: int, _deadline: float) -> int:
             return next(numbers)
 
-        sessions = Sessions(open_session)
+        sessions = PartitionSessions(open_session)
         first = await sessions.obtain(0, 0.0)
         sessions.discard(0, first)
         second = await sessions.obtain(0, 0.0)
@@ -84,7 +84,7 @@ class TestSession:
                 raise OverloadedError("busy")
             return 5
 
-        sessions = Sessions(open_session)
+        sessions = PartitionSessions(open_session)
         with pytest.raises(OverloadedError):
             await sessions.obtain(0, 1.0)
         assert (await sessions.obtain(0, 2.0)).session_id == 5
@@ -170,7 +170,7 @@ class FakeLoop:
 class TestDeadlines:
     async def test_futures_expire_at_their_time_and_not_before(self) -> None:
         loop = FakeLoop()
-        deadlines = Deadlines[None](cast("asyncio.AbstractEventLoop", loop))
+        deadlines = DeadlineTimer[None](cast("asyncio.AbstractEventLoop", loop))
         replies: list[asyncio.Future[Reply]] = [
             asyncio.get_running_loop().create_future() for _ in range(3)
         ]
@@ -188,7 +188,7 @@ class TestDeadlines:
 
     async def test_answered_calls_do_not_keep_the_timer_running(self) -> None:
         loop = FakeLoop()
-        deadlines = Deadlines[None](cast("asyncio.AbstractEventLoop", loop))
+        deadlines = DeadlineTimer[None](cast("asyncio.AbstractEventLoop", loop))
         reply: asyncio.Future[Reply] = asyncio.get_running_loop().create_future()
         for tick in range(100):
             deadlines.add(reply, loop.now + 1.0 + tick * TICK_S, None).pop(reply)
@@ -200,7 +200,7 @@ class TestDeadlines:
 
     async def test_nothing_expires_after_close(self) -> None:
         loop = FakeLoop()
-        deadlines = Deadlines[None](cast("asyncio.AbstractEventLoop", loop))
+        deadlines = DeadlineTimer[None](cast("asyncio.AbstractEventLoop", loop))
         reply: asyncio.Future[Reply] = asyncio.get_running_loop().create_future()
         deadlines.add(reply, loop.now + 1.0, None)
         deadlines.close()

@@ -30,7 +30,7 @@ from flo._validation.batches import BATCH_BYTES_MAX, BATCH_ITEMS_MAX
 from flo._validation.payloads import BYTES_MAX
 from flo.wire.messages import core as base
 from flo.wire.messages import queue as wire
-from flo.wire.messages.outcomes import Outcome, Retries, SettleResult
+from flo.wire.messages.outcomes import Outcome, RetryBackoff, SettleResult
 from tests.unit.client.scripted import Scripted, scripted
 
 SPACE, MAIL = b"default", b"mail"
@@ -238,10 +238,10 @@ async def test_pauses_after_failures(there: Scripted) -> None:
     there.answers |= dict.fromkeys((wire.QueueConfigure, wire.QueueSetRetries), base.Done())
     configure = there.client.queue.configure
     await configure("mail", QueueConfigureOptions(retry_ms=50, retry_max_ms=80))
-    assert there.last() == wire.QueueSetRetries(SPACE, MAIL, Retries(50, 80))
+    assert there.last() == wire.QueueSetRetries(SPACE, MAIL, RetryBackoff(50, 80))
     assert not there.bodies(wire.QueueConfigure)
     await configure("mail", QueueConfigureOptions(max_attempts=3, retry_ms=400_000))
-    assert there.last() == wire.QueueSetRetries(SPACE, MAIL, Retries(400_000, 400_000))
+    assert there.last() == wire.QueueSetRetries(SPACE, MAIL, RetryBackoff(400_000, 400_000))
     assert there.bodies(wire.QueueConfigure)
     with pytest.raises(ValidationError, match="retry_max_ms"):
         await configure("mail", QueueConfigureOptions(retry_ms=50, retry_max_ms=40))

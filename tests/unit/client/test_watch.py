@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, cast
 import pytest
 
 from flo import BadRequestError, ValidationError
-from flo._kv_watch import BUFFER_BYTES_MAX, START, Watch, places_after
+from flo._kv_watch import BUFFER_BYTES_MAX, START, KeyWatcher, places_after
 from flo.kv_types import KVChange
 from flo.wire.counters import COUNTER_MARK
 from flo.wire.messages.kv_watch import KvChange, KvChanges, KvWatch, KvWatchCursor
@@ -47,9 +47,9 @@ class Scripted:
         return answer
 
 
-def watch(scripted: Scripted, partitions: int = 1, *, mark: bool = False) -> Watch:
+def watch(scripted: Scripted, partitions: int = 1, *, mark: bool = False) -> KeyWatcher:
     requests = [KvWatch(each, b"default", b"", False, START) for each in range(partitions)]
-    started = Watch(lambda: cast("Caller", scripted), requests, mark_current=mark)
+    started = KeyWatcher(lambda: cast("Caller", scripted), requests, mark_current=mark)
     started.begin()
     return started
 
@@ -58,7 +58,7 @@ def told(*changes: KvChange, place: KvWatchCursor = V9, lost: bool = False) -> K
     return KvChanges(lost, place.listed is not None, place, changes)
 
 
-async def take(watch: Watch, count: int) -> list[KVChange]:
+async def take(watch: KeyWatcher, count: int) -> list[KVChange]:
     return [await watch.next() for _ in range(count)]
 
 

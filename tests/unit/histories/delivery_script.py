@@ -6,15 +6,15 @@ from bench.chaos.histories.deliveries import (
     NEVER_ANSWERED,
     Added,
     CheckCoverage,
-    Deliveries,
+    DeliveryLog,
     Returned,
     Taken,
     judge_deliveries,
 )
 from bench.chaos.histories.explain import Violation
-from bench.chaos.histories.operations import Outcome
+from bench.chaos.histories.operations import OpOutcome
 
-OK, UNKNOWN, FAILED = Outcome.OK, Outcome.UNKNOWN, Outcome.FAILED
+OK, UNKNOWN, FAILED = OpOutcome.OK, OpOutcome.UNKNOWN, OpOutcome.FAILED
 LEASE_S = 10.0
 
 
@@ -22,9 +22,9 @@ class Script:
     """Calls of one second each; messages are called by one letter, "a" at place 1."""
 
     def __init__(self) -> None:
-        self.history = Deliveries()
+        self.history = DeliveryLog()
 
-    def add(self, at: float, payloads: str, outcome: Outcome = OK, *, first: int = 0) -> None:
+    def add(self, at: float, payloads: str, outcome: OpOutcome = OK, *, first: int = 0) -> None:
         first = first or place_of(payloads[0])
         places = tuple((first + number,) for number in range(len(payloads)))
         self.history.added.append(
@@ -46,7 +46,7 @@ class Script:
         where = (place_of(payload),)
         self.history.taken.append(Taken(start, end, where, payload.encode(), LEASE_S, count))
 
-    def ack(self, at: float, payload: str, outcome: Outcome = OK, *, done: bool = True) -> None:
+    def ack(self, at: float, payload: str, outcome: OpOutcome = OK, *, done: bool = True) -> None:
         where = ((place_of(payload),),)
         self.history.returned.append(Returned(at, end_of(at, outcome), outcome, where, done))
 
@@ -62,5 +62,5 @@ def place_of(payload: str) -> int:
     return ord(payload) - ord("a") + 1
 
 
-def end_of(at: float, outcome: Outcome) -> float:
+def end_of(at: float, outcome: OpOutcome) -> float:
     return NEVER_ANSWERED if outcome is UNKNOWN else at + 1

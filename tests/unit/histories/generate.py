@@ -6,16 +6,16 @@ from random import Random
 
 from bench.chaos.histories.operations import (
     NEVER,
-    Answer,
-    Kind,
     Operation,
-    Outcome,
+    OpKind,
+    OpOutcome,
+    OpResponse,
     counter_value,
 )
-from bench.chaos.histories.register import ABSENT, State, effect, step
+from bench.chaos.histories.register import ABSENT, RegisterState, effect, step
 
-REGISTER_KINDS = (Kind.GET, Kind.PUT, Kind.PUT_IF_ABSENT, Kind.CAS, Kind.DELETE)
-COUNTER_KINDS = (Kind.GET, Kind.INCR)
+REGISTER_KINDS = (OpKind.GET, OpKind.PUT, OpKind.PUT_IF_ABSENT, OpKind.CAS, OpKind.DELETE)
+COUNTER_KINDS = (OpKind.GET, OpKind.INCR)
 
 
 class RightRegister:
@@ -27,34 +27,34 @@ class RightRegister:
         self.value: bytes | None = None
         self.version = 0
 
-    def apply(self, operation: Operation) -> Answer:
+    def apply(self, operation: Operation) -> OpResponse:
         kind, version = operation.kind, self.version if self.value is not None else 0
-        if kind is Kind.GET:
-            return Answer(version=version, value=self.value)
-        if kind is Kind.DELETE:
+        if kind is OpKind.GET:
+            return OpResponse(version=version, value=self.value)
+        if kind is OpKind.DELETE:
             if self.value is None:
-                return Answer(happened=False)
+                return OpResponse(happened=False)
             self._revision += 1
             self.value = None
-            return Answer()
-        if kind is Kind.PUT_IF_ABSENT and version:
-            return Answer(happened=False)
-        if kind is Kind.CAS and operation.number != version:
-            return Answer(happened=False)
+            return OpResponse()
+        if kind is OpKind.PUT_IF_ABSENT and version:
+            return OpResponse(happened=False)
+        if kind is OpKind.CAS and operation.number != version:
+            return OpResponse(happened=False)
         self._revision += self._rng.randint(1, 3)
         self.version = self._revision
-        if kind is not Kind.INCR:
+        if kind is not OpKind.INCR:
             self.value = operation.value
-            return Answer(version=self.version)
+            return OpResponse(version=self.version)
         before = 0 if self.value is None else int.from_bytes(self.value, "little")
         self.value = (before + operation.number).to_bytes(8, "little")
-        return Answer(version=self.version, value=self.value)
+        return OpResponse(version=self.version, value=self.value)
 
 
 class Clients:
     """Makes a history step by step: what is drawn next is a start, an effect, or an end."""
 
-    def __init__(self, rng: Random, kinds: Sequence[Kind], clients: int, *, lost: float) -> None:
+    def __init__(self, rng: Random, kinds: Sequence[OpKind], clients: int, *, lost: float) -> None:
         """`lost`: how many of the calls get no response."""
         self._rng = rng
         self._kinds = kinds
@@ -62,7 +62,7 @@ class Clients:
         self._register = RightRegister(rng)
         self._clock = 0
         self._names = clients
-        self._under_way: dict[int, tuple[Operation, Answer | None]] = {}
+        self._under_way: dict[int, tuple[Operation, OpResponse | None]] = {}
         self._idle = list(range(clients))
         self._orphans: list[Operation] = []
         self.history: list[Operation] = []
@@ -83,14 +83,14 @@ class Clients:
         client = self._idle.pop(self._rng.randrange(len(self._idle)))
         kind = self._rng.choice(self._kinds)
         value, number = b"", 0
-        if kind in (Kind.PUT, Kind.PUT_IF_ABSENT, Kind.CAS):
+        if kind in (OpKind.PUT, OpKind.PUT_IF_ABSENT, OpKind.CAS):
             value = f"v{self._clock}".encode()
-        if kind is Kind.CAS:
+        if kind is OpKind.CAS:
             number = self._rng.choice((0, self._register.version, self._register.version))
-        if kind is Kind.INCR:
+        if kind is OpKind.INCR:
             number = self._rng.choice((1, 1, 1, 5))
         begun = Operation(
-            client, kind, "key", self._tick(), NEVER, Outcome.UNKNOWN, value=value, number=number
+            client, kind, "key", self._tick(), NEVER, OpOutcome.UNKNOWN, value=value, number=number
         )
         self._under_way[client] = (begun, None)
 
@@ -103,14 +103,14 @@ class Clients:
         else:
             del self._under_way[client]
             self._idle.append(client)
-            ended = replace(operation, end=self._tick(), outcome=Outcome.OK, answer=answer)
+            ended = replace(operation, end=self._tick(), outcome=OpOutcome.OK, answer=answer)
             self.history.append(ended)
 
     def _lose(self, client: int) -> None:
         operation, answer = self._under_way.pop(client)
         if answer is None and self._rng.random() < 0.3:
             self._idle.append(client)
-            failed = replace(operation, end=self._tick(), outcome=Outcome.FAILED)
+            failed = replace(operation, end=self._tick(), outcome=OpOutcome.FAILED)
             self.history.append(failed)
             return
         if answer is None:
@@ -130,7 +130,7 @@ class Clients:
 
 
 def right_history(
-    rng: Random, kinds: Sequence[Kind], *, clients: int, calls: int, lost: float
+    rng: Random, kinds: Sequence[OpKind], *, clients: int, calls: int, lost: float
 ) -> list[Operation]:
     """What clients of a correct cluster may record."""
     return Clients(rng, kinds, clients, lost=lost).run(calls)
@@ -147,7 +147,7 @@ def mutations(history: Sequence[Operation], rng: Random) -> Iterator[list[Operat
         shifted = max(1, answer.version + rng.choice((-2, -1, 1, 2)))
         changes = [
             answer._replace(happened=not answer.happened),
-            Answer(happened=not answer.happened),
+            OpResponse(happened=not answer.happened),
             answer._replace(version=shifted),
             answer._replace(value=rng.choice(values)),
             rng.choice(answers),
@@ -158,28 +158,28 @@ def mutations(history: Sequence[Operation], rng: Random) -> Iterator[list[Operat
             yield [*history[:index], changed, *history[index + 1 :]]
 
 
-def _fits(kind: Kind, answer: Answer) -> bool:
+def _fits(kind: OpKind, answer: OpResponse) -> bool:
     """Whether a call of this kind could be answered like this by anyone."""
-    if kind is Kind.GET:
+    if kind is OpKind.GET:
         return answer.happened and (answer.value is None) == (answer.version == 0)
-    if kind is Kind.DELETE:
+    if kind is OpKind.DELETE:
         return not answer.version and answer.value is None
-    if kind is Kind.INCR:
+    if kind is OpKind.INCR:
         count = answer.value is not None and counter_value(answer.value) is not None
         return answer.happened and answer.version > 0 and count
-    if kind is Kind.PUT and not answer.happened:
+    if kind is OpKind.PUT and not answer.happened:
         return False
     return answer.happened == (answer.version > 0) and answer.value is None
 
 
 def has_an_order(operations: Sequence[Operation]) -> bool:
     """The definition, tried out: every order of answered calls and every subset of open ones."""
-    left = [each for each in operations if each.outcome is not Outcome.FAILED]
-    left = [each for each in left if each.kind is not Kind.GET or each.answer is not None]
+    left = [each for each in operations if each.outcome is not OpOutcome.FAILED]
+    left = [each for each in left if each.kind is not OpKind.GET or each.answer is not None]
     return _goes_on(ABSENT, left)
 
 
-def _goes_on(state: State, left: Sequence[Operation]) -> bool:
+def _goes_on(state: RegisterState, left: Sequence[Operation]) -> bool:
     if all(each.answer is None for each in left):
         return True
     first_end = min(each.end for each in left)

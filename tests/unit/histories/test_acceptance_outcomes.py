@@ -10,25 +10,25 @@ from bench.chaos.histories.explain import Violation
 from bench.chaos.histories.judge import Verdict, judge
 from bench.chaos.histories.operations import (
     NEVER,
-    Answer,
-    Kind,
     Operation,
-    Outcome,
+    OpKind,
+    OpOutcome,
+    OpResponse,
     counter_bytes,
 )
 
-OK, FAILED, UNKNOWN = Outcome.OK, Outcome.FAILED, Outcome.UNKNOWN
+OK, FAILED, UNKNOWN = OpOutcome.OK, OpOutcome.FAILED, OpOutcome.UNKNOWN
 HELD = 7
 """The version of what the key holds first."""
 
 
 def call(
     start: int,
-    kind: Kind,
-    outcome: Outcome,
+    kind: OpKind,
+    outcome: OpOutcome,
     value: bytes = b"",
     number: int = 0,
-    answer: Answer | None = None,
+    answer: OpResponse | None = None,
 ) -> Operation:
     """One call, over before the next one begins; without a response if its outcome is unknown."""
     end = NEVER if outcome is UNKNOWN else start + 1
@@ -36,11 +36,11 @@ def call(
 
 
 def holds(start: int, value: bytes | None, version: int = 0) -> Operation:
-    return call(start, Kind.GET, OK, answer=Answer(version=version, value=value))
+    return call(start, OpKind.GET, OK, answer=OpResponse(version=version, value=value))
 
 
 def first_put() -> Operation:
-    return call(1, Kind.PUT, OK, b"first", answer=Answer(version=HELD))
+    return call(1, OpKind.PUT, OK, b"first", answer=OpResponse(version=HELD))
 
 
 def judged(*operations: Operation, ended: bool = False) -> Verdict:
@@ -48,9 +48,9 @@ def judged(*operations: Operation, ended: bool = False) -> Verdict:
 
 
 CHANGES = {
-    "put": ((Kind.PUT, b"second", 0), holds(90, b"second", HELD + 1)),
-    "cas": ((Kind.CAS, b"second", HELD), holds(90, b"second", HELD + 1)),
-    "delete": ((Kind.DELETE, b"", 0), holds(90, None)),
+    "put": ((OpKind.PUT, b"second", 0), holds(90, b"second", HELD + 1)),
+    "cas": ((OpKind.CAS, b"second", HELD), holds(90, b"second", HELD + 1)),
+    "delete": ((OpKind.DELETE, b"", 0), holds(90, None)),
 }
 """A call that changes what is there, and what is read when it has done so."""
 
@@ -89,16 +89,16 @@ def test_unknown_call_takes_effect_once_and_not_before_it_began(name: str) -> No
     with pytest.raises(Violation):
         judged(first_put(), seen, call(92, change[0], UNKNOWN, *change[1:]))
     lost = call(3, change[0], UNKNOWN, *change[1:])
-    back = call(95, Kind.PUT, OK, b"third", answer=Answer(version=HELD + 5))
+    back = call(95, OpKind.PUT, OK, b"third", answer=OpResponse(version=HELD + 5))
     again = seen.answer
     assert again is not None
-    twice = Answer(version=HELD + 6 if again.value else 0, value=again.value)
+    twice = OpResponse(version=HELD + 6 if again.value else 0, value=again.value)
     with pytest.raises(Violation):
-        judged(first_put(), lost, seen, back, call(97, Kind.GET, OK, answer=twice))
+        judged(first_put(), lost, seen, back, call(97, OpKind.GET, OK, answer=twice))
 
 
 def test_failed_first_write_and_failed_deletion_leave_things_as_they_are() -> None:
-    absent = call(1, Kind.PUT_IF_ABSENT, FAILED, b"first")
+    absent = call(1, OpKind.PUT_IF_ABSENT, FAILED, b"first")
     judged(absent, holds(3, None))
     with pytest.raises(Violation):
         judged(absent, holds(3, b"first", HELD))
@@ -108,13 +108,13 @@ def test_failed_first_write_and_failed_deletion_leave_things_as_they_are() -> No
     ("outcome", "totals"), [(FAILED, {1}), (UNKNOWN, {1, 11})], ids=["failed", "unknown"]
 )
 def test_increment_that_failed_never_counts_and_an_unknown_one_at_most_once(
-    outcome: Outcome, totals: set[int]
+    outcome: OpOutcome, totals: set[int]
 ) -> None:
     for total in (0, 1, 2, 10, 11, 12, 21):
-        counted = Answer(version=HELD, value=counter_bytes(1))
+        counted = OpResponse(version=HELD, value=counter_bytes(1))
         history = (
-            call(1, Kind.INCR, OK, number=1, answer=counted),
-            call(3, Kind.INCR, outcome, number=10),
+            call(1, OpKind.INCR, OK, number=1, answer=counted),
+            call(3, OpKind.INCR, outcome, number=10),
             holds(90, counter_bytes(total), HELD if total == 1 else HELD + 1),
         )
         if total in totals:
@@ -125,4 +125,4 @@ def test_increment_that_failed_never_counts_and_an_unknown_one_at_most_once(
 
 
 def test_reads_without_an_answer_say_nothing() -> None:
-    judged(first_put(), call(3, Kind.GET, UNKNOWN), call(5, Kind.GET, FAILED))
+    judged(first_put(), call(3, OpKind.GET, UNKNOWN), call(5, OpKind.GET, FAILED))

@@ -7,24 +7,24 @@ import pytest
 from bench.chaos.histories.explain import Violation
 from bench.chaos.histories.judge import judge
 from bench.chaos.histories.operations import (
-    Answer,
-    Kind,
+    HistoryRecorder,
     Operation,
-    Outcome,
-    Recorder,
+    OpKind,
+    OpOutcome,
+    OpResponse,
     counter_bytes,
     load,
 )
 
-OK, UNKNOWN, FAILED = Outcome.OK, Outcome.UNKNOWN, Outcome.FAILED
+OK, UNKNOWN, FAILED = OpOutcome.OK, OpOutcome.UNKNOWN, OpOutcome.FAILED
 
 
 def one_partition(key: str) -> int:
     return 0
 
 
-def incremented(total: int, version: int) -> Answer:
-    return Answer(version=version, value=counter_bytes(total))
+def incremented(total: int, version: int) -> OpResponse:
+    return OpResponse(version=version, value=counter_bytes(total))
 
 
 class Script:
@@ -35,7 +35,12 @@ class Script:
         self._clock = 0
 
     def call(
-        self, kind: Kind, key: str, answer: Answer | None, outcome: Outcome = OK, number: int = 0
+        self,
+        kind: OpKind,
+        key: str,
+        answer: OpResponse | None,
+        outcome: OpOutcome = OK,
+        number: int = 0,
     ) -> None:
         self._clock += 2
         end = self._clock if outcome is not UNKNOWN else 1 << 62
@@ -43,11 +48,11 @@ class Script:
             Operation(1, kind, key, self._clock - 1, end, outcome, b"v", number, answer)
         )
 
-    def increment(self, answer: Answer | None, outcome: Outcome = OK) -> None:
-        self.call(Kind.INCR, "counter", answer, outcome, number=1)
+    def increment(self, answer: OpResponse | None, outcome: OpOutcome = OK) -> None:
+        self.call(OpKind.INCR, "counter", answer, outcome, number=1)
 
     def count(self, total: int, version: int) -> None:
-        self.call(Kind.GET, "counter", incremented(total, version))
+        self.call(OpKind.GET, "counter", incremented(total, version))
 
 
 def test_each_increment_once() -> None:
@@ -58,8 +63,8 @@ def test_each_increment_once() -> None:
     script.increment(incremented(3, 3))
     script.count(3, 3)
     verdict = judge(script.history, one_partition, ended=True)
-    assert verdict.count(Kind.INCR, OK) == 2
-    assert verdict.count(Kind.INCR, UNKNOWN) == 1
+    assert verdict.count(OpKind.INCR, OK) == 2
+    assert verdict.count(OpKind.INCR, UNKNOWN) == 1
     assert verdict.keys == 1
 
 
@@ -79,7 +84,7 @@ def test_increments_that_do_not_add_up(totals: tuple[int, int], final: int) -> N
 
 def test_a_counter_that_is_not_read_at_the_end_is_no_evidence() -> None:
     script = Script()
-    script.call(Kind.GET, "counter", Answer())
+    script.call(OpKind.GET, "counter", OpResponse())
     script.increment(incremented(1, 1))
     with pytest.raises(AssertionError, match="after all other calls"):
         judge(script.history, one_partition, ended=True)
@@ -88,8 +93,8 @@ def test_a_counter_that_is_not_read_at_the_end_is_no_evidence() -> None:
 @pytest.mark.parametrize(("first", "second"), [(5, 5), (5, 4)])
 def test_versions_of_one_partition_over_its_keys(first: int, second: int) -> None:
     script = Script()
-    script.call(Kind.PUT, "a", Answer(version=first))
-    script.call(Kind.PUT, "b", Answer(version=second))
+    script.call(OpKind.PUT, "a", OpResponse(version=first))
+    script.call(OpKind.PUT, "b", OpResponse(version=second))
     judge(script.history, lambda key: ord(key), ended=True)
     with pytest.raises(Violation, match="partition 0"):
         judge(script.history, one_partition, ended=True)
@@ -97,15 +102,15 @@ def test_versions_of_one_partition_over_its_keys(first: int, second: int) -> Non
 
 def test_what_is_recorded_is_read_back(tmp_path: Path) -> None:
     path = tmp_path / "history"
-    recorder = Recorder(path)
-    put = recorder.begin(1, Kind.PUT, "a", value=b"\x00\xff")
-    get = recorder.begin(2, Kind.GET, "a")
-    cas = recorder.begin(3, Kind.CAS, "a", value=b"x", number=7)
-    recorder.begin(4, Kind.DELETE, "a")
+    recorder = HistoryRecorder(path)
+    put = recorder.begin(1, OpKind.PUT, "a", value=b"\x00\xff")
+    get = recorder.begin(2, OpKind.GET, "a")
+    cas = recorder.begin(3, OpKind.CAS, "a", value=b"x", number=7)
+    recorder.begin(4, OpKind.DELETE, "a")
     ended = [
-        recorder.end(put, OK, Answer(version=3)),
+        recorder.end(put, OK, OpResponse(version=3)),
         recorder.end(cas, UNKNOWN),
-        recorder.end(get, OK, Answer(version=3, value=b"\x00\xff")),
+        recorder.end(get, OK, OpResponse(version=3, value=b"\x00\xff")),
     ]
     recorder.close()
     found = list(load(path))

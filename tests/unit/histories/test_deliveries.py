@@ -6,14 +6,14 @@ from bench.chaos.histories.deliveries import (
     NEVER_ANSWERED,
     Added,
     CheckCoverage,
-    Stored,
+    StoredRecord,
     Taken,
     judge_deliveries,
     judge_log,
     judge_reader,
 )
 from bench.chaos.histories.explain import Violation
-from bench.chaos.histories.operations import Outcome
+from bench.chaos.histories.operations import OpOutcome
 from tests.unit.histories.delivery_script import (
     FAILED,
     LEASE_S,
@@ -117,7 +117,7 @@ class TestBad:
         handled.refuse("without an acknowledgement")
 
     @pytest.mark.parametrize("outcome", [None, FAILED])
-    def test_invented(self, handled: Script, outcome: Outcome | None) -> None:
+    def test_invented(self, handled: Script, outcome: OpOutcome | None) -> None:
         if outcome is not None:
             handled.add(2, "b", outcome)
         handled.take(4, "b")
@@ -210,12 +210,12 @@ ADDED = [
     Added(2, 3, OK, (b"b", b"c"), ((2,), (3,))),
     Added(2, NEVER_ANSWERED, UNKNOWN, (b"d", b"e")),
 ]
-LOG = [Stored((number,), b"%c" % payload) for number, payload in enumerate(b"abcde", start=1)]
+LOG = [StoredRecord((number,), b"%c" % payload) for number, payload in enumerate(b"abcde", start=1)]
 
 
 class TestStreams:
     @pytest.mark.parametrize("log", [LOG, LOG[:3]])
-    def test_good(self, log: list[Stored]) -> None:
+    def test_good(self, log: list[StoredRecord]) -> None:
         judge_log(ADDED, log)
         judge_reader(log, log)
 
@@ -225,12 +225,12 @@ class TestStreams:
             (LOG[1:], "lost"),
             (LOG[:4], "only partly stored"),
             ([LOG[1], LOG[0], *LOG[2:]], "reordered"),
-            ([*LOG, Stored((6,), b"a")], "duplicated message"),
-            ([*LOG, Stored((6,), b"f")], "phantom"),
-            ([*LOG[:3], Stored((4,), b"e"), Stored((5,), b"d")], "not contiguous"),
+            ([*LOG, StoredRecord((6,), b"a")], "duplicated message"),
+            ([*LOG, StoredRecord((6,), b"f")], "phantom"),
+            ([*LOG[:3], StoredRecord((4,), b"e"), StoredRecord((5,), b"d")], "not contiguous"),
         ],
     )
-    def test_bad_logs(self, log: list[Stored], match: str) -> None:
+    def test_bad_logs(self, log: list[StoredRecord], match: str) -> None:
         with pytest.raises(Violation, match=match):
             judge_log(ADDED, log)
 
@@ -243,6 +243,6 @@ class TestStreams:
             ([*LOG, LOG[4]], "phantom"),
         ],
     )
-    def test_bad_readers(self, seen: list[Stored], match: str) -> None:
+    def test_bad_readers(self, seen: list[StoredRecord], match: str) -> None:
         with pytest.raises(Violation, match=match):
             judge_reader(seen, LOG)

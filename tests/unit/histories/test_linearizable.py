@@ -7,8 +7,15 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from bench.chaos.histories.explain import Violation
-from bench.chaos.histories.linearizable import Undecided, check_key
-from bench.chaos.histories.operations import NEVER, Answer, Kind, Operation, Outcome, counter_bytes
+from bench.chaos.histories.linearizable import SearchLimitExceeded, check_key
+from bench.chaos.histories.operations import (
+    NEVER,
+    Operation,
+    OpKind,
+    OpOutcome,
+    OpResponse,
+    counter_bytes,
+)
 from tests.support.cases import examples
 from tests.unit.histories.generate import (
     COUNTER_KINDS,
@@ -22,47 +29,49 @@ from tests.unit.histories.generate import (
 def call(
     start: int,
     end: int,
-    kind: Kind,
+    kind: OpKind,
     argument: bytes | int = b"",
     *,
-    says: Answer | None = None,
+    says: OpResponse | None = None,
 ) -> Operation:
     """One answered call, or without `says` one whose outcome is unknown."""
     value, number = (argument, 0) if isinstance(argument, bytes) else (b"", argument)
-    outcome = Outcome.UNKNOWN if says is None else Outcome.OK
+    outcome = OpOutcome.UNKNOWN if says is None else OpOutcome.OK
     return Operation(start, kind, "key", start, end, outcome, value, number, says)
 
 
 def put(start: int, end: int, value: bytes, version: int) -> Operation:
-    return call(start, end, Kind.PUT, value, says=Answer(version=version))
+    return call(start, end, OpKind.PUT, value, says=OpResponse(version=version))
 
 
 def lost_put(start: int, value: bytes) -> Operation:
-    return call(start, NEVER, Kind.PUT, value)
+    return call(start, NEVER, OpKind.PUT, value)
 
 
 def get(start: int, end: int, value: bytes | None, version: int = 0) -> Operation:
-    return call(start, end, Kind.GET, says=Answer(value=value, version=version))
+    return call(start, end, OpKind.GET, says=OpResponse(value=value, version=version))
 
 
 def incr(start: int, end: int, total: int, version: int) -> Operation:
-    return call(start, end, Kind.INCR, 1, says=Answer(version=version, value=counter_bytes(total)))
+    return call(
+        start, end, OpKind.INCR, 1, says=OpResponse(version=version, value=counter_bytes(total))
+    )
 
 
-def cas(start: int, end: int, required: int, says: Answer, value: bytes = b"cas") -> Operation:
-    return Operation(start, Kind.CAS, "key", start, end, Outcome.OK, value, required, says)
+def cas(start: int, end: int, required: int, says: OpResponse, value: bytes = b"cas") -> Operation:
+    return Operation(start, OpKind.CAS, "key", start, end, OpOutcome.OK, value, required, says)
 
 
 def delete(start: int, end: int, *, happened: bool = True) -> Operation:
-    return call(start, end, Kind.DELETE, says=Answer(happened=happened))
+    return call(start, end, OpKind.DELETE, says=OpResponse(happened=happened))
 
 
 def put_if_absent(start: int, end: int, value: bytes, version: int) -> Operation:
-    says = Answer(version=version) if version else Answer(happened=False)
-    return call(start, end, Kind.PUT_IF_ABSENT, value, says=says)
+    says = OpResponse(version=version) if version else OpResponse(happened=False)
+    return call(start, end, OpKind.PUT_IF_ABSENT, value, says=says)
 
 
-REFUSED = Answer(happened=False)
+REFUSED = OpResponse(happened=False)
 
 BAD = {
     "a write that is lost": [put(1, 2, b"a", 1), get(3, 4, None)],
@@ -81,7 +90,7 @@ BAD = {
     "an increment that is lost": [incr(1, 2, 1, 1), incr(3, 4, 1, 2)],
     "more increments than were asked for": [
         incr(1, 2, 1, 1),
-        call(3, NEVER, Kind.INCR, 1),
+        call(3, NEVER, OpKind.INCR, 1),
         get(4, 5, counter_bytes(3), 5),
     ],
     "an open write that comes twice": [
@@ -125,14 +134,14 @@ BAD = {
     "two deletions of one write": [put(1, 2, b"a", 1), delete(3, 6), delete(4, 5)],
     "a lost update": [
         put(1, 2, b"a", 1),
-        cas(3, 6, 1, Answer(version=2), b"b"),
-        cas(4, 5, 1, Answer(version=3), b"c"),
+        cas(3, 6, 1, OpResponse(version=2), b"b"),
+        cas(4, 5, 1, OpResponse(version=3), b"c"),
     ],
     "a cas that was refused for nothing": [put(1, 2, b"a", 1), cas(3, 4, 1, REFUSED)],
     "a cas of a version that was gone": [
         put(1, 2, b"a", 1),
         put(3, 4, b"b", 2),
-        cas(5, 6, 1, Answer(version=3)),
+        cas(5, 6, 1, OpResponse(version=3)),
     ],
     "two first writers": [put_if_absent(1, 4, b"a", 1), put_if_absent(2, 3, b"b", 2)],
     "a first write over another": [put(1, 2, b"a", 1), put_if_absent(3, 4, b"b", 2)],
@@ -155,22 +164,22 @@ GOOD = {
         get(5, 6, b"b", 2),
     ],
     "open increments, some of them": [
-        call(1, NEVER, Kind.INCR, 1),
-        call(2, NEVER, Kind.INCR, 1),
-        call(3, NEVER, Kind.INCR, 1),
+        call(1, NEVER, OpKind.INCR, 1),
+        call(2, NEVER, OpKind.INCR, 1),
+        call(3, NEVER, OpKind.INCR, 1),
         incr(4, 5, 3, 7),
     ],
     "an open deletion, and an open first write": [
         put(1, 2, b"a", 1),
-        call(3, NEVER, Kind.DELETE),
-        call(4, NEVER, Kind.PUT_IF_ABSENT, b"b"),
+        call(3, NEVER, OpKind.DELETE),
+        call(4, NEVER, OpKind.PUT_IF_ABSENT, b"b"),
         get(5, 6, b"b", 9),
     ],
     "a cas over an open write whose version was never told": [
         lost_put(1, b"a"),
-        cas(2, 3, 4, Answer(version=5)),
+        cas(2, 3, 4, OpResponse(version=5)),
     ],
-    "a read without an answer": [call(1, NEVER, Kind.GET), put(2, 3, b"a", 1)],
+    "a read without an answer": [call(1, NEVER, OpKind.GET), put(2, 3, b"a", 1)],
 }
 
 
@@ -189,13 +198,15 @@ def test_good_histories_are_accepted(name: str) -> None:
 
 @given(
     rng=st.randoms(use_true_random=True),
-    kinds=st.sampled_from((REGISTER_KINDS, COUNTER_KINDS, (Kind.GET, Kind.INCR, Kind.DELETE))),
+    kinds=st.sampled_from(
+        (REGISTER_KINDS, COUNTER_KINDS, (OpKind.GET, OpKind.INCR, OpKind.DELETE))
+    ),
     clients=st.integers(1, 12),
     lost=st.sampled_from((0.0, 0.02, 0.1)),
 )
 @settings(max_examples=examples(100))
 def test_whatever_a_correct_register_answers_is_accepted(
-    rng: Random, kinds: tuple[Kind, ...], clients: int, lost: float
+    rng: Random, kinds: tuple[OpKind, ...], clients: int, lost: float
 ) -> None:
     check_key(right_history(rng, kinds, clients=clients, calls=100, lost=lost))
 
@@ -207,7 +218,7 @@ def test_whatever_a_correct_register_answers_is_accepted(
 )
 @settings(max_examples=examples(300))
 def test_the_verdict_is_that_of_brute_force(
-    rng: Random, kinds: tuple[Kind, ...], clients: int
+    rng: Random, kinds: tuple[OpKind, ...], clients: int
 ) -> None:
     history = right_history(rng, kinds, clients=clients, calls=7, lost=0.15)
     for changed in [history, *mutations(history, rng)]:
@@ -224,7 +235,7 @@ def accepted(history: list[Operation]) -> bool:
 
 @pytest.mark.parametrize("kinds", [REGISTER_KINDS, COUNTER_KINDS])
 @pytest.mark.extended
-def test_a_changed_answer_in_a_long_history_is_found(kinds: tuple[Kind, ...]) -> None:
+def test_a_changed_answer_in_a_long_history_is_found(kinds: tuple[OpKind, ...]) -> None:
     rng = Random(7)
     history = right_history(rng, kinds, clients=6, calls=400, lost=0.01)
     verdicts = [accepted(changed) for changed in mutations(history, rng)]
@@ -235,17 +246,17 @@ def test_a_changed_answer_in_a_long_history_is_found(kinds: tuple[Kind, ...]) ->
 
 @pytest.mark.parametrize("kinds", [REGISTER_KINDS, COUNTER_KINDS])
 @pytest.mark.extended(after=1)
-def test_thousands_of_calls_by_twenty_clients_take_few_steps(kinds: tuple[Kind, ...]) -> None:
+def test_thousands_of_calls_by_twenty_clients_take_few_steps(kinds: tuple[OpKind, ...]) -> None:
     history = right_history(Random(1), kinds, clients=20, calls=5_000, lost=0.005)
     assert check_key(history) < 50_000
 
 
 def test_too_many_orders_are_not_taken_for_a_verdict() -> None:
     history = [
-        *(call(start, NEVER, Kind.INCR, start) for start in range(1, 30)),
+        *(call(start, NEVER, OpKind.INCR, start) for start in range(1, 30)),
         get(40, 41, counter_bytes(100_000), 99),
     ]
-    with pytest.raises(Undecided):
+    with pytest.raises(SearchLimitExceeded):
         check_key(history, 10_000)
 
 

@@ -7,25 +7,27 @@ from random import Random
 import pytest
 
 from bench.chaos.histories.explain import Violation
-from bench.chaos.histories.operations import Outcome
-from bench.chaos.histories.redis_keys import KEYS, Call, check_keys
-from bench.chaos.histories.redis_pops import Pop, check_pops
+from bench.chaos.histories.operations import OpOutcome
+from bench.chaos.histories.redis_keys import KEYS, RedisCall, check_keys
+from bench.chaos.histories.redis_pops import PopCall, check_pops
 
-OK, FAILED, UNKNOWN = Outcome.OK, Outcome.FAILED, Outcome.UNKNOWN
+OK, FAILED, UNKNOWN = OpOutcome.OK, OpOutcome.FAILED, OpOutcome.UNKNOWN
 
 
-def add(token: str, keys: str, start: float, end: float, *counts: int) -> Call:
+def add(token: str, keys: str, start: float, end: float, *counts: int) -> RedisCall:
     outcome = UNKNOWN if end == math.inf else OK
-    return Call(1, "command", tuple(keys.split()), token, start, end, outcome, counts=counts)
+    return RedisCall(1, "command", tuple(keys.split()), token, start, end, outcome, counts=counts)
 
 
-def read(start: float, end: float, **found: str) -> Call:
+def read(start: float, end: float, **found: str) -> RedisCall:
     """Each letter is a token."""
-    return Call(2, "MULTI", tuple(found), None, start, end, OK, tuple(map(tuple, found.values())))
+    return RedisCall(
+        2, "MULTI", tuple(found), None, start, end, OK, tuple(map(tuple, found.values()))
+    )
 
 
-def pop(token: str | None, start: float, end: float, *, blocks: bool = False) -> Pop:
-    return Pop(1, blocks, start, end, OK, token)
+def pop(token: str | None, start: float, end: float, *, blocks: bool = False) -> PopCall:
+    return PopCall(1, blocks, start, end, OK, token)
 
 
 A, B = add("a", "set", 0, 1), add("b", "set", 2, 3)
@@ -65,7 +67,7 @@ WRONG_KEYS = {
 
 
 @pytest.mark.parametrize(("calls", "words"), WRONG_KEYS.values(), ids=WRONG_KEYS)
-def test_wrong_keys_are_found(calls: list[Call], words: str) -> None:
+def test_wrong_keys_are_found(calls: list[RedisCall], words: str) -> None:
     with pytest.raises(Violation, match=words):
         check_keys("keys", calls)
 
@@ -75,14 +77,16 @@ def test_a_write_without_an_answer_takes_effect_late_or_never() -> None:
     assert check_keys("keys", [OPEN, B, read(4, 5, set="b"), read(6, 7, set="ba")]) == 1
 
 
-def history(rng: Random) -> list[Call]:
+def history(rng: Random) -> list[RedisCall]:
     """Of a correct server, with calls that overlap."""
     held: dict[str, list[str]] = {key: [] for key in KEYS}
     calls = []
     for now in range(100):
         keys = tuple(rng.sample(KEYS, rng.choice((1, 3))))
         start, end = now - rng.uniform(0, 5), now + rng.uniform(0, 5)
-        call = Call(1, "script", keys, str(now), start, end, rng.choice((OK, OK, FAILED, UNKNOWN)))
+        call = RedisCall(
+            1, "script", keys, str(now), start, end, rng.choice((OK, OK, FAILED, UNKNOWN))
+        )
         if rng.random() < 0.4:
             call.token, call.outcome = None, OK
             call.found = tuple(tuple(held[key]) for key in keys)
@@ -92,7 +96,10 @@ def history(rng: Random) -> list[Call]:
         if call.outcome is UNKNOWN:
             call.end = math.inf
         calls.append(call)
-    return [*calls, Call(1, "MULTI", KEYS, None, 200, 201, OK, tuple(map(tuple, held.values())))]
+    return [
+        *calls,
+        RedisCall(1, "MULTI", KEYS, None, 200, 201, OK, tuple(map(tuple, held.values()))),
+    ]
 
 
 @pytest.mark.parametrize("seed", range(10))
@@ -106,7 +113,7 @@ def test_a_correct_history_passes_until_it_loses_a_write(seed: int) -> None:
         check_keys("keys", calls)
 
 
-UNANSWERED = Pop(1, is_blocking=True, start=0)
+UNANSWERED = PopCall(1, is_blocking=True, start=0)
 
 WRONG_POPS = {
     "lost": ([pop("a", 4, 5)], "", "is lost"),
@@ -124,7 +131,7 @@ WRONG_POPS = {
 
 
 @pytest.mark.parametrize(("pops", "left", "words"), WRONG_POPS.values(), ids=WRONG_POPS)
-def test_wrong_pops_are_found(pops: list[Pop], left: str, words: str) -> None:
+def test_wrong_pops_are_found(pops: list[PopCall], left: str, words: str) -> None:
     with pytest.raises(Violation, match=words):
         check_pops("jobs", [A, B], pops, tuple(left))
 
@@ -144,5 +151,5 @@ RIGHT_POPS = {
 
 
 @pytest.mark.parametrize(("pops", "left"), RIGHT_POPS.values(), ids=RIGHT_POPS)
-def test_right_pops_pass(pops: list[Pop], left: tuple[str, ...] | None) -> None:
+def test_right_pops_pass(pops: list[PopCall], left: tuple[str, ...] | None) -> None:
     check_pops("jobs", [A, B], pops, left)

@@ -6,14 +6,14 @@ import pytest
 
 from bench.chaos.histories.deliveries import judge_deliveries
 from bench.chaos.histories.explain import Violation
-from bench.chaos.histories.timing import ONE_CLOCK, OTHER_CLOCKS_S, Timing
+from bench.chaos.histories.timing import ONE_CLOCK, OTHER_CLOCKS_S, ClockAssumptions
 from tests.unit.histories.delivery_script import Script
 
 HOUR_S = 3600
 
 
 def jumps(*spans):
-    return Timing.with_jumps(spans, HOUR_S)
+    return ClockAssumptions.with_jumps(spans, HOUR_S)
 
 
 def given_out_again(at=106.0):
@@ -93,22 +93,24 @@ def test_a_jump_does_not_explain_every_stamp(stamp, span):
 class TestOtherMachines:
     def test_their_stamps_are_not_held_against_this_clock(self):
         history = stamped(5_000)
-        timing = Timing.of_other_machines(history.clock_offsets())
+        timing = ClockAssumptions.of_other_machines(history.clock_offsets())
         assert timing.slack_s == OTHER_CLOCKS_S
         assert judge_deliveries(history, timing).certain == 1
 
     def test_a_lease_may_end_a_little_early(self):
         history = given_out_again(at=110.5)
-        judge_deliveries(history, Timing.of_other_machines([]))
+        judge_deliveries(history, ClockAssumptions.of_other_machines([]))
         with pytest.raises(Violation, match="two leases at once"):
             judge_deliveries(history, ONE_CLOCK)
 
     def test_it_may_not_end_much_earlier(self):
         with pytest.raises(Violation, match="two leases at once"):
-            judge_deliveries(given_out_again(), Timing.of_other_machines([(70, 71), (70.5, 72)]))
+            judge_deliveries(
+                given_out_again(), ClockAssumptions.of_other_machines([(70, 71), (70.5, 72)])
+            )
 
     def test_unless_the_stamps_show_that_the_clocks_differ_so_much(self):
         offsets = [*stamped(170).clock_offsets(), *stamped(176).clock_offsets()]
-        timing = Timing.of_other_machines(offsets)
+        timing = ClockAssumptions.of_other_machines(offsets)
         assert timing.slack_s == OTHER_CLOCKS_S + 5
         judge_deliveries(given_out_again(), timing)

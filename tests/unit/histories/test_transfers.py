@@ -6,34 +6,41 @@ from dataclasses import replace
 import pytest
 
 from bench.chaos.histories.explain import Violation
-from bench.chaos.histories.operations import Outcome
-from bench.chaos.histories.transfers import Read, State, Transfer, check_transfers
+from bench.chaos.histories.operations import OpOutcome
+from bench.chaos.histories.transfers import AccountState, BalanceRead, Transfer, check_transfers
 
-A0, B0, C0 = State(0), State(1), State(2)
-A1, B1 = State(0, -5, 1, 1), State(1, 5, 1, 1)
-B2, C2 = State(1, 2, 2, 2), State(2, 3, 1, 2)
-FIRST = Transfer(1, (A0, B0), (A1, B1), 1, 2, Outcome.OK)
-SECOND = Transfer(2, (B1, C0), (B2, C2), 3, 4, Outcome.OK)
-RIVAL = Transfer(3, (A0, C0), (State(0, -1, 1, 3), State(2, 1, 1, 3)), 1, 2, Outcome.OK)
-OPEN = replace(FIRST, end=math.inf, outcome=Outcome.UNKNOWN)
-NONE, ONE = Read(5, 6, (A0, B0, C0), 0), Read(7, 8, (A1, B1, C0), 1)
-TWO = Read(9, 10, (A1, B2, C2), 2)
+A0, B0, C0 = AccountState(0), AccountState(1), AccountState(2)
+A1, B1 = AccountState(0, -5, 1, 1), AccountState(1, 5, 1, 1)
+B2, C2 = AccountState(1, 2, 2, 2), AccountState(2, 3, 1, 2)
+FIRST = Transfer(1, (A0, B0), (A1, B1), 1, 2, OpOutcome.OK)
+SECOND = Transfer(2, (B1, C0), (B2, C2), 3, 4, OpOutcome.OK)
+RIVAL = Transfer(
+    3, (A0, C0), (AccountState(0, -1, 1, 3), AccountState(2, 1, 1, 3)), 1, 2, OpOutcome.OK
+)
+OPEN = replace(FIRST, end=math.inf, outcome=OpOutcome.UNKNOWN)
+NONE, ONE = BalanceRead(5, 6, (A0, B0, C0), 0), BalanceRead(7, 8, (A1, B1, C0), 1)
+TWO = BalanceRead(9, 10, (A1, B2, C2), 2)
 
 WRONG = {
     "lost": ([FIRST], [NONE], [], "stale or has lost"),
     "stale": ([FIRST, SECOND], [ONE, TWO], [1, 2], "stale or has lost"),
-    "stale within": ([FIRST], [Read(3, 4, (B0,)), ONE], [1], "account 1 is stale"),
-    "gone again": ([OPEN], [Read(3, 4, (A1,)), NONE], [], "stale or has lost"),
-    "refused": ([replace(FIRST, outcome=Outcome.FAILED)], [ONE], [1], "not committed"),
-    "before its commit": ([FIRST], [Read(0, 0.5, (A1,)), ONE], [1], "not committed"),
-    "invented": ([FIRST], [Read(3, 4, (A1._replace(balance=9),))], None, "no transfer wrote"),
-    "torn": ([OPEN], [Read(3, 4, (A1, B0, C0), 1)], None, "a part of transfer 1"),
+    "stale within": ([FIRST], [BalanceRead(3, 4, (B0,)), ONE], [1], "account 1 is stale"),
+    "gone again": ([OPEN], [BalanceRead(3, 4, (A1,)), NONE], [], "stale or has lost"),
+    "refused": ([replace(FIRST, outcome=OpOutcome.FAILED)], [ONE], [1], "not committed"),
+    "before its commit": ([FIRST], [BalanceRead(0, 0.5, (A1,)), ONE], [1], "not committed"),
+    "invented": (
+        [FIRST],
+        [BalanceRead(3, 4, (A1._replace(balance=9),))],
+        None,
+        "no transfer wrote",
+    ),
+    "torn": ([OPEN], [BalanceRead(3, 4, (A1, B0, C0), 1)], None, "a part of transfer 1"),
     "counted twice": ([FIRST], [replace(ONE, count=2)], [1], "counter says 2"),
     "not counted": ([FIRST], [replace(ONE, count=0)], [1], "counter says 0"),
     "lost update": ([FIRST, RIVAL], [], None, "an update is lost"),
     "money made": (
         [replace(FIRST, written=(A1, B1._replace(balance=6)))],
-        [Read(3, 4, (A1, B1._replace(balance=6), C0), 1)],
+        [BalanceRead(3, 4, (A1, B1._replace(balance=6), C0), 1)],
         None,
         "add up to 1",
     ),
@@ -45,15 +52,15 @@ WRONG = {
 
 @pytest.mark.parametrize(("transfers", "reads", "journal", "words"), WRONG.values(), ids=WRONG)
 def test_wrong_histories_are_found(
-    transfers: list[Transfer], reads: list[Read], journal: list[int] | None, words: str
+    transfers: list[Transfer], reads: list[BalanceRead], journal: list[int] | None, words: str
 ) -> None:
     with pytest.raises(Violation, match=words):
         check_transfers("bank", transfers, reads, journal)
 
 
 def test_a_read_during_a_commit_may_show_either_state() -> None:
-    reads = [Read(1.5, 9, (A0, B0, C0), 0), Read(1.5, 1.6, (A1, B1, C0), 1), TWO]
-    refused = replace(RIVAL, outcome=Outcome.FAILED)
+    reads = [BalanceRead(1.5, 9, (A0, B0, C0), 0), BalanceRead(1.5, 1.6, (A1, B1, C0), 1), TWO]
+    refused = replace(RIVAL, outcome=OpOutcome.FAILED)
     assert check_transfers("bank", [FIRST, refused, SECOND], reads, [1, 2]) == {1, 2}
 
 

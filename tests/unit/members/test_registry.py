@@ -9,7 +9,7 @@ from cluster import NodeConfig
 from cluster.control import changes
 from cluster.control.topology import Topology
 from cluster.membership import registry
-from cluster.membership.registry import Change, Registry
+from cluster.membership.registry import MembershipEdit, MembershipStore
 from tests.support.builds import interpreted_only
 
 pytestmark = interpreted_only("the registry gets stand-ins for the parts of a node")
@@ -32,7 +32,7 @@ def tried(tmp_path, monkeypatch):
 
     def dry_run(edit, *, lacking=None, may_raise_level=True):
         outcome = []
-        Registry(
+        MembershipStore(
             Topology(config, founding),
             founding,
             SimpleNamespace(timeout_s=1),
@@ -40,7 +40,9 @@ def tried(tmp_path, monkeypatch):
             upgrade=SimpleNamespace(lacking=lambda _level: lacking),
             audit=None,
             open_control=pytest.fail,
-        ).change(Change(edit, "x", is_dry=True, may_raise_level=may_raise_level), outcome.append)
+        ).change(
+            MembershipEdit(edit, "x", is_dry=True, may_raise_level=may_raise_level), outcome.append
+        )
         return outcome[0]
 
     return dry_run

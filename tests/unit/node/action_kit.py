@@ -11,7 +11,7 @@ from flo.wire.messages.action import (
     ActionRegister,
     ActionRun,
     ActionStatus,
-    Assignment,
+    AssignedTask,
 )
 from flo.wire.messages.core import Body, Done
 from flo.wire.messages.worker import WorkerEntry, WorkerList, WorkerPage
@@ -51,7 +51,7 @@ class Actions(SmallCluster):
     def invoke(self, action: bytes = A, labels: bytes | None = None) -> bytes:
         return self.ask(ActionInvoke(NS, action, b"in", labels), ActionInvoked).run
 
-    def take(self, worker: bytes = b"w", wait_ms: int = 0) -> Assignment | None:
+    def take(self, worker: bytes = b"w", wait_ms: int = 0) -> AssignedTask | None:
         return self.ask(ActionAwait(NS, worker, HOMES, wait_ms), ActionAwaitResult).assignment
 
     def taken(self, worker: bytes = b"w") -> bytes | None:

@@ -8,7 +8,7 @@ from tests.unit.node.run_kit import NS
 
 
 def take(runs, **fields):
-    return runs.ask(engine.EngineTake(ENGINE, 1, b"w", 10, **fields)).tasks
+    return runs.ask(engine.EngineTaskPoll(ENGINE, 1, b"w", 10, **fields)).tasks
 
 
 def event(name, *listen, ms=None):
@@ -17,4 +17,6 @@ def event(name, *listen, ms=None):
 
 
 def listeners(runs, *matches, limit=100):
-    return runs.ask(engine.EventListeners(NS, 1, tuple(map(engine.Match._make, matches)), limit))
+    return runs.ask(
+        engine.EventListeners(NS, 1, tuple(map(engine.EventPathValue._make, matches)), limit)
+    )

@@ -9,7 +9,7 @@ from functools import partial
 from typing import NamedTuple, cast
 
 from cluster.config.node import Limits
-from cluster.gate.admission import Admission
+from cluster.gate.admission import AdmissionControl
 from cluster.gate.request import ClientRequest
 from cluster.primitives.operation import Answer, DoneCallback
 from cluster.protocols.gateway import Gateway
@@ -28,7 +28,7 @@ class ScriptedRouter:
     `RequestRunner`."""
 
     def __init__(self, limits: Limits | None = None) -> None:
-        self.admission = Admission(limits or Limits())
+        self.admission = AdmissionControl(limits or Limits())
         self.waiting: list[tuple[ClientRequest, DoneCallback]] = []
         self.answer: Callable[[ClientRequest], Answer] | None = None
         self.seen = 0

@@ -6,7 +6,7 @@ from random import Random
 from cluster.config.node import Limits, NodeConfig
 from cluster.control.bootstrap_config import BootstrapConfig
 from cluster.control.topology import Topology
-from cluster.gate.admission import Admission
+from cluster.gate.admission import AdmissionControl
 from cluster.partition.reads import CallWaiter, Waiter
 from cluster.partition.waiting import BlockedCalls
 from cluster.peers.packing import array_header, pack_message, unpack_messages
@@ -217,7 +217,7 @@ class Calls:
         self.clock = ManualClock()
         config = NodeConfig("unused", node_id=1, listen="a:9000", members=members)
         self.topology = Topology(config, founding_of(replicas, [1, 2, 3]))
-        self.admission = Admission(limits or Limits())
+        self.admission = AdmissionControl(limits or Limits())
         self.network = FakeNetwork(2, 3)
         self.turns: list[int] = []
         self.fakes = {

@@ -3,11 +3,11 @@
 from random import Random
 
 from cluster.config.node import NodeConfig
-from cluster.gate.callers import Origin
+from cluster.gate.callers import ConnectionOrigin
 from cluster.gate.gate import AccessGate
 from cluster.primitives.redis.replies import bulks
 from cluster.protocols.handler import DirectReply
-from cluster.protocols.resp.client import Server
+from cluster.protocols.resp.client import RespServerState
 from cluster.protocols.resp.handler import RespHandler
 from flo.wire.resp import decode_reply
 from tests.unit.state.redis_bench import words_of
@@ -18,8 +18,8 @@ class Connection:
 
     def __init__(self, cluster, node=1):
         self.cluster, self.router = cluster, cluster.nodes[node].router
-        self.caller = AccessGate().enter("resp", Origin("127.0.0.1"))
-        server = Server(NodeConfig("unused", partition_count=4), cluster.clock, Random(0))
+        self.caller = AccessGate().enter("resp", ConnectionOrigin("127.0.0.1"))
+        server = RespServerState(NodeConfig("unused", partition_count=4), cluster.clock, Random(0))
         server.cursors = cluster.nodes[node].parts.cursors
         self.handler = RespHandler(server, self.router, self)
         self.replies, self.call, self.is_gone = [], None, False

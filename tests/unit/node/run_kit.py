@@ -72,7 +72,7 @@ class Runs:
         return body.run
 
     def taking(self, name=b"f", slot=1, version=None, **fields):
-        return wire.RunTake(NS, slot, (wire.ServedFunction(name, version),), b"w", **fields)
+        return wire.RunTaskPoll(NS, slot, (wire.ServedFunction(name, version),), b"w", **fields)
 
     def take(self, *args, **fields):
         return self.ask(self.taking(*args, **fields)).tasks
@@ -85,7 +85,7 @@ class Runs:
         return self.ask(wire.RunReport(NS, task.run, task.task, number, b"w", what, **fields))
 
     def order(self, run, *args):
-        return self.ask(wire.RunOrder(NS, run, *args))
+        return self.ask(wire.RunControl(NS, run, *args))
 
     def send(self, run, name, data):
         return self.ask(wire.RunSend(NS, run, name, data))

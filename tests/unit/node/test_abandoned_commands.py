@@ -10,16 +10,16 @@ from types import SimpleNamespace
 import pytest
 
 from cluster.config.node import Limits, NodeConfig
-from cluster.monitor.slow_commands import SlowCommandWatch
+from cluster.monitor.slow_commands import SlowCommandMonitor
 from cluster.primitives.redis.replies import bulks
 from cluster.primitives.redis.running import ENTRY_WORK_MAX, homes
 from cluster.protocols.client_connection import ClientConnection
 from cluster.protocols.gateway import Gateway
 from cluster.protocols.request_scheduler import RequestScheduler
 from cluster.protocols.resp.batcher import CommandBatcher
-from cluster.protocols.resp.client import Server
+from cluster.protocols.resp.client import RespServerState
 from cluster.protocols.resp.handler import RespHandler
-from cluster.protocols.resp.in_flight import InFlight
+from cluster.protocols.resp.in_flight import InFlightRequests
 from cluster.storage.wal_config import WalConfig
 from flo.wire.messages.redis import DATABASES
 from tests.support.resting import rest_everywhere
@@ -86,9 +86,9 @@ class Scene:
         self.partition = self.cluster.nodes[1].partitions[HOME]
         node, clock = self.cluster.nodes[number], self.cluster.clock
         loop = SimpleNamespace(call_soon=node.callbacks.append, time=clock.monotonic)
-        in_flight = InFlight(node.dispatcher)
-        self.watch = SlowCommandWatch(in_flight)
-        server = Server(NodeConfig("unused", partition_count=4), clock, Random(0))
+        in_flight = InFlightRequests(node.dispatcher)
+        self.watch = SlowCommandMonitor(in_flight)
+        server = RespServerState(NodeConfig("unused", partition_count=4), clock, Random(0))
         handler = partial(
             RespHandler, server, CommandBatcher(node.router, loop.call_soon, in_flight)
         )

@@ -21,7 +21,7 @@ from flo.wire.messages.action import (
     ActionRun,
     ActionStatus,
 )
-from flo.wire.messages.run import RunTake, ServedFunction
+from flo.wire.messages.run import RunTaskPoll, ServedFunction
 from flo.wire.runs.action_tasks import AWAIT_V1
 from tests.unit.node.action_kit import HOMES, NS, A, Actions
 from tests.unit.node.gateway_kit import until
@@ -137,7 +137,7 @@ def test_results_longer_than_their_length_field_or_a_frame() -> None:
 
 
 @pytest.mark.parametrize(
-    "body", [AWAIT._replace(wait_ms=0), RunTake(NS, 1, (ServedFunction(A),), b"w")]
+    "body", [AWAIT._replace(wait_ms=0), RunTaskPoll(NS, 1, (ServedFunction(A),), b"w")]
 )
 async def test_a_task_for_a_client_that_has_gone_is_released(body: Body) -> None:
     node = Actions()

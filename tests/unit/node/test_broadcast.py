@@ -8,7 +8,7 @@ import pytest
 from cluster.control.devices import NodeEnvironment
 from cluster.levels import SCRIPTS
 from cluster.raft.messages import MalformedMessageError
-from cluster.raft.timing import Timing
+from cluster.raft.timing import LatencyTracker
 from cluster.routing.broadcast import (
     ANSWER,
     BACKLOG_BYTES_MAX,
@@ -26,7 +26,7 @@ class Node:
     """It is its own network. A question is `(work, answer, ...)`."""
 
     def __init__(self, clock):
-        self.timing = Timing()
+        self.timing = LatencyTracker()
         self.broadcast = Broadcast(clock, self.timing)
         self.sent, self.callbacks, self.served, self.is_full = deque(), deque(), [], False
         later = self.callbacks.append

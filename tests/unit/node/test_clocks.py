@@ -6,7 +6,7 @@ import pytest
 
 from cluster.partition.timestamps import LeaderTimestamps
 from cluster.raft.types import NodeId
-from cluster.upkeep.clocks import ClockWatch, PeerClocks, TimeAhead
+from cluster.upkeep.clocks import ClockSkewMonitor, PartitionClockSkew, PeerClocks
 from tests.unit.node.kit import ManualClock
 
 HOUR_MS = 3_600_000
@@ -32,7 +32,7 @@ class Watched:
         self.clock = ManualClock()
         self.partition = TimedPartition(LeaderTimestamps(self.clock), Group(leader))
         self.peers = PeerClocks(self.clock)
-        self.watch = ClockWatch(1, {0: self.partition}, self.clock, self.peers)
+        self.watch = ClockSkewMonitor(1, {0: self.partition}, self.clock, self.peers)
         self.partition.stamps.follow(self.clock.wall_now_ms)
         self.check()
 
@@ -62,14 +62,14 @@ def test_a_follower_names_the_leader_and_keeps_the_name() -> None:
     watched.check()
     watched.partition.group.leader = 3
     watched.check()
-    assert watched.watch.ahead == {0: TimeAhead(2, HOUR_MS - 500)}
+    assert watched.watch.ahead == {0: PartitionClockSkew(2, HOUR_MS - 500)}
 
 
 def test_what_was_before_the_start_has_no_name_until_a_clock_is_seen_to_be_wrong() -> None:
     clock = ManualClock()
     partition = TimedPartition(LeaderTimestamps(clock), Group(2))
     peers = PeerClocks(clock)
-    watch = ClockWatch(1, {0: partition}, clock, peers)
+    watch = ClockSkewMonitor(1, {0: partition}, clock, peers)
     partition.stamps.follow(clock.wall_now_ms + HOUR_MS)
     clock.advance(0.5)
     watch.tick()

@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 
-from cluster.comparison.ranges import END, Range, RangeDigest, digest_steps
+from cluster.comparison.ranges import END, RangeDigest, RowRange, digest_steps
 from cluster.comparison.tally import DigestTally
 from cluster.primitives.kv import keyspace
 from cluster.state.checksum import seal
@@ -85,7 +85,7 @@ def digests_of(path, stored, unstored, nbytes=3000):
         for each in unstored:
             change(changes, *each)
         while after[0] != END:
-            asked = Range(0, 0, *after, nbytes)
+            asked = RowRange(0, 0, *after, nbytes)
             *_, digest = digest_steps(changes.copy(), txn, asked, checks_free_pages=True)
             found.append(digest)
             after = digest.table, digest.key

@@ -7,7 +7,7 @@ from typing import cast
 import pytest
 
 from cluster.config.node import Limits
-from cluster.gate.admission import Admission
+from cluster.gate.admission import AdmissionControl
 from cluster.gate.refusals import STOPPING
 from cluster.gate.request import ClientRequest
 from cluster.primitives.operation import Answer, DoneCallback
@@ -61,7 +61,7 @@ class Takers:
     `CallOwner`."""
 
     def __init__(self) -> None:
-        self.admission = Admission(Limits())
+        self.admission = AdmissionControl(Limits())
         self.asked: list[DoneCallback] = []
         self.settled: list[Body] = []
         self.stopped = 0

@@ -7,8 +7,8 @@ from cluster.assembly.status import NodeDescription
 from cluster.config.node import NodeConfig
 from cluster.control.bootstrap_config import BootstrapParameters, found_cluster
 from cluster.control.topology import Topology
-from cluster.upkeep.clocks import ClockWatch, PeerClocks
-from cluster.upkeep.reports import Reports
+from cluster.upkeep.clocks import ClockSkewMonitor, PeerClocks
+from cluster.upkeep.reports import PeerReports
 from cluster.util.addresses import parse_members
 from flo.wire.messages.core import PartitionRow
 from tests.unit.node.kit import Calls
@@ -32,8 +32,8 @@ class Described:
             dispatcher=self.calls.dispatcher,
             network=self.calls.network,
             takes_part=lambda partition: partition == 0,
-            reports=Reports(self.calls.clock),
-            clocks=ClockWatch(1, {}, self.calls.clock, PeerClocks(self.calls.clock)),
+            reports=PeerReports(self.calls.clock),
+            clocks=ClockSkewMonitor(1, {}, self.calls.clock, PeerClocks(self.calls.clock)),
             version="1.2.3",
             pending_upgrade=lambda: None,
             bootstrap_level=lambda: 0,

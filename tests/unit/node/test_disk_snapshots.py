@@ -22,7 +22,7 @@ from cluster.storage.lmdb_store import LmdbStore, read_copy
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.storage.snapshots import (
     DiskSnapshots,
-    FileCopy,
+    PendingSnapshotFile,
     SnapshotDamaged,
     SnapshotInfo,
     ignore_level,
@@ -235,7 +235,7 @@ def test_space_of_a_large_file_is_freed_by_another_thread(
         path.touch()
         os.truncate(path, size)
         if what == "copied":
-            FileCopy(snapshots, path, 1).discard()
+            PendingSnapshotFile(snapshots, path, 1).discard()
         else:
             snapshots.open().close()
             assert not started, "a file that has a name keeps its space"

@@ -50,7 +50,7 @@ def test_only_the_engine_takes_its_runs_and_sees_their_last_step(runs):
 
 def test_a_waiting_take_gets_a_run_that_starts_later(runs):
     runs.rule(b"w", engine=True)
-    waiting = runs.cluster.start(engine.EngineTake(ENGINE, 1, b"w", wait_ms=5000))
+    waiting = runs.cluster.start(engine.EngineTaskPoll(ENGINE, 1, b"w", wait_ms=5000))
     run = runs.start(b"w")
     assert [each.task.run for each in waiting.answer.tasks] == [run]
 
@@ -65,7 +65,7 @@ def test_a_call_and_its_answer_share_their_entries_with_waiting_takes(runs, slot
     ((_, task),) = take(runs)
     for number in (1, 2):  # The first round also opens sessions.
         worker = runs.cluster.start(runs.taking(slot=slot, wait_ms=5000))
-        waiting = runs.cluster.start(engine.EngineTake(ENGINE, 1, b"w", wait_ms=5000))
+        waiting = runs.cluster.start(engine.EngineTaskPoll(ENGINE, 1, b"w", wait_ms=5000))
         runs.cluster.settle()
         child = wire.RunStart(NS, make_id(slot, number, 2**63), b"f", b"")
         before = entries()

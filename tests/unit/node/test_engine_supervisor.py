@@ -128,7 +128,7 @@ async def test_a_child_that_cannot_be_started_has_ended(monkeypatch, tmp_path):
 def test_what_a_take_brought_for_an_engine_that_is_gone_goes_back(runs):
     runs.rule(b"w", engine=True)
     run, job = runs.start(b"w"), runs.held()
-    take = engine.EngineTake(ENGINE, 1, b"w")
+    take = engine.EngineTaskPoll(ENGINE, 1, b"w")
     assert runs.ask(report(take, runs.ask(take), Outcome.UNSEEN)).reasons == (0,)
     assert (runs.state(run), runs.get(run).summary.attempt) == (RunState.READY, 0)
     touch = RunTouch(ENGINE, 1, b"w", (Lease(job.run, job.task),))
@@ -138,7 +138,7 @@ def test_what_a_take_brought_for_an_engine_that_is_gone_goes_back(runs):
 def test_a_run_of_the_engine_is_a_suspect_after_one_lost_lease(runs):
     runs.rule(b"w", engine=True)
     runs.start(b"w")
-    take = engine.EngineTake(ENGINE, 1, b"w", suspects=int(CrashedRunFilter.NONE))
+    take = engine.EngineTaskPoll(ENGINE, 1, b"w", suspects=int(CrashedRunFilter.NONE))
     assert runs.ask(take).tasks
     for _ in range(2):
         runs.advance(30)

@@ -4,7 +4,7 @@ key."""
 import pytest
 
 from cluster.primitives.kv.queries import find
-from cluster.primitives.view import ClockBehindError, View
+from cluster.primitives.view import ClockBehindError, ReadView
 from cluster.state.store import ReadTransaction
 from flo.wire.messages.core import (
     Body,
@@ -92,7 +92,7 @@ def test_a_view_reports_a_key_that_its_stamp_still_shows(cluster: SmallCluster) 
     replica = cluster.nodes[1].partitions[0].replica
 
     def look(txn: ReadTransaction, stamp_ms: int, now_ms: int | None) -> bool:
-        return find(View(txn, stamp_ms, now_ms), NS, b"short") is not None
+        return find(ReadView(txn, stamp_ms, now_ms), NS, b"short") is not None
 
     with replica.view() as (txn, stamp_ms):
         assert look(txn, stamp_ms, None)

@@ -8,7 +8,7 @@ from flo.functions._store.followers import FollowerEntry
 from flo.wire.messages import engine
 from flo.wire.messages import run as wire
 from flo.wire.messages.engine_terms import ENGINE, system_key
-from flo.wire.messages.export import KNOWS_ENGINE, ExportRead, ImportRows, Kind
+from flo.wire.messages.export import KNOWS_ENGINE, ExportRead, ImportRows, RowKind
 from flo.wire.messages.run_rules import CancelOn
 from flo.wire.routing import partition_of
 from flo.wire.run_terms import Next, Order, RunState
@@ -61,7 +61,7 @@ async def test_keys_follow_their_homes_and_every_partition_gets_the_slowest_curs
     assert other.ask(engine.SystemRead(NS, home, own)).rows[0].value == b"definition"
     cursors = [other.ask(engine.SystemRead(NS, slot, cursor)).rows[0].value for slot in range(4)]
     assert cursors == [b"04"] * 4
-    assert order[-8:] == [(Kind.SYSTEM, NS)] * 4 + [(Kind.SYSTEM, ENGINE)] * 4
+    assert order[-8:] == [(RowKind.SYSTEM, NS)] * 4 + [(RowKind.SYSTEM, ENGINE)] * 4
     assert other.ask(engine.SystemRead(ENGINE, 3, FollowerEntry(NS).key)).rows
 
 

@@ -13,7 +13,7 @@ from flo._export.documents import to_rows
 from flo.wire import KvIncr, Refusal
 from flo.wire.errors import ProtocolError
 from flo.wire.messages import run as wire
-from flo.wire.messages.export import IMPORT_FINISH, ExportRead, ImportRows, Kind
+from flo.wire.messages.export import IMPORT_FINISH, ExportRead, ImportRows, RowKind
 from flo.wire.messages.run_ids import format_id
 from flo.wire.run_terms import Next, Order, RunState, StepStatus
 from tests.releases.every_run import write_runs
@@ -129,7 +129,7 @@ async def test_a_large_run_may_change_between_its_pages(runs, other, is_removed)
     run, changed = large_run(runs), []
 
     def change(body):
-        if body.after[:1] == (Kind.RUN,) and not changed:
+        if body.after[:1] == (RowKind.RUN,) and not changed:
             changed.append(runs.send(run, b"go", b"now"))
             runs.report(runs.take()[0], steps=(done(b"later"),))
             if is_removed:
@@ -159,7 +159,7 @@ async def test_a_large_run_that_continues_between_its_pages_is_read_again(runs):
     run, changed = large_run(runs), []
 
     def change(body):
-        if body.after[:1] == (Kind.RUN,) and not changed:
+        if body.after[:1] == (RowKind.RUN,) and not changed:
             changed.append(next_round(runs, run, b"second"))
         return body
 
@@ -173,7 +173,7 @@ async def test_an_export_names_a_run_that_continues_during_every_reading(runs, m
     run = large_run(runs)
 
     def change(body):
-        if body.after[:1] == (Kind.RUN,):
+        if body.after[:1] == (RowKind.RUN,):
             next_round(runs, run, b"again")
         return body
 
@@ -240,7 +240,7 @@ def use_all(runs):
     """Takes every run through orders and its times, which must find all that they rely on."""
     for order in (Order.RESUME, Order.RETRY, Order.CANCEL):
         for run in runs.audit():
-            runs.ask(wire.RunOrder(run.namespace, run.id, order, 0))
+            runs.ask(wire.RunControl(run.namespace, run.id, order, 0))
         runs.advance(4000)
     runs.advance(100_000)
     assert not any(runs.partition(number).broken for number in range(4))
@@ -284,7 +284,7 @@ async def test_no_row_or_place_harms_a_replica(runs, other):
         if number % 5 == 0:
             chance.shuffle(parts)
         other.ask(ImportRows(partition, 1, 0, tuple(enumerate(parts))))
-        place = (int(Kind.RUN), *part[1:5], chance.choice([b"\x0f\xff", *odd]))
+        place = (int(RowKind.RUN), *part[1:5], chance.choice([b"\x0f\xff", *odd]))
         with suppress(ProtocolError):
             other.ask(ExportRead(partition, 1, after=place))
     for partition in range(4):

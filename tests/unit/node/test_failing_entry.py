@@ -4,7 +4,7 @@ import struct
 
 import pytest
 
-from cluster.findings.cluster_view import Partition, Replica
+from cluster.findings.cluster_view import PartitionView, ReplicaView
 from cluster.findings.partitions import stopped
 from cluster.partition.expansions import EXPANSIONS
 from cluster.primitives.context import Context
@@ -132,7 +132,7 @@ def test_a_disk_that_fails_is_no_fault_of_an_entry(cluster, monkeypatch):
     ],
 )
 def test_dropping_is_advised_only_without_a_majority(reason, count, advice):
-    replicas = tuple(Replica(n, broken=reason if n <= count else None) for n in (1, 2, 3))
-    found = next(iter(stopped(Partition(4, 0, replicas))))
+    replicas = tuple(ReplicaView(n, broken=reason if n <= count else None) for n in (1, 2, 3))
+    found = next(iter(stopped(PartitionView(4, 0, replicas))))
     assert advice in found.advice
     assert ("flo restore" in found.advice) == ("`" in advice)

@@ -18,19 +18,25 @@ from cluster.findings.cluster_view import (
     ClusterView,
     Node,
     NodeHealth,
-    Partition,
+    PartitionView,
     RepeatedSnapshots,
-    Replica,
+    ReplicaView,
     StalledSnapshot,
     vitals_of,
 )
-from cluster.findings.moves import Move, NeededZone, Plan, ZoneConflict, plan_of
+from cluster.findings.moves import (
+    PartitionMove,
+    PlacementProgress,
+    QuorumCriticalZone,
+    ZoneConflict,
+    plan_of,
+)
 from flo.cli import main
 from tests.unit.node.kit import founding_of
 
-THREE = (Replica(1), Replica(2), Replica(3))
+THREE = (ReplicaView(1), ReplicaView(2), ReplicaView(3))
 NODES = (Node(1, version="0.4.0 (commit a)"), Node(2, version="0.4.0 (commit b)"), Node(3))
-WELL = ClusterView(NODES, [Partition(0, 1, THREE), Partition(1, 2, THREE)])
+WELL = ClusterView(NODES, [PartitionView(0, 1, THREE), PartitionView(1, 2, THREE)])
 
 
 def _nodes(**changes: object) -> ClusterView:
@@ -45,7 +51,7 @@ def _affected(*by_node: list[AffectedObject]) -> ClusterView:
 
 def _replica(**changes: object) -> ClusterView:
     """A cluster whose partitions have a replica on node 3 that differs."""
-    replicas = (*THREE[:2], Replica(3)._replace(**changes))
+    replicas = (*THREE[:2], ReplicaView(3)._replace(**changes))
     return WELL._replace(partitions=[each._replace(replicas=replicas) for each in WELL.partitions])
 
 
@@ -59,18 +65,18 @@ def _backups(*cuts: tuple[int, int, int]) -> ClusterView:
 
 
 def _partition(*arguments: object) -> ClusterView:
-    return WELL._replace(partitions=[Partition(0, *arguments)])
+    return WELL._replace(partitions=[PartitionView(0, *arguments)])
 
 
 def _moving(node: Node, *, state_of_3: str = "leaving") -> ClusterView:
     """Partition 0 moves from node 3 to node 4."""
-    move = Move(0, (1, 2, 3), (), (1, 2, 4), (1, 2, 4))
+    move = PartitionMove(0, (1, 2, 3), (), (1, 2, 4), (1, 2, 4))
     nodes = (*NODES[:2], Node(3, state=state_of_3), node)
-    return WELL._replace(nodes=nodes, plan=Plan(replication=3, moving=(move,)))
+    return WELL._replace(nodes=nodes, plan=PlacementProgress(replication=3, moving=(move,)))
 
 
-NEW = Replica(3, behind=50_000, learning=True)
-REPAIRED = Partition(0, 1, THREE[:2], lost=(3,), copies=(NEW,), level=13)
+NEW = ReplicaView(3, behind=50_000, learning=True)
+REPAIRED = PartitionView(0, 1, THREE[:2], lost=(3,), copies=(NEW,), level=13)
 SAME = [Node(node, version="0.12.0") for node in (1, 2, 3)]
 MOVED_ASIDE = NodeHealth(damaged_folders="/data/damaged-1", damaged_folder_bytes=2048)
 UNLED = Node(1, vitals=NodeHealth(control="unled"))
@@ -82,12 +88,12 @@ def test_a_healthy_cluster_has_none() -> None:
 
 CASES = [
     (
-        ClusterView(SAME, [Partition(0, 0, THREE[:1], lost=(2, 3), copies=(NEW,), furthest=1)]),
+        ClusterView(SAME, [PartitionView(0, 0, THREE[:1], lost=(2, 3), copies=(NEW,), furthest=1)]),
         "no_leader",
         "partition 0: no leader: nodes 2 and 3 have lost their data, 2 of 3 replicas are needed",
     ),
     (
-        ClusterView(SAME, [Partition(0, 0, THREE[:1], (2,), lost=(3,))]),
+        ClusterView(SAME, [PartitionView(0, 0, THREE[:1], (2,), lost=(3,))]),
         "no_leader",
         "partition 0: no leader: node 2 is unreachable, node 3 has lost its data, 2 of 3",
     ),
@@ -102,7 +108,7 @@ CASES = [
         "partition 0: node 3 is being repaired, and",
     ),
     (
-        ClusterView(SAME, [REPAIRED], plan=Plan(is_held=True)),
+        ClusterView(SAME, [REPAIRED], plan=PlacementProgress(is_held=True)),
         "upgrade_awaited",
         "partition 0: the new replica on node 3 cannot vote before the upgrade is complete, and the"
         " upgrade is held",
@@ -113,7 +119,11 @@ CASES = [
         "partition 0: the new replica on node 3 cannot vote before the upgrade is complete",
     ),
     (
-        ClusterView([UNLED, Node(2, "x"), Node(3, "x")], (), plan=Plan(control_voters=(1, 2, 3))),
+        ClusterView(
+            [UNLED, Node(2, "x"), Node(3, "x")],
+            (),
+            plan=PlacementProgress(control_voters=(1, 2, 3)),
+        ),
         "no_control_leader",
         "the control partition has no leader, so members and API keys cannot be changed: nodes 2"
         " and 3 cannot vote, 2 of 3 replicas are needed",
@@ -131,17 +141,23 @@ CASES = [
         "partition 0: the replica transfer to node 4 has stalled: why",
     ),
     (
-        ClusterView([Node(1, zone="a")], (), plan=Plan(crowded=(ZoneConflict(5, (1, 2), "c"),))),
+        ClusterView(
+            [Node(1, zone="a")], (), plan=PlacementProgress(crowded=(ZoneConflict(5, (1, 2), "c"),))
+        ),
         "zone_shared",
         "partition 5: nodes 1 and 2 are both in zone a, while zone c has no replica",
     ),
     (
-        WELL._replace(plan=Plan(needed_zones=(NeededZone("a", (0, 1, moves.CONTROL)),))),
+        WELL._replace(
+            plan=PlacementProgress(needed_zones=(QuorumCriticalZone("a", (0, 1, moves.CONTROL)),))
+        ),
         "zone_needed",
         "partitions 0 and 1: the loss of zone a would leave no majority",
     ),
     (
-        WELL._replace(plan=Plan(needed_zones=(NeededZone("a", (moves.CONTROL,)),))),
+        WELL._replace(
+            plan=PlacementProgress(needed_zones=(QuorumCriticalZone("a", (moves.CONTROL,)),))
+        ),
         "zone_needed",
         "the control partition: the loss of zone a would leave no majority",
     ),
@@ -159,7 +175,9 @@ CASES = [
         "machine m, with nodes 2 and 3, is unreachable: no answer",
     ),
     (
-        WELL._replace(plan=Plan(needed_machines=(moves.NeededMachine((1, 2), (0, 1)),))),
+        WELL._replace(
+            plan=PlacementProgress(needed_machines=(moves.QuorumCriticalMachine((1, 2), (0, 1)),))
+        ),
         "machine_needed",
         "partitions 0 and 1: the loss of the machine of nodes 1 and 2 would leave no majority",
     ),
@@ -177,13 +195,13 @@ CASES = [
         " is in progress",
     ),
     (
-        _partition(1, (Replica(1, broken="WalDamaged: x"),)),
+        _partition(1, (ReplicaView(1, broken="WalDamaged: x"),)),
         "no_leader",
         "partition 0: no leader: node 1 cannot vote, 1 of 1 replicas are needed",
     ),
     (_partition(0, ()), "no_leader", "partition 0: no leader: no reachable node has a replica"),
     (
-        ClusterView((), (Partition(0, 1, THREE, cut=(2,)),)),
+        ClusterView((), (PartitionView(0, 1, THREE, cut=(2,)),)),
         "no_spare_voter",
         "partition 0: no spare replica while node 2 is missing: another failure would lose"
         " the quorum",
@@ -211,7 +229,7 @@ CASES = [
     ),
     (_replica(takes_part=False), "not_accepted", "partitions 0 and 1: node 3 cannot participate"),
     (
-        _partition(0, (Replica(1, takes_part=False),), (2, 3)),
+        _partition(0, (ReplicaView(1, takes_part=False),), (2, 3)),
         "not_accepted",
         "partition 0: node 1 cannot participate until it has connected to nodes 2 and 3",
     ),
@@ -466,9 +484,14 @@ def test_advice_names_only_commands_and_options_that_exist() -> None:
     ("known", "has_directories"),
     [
         (_partition(2, THREE[:1], (2, 3)), True),
-        (_partition(0, (Replica(1), Replica(2, learning=True), Replica(3, learning=True))), True),
+        (
+            _partition(
+                0, (ReplicaView(1), ReplicaView(2, learning=True), ReplicaView(3, learning=True))
+            ),
+            True,
+        ),
         (_partition(0, (), (3,)), False),
-        (_partition(1, (Replica(1, broken="WalDamaged: x"),)), False),
+        (_partition(1, (ReplicaView(1, broken="WalDamaged: x"),)), False),
         (_partition(0, ()), False),
     ],
 )
@@ -499,9 +522,9 @@ def test_the_plan_survives_its_way_to_the_command_line() -> None:
     plan = _moving(Node(4)).plan._replace(
         crowded=(ZoneConflict(5, (1, 2), "c"),), control_voters=(1,)
     )
-    plan = plan._replace(needed_zones=(NeededZone("a", (5,)),))
+    plan = plan._replace(needed_zones=(QuorumCriticalZone("a", (5,)),))
     assert plan_of(json.loads(json.dumps(plan.document()))) == plan
-    assert plan_of(None) == Plan()
+    assert plan_of(None) == PlacementProgress()
     assert (moves.CONTROL, moves.LEAVING) == (document.CONTROL, document.LEAVING)
 
 
@@ -520,7 +543,9 @@ def test_a_zone_is_needed_if_the_other_voters_are_no_majority(zones: str, needed
 def test_a_node_is_added_only_if_a_removal_needs_one() -> None:
     for count, first in ((3, "add a node and "), (4, "")):
         nodes = [Node(each + 1) for each in range(count)]
-        known = ClusterView(nodes, [Partition(0, 1, THREE[:2], (3,))], plan=Plan(replication=3))
+        known = ClusterView(
+            nodes, [PartitionView(0, 1, THREE[:2], (3,))], plan=PlacementProgress(replication=3)
+        )
         (found,) = find(known)
         assert found.advice.startswith(f"start node 3, or {first}run `flo cluster remove 3`")
 
@@ -546,13 +571,15 @@ def test_vitals_of_another_release_are_read_as_far_as_they_are_known() -> None:
         _backups((5, 9000, 10), (5, 9001, 0)),
         _backups((5, 9000, 10), (5, 5, 10)),
         # A move, a copy without a vote, a drain, and a dead node that is being removed.
-        _moving(Node(4))._replace(partitions=[Partition(0, 1, THREE, copies=(NEW,))]),
-        ClusterView(NODES, [Partition(0, 1, THREE[:1], copies=THREE[1:2])]),
+        _moving(Node(4))._replace(partitions=[PartitionView(0, 1, THREE, copies=(NEW,))]),
+        ClusterView(NODES, [PartitionView(0, 1, THREE[:1], copies=THREE[1:2])]),
         _nodes(state="draining"),
         _nodes(state="leaving", away="no answer"),
         ClusterView([UNLED, Node(2, vitals=NodeHealth(control="led"))], ()),
         # A node that has just joined.
-        _nodes(vitals=NodeHealth(learns_keys=True))._replace(plan=Plan(control_voters=(1,))),
+        _nodes(vitals=NodeHealth(learns_keys=True))._replace(
+            plan=PlacementProgress(control_voters=(1,))
+        ),
         # Two replicas never have one to spare, and a node below level 6 sends no reports.
         _partition(1, THREE[:2]),
         _partition(3, THREE[:2], (), (3,)),

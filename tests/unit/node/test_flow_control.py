@@ -108,7 +108,7 @@ def test_the_limit_holds_and_every_run_ends_whatever_happens(runs, seed):
                 runs.report(task, rng.choice((Next.COMPLETE, Next.FAIL, Next.AGAIN)))
         elif what == 4 and started:
             order = rng.choice((Order.CANCEL, Order.RETRY, Order.PAUSE, Order.RESUME))
-            runs.ask(wire.RunOrder(NS, rng.choice(started), order))
+            runs.ask(wire.RunControl(NS, rng.choice(started), order))
         else:
             runs.advance(0.4)
         going = [run.lane for run in runs.audit() if run.state < RunState.DELAYED]

@@ -10,7 +10,7 @@ from cluster.raft import messages
 from cluster.raft.heartbeats import NodeHeartbeats
 from cluster.raft.messages import MalformedMessageError
 from cluster.state.commands import encode_entry
-from flo.wire.messages.run import RunTake, ServedFunction, Tasks
+from flo.wire.messages.run import LeasedTasks, RunTaskPoll, ServedFunction
 from tests.support.memory_files import Crash
 from tests.unit.node.heartbeats_kit import STEP_S, Idle
 
@@ -46,12 +46,12 @@ def test_a_write_wakes_one_partition_and_reaches_every_state():
 def test_a_forwarded_call_that_waits_without_a_try_ends_on_time():
     idle = Idle()
     (leader,) = idle.leaders()
-    take = RunTake(b"ns", 0, (ServedFunction(b"f"),), b"worker", wait_ms=100)
+    take = RunTaskPoll(b"ns", 0, (ServedFunction(b"f"),), b"worker", wait_ms=100)
     for _ in range(3):  # The first one opens a session, which wakes the partition.
         answers = []
         idle.nodes[leader % 3 + 1].ask(ClientRequest(take, None, ProtocolLimits()), answers.append)
         idle.run(0.2)
-        assert answers == [Tasks(())]
+        assert answers == [LeasedTasks(())]
         idle.run(0.4)
 
 

@@ -7,7 +7,7 @@ import pytest
 
 from cluster.control.document import CONTROL, MembershipDocument, Placement
 from cluster.levels import MEMBERS, NEWEST
-from cluster.membership.registry import Change, ChangeResult
+from cluster.membership.registry import ChangeResult, MembershipEdit
 from cluster.raft.types import NodeId
 from cluster.upkeep.compaction import INSTALLING
 from tests.simulation.devices import SimStorage
@@ -63,7 +63,7 @@ class Four:
         outcomes: list[object] = []
         registry = self.nodes[2].parts.members.registry
         assert registry is not None
-        registry.change(Change(edit, "plan"), outcomes.append)
+        registry.change(MembershipEdit(edit, "plan"), outcomes.append)
         self.until(lambda: outcomes)
         assert isinstance(outcomes[0], ChangeResult)
 

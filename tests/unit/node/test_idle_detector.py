@@ -1,6 +1,6 @@
 """What an idle node leaves out."""
 
-from cluster.findings.cluster_view import ClusterView, Node, NodeHealth, Partition, Replica
+from cluster.findings.cluster_view import ClusterView, Node, NodeHealth, PartitionView, ReplicaView
 from cluster.findings.table import find
 from cluster.upkeep.idle_detector import BEGINS_AFTER_S, IdleDetector
 from tests.unit.node.kit import ManualClock
@@ -50,7 +50,7 @@ def test_known_partitions_are_made_anew_only_after_a_change() -> None:
 
 
 def test_a_partition_that_seems_well_has_the_findings_of_its_nodes() -> None:
-    well = Partition(0, 1, (Replica(1), Replica(2), Replica(3)))
+    well = PartitionView(0, 1, (ReplicaView(1), ReplicaView(2), ReplicaView(3)))
     assert well.is_well
     found = find(ClusterView([Node(1), Node(2, vitals=NodeHealth(behind=(0,))), Node(3)], [well]))
     assert [each.code for each in found] == ["replica_behind"]

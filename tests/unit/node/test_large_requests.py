@@ -5,16 +5,16 @@ from collections import deque
 import pytest
 
 from cluster.config.limits import Limits
-from cluster.gate.admission import Admission
+from cluster.gate.admission import AdmissionControl
 from cluster.peers.network import MessageTooLargeError
 from cluster.primitives.redis.replies import bulks
 from cluster.protocols.flo_handler import FloHandler
-from cluster.protocols.resp.reader import InvalidRequest, Reader
+from cluster.protocols.resp.reader import InvalidRequest, RespParser
 from cluster.state.packing import pack
 from cluster.storage.wal_config import WalConfig
 from flo.wire.connection import encode_request
 from flo.wire.messages.core import KvGet, KvMget, KvPut, KvScan
-from flo.wire.messages.export import ImportRows, Kind
+from flo.wire.messages.export import ImportRows, RowKind
 from flo.wire.messages.redis import DATABASES, TAG, TAGGED, RedisWrite
 from flo.wire.registry import OP_OF_REQUEST
 from flo.wire.routing import partition_of
@@ -55,7 +55,7 @@ def queue(client, commands):
 )
 def test_a_command_beyond_a_limit_is_refused_from_its_header_and_not_kept(head, problem):
     found = deque()
-    reader = Reader(found, MIB, 16 * MIB)
+    reader = RespParser(found, MIB, 16 * MIB)
     reader.enlarge()
     reader.feed(head)
     assert problem in found.pop().text
@@ -70,7 +70,7 @@ def test_below_level_19_a_refusal_names_the_upgrade_if_that_helps(cluster):
     assert client(["MSET", *("k", bytes(MIB)) * 4]).message.endswith(UPGRADE)
     assert "takes 1048576" in client("SETRANGE k 2000000 x").message
     found = deque()
-    Reader(found, 9000, 9000).feed(b"*1\r\n$9001\r\n")
+    RespParser(found, 9000, 9000).feed(b"*1\r\n$9001\r\n")
     assert found.pop() == InvalidRequest(
         "ERR the value has 9001 bytes: this cluster takes 9000 (value_bytes_max)", False
     )
@@ -159,7 +159,7 @@ def test_a_large_write_runs_although_later_calls_have_overtaken_it(cluster):
 
 
 def test_large_writes_have_a_budget_of_their_own_which_one_may_exceed():
-    admission = Admission(Limits(calls_bytes_max=8 * MIB))
+    admission = AdmissionControl(Limits(calls_bytes_max=8 * MIB))
     assert admission.admit(32 * MIB, blocks=False) is None
     assert admission.admit(3 * MIB, blocks=False).reason is Reason.SHARD_BUSY
     assert admission.admit(MIB, blocks=False) is None
@@ -193,7 +193,7 @@ def test_a_client_of_version_2_gets_an_error_for_a_value_that_would_end_its_conn
 def test_a_large_import_is_not_buffered_for_a_client_without_rights(is_allowed):
     handler = FloHandler(Limits())
     handler.allow_large_imports(Limits(), lambda: is_allowed)
-    row = (int(Kind.SET_MEMBER), b"ns", b"k", 0, bytes(4 * MIB))
+    row = (int(RowKind.SET_MEMBER), b"ns", b"k", 0, bytes(4 * MIB))
     frame = encode_request(1, 1, OP_OF_REQUEST[ImportRows], ImportRows(0, 1, 0, ((0, row),)))
     assert handler.receive(frame[:-1]) == []
     assert (handler.buffered_bytes > MIB) == is_allowed

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cluster.membership.leadership import Leadership
+from cluster.membership.leadership import LeaderBalancer
 from tests.unit.node.kit import FakeNetwork, FakePartition, ManualClock
 
 
@@ -18,7 +18,7 @@ class Led:
         self.group.levels = {2: 1000, 3: 990}
         self.turns: list[int] = []
         self.disk_is_stuck = False
-        self.leadership = Leadership(
+        self.leadership = LeaderBalancer(
             1,
             {0: self.partition},
             self.network,
@@ -172,7 +172,7 @@ async def test_before_a_stop_open_transactions_may_end() -> None:
         led.group.leader = 2
 
     partitions = {0: led.partition}
-    await Leadership(1, partitions, led.network, Watched(), take_over).hand_over_all(5.0)
+    await LeaderBalancer(1, partitions, led.network, Watched(), take_over).hand_over_all(5.0)
     assert led.group.transfers == [2]
 
 
@@ -190,7 +190,7 @@ async def test_a_stop_does_not_wait_long_for_a_transaction() -> None:
         led.group.leader = 2
 
     partitions = {0: led.partition}
-    await Leadership(1, partitions, led.network, Fast(), take_over).hand_over_all(5.0)
+    await LeaderBalancer(1, partitions, led.network, Fast(), take_over).hand_over_all(5.0)
     assert led.group.transfers == [2]
 
 
@@ -202,7 +202,7 @@ async def test_before_a_stop_the_most_advanced_replica_takes_over() -> None:
         led.group.leader = 3
 
     partitions = {0: led.partition}
-    leadership = Leadership(1, partitions, led.network, led.clock, take_over)
+    leadership = LeaderBalancer(1, partitions, led.network, led.clock, take_over)
     await leadership.hand_over_all(5.0)
     assert led.group.transfers == [3]
 
@@ -230,7 +230,9 @@ async def test_a_stop_waits_only_so_long() -> None:
             return clock.now
 
     partitions = {0: led.partition}
-    await Leadership(1, partitions, led.network, Impatient(), led.turns.append).hand_over_all(3.0)
+    await LeaderBalancer(1, partitions, led.network, Impatient(), led.turns.append).hand_over_all(
+        3.0
+    )
     assert led.group.is_leader
 
 

@@ -3,7 +3,7 @@
 import pytest
 
 from cluster.upkeep import log_bound
-from cluster.upkeep.log_bound import LONG_BYTES_MAX, ROOM_SHARES, STATES_MAX, LogBound
+from cluster.upkeep.log_bound import LONG_BYTES_MAX, ROOM_SHARES, STATES_MAX, LogSizeLimit
 from tests.support.builds import interpreted_only
 from tests.unit.node.compaction_kit import BOUND, Keeper
 from tests.unit.node.kit import ManualClock
@@ -22,7 +22,7 @@ class Written:
         self.bytes_in_use = in_use
         self._written = 0.0
         self._clock = ManualClock()
-        self._bound = LogBound(self, self._clock, LEAST, lambda: free, members)
+        self._bound = LogSizeLimit(self, self._clock, LEAST, lambda: free, members)
 
     def last_sequence_before(self, *, keep_bytes: int) -> int:
         return int(self._written - keep_bytes) // MIB

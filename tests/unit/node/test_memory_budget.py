@@ -8,7 +8,7 @@ import pytest
 
 from cluster.config.limits import Limits
 from cluster.engine.ironflow.calls import ApiError
-from cluster.engine.ironflow.http.bodies import Body, Budget
+from cluster.engine.ironflow.http.bodies import BodyMemoryBudget, RequestBody
 from cluster.engine.ironflow.large_replies import ReplyPermit, reply_grows_to
 from cluster.errors import ConfigError
 from cluster.gate.large_redis import RedisLimitsSwitch
@@ -21,12 +21,12 @@ from cluster.primitives.redis.replies import bulks
 from cluster.primitives.redis.scripts.rounds import EFFECTS
 from cluster.protocols.resp.batcher import CommandBatcher
 from cluster.protocols.resp.client import Keyspace
-from cluster.protocols.resp.in_flight import InFlight
+from cluster.protocols.resp.in_flight import InFlightRequests
 from cluster.protocols.resp.partial_replies import PartialReplies
 from cluster.protocols.resp.steps import request
 from cluster.state.commands import OPEN_SESSION, REPLIES
 from cluster.state.packing import pack
-from cluster.state.sessions import Sessions
+from cluster.state.sessions import SessionTable
 from cluster.storage.lmdb_store import LmdbStore
 from cluster.storage.wal_config import WalConfig
 from cluster.util.byte_budget import ByteBudget
@@ -124,7 +124,7 @@ def test_one_large_entry_is_applied_at_a_time_even_without_memory(cluster, memor
 def test_a_large_read_waits_for_slow_readers_and_a_small_one_does_not(cluster, memory):
     memory.unread.large_taken = MIB
     node, large, small = cluster.nodes[1], [], []
-    pool = CommandBatcher(node.router, node.callbacks.append, InFlight(node.dispatcher))
+    pool = CommandBatcher(node.router, node.callbacks.append, InFlightRequests(node.dispatcher))
     space = Keyspace(b"redis0", 4)
     pool.run(request(space, space.partition, tuple(WHOLE.encode().split())), large.append)
     pool.run(request(space, space.partition, (b"LLEN", b"list")), small.append)
@@ -173,7 +173,7 @@ def test_the_first_of_several_spread_reads_keeps_its_replies():
 
 
 def test_a_large_result_of_a_session_is_read_from_its_row(tmp_path):
-    store, sessions = LmdbStore(tmp_path, boot_id="boot"), Sessions()
+    store, sessions = LmdbStore(tmp_path, boot_id="boot"), SessionTable()
     result = (0, REPLIES, (bytes(2 * MIB),))
     with store.write() as txn:
         sessions.begin(txn, 1, 1)
@@ -265,17 +265,17 @@ def test_a_tiny_budget_is_refused():
 
 
 def test_the_engine_counts_bodies_with_their_values():
-    budget, text, dense = Budget(1024 * MIB), bytes(8 * MIB), b"{}," * (2 * MIB)
+    budget, text, dense = BodyMemoryBudget(1024 * MIB), bytes(8 * MIB), b"{}," * (2 * MIB)
     for data, count in ((text, 8), (dense, 1)):
-        bodies = [Body(budget) for _ in range(count)]
+        bodies = [RequestBody(budget) for _ in range(count)]
         assert all(each.inflated(data, "") is data for each in bodies)
         with pytest.raises(ApiError, match="too many large calls"):
-            Body(budget).inflated(data, "")
-        assert Body(budget).inflated(b"{}", "") == b"{}"
+            RequestBody(budget).inflated(data, "")
+        assert RequestBody(budget).inflated(b"{}", "") == b"{}"
         for each in bodies:
             each.release()
         assert budget.taken == 0
-    report = Body(budget)
+    report = RequestBody(budget)
     report.most = 32 * MIB
     with pytest.raises(ApiError, match="memory_bytes_max"):
         report.inflated(2 * dense, "")

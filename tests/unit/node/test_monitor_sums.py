@@ -9,10 +9,10 @@ from cluster.gate import refusals
 from cluster.gate.counts import BOUNDS_S, NOT_TIMED, RequestStats
 from cluster.monitor.disk import full_in_s
 from cluster.monitor.labels import text_of
-from cluster.monitor.rates import Rates, traffic_of
-from cluster.monitor.replicas import RestartWatch
+from cluster.monitor.rates import RequestRateHistory, traffic_of
+from cluster.monitor.replicas import SnapshotLoopMonitor
 from cluster.peers.packing import array_header, unpack_messages
-from cluster.upkeep.reports import REPORT, Reports
+from cluster.upkeep.reports import REPORT, PeerReports
 from flo.wire.messages.core import Done
 from flo.wire.status import Ran, Reason, Refusal
 from tests.support.builds import interpreted_only
@@ -70,7 +70,7 @@ def _traffic(running_s: int, requests: int, failures: int = 0) -> tuple[int, ...
 
 
 def test_rates_add_up_nodes_whenever_their_reports_arrive() -> None:
-    rates = Rates()
+    rates = RequestRateHistory()
     for at_ms, traffic in enumerate(
         [
             {1: _traffic(0, 0), 2: _traffic(100, 5000), 3: ()},
@@ -98,7 +98,7 @@ def test_rates_add_up_nodes_whenever_their_reports_arrive() -> None:
 
 
 def test_a_report_needs_no_vitals_and_no_traffic() -> None:
-    reports = Reports(ManualClock())
+    reports = PeerReports(ManualClock())
     for later in ([], [None, ["x"]], [{}, [], "more"]):
         reports.receive(2, [REPORT, "0.6.0", "compiled", None, [], *later])
         assert reports.of(2) == (
@@ -153,7 +153,7 @@ def test_copies_are_one_series_unless_the_follower_has_needed_none_for_a_while(
     is_copying: bool, every_s: int, series: list[int]
 ) -> None:
     transfer = SimpleNamespace(starts={}, sent={2: (1, 9)} if is_copying else {})
-    watch = RestartWatch({0: SimpleNamespace(transfer=transfer)})
+    watch = SnapshotLoopMonitor({0: SimpleNamespace(transfer=transfer)})
     for now in range(2 * every_s + 1):
         transfer.starts[2] = 1 + now // every_s
         found = watch.look(now)

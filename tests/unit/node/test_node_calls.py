@@ -11,7 +11,7 @@ from cluster.control.document import LEAVING, NodeRecord
 from cluster.levels import MACHINES
 from cluster.monitor.exposition import merged
 from cluster.monitor.machine import MachineMonitor
-from cluster.monitor.monitor import Monitor
+from cluster.monitor.monitor import NodeMonitor
 from cluster.raft.messages import MalformedMessageError
 from cluster.routing.node_calls import ANSWER_BYTES_MAX, CALL, CURSOR, NodeCalls
 from tests.support.builds import interpreted_only
@@ -127,4 +127,4 @@ def test_a_further_member_holds_its_machine_back_only_where_its_vote_is_missed(
             topology=SimpleNamespace(node_id=4, groups={0: voters}),
         ),
     )
-    assert bool(Monitor.issues_for_machine(monitor)) == counts
+    assert bool(NodeMonitor.issues_for_machine(monitor)) == counts

@@ -7,7 +7,7 @@ import pytest
 
 from cluster.control.bootstrap_config import BootstrapParameters
 from cluster.control.data_directory import DataDirectory
-from cluster.control.upgrade import Upgrade
+from cluster.control.upgrade import UpgradeCoordinator
 from cluster.levels import NEWEST
 from cluster.membership.peer_handler import NodePeerHandler
 from cluster.peers.identity import Identity
@@ -30,7 +30,7 @@ class Handled:
         self.partition = self.calls.partition
         self.turns: list[int] = []
         self.handler = NodePeerHandler(self.directory, self.calls.topology, self.calls.clock)
-        self.upgrade = Upgrade(
+        self.upgrade = UpgradeCoordinator(
             1,
             (1, 2, 3),
             self.calls.fakes,

@@ -6,7 +6,7 @@ from cluster.config.node import NodeConfig
 from cluster.control.topology import Topology
 from cluster.membership.gossip import NEWS, PeerGossip
 from cluster.raft.messages import MalformedMessageError
-from cluster.raft.timing import Timing
+from cluster.raft.timing import LatencyTracker
 from cluster.raft.types import NodeId
 from cluster.upkeep.clocks import PeerClocks
 from cluster.util.addresses import Address
@@ -28,7 +28,7 @@ class Told:
         )
         self.topology = Topology(config, founding_of(((1, 2, 3),), [1, 2, 3]))
         self.clocks = PeerClocks(ManualClock())
-        self.news = PeerGossip(self.topology, self.clocks, ManualClock(), Timing())
+        self.news = PeerGossip(self.topology, self.clocks, ManualClock(), LatencyTracker())
 
     def tell(self, other: "Told") -> None:
         message = packed_and_back(self.news.tell())

@@ -73,7 +73,7 @@ def test_posts_are_checked_before_the_log(runs, post, words):
 
 
 def test_few_orders_can_be_posted_together(runs):
-    order = wire.RunOrder(NS, runs.start(), Order.CANCEL)
+    order = wire.RunControl(NS, runs.start(), Order.CANCEL)
     assert "writes: 9, at most 8" in runs.ask(wire.Commit(NS, 0, posts=(order,) * 9)).message
     runs.ask(wire.Commit(NS, 0, posts=(order,) * 8))
     assert runs.state(order.run) == RunState.CANCELLED

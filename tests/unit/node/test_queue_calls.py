@@ -13,7 +13,7 @@ from flo.wire.codec.answers import encode_answer
 from flo.wire.frames import HEADER_BYTES
 from flo.wire.limits import V2_ANSWER_BYTES_MAX, VALUE_BYTES_MAX_DEFAULT
 from flo.wire.messages.core import CallContext, Done, OpenSession, SessionOpened
-from flo.wire.messages.outcomes import Outcome, Retries, SettleResult
+from flo.wire.messages.outcomes import Outcome, RetryBackoff, SettleResult
 from flo.wire.messages.queue import (
     DELIVERY_CONSUME,
     Enqueued,
@@ -98,7 +98,7 @@ def test_the_life_of_messages(cluster: SmallCluster, node: int) -> None:
 
 @both_nodes
 def test_outcomes_of_deliveries(cluster: SmallCluster, node: int) -> None:
-    retries = QueueSetRetries(NS, Q, Retries(60_000, 60_000))
+    retries = QueueSetRetries(NS, Q, RetryBackoff(60_000, 60_000))
     assert cluster.run(retries, node=node) == Done()
     enqueue(cluster, b"a", b"b", b"c")
     cluster.run(QueueDequeue(NS, Q, 3), node=node)

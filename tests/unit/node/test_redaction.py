@@ -10,8 +10,8 @@ from cluster.findings.cluster_view import (
     ClusterView,
     Node,
     NodeHealth,
-    Partition,
-    Replica,
+    PartitionView,
+    ReplicaView,
 )
 from cluster.findings.table import TABLE, find
 from cluster.services.authorization import without_names
@@ -29,7 +29,7 @@ def test_no_finding_shows_a_name(is_reworded):
         affected=tuple(AffectedObject(row.code, NAME, NAME, NAME, 1) for row in TABLE),
         **{field: NAME for field in NodeHealth._fields if field.endswith("_names")},
     )
-    partitions = [Partition(0, 1, (Replica(1, broken=f"CorruptState: key {NAME}"),))]
+    partitions = [PartitionView(0, 1, (ReplicaView(1, broken=f"CorruptState: key {NAME}"),))]
     found = find(ClusterView([Node(1, vitals=vitals)], partitions))
     named = [each for each in found if NAME in each.sentence and not each.names]
     assert len(named) == 5

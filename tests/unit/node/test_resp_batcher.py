@@ -4,7 +4,7 @@ from cluster.config.node import Limits
 from cluster.gate.refusals import TOO_MANY_CALLS
 from cluster.protocols.resp.batcher import JOINED_MAX, CommandBatcher
 from cluster.protocols.resp.client import Keyspace
-from cluster.protocols.resp.in_flight import InFlight
+from cluster.protocols.resp.in_flight import InFlightRequests
 from cluster.protocols.resp.steps import request
 from flo.wire.resp import decode_reply
 from tests.unit.node.small_cluster import SmallCluster
@@ -14,7 +14,7 @@ from tests.unit.state.redis_bench import words_of
 def answers_to(cluster, *commands):
     """Each command begins with the number of its database."""
     node, answers = cluster.nodes[1], [[] for _ in commands]
-    pool = CommandBatcher(node.router, node.callbacks.append, InFlight(node.dispatcher))
+    pool = CommandBatcher(node.router, node.callbacks.append, InFlightRequests(node.dispatcher))
     for command, given in zip(commands, answers, strict=True):
         number, *words = words_of(command)
         space = Keyspace(b"redis" + number, len(cluster.replicas))

@@ -7,11 +7,11 @@ import pytest
 
 from cluster.config.node import NodeConfig
 from cluster.gate import refusals
-from cluster.gate.callers import Origin
+from cluster.gate.callers import ConnectionOrigin
 from cluster.gate.gate import AccessGate
 from cluster.primitives.redis.replies import bulks
 from cluster.protocols.handler import DirectReply
-from cluster.protocols.resp.client import Server
+from cluster.protocols.resp.client import RespServerState
 from cluster.protocols.resp.errors import not_served
 from cluster.protocols.resp.handler import RespHandler
 from cluster.protocols.resp.table import GROUPS
@@ -36,9 +36,11 @@ class Connection:
     def __init__(self):
         self.cluster = SmallCluster(wal_config=WalConfig(segment_bytes=8 << 20))
         config = NodeConfig("unused", partition_count=4, redis_databases={5: "cache"})
-        self.caller = AccessGate().enter("resp", Origin("127.0.0.1"))
+        self.caller = AccessGate().enter("resp", ConnectionOrigin("127.0.0.1"))
         self.handler = RespHandler(
-            Server(config, self.cluster.clock, Random(0)), self.cluster.nodes[1].router, self
+            RespServerState(config, self.cluster.clock, Random(0)),
+            self.cluster.nodes[1].router,
+            self,
         )
         self.room = 1 << 30
 

@@ -9,9 +9,9 @@ from cluster.config.node import NodeConfig
 from cluster.gate import refusals
 from cluster.primitives.redis.replies import bulks
 from cluster.primitives.redis.running import homes
-from cluster.protocols.resp.client import Server
+from cluster.protocols.resp.client import RespServerState
 from cluster.protocols.resp.handler import RespHandler
-from cluster.routing.notifications import Notifications
+from cluster.routing.notifications import KeyspaceEventPublisher
 from cluster.storage.wal_config import WalConfig
 from flo.wire.messages.redis import DATABASES
 from flo.wire.resp import decode_reply
@@ -33,8 +33,8 @@ class Node:
         config = NodeConfig("unused", partition_count=4, redis_databases={5: "cache", 6: "redis1"})
         broadcast = self.node.parts.broadcast
         for partition in self.node.partitions.values():
-            Notifications(broadcast, config.redis_databases).connect(partition)
-        server = Server(config, self.cluster.clock, Random(0), broadcast)
+            KeyspaceEventPublisher(broadcast, config.redis_databases).connect(partition)
+        server = RespServerState(config, self.cluster.clock, Random(0), broadcast)
         self.client = Connection(self.cluster)
         self.caller, self.client.router = self.client.caller, self
         self.client.handler = RespHandler(server, self.node.router, self.client)

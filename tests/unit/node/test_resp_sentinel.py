@@ -6,13 +6,13 @@ from unittest.mock import Mock
 import pytest
 
 from cluster.config.node import ConfigError, NodeConfig
-from cluster.gate.callers import Origin
+from cluster.gate.callers import ConnectionOrigin
 from cluster.gate.gate import AccessGate
 from cluster.levels import NEWEST
 from cluster.primitives.redis.replies import bulks
-from cluster.protocols.resp.client import Server
+from cluster.protocols.resp.client import RespServerState
 from cluster.protocols.resp.handler import RespHandler
-from cluster.protocols.resp.masters import Masters, NodeState, View
+from cluster.protocols.resp.masters import ClusterView, MasterSelector, NodeState
 from cluster.protocols.resp.sentinel_events import SWITCH_DELAY_S, SentinelEvents
 from flo.cli.config.load import SettingSources, load
 from flo.cli.config.table import TABLES
@@ -26,7 +26,7 @@ ASK = "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster"
 def view(leader, *, down=(), leaving=(), count=3, voters=(3, 2, 1)):
     ids = range(1, count + 1)
     nodes = {at: NodeState(f"n{at}:900{at}", at not in down, at in leaving) for at in ids}
-    return View(nodes, leader, voters, tuple(ids))
+    return ClusterView(nodes, leader, voters, tuple(ids))
 
 
 class Connection:
@@ -34,8 +34,8 @@ class Connection:
 
     def __init__(self, dialled="127.0.0.1:9000", **settings):
         cluster = SmallCluster()
-        self.server = Server(NodeConfig("unused", **settings), cluster.clock, Random(0))
-        self.caller = AccessGate().enter("resp", Origin("127.0.0.1"))
+        self.server = RespServerState(NodeConfig("unused", **settings), cluster.clock, Random(0))
+        self.caller = AccessGate().enter("resp", ConnectionOrigin("127.0.0.1"))
         self.handler = RespHandler(self.server, cluster.nodes[1].router, self)
         self.dialled, self.messages = dialled, []
 
@@ -78,11 +78,11 @@ class Connection:
     ],
 )
 def test_the_choice(seen, named):
-    assert Masters(NodeConfig("unused")).choose(0, seen) == named
+    assert MasterSelector(NodeConfig("unused")).choose(0, seen) == named
 
 
 def test_the_choice_changes_only_for_a_leader_or_after_a_loss():
-    rng, masters, last = Random(1), Masters(NodeConfig("unused")), 0
+    rng, masters, last = Random(1), MasterSelector(NodeConfig("unused")), 0
     for _ in range(3000):
         down, leaving = rng.sample([2, 3, 4, 5], rng.randrange(3)), rng.sample([1, 2, 3, 4, 5], 1)
         seen = view(rng.choice([0, 0, 1, 2, 3]), down=down, leaving=leaving, count=5)

@@ -76,7 +76,7 @@ from flo.wire.messages.kv import (
 from flo.wire.messages.kv_watch import KvDeletePrefix, KvTtl, KvWatch
 from flo.wire.messages.member import ClusterFreeze
 from flo.wire.messages.node import ClusterIdentityRequest, NodeListRequest
-from flo.wire.messages.outcomes import Retries
+from flo.wire.messages.outcomes import RetryBackoff
 from flo.wire.messages.queue import (
     QueueAck,
     QueueConfigure,
@@ -98,7 +98,7 @@ from flo.wire.messages.queue import (
     QueueStats,
     QueueTouch,
 )
-from flo.wire.messages.redis import RedisAwait, RedisRead, RedisTake, RedisWrite
+from flo.wire.messages.redis import RedisBlockingPop, RedisBlockingRead, RedisRead, RedisWrite
 from flo.wire.messages.run_ids import derived_id, format_id, slot_of_id
 from flo.wire.messages.secret import SecretOpen, SecretSeal
 from flo.wire.messages.stream import (
@@ -137,8 +137,8 @@ BODIES: dict[int, Body] = {
     0xF0B3: ClusterFreeze(True, 1),
     0xF060: RedisRead(NS, slot_of(NS, b"k", 4), 0, pack([(b"GET", b"k")])),
     0xF061: RedisWrite(NS, slot_of(NS, b"k", 4), 0, pack([(b"INCR", b"k")])),
-    0xF064: RedisTake(NS, slot_of(NS, b"l", 4), 0, pack([(b"BLPOP", b"l", b"0")])),
-    0xF065: RedisAwait(NS, slot_of(NS, b"k", 4), 0, pack([(b"GET", b"k")])),
+    0xF064: RedisBlockingPop(NS, slot_of(NS, b"l", 4), 0, pack([(b"BLPOP", b"l", b"0")])),
+    0xF065: RedisBlockingRead(NS, slot_of(NS, b"k", 4), 0, pack([(b"GET", b"k")])),
     0x100: KvPut(NS, b"k", b"v"),
     0x101: KvGet(NS, b"k"),
     0x102: KvMget(NS, (b"k",)),
@@ -192,7 +192,7 @@ BODIES: dict[int, Body] = {
     0x15C: GroupDelete(NS, b"s", b"g"),
     0xF020: GroupConfigure(NS, b"s", b"g"),
     0xF021: GroupSettle(NS, b"s", b"g", b"c", ()),
-    0xF022: GroupSetRetries(NS, b"s", b"g", Retries()),
+    0xF022: GroupSetRetries(NS, b"s", b"g", RetryBackoff()),
     0xF023: GroupDlqList(NS, b"s", b"g"),
     0xF024: GroupDlqRequeue(NS, b"s", b"g", ()),
     0xF025: GroupDlqPurge(NS, b"s", b"g"),
@@ -211,7 +211,7 @@ BODIES: dict[int, Body] = {
     0xF010: QueueDlqPurge(NS, b"q"),
     0xF011: QueueConfigure(NS, b"q"),
     0xF012: QueueSettle(NS, b"q", ()),
-    0xF013: QueueSetRetries(NS, b"q", Retries()),
+    0xF013: QueueSetRetries(NS, b"q", RetryBackoff()),
     0xF014: QueueDlqRequeueAfter(NS, b"q"),
     0xF038: QueueDelete(NS, b"q"),
     0xF039: GroupList(NS, b"s"),
@@ -234,18 +234,18 @@ BODIES: dict[int, Body] = {
     0xF040: run.FunctionDefine(NS, SLOT, b"f"),
     0xF041: run.FunctionList(NS, SLOT),
     0xF042: run.RunStart(NS, RUN, b"f", b""),
-    0xF043: run.RunTake(NS, SLOT, (run.ServedFunction(b"f"),), b"w"),
+    0xF043: run.RunTaskPoll(NS, SLOT, (run.ServedFunction(b"f"),), b"w"),
     0xF044: run.RunReport(NS, RUN, 0, 0, b"w", 4),
     0xF045: run.RunTouch(NS, SLOT, b"w", (run.Lease(RUN, 0),)),
     0xF046: run.RunSend(NS, RUN, b"m", b""),
-    0xF047: run.RunOrder(NS, RUN, 0),
+    0xF047: run.RunControl(NS, RUN, 0),
     0xF048: run.RunGet(NS, RUN),
     0xF049: run.RunAwait(NS, RUN),
     0xF04A: run.RunList(NS, SLOT, b"f"),
     0xF04B: run.Commit(NS, SLOT, changes=(KvPut(NS, b"f", b"v"),)),
     0xF04C: run.TxnCommitPosts(NS, 0, ()),
     0xF070: engine.FunctionRule(NS, SLOT, b"f"),
-    0xF071: engine.EngineTake(NS, SLOT, b"w"),
+    0xF071: engine.EngineTaskPoll(NS, SLOT, b"w"),
     0xF072: engine.RunNotes(NS, RUN),
     0xF073: engine.EventPaths(NS, SLOT, (b"e",)),
     0xF074: engine.EventListeners(NS, SLOT, ()),

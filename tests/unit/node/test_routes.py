@@ -3,13 +3,13 @@
 from typing import TYPE_CHECKING, cast
 
 from cluster.routing.calls import Call
-from cluster.routing.deadlines import Deadlines
+from cluster.routing.deadlines import CallDeadlines
 from cluster.services.routes import NAMES_MAX, PartitionLookupCache
 from flo.wire.routing import partition_of
 from tests.unit.node.kit import Calls
 
 if TYPE_CHECKING:
-    from cluster.routing.deadlines import Bucket
+    from cluster.routing.deadlines import DeadlineBucket
 
 
 def test_a_remembered_partition_is_that_of_the_hash() -> None:
@@ -28,11 +28,11 @@ def test_only_so_many_names_are_remembered() -> None:
 
 
 def test_deadlines_keep_the_calls_that_have_not_ended_in_order() -> None:
-    deadlines, dispatcher = Deadlines(), Calls().dispatcher
+    deadlines, dispatcher = CallDeadlines(), Calls().dispatcher
     first, second, third, fourth = (Call(dispatcher, 0, 0, (), print) for _ in range(4))
     for call in (first, second, third):
         deadlines.set(call, 1.0)
-    cast("Bucket", second.bucket).remove(second)
+    cast("DeadlineBucket", second.bucket).remove(second)
     assert deadlines.calls() == [first, third]
     deadlines.set(first, 2.0)
     deadlines.set(third, 2.0)
@@ -41,10 +41,10 @@ def test_deadlines_keep_the_calls_that_have_not_ended_in_order() -> None:
 
 
 def test_a_deadline_in_a_bucket_that_has_expired_is_kept() -> None:
-    deadlines, dispatcher = Deadlines(), Calls().dispatcher
+    deadlines, dispatcher = CallDeadlines(), Calls().dispatcher
     ended, late = (Call(dispatcher, 0, 0, (), print) for _ in range(2))
     deadlines.set(ended, 1.0)
-    cast("Bucket", ended.bucket).remove(ended)
+    cast("DeadlineBucket", ended.bucket).remove(ended)
     deadlines.expire(2.0)
     deadlines.set(late, 1.0)
     assert deadlines.calls() == [late]

@@ -43,7 +43,7 @@ async def test_an_edit_keeps_the_whole_former_output(runs):
     large = b"x\n" * (terms.DATA_BYTES_MAX // 2)
     run = waiting(runs, large)
     ended_ms = runs.get(run).steps[0].ended_ms
-    assert edit(runs, run, 0, b"new\nlines") == wire.RunOrderResult(True, RunState.READY)
+    assert edit(runs, run, 0, b"new\nlines") == wire.RunControlResult(True, RunState.READY)
     edit(runs, run, 1, b"message")
     for each in (runs, await copy_of(runs)):
         assert [decode_edited(note.detail) for note in notes_of(each, run)] == [
@@ -100,7 +100,7 @@ def test_only_an_ended_run_is_deleted(runs, keep_ms):
     run = waiting(runs)
     assert "cancel it first" in runs.order(run, Order.DELETE).message
     runs.order(run, Order.CANCEL)
-    assert runs.order(run, Order.DELETE) == wire.RunOrderResult(True, RunState.CANCELLED)
+    assert runs.order(run, Order.DELETE) == wire.RunControlResult(True, RunState.CANCELLED)
     assert runs.order(run, Order.DELETE).reason == Reason.NOT_FOUND
     runs.advance(10)
     assert runs.audit() == []
@@ -113,7 +113,7 @@ def level_needed(body):
 
 
 def test_what_is_new_needs_level_11_wherever_it_stands():
-    order, rule = wire.RunOrder(NS, bytes(16), Order.PATCH), FunctionRule(NS, 0, b"f")
+    order, rule = wire.RunControl(NS, bytes(16), Order.PATCH), FunctionRule(NS, 0, b"f")
     new = [order._replace(order=each) for each in (Order.EDIT, Order.DELETE)]
     new += [rule._replace(rules=each) for each in (Rules(release_paused=True), Rules(sticky_ms=1))]
     for body in (order, rule, *new):

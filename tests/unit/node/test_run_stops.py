@@ -50,7 +50,9 @@ async def test_a_cancelled_saga_ends_after_its_rollback(runs, is_paused):
     run = saga(runs)
     if is_paused:
         runs.order(run, Order.PAUSE)
-    assert runs.order(run, Order.CANCEL, None, b"why") == wire.RunOrderResult(True, RunState.READY)
+    assert runs.order(run, Order.CANCEL, None, b"why") == wire.RunControlResult(
+        True, RunState.READY
+    )
     for each in (await copy_of(runs), runs):
         assert each.get(run).steps[1].status == StepStatus.CUT
         assert roll_back(each) == RunState.CANCELLED

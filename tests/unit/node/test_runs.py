@@ -43,7 +43,7 @@ def test_a_function_has_256_sets_of_labels(runs):
 
 def test_an_idle_take_writes_no_entry_and_any_of_its_functions_wakes_it(runs):
     runs.define(b"g")
-    take = wire.RunTake(
+    take = wire.RunTaskPoll(
         NS, 1, (wire.ServedFunction(b"f"), wire.ServedFunction(b"g")), b"w", wait_ms=5000
     )
     for name in (b"f", b"g"):

@@ -15,13 +15,13 @@ from cluster.raft import messages
 from cluster.raft.messages import MalformedMessageError
 from cluster.raft.types import NodeId, Outgoing
 from cluster.storage.snapshots import (
-    Copy,
     DiskSnapshots,
-    FileIncoming,
     IncomingSnapshot,
+    IncomingSnapshotFile,
+    OutgoingSnapshot,
+    PendingSnapshot,
     SnapshotInfo,
     Snapshots,
-    Source,
 )
 from tests.support.memory_snapshots import MemoryIncoming, MemorySnapshots
 from tests.support.memory_store import MemoryStore
@@ -65,7 +65,7 @@ def stored(snapshots: Snapshots, content: bytes, *, index: int = BASE) -> Snapsh
 
 
 def content_of(incoming: IncomingSnapshot) -> bytes:
-    if isinstance(incoming, FileIncoming):
+    if isinstance(incoming, IncomingSnapshotFile):
         return incoming.path.read_bytes()
     assert isinstance(incoming, MemoryIncoming)
     return incoming.content
@@ -568,10 +568,10 @@ class FullDisk:
     def latest(self) -> SnapshotInfo | None:
         return self._inner.latest
 
-    def take(self) -> Copy:
+    def take(self) -> PendingSnapshot:
         raise AssertionError("nothing is taken here")
 
-    def open(self) -> Source:
+    def open(self) -> OutgoingSnapshot:
         raise AssertionError("nothing is sent from here")
 
     def receive(self, info: SnapshotInfo) -> IncomingSnapshot:

@@ -15,7 +15,7 @@ TICK_S = 0.02
 
 class Asked:
     """A partition that notes when it is asked to store, which takes its time. Implements
-    `StoringPartition`."""
+    `FlushablePartition`."""
 
     def __init__(self, clock: ManualClock, takes_s: float = 0.0) -> None:
         self._clock = clock

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from cluster.partition import replica, transactions
-from cluster.partition.transactions import WRITES, Budget
+from cluster.partition.transactions import WRITES, TransactionBudget
 from cluster.primitives.kv.layouts import PUT
 from cluster.state.errors import CorruptState
 from flo.wire.messages.core import (
@@ -223,7 +223,7 @@ class TestBounds:
         assert refused(cluster.run(KvGet(NS, A, txn=txn))) is Reason.TXN_TOO_LARGE
 
     def test_transactions_of_a_node_share_a_byte_budget(self, cluster: SmallCluster) -> None:
-        room = Budget().room
+        room = TransactionBudget().room
         assert room.bytes_max == 64 << 20
         budget = home(cluster).transactions._budget
         budget.room.bytes_max = 3 * 1600

@@ -9,8 +9,8 @@ from cluster.partition import transactions
 from cluster.partition.transactions import (
     IDLE_S,
     OPEN_MAX,
-    Budget,
-    Transactions,
+    OpenTransactions,
+    TransactionBudget,
     make_id,
     partition_of_id,
 )
@@ -384,7 +384,7 @@ class TestItsLife:
         assert cluster.run(KvGet(NS, A)) == Value(1, (1).to_bytes(8, "little"), counter=True)
 
     def test_ids_are_not_given_twice_while_in_use(self, cluster: SmallCluster) -> None:
-        opened = Transactions(3, cluster.clock, Budget())
+        opened = OpenTransactions(3, cluster.clock, TransactionBudget())
         assert partition_of_id(make_id(3, 2**24 + 5, 9)) == 3
         assert make_id(3, 2**24 + 5, 9) == make_id(3, 5, 9)
         assert len(opened) == 0

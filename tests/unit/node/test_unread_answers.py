@@ -5,7 +5,7 @@ from functools import partial
 import pytest
 
 from cluster.config.node import Limits
-from cluster.gate.admission import Admission
+from cluster.gate.admission import AdmissionControl
 from cluster.gate.gate import AccessGate
 from cluster.gate.request import ProtocolLimits
 from cluster.protocols.client_responses import ClientResponses
@@ -101,7 +101,7 @@ def test_a_long_answer_counts_until_its_end_and_an_excess_one_is_in_a_file(tmp_p
     monkeypatch.setattr("cluster.util.spill.FREE_BYTES_MIN", 0)
     node, answer = FullNode(), b"x" * (9 << 20)
     node.router = Router(None)
-    node.router.admission = Admission(node.limits)
+    node.router.admission = AdmissionControl(node.limits)
     node.router.admission.memory.spill_folder = tmp_path
     hooks = {"on_flush": list, "on_stall": list, "on_silence": list}
     for kind in (bytes, memoryview):

@@ -9,7 +9,7 @@ from concurrent.futures import Future
 
 import pytest
 
-from cluster.membership.inbox import PASS_MESSAGES, WAITING_MAX, Inbox
+from cluster.membership.inbox import PASS_MESSAGES, WAITING_MAX, PeerMessageQueue
 from cluster.partition.turn import LOOP_SYNC_BYTES_MAX
 from cluster.primitives.kv.layouts import PUT
 from cluster.routing.forwarding import FORWARD
@@ -89,7 +89,7 @@ def test_much_data_is_not_synced_on_the_loop(cluster, monkeypatch, count, is_on_
 class Handled:
     def __init__(self):
         self.messages, self.callbacks = [], deque()
-        self.inbox = Inbox(self._handle, self.callbacks.append)
+        self.inbox = PeerMessageQueue(self._handle, self.callbacks.append)
 
     def _handle(self, node, message):
         self.messages.append((node, message[0]))

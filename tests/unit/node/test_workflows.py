@@ -9,7 +9,7 @@ from cluster.services.workflow_starts import CLAIM_MS
 from flo.wire.messages import action
 from flo.wire.messages import workflow as wire
 from flo.wire.messages.engine import (
-    EngineTake,
+    EngineTaskPoll,
     EngineTasks,
     FunctionRule,
     SystemChange,
@@ -21,8 +21,8 @@ from flo.wire.messages.run_ids import format_id, new_id
 from flo.wire.messages.run_rules import Rules, Settings
 from flo.wire.messages.workflow_terms import (
     REFUSED,
-    Version,
     WorkflowMemo,
+    WorkflowVersion,
     function_name,
     serial_key,
     source_key,
@@ -44,7 +44,7 @@ def home(name):
 
 class Workflows(Actions):
     def deploy(self, name=W, serial=1, idempotency="optional", *, disabled=False, keep_ms=0):
-        version = Version(serial, f"v{serial}", idempotency, 77)
+        version = WorkflowVersion(serial, f"v{serial}", idempotency, 77)
         function, about = function_name(name), json.dumps(version._asdict()).encode()
         writes = (
             SystemChange(version_key(name, version.version.encode()), pack(version)),
@@ -65,7 +65,7 @@ class Workflows(Actions):
         return self.ask(wire.WorkflowStatus(NS, run), wire.WorkflowRun)
 
     def serve(self, then, function=b"@workflow/order", **fields):
-        (taken,) = self.ask(EngineTake(NS, home(function), b"e"), EngineTasks).tasks
+        (taken,) = self.ask(EngineTaskPoll(NS, home(function), b"e"), EngineTasks).tasks
         task = taken.task
         self.ask(RunReport(NS, task.run, task.task, 1, b"e", int(then), **fields), RunReportResult)
         return task

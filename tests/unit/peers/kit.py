@@ -10,7 +10,7 @@ from typing import TypedDict, Unpack
 from cluster.levels import FIRST
 from cluster.peers.config import PeerConfig
 from cluster.peers.frames import FrameDecoder
-from cluster.peers.handshake import NONCE_BYTES, Handshake, HandshakeError, Role, Verify
+from cluster.peers.handshake import NONCE_BYTES, Handshake, HandshakeError, HandshakeRole, Verify
 from cluster.peers.identity import Identity, PeerRefusal
 from cluster.peers.network import PeerNetwork
 from cluster.peers.packing import Message
@@ -43,18 +43,23 @@ def accept_all(_: Identity) -> PeerRefusal | None:
 
 
 def handshake(
-    role: Role, node_id: int, *, secret: bytes = SECRET, verify: Verify = accept_all, seed: int = 0
+    role: HandshakeRole,
+    node_id: int,
+    *,
+    secret: bytes = SECRET,
+    verify: Verify = accept_all,
+    seed: int = 0,
 ) -> Handshake:
     nonce = bytes([role, node_id & 0xFF, seed]) + bytes(NONCE_BYTES - 3)
     return Handshake(role, identity(node_id), secret=secret, nonce=nonce, verify=verify)
 
 
 def dialer(*, secret: bytes = SECRET, verify: Verify = accept_all, seed: int = 0) -> Handshake:
-    return handshake(Role.DIALER, 2, secret=secret, verify=verify, seed=seed)
+    return handshake(HandshakeRole.DIALER, 2, secret=secret, verify=verify, seed=seed)
 
 
 def acceptor(*, secret: bytes = SECRET, verify: Verify = accept_all, seed: int = 0) -> Handshake:
-    return handshake(Role.ACCEPTOR, 1, secret=secret, verify=verify, seed=seed)
+    return handshake(HandshakeRole.ACCEPTOR, 1, secret=secret, verify=verify, seed=seed)
 
 
 def converse(

@@ -5,7 +5,7 @@ from hashlib import sha256
 import pytest
 
 from cluster.levels import FIRST
-from cluster.peers.handshake import Handshake, HandshakeError, Role
+from cluster.peers.handshake import Handshake, HandshakeError, HandshakeRole
 from cluster.peers.identity import (
     IDENTITY_BYTES,
     VERDICT_BYTES,
@@ -137,7 +137,7 @@ def test_a_reflected_proof_is_not_believed() -> None:
     # only the role in the greeting set right.
     one = dialer()
     hello = bytearray(one.start())
-    hello[10] = Role.ACCEPTOR
+    hello[10] = HandshakeRole.ACCEPTOR
     proof = one.receive(bytes(hello))
     assert "cluster secret" in fails(one, proof)
 

@@ -4,7 +4,13 @@ import pytest
 
 from cluster.levels import NEWEST
 from cluster.peers.certificate import Certificate
-from cluster.peers.handshake import NONCE_BYTES, Handshake, HandshakeError, Role, WrongProofError
+from cluster.peers.handshake import (
+    NONCE_BYTES,
+    Handshake,
+    HandshakeError,
+    HandshakeRole,
+    WrongProofError,
+)
 from tests.support.systems import linux_only
 from tests.support.waiting import until
 from tests.unit.peers.kit import NOWHERE, SECRET, Recorder, accept_all, converse, identity, network
@@ -26,7 +32,7 @@ def side(role, *, is_local, secret=SECRET):
 
 
 def test_a_local_link_has_the_supplement_and_no_tls():
-    sides = [side(role, is_local=True) for role in Role]
+    sides = [side(role, is_local=True) for role in HandshakeRole]
     converse(*sides)
     for each in sides:
         assert (each.done, each.tls, each.refused_by_us) == (True, None, None)
@@ -35,20 +41,26 @@ def test_a_local_link_has_the_supplement_and_no_tls():
 
 def test_a_local_link_needs_the_secret():
     with pytest.raises(WrongProofError):
-        converse(side(Role.DIALER, is_local=True, secret=b"x" * 32), side(Role(2), is_local=True))
+        converse(
+            side(HandshakeRole.DIALER, is_local=True, secret=b"x" * 32),
+            side(HandshakeRole(2), is_local=True),
+        )
 
 
-@pytest.mark.parametrize("local", Role)
+@pytest.mark.parametrize("local", HandshakeRole)
 def test_tcp_takes_no_local_handshake(local):
     with pytest.raises(HandshakeError, match="Unix socket"):
-        converse(*[side(role, is_local=role is local) for role in Role])
+        converse(*[side(role, is_local=role is local) for role in HandshakeRole])
 
 
 def test_changing_the_flags_on_the_way_does_not_help():
     def flagged(hello, flags):
         return hello[:FLAGS_AT] + bytes([flags]) + hello[FLAGS_AT + 1 :]
 
-    dialer, acceptor = side(Role.DIALER, is_local=True), side(Role.ACCEPTOR, is_local=False)
+    dialer, acceptor = (
+        side(HandshakeRole.DIALER, is_local=True),
+        side(HandshakeRole.ACCEPTOR, is_local=False),
+    )
     proof = dialer.receive(flagged(acceptor.receive(flagged(dialer.start(), 0)), 2))
     with pytest.raises(WrongProofError):
         acceptor.receive(proof)

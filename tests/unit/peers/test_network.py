@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 import pytest
 
 from cluster.peers.frames import PING, encode_frame
-from cluster.peers.handshake import Role
+from cluster.peers.handshake import HandshakeRole
 from cluster.peers.identity import Identity, PeerRefusal, RefusalCode
 from cluster.peers.link import Link, LinkLimits
 from cluster.peers.network import ListenError, MessageTooLargeError, PeerNetwork
@@ -419,7 +419,7 @@ async def test_a_node_that_the_handler_admits_needs_no_place_among_the_peers() -
     recorder = Recorder()
     second = network(2, recorder, {1: NOWHERE})
     async with running(second), raw_peer(second.listen_address) as peer:
-        await peer.shake_hands(handshake(Role.DIALER, 9))
+        await peer.shake_hands(handshake(HandshakeRole.DIALER, 9))
         await recorder.saw("connected", 9)
         second.follow([1], lambda _: False)
         assert second.connected(9), "it may have joined since"
@@ -440,7 +440,7 @@ async def test_a_node_without_an_id_is_refused_if_nobody_answers_guests() -> Non
     recorder = Recorder()
     second = network(2, recorder, {1: NOWHERE, 3: NOWHERE})
     async with running(second), raw_peer(second.listen_address) as peer:
-        side = handshake(Role.DIALER, 0)
+        side = handshake(HandshakeRole.DIALER, 0)
         await peer.shake_hands(side)
         assert side.refused_by_peer is not None
         assert side.refused_by_peer.code == RefusalCode.UNKNOWN_NODE

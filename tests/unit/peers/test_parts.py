@@ -9,7 +9,7 @@ from cluster.peers import parts
 from cluster.peers.frames import FrameDecoder, FrameError, encode_frame, encode_part
 from cluster.peers.network import MessageTooLargeError
 from cluster.peers.packing import pack_message
-from cluster.peers.parts import PART_BYTES, WINDOW, PartSender, pieces_of
+from cluster.peers.parts import PART_BYTES, WINDOW, LargeMessageSender, pieces_of
 from tests.unit.peers.kit import NOWHERE, Recorder, network
 
 
@@ -21,7 +21,7 @@ def decoder_of_parts():
 
 @pytest.mark.parametrize("seed", range(5))
 def test_parts_keep_their_window_and_let_other_frames_pass(seed):
-    rng, sender, decoder = Random(seed), PartSender(), decoder_of_parts()
+    rng, sender, decoder = Random(seed), LargeMessageSender(), decoder_of_parts()
     sizes = (0, 300, PART_BYTES - 1, PART_BYTES, PART_BYTES + 1, 3 * PART_BYTES)
     large = [
         [kind, None, [[rng.randbytes(rng.choice(sizes)) for _ in range(5)], -kind]]
@@ -45,7 +45,7 @@ def test_parts_keep_their_window_and_let_other_frames_pass(seed):
 
 
 def test_what_waits_and_what_arrives_is_bounded(monkeypatch):
-    sender, decoder = PartSender(), decoder_of_parts()
+    sender, decoder = LargeMessageSender(), decoder_of_parts()
     assert sender.add(pieces_of([1]), parts.QUEUED_BYTES_MAX)
     assert not sender.add(pieces_of([1]), 1)
     sender.take(0)

@@ -15,15 +15,15 @@ from cluster.peers.packing import array_header, pack_message, unpack_messages
 from cluster.raft.configuration import Configuration, ReplicaId, decode_configuration
 from cluster.raft.group import RaftGroup
 from cluster.raft.membership import Membership
-from cluster.raft.steps import Step
-from cluster.raft.types import GroupConfig, NodeId, Outgoing, Position
+from cluster.raft.steps import ReconfigurationStep
+from cluster.raft.types import GroupConfig, LogPosition, NodeId, Outgoing
 from cluster.storage.records import CONFIGURATION_KIND
 from cluster.storage.wal import Wal
 from cluster.storage.wal_config import WalConfig
 from tests.support.memory_files import Crash, MemoryStorage
 
 if TYPE_CHECKING:
-    from cluster.raft.reads import ReadReady
+    from cluster.raft.reads import ConfirmedReads
     from cluster.raft.replication import Replication
 
 GROUP = 0
@@ -76,7 +76,7 @@ class Member:
             configuration=self.cluster.configuration_at(applied_index),
         )
         self.applied: list[bytes] = []
-        self.confirmed: list[ReadReady] = []
+        self.confirmed: list[ConfirmedReads] = []
         self.alive = True
 
     def crash(self, mode: Crash = Crash.SYNCED) -> None:
@@ -111,9 +111,9 @@ class Member:
     def reconfigure(self, voters: Iterable[NodeId], learners: Iterable[NodeId] = ()) -> None:
         """As leader: names the replicas that these nodes have now."""
         ids = [tuple(self.cluster[node].replica for node in each) for each in (voters, learners)]
-        self.group.reconfigure(Step(*ids), 0)
+        self.group.reconfigure(ReconfigurationStep(*ids), 0)
 
-    def propose(self, *payloads: bytes) -> list[Position]:
+    def propose(self, *payloads: bytes) -> list[LogPosition]:
         return [self.group.propose(payload) for payload in payloads]
 
     # --- a turn ---

@@ -3,7 +3,7 @@
 import pytest
 
 from cluster.raft import messages
-from cluster.raft.journal import CoreJournal
+from cluster.raft.journal import JournalAdapter
 from cluster.raft.types import InvariantBrokenError
 from cluster.storage.group_log import GroupLog
 from cluster.storage.wal import Wal
@@ -193,7 +193,7 @@ def log_with_base(
 
 def test_core_sees_the_base_as_its_first_entry() -> None:
     _, log = log_with_base(10, 13)
-    journal = CoreJournal(log, 10, founding_members())
+    journal = JournalAdapter(log, 10, founding_members())
     assert len(journal) == 4
     assert [journal[n][1:] for n in range(4)] == [(10, 3), (11, 4), (12, 4), (13, 4)]
     assert journal[-1][1:] == (13, 4)
@@ -206,7 +206,7 @@ def test_core_sees_the_base_as_its_first_entry() -> None:
 
 def test_core_sees_an_empty_log_after_a_base() -> None:
     _, log = log_with_base(10, 10)
-    journal = CoreJournal(log, 10, founding_members())
+    journal = JournalAdapter(log, 10, founding_members())
     assert len(journal) == 1
     assert journal[-1][1:] == journal[0][1:] == (10, 3)
     assert journal.getRaftCommitIndex() == 10
@@ -216,7 +216,7 @@ def test_core_sees_an_empty_log_after_a_base() -> None:
 
 def test_truncation_hides_down_to_the_base_and_shows_again() -> None:
     _, log = log_with_base(10, 13)
-    journal = CoreJournal(log, 10, founding_members())
+    journal = JournalAdapter(log, 10, founding_members())
     journal.deleteEntriesFrom(1)
     assert journal[-1][1] == 10
     journal.add(b"\x00data", 11, 4)
@@ -232,7 +232,7 @@ def test_truncation_hides_down_to_the_base_and_shows_again() -> None:
 
 def test_compaction_between_two_messages_moves_the_cores_first_entry() -> None:
     _, log = log_with_base(10, 13)
-    journal = CoreJournal(log, 13, founding_members())
+    journal = JournalAdapter(log, 13, founding_members())
     log.compact(12)
     assert [journal[n][1] for n in range(len(journal))] == [12, 13]
     journal.deleteEntriesFrom(1)
@@ -249,4 +249,4 @@ def test_compaction_between_two_messages_moves_the_cores_first_entry() -> None:
 def test_state_that_does_not_fit_the_log_is_refused(applied: int, complaint: str) -> None:
     _, log = log_with_base(10, 13)
     with pytest.raises(InvariantBrokenError, match=complaint):
-        CoreJournal(log, applied, founding_members())
+        JournalAdapter(log, applied, founding_members())

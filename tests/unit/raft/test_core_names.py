@@ -77,7 +77,7 @@ def test_there_is_no_override_beside_the_listed_ones() -> None:
 
 def test_journal_answers_everything_the_library_asks_of_one() -> None:
     asked = {n for n, value in vars(Journal).items() if inspect.isfunction(value)}
-    answered = set(vars(journal.CoreJournal))
+    answered = set(vars(journal.JournalAdapter))
     # Compaction and clearing are the library's snapshots, which are never made.
     assert asked - answered == {"clear", "deleteEntriesTo"}
 

@@ -14,7 +14,7 @@ from tests.unit.raft.kit import Cluster, Member
 
 
 class WalWithoutRoom:
-    """A write-ahead log whose `has_capacity` the test decides. Implements `SyncedLog`."""
+    """A write-ahead log whose `has_capacity` the test decides. Implements `WriteAheadLog`."""
 
     def __init__(self, member: Member) -> None:
         self._wal = member.wal

@@ -1,7 +1,7 @@
 """Linearizable reads: what confirms a read, and what must not."""
 
 from cluster.raft import messages
-from cluster.raft.reads import ReadIndex, ReadReady
+from cluster.raft.reads import ConfirmedReads, ReadIndex
 from tests.unit.raft.bare import BareNet
 from tests.unit.raft.kit import Cluster, Member
 
@@ -140,7 +140,7 @@ def test_read_index_is_the_commit_index_noted_before_the_probe_left() -> None:
     leader.propose(b"later")
     leader.turn()
     exchange(cluster, 1, 2)
-    assert leader.confirmed == [ReadReady(noted, [1])]
+    assert leader.confirmed == [ConfirmedReads(noted, [1])]
 
 
 def test_one_round_serves_all_reads_that_wait() -> None:
@@ -237,7 +237,7 @@ def test_same_peer_twice_is_no_majority_of_five() -> None:
     reads.confirm(2, number)
     assert reads.take_ready() == []
     reads.confirm(3, number)
-    assert reads.take_ready() == [ReadReady(40, [7])]
+    assert reads.take_ready() == [ConfirmedReads(40, [7])]
     assert reads.unconfirmed == 0
 
 

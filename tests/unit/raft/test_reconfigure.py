@@ -5,7 +5,7 @@ import pytest
 from cluster.raft import messages
 from cluster.raft.configuration import ReplicaId
 from cluster.raft.messages import MalformedMessageError
-from cluster.raft.steps import Step
+from cluster.raft.steps import ReconfigurationStep
 from cluster.raft.types import NodeId, NotNowError
 from tests.unit.raft.kit import Cluster, Member, Message, led_by_1
 
@@ -19,7 +19,7 @@ def just_elected(cluster: Cluster, node: NodeId, among: tuple[NodeId, ...]) -> M
     raise AssertionError(f"node {node} does not get elected")
 
 
-def refused(leader: Member, step: Step) -> bool:
+def refused(leader: Member, step: ReconfigurationStep) -> bool:
     end = leader.log.last_index
     with pytest.raises(NotNowError):
         leader.group.reconfigure(step, 0)
@@ -44,7 +44,7 @@ def test_new_leader_first_commits_an_entry_of_its_term() -> None:
     assert cluster[5].group.members.votes
     second = just_elected(cluster, 2, (2, 3, 4))
     cluster.run((2, 3), ticking=())
-    assert refused(second, Step(founders(2, 3, 4), ()))
+    assert refused(second, ReconfigurationStep(founders(2, 3, 4), ()))
     cluster.run((2, 3, 4), ticking=())
     second.reconfigure((2, 3, 4))
 
@@ -53,7 +53,7 @@ def test_row_07_configuration_waits_until_the_last_one_is_committed() -> None:
     cluster = led_by_1(5)
     cluster[1].reconfigure((1, 2, 3, 4))
     cluster.run((1, 2), ticking=())
-    assert refused(cluster[1], Step(founders(1, 2, 3), ()))
+    assert refused(cluster[1], ReconfigurationStep(founders(1, 2, 3), ()))
     cluster.run()
     cluster[1].reconfigure((1, 2, 3))
 
@@ -69,14 +69,14 @@ def test_row_07_configuration_waits_until_the_last_one_is_committed() -> None:
     ],
 )
 def test_one_voter_comes_or_goes_and_the_leader_stays(voters: tuple[ReplicaId, ...]) -> None:
-    assert refused(led_by_1()[1], Step(voters, ()))
+    assert refused(led_by_1()[1], ReconfigurationStep(voters, ()))
 
 
 def test_only_a_leader_that_is_not_handing_over_reconfigures() -> None:
     cluster = led_by_1()
-    assert refused(cluster[2], Step(founders(1, 2), ()))
+    assert refused(cluster[2], ReconfigurationStep(founders(1, 2), ()))
     cluster[1].group.transfer_leadership(2)
-    assert refused(cluster[1], Step(founders(1, 2), ()))
+    assert refused(cluster[1], ReconfigurationStep(founders(1, 2), ()))
 
 
 # Counting

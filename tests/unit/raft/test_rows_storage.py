@@ -13,7 +13,7 @@ from pysyncobj.node import Node
 
 from cluster.raft import messages
 from cluster.raft.group import RaftGroup
-from cluster.raft.journal import CoreJournal
+from cluster.raft.journal import JournalAdapter
 from cluster.raft.library import PySyncObjAdapter
 from cluster.raft.messages import MalformedMessageError
 from cluster.raft.types import GroupConfig, InvariantBrokenError
@@ -54,7 +54,7 @@ def lone_core(log: GroupLog | None = None) -> PySyncObjAdapter:
     log = log or Wal.open(MemoryStorage(), WAL).group(0)
     config = GroupConfig(0, 1, (1, 2, 3))
     return PySyncObjAdapter(
-        config, CoreJournal(log, 0, founding_members()), ManualClock(), NoEvents()
+        config, JournalAdapter(log, 0, founding_members()), ManualClock(), NoEvents()
     )
 
 
@@ -149,7 +149,7 @@ def test_row_10_state_ahead_of_the_log_is_refused() -> None:
     log = Wal.open(MemoryStorage(), WAL).group(0)
     log.append(1, 0, b"\x01")
     with pytest.raises(InvariantBrokenError, match="lost entries that were synced"):
-        CoreJournal(log, 2, founding_members())
+        JournalAdapter(log, 2, founding_members())
 
 
 @leaves_files_open
@@ -270,7 +270,7 @@ def test_row_17_commit_index_never_exceeds_the_log() -> None:
     log = Wal.open(MemoryStorage(), WAL).group(0)
     log.append(1, 0, b"\x01")
     log.set_hard_state(HardState(3, 0, 17))
-    assert CoreJournal(log, 0, founding_members()).getRaftCommitIndex() == 1
+    assert JournalAdapter(log, 0, founding_members()).getRaftCommitIndex() == 1
 
 
 @leaves_files_open
@@ -307,7 +307,7 @@ def test_row_22_flipped_bit_stops_the_start() -> None:
 
 def test_row_22_gap_in_the_log_breaks_the_replica() -> None:
     log = Wal.open(MemoryStorage(), WAL).group(0)
-    journal = CoreJournal(log, 0, founding_members())
+    journal = JournalAdapter(log, 0, founding_members())
     journal.add(b"\x01", 1, 0)
     with pytest.raises(InvariantBrokenError, match="entry 3 does not follow 1"):
         journal.add(b"\x00", 3, 1)
@@ -422,7 +422,7 @@ def test_row_24_core_applies_nothing_and_sees_no_payload() -> None:
     cluster = Cluster()
     cluster.elect(1).propose(b"value")
     cluster.run()
-    journal = CoreJournal(cluster[1].log, 0, founding_members())
+    journal = JournalAdapter(cluster[1].log, 0, founding_members())
     assert {data for data, _, _ in journal.light_entries(1, 100)} == {b""}
     assert journal[-1][0] == b""
     with pytest.raises(InvariantBrokenError, match="must not apply"):

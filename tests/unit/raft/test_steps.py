@@ -6,7 +6,12 @@ from itertools import combinations, pairwise, product
 import pytest
 
 from cluster.raft.configuration import Configuration, ReplicaId
-from cluster.raft.steps import Step, TargetConfiguration, next_configuration, spare_voters
+from cluster.raft.steps import (
+    ReconfigurationStep,
+    TargetConfiguration,
+    next_configuration,
+    spare_voters,
+)
 
 Replicas = tuple[ReplicaId, ...]
 
@@ -17,9 +22,12 @@ def replicas(first: int, count: int) -> Replicas:
 
 def way(
     start: Replicas, plan: Replicas, alive: set[ReplicaId], leader: ReplicaId, machines=()
-) -> list[Step]:
+) -> list[ReconfigurationStep]:
     """The configurations until nothing changes; a leader that has to go hands over."""
-    goal, steps = TargetConfiguration(plan, frozenset(plan), len(plan), machines), [Step(start, ())]
+    goal, steps = (
+        TargetConfiguration(plan, frozenset(plan), len(plan), machines),
+        [ReconfigurationStep(start, ())],
+    )
     for _ in range(30):
         last = steps[-1]
         fit = alive & {*last.voters, *last.learners}
@@ -73,7 +81,7 @@ def test_no_voter_changes_while_a_copy_is_under_way() -> None:
     step = next_configuration(
         Configuration(everybody), goal, plan[0], fit=everybody, answering=everybody, is_copying=True
     )
-    assert step == Step(everybody, ())
+    assert step == ReconfigurationStep(everybody, ())
 
 
 MACHINES = tuple((node, node + 10) for node in range(1, 6))

@@ -3,7 +3,7 @@
 import pytest
 
 from cluster.raft.messages import MalformedMessageError
-from cluster.raft.timing import ROUND_TRIP_MAX_S, SYNC_MAX_S, Timing
+from cluster.raft.timing import ROUND_TRIP_MAX_S, SYNC_MAX_S, LatencyTracker
 
 
 def exchange(own, peer, now, round_trip_s):
@@ -15,14 +15,14 @@ def exchange(own, peer, now, round_trip_s):
 
 def with_syncs(*syncs_s):
     """Node 1, whose peers from 2 on have told these."""
-    timing = Timing()
+    timing = LatencyTracker()
     for node, sync_s in enumerate(syncs_s, 2):
         timing.hear(node, 1, [0, int(sync_s * 1e6), []], 0.0)
     return timing
 
 
 def test_a_round_trip_counts_when_all_recent_ones_took_as_long():
-    own, peer, seen = Timing(), Timing(), []
+    own, peer, seen = LatencyTracker(), LatencyTracker(), []
     for second, round_trip_s in enumerate((0.01, 0.3, 0.3, 0.3, 0.3, 0.02)):
         exchange(own, peer, 10.0 + second, round_trip_s)
         seen.append(round(own.round_trip_s, 3))
@@ -32,7 +32,7 @@ def test_a_round_trip_counts_when_all_recent_ones_took_as_long():
 
 
 def test_a_long_sync_counts_while_it_lasts_and_then_fades():
-    timing = Timing()
+    timing = LatencyTracker()
     timing.sync_begins(10.0)
     assert timing.own_sync_s(11.0) == 1.0
     timing.sync_ended(12.0, 2.0)
@@ -52,7 +52,7 @@ def test_a_commit_waits_for_the_slowest_disk_that_the_majority_needs():
 
 @pytest.mark.parametrize("number", [-(1 << 63), 0, (1 << 64) - 1])
 def test_whatever_a_peer_tells_leaves_timeouts_bounded(number):
-    timing = Timing()
+    timing = LatencyTracker()
     timing.hear(2, 1, [0, number, [[1, number, "later"]], "later"], 1e6)
     assert 0 <= timing.commit_s(1e6) <= ROUND_TRIP_MAX_S + 2 * SYNC_MAX_S
 
@@ -60,12 +60,12 @@ def test_whatever_a_peer_tells_leaves_timeouts_bounded(number):
 @pytest.mark.parametrize("clock", [-1, 1 << 62, (1 << 64) - 1])
 def test_a_clock_whose_echo_might_not_fit_a_message_is_refused(clock):
     with pytest.raises(MalformedMessageError):
-        Timing().hear(2, 1, [clock, 0, []], 0.0)
+        LatencyTracker().hear(2, 1, [clock, 0, []], 0.0)
 
 
 @pytest.mark.parametrize("told", [None, [], [1, 1], [1.5, 1, []], [1, 1, [1]], [1, 1, [[1, "a"]]]])
 def test_malformed_timing_is_refused(told):
-    timing = Timing()
+    timing = LatencyTracker()
     with pytest.raises(MalformedMessageError):
         timing.hear(2, 1, told, 0.0)
     assert not timing.is_told_by(2)

@@ -20,7 +20,7 @@ from tests.support.memory_store import MemoryStore
 if TYPE_CHECKING:
     from collections.abc import Generator
 
-    from cluster.primitives.kv.history import Version
+    from cluster.primitives.kv.history import KeyVersion
     from cluster.state.commands import Command, Result
     from cluster.state.store import ReadTransaction, Store, WriteTransaction
 
@@ -135,7 +135,7 @@ class Bench:
         with self.replica.view() as (txn, stamp_ms):
             return kv_get(txn, stamp_ms, NAMESPACE, key)
 
-    def history(self, key: bytes, limit: int = 65, max_bytes: int = 1 << 20) -> list[Version]:
+    def history(self, key: bytes, limit: int = 65, max_bytes: int = 1 << 20) -> list[KeyVersion]:
         with self.replica.view() as (txn, _):
             return kv_history(txn, NAMESPACE, key, limit=limit, max_bytes=max_bytes)
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, NamedTuple, cast
 from cluster.primitives.queue import layouts as codes
 from cluster.primitives.queue.reads import Answered, expand, list_dead, list_queues, peek, stats
 from cluster.state.store import Table
-from flo.wire.messages.outcomes import Outcome, Retries
+from flo.wire.messages.outcomes import Outcome, RetryBackoff
 from tests.unit.state.helpers import NAMESPACE, NO_SESSION, Bench
 
 if TYPE_CHECKING:
@@ -82,7 +82,7 @@ def settle(*reports: tuple[int, int, Outcome, int | None], queue: bytes = QUEUE)
 
 
 def set_retries(first_ms: int, max_ms: int, *, queue: bytes = QUEUE) -> Command:
-    return _command(codes.SET_RETRIES, queue, *Retries(first_ms, max_ms))
+    return _command(codes.SET_RETRIES, queue, *RetryBackoff(first_ms, max_ms))
 
 
 def purge(*, queue: bytes = QUEUE) -> Command:

@@ -10,7 +10,7 @@ from cluster.primitives.group.rows import decode_group
 from cluster.primitives.objects import object_key, read_object
 from cluster.primitives.stream import layouts as stream_codes
 from cluster.primitives.stream import reads as stream_reads
-from cluster.primitives.stream.reads import Range
+from cluster.primitives.stream.reads import ReadRange
 from cluster.primitives.stream.rows import FIRST_ID, GROUP_KIND, LAST_ID, Id, records_prefix
 from cluster.state.store import Table
 from flo.wire.messages.outcomes import Outcome
@@ -313,7 +313,7 @@ class StreamBench(Bench):
         stream: bytes = STREAM,
     ) -> list[Recorded]:
         with self.replica.view() as (txn, _):
-            wanted = Range(start, end, partition, key_hash)
+            wanted = ReadRange(start, end, partition, key_hash)
             result = stream_reads.read_stream(
                 txn, NAMESPACE, stream, wanted, limit=limit, max_bytes=max_bytes
             )

@@ -6,7 +6,7 @@ import pytest
 
 from cluster.primitives.kv.layouts import INCR
 from cluster.primitives.transaction.layouts import TXN_COMMIT
-from cluster.primitives.transfer.export import Scope, export_rows
+from cluster.primitives.transfer.export import ExportScope, export_rows
 from flo.wire.status import Reason
 from tests.unit.state.export_kit import bring_back, numbered
 from tests.unit.state.helpers import NAMESPACE, START_MS, Bench, delete, expire, incr, put
@@ -69,7 +69,7 @@ def test_the_mark_stays_with_the_value(bench: Bench) -> None:
 @pytest.mark.parametrize("founds", [False, True])
 def test_the_mark_is_exported_and_imported(bench: Bench, founds: bool) -> None:
     bench.run(incr(b"n"), incr(b"n"), put(b"plain", bytes(8)))
-    scope = Scope(NAMESPACE, b"")
+    scope = ExportScope(NAMESPACE, b"")
     with bench.read() as txn:
         rows, _ = export_rows(txn, START_MS, scope, (), max_bytes=1 << 20)
     other = Bench()

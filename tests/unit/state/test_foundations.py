@@ -9,7 +9,7 @@ import pytest
 from cluster.primitives.context import Context
 from cluster.primitives.objects import (
     CACHED_MAX,
-    Objects,
+    ObjectTable,
     forget_id,
     name_id,
     name_of_id,
@@ -211,7 +211,7 @@ def decode(body: bytes) -> Number:
 
 class TestObjects:
     def test_changed_records_are_written_by_flush(self) -> None:
-        store, objects = MemoryStore(), Objects(decode)
+        store, objects = MemoryStore(), ObjectTable(decode)
         full = object_key(b"q", b"default", b"n" * 3000)
         with store.write() as txn:
             assert objects.get(txn, full) is None
@@ -221,21 +221,21 @@ class TestObjects:
             found.number = 2
             objects.changed(full, found)
             objects.flush(txn)
-        again = Objects(decode)
+        again = ObjectTable(decode)
         with store.read() as read:
             loaded = again.get(read, full)
             assert loaded is not None
             assert loaded.number == 2
 
     def test_load_drops_uncommitted_changes(self) -> None:
-        store, objects = MemoryStore(), Objects(decode)
+        store, objects = MemoryStore(), ObjectTable(decode)
         objects.changed(b"\x00qa", Number(1))
         objects.load()
         with store.read() as read:
             assert objects.get(read, b"\x00qa") is None
 
     def test_a_deleted_one_is_gone(self) -> None:
-        store, objects = MemoryStore(), Objects(decode)
+        store, objects = MemoryStore(), ObjectTable(decode)
         with store.write() as txn:
             objects.create(txn, b"\x00qa", Number(1))
             objects.changed(b"\x00qa", Number(2))
@@ -244,7 +244,7 @@ class TestObjects:
             assert objects.get(txn, b"\x00qa") is None
 
     def test_records_are_sorted_by_name(self) -> None:
-        store, objects = MemoryStore(), Objects(decode)
+        store, objects = MemoryStore(), ObjectTable(decode)
         names = [b"a", b"a" * 700, b"ab", b"b"]
         with store.write() as txn:
             for number, name in enumerate(names):
@@ -259,7 +259,7 @@ class TestObjects:
         """The ids of the keyspace must not depend on how entries are grouped into transactions."""
         rows: list[list[tuple[bytes, bytes]]] = []
         for in_order in (True, False):
-            store, queues, streams = MemoryStore(), Objects(decode), Objects(decode)
+            store, queues, streams = MemoryStore(), ObjectTable(decode), ObjectTable(decode)
             with store.write() as txn:
                 queues.create(txn, object_key(b"q", b"default", b"n" * 600), Number(1))
                 streams.create(txn, object_key(b"s", b"default", b"n" * 600), Number(1))
@@ -279,7 +279,7 @@ class TestObjects:
 
     def test_memory_does_not_grow_with_the_names(self) -> None:
         """Changed records that are not written yet stay in memory beyond the limit."""
-        store, objects = MemoryStore(), Objects(decode)
+        store, objects = MemoryStore(), ObjectTable(decode)
         with store.write() as txn:
             for number in range(CACHED_MAX + 10):
                 objects.changed(object_key(b"q", b"default", b"%d" % number), Number(number))
@@ -292,7 +292,7 @@ class TestObjects:
 
     def test_many_changes_do_not_empty_the_cache_at_each_new_name(self) -> None:
         """Each time it would copy all changed records, and one Redis command has up to 100,000."""
-        store, objects, kept = MemoryStore(), Objects(decode), Number(1)
+        store, objects, kept = MemoryStore(), ObjectTable(decode), Number(1)
         for number in range(CACHED_MAX):
             objects.changed(b"\x00q%d" % number, Number(number))
         with store.write() as txn:
@@ -309,7 +309,7 @@ class TestObjects:
                 looked.append(self)
                 return super().startswith(*args)
 
-        store, objects = MemoryStore(), Objects(decode)
+        store, objects = MemoryStore(), ObjectTable(decode)
         with store.write() as txn:
             for number in range(stored):
                 objects.create(txn, b"\x00qa%d" % number, Number(1))

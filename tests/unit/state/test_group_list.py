@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, cast
 
 from cluster.levels import NEWEST
 from cluster.primitives.group import listing
-from cluster.primitives.view import View
+from cluster.primitives.view import ReadView
 from flo.wire.messages.group import GroupMode
 from tests.unit.state import stream_kit as kit
 from tests.unit.state.helpers import NAMESPACE, START_MS
@@ -22,7 +22,7 @@ def listed(
     bench: StreamBench, after: bytes = b"", *, limit: int = 100
 ) -> tuple[list[Listed], bool]:
     with bench.replica.view() as (txn, _):
-        view = View(txn, START_MS, None, level=NEWEST)
+        view = ReadView(txn, START_MS, None, level=NEWEST)
         _, groups, more = listing.list_groups(view, (NAMESPACE, STREAM), after, limit=limit)
     return cast("list[Listed]", groups), cast("bool", more)
 

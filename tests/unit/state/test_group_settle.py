@@ -7,7 +7,7 @@ import pytest
 from cluster.levels import NEWEST
 from cluster.primitives.group.lease import LEASE_MS
 from cluster.state.store import Table
-from flo.wire.messages.outcomes import Outcome, Retries
+from flo.wire.messages.outcomes import Outcome, RetryBackoff
 from flo.wire.status import Reason
 from tests.unit.state import stream_kit as kit
 from tests.unit.state.stream_kit import Bounds, Settings, StreamBench
@@ -307,18 +307,18 @@ class TestPauses:
         size = len(bench.group_record().encode())
         assert bench.one(kit.set_retries(10, 20)) == (0,)
         bench.restart()
-        assert bench.group_info()[9] == Retries(10, 20)
+        assert bench.group_info()[9] == RetryBackoff(10, 20)
         bench.append(b"a")
         (first,) = bench.deliver(b"one")
         bench.settle(first, Outcome.FAILED)
         assert len(bench.deliver(b"one", at_ms=10)) == 1
-        bench.one(kit.set_retries(*Retries()))
+        bench.one(kit.set_retries(*RetryBackoff()))
         assert len(bench.group_record().encode()) == size, "defaults take no space"
 
     def test_setting_retries_makes_the_group(self) -> None:
         bench = StreamBench(level=NEWEST)
         assert bench.one(kit.set_retries(10, 20)) == (0,)
-        assert bench.group_info()[9] == Retries(10, 20)
+        assert bench.group_info()[9] == RetryBackoff(10, 20)
 
 
 class TestOrder:

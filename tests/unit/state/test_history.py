@@ -8,7 +8,7 @@ import pytest
 
 from cluster.primitives.context import Context
 from cluster.primitives.kv import tombstones
-from cluster.primitives.kv.history import Version
+from cluster.primitives.kv.history import KeyVersion
 from cluster.primitives.kv.retained_versions import RING
 from cluster.primitives.kv.tombstones import DEAD_KEYS_MAX, DEAD_MS, ROWS_PER_ENTRY
 from cluster.primitives.table import RULES
@@ -54,11 +54,11 @@ class TestVersions:
         bench.run(put(b"b", b"x"), put(b"a", b"2"), at_ms=7)
         bench.run(put(b"a", b"3"), at_ms=9)
         assert bench.history(b"a") == [
-            Version(4, START_MS + 9, b"3"),
-            Version(3, START_MS + 7, b"2"),
-            Version(1, START_MS + 5, b"1"),
+            KeyVersion(4, START_MS + 9, b"3"),
+            KeyVersion(3, START_MS + 7, b"2"),
+            KeyVersion(1, START_MS + 5, b"1"),
         ]
-        assert bench.history(b"b") == [Version(2, START_MS + 7, b"x")]
+        assert bench.history(b"b") == [KeyVersion(2, START_MS + 7, b"x")]
 
     def test_unwritten_key_has_no_history(self, bench: Bench) -> None:
         bench.run(put(b"a", b"1"), delete(b"b"))
@@ -78,7 +78,7 @@ class TestVersions:
     def test_new_ttl_adds_no_version(self, bench: Bench) -> None:
         bench.run(put(b"a", b"1"))
         bench.run(expire(b"a", 500), expire(b"a", 0), at_ms=10)
-        assert bench.history(b"a") == [Version(1, START_MS, b"1")]
+        assert bench.history(b"a") == [KeyVersion(1, START_MS, b"1")]
 
     def test_refused_write_adds_no_version(self, bench: Bench) -> None:
         bench.run(put(b"a", b"1"), put(b"a", b"2", cas=7), incr(b"a"), json_set(b"a", b".b", b"1"))

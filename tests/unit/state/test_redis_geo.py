@@ -8,7 +8,7 @@ import pytest
 
 from cluster.primitives.redis.database import Database
 from cluster.primitives.redis.geo import trigonometry
-from cluster.primitives.redis.geo.areas import Box, Circle, Origin
+from cluster.primitives.redis.geo.areas import Box, Circle, SearchCenter
 from cluster.primitives.redis.geo.cells import LATITUDE_MAX, Position, position_of
 from cluster.primitives.redis.running import run
 from flo.wire.messages.redis import TAGGED
@@ -42,7 +42,9 @@ def test_a_search_misses_nothing_at_the_poles_and_the_date_line(middle, reach):
         width, height = (reach * 250_000 * rng.random() ** 2 for _ in range(2))
         for by, area in (("BYRADIUS", Circle(width)), ("BYBOX", Box(width, height))):
             found = bench(["GEOSEARCH", "g", "FROMLONLAT", *start, by, *area, "m"])
-            distances = {name: area.distance_in(Origin(start), at) for name, at in members.items()}
+            distances = {
+                name: area.distance_in(SearchCenter(start), at) for name, at in members.items()
+            }
             assert found == [name for name, distance in distances.items() if distance is not None]
             sizes.add(len(found))
     assert len(sizes) > 3

@@ -8,8 +8,8 @@ import pytest
 from cluster.levels import CHUNKED_STRINGS
 from cluster.primitives.kv import queries, watch
 from cluster.primitives.kv.chunks import CHUNK_BYTES
-from cluster.primitives.transfer.export import Scope, export_rows
-from cluster.primitives.view import View
+from cluster.primitives.transfer.export import ExportScope, export_rows
+from cluster.primitives.view import ReadView
 from cluster.state.errors import CorruptState
 from cluster.state.store import Table
 from flo.wire.messages.redis import SCRIPTED, TAGGED
@@ -25,7 +25,7 @@ DOCUMENT = json.dumps({"n": 1, "text": "x" * 70_000}).encode()
 def query(bench, read, *args):
     with bench.replica.view() as (txn, stamp_ms):
         replica = bench.replica
-        view = View(txn, stamp_ms, None, 1 << 62, level=replica.level, recent=replica.recent)
+        view = ReadView(txn, stamp_ms, None, 1 << 62, level=replica.level, recent=replica.recent)
         return read(view, (DATABASE, *args))
 
 
@@ -93,7 +93,7 @@ def test_flos_own_reads_and_an_export_see_the_value():
     bench(["SET", "b", DOCUMENT])
     assert bench.rows(Table.ELEMENTS)
     with bench.read() as txn:
-        (row,), _ = export_rows(txn, 0, Scope(DATABASE, b""), (), max_bytes=1)
+        (row,), _ = export_rows(txn, 0, ExportScope(DATABASE, b""), (), max_bytes=1)
     values = [
         row[6],
         query(bench, queries.get, key)[2],

@@ -8,11 +8,19 @@ from cluster.levels import SCRIPTS
 from cluster.primitives.redis.limits import LARGE
 from cluster.primitives.redis.streams import reads
 from cluster.primitives.redis.streams.ids import MS_MAX, find_id
-from cluster.primitives.stream.reads import Range, read_stream
+from cluster.primitives.stream.reads import ReadRange, read_stream
 from cluster.primitives.stream.rows import FIRST_ID, LAST_ID
 from cluster.primitives.transaction.layouts import TXN_COMMIT
 from flo._export.documents import to_document, to_row
-from flo.wire.messages.export import EXISTS, EXPIRED, IMPORT_REPLACE, LEFT, REFUSED, WRITTEN, Kind
+from flo.wire.messages.export import (
+    EXISTS,
+    EXPIRED,
+    IMPORT_REPLACE,
+    LEFT,
+    REFUSED,
+    WRITTEN,
+    RowKind,
+)
 from flo.wire.messages.redis import SCRIPTED, TAGGED
 from flo.wire.resp import ReplyError
 from tests.unit.state import helpers
@@ -41,7 +49,7 @@ class StreamsBench(RedisBench):
                 txn,
                 DATABASE,
                 b"{.}s",
-                Range(FIRST_ID, LAST_ID),
+                ReadRange(FIRST_ID, LAST_ID),
                 limit=10,
                 max_bytes=1 << 30,
                 stamp_ms=helpers.START_MS + at_ms,
@@ -113,7 +121,7 @@ def _flo_command(rng, name, of):
 
 def _any_command(rng, bench):
     key = rng.choice("sst")
-    records = [row[3] for row in rows_of(bench) if row[0] == Kind.RECORD]
+    records = [row[3] for row in rows_of(bench) if row[0] == RowKind.RECORD]
     of = rng.choice([*records, LAST_ID])
     draw = rng.random()
     if draw < 0.4:
@@ -141,12 +149,12 @@ def test_any_mix_keeps_the_rows_consistent(seeds):
 
 
 def _check_import(bench, at_ms):
-    rows, other = [row for row in rows_of(bench) if row[0] != Kind.KEY], StreamsBench()
+    rows, other = [row for row in rows_of(bench) if row[0] != RowKind.KEY], StreamsBench()
     read_back = [to_row(to_document(row)) for row in rows]
     assert set(outcomes(other.one(bring_back(numbered(read_back)), at_ms=at_ms))) <= {WRITTEN}
     with other.read() as txn:
         audit_streams(txn)
-    due = {row[:5] for row in rows if row[0] == Kind.PENDING and row[6] is not None}
+    due = {row[:5] for row in rows if row[0] == RowKind.PENDING and row[6] is not None}
     assert [row for row in rows_of(other) if row[:5] not in due] == [
         row for row in rows if row[:5] not in due
     ]
@@ -203,7 +211,7 @@ def test_a_key_that_is_gone_hides_its_stream_and_takes_no_append_along(bench, re
     assert bench("XLEN s", at_ms=5) == 0
     assert any(key.endswith(b"{.}s") for key, _ in bench.rows(kit.Table.KV))
     assert bench.natively(at_ms=5) == []
-    assert Kind.STREAM not in [row[0] for row in rows_of(bench)]
+    assert RowKind.STREAM not in [row[0] for row in rows_of(bench)]
     bench.one(native(kit.append(b"kept")), at_ms=5)
     bench.audit()
     assert [each.payload for each in bench.natively(at_ms=5)] == [b"kept"]

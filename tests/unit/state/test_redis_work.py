@@ -10,7 +10,7 @@ from cluster.primitives.kv.history_rows import digest_of
 from cluster.primitives.kv.traces import DeletionTraces
 from cluster.primitives.redis import waits
 from cluster.primitives.table import READS
-from cluster.primitives.view import View
+from cluster.primitives.view import ReadView
 from cluster.state.overlay import Overlay
 from cluster.state.packing import pack
 from cluster.state.store import Table
@@ -118,7 +118,7 @@ def test_flushed_keys_stay_hidden_from_pipelines_and_scripts_until_they_are_swep
     assert bench("EXISTS z") == 0
     with bench.read() as txn:
         assert keyspace.get(txn, PREFIX + b"z").flushed
-        view = View(txn, 0, None, recent=bench.replica.recent)
+        view = ReadView(txn, 0, None, recent=bench.replica.recent)
         read = READS[REDIS_READ].run(view, (DATABASE, TAGGED, pack([words_of("GET z")] * 2)))
     assert replies_of(read) == [None, None]
 

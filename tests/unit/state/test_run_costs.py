@@ -23,7 +23,9 @@ def apply(bench, body):
 
 
 def take(bench):
-    ((_, task),) = apply(bench, wire.RunTake(NS, 0, (wire.ServedFunction(b"f", None),), b"w"))[2]
+    ((_, task),) = apply(bench, wire.RunTaskPoll(NS, 0, (wire.ServedFunction(b"f", None),), b"w"))[
+        2
+    ]
     return task
 
 

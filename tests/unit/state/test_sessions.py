@@ -7,12 +7,7 @@ import pytest
 from cluster.state.commands import BELOW_FLOOR, SESSION_UNKNOWN, Result
 from cluster.state.errors import CorruptState
 from cluster.state.overlay import Overlay
-from cluster.state.sessions import (
-    PURGE_ROWS_MAX,
-    RESULTS_BYTES_MAX,
-    SESSION_IDLE_MS,
-    Sessions,
-)
+from cluster.state.sessions import PURGE_ROWS_MAX, RESULTS_BYTES_MAX, SESSION_IDLE_MS, SessionTable
 from cluster.state.store import Table
 from flo.wire.messages.queue import DELIVERY_CONSUME
 from flo.wire.status import Reason
@@ -256,7 +251,7 @@ class TestBounds:
         assert bench.one(open_session(TOKEN)) == (0, 2)
 
     def test_number_of_stored_results_is_limited(self) -> None:
-        sessions, answers = Sessions(results_max=2), [(0, 1), (0, 2)]
+        sessions, answers = SessionTable(results_max=2), [(0, 1), (0, 2)]
         with MemoryStore().write() as txn:
             sessions.begin(txn, 1, 0)
             sessions.open(TOKEN)
@@ -273,7 +268,7 @@ class TestBounds:
     def test_result_limit_is_the_same_after_a_restart(self, restarts: bool) -> None:
         """All results of a row count while any of them may be requested, and none afterwards."""
         store = MemoryStore()
-        sessions = Sessions(results_max=3)
+        sessions = SessionTable(results_max=3)
 
         def entry(index: int, *commands: tuple[int, int]) -> list[Result | None]:
             nonlocal sessions
@@ -285,7 +280,7 @@ class TestBounds:
                 sessions.end()
                 sessions.finish(txn)
             if restarts:
-                sessions = Sessions(results_max=3)
+                sessions = SessionTable(results_max=3)
                 with store.read() as read:
                     sessions.load(read, 1)
             return answers
@@ -309,7 +304,7 @@ class TestBounds:
         assert bench.one(within(Triple(1, 8, 2), dequeue()))[0] == Reason.TOO_MANY_PROPOSALS
 
     def test_number_of_sessions_is_limited(self) -> None:
-        sessions = Sessions(sessions_max=2)
+        sessions = SessionTable(sessions_max=2)
         with MemoryStore().write() as txn:
             sessions.begin(txn, 1, 0)
             assert [sessions.open(token) for token in (7, 8, 9, 7)] == [
@@ -320,7 +315,9 @@ class TestBounds:
             ]
 
 
-def admit_and_keep(sessions: Sessions, sequence: int, floor: int, result: Result) -> Result | None:
+def admit_and_keep(
+    sessions: SessionTable, sequence: int, floor: int, result: Result
+) -> Result | None:
     answer = sessions.admit(1, sequence, floor)
     if answer is None:
         sessions.keep(1, sequence, result)

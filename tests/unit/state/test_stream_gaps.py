@@ -8,7 +8,7 @@ from cluster.levels import LARGE_REDIS
 from cluster.monitor.records import dead_letters_of
 from cluster.primitives.group import take
 from cluster.state.store import Table
-from flo.wire.messages.export import WRITTEN, Kind
+from flo.wire.messages.export import WRITTEN, RowKind
 from flo.wire.messages.outcomes import Outcome
 from flo.wire.resp import decode_reply
 from tests.support.builds import interpreted_only
@@ -157,7 +157,7 @@ class Model:
         dead = {
             (row[3], row[4])
             for row in rows_of(bench)
-            if row[0] == Kind.PENDING and row[12:] == (1,)
+            if row[0] == RowKind.PENDING and row[12:] == (1,)
         }
         for group, finished in self.finished.items():
             while rows := self.receive(group, b"z", kit.read(b"z", 1000, group=group)):
@@ -176,7 +176,7 @@ def check_import(bench, at_ms):
     for at in range(0, len(rows), 500):
         result = other.one(bring_back(in_order[at : at + 500]), at_ms=at_ms)
         assert set(outcomes(result)) == {WRITTEN}
-    kept = (Kind.STREAM, Kind.RECORD)
+    kept = (RowKind.STREAM, RowKind.RECORD)
     assert [row for row in rows_of(other) if row[0] in kept] == [r for r in rows if r[0] in kept]
     assert other.info() == bench.info()
 

@@ -6,7 +6,7 @@ from itertools import takewhile
 from cluster.levels import LARGE_REDIS
 from cluster.primitives.redis.zsets import index as sizes
 from cluster.primitives.redis.zsets import index_backfill as zset_sweep
-from cluster.primitives.redis.zsets.index import Index, root_key
+from cluster.primitives.redis.zsets.index import RankIndex, root_key
 from cluster.state.store import Table
 
 
@@ -45,7 +45,7 @@ def check_index(txn, head, level):
     else:
         assert members >= sizes.INDEXED_MIN
         assert level >= LARGE_REDIS
-        index = Index(txn, its_id, root, members, None)
+        index = RankIndex(txn, its_id, root, members, None)
         check(index.root, b"\xff\xff")
     assert sorted(keys) == keys_of(txn, root_key(its_id))
     return keys

@@ -7,7 +7,7 @@ from zlib import crc32
 
 import pytest
 
-from cluster.storage.wal_index import EntryIndex, Extent, Location, TermRuns
+from cluster.storage.wal_index import EntryExtent, EntryIndex, TermRuns, WalLocation
 
 
 @pytest.mark.parametrize("seed", range(20))
@@ -26,9 +26,9 @@ def test_the_index_agrees_with_a_plain_table(seed):
             case "place":
                 if random.random() < 0.2:
                     sequence, records_at = sequence + 1, 100
-                index.place(Location(sequence, records_at))
+                index.place(WalLocation(sequence, records_at))
                 for at, (offset, data) in unplaced.items():
-                    placed[at] = sequence, Extent(records_at + offset, len(data), crc32(data))
+                    placed[at] = sequence, EntryExtent(records_at + offset, len(data), crc32(data))
                 unplaced, records_at, used = {}, records_at + used + 40, 0
             case "truncate" if placed or unplaced:
                 following = random.choice([*placed, *unplaced][-5:])
@@ -67,5 +67,5 @@ def test_the_first_run_of_terms_begins_with_the_base() -> None:
 def test_places_far_into_a_large_log_fit() -> None:
     index = EntryIndex(1 << 60)
     index.add(5, b"")
-    index.place(Location(1 << 40, 1 << 30))
-    assert index.adjacent(1 << 60, 1 << 61) == (1 << 40, [Extent((1 << 30) + 5, 0, 0)])
+    index.place(WalLocation(1 << 40, 1 << 30))
+    assert index.adjacent(1 << 60, 1 << 61) == (1 << 40, [EntryExtent((1 << 30) + 5, 0, 0)])

@@ -7,7 +7,7 @@ from cluster.gate import refusals
 from cluster.primitives.runs.refusals import disabled, no_function
 from cluster.protocols.resp import errors as redis_errors
 from cluster.state.errors import CorruptState
-from cluster.util.failure import DAMAGED, Failure
+from cluster.util.failure import DAMAGED, ApplyFailure
 from flo.exceptions import StepError, ValidationError
 from flo.functions._runtime.time_limits import TIMEOUT_ERROR
 from flo.functions._store.values import Codec
@@ -43,8 +43,8 @@ def test_the_phrases_are_those_of_the_releases():
 
 def test_the_reason_of_a_stopped_replica():
     damage = CorruptState("x")
-    assert Failure(damage, 7, 7).reason == "CorruptState: x (while applying entry 7)"
-    assert Failure(damage, 7, 9).reason == f"{DAMAGED} x (while storing entries 7 to 9)"
+    assert ApplyFailure(damage, 7, 7).reason == "CorruptState: x (while applying entry 7)"
+    assert ApplyFailure(damage, 7, 9).reason == f"{DAMAGED} x (while storing entries 7 to 9)"
     assert AWAITS_COPY == "its state is damaged; it gets a copy from the other replicas"
 
 

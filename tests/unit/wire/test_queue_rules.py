@@ -26,7 +26,7 @@ from flo.wire import (
 )
 from flo.wire.codec.payload import Payload, join_payload
 from flo.wire.frames import HEADER_BYTES, request_frame, response_frame
-from flo.wire.messages.outcomes import Outcome, Retries
+from flo.wire.messages.outcomes import Outcome, RetryBackoff
 from flo.wire.messages.queue import (
     Enqueued,
     EnqueuedBatch,
@@ -178,7 +178,7 @@ REFUSED: list[tuple[Body, Reason, str]] = [
     (QueueConfigure(NS, Q, None, None, 0), Reason.OUT_OF_RANGE, "attempts of 0"),
     (QueueSettle(NS, Q, (REPORT,) * 10_001), Reason.OUT_OF_RANGE, "reports of 10001: 0 to 10000"),
     (
-        QueueSetRetries(NS, Q, Retries(2, 1)),
+        QueueSetRetries(NS, Q, RetryBackoff(2, 1)),
         Reason.OUT_OF_RANGE,
         "initial retry delay in milliseconds of 2",
     ),
@@ -227,7 +227,7 @@ def named(queue: bytes) -> list[Body]:
         QueueStats(NS, queue),
         QueueConfigure(NS, queue),
         QueueSettle(NS, queue, (REPORT,)),
-        QueueSetRetries(NS, queue, Retries()),
+        QueueSetRetries(NS, queue, RetryBackoff()),
         QueueDlqRequeueAfter(NS, queue),
     ]
 

@@ -49,7 +49,7 @@ from flo.wire import (
 from flo.wire.codec.payload import Payload, join_payload
 from flo.wire.frames import HEADER_BYTES, request_frame, response_frame
 from flo.wire.messages.group import GroupDlqList, GroupInfoResult, GroupSettings
-from flo.wire.messages.outcomes import Retries
+from flo.wire.messages.outcomes import RetryBackoff
 
 NS, S, G, C = b"default", b"events", b"g", b"w1"
 APPEND, READ, TRIM, CREATE = 0x130, 0x131, 0x132, 0x13D
@@ -395,7 +395,7 @@ def test_an_unknown_mode_of_a_group_is_refused() -> None:
 DELIVERED = (RECORD._replace(token=3, lane=0), RECORD._replace(token=1, lane=None))
 INFO = GroupInfoResult(
     *(GroupMode.SHARED, GroupSettings(1, 2, 3, 4), StreamId(1, 2), 5, 6, ()),
-    *(True, 7, Retries(8, 9)),
+    *(True, 7, RetryBackoff(8, 9)),
 )
 
 

@@ -18,7 +18,7 @@ from flo.wire.messages.action import (
     ActionRun,
     ActionStatus,
     ActionTouch,
-    Assignment,
+    AssignedTask,
 )
 from flo.wire.messages.core import Done
 from tests.unit.wire.vector_files import as_bytes, as_dict, as_integer, as_list
@@ -111,7 +111,7 @@ def _awaited(_vector: Vector, ok: Json) -> Result:
         return ActionAwaitResult()
     task = as_dict(found)
     return ActionAwaitResult(
-        Assignment(
+        AssignedTask(
             _text(task, "task_id"),
             _text(task, "task_type", "action"),
             _number(task, "created_at", 1_700_000_000_000),

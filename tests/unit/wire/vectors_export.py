@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, cast
 
-from flo.wire.messages.export import ExportPage, ExportRead, Imported, ImportRows
+from flo.wire.messages.export import ExportPage, ExportRead, ImportRows, ImportRowsResult
 from tests.unit.wire.vector_files import as_bytes, as_dict, as_integer, as_list
 
 if TYPE_CHECKING:
@@ -41,7 +41,7 @@ def _import(vector: Vector) -> Body:
 
 def _imported(_vector: Vector, ok: Json) -> Result | Refusal:
     fields = as_dict(ok)
-    return Imported(as_bytes(fields["outcomes"]), fields["more"] is True)
+    return ImportRowsResult(as_bytes(fields["outcomes"]), fields["more"] is True)
 
 
 def _result(_vector: Vector, ok: Json) -> Result | Refusal:

@@ -40,7 +40,7 @@ from flo.wire.messages.group import (
     GroupSummary,
     SettledRecord,
 )
-from flo.wire.messages.outcomes import Outcome, Retries, SettleResult
+from flo.wire.messages.outcomes import Outcome, RetryBackoff, SettleResult
 from flo.wire.messages.queue import Purged
 from tests.unit.wire.vector_files import (
     Args,
@@ -162,8 +162,8 @@ def _group_settle(vector: Vector) -> Body:
     return GroupSettle(*_member(vector), tuple(reports))
 
 
-def _retries(args: Args) -> Retries:
-    return Retries(number(args, "first_ms"), number(args, "max_ms"))
+def _retries(args: Args) -> RetryBackoff:
+    return RetryBackoff(number(args, "first_ms"), number(args, "max_ms"))
 
 
 def _group_set_retries(vector: Vector) -> Body:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from flo.wire import Body, Deleted, Done, Refusal, Result
-from flo.wire.messages.outcomes import Outcome, Retries, SettleResult
+from flo.wire.messages.outcomes import Outcome, RetryBackoff, SettleResult
 from flo.wire.messages.queue import (
     Enqueued,
     EnqueuedBatch,
@@ -158,7 +158,7 @@ def _settle(vector: Vector) -> Body:
 
 
 def _set_retries(vector: Vector) -> Body:
-    pauses = Retries(_number(vector.args, "first_ms"), _number(vector.args, "max_ms"))
+    pauses = RetryBackoff(_number(vector.args, "first_ms"), _number(vector.args, "max_ms"))
     return QueueSetRetries(*_names(vector), pauses)
 
 

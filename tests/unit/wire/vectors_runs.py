@@ -3,7 +3,13 @@ and for those on actions and workers that the SDKs' vectors lack in a revision."
 
 from flo.wire import Body, Done, KvPut, Result, TxnCommitted
 from flo.wire.messages import action, engine, run
-from flo.wire.messages.redis import RedisAwait, RedisRead, RedisReplies, RedisTake, RedisWrite
+from flo.wire.messages.redis import (
+    RedisBlockingPop,
+    RedisBlockingRead,
+    RedisRead,
+    RedisReplies,
+    RedisWrite,
+)
 from flo.wire.messages.run_rules import CancelOn, Rules
 from flo.wire.messages.secret import SecretBytes, SecretOpen, SecretSeal
 from flo.wire.messages.worker import (
@@ -26,7 +32,7 @@ NOTE = run.Note(b"failed", b"boom", 17)
 _STEP = run.Step(b"0/f/1", b"f", 3, 1, b"7", CHILD, b"success", 2, 100, 200)
 _TASK = run.Task(RUN, 4, b"f", b"{}", 2, 3, 1, 6000, 99, CHILD, b"g", b"memo", 5, 6, (_STEP,))
 _SUMMARY = run.RunSummary(RUN, b"f", 4, False, 9, 2, 11, 3, 1, b"w", 99, 100, 200, 0, 5, 6, 7, 8)
-_FUNCTIONS = run.Functions(
+_FUNCTIONS = run.FunctionPage(
     (run.FunctionInfo(b"f", 3, False, SETTINGS, b"{}", tuple(range(8)), 2, RULES),), True
 )
 
@@ -35,7 +41,7 @@ RUNS: dict[str, tuple[Body, Result]] = {
     "function.list": (run.FunctionList(NS, 3, b"f", b"e", 10), _FUNCTIONS),
     "run.start": (START, run.RunStarted(True)),
     "run.take": (
-        run.RunTake(
+        run.RunTaskPoll(
             NS,
             3,
             (run.ServedFunction(b"f", 2), run.ServedFunction(b"g")),
@@ -45,7 +51,7 @@ RUNS: dict[str, tuple[Body, Result]] = {
             1,
             50,
         ),
-        run.Tasks((_TASK,)),
+        run.LeasedTasks((_TASK,)),
     ),
     "run.report": (
         run.RunReport(
@@ -58,7 +64,7 @@ RUNS: dict[str, tuple[Body, Result]] = {
         run.RunTouchResult((26,)),
     ),
     "run.send": (run.RunSend(NS, RUN, b"approval", b"true"), run.RunReportResult(0)),
-    "run.order": (run.RunOrder(NS, RUN, 4, 2, b"7"), run.RunOrderResult(True, 2)),
+    "run.order": (run.RunControl(NS, RUN, 4, 2, b"7"), run.RunControlResult(True, 2)),
     "run.get": (
         run.RunGet(NS, RUN, 0, True, 8, 50),
         run.RunDetails(
@@ -74,16 +80,16 @@ RUNS: dict[str, tuple[Body, Result]] = {
     "kv.txn_commit_posts": (run.TxnCommitPosts(NS, 7, (START,)), TxnCommitted(8, 2)),
     "function.rule": (engine.FunctionRule(NS, 300, b"f", 1, SETTINGS, b"{}", RULES), _FUNCTIONS),
     "engine.take": (
-        engine.EngineTake(NS, 3, b"w", 8, 1, 50),
+        engine.EngineTaskPoll(NS, 3, b"w", 8, 1, 50),
         engine.EngineTasks((engine.EngineTask(b"shop", _TASK),)),
     ),
     "run.notes": (engine.RunNotes(NS, RUN, 5, 10), engine.NotePage(6, (NOTE,), True)),
-    "event.paths": (engine.EventPaths(NS, 3, (b"paid",)), engine.Paths(((b"", b"id"),))),
+    "event.paths": (engine.EventPaths(NS, 3, (b"paid",)), engine.EventMatchPaths(((b"", b"id"),))),
     "event.listeners": (
-        engine.EventListeners(NS, 3, (engine.Match(b"paid", b"id", b"7", b"0f"),), 10),
-        engine.Listeners((engine.Listener(0, RUN, None),), True),
+        engine.EventListeners(NS, 3, (engine.EventPathValue(b"paid", b"id", b"7", b"0f"),), 10),
+        engine.EventListenerPage((engine.EventListener(0, RUN, None),), True),
     ),
-    "run.hear": (HEAR, run.RunOrderResult(True, 0)),
+    "run.hear": (HEAR, run.RunControlResult(True, 0)),
     "engine.read": (
         engine.SystemRead(NS, 3, b"k", b"j", 10, 77, 50),
         engine.SystemRows(78, (engine.SystemRow(b"k", b"v", 7),), True),
@@ -105,11 +111,11 @@ RUNS: dict[str, tuple[Body, Result]] = {
         RedisReplies((b":1\r\n",)),
     ),
     "redis.take": (
-        RedisTake(NS, 3, 1, b"\x91\x93\xc4\x05BLPOP\xc4\x01k\xc4\x010", 500),
+        RedisBlockingPop(NS, 3, 1, b"\x91\x93\xc4\x05BLPOP\xc4\x01k\xc4\x010", 500),
         RedisReplies((b"*2\r\n$1\r\nk\r\n$1\r\nv\r\n",)),
     ),
     "redis.await": (
-        RedisAwait(NS, 3, 1, b"\x91\x94\xc4\x05XREAD\xc4\x07STREAMS\xc4\x01k\xc4\x010", 500),
+        RedisBlockingRead(NS, 3, 1, b"\x91\x94\xc4\x05XREAD\xc4\x07STREAMS\xc4\x01k\xc4\x010", 500),
         RedisReplies((b"",)),
     ),
 }
@@ -118,7 +124,7 @@ _LATER_START, _LATER_TASK = run.RunStart(*START[:8], *_ORIGIN), run.Task(*_TASK[
 _KEYED = _SUMMARY._replace(key=b"order-7")
 WITH_LATER_FIELDS: dict[str, tuple[Body, Result]] = {
     "run.start later": (_LATER_START, run.RunStarted(False)),
-    "run.take later": (RUNS["run.take"][0], run.Tasks((_LATER_TASK,))),
+    "run.take later": (RUNS["run.take"][0], run.LeasedTasks((_LATER_TASK,))),
     "run.get later": (
         RUNS["run.get"][0],
         RUNS["run.get"][1]._replace(summary=_KEYED, headers=_ORIGIN[1], scheduled_ms=1234),

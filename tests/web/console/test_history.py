@@ -4,7 +4,7 @@ import pytest
 from playwright.async_api import expect
 
 from flo import FloClient, RunFailedError
-from flo.wire.messages.run import FunctionDefine, NewStep, RunReport, RunTake, ServedFunction
+from flo.wire.messages.run import FunctionDefine, NewStep, RunReport, RunTaskPoll, ServedFunction
 from flo.wire.messages.run_ids import slot_of_id
 from flo.wire.run_terms import ITEMS_MAX, STEPS_MAX, Next, StepKind, StepStatus
 from tests.web.console.console import HOSTILE, Console
@@ -66,7 +66,9 @@ async def longest_run(client: FloClient) -> str:
     await gateway.write(FunctionDefine(gateway.namespace, home := gateway.home(b"f"), b"f"), home)
     run = await client.start("f")
     (task,) = (
-        await gateway.write(RunTake(gateway.namespace, home, (ServedFunction(b"f"),), b"w"), home)
+        await gateway.write(
+            RunTaskPoll(gateway.namespace, home, (ServedFunction(b"f"),), b"w"), home
+        )
     ).tasks
     for number, first in enumerate(range(0, STEPS_MAX, ITEMS_MAX), 1):
         names = [b"item %d" % each for each in range(first, first + ITEMS_MAX)]

@@ -3,7 +3,7 @@
 from cluster.engine.ironflow.admin import environments
 from cluster.engine.ironflow.admin.fields import fields_of
 from cluster.engine.ironflow.admin.records import Environment
-from cluster.engine.ironflow.calls import Call, Message, Reply, RestRoute, Route, Rpc
+from cluster.engine.ironflow.calls import Call, Message, RestReply, RestRoute, Route, UnaryRpc
 from cluster.engine.ironflow.values import time_text
 
 
@@ -26,24 +26,24 @@ def _shown(environment: Environment) -> Message:
     }
 
 
-async def _post(call: Call) -> Reply:
-    return Reply(_shown(await environments.create(call, fields_of(call))), 201)
+async def _post(call: Call) -> RestReply:
+    return RestReply(_shown(await environments.create(call, fields_of(call))), 201)
 
 
-async def _get_all(call: Call) -> Reply:
+async def _get_all(call: Call) -> RestReply:
     project = call.query.get("project_id") or call.query.get("projectId")
     found = await environments.listing(call)
-    return Reply([_shown(each) for each in found if not project or each.project == project])
+    return RestReply([_shown(each) for each in found if not project or each.project == project])
 
 
-async def _put(call: Call) -> Reply:
-    return Reply(_shown(await environments.update(call, call.path["id"], fields_of(call))))
+async def _put(call: Call) -> RestReply:
+    return RestReply(_shown(await environments.update(call, call.path["id"], fields_of(call))))
 
 
-async def _remove(call: Call) -> Reply:
+async def _remove(call: Call) -> RestReply:
     keeps_data = call.query.get("keep_data", "").lower() == "true"
     kept = await environments.delete(call, call.path["id"], keeps_data=keeps_data)
-    return Reply({"status": "deleted", "kept": kept})
+    return RestReply({"status": "deleted", "kept": kept})
 
 
 async def _create(call: Call, request: Message) -> Message:
@@ -73,9 +73,9 @@ ROUTES: tuple[Route, ...] = (
     RestRoute("GET", "/api/v1/environments", _get_all),
     RestRoute("PUT", "/api/v1/environments/{id}", _put),
     RestRoute("DELETE", "/api/v1/environments/{id}", _remove),
-    Rpc("EnvironmentService/CreateEnvironment", _create),
-    Rpc("EnvironmentService/GetEnvironment", _get),
-    Rpc("EnvironmentService/ListEnvironments", _list),
-    Rpc("EnvironmentService/DeleteEnvironment", _delete),
-    Rpc("EnvironmentService/RotateAPIKey", _rotate_key),
+    UnaryRpc("EnvironmentService/CreateEnvironment", _create),
+    UnaryRpc("EnvironmentService/GetEnvironment", _get),
+    UnaryRpc("EnvironmentService/ListEnvironments", _list),
+    UnaryRpc("EnvironmentService/DeleteEnvironment", _delete),
+    UnaryRpc("EnvironmentService/RotateAPIKey", _rotate_key),
 )

@@ -5,7 +5,12 @@ from cluster.engine.ironflow.admin import contents
 from cluster.engine.ironflow.admin import key_requests as orders
 from cluster.engine.ironflow.admin.fields import environment_of, text_of
 from cluster.engine.ironflow.admin.projects import project_in
-from cluster.engine.ironflow.admin.records import DEFAULT, Environment, Records, Registry
+from cluster.engine.ironflow.admin.records import (
+    DEFAULT,
+    Environment,
+    ProjectRecords,
+    ProjectRegistry,
+)
 from cluster.engine.ironflow.calls import ApiError, Call, Message, invalid, not_found
 from cluster.engine.ironflow.http.auth import auditing
 from cluster.engine.ironflow.http.routing import is_environment
@@ -18,7 +23,7 @@ COLOR_MAX = 64
 
 async def listing(call: Call) -> list[Environment]:
     """Those that the caller may read, by name."""
-    recorded = (await call.site.part(Registry).read()).environments
+    recorded = (await call.site.part(ProjectRegistry).read()).environments
     if call.caller_context is not None and call.caller_context.home is not None:
         names = {call.gateway.namespace.decode()}
     else:
@@ -33,7 +38,7 @@ async def get(call: Call, given: str) -> Environment:
     assert call.caller_context is not None
     if denial := call.caller_context.refuse(READ, name.encode(), "reading an environment"):
         raise ApiError(*denial)
-    found = (await call.site.part(Registry).read()).environments.get(name)
+    found = (await call.site.part(ProjectRegistry).read()).environments.get(name)
     if (
         found
         or call.caller_context.home
@@ -49,13 +54,13 @@ async def create(call: Call, body: Message) -> Environment:
     if name != given:
         raise invalid(f"invalid environment name {given!r}: the prefix 'env_' is reserved for ids")
 
-    def decide(records: Records) -> Environment:
+    def decide(records: ProjectRecords) -> Environment:
         if name in records.environments:
             raise ApiError("already_exists", f"the environment {name!r} already exists")
         return _amended(Environment(name), body, records)
 
     with auditing(call, "environment_create", name.encode(), ""):
-        return await call.site.part(Registry).change(decide)
+        return await call.site.part(ProjectRegistry).change(decide)
 
 
 async def update(call: Call, given: str, body: Message) -> Environment:
@@ -66,7 +71,7 @@ async def update(call: Call, given: str, body: Message) -> Environment:
             "create a new environment"
         )
     with auditing(call, "environment_update", name.encode(), ""):
-        return await call.site.part(Registry).change(
+        return await call.site.part(ProjectRegistry).change(
             lambda found: _amended(found.environments.get(name, Environment(name)), body, found)
         )
 
@@ -88,7 +93,7 @@ async def delete(call: Call, given: str, *, keeps_data: bool = False) -> list[st
             f"/api/v1/environments/env_{name}?keep_data=true",
         )
     with auditing(call, "environment_delete", name.encode(), ""):
-        await call.site.part(Registry).change(lambda _: environment, deletes=True)
+        await call.site.part(ProjectRegistry).change(lambda _: environment, deletes=True)
     return left
 
 
@@ -113,7 +118,7 @@ async def rotate_key(call: Call, name: str) -> str:
     return (await orders.rotate(call, entry))[0]
 
 
-def _amended(environment: Environment, body: Message, records: Records) -> Environment:
+def _amended(environment: Environment, body: Message, records: ProjectRecords) -> Environment:
     project = project_in(records, field(body, "project_id", "") or environment.project)
     color = text_of(body, "color", COLOR_MAX)
     color = environment.color if color is None else color

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from cluster.engine.auth import Denial, KeyEntry, KeyReport, KeyRequest
+from cluster.engine.auth import AccessDenial, KeyEntry, KeyReport, KeyRequest
 from cluster.engine.ironflow.calls import ApiError, Call, invalid, not_found
 from flo._util.api_keys import digest_of, looks_like_key, name_problem, new_key
 from flo.wire.messages.access import KEY_NAME_BYTES_MAX, PAGE_MAX
@@ -67,8 +67,8 @@ async def _run(call: Call, order: KeyRequest) -> KeyReport:
     assert call.caller_context is not None
     now = asyncio.get_running_loop().time
     until = now() + _PATIENCE_S
-    doubt: Denial | None = None
-    while isinstance(outcome := await call.caller_context.order(order), Denial):
+    doubt: AccessDenial | None = None
+    while isinstance(outcome := await call.caller_context.order(order), AccessDenial):
         if outcome.code == _UNKNOWN:
             doubt = outcome
         if outcome.code not in (_UNKNOWN, "unavailable") or now() >= until:

@@ -4,7 +4,15 @@ from cluster.engine.auth import KeyEntry, KeyReport, KeyRequest
 from cluster.engine.ironflow import catalog
 from cluster.engine.ironflow.admin import key_requests as orders
 from cluster.engine.ironflow.admin.fields import environment_of, fields_of
-from cluster.engine.ironflow.calls import ApiError, Call, Message, Reply, RestRoute, Route, invalid
+from cluster.engine.ironflow.calls import (
+    ApiError,
+    Call,
+    Message,
+    RestReply,
+    RestRoute,
+    Route,
+    invalid,
+)
 from cluster.engine.ironflow.errors import enterprise_only
 from cluster.engine.ironflow.values import field, time_text
 from flo._util.api_keys import KEY_PREFIX
@@ -78,35 +86,35 @@ def _order_of(body: Message) -> KeyRequest:
     )
 
 
-async def _create(call: Call) -> Reply:
+async def _create(call: Call) -> RestReply:
     order, now_ms = _order_of(fields_of(call)), call.gateway.now_ms()
     key, report = await orders.issue(call, order)
     expires_ms = order.ttl_ms and now_ms + order.ttl_ms
     expected = KeyEntry(order.name, order.right, order.namespace, now_ms, expires_ms)
-    return Reply(_issued(key, report, expected), 201)
+    return RestReply(_issued(key, report, expected), 201)
 
 
-async def _list(call: Call) -> Reply:
+async def _list(call: Call) -> RestReply:
     if call.query.get("platform", "").lower() == "true":
         raise enterprise_only("a platform API key", catalog.ONE_RIGHT)
-    return Reply([_shown(each) for each in await orders.every_key(call)])
+    return RestReply([_shown(each) for each in await orders.every_key(call)])
 
 
-async def _get(call: Call) -> Reply:
-    return Reply(_shown(await orders.get(call, call.path["id"])))
+async def _get(call: Call) -> RestReply:
+    return RestReply(_shown(await orders.get(call, call.path["id"])))
 
 
-async def _rotate(call: Call) -> Reply:
+async def _rotate(call: Call) -> RestReply:
     # A push always has fields: so nobody borrows a node's own address for a rotation.
     if fields_of(call):
         raise invalid("key rotation accepts no fields: to change settings, create a new API key")
     entry = await orders.get(call, call.path["id"])
-    return Reply(_issued(*await orders.rotate(call, entry), entry))
+    return RestReply(_issued(*await orders.rotate(call, entry), entry))
 
 
-async def _delete(call: Call) -> Reply:
+async def _delete(call: Call) -> RestReply:
     report = await orders.remove(call, call.path["id"])
-    return Reply(_reach(report), 202) if report.unconfirmed else Reply(status=204)
+    return RestReply(_reach(report), 202) if report.unconfirmed else RestReply(status=204)
 
 
 ROUTES: tuple[Route, ...] = (

@@ -7,14 +7,14 @@ from cluster.engine.ironflow.admin.records import (
     DEFAULT_PROJECT,
     Environment,
     Project,
-    Records,
-    Registry,
+    ProjectRecords,
+    ProjectRegistry,
 )
 from cluster.engine.ironflow.calls import (
     ApiError,
     Call,
     Message,
-    Reply,
+    RestReply,
     RestRoute,
     Route,
     invalid,
@@ -29,7 +29,7 @@ DESCRIPTION_MAX = 1024
 _ORGANIZATION = "org_default"
 
 
-def project_in(records: Records, project: str) -> Project:
+def project_in(records: ProjectRecords, project: str) -> Project:
     """Raises ApiError."""
     if project not in records.projects:
         raise not_found(
@@ -49,7 +49,7 @@ def _shown(project: Project) -> Message:
     }
 
 
-def _amended(project: Project, body: Message, records: Records) -> Project:
+def _amended(project: Project, body: Message, records: ProjectRecords) -> Project:
     name = text_of(body, "name", NAME_MAX)
     name = project.name if name is None else name
     if not name.strip():
@@ -63,36 +63,38 @@ def _amended(project: Project, body: Message, records: Records) -> Project:
     return project._replace(name=name, description=description)
 
 
-async def _create(call: Call) -> Reply:
+async def _create(call: Call) -> RestReply:
     body, new = fields_of(call), Project(f"proj_{urandom(8).hex()}", "")
     with auditing(call, "project_create", b"", new.id):
-        made = await call.site.part(Registry).change(lambda found: _amended(new, body, found))
-    return Reply(_shown(made), 201)
+        made = await call.site.part(ProjectRegistry).change(
+            lambda found: _amended(new, body, found)
+        )
+    return RestReply(_shown(made), 201)
 
 
-async def _list(call: Call) -> Reply:
-    records = await call.site.part(Registry).read()
+async def _list(call: Call) -> RestReply:
+    records = await call.site.part(ProjectRegistry).read()
     projects = sorted(records.projects.values(), key=lambda each: each.name)
     if call.caller_context is not None and call.caller_context.home is not None:
         name = call.gateway.namespace.decode()
         own = records.environments.get(name, Environment(name)).project
         projects = [each for each in projects if each.id == own]
-    return Reply([_shown(each) for each in projects])
+    return RestReply([_shown(each) for each in projects])
 
 
-async def _update(call: Call) -> Reply:
+async def _update(call: Call) -> RestReply:
     body, project = fields_of(call), call.path["id"]
     with auditing(call, "project_update", b"", project):
-        changed = await call.site.part(Registry).change(
+        changed = await call.site.part(ProjectRegistry).change(
             lambda found: _amended(project_in(found, project), body, found)
         )
-    return Reply(_shown(changed))
+    return RestReply(_shown(changed))
 
 
-async def _delete(call: Call) -> Reply:
+async def _delete(call: Call) -> RestReply:
     project = call.path["id"]
 
-    def decide(records: Records) -> Project:
+    def decide(records: ProjectRecords) -> Project:
         if project == DEFAULT_PROJECT:
             raise ApiError("failed_precondition", "the default project cannot be deleted")
         names = [each.name for each in records.environments.values() if each.project == project]
@@ -105,8 +107,8 @@ async def _delete(call: Call) -> Reply:
         return project_in(records, project)
 
     with auditing(call, "project_delete", b"", project):
-        await call.site.part(Registry).change(decide, deletes=True)
-    return Reply({"deleted": project})
+        await call.site.part(ProjectRegistry).change(decide, deletes=True)
+    return RestReply({"deleted": project})
 
 
 ROUTES: tuple[Route, ...] = (

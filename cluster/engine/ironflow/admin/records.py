@@ -49,7 +49,7 @@ class Environment(NamedTuple):
     updated_ms: int = 0
 
 
-class Records(NamedTuple):
+class ProjectRecords(NamedTuple):
     """With the default project and the default environment, also if they are not stored."""
 
     projects: dict[str, Project]
@@ -58,16 +58,16 @@ class Records(NamedTuple):
 
 
 Record = TypeVar("Record", Project, Environment)
-_Decide: TypeAlias = Callable[[Records], Record]
+_Decide: TypeAlias = Callable[[ProjectRecords], Record]
 
 
-class Registry:
+class ProjectRegistry:
     def __init__(self, site: ApiContext) -> None:
         self._site = site
         self._turn = asyncio.Lock()
         """Spares the calls of one engine their conflicts."""
 
-    async def read(self) -> Records:
+    async def read(self) -> ProjectRecords:
         gateway = self._site.gateway_of(NAMESPACE)
         slot = gateway.home(_HOME)
         # First, so that a change between two pages fails the commit.
@@ -81,7 +81,7 @@ class Registry:
             elif row.key.startswith(_ENVIRONMENT):
                 environment = Environment(**json.loads(row.value))
                 environments[environment.name] = environment
-        return Records(projects, environments, 0 if head is None else head.version)
+        return ProjectRecords(projects, environments, 0 if head is None else head.version)
 
     async def change(self, decide: _Decide[Record], *, deletes: bool = False) -> Record:
         """Stores or deletes the record that `decide` returns. That may run several times, and
@@ -113,7 +113,7 @@ def _key_of(record: Project | Environment) -> bytes:
     return _ENVIRONMENT + record.name.encode()
 
 
-def _check_capacity(records: Records, record: Project | Environment) -> None:
+def _check_capacity(records: ProjectRecords, record: Project | Environment) -> None:
     if isinstance(record, Project):
         kind, names = "projects", {*records.projects, record.id}
     else:

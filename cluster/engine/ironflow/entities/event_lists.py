@@ -8,13 +8,13 @@ from collections import Counter
 from collections.abc import AsyncGenerator, Mapping
 from contextlib import aclosing
 
-from cluster.engine.ironflow.calls import Call, Message, Reply, invalid, not_found
+from cluster.engine.ironflow.calls import Call, Message, RestReply, invalid, not_found
 from cluster.engine.ironflow.entities.reads import origin_of
 from cluster.engine.ironflow.large_replies import reply_grows_to
 from cluster.engine.ironflow.values import number_in, time_ms, time_text
 from flo._validation.checks import within
 from flo.functions._sourcing.event_search import backwards, end_of_ms, find_event
-from flo.functions._sourcing.log import Log, before, name_in
+from flo.functions._sourcing.log import EventLogReader, before, name_in
 from flo.functions._store.event_records import Event, decode_event
 from flo.functions._store.followers import id_at, position_of
 from flo.wire.limits import U64_MAX
@@ -32,11 +32,11 @@ _SKEW_MS = 5000
 _is_cursor = re.compile("[0-9a-f]{32}").fullmatch
 
 
-class _Search:
+class _EventSearch:
     """The filters and the budget of one request."""
 
     def __init__(self, call: Call, query: Mapping[str, str]) -> None:
-        self.log = Log(call.gateway, EVENTS)
+        self.log = EventLogReader(call.gateway, EVENTS)
         self._names = {query.get("name", ""), *map(str.strip, query.get("names", "").split(","))}
         self._names.discard("")
         self._source = query.get("source")
@@ -103,14 +103,14 @@ def _cursor(query: Mapping[str, str], name: str) -> StreamId | None:
 
 
 async def _forwards(
-    log: Log, after: StreamId, last: StreamId
+    log: EventLogReader, after: StreamId, last: StreamId
 ) -> AsyncGenerator[StreamRecord, None]:
     async for record in log.between(after, last):
         yield record
 
 
 async def _page(
-    search: _Search, records: AsyncGenerator[StreamRecord, None], limit: int
+    search: _EventSearch, records: AsyncGenerator[StreamRecord, None], limit: int
 ) -> tuple[list[Message], list[StreamId], bool]:
     """The events, the first and the last record that they cover, and whether more may follow."""
     events: list[Message] = []
@@ -130,8 +130,8 @@ async def _page(
     return events, ends, False
 
 
-async def list_events(call: Call) -> Reply:
-    search = _Search(call, call.query)
+async def list_events(call: Call) -> RestReply:
+    search = _EventSearch(call, call.query)
     limit = within("limit", number_in(call.query, "limit", 0), 0, LIMIT_MAX) or _LIMIT
     older, newer = _cursor(call.query, "cursor"), _cursor(call.query, "before")
     if older is not None and newer is not None:
@@ -153,12 +153,12 @@ async def list_events(call: Call) -> Reply:
         page["prev_cursor"] = position_of(max(ends)).decode()
     if not search.is_filtered:
         page["approx_total"] = info.record_count
-    return Reply(page)
+    return RestReply(page)
 
 
-async def list_names(call: Call) -> Reply:
+async def list_names(call: Call) -> RestReply:
     """Counts among the newest events."""
-    search, is_cut = _Search(call, call.query), False
+    search, is_cut = _EventSearch(call, call.query), False
     info = await search.log.info()
     counts: Counter[str] = Counter()
     async with aclosing(backwards(search.log, *search.bounds(info.first, info.last))) as records:
@@ -170,15 +170,15 @@ async def list_names(call: Call) -> Reply:
     ranked = sorted(counts.items(), key=lambda each: (-each[1], each[0]))
     names = [{"name": name, "count": count} for name, count in ranked]
     scan = {"scanned": search.count, "scan_cap": LOOKED_AT_MAX, "truncated": is_cut}
-    return Reply({"names": names, **scan})
+    return RestReply({"names": names, **scan})
 
 
-async def get_event(call: Call) -> Reply:
-    search, event_id = _Search(call, {}), call.path["id"]
+async def get_event(call: Call) -> RestReply:
+    search, event_id = _EventSearch(call, {}), call.path["id"]
     record = await find_event(search.log, event_id)
     if record is None or (found := search.look_at(record)) is None:
         raise not_found(
             f"event not found: the environment {call.gateway.namespace.decode()!r} has no event "
             f"{event_id!r:.80}. Check the id and the environment's event retention"
         )
-    return Reply(_described(record, *found))
+    return RestReply(_described(record, *found))

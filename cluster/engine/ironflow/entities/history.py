@@ -28,7 +28,7 @@ _RUN_BYTES = 4 << 10
 _ARRIVAL_MS = 60_000
 
 
-class _Page:
+class _HistoryPage:
     def __init__(self, gateway: Gateway) -> None:
         self._gateway = gateway
         self.entries: list[Message] = []
@@ -90,7 +90,7 @@ async def get_history(call: Call, request: Message) -> Message:
     limit = within("limit", request.get("limit", 0), 0, LIMIT_MAX) or _LIMIT
     since_ms, until_ms = request.get("from_timestamp", 0), request.get("to_timestamp", U64_MAX)
     entity, info = await existing(call, request.get("entity_id", ""))
-    page, cursor = _Page(call.gateway), 0
+    page, cursor = _HistoryPage(call.gateway), 0
     async with aclosing(entities.records(entity, span_of(info, request, None))) as records:
         async for record in records:
             event, data = decode_event(record)

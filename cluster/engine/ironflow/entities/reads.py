@@ -3,7 +3,7 @@
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 
-from cluster.engine.ironflow.calls import ApiError, Call, Message, Reply, invalid
+from cluster.engine.ironflow.calls import ApiError, Call, Message, RestReply, invalid
 from cluster.engine.ironflow.entities.writes import existing
 from cluster.engine.ironflow.large_replies import reply_grows_to
 from cluster.engine.ironflow.runs import runs
@@ -11,7 +11,7 @@ from cluster.engine.ironflow.runs.inputs import event_of_run
 from cluster.engine.ironflow.values import number_in, time_text
 from flo._validation.checks import within
 from flo.functions._sourcing import entities
-from flo.functions._sourcing.entity_rows import VERSION_MAX, Entity, links_of
+from flo.functions._sourcing.entity_rows import VERSION_MAX, EntityKeys, links_of
 from flo.functions._store import system_keys as system
 from flo.functions._store.event_records import Event, decode_event
 from flo.functions.entity_types import EntityInfo
@@ -49,7 +49,7 @@ def origin_of(event: Event) -> Message:
     return {"source": "api", "run_id": event.source}
 
 
-async def _all(entity: Entity, versions: range) -> AsyncGenerator[tuple[Event, object], None]:
+async def _all(entity: EntityKeys, versions: range) -> AsyncGenerator[tuple[Event, object], None]:
     """Refuses what one reply cannot hold, since a part would pass for the whole."""
     too_much = ApiError(
         "out_of_range",
@@ -92,7 +92,10 @@ def _stream_event(environment: str, event: Event, data: object) -> Message:
 
 async def read_stream(call: Call, request: Message) -> Message:
     limit = within("limit", request.get("limit", 0), 0, VERSION_MAX) or None
-    entity, environment = Entity(call.gateway, request.get("entity_id", "")), call.environment_id
+    entity, environment = (
+        EntityKeys(call.gateway, request.get("entity_id", "")),
+        call.environment_id,
+    )
     info = await entity.info()
     found = _all(entity, span_of(info, request, limit))
     return {
@@ -101,7 +104,7 @@ async def read_stream(call: Call, request: Message) -> Message:
     }
 
 
-async def rest_history(call: Call) -> Reply:
+async def rest_history(call: Call) -> RestReply:
     entity, info = await existing(call, call.path["id"])
     request: Message = {"from_version": number_in(call.query, "from_version", 0)}
     request["direction"] = call.query.get("direction")
@@ -116,7 +119,7 @@ async def rest_history(call: Call) -> Reply:
         }
         async for event, data in _all(entity, versions)
     ]
-    return Reply({"events": events})
+    return RestReply({"events": events})
 
 
 def _described(info: EntityInfo) -> Message:
@@ -168,7 +171,7 @@ async def list_streams(call: Call, request: Message) -> Message:
     return {"streams": list(map(_described, found)), "total_count": total}
 
 
-async def rest_list(call: Call) -> Reply:
+async def rest_list(call: Call) -> RestReply:
     request: Message = {name: call.query.get(name, "") for name in ("entity_type", "search")}
     request |= {name: number_in(call.query, name, 0) for name in ("limit", "offset")}
     request["include_deleted"] = call.query.get("include_deleted") == "true"
@@ -184,10 +187,10 @@ async def rest_list(call: Call) -> Reply:
         }
         for each in found
     ]
-    return Reply({"streams": streams, "totalCount": total})
+    return RestReply({"streams": streams, "totalCount": total})
 
 
-async def rest_of_run(call: Call) -> Reply:
+async def rest_of_run(call: Call) -> RestReply:
     """The entity whose event has started the run, and those to which it has appended."""
     gateway, run_id = call.gateway, call.path["id"]
     details = await runs.read(gateway, run_id)
@@ -196,4 +199,4 @@ async def rest_of_run(call: Call) -> Reply:
     found = {row.key.removeprefix(prefix).decode() for row in rows}
     if cause := event_of_run(b"", 0, details.input).get("entity_id"):
         found.add(cause)
-    return Reply({"entity_ids": sorted(found)})
+    return RestReply({"entity_ids": sorted(found)})

@@ -1,17 +1,17 @@
 """Entity streams, and the listing of events: the calls."""
 
-from cluster.engine.ironflow.calls import RestRoute, Route, Rpc
+from cluster.engine.ironflow.calls import RestRoute, Route, UnaryRpc
 from cluster.engine.ironflow.entities import event_lists, history, reads, writes
 
 ROUTES: tuple[Route, ...] = (
-    Rpc("EntityStreamService/AppendEvent", writes.append_event),
-    Rpc("EntityStreamService/ReadStream", reads.read_stream),
-    Rpc("EntityStreamService/GetStreamInfo", reads.get_info),
-    Rpc("EntityStreamService/ListStreams", reads.list_streams),
-    Rpc("EntityStreamService/GetEntityHistory", history.get_history),
-    Rpc("EntityStreamService/CreateSnapshot", writes.create_snapshot),
-    Rpc("EntityStreamService/GetSnapshot", writes.get_snapshot),
-    Rpc("EntityStreamService/DeleteStream", writes.delete_stream),
+    UnaryRpc("EntityStreamService/AppendEvent", writes.append_event),
+    UnaryRpc("EntityStreamService/ReadStream", reads.read_stream),
+    UnaryRpc("EntityStreamService/GetStreamInfo", reads.get_info),
+    UnaryRpc("EntityStreamService/ListStreams", reads.list_streams),
+    UnaryRpc("EntityStreamService/GetEntityHistory", history.get_history),
+    UnaryRpc("EntityStreamService/CreateSnapshot", writes.create_snapshot),
+    UnaryRpc("EntityStreamService/GetSnapshot", writes.get_snapshot),
+    UnaryRpc("EntityStreamService/DeleteStream", writes.delete_stream),
     RestRoute("GET", "/api/v1/streams", reads.rest_list),
     RestRoute("GET", "/api/v1/streams/{id}/history", reads.rest_history),
     RestRoute("GET", "/api/v1/runs/{id}/streams", reads.rest_of_run),

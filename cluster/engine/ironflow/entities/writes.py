@@ -12,7 +12,7 @@ from flo._validation.checks import within
 from flo.exceptions import ConflictError
 from flo.functions._sourcing import entities
 from flo.functions._sourcing.entity_appends import append
-from flo.functions._sourcing.entity_rows import VERSION_MAX, Entity, EntityDeletedError
+from flo.functions._sourcing.entity_rows import VERSION_MAX, EntityDeletedError, EntityKeys
 from flo.functions.entity_types import EntityInfo
 from flo.wire.messages.run_ids import parse_id
 
@@ -20,8 +20,8 @@ _UNCHECKED = -1
 _is_of_agent = re.compile(r".+:memory\.append:\d+").fullmatch
 
 
-async def existing(call: Call, entity_id: str) -> tuple[Entity, EntityInfo]:
-    entity = Entity(call.gateway, entity_id)
+async def existing(call: Call, entity_id: str) -> tuple[EntityKeys, EntityInfo]:
+    entity = EntityKeys(call.gateway, entity_id)
     if (info := await entity.info()) is None:
         raise _no_stream()
     return entity, info
@@ -55,7 +55,7 @@ def _expected(call: Call, request: Message) -> int:
 
 
 async def append_event(call: Call, request: Message) -> Message:
-    entity = Entity(call.gateway, request.get("entity_id", ""))
+    entity = EntityKeys(call.gateway, request.get("entity_id", ""))
     event = events._event(call.gateway, request.get("event_name", ""), request)
     expected = _expected(call, request)
     try:
@@ -81,7 +81,7 @@ async def append_event(call: Call, request: Message) -> Message:
 
 async def delete_stream(call: Call, request: Message) -> Message:
     version = await entities.delete(
-        Entity(call.gateway, request.get("entity_id", "")),
+        EntityKeys(call.gateway, request.get("entity_id", "")),
         purge=request.get("purge", False),
         source=_source(call),
         sift=partial(sifted, {}),
@@ -102,7 +102,7 @@ async def create_snapshot(call: Call, request: Message) -> Message:
 
 async def get_snapshot(call: Call, request: Message) -> Message:
     at_most = within("before_version", request.get("before_version", 0), 0, VERSION_MAX)
-    entity = Entity(call.gateway, request.get("entity_id", ""))
+    entity = EntityKeys(call.gateway, request.get("entity_id", ""))
     info = await entity.info()
     if info is None or (found := await entities.snapshot(entity, info, at_most)) is None:
         below = f" up to version {at_most}" if at_most else ""

@@ -9,8 +9,14 @@ from collections.abc import AsyncGenerator
 from contextlib import aclosing, suppress
 from typing import NamedTuple
 
-from cluster.engine.ironflow.calls import ApiError, Call, Message, Reply, invalid
-from cluster.engine.ironflow.history.trails import Filter, Page, after, filter_of, trail
+from cluster.engine.ironflow.calls import ApiError, Call, Message, RestReply, invalid
+from cluster.engine.ironflow.history.trails import (
+    AuditEventPage,
+    AuditFilter,
+    after,
+    filter_of,
+    trail,
+)
 from cluster.engine.ironflow.large_replies import reply_grows_to
 from cluster.engine.ironflow.runs import definitions, run_lists, runs
 from cluster.engine.ironflow.values import number_in
@@ -32,7 +38,7 @@ _DAY_MS = 86_400_000
 _CURSOR = re.compile(r"([0-9]{1,18})~(r[0-7][0-9a-v]{25}|)~([0-9.]{0,50})~([^~]+)")
 
 
-class _Cursor(NamedTuple):
+class _AuditCursor(NamedTuple):
     told: int = 0
     run: str = ""
     place: str = ""
@@ -43,16 +49,16 @@ class _Cursor(NamedTuple):
         return "~".join(map(str, self))
 
 
-def _cursor_in(text: str) -> _Cursor:
+def _cursor_in(text: str) -> _AuditCursor:
     if not text:
-        return _Cursor()
+        return _AuditCursor()
     if (found := _CURSOR.fullmatch(text)) is None:
         raise invalid("invalid cursor: pass the previous page's next_cursor unchanged")
-    return _Cursor(int(found[1]), found[2], found[3], found[4])
+    return _AuditCursor(int(found[1]), found[2], found[3], found[4])
 
 
 async def _histories(
-    gateway: Gateway, listing: Message, start: _Cursor
+    gateway: Gateway, listing: Message, start: _AuditCursor
 ) -> AsyncGenerator[tuple[History | None, str], None]:
     """Each with the listing's cursor behind it. A last None tells that more runs follow."""
     request = {**listing, "cursor": start.listing}
@@ -77,15 +83,15 @@ async def _histories(
             yield history, behind
 
 
-async def _of_all_runs(call: Call, wanted: Filter) -> Message:
+async def _of_all_runs(call: Call, wanted: AuditFilter) -> Message:
     start = _cursor_in(call.query.get("cursor", ""))
-    page = Page(call, number_in(call.query, "limit", 0))
+    page = AuditEventPage(call, number_in(call.query, "limit", 0))
     listing = {"function_id": call.query.get("function_id", ""), "until": max(wanted.to_ms, 1)}
     total, end = start.told, None
     async with aclosing(_histories(call.gateway, listing, start)) as histories:
         async for history, behind in histories:
             if history is None:
-                end = end or _Cursor(total, listing=behind)
+                end = end or _AuditCursor(total, listing=behind)
                 break
             run = format_id(history.summary.run)
             marks = after(wanted.marks(history), start.place if run == start.run else "")
@@ -93,11 +99,11 @@ async def _of_all_runs(call: Call, wanted: Filter) -> Message:
             before = len(page.events)
             if end is None and not page.add(history, marks):
                 place = page.place if len(page.events) > before else ""
-                end = _Cursor(start.told + len(page.events), run, place, behind)
+                end = _AuditCursor(start.told + len(page.events), run, place, behind)
     return {"events": page.events, "total_count": total, "next_cursor": str(end or "")}
 
 
-async def listing(call: Call) -> Reply:
+async def listing(call: Call) -> RestReply:
     query, function = call.query, call.query.get("function_id", "")
     if query.get("action") or query.get("api_key_id"):
         raise ApiError(
@@ -119,7 +125,7 @@ async def listing(call: Call) -> Reply:
     else:
         found = await _of_all_runs(call, filter_of(kind, since, until))
     events = list(map(runs.for_rest, found["events"]))
-    return Reply({**found, "events": events, "retention_days": await _days(call, function)})
+    return RestReply({**found, "events": events, "retention_days": await _days(call, function)})
 
 
 async def _days(call: Call, function: str) -> int:
@@ -131,8 +137,8 @@ async def _days(call: Call, function: str) -> int:
     return DEFAULT_DAYS
 
 
-async def settings(_call: Call) -> Reply:
-    return Reply(
+async def settings(_call: Call) -> RestReply:
+    return RestReply(
         {
             "retention_days": DEFAULT_DAYS,
             "capture_scope": "runs",

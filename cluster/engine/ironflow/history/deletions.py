@@ -10,7 +10,7 @@ from flo.exceptions import ConflictError, NotFoundError
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.values import text_of
 from flo.wire.limits import U64_MAX
-from flo.wire.messages.run import RunList, RunOrder, RunPage, RunSummary
+from flo.wire.messages.run import RunControl, RunList, RunPage, RunSummary
 from flo.wire.messages.run_ids import slot_of_id
 from flo.wire.run_terms import ITEMS_MAX, Order, RunState
 
@@ -68,7 +68,7 @@ async def _pages(
 
 async def _deleted(gateway: Gateway, run: bytes) -> bool:
     try:
-        await gateway.write(RunOrder(gateway.namespace, run, Order.DELETE.value), slot_of_id(run))
+        await gateway.write(RunControl(gateway.namespace, run, Order.DELETE.value), slot_of_id(run))
     except (ConflictError, NotFoundError):  # It was retried, or another call was first.
         return False
     return True

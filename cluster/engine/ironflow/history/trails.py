@@ -33,7 +33,7 @@ _RENAMED = {
 }
 
 
-class Filter(NamedTuple):
+class AuditFilter(NamedTuple):
     type: str
     from_ms: int
     to_ms: int
@@ -46,11 +46,11 @@ class Filter(NamedTuple):
         ]
 
 
-def filter_of(event_type: str, since: str, until: str) -> Filter:
+def filter_of(event_type: str, since: str, until: str) -> AuditFilter:
     """Raises ApiError."""
     from_ms = time_ms("the start of the time range", since) if since else 0
     to_ms = time_ms("the end of the time range", until) if until else U64_MAX
-    return Filter(event_type, from_ms, to_ms)
+    return AuditFilter(event_type, from_ms, to_ms)
 
 
 def after(marks: Sequence[EntryPosition], cursor: str) -> Sequence[EntryPosition]:
@@ -82,7 +82,7 @@ async def timeline(call: Call, request: Message) -> Message:
     return {"events": events}
 
 
-class Page:
+class AuditEventPage:
     """Messages `AuditEvent`, up to a number and a size."""
 
     def __init__(self, call: Call, limit: int) -> None:
@@ -139,7 +139,7 @@ async def trail(call: Call, request: Message) -> Message:
     wanted = filter_of(*[request.get(name, "") for name in names])
     # `getAuditTrail` of Node names no limit, and cannot ask for a second page.
     is_one_page = dialects.of_reader(call.headers).gets_added_fields
-    page = Page(call, request.get("limit", functions.PAGE_MAX if is_one_page else 0))
+    page = AuditEventPage(call, request.get("limit", functions.PAGE_MAX if is_one_page else 0))
     history = await runs.read_history(call.gateway, request.get("run_id", ""))
     marks = wanted.marks(history)
     is_whole = page.add(history, after(marks, request.get("cursor", "")))

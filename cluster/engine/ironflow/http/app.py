@@ -14,20 +14,25 @@ from cluster.engine.ironflow import errors
 from cluster.engine.ironflow.calls import (
     ApiContext,
     ApiError,
+    BidiStream,
     Call,
-    Duplex,
     Part,
     RestRoute,
     Route,
-    Rpc,
     SocketRoute,
+    UnaryRpc,
     WatchRoute,
 )
 from cluster.engine.ironflow.catalog import WEBSOCKET, call_of
-from cluster.engine.ironflow.http.auth import Admission, audited
-from cluster.engine.ironflow.http.bodies import Body, Budget, GoneError, Receive
+from cluster.engine.ironflow.http.auth import CallAuthorization, audited
+from cluster.engine.ironflow.http.bodies import (
+    BodyMemoryBudget,
+    ClientDisconnectedError,
+    Receive,
+    RequestBody,
+)
 from cluster.engine.ironflow.http.exchange import Exchange, Headers, Send
-from cluster.engine.ironflow.http.probes import Counts
+from cluster.engine.ironflow.http.probes import CallCounters
 from cluster.engine.ironflow.http.routing import Router, query_of
 from cluster.engine.ironflow.large_replies import LARGE_REPLIES_MAX, ReplyPermit
 from flo.functions._store.gateway import Gateway
@@ -66,19 +71,19 @@ class Api:
         hosts: Iterable[str] = (),
         *,
         folder: Path | None = None,
-        budget: Budget | None = None,
+        budget: BodyMemoryBudget | None = None,
     ) -> None:
         self.folder = folder
         self._router = Router([audited(each, call_of(each)) for each in routes])
         self._gateway_of = gateway_of
         self.authenticator = authenticator
-        self._admissions: set[Admission] = set()
+        self._admissions: set[CallAuthorization] = set()
         self._guard = OriginGuard(origins, hosts)
         self._common: Headers = [*_ALWAYS, (b"vary", b"Origin")] if origins else _ALWAYS
         self._parts: dict[object, object] = {}
-        self._budget = budget or Budget()
+        self._budget = budget or BodyMemoryBudget()
         self._permits = asyncio.Semaphore(LARGE_REPLIES_MAX)
-        self._counts = self.part(Counts)
+        self._counts = self.part(CallCounters)
         self.tasks: set[asyncio.Task[None]] = set()
         """Those of `spawn`; the server ends them."""
         self.finishing: set[asyncio.Task[None]] = set()
@@ -115,20 +120,20 @@ class Api:
 
     async def __call__(self, scope: Mapping[str, Any], receive: Receive, send: Send) -> None:
         began, counts = perf_counter(), self._counts
-        exchange = Exchange(scope, receive, send, Body(self._budget))
+        exchange = Exchange(scope, receive, send, RequestBody(self._budget))
         permit = ReplyPermit(self._permits)
         on_start = scope.get("state", {}).get(ON_START)
-        admission = Admission(self.authenticator, scope)
+        admission = CallAuthorization(self.authenticator, scope)
         self._admissions.add(admission)
         counts.under_way += 1
         try:
             if on_start is not None:
                 on_start(asyncio.current_task())
             await self._serve(scope, exchange, admission)
-        except (asyncio.CancelledError, GoneError):
+        except (asyncio.CancelledError, ClientDisconnectedError):
             # Mostly the client has left. The task ends here, and the server would log an error.
             if admission.ending is not None:
-                with suppress(asyncio.CancelledError, GoneError, OSError):
+                with suppress(asyncio.CancelledError, ClientDisconnectedError, OSError):
                     await exchange.interrupt(admission.ending)
         except Exception as error:
             refusal = errors.refusal_of(error, exchange.name)
@@ -143,7 +148,7 @@ class Api:
             counts.note(exchange.name, exchange.status, perf_counter() - began)
 
     async def _serve(
-        self, scope: Mapping[str, Any], exchange: Exchange, admission: Admission
+        self, scope: Mapping[str, Any], exchange: Exchange, admission: CallAuthorization
     ) -> None:
         headers, verb = exchange.headers, scope.get("method", WEBSOCKET)
         self._admit(exchange)
@@ -168,11 +173,11 @@ class Api:
             await exchange.watch(route, call)
         elif isinstance(route, SocketRoute):
             await exchange.socket(route, call)
-        elif isinstance(route, Duplex):
+        elif isinstance(route, BidiStream):
             await exchange.duplex(route, call)
         elif isinstance(route, RestRoute):
             await exchange.rest(route, call)
-        elif isinstance(route, Rpc):
+        elif isinstance(route, UnaryRpc):
             await exchange.unary(route, call, await exchange.read())
         else:
             await exchange.stream(route, call, await exchange.read())

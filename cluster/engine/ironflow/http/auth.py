@@ -5,21 +5,21 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any
 
-from cluster.engine.auth import Authenticator, Denial
-from cluster.engine.ironflow.calls import ApiError, Call, Reply, RestRoute, Route
-from cluster.engine.ironflow.http.routing import Target, namespace_of
+from cluster.engine.auth import AccessDenial, Authenticator
+from cluster.engine.ironflow.calls import ApiError, Call, RestReply, RestRoute, Route
+from cluster.engine.ironflow.http.routing import RouteMatch, namespace_of
 from cluster.engine.ironflow.permissions import ANY_KEY, AUDITED, OF_CLUSTER, PUBLIC, RIGHTS
 from flo.exceptions import NotFoundError, ValidationError
 from flo.wire.messages.access import ADMIN, READ
 
 _KEY_HEADER = "x-ironflow-api-key"
 _NAME_MAX = 512
-_WITHDRAWN = Denial(
+_WITHDRAWN = AccessDenial(
     "unauthenticated", "the call's API key is missing or no longer valid: see `flo key list`"
 )
 
 
-class Admission:
+class CallAuthorization:
     """Make it in the task of the call, and call `leave` at its end."""
 
     __slots__ = ("_is_socket", "_need", "_task", "caller_context", "ending")
@@ -37,7 +37,9 @@ class Admission:
             is_encrypted=scope["scheme"] in ("https", "wss"),
         )
 
-    def check(self, target: Target, headers: Mapping[str, str], query: Mapping[str, str]) -> bytes:
+    def check(
+        self, target: RouteMatch, headers: Mapping[str, str], query: Mapping[str, str]
+    ) -> bytes:
         """Returns the namespace in which the call may run. Raises ApiError."""
         caller_context, name = self.caller_context, target.name
         if name in PUBLIC:
@@ -63,7 +65,7 @@ class Admission:
             return
         denial = self.caller_context.refuse(*self._need)
         if denial is not None and denial.code == "unavailable" and self._need[0] > READ:
-            denial = Denial(
+            denial = AccessDenial(
                 "deadline_exceeded", f"{denial.message}; the call may have taken effect"
             )
         if denial is not None:
@@ -73,7 +75,7 @@ class Admission:
         self._task = None
         self.caller_context.leave()
 
-    def _end(self, denial: Denial = _WITHDRAWN) -> None:
+    def _end(self, denial: AccessDenial = _WITHDRAWN) -> None:
         if self._task is not None and self.ending is None:
             self.ending = ApiError(*denial)
             self._task.cancel()
@@ -101,7 +103,7 @@ def audited(route: Route, name: str) -> Route:
     assert isinstance(route, RestRoute)
     (action, part), inner = AUDITED[name], route.handle
 
-    async def handle(call: Call) -> Reply:
+    async def handle(call: Call) -> RestReply:
         with auditing(call, action, call.gateway.namespace, call.path[part]):
             return await inner(call)
 
@@ -113,6 +115,6 @@ def _bearer(headers: Mapping[str, str]) -> bytes:
     return key.strip().encode("latin-1") if scheme.lower() == "bearer" else b""
 
 
-def _raise(denial: Denial | None) -> None:
+def _raise(denial: AccessDenial | None) -> None:
     if denial is not None:
         raise ApiError(*denial)

@@ -22,11 +22,11 @@ _GZIP = 16 + zlib.MAX_WBITS
 Receive = Callable[[], Awaitable[Mapping[str, Any]]]
 
 
-class GoneError(Exception):
+class ClientDisconnectedError(Exception):
     """The client has hung up."""
 
 
-class Budget:
+class BodyMemoryBudget:
     """For the bodies of all calls in flight: a share of the node's `memory_bytes`."""
 
     def __init__(self, memory_bytes: int = 2 << 30) -> None:
@@ -36,19 +36,19 @@ class Budget:
         self.taken = 0
 
 
-class Body:
+class RequestBody:
     """That of one call. It counts in the budget until `release`."""
 
     __slots__ = ("_budget", "_has_ended", "_size", "most")
 
-    def __init__(self, budget: Budget) -> None:
+    def __init__(self, budget: BodyMemoryBudget) -> None:
         self._budget = budget
         self._has_ended = False
         self._size = 0
         self.most = BODY_BYTES_MAX
 
     async def read(self, receive: Receive, headers: Mapping[str, str]) -> bytes:
-        """Raises ApiError and GoneError."""
+        """Raises ApiError and ClientDisconnectedError."""
         length = headers.get("content-length", "").lstrip("0")
         if length.isdecimal() and (len(length) > 18 or int(length) > self.most):
             raise _too_long("the body", self.most)
@@ -56,7 +56,7 @@ class Body:
         while True:
             message = await receive()
             if message["type"] != "http.request":
-                raise GoneError
+                raise ClientDisconnectedError
             part: bytes = message.get("body", b"")
             self._has_ended = not message.get("more_body")
             self.hold(len(collected) + len(part), "the body")

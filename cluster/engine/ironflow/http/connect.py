@@ -9,7 +9,7 @@ from cluster.engine.ironflow.errors import too_large
 from cluster.engine.ironflow.http import added_fields
 from cluster.engine.ironflow.http import json_codec as json_form
 from cluster.engine.ironflow.http import protobuf_codec as binary_form
-from cluster.engine.ironflow.http.bodies import Body, GoneError, Receive
+from cluster.engine.ironflow.http.bodies import ClientDisconnectedError, Receive, RequestBody
 from cluster.engine.ironflow.schema import METHODS
 
 UNARY = ("application/json", "application/proto")
@@ -66,7 +66,7 @@ def timeout_s(headers: Mapping[str, str]) -> float | None:
     return int(text) / 1000
 
 
-def unframed(data: bytes, headers: Mapping[str, str], body: Body) -> bytes:
+def unframed(data: bytes, headers: Mapping[str, str], body: RequestBody) -> bytes:
     """The message of exactly one frame. Raises ApiError."""
     length = int.from_bytes(data[1:_HEAD_BYTES])
     if len(data) != _HEAD_BYTES + length or data[0] not in (0, _COMPRESSED):
@@ -80,15 +80,15 @@ def unframed(data: bytes, headers: Mapping[str, str], body: Body) -> bytes:
 
 
 async def messages(
-    receive: Receive, headers: Mapping[str, str], body: Body
+    receive: Receive, headers: Mapping[str, str], body: RequestBody
 ) -> AsyncIterator[bytes]:
     """Of a request that streams. Each has the limit of a body, and counts in the budget until the
-    next is asked for. Raises ApiError and GoneError."""
+    next is asked for. Raises ApiError and ClientDisconnectedError."""
     data, has_more = bytearray(), True
     while has_more:
         part = await receive()
         if part["type"] != "http.request":
-            raise GoneError
+            raise ClientDisconnectedError
         data += part.get("body", b"")
         has_more = part.get("more_body", False)
         while len(data) >= _HEAD_BYTES:

@@ -9,18 +9,23 @@ from websockets.frames import Frame, Opcode
 from cluster.engine.ironflow import dialects, errors, values
 from cluster.engine.ironflow.calls import (
     ApiError,
-    Batch,
+    BidiStream,
     Call,
-    Duplex,
     Message,
     RestRoute,
-    Rpc,
     ServerStream,
     SocketRoute,
+    StreamBatch,
+    UnaryRpc,
     WatchRoute,
 )
 from cluster.engine.ironflow.http import added_fields, connect
-from cluster.engine.ironflow.http.bodies import SMALL_BYTES, Body, GoneError, Receive
+from cluster.engine.ironflow.http.bodies import (
+    SMALL_BYTES,
+    ClientDisconnectedError,
+    Receive,
+    RequestBody,
+)
 from cluster.engine.ironflow.permissions import PROBES
 
 Send = Callable[[dict[str, Any]], Awaitable[None]]
@@ -55,7 +60,9 @@ class Exchange:
         "status",
     )
 
-    def __init__(self, scope: Mapping[str, Any], receive: Receive, send: Send, body: Body) -> None:
+    def __init__(
+        self, scope: Mapping[str, Any], receive: Receive, send: Send, body: RequestBody
+    ) -> None:
         self._kind = "http" if scope["type"] == "http" else "websocket.http"
         self._receive = receive
         self._send = send
@@ -129,7 +136,7 @@ class Exchange:
         else:
             await self.answer(reply.status, [_JSON, *headers], values.dump(reply.body))
 
-    async def unary(self, route: Rpc, call: Call, data: bytes) -> None:
+    async def unary(self, route: UnaryRpc, call: Call, data: bytes) -> None:
         codec = connect.codec_of(route.method, self.headers, connect.UNARY)
         reply = await self._in_time(route.handle, call, codec.decode(data))
         # A long list takes seconds to encode, in which no other call and no heartbeat would
@@ -144,12 +151,12 @@ class Exchange:
         if route.refusal is not None and (error := route.refusal(call)):
             raise error
 
-        def begin() -> AsyncIterator[Message | Batch]:
+        def begin() -> AsyncIterator[Message | StreamBatch]:
             return route.handle(call, codec.decode(connect.unframed(data, self.headers, self.body)))
 
         await self._stream(codec, begin)
 
-    async def duplex(self, route: Duplex, call: Call) -> None:
+    async def duplex(self, route: BidiStream, call: Call) -> None:
         codec = connect.codec_of(route.method, self.headers, connect.STREAMING)
 
         if not self._is_http_2:
@@ -172,7 +179,7 @@ class Exchange:
         await self._stream(codec, lambda: route.handle(call, requests()))
 
     async def _stream(
-        self, codec: connect.Codec, begin: Callable[[], AsyncIterator[Message | Batch]]
+        self, codec: connect.Codec, begin: Callable[[], AsyncIterator[Message | StreamBatch]]
     ) -> None:
         part = {"type": "http.response.body", "more_body": True}
 
@@ -188,7 +195,7 @@ class Exchange:
         self._is_streaming, refusal = True, None
         try:
             await self._in_time(pass_on)
-        except GoneError:
+        except ClientDisconnectedError:
             raise
         except Exception as error:
             refusal = errors.refusal_of(error, self.name)
@@ -234,12 +241,12 @@ class Exchange:
         self.status = 101
         try:
             async for item in items:
-                if isinstance(item, Batch):
+                if isinstance(item, StreamBatch):
                     await self._say_all(item)
                     continue
                 text = item if isinstance(item, bytes) else values.dump(item)
                 await self._say({"type": "websocket.send", "text": text.decode()})
-        except GoneError:
+        except ClientDisconnectedError:
             return
         except Exception as error:
             told = {"type": "error", "message": errors.refusal_of(error, self.name).message}
@@ -247,7 +254,7 @@ class Exchange:
             code = _FAILED
         await self._say({"type": "websocket.close", "code": code})
 
-    async def _say_all(self, batch: Batch) -> None:
+    async def _say_all(self, batch: StreamBatch) -> None:
         """ASGI sends one frame a call. So the first goes that way, which waits for a slow client
         and notices a closed connection, and the others go straight to uvicorn's transport."""
         if SocketRoute not in batch.encoded:
@@ -264,7 +271,7 @@ class Exchange:
         try:
             await self._send(message)
         except (OSError, RuntimeError):  # The second is for a connection that is being closed.
-            raise GoneError from None
+            raise ClientDisconnectedError from None
 
     async def _start(self, status: int, headers: Headers) -> None:
         start = {"type": f"{self._kind}.response.start", "status": status}
@@ -285,8 +292,8 @@ class Exchange:
         raise ApiError("deadline_exceeded", message)
 
 
-def _framed(codec: connect.Codec, item: Message | Batch) -> bytes:
-    if not isinstance(item, Batch):
+def _framed(codec: connect.Codec, item: Message | StreamBatch) -> bytes:
+    if not isinstance(item, StreamBatch):
         return connect.frame(codec.encode(item))
     if codec not in item.encoded:
         item.encoded[codec] = b"".join([connect.frame(codec.encode(each)) for each in item.items])

@@ -12,7 +12,7 @@ _END_STREAM, _END_HEADERS = 1, 4
 _FRAME_HEAD_BYTES = 9
 
 
-class ExcessError(Exception):
+class FrameLimitError(Exception):
     """The client has gone beyond a limit, and its connection must end."""
 
 
@@ -27,7 +27,7 @@ class FrameCounter:
         self._head_looks = 0
 
     def count(self, received: bytes) -> None:
-        """Raises ExcessError."""
+        """Raises FrameLimitError."""
         data, at = self._begun + received, self._to_skip
         while at + _FRAME_HEAD_BYTES <= len(data):
             length = int.from_bytes(data[at : at + 3])
@@ -38,11 +38,11 @@ class FrameCounter:
             self._head_bytes = 0
 
     def look(self) -> None:
-        """Raises ExcessError."""
+        """Raises FrameLimitError."""
         self._controls = 0
         self._head_looks = self._head_looks + 1 if self._head_bytes else 0
         if self._head_looks > HEAD_S:
-            raise ExcessError(f"the request headers did not arrive within {HEAD_S} s")
+            raise FrameLimitError(f"the request headers did not arrive within {HEAD_S} s")
 
     def _note(self, kind: int, flags: int, length: int) -> None:
         if kind != _CONTINUATION:
@@ -52,13 +52,13 @@ class FrameCounter:
             self._is_last_of_head = bool(flags & _END_HEADERS)
             # Up to twice the limit a request gets its own answer, and the connection stays.
             if self._head_bytes > 2 * HEAD_BYTES_MAX:
-                raise ExcessError(
+                raise FrameLimitError(
                     f"the request headers are too long: at most {HEAD_BYTES_MAX} bytes"
                 )
         elif kind != _WINDOW_UPDATE and not (kind == _DATA and (length or flags & _END_STREAM)):
             self._controls += 1
             if self._controls > CONTROL_FRAMES_MAX:
-                raise ExcessError(
+                raise FrameLimitError(
                     f"too many HTTP/2 control frames: at most {CONTROL_FRAMES_MAX} per second"
                 )
 

@@ -25,7 +25,7 @@ from cluster.engine.ironflow.http.connections import (
     long_head,
     too_slow,
 )
-from cluster.engine.ironflow.http.frames import ExcessError, FrameCounter, go_away
+from cluster.engine.ironflow.http.frames import FrameCounter, FrameLimitError, go_away
 
 ALPN = ("http/1.1", "h2")
 """In this order only a client that insists gets HTTP/2. The client port, which lacks it, may have
@@ -44,7 +44,7 @@ _TABLE_BYTES_MAX = 4_096
 Pairs = Iterable[tuple[bytes, bytes]]
 
 
-class _Protocol(H2Connection):
+class _BoundedH2Connection(H2Connection):
     MAX_CLOSED_STREAMS = 8 * STREAMS_MAX
 
 
@@ -73,7 +73,7 @@ class Http2Connection(asyncio.Protocol):
         self._api = api
         self._state = state
         self._loop = asyncio.get_running_loop()
-        self._h2 = _Protocol(H2Configuration(client_side=False))
+        self._h2 = _BoundedH2Connection(H2Configuration(client_side=False))
         self._counter = FrameCounter()
         self._streams: dict[int, _Stream] = {}
         self._writers: dict[int, _Stream] = {}
@@ -134,7 +134,7 @@ class Http2Connection(asyncio.Protocol):
                 self._reset(stream, ErrorCodes.CANCEL)
         try:
             self._counter.look()
-        except ExcessError as error:
+        except FrameLimitError as error:
             self._end(error)
         self._write()
 
@@ -154,7 +154,7 @@ class Http2Connection(asyncio.Protocol):
         try:
             self._counter.count(data)
             happened = self._h2.receive_data(data)
-        except (ExcessError, ProtocolError) as error:
+        except (FrameLimitError, ProtocolError) as error:
             self._end(error)
             return
         # `h2` is ahead of its events: a stream, or the connection, may have ended by now.
@@ -335,7 +335,7 @@ class Http2Connection(asyncio.Protocol):
 
     def _end(self, error: Exception) -> None:
         """The client closes. If we did while it still sends, it might not learn the reason."""
-        if isinstance(error, ExcessError):  # For its own errors `h2` has written the GOAWAY.
+        if isinstance(error, FrameLimitError):  # For its own errors `h2` has written the GOAWAY.
             reason = str(error).encode()
             self._h2.close_connection(ErrorCodes.ENHANCE_YOUR_CALM, additional_data=reason)
         self._flush()

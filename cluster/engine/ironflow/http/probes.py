@@ -3,7 +3,15 @@
 import asyncio
 from collections import Counter, defaultdict
 
-from cluster.engine.ironflow.calls import ApiContext, Call, Message, Reply, RestRoute, Route, Rpc
+from cluster.engine.ironflow.calls import (
+    ApiContext,
+    Call,
+    Message,
+    RestReply,
+    RestRoute,
+    Route,
+    UnaryRpc,
+)
 from cluster.engine.ironflow.values import time_text
 from flo._version import __version__
 from flo.exceptions import FloError
@@ -26,7 +34,7 @@ FEATURES = {
 _TEXT = ("content-type", "text/plain; version=0.0.4; charset=utf-8")
 
 
-class Counts:
+class CallCounters:
     """The calls of this engine, by their names in the catalog."""
 
     def __init__(self, site: ApiContext) -> None:
@@ -64,21 +72,21 @@ class Counts:
         return "\n".join(lines) + "\n"
 
 
-async def _health(call: Call) -> Reply:
+async def _health(call: Call) -> RestReply:
     now = time_text(call.gateway.now_ms())
-    return Reply({"status": "ok", "timestamp": now, "version": __version__})
+    return RestReply({"status": "ok", "timestamp": now, "version": __version__})
 
 
 async def _health_rpc(call: Call, request: Message) -> Message:
     return {"status": "ok", "timestamp": call.gateway.now_ms()}
 
 
-async def _ready(call: Call) -> Reply:
+async def _ready(call: Call) -> RestReply:
     found = await asyncio.gather(*(_issue(call, at) for at in range(call.gateway.partition_count)))
     if issues := [each for each in found if each]:
         message = f"not ready: {issues[0]}"
-        return Reply({"status": "not_ready", "issues": issues, "error": message}, 503)
-    return Reply({"status": "ready"})
+        return RestReply({"status": "not_ready", "issues": issues, "error": message}, 503)
+    return RestReply({"status": "ready"})
 
 
 async def _issue(call: Call, partition: int) -> str:
@@ -93,8 +101,8 @@ async def _issue(call: Call, partition: int) -> str:
     return ""
 
 
-async def _capabilities(call: Call) -> Reply:
-    return Reply(
+async def _capabilities(call: Call) -> RestReply:
+    return RestReply(
         {
             "transports": TRANSPORTS,
             "features": list(FEATURES),
@@ -104,8 +112,8 @@ async def _capabilities(call: Call) -> Reply:
     )
 
 
-async def _metrics(call: Call) -> Reply:
-    return Reply(call.site.part(Counts).text().encode(), headers=(_TEXT,))
+async def _metrics(call: Call) -> RestReply:
+    return RestReply(call.site.part(CallCounters).text().encode(), headers=(_TEXT,))
 
 
 ROUTES: list[Route] = [
@@ -113,5 +121,5 @@ ROUTES: list[Route] = [
     RestRoute("GET", "/ready", _ready),
     RestRoute("GET", "/metrics", _metrics),
     RestRoute("GET", "/api/v1/capabilities", _capabilities),
-    Rpc("IronflowService/Health", _health_rpc),
+    UnaryRpc("IronflowService/Health", _health_rpc),
 ]

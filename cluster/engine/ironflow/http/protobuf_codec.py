@@ -59,7 +59,7 @@ _SCALARS = {
 def decode(shape: str, body: bytes) -> Message:
     """Raises ApiError."""
     try:
-        return _Reader().message(shape, _classes()[shape].FromString(body))
+        return _MessageDecoder().message(shape, _classes()[shape].FromString(body))
     except DecodeError:
         raise invalid(
             "the body is not a valid protobuf message for this method, or nests more than 30 "
@@ -109,7 +109,7 @@ def _classes() -> dict[str, Any]:
     return {shape: GetMessageClass(built[name]) for shape, name in names.items()}
 
 
-class _Reader:
+class _MessageDecoder:
     def __init__(self) -> None:
         self._values_left = VALUES_MAX
 

@@ -17,7 +17,7 @@ _ENVIRONMENT = re.compile(rf"[A-Za-z0-9][A-Za-z0-9_.-]{{0,{NAMESPACE_BYTES_MAX -
 _ENVIRONMENT_HEADERS = ("x-ironflow-environment-id", "x-ironflow-environment")
 
 
-class Target(NamedTuple):
+class RouteMatch(NamedTuple):
     name: str
     """The call, as the catalog writes it."""
     route: Route | None
@@ -39,10 +39,10 @@ class Router:
     """Of two patterns that fit, the one with the earlier fixed part wins."""
 
     def __init__(self, routes: Sequence[Route]) -> None:
-        targets = [Target(catalog.call_of(route), route) for route in routes]
-        targets += [Target(call, None, area) for call, area in catalog.missing(routes).items()]
-        self._fixed: dict[tuple[str, str], Target] = {}
-        self._patterns: dict[str, list[tuple[re.Pattern[str], str, Target]]] = {}
+        targets = [RouteMatch(catalog.call_of(route), route) for route in routes]
+        targets += [RouteMatch(call, None, area) for call, area in catalog.missing(routes).items()]
+        self._fixed: dict[tuple[str, str], RouteMatch] = {}
+        self._patterns: dict[str, list[tuple[re.Pattern[str], str, RouteMatch]]] = {}
         for target in sorted(targets, key=_precedence):
             verb, _, pattern = target.name.partition(" ")
             if not pattern:
@@ -52,7 +52,7 @@ class Router:
             entry = _compiled(pattern, is_group=verb == ANY), verb, target
             self._patterns.setdefault(_group(pattern), []).append(entry)
 
-    def find(self, verb: str, path: str) -> tuple[Target, dict[str, str]]:
+    def find(self, verb: str, path: str) -> tuple[RouteMatch, dict[str, str]]:
         """The target, and the parts that its pattern names. `path` is not decoded yet. Raises
         ApiError."""
         if (fixed := self._fixed.get((verb, path))) is not None:
@@ -115,7 +115,7 @@ def _group(path: str) -> str:
     return path[8:].partition("/")[0] if path.startswith("/api/v1/") else ""
 
 
-def _precedence(target: Target) -> list[int]:
+def _precedence(target: RouteMatch) -> list[int]:
     parts = target.name.partition(" ")[2].split("/")
     ranks = [part.startswith("{") + part.endswith("*}") for part in parts]
     return [*ranks, 3] if target.name.startswith(ANY) else ranks

@@ -11,7 +11,7 @@ from cluster.engine.ironflow.calls import (
     ApiError,
     Call,
     Message,
-    Reply,
+    RestReply,
     RestRoute,
     Route,
     WatchRoute,
@@ -20,8 +20,8 @@ from cluster.engine.ironflow.calls import (
 )
 from cluster.engine.ironflow.kv import rows
 from cluster.engine.ironflow.kv import sweep as kv_sweep
-from cluster.engine.ironflow.kv.rows import Entry, Settings
-from cluster.engine.ironflow.kv.store import Store, condition_of, key_of, no_bucket
+from cluster.engine.ironflow.kv.rows import BucketEntry, BucketSettings
+from cluster.engine.ironflow.kv.store import BucketStore, condition_of, key_of, no_bucket
 from cluster.engine.ironflow.kv.watch import Watcher, refusal
 from cluster.engine.ironflow.large_replies import reply_grows_to
 from cluster.engine.ironflow.values import field, load_object, time_text
@@ -41,7 +41,7 @@ _LISTED_BYTES_MAX = 16 << 20
 _is_name = re.compile(f"[A-Za-z0-9_-]{{1,{_NAME_MAX}}}").fullmatch
 
 
-async def create_bucket(call: Call) -> Reply:
+async def create_bucket(call: Call) -> RestReply:
     fields = load_object(call.body)
     name, description = field(fields, "name", ""), field(fields, "description", "")
     if len(description) > _DESCRIPTION_MAX:
@@ -49,7 +49,7 @@ async def create_bucket(call: Call) -> Reply:
             f"description has {len(description)} characters: at most {_DESCRIPTION_MAX} are allowed"
         )
     home, gateway = _home_of(name), call.gateway
-    settings = Settings(
+    settings = BucketSettings(
         urandom(8).hex(),
         gateway.now_ms(),
         description,
@@ -66,30 +66,30 @@ async def create_bucket(call: Call) -> Reply:
     except ConflictError:
         message = f"the bucket {name!r} exists already: use it, or delete it first"
         raise ApiError("already_exists", message) from None
-    return Reply(_info(home, settings, 0, 0), 201)
+    return RestReply(_info(home, settings, 0, 0), 201)
 
 
-async def list_buckets(call: Call) -> Reply:
+async def list_buckets(call: Call) -> RestReply:
     kv_sweep.resume(call)
     found = sorted([(home, row) async for home, row in kv_sweep.homes(call.gateway) if row])
-    infos = [await _counted(Store(call, *each)) for each in found]
-    return Reply({"buckets": infos, "count": len(infos)})
+    infos = [await _counted(BucketStore(call, *each)) for each in found]
+    return RestReply({"buckets": infos, "count": len(infos)})
 
 
-async def get_bucket(call: Call) -> Reply:
-    return Reply(await _counted(await _store(call)))
+async def get_bucket(call: Call) -> RestReply:
+    return RestReply(await _counted(await _store(call)))
 
 
-async def delete_bucket(call: Call) -> Reply:
+async def delete_bucket(call: Call) -> RestReply:
     home = _home_of(call.path["bucket"])
     if row := await _settings(call, home):
         with suppress(ApiError):  # Somebody else was faster.
-            await Store(call, home, row).end()
+            await BucketStore(call, home, row).end()
     call.site.spawn(kv_sweep.sweep(call.gateway, home))
-    return Reply(status=204)
+    return RestReply(status=204)
 
 
-async def list_keys(call: Call) -> Reply:
+async def list_keys(call: Call) -> RestReply:
     pattern, keys, size = Pattern(call.query.get("filter") or ">"), [], 0
     async for key, head in (await _store(call)).heads(pattern.prefix):
         if head.is_live and pattern.fits(key):
@@ -100,29 +100,29 @@ async def list_keys(call: Call) -> Reply:
                 raise invalid(
                     f"the key listing exceeds {_LISTED_BYTES_MAX >> 20} MiB: narrow the filter"
                 )
-    return Reply({"keys": keys, "count": len(keys)})
+    return RestReply({"keys": keys, "count": len(keys)})
 
 
-async def get_key(call: Call) -> Reply:
+async def get_key(call: Call) -> RestReply:
     key, store = key_of("the key", call.path["key"]), await _store(call)
     if _flag(call, "history"):
         entries = await store.history(key, _LISTED_BYTES_MAX)
-        return Reply({"entries": list(map(_shown, entries)), "count": len(entries)})
+        return RestReply({"entries": list(map(_shown, entries)), "count": len(entries)})
     entry = await store.get(key)
     if entry is None or entry.operation != rows.PUT:
         raise not_found(f"key not found: {key!r:.80} was never written, is deleted or has expired")
-    return Reply(_shown(entry), headers=(("etag", f'"{entry.revision}"'),))
+    return RestReply(_shown(entry), headers=(("etag", f'"{entry.revision}"'),))
 
 
-async def put_key(call: Call) -> Reply:
+async def put_key(call: Call) -> RestReply:
     key, condition = key_of("the key", call.path["key"]), condition_of(call.headers)
-    return Reply({"revision": await (await _store(call)).put(key, call.body, condition)})
+    return RestReply({"revision": await (await _store(call)).put(key, call.body, condition)})
 
 
-async def delete_key(call: Call) -> Reply:
+async def delete_key(call: Call) -> RestReply:
     key, condition = key_of("the key", call.path["key"]), condition_of(call.headers)
     await (await _store(call)).delete(key, condition, purge=_flag(call, "purge"))
-    return Reply(status=204)
+    return RestReply(status=204)
 
 
 async def watch_bucket(call: Call) -> AsyncIterator[object]:
@@ -134,11 +134,11 @@ async def watch_bucket(call: Call) -> AsyncIterator[object]:
         return refusal(error)
 
 
-def _frame(bucket: str, entry: Entry) -> object:
+def _frame(bucket: str, entry: BucketEntry) -> object:
     return {"type": "kv_update", "bucket": bucket, **_shown(entry)}
 
 
-def _shown(entry: Entry) -> Message:
+def _shown(entry: BucketEntry) -> Message:
     return {
         "key": entry.key,
         "value": b64encode(entry.value).decode(),
@@ -148,11 +148,11 @@ def _shown(entry: Entry) -> Message:
     }
 
 
-async def _counted(store: Store) -> Message:
+async def _counted(store: BucketStore) -> Message:
     return _info(store.home, store.settings, *await store.count())
 
 
-def _info(home: bytes, settings: Settings, keys: int, size: int) -> Message:
+def _info(home: bytes, settings: BucketSettings, keys: int, size: int) -> Message:
     given = {name: value for name, value in settings._asdict().items() if value}
     return {
         "name": home.removeprefix(rows.BUCKETS).decode(),
@@ -163,12 +163,12 @@ def _info(home: bytes, settings: Settings, keys: int, size: int) -> Message:
     }
 
 
-async def _store(call: Call) -> Store:
+async def _store(call: Call) -> BucketStore:
     home = _home_of(call.path["bucket"])
     row = await _settings(call, home)
     if row is None:
         raise no_bucket(home)
-    return Store(call, home, row)
+    return BucketStore(call, home, row)
 
 
 async def _settings(call: Call, home: bytes) -> SystemRow | None:

@@ -7,7 +7,7 @@ A *store* is a bucket, or all config documents of an environment. Its home, `@bu
     deleted                     says that the feed of a deleted bucket is still to be removed
     in/<life>/h/<key>           the key's `StoreHeader`, small so that listings read no values
     in/<life>/v/<place>/<key>   a ring of `history` entries; the version of each is its revision
-    in/<life>/used              the `Usage`, if the bytes have a limit
+    in/<life>/used              the `BucketUsage`, if the bytes have a limit
     mark/<mark>                 empty; its version is the revision of a record of the feed
 
 The stream with the home's name is the *feed*, and the ordinary key with that name the *anchor*.
@@ -35,7 +35,7 @@ _PURGE_PAUSE_S = 0.05
 _is_mark = re.compile("[0-9a-f]{1,64}").fullmatch
 
 
-class Settings(NamedTuple):
+class BucketSettings(NamedTuple):
     """0 is no limit."""
 
     life: str = ""
@@ -55,13 +55,13 @@ class StoreHeader(NamedTuple):
     """Of key and value, for each place of the ring that has an entry."""
 
 
-class Usage(NamedTuple):
+class BucketUsage(NamedTuple):
     used: int = 0
     """With what has expired since the last count."""
     counted_ms: int = 0
 
 
-class Entry(NamedTuple):
+class BucketEntry(NamedTuple):
     """A value or a tombstone. The revision is not part of the stored form."""
 
     key: str
@@ -73,47 +73,47 @@ class Entry(NamedTuple):
     """It counts the key's writes, in a store with a history."""
 
 
-class Change(NamedTuple):
+class ChangeRecord(NamedTuple):
     """A record of a feed."""
 
     life: str
     mark: str
-    entry: Entry
+    entry: BucketEntry
 
 
-def encode(fields: Settings | StoreHeader | Usage) -> bytes:
+def encode(fields: BucketSettings | StoreHeader | BucketUsage) -> bytes:
     return json.dumps(fields._asdict(), separators=(",", ":")).encode()
 
 
-def settings_of(row: SystemRow) -> Settings:
-    return Settings(**json.loads(row.value))
+def settings_of(row: SystemRow) -> BucketSettings:
+    return BucketSettings(**json.loads(row.value))
 
 
 def head_of(row: SystemRow | None) -> StoreHeader:
     return StoreHeader() if row is None else StoreHeader(**json.loads(row.value))
 
 
-def usage_of(row: SystemRow | None) -> Usage:
-    return Usage() if row is None else Usage(**json.loads(row.value))
+def usage_of(row: SystemRow | None) -> BucketUsage:
+    return BucketUsage() if row is None else BucketUsage(**json.loads(row.value))
 
 
-def encode_entry(entry: Entry) -> bytes:
+def encode_entry(entry: BucketEntry) -> bytes:
     return b"%b %d %d\n%b" % (entry.operation.encode(), entry.time_ms, entry.number, entry.value)
 
 
-def entry_of(key: str, row: SystemRow) -> Entry:
+def entry_of(key: str, row: SystemRow) -> BucketEntry:
     line, _, value = row.value.partition(b"\n")
     operation, time_ms, number = line.split()
-    return Entry(key, operation.decode(), int(time_ms), value, row.version, int(number))
+    return BucketEntry(key, operation.decode(), int(time_ms), value, row.version, int(number))
 
 
-def encode_change(change: Change) -> bytes:
+def encode_change(change: ChangeRecord) -> bytes:
     """A line of JSON, and the value."""
     line = json.dumps([change.life, change.mark, *change.entry[:3]], separators=(",", ":"))
     return b"%b\n%b" % (line.encode(), change.entry.value)
 
 
-def change_of(payload: bytes) -> Change | None:
+def change_of(payload: bytes) -> ChangeRecord | None:
     """None for anything else, as anybody may append to the stream."""
     line, _, value = payload.partition(b"\n")
     try:
@@ -122,7 +122,7 @@ def change_of(payload: bytes) -> Change | None:
         return None
     match fields:
         case [str(life), str(mark), str(key), str(operation), int(time_ms)] if _is_mark(mark):
-            return Change(life, mark, Entry(key, operation, time_ms, value))
+            return ChangeRecord(life, mark, BucketEntry(key, operation, time_ms, value))
     return None
 
 

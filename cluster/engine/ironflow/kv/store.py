@@ -13,7 +13,15 @@ from typing import NamedTuple
 
 from cluster.engine.ironflow.calls import ApiError, Call, invalid, not_found
 from cluster.engine.ironflow.kv import rows
-from cluster.engine.ironflow.kv.rows import DELETE, PUT, Change, Entry, Settings, StoreHeader, Usage
+from cluster.engine.ironflow.kv.rows import (
+    DELETE,
+    PUT,
+    BucketEntry,
+    BucketSettings,
+    BucketUsage,
+    ChangeRecord,
+    StoreHeader,
+)
 from cluster.engine.ironflow.shared_state import SharedState
 from flo.exceptions import ConflictError
 from flo.functions._store import system_keys as system
@@ -35,11 +43,11 @@ _RENEW_MS = 60_000
 _RECOUNT_MS = 1000
 
 
-class Condition(NamedTuple):
+class WriteCondition(NamedTuple):
     revision: int | None = None
     exists: bool | None = None
 
-    def check(self, key: str, present: Entry | None) -> None:
+    def check(self, key: str, present: BucketEntry | None) -> None:
         is_live, revision = _is_live(present), present.revision if present else 0
         if self.exists is False and is_live:
             why = f"exists already, with revision {revision}: use If-Match to replace it"
@@ -53,25 +61,25 @@ class Condition(NamedTuple):
         raise ApiError("failed_precondition", f"{key!r:.80} {why}", status=412)
 
 
-def _is_live(entry: Entry | None) -> bool:
+def _is_live(entry: BucketEntry | None) -> bool:
     return entry is not None and entry.operation == PUT
 
 
-def condition_of(headers: Mapping[str, str]) -> Condition:
+def condition_of(headers: Mapping[str, str]) -> WriteCondition:
     """Raises ApiError."""
     match, none_match = headers.get("if-match"), headers.get("if-none-match")
     if none_match is not None:
         if none_match != "*" or match is not None:
             raise invalid("If-None-Match must be * and cannot be combined with If-Match")
-        return Condition(exists=False)
+        return WriteCondition(exists=False)
     if match is None:
-        return Condition()
+        return WriteCondition()
     if match == "*":
-        return Condition(exists=True)
+        return WriteCondition(exists=True)
     digits = match.strip('"')
     if not (digits.isascii() and digits.isdigit() and len(digits) <= len(str(U64_MAX))):
         raise invalid(f"invalid If-Match {match!r:.80}: expected a revision, such as 7")
-    return Condition(int(digits)) if int(digits) else Condition(exists=False)
+    return WriteCondition(int(digits)) if int(digits) else WriteCondition(exists=False)
 
 
 def key_of(what: str, key: str) -> str:
@@ -88,15 +96,15 @@ def no_bucket(home: bytes) -> ApiError:
     return not_found(f"bucket not found: {name!r}. Check the name and environment, or create it")
 
 
-class _Write(NamedTuple):
+class _PendingWrite(NamedTuple):
     key: str
     value: bytes | Callable[[bytes | None], bytes] | None
     """A function makes it from the present one. None deletes."""
-    condition: Condition
+    condition: WriteCondition
     purges: bool = False
 
 
-class Store:
+class BucketStore:
     """One life of a bucket, with the row of its settings; or the config documents, without one."""
 
     def __init__(self, call: Call, home: bytes, row: SystemRow | None = None) -> None:
@@ -104,22 +112,22 @@ class Store:
         self.sharing = call.site.part(SharedState)
         self.home = home
         self.slot = call.gateway.home(home)
-        self.settings = Settings() if row is None else rows.settings_of(row)
+        self.settings = BucketSettings() if row is None else rows.settings_of(row)
         self._alive = {} if row is None else {row.key: row.version}
         self._inside = system_key(home, b"%b%b/" % (rows.LIVES, self.settings.life.encode()))
 
-    async def get(self, key: str, head: StoreHeader | None = None) -> Entry | None:
+    async def get(self, key: str, head: StoreHeader | None = None) -> BucketEntry | None:
         """The newest entry, which may be a tombstone. It may be newer than `head`."""
         if self.settings.history == 1:
             return await self._entry(key, 0)
         newest = (head or rows.head_of(await self._row(self._head_key(key)))).newest
         return None if newest < 0 else await self._entry(key, newest)
 
-    async def get_all(self, heads: Sequence[tuple[str, StoreHeader]]) -> list[Entry]:
+    async def get_all(self, heads: Sequence[tuple[str, StoreHeader]]) -> list[BucketEntry]:
         found = await asyncio.gather(*[self.get(*each) for each in heads])
         return [entry for entry in found if entry]
 
-    async def history(self, key: str, bytes_max: int) -> list[Entry]:
+    async def history(self, key: str, bytes_max: int) -> list[BucketEntry]:
         """The newest entries, the oldest of them first."""
         entry, found = await self.get(key), []
         while entry is not None and (bytes_max := bytes_max - len(entry.value)) >= 0:
@@ -147,14 +155,14 @@ class Store:
         return keys, used
 
     async def put(
-        self, key: str, value: bytes | Callable[[bytes | None], bytes], condition: Condition
+        self, key: str, value: bytes | Callable[[bytes | None], bytes], condition: WriteCondition
     ) -> int:
         """Returns the revision. A function makes the value from the present one, and may be called
         several times. Raises ApiError."""
-        return await self._write(_Write(key, value, condition))
+        return await self._write(_PendingWrite(key, value, condition))
 
-    async def delete(self, key: str, condition: Condition, *, purge: bool = False) -> None:
-        await self._write(_Write(key, None, condition, purge))
+    async def delete(self, key: str, condition: WriteCondition, *, purge: bool = False) -> None:
+        await self._write(_PendingWrite(key, None, condition, purge))
 
     async def revision(self) -> int:
         """One that is above those of all writes so far, and below those of all later ones."""
@@ -166,12 +174,14 @@ class Store:
             SystemChange(system_key(self.home, rows.SETTINGS), None),
             SystemChange(system_key(self.home, rows.DELETED), b""),
         )
-        await self._commit({}, writes, Entry("", rows.END, self.gateway.now_ms()))
+        await self._commit({}, writes, BucketEntry("", rows.END, self.gateway.now_ms()))
 
-    async def _write(self, write: _Write) -> int:
+    async def _write(self, write: _PendingWrite) -> int:
         key, value, condition, _ = write
         settings = self.settings
-        is_blind = settings.history == 1 and not settings.max_bytes and condition == Condition()
+        is_blind = (
+            settings.history == 1 and not settings.max_bytes and condition == WriteCondition()
+        )
         if is_blind and isinstance(value, bytes):
             entry = self._new_entry(key, value)
             return await self._commit({}, self._rows_of(entry, StoreHeader())[1], entry)
@@ -181,7 +191,7 @@ class Store:
                 with suppress(ConflictError):
                     return await self._try(write)
 
-    async def _try(self, write: _Write) -> int:
+    async def _try(self, write: _PendingWrite) -> int:
         key, value, condition, purges = write
         row = await self._row(self._head_key(key))
         old, version = rows.head_of(row), row.version if row else 0
@@ -204,14 +214,18 @@ class Store:
             expected[usage.key] = usage_version
         return await self._commit(expected, writes, entry)
 
-    def _new_entry(self, key: str, value: bytes | None) -> Entry:
+    def _new_entry(self, key: str, value: bytes | None) -> BucketEntry:
         most = min(self.settings.max_value_size or VALUE_BYTES_MAX, VALUE_BYTES_MAX)
         if value is not None and len(value) > most:
             message = f"the value of {key!r:.80} has {len(value)} bytes: at most {most}. Split it"
             raise ApiError("invalid_argument", message, status=413)
-        return Entry(key, DELETE if value is None else PUT, self.gateway.now_ms(), value or b"")
+        return BucketEntry(
+            key, DELETE if value is None else PUT, self.gateway.now_ms(), value or b""
+        )
 
-    def _rows_of(self, entry: Entry, old: StoreHeader) -> tuple[StoreHeader, list[SystemChange]]:
+    def _rows_of(
+        self, entry: BucketEntry, old: StoreHeader
+    ) -> tuple[StoreHeader, list[SystemChange]]:
         history, ttl_ms = self.settings.history, 1000 * self.settings.ttl_seconds
         entry = entry._replace(number=old.newest + 1 if history > 1 else 0)
         is_live, place = _is_live(entry), entry.number % history
@@ -232,7 +246,7 @@ class Store:
         row = await self._row(key)
         usage, version = rows.usage_of(row), row.version if row else 0
         if growth > 0 and usage.used + growth > most and self._may_have_expired(usage, now_ms):
-            usage = Usage((await self.count())[1], self.gateway.now_ms())
+            usage = BucketUsage((await self.count())[1], self.gateway.now_ms())
             version = await self._commit({key: version}, (SystemChange(key, rows.encode(usage)),))
         if growth > 0 and usage.used + growth > most:
             message = (
@@ -242,11 +256,14 @@ class Store:
             raise ApiError("resource_exhausted", message, status=413)
         return SystemChange(key, rows.encode(usage._replace(used=usage.used + growth))), version
 
-    def _may_have_expired(self, usage: Usage, now_ms: int) -> bool:
+    def _may_have_expired(self, usage: BucketUsage, now_ms: int) -> bool:
         return self.settings.ttl_seconds > 0 and abs(now_ms - usage.counted_ms) >= _RECOUNT_MS
 
     async def _commit(
-        self, expected: dict[bytes, int], writes: Sequence[SystemChange], entry: Entry | None = None
+        self,
+        expected: dict[bytes, int],
+        writes: Sequence[SystemChange],
+        entry: BucketEntry | None = None,
     ) -> int:
         """Raises ConflictError because of `expected`, and ApiError if the bucket is gone."""
         gateway = self.gateway
@@ -255,7 +272,7 @@ class Store:
             await self._prepare()
             # Marks sort by time, so that a watch finds those of many records on one page.
             mark = f"{entry.time_ms:011x}{urandom(8).hex()}"
-            record = StreamItem(rows.encode_change(Change(self.settings.life, mark, entry)))
+            record = StreamItem(rows.encode_change(ChangeRecord(self.settings.life, mark, entry)))
             posts = (StreamAppend(gateway.namespace, self.home, (record,)),)
             writes = (*writes, SystemChange(self.mark_key(mark), b"", 1000 * rows.FEED_KEEP_S))
         try:
@@ -294,7 +311,7 @@ class Store:
     def _entry_key(self, key: str, place: int) -> bytes:
         return b"%bv/%d/%b" % (self._inside, place, key.encode())
 
-    async def _entry(self, key: str, number: int) -> Entry | None:
+    async def _entry(self, key: str, number: int) -> BucketEntry | None:
         """What is at the place of this number."""
         row = await self._row(self._entry_key(key, number % self.settings.history))
         return None if row is None else rows.entry_of(key, row)

@@ -11,8 +11,8 @@ from typing import NamedTuple
 
 from cluster.engine.ironflow.calls import ApiError
 from cluster.engine.ironflow.kv import rows
-from cluster.engine.ironflow.kv.rows import Change, Entry
-from cluster.engine.ironflow.kv.store import READS_MAX, Store, no_bucket
+from cluster.engine.ironflow.kv.rows import BucketEntry, ChangeRecord
+from cluster.engine.ironflow.kv.store import READS_MAX, BucketStore, no_bucket
 from flo.functions._store.followers import id_after, position_of
 from flo.functions._store.gateway import BLOCK_MS
 from flo.wire.messages.engine_terms import system_key
@@ -21,8 +21,8 @@ from flo.wire.messages.stream import Records, StreamId, StreamInfo, StreamInfoRe
 _RECORDS_MAX = 256
 
 
-class _Page(NamedTuple):
-    changes: list[Change]
+class _ChangePage(NamedTuple):
+    changes: list[ChangeRecord]
     """Without a revision if the mark has expired."""
     last: StreamId
     feed: StreamInfoResult
@@ -32,7 +32,7 @@ class _Page(NamedTuple):
 class Watcher:
     """`fits` chooses among the keys that begin with `prefix`."""
 
-    def __init__(self, store: Store, prefix: str, fits: Callable[[str], bool]) -> None:
+    def __init__(self, store: BucketStore, prefix: str, fits: Callable[[str], bool]) -> None:
         self._store = store
         self._prefix = prefix
         self._fits = fits
@@ -42,14 +42,14 @@ class Watcher:
         self._level_at = 0.0
         """Since this time the records were appended that the watch has not read."""
 
-    async def open(self, frame_of: Callable[[Entry], object]) -> AsyncIterator[object]:
+    async def open(self, frame_of: Callable[[BucketEntry], object]) -> AsyncIterator[object]:
         """Notes where the changes begin, and returns the frames."""
         self._level_at = monotonic()
         self._position = (await _feed_of(self._store)).last
         self._floor = await self._store.revision()
         return self._frames(frame_of)
 
-    async def _frames(self, frame_of: Callable[[Entry], object]) -> AsyncIterator[object]:
+    async def _frames(self, frame_of: Callable[[BucketEntry], object]) -> AsyncIterator[object]:
         try:
             async for entry in self._present():
                 yield frame_of(entry)
@@ -61,7 +61,7 @@ class Watcher:
         except ApiError as error:
             yield _error_frame(error)
 
-    async def _present(self) -> AsyncIterator[Entry]:
+    async def _present(self) -> AsyncIterator[BucketEntry]:
         store, after, more = self._store, "", True
         while more:
             page, more = await store.gateway.persist(partial(store.page, self._prefix, after))
@@ -73,11 +73,11 @@ class Watcher:
                         yield entry
             after = page[-1][0] if page else after
 
-    async def _next(self) -> list[Entry]:
+    async def _next(self) -> list[BucketEntry]:
         store, position, asked_at = self._store, self._position, monotonic()
         same = store.gateway.namespace, store.home, position
         read = partial(store.sharing.read, same, partial(_read, store, position))
-        page: _Page = await store.gateway.persist(read)
+        page: _ChangePage = await store.gateway.persist(read)
         ours = [
             each.entry
             for each in page.changes
@@ -112,13 +112,13 @@ def _error_frame(error: ApiError) -> object:
     return {"type": "error", "code": error.code, "message": error.message}
 
 
-async def _feed_of(store: Store) -> StreamInfoResult:
+async def _feed_of(store: BucketStore) -> StreamInfoResult:
     body = StreamInfo(store.gateway.namespace, store.home)
     info: StreamInfoResult = await store.gateway.ask(body, store.slot)
     return info
 
 
-async def _read(store: Store, after: StreamId) -> _Page:
+async def _read(store: BucketStore, after: StreamId) -> _ChangePage:
     start = id_after(position_of(after))
     body = StreamRead(
         store.gateway.namespace, store.home, start, limit=_RECORDS_MAX, wait_ms=BLOCK_MS
@@ -130,10 +130,12 @@ async def _read(store: Store, after: StreamId) -> _Page:
         each._replace(entry=each.entry._replace(revision=revision))
         for each, revision in zip(changes, revisions, strict=True)
     ]
-    return _Page(numbered, page.records[-1].id if page.records else after, await _feed_of(store))
+    return _ChangePage(
+        numbered, page.records[-1].id if page.records else after, await _feed_of(store)
+    )
 
 
-async def _revisions(store: Store, marks: list[bytes]) -> list[int]:
+async def _revisions(store: BucketStore, marks: list[bytes]) -> list[int]:
     """0 for a mark that has expired."""
     prefix, found = system_key(store.home, rows.MARKS), dict[bytes, int]()
     for mark in sorted(marks):

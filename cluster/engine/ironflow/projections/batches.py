@@ -18,12 +18,12 @@ from cluster.engine.ironflow.projections.views import core_of
 from cluster.engine.ironflow.values import stored as decoded
 from flo.exceptions import ConflictError
 from flo.functions._sourcing.log import START, sequence_of
-from flo.functions._sourcing.projection_feed import Feed, Item
+from flo.functions._sourcing.projection_feed import FeedEvent, ProjectionFeed
 from flo.functions._sourcing.projection_rows import (
     BATCH,
     GLOBAL,
     MANAGED,
-    State,
+    StateRecord,
     StoredProjection,
     state_change,
 )
@@ -138,7 +138,11 @@ async def _next(
     else:
         out = out.answered()
     limit = 1 if progress.position < out.singly_to else limit
-    feed, position, until = Feed(stored.definition), progress.position, loop.time() + running.LOOK_S
+    feed, position, until = (
+        ProjectionFeed(stored.definition),
+        progress.position,
+        loop.time() + running.LOOK_S,
+    )
     wait_ms = int(1000 * running.LOOK_S) if may_wait else 0
     while records := await core.log.wait(position, wait_ms):
         if items := _batch_of(feed, records, limit, stored.definition.mode == MANAGED):
@@ -155,10 +159,10 @@ async def _next(
 
 
 def _batch_of(
-    feed: Feed, records: Iterable[StreamRecord], limit: int, is_managed: bool
-) -> list[Item]:
+    feed: ProjectionFeed, records: Iterable[StreamRecord], limit: int, is_managed: bool
+) -> list[FeedEvent]:
     """The first events. A poll has capacity for one state, so they end where the key changes."""
-    items: list[Item] = []
+    items: list[FeedEvent] = []
     for record in records:
         for item in feed.items((record,)):
             if is_managed and items and item.key != items[0].key:
@@ -170,7 +174,7 @@ def _batch_of(
 
 
 async def _hand_out(
-    core: Projections, stored: StoredProjection, out: DeliveredBatch, items: list[Item]
+    core: Projections, stored: StoredProjection, out: DeliveredBatch, items: list[FeedEvent]
 ) -> Message:
     progress, is_managed = stored.progress, stored.definition.mode == MANAGED
     key, event = items[0].key, items[0].event
@@ -194,7 +198,7 @@ async def _hand_out(
 
 
 async def _reply(
-    core: Projections, stored: StoredProjection, key: str, items: list[Item]
+    core: Projections, stored: StoredProjection, key: str, items: list[FeedEvent]
 ) -> Message:
     events, state = list(map(running.event_message, items)), None
     if stored.definition.mode == MANAGED:
@@ -210,7 +214,7 @@ async def _reply(
 
 
 async def _answer(
-    call: Call, core: Projections, request: Message, position: StreamId, state: State | None
+    call: Call, core: Projections, request: Message, position: StreamId, state: StateRecord | None
 ) -> Message:
     """A pause does not refuse it, since the effects of an external batch have happened."""
     while True:

@@ -2,7 +2,7 @@
 
 from collections.abc import Awaitable, Callable
 
-from cluster.engine.ironflow.calls import Call, Message, Reply
+from cluster.engine.ironflow.calls import Call, Message, RestReply
 from cluster.engine.ironflow.http import json_codec as json_form
 from cluster.engine.ironflow.projections import views, waits
 from cluster.engine.ironflow.schema import METHODS
@@ -13,14 +13,14 @@ _PARTITIONS = 200
 
 def named(
     handle: Callable[[Call, Message], Awaitable[Message]],
-) -> Callable[[Call], Awaitable[Reply]]:
-    async def serve(call: Call) -> Reply:
-        return Reply(await handle(call, {"name": call.path["name"]}))
+) -> Callable[[Call], Awaitable[RestReply]]:
+    async def serve(call: Call) -> RestReply:
+        return RestReply(await handle(call, {"name": call.path["name"]}))
 
     return serve
 
 
-async def get(call: Call) -> Reply:
+async def get(call: Call) -> RestReply:
     found = await views.get(call, {**call.path, "partition": call.query.get("partition", "")})
     body = _document(found["registry"])
     if "state" in found:
@@ -34,52 +34,52 @@ async def get(call: Call) -> Reply:
             "last_event_time": found["last_event_time"] and time_text(found["last_event_time"]),
             "updated_at": time_text(found["state_updated_at"]),
         }
-    return Reply(body)
+    return RestReply(body)
 
 
-async def listing(call: Call) -> Reply:
+async def listing(call: Call) -> RestReply:
     numbers = {name: number_in(call.query, name, 0) for name in ("limit", "offset")}
     found = await views.listing(call, {**call.query, **numbers})
-    return Reply(list(map(_document, found["projections"])))
+    return RestReply(list(map(_document, found["projections"])))
 
 
-async def status(call: Call) -> Reply:
-    return Reply(_document(await views.status(call, dict(call.path))))
+async def status(call: Call) -> RestReply:
+    return RestReply(_document(await views.status(call, dict(call.path))))
 
 
-async def partitions(call: Call) -> Reply:
+async def partitions(call: Call) -> RestReply:
     limit, part = number_in(call.query, "limit", _PARTITIONS), call.query.get("q", "")
     found = await views.partitions(call, call.path["name"], limit, part)
-    return Reply({"partitions": found, "returned": len(found)})
+    return RestReply({"partitions": found, "returned": len(found)})
 
 
-async def rebuild(call: Call) -> Reply:
+async def rebuild(call: Call) -> RestReply:
     request = _request("RebuildProjection", {**load_object(call.body), **call.path})
-    return Reply(_job((await views.rebuild(call, request))["job"]))
+    return RestReply(_job((await views.rebuild(call, request))["job"]))
 
 
-async def rebuild_job(call: Call) -> Reply:
-    return Reply(_job((await views.rebuild_job(call, dict(call.path)))["job"]))
+async def rebuild_job(call: Call) -> RestReply:
+    return RestReply(_job((await views.rebuild_job(call, dict(call.path)))["job"]))
 
 
-async def catchup(call: Call) -> Reply:
+async def catchup(call: Call) -> RestReply:
     given = {**call.query, **call.path, "timeout": None}
     request = _request("WaitProjectionCatchup", given)
     request["timeout"] = number_in(call.query, "timeout", 0)
-    return Reply(_camel(await waits.catchup(call, request)))
+    return RestReply(_camel(await waits.catchup(call, request)))
 
 
-async def catchup_batch(call: Call) -> Reply:
+async def catchup_batch(call: Call) -> RestReply:
     found = await waits.catchup_batch(call, _timed("WaitProjectionCatchupBatch", call))
     results = [
         {"result": _camel(each["result"])} if "result" in each else each
         for each in found["results"]
     ]
-    return Reply({"results": results})
+    return RestReply({"results": results})
 
 
-async def for_event(call: Call) -> Reply:
-    return Reply(_camel(await waits.for_event(call, _timed("WaitForEvent", call))))
+async def for_event(call: Call) -> RestReply:
+    return RestReply(_camel(await waits.for_event(call, _timed("WaitForEvent", call))))
 
 
 def _request(method: str, given: Message) -> Message:

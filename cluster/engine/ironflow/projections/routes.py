@@ -1,6 +1,6 @@
 """Projections that workers run: the calls."""
 
-from cluster.engine.ironflow.calls import RestRoute, Route, Rpc, ServerStream
+from cluster.engine.ironflow.calls import RestRoute, Route, ServerStream, UnaryRpc
 from cluster.engine.ironflow.projections import batches, rest, running, views, waits
 
 _METHODS = {
@@ -28,7 +28,7 @@ _ALL = "/api/v1/projections"
 _ONE = _ALL + "/{name}"
 
 ROUTES: tuple[Route, ...] = (
-    *[Rpc(f"ProjectionService/{name}", handle) for name, handle in _METHODS.items()],
+    *[UnaryRpc(f"ProjectionService/{name}", handle) for name, handle in _METHODS.items()],
     ServerStream("ProjectionService/StreamProjectionEvents", running.stream, batches.refuse_stream),
     ServerStream("ProjectionService/WaitProjectionCatchupStream", waits.catchup_stream),
     RestRoute("GET", _ALL, rest.listing),

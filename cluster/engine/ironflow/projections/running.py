@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import AsyncIterator
 from contextlib import suppress
 
-from cluster.engine.ironflow.calls import ApiError, Batch, Call, Message, invalid
+from cluster.engine.ironflow.calls import ApiError, Call, Message, StreamBatch, invalid
 from cluster.engine.ironflow.projections.views import core_of, sweep
 from cluster.engine.ironflow.values import dump
 from cluster.engine.ironflow.values import stored as decoded
@@ -18,7 +18,7 @@ from flo._validation.checks import within
 from flo.exceptions import ConflictError
 from flo.functions._sourcing import projection_leases as leases
 from flo.functions._sourcing.log import before, id_of, is_shared, sequence_of
-from flo.functions._sourcing.projection_feed import Feed, Item, key_of
+from flo.functions._sourcing.projection_feed import FeedEvent, ProjectionFeed, key_of
 from flo.functions._sourcing.projection_rows import (
     EXTERNAL,
     GLOBAL,
@@ -27,7 +27,7 @@ from flo.functions._sourcing.projection_rows import (
     STATE_BYTES_MAX,
     Definition,
     Progress,
-    State,
+    StateRecord,
     StoredProjection,
     state_change,
 )
@@ -90,7 +90,11 @@ async def poll(call: Call, request: Message) -> Message:
     limit = limit_of(request)
     while True:
         stored = await held(core, request)
-        progress, feed, items = stored.progress, Feed(stored.definition), list[Item]()
+        progress, feed, items = (
+            stored.progress,
+            ProjectionFeed(stored.definition),
+            list[FeedEvent](),
+        )
         position, until = progress.position, loop.time() + _POLL_S
         while not (items or progress.is_paused or loop.time() >= until):
             if not (records := await core.log.read(position)):
@@ -111,11 +115,11 @@ async def poll(call: Call, request: Message) -> Message:
             }
 
 
-async def stream(call: Call, request: Message) -> AsyncIterator[Message | Batch]:
+async def stream(call: Call, request: Message) -> AsyncIterator[Message | StreamBatch]:
     core, loop = core_of(call), asyncio.get_running_loop()
     _check_whole(request)
     stored = opened = await _open(core, request)
-    feed = Feed(stored.definition)
+    feed = ProjectionFeed(stored.definition)
     position = sent = stored.progress.position
     looked_s = spoke_s = loop.time()
     while True:
@@ -123,7 +127,7 @@ async def stream(call: Call, request: Message) -> AsyncIterator[Message | Batch]
             await asyncio.sleep(LOOK_S)
         elif records := await core.log.wait(position, int(1000 * LOOK_S)):
             if items := feed.items(records):
-                yield Batch(list(map(event_message, items)))
+                yield StreamBatch(list(map(event_message, items)))
                 sent, spoke_s = items[-1].position, loop.time()
             position = records[-1].id
         if loop.time() - looked_s < LOOK_S:
@@ -145,7 +149,7 @@ async def save(call: Call, request: Message) -> Message:
     return await _advance(call, core, request, position, (key, state_in(call, request, position)))
 
 
-def state_in(call: Call, request: Message, position: StreamId) -> State:
+def state_in(call: Call, request: Message, position: StreamId) -> StateRecord:
     data, event_id = dump(request.get("state", {})), request.get("last_event_id", "")
     if len(data) > STATE_BYTES_MAX:
         raise invalid(
@@ -153,7 +157,9 @@ def state_in(call: Call, request: Message, position: StreamId) -> State:
             " partition key"
         )
     within("the length of last_event_id", len(event_id), 0, _EVENT_ID_MAX)
-    return State(data, position, event_id, request.get("last_event_time", 0), call.gateway.now_ms())
+    return StateRecord(
+        data, position, event_id, request.get("last_event_time", 0), call.gateway.now_ms()
+    )
 
 
 async def ack(call: Call, request: Message) -> Message:
@@ -166,7 +172,7 @@ async def _advance(
     core: Projections,
     request: Message,
     position: StreamId,
-    saved: tuple[str, State] | None,
+    saved: tuple[str, StateRecord] | None,
 ) -> Message:
     stored = first = await held(core, request)
     while True:
@@ -187,7 +193,9 @@ async def _advance(
         stored = await held(core, request)
 
 
-async def _is_newer(core: Projections, stored: StoredProjection, key: str, state: State) -> bool:
+async def _is_newer(
+    core: Projections, stored: StoredProjection, key: str, state: StateRecord
+) -> bool:
     """A runner without a lease may save the partitions of a batch in any order."""
     known = await core.state(stored, key)
     if known is None or known.position < state.position:
@@ -259,7 +267,7 @@ def _fence(stored: StoredProjection) -> tuple[str, int, int]:
     return progress.life, progress.epoch, progress.feeds if progress.holder else 0
 
 
-def event_message(item: Item) -> Message:
+def event_message(item: FeedEvent) -> Message:
     event, metadata = item.event, dict(item.event.metadata)
     metadata["__partition"] = item.key  # Whatever the emitter has put there.
     return {

@@ -4,7 +4,7 @@ from contextlib import suppress
 
 from cluster.engine.ironflow.calls import ApiError, Call, Message, not_found
 from cluster.engine.ironflow.shared_state import SharedState
-from cluster.engine.ironflow.sql.stores import Stores
+from cluster.engine.ironflow.sql.stores import SqlStoreManager
 from cluster.engine.ironflow.topic_log import SharedLog
 from cluster.engine.ironflow.values import stored as decoded
 from flo._validation.checks import within
@@ -15,7 +15,7 @@ from flo.functions._sourcing.projection_feed import key_of
 from flo.functions._sourcing.projection_rows import (
     MANAGED,
     SQL,
-    Rebuild,
+    RebuildRecord,
     StoredProjection,
     status_of,
 )
@@ -44,7 +44,7 @@ async def here(call: Call, core: Projections, stored: StoredProjection) -> Store
     """The projection; a SQL projection with the position and the error of this node's store."""
     if stored.definition.mode != SQL:
         return stored
-    position, error = await call.site.part(Stores).progress(call.gateway, stored)
+    position, error = await call.site.part(SqlStoreManager).progress(call.gateway, stored)
     progress = stored.progress
     if progress.rebuild and progress.is_rebuilding and position >= progress.rebuild.target:
         with suppress(FloError):  # The first node to get there ends the rebuild.
@@ -170,7 +170,7 @@ async def delete(call: Call, request: Message) -> Message:
     """It may be repeated, as the SDK does after a lost response."""
     core, name = core_of(call), request.get("name", "")
     await core.delete(name)
-    await call.site.part(Stores).forget(call.gateway, name)
+    await call.site.part(SqlStoreManager).forget(call.gateway, name)
     sweep(call, core)
     return {"status": "deleted"}
 
@@ -225,5 +225,5 @@ async def _job(core: Projections, stored: StoredProjection) -> Message:
     }
 
 
-def _remaining_ms(job: Rebuild, done: int, now_ms: int) -> int | None:
+def _remaining_ms(job: RebuildRecord, done: int, now_ms: int) -> int | None:
     return max(0, now_ms - job.started_ms) * (job.total - done) // done if done else None

@@ -20,7 +20,7 @@ from cluster.engine.ironflow.pubsub import groups
 from cluster.engine.ironflow.pubsub.deliveries import Delivery
 from cluster.engine.ironflow.values import dump, stored
 from flo.exceptions import FloError, NotFoundError
-from flo.functions._sourcing.log import Log, before
+from flo.functions._sourcing.log import EventLogReader, before
 from flo.functions._store import system_keys as system
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.topics import TOPICS
@@ -154,7 +154,7 @@ class AckingSubscribers:
         """Remembers it, since each acknowledgement searches the same pending records."""
         if (known := self._known.get((where, record))) is not None:
             return known
-        found = await Log(gateway, where.stream).read(before(record), record)
+        found = await EventLogReader(gateway, where.stream).read(before(record), record)
         fields = stored(found[0].payload) if found else None
         known = str(fields.get("id"))[:NAME_BYTES_MAX] if isinstance(fields, dict) else ""
         self._known[where, record] = known

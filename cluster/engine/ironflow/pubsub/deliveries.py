@@ -9,11 +9,11 @@ from time import monotonic
 from typing import NamedTuple
 
 from cluster.engine import expressions
-from cluster.engine.ironflow.calls import ApiContext, Batch, Message
+from cluster.engine.ironflow.calls import ApiContext, Message, StreamBatch
 from cluster.engine.ironflow.pubsub.field_filters import field_filter_of
 from cluster.engine.ironflow.shared_state import SharedState
 from cluster.engine.ironflow.values import stored, time_text
-from flo.functions._sourcing.log import Log, sequence_of
+from flo.functions._sourcing.log import EventLogReader, sequence_of
 from flo.functions._sourcing.subscribing import APPENDED, ENTITY, TopicFilter
 from flo.functions._store.topics import PUBLISHED
 from flo.wire.messages.stream import StreamId, StreamRecord
@@ -44,8 +44,8 @@ class DeliveryFormat(NamedTuple):
     namespace: str
     has_metadata: bool
 
-    def batch(self, deliveries: Sequence[Delivery]) -> Batch:
-        return Batch([self.shape(self, each) for each in deliveries])
+    def batch(self, deliveries: Sequence[Delivery]) -> StreamBatch:
+        return StreamBatch([self.shape(self, each) for each in deliveries])
 
 
 def as_message(form: DeliveryFormat, delivery: Delivery) -> Message:
@@ -69,7 +69,7 @@ def as_message(form: DeliveryFormat, delivery: Delivery) -> Message:
     return message
 
 
-class Selection:
+class TopicSelector:
     """A pattern with a filter."""
 
     def __init__(self, pattern: str, expression: str = "") -> None:
@@ -83,7 +83,7 @@ class Selection:
     async def pick(self, records: Sequence[StreamRecord]) -> list[StreamRecord]:
         if not self.filter:
             return await self.choice.pick(records)
-        return [each.record for each in await Page(records).select(self)]
+        return [each.record for each in await RecordPage(records).select(self)]
 
     def holds(self, delivery: Delivery) -> bool:
         if self._short is not None:
@@ -99,24 +99,24 @@ class Selection:
         )
 
 
-class Page:
+class RecordPage:
     """The records of one read, with what subscribers have made of them."""
 
     def __init__(self, records: Sequence[StreamRecord]) -> None:
         self.records = records
         self._topics: dict[str, list[str]] = {}
         self._decoded: dict[tuple[str, int], Delivery | None] = {}
-        self._batches: dict[DeliveryFormat, Batch] = {}
+        self._batches: dict[DeliveryFormat, StreamBatch] = {}
         self._locks: dict[DeliveryFormat, asyncio.Lock] = {}
 
-    async def batch(self, selection: Selection, form: DeliveryFormat) -> Batch:
+    async def batch(self, selection: TopicSelector, form: DeliveryFormat) -> StreamBatch:
         if form not in self._batches:
             async with self._locks.setdefault(form, asyncio.Lock()):
                 if form not in self._batches:
                     self._batches[form] = form.batch(await self.select(selection))
         return self._batches[form]
 
-    async def select(self, selection: Selection) -> list[Delivery]:
+    async def select(self, selection: TopicSelector) -> list[Delivery]:
         choice, found, began = selection.choice, [], monotonic()
         if choice.prefix not in self._topics:
             self._topics[choice.prefix] = list(map(choice.topic_of, self.records))
@@ -161,18 +161,18 @@ def _delivery_of(record: StreamRecord, prefix: str, topic: str) -> Delivery | No
     return Delivery(record, topic, event_id, data, fields)
 
 
-class Pages:
+class RecordPageCache:
     """A part of the site. Subscribers at one position get the same page, also a moment later, so
     they stay together. One that falls further behind reads by itself."""
 
     def __init__(self, site: ApiContext) -> None:
         self._sharing = site.part(SharedState)
-        self._recent: dict[Hashable, Page] = {}
+        self._recent: dict[Hashable, RecordPage] = {}
         self._bytes = 0
         self._followers: Counter[tuple[bytes, bytes]] = Counter()
 
     @contextmanager
-    def following(self, log: Log) -> Iterator[None]:
+    def following(self, log: EventLogReader) -> Iterator[None]:
         place = log.gateway.namespace, log.stream
         self._followers[place] += 1
         try:
@@ -182,19 +182,19 @@ class Pages:
             if not self._followers[place]:
                 del self._followers[place]
 
-    async def after(self, log: Log, position: StreamId) -> Page:
+    async def after(self, log: EventLogReader, position: StreamId) -> RecordPage:
         """The next records, through any outage; none if a long wait has brought none."""
-        key = Pages, log.gateway.namespace, log.stream, position
+        key = RecordPageCache, log.gateway.namespace, log.stream, position
         if page := self._recent.get(key):
             await asyncio.sleep(0)
             return page
         return await self._sharing.read(key, partial(self._read, log, position, key))
 
-    async def _read(self, log: Log, position: StreamId, key: Hashable) -> Page:
+    async def _read(self, log: EventLogReader, position: StreamId, key: Hashable) -> RecordPage:
         # A page costs a write for each subscriber, so under load many wait for a fuller one.
         followers = self._followers[log.gateway.namespace, log.stream]
         await asyncio.sleep(min(_LINGER_MAX_S, _LINGER_S * (followers - 1)))
-        page = Page(await log.wait(position))
+        page = RecordPage(await log.wait(position))
         size = sum([len(record.payload) for record in page.records])
         if page.records and followers > 1 and self._bytes + size <= _KEPT_BYTES_MAX:
             self._recent[key] = page

@@ -1,9 +1,9 @@
 """Consumer groups: their definitions, and the calls that manage them.
 
 A definition is JSON under the system key `group/<name> <namespace>` at the home of `@topics`, with
-the fields of `Group`. The position and the pending events are in one of Flo's own groups, on the
-stream that the pattern chooses. Its name is the definition's id, so a group that is deleted and
-created again shares nothing with the old one.
+the fields of `ConsumerGroup`. The position and the pending events are in one of Flo's own groups,
+on the stream that the pattern chooses. Its name is the definition's id, so a group that is deleted
+and created again shares nothing with the old one.
 """
 
 import asyncio
@@ -13,7 +13,7 @@ from os import urandom
 from typing import Any, NamedTuple
 
 from cluster.engine.ironflow.calls import ApiError, Call, Message, invalid, not_found
-from cluster.engine.ironflow.pubsub.deliveries import Selection
+from cluster.engine.ironflow.pubsub.deliveries import TopicSelector
 from cluster.engine.ironflow.topic_log import SharedLog
 from cluster.engine.ironflow.values import dump
 from flo.exceptions import ConflictError, NotFoundError
@@ -44,7 +44,7 @@ _RANGES = {
 }
 
 
-class Group(NamedTuple):
+class ConsumerGroup(NamedTuple):
     id: str
     namespace: str
     """A part of its name, within the environment."""
@@ -71,7 +71,7 @@ class Group(NamedTuple):
         return self.max_redeliveries + 1
 
 
-_MUTABLE = tuple(Group._field_defaults)
+_MUTABLE = tuple(ConsumerGroup._field_defaults)
 
 
 class GroupAddress(NamedTuple):
@@ -87,7 +87,7 @@ def place_of(gateway: Gateway, group_id: str) -> GroupAddress | None:
     return None if stream is None else GroupAddress(gateway.namespace, stream, group_id.encode())
 
 
-def place(gateway: Gateway, group: Group) -> GroupAddress:
+def place(gateway: Gateway, group: ConsumerGroup) -> GroupAddress:
     return GroupAddress(gateway.namespace, _STREAMS[group.id[:3]], group.id.encode())
 
 
@@ -103,20 +103,20 @@ def key_of(request: Message) -> bytes:
     return _GROUPS + " ".join(parts).encode()
 
 
-async def read(gateway: Gateway, key: bytes) -> tuple[Group | None, int]:
+async def read(gateway: Gateway, key: bytes) -> tuple[ConsumerGroup | None, int]:
     """The group and the version of its key."""
     row = await system.get(gateway, gateway.home(TOPICS), key)
-    return (None, 0) if row is None else (Group(**json.loads(row.value)), row.version)
+    return (None, 0) if row is None else (ConsumerGroup(**json.loads(row.value)), row.version)
 
 
-async def find(gateway: Gateway, request: Message) -> tuple[Group, int]:
+async def find(gateway: Gateway, request: Message) -> tuple[ConsumerGroup, int]:
     group, version = await read(gateway, key_of(request))
     if group is None:
         raise not_found(f"the consumer group {request['name']!r} does not exist: create it first")
     return group, version
 
 
-async def configure(gateway: Gateway, group: Group, after: StreamId | None = None) -> None:
+async def configure(gateway: Gateway, group: ConsumerGroup, after: StreamId | None = None) -> None:
     """Gives Flo's group its settings. If it is new, it begins behind `after`, or at the end."""
     where = place(gateway, group)
     start = None if after is None else id_after(position_of(after))
@@ -125,16 +125,18 @@ async def configure(gateway: Gateway, group: Group, after: StreamId | None = Non
     await gateway.write(body, gateway.home(where.stream))
 
 
-async def discard(gateway: Gateway, group: Group) -> None:
+async def discard(gateway: Gateway, group: ConsumerGroup) -> None:
     where = place(gateway, group)
     with suppress(NotFoundError):
         await gateway.write(GroupDelete(*where), gateway.home(where.stream))
 
 
-async def create(call: Call, request: Message, replay: int = 0) -> Group | None:
+async def create(call: Call, request: Message, replay: int = 0) -> ConsumerGroup | None:
     """None if the name is taken."""
     gateway, key, now_ms = call.gateway, key_of(request), call.gateway.now_ms()
-    blank = Group("", request.get("namespace") or "default", request["name"], now_ms, now_ms)
+    blank = ConsumerGroup(
+        "", request.get("namespace") or "default", request["name"], now_ms, now_ms
+    )
     group, selection = _changed(blank, request, _MUTABLE)
     log = SharedLog(call, selection.choice.stream)
     group = group._replace(id=("cgt" if log.stream == TOPICS else "cge") + urandom(8).hex())
@@ -234,9 +236,11 @@ def _given(request: Message, name: str) -> Any:  # noqa: ANN401
     )
 
 
-def _changed(group: Group, request: Message, names: tuple[str, ...]) -> tuple[Group, Selection]:
+def _changed(
+    group: ConsumerGroup, request: Message, names: tuple[str, ...]
+) -> tuple[ConsumerGroup, TopicSelector]:
     """Raises ApiError and ValidationError."""
-    fields = {name: _given(request, name) or Group._field_defaults[name] for name in names}
+    fields = {name: _given(request, name) or ConsumerGroup._field_defaults[name] for name in names}
     group = group._replace(**fields)
     for name, (least, most) in _RANGES.items():
         if not least <= (value := getattr(group, name)) <= most:
@@ -248,10 +252,10 @@ def _changed(group: Group, request: Message, names: tuple[str, ...]) -> tuple[Gr
         )
     if len(dump(group.metadata)) > _METADATA_BYTES_MAX:
         raise invalid(f"the metadata is too large: at most {_METADATA_BYTES_MAX} bytes as JSON")
-    return group, Selection(group.pattern, group.filter_expr)
+    return group, TopicSelector(group.pattern, group.filter_expr)
 
 
-async def _store(gateway: Gateway, key: bytes, group: Group | None, version: int) -> bool:
+async def _store(gateway: Gateway, key: bytes, group: ConsumerGroup | None, version: int) -> bool:
     change = SystemChange(key, None if group is None else dump(group._asdict()))
     try:
         await system.commit(gateway, gateway.home(TOPICS), {key: version}, (change,))
@@ -260,12 +264,12 @@ async def _store(gateway: Gateway, key: bytes, group: Group | None, version: int
     return True
 
 
-async def _all(gateway: Gateway) -> list[Group]:
+async def _all(gateway: Gateway) -> list[ConsumerGroup]:
     rows = await system.scan(gateway, gateway.home(TOPICS), _GROUPS)
-    return [Group(**json.loads(row.value)) for row in rows]
+    return [ConsumerGroup(**json.loads(row.value)) for row in rows]
 
 
-async def _shown(gateway: Gateway, group: Group) -> Message:
+async def _shown(gateway: Gateway, group: ConsumerGroup) -> Message:
     where, members = place(gateway, group), 0
     with suppress(NotFoundError):
         info = await gateway.ask(GroupInfo(*where), gateway.home(where.stream))
@@ -273,7 +277,7 @@ async def _shown(gateway: Gateway, group: Group) -> Message:
     return {**group._asdict(), "member_count": members}
 
 
-async def _follow_runs(call: Call, *changed: Group) -> None:
+async def _follow_runs(call: Call, *changed: ConsumerGroup) -> None:
     """Keeps the topics of runs going for as long as a group wants them."""
     if not any(TopicFilter(each.pattern).may_fit_runs for each in changed):
         return

@@ -14,9 +14,9 @@ from typing import Any
 from cluster.engine.ironflow.calls import ApiError, Call, not_found
 from cluster.engine.ironflow.pubsub import groups
 from cluster.engine.ironflow.pubsub.acks import Ack, AckingSubscriber, UnackedEvent
-from cluster.engine.ironflow.pubsub.deliveries import Delivery, Page, Selection
+from cluster.engine.ironflow.pubsub.deliveries import Delivery, RecordPage, TopicSelector
 from flo.exceptions import FloError, NotFoundError
-from flo.functions._sourcing.log import Log
+from flo.functions._sourcing.log import EventLogReader
 from flo.functions._sourcing.subscribing import RunTopicKeepalive
 from flo.wire.limits import READ_LIMIT_MAX
 from flo.wire.messages import group as wire
@@ -42,7 +42,12 @@ def check_right(call: Call) -> None:
 
 class Member(AckingSubscriber):
     def __init__(
-        self, call: Call, group: groups.Group, *, is_manual: bool = False, gets_notes: bool = True
+        self,
+        call: Call,
+        group: groups.ConsumerGroup,
+        *,
+        is_manual: bool = False,
+        gets_notes: bool = True,
     ) -> None:
         super().__init__(call, f"{group.id}_{urandom(8).hex()}", gets_notes=gets_notes)
         self.group = group
@@ -50,8 +55,8 @@ class Member(AckingSubscriber):
         self._gateway = call.gateway
         self._place = groups.place(call.gateway, group)
         self._me = (*self._place, self.id.encode())
-        self._log = Log(call.gateway, self._place.stream)
-        self._selection = Selection(group.pattern, group.filter_expr)
+        self._log = EventLogReader(call.gateway, self._place.stream)
+        self._selection = TopicSelector(group.pattern, group.filter_expr)
         self._done: Sequence[StreamRecord] = ()
         """Records that need no acknowledgement of the client, until they are settled."""
         self._taken: Sequence[StreamRecord] = ()
@@ -116,7 +121,7 @@ class Member(AckingSubscriber):
         if self.group.status != "active":
             await self._settle(records, Outcome.UNSEEN)
             records = ()
-        chosen = await Page(records).select(self._selection)
+        chosen = await RecordPage(records).select(self._selection)
         wanted = {each.record.id for each in chosen}
         await self._finish([each for each in records if each.id not in wanted])
         count = min(room, self.group.max_inflight)
@@ -155,7 +160,7 @@ class Member(AckingSubscriber):
         if group is None or group.id != old.id:
             raise not_found(f"the consumer group {old.name!r} was deleted")
         if group != old:
-            self.group, self._selection = group, Selection(group.pattern, group.filter_expr)
+            self.group, self._selection = group, TopicSelector(group.pattern, group.filter_expr)
             await gateway.persist(partial(groups.configure, gateway, group))
 
     async def _leave(self) -> None:

@@ -3,16 +3,16 @@
 import asyncio
 from collections.abc import AsyncGenerator, Coroutine
 
-from cluster.engine.ironflow.calls import Batch, Message
+from cluster.engine.ironflow.calls import Message, StreamBatch
 
 
 class Outbox:
     def __init__(self) -> None:
-        self._items: asyncio.Queue[Message | Batch | BaseException | None] = asyncio.Queue()
+        self._items: asyncio.Queue[Message | StreamBatch | BaseException | None] = asyncio.Queue()
         self._turn = asyncio.Lock()
         self._tasks: set[asyncio.Task[None]] = set()
 
-    async def send(self, item: Message | Batch) -> None:
+    async def send(self, item: Message | StreamBatch) -> None:
         """Returns when the connection has the item, so a slow client slows its own tasks."""
         async with self._turn:
             self._items.put_nowait(item)
@@ -25,7 +25,9 @@ class Outbox:
         task.add_done_callback(self._ended)
         return task
 
-    async def run(self, main: Coroutine[None, None, None]) -> AsyncGenerator[Message | Batch, None]:
+    async def run(
+        self, main: Coroutine[None, None, None]
+    ) -> AsyncGenerator[Message | StreamBatch, None]:
         """What the tasks send, until `main` ends."""
         self.spawn(main).add_done_callback(lambda _: self._items.put_nowait(None))
         try:

@@ -6,12 +6,12 @@ from contextlib import aclosing, suppress
 from functools import partial
 from time import monotonic
 
-from cluster.engine.ironflow.calls import ApiContext, ApiError, Batch, Call, Message, invalid
+from cluster.engine.ironflow.calls import ApiContext, ApiError, Call, Message, StreamBatch, invalid
 from cluster.engine.ironflow.errors import refusal_of
 from cluster.engine.ironflow.pubsub.acks import Ack, AckingSubscriber, UnackedEvent
 from cluster.engine.ironflow.pubsub.deliveries import Delivery, DeliveryFormat
 from cluster.engine.ironflow.pubsub.outbox import Outbox
-from cluster.engine.ironflow.pubsub.subscriptions import Options, Subscription
+from cluster.engine.ironflow.pubsub.subscriptions import SubscribeOptions, Subscription
 from cluster.engine.ironflow.values import field, load_object, time_text
 from flo.exceptions import FloError
 from flo.functions._sourcing.log import sequence_of
@@ -31,7 +31,7 @@ class _SocketCount:
         self.subscriptions = 0
 
 
-def serve(call: Call, frames: AsyncIterator[bytes]) -> AsyncIterator[Message | Batch]:
+def serve(call: Call, frames: AsyncIterator[bytes]) -> AsyncIterator[Message | StreamBatch]:
     connection = _Connection(call)
     return connection.outbox.run(connection.listen(frames))
 
@@ -73,7 +73,7 @@ class _Connection:
                     "subscription.pattern, unsubscribe with subscriptionId, or ack with eventId"
                 )
 
-    async def _subscribe(self, pattern: str, options: Options) -> None:
+    async def _subscribe(self, pattern: str, options: SubscribeOptions) -> None:
         subscription = Subscription(self._call, pattern, options, _as_frame, is_socket=True)
         if running := self._running.get(subscription.id):
             await running[2].wait()
@@ -135,7 +135,7 @@ async def _store(holder: AckingSubscriber, ack: Ack, held: UnackedEvent) -> None
         await holder.call.gateway.persist(partial(holder.store, ack, held), monotonic() + _STORE_S)
 
 
-def _options_of(fields: Message) -> Options:
+def _options_of(fields: Message) -> SubscribeOptions:
     after = fields.get("startAfterSequence")
     if isinstance(after, str) and after.isascii() and after.isdigit() and len(after) <= 20:
         after = int(after)
@@ -143,7 +143,7 @@ def _options_of(fields: Message) -> Options:
         after = field(fields, "startAfterSequence", 0)
     if (ack_mode := field(fields, "ackMode", "") or "auto") not in ("auto", "manual"):
         raise invalid(f"invalid ackMode {ack_mode!r:.80}: expected auto or manual")
-    return Options(
+    return SubscribeOptions(
         field(fields, "replay", 0),
         after,
         field(fields, "includeMetadata", default=False),

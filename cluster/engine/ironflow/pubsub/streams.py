@@ -4,22 +4,24 @@ import asyncio
 from collections.abc import AsyncIterator
 from contextlib import aclosing
 
-from cluster.engine.ironflow.calls import ApiError, Batch, Call, Message, invalid
+from cluster.engine.ironflow.calls import ApiError, Call, Message, StreamBatch, invalid
 from cluster.engine.ironflow.errors import refusal_of
 from cluster.engine.ironflow.pubsub import groups
 from cluster.engine.ironflow.pubsub.acks import Ack, UnackedEvent, ack_of
 from cluster.engine.ironflow.pubsub.deliveries import Delivery, DeliveryFormat, as_message
 from cluster.engine.ironflow.pubsub.members import Member
 from cluster.engine.ironflow.pubsub.outbox import Outbox
-from cluster.engine.ironflow.pubsub.subscriptions import Options, Subscription
+from cluster.engine.ironflow.pubsub.subscriptions import SubscribeOptions, Subscription
 from flo.exceptions import FloError
 
 HEARTBEAT_S = 15
 
 
-async def subscribe(call: Call, request: Message) -> AsyncIterator[Batch]:
+async def subscribe(call: Call, request: Message) -> AsyncIterator[StreamBatch]:
     given: Message = request.get("options") or {}
-    options = Options(**{name: given[name] for name in Options._fields if name in given})
+    options = SubscribeOptions(
+        **{name: given[name] for name in SubscribeOptions._fields if name in given}
+    )
     subscription = Subscription(call, request.get("pattern", ""), options, as_message)
     async with aclosing(subscription.batches()) as batches:
         await anext(batches)
@@ -27,7 +29,7 @@ async def subscribe(call: Call, request: Message) -> AsyncIterator[Batch]:
             yield batch
 
 
-async def join(call: Call, request: Message) -> AsyncIterator[Batch]:
+async def join(call: Call, request: Message) -> AsyncIterator[StreamBatch]:
     member = await _member(call, request)
     form = DeliveryFormat(as_message, member.id, call.gateway.namespace.decode(), has_metadata=True)
     async with aclosing(member.deliveries()) as deliveries:
@@ -36,7 +38,7 @@ async def join(call: Call, request: Message) -> AsyncIterator[Batch]:
             yield form.batch(found)
 
 
-def converse(call: Call, requests: AsyncIterator[Message]) -> AsyncIterator[Message | Batch]:
+def converse(call: Call, requests: AsyncIterator[Message]) -> AsyncIterator[Message | StreamBatch]:
     """SubscribeBidirectional. It ends when the client has closed its side."""
     outbox = Outbox()
     return outbox.run(_listen(call, requests, outbox))

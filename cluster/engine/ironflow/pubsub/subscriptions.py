@@ -10,28 +10,28 @@ from os import urandom
 from time import monotonic
 from typing import NamedTuple
 
-from cluster.engine.ironflow.calls import ApiError, Batch, Call, Message, invalid
+from cluster.engine.ironflow.calls import ApiError, Call, Message, StreamBatch, invalid
 from cluster.engine.ironflow.pubsub import groups
 from cluster.engine.ironflow.pubsub.acks import Ack, AckingSubscriber, UnackedEvent
 from cluster.engine.ironflow.pubsub.deliveries import (
     Delivery,
     DeliveryFormat,
-    Page,
-    Pages,
-    Selection,
+    RecordPage,
+    RecordPageCache,
+    TopicSelector,
 )
 from cluster.engine.ironflow.pubsub.members import Member, check_right
 from cluster.engine.ironflow.topic_counts import Subscriber, present
 from cluster.engine.ironflow.topic_log import SharedLog
 from cluster.engine.ironflow.values import dump
-from flo.functions._sourcing.log import Log, id_of
+from flo.functions._sourcing.log import EventLogReader, id_of
 from flo.functions._sourcing.subscribing import REPLAY_MAX, RunTopicKeepalive, start_of
 from flo.functions._store.topics import PUBLISHED, TOPICS
 
 _IDLE_S = 60
 
 
-class Options(NamedTuple):
+class SubscribeOptions(NamedTuple):
     """As `SubscribeOptions` names them."""
 
     replay: int = 0
@@ -50,7 +50,7 @@ class Subscription:
         self,
         call: Call,
         pattern: str,
-        options: Options,
+        options: SubscribeOptions,
         shape: Callable[[DeliveryFormat, Delivery], Message],
         *,
         is_socket: bool = False,
@@ -62,7 +62,7 @@ class Subscription:
         self._call = call
         self._options = options
         self._is_socket = is_socket
-        self._selection = Selection(pattern, options.filter)
+        self._selection = TopicSelector(pattern, options.filter)
         # The same after a reconnect, which changes only where it begins.
         same = dump([pattern, *options._replace(replay=0, start_after_sequence=None)])
         self.id = "sub_" + blake2b(same, digest_size=8).hexdigest()
@@ -71,7 +71,7 @@ class Subscription:
         )
         self.holder: AckingSubscriber | None = None
 
-    def batches(self) -> AsyncGenerator[Batch, None]:
+    def batches(self) -> AsyncGenerator[StreamBatch, None]:
         """The first is empty, and says that the subscription has begun."""
         return self._of_group() if self._options.consumer_group else self._of_log()
 
@@ -80,7 +80,7 @@ class Subscription:
         if not self._is_socket:  # AckEvent finds the holder by this id.
             self._form = self._form._replace(subscription_id=holder.id)
 
-    async def _of_group(self) -> AsyncGenerator[Batch, None]:
+    async def _of_group(self) -> AsyncGenerator[StreamBatch, None]:
         is_manual = self._options.ack_mode == "manual"
         group = await self._call.gateway.persist(self._group)
         member = Member(self._call, group, is_manual=is_manual, gets_notes=not self._is_socket)
@@ -89,7 +89,7 @@ class Subscription:
             async for found in deliveries:
                 yield self._form.batch(found)
 
-    async def _group(self) -> groups.Group:
+    async def _group(self) -> groups.ConsumerGroup:
         """Its first member creates it."""
         options, choice = self._options, self._selection.choice
         wanted = {"name": options.consumer_group, "namespace": options.namespace}
@@ -102,7 +102,7 @@ class Subscription:
         while group is None:
             group, _ = await groups.read(self._call.gateway, groups.key_of(wanted))
             group = group or await groups.create(self._call, wanted, options.replay)
-        is_same = Selection(group.pattern).choice.text == choice.text
+        is_same = TopicSelector(group.pattern).choice.text == choice.text
         if not is_same or options.filter not in ("", group.filter_expr):
             raise ApiError(
                 "failed_precondition",
@@ -112,13 +112,13 @@ class Subscription:
             )
         return group
 
-    async def _of_log(self) -> AsyncGenerator[Batch, None]:
-        call, selection, pages = self._call, self._selection, self._call.site.part(Pages)
-        log = Log(call.gateway, selection.choice.stream)
+    async def _of_log(self) -> AsyncGenerator[StreamBatch, None]:
+        call, selection, pages = self._call, self._selection, self._call.site.part(RecordPageCache)
+        log = EventLogReader(call.gateway, selection.choice.stream)
         announcer = RunTopicKeepalive(call.gateway, selection.choice)
         subscriber = await call.gateway.persist(partial(self._begin, log))
 
-        async def read() -> Page:
+        async def read() -> RecordPage:
             announcer.renew()
             return await pages.after(log, subscriber.position)
 
@@ -129,13 +129,13 @@ class Subscription:
             if selection.choice.prefix == PUBLISHED:
                 await stack.enter_async_context(present(call, subscriber))
             if self._options.ack_mode == "manual":
-                self._hold(window := _Window(call, gets_notes=not self._is_socket))
+                self._hold(window := _AckWindow(call, gets_notes=not self._is_socket))
                 stack.enter_context(window.listed())
-                yield Batch(())
+                yield StreamBatch(())
                 found = window.deliveries(read, selection, subscriber)
                 async for some in await stack.enter_async_context(aclosing(found)):
                     yield self._form.batch(some)
-            yield Batch(())
+            yield StreamBatch(())
             while True:
                 page = await read()
                 if (batch := await page.batch(selection, self._form)).items:
@@ -143,7 +143,7 @@ class Subscription:
                 if page.records:
                     subscriber.position = page.records[-1].id
 
-    async def _begin(self, log: Log) -> Subscriber:
+    async def _begin(self, log: EventLogReader) -> Subscriber:
         options, selection = self._options, self._selection
         if log.stream == TOPICS:
             await SharedLog(self._call).keep()
@@ -154,7 +154,7 @@ class Subscription:
         )
 
 
-def _check(options: Options) -> None:
+def _check(options: SubscribeOptions) -> None:
     after = options.start_after_sequence
     if not 0 <= options.replay <= REPLAY_MAX:
         raise invalid(
@@ -169,7 +169,7 @@ def _check(options: Options) -> None:
         raise invalid("a consumer group tracks its own position: omit start_after_sequence")
 
 
-class _Window(AckingSubscriber):
+class _AckWindow(AckingSubscriber):
     """Manual acknowledgement without a group. It ends with its connection, so memory will do."""
 
     def __init__(self, call: Call, *, gets_notes: bool) -> None:
@@ -181,12 +181,12 @@ class _Window(AckingSubscriber):
 
     async def deliveries(
         self,
-        read: Callable[[], Coroutine[None, None, Page]],
-        selection: Selection,
+        read: Callable[[], Coroutine[None, None, RecordPage]],
+        selection: TopicSelector,
         subscriber: Subscriber,
     ) -> AsyncGenerator[list[Delivery], None]:
         unsent: deque[Delivery] = deque()
-        reading: asyncio.Task[Page] | None = None
+        reading: asyncio.Task[RecordPage] | None = None
         try:
             while True:
                 if reading is not None and reading.done():

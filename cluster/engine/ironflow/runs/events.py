@@ -4,7 +4,15 @@ import asyncio
 from functools import partial
 
 from cluster.engine.filters import sifted
-from cluster.engine.ironflow.calls import ApiError, Call, Message, Reply, RestRoute, Route, Rpc
+from cluster.engine.ironflow.calls import (
+    ApiError,
+    Call,
+    Message,
+    RestReply,
+    RestRoute,
+    Route,
+    UnaryRpc,
+)
 from cluster.engine.ironflow.runs.functions import find
 from cluster.engine.ironflow.runs.inputs import INVOKED, event_id_of
 from cluster.engine.ironflow.runs.outcomes import start_of
@@ -67,7 +75,7 @@ async def trigger_batch(call: Call, request: Message) -> Message:
     return {"results": results}
 
 
-async def rest_emit(call: Call) -> Reply:
+async def rest_emit(call: Call) -> RestReply:
     body = load_object(call.body)
     request = {
         "event": field(body, "name", ""),
@@ -77,7 +85,7 @@ async def rest_emit(call: Call) -> Reply:
         "idempotency_key": field(body, "idempotencyKey", "") or field(body, "idempotency_key", ""),
     }
     answer = await trigger(call, request)
-    return Reply({"id": answer["event_id"], **answer}, 201)
+    return RestReply({"id": answer["event_id"], **answer}, 201)
 
 
 def _until(request: Message) -> float:
@@ -110,12 +118,12 @@ async def invoke_sync(call: Call, request: Message) -> Message:
 
 
 ROUTES: tuple[Route, ...] = (
-    Rpc("IronflowService/Trigger", trigger),
-    Rpc("IronflowService/Emit", trigger),
-    Rpc("PubSubService/Emit", trigger),
-    Rpc("IronflowService/TriggerBatch", trigger_batch),
-    Rpc("IronflowService/TriggerSync", trigger_sync),
-    Rpc("IronflowService/InvokeFunction", invoke),
-    Rpc("IronflowService/InvokeFunctionSync", invoke_sync),
+    UnaryRpc("IronflowService/Trigger", trigger),
+    UnaryRpc("IronflowService/Emit", trigger),
+    UnaryRpc("PubSubService/Emit", trigger),
+    UnaryRpc("IronflowService/TriggerBatch", trigger_batch),
+    UnaryRpc("IronflowService/TriggerSync", trigger_sync),
+    UnaryRpc("IronflowService/InvokeFunction", invoke),
+    UnaryRpc("IronflowService/InvokeFunctionSync", invoke_sync),
     RestRoute("POST", "/api/v1/events", rest_emit),
 )

@@ -11,12 +11,12 @@ from weakref import WeakSet
 from cluster.engine.ironflow.calls import ApiContext, Message
 from cluster.engine.ironflow.dialects import STANDARD, Dialect
 from cluster.engine.ironflow.runs.definitions import TAKE_LEASE_MS
-from cluster.engine.ironflow.runs.job_tokens import Job
+from cluster.engine.ironflow.runs.job_tokens import ParsedJobId
 from cluster.engine.ironflow.runs.jobs import job_of
 from flo.exceptions import FloError
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.leases import touch
-from flo.wire.messages.run import Lease, RunTake, ServedFunction, Task
+from flo.wire.messages.run import Lease, RunTaskPoll, ServedFunction, Task
 from flo.wire.messages.run_ids import slot_of_id
 from flo.wire.routing import partition_of_slot
 
@@ -32,7 +32,7 @@ _OUTAGE_PAUSE_S = 0.25
 _logger = logging.getLogger("flo.engine")
 
 
-class OpenFeeds:
+class TaskFeedRegistry:
     """A part of the site. A stopping engine closes them while its connections are still open, so
     that no job is sent in their last moment."""
 
@@ -81,7 +81,7 @@ class WorkerTaskFeed:
             self._served.setdefault(self._partition(self._gateway.home(name)), []).append(
                 ServedFunction(name)
             )
-        self._site.part(OpenFeeds).add(self)
+        self._site.part(TaskFeedRegistry).add(self)
 
     def close(self) -> None:
         """Takes no more, and gives back at once what it has or gets."""
@@ -90,11 +90,11 @@ class WorkerTaskFeed:
             self.give_back([task for _, task in self._ready])
             self._ready.clear()
 
-    def give_back(self, unsent: Sequence[Task | Job]) -> None:
+    def give_back(self, unsent: Sequence[Task | ParsedJobId]) -> None:
         """Releases what the worker has not been sent."""
         self._site.finish(self._release(unsent))
 
-    def partition_of(self, job: Job) -> int:
+    def partition_of(self, job: ParsedJobId) -> int:
         return self._partition(slot_of_id(job.run))
 
     def beat(self) -> None:
@@ -125,15 +125,15 @@ class WorkerTaskFeed:
                     await self._changed.wait()
 
     async def touch(
-        self, jobs: list[Job], *, lease_ms: int = 0, release: bool = False
-    ) -> list[Job]:
+        self, jobs: list[ParsedJobId], *, lease_ms: int = 0, release: bool = False
+    ) -> list[ParsedJobId]:
         """Renews or releases leases, and returns the jobs that are no longer the worker's."""
-        groups: dict[tuple[int, int], list[Job]] = {}
+        groups: dict[tuple[int, int], list[ParsedJobId]] = {}
         for job in jobs:
             group = self.partition_of(job), min(lease_ms or self.lease_ms, 1000 * job.lease_s)
             groups.setdefault(group, []).append(job)
 
-        async def write(at: int, ms: int, group: list[Job]) -> list[Job]:
+        async def write(at: int, ms: int, group: list[ParsedJobId]) -> list[ParsedJobId]:
             leases = [Lease(each.run, each.task) for each in group]
             over = set(await touch(self._gateway, at, self.worker, leases, ms=ms, release=release))
             return [job for job, lease in zip(group, leases, strict=True) if lease in over]
@@ -158,12 +158,12 @@ class WorkerTaskFeed:
         for partition in self._served.keys() - self._taking:
             self._taking.add(partition)
             served = tuple(self._served[partition])
-            body = RunTake(self._gateway.namespace, partition, served, self.worker, count)
+            body = RunTaskPoll(self._gateway.namespace, partition, served, self.worker, count)
             # A take that may wait writes nothing to the log if it finds nothing.
             wait_ms = max(1, int(wait_s * 1000))
             self._site.spawn(self._take(body._replace(labels=self._labels, wait_ms=wait_ms)))
 
-    async def _take(self, body: RunTake) -> None:
+    async def _take(self, body: RunTaskPoll) -> None:
         try:
             found = await self._gateway.ask(body, body.slot, body.wait_ms)
         except FloError as error:
@@ -189,6 +189,6 @@ class WorkerTaskFeed:
             self.give_back(old)
         self._is_releasing = False
 
-    async def _release(self, tasks: Sequence[Task | Job]) -> None:
+    async def _release(self, tasks: Sequence[Task | ParsedJobId]) -> None:
         with suppress(FloError):  # Then their leases end.
-            await self.touch([Job(each.run, each.task) for each in tasks], release=True)
+            await self.touch([ParsedJobId(each.run, each.task) for each in tasks], release=True)

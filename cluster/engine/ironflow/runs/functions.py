@@ -8,10 +8,10 @@ from cluster.engine.ironflow.calls import (
     ApiError,
     Call,
     Message,
-    Reply,
+    RestReply,
     RestRoute,
     Route,
-    Rpc,
+    UnaryRpc,
     invalid,
     not_found,
 )
@@ -40,7 +40,7 @@ _TOPIC_ID_BYTES = 220
 _UNSAFE = re.compile(r"[\x00-\x20\x7f-\xa0*>]")
 
 
-class _Change:
+class _FunctionUpdate:
     """One attempt to change a function, which fails if another one has come between.
 
     Definitions have no condition of their own. So each change also writes a short-lived system
@@ -106,7 +106,7 @@ async def _keep_topics(log: SharedLog) -> None:
 async def register(call: Call, request: Message) -> Message:
     wanted = definitions.checked(request)
     name = wanted["id"].encode()
-    change = _Change(call, name)
+    change = _FunctionUpdate(call, name)
     while True:
         info = await change.read()
         old = {} if info is None else definitions.definition_in(info)
@@ -129,7 +129,7 @@ async def update_status(call: Call, request: Message) -> Message:
     if status not in _STATUSES:
         raise invalid(f"invalid status {status!r:.80}: expected one of {', '.join(_STATUSES)}")
     name = name_of("the function's id", function)
-    change = _Change(call, name)
+    change = _FunctionUpdate(call, name)
     while True:
         info = await change.read()
         if info is None:
@@ -216,7 +216,7 @@ async def get(call: Call, request: Message) -> Message:
 
 async def delete(call: Call, request: Message) -> Message:
     name = name_of("the function's id", request.get("id", ""))
-    change = _Change(call, name)
+    change = _FunctionUpdate(call, name)
     await withdraw(call.gateway, name)
     while (info := await change.read()) is not None:
         if await change.delete(definitions.definition_in(info)):
@@ -246,18 +246,18 @@ async def list_functions(call: Call, request: Message) -> Message:
     return {"functions": rest[:limit], "next_cursor": cursor, "total_count": len(found)}
 
 
-async def rest_list(call: Call) -> Reply:
+async def rest_list(call: Call) -> RestReply:
     found = await _defined(call.gateway)
     for each in found:
         each.update({name: time_text(each[name]) for name in _OF_VERSION[1:] if name in each})
-    return Reply({"functions": found, "count": len(found)})
+    return RestReply({"functions": found, "count": len(found)})
 
 
 ROUTES: tuple[Route, ...] = (
-    Rpc("IronflowService/RegisterFunction", register),
-    Rpc("IronflowService/GetFunction", get),
-    Rpc("IronflowService/ListFunctions", list_functions),
-    Rpc("IronflowService/UpdateFunctionStatus", update_status),
-    Rpc("IronflowService/DeleteFunction", delete),
+    UnaryRpc("IronflowService/RegisterFunction", register),
+    UnaryRpc("IronflowService/GetFunction", get),
+    UnaryRpc("IronflowService/ListFunctions", list_functions),
+    UnaryRpc("IronflowService/UpdateFunctionStatus", update_status),
+    UnaryRpc("IronflowService/DeleteFunction", delete),
     RestRoute("GET", "/api/v1/functions", rest_list),
 )

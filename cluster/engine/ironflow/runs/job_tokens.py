@@ -15,7 +15,7 @@ _JOB = re.compile(r"(r[0-9a-v]{26})\.([1-9][0-9]{0,18})\.([1-9][0-9]{0,10})(?:-[
 _TOKEN = re.compile(r"([1-9][0-9]{0,8})\.([0-9]{1,5})\.(retry|fail|pause)")
 
 
-class Job(NamedTuple):
+class ParsedJobId(NamedTuple):
     """What the id of a job says."""
 
     run: bytes
@@ -50,10 +50,10 @@ class JobToken(NamedTuple):
         return f"{self.job_id}-{self.token}"
 
 
-def job_named(job_id: object) -> Job | None:
+def job_named(job_id: object) -> ParsedJobId | None:
     found = _JOB.fullmatch(job_id) if isinstance(job_id, str) else None
     run = parse_id(found[1]) if found else None
-    return Job(run, int(found[2]), int(found[3])) if found and run else None
+    return ParsedJobId(run, int(found[2]), int(found[3])) if found and run else None
 
 
 def ticket_of(job_id: str, token: str) -> JobToken:

@@ -18,9 +18,9 @@ from flo.wire.messages.run import (
     FunctionInfo,
     NewStep,
     Post,
+    RunControl,
     RunDetails,
     RunGet,
-    RunOrder,
     RunStart,
 )
 from flo.wire.messages.run_ids import format_id, slot_of_id
@@ -75,7 +75,7 @@ async def _failed(gateway: Gateway, ticket: JobToken, error: Message) -> JobOutc
     if not retryable or ticket.fate == "fail":
         return ending
     if ticket.fate == "pause":
-        pause = RunOrder(gateway.namespace, ticket.run, Order.PAUSE.value)
+        pause = RunControl(gateway.namespace, ticket.run, Order.PAUSE.value)
         # Only a step resets the state machine's count of failures, which would fail the run.
         mark = NewStep(b"", b"attempts", StepKind.TRY.value, StepStatus.FAILED.value, ending.output)
         return ending._replace(next=Next.AGAIN, amount=0, steps=(mark,), posts=(pause,))

@@ -54,7 +54,7 @@ async def report(gateway: Gateway, worker: bytes, job_id: str, body: Message) ->
         raise invalid(f"invalid status {status!r:.80}: expected one of {', '.join(_STATUSES)}")
     offset = field(body, "step_offset", -1)
     with _answers():
-        await _store(Writer(gateway, worker, ticket, offset), status, body)
+        await _store(ReportWriter(gateway, worker, ticket, offset), status, body)
 
 
 async def give_up(gateway: Gateway, worker: bytes, job_id: str, why: str) -> None:
@@ -63,7 +63,7 @@ async def give_up(gateway: Gateway, worker: bytes, job_id: str, why: str) -> Non
         ticket = JobToken(*job, attempt=1, base=0, fate="fail")
         ending = failure(ticket, f"the worker's report was refused: {why}", "VALIDATION_ERROR")
         with _answers():
-            await Writer(gateway, worker, ticket, -1).write([], ending)
+            await ReportWriter(gateway, worker, ticket, -1).write([], ending)
 
 
 @contextmanager
@@ -78,7 +78,7 @@ def _answers() -> Iterator[None]:
         raise
 
 
-async def _store(writer: "Writer", status: str, body: Message) -> None:
+async def _store(writer: "ReportWriter", status: str, body: Message) -> None:
     run, ending = format_id(writer.ticket.run), None
     new: list[NewStep] = []
     try:
@@ -92,7 +92,7 @@ async def _store(writer: "Writer", status: str, body: Message) -> None:
     await writer.write(new, ending)
 
 
-class Writer:
+class ReportWriter:
     def __init__(self, gateway: Gateway, worker: bytes, ticket: JobToken, offset: int) -> None:
         """Without an offset, which is -1, the steps follow those that are stored."""
         self.gateway = gateway

@@ -11,7 +11,15 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
 from typing import NamedTuple
 
-from cluster.engine.ironflow.calls import Call, Message, Reply, RestRoute, Route, Rpc, invalid
+from cluster.engine.ironflow.calls import (
+    Call,
+    Message,
+    RestReply,
+    RestRoute,
+    Route,
+    UnaryRpc,
+    invalid,
+)
 from cluster.engine.ironflow.large_replies import reply_grows_to
 from cluster.engine.ironflow.runs import functions, runs, workers
 from cluster.engine.ironflow.runs.inputs import event_id_of
@@ -46,7 +54,7 @@ _WAITING = {"waiting", "paused", "waiting_for_capacity"}
 """These share states, so the counts of a function do not tell them apart."""
 
 
-class _Source(NamedTuple):
+class _FunctionRunSource(NamedTuple):
     partition: int
     info: wire.FunctionInfo
 
@@ -59,7 +67,7 @@ def _rank(run: wire.RunSummary) -> tuple[int, bytes]:
     return run.created_ms, run.run
 
 
-class _Listing:
+class _RunListing:
     def __init__(self, gateway: Gateway, request: Message) -> None:
         self._gateway = gateway
         given = {request.get("status", ""), *request.get("statuses", ())} - {"", "unspecified"}
@@ -80,17 +88,17 @@ class _Listing:
         is_in_time = self._since_ms <= run.created_ms <= self._until_ms
         return is_in_time and runs.status_of(run) in self._statuses
 
-    def at_most(self, source: _Source) -> int:
+    def at_most(self, source: _FunctionRunSource) -> int:
         return sum([source.info.counts[state] for state in self._states])
 
-    async def count(self, source: _Source) -> int:
+    async def count(self, source: _FunctionRunSource) -> int:
         is_plain = self._statuses >= _WAITING or not self._statuses & _WAITING
         if is_plain and (self._since_ms, self._until_ms) == (0, U64_MAX):
             return self.at_most(source)
         pages = self._read(source, 0, ITEMS_MAX)
         return sum([sum(map(self.fits, page.runs)) async for page in pages])
 
-    async def newest(self, source: _Source, count: int) -> list[wire.RunSummary]:
+    async def newest(self, source: _FunctionRunSource, count: int) -> list[wire.RunSummary]:
         """At least so many behind the cursor, and all that are as old as the last of these."""
         found: list[wire.RunSummary] = []
         starts = self._starts[source.key] = []
@@ -112,7 +120,9 @@ class _Listing:
         text = json.dumps([run.created_ms, run.run.hex(), pages], separators=(",", ":"))
         return base64.urlsafe_b64encode(text.encode()).decode()
 
-    async def _read(self, source: _Source, cursor: int, size: int) -> AsyncIterator[wire.RunPage]:
+    async def _read(
+        self, source: _FunctionRunSource, cursor: int, size: int
+    ) -> AsyncIterator[wire.RunPage]:
         gateway, mask = self._gateway, sum([1 << state for state in self._states])
         while True:
             size = min(size, ITEMS_MAX)
@@ -144,7 +154,9 @@ def _decoded(cursor: str) -> tuple[tuple[int, bytes], dict[str, int]]:
     raise invalid("invalid cursor: pass the previous page's next_cursor unchanged")
 
 
-async def _named(gateway: Gateway, sources: list[_Source], name: str) -> list[wire.RunSummary]:
+async def _named(
+    gateway: Gateway, sources: list[_FunctionRunSource], name: str
+) -> list[wire.RunSummary]:
     """The run with this id, or those of the event with it: an event determines their ids."""
     named = parse_id("r" + name[1:])
     if named is None:
@@ -165,7 +177,7 @@ async def _named(gateway: Gateway, sources: list[_Source], name: str) -> list[wi
 
 
 async def list_runs(call: Call, request: Message) -> Message:
-    gateway, listing = call.gateway, _Listing(call.gateway, request)
+    gateway, listing = call.gateway, _RunListing(call.gateway, request)
     limit = functions.page_size(request.get("limit", 0), 50)
     offset = within("offset", request.get("offset", 0), 0, OFFSET_MAX)
     search, function = request.get("search", ""), request.get("function_id", "")
@@ -173,7 +185,7 @@ async def list_runs(call: Call, request: Message) -> Message:
     part = "" if search == named else search.lower()
     sources = [
         source
-        for source in map(_Source._make, await functions.every(gateway))
+        for source in map(_FunctionRunSource._make, await functions.every(gateway))
         if listing.at_most(source) and function in ("", name := text_of(source.info.name))
         if part in name.lower()
     ]
@@ -197,9 +209,9 @@ async def newest(
     gateway: Gateway, request: Message, count: int
 ) -> tuple[list[wire.RunSummary], Callable[[wire.RunSummary], str]]:
     """The first runs of a listing, and what gives the cursor behind one of them."""
-    listing, function = _Listing(gateway, request), request.get("function_id", "")
+    listing, function = _RunListing(gateway, request), request.get("function_id", "")
     found: list[wire.RunSummary] = []
-    for source in map(_Source._make, await functions.every(gateway)):
+    for source in map(_FunctionRunSource._make, await functions.every(gateway)):
         if listing.at_most(source) and function in ("", text_of(source.info.name)):
             found += await listing.newest(source, count)
             found = sorted(found, key=_rank, reverse=True)[:count]
@@ -230,11 +242,11 @@ async def _described(gateway: Gateway, found: list[wire.RunSummary]) -> tuple[li
     return shown, len(found)
 
 
-async def rest_list(call: Call) -> Reply:
+async def rest_list(call: Call) -> RestReply:
     request: Message = {name: call.query.get(name, "") for name in ("function_id", "cursor")}
     request.update(limit=number_in(call.query, "limit", 0), status=call.query.get("status", ""))
     page = await list_runs(call, request)
-    return Reply({**page, "runs": list(map(runs.for_rest, page["runs"]))})
+    return RestReply({**page, "runs": list(map(runs.for_rest, page["runs"]))})
 
 
 async def info(call: Call, _request: Message) -> Message:
@@ -248,7 +260,7 @@ async def info(call: Call, _request: Message) -> Message:
 
 
 ROUTES: tuple[Route, ...] = (
-    Rpc("IronflowService/ListRuns", list_runs),
-    Rpc("IronflowService/Info", info),
+    UnaryRpc("IronflowService/ListRuns", list_runs),
+    UnaryRpc("IronflowService/Info", info),
     RestRoute("GET", "/api/v1/runs", rest_list),
 )

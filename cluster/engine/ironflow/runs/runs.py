@@ -11,10 +11,10 @@ from cluster.engine.ironflow.calls import (
     ApiError,
     Call,
     Message,
-    Reply,
+    RestReply,
     RestRoute,
     Route,
-    Rpc,
+    UnaryRpc,
     invalid,
     not_found,
 )
@@ -177,11 +177,11 @@ async def get_steps(call: Call, request: Message) -> Message:
 
 async def give(
     gateway: Gateway, run: wire.RunSummary, order: Order, step: int | None = None, data: bytes = b""
-) -> wire.RunOrderResult:
+) -> wire.RunControlResult:
     """Raises ApiError."""
-    body = wire.RunOrder(gateway.namespace, run.run, order.value, step, data)
+    body = wire.RunControl(gateway.namespace, run.run, order.value, step, data)
     with _refusals():
-        ordered: wire.RunOrderResult = await gateway.write(body, slot_of_id(run.run))
+        ordered: wire.RunControlResult = await gateway.write(body, slot_of_id(run.run))
     return ordered
 
 
@@ -225,8 +225,8 @@ async def resume(call: Call, request: Message) -> Message:
             )
         # Only an ended run can forget steps.
         reason = b"cancelled in order to resume from an earlier step"
-        cancelled = wire.RunOrder(gateway.namespace, run.run, Order.CANCEL.value, None, reason)
-        retried = wire.RunOrder(gateway.namespace, run.run, Order.RETRY.value, first)
+        cancelled = wire.RunControl(gateway.namespace, run.run, Order.CANCEL.value, None, reason)
+        retried = wire.RunControl(gateway.namespace, run.run, Order.RETRY.value, first)
         slot = slot_of_id(run.run)
         await gateway.write(wire.Commit(gateway.namespace, slot, posts=(cancelled, retried)), slot)
     elif run.state in ENDS and (first is not None or run.state != RunState.COMPLETED):
@@ -271,25 +271,25 @@ def for_rest(message: Message) -> Message:
     }
 
 
-async def rest_resume(call: Call) -> Reply:
+async def rest_resume(call: Call) -> RestReply:
     body = load_object(call.body)
     request = {name: field(body, name, "") for name in ("run_id", "from_step")}
-    return Reply(for_rest(await resume(call, request)))
+    return RestReply(for_rest(await resume(call, request)))
 
 
-async def rest_patch(call: Call) -> Reply:
+async def rest_patch(call: Call) -> RestReply:
     body = load_object(call.body)
     texts = {name: field(body, name, "") for name in ("step_id", "reason")}
-    return Reply(for_rest(await patch(call, body | texts)))
+    return RestReply(for_rest(await patch(call, body | texts)))
 
 
 ROUTES: tuple[Route, ...] = (
-    Rpc("IronflowService/GetRun", get),
-    Rpc("IronflowService/GetRunSteps", get_steps),
-    Rpc("IronflowService/CancelRun", cancel),
-    Rpc("IronflowService/ResumeRun", resume),
-    Rpc("IronflowService/RetryRun", resume),
-    Rpc("IronflowService/PatchStep", patch),
+    UnaryRpc("IronflowService/GetRun", get),
+    UnaryRpc("IronflowService/GetRunSteps", get_steps),
+    UnaryRpc("IronflowService/CancelRun", cancel),
+    UnaryRpc("IronflowService/ResumeRun", resume),
+    UnaryRpc("IronflowService/RetryRun", resume),
+    UnaryRpc("IronflowService/PatchStep", patch),
     RestRoute("POST", "/api/v1/runs/resume", rest_resume),
     RestRoute("POST", "/api/v1/steps/patch", rest_patch),
 )

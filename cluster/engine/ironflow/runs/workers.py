@@ -8,14 +8,14 @@ from cluster.engine.ironflow.calls import (
     ApiError,
     Call,
     Message,
-    Reply,
+    RestReply,
     RestRoute,
     Route,
     not_found,
 )
 from cluster.engine.ironflow.runs import presence, reports
 from cluster.engine.ironflow.runs.feeds import WorkerTaskFeed
-from cluster.engine.ironflow.runs.job_tokens import Job, job_named, stale, ticket_of
+from cluster.engine.ironflow.runs.job_tokens import ParsedJobId, job_named, stale, ticket_of
 from cluster.engine.ironflow.values import field, load_object, number_in
 from flo._validation.checks import within
 from flo.exceptions import NotFoundError
@@ -31,10 +31,10 @@ JOBS_MAX = 10_000
 REPORT_BYTES_MAX = 2 * RUN_BYTES_MAX
 _FEEDS_MAX = 10_000
 _CONFIRM_S = 2.0
-_OK = Reply({"status": "ok"})
+_OK = RestReply({"status": "ok"})
 
 
-class _Feeds:
+class _WorkerFeedCache:
     """The feeds of the workers that have called this engine last."""
 
     def __init__(self, site: ApiContext) -> None:
@@ -46,7 +46,7 @@ def _worker(call: Call) -> bytes:
 
 
 def _feed(call: Call, *, is_new: bool = False) -> WorkerTaskFeed:
-    feeds, key = call.site.part(_Feeds).by_worker, (call.gateway.namespace, _worker(call))
+    feeds, key = call.site.part(_WorkerFeedCache).by_worker, (call.gateway.namespace, _worker(call))
     if is_new or key not in feeds:
         feeds[key] = WorkerTaskFeed(call.site, call.gateway, key[1])
     feeds.move_to_end(key)
@@ -59,16 +59,16 @@ def _unknown(call: Call) -> ApiError:
     return not_found(f"the worker {call.path['worker']!r} is not registered: register it")
 
 
-async def register(call: Call) -> Reply:
+async def register(call: Call) -> RestReply:
     who = presence.registration(call.gateway, _worker(call), load_object(call.body))
     await presence.ask(call.gateway, who)
     _feed(call, is_new=True)
     call.site.spawn(presence.announce(call, who, "connected"))
     call.site.part(presence.WorkerTimeouts).watch(call)
-    return Reply({"status": "registered"})
+    return RestReply({"status": "registered"})
 
 
-async def heartbeat(call: Call) -> Reply:
+async def heartbeat(call: Call) -> RestReply:
     body, feed = load_object(call.body), _feed(call)
     jobs = field(body, "jobs", list[object]())
     within("the number of jobs", len(jobs), 0, JOBS_MAX)
@@ -88,7 +88,7 @@ async def heartbeat(call: Call) -> Reply:
     return _OK
 
 
-async def poll(call: Call) -> Reply:
+async def poll(call: Call) -> RestReply:
     count = min(number_in(call.query, "available", 1), TAKE_MAX)
     wait_s = min(number_in(call.query, "wait", 0), POLL_S_MAX)
     feed, worker = _feed(call), _worker(call)
@@ -103,8 +103,8 @@ async def poll(call: Call) -> Reply:
         jobs = await _acknowledged(feed, jobs)
     held = (("ironflow-poll-wait", str(wait_s)),) if wait_s and count else ()
     if not jobs:
-        return Reply(None, 204, held)
-    return Reply({"jobs": jobs} if dialect.takes_job_lists else jobs[0], headers=held)
+        return RestReply(None, 204, held)
+    return RestReply({"jobs": jobs} if dialect.takes_job_lists else jobs[0], headers=held)
 
 
 async def _acknowledged(feed: WorkerTaskFeed, jobs: list[Message]) -> list[Message]:
@@ -118,15 +118,15 @@ async def _acknowledged(feed: WorkerTaskFeed, jobs: list[Message]) -> list[Messa
     return [each for name, each in by_name.items() if name not in lost]
 
 
-async def acknowledge(call: Call) -> Reply:
+async def acknowledge(call: Call) -> RestReply:
     """Makes the short lease of the take one that lasts until the next heartbeat."""
     ticket = ticket_of(call.path["job"], field(load_object(call.body), "lease_token", ""))
-    if await _feed(call).touch([Job(*ticket[:3])]):
+    if await _feed(call).touch([ParsedJobId(*ticket[:3])]):
         raise stale()
     return _OK
 
 
-async def report(call: Call) -> Reply:
+async def report(call: Call) -> RestReply:
     try:
         body = load_object(call.body)
     except ApiError as error:
@@ -147,9 +147,9 @@ async def connected(gateway: Gateway) -> list[wire.WorkerEntry]:
     return [each for each in await presence.entries(gateway) if each.state != wire.UNHEALTHY]
 
 
-async def list_workers(call: Call) -> Reply:
+async def list_workers(call: Call) -> RestReply:
     found = list(map(presence.described, await connected(call.gateway)))
-    return Reply({"workers": found, "count": len(found)})
+    return RestReply({"workers": found, "count": len(found)})
 
 
 _WORKER = "/api/v1/workers/{worker}"

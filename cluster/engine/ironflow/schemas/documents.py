@@ -51,7 +51,7 @@ _WITH_SCHEMAS = (
 _WITH_NAMED_SCHEMAS = ("properties", "patternProperties", "dependentSchemas")
 
 
-class Checker:
+class SchemaChecker:
     """A part of the site."""
 
     def __init__(self, _site: ApiContext) -> None:

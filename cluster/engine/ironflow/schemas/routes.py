@@ -4,7 +4,15 @@ import asyncio
 import json
 from hashlib import sha256
 
-from cluster.engine.ironflow.calls import Call, Message, Reply, RestRoute, Route, Rpc, invalid
+from cluster.engine.ironflow.calls import (
+    Call,
+    Message,
+    RestReply,
+    RestRoute,
+    Route,
+    UnaryRpc,
+    invalid,
+)
 from cluster.engine.ironflow.http import json_codec as json_form
 from cluster.engine.ironflow.schema import METHODS
 from cluster.engine.ironflow.schemas import documents, registry, traffic
@@ -49,7 +57,7 @@ async def _register(call: Call, request: Message) -> Message:
     within("the description's size", len(description.encode()), 0, DESCRIPTION_BYTES_MAX)
     old = await registry.find(gateway, name, version)
     if old is None or old.schema_json != text:  # Programs register their schemas at each start.
-        await call.site.part(documents.Checker).check(text)
+        await call.site.part(documents.SchemaChecker).check(text)
     given = Schema(name, version, description, gateway.now_ms(), text)
     schema, is_new = await registry.put(gateway, given)
     return {**_shown(call, schema), "status": "created" if is_new else "updated"}
@@ -134,37 +142,37 @@ def _for_rest(schema: Message) -> Message:
     return {**schema, "created_at": time_text(schema["created_at"])}
 
 
-async def _rest_register(call: Call) -> Reply:
+async def _rest_register(call: Call) -> RestReply:
     schema = await _register(call, _body(call, "RegisterSchema"))
-    return Reply(_for_rest(schema), 201 if schema["status"] == "created" else 200)
+    return RestReply(_for_rest(schema), 201 if schema["status"] == "created" else 200)
 
 
-async def _rest_list(call: Call) -> Reply:
+async def _rest_list(call: Call) -> RestReply:
     page = {name: number_in(call.query, name, 0) for name in ("limit", "offset")}
     found = await _list(call, {**page, "event_name": call.query.get("event_name")})
-    return Reply({**found, "schemas": list(map(_for_rest, found["schemas"]))})
+    return RestReply({**found, "schemas": list(map(_for_rest, found["schemas"]))})
 
 
-async def _rest_get(call: Call) -> Reply:
-    return Reply(_for_rest(await _get(call, _in_path(call))))
+async def _rest_get(call: Call) -> RestReply:
+    return RestReply(_for_rest(await _get(call, _in_path(call))))
 
 
-async def _rest_delete(call: Call) -> Reply:
+async def _rest_delete(call: Call) -> RestReply:
     await _delete(call, _in_path(call))
-    return Reply(status=204)
+    return RestReply(status=204)
 
 
-async def _rest_upcast(call: Call) -> Reply:
-    return Reply({"success": True, **await _try_upcast(call, _body(call, "TestUpcast"))})
+async def _rest_upcast(call: Call) -> RestReply:
+    return RestReply({"success": True, **await _try_upcast(call, _body(call, "TestUpcast"))})
 
 
 ROUTES: tuple[Route, ...] = (
-    Rpc(_SERVICE + "RegisterSchema", _register),
-    Rpc(_SERVICE + "GetSchema", _get),
-    Rpc(_SERVICE + "ListSchemas", _list),
-    Rpc(_SERVICE + "DeleteSchema", _delete),
-    Rpc(_SERVICE + "TestUpcast", _try_upcast),
-    Rpc(_SERVICE + "CheckEnforcement", _check_enforcement),
+    UnaryRpc(_SERVICE + "RegisterSchema", _register),
+    UnaryRpc(_SERVICE + "GetSchema", _get),
+    UnaryRpc(_SERVICE + "ListSchemas", _list),
+    UnaryRpc(_SERVICE + "DeleteSchema", _delete),
+    UnaryRpc(_SERVICE + "TestUpcast", _try_upcast),
+    UnaryRpc(_SERVICE + "CheckEnforcement", _check_enforcement),
     RestRoute("POST", _SCHEMAS, _rest_register),
     RestRoute("GET", _SCHEMAS, _rest_list),
     RestRoute("GET", _SCHEMAS + "/{name}", _rest_get),

@@ -3,7 +3,7 @@
 from collections import Counter, defaultdict
 from collections.abc import Collection
 
-from flo.functions._sourcing.log import Log, before, event_of, name_in
+from flo.functions._sourcing.log import EventLogReader, before, event_of, name_in
 from flo.functions._store.gateway import Gateway
 from flo.wire.messages.engine_terms import EVENTS
 from flo.wire.messages.stream import StreamId
@@ -20,7 +20,7 @@ async def versions_of(
     A stream is read only forwards. So this reads ever longer spans of time, from the newest back.
     """
     counts: dict[str, Counter[int]] = defaultdict(Counter)
-    log, events, size, span_ms = Log(gateway, EVENTS), 0, 0, 1000
+    log, events, size, span_ms = EventLogReader(gateway, EVENTS), 0, 0, 1000
     first, last = before(StreamId(since_ms, 0)), (await log.info()).last
     while names and first < last:
         after = max(first, before(StreamId(max(0, last.timestamp_ms - span_ms), 0)))

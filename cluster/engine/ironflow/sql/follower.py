@@ -12,8 +12,8 @@ from time import monotonic
 from cluster.engine.ironflow.sql import store as files
 from cluster.engine.ironflow.sql.sandbox import code_of, is_damage
 from cluster.engine.ironflow.sql.statements import SqlError
-from cluster.engine.ironflow.sql.store import Store, StoreMetadata
-from cluster.engine.ironflow.sql.threads import Threads
+from cluster.engine.ironflow.sql.store import ProjectionStore, StoreMetadata
+from cluster.engine.ironflow.sql.threads import SqlThreadPool
 from flo.exceptions import FloError
 from flo.functions._sourcing.log import before
 from flo.functions._sourcing.projection_rows import SQL, StoredProjection
@@ -38,13 +38,13 @@ def pause_of(stored: StoredProjection) -> StreamId | None:
     return before(StreamId(progress.updated_ms + 1, 0)) if progress.is_paused else None
 
 
-class Follower:
+class ProjectionUpdater:
     """Only `run` touches the file. Calls look at the attributes, and wait with `until`."""
 
-    def __init__(self, gateway: Gateway, name: str, path: Path, threads: Threads) -> None:
+    def __init__(self, gateway: Gateway, name: str, path: Path, threads: SqlThreadPool) -> None:
         self.stored: StoredProjection | None = None
         """The projection that `store` and `error` are about."""
-        self.store: Store | None = None
+        self.store: ProjectionStore | None = None
         self.error = ""
         self.is_mistaken = False
         """The error is that of the user's SQL, not of this node."""
@@ -70,7 +70,7 @@ class Follower:
                 return
             await self._has_news.wait()
 
-    def spoil(self, store: Store) -> None:
+    def spoil(self, store: ProjectionStore) -> None:
         """Has this store built again, unless it is gone already."""
         if store is self.store and not self._is_spoilt:
             _logger.warning("rebuilding the database of the SQL projection %r", self._name)
@@ -176,7 +176,7 @@ class Follower:
             await self._close()
 
     async def _open(self, stored: StoredProjection) -> None:
-        store = Store(self._path, self._projections.gateway.namespace, stored)
+        store = ProjectionStore(self._path, self._projections.gateway.namespace, stored)
         run = partial(self._threads.run, box=store.box)
         is_spoilt, self._is_spoilt = self._is_spoilt, False
         try:

@@ -41,7 +41,7 @@ def about(what: str) -> Generator[None]:
         raise SqlError(f"{what}: {error!s:.500}") from None
 
 
-class Program:
+class CompiledProjection:
     """Raises SqlError and ValidationError."""
 
     def __init__(self, definition: Definition) -> None:
@@ -98,7 +98,7 @@ def try_out(definition: Definition, box: Sandbox) -> None:
     with closing(box):
         box.open(":memory:")
         box.fix_time()
-        Program(definition).create(box)
+        CompiledProjection(definition).create(box)
 
 
 def _is_wild(pattern: str) -> bool:

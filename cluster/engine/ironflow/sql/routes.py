@@ -1,9 +1,9 @@
 """SQL projections, which each engine keeps in a store of its own: the calls."""
 
-from cluster.engine.ironflow.calls import ApiError, Call, Message, Route, Rpc, invalid
+from cluster.engine.ironflow.calls import ApiError, Call, Message, Route, UnaryRpc, invalid
 from cluster.engine.ironflow.sql.queries import query_of
 from cluster.engine.ironflow.sql.statements import SqlError
-from cluster.engine.ironflow.sql.stores import Stores
+from cluster.engine.ironflow.sql.stores import SqlStoreManager
 from flo.functions._sourcing.projection_rows import SQL, Definition
 from flo.functions._sourcing.projections import Projections, check
 
@@ -19,7 +19,7 @@ async def _create(call: Call, request: Message) -> Message:
         handlers=handlers,
     )
     check(definition)
-    projections, stores = Projections(call.gateway), call.site.part(Stores)
+    projections, stores = Projections(call.gateway), call.site.part(SqlStoreManager)
     try:
         await stores.check(definition)
     except SqlError as error:
@@ -37,7 +37,7 @@ async def _create(call: Call, request: Message) -> Message:
 
 
 async def _query(call: Call, request: Message) -> Message:
-    stores = call.site.part(Stores)
+    stores = call.site.part(SqlStoreManager)
     try:
         return await stores.query(call.gateway, request.get("name", ""), query_of(request))
     except SqlError as error:
@@ -45,6 +45,6 @@ async def _query(call: Call, request: Message) -> Message:
 
 
 ROUTES: tuple[Route, ...] = (
-    Rpc("ProjectionService/CreateSQLProjection", _create),
-    Rpc("ProjectionService/QuerySQLProjection", _query),
+    UnaryRpc("ProjectionService/CreateSQLProjection", _create),
+    UnaryRpc("ProjectionService/QuerySQLProjection", _query),
 )

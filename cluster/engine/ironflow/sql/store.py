@@ -15,11 +15,11 @@ from pathlib import Path
 from time import monotonic
 from typing import NamedTuple
 
-from cluster.engine.ironflow.sql.program import Program
+from cluster.engine.ironflow.sql.program import CompiledProjection
 from cluster.engine.ironflow.sql.sandbox import CHANGE, Sandbox, code_of, is_damage
 from cluster.engine.ironflow.sql.statements import SqlError
 from flo.functions._sourcing.log import START
-from flo.functions._sourcing.projection_feed import Feed
+from flo.functions._sourcing.projection_feed import ProjectionFeed
 from flo.functions._sourcing.projection_rows import StoredProjection
 from flo.wire.messages.stream import StreamId, StreamRecord
 
@@ -88,7 +88,7 @@ def remove(path: Path) -> None:
         path.with_name(path.name + ending).unlink(missing_ok=True)
 
 
-class Store:
+class ProjectionStore:
     """Its methods raise SqlError, sqlite3.Error and OSError."""
 
     def __init__(self, path: Path, namespace: bytes, stored: StoredProjection) -> None:
@@ -96,12 +96,12 @@ class Store:
         self.box = Sandbox()
         self.mark = first_mark(namespace, stored)
         self._definition = stored.definition
-        self._feed = Feed(stored.definition)
-        self._program: Program
+        self._feed = ProjectionFeed(stored.definition)
+        self._program: CompiledProjection
 
     def resume(self) -> bool:
         """Opens the file, if it is sound and of this life."""
-        self._program = Program(self._definition)
+        self._program = CompiledProjection(self._definition)
         if not self.path.exists():
             return False
         try:

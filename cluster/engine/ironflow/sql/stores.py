@@ -10,11 +10,11 @@ from pathlib import Path
 from cluster.engine.ironflow.calls import ApiContext, ApiError, Message
 from cluster.engine.ironflow.sql import queries
 from cluster.engine.ironflow.sql import store as files
-from cluster.engine.ironflow.sql.follower import Follower
+from cluster.engine.ironflow.sql.follower import ProjectionUpdater
 from cluster.engine.ironflow.sql.program import try_out
 from cluster.engine.ironflow.sql.sandbox import Sandbox
 from cluster.engine.ironflow.sql.statements import SqlError
-from cluster.engine.ironflow.sql.threads import Threads
+from cluster.engine.ironflow.sql.threads import SqlThreadPool
 from flo.exceptions import FloError
 from flo.functions._sourcing.projection_rows import SQL, Definition, StoredProjection
 from flo.functions._sourcing.projections import Projections
@@ -33,21 +33,21 @@ _SWEEP_S = 600.0
 
 
 @dataclass
-class _Entry:
-    follower: Follower
+class _RunningUpdater:
+    follower: ProjectionUpdater
     task: asyncio.Task[None]
     calls: int = 0
 
 
-class Stores:
+class SqlStoreManager:
     """A part of the site."""
 
     def __init__(self, site: ApiContext) -> None:
         self._site = site
-        self._entries: dict[Path, _Entry] = {}
+        self._entries: dict[Path, _RunningUpdater] = {}
         """The one that was needed last is the last."""
         self._sweeping = asyncio.Lock()
-        self._writers, self._readers = Threads(), Threads()
+        self._writers, self._readers = SqlThreadPool(), SqlThreadPool()
         if site.folder is not None:
             site.spawn(self._keep())
 
@@ -106,7 +106,7 @@ class Stores:
             raise ApiError("unimplemented", "this engine has no data directory for SQL projections")
         return self._site.folder / "sql"
 
-    async def _answer(self, store: files.Store, query: queries.Query) -> Message | None:
+    async def _answer(self, store: files.ProjectionStore, query: queries.Query) -> Message | None:
         box = Sandbox()
         read = partial(queries.answer, box, store.path, store.mark, query)
         try:
@@ -130,14 +130,14 @@ class Stores:
     @asynccontextmanager
     async def _follower(
         self, gateway: Gateway, stored: StoredProjection
-    ) -> AsyncGenerator[Follower]:
+    ) -> AsyncGenerator[ProjectionUpdater]:
         name = stored.definition.name
         path = files.path_of(self._folder, gateway.namespace, name)
         while not await self._has_capacity(path):  # noqa: ASYNC110
             await asyncio.sleep(_ROOM_S)
         if (entry := self._entries.pop(path, None)) is None:
-            follower = Follower(gateway, name, path, self._writers)
-            entry = _Entry(follower, asyncio.create_task(follower.run(), name="flo sql"))
+            follower = ProjectionUpdater(gateway, name, path, self._writers)
+            entry = _RunningUpdater(follower, asyncio.create_task(follower.run(), name="flo sql"))
             entry.task.add_done_callback(lambda _: self._entries.pop(path))
         self._entries[path] = entry
         entry.calls += 1
@@ -187,13 +187,15 @@ class Stores:
                 await self._writers.run(partial(files.remove, path))
 
 
-async def _end(entry: _Entry) -> None:
+async def _end(entry: _RunningUpdater) -> None:
     if not entry.task.cancelling():
         entry.task.cancel()
     await asyncio.wait([entry.task])
 
 
-async def _catch_up(follower: Follower, projections: Projections, stored: StoredProjection) -> None:
+async def _catch_up(
+    follower: ProjectionUpdater, projections: Projections, stored: StoredProjection
+) -> None:
     store = follower.store
     known = None if store is None else store.mark
     end = (await projections.log.info()).last
@@ -208,7 +210,7 @@ async def _catch_up(follower: Follower, projections: Projections, stored: Stored
     await follower.until(stored, has_arrived)
 
 
-def _stopped(name: str, follower: Follower) -> ApiError:
+def _stopped(name: str, follower: ProjectionUpdater) -> ApiError:
     message = f"the SQL projection {name!r} has stopped: {follower.error}"
     if follower.is_mistaken:
         return ApiError("failed_precondition", f"{message}. Create it again with corrected SQL")

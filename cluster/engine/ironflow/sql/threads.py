@@ -12,7 +12,7 @@ _THREADS = 2
 Out = TypeVar("Out")
 
 
-class Threads:
+class SqlThreadPool:
     def __init__(self) -> None:
         self._turns = asyncio.Semaphore(_THREADS)
 

@@ -5,7 +5,7 @@ import asyncio
 from cluster.engine.ironflow.calls import ApiError, Message
 from cluster.engine.ironflow.runs import reports, steps
 from cluster.engine.ironflow.runs.feeds import WorkerTaskFeed
-from cluster.engine.ironflow.runs.job_tokens import Job, JobToken
+from cluster.engine.ironflow.runs.job_tokens import JobToken, ParsedJobId
 from cluster.engine.ironflow.runs.outcomes import JobOutcome, ending_of, failure
 from cluster.engine.ironflow.streaming import conversions as forms
 from cluster.engine.ironflow.values import dump
@@ -25,7 +25,9 @@ class LeasedJob:
     """A job is `is_whole` if the stream has had all its messages. Of another one some may have been
     lost with an earlier stream, and the SDKs send none twice."""
 
-    def __init__(self, gateway: Gateway, feed: WorkerTaskFeed, job: Job, *, is_whole: bool) -> None:
+    def __init__(
+        self, gateway: Gateway, feed: WorkerTaskFeed, job: ParsedJobId, *, is_whole: bool
+    ) -> None:
         self.job = job
         # A worker that streams no steps has only a job's last message to lose.
         self.is_whole = is_whole or not feed.dialect.streams_steps
@@ -37,7 +39,7 @@ class LeasedJob:
         self._gateway = gateway
         self._worker = feed.worker
         self._dialect = feed.dialect
-        self._writer: reports.Writer | None = None
+        self._writer: reports.ReportWriter | None = None
         self._names: dict[str, str] = {}
         self._steps = list[NewStep]()
         self._ending: JobOutcome | tuple[str, Message] | None = None
@@ -54,7 +56,7 @@ class LeasedJob:
         self.is_accepted = True
         if self.has_ended:
             return
-        self._writer = self._writer or reports.Writer(self._gateway, self._worker, ticket, -1)
+        self._writer = self._writer or reports.ReportWriter(self._gateway, self._worker, ticket, -1)
         step_id = message.get("step_id", "")
         try:
             if kind in forms.STEPS:
@@ -69,7 +71,7 @@ class LeasedJob:
     def fail(self, message: str, code: str, ticket: JobToken | None = None) -> None:
         """Ends the run, whatever attempts it has left. A heartbeat gives a job without a ticket."""
         ticket = ticket or JobToken(*self.job, attempt=1, base=0, fate="fail")
-        self._writer = self._writer or reports.Writer(self._gateway, self._worker, ticket, -1)
+        self._writer = self._writer or reports.ReportWriter(self._gateway, self._worker, ticket, -1)
         self._ending = failure(self._writer.ticket, message, code)
         self.has_ended = self._is_final = True
 

@@ -8,7 +8,7 @@ from contextlib import suppress
 from cluster.engine.ironflow.calls import ApiError, Call, Message, invalid
 from cluster.engine.ironflow.runs.definitions import TAKE_LEASE_MS
 from cluster.engine.ironflow.runs.feeds import WorkerTaskFeed
-from cluster.engine.ironflow.runs.job_tokens import Job, JobToken, job_named, ticket_of
+from cluster.engine.ironflow.runs.job_tokens import JobToken, ParsedJobId, job_named, ticket_of
 from cluster.engine.ironflow.streaming.job import LeasedJob
 from flo.exceptions import FloError
 
@@ -126,7 +126,7 @@ class JobLeases:
         return job_id in self._held and self._held[job_id].is_whole
 
     def tick(self) -> None:
-        groups: dict[int, dict[Job, str]] = {}
+        groups: dict[int, dict[ParsedJobId, str]] = {}
         over = []
         for job_id, held in self._held.items():
             held.ticks += 1
@@ -171,11 +171,11 @@ class JobLeases:
         for job_id in job_ids:
             self._drop(job_id)
 
-    async def _let_go(self, jobs: list[Job], *, release: bool = False) -> None:
+    async def _let_go(self, jobs: list[ParsedJobId], *, release: bool = False) -> None:
         with suppress(FloError):  # Then their leases end later.
             await self._feed.touch(jobs, lease_ms=_LAPSE_MS, release=release)
 
-    async def _renew(self, partition: int, jobs: dict[Job, str]) -> None:
+    async def _renew(self, partition: int, jobs: dict[ParsedJobId, str]) -> None:
         try:
             for job in await self._feed.touch(list(jobs), lease_ms=LEASE_MS):
                 held = self._held.get(jobs[job])

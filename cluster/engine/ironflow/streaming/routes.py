@@ -4,8 +4,8 @@ import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing
 
-from cluster.engine.ironflow.calls import ApiError, Call, Duplex, Message, Route, invalid
-from cluster.engine.ironflow.streaming.session import Session
+from cluster.engine.ironflow.calls import ApiError, BidiStream, Call, Message, Route, invalid
+from cluster.engine.ironflow.streaming.session import WorkerSession
 
 REGISTER_S = 30
 
@@ -21,9 +21,9 @@ async def connect(call: Call, requests: AsyncIterator[Message]) -> AsyncGenerato
         ) from None
     if "register" not in first:
         raise invalid("the first message of a worker must be register")
-    async with aclosing(Session(call, first["register"]).run(requests)) as replies:
+    async with aclosing(WorkerSession(call, first["register"]).run(requests)) as replies:
         async for reply in replies:
             yield reply
 
 
-ROUTES: tuple[Route, ...] = (Duplex("WorkerService/Connect", connect),)
+ROUTES: tuple[Route, ...] = (BidiStream("WorkerService/Connect", connect),)

@@ -30,7 +30,7 @@ _LISTED_MS = 20_000
 _UNSENT_MAX = 16
 
 
-class Session:
+class WorkerSession:
     def __init__(self, call: Call, register: Message) -> None:
         """Raises ApiError and ValidationError."""
         worker = name_of("the worker's id", register.get("worker_id", ""))

@@ -16,11 +16,11 @@ from time import monotonic, time_ns
 
 from cluster.engine.ironflow.calls import ApiContext, Message
 from cluster.engine.ironflow.values import dump
-from cluster.engine.ironflow.webhooks.posts import Post
-from cluster.engine.ironflow.webhooks.signatures import Scheme
-from cluster.engine.ironflow.webhooks.sources import WEBHOOKS, Source
+from cluster.engine.ironflow.webhooks.posts import WebhookRequest
+from cluster.engine.ironflow.webhooks.signatures import SignatureScheme
+from cluster.engine.ironflow.webhooks.sources import WEBHOOKS, WebhookSource
 from flo.exceptions import ConflictError, FloError
-from flo.functions._sourcing.log import START, Log
+from flo.functions._sourcing.log import START, EventLogReader
 from flo.functions._store.gateway import Gateway
 from flo.wire.messages.stream import Retention, StreamAppend, StreamCreate, StreamItem
 
@@ -46,7 +46,7 @@ _head_of = re.compile(rb"(whd_[0-9a-f]{24}) ([0-9a-f]{32}) ([a-z]+)\n").match
 _logger = logging.getLogger("flo.engine")
 
 
-class Recorder:
+class DeliveryRecorder:
     """A part of the site."""
 
     def __init__(self, _site: ApiContext) -> None:
@@ -54,7 +54,9 @@ class Recorder:
         self._rejections: Counter[tuple[str, bool]] = Counter()
         self._limited: set[tuple[bytes, bytes]] = set()
 
-    async def record(self, gateway: Gateway, source: Source, status: str, fields: Message) -> None:
+    async def record(
+        self, gateway: Gateway, source: WebhookSource, status: str, fields: Message
+    ) -> None:
         """An outage costs the record, and not the post: the provider would repeat a stored one."""
         if monotonic() > self._until:
             self._until = monotonic() + _WINDOW_S
@@ -84,7 +86,7 @@ class Recorder:
             )
 
 
-def shown(post: Post, scheme: Scheme) -> Message:
+def shown(post: WebhookRequest, scheme: SignatureScheme) -> Message:
     """What the log keeps of a post. Any header may hold a credential, so few keep their values."""
     paths = [each.lower() for each in (scheme.event_name_path, scheme.dedup_id_path)]
     named = [each.removeprefix("header:") for each in paths] + [scheme.timestamp_header.lower()]
@@ -101,7 +103,7 @@ def shown(post: Post, scheme: Scheme) -> Message:
 
 
 async def listing(
-    gateway: Gateway, sources: Collection[Source], status: str, page: slice
+    gateway: Gateway, sources: Collection[WebhookSource], status: str, page: slice
 ) -> tuple[list[Message], int]:
     """A page of the deliveries to these sources, the newest first, and the number of all."""
     ids = {each.key.encode(): each.id_in(gateway) for each in sources}
@@ -110,7 +112,7 @@ async def listing(
     for stream in _LIMITS:
         if not ids or (status and (status == REJECTED) != (stream == _OF_REJECTED)):
             continue
-        log = Log(gateway, stream)
+        log = EventLogReader(gateway, stream)
         end = (await log.info()).last
         async for record in log.between(START, end):
             head = _head_of(record.payload)

@@ -4,8 +4,8 @@ from secrets import token_hex
 
 from cluster.engine.ironflow.calls import Message, invalid
 from cluster.engine.ironflow.values import dump
-from cluster.engine.ironflow.webhooks.signatures import TEXT_BYTES_MAX, Scheme
-from cluster.engine.ironflow.webhooks.sources import Source
+from cluster.engine.ironflow.webhooks.signatures import TEXT_BYTES_MAX, SignatureScheme
+from cluster.engine.ironflow.webhooks.sources import WebhookSource
 from flo._validation.checks import within
 from flo.functions._store.event_records import METADATA_BYTES_MAX, event_name
 from flo.wire.limits import U32_MAX
@@ -16,7 +16,7 @@ GRACE_S_MAX = 7 * 86_400
 _GRACE_S = 86_400
 
 
-def created(request: Message, now_ms: int) -> Source:
+def created(request: Message, now_ms: int) -> WebhookSource:
     """Still without secret and token. Raises ApiError and ValidationError."""
     prefix = request.get("event_prefix", "")
     if not prefix.strip(".") or len(prefix.encode()) > PREFIX_BYTES_MAX:
@@ -28,10 +28,10 @@ def created(request: Message, now_ms: int) -> Source:
         raise invalid(
             "a webhook source needs a name; @ironflow/node sends one from version 0.29 on"
         )
-    return updated(request, Source(token_hex(16), event_name(prefix), now_ms, now_ms))
+    return updated(request, WebhookSource(token_hex(16), event_name(prefix), now_ms, now_ms))
 
 
-def updated(request: Message, old: Source) -> Source:
+def updated(request: Message, old: WebhookSource) -> WebhookSource:
     """Name and metadata are replaced; the rest stays unless it is given. Raises ApiError."""
     name, metadata = request.get("name", ""), request.get("metadata") or None
     if not name.strip() or len(name.encode()) > TEXT_BYTES_MAX:
@@ -45,7 +45,7 @@ def updated(request: Message, old: Source) -> Source:
     return _with_scheme(request, new)
 
 
-def with_secret(request: Message, sealed: str, now_ms: int, old: Source) -> Source:
+def with_secret(request: Message, sealed: str, now_ms: int, old: WebhookSource) -> WebhookSource:
     """Raises ApiError and ValidationError."""
     if not old.scheme.signature_header:
         raise invalid(
@@ -55,7 +55,7 @@ def with_secret(request: Message, sealed: str, now_ms: int, old: Source) -> Sour
     return without_secret(request, now_ms, old)._replace(secret=sealed)
 
 
-def without_secret(request: Message, now_ms: int, old: Source) -> Source:
+def without_secret(request: Message, now_ms: int, old: WebhookSource) -> WebhookSource:
     """Raises ValidationError."""
     grace_s = within("grace_seconds", request.get("grace_seconds", _GRACE_S), 0, GRACE_S_MAX)
     if not grace_s:
@@ -65,17 +65,19 @@ def without_secret(request: Message, now_ms: int, old: Source) -> Source:
     return old._replace(secret="", previous=old.secret, previous_until_ms=now_ms + 1000 * grace_s)
 
 
-def without_previous(old: Source) -> Source:
+def without_previous(old: WebhookSource) -> WebhookSource:
     return old._replace(previous="", previous_until_ms=0)
 
 
-def _with_scheme(request: Message, old: Source) -> Source:
+def _with_scheme(request: Message, old: WebhookSource) -> WebhookSource:
     config = {name: value for name, value in request.get("verify_config", {}).items() if value}
     header = request.get("verify_header") or old.verify_header
     algorithm = request.get("verify_algorithm") or old.verify_algorithm
     given = {"signature_header": header, "algorithm": algorithm}
     # The two plain fields mirror those of a config, and set them where none is given.
-    scheme = Scheme.checked(given | config if config else (old.verify_config or {}) | given)
+    scheme = SignatureScheme.checked(
+        given | config if config else (old.verify_config or {}) | given
+    )
     return old._replace(
         verify_header=scheme.signature_header,
         verify_algorithm=scheme.algorithm if algorithm or scheme.signature_header else "",

@@ -4,13 +4,13 @@ from functools import partial
 from hashlib import sha256
 
 from cluster.engine.filters import sifted
-from cluster.engine.ironflow.calls import ApiError, Call, Message, Reply
+from cluster.engine.ironflow.calls import ApiError, Call, Message, RestReply
 from cluster.engine.ironflow.errors import refusal_of
 from cluster.engine.ironflow.webhooks import deliveries, sources
-from cluster.engine.ironflow.webhooks.deliveries import HIDDEN, Recorder
-from cluster.engine.ironflow.webhooks.posts import Post
+from cluster.engine.ironflow.webhooks.deliveries import HIDDEN, DeliveryRecorder
+from cluster.engine.ironflow.webhooks.posts import WebhookRequest
 from cluster.engine.ironflow.webhooks.signatures import MISMATCH
-from cluster.engine.ironflow.webhooks.sources import Source
+from cluster.engine.ironflow.webhooks.sources import WebhookSource
 from flo.exceptions import FloError
 from flo.functions._store.event_records import new_event
 from flo.functions._store.gateway import Gateway
@@ -25,13 +25,13 @@ _REMEMBERED_MS = 4 * 86_400_000
 """For the id of a delivery. Providers repeat one for up to three days."""
 
 
-async def ingest(call: Call) -> Reply:
+async def ingest(call: Call) -> RestReply:
     gateway, source, token = await admit(call)
-    signed = post = Post.of(call.headers, call.body)
+    signed = post = WebhookRequest.of(call.headers, call.body)
     if token.encode() in call.body:  # GitHub's first post quotes the URL.
-        post = Post.of(call.headers, call.body.replace(token.encode(), HIDDEN.encode()))
+        post = WebhookRequest.of(call.headers, call.body.replace(token.encode(), HIDDEN.encode()))
     fields = deliveries.shown(post, source.scheme)
-    record = partial(call.site.part(Recorder).record, gateway, source)
+    record = partial(call.site.part(DeliveryRecorder).record, gateway, source)
     try:
         fields["signature_key"] = await _verify(gateway, source, signed)
         emitted = await _emit(gateway, source, post)
@@ -46,16 +46,16 @@ async def ingest(call: Call) -> Reply:
     answer: Message = {"status": status, "event_id": emitted.id}
     if post.text_at("body:type") == "url_verification":  # Slack sends nothing else before this.
         answer["challenge"] = post.text_at("body:challenge")
-    return Reply(answer)
+    return RestReply(answer)
 
 
 async def unread(call: Call, error: ApiError) -> None:
     gateway, source, _ = await admit(call)
-    recorder = call.site.part(Recorder)
+    recorder = call.site.part(DeliveryRecorder)
     await recorder.record(gateway, source, deliveries.REJECTED, {"error": error.message})
 
 
-async def admit(call: Call) -> tuple[Gateway, Source, str]:
+async def admit(call: Call) -> tuple[Gateway, WebhookSource, str]:
     """The source, with its gateway and token. Raises ApiError."""
     source_id = call.path["provider"]
     namespace = sources.namespace_in(source_id)
@@ -66,14 +66,14 @@ async def admit(call: Call) -> tuple[Gateway, Source, str]:
     bearer = call.headers.get("authorization", "").strip().rpartition(" ")[2]
     token = call.query.get("token") or bearer
     if not source.has_token(token):
-        recorder = call.site.part(Recorder)
+        recorder = call.site.part(DeliveryRecorder)
         await recorder.record(gateway, source, deliveries.REJECTED, {"error": _STRANGER})
         message = f"{_STRANGER}: end the URL with ?token= and the source's current token"
         raise ApiError("unauthenticated", message)
     return gateway, source, token
 
 
-async def _verify(gateway: Gateway, source: Source, post: Post) -> str:
+async def _verify(gateway: Gateway, source: WebhookSource, post: WebhookRequest) -> str:
     """Which secret has signed the post: "current", "prev" or "none". Raises ApiError."""
     scheme, now_ms = source.scheme, gateway.now_ms()
     objection = None
@@ -94,7 +94,7 @@ async def _verify(gateway: Gateway, source: Source, post: Post) -> str:
     return "none"
 
 
-async def _emit(gateway: Gateway, source: Source, post: Post) -> Emitted:
+async def _emit(gateway: Gateway, source: WebhookSource, post: WebhookRequest) -> Emitted:
     """Raises ApiError and FloError."""
     if post.flaw is not None:
         raise post.flaw
@@ -109,7 +109,7 @@ async def _emit(gateway: Gateway, source: Source, post: Post) -> Emitted:
     return await gateway.events.emit(event, partial(sifted, post.data), _REMEMBERED_MS)
 
 
-def _key_of(source: Source, delivery_id: str) -> str | None:
+def _key_of(source: WebhookSource, delivery_id: str) -> str | None:
     if not delivery_id:
         return None
     if len(delivery_id.encode()) <= _ID_BYTES_MAX and delivery_id.isprintable():

@@ -16,7 +16,7 @@ _FORM = "application/x-www-form-urlencoded"
 _PATH = re.compile(rf"header:{HEADER_NAME}|body:[^.]+(\.[^.]+)*")
 
 
-class Post(NamedTuple):
+class WebhookRequest(NamedTuple):
     headers: Mapping[str, str]
     """With names in lower case."""
     body: bytes
@@ -25,7 +25,7 @@ class Post(NamedTuple):
     """Why the body has no data. A sender hears that only once its signature holds."""
 
     @classmethod
-    def of(cls, headers: Mapping[str, str], body: bytes) -> "Post":
+    def of(cls, headers: Mapping[str, str], body: bytes) -> "WebhookRequest":
         kind = headers.get("content-type", "").partition(";")[0].strip().lower()
         try:
             return cls(headers, body, _data_of(kind, body))

@@ -2,11 +2,11 @@
 
 from functools import partial
 
-from cluster.engine.ironflow.calls import Call, Message, RestRoute, Route, Rpc, invalid
+from cluster.engine.ironflow.calls import Call, Message, RestRoute, Route, UnaryRpc, invalid
 from cluster.engine.ironflow.webhooks import deliveries, edits, ingest, sources
-from cluster.engine.ironflow.webhooks.posts import Post
-from cluster.engine.ironflow.webhooks.signatures import Scheme
-from cluster.engine.ironflow.webhooks.sources import Source
+from cluster.engine.ironflow.webhooks.posts import WebhookRequest
+from cluster.engine.ironflow.webhooks.signatures import SignatureScheme
+from cluster.engine.ironflow.webhooks.sources import WebhookSource
 from flo._validation.checks import within
 from flo.wire.limits import U32_MAX
 
@@ -16,7 +16,7 @@ _DELIVERIES = 50
 _TRIAL_HEADERS_BYTES_MAX = 64 << 10
 
 
-def _shown(call: Call, source: Source, token: str | None = None) -> Message:
+def _shown(call: Call, source: WebhookSource, token: str | None = None) -> Message:
     has_previous = source.has_previous(call.gateway.now_ms())
     return {
         "id": source.id_in(call.gateway),
@@ -101,14 +101,14 @@ async def _delete(call: Call, request: Message) -> Message:
 
 
 async def _try_config(call: Call, request: Message) -> Message:
-    scheme = Scheme.checked(request.get("verify_config", {}))
+    scheme = SignatureScheme.checked(request.get("verify_config", {}))
     if not scheme.signature_header:
         raise invalid("verify_config with a signature_header is required")
     headers = {name.lower(): value for name, value in request.get("headers", {}).items()}
     body = request.get("body", "").encode()
     within("the body's size", len(body), 0, ingest.BODY_BYTES_MAX)
     within("the headers' size", sum(map(len, headers.values())), 0, _TRIAL_HEADERS_BYTES_MAX)
-    post, secret = Post.of(headers, body), await _secret_to_try(call, request)
+    post, secret = WebhookRequest.of(headers, body), await _secret_to_try(call, request)
     objection = scheme.objection(post, secret, call.gateway.now_ms())
     # With the stored secret this call would otherwise sign any text for its caller.
     may_tell = objection is None or bool(request.get("verify_secret"))
@@ -155,17 +155,17 @@ async def _list_deliveries(call: Call, request: Message) -> Message:
 
 
 ROUTES: tuple[Route, ...] = (
-    Rpc("WebhookService/CreateWebhookSource", _create),
-    Rpc("WebhookService/GetWebhookSource", _get),
-    Rpc("WebhookService/ListWebhookSources", _list),
-    Rpc("WebhookService/UpdateWebhookSource", _update),
-    Rpc("WebhookService/RotateWebhookSecret", _rotate_secret),
-    Rpc("WebhookService/ExpireWebhookSecretPrev", _expire_previous),
-    Rpc("WebhookService/DisableWebhookSignatureVerification", _disable),
-    Rpc("WebhookService/RotateWebhookIngestToken", _rotate_token),
-    Rpc("WebhookService/TestWebhookVerifyConfig", _try_config),
-    Rpc("WebhookService/DeleteWebhookSource", _delete),
-    Rpc("WebhookService/ListWebhookDeliveries", _list_deliveries),
+    UnaryRpc("WebhookService/CreateWebhookSource", _create),
+    UnaryRpc("WebhookService/GetWebhookSource", _get),
+    UnaryRpc("WebhookService/ListWebhookSources", _list),
+    UnaryRpc("WebhookService/UpdateWebhookSource", _update),
+    UnaryRpc("WebhookService/RotateWebhookSecret", _rotate_secret),
+    UnaryRpc("WebhookService/ExpireWebhookSecretPrev", _expire_previous),
+    UnaryRpc("WebhookService/DisableWebhookSignatureVerification", _disable),
+    UnaryRpc("WebhookService/RotateWebhookIngestToken", _rotate_token),
+    UnaryRpc("WebhookService/TestWebhookVerifyConfig", _try_config),
+    UnaryRpc("WebhookService/DeleteWebhookSource", _delete),
+    UnaryRpc("WebhookService/ListWebhookDeliveries", _list_deliveries),
     RestRoute(
         "POST",
         "/api/v1/webhooks/{provider}",

@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from cluster.engine.ironflow.calls import Message, invalid
-from cluster.engine.ironflow.webhooks.posts import HEADER_NAME, Post, check_path
+from cluster.engine.ironflow.webhooks.posts import HEADER_NAME, WebhookRequest, check_path
 
 TEXT_BYTES_MAX = 255
 MISMATCH = "signature mismatch"
@@ -19,7 +19,7 @@ _PLACES = ("{body}", "{ts}", "{id}")
 _UNIX_TIME = re.compile(r"[0-9]{1,10}|([0-9]{13})")
 
 
-class Scheme(NamedTuple):
+class SignatureScheme(NamedTuple):
     """The fields of the message `WebhookVerifyConfig`."""
 
     signature_header: str = ""
@@ -36,7 +36,7 @@ class Scheme(NamedTuple):
     dedup_id_path: str = ""
 
     @classmethod
-    def checked(cls, config: Message) -> "Scheme":
+    def checked(cls, config: Message) -> "SignatureScheme":
         """Raises ApiError."""
         for name, value in config.items():
             if isinstance(value, str) and len(value.encode()) > TEXT_BYTES_MAX:
@@ -66,33 +66,33 @@ class Scheme(NamedTuple):
         _check_template(scheme)
         return scheme._replace(algorithm=algorithm)
 
-    def type_of(self, post: Post) -> str:
+    def type_of(self, post: WebhookRequest) -> str:
         """An event's name has no spaces, and GitLab's types have."""
         return "_".join(post.text_at(self.event_name_path or "body:type").split())
 
-    def id_of(self, post: Post) -> str:
+    def id_of(self, post: WebhookRequest) -> str:
         if self.dedup_id_path:
             return post.text_at(self.dedup_id_path)
         return post.text_at("body:id") or post.text_at("body:event_id")
 
-    def signatures_of(self, post: Post) -> list[str]:
+    def signatures_of(self, post: WebhookRequest) -> list[str]:
         if self.kv_delimiter:
             return self._entries(post, self.signature_key)
         label = self.algorithm.removeprefix("hmac-") + "="
         return [each.removeprefix(label) for each in self._parts(post)]
 
-    def timestamp_of(self, post: Post) -> str:
+    def timestamp_of(self, post: WebhookRequest) -> str:
         if self.timestamp_header:
             return post.text_at(f"header:{self.timestamp_header}")
         return next(iter(self._entries(post, self.timestamp_key)), "") if self.timestamp_key else ""
 
-    def signed_text(self, post: Post) -> bytes:
+    def signed_text(self, post: WebhookRequest) -> bytes:
         values = post.body, self.timestamp_of(post).encode(), self.id_of(post).encode()
         places = dict(zip(_PLACES, values, strict=True))
         parts = _PLACE.split(self.signing_template)
         return b"".join(places.get(part, part.encode()) for part in parts)
 
-    def computed(self, post: Post, secret: bytes) -> list[str]:
+    def computed(self, post: WebhookRequest, secret: bytes) -> list[str]:
         """The signatures that hold. Standard Webhooks decodes a `whsec_` secret, and others not."""
         keys = [secret]
         if self.encoding == "base64" and secret.startswith(b"whsec_"):
@@ -102,7 +102,7 @@ class Scheme(NamedTuple):
         digests = [hmac.digest(key, text, name) for key in keys]
         return [e.hex() if self.encoding == "hex" else b64encode(e).decode() for e in digests]
 
-    def objection(self, post: Post, secret: bytes, now_ms: int) -> str | None:
+    def objection(self, post: WebhookRequest, secret: bytes, now_ms: int) -> str | None:
         """Why the post is not signed with this secret, if so."""
         presented, stamp = self.signatures_of(post), self.timestamp_of(post)
         if not presented:
@@ -126,18 +126,18 @@ class Scheme(NamedTuple):
             return f"the timestamp is {off_s} s off: the tolerance is {self.tolerance_seconds} s"
         return None
 
-    def _parts(self, post: Post) -> list[str]:
+    def _parts(self, post: WebhookRequest) -> list[str]:
         header = post.text_at(f"header:{self.signature_header}")
         parts = header.split(self.entry_separator) if self.entry_separator else [header]
         return [each.strip() for each in parts if each.strip()]
 
-    def _entries(self, post: Post, key: str) -> list[str]:
+    def _entries(self, post: WebhookRequest, key: str) -> list[str]:
         """The values with this key; all, without one."""
         pairs = [each.partition(self.kv_delimiter) for each in self._parts(post)]
         return [value.strip() for name, _, value in pairs if value and key in ("", name.strip())]
 
 
-def _check_template(scheme: Scheme) -> None:
+def _check_template(scheme: SignatureScheme) -> None:
     places = _PLACE.findall(scheme.signing_template)
     if "{body}" not in places or len(set(places) & set(_PLACES)) < len(places):
         raise invalid(

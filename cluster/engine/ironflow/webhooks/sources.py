@@ -1,8 +1,9 @@
 """Stores the sources of webhooks.
 
-A source is the system key `source/<key>` with the home `@webhooks`, and its value is `Source` as
-JSON. Each creation also writes the key `sources`, so that two cannot pass the limit together.
-A source's id is `wh_<key>_<namespace>`: a post names no environment, and so needs no index.
+A source is the system key `source/<key>` with the home `@webhooks`, and its value is
+`WebhookSource` as JSON. Each creation also writes the key `sources`, so that two cannot pass the
+limit together. A source's id is `wh_<key>_<namespace>`: a post names no environment, and so needs
+no index.
 
 Signing secrets are sealed for the engine's namespace, under the source's id. So neither a function
 nor a key of the environment can open them.
@@ -19,7 +20,7 @@ from typing import NamedTuple
 
 from cluster.engine.ironflow.calls import ApiError, Message, invalid, not_found
 from cluster.engine.ironflow.values import dump, time_text
-from cluster.engine.ironflow.webhooks.signatures import Scheme
+from cluster.engine.ironflow.webhooks.signatures import SignatureScheme
 from flo.exceptions import ConflictError, GenericServerError
 from flo.functions._store import system_keys as system
 from flo.functions._store.gateway import Gateway
@@ -39,7 +40,7 @@ _ID = re.compile(rf"wh_([0-9a-f]{{32}})_([A-Za-z0-9_.-]{{1,{NAMESPACE_BYTES_MAX}
 _TOKEN_SHOWN = len("ifwh_") + 8
 
 
-class Source(NamedTuple):
+class WebhookSource(NamedTuple):
     key: str
     event_prefix: str
     created_ms: int
@@ -58,15 +59,17 @@ class Source(NamedTuple):
     previous_until_ms: int = 0
 
     @property
-    def scheme(self) -> Scheme:
+    def scheme(self) -> SignatureScheme:
         if self.verify_config:
-            return Scheme(**self.verify_config)
-        return Scheme(self.verify_header, algorithm=self.verify_algorithm or Scheme().algorithm)
+            return SignatureScheme(**self.verify_config)
+        return SignatureScheme(
+            self.verify_header, algorithm=self.verify_algorithm or SignatureScheme().algorithm
+        )
 
     def id_in(self, gateway: Gateway) -> str:
         return f"wh_{self.key}_{gateway.namespace.decode()}"
 
-    def with_token(self, token: str) -> "Source":
+    def with_token(self, token: str) -> "WebhookSource":
         return self._replace(token_digest=_digest(token), token_prefix=token[:_TOKEN_SHOWN])
 
     def has_token(self, token: str) -> bool:
@@ -89,19 +92,19 @@ def no_source(source_id: str) -> ApiError:
     return not_found(f"there is no webhook source {source_id!r:.200}: check its id")
 
 
-async def find(gateway: Gateway, source_id: str) -> Source:
+async def find(gateway: Gateway, source_id: str) -> WebhookSource:
     """Raises ApiError."""
     return (await _read(gateway, source_id))[0]
 
 
-async def listing(gateway: Gateway) -> list[Source]:
+async def listing(gateway: Gateway) -> list[WebhookSource]:
     """The newest first."""
     rows = await system.scan(gateway, gateway.home(WEBHOOKS), _PREFIX)
-    found = [Source(**json.loads(row.value)) for row in rows]
+    found = [WebhookSource(**json.loads(row.value)) for row in rows]
     return sorted(found, key=lambda each: -each.created_ms)
 
 
-async def add(gateway: Gateway, source: Source) -> None:
+async def add(gateway: Gateway, source: WebhookSource) -> None:
     """Raises ApiError."""
     slot = gateway.home(WEBHOOKS)
     writes = SystemChange(_CREATIONS, b""), _write(source)
@@ -117,7 +120,9 @@ async def add(gateway: Gateway, source: Source) -> None:
             return
 
 
-async def change(gateway: Gateway, request: Message, edit: Callable[[Source], Source]) -> Source:
+async def change(
+    gateway: Gateway, request: Message, edit: Callable[[WebhookSource], WebhookSource]
+) -> WebhookSource:
     """Edits the source `id`, unless it has changed since `expected_updated_at`. Raises ApiError."""
     while True:
         old, version = await _read(gateway, request.get("id", ""))
@@ -138,7 +143,7 @@ async def remove(gateway: Gateway, source_id: str) -> None:
     await _commit(gateway, {}, SystemChange(_key(await find(gateway, source_id)), None))
 
 
-async def seal(gateway: Gateway, source: Source, secret: str) -> str:
+async def seal(gateway: Gateway, source: WebhookSource, secret: str) -> str:
     """Raises ApiError."""
     if len(secret.encode()) > SECRET_BYTES_MAX:
         raise invalid(
@@ -150,7 +155,7 @@ async def seal(gateway: Gateway, source: Source, secret: str) -> str:
     return b64encode(sealed.data).decode()
 
 
-async def unseal(gateway: Gateway, source: Source, sealed: str) -> bytes | None:
+async def unseal(gateway: Gateway, source: WebhookSource, sealed: str) -> bytes | None:
     """None if the node lacks the key."""
     body = SecretOpen(ENGINE, _sealed_name(gateway, source), b64decode(sealed))
     try:
@@ -169,7 +174,7 @@ def unreadable_secret() -> ApiError:
     )
 
 
-def _sealed_name(gateway: Gateway, source: Source) -> bytes:
+def _sealed_name(gateway: Gateway, source: WebhookSource) -> bytes:
     """A digest, as an id may be longer than a secret's name."""
     return b"webhook/" + _digest(source.id_in(gateway)).encode()
 
@@ -178,22 +183,22 @@ def _digest(text: str) -> str:
     return sha256(text.encode()).hexdigest()
 
 
-def _key(source: Source) -> bytes:
+def _key(source: WebhookSource) -> bytes:
     return _PREFIX + source.key.encode()
 
 
-def _write(source: Source) -> SystemChange:
+def _write(source: WebhookSource) -> SystemChange:
     return SystemChange(_key(source), dump(source._asdict()))
 
 
-async def _read(gateway: Gateway, source_id: str) -> tuple[Source, int]:
+async def _read(gateway: Gateway, source_id: str) -> tuple[WebhookSource, int]:
     if not source_id:
         raise invalid("the webhook source id is required")
     found = _ID.fullmatch(source_id)
     if found and found[2].encode() == gateway.namespace:
         row = await system.get(gateway, gateway.home(WEBHOOKS), _PREFIX + found[1].encode())
         if row is not None:
-            return Source(**json.loads(row.value)), row.version
+            return WebhookSource(**json.loads(row.value)), row.version
     raise no_source(source_id)
 
 

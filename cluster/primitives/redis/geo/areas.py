@@ -17,7 +17,7 @@ _MARGIN: Final = 1e-8
 """In radians, and far more than all rounding."""
 
 
-class Origin:
+class SearchCenter:
     """A position from which distances are measured."""
 
     __slots__ = ("_cosine", "_latitude", "_longitude")
@@ -59,7 +59,7 @@ class Circle(NamedTuple):
             return 180.0, angle / _DEGREE
         return asin(min(1.0, sin(angle) / cos(latitude * _DEGREE))) / _DEGREE, angle / _DEGREE
 
-    def distance_in(self, middle: Origin, position: Position) -> float | None:
+    def distance_in(self, middle: SearchCenter, position: Position) -> float | None:
         """From the middle; None for a position outside."""
         distance = middle.distance_to(position)
         return distance if distance <= self.radius else None
@@ -75,6 +75,6 @@ class Box(NamedTuple):
         sine = sin(min(self.width / 4 / _RADIUS + _MARGIN, pi / 2)) / narrowest
         return 2 * asin(min(1.0, sine)) / _DEGREE, along
 
-    def distance_in(self, middle: Origin, position: Position) -> float | None:
+    def distance_in(self, middle: SearchCenter, position: Position) -> float | None:
         is_inside = middle.is_within(position, self.width, self.height)
         return middle.distance_to(position) if is_inside else None

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.levels import LARGE_REDIS
 from cluster.primitives.redis.command import Command
-from cluster.primitives.redis.geo.areas import Origin
+from cluster.primitives.redis.geo.areas import SearchCenter
 from cluster.primitives.redis.geo.cells import (
     LATITUDE_MAX,
     LONGITUDE_MAX,
@@ -96,7 +96,7 @@ def _geodist(db: Database, words: Words) -> bytes:
     first, second = _positions(db, words[1], words[2:4])
     if first is None or second is None:
         return null(db.resp3)
-    return distance_reply(Origin(first).distance_to(second) / metres)
+    return distance_reply(SearchCenter(first).distance_to(second) / metres)
 
 
 _row: Final = partial(Command, level=LARGE_REDIS)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from cluster.levels import LARGE_REDIS
 from cluster.primitives.kv.retained_versions import ZSET
 from cluster.primitives.redis.command import TWO_KEYS, Command
-from cluster.primitives.redis.geo.areas import Box, Circle, Origin
+from cluster.primitives.redis.geo.areas import Box, Circle, SearchCenter
 from cluster.primitives.redis.geo.cells import Position, position_of, ranges_around
 from cluster.primitives.redis.geo.commands import (
     distance_reply,
@@ -57,7 +57,7 @@ class _Match(NamedTuple):
     """In the unit of the search."""
 
 
-class _Search:
+class _GeoSearch:
     """As in Redis, the first mistake in the words is the error, even a missing member."""
 
     def __init__(self, db: Database, words: Words) -> None:
@@ -144,7 +144,7 @@ class _Search:
 
     def _inside(self) -> Iterator[_Match]:
         """In the order of their scores."""
-        middle, origin, db = self.middle, Origin(self.middle), self.zset.db
+        middle, origin, db = self.middle, SearchCenter(self.middle), self.zset.db
         across, along = self.area.reach(middle.latitude)
         for first, end in ranges_around(middle, across, along):
             for entry in self.zset.entries(pack_score(float(first)), pack_score(float(end))):
@@ -161,7 +161,7 @@ class _Search:
 
 
 def _search(db: Database, words: Words) -> bytes:
-    search = _Search(db, words)
+    search = _GeoSearch(db, words)
     found = search.run()
     if search.target is None:
         return _reply(db, found, search.given)

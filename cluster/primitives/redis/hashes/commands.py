@@ -42,10 +42,10 @@ from cluster.primitives.redis.replies import (
 if TYPE_CHECKING:
     from cluster.primitives.redis.command import Words
     from cluster.primitives.redis.database import Database
-    from cluster.primitives.redis.hashes.field_rows import Fields
+    from cluster.primitives.redis.hashes.field_rows import HashRows
 
 
-def _store(fields: Fields, values: dict[bytes, bytes]) -> int:
+def _store(fields: HashRows, values: dict[bytes, bytes]) -> int:
     added = fields.store(values)
     fields.save()
     return added

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.levels import LARGE_REDIS
 from cluster.primitives.kv.retained_versions import HASH
-from cluster.primitives.redis.hashes.field_rows import Fields, split
+from cluster.primitives.redis.hashes.field_rows import HashRows, split
 from cluster.primitives.redis.keys.listing import ScanOptions, to_cursor
 from cluster.primitives.redis.numbers import INT_MAX, to_int
 from cluster.primitives.redis.paging import is_small, page, start_of
@@ -37,7 +37,7 @@ def checked_bulks(db: Database, values: list[bytes]) -> list[bytes]:
     return items
 
 
-def whole(fields: Fields, head: bytes, *, names: bool, values: bool) -> bytes:
+def whole(fields: HashRows, head: bytes, *, names: bool, values: bool) -> bytes:
     """A reply with all fields, all values or both. It keeps no object for each of them."""
     db, parts = fields.db, [head]
     db.spend(fields.count, 0)
@@ -66,7 +66,7 @@ def flat(items: list[tuple[bytes, bytes]]) -> list[bytes]:
 
 def scan(db: Database, words: Words, kind: int) -> bytes:
     cursor = to_cursor(words[2])
-    fields = Fields(db, words[1], kind, db.find(words[1]))
+    fields = HashRows(db, words[1], kind, db.find(words[1]))
     if not fields.count:
         return array([bulk(b"0"), EMPTY_ARRAY])
     options = ScanOptions(words[3:], has_type=False)
@@ -92,7 +92,7 @@ def to_count(text: bytes) -> int:
     return count
 
 
-def draw(fields: Fields, count: int) -> list[tuple[bytes, bytes]]:
+def draw(fields: HashRows, count: int) -> list[tuple[bytes, bytes]]:
     """Random fields with their values; a negative `count` allows repeats."""
     wanted = abs(min(count, fields.count))
     if not wanted or not fields.count:
@@ -110,7 +110,7 @@ def draw(fields: Fields, count: int) -> list[tuple[bytes, bytes]]:
     return pool[:wanted]
 
 
-def _sample(fields: Fields, size: int, runs: int, rng: SeededRandom) -> list[bytes]:
+def _sample(fields: HashRows, size: int, runs: int, rng: SeededRandom) -> list[bytes]:
     """So many different rows, from runs that begin at random digests."""
     if size == fields.count:
         return [row for _, row in fields.by_digest(b"")]

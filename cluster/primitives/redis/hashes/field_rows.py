@@ -21,12 +21,12 @@ _LENGTH_BYTES: Final = 4
 _END: Final = b"n"
 
 
-def open_hash(db: Database, key: bytes) -> Fields:
-    return Fields(db, key, HASH, db.find(key))
+def open_hash(db: Database, key: bytes) -> HashRows:
+    return HashRows(db, key, HASH, db.find(key))
 
 
-def open_set(db: Database, key: bytes) -> Fields:
-    return Fields(db, key, SET, db.find(key))
+def open_set(db: Database, key: bytes) -> HashRows:
+    return HashRows(db, key, SET, db.find(key))
 
 
 def split(row: bytes) -> tuple[bytes, bytes]:
@@ -39,7 +39,7 @@ def _row_of(field: bytes, value: bytes) -> bytes:
     return len(field).to_bytes(_LENGTH_BYTES, "little") + field + value
 
 
-class Fields(Collection):
+class HashRows(Collection):
     """`nbytes` counts fields and values. Changes meet their limits before the first write, and the
     caller calls `save` after them."""
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from cluster.primitives.kv.chunks import is_collection
 from cluster.primitives.kv.retained_versions import HASH
 from cluster.primitives.redis.command import mistake_in_key
-from cluster.primitives.redis.hashes.field_rows import Fields
+from cluster.primitives.redis.hashes.field_rows import HashRows
 from cluster.primitives.redis.replies import CommandError, shown
 from flo.wire.routing import routing_part
 
@@ -47,7 +47,7 @@ class KeyPattern:
             return None
         if not self._field:
             return None if is_collection(record) else db.whole(record).value
-        return Fields(db, key, HASH, record).value(self._field) if record.kind == HASH else None
+        return HashRows(db, key, HASH, record).value(self._field) if record.kind == HASH else None
 
 
 def _tag_of(beginning: bytes) -> bytes | None:

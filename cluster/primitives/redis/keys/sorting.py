@@ -9,7 +9,7 @@ from cluster.levels import LARGE_REDIS, SCRIPTS
 from cluster.primitives.kv.retained_versions import LIST, SET, ZSET
 from cluster.primitives.redis.command import Command
 from cluster.primitives.redis.hashes.field_reads import checked_bulks
-from cluster.primitives.redis.hashes.field_rows import Fields
+from cluster.primitives.redis.hashes.field_rows import HashRows
 from cluster.primitives.redis.keys.sort_patterns import KeyPattern
 from cluster.primitives.redis.lists.rows import RIGHT, ListRows
 from cluster.primitives.redis.numbers import to_float, to_int
@@ -142,7 +142,7 @@ def _read(db: Database, key: bytes, record: Record | None, part: _Options | None
         first, last = (0, zset.count - 1) if part is None else part.indexes(zset.count)
         entries = by_rank(zset, first, last, back=False) if first <= last else []
         return [entry[SCORE_BYTES:] for entry in db.each(entries)]
-    return [member for member, _ in db.each(Fields(db, key, SET, record).items())]
+    return [member for member, _ in db.each(HashRows(db, key, SET, record).items())]
 
 
 def _number(element: bytes) -> float:

@@ -12,7 +12,7 @@ from cluster.primitives.redis.lists.rows import (
     LEFT,
     RIGHT,
     ListRows,
-    Removal,
+    PendingRemoval,
     open_list,
     push_first,
 )
@@ -51,7 +51,7 @@ def side_of(name: bytes) -> int:
 
 
 def _elements_reply(
-    db: Database, items: Iterator[Item], side: int = LEFT, removal: Removal | None = None
+    db: Database, items: Iterator[Item], side: int = LEFT, removal: PendingRemoval | None = None
 ) -> bytes:
     """For items that come from this side. It joins them in pieces, which take less memory than a
     million objects."""
@@ -77,7 +77,7 @@ def _elements_reply(
 
 
 def pop_several(rows: ListRows, side: int, count: int) -> bytes:
-    removal = Removal()
+    removal = PendingRemoval()
     reply = _elements_reply(rows.db, rows.peek(side, count), LEFT, removal)
     rows.pop(side, removal)
     rows.save()

@@ -11,7 +11,14 @@ from typing import TYPE_CHECKING, Final, cast
 
 from cluster.levels import SCRIPTS
 from cluster.primitives.kv.retained_versions import LIST, ZSET
-from cluster.primitives.redis.command import NO_KEYS, ONE_KEY, TWO_KEYS, Command, Wait, counted_keys
+from cluster.primitives.redis.command import (
+    NO_KEYS,
+    ONE_KEY,
+    TWO_KEYS,
+    BlockedOnKeys,
+    Command,
+    counted_keys,
+)
 from cluster.primitives.redis.lists.commands import pop_several, side_of
 from cluster.primitives.redis.lists.rows import LEFT, RIGHT, ListRows, open_list, take_from
 from cluster.primitives.redis.numbers import at_least, to_float
@@ -107,9 +114,9 @@ def _move(db: Database, words: Words) -> bytes:
     return bulk(element)
 
 
-def _move_waits(words: Words) -> Wait:
+def _move_waits(words: Words) -> BlockedOnKeys:
     """Nothing is given back: the element of a client that is gone is in the target."""
-    return Wait(LIST, words[1:2], _parse_move(words)[2], narrow=_same_move)
+    return BlockedOnKeys(LIST, words[1:2], _parse_move(words)[2], narrow=_same_move)
 
 
 def _same_move(words: Words, _kept: list[int]) -> Words:
@@ -120,7 +127,7 @@ def _same_move(words: Words, _kept: list[int]) -> Words:
 # --- the first of several keys ---
 
 
-class _Pop:
+class _PopArguments:
     """`count` is 0 for the commands that take one element, and reply without nested arrays."""
 
     __slots__ = ("count", "keys", "kind", "side", "timeout_ms")
@@ -168,7 +175,7 @@ def _pop_element(db: Database, words: Words) -> bytes:
 
 
 def _pop_first(db: Database, words: Words) -> bytes:
-    pop = _Pop(words)
+    pop = _PopArguments(words)
     for key in pop.keys:
         taken = _from_list(db, key, pop) if pop.kind == LIST else _from_zset(db, key, pop)
         if taken:
@@ -177,13 +184,13 @@ def _pop_first(db: Database, words: Words) -> bytes:
     return null_array(db.resp3)
 
 
-def _from_list(db: Database, key: bytes, pop: _Pop) -> list[bytes]:
+def _from_list(db: Database, key: bytes, pop: _PopArguments) -> list[bytes]:
     """What follows the key in the reply."""
     rows = open_list(db, key)
     return [pop_several(rows, pop.side, pop.count)] if rows.count else []
 
 
-def _from_zset(db: Database, key: bytes, pop: _Pop) -> list[bytes]:
+def _from_zset(db: Database, key: bytes, pop: _PopArguments) -> list[bytes]:
     zset = open_zset(db, key)
     if not zset.count:
         return []
@@ -196,21 +203,23 @@ def _from_zset(db: Database, key: bytes, pop: _Pop) -> list[bytes]:
     return [array([array(pair) for pair in pairs])] if pop.count else pairs[0]
 
 
-def _pop_waits(words: Words) -> Wait:
-    pop = _Pop(words)
+def _pop_waits(words: Words) -> BlockedOnKeys:
+    pop = _PopArguments(words)
     give_back = partial(_undoing, pop)
-    return Wait(pop.kind, pop.keys, pop.timeout_ms, give_back=give_back, narrow=_narrow_pop)
+    return BlockedOnKeys(
+        pop.kind, pop.keys, pop.timeout_ms, give_back=give_back, narrow=_narrow_pop
+    )
 
 
 def _narrow_pop(words: Words, kept: list[int]) -> Words:
-    pop = _Pop(words)
+    pop = _PopArguments(words)
     keys = [pop.keys[at] for at in kept]
     if not pop.count:
         return (words[0], *keys, words[-1])
     return (*words[:2], b"%d" % len(keys), *keys, *words[3 + len(pop.keys) :])
 
 
-def _undoing(pop: _Pop, reply: object) -> list[Words]:
+def _undoing(pop: _PopArguments, reply: object) -> list[Words]:
     parts = cast("list[object]", reply)
     key = cast(bytes, parts[0])
     if pop.kind == LIST:

@@ -27,7 +27,7 @@ from cluster.primitives.redis.lists.index_hints import (
     marks_of,
     nearest,
 )
-from cluster.primitives.redis.lists.search import LISTS_MAX, Search
+from cluster.primitives.redis.lists.search import LISTS_MAX, ListSearchCache
 from cluster.primitives.redis.replies import CommandError
 
 if TYPE_CHECKING:
@@ -81,7 +81,7 @@ def take_from(db: Database, key: bytes, record: Record, side: int) -> bytes:
     return ListRows(db, key, record).take(side)
 
 
-class Removal:
+class PendingRemoval:
     """Elements that a command will remove. It keeps eight bytes of each."""
 
     __slots__ = ("nbytes", "positions")
@@ -239,7 +239,7 @@ class ListRows(Collection):
         self.put(_place_of(item[0]), element, is_new=False)
         self.nbytes += len(element) - len(item[1])
 
-    def pop(self, side: int, removal: Removal) -> None:
+    def pop(self, side: int, removal: PendingRemoval) -> None:
         """Removes what `peek` has returned."""
         count = len(removal.positions)
         if count:
@@ -279,25 +279,25 @@ class ListRows(Collection):
             self._keep(search)
         return removed
 
-    def _search(self) -> Search | None:
+    def _search(self) -> ListSearchCache | None:
         if self.count < list_search.COUNT_MIN or self.db.level < LARGE_REDIS:
             return None
         searches = self.db.searches
         search = None if searches is None else searches.get(self._id)
         if search is None:
-            return Search()
+            return ListSearchCache()
         if not search.is_indexed and search.is_worth_an_index(self.count, self.nbytes):
             for item in self.walk(LEFT):
                 search.add(item[0], item[1])
         return search
 
-    def _keep(self, search: Search) -> None:
+    def _keep(self, search: ListSearchCache) -> None:
         searches = self.db.searches or {}
         if len(searches) < LISTS_MAX:
             searches[self._id] = search
         self.db.searches = searches
 
-    def _remove_found(self, side: int, element: bytes, search: Search) -> int:
+    def _remove_found(self, side: int, element: bytes, search: ListSearchCache) -> int:
         self.db.spend(1, len(element))
         if not search.count_of(element):
             return 0
@@ -310,7 +310,7 @@ class ListRows(Collection):
         return 1
 
     def _remove_walking(self, side: int, element: bytes, most: int) -> int:
-        removal, passed = Removal(), 0
+        removal, passed = PendingRemoval(), 0
         first = last = removed = 0
         stride = max(MARKED_MIN, self.count // RUNS_MAX)
         samples: list[tuple[int, int]] = []
@@ -341,7 +341,7 @@ class ListRows(Collection):
             self._mark(runs)
         return removed
 
-    def _delete_all(self, removal: Removal) -> None:
+    def _delete_all(self, removal: PendingRemoval) -> None:
         for position in removal.positions:
             self.db.step()
             self.delete(_place_of(position))
@@ -433,7 +433,7 @@ class ListRows(Collection):
             fresh.push(RIGHT, elements)
             fresh.save()
         else:
-            left, right = Removal(), Removal()
+            left, right = PendingRemoval(), PendingRemoval()
             for item in self.peek(LEFT, first):
                 left.add(item)
             for item in self.peek(RIGHT, self.count - 1 - last):

@@ -17,7 +17,7 @@ _BYTES_MAX: Final = 32 << 20
 LISTS_MAX: Final = 4
 
 
-class Search:
+class ListSearchCache:
     """What a request knows of one list, until anything else than `take` changes the list."""
 
     __slots__ = ("_places", "_positions", "walked")

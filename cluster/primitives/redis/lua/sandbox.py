@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from cluster.primitives.redis.command import Words
-    from cluster.primitives.redis.scripts.host import Call
+    from cluster.primitives.redis.scripts.host import CommandCallback
     from cluster.primitives.redis.seeded_random import SeededRandom
 
 logger = logging.getLogger("flo.scripts")
@@ -106,7 +106,7 @@ class Sandbox:
         self.compiled: dict[bytes, CompiledScript] = {}
         """By SHA. It is a cache for all namespaces, and says nothing about their stores."""
         self._cache_bytes = 0
-        self._call: Call | None = None
+        self._call: CommandCallback | None = None
         self._rng: Callable[[], SeededRandom] | None = None
         self._failure: BaseException | None = None
         """What ends the script, and is raised after it."""
@@ -164,7 +164,7 @@ class Sandbox:
         self,
         sha: bytes,
         words: tuple[Words, Words],
-        call: Call,
+        call: CommandCallback,
         watch: Stopwatch,
         *,
         resp3: bool,

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from cluster.primitives.redis.command import Words
     from cluster.primitives.redis.database import Database
     from cluster.primitives.redis.lua.sandbox import Sandbox
-    from cluster.primitives.redis.scripts.host import Call, ScriptHost
+    from cluster.primitives.redis.scripts.host import CommandCallback, ScriptHost
     from cluster.primitives.redis.scripts.stopwatch import Stopwatch
 
 TEXT_BYTES_MAX: Final = 1 << 20
@@ -38,7 +38,7 @@ _FLAGS: Final = (_NO_WRITES, b"allow-oom", b"allow-stale", b"no-cluster", b"allo
 _SHEBANG_BYTES_MAX: Final = 1024
 
 
-class _Compilation(Script):
+class _ScriptCompilation(Script):
     """It counts as a script, since it takes a script's time."""
 
     def __init__(self, box: Sandbox, sha: bytes, text: bytes) -> None:
@@ -46,21 +46,21 @@ class _Compilation(Script):
         self._sha = sha
         self._text = text
 
-    def run(self, call: Call, watch: Stopwatch) -> bytes:
+    def run(self, call: CommandCallback, watch: Stopwatch) -> bytes:
         text, writes = self._text, _declares_writes(self._text)
         body = text if writes is None else text[text.index(b"\n") :]
         self._box.compile(self._sha, body, watch, writes=writes)
         return OK
 
 
-class _Execution(Script):
+class _ScriptExecution(Script):
     def __init__(self, db: Database, box: Sandbox, sha: bytes, words: tuple[Words, Words]) -> None:
         self._box = box
         self._db = db
         self._sha = sha
         self._words = words
 
-    def run(self, call: Call, watch: Stopwatch) -> bytes:
+    def run(self, call: CommandCallback, watch: Stopwatch) -> bytes:
         db = self._db
         return self._box.run(self._sha, self._words, call, watch, resp3=db.resp3, rng=db.rng)
 
@@ -101,7 +101,7 @@ def _compile(db: Database, box: Sandbox, text: bytes) -> bytes:
     _check_length(text)
     sha = sha_of(text)
     if sha not in box.compiled:
-        _scripting(db).run(db, _Compilation(box, sha, text), may_write=False)
+        _scripting(db).run(db, _ScriptCompilation(box, sha, text), may_write=False)
     return sha
 
 
@@ -120,7 +120,7 @@ def _execute(
     writes = box.compiled[sha].writes
     if writes and not may_write:
         raise CommandError("ERR Can not execute a script with write flag using *_ro command.")
-    script = _Execution(db, box, sha, words)
+    script = _ScriptExecution(db, box, sha, words)
     return _scripting(db).run(db, script, may_write=may_write and writes is not False)
 
 

@@ -13,13 +13,13 @@ if TYPE_CHECKING:
 class Script(Protocol):
     """A script with its keys and arguments."""
 
-    def run(self, call: Call, watch: Stopwatch) -> bytes:
+    def run(self, call: CommandCallback, watch: Stopwatch) -> bytes:
         """Returns the reply, also for an error of the script. Raises `TooMuchError` at a limit,
         such as that of `watch`, and whatever `call` raises."""
         ...
 
 
-class Call(Protocol):
+class CommandCallback(Protocol):
     def __call__(self, words: Words, resp3: bool) -> bytes:
         """Runs `redis.call`. Returns the reply, also for an error. The script must not catch what
         this raises."""

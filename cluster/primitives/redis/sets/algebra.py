@@ -6,7 +6,7 @@ from math import isnan
 from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.kv.retained_versions import SET, ZSET
-from cluster.primitives.redis.hashes.field_rows import Fields, split
+from cluster.primitives.redis.hashes.field_rows import HashRows, split
 from cluster.primitives.redis.numbers import at_least
 from cluster.primitives.redis.zsets.rows import END, FIRST, SCORE_BYTES, Zset, score_of
 
@@ -20,7 +20,7 @@ MIN: Final = b"MIN"
 MAX: Final = b"MAX"
 
 
-class Source:
+class SetOperand:
     """A set, or if `takes_zset` also a sorted set. Each member that is read or looked for counts
     as an element."""
 
@@ -31,8 +31,8 @@ class Source:
         record = db.find(key)
         is_zset = takes_zset and record is not None and record.kind == ZSET
         self._db = db
-        self._members: Zset | Fields = (
-            Zset(db, key, ZSET, record) if is_zset else Fields(db, key, SET, record)
+        self._members: Zset | HashRows = (
+            Zset(db, key, ZSET, record) if is_zset else HashRows(db, key, SET, record)
         )
         self.count = self._members.count
         self.weight = 1.0
@@ -57,7 +57,7 @@ class Source:
         return None if members.value(member) is None else 1.0
 
 
-def combine(name: bytes, sources: list[Source], how: bytes = SUM) -> dict[bytes, float]:
+def combine(name: bytes, sources: list[SetOperand], how: bytes = SUM) -> dict[bytes, float]:
     """What the command with this name computes, such as SUNION or ZDIFFSTORE."""
     operation = name[1:].upper().removesuffix(b"STORE")
     if operation == b"DIFF":
@@ -65,7 +65,7 @@ def combine(name: bytes, sources: list[Source], how: bytes = SUM) -> dict[bytes,
     return _union(sources, how) if operation == b"UNION" else intersection(sources, how)
 
 
-def intersection(sources: list[Source], how: bytes = SUM, limit: int = 0) -> dict[bytes, float]:
+def intersection(sources: list[SetOperand], how: bytes = SUM, limit: int = 0) -> dict[bytes, float]:
     """Stops at `limit` members, unless that is 0."""
     ordered = _smallest_first(sources)
     first, others = ordered[0], ordered[1:]
@@ -88,7 +88,7 @@ def to_limit(text: bytes) -> int:
     return at_least(0, text, "ERR LIMIT can't be negative")
 
 
-def _union(sources: list[Source], how: bytes) -> dict[bytes, float]:
+def _union(sources: list[SetOperand], how: bytes) -> dict[bytes, float]:
     found: dict[bytes, float] = {}
     for source in _smallest_first(sources):
         for member, score in source.scores():
@@ -97,7 +97,7 @@ def _union(sources: list[Source], how: bytes) -> dict[bytes, float]:
     return found
 
 
-def _difference(sources: list[Source]) -> dict[bytes, float]:
+def _difference(sources: list[SetOperand]) -> dict[bytes, float]:
     found = dict(sources[0].scores())
     for other in sources[1:]:
         if other.count <= len(found):
@@ -108,7 +108,7 @@ def _difference(sources: list[Source]) -> dict[bytes, float]:
     return found
 
 
-def _smallest_first(sources: list[Source]) -> list[Source]:
+def _smallest_first(sources: list[SetOperand]) -> list[SetOperand]:
     """Redis adds scores in this order too, which decides how they are rounded."""
     return sorted(sources, key=lambda source: source.count)
 

@@ -9,7 +9,7 @@ from cluster.levels import SCRIPTS
 from cluster.primitives.kv.retained_versions import SET
 from cluster.primitives.redis.command import ALL_KEYS, NO_KEYS, TWO_KEYS, Command, counted_keys
 from cluster.primitives.redis.hashes.field_reads import checked_bulks, draw, scan, to_count, whole
-from cluster.primitives.redis.hashes.field_rows import Fields, open_set
+from cluster.primitives.redis.hashes.field_rows import HashRows, open_set
 from cluster.primitives.redis.numbers import at_least
 from cluster.primitives.redis.replies import (
     ONE,
@@ -22,7 +22,7 @@ from cluster.primitives.redis.replies import (
     null,
     set_of,
 )
-from cluster.primitives.redis.sets.algebra import Source, combine, intersection, to_limit
+from cluster.primitives.redis.sets.algebra import SetOperand, combine, intersection, to_limit
 
 if TYPE_CHECKING:
     from cluster.primitives.redis.command import Words
@@ -109,8 +109,8 @@ def _sscan(db: Database, words: Words) -> bytes:
     return scan(db, words, SET)
 
 
-def _sources(db: Database, keys: Words) -> list[Source]:
-    return [Source(db, key, takes_zset=False) for key in keys]
+def _sources(db: Database, keys: Words) -> list[SetOperand]:
+    return [SetOperand(db, key, takes_zset=False) for key in keys]
 
 
 def _combine(db: Database, words: Words) -> bytes:
@@ -119,7 +119,7 @@ def _combine(db: Database, words: Words) -> bytes:
 
 def _store(db: Database, words: Words) -> bytes:
     members = combine(words[0], _sources(db, words[2:]))
-    target = Fields(db, words[1], SET, None)
+    target = HashRows(db, words[1], SET, None)
     target.replace(dict.fromkeys(members, b""))
     return integer(len(members))
 

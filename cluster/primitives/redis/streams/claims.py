@@ -15,7 +15,7 @@ from cluster.primitives.redis.streams.records import record_reply
 from cluster.primitives.stream.rows import FIRST_ID, Id, find_record, is_gone
 
 if TYPE_CHECKING:
-    from cluster.primitives.group.rows import Entry, Group
+    from cluster.primitives.group.rows import Group, UnackedEntry
     from cluster.primitives.redis.command import Words
     from cluster.primitives.redis.database import Database
     from cluster.primitives.redis.streams.handle import StreamHandle
@@ -38,7 +38,7 @@ class _Claim:
         """The group's cursor moves forward to it."""
         self.replies: list[bytes] = []
         self.nbytes = 0
-        self.gone: dict[Id, Entry] = {}
+        self.gone: dict[Id, UnackedEntry] = {}
         """Entries of trimmed or deleted records."""
         self._named = named
         self._group = group
@@ -47,7 +47,7 @@ class _Claim:
         self._min_idle_ms = min_idle_ms
         self._counts: dict[Id, int] = {}
 
-    def offer(self, of: Id, entry: Entry | None) -> None:
+    def offer(self, of: Id, entry: UnackedEntry | None) -> None:
         """Claims a record if it was idle for long enough; without an `entry`, by force."""
         db, stream = self._named.db, self._named.stream
         if is_gone(db.txn, stream, of):

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from cluster.primitives.group import dead_letters
 from cluster.primitives.group import rows as rows
 from cluster.primitives.group.members import Member, find_member, scan_members
-from cluster.primitives.group.rows import LEASED, NO_SLOT, Entry
+from cluster.primitives.group.rows import LEASED, NO_SLOT, UnackedEntry
 from cluster.primitives.redis.replies import CommandError
 from cluster.primitives.redis.streams.handle import find_stream, quoted
 from cluster.primitives.stream.rows import Id, get_record, is_before, is_gone, next_id
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from cluster.primitives.group.work import GroupUpdate
     from cluster.primitives.redis.database import Database
     from cluster.primitives.redis.streams.handle import StreamHandle
-    from cluster.primitives.stream.rows import Row
+    from cluster.primitives.stream.rows import RecordRow
 
 
 def need_group(
@@ -84,7 +84,7 @@ def members(named: StreamHandle, group: Group) -> list[tuple[bytes, Member]]:
 
 def scan_pending(
     named: StreamHandle, group: Group, start: Id, consumer: bytes | None = None
-) -> Iterator[tuple[Id, Entry]]:
+) -> Iterator[tuple[Id, UnackedEntry]]:
     """Entries have no index by consumer, so those of others count as work too."""
     left = group.pending
     if consumer is not None:
@@ -101,7 +101,7 @@ def scan_pending(
                 return
 
 
-def record_of(named: StreamHandle, of: Id) -> Row | None:
+def record_of(named: StreamHandle, of: Id) -> RecordRow | None:
     """That of an entry; None if it was trimmed or deleted."""
     txn, stream = named.db.txn, named.stream
     return None if is_gone(txn, stream, of) else get_record(txn, stream.stream_id, of)
@@ -125,7 +125,7 @@ def assign(work: GroupUpdate, of: Id, consumer: bytes, count: int, delivered_ms:
     token = min(max(count, 1 if old is None else old.deliveries + 1), IMPORT_DELIVERIES_MAX)
     timeout_ms = group.ack_timeout_ms
     due_ms = work.context.stamp_ms + timeout_ms if timeout_ms else NEVER_MS
-    entry = Entry(
+    entry = UnackedEntry(
         LEASED, due_ms, token, delivered_ms, slot=NO_SLOT, consumer=consumer, excused=token - count
     )
     work.restore(of, entry)

@@ -39,7 +39,7 @@ from cluster.primitives.stream.rows import FIRST_ID, LAST_ID, stream_name, topic
 from cluster.state.store import Table
 
 if TYPE_CHECKING:
-    from cluster.primitives.group.rows import Entry, Group
+    from cluster.primitives.group.rows import Group, UnackedEntry
     from cluster.primitives.redis.command import Words
     from cluster.primitives.redis.database import Database
     from cluster.primitives.redis.streams.handle import StreamHandle
@@ -171,7 +171,7 @@ def xack(db: Database, words: Words) -> bytes:
         return ZERO
     db.spend(len(words) - 3, 0)
     prefix = named.prefix(group)
-    pending: dict[Id, Entry] = {}
+    pending: dict[Id, UnackedEntry] = {}
     for of in to_ids(db, words[3:]):
         db.step()
         entry = rows.find_entry(db.txn, rows.entry_key(prefix, of))

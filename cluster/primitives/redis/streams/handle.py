@@ -27,7 +27,7 @@ from flo.wire.routing import routing_part, stream_home
 if TYPE_CHECKING:
     from cluster.primitives.group.rows import Group
     from cluster.primitives.redis.database import Database
-    from cluster.primitives.stream.rows import Id, Row, Stream
+    from cluster.primitives.stream.rows import Id, RecordRow, Stream
 
 _STREAMS: Final = b"\x00" + STREAM_KIND
 
@@ -52,7 +52,7 @@ class StreamHandle:
             put_key(context, self.full, self.stream, 0)
         context.streams.changed(self.full, self.stream)
 
-    def first_from(self, start: Id) -> Row | None:
+    def first_from(self, start: Id) -> RecordRow | None:
         """The first record from this id on. It counts as read, also if only its place matters."""
         row = next(scan_records(self.db.txn, self.stream, start), None)
         if row is not None:

@@ -26,10 +26,10 @@ from cluster.primitives.stream.trim import set_age_timer
 
 if TYPE_CHECKING:
     from cluster.primitives.group.members import Member
-    from cluster.primitives.group.rows import Entry, Group
+    from cluster.primitives.group.rows import Group, UnackedEntry
     from cluster.primitives.group.work import GroupUpdate
     from cluster.primitives.redis.database import Database
-    from cluster.primitives.stream.rows import Id, Row
+    from cluster.primitives.stream.rows import Id, RecordRow
 
 
 def rename_stream(db: Database, source: bytes, target: bytes, expires_at_ms: int) -> None:
@@ -51,7 +51,7 @@ def copy_stream(db: Database, source: bytes, target: bytes, expires_at_ms: int) 
     named = find_stream(db, source)
     assert named is not None, "the source key exists, but its stream is missing"
     db.spend(named.stream.count, 0)
-    records: list[Row] = []
+    records: list[RecordRow] = []
     for row in scan_records(db.txn, named.stream, FIRST_ID):
         db.spend(0, WRITE_COST * (len(row.headers) + len(row.payload)))
         records.append(row)
@@ -81,7 +81,7 @@ def _copy_group(
     work: GroupUpdate,
     source: Group,
     members: list[tuple[bytes, Member]],
-    pending: list[tuple[Id, Entry]],
+    pending: list[tuple[Id, UnackedEntry]],
 ) -> None:
     group = work.group
     group.ack_timeout_ms, group.max_deliver = source.ack_timeout_ms, source.max_deliver

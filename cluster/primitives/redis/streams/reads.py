@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.kv.retained_versions import STREAM
-from cluster.primitives.redis.command import Wait
+from cluster.primitives.redis.command import BlockedOnKeys
 from cluster.primitives.redis.numbers import to_int
 from cluster.primitives.redis.replies import (
     SYNTAX,
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from cluster.primitives.redis.command import Words
     from cluster.primitives.redis.database import Database
     from cluster.primitives.redis.streams.handle import StreamHandle
-    from cluster.primitives.stream.rows import Row
+    from cluster.primitives.stream.rows import RecordRow
 
 PAGE_RECORDS: Final = 10_000
 PAGE_BYTES: Final = 1 << 20
@@ -50,7 +50,7 @@ _NO_ARROW: Final = (
 )
 
 
-class _Read:
+class _XReadArguments:
     """The words of either command. `timeout_ms` is negative without `BLOCK`."""
 
     __slots__ = ("consumer", "count", "group", "ids", "is_acked", "keys", "timeout_ms")
@@ -102,7 +102,7 @@ def _timeout_ms(text: bytes) -> int:
     return timeout_ms
 
 
-class _Page:
+class _XReadReply:
     """The reply, stream by stream."""
 
     __slots__ = ("_count", "_db", "_nbytes", "_records", "_streams", "_total")
@@ -118,7 +118,7 @@ class _Page:
     def is_full(self) -> bool:
         return self._total >= PAGE_RECORDS or self._nbytes >= PAGE_BYTES
 
-    def add(self, of: Id, row: Row | None) -> bool:
+    def add(self, of: Id, row: RecordRow | None) -> bool:
         """Whether another record of this stream may follow."""
         db = self._db
         if row is None:
@@ -143,34 +143,36 @@ class _Page:
 
 def keys_of(words: Words) -> Words:
     try:
-        return _Read(words).keys
+        return _XReadArguments(words).keys
     except CommandError:
         return ()
 
 
 def consumer_of(words: Words) -> tuple[bytes, bytes]:
     """The group and the consumer of XREADGROUP. Raises `CommandError`."""
-    read = _Read(words)
+    read = _XReadArguments(words)
     return read.group or b"", read.consumer
 
 
-def blocks(words: Words) -> Wait | None:
-    read = _Read(words)
+def blocks(words: Words) -> BlockedOnKeys | None:
+    read = _XReadArguments(words)
     if read.timeout_ms < 0:
         return None
     resolves = read.group is None and b"$" in read.ids
     resolve = (RESOLVE, *words[1:]) if resolves else ()
     line, narrow = read.group or b"", _narrow if read.group is None else None
-    return Wait(STREAM, read.keys, read.timeout_ms, line=line, resolve=resolve, narrow=narrow)
+    return BlockedOnKeys(
+        STREAM, read.keys, read.timeout_ms, line=line, resolve=resolve, narrow=narrow
+    )
 
 
 def _narrow(words: Words, kept: list[int]) -> Words:
-    read = _Read(words)
+    read = _XReadArguments(words)
     options = words[: len(words) - 2 * len(read.keys)]
     return (*options, *[read.keys[at] for at in kept], *[read.ids[at] for at in kept])
 
 
-def _starts(db: Database, read: _Read) -> list[tuple[StreamHandle | None, Id]]:
+def _starts(db: Database, read: _XReadArguments) -> list[tuple[StreamHandle | None, Id]]:
     """The streams, each with the id after which XREAD begins."""
     db.spend(len(read.keys), 0)
     found: list[tuple[StreamHandle | None, Id]] = []
@@ -185,14 +187,14 @@ def _starts(db: Database, read: _Read) -> list[tuple[StreamHandle | None, Id]]:
 
 def resolve(db: Database, words: Words) -> bytes:
     """Replies the same XREAD with the present last ids in place of `$`."""
-    read = _Read(words)
+    read = _XReadArguments(words)
     ids = [b"%d-%d" % after for _, after in _starts(db, read)]
     return bulks([b"XREAD", *words[1 : len(words) - len(ids)], *ids])
 
 
 def xread(db: Database, words: Words) -> bytes:
-    read = _Read(words)
-    page = _Page(db, read.count)
+    read = _XReadArguments(words)
+    page = _XReadReply(db, read.count)
     for named, after in _starts(db, read):
         if named is not None and _has_more(named, after) and not page.is_full:
             for row in scan_records(db.txn, named.stream, next_id(after)):
@@ -207,7 +209,7 @@ def _has_more(named: StreamHandle, after: Id) -> bool:
 
 
 def xreadgroup(db: Database, words: Words) -> bytes:
-    read = _Read(words)
+    read = _XReadArguments(words)
     name, where = read.group or b"", " in XREADGROUP with GROUP option"
     db.spend(len(read.keys), 0)
     starts: list[Id] = []
@@ -227,7 +229,7 @@ def xreadgroup(db: Database, words: Words) -> bytes:
             f"ERR the groups have more than {db.limits.elements} pending entries: read those of one"
             " stream at a time"
         )
-    page = _Page(db, read.count)
+    page = _XReadReply(db, read.count)
     for key, after in zip(read.keys, starts, strict=True):
         if page.is_full:
             break
@@ -240,9 +242,9 @@ def xreadgroup(db: Database, words: Words) -> bytes:
     return page.reply()
 
 
-def _read_new(named: StreamHandle, group: Group, read: _Read, page: _Page) -> None:
+def _read_new(named: StreamHandle, group: Group, read: _XReadArguments, page: _XReadReply) -> None:
     db = named.db
-    taken: list[Row] = []
+    taken: list[RecordRow] = []
     for row in scan_records(db.txn, named.stream, next_id(group.cursor)):
         taken.append(row)
         if not page.add(row.id, row):
@@ -260,7 +262,9 @@ def _read_new(named: StreamHandle, group: Group, read: _Read, page: _Page) -> No
     work.finish()
 
 
-def _read_history(named: StreamHandle, group: Group, read: _Read, after: Id, page: _Page) -> None:
+def _read_history(
+    named: StreamHandle, group: Group, read: _XReadArguments, after: Id, page: _XReadReply
+) -> None:
     counts: list[tuple[Id, int]] = []
     for of, entry in entries.scan_pending(named, group, next_id(after), read.consumer):
         row = entries.record_of(named, of)

@@ -48,7 +48,12 @@ from cluster.primitives.stream.rows import (
     scan_records,
     scan_records_back,
 )
-from cluster.primitives.stream.trim import Bounds, find_first_kept, remove_before, wake_groups
+from cluster.primitives.stream.trim import (
+    RetentionBounds,
+    find_first_kept,
+    remove_before,
+    wake_groups,
+)
 from flo.wire.limits import HEADERS_MAX
 from flo.wire.phrases import VALUE_LIMIT
 
@@ -56,7 +61,7 @@ if TYPE_CHECKING:
     from cluster.primitives.redis.command import Words
     from cluster.primitives.redis.database import Database
     from cluster.primitives.redis.streams.handle import StreamHandle
-    from cluster.primitives.stream.rows import Row
+    from cluster.primitives.stream.rows import RecordRow
 
 _BLOCK: Final = 100
 """`~` trims whole blocks of so many records, as Redis does, so most appends trim nothing."""
@@ -276,7 +281,7 @@ def _cut(named: StreamHandle, end: int) -> int:
         return 0
     swept = min(span, _SWEPT_MAX)
     db.spend(swept, 0)
-    kept: Row | None = None
+    kept: RecordRow | None = None
     if span == swept and stream.deleted:
         kept = next(
             (row for row in scan_records(db.txn, stream, FIRST_ID) if row.ordinal >= end), None
@@ -284,7 +289,7 @@ def _cut(named: StreamHandle, end: int) -> int:
     elif span == swept:  # Walking a block is cheaper than a search among all possible ids.
         kept = next(islice(scan_records(db.txn, stream, FIRST_ID), span, None), None)
     elif end < stream.appended:
-        kept = find_first_kept(db.txn, stream, Bounds(ordinal=end))
+        kept = find_first_kept(db.txn, stream, RetentionBounds(ordinal=end))
     has_gaps = stream.deleted > 0
     named.change()
     remove_before(db.writing(), stream, kept, rows=swept)
@@ -347,7 +352,7 @@ def in_range(
     return found
 
 
-def record_reply(db: Database, row: Row) -> bytes:
+def record_reply(db: Database, row: RecordRow) -> bytes:
     fields = [text for header in decode_headers(row.headers) for text in header]
     if row.payload or not fields:
         fields += (b"payload", row.payload)

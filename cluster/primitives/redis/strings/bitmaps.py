@@ -34,7 +34,7 @@ _BAD_TYPE: Final = (
 )
 
 
-class _Field(NamedTuple):
+class _BitfieldOp(NamedTuple):
     """One operation of BITFIELD."""
 
     operation: bytes
@@ -194,8 +194,8 @@ def _combined(db: Database, operator: Callable[[int, int], int], keys: Words) ->
     return result.to_bytes(size, "little")
 
 
-def _fields(db: Database, words: Words) -> list[_Field]:
-    fields: list[_Field] = []
+def _fields(db: Database, words: Words) -> list[_BitfieldOp]:
+    fields: list[_BitfieldOp] = []
     at, overflow = 2, b"WRAP"
     while at < len(words):
         db.spend(1, 0)
@@ -213,7 +213,7 @@ def _fields(db: Database, words: Words) -> list[_Field]:
             place = words[at + 2]
             offset = _offset(place[1:], width) if place.startswith(b"#") else _offset(place)
             operand = 0 if name == b"GET" else to_int(words[at + 3])
-            fields.append(_Field(name, offset, width, sign == b"i", operand, overflow))
+            fields.append(_BitfieldOp(name, offset, width, sign == b"i", operand, overflow))
         at += _FIELD_WORDS[name]
     return fields
 
@@ -244,7 +244,7 @@ def _bitfield(db: Database, words: Words) -> bytes:
     return array(replies)
 
 
-def _number_in(value: StringParts, field: _Field) -> int:
+def _number_in(value: StringParts, field: _BitfieldOp) -> int:
     return field.number_of(_bits_at(value, field.offset, field.width))
 
 

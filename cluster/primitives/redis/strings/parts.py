@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from cluster.primitives.kv import chunks
-from cluster.primitives.kv.chunks import CHUNK_BYTES, EDITED_BYTES_MAX, Chunks, is_collection
+from cluster.primitives.kv.chunks import CHUNK_BYTES, EDITED_BYTES_MAX, ChunkedString, is_collection
 from cluster.primitives.kv.retained_versions import CHUNKED
 from cluster.primitives.redis.limits import WRITE_COST
 from cluster.primitives.redis.replies import WRONG_TYPE, CommandError
@@ -26,7 +26,7 @@ class StringParts:
         self._db = db
         self._key = key
         self._value = b"" if record is None else record.value
-        self._chunks = Chunks(record.head) if record is not None and record.head else None
+        self._chunks = ChunkedString(record.head) if record is not None and record.head else None
         self.length = len(self._value) if self._chunks is None else self._chunks.length
         self._read: dict[int, bytes] = {}
         self._changed: dict[int, bytes] = {}

@@ -14,7 +14,7 @@ from cluster.primitives.redis.sets.algebra import (
     MAX,
     MIN,
     SUM,
-    Source,
+    SetOperand,
     combine,
     intersection,
     to_limit,
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from cluster.primitives.redis.database import Database
 
 
-class _Request:
+class _CombineArguments:
     """The keys, whose number is word `at`, and the options after them."""
 
     __slots__ = ("how", "limit", "sources", "with_scores")
@@ -39,7 +39,7 @@ class _Request:
         if at + count >= len(words):
             raise CommandError(SYNTAX)
         keys = words[at + 1 : at + 1 + count]
-        self.sources = [Source(db, key, takes_zset=True) for key in keys]
+        self.sources = [SetOperand(db, key, takes_zset=True) for key in keys]
         self.how = SUM
         self.limit = 0
         self.with_scores = False
@@ -68,7 +68,7 @@ class _Request:
 
 
 def _combine(db: Database, words: Words) -> bytes:
-    request = _Request(db, words, 1)
+    request = _CombineArguments(db, words, 1)
     scores = combine(words[0], request.sources, request.how)
     entries: list[bytes] = []
     for member, score in scores.items():
@@ -79,7 +79,7 @@ def _combine(db: Database, words: Words) -> bytes:
 
 
 def _store(db: Database, words: Words) -> bytes:
-    request = _Request(db, words, 2)
+    request = _CombineArguments(db, words, 2)
     scores = combine(words[0], request.sources, request.how)
     db.spend_on_copies(2 * len(scores), SCORE_BYTES * len(scores) + sum(map(len, scores)))
     db.delete(words[1])
@@ -91,7 +91,7 @@ def _store(db: Database, words: Words) -> bytes:
 
 
 def _zintercard(db: Database, words: Words) -> bytes:
-    request = _Request(db, words, 1)
+    request = _CombineArguments(db, words, 1)
     return integer(len(intersection(request.sources, limit=request.limit)))
 
 

@@ -52,7 +52,7 @@ class Node:
         self.counts = counts
 
 
-class Index:
+class RankIndex:
     """Keeps the nodes that it has read. Changes stay in memory until `save`.
 
     `row` is that of the root, or None for a set without an index; `db` pays for the rows read.

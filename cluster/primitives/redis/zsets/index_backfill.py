@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.kv.databases import ID_BYTES
 from cluster.primitives.redis.zsets import index as zset_index
-from cluster.primitives.redis.zsets.index import Index, root_key
+from cluster.primitives.redis.zsets.index import RankIndex, root_key
 from cluster.state.checksum import seal, unseal
 from cluster.state.garbage import is_garbage
 from cluster.state.store import Table
@@ -62,7 +62,7 @@ def sweep(txn: WriteTransaction) -> bool:
 def _extend(txn: WriteTransaction, its_id: bytes, room: int) -> tuple[int, bool]:
     """Indexes further members; returns the work, and whether they were the last."""
     root = txn.get(Table.ELEMENTS, root_key(its_id))
-    index = Index(txn, its_id, root, 0, None)
+    index = RankIndex(txn, its_id, root, 0, None)
     proper = zset_index.UNINDEXED_MAX if root is None else zset_index.LEAF_MAX
     members = work = 0
     is_done = True

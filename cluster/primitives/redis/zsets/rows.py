@@ -18,7 +18,7 @@ from cluster.primitives.kv.retained_versions import ZSET
 from cluster.primitives.redis.collection import Collection
 from cluster.primitives.redis.replies import TooMuchError
 from cluster.primitives.redis.zsets import index as zset_index
-from cluster.primitives.redis.zsets.index import Index, root_key
+from cluster.primitives.redis.zsets.index import RankIndex, root_key
 from cluster.state.store import Table
 
 if TYPE_CHECKING:
@@ -73,7 +73,7 @@ class Zset(Collection):
 
     def __init__(self, db: Database, key: bytes, kind: int, record: Record | None) -> None:
         super().__init__(db, key, kind, record)
-        self._index: Index | None = None
+        self._index: RankIndex | None = None
         self._may_have_index = self.count >= zset_index.INDEXED_MIN
         """True until the root has been looked for."""
 
@@ -118,7 +118,7 @@ class Zset(Collection):
         index, db = self._index, self.db
         is_grown = self._saved_count <= zset_index.UNINDEXED_MAX < self.count
         if index is None and is_grown and db.level >= LARGE_REDIS:
-            index = Index(db.txn, self._id, None, 0, db)
+            index = RankIndex(db.txn, self._id, None, 0, db)
             index.extend(self.count)
         if index is not None and self._is_changed:
             self._index, self._may_have_index = None, self.count >= zset_index.INDEXED_MIN
@@ -134,20 +134,20 @@ class Zset(Collection):
         if index is not None:
             index.count(place, gained)
 
-    def _open_index(self) -> Index | None:
+    def _open_index(self) -> RankIndex | None:
         if self._may_have_index:
             self._may_have_index = False
             root = self.db.txn.get(Table.ELEMENTS, root_key(self._id))
             if root is not None:
-                self._index = Index(self.db.txn, self._id, root, self.count, self.db)
+                self._index = RankIndex(self.db.txn, self._id, root, self.count, self.db)
         return self._index
 
-    def ranks(self) -> Index | None:
+    def ranks(self) -> RankIndex | None:
         """The index, if there is a complete one."""
         index = self._open_index()
         return index if index is not None and index.is_complete() else None
 
-    def rank_of(self, index: Index, bound: bytes) -> int:
+    def rank_of(self, index: RankIndex, bound: bytes) -> int:
         """The number of entries before `bound`."""
         if bound in (FIRST, END):
             return 0 if bound == FIRST else self.count
@@ -159,7 +159,7 @@ class Zset(Collection):
                 rank += 1
         return rank
 
-    def seek(self, index: Index, rank: int) -> tuple[bytes, int]:
+    def seek(self, index: RankIndex, rank: int) -> tuple[bytes, int]:
         """Where `entries` must start for the one with this rank, and how many precede it there."""
         place = index.place_at(rank)
         kept = place[:KEPT_BYTES]
