@@ -464,7 +464,7 @@ class KVOperations:
         """
         ms = ttl_of(ttl_ms)
         if ms == 0:
-            raise ValidationError("ttl_ms of 0: use persist to clear a TTL")
+            raise ValidationError("invalid ttl_ms of 0: use persist to clear a TTL")
         await self.expire(key, ms, options, timeout_ms=timeout_ms)
 
     async def persist(

@@ -28,7 +28,8 @@ class TransactionBlock:
     async def __aenter__(self) -> Transaction:
         if self._entered:
             raise ValidationError(
-                "this block was entered before: call client.kv.transaction for each transaction"
+                "this transaction's context manager was entered before: call "
+                "client.kv.transaction for each transaction"
             )
         self._entered = True
         self._txn = await self._begin()

@@ -226,7 +226,7 @@ def _raise_failures(name: str, outcomes: Sequence[object]) -> None:
     numbers = ", ".join(map(str, failed))
     lacking = f"partition {numbers} of {len(outcomes)}"
     raise UnavailableError(
-        f"namespace {name!r} has its new setting except in {lacking}: set it again. {first}",
+        f"the setting of namespace {name!r} was changed except in {lacking}: set it again. {first}",
         reason=Reason.LEADER_UNKNOWN,
         ran=Ran.UNKNOWN,
         retryable=True,

@@ -39,7 +39,9 @@ class StreamWorkerOptions:
     def __post_init__(self) -> None:
         self.streams = tuple(dict.fromkeys(filter(None, (self.stream, *self.streams))))
         if not self.streams:
-            raise ValidationError("a worker needs a stream, or several in streams")
+            raise ValidationError(
+                "a worker needs a stream to read: pass stream, or a list in streams"
+            )
         self.stream = self.streams[0]
         self.block_ms = block_ms_of(self.block_ms) or WORKER_BLOCK_MS_DEFAULT
         for name, number in (("concurrency", self.concurrency), ("batch_size", self.batch_size)):

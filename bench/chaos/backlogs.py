@@ -75,8 +75,12 @@ class Backlog(ABC):
     async def empty(self, partitions: int) -> None:
         """Afterwards, every partition must accept writes."""
         await self._drain()
-        assert not (lost := self.accepted - self._found), f"{self.name} has lost {sorted(lost)}"
-        assert not (kept := self._refused & self._found), f"{self.name} has the refused {kept}"
+        assert not (lost := self.accepted - self._found), (
+            f"{self.name} lost the acknowledged items {sorted(lost)}"
+        )
+        assert not (kept := self._refused & self._found), (
+            f"{self.name} contains items whose writes were rejected: {kept}"
+        )
         for key in key_in_each_partition(self._reach.namespace, partitions, "probe").values():
             await insist(partial(self._client.kv.put, key, b"written"))
 
@@ -91,7 +95,9 @@ class Backlog(ABC):
         return outcome is OpOutcome.OK
 
     def _note(self, item: str | bytes) -> None:
-        assert len(item) == ITEM_BYTES, f"{self.name} has an item of {len(item)} bytes"
+        assert len(item) == ITEM_BYTES, (
+            f"{self.name} returned an item with the unexpected size of {len(item)} bytes"
+        )
         self._found.add(int(item.strip()))
 
     @abstractmethod

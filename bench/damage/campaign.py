@@ -60,7 +60,9 @@ async def _run_group(
         except (TimeoutError, FloError, RuntimeError) as error:
             nodes.close()
             _keep(nodes, plan, seeds[0])
-            raise RuntimeError(f"seed {seeds[0]} failed before its damage: {error!r}") from error
+            raise RuntimeError(
+                f"the trial with seed {seeds[0]} failed before any damage was injected: {error!r}"
+            ) from error
         for seed in seeds:
             result = await Trial(seed, baseline, nodes).run()
             if result.is_failure:

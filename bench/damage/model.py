@@ -65,7 +65,10 @@ class ExpectedData:
         self.attempted[name] += 1
         value = (await client.kv.incr(name)).value
         if not self.acknowledged[name] < value <= self.attempted[name]:
-            raise WrongAnswer(f"incr of {name!r} gave {value} after {self.acknowledged[name]}")
+            raise WrongAnswer(
+                f"incrementing {name!r} returned {value}, but the last acknowledged value was "
+                f"{self.acknowledged[name]}"
+            )
         self.acknowledged[name] = value
 
     async def _check_queue(self, client: FloClient, name: str) -> None:

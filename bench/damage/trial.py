@@ -78,7 +78,7 @@ class Trial:
             earlier.restore()
             return FileDamage(kind, ".")
         damage = damage_file(self._data_dir, kind, read_files(earlier.content), self._rng)
-        assert damage is not None, "the baseline has changed since its older copy"
+        assert damage is not None, "the baseline data must differ from its older copy"
         return damage
 
     async def _exercise(self) -> None:

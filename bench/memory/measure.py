@@ -32,7 +32,7 @@ def prepare(cluster: LocalCluster, load: LargeRequestLoad) -> None:
     """Raises RuntimeError."""
     for number in range(load.preparations):
         if error := _call(cluster, load, number):
-            raise RuntimeError(f"storing {load.name} has failed: {error}")
+            raise RuntimeError(f"could not preload the data for the workload {load.name}: {error}")
 
 
 def measure(

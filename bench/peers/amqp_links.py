@@ -182,4 +182,4 @@ class ConsumeLink(AmqpLink):
 def _refuse_an_end(frame: amqp.Frame) -> None:
     if amqp.method_of(frame) in (amqp.CONNECTION_CLOSE, amqp.CHANNEL_CLOSE):
         size = frame.payload[6]
-        raise LostError(f"RabbitMQ says: {frame.payload[7 : 7 + size].decode()}")
+        raise LostError(f"RabbitMQ reported an error: {frame.payload[7 : 7 + size].decode()}")

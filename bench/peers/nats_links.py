@@ -213,7 +213,7 @@ class AckAndPullLink(SinglePullLink):
 def _refusal_of_pull(message: Message) -> Exception:
     if status_of(message) in (_NOT_FOUND, _TIMED_OUT):
         return RanDryError()
-    return LostError(f"a pull was refused: {message.headers.decode()}")
+    return LostError(f"NATS rejected a consumer's pull request: {message.headers.decode()}")
 
 
 class ControlLink(NatsLink):

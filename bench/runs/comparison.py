@@ -114,7 +114,10 @@ def _measure(
         outcome = json.loads((caller.directory / OUTCOME_FILE).read_text())
     spans, stored = outcome["spans"], outcome["stored"]
     if stored != len(spans):
-        raise RuntimeError(f"the caller counted {len(spans):,} completions, the server {stored:,}")
+        raise RuntimeError(
+            f"completion counts differ: the client counted {len(spans):,}, but the server stored "
+            f"{stored:,}"
+        )
     windows = figures.windows(looks, spans, plan.steps.get(workload, 1))
     return figures.medians(windows), {
         "ops_s_reps": [round(each["ops_s"]) for each in windows],

@@ -111,7 +111,10 @@ async def _ms_to_find(listing: Awaitable[list[RunInfo]], key: str) -> float:
     runs = await listing
     ms = (time.perf_counter() - begun) * 1000
     if [run.key for run in runs] != [key]:
-        raise RuntimeError(f"the search for the run with the key {key} has found {runs}")
+        raise RuntimeError(
+            f"the search for the run with the idempotency key {key} returned an unexpected "
+            f"result: {runs}"
+        )
     return ms
 
 

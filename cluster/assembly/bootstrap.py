@@ -107,7 +107,9 @@ def settled(config: NodeConfig) -> tuple[NodeConfig, bool]:
     standing = read_standing(config.data_dir)
     if standing is None:
         if config.join:
-            raise DataDirectoryError(f"{config.data_dir} has not joined its cluster yet")
+            raise DataDirectoryError(
+                f"the node with the data directory {config.data_dir} has not joined its cluster yet"
+            )
         return config, True
     node_id, founding, document = standing.node_id, standing.founding, standing.document
     replication = founding.replication if document is None else len(document.plan[0].nodes)

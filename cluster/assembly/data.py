@@ -190,7 +190,7 @@ class NodeData:
         try:
             self.note_level(level)
         except DataDirectoryError as error:
-            logger.error("cannot write level %d to founding.json yet: %s", level, error)
+            logger.error("cannot record feature level %d in founding.json yet: %s", level, error)
             return False
         return True
 

@@ -110,7 +110,7 @@ class _SnapshotDownload:
     def _received(self, incoming: IncomingSnapshot, offset: int, fields: tuple[Any, ...]) -> None:
         data: bytes = fields[0]
         if not data:
-            self.problem = "the peer's snapshot ends too early"
+            self.problem = "the download of the peer's snapshot ended before it was complete"
         elif offset == incoming.received:  # After a gap, `go_on` asks again.
             incoming.write(data)
             self._piece_bytes, self._refusals = len(data), 0

@@ -90,7 +90,10 @@ class ReplicaReader:
         key = (asked.partition, asked.digest)
         source = self._open.pop(key)[0] if key in self._open else _opened(partition, asked.digest)
         if source is None:
-            return refused(Reason.NOT_FOUND, f"node {asked.node} has replaced this snapshot")
+            return refused(
+                Reason.NOT_FOUND,
+                f"the requested snapshot is no longer available: node {asked.node} has replaced it",
+            )
         if len(self._open) >= _OPEN_MAX:
             self._close(next(iter(self._open)))
         self._open[key] = source, self._clock.monotonic()
@@ -114,7 +117,11 @@ class ReplicaReader:
             )
             return refused(Reason.OUT_OF_RANGE, message)
         if first < log.first_index:
-            return refused(Reason.NOT_FOUND, f"node {asked.node} has compacted entry {first}")
+            return refused(
+                Reason.NOT_FOUND,
+                f"log entry {first} is no longer available: node {asked.node} has compacted its "
+                "log",
+            )
         self._compaction.retention.note_backup(asked.partition, first - 1)
         committed = min(partition.group.commit_index, log.last_index)
         end = min(asked.last, committed, first + _ENTRIES_MAX) + 1

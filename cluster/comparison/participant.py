@@ -112,7 +112,12 @@ class ComparisonResponder:
         self.due_at[number] = self._clock.monotonic() + pause_s
         is_own = partition is not None and verdict.replaced == partition.group.config.node_id
         if is_own and not self._replace(self._groups[number], verdict):
-            tell(refused(Reason.SHARD_BUSY, "the node declined to replace its replica"))
+            tell(
+                refused(
+                    Reason.SHARD_BUSY,
+                    "the node rejected the request to replace its replica with a peer's copy",
+                )
+            )
         else:
             tell((0,))
 

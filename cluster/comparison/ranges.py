@@ -180,7 +180,10 @@ class RangeDigests:
         except CorruptState as damage:
             return no_digest(DAMAGED, str(damage))
         except Exception as error:
-            logger.exception("partition %d: cannot read its state", work.asked.partition)
+            logger.exception(
+                "partition %d: cannot read the replica's state for a replica comparison",
+                work.asked.partition,
+            )
             return no_digest(UNCHECKED, f"the replica cannot read its state: {error!r}")
         return result
 

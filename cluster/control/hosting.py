@@ -96,7 +96,9 @@ class ReplicaManager:
         try:
             self._directory.succeed()
         except DataDirectoryError as error:
-            logger.error("this node cannot replace its lost replicas yet: %s", error)
+            logger.error(
+                "cannot recreate the replicas that this node has lost; retrying: %s", error
+            )
             return True
         for partition in groups.values():
             partition.retire(DELETED)

@@ -153,7 +153,7 @@ class ReplicaReconfiguration:
                 group.reconfigure(step, document.plan_version)
             except LogFullError:
                 return
-            logger.debug("partition %d: next configuration %s", number, step)
+            logger.debug("partition %d: the next Raft configuration is %s", number, step)
             self._request_turn(number)
 
     def _is_there(self, group: RaftGroup, node: NodeId) -> bool:

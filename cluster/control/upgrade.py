@@ -230,7 +230,11 @@ class UpgradeCoordinator:
             )
             return
         self._proposed[partition.partition_id] = proposal
-        logger.debug("partition %d is raised to level %d", partition.partition_id, level.number)
+        logger.debug(
+            "partition %d is being upgraded to feature level %d",
+            partition.partition_id,
+            level.number,
+        )
         self._request_turn(partition.partition_id)
 
     def _allowed(self, partition: UpgradablePartition) -> Level:

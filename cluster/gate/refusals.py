@@ -187,7 +187,9 @@ NOT_THE_HOLDER = Refusal(
     "this worker does not hold the run: the lease expired, or the run ended",
 )
 WORKER_DRAINING = Refusal(
-    Reason.WORKER_DRAINING, Ran.NO, "the worker is draining: it gets no tasks until it registers"
+    Reason.WORKER_DRAINING,
+    Ran.NO,
+    "the worker is draining: it gets no tasks until it registers again",
 )
 WORKER_UNHEALTHY = Refusal(
     Reason.WORKER_UNHEALTHY, Ran.NO, "the worker has sent no heartbeat for 90 s: send one"

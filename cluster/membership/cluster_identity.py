@@ -121,7 +121,9 @@ class IdentityManager:
             write_sealed(self._path, {**basis._asdict(), "identity": identity}, sync_file)
         except DataDirectoryError as error:
             logger.warning(
-                "cannot save the cluster identity, so the next start must wait for it: %s", error
+                "cannot save the cluster identity to disk, so the node must fetch it again at "
+                "its next start: %s",
+                error,
             )
 
 

@@ -268,7 +268,9 @@ class NodePeerHandler:
     def _step(self, node_id: "NodeId", message: list[object]) -> None:
         number = message[1] if len(message) > 1 else None
         if not isinstance(number, int):
-            raise MalformedMessageError(f"message of kind {message[0]!r} without a partition")
+            raise MalformedMessageError(
+                f"received a peer message of kind {message[0]!r} without a partition number"
+            )
         if number == CONTROL and self._on_control is not None:
             self._on_control()
         partition = self._partitions.get(number)

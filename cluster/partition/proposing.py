@@ -29,8 +29,14 @@ WHOLE_BYTES_MAX = LARGE_BYTES
 """A longer payload is staged."""
 
 _DEFERRALS = (
-    (DEFER_CLEANUP, "cleanup needs a damaged row, so expired and deleted data keeps its space"),
-    (DEFER_TIMERS, "a timer needs a damaged row, so delays, leases and sleeps do not end"),
+    (
+        DEFER_CLEANUP,
+        (
+            "cleanup is blocked by damaged data, so the space of expired and deleted data is not "
+            "freed"
+        ),
+    ),
+    (DEFER_TIMERS, "a timer is blocked by damaged data, so delays, leases and sleeps do not end"),
 )
 
 

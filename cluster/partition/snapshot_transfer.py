@@ -155,7 +155,11 @@ class SnapshotSender:
         if sending.came_whole and reply.offset < size:
             # The follower received everything and could not use it: the stored snapshot may be
             # damaged.
-            logger.warning("node %d could not use the snapshot %s", peer, sending.source.info)
+            logger.warning(
+                "node %d could not install the snapshot %s that this node sent",
+                peer,
+                sending.source.info,
+            )
             self.wants_snapshot = True
             self.close()
             return
@@ -181,7 +185,11 @@ class SnapshotSender:
         now = self._clock.monotonic()
         sending = self._sending.get(peer)
         if sending is not None and sending.source.info.last_index < self._log.base_index:
-            logger.warning("node %d is too slow: the log entries it needs next are deleted", peer)
+            logger.warning(
+                "node %d is too slow to catch up: the log entries that it needs next have been "
+                "deleted",
+                peer,
+            )
             self._sending.pop(peer).source.close()
             sending = None
         if sending is None:

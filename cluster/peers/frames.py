@@ -135,7 +135,7 @@ class FrameDecoder:
                 break
             payload = view[start:stop]
             if crc32(payload) != checksum:
-                raise FrameError("frame with a wrong checksum")
+                raise FrameError("received a frame with a wrong checksum")
             messages = self._take_part(flags, payload) if flags else _decode_payload(payload)
             if messages:
                 received.append(messages)
@@ -149,7 +149,9 @@ class FrameDecoder:
         flags = length - (length & _LENGTH)
         is_known = self.takes_parts and flags in (_PART, _LAST_PART, _CONFIRMATION)
         if not is_known or length - flags > self._frame_bytes_max:
-            raise FrameError(f"frame of {length} bytes, the limit is {self._frame_bytes_max}")
+            raise FrameError(
+                f"received a frame of {length} bytes, the limit is {self._frame_bytes_max}"
+            )
         return flags
 
     def _take_part(self, flags: int, payload: memoryview) -> list[Message]:
@@ -159,7 +161,9 @@ class FrameDecoder:
             return []
         self.unconfirmed += 1
         if len(self._parted) + len(payload) > PARTED_BYTES_MAX + 1:
-            raise FrameError(f"message of more than {PARTED_BYTES_MAX} bytes")
+            raise FrameError(
+                f"received a message of more than {PARTED_BYTES_MAX} bytes, which is the limit"
+            )
         self._parted += payload
         if flags == _PART:
             return []
@@ -171,4 +175,4 @@ def _decode_payload(payload: memoryview) -> list[Message]:
     try:
         return unpack_messages(payload)
     except PackingError as error:
-        raise FrameError(f"frame with a bad payload: {error}") from error
+        raise FrameError(f"received a frame with a bad payload: {error}") from error

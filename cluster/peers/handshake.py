@@ -179,7 +179,9 @@ class Handshake:
                 "the peer's handshake claims the same role (client or server) as this node's"
             )
         if bool(flags & _IS_LOCAL) != self.is_local:
-            raise HandshakeError("one side is on a Unix socket, the other on TCP")
+            raise HandshakeError(
+                "the handshake's transports differ: one side is on a Unix socket, the other on TCP"
+            )
         accepts = self._role is HandshakeRole.ACCEPTOR
         if self._certificate is not None and flags & _OFFERS_TLS:
             try:

@@ -132,7 +132,12 @@ class PeerNetwork:
         try:
             local = LocalSockets(folder, self._config.identity.node_id)
         except OSError as error:
-            logger.warning("no Unix socket in %s, so members use TCP and TLS: %s", folder, error)
+            logger.warning(
+                "no Unix socket can be created in %s, so the nodes on this machine connect over "
+                "TCP and TLS: %s",
+                folder,
+                error,
+            )
             return
         self._local = local
         self._local_server = await asyncio.get_running_loop().create_unix_server(

@@ -64,9 +64,11 @@ def unpack_messages(packed: bytes | memoryview) -> list[Message]:
     try:
         messages = _unpack(packed, max_array_len=ARRAY_MAX, max_map_len=ITEMS_MAX)
     except ValueError as error:
-        raise PackingError(f"not a msgpack value: {str(error) or type(error).__name__}") from error
+        raise PackingError(
+            f"the peer's payload is not a msgpack value: {str(error) or type(error).__name__}"
+        ) from error
     if type(messages) is not list:
-        raise PackingError("not a list of messages")
+        raise PackingError("the peer's payload is not a list of messages")
     for message in cast("list[object]", messages):
         if type(message) is not list or not message or type(cast("Message", message)[0]) is not int:
             raise PackingError(

@@ -40,7 +40,9 @@ def checked_rows(
         last_key = b""
     if after == (0, b""):
         if sum(1 for _ in source.scan(Table.LONG, b"")) != keys.long_rows:
-            raise CorruptState("table LONG has rows that belong to no key")
+            raise CorruptState(
+                "the table LONG, which stores long keys, has rows that belong to no key"
+            )
         if stored is not None:
             stored.check_free_space()
 

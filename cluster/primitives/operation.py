@@ -37,15 +37,21 @@ class NamespacedRequest(Protocol):
 
 
 def _no_request(_body: object) -> bytes:
-    raise AssertionError("this operation has no client request that is routed by name")
+    raise AssertionError(
+        "internal error: this operation cannot be routed by a key, queue or stream name"
+    )
 
 
 def _no_arguments(_body: object) -> Arguments:
-    raise AssertionError("this operation has no client request that is routed by name")
+    raise AssertionError(
+        "internal error: this operation cannot be routed by a key, queue or stream name"
+    )
 
 
 def _no_answer(_result: Result) -> wire.Result:
-    raise AssertionError("this operation has no client request that is routed by name")
+    raise AssertionError(
+        "internal error: this operation cannot be routed by a key, queue or stream name"
+    )
 
 
 class Operation(NamedTuple):

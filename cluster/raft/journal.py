@@ -54,7 +54,9 @@ class JournalAdapter:
     def add(self, command: bytes, idx: int, term: int) -> None:
         log = self._log
         if idx != self.visible_last + 1:
-            raise InvariantBrokenError(f"entry {idx} does not follow {self.visible_last}")
+            raise InvariantBrokenError(
+                f"log entry {idx} does not follow the last entry, {self.visible_last}"
+            )
         if idx <= log.last_index:
             if log.term_at(idx) == term:
                 self.visible_last = idx

@@ -179,7 +179,9 @@ def decode_append(fields: list[object]) -> Append:
     term, sequence, commit = _number(fields[0]), _number(fields[1]), _number(fields[2])
     prev_index, prev_term, flat = _number(fields[3]), _number(fields[4]), fields[5]
     if not _is_list(flat) or len(flat) % 2:
-        raise MalformedMessageError("append_entries without a list of (term, data)")
+        raise MalformedMessageError(
+            "malformed append_entries message: expected a list of (term, data) entries"
+        )
     entries: list[tuple[bytes, int, int]] = []
     index, last_term, level = prev_index, prev_term, 0
     for position in range(0, len(flat), 2):
@@ -285,7 +287,9 @@ def decode_term(fields: list[object]) -> int:
 
 def _count(fields: list[object], count: int) -> None:
     if len(fields) != count:
-        raise MalformedMessageError(f"{count} fields expected, {len(fields)} found")
+        raise MalformedMessageError(
+            f"malformed Raft message: {count} fields expected, {len(fields)} found"
+        )
 
 
 def _numbers(fields: list[object], count: int) -> list[int]:
@@ -304,7 +308,7 @@ def _number(field: object) -> int:
 def _flag(field: object) -> bool:
     if isinstance(field, bool):
         return field
-    raise MalformedMessageError(f"{field!r} is not a boolean")
+    raise MalformedMessageError(f"malformed Raft message: {field!r} is not a boolean")
 
 
 def _is_list(value: object) -> TypeGuard[list[object]]:

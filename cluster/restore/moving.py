@@ -62,7 +62,8 @@ class PartitionMover:
             return True
         if (target - source) % self.step:  # The target's process may never read this source.
             raise BackupError(
-                f"partition {source} has an object of another partition: restore with --processes 1"
+                f"partition {source} contains an object that belongs to another partition, so it "
+                "cannot be restored in parallel: restore with --processes 1"
             )
         return False
 
@@ -82,7 +83,8 @@ class PartitionMover:
     def refuse(self, row: Row) -> None:
         """Called with a row that its new partition has not accepted."""
         raise BackupError(
-            f"{describe(row)} does not fit into its new partition: restore without --partitions"
+            f"{describe(row)} cannot be imported into its new partition: restore without "
+            "--partitions"
         )
 
     def flush(self) -> None:

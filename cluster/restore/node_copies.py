@@ -167,7 +167,9 @@ class NodeDirectoryRestorer:
         for number in node.partitions:
             try:
                 if number in repairing:
-                    raise BackupError(f"{node.path} is still under repair")
+                    raise BackupError(
+                        f"the node of {node.path} is still under repair, so its data is incomplete"
+                    )
                 self._copies[number].append(NodeReplica(node, wal, number))
             except BackupError as error:
                 self._troubles[number].append(str(error))

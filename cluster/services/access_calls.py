@@ -312,7 +312,10 @@ def _conflict(message: str) -> Refusal:
 
 _ON_OFF: Final = {True: "on", False: "off"}
 _NO_KEY_YET: Final = _conflict("there is no API key yet: create one with `flo key create`")
-_REQUIRED_BY_SETTING: Final = _conflict('this node has access = "required": change that first')
+_REQUIRED_BY_SETTING: Final = _conflict(
+    'API keys cannot be made optional while this node has access = "required": change that '
+    "setting first"
+)
 
 
 def _is_stranger(asked: ClientRequest) -> bool:

@@ -60,7 +60,9 @@ def refuse_import(
     if rows and is_command((IMPORT_RUNS, 0, 0, 0, source, flags, rows)):
         return _refuse_runs(request, partition_count)
     if not is_command((IMPORT_TYPES, 0, 0, 0, source, flags, rows)):
-        return refusals.malformed("a row is malformed, or a number too large")
+        return refusals.malformed(
+            "an imported row is malformed, or contains a number that is too large"
+        )
     for _, row in rows:
         namespace, name = cast("tuple[bytes, bytes]", row[1:3])
         try:
@@ -112,7 +114,7 @@ def _refuse_runs(request: ImportRows, partition_count: int) -> Refusal | None:
             namespace, key = cast("tuple[bytes, bytes]", row[1:3])
             home = home_of(key)
             if home is None or 0 in key:
-                return refusals.malformed("a system key is malformed")
+                return refusals.malformed("an imported system key is malformed")
             if home and partition_of(namespace, home, partition_count) != request.partition:
                 return refusals.lives_elsewhere(home, request.partition)
         elif row[0] != RowKind.FUNCTION:
@@ -129,7 +131,9 @@ def _check_row(row: Row, value_bytes_max: int) -> None:
     check_key(namespace, name)
     refusal = refusals.reserved(name)
     if not namespace:
-        refusal = refusals.malformed("the namespace is empty")
+        refusal = refusals.malformed(
+            "the namespace is empty in an imported row: each row needs a namespace name"
+        )
     if refusal is not None:
         raise ProtocolError(refusal, closes=False)
     if kind == RowKind.RECORD and stream_home(name) == TOPICS:

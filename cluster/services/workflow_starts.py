@@ -127,7 +127,10 @@ class _NamedStart:
             if answer.reason in (Reason.CONDITION_FAILED, Reason.NOT_FOUND):
                 yield self._commit(version, None, (self._cancel(self._request.run),))
                 raise _refusal_of(self._workflow, answer)
-            message = f"the run starts as soon as its partition answers: {answer.message}"
+            message = (
+                "the workflow run is accepted, and starts as soon as its partition responds: "
+                f"{answer.message}"
+            )
             raise refusing(Refusal(Reason.ANSWER_LOST, Ran.UNKNOWN, message))
         if not (answer.existed and self._has_key):
             return self._name

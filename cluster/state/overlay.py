@@ -255,7 +255,9 @@ class Overlay(WriteTransaction):
         """Puts a short row of sealed msgpack, which is encoded only when its bytes are needed. The
         fields must be as `unpack` would return them, and the key must not come from `insert`."""
         changes = self._change(table)
-        assert key not in changes.new, "an inserted row cannot be replaced by a draft row"
+        assert key not in changes.new, (
+            "a newly inserted row cannot be replaced by a row whose encoding is deferred"
+        )
         self.put(table, key, _DRAFTED)
         changes.drafts[key] = fields
 

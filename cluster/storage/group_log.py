@@ -111,7 +111,8 @@ class GroupLog:
             return
         term, voted_for, commit = hard_state
         assert term > known.term or (term == known.term and known.voted_for in (0, voted_for)), (
-            f"term and vote of group {self.group_id} go back from {known} to {hard_state}"
+            f"the term and vote of Raft group {self.group_id} must not go back from {known} to "
+            f"{hard_state}"
         )
         self._buffer.add(
             self, HARD_STATE.pack(HARD_STATE_KIND, self.group_id, term, voted_for, commit)
@@ -146,7 +147,8 @@ class GroupLog:
     def truncate_from(self, index: int) -> None:
         """Buffer the removal of the entries from `index` on, which must be in the log."""
         assert self.first_index <= index <= self.last_index, (
-            f"truncation at {index} outside {self.first_index}..{self.last_index}"
+            f"cannot truncate the log at entry {index}: it is outside "
+            f"{self.first_index}..{self.last_index}"
         )
         self._add_freeing(TRUNCATE.pack(TRUNCATE_KIND, self.group_id, index))
         self._drop_from(index)
@@ -162,7 +164,8 @@ class GroupLog:
         if base_index == self.base_index:
             return
         assert self.base_index < base_index <= self.durable_index, (
-            f"compaction at {base_index} outside {self.base_index}..{self.durable_index}"
+            f"cannot compact the log up to entry {base_index}: it is outside "
+            f"{self.base_index}..{self.durable_index}"
         )
         base_term = self._entries.runs.term_at(base_index)
         self._add_freeing(BASE.pack(COMPACT_KIND, self.group_id, base_index, base_term))

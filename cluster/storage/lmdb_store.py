@@ -288,7 +288,9 @@ class LmdbStore:
 
     def pin(self) -> PinnedState:
         """The last commit, for other threads. It is closed with the store at the latest."""
-        assert not self.is_merging, "the tables are incomplete"
+        assert not self.is_merging, (
+            "cannot pin the state for copying while its tables are incomplete"
+        )
         self._pinned = [each for each in self._pinned if not each.is_closed]
         self._pinned.append(PinnedState(self._tables))
         return self._pinned[-1]
@@ -319,7 +321,9 @@ class LmdbStore:
 
     def write(self) -> AbstractContextManager[LmdbWriteTransaction]:
         """A transaction that commits without a sync; see `cluster.state.store.Store.write`."""
-        assert not self.is_merging, "pending changes would overwrite these"
+        assert not self.is_merging, (
+            "cannot write directly to the state file while buffered changes are pending"
+        )
         self._was_merge_last = False
         return _WriteTxnContext(self, self._tables)
 
@@ -384,7 +388,10 @@ class LmdbStore:
 
     def _refuse_incomplete_copy(self, merge_count: int) -> None:
         if self.is_merging or merge_count != self._merge_count:
-            raise OSError(errno.ENOSPC, "the state is storing a large change in steps")
+            raise OSError(
+                errno.ENOSPC,
+                "the state file is busy: a large change is being written in steps",
+            )
 
     @property
     def used_bytes(self) -> int:

@@ -94,4 +94,4 @@ class PinnedState:
 
     def _raise_if_closed(self) -> None:
         if self.is_closed:
-            raise OSError(errno.ECANCELED, "the state was closed")
+            raise OSError(errno.ECANCELED, "the read-only view of the state file was closed")

@@ -35,7 +35,8 @@ class RestoredLog(GroupLog):
         # differ.
         if known._replace(commit=head.commit) != head:
             raise BadRecord(
-                f"the segment begins with {head}, but the records before it imply {known}"
+                f"the log segment begins with the Raft state {head}, but the records before it "
+                f"imply {known}"
             )
         self.restore_commit(head.commit)
 
@@ -52,8 +53,8 @@ class RestoredLog(GroupLog):
         one."""
         if index != self.last_index + 1 or term < self.last_term:
             raise BadRecord(
-                f"entry {index} of term {term} in group {self.group_id} follows "
-                f"entry {self.last_index} of term {self.last_term}"
+                f"log entries are out of order: entry {index} of term {term} in group "
+                f"{self.group_id} follows entry {self.last_index} of term {self.last_term}"
             )
         self._add(index, term, data, offset)
 

@@ -104,7 +104,9 @@ class SegmentPool:
         with self._lock:
             if not self._spares:
                 self._create_next()
-            assert self._spares[0] == sequence, f"segment {self._spares[0]} is next, not {sequence}"
+            assert self._spares[0] == sequence, (
+                f"log segments are out of order: expected segment {self._spares[0]}, not {sequence}"
+            )
             file = self._storage.open(segment_name(sequence))
             self._spares.popleft()
             return file

@@ -107,15 +107,20 @@ class DegradedRestart:
             try:
                 self._reopen(number)
             except (CorruptState, SnapshotDamaged, *DISK_ERRORS) as error:
-                logger.error("partition %d cannot serve its intact rows: %s", number, error)
+                logger.error(
+                    "partition %d: cannot reopen the damaged state file to serve its undamaged "
+                    "data: %s",
+                    number,
+                    error,
+                )
                 return
             del self._attempts[number]
             partition.broken = "the replica was reopened with its damaged state"  # Ends a repair.
             self._host.replace(number)
             self._partitions[number].damage = partition.damage
             logger.error(
-                "partition %d has no intact copy, and refuses the requests that need its damaged"
-                " rows: %s",
+                "partition %d is damaged and has no intact copy, so requests that need the "
+                "damaged data fail: %s",
                 *(number, SALVAGE),
             )
 

@@ -59,7 +59,12 @@ class HolePunchScheduler:
                 # With a damaged free list, LMDB may overwrite pages that are in use.
                 self._partitions[number].stop_damaged(str(damage))
             except OSError as error:
-                logger.warning("partition %d: cannot release its free pages: %s", number, error)
+                logger.warning(
+                    "partition %d: cannot return the free pages of its state file to the file "
+                    "system: %s",
+                    number,
+                    error,
+                )
                 if error.errno in (errno.EOPNOTSUPP, errno.ENOSYS):
                     self.is_supported, self.queue = False, []
 

@@ -82,7 +82,11 @@ class UsageScanScheduler:
         except CorruptState as error:
             damage = error
         if damage is not None:
-            logger.warning("partition %d: its usage cannot be counted: %s", number, damage)
+            logger.warning(
+                "partition %d: cannot measure the storage used by its namespaces: %s",
+                number,
+                damage,
+            )
             meter.scan, meter.quota_changes = None, -1
             self._ended_at[number] = self._clock.monotonic() + _AFTER_DAMAGE_S
         elif scan.is_done:

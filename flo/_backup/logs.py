@@ -49,7 +49,10 @@ async def copy_log(
             else:
                 file.write(record)
             if index == mark.entry and (term, crc) != (mark.term, mark.crc):
-                raise LogGapError(f"the log of partition {mark.partition} lacks the restore point")
+                raise LogGapError(
+                    f"the log of partition {mark.partition} lacks the entry that marks the "
+                    "restore point"
+                )
             index += 1
         advance(len(records))
 
@@ -57,7 +60,7 @@ async def copy_log(
 async def _read(source: SourceCluster, request: LogRead) -> bytes:
     """At least one entry, from the first replica that has it."""
     failure: Exception = UnavailableError(
-        f"no replica of partition {request.partition} has the restore point"
+        f"no replica of partition {request.partition} has the log entries up to the restore point"
     )
     for node in source.in_turn(request.partition):
         until = time.monotonic() + _BEHIND_S

@@ -137,7 +137,9 @@ def _cut_of(content: object, path: Path) -> RestorePoint:
     if not is_complete or numbers[count:] not in ([], [CONTROL]):
         raise ValueError(f"the manifest does not list {count} partitions")
     if any((each.snapshot is None) != bool(previous) for each in parts):
-        raise ValueError("the manifest needs either snapshots or a previous restore point")
+        raise ValueError(
+            "the backup manifest must list either snapshots or a previous restore point"
+        )
     cluster_id, at_ms = _field(content, "cluster_id", str), _field(content, "at_ms", int)
     directories = tuple(map(str, _field(content, "directories", list)))
     return RestorePoint(

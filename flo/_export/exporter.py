@@ -49,7 +49,9 @@ async def export_objects(
     try:
         place = () if after is None else place_of(to_rows(dict(after))[-1])
     except Malformed as error:
-        raise ValidationError(f"'after' is not an exported object: {error}") from error
+        raise ValidationError(
+            f"invalid 'after': expected an object returned by an earlier export: {error}"
+        ) from error
     has_runs = await await_posts(caller)
     if not place or place[0] not in RUN_KINDS:
         async for row in read_rows(caller, wanted, begins, place):

@@ -60,7 +60,7 @@ async def _await_delivery(caller: Caller, partition: int, posts: _OutboxStatus) 
             await asyncio.sleep(_POLL_S)
         else:
             raise UnavailableError(
-                f"partition {partition} could not deliver a write of a run or transaction for "
+                f"the outbox of partition {partition} has not delivered its pending writes for "
                 f"{STALLED_S:g} s, so the export would be incomplete: flo cluster status shows "
                 "which partition accepts no writes"
             )

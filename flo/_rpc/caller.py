@@ -447,7 +447,9 @@ class Caller:
 
     async def _new_session(self, call: Call) -> Session:
         partition = call.partition
-        assert partition is not None, "a write must have a partition"
+        assert partition is not None, (
+            "a write must be assigned to a partition before its session is opened"
+        )
         return await self._within(
             call,
             self.sessions.obtain(partition, call.deadline),
@@ -507,5 +509,5 @@ def timeout_s(timeout_ms: Duration) -> float:
     if not isinstance(timeout_ms, int | float):
         timeout_ms = number_of("timeout_ms", timeout_ms)
     if not timeout_ms > 0:
-        raise ValidationError(f"timeout_ms of {timeout_ms}: it must be more than 0")
+        raise ValidationError(f"invalid timeout_ms of {timeout_ms}: it must be more than 0")
     return min(timeout_ms, TIMEOUT_MS_MAX) / 1000

@@ -46,7 +46,9 @@ def parse_endpoints(text: str) -> tuple[Endpoint, ...]:
         )
     parts = _without_scheme(text.strip()).split(",")
     if len(parts) > ENDPOINTS_MAX:
-        raise InvalidEndpointError(f"{len(parts)} endpoints: at most {ENDPOINTS_MAX} are allowed")
+        raise InvalidEndpointError(
+            f"got {len(parts)} endpoints: at most {ENDPOINTS_MAX} are allowed"
+        )
     return tuple(dict.fromkeys(parse_endpoint(part) for part in parts))
 
 

@@ -166,7 +166,9 @@ class ClusterConnection:
             table = await self._first_table(deadline)
         self._router.learn(table)
         if not self._router.partition_count:
-            raise ProtocolError("the node knows no partitions: has its cluster been bootstrapped?")
+            raise ProtocolError(
+                "the node reports no partitions: check that its cluster has been bootstrapped"
+            )
         self.pool.start()
         failover = FailoverMonitor(self._router, self._tasks, self.caller.move_from)
         self._tasks.spawn(failover.watch(), "flo detours")

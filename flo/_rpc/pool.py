@@ -399,7 +399,9 @@ class Pool:
             now = loop.time()
             is_lost = silent.overdue_s(now) > now - began_s
             if isinstance(answer, Pong) and is_lost and silent in self._ready:
-                silent.close("the node responds only on a new connection")
+                silent.close(
+                    "the node stopped responding on this connection, but responds on a new one"
+                )
                 self._lost(silent)
                 self._take(node, second, round_trip_s)
                 second = None

@@ -39,7 +39,10 @@ def context_of(tls: object, *, is_asked_for: bool) -> "SSLContext | None":
             "CA, use ssl.create_default_context(cafile=...)"
         )
     if tls.protocol == ssl.PROTOCOL_TLS_SERVER:
-        raise ValidationError("tls is a context for servers: use ssl.create_default_context()")
+        raise ValidationError(
+            "the ssl.SSLContext passed as tls is a context for servers: use "
+            "ssl.create_default_context()"
+        )
     return tls
 
 

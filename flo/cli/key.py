@@ -50,7 +50,7 @@ def key_group() -> None:
 @duration_option(
     "--expires", "Seconds until the key expires. [never]", metavar="S", most=KEY_TTL_MS_MAX
 )
-@click.option("--keep-open", is_flag=True, help="Keep serving clients that have no key.")
+@click.option("--keep-open", is_flag=True, help="Keep accepting clients that have no API key.")
 @global_options
 @pass_settings
 def create(

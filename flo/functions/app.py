@@ -130,7 +130,8 @@ class Function(Generic[In, Out]):
             check_name(self._encoded_name)
             if self._needs_input:
                 raise ValidationError(
-                    f"{name} needs an input, and every= passes none: add a default to its parameter"
+                    f"{name} needs an input, but scheduled runs (every=) get none: add a default "
+                    "to its parameter"
                 )
 
     def __call__(self, *args: object, **keywords: object) -> Any:

@@ -279,7 +279,10 @@ class Context:
         """
         within("limit", limit, 1, WAITS_MAX)
         if isinstance(values, set | frozenset):
-            raise ValidationError("a set has a different order on each worker: pass sorted(values)")
+            raise ValidationError(
+                "ctx.map cannot take a set, which has a different order on each worker: pass "
+                "sorted(values)"
+            )
         found = list(islice(values, STEPS_MAX + 1))
         if len(found) > STEPS_MAX:
             raise ValidationError(

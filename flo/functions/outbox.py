@@ -123,8 +123,8 @@ class UnsentMessages:
         count, size = len(self._unsent_messages) + 1, self._size + unsent.size
         if count > ITEMS_MAX or size > ROOM_BYTES:
             raise ValidationError(
-                f"an outbox of {count} writes and {size} bytes: at most {ITEMS_MAX} writes and "
-                f"{ROOM_BYTES} bytes are allowed. Use several transactions"
+                f"the outbox would have {count} writes and {size} bytes: at most {ITEMS_MAX} "
+                f"writes and {ROOM_BYTES} bytes are allowed. Use several transactions"
             )
         self._unsent_messages.append(unsent)
         self._size = size

@@ -103,8 +103,9 @@ class Run(Generic[Out]):
         """
         if (branch := current.get()) is not None and not branch.tree.is_closed:
             raise ValidationError(
-                "a durable function waits for a run's result outside a step, and would hold the"
-                " worker that this run may need: use `await ctx.call(function, value)`"
+                "a durable function must not wait for a run's result outside a step, because it "
+                "would block a worker that the other run may need: use `await ctx.call(function, "
+                "value)`"
             )
         until = math.inf if timeout is None else monotonic() + span_ms("timeout", timeout) / 1000
 

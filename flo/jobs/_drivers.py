@@ -83,7 +83,7 @@ class Driver(Protocol):
         """
 
     async def acquire_next_ready(self, now: int, lease_ms: int) -> AcquiredJob | None:
-        """Leases the job that is due first, and stores `record.taken(now)`.
+        """Leases the job that is due first, and stores it as "active" with one more attempt.
 
         Args:
             now: The current time in Unix milliseconds.
@@ -257,7 +257,9 @@ class KeyDriver:
                 await pause(EAGER_PAUSES.pause_s(failures))
                 transaction = again or transaction
         raise FlowliDriverError(
-            f"another program keeps changing {transaction.watched}", retryable=True
+            "the transaction failed repeatedly, because another program keeps changing the keys "
+            f"{transaction.watched}",
+            retryable=True,
         )
 
 

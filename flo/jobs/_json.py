@@ -22,7 +22,7 @@ def stringify(value: object, *, sort_keys: bool = False) -> bytes:
 
 def _text(value: object, sort_keys: bool, depth: int) -> str:
     if depth > DEPTH_MAX:
-        raise ValueError(f"nested deeper than {DEPTH_MAX} levels")
+        raise ValueError(f"the JSON value is nested deeper than {DEPTH_MAX} levels")
     if isinstance(value, dict):
         keys = sorted(sorted(value, key=_code_units) if sort_keys else value, key=_index)
         pairs = [f"{_encode(key)}:{_text(value[key], sort_keys, depth + 1)}" for key in keys]

@@ -89,7 +89,7 @@ class Record:
         try:
             return cls(json.loads(text))
         except RecursionError:
-            raise ValueError("nested too deeply") from None
+            raise ValueError("the JSON record is nested too deeply") from None
 
     def changed(self, **changes: object) -> Self:
         """Returns a copy of the record with some fields replaced.

@@ -84,8 +84,8 @@ def _unmasked(dump: Callable[[Any], Any]) -> Callable[[Any], Any]:
         data = dump(value)
         if "*" * 10 in repr(data) and _has_secret(value):
             raise ValueError(
-                "a secret would reach the handler as asterisks: keep it in the context, or add a "
-                "field serializer that reveals it"
+                "a secret field is masked when serialized, and would reach the handler as "
+                "asterisks: keep it in the context, or add a field serializer that reveals it"
             )
         return data
 

@@ -64,7 +64,9 @@ def encode_request(
 def _codec(revision: int, op: Op) -> AnyCodec:
     codec = op.v1 if revision == 1 else op.v2
     if codec is None:
-        raise LocalProtocolError(f"protocol revision {revision} has no {op.name}: send it as v1")
+        raise LocalProtocolError(
+            f"protocol revision {revision} does not support {op.name}: send it as v1"
+        )
     return codec
 
 

@@ -43,4 +43,6 @@ def refused(reason: Reason, message: str) -> ProtocolError:
 
 def too_wide(error: Exception) -> LocalProtocolError:
     """The error for a number that a `Struct` has refused."""
-    return LocalProtocolError(f"a number does not fit its field: {error}")
+    return LocalProtocolError(
+        f"cannot encode the message: a number does not fit its field: {error}"
+    )

@@ -74,7 +74,9 @@ class Reader:
         """Reads a boolean or presence byte, which must be 0 or 1."""
         value = self.u8()
         if value > 1:
-            raise unreadable(f"a boolean of {value} at offset {self._at - 1}: 0 or 1 expected")
+            raise unreadable(
+                f"invalid boolean value {value} at offset {self._at - 1}: 0 or 1 expected"
+            )
         return value == 1
 
     def bytes_of(self, size: int) -> bytes:
@@ -132,7 +134,9 @@ class Reader:
     def finish(self) -> None:
         """Raises `ProtocolError` if bytes are left over."""
         if self._at != self._end:
-            raise unreadable(f"{self._end - self._at} bytes left over after offset {self._at}")
+            raise unreadable(
+                f"malformed message: {self._end - self._at} bytes left over after offset {self._at}"
+            )
 
 
 def _pack(layout: Struct, value: int) -> bytes:

@@ -22,7 +22,7 @@ def decode_reply(data: bytes) -> object:
     """
     reply, end = _decode(data, 0, 0)
     if end != len(data):
-        raise ValueError(f"{len(data) - end} bytes follow the reply")
+        raise ValueError(f"invalid Redis reply: {len(data) - end} bytes follow the reply")
     return reply
 
 
@@ -45,7 +45,9 @@ def _decode(data: bytes, start: int, depth: int) -> tuple[object, int]:
     if number == -1:
         return None, at
     if number > len(data) - at:
-        raise ValueError(f"the length at byte {start} exceeds the reply")
+        raise ValueError(
+            f"invalid Redis reply: the length at byte {start} exceeds the reply's size"
+        )
     if kind == b"$":
         end = at + number
         if data[end : end + 2] != b"\r\n":

@@ -34,7 +34,9 @@ def pack(value: object) -> bytes:
     try:
         return _msgpack()[0](value)
     except (TypeError, ValueError, OverflowError) as error:
-        raise LocalProtocolError(f"a field cannot be sent: {error}") from error
+        raise LocalProtocolError(
+            f"a message field cannot be encoded as msgpack: {error}"
+        ) from error
 
 
 def unpack(packed: bytes) -> object:

@@ -19,7 +19,7 @@ def not_served(code: int, revision: int) -> ProtocolError:
     if 0x136 <= code <= 0x138:
         message = f"subscriptions to streams need a WebSocket and v1 (operation 0x{code:04x})"
     elif what is None:
-        message = f"operation 0x{code:04x} is not served in v{revision}"
+        message = f"operation 0x{code:04x} is not supported in protocol v{revision}"
     else:
-        message = f"{what} not served yet (operation 0x{code:04x})"
+        message = f"{what} not supported yet (operation 0x{code:04x})"
     return refused(Reason.UNKNOWN_OP, message)

@@ -144,7 +144,7 @@ async def test_due_work_that_needs_a_damaged_row_blocks_no_other_rows(
 
         def is_suspended():
             node.groups(1)[0].stamps.follow(now_ms() + 3 * hour_ms)
-            return f"{work} needs a damaged row" in caplog.text
+            return f"{work} is blocked by damaged data" in caplog.text
 
         await until(is_suspended)
         for count in (1, 2):

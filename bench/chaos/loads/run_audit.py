@@ -123,7 +123,9 @@ def _audit_listens(txn: ReadTransaction, runs: list[Run]) -> None:
         assert len(cancellers) == run.listens
         assert not (run.has_ended and cancellers)
         keys.update(cancellers, *[row[1:] for _, row in rows.scan(txn, run, rows.WAIT)])
-    assert keys_of(txn, Table.LISTENS) == sorted(keys), "the LISTENS index does not match the runs"
+    assert keys_of(txn, Table.LISTENS) == sorted(keys), (
+        "the index of event listeners (LISTENS) does not match the stored runs"
+    )
 
 
 def _audit_run(txn: ReadTransaction, run: Run) -> None:

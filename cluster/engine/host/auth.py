@@ -10,7 +10,9 @@ from cluster.engine.host.key_requests import PROTOCOL, KeyHandler, Outcome, deni
 from cluster.gate.callers import Caller, origin_of
 from cluster.gate.gate import AccessGate
 
-_NO_KEY_HANDLER = AccessDenial("unimplemented", "this engine cannot manage API keys: use `flo key`")
+_NO_KEY_HANDLER = AccessDenial(
+    "unimplemented", "API keys cannot be managed through this node's Ironflow API: use `flo key`"
+)
 
 
 class GateAuthenticator:

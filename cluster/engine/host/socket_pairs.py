@@ -24,7 +24,10 @@ class PairConnector:
 
     async def connect(self, endpoint: Endpoint, on_lost: LostCallback) -> Channel:
         if not self._outbox.is_empty:
-            raise OSError("cannot connect: the node has not read the engine's earlier messages yet")
+            raise OSError(
+                "the engine process cannot open a connection to its node, which has not read its "
+                "earlier messages yet"
+            )
         codec = ClientConnection(
             max_frame_bytes=_ANSWER_BYTES_MAX, max_outstanding=UNANSWERED_MAX + 1
         )

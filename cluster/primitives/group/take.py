@@ -293,14 +293,14 @@ class DeliverySelection:
             return  # Leased to a consumer already.
         self.deliver()
         entry = work.find(of)
-        assert entry is not None, "expected a leased record"
+        assert entry is not None, "the consumer group record must be leased to a consumer"
         work.give_back(of, entry)
 
     def _fail(self, taken: SelectedRecord) -> None:
         """Returns a record that is too large for the client."""
         work, of = self._work, taken.head.id
         entry = work.find(of)
-        assert entry is not None, "expected a leased record"
+        assert entry is not None, "the consumer group record must be leased to a consumer"
         if work.has_lane(taken.slot):
             work.condemn(of, entry)
         else:

@@ -32,7 +32,7 @@ EDITED_BYTES_MAX: Final = 1 << 10
 _HEAD: Final = Struct("<8sQQ")  # id, rows, length of the string
 _ZEROS: Final = bytes(CHUNK_BYTES)
 _ELEMENTS: Final = Table.ELEMENTS
-_LOST: Final = "a chunk of a string is missing"
+_LOST: Final = "a chunk of a large Redis string is missing from storage"
 
 
 class ChunkedString:

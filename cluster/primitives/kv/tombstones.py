@@ -138,7 +138,8 @@ class Tombstones:
                 raise corrupt(
                     Table.META,
                     _BYTES_ROW,
-                    "the tombstone byte count includes bytes that belong to no deleted key",
+                    "the recorded total size of tombstones is larger than that of the stored "
+                    "tombstones",
                 )
             key = self._full.popleft()
             row = txn.get(_GRAVES, key)

@@ -42,7 +42,7 @@ def step(context: Context) -> bool:
     """Continues after the marked queue; returns whether work may be left."""
     txn = context.txn
     mark = txn.get(Table.META, _MARK)
-    assert mark is not None, "the backfill of queue byte counts has not started"
+    assert mark is not None, "the background count of existing queues' sizes has not been started"
     after, room = unseal(Table.META, _MARK, mark), ROWS_PER_ENTRY
     while room > 0:
         full = _next_queue(txn, after)

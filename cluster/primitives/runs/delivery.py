@@ -98,15 +98,13 @@ def refuse_posts(requests: tuple[Any, ...]) -> Refusal | None:
     for request in requests:
         op = OP_OF_REQUEST[type(request)]
         if op.code not in _OF_CLIENTS:
-            return malformed(
-                f"{op.name} cannot be posted as a deferred write of a run or transaction"
-            )
+            return malformed(f"{op.name} cannot be sent through the outbox of a run or transaction")
         for name in _CONDITIONS:
             condition = getattr(request, name, None)
             if condition is not None and condition is not False:
                 return malformed(
-                    f"a posted {op.name} cannot have {name}: it is applied later, and returns no "
-                    "result"
+                    f"{op.name} in an outbox cannot have {name}: it is applied later, and returns "
+                    "no result"
                 )
         early = _WRITES[op.code].early if op.code in _WRITES else None
         refusal = None if early is None else early(request)
@@ -116,12 +114,11 @@ def refuse_posts(requests: tuple[Any, ...]) -> Refusal | None:
     orders_made = sum([isinstance(request, RunControl | FunctionRule) for request in requests])
     if orders_made > _ORDERS_MAX:
         return out_of_range(
-            f"too many run control commands among the deferred writes: {orders_made}, at most "
-            f"{_ORDERS_MAX}"
+            f"too many run control commands in the outbox: {orders_made}, at most {_ORDERS_MAX}"
         )
     if records > _RECORDS_MAX:
         return out_of_range(
-            f"too many stream records among the deferred writes: {records}, at most {_RECORDS_MAX}"
+            f"too many stream records in the outbox: {records}, at most {_RECORDS_MAX}"
         )
     return None
 

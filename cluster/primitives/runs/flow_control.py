@@ -208,7 +208,7 @@ def _admit(context: Context, function: Function, lane: FlowControlState, most: i
         key, row = next(iter(txn.scan(_LANES, lane.key + b"\x00")))
         run = read_run(txn, unseal(_LANES, key, row))
         if run is None:
-            raise corrupt(_LANES, key, "a run in a concurrency queue is missing")
+            raise corrupt(_LANES, key, "a concurrency queue refers to a missing run")
         txn.delete(_LANES, key)
         _let_in(context, lane, run)
         save(context, run)

@@ -112,7 +112,7 @@ def _add_blocked(page: _RunPageBuilder, function: Function, first: int) -> int:
             break
         run = read_run(page.txn, unseal(Table.LINES, key, row))
         if run is None:
-            raise corrupt(Table.LINES, key, "a blocked run is missing")
+            raise corrupt(Table.LINES, key, "the index of blocked runs refers to a missing run")
         page.offer(run)
         cursor = run.position + 1
     return cursor

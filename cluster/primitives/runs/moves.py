@@ -48,7 +48,7 @@ def function_of(context: Context, run: Run) -> Function:
     full = function_key(run.namespace, run.function)
     function = context.functions.get(context.txn, full)
     if function is None:
-        raise corrupt(Table.RUNS, run.id, "the function of a run is missing")
+        raise corrupt(Table.RUNS, run.id, "a stored run refers to a missing function definition")
     context.functions.changed(full, function)
     return function
 

@@ -107,7 +107,10 @@ class _MessageConverter:
         try:
             return cast("WireResult", self._answer.read(result[1:], "the result"))
         except ProtocolError as error:
-            raise ValueError("the stored result belongs to another operation") from error
+            raise ValueError(
+                "the result stored for this session and sequence number belongs to another "
+                "operation"
+            ) from error
 
 
 def _plain(field: object) -> object:
@@ -172,14 +175,17 @@ def _end_topics(args: Sequence[Any]) -> Topics:
 
 def _refuse_report(body: wire.RunReport) -> Refusal | None:
     if not body.task and (body.steps or body.posts or body.abandoned):
-        return malformed("a run report with steps or deferred writes needs its task number")
+        return malformed(
+            "a worker's report that contains steps or outbox writes must include its task number"
+        )
     for step in body.steps:
         if step.kind == CALL and step.status == OPEN and not step.child:
             return malformed("a step that calls a child run needs the child's run id")
     for note in body.notes:
         if note.kind == EDITED:
             return malformed(
-                "the history note kind 'edited' is reserved for step edits: choose another kind"
+                "a worker cannot add a note of the kind 'edited' to a run's history: that kind "
+                "is reserved for step edits"
             )
     return delivery.refuse_posts(body.posts) if body.posts else None
 

@@ -87,7 +87,9 @@ def need(txn: ReadTransaction, run: Run, place: bytes) -> Row:
     """A row that must exist. Raises `CorruptState`."""
     row = get(txn, run, place)
     if row is None:
-        raise corrupt(_ROWS, run.number + place, "a row of a run is missing")
+        raise corrupt(
+            _ROWS, run.number + place, "a database row that belongs to a stored run is missing"
+        )
     return row
 
 

@@ -119,7 +119,7 @@ def engine_take(context: Context, command: Fields) -> Result:
 def _standing(txn: ReadTransaction, key: bytes, row: bytes) -> Run:
     run = read_run(txn, unseal(_LINES, key, row))
     if run is None:
-        raise corrupt(_LINES, key, "a run in the ready queue is missing")
+        raise corrupt(_LINES, key, "the queue of ready runs refers to a missing run")
     return run
 
 

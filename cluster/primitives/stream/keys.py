@@ -29,7 +29,7 @@ def key_of(txn: ReadTransaction, full: bytes) -> Record:
     """The stored key of a stream that has one. Raises `CorruptState`."""
     record = keyspace.get(txn, full[2:])
     if record is None or record.kind != STREAM:
-        raise corrupt(Table.KV, full, "the key of a stream is missing")
+        raise corrupt(Table.KV, full, "the Redis key that refers to a stream is missing")
     return record
 
 

@@ -425,7 +425,9 @@ class RespHandler(SerialHandler):
     def _step(self, outcomes: list[Outcome] | None) -> bytes:
         """Goes on to the next step, or returns the reply."""
         steps = self._steps
-        assert steps is not None, "no command is in progress"
+        assert steps is not None, (
+            "cannot resume a Redis command: none is in progress on this connection"
+        )
         cause: Refusal | None = None
         try:
             # Compiled, `next` would drop the value of the end.

@@ -77,7 +77,7 @@ class _PartitionPager:
 
     def read(self) -> Steps[list[bytes]]:
         space, place = self._space, self.place
-        assert place is not None, "there are no more pages"
+        assert place is not None, "cannot read the next page of keys: the scan has already finished"
         words = (b"flo.page", place.after, *self._options)
         values = yield from values_of([request(space, place.partition, words)])
         last, keys = cast("list[object]", values[0])

@@ -79,7 +79,7 @@ def _commands(source: RedisConnection, target: RedisConnection) -> Iterator[str]
         calls = f"{missing[name]:,} call{'s' * (missing[name] > 1)}"
         by_remedy.setdefault(remedy, []).append(f"{name.upper().replace('|', ' ')} ({calls})")
     for remedy, commands in by_remedy.items():
-        yield f"clients of Redis use {', '.join(commands)}, which Flo does not serve: {remedy}"
+        yield f"clients of Redis use {', '.join(commands)}, which Flo does not support: {remedy}"
     if more := len(missing) - len(named):
         yield (
             f"clients of Redis use {more:,} more unsupported commands: see INFO commandstats on "

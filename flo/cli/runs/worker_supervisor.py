@@ -108,7 +108,7 @@ class Supervisor:
             try:
                 self._group.fill(None if self._is_proven else 1)
             except OSError as error:
-                _logger.error("cannot start a process: %s", error)
+                _logger.error("cannot start a worker process: %s", error)
                 self._crashed(output.EXIT_FAILED, is_fatal=not self._has_loaded)
         return bool(self._group.members) or not self._is_stopping
 
@@ -166,7 +166,7 @@ class Supervisor:
             self._code = self._code or code
             self._stop(SupervisorCommand.RETIRE)
         elif pause_s := self._group.backoff.note_crash():
-            _logger.warning("the next process starts in %g s", pause_s)
+            _logger.warning("the next worker process starts in %g s", pause_s)
 
     def _drain(self) -> None:
         self._stop(SupervisorCommand.DRAIN)

@@ -298,7 +298,10 @@ class InMemoryGateway(Gateway):
         replaced = self.calls if name in self.calls else self._replaced
         if name not in replaced:
             if real is None:
-                raise ValidationError(f"{name!r} is called by name: pass its result in calls=")
+                raise ValidationError(
+                    f"the function {name!r} is called by name, so the test cannot run it: pass "
+                    "its result in calls="
+                )
             return real
         code = _stand_in(replaced[name])
 

@@ -527,7 +527,7 @@ class Journal:
                     break
                 if unsent.event is not None:
                     assert triggers is not None, (
-                        "triggers must be loaded before a batch that emits an event"
+                        "event triggers must be loaded before storing steps that emit an event"
                     )
                     event = gateway.events.with_starts(unsent.event, triggers)
                     unsent, has_emit = unsent_of(unsent.name, gateway.events.append_of(event)), True

@@ -593,6 +593,6 @@ class Replay:
 
 def too_many_steps(count: int) -> ValidationError:
     return ValidationError(
-        f"a run of {count} steps: at most {STEPS_MAX} allowed. Do more in each step, or restart "
-        "with ctx.continue_as_new"
+        f"the run would have {count} steps: at most {STEPS_MAX} allowed. Do more in each step, or "
+        "restart with ctx.continue_as_new"
     )

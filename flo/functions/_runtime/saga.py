@@ -140,7 +140,7 @@ class Rollback(Replay):
         """`rules` are those of the function, with its timeout. Raises what checkpoints raise."""
         journal = self.journal
         error = journal.rollback
-        assert error is not None, "the rollback must have begun"
+        assert error is not None, "compensations cannot run before the rollback has begun"
         journal.abandon_waits(but=UNDO)
         if journal.has_news:
             if rules.timeout_ms is not None:

@@ -124,7 +124,7 @@ class AppendCall:
             # The event is stored: an error now would make its caller append it again.
             with suppress(FloError):
                 sequence = await (sequences.of(event.id) if is_new else self._search(event.id))
-        assert event.entity is not None, "the record must belong to an entity"
+        assert event.entity is not None, "expected an event record that belongs to an entity"
         return Appended(event.id, event.entity.version, sequence, runs_of(event), not is_new)
 
     async def _commit(self) -> tuple[Event, bool]:

@@ -68,7 +68,7 @@ def headers_of(headers: Mapping[str, str]) -> Headers:
             f'invalid headers {headers!r:.80}: expected a dict, such as {{"tenant": "a"}}'
         )
     if len(headers) > HEADERS_MAX:
-        raise ValidationError(f"{len(headers)} headers: at most {HEADERS_MAX} allowed")
+        raise ValidationError(f"got {len(headers)} headers: at most {HEADERS_MAX} allowed")
     found = tuple(
         (name_of("header name", name), encode_text(value, f"header {name!r}"))
         for name, value in headers.items()
@@ -96,7 +96,7 @@ def labels_of(labels: Mapping[str, object] | None, most: int) -> tuple[bytes, ..
             f'invalid labels {labels!r}: expected a dict, such as {{"gpu": True}}'
         )
     if len(labels) > most:
-        raise ValidationError(f"{len(labels)} labels: at most {most} allowed")
+        raise ValidationError(f"got {len(labels)} labels: at most {most} allowed")
     try:
         documents = [json.dumps({key: value}).encode() for key, value in labels.items()]
         found = tuple(sorted(label for each in documents for label in wanted_labels(each)))

@@ -79,7 +79,7 @@ class _DeletionRequest:
 
 
 def _no_caller() -> NoReturn:
-    raise AssertionError("this gateway has no connection: the node must send its requests")
+    raise AssertionError("this gateway only builds requests, and has no connection to send them")
 
 
 class _OfflineGateway(Gateway):

@@ -236,7 +236,7 @@ def decode_event(payload: bytes) -> tuple[Event, object]:
 def _start_of(fields: dict[str, Any]) -> TriggeredRun:
     run = parse_id(fields["run"])
     if run is None:
-        raise ValueError("the event lists a run without an id")
+        raise ValueError("invalid event record: a run that it triggers has an invalid id")
     cancel_on = tuple(map(_name, fields.get("cancel_on", ())))
     version, when = _number(fields["version"], U32_MAX), tuple(map(str, fields.get("when", ())))
     with_head = bool(fields.get("with_head"))

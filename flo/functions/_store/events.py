@@ -294,7 +294,8 @@ def _encode_triggers(triggers: Mapping[str, Trigger]) -> bytes:
     value = json.dumps(fields, ensure_ascii=False).encode()
     if len(triggers) > _TRIGGERS_MAX or len(value) > _TRIGGERS_BYTES_MAX:
         raise ValidationError(
-            f"{len(triggers)} functions with on=, in {len(value)} bytes: a namespace can have at "
-            f"most {_TRIGGERS_MAX}, in {_TRIGGERS_BYTES_MAX} bytes. Use several namespaces"
+            f"too many event triggers: {len(triggers)} functions with on= take {len(value)} "
+            f"bytes, but a namespace can have at most {_TRIGGERS_MAX}, in {_TRIGGERS_BYTES_MAX} "
+            "bytes. Use several namespaces"
         )
     return value

@@ -121,7 +121,9 @@ class RunLeaseRenewer:
                 try:
                     await insist(self._renew, pauses=EAGER_PAUSES)
                 except FloError as error:
-                    self._logger.warning("leases were not renewed: %s", error)
+                    self._logger.warning(
+                        "could not renew the leases of this worker's runs: %s", error
+                    )
                     self._put_off(self._due(), self._loop.time())
                 self._wake_by(min([each.due_at for each in self._held.values()], default=inf))
         finally:

@@ -72,7 +72,7 @@ def declared(secrets: str | Iterable[str]) -> tuple[str, ...]:
     found = tuple(dict.fromkeys(map(check_name, names)))
     if len(found) > DECLARED_MAX:
         raise ValidationError(
-            f"a function with {len(found)} secrets: at most {DECLARED_MAX} allowed"
+            f"the function declares {len(found)} secrets: at most {DECLARED_MAX} allowed"
         )
     return found
 

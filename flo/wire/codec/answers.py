@@ -72,7 +72,7 @@ def encode_answer(
     codec = op.v1 if revision == 1 else op.v2
     if codec is None:
         raise LocalProtocolError(
-            f"protocol revision {revision} has no {op.name}: cannot encode a response"
+            f"protocol revision {revision} does not support {op.name}: cannot encode a response"
         )
     if codec.missing is not None and answer == codec.missing:
         return encode_refusal(revision, request_id, _MISSING, extended=extended)

@@ -48,7 +48,7 @@ EMPTY_PAYLOAD: Final = Payload(DEFAULT_NAMESPACE, b"", b"")
 
 
 def _cut(field: str) -> ProtocolError:
-    return unreadable(f"the payload ends inside its {field}")
+    return unreadable(f"truncated message: the payload ends inside its {field}")
 
 
 def split_payload(data: bytes, at: int, end: int) -> Payload:

@@ -173,7 +173,9 @@ def read_context(options: Options) -> CallContext | None:
         return None
     consistency = exact_option(options, CONSISTENCY, 1) or 0
     if consistency > 1:
-        raise refused(Reason.OUT_OF_RANGE, f"consistency of {consistency}: 0 or 1 allowed")
+        raise refused(
+            Reason.OUT_OF_RANGE, f"invalid read consistency of {consistency}: 0 or 1 allowed"
+        )
     fields = (
         exact_option(options, SESSION, 8),
         exact_option(options, SEQUENCE, 8),
@@ -226,7 +228,9 @@ def encode_context(context: CallContext) -> bytes:
                 a, b, c, d = _SESSION_HEAD, _SEQUENCE_HEAD, _FLOOR_HEAD, _DEADLINE_HEAD
                 return _pack_write(a, session, b, sequence, c, floor, d, ms) + flags
     except struct.error as error:
-        raise LocalProtocolError(f"a number of the call context does not fit: {error}") from error
+        raise LocalProtocolError(
+            f"a number in the request's call context does not fit its field: {error}"
+        ) from error
     return encode_options(_context_options(context)) + flags
 
 

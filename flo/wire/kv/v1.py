@@ -80,7 +80,7 @@ def _ttl_option(options: tlv.Options) -> int | None:
         return _ttl_ms(options, 0) or None
     if len(seconds) != 8:
         # The only integer whose wrong width is not ignored: the value would live forever.
-        raise refused(Reason.MALFORMED, f"TTL of {len(seconds)} bytes: 8 expected")
+        raise refused(Reason.MALFORMED, f"the TTL field has {len(seconds)} bytes: 8 expected")
     return _ttl_ms(options, int.from_bytes(seconds, "little")) or None
 
 
@@ -239,7 +239,9 @@ def _decode_incr(payload: Payload, _value_bytes_max: int) -> KvIncr:
     namespace, key, value, options, _ = payload
     check_key(namespace, key)
     if len(value) not in (0, 8):
-        raise refused(Reason.MALFORMED, f"delta of {len(value)} bytes: 0 or 8 expected")
+        raise refused(
+            Reason.MALFORMED, f"the increment's delta field has {len(value)} bytes: 0 or 8 expected"
+        )
     return KvIncr(
         namespace,
         key,
@@ -287,7 +289,7 @@ def _expire(payload: Payload, ttl_ms: int) -> KvExpire:
 def _decode_touch(payload: Payload, _value_bytes_max: int) -> KvExpire:
     value = payload.value
     if len(value) != 8:
-        raise refused(Reason.MALFORMED, f"TTL of {len(value)} bytes: 8 expected")
+        raise refused(Reason.MALFORMED, f"the TTL field has {len(value)} bytes: 8 expected")
     return _expire(payload, _ttl_ms(payload.options, int.from_bytes(value, "little")))
 
 

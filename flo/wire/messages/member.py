@@ -136,10 +136,10 @@ MemberResult: TypeAlias = MembersChanged | MembersState | NodeSpace | FreezeStat
 
 
 def zone_problem(zone: str) -> str | None:
-    """Why a text is no zone; None if it is one, or empty."""
+    """Why a zone name is invalid; None if it is valid or empty."""
     if len(zone) > ZONE_LENGTH_MAX or not zone.isprintable() or any(c in " =@," for c in zone):
         return (
-            f"{zone[: ZONE_LENGTH_MAX + 1]!r} is no zone: give one word of at most"
-            f" {ZONE_LENGTH_MAX} characters, without a comma, = and @"
+            f"{zone[: ZONE_LENGTH_MAX + 1]!r} is not a valid zone name: use one word of at most "
+            f"{ZONE_LENGTH_MAX} characters, without a comma, = and @"
         )
     return None

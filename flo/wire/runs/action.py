@@ -123,7 +123,9 @@ def _decode_invoke_v2(payload: Payload, _value_bytes_max: int) -> ActionInvoke:
 
 def _encode_invoke_v2(request: ActionInvoke) -> Payload:
     if request.priority != DEFAULT_PRIORITY or request.delay_ms or request.idempotency_key:
-        raise LocalProtocolError("v2 has no priority, delay or idempotency key: use v1")
+        raise LocalProtocolError(
+            "protocol v2 has no priority, delay or idempotency key for action invocations: use v1"
+        )
     return Payload(request.namespace, request.action, optional_b16(request.labels) + request.input)
 
 

@@ -256,9 +256,9 @@ def test_what_flo_lacks_is_named_before_the_copy(move, monkeypatch):
     source.copy("a", "a", destination_db=19)
     source.execute_command("ACL SETUSER", "shop")
     expected = [
-        "use FCALL (2 calls), FUNCTION LOAD (1 call), which Flo does not serve: use EVAL",
-        "use CLIENT TRACKING (1 call), which Flo does not serve: turn client-side caching off",
-        "use LCS (1 call), which Flo does not serve: read the values",
+        "use FCALL (2 calls), FUNCTION LOAD (1 call), which Flo does not support: use EVAL",
+        "use CLIENT TRACKING (1 call), which Flo does not support: turn client-side caching off",
+        "use LCS (1 call), which Flo does not support: read the values",
         "beyond 1073741824 bytes (maxmemory-policy allkeys-lru)",
         "keyspace notifications (xE)",
         "database 19, and Flo has only 0 to 15",
@@ -318,7 +318,7 @@ def test_statistics_of_other_versions_and_of_modules(move, monkeypatch):
     monkeypatch.setattr(RedisConnection, "send", as_another_redis)
     move.target.set("stays", 1)
     known, unknown, more, modules = warnings_of(move, move.url)
-    assert "use JSON.GET (9 calls), which Flo does not serve: use the JSON documents" in known
+    assert "use JSON.GET (9 calls), which Flo does not support: use the JSON documents" in known
     assert (unknown.count("X.C"), "2 more" in more, "(ReJSON)" in modules) == (49, True, True)
     assert move.target.get("stays") == b"1"
 

@@ -308,7 +308,7 @@ def test_a_crash_loop_has_a_backoff(client, start, tmp_path):
     (tmp_path / "mill.py").write_text("import os; os._exit(7)")
     os.kill(pid, signal.SIGKILL)
     worker.says("ended with exit code 7")
-    worker.says("the next process starts in")
+    worker.says("the next worker process starts in")
     (tmp_path / "mill.py").write_text(APP)
     assert call(client, "whoami") != pid
 

@@ -67,5 +67,8 @@ def test_a_call_by_name_needs_a_mock():
     async def caller(ctx: Context) -> int:
         return await ctx.call("other")
 
-    assert "'other' is called by name: pass its result in calls=" in record(caller).error
+    assert (
+        "'other' is called by name, so the test cannot run it: pass its result in calls="
+        in record(caller).error
+    )
     assert run(caller, calls={"other": 1}) == run(caller, steps={"other": 1}) == 1

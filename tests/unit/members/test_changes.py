@@ -80,8 +80,8 @@ def test_a_repeated_command_changes_nothing(order):
         ("-", (wire.REMOVE, 1), {}, "the last node"),
         ("---", (wire.REMOVE, 4), {}, "there is no node 4: the cluster has the nodes 1, 2, 3"),
         ("---", (wire.SET, 0, 4), {}, "needs 4 nodes, and the cluster has 3"),
-        ("---", (wire.SET, 0, 0, ((1, b"a b"),)), {}, "is no zone"),
-        ("---", (wire.SET, 0, 0, ((1, b"\xff"),)), {}, "is no zone"),
+        ("---", (wire.SET, 0, 0, ((1, b"a b"),)), {}, "is not a valid zone name"),
+        ("---", (wire.SET, 0, 0, ((1, b"\xff"),)), {}, "is not a valid zone name"),
         ("----", (wire.REMOVE, 1), {"away": (2, 3)}, "no majority in .*first start nodes 2 and 3"),
         (
             "-",

@@ -98,7 +98,7 @@ async def test_an_export_has_the_effects_of_undelivered_posts_or_fails(runs, mon
         posts = tuple(KvIncr(NS, b"%d" % number) for number in range(20))
         runs.cluster.run(wire.Commit(NS, 1, posts=posts), node=2)
         stuck.setattr(runs, "ask", lambda body: runs.cluster.run(body, node=1 + body.partition % 2))
-        with pytest.raises(UnavailableError, match="partition 1 could not deliver"):
+        with pytest.raises(UnavailableError, match="partition 1 has not delivered"):
             await exported(runs)
     values = [each["value_base64"] for each in await exported(runs) if each["type"] == "key"]
     assert values == ["AQAAAAAAAAA="] * 20

@@ -97,8 +97,12 @@ def test_what_a_node_does_not_have_is_refused_in_words(asked):
         (LogRead(2, 2, 1, 1), Reason.OUT_OF_RANGE, "node 2 has no replica of partition 2"),
         (LogRead(2, CONTROL, 1, 1), Reason.SHARD_BUSY, "no replica of partition 65535 yet"),
         (LogRead(2, 0, 5, 4), Reason.OUT_OF_RANGE, "the last is before the first"),
-        (LogRead(2, 0, 2, 4), Reason.NOT_FOUND, "node 2 has compacted entry 2"),
-        (SnapshotRead(2, 0, bytes(16), 0), Reason.NOT_FOUND, "has replaced this snapshot"),
+        (
+            LogRead(2, 0, 2, 4),
+            Reason.NOT_FOUND,
+            "entry 2 is no longer available: node 2 has compacted its log",
+        ),
+        (SnapshotRead(2, 0, bytes(16), 0), Reason.NOT_FOUND, "node 2 has replaced it"),
         (
             RestorePointDigest(2, 0, 3),
             Reason.NOT_FOUND,

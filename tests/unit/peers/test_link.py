@@ -148,7 +148,7 @@ def test_a_bad_frame_closes_the_link_and_delivers_nothing_more() -> None:
     link, transport = established(owner)
     link.data_received(encode_frame([SMALL])[:-1] + b"?")
     assert transport.aborted
-    assert link.reason == "frame with a wrong checksum"
+    assert link.reason == "received a frame with a wrong checksum"
     link.data_received(encode_frame([SMALL]))
     assert owner.received == []
 

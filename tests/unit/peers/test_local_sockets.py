@@ -100,4 +100,4 @@ async def test_without_the_folder_members_use_tcp_and_tls(tmp_path, caplog):
     await one.start()
     two = network(2, Recorder(), {1: one.listen_address}, level=NEWEST, socket_folder=folder)
     assert (await exchange(one, two, heard)).tls is not None
-    assert "members use TCP and TLS" in caplog.text
+    assert "on this machine connect over TCP and TLS" in caplog.text

@@ -90,7 +90,7 @@ def test_a_compaction_stays_within_what_is_durable() -> None:
     append(group, 2, term=3)
     group.compact(5)
     for index in (4, 11, 13):
-        with pytest.raises(AssertionError, match="compaction at"):
+        with pytest.raises(AssertionError, match="cannot compact the log up to entry"):
             group.compact(index)
 
 
@@ -108,7 +108,7 @@ def test_a_truncation_back_to_the_base_has_the_term_of_the_base() -> None:
     group.compact(4)
     group.truncate_from(5)
     assert (group.last_index, group.last_term, group.durable_index) == (4, 1, 4)
-    with pytest.raises(AssertionError, match="truncation at 4"):
+    with pytest.raises(AssertionError, match="truncate the log at entry 4"):
         group.truncate_from(4)
     append(group, 2, term=2)
     sync(wal)

@@ -191,7 +191,7 @@ def test_v1_cannot_continue_an_mget() -> None:
 
 
 def test_an_answer_in_a_revision_without_the_operation() -> None:
-    with pytest.raises(LocalProtocolError, match=r"revision 2 has no kv\.persist"):
+    with pytest.raises(LocalProtocolError, match=r"revision 2 does not support kv\.persist"):
         encode_answer(2, 1, OPS[0x114], Stored(1))
 
 

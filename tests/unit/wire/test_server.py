@@ -203,9 +203,9 @@ class TestTooLong:
 @pytest.mark.parametrize(
     ("code", "what"),
     [
-        (0x360, "processing jobs are not served yet"),
-        (0x1A0, "time series are not served yet"),
-        (0x010, "operations on namespaces are not served yet"),
+        (0x360, "processing jobs are not supported yet"),
+        (0x1A0, "time series are not supported yet"),
+        (0x010, "operations on namespaces are not supported yet"),
     ],
 )
 def test_says_what_is_not_served(code: int, what: str) -> None:
@@ -271,10 +271,10 @@ def test_a_frame_just_short_enough_is_waited_for() -> None:
         (
             frame(payload(options=b"\x01\x04" + bytes(4)), code=0x100),
             Reason.MALFORMED,
-            "TTL of 4 bytes",
+            "TTL field has 4 bytes",
         ),
-        (frame(payload(value=b"1234567"), code=0x113), Reason.MALFORMED, "TTL of 7 bytes"),
-        (frame(payload(value=b"1234567"), code=0x10B), Reason.MALFORMED, "delta of 7 bytes"),
+        (frame(payload(value=b"1234567"), code=0x113), Reason.MALFORMED, "TTL field has 7 bytes"),
+        (frame(payload(value=b"1234567"), code=0x10B), Reason.MALFORMED, "delta field has 7 bytes"),
         (
             frame(payload(options=b"\xe0\x04" + bytes(4))),
             Reason.MALFORMED,

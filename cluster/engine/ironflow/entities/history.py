@@ -57,7 +57,7 @@ class _HistoryPage:
             body = RunGet(gateway.namespace, start.run, 0)
             details: RunDetails = await gateway.ask(body, slot_of_id(start.run))
             run = details.summary
-            assert run is not None, "the run summary is missing from an unconditional read"
+            assert run is not None, "the response to a request for a run lacks the run's summary"
             found = await gateway.steps(start.run, details.steps, run.step_count)
         except NotFoundError:
             is_coming = not start.when and gateway.now_ms() - event.time_ms < _ARRIVAL_MS

@@ -83,7 +83,7 @@ async def read(gateway: Gateway, run_id: str, *, with_steps: bool = False) -> wi
 
 
 def summary_of(run: wire.RunDetails) -> wire.RunSummary:
-    assert run.summary is not None, "the run summary is missing from an unconditional read"
+    assert run.summary is not None, "the response to a request for a run lacks the run's summary"
     return run.summary
 
 
@@ -136,7 +136,7 @@ def _outcome(details: wire.RunDetails) -> Message:
 async def result_of(gateway: Gateway, function: str, run_id: str, until: float) -> Message:
     """The message `RunResult`, at the run's end or at `until` on the loop's clock."""
     run = parse_id(run_id)
-    assert run is not None, "the cluster's response lacks the run"
+    assert run is not None, "the id of the run to wait for is not a valid run id"
     result: Message = {"run_id": run_id, "function_id": function}
     wait = partial(_arrived, gateway, wire.RunAwait(gateway.namespace, run, BLOCK_MS))
     with suppress(TimeoutError):

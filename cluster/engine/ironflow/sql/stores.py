@@ -103,7 +103,11 @@ class SqlStoreManager:
     @property
     def _folder(self) -> Path:
         if self._site.folder is None:
-            raise ApiError("unimplemented", "this engine has no data directory for SQL projections")
+            raise ApiError(
+                "unimplemented",
+                "SQL projections are unavailable: this node's engine has no data directory to "
+                "store them in",
+            )
         return self._site.folder / "sql"
 
     async def _answer(self, store: files.ProjectionStore, query: queries.Query) -> Message | None:

@@ -87,7 +87,7 @@ def _declares_writes(text: bytes) -> bool | None:
 
 
 def _scripting(db: Database) -> ScriptHost:
-    assert db.scripting is not None, "a script command ran without a script host"
+    assert db.scripting is not None, "a Redis script command ran without a Lua interpreter"
     return db.scripting
 
 

@@ -115,7 +115,9 @@ class RankIndex:
             node = self.child(node, at)
         for place, _ in islice(self.rows(node.starts[at]), rank, None):
             return place
-        raise corrupt(_ELEMENTS, node.key, "the index counts more members than there are")
+        raise corrupt(
+            _ELEMENTS, node.key, "a sorted set's rank index counts more members than the set has"
+        )
 
     def rows(self, start: bytes) -> Iterator[tuple[bytes, int]]:
         """The places of the score rows from `start` on, each with the bytes of its value."""
@@ -256,7 +258,11 @@ class RankIndex:
                 starts.append(_shortest_after(before, row[0]))
             before = row[0]
         if len(starts) <= cuts:
-            raise corrupt(_ELEMENTS, node.key, "the index counts more members than there are")
+            raise corrupt(
+                _ELEMENTS,
+                node.key,
+                "a sorted set's rank index counts more members than the set has",
+            )
         self._replace(node, at, starts, [half] * cuts + [members - cuts * half])
 
     def _divide_child(self, parent: Node, at: int) -> None:

@@ -188,7 +188,9 @@ class Zset(Collection):
         """Digests from `start` on, with their entries: an order that no change of a score moves."""
         for name, place in self.rows(b"m" + start, b"m" + _LAST_DIGEST):
             rest = self.get(b"s" + place) if len(place) > KEPT_BYTES else b""
-            assert rest is not None, "a sorted set member lacks one of its two rows"
+            assert rest is not None, (
+                "a sorted set member is in the member index but not in the score index"
+            )
             self.db.spend(0, len(rest))
             yield name[1:], place[:KEPT_BYTES] + rest
 
