@@ -102,13 +102,13 @@ class Node:
         if self._state is not _LifecycleState.NEW:
             raise RuntimeError(f"a Node can be started only once: this one {self._state.value}")
         # Import late, so that a program loads the server only when it runs one.
-        from cluster.engine.host.inline import InlineEngine
+        from cluster.engine.host.inline import InProcessEngine
         from cluster.node import NodeCore
 
         self._state = _LifecycleState.STARTING
         self._loop = asyncio.get_running_loop()
         self._core = NodeCore(
-            self._config, clock=self._clock, on_failure=self._fail, engine=InlineEngine
+            self._config, clock=self._clock, on_failure=self._fail, engine=InProcessEngine
         )
         try:
             async with AsyncExitStack() as undo:

@@ -48,7 +48,7 @@ from cluster.raft.types import InvariantBrokenError
 from cluster.routing import draining
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.upkeep.damage import RepairAdvice
-from cluster.upkeep.degrading import DegradedRestart
+from cluster.upkeep.degrading import DegradedReplicaRestarter
 from cluster.upkeep.scrubbing import Scrubber
 from cluster.util.addresses import Address
 from cluster.util.clock import Clock, SystemClock
@@ -512,7 +512,7 @@ class NodeCore:
         self._scrubbing = Scrubber(
             parts.groups, self._clock, SystemRandom(), works, parts.compaction.check_snapshot
         )
-        self._degrading = DegradedRestart(
+        self._degrading = DegradedReplicaRestarter(
             parts.groups,
             parts.compaction,
             parts,

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, TextIO
 import uvloop
 
 from cluster.assembly.status import build
-from cluster.engine.host.child import ChildEngine
+from cluster.engine.host.child import SubprocessEngine
 from cluster.errors import NodeFailedError, NodeRemovedError, StartError
 from cluster.node import NodeCore
 from cluster.util.log_lines import is_json, log_to_stderr
@@ -78,7 +78,7 @@ async def _run(
         if not ended.done():
             ended.set_result(failure)
 
-    node = NodeCore(config, on_failure=end, command=command, engine=ChildEngine)
+    node = NodeCore(config, on_failure=end, command=command, engine=SubprocessEngine)
     await node.join()
     node.open()
     signals.tell(lambda: _call_soon(loop, lambda: end(None)))

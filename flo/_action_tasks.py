@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 from typing import cast
 
-from flo._rpc.caller import Caller
+from flo._rpc.caller import RpcCaller
 from flo._validation.action_fields import locate, name_of, names_of, namespace_of, text_of
 from flo._validation.checks import block_ms_of, ms_within, options_of, within
 from flo._validation.names import encode_text
@@ -27,11 +27,11 @@ from flo.exceptions import ValueTooLargeError
 from flo.wire.limits import U32_MAX, WORKER_LIST_LIMIT_MAX, cut_text
 from flo.wire.messages.action import (
     AWAIT_MS_DEFAULT,
-    ActionAwait,
-    ActionAwaitResult,
     ActionComplete,
     ActionFail,
     ActionReport,
+    ActionTaskPoll,
+    ActionTaskPollResult,
     ActionTouch,
 )
 from flo.wire.messages.worker import (
@@ -59,7 +59,7 @@ class WorkerOperations:
             print(each.worker_id, each.status.name)
     """
 
-    def __init__(self, caller: Callable[[], Caller], namespace: bytes) -> None:
+    def __init__(self, caller: Callable[[], RpcCaller], namespace: bytes) -> None:
         self._caller = caller
         self._namespace = namespace
 
@@ -190,14 +190,14 @@ class WorkerOperations:
         given = options_of(options, WorkerAwaitOptions)
         wait_ms = AWAIT_MS_DEFAULT if given.block_ms is None else block_ms_of(given.block_ms)
         actions = names_of(task_types, 1)
-        request = ActionAwait(*self._names(given.namespace, worker_id), actions, wait_ms)
+        request = ActionTaskPoll(*self._names(given.namespace, worker_id), actions, wait_ms)
         caller = self._caller()
         # Always the same node, which remembers whose turn it is among the partitions.
         partition = caller.partition_of(request.namespace, actions[0])
         answer = await caller.call(
             request, partition=partition, wait_ms=wait_ms, timeout_ms=timeout_ms
         )
-        task = cast(ActionAwaitResult, answer).assignment
+        task = cast(ActionTaskPollResult, answer).assignment
         return WorkerAwaitResult(None if task is None else task_of(task))
 
     async def touch(

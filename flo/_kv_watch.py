@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import NamedTuple, cast
 
-from flo._rpc.caller import Caller
+from flo._rpc.caller import RpcCaller
 from flo._rpc.retry_loop import persist
 from flo._validation.names import decode_key
 from flo.exceptions import ValidationError
@@ -41,7 +41,7 @@ class KeyWatcher:
     program wants it. So a slow program gets fewer changes, and always the last one."""
 
     def __init__(
-        self, caller: Callable[[], Caller], requests: Sequence[KvWatch], *, mark_current: bool
+        self, caller: Callable[[], RpcCaller], requests: Sequence[KvWatch], *, mark_current: bool
     ) -> None:
         """One request for each partition, with the place to begin at."""
         self._caller = caller

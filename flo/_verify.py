@@ -9,7 +9,7 @@ from flo._rpc.endpoints import Endpoint, parse_endpoint
 from flo.client import FloClient
 from flo.exceptions import FloError, ServerError, ValidationError
 from flo.wire.messages import comparison as wire
-from flo.wire.messages.backup import BackupPlan, BackupSources
+from flo.wire.messages.backup import BackupSources, BackupSourcesRequest
 from flo.wire.status import Reason
 
 REPAIR_WAIT_S: Final = 600.0
@@ -68,15 +68,15 @@ async def verify_cluster(
     on_progress: Callable[[VerifyProgress], None] = lambda _: None,
 ) -> VerifyReport:
     """Compares the given partitions, or all with the control partition. Raises FloError."""
-    plan = cast(BackupSources, await client._open_caller().call(BackupPlan()))
+    plan = cast(BackupSources, await client._open_caller().call(BackupSourcesRequest()))
     holders = {each.partition: each.nodes for each in plan.partitions}
     for number in partitions:
         if number not in holders:
             last = plan.partition_count - 1
             raise ValidationError(f"the cluster has no partition {number}: choose 0 to {last}")
     wanted = {number: holders[number] for number in sorted(partitions or holders)}
-    run = _VerifyRun(
-        _CompareRequester(client, plan), wanted, repair_wait_s, leader_wait_s, on_progress
+    run = _ReplicaVerificationJob(
+        _ReplicaComparisonClient(client, plan), wanted, repair_wait_s, leader_wait_s, on_progress
     )
     tasks = [asyncio.create_task(run.work()) for _ in range(_AT_ONCE)]
     try:
@@ -88,7 +88,7 @@ async def verify_cluster(
     return VerifyReport(tuple(sorted(run.reports)))
 
 
-class _CompareRequester:
+class _ReplicaComparisonClient:
     """During an upgrade, the node that the client asks first may not know the request."""
 
     def __init__(self, client: FloClient, plan: BackupSources) -> None:
@@ -111,10 +111,10 @@ class _CompareRequester:
         return cast(wire.ReplicasCompared, answer)
 
 
-class _VerifyRun:
+class _ReplicaVerificationJob:
     def __init__(
         self,
-        requests: _CompareRequester,
+        requests: _ReplicaComparisonClient,
         holders: dict[int, tuple[int, ...]],
         repair_wait_s: float,
         leader_wait_s: float,
@@ -181,7 +181,9 @@ class _VerifyRun:
 
     def _replicas(self, number: int, answer: wire.ReplicasCompared) -> list[ReplicaReport]:
         nodes = sorted(self._holders[number])
-        unchecked = [wire.ReplicaResult(node, wire.UNCHECKED, answer.detail) for node in nodes]
+        unchecked = [
+            wire.ReplicaComparisonResult(node, wire.UNCHECKED, answer.detail) for node in nodes
+        ]
         return [_report(each) for each in answer.replicas or unchecked]
 
     def _show(self) -> None:
@@ -192,7 +194,7 @@ class _VerifyRun:
         self._on_progress(VerifyProgress(*counts, rows, nbytes, tuple(repairing)))
 
 
-def _report(result: wire.ReplicaResult) -> ReplicaReport:
+def _report(result: wire.ReplicaComparisonResult) -> ReplicaReport:
     status = result.status.decode(errors="replace")
     known = status if status in _WORST_FIRST else "unchecked"
     return ReplicaReport(result.node, known, result.detail.decode(errors="replace"))

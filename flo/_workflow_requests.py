@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import Any, cast
 
-from flo._rpc.caller import Caller
+from flo._rpc.caller import RpcCaller
 from flo._validation.action_fields import namespace_of
 from flo._validation.checks import options_of, within
 from flo._validation.names import encode_text
@@ -13,7 +13,7 @@ from flo.wire.errors import LocalProtocolError, ProtocolError
 from flo.wire.limits import U32_MAX
 from flo.wire.messages import workflow as wire
 from flo.wire.messages.core import Body, Result
-from flo.wire.messages.engine import SystemRead, SystemRows
+from flo.wire.messages.engine import SystemKeyPage, SystemKeysRead
 from flo.wire.messages.engine_terms import name_key
 from flo.wire.messages.labels import json_object
 from flo.wire.messages.run_ids import ID_BYTES, slot_of_id
@@ -31,7 +31,7 @@ from flo.workflow_types import (
 
 
 class WorkflowRequests:
-    def __init__(self, caller: Callable[[], Caller], namespace: bytes) -> None:
+    def __init__(self, caller: Callable[[], RpcCaller], namespace: bytes) -> None:
         self.caller = caller
         self._namespace = namespace
 
@@ -72,9 +72,9 @@ class WorkflowRequests:
             return run
         caller, value = self.caller(), name_value(text[:255])
         partition, key = caller.partition_of(namespace, value), name_key(value)
-        request = SystemRead(namespace, partition, key[:1024])
+        request = SystemKeysRead(namespace, partition, key[:1024])
         page = await caller.call(request, partition=partition, timeout_ms=timeout_ms)
-        for row in cast(SystemRows, page).rows:
+        for row in cast(SystemKeyPage, page).rows:
             if row.key == key and len(row.value) >= ID_BYTES:
                 return row.value[:ID_BYTES]
         cause = "it was never started in this namespace, or is no longer kept"

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import cast
 
 from flo._action_tasks import WorkerOperations as WorkerOperations
-from flo._rpc.caller import Caller
+from flo._rpc.caller import RpcCaller
 from flo._validation.action_fields import locate, name_of, namespace_of, text_of
 from flo._validation.checks import ms_within, options_of, within
 from flo._validation.names import encode_text
@@ -54,7 +54,7 @@ class ActionOperations:
         print((await client.action.status(started.run_id)).status.name)  # PENDING
     """
 
-    def __init__(self, caller: Callable[[], Caller], namespace: bytes) -> None:
+    def __init__(self, caller: Callable[[], RpcCaller], namespace: bytes) -> None:
         self._caller = caller
         self._namespace = namespace
 

@@ -14,12 +14,12 @@ from typing import TYPE_CHECKING, Any, cast, overload
 from flo._export.exporter import export_objects
 from flo._export.importer import import_objects
 from flo._rpc.auth import checked_key, connector_of
-from flo._rpc.caller import Caller, timeout_s
+from flo._rpc.caller import RpcCaller, timeout_s
 from flo._rpc.endpoints import asks_for_tls, parse_endpoint, parse_endpoints
 from flo._rpc.environment import client_arguments
 from flo._rpc.health import ClientHealth
 from flo._rpc.identity import checked_identity
-from flo._rpc.lifecycle import ClusterConnection, LinkSettings
+from flo._rpc.lifecycle import ClusterConnection, ClusterConnectionSettings
 from flo._rpc.observer import ClientObserver
 from flo._rpc.tls import context_of
 from flo._rpc.transport import Connector
@@ -133,7 +133,7 @@ class FloClient:
         connector, stays = connector_of(connector, checked_key(key), context)
         # For a view, the client that it was made from, which alone holds the connections.
         self._origin = self
-        self._settings = LinkSettings(
+        self._settings = ClusterConnectionSettings(
             endpoints=endpoints,
             timeout_ms=timeout_ms,
             retry=retry,
@@ -895,7 +895,7 @@ class FloClient:
             raise NotConnectedError("the client is not connected: use `async with`, or `connect()`")
         return link
 
-    def _open_caller(self) -> Caller:
+    def _open_caller(self) -> RpcCaller:
         return (self._origin._link or self._open_link()).caller
 
     def _use_namespace(self, name: str) -> None:

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from functools import partial
 from types import TracebackType
 
-from flo._rpc.caller import Caller
+from flo._rpc.caller import RpcCaller
 from flo._rpc.retry_loop import persist
 from flo.kv import KVOperations
 from flo.lock import NEWS_MAX_S, RELEASED, Lock, news_of, owner_of
@@ -31,7 +31,7 @@ class Election:
             print(term.token > 0)  # True
     """
 
-    def __init__(self, caller: Callable[[], Caller], kv: KVOperations, lock: Lock) -> None:
+    def __init__(self, caller: Callable[[], RpcCaller], kv: KVOperations, lock: Lock) -> None:
         self._caller = caller
         self._kv = kv
         self._lock = lock

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import cast
 
-from flo._rpc.caller import Caller
+from flo._rpc.caller import RpcCaller
 from flo._util.api_keys import digest_of, looks_like_key, name_problem, new_key
 from flo._validation.checks import ms_within_if_given, within
 from flo._validation.names import decode_key, encode_namespace
@@ -15,15 +15,15 @@ from flo.wire.messages.access import (
     PAGE_MAX,
     RIGHT_NAMES,
     RIGHTS,
+    AccessKeyCreate,
+    AccessKeyList,
+    AccessKeyPage,
+    AccessKeyRemove,
+    AccessKeyRow,
+    AccessKeysChanged,
     AuditPage,
     AuditRead,
-    KeyCreate,
-    KeyList,
-    KeyPage,
-    KeyRemove,
-    KeyRequire,
-    KeyRow,
-    KeysChanged,
+    SetAuthRequired,
 )
 
 
@@ -36,7 +36,7 @@ class KeyOperations:
         print((await client.keys.list()).required)  # False
     """
 
-    def __init__(self, caller: Callable[[], Caller]) -> None:
+    def __init__(self, caller: Callable[[], RpcCaller]) -> None:
         self._caller = caller
 
     async def create(
@@ -82,7 +82,7 @@ class KeyOperations:
                 "the namespace of an API key is empty: pass a namespace, or None for all namespaces"
             )
         key = new_key()
-        request = KeyCreate(
+        request = AccessKeyCreate(
             _encode_name(name),
             digest_of(key.encode()),
             RIGHTS[allow],
@@ -111,7 +111,7 @@ class KeyOperations:
             await client.keys.create("report", "read", keep_open=True)
             print((await client.keys.remove("report")).unconfirmed)  # ()
         """
-        return await self._change(KeyRemove(_encode_name(name)), timeout_ms)
+        return await self._change(AccessKeyRemove(_encode_name(name)), timeout_ms)
 
     async def require(
         self, required: bool = True, *, timeout_ms: Duration | None = None
@@ -128,7 +128,7 @@ class KeyOperations:
         Example:
             print((await client.keys.require(False)).required)  # False
         """
-        return await self._change(KeyRequire(_switch("required", required)), timeout_ms)
+        return await self._change(SetAuthRequired(_switch("required", required)), timeout_ms)
 
     async def audit(
         self, *, limit: int = 100, cursor: bytes | None = None, timeout_ms: Duration | None = None
@@ -163,16 +163,21 @@ class KeyOperations:
         found: list[KeyInfo] = []
         after = b""
         while True:
-            page = cast(KeyPage, await self._caller().call(KeyList(after), timeout_ms=timeout_ms))
+            page = cast(
+                AccessKeyPage,
+                await self._caller().call(AccessKeyList(after), timeout_ms=timeout_ms),
+            )
             found += map(_info, page.keys)
             if not page.more or not page.keys:
                 return KeyListResult(found, page.is_required)
             after = page.keys[-1].name
 
     async def _change(
-        self, request: KeyCreate | KeyRemove | KeyRequire, timeout_ms: Duration | None
+        self,
+        request: AccessKeyCreate | AccessKeyRemove | SetAuthRequired,
+        timeout_ms: Duration | None,
     ) -> KeyChange:
-        answer = cast(KeysChanged, await self._caller().call(request, timeout_ms=timeout_ms))
+        answer = cast(AccessKeysChanged, await self._caller().call(request, timeout_ms=timeout_ms))
         return KeyChange(answer.is_required, tuple(answer.unconfirmed))
 
 
@@ -195,7 +200,7 @@ def _switch(name: str, given: object) -> bool:
     return given
 
 
-def _info(row: KeyRow) -> KeyInfo:
+def _info(row: AccessKeyRow) -> KeyInfo:
     return KeyInfo(
         decode_key(row.name),
         RIGHT_NAMES.get(row.right, str(row.right)),

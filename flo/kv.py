@@ -7,7 +7,7 @@ from functools import partial
 from typing import cast
 
 from flo._kv_watch import START, KeyWatcher, places_after
-from flo._rpc.caller import Caller
+from flo._rpc.caller import RpcCaller
 from flo._util.counters import marked
 from flo._validation.checks import options_of, whole
 from flo._validation.kv_arguments import cas_of, delta_of, put_with, ttl_of, wait_ms_of
@@ -105,7 +105,7 @@ class KVOperations:
         print(await client.kv.exists("greeting"))  # True
     """
 
-    def __init__(self, caller: Callable[[], Caller], namespace: bytes) -> None:
+    def __init__(self, caller: Callable[[], RpcCaller], namespace: bytes) -> None:
         self._caller = caller
         self._default_namespace = namespace
 

@@ -12,8 +12,8 @@ from contextlib import suppress
 from types import TracebackType
 from typing import NoReturn, TypeVar, cast
 
-from flo._rpc.call import RepeatedCommits
-from flo._rpc.caller import Caller
+from flo._rpc.call import CommitRetryState
+from flo._rpc.caller import RpcCaller
 from flo._util.counters import marked
 from flo._validation.checks import options_of
 from flo._validation.kv_arguments import cas_of, delta_of, put_with, ttl_of
@@ -43,7 +43,7 @@ from flo.types import (
 from flo.wire.messages import core as wire
 from flo.wire.messages.core import Body, Result
 from flo.wire.messages.kv import TxnCommit, TxnCommitted, TxnRollback
-from flo.wire.messages.run import TxnCommitPosts
+from flo.wire.messages.run import TxnCommitWithOutbox
 
 _O = TypeVar("_O", PutOptions, DeleteOptions, KVExpireOptions)
 
@@ -62,7 +62,7 @@ class Transaction:
 
     def __init__(
         self,
-        caller: Callable[[], Caller],
+        caller: Callable[[], RpcCaller],
         namespace: bytes,
         partition: int,
         begun: KVBeginResult,
@@ -77,7 +77,7 @@ class Transaction:
         self._is_resumed = is_resumed
         self._ended = False
         self._commit_asked = False
-        self._commits = RepeatedCommits()
+        self._commits = CommitRetryState()
         self._unsent_messages: UnsentMessages | None = None
 
     @property
@@ -273,7 +273,7 @@ class Transaction:
         self._check_open()
         body: Body = TxnCommit(self._namespace, None, self._id)
         if self._unsent_messages is not None and (posts := await self._unsent_messages.posts()):
-            body = TxnCommitPosts(self._namespace, self._id, posts)
+            body = TxnCommitWithOutbox(self._namespace, self._id, posts)
         self._commit_asked = True
         try:
             result = await self._caller().commit(body, self._partition, self._commits)

@@ -16,7 +16,7 @@ from types import TracebackType
 from typing import NamedTuple, TypeAlias
 from weakref import WeakKeyDictionary, WeakValueDictionary
 
-from flo._rpc.caller import Caller
+from flo._rpc.caller import RpcCaller
 from flo._rpc.retry_loop import PAUSES
 from flo._validation.names import encode_key
 from flo.exceptions import (
@@ -67,7 +67,7 @@ class _WaitQueue(asyncio.Lock):
 
 
 _Lines: TypeAlias = "WeakValueDictionary[tuple[bytes, str], _WaitQueue]"
-_lines: WeakKeyDictionary[Caller, _Lines] = WeakKeyDictionary()
+_lines: WeakKeyDictionary[RpcCaller, _Lines] = WeakKeyDictionary()
 """By client, while it is open, then by namespace and key."""
 
 
@@ -82,7 +82,7 @@ class Lock:
     """
 
     def __init__(
-        self, caller: Callable[[], Caller], kv: KVOperations, key: str, terms: AcquireOptions
+        self, caller: Callable[[], RpcCaller], kv: KVOperations, key: str, terms: AcquireOptions
     ) -> None:
         self._caller = caller
         self._kv = kv

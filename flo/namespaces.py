@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 from typing import cast
 
-from flo._rpc.caller import Caller
+from flo._rpc.caller import RpcCaller
 from flo._validation.checks import options_of, within
 from flo._validation.names import decode_key, encode_namespace
 from flo.argument_types import Duration
@@ -24,9 +24,9 @@ from flo.namespace_types import (
 from flo.wire.limits import NAMESPACES_MAX, QUOTA_MAX
 from flo.wire.messages.kv import NamespaceList, NamespacePage, NamespaceSet
 from flo.wire.messages.usage import (
-    NamespaceLimit,
+    NamespaceSetLimit,
+    NamespaceUsageEntry,
     NamespaceUsageRead,
-    NamespaceUsed,
     PartitionUsage,
 )
 from flo.wire.status import Ran, Reason
@@ -44,7 +44,7 @@ class NamespaceOperations:
         print([each.name for each in page.namespaces])
     """
 
-    def __init__(self, caller: Callable[[], Caller]) -> None:
+    def __init__(self, caller: Callable[[], RpcCaller]) -> None:
         self._caller = caller
 
     async def configure(
@@ -112,7 +112,9 @@ class NamespaceOperations:
         nbytes = within("max_bytes", max_bytes, 0, QUOTA_MAX)
         namespace, caller = encode_namespace(name), self._caller()
         calls = [
-            caller.call(NamespaceLimit(namespace, it, nbytes), partition=it, timeout_ms=timeout_ms)
+            caller.call(
+                NamespaceSetLimit(namespace, it, nbytes), partition=it, timeout_ms=timeout_ms
+            )
             for it in range(caller.partition_count)
         ]
         _raise_failures(name, await asyncio.gather(*calls, return_exceptions=True))
@@ -182,7 +184,7 @@ class NamespaceOperations:
 
 
 def _summed(partitions: Sequence[PartitionUsage]) -> NamespaceUsageResult:
-    shares: dict[bytes, list[NamespaceUsed]] = {}
+    shares: dict[bytes, list[NamespaceUsageEntry]] = {}
     for partition in partitions:
         for row in partition.namespaces:
             shares.setdefault(row.name, []).append(row)

@@ -7,7 +7,7 @@ from functools import partial
 from itertools import zip_longest
 from typing import cast
 
-from flo._rpc.caller import Caller
+from flo._rpc.caller import RpcCaller
 from flo._rpc.retry_loop import persist
 from flo._util.signals import listening, watching
 from flo._validation.batches import items_of
@@ -25,7 +25,7 @@ from flo._validation.checks import (
 from flo._validation.names import decode_key, encode_key, encode_namespace, encode_prefix
 from flo._validation.queue_items import item_of, messages_of, steps_of
 from flo._worker.acks import QueueAcknowledger
-from flo._worker.consuming import ConsumedMessages
+from flo._worker.consuming import LeasedMessageBuffer
 from flo._worker.leases import LEASE_MS
 from flo.argument_types import Duration, Payload
 from flo.exceptions import ValidationError
@@ -52,8 +52,8 @@ from flo.queue_types import (
 from flo.wire.limits import LEASE_MS_MAX, QUEUE_ATTEMPTS_MAX, QUOTA_MAX, TTL_MS_MAX
 from flo.wire.messages import queue as wire
 from flo.wire.messages.core import Body, Deleted, Result
-from flo.wire.messages.outcomes import Outcome
-from flo.wire.messages.usage import QueueLimit, QueueUsageRead, QueueUsed
+from flo.wire.messages.outcomes import DeliveryOutcome
+from flo.wire.messages.usage import QueueSetLimits, QueueUsageRead, QueueUsageResult
 
 _FOLLOW_BLOCK_MS = 30_000
 
@@ -73,7 +73,7 @@ class QueueOperations:
             await client.queue.ack("mail", [message.seq])
     """
 
-    def __init__(self, caller: Callable[[], Caller], namespace: bytes) -> None:
+    def __init__(self, caller: Callable[[], RpcCaller], namespace: bytes) -> None:
         self._caller = caller
         self._default_namespace = namespace
 
@@ -223,7 +223,7 @@ class QueueOperations:
         info = await persist(self._caller, partial(self.info, queue, namespace=options.namespace))
         # Without leases, a message that is taken and not yielded would be lost.
         is_leased = info.delivery is Delivery.LEASE
-        consumption = ConsumedMessages(
+        consumption = LeasedMessageBuffer(
             self._caller,
             self._acknowledger(queue, options.namespace),
             partial(self.dequeue, queue, options=waiting),
@@ -262,7 +262,7 @@ class QueueOperations:
             await client.queue.ack("mail", [message.seq for message in taken.messages])
         """
         acknowledger = self._acknowledger(queue, options_of(options, AckOptions).namespace)
-        await acknowledger.report_all(seqs_of(seqs), Outcome.DONE, timeout_ms=timeout_ms)
+        await acknowledger.report_all(seqs_of(seqs), DeliveryOutcome.DONE, timeout_ms=timeout_ms)
 
     async def nack(
         self,
@@ -292,7 +292,7 @@ class QueueOperations:
         acknowledger = self._acknowledger(queue, options.namespace)
         given = options.delay_ms if delay_ms is None else delay_ms
         pause_ms = ms_within("delay_ms", given, 0, LEASE_MS_MAX)
-        outcome = Outcome.DEAD if options.to_dlq else Outcome.BACK
+        outcome = DeliveryOutcome.DEAD if options.to_dlq else DeliveryOutcome.BACK
         ms = None if options.to_dlq else pause_ms or None
         await acknowledger.report_all(seqs_of(seqs), outcome, ms, timeout_ms=timeout_ms)
 
@@ -322,7 +322,9 @@ class QueueOperations:
         options = options_of(options, QueueTouchOptions)
         acknowledger = self._acknowledger(queue, options.namespace)
         extend_ms = lease_ms_of("extend_ms", options.extend_ms)
-        await acknowledger.report_all(seqs_of(seqs), Outcome.HELD, extend_ms, timeout_ms=timeout_ms)
+        await acknowledger.report_all(
+            seqs_of(seqs), DeliveryOutcome.HELD, extend_ms, timeout_ms=timeout_ms
+        )
 
     async def peek(
         self,
@@ -401,8 +403,8 @@ class QueueOperations:
         if asked is not None and not delay_ms:
             await self._write(wire.QueueDlqRequeue(namespace, name, asked), name, timeout_ms)
             return len(asked)
-        after = wire.QueueDlqRequeueAfter(namespace, name, delay_ms, asked)
-        return cast(wire.Purged, await self._write(after, name, timeout_ms)).removed
+        after = wire.QueueDlqRequeueDelayed(namespace, name, delay_ms, asked)
+        return cast(wire.QueuePurgeResult, await self._write(after, name, timeout_ms)).removed
 
     async def dlq_purge(
         self, queue: str, *, namespace: str | None = None, timeout_ms: Duration | None = None
@@ -422,7 +424,7 @@ class QueueOperations:
         """
         space, name = self._place(queue, namespace)
         result = await self._write(wire.QueueDlqPurge(space, name), name, timeout_ms)
-        return cast(wire.Purged, result).removed
+        return cast(wire.QueuePurgeResult, result).removed
 
     async def purge(
         self, queue: str, *, namespace: str | None = None, timeout_ms: Duration | None = None
@@ -442,7 +444,7 @@ class QueueOperations:
         """
         space, name = self._place(queue, namespace)
         result = await self._write(wire.QueuePurge(space, name), name, timeout_ms)
-        return cast(wire.Purged, result).removed
+        return cast(wire.QueuePurgeResult, result).removed
 
     async def delete(
         self,
@@ -581,7 +583,7 @@ class QueueOperations:
         messages = within_if_given("max_messages", max_messages, 0, QUOTA_MAX)
         nbytes = within_if_given("max_bytes", max_bytes, 0, QUOTA_MAX)
         space, name = self._place(queue, namespace)
-        await self._write(QueueLimit(space, name, messages, nbytes), name, timeout_ms)
+        await self._write(QueueSetLimits(space, name, messages, nbytes), name, timeout_ms)
 
     async def usage(
         self, queue: str, *, namespace: str | None = None, timeout_ms: Duration | None = None
@@ -598,7 +600,7 @@ class QueueOperations:
         """
         space, name = self._place(queue, namespace)
         result = await self._read(QueueUsageRead(space, name), name, timeout_ms)
-        count, nbytes, max_messages, max_bytes = cast(QueueUsed, result)
+        count, nbytes, max_messages, max_bytes = cast(QueueUsageResult, result)
         return QueueUsage(decode_key(name), count, nbytes, max_messages or None, max_bytes or None)
 
     async def _take(

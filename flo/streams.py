@@ -5,7 +5,7 @@ from collections.abc import AsyncGenerator, Callable, Iterable
 from functools import partial
 from typing import cast
 
-from flo._rpc.caller import Caller
+from flo._rpc.caller import RpcCaller
 from flo._rpc.retry_loop import persist
 from flo._validation.batches import items_of
 from flo._validation.checks import (
@@ -84,8 +84,8 @@ from flo.wire.limits import (
 from flo.wire.messages import group as group_wire
 from flo.wire.messages import stream as wire
 from flo.wire.messages.core import Body, Deleted, Result
-from flo.wire.messages.outcomes import Outcome, RetryBackoff
-from flo.wire.messages.queue import Purged
+from flo.wire.messages.outcomes import DeliveryOutcome, RetryBackoff
+from flo.wire.messages.queue import QueuePurgeResult
 from flo.wire.routing import stream_home
 
 _FOLLOW_BLOCK_MS = 30_000
@@ -106,7 +106,7 @@ class StreamOperations:
             print(record.id, record.payload)
     """
 
-    def __init__(self, caller: Callable[[], Caller], namespace: bytes) -> None:
+    def __init__(self, caller: Callable[[], RpcCaller], namespace: bytes) -> None:
         self._caller = caller
         self._default_namespace = namespace
 
@@ -487,7 +487,7 @@ class StreamOperations:
         """
         options = options_of(options, StreamGroupAckOptions)
         acknowledger = self._group_acknowledger(stream, group, options.consumer, options.namespace)
-        await acknowledger.report_all(ids_of(ids), Outcome.DONE, timeout_ms=timeout_ms)
+        await acknowledger.report_all(ids_of(ids), DeliveryOutcome.DONE, timeout_ms=timeout_ms)
 
     async def group_nack(
         self,
@@ -522,7 +522,7 @@ class StreamOperations:
         pause_ms = ms_within("delay_ms", given, 0, LEASE_MS_MAX)
         acknowledger = self._group_acknowledger(stream, group, options.consumer, options.namespace)
         await acknowledger.report_all(
-            ids_of(ids), Outcome.BACK, pause_ms or None, timeout_ms=timeout_ms
+            ids_of(ids), DeliveryOutcome.BACK, pause_ms or None, timeout_ms=timeout_ms
         )
 
     async def group_touch(
@@ -554,7 +554,9 @@ class StreamOperations:
         options = options_of(options, StreamGroupTouchOptions)
         extend_ms = ms_within_if_given("extend_ms", options.extend_ms, 0, LEASE_MS_MAX)
         acknowledger = self._group_acknowledger(stream, group, options.consumer, options.namespace)
-        await acknowledger.report_all(ids_of(ids), Outcome.HELD, extend_ms, timeout_ms=timeout_ms)
+        await acknowledger.report_all(
+            ids_of(ids), DeliveryOutcome.HELD, extend_ms, timeout_ms=timeout_ms
+        )
 
     async def group_claim(
         self,
@@ -964,7 +966,7 @@ class StreamOperations:
         """
         space, name = self._place(stream, namespace)
         body = group_wire.GroupDlqPurge(space, name, group_name(group, "group"))
-        return cast(Purged, await self._write(body, name, timeout_ms)).removed
+        return cast(QueuePurgeResult, await self._write(body, name, timeout_ms)).removed
 
     async def _append(
         self,

@@ -11,7 +11,7 @@ from flo.exceptions import ValidationError
 from flo.queue_types import Message
 from flo.stream_types import StreamID, StreamRecord
 from flo.wire.limits import LEASE_MS_MAX, QUEUE_COUNT_MAX, READ_LIMIT_MAX
-from flo.wire.messages.outcomes import Outcome
+from flo.wire.messages.outcomes import DeliveryOutcome
 
 WORKER_BLOCK_MS_DEFAULT = 30_000
 
@@ -94,7 +94,7 @@ class QueueWorkerOptions:
 class DeliveryHandle(Protocol):
     """What a worker lets a handler do with a delivery."""
 
-    async def settle(self, outcome: Outcome, ms: int | None = None) -> None:
+    async def settle(self, outcome: DeliveryOutcome, ms: int | None = None) -> None:
         """Reports an outcome before the handler ends. Raises LeaseLostError, FloError."""
         ...
 
@@ -157,7 +157,7 @@ class DeliveryContext:
         Raises:
             LeaseLostError: Another consumer has since received the message.
         """
-        await self._settle(Outcome.DONE)
+        await self._settle(DeliveryOutcome.DONE)
 
     async def nack(self, delay_ms: Duration = 0) -> None:
         """Releases the message now, for redelivery.
@@ -168,7 +168,9 @@ class DeliveryContext:
         Raises:
             LeaseLostError: Another consumer has since received the message.
         """
-        await self._settle(Outcome.BACK, ms_within("delay_ms", delay_ms, 0, LEASE_MS_MAX) or None)
+        await self._settle(
+            DeliveryOutcome.BACK, ms_within("delay_ms", delay_ms, 0, LEASE_MS_MAX) or None
+        )
 
     async def touch(self) -> None:
         """Renews the message's lease, to confirm that this handler still holds it.
@@ -178,9 +180,9 @@ class DeliveryContext:
         Raises:
             LeaseLostError: Another consumer has since received the message.
         """
-        await self._settle(Outcome.HELD)
+        await self._settle(DeliveryOutcome.HELD)
 
-    async def _settle(self, outcome: Outcome, ms: int | None = None) -> None:
+    async def _settle(self, outcome: DeliveryOutcome, ms: int | None = None) -> None:
         if self._delivery_handle is not None:
             await self._delivery_handle.settle(outcome, ms)
 

@@ -7,7 +7,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, cast
 
-from flo._rpc.caller import Caller
+from flo._rpc.caller import RpcCaller
 from flo._validation.checks import number_of, options_of
 from flo._validation.names import encode_text
 from flo._validation.payloads import payload_of
@@ -16,7 +16,7 @@ from flo._workflow_requests import WorkflowRequests, status_fields, text
 from flo.argument_types import Duration, Payload
 from flo.exceptions import NotFoundError, RequestTimeoutError, ValidationError
 from flo.wire.messages import workflow as wire
-from flo.wire.messages.run import RunAwait, RunEnd
+from flo.wire.messages.run import RunAwait, RunAwaitResult
 from flo.wire.messages.run_ids import format_id
 from flo.wire.runs import workflow as codecs
 from flo.workflow_types import (
@@ -54,7 +54,7 @@ class WorkflowOperations:
             print(workflow.name, workflow.version)
     """
 
-    def __init__(self, caller: Callable[[], Caller], namespace: bytes) -> None:
+    def __init__(self, caller: Callable[[], RpcCaller], namespace: bytes) -> None:
         self._requests = WorkflowRequests(caller, namespace)
 
     async def create(
@@ -110,7 +110,7 @@ class WorkflowOperations:
         )
         with suppress(NotFoundError):
             found = await self._requests.send(request, timeout_ms)
-            return text(cast(wire.WorkflowText, found).text)
+            return text(cast(wire.WorkflowTextResponse, found).text)
         return None
 
     async def sync(
@@ -265,7 +265,9 @@ class WorkflowOperations:
             key or wire.OWN_KEY + secrets.token_bytes(16),
             encode_text(given.run_id or "", "run_id") or None,
         )
-        return text(cast(wire.WorkflowText, await self._requests.send(request, timeout_ms)).text)
+        return text(
+            cast(wire.WorkflowTextResponse, await self._requests.send(request, timeout_ms)).text
+        )
 
     async def status(
         self,
@@ -293,7 +295,7 @@ class WorkflowOperations:
             print((await client.workflow.status("order-7"))["workflow"])  # order
         """
         namespace = self._namespace(options, WorkflowStatusOptions)
-        request = wire.WorkflowStatus(namespace, encode_text(run_id, "run id"))
+        request = wire.WorkflowStatusRequest(namespace, encode_text(run_id, "run id"))
         return status_fields(cast(wire.WorkflowRun, await self._requests.send(request, timeout_ms)))
 
     async def wait(
@@ -331,7 +333,7 @@ class WorkflowOperations:
             wait_ms = int(max(0, min(left_ms, _WAIT_MS)))
             request, partition = RunAwait(namespace, run, wait_ms), requests.partition(run)
             end = await requests.caller().call(request, partition=partition, wait_ms=wait_ms)
-            if cast(RunEnd, end).state is not None:
+            if cast(RunAwaitResult, end).state is not None:
                 return await self.status(format_id(run), options)
             if not wait_ms:
                 raise RequestTimeoutError(

@@ -20,7 +20,7 @@ import uvloop
 
 from bench.harness.cluster_view import leader_of_database, wait_until_settled
 from bench.harness.measured_cluster import MeasuredCluster
-from bench.load.window import Window
+from bench.load.window import MeasurementWindow
 from bench.load.workloads import WORKLOADS, WorkloadRunner, WorkloadSpec
 from bench.peers.peer import LoadParameters
 from bench.resp.load import Endpoint
@@ -28,7 +28,7 @@ from bench.runs.flo_program import app_of
 from flo import FloClient
 
 ROOT = Path(__file__).parents[1]
-WINDOW = Window(count=400, warmup_s=0.0)
+WINDOW = MeasurementWindow(count=400, warmup_s=0.0)
 OUTSTANDING = 16
 IDLE_S = 10
 REDIS = ("set", "get", "incr", "zadd", "pipeline", "list", "lock")
@@ -90,7 +90,9 @@ async def loads(cluster):
     found = {}
     workbench = WorkloadRunner(cluster, 128, keys=4 * WINDOW.count)
     for name in WORKLOADS:
-        window = Window(count=WINDOW.count // 4, warmup_s=0.0) if name == "scan" else WINDOW
+        window = (
+            MeasurementWindow(count=WINDOW.count // 4, warmup_s=0.0) if name == "scan" else WINDOW
+        )
         found[name] = partial(workbench.sample, WorkloadSpec(name, "leaders", OUTSTANDING), window)
     for name in ("put", "get"):
         found[f"{name}, alone"] = partial(

@@ -39,7 +39,7 @@ async def measure_loaded(
     tables.say(f"\n{plan.rate:,} puts a second to {plan.keys:,} keys")
     addresses = list(cluster.addresses.values())
     async with PacedLoad(addresses, {"put": puts}, plan.rate, leaders=leaders) as load:
-        turns = _AlternatingWindows(cluster, plan, load, tables)
+        turns = _BackupUnderLoadBench(cluster, plan, load, tables)
         await turns.quiet()
         for number in range(1, plan.repetitions + 1):
             await turns.create(number)
@@ -51,7 +51,7 @@ async def measure_loaded(
     turns.report(LatencyStats(record, plan.rate))
 
 
-class _AlternatingWindows:
+class _BackupUnderLoadBench:
     """Backups stay until the end, as deleting them could delay the syncs of the nodes."""
 
     def __init__(

@@ -10,10 +10,10 @@ from itertools import count
 from secrets import token_hex
 from typing import TypeVar
 
-from bench.chaos.client_access import ClientAccess
+from bench.chaos.client_access import ClientConnectSettings
 from bench.chaos.disk_faults import key_in_each_partition
 from bench.chaos.histories.operations import OpOutcome
-from bench.chaos.loads.redis_link import RedisLink
+from bench.chaos.loads.redis_link import NoRetryRedisConnection
 from bench.chaos.waiting import EXPECTED, PATIENCE_S, eventually
 from flo import App, FloClient, StreamReadOptions, StreamTrimOptions
 
@@ -42,7 +42,7 @@ async def insist(call: Callable[[], Awaitable[_T]]) -> _T:
 class Backlog(ABC):
     """`client` is a patient one of `reach`. The methods raise AssertionError."""
 
-    def __init__(self, reach: ClientAccess, client: FloClient) -> None:
+    def __init__(self, reach: ClientConnectSettings, client: FloClient) -> None:
         self.name = f"backlog-{token_hex(4)}"
         self.accepted: set[int] = set()
         self._reach, self._client = reach, client
@@ -150,7 +150,7 @@ class KeyBacklog(Backlog):
 class RunBacklog(Backlog):
     """Its worker starts only when the disks are full."""
 
-    def __init__(self, reach: ClientAccess, client: FloClient) -> None:
+    def __init__(self, reach: ClientConnectSettings, client: FloClient) -> None:
         super().__init__(reach, client)
         self._app = App(self.name, edition=2)
 
@@ -185,14 +185,16 @@ class ListBacklog(Backlog):
     """Its consumer records each item in a hash until it is done, as Celery does."""
 
     async def _add(self, producer: FloClient, number: int, item: str) -> OpOutcome:
-        link = RedisLink(self._reach, 1 + number % len(self._reach.entrances), PATIENCE_S)
+        link = NoRetryRedisConnection(
+            self._reach, 1 + number % len(self._reach.entrances), PATIENCE_S
+        )
         try:
             return (await link.call([("LPUSH", self.name, item)]))[0]
         finally:
             await link.close()
 
     async def _drain(self) -> None:
-        link = RedisLink(self._reach, 1, PATIENCE_S)
+        link = NoRetryRedisConnection(self._reach, 1, PATIENCE_S)
         replies: list[str | None] = [None]
 
         async def runs(*words: str) -> bool:
@@ -214,7 +216,7 @@ class ListBacklog(Backlog):
             await link.close()
 
 
-BACKLOGS: dict[str, Callable[[ClientAccess, FloClient], Backlog]] = {
+BACKLOGS: dict[str, Callable[[ClientConnectSettings, FloClient], Backlog]] = {
     "a queue": QueueBacklog,
     "a stream": StreamBacklog,
     "keys": KeyBacklog,

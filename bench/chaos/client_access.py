@@ -30,7 +30,7 @@ class SingleNodeConnector(TcpConnector):
 
 
 @dataclass(frozen=True)
-class ClientAccess:
+class ClientConnectSettings:
     """Addresses that stay valid while members change, and what a client needs there."""
 
     endpoints: str
@@ -71,5 +71,5 @@ class ClientAccess:
         return {**os.environ, _VARIABLE: json.dumps(asdict(self))}
 
     @classmethod
-    def inherited(cls) -> "ClientAccess":
+    def inherited(cls) -> "ClientConnectSettings":
         return cls(**json.loads(os.environ[_VARIABLE]))

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Self
 
 from bench.chaos import inspection, launch
-from bench.chaos.client_access import ClientAccess
+from bench.chaos.client_access import ClientConnectSettings
 from bench.chaos.clocks import NodeClockOffsets
 from bench.chaos.network import ProxyNetwork, host_for
 from bench.chaos.power import PowerLossDisk
@@ -125,8 +125,8 @@ class ChaosCluster(LocalCluster):
         return ",".join(f"{HOST}:{self._entrance_ports[node]}" for node in self._founders)
 
     @property
-    def reach(self) -> ClientAccess:
-        return ClientAccess(self.endpoints)
+    def reach(self) -> ClientConnectSettings:
+        return ClientConnectSettings(self.endpoints)
 
     @property
     def data_directories(self) -> list[Path]:

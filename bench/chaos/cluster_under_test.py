@@ -3,7 +3,7 @@
 from pathlib import Path
 from typing import Protocol
 
-from bench.chaos.client_access import ClientAccess
+from bench.chaos.client_access import ClientConnectSettings
 from bench.chaos.clocks import NodeClockOffsets
 from bench.chaos.result import CheckResult
 from bench.harness.cluster_view import ReplicaStatus
@@ -26,7 +26,7 @@ class ClusterUnderTest(Protocol):
         """Heals what is still hurt; a cluster of the run's own then stops."""
 
     @property
-    def reach(self) -> ClientAccess: ...
+    def reach(self) -> ClientConnectSettings: ...
 
     @property
     def nodes(self) -> list[int]:

@@ -13,14 +13,19 @@ from pathlib import Path
 import click
 
 from bench.chaos import catalog, hooks_faults, hooks_file
-from bench.chaos.client_access import ClientAccess
+from bench.chaos.client_access import ClientConnectSettings
 from bench.chaos.cluster import NODES, PARTITIONS, ChaosCluster
 from bench.chaos.command_folder import claim
 from bench.chaos.command_process import run_apart
 from bench.chaos.command_run import ChaosRunPlan, conduct
 from bench.chaos.defects import DEFECTS, check_possible
 from bench.chaos.deploy_faults import NEEDS_RUNS
-from bench.chaos.hooks_cluster import ClusterLayout, ClusterNotReady, HookedCluster, layout_of
+from bench.chaos.hooks_cluster import (
+    ClusterLayout,
+    ClusterNotReady,
+    HookControlledCluster,
+    layout_of,
+)
 from bench.chaos.hooks_file import HooksConfig, HooksError
 from bench.chaos.loads.catalog import ABOUT, LOADS
 from bench.chaos.power import build_shim, find_compiler
@@ -183,7 +188,7 @@ def _hooked(
     namespace = f"chaos-{secrets.token_hex(6)}"
     layout = _layout(settings, hooks, namespace)
     tls = settings.credentials.tls or TlsFiles(None, None, None)
-    reach = ClientAccess(
+    reach = ClientConnectSettings(
         ",".join(layout.addresses.values()),
         namespace=namespace,
         key=settings.credentials.key,
@@ -195,7 +200,7 @@ def _hooked(
     return ChaosRunPlan(
         replace(schedule, names=tuple(kind for each in had.values() for kind in each), groups=had),
         loads=(),
-        subject=lambda folder: HookedCluster(
+        subject=lambda folder: HookControlledCluster(
             Path(tempfile.mkdtemp(prefix="run-", dir=folder)), hooks, layout, reach
         ),
         about=f"cluster {layout.cluster_id} of {len(layout.addresses)} nodes and"
@@ -233,7 +238,7 @@ def _layout(settings: Settings, hooks: HooksConfig, namespace: str) -> ClusterLa
     return found[0]
 
 
-def _access(settings: Settings, reach: ClientAccess) -> list[str]:
+def _access(settings: Settings, reach: ClientConnectSettings) -> list[str]:
     """The options that lead to the same cluster. A key itself must not get into a report."""
     files = {
         "--config": _absolute(settings.config_file),

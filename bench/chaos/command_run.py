@@ -20,7 +20,7 @@ from bench.chaos.cluster_under_test import ClusterUnderTest
 from bench.chaos.command_folder import REPEAT_FILE, leave
 from bench.chaos.command_process import InterruptState
 from bench.chaos.command_progress import ProgressDisplay
-from bench.chaos.hooks_cluster import HookedCluster
+from bench.chaos.hooks_cluster import HookControlledCluster
 from bench.chaos.load import Load
 from bench.chaos.result import ChaosResult, CheckResult, CheckStatus, verdict_of
 from bench.chaos.rounds import ChaosSettings
@@ -65,7 +65,7 @@ async def conduct(plan: ChaosRunPlan, folder: Path, interrupts: InterruptState) 
         progress.tell(f"skipping the fault group {group}: {reason}")
     with _logging_into(cluster.directory / LOG_FILE):
         is_cancelled = await _attend(run, progress, interrupts)
-        if isinstance(cluster, HookedCluster):
+        if isinstance(cluster, HookControlledCluster):
             await _take_leave(cluster, result, progress, keep=plan.keep)
     again = ["--seed", str(result.seed), "--rounds", str(max(1, len(result.rounds)))]
     result.command = shlex.join(["flo", "chaos", *again, *plan.arguments])
@@ -139,7 +139,7 @@ def _cut_short(run: ChaosRun, why: str) -> None:
 
 
 async def _take_leave(
-    cluster: HookedCluster, result: ChaosResult, progress: ProgressDisplay, *, keep: bool
+    cluster: HookControlledCluster, result: ChaosResult, progress: ProgressDisplay, *, keep: bool
 ) -> None:
     if remedies := cluster.remedies():
         detail = "\n".join(

@@ -21,7 +21,7 @@ _RESTARTS_MAX = 2
 
 
 @dataclass
-class DamageFile:
+class CorruptFileFault:
     """kill -9, then the damage. Stale pages of a state are left to `flo bench damage`: they can
     give wrong responses until the replicas are compared."""
 
@@ -85,8 +85,8 @@ async def _write_to_each_partition(cluster: ChaosCluster) -> None:
     await eventually("each partition accepts a write", is_written)
 
 
-def _drawn(kind: str, draw: TargetPicker) -> DamageFile:
-    return DamageFile(draw.one(), kind, draw.another_rng())
+def _drawn(kind: str, draw: TargetPicker) -> CorruptFileFault:
+    return CorruptFileFault(draw.one(), kind, draw.another_rng())
 
 
 DAMAGE_FAULTS: Kinds = {

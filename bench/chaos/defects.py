@@ -19,7 +19,7 @@ from cluster.primitives.kv.operations import KV_OPERATIONS
 from cluster.primitives.queue import layouts, moves, rows
 from cluster.primitives.queue.messages import LEASED
 from cluster.primitives.table import RULES
-from cluster.protocols.client_responses import ClientResponses
+from cluster.protocols.client_responses import ClientResponseQueue
 from cluster.routing.calls import Call
 from cluster.routing.dispatch import Dispatcher
 from cluster.state.checksum import seal
@@ -29,12 +29,12 @@ from cluster.state.sessions import SessionTable
 from cluster.state.store import Table
 from cluster.storage import wal_recovery
 from cluster.storage.files import File
-from cluster.storage.records import NOOP_KIND, Entry
+from cluster.storage.records import NOOP_KIND, RaftLogEntry
 from cluster.storage.wal import Wal
 from cluster.storage.wal_buffer import WriteBatch
 from cluster.storage.wal_writer import SegmentWriter
 from flo.wire.messages.deliveries import delivers, without_deliveries
-from flo.wire.messages.outcomes import Outcome
+from flo.wire.messages.outcomes import DeliveryOutcome
 
 if TYPE_CHECKING:
     from cluster.raft.group import RaftGroup
@@ -98,7 +98,7 @@ def _read_where_once_led(dispatcher: Dispatcher, try_now: Callable[..., None], c
 
 
 def _with_each_new_leader(act: Callable[[Context], None]) -> MethodPatch:
-    def around(replica: Replica, payload: Callable[..., bytes], entry: Entry) -> bytes:
+    def around(replica: Replica, payload: Callable[..., bytes], entry: RaftLogEntry) -> bytes:
         context = cast("Context", replica._machine.context)
         if entry.data[0] == NOOP_KIND and context.last_id:
             context.begin_entry(replica._changes, entry.index, context.stamp_ms)
@@ -136,7 +136,7 @@ def _with_repeated_acks(
 
 def _ack_twice(context: Context, command: layouts.SettleCommand) -> Result:
     result = RULES.handlers[command[0]](context, command)
-    if command[0] == layouts.SETTLE and all(each[2] != Outcome.DONE for each in command[6]):
+    if command[0] == layouts.SETTLE and all(each[2] != DeliveryOutcome.DONE for each in command[6]):
         return result
     full = rows.queue_key(command[4], command[5])
     queue = context.queues.get(context.txn, full)
@@ -155,7 +155,7 @@ async def _drop_last_deliveries(node: NodeCore, hand_over: Callable[..., Awaitab
 
 
 def _deliver_unless_stopping(
-    answers: ClientResponses, deliver: Callable[..., object], *args: object
+    answers: ClientResponseQueue, deliver: Callable[..., object], *args: object
 ) -> object:
     answer = deliver(answers, *args)
     is_dropped = answers._gateway.router in _stopping and delivers(answer)
@@ -187,7 +187,7 @@ PATCHES: dict[str, tuple[MethodPatch, ...]] = {
     "skipped-dedup": (MethodPatch(SessionTable, "keep", _do_nothing),),
     "stranded-delivery": (
         MethodPatch(NodeCore, "hand_over", _drop_last_deliveries),
-        MethodPatch(ClientResponses, "deliver", _deliver_unless_stopping),
+        MethodPatch(ClientResponseQueue, "deliver", _deliver_unless_stopping),
     ),
 }
 

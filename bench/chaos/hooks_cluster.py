@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple, TypedDict, cast
 
-from bench.chaos.client_access import ClientAccess
+from bench.chaos.client_access import ClientConnectSettings
 from bench.chaos.clocks import NodeClockOffsets
 from bench.chaos.faults import FaultHadNoEffect
 from bench.chaos.hooks_file import HEALED_BY, HooksConfig
@@ -44,7 +44,7 @@ class MemberStatus(TypedDict):
     connected: bool
 
 
-class StatusView(TypedDict):
+class ClusterStatusJson(TypedDict):
     """What is used of a status document."""
 
     cluster_id: str
@@ -105,14 +105,18 @@ async def layout_of(client: FloClient, hooks: HooksConfig, timeout_ms: float) ->
     )
 
 
-class HookedCluster:
+class HookControlledCluster:
     """A `ClusterUnderTest`. Whatever `hurt` has begun is undone when the `async with` ends."""
 
     clocks: NodeClockOffsets | None = None
     is_local = False
 
     def __init__(
-        self, directory: Path, hooks: HooksConfig, layout: ClusterLayout, reach: ClientAccess
+        self,
+        directory: Path,
+        hooks: HooksConfig,
+        layout: ClusterLayout,
+        reach: ClientConnectSettings,
     ) -> None:
         self.directory = directory
         self.partitions = layout.partitions
@@ -125,7 +129,7 @@ class HookedCluster:
         self._client = reach.client(_CALL_MS)
         self._running: set[asyncio.Task[None]] = set()
 
-    async def __aenter__(self) -> "HookedCluster":
+    async def __aenter__(self) -> "HookControlledCluster":
         async def is_led() -> bool:
             return len(await self.leaders(self.nodes)) == self.partitions
 
@@ -162,7 +166,7 @@ class HookedCluster:
             for name, node, peer in self.unhealed
         ]
 
-    async def view(self, node: int, partition: int | None = None) -> StatusView | None:
+    async def view(self, node: int, partition: int | None = None) -> ClusterStatusJson | None:
         """None if the node does not answer. With a partition, its row has a digest."""
         has_digest = partition is not None
         request = ClusterStatusRequest(partition, digest=has_digest)
@@ -173,11 +177,13 @@ class HookedCluster:
             )
         except FloError:
             return None
-        view = cast(StatusView, json.loads(cast(ClusterStatus, answer).document))
+        view = cast(ClusterStatusJson, json.loads(cast(ClusterStatus, answer).document))
         is_meant = (view["cluster_id"], view["node_id"]) == (self._layout.cluster_id, node)
         return view if is_meant else None
 
-    async def views(self, among: list[int], partition: int | None = None) -> dict[int, StatusView]:
+    async def views(
+        self, among: list[int], partition: int | None = None
+    ) -> dict[int, ClusterStatusJson]:
         """Of those that answer."""
         found = await asyncio.gather(*(self.view(node, partition) for node in among))
         return {view["node_id"]: view for view in found if view is not None}

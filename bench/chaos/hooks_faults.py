@@ -9,7 +9,7 @@ from functools import partial
 from typing import Any
 
 from bench.chaos.faults import Fault, FaultHadNoEffect, Kinds, TargetPicker
-from bench.chaos.hooks_cluster import FaultCommand, HookedCluster
+from bench.chaos.hooks_cluster import FaultCommand, HookControlledCluster
 from bench.chaos.hooks_file import HEALED_BY
 from bench.chaos.waiting import eventually
 
@@ -61,7 +61,7 @@ class RollingRestartFault:
         pass
 
 
-async def _hurt(cluster: HookedCluster, what: FaultCommand) -> None:
+async def _hurt(cluster: HookControlledCluster, what: FaultCommand) -> None:
     usual_s = await _answers_in_s(cluster, what.node)
     if usual_s is None:
         raise FaultHadNoEffect(
@@ -81,7 +81,7 @@ async def _hurt(cluster: HookedCluster, what: FaultCommand) -> None:
         seen.cancel()
 
 
-async def _heal(cluster: HookedCluster, what: FaultCommand) -> None:
+async def _heal(cluster: HookControlledCluster, what: FaultCommand) -> None:
     async def answers() -> bool:
         return await cluster.view(what.node) is not None
 
@@ -89,12 +89,12 @@ async def _heal(cluster: HookedCluster, what: FaultCommand) -> None:
     await eventually(f"node {what.node} responds after commands.{HEALED_BY[what.name]}", answers)
 
 
-async def _until_seen(cluster: HookedCluster, what: FaultCommand, usual_s: float) -> None:
+async def _until_seen(cluster: HookControlledCluster, what: FaultCommand, usual_s: float) -> None:
     while not await _is_seen(cluster, what, usual_s):
         await asyncio.sleep(_POLL_S)
 
 
-async def _is_seen(cluster: HookedCluster, what: FaultCommand, usual_s: float) -> bool:
+async def _is_seen(cluster: HookControlledCluster, what: FaultCommand, usual_s: float) -> bool:
     if what.name == "slow":
         now_s = await _answers_in_s(cluster, what.node)
         return now_s is not None and now_s >= usual_s + SLOWER_S
@@ -115,7 +115,7 @@ def _unchanged(what: FaultCommand) -> str:
     }.get(what.name, f"{node} still responds")
 
 
-async def _answers_in_s(cluster: HookedCluster, node: int) -> float | None:
+async def _answers_in_s(cluster: HookControlledCluster, node: int) -> float | None:
     """The fastest of some answers, as a busy machine delays single ones."""
     took_s = []
     for _ in range(_SAMPLES):

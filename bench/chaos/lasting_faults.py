@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, field
 
-from bench.chaos.client_access import ClientAccess
+from bench.chaos.client_access import ClientConnectSettings
 from bench.chaos.cluster import ChaosCluster
 from bench.chaos.disk_faults import SlowSyncs
 from bench.chaos.faults import Fault, KillNodes, Kinds, TargetPicker
@@ -103,7 +103,7 @@ async def _preferred_lead(cluster: ChaosCluster) -> bool:
 
 def _client(cluster: ChaosCluster, node: int) -> FloClient:
     """It reaches this node alone, which has to forward or relay its writes."""
-    reach = ClientAccess(f"{HOST}:{cluster.network.client_links[node].port}")
+    reach = ClientConnectSettings(f"{HOST}:{cluster.network.client_links[node].port}")
     return reach.client(_TIMEOUT_MS, only=reach.entrances[0])
 
 

@@ -4,7 +4,7 @@ import statistics
 import time
 from collections import Counter
 
-from bench.chaos.result import SecondStats
+from bench.chaos.result import PerSecondCallStats
 
 
 class ThroughputMeter:
@@ -14,7 +14,7 @@ class ThroughputMeter:
         self.began = time.monotonic()
         self.total = 0
         """Calls that have succeeded."""
-        self._seconds: list[SecondStats] = []
+        self._seconds: list[PerSecondCallStats] = []
         self._succeeded: Counter[str] = Counter()
         self._failed = 0
         self._latencies_ms: list[float] = []
@@ -31,7 +31,7 @@ class ThroughputMeter:
         if start is not None:
             self._latencies_ms.append((now - start) * 1000)
 
-    def seconds(self) -> list[SecondStats]:
+    def seconds(self) -> list[PerSecondCallStats]:
         """All that are over."""
         self._close_before(time.monotonic())
         return list(self._seconds)
@@ -42,5 +42,7 @@ class ThroughputMeter:
             p50 = round(statistics.median(found), 2) if found else None
             p99 = round(found[len(found) * 99 // 100], 2) if found else None
             at_s = len(self._seconds)
-            self._seconds.append(SecondStats(at_s, dict(self._succeeded), self._failed, p50, p99))
+            self._seconds.append(
+                PerSecondCallStats(at_s, dict(self._succeeded), self._failed, p50, p99)
+            )
             self._succeeded, self._failed, self._latencies_ms = Counter(), 0, []

@@ -60,7 +60,7 @@ def build_shim(compiler: str, directory: Path, *more_flags: str) -> Path:
     return library
 
 
-class TotalLossRandom(Random):
+class LoseAllUnsyncedRandom(Random):
     """Draws the first of what may be chosen: everything that was not synced is lost."""
 
     def choice(self, seq: "SupportsLenAndGetItem[T]") -> T:
@@ -210,7 +210,7 @@ class PowerLossDisk:
         """The power fails, and comes back: with the process dead, undoes what was not synced."""
         loss = LostWrites()
         if self._lies.exists():
-            rng = TotalLossRandom(rng.random())
+            rng = LoseAllUnsyncedRandom(rng.random())
         with self._lock:
             self._read_on()
             writes = {

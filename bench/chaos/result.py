@@ -30,7 +30,7 @@ class CheckResult:
 
 
 @dataclass
-class WriteWait:
+class WriteAckDelay:
     """From the start of a write until it or a later one was acknowledged."""
 
     node: int
@@ -61,7 +61,7 @@ class PhaseResult:
     """With a majority, no wait may exceed this by more than its allowance."""
     lost_s: float = 0.0
     """For so long the machine did not run the nodes."""
-    worst: WriteWait | None = None
+    worst: WriteAckDelay | None = None
     """The longest wait, less its allowance."""
 
 
@@ -90,7 +90,7 @@ class RoundResult:
 
 
 @dataclass
-class SecondStats:
+class PerSecondCallStats:
     """The calls that ended in one second. Latencies are of those that succeeded."""
 
     at_s: int
@@ -120,7 +120,7 @@ class ChaosResult:
     rounds: list[RoundResult] = field(default_factory=list)
     left_out: dict[str, str] = field(default_factory=dict)
     """Groups of faults that this machine or cluster cannot have, each with the reason."""
-    timeline: list[SecondStats] = field(default_factory=list)
+    timeline: list[PerSecondCallStats] = field(default_factory=list)
 
 
 def verdict_of(checks: list[CheckResult]) -> CheckStatus:

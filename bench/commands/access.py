@@ -13,7 +13,7 @@ from bench.commands.options import (
     window_options,
 )
 from bench.commands.peers import complain, turn_options
-from bench.load.window import Window
+from bench.load.window import MeasurementWindow
 from bench.scenarios.access import check_costs, systems
 from bench.scenarios.peer_comparison import ComparisonCase, ComparisonPlan, run_beside
 
@@ -23,7 +23,7 @@ _OUTSTANDING = 64
 
 @measurement("access", "--repetitions 1")
 @value_bytes_option
-@partial(window_options, default=Window(seconds=4.0, warmup_s=0.5))
+@partial(window_options, default=MeasurementWindow(seconds=4.0, warmup_s=0.5))
 @turn_options
 @place_options
 def access(

@@ -19,8 +19,8 @@ from bench.commands.options import (
     together,
     told_in_a_sentence,
 )
-from bench.load.window import Window
-from bench.runs.comparison import RunsPlan, run_contest
+from bench.load.window import MeasurementWindow
+from bench.runs.comparison import DurableRunBenchPlan, run_contest
 from bench.runs.program import OUTSTANDING_MAX
 from bench.runs.systems import ComparedSystem, ServerSetup
 
@@ -71,7 +71,7 @@ class ComparisonOptions(TypedDict):
 
 
 def contest_options(
-    systems: dict[str, ComparedSystem], workloads: tuple[str, ...], window: Window
+    systems: dict[str, ComparedSystem], workloads: tuple[str, ...], window: MeasurementWindow
 ) -> Callable[[_C], _C]:
     return together(
         click.option(
@@ -128,13 +128,13 @@ def contest_options(
 def hold_contest(
     systems: dict[str, ComparedSystem], given: ComparisonOptions, steps: dict[str, int]
 ) -> None:
-    """Measures, prints and keeps the rows. `steps` is that of `RunsPlan`."""
+    """Measures, prints and keeps the rows. `steps` is that of `DurableRunBenchPlan`."""
     tuned = _tuned(systems, given["tune"])
-    plan = RunsPlan(
+    plan = DurableRunBenchPlan(
         {name: system for name, system in tuned.items() if name in given["systems"]},
         given["workloads"],
         given["outstanding"],
-        Window(given["seconds"], given["warmup"]),
+        MeasurementWindow(given["seconds"], given["warmup"]),
         given["repetitions"],
         ServerSetup(given["directory"], given["nodes"], given["partitions"], given["setting"]),
         given["search"],

@@ -18,7 +18,7 @@ from bench.commands.options import (
     window_options,
 )
 from bench.commands.peers import complain, turn_options
-from bench.load.window import Window
+from bench.load.window import MeasurementWindow
 from bench.scenarios.flo_peer import flo
 from bench.scenarios.http_load import OPERATIONS, over_http
 from bench.scenarios.peer_comparison import ComparisonCase, ComparisonPlan, run_beside
@@ -36,7 +36,7 @@ _CONNECTIONS_MAX = 768
     help=f"Numbers of requests in flight, 1 to {_CONNECTIONS_MAX}; one result row for each.",
 )
 @value_bytes_option
-@partial(window_options, default=Window(seconds=2.0, warmup_s=0.25))
+@partial(window_options, default=MeasurementWindow(seconds=2.0, warmup_s=0.25))
 @turn_options
 @place_options
 def http(

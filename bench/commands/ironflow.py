@@ -7,7 +7,7 @@ import click
 
 from bench.commands.comparisons import ComparisonOptions, contest_options, hold_contest
 from bench.commands.measurement import measurement
-from bench.load.window import Window
+from bench.load.window import MeasurementWindow
 from bench.runs import systems
 
 # By name, since the program needs the SDK and the other commands do not.
@@ -15,7 +15,7 @@ SYSTEMS = {"flo": systems.SYSTEMS["flo"]._replace(module="bench.scenarios.ironfl
 
 
 @measurement("ironflow", "--workloads sync")
-@contest_options(SYSTEMS, ("first", "sync", "five"), Window(3.0, 2.0))
+@contest_options(SYSTEMS, ("first", "sync", "five"), MeasurementWindow(3.0, 2.0))
 def ironflow(**given: Unpack[ComparisonOptions]) -> None:
     """Measure events and functions through Ironflow's official SDK.
 

@@ -23,7 +23,7 @@ from bench.commands.options import (
     value_bytes_option,
 )
 from bench.harness.measured_cluster import MeasuredCluster
-from bench.harness.releases import NoSuchProgramError, ReleaseCommand, find_program
+from bench.harness.releases import NoSuchProgramError, ReleaseInterpreter, find_program
 from bench.scenarios.members import FOUNDERS, LoadPlan, run_members, run_rolling
 from bench.scenarios.report import write_between_marks
 from bench.scenarios.timeline import TimelineResult, draw_outcome, is_sound, outcome_table
@@ -140,7 +140,7 @@ def _cluster(given: _Options) -> MeasuredCluster:
     )
 
 
-def _program(option: str, name: str | None, directory: Path) -> ReleaseCommand | None:
+def _program(option: str, name: str | None, directory: Path) -> ReleaseInterpreter | None:
     try:
         return None if name is None else find_program(name, directory)
     except NoSuchProgramError as error:

@@ -12,7 +12,7 @@ from click.core import ParameterSource
 
 from bench.harness.measured_cluster import MeasuredCluster
 from bench.load.multi_request import RanDryError
-from bench.load.window import Window
+from bench.load.window import MeasurementWindow
 from bench.scenarios.plot import CannotDrawError, check_can_draw
 from bench.scenarios.report import PageError, check_marks
 from bench.scenarios.results import header, save
@@ -24,7 +24,7 @@ _Check = Callable[[click.Context, click.Parameter, str], tuple[int, ...]]
 
 OUTSTANDING_MAX = 4_096
 VALUE_BYTES_MAX = 64 << 10
-_WINDOW = Window()
+_WINDOW = MeasurementWindow()
 
 
 class SecondsParam(click.FloatRange):
@@ -229,7 +229,7 @@ def place_options(command: _C) -> _C:
     )(command)
 
 
-def window_options(command: _C, default: Window = _WINDOW) -> _C:
+def window_options(command: _C, default: MeasurementWindow = _WINDOW) -> _C:
     """The options that `window_of` needs, and --repetitions."""
     return together(
         seconds_option(
@@ -249,12 +249,12 @@ def window_options(command: _C, default: Window = _WINDOW) -> _C:
     )(command)
 
 
-def window_of(seconds: float, count: int | None, warmup: float) -> Window:
+def window_of(seconds: float, count: int | None, warmup: float) -> MeasurementWindow:
     """UsageError when both --seconds and --count are given to the command that runs."""
     source = click.get_current_context().get_parameter_source("seconds")
     if count is not None and source is not ParameterSource.DEFAULT:
         raise click.UsageError("--seconds and --count cannot be combined")
-    return Window(seconds, warmup, count)
+    return MeasurementWindow(seconds, warmup, count)
 
 
 @contextmanager

@@ -15,7 +15,7 @@ from bench.commands.options import (
 )
 from bench.harness.machines import MultiProcessCluster
 from bench.harness.tables import TablePrinter
-from bench.load.window import Window
+from bench.load.window import MeasurementWindow
 from bench.scenarios.processes import measure_gap_s, measure_spread
 
 _PARTITIONS, _OUTSTANDING = 16, 512
@@ -69,7 +69,7 @@ def processes(
     """
     counts = [1 << each for each in range(most.bit_length())]
     tables = TablePrinter(len(counts) + kills)
-    window, alone_us = Window(seconds, min(1.0, seconds)), 0.0
+    window, alone_us = MeasurementWindow(seconds, min(1.0, seconds)), 0.0
     with told_in_a_sentence():
         tables.begin("one machine", _SPREAD)
         for count in counts:

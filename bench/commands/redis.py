@@ -19,7 +19,7 @@ from bench.commands.options import (
     window_options,
 )
 from bench.commands.peers import complain, is_installed, turn_options
-from bench.load.window import Window
+from bench.load.window import MeasurementWindow
 from bench.resp.cross_check import cross_check
 from bench.resp.failover import CLIENTS, measure
 from bench.resp.load import OPERATIONS, PIPELINE
@@ -54,7 +54,7 @@ _CONNECTIONS_MAX = 1_000
     help=f"Numbers of commands in flight, 1 to {_CONNECTIONS_MAX}; one result row for each.",
 )
 @value_bytes_option
-@partial(window_options, default=Window(seconds=1.25, warmup_s=0.25))
+@partial(window_options, default=MeasurementWindow(seconds=1.25, warmup_s=0.25))
 @turn_options
 @place_options
 def redis(

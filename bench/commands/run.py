@@ -26,7 +26,7 @@ from bench.harness.existing_cluster import ExistingCluster
 from bench.load.rows import Clients, ResultRow
 from bench.load.workloads import ON_KEYS, WORKLOADS, MeasurableCluster
 from bench.scenarios.plot_rows import draw_rows
-from bench.scenarios.runner import RunPlan, run_plan
+from bench.scenarios.runner import BenchmarkPlan, run_plan
 from flo.cli.common.settings import Settings, global_options, pass_settings
 
 _OF_OWN_NODES = {
@@ -112,7 +112,7 @@ def run(
     never select a cluster. Data is written under a random prefix in the namespace flo-bench (or
     --namespace) and deleted afterwards. Queues and streams need an API key with admin permission.
     """
-    plan = RunPlan(
+    plan = BenchmarkPlan(
         operations,
         cast("tuple[Clients, ...]", clients),
         outstanding,
@@ -139,7 +139,7 @@ def run(
 
 
 def _measure(
-    cluster: MeasurableCluster, plan: RunPlan, json: Path | None, **found: object
+    cluster: MeasurableCluster, plan: BenchmarkPlan, json: Path | None, **found: object
 ) -> list[ResultRow]:
     rows: list[ResultRow] = []
 
@@ -152,7 +152,9 @@ def _measure(
 
 
 @pass_settings
-def _on_users_cluster(settings: Settings, plan: RunPlan, json: Path | None) -> list[ResultRow]:
+def _on_users_cluster(
+    settings: Settings, plan: BenchmarkPlan, json: Path | None
+) -> list[ResultRow]:
     ctx = click.get_current_context()
     for name, option in _OF_OWN_NODES.items():
         if ctx.get_parameter_source(name) is not ParameterSource.DEFAULT:

@@ -8,7 +8,7 @@ import click
 from bench.commands.comparisons import ComparisonOptions, contest_options, hold_contest
 from bench.commands.measurement import measurement
 from bench.commands.options import SecondsParam, cluster_of, cluster_options, keep, seconds_option
-from bench.load.window import Window
+from bench.load.window import MeasurementWindow
 from bench.runs.comparison import WORKLOADS
 from bench.runs.run_search import FAILING_EVERY, run_finding
 from bench.runs.sleepers import run_sleepers
@@ -16,7 +16,7 @@ from bench.runs.systems import SYSTEMS
 
 
 @measurement("runs", "--systems flo,celery --workloads job")
-@contest_options(SYSTEMS, WORKLOADS, Window(3.0, 1.5))
+@contest_options(SYSTEMS, WORKLOADS, MeasurementWindow(3.0, 1.5))
 def runs(**given: Unpack[ComparisonOptions]) -> None:
     """Compare jobs and functions with Celery and DBOS.
 

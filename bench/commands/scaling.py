@@ -21,7 +21,7 @@ from bench.commands.options import (
     told_in_a_sentence,
     window_of,
 )
-from bench.load.window import Window
+from bench.load.window import MeasurementWindow
 from bench.scaling.dimensions import DIMENSIONS, NODES_PARTITIONS
 from bench.scaling.page import MODEL, mark, model_rows, model_text, table
 from bench.scaling.picture import draw_points
@@ -68,12 +68,15 @@ def _points_options(command: _C) -> _C:
 @seconds_option(
     "--seconds",
     SecondsParam(0, min_open=True),
-    Window.seconds,
+    MeasurementWindow.seconds,
     "Duration of each measurement, in seconds.",
 )
 @count_option
 @seconds_option(
-    "--warmup", SecondsParam(0), Window.warmup_s, "Seconds of warm-up load before the measurement."
+    "--warmup",
+    SecondsParam(0),
+    MeasurementWindow.warmup_s,
+    "Seconds of warm-up load before the measurement.",
 )
 @seconds_option(
     "--idle",

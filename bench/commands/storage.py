@@ -22,7 +22,7 @@ from bench.commands.options import (
     told_in_a_sentence,
 )
 from bench.harness.measured_cluster import MeasuredCluster
-from bench.harness.releases import NoSuchProgramError, ReleaseCommand, find_program
+from bench.harness.releases import NoSuchProgramError, ReleaseInterpreter, find_program
 from bench.harness.tables import TablePrinter
 from bench.storage.cgroups import memory_limits, own_cgroup
 from bench.storage.environment import StorageBench, StoragePlan
@@ -155,7 +155,7 @@ def _limit_memory(stack: ExitStack, parent: Path | None, mb: int) -> dict[int, t
         ) from error
 
 
-def _program(release: str | None, scratch: Path) -> ReleaseCommand | None:
+def _program(release: str | None, scratch: Path) -> ReleaseInterpreter | None:
     try:
         return None if release is None else find_program(release, scratch / "release")
     except NoSuchProgramError as error:

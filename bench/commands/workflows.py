@@ -17,7 +17,7 @@ from bench.commands.options import (
     seconds_option,
 )
 from bench.harness.progress import ProgressLine
-from bench.load.window import Window
+from bench.load.window import MeasurementWindow
 from bench.workflows import deploys, waiting
 from bench.workflows.systems import SYSTEMS
 from bench.workflows.workloads import STEPS_BY_WORKLOAD, WORKLOADS
@@ -26,7 +26,7 @@ _PARTS = ("waiting", "deploys")
 
 
 @measurement("workflows", "--systems flo --workloads steps")
-@contest_options(SYSTEMS, WORKLOADS, Window(2.0, 1.0))
+@contest_options(SYSTEMS, WORKLOADS, MeasurementWindow(2.0, 1.0))
 def workflows(**given: Unpack[ComparisonOptions]) -> None:
     """Compare workflow steps and events with DBOS, Temporal and Restate.
 

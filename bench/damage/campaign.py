@@ -13,7 +13,7 @@ from typing import NamedTuple
 from bench.damage.baseline import prepare
 from bench.damage.nodes import TrialNodes
 from bench.damage.results import TrialResult
-from bench.damage.trial import PATIENCE_S, Trial
+from bench.damage.trial import PATIENCE_S, FileDamageTrial
 from flo import FloError
 
 SEEDS_PER_BASELINE = 20
@@ -64,7 +64,7 @@ async def _run_group(
                 f"the trial with seed {seeds[0]} failed before any damage was injected: {error!r}"
             ) from error
         for seed in seeds:
-            result = await Trial(seed, baseline, nodes).run()
+            result = await FileDamageTrial(seed, baseline, nodes).run()
             if result.is_failure:
                 _keep(nodes, plan, seed)
             report(result)

@@ -28,7 +28,7 @@ _TWO_NODES_MS = 5000
 _RESTARTS_MAX = 3
 
 
-class Trial:
+class FileDamageTrial:
     def __init__(self, seed: int, baseline: BaselineCluster, nodes: TrialNodes) -> None:
         self._seed, self._baseline, self._nodes = seed, baseline, nodes
         self._rng = Random(seed)

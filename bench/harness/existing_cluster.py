@@ -10,7 +10,7 @@ from typing import NotRequired, Self, TypedDict, cast
 import click
 
 from bench.load.connector import ConnectOptions
-from bench.load.frames import DataLocation
+from bench.load.frames import BenchKeyspace
 from bench.load.operations import GROUP
 from flo import FloClient, QueueListOptions, StreamListOptions
 from flo._rpc.endpoints import parse_endpoints
@@ -54,7 +54,7 @@ class ExistingCluster:
         self._settings = replace(settings, namespace=namespace)
         self._needs_admin = needs_admin
         self._prefix = f"bench-{secrets.token_hex(4)}-"
-        self.space = DataLocation(namespace.encode(), self._prefix.encode())
+        self.space = BenchKeyspace(namespace.encode(), self._prefix.encode())
         credentials = settings.credentials
         self.entrance = ConnectOptions(
             None if credentials.tls is None else credentials.tls.context(),

@@ -11,7 +11,7 @@ from bench.load.connector import PLAIN
 from bench.load.frames import OWN_SPACE
 
 if TYPE_CHECKING:
-    from bench.harness.releases import ReleaseCommand
+    from bench.harness.releases import ReleaseInterpreter
 
 
 class MeasuredCluster(LocalCluster):
@@ -31,7 +31,7 @@ class MeasuredCluster(LocalCluster):
         keep: bool = False,
     ) -> None:
         self._settings = settings
-        self.programs: dict[int, ReleaseCommand] = {}
+        self.programs: dict[int, ReleaseInterpreter] = {}
         """What these nodes run from their next start on; the others run the present release."""
         self.prefixes: dict[int, tuple[str, ...]] = {}
         """Words before the commands of these nodes."""

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from bench.installation import IS_CLONE, ROOT
 
 
-class ReleaseCommand(NamedTuple):
+class ReleaseInterpreter(NamedTuple):
     """`command` is a Python that imports the release; it may begin with variables for `env`."""
 
     command: tuple[str, ...]
@@ -19,11 +19,11 @@ class NoSuchProgramError(Exception):
     """The message says what was tried."""
 
 
-def find_program(name: str, directory: Path) -> ReleaseCommand:
+def find_program(name: str, directory: Path) -> ReleaseInterpreter:
     """The Python of another environment, or else a commit of this repository, which is unpacked
     into the new `directory`. Raises NoSuchProgramError."""
     if Path(name).is_file():
-        return _checked(name, ReleaseCommand((str(Path(name).absolute()), "-P")))
+        return _checked(name, ReleaseInterpreter((str(Path(name).absolute()), "-P")))
     if not IS_CLONE:
         raise NoSuchProgramError(
             f"{name!r} is not a file, and commits need a clone of the repository: install that "
@@ -40,11 +40,11 @@ def find_program(name: str, directory: Path) -> ReleaseCommand:
     directory.mkdir()
     subprocess.run(["tar", "-x", "-C", str(directory)], input=archive, check=True)
     return _checked(
-        name, ReleaseCommand((f"PYTHONPATH={os.fspath(directory)}", sys.executable, "-P"))
+        name, ReleaseInterpreter((f"PYTHONPATH={os.fspath(directory)}", sys.executable, "-P"))
     )
 
 
-def _checked(name: str, program: ReleaseCommand) -> ReleaseCommand:
+def _checked(name: str, program: ReleaseInterpreter) -> ReleaseInterpreter:
     command = ["env", *program.command, "-c", "import flo.cli, cluster.node"]
     ended = subprocess.run(command, capture_output=True, stdin=subprocess.DEVNULL, check=False)
     if ended.returncode:

@@ -31,7 +31,7 @@ class _SocketStats(NamedTuple):
     sent: int
 
 
-class ReceivedBytes:
+class ReceivedBytesMeter:
     """Adds up what one process receives, also over connections that end: call `look` often."""
 
     def __init__(self, pid: int, *, but_port: int) -> None:

@@ -16,14 +16,14 @@ from typing import TYPE_CHECKING, cast
 
 from bench.load.connector import PLAIN, ConnectOptions
 from bench.load.frames import Workload
-from bench.load.window import Window, WindowResult, measure
+from bench.load.window import MeasurementWindow, WindowResult, measure
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
 
 __all__ = [
     "LoadConnection",
-    "Window",
+    "MeasurementWindow",
     "WindowResult",
     "Workload",
     "close_load",
@@ -105,7 +105,7 @@ async def run_load(
     *,
     leaders: dict[int, int] | None,
     outstanding: int,
-    window: Window,
+    window: MeasurementWindow,
     cpu_seconds: "Callable[[], float]",
     entrance: ConnectOptions = PLAIN,
 ) -> WindowResult:

@@ -28,7 +28,7 @@ _DIGITS_OF_A_PAGE = 2
 """A scan covers keys that differ in this many last digits: up to 100."""
 
 
-class DataLocation(NamedTuple):
+class BenchKeyspace(NamedTuple):
     """Where a bench keeps its data."""
 
     namespace: bytes = NAMESPACE
@@ -36,7 +36,7 @@ class DataLocation(NamedTuple):
     """Keys begin with it; queues, streams and the keys of transactions with a brace and it."""
 
 
-OWN_SPACE = DataLocation()
+OWN_SPACE = BenchKeyspace()
 """For a cluster that the bench has started."""
 
 
@@ -51,7 +51,7 @@ class Workload:
 
     @classmethod
     def puts(
-        cls, *, keys: int, value_bytes: int, partitions: int, space: DataLocation = OWN_SPACE
+        cls, *, keys: int, value_bytes: int, partitions: int, space: BenchKeyspace = OWN_SPACE
     ) -> "Workload":
         value = payload(value_bytes)
         return cls.of_keys(
@@ -60,7 +60,7 @@ class Workload:
 
     @classmethod
     def gets(
-        cls, *, keys: int, partitions: int, stale: bool = False, space: DataLocation = OWN_SPACE
+        cls, *, keys: int, partitions: int, stale: bool = False, space: BenchKeyspace = OWN_SPACE
     ) -> "Workload":
         context = CallContext(stale=True) if stale else None
         bodies = (KvGet(space.namespace, key) for key in _keys(keys, space))
@@ -107,7 +107,7 @@ class RequestParameters:
     partitions: int
     keys: int
     value_bytes: int
-    space: DataLocation = OWN_SPACE
+    space: BenchKeyspace = OWN_SPACE
 
 
 def payload(size: int) -> bytes:
@@ -197,7 +197,7 @@ def zipfian(rng: Random, count: int) -> Iterator[int]:
 _runs = itertools.count()
 
 
-def fresh_names(partitions: int, space: DataLocation = OWN_SPACE) -> list[bytes]:
+def fresh_names(partitions: int, space: BenchKeyspace = OWN_SPACE) -> list[bytes]:
     """A new name for each partition on every call, so that no old data exists."""
     run = next(_runs)
     found: dict[int, bytes] = {}
@@ -209,7 +209,7 @@ def fresh_names(partitions: int, space: DataLocation = OWN_SPACE) -> list[bytes]
     return [found[partition] for partition in range(partitions)]
 
 
-def _keys(count: int, space: DataLocation) -> list[bytes]:
+def _keys(count: int, space: BenchKeyspace) -> list[bytes]:
     return [space.prefix + _KEY % number for number in range(count)]
 
 

@@ -15,8 +15,8 @@ from typing import NamedTuple, TypeAlias, cast
 from bench.load.connector import PLAIN, ConnectOptions
 from bench.load.consumers import ConsumeOperation, ConsumerLoop, batch_sizes
 from bench.load.consumers import RanDryError as RanDryError
-from bench.load.frames import OWN_SPACE, DataLocation, fresh_names
-from bench.load.window import Window, WindowResult, measure
+from bench.load.frames import OWN_SPACE, BenchKeyspace, fresh_names
+from bench.load.window import MeasurementWindow, WindowResult, measure
 from flo.wire.connection import ClientConnection
 from flo.wire.frames import HEADER_BYTES
 from flo.wire.messages.core import Body, Result
@@ -190,7 +190,7 @@ class TargetCluster(NamedTuple):
     payload: bytes
     spread: bool = False
     """Send operations to all nodes equally, not to leaders."""
-    space: DataLocation = OWN_SPACE
+    space: BenchKeyspace = OWN_SPACE
     entrance: ConnectOptions = PLAIN
 
 
@@ -200,7 +200,7 @@ async def run_dialogues(
     *,
     outstanding: int,
     stock: int,
-    window: Window,
+    window: MeasurementWindow,
     cpu_seconds: Callable[[], float],
 ) -> WindowResult:
     """Keeps `outstanding` operations running during the window.

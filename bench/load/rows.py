@@ -13,7 +13,7 @@ Clients = Literal["leaders", "spread", "follower"]
 """Whether requests go to the leader of their partition, to all nodes equally, or to a follower."""
 
 
-class PeerRatio(TypedDict):
+class RatioToCompetitor(TypedDict):
     """One of our figures divided by that of another system."""
 
     median: float
@@ -28,10 +28,10 @@ class PairedRatios(TypedDict):
 
     ours: str
     """The system whose figures are divided."""
-    ops_s: PeerRatio | None
-    p50_ms: PeerRatio | None
-    p99_ms: PeerRatio | None
-    server_cpu: PeerRatio | None
+    ops_s: RatioToCompetitor | None
+    p50_ms: RatioToCompetitor | None
+    p99_ms: RatioToCompetitor | None
+    server_cpu: RatioToCompetitor | None
     """For each operation."""
     rounds: int
     """How many turns of each system count."""

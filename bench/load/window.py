@@ -44,7 +44,7 @@ class WindowResult:
 
 
 @dataclass(frozen=True)
-class Window:
+class MeasurementWindow:
     """The length of a measurement: some seconds, or until `count` operations are answered."""
 
     seconds: float = 4.0
@@ -76,7 +76,7 @@ class _CpuTimes(NamedTuple):
 
 async def measure(
     sample: WindowResult,
-    window: Window,
+    window: MeasurementWindow,
     cpu_seconds: Callable[[], float],
     pause: Callable[[float], Awaitable[None]],
     *,

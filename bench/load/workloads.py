@@ -7,11 +7,11 @@ from typing import NamedTuple, Protocol, cast
 from bench.load import frames
 from bench.load.closed_loop import preload, run_load
 from bench.load.connector import ConnectOptions
-from bench.load.frames import DataLocation, RequestParameters, StreamIds, Workload, payload
+from bench.load.frames import BenchKeyspace, RequestParameters, StreamIds, Workload, payload
 from bench.load.multi_request import Dialogue, RanDryError, TargetCluster, converse, run_dialogues
 from bench.load.operations import operations_in
 from bench.load.rows import Clients
-from bench.load.window import Window, WindowResult
+from bench.load.window import MeasurementWindow, WindowResult
 from flo.wire.messages.stream import Appended, StreamAppend, StreamId, StreamItem
 
 WORKLOADS = {
@@ -55,7 +55,7 @@ class MeasurableCluster(Protocol):
     """A cluster that a bench has started, or a user's."""
 
     partitions: int
-    space: DataLocation
+    space: BenchKeyspace
     entrance: ConnectOptions
 
     @property
@@ -134,7 +134,7 @@ class WorkloadRunner:
         self._made: dict[str, Workload] = {}
         self._has_keys = False
 
-    async def sample(self, target: WorkloadSpec, window: Window) -> WindowResult:
+    async def sample(self, target: WorkloadSpec, window: MeasurementWindow) -> WindowResult:
         """One warm-up and one measured window. Raises RanDryError, ConnectionError."""
         if target.operation in self._operations:
             for _ in range(self._tries - 1):
@@ -161,7 +161,9 @@ class WorkloadRunner:
             cluster.addresses, leaders, self._value, spread, cluster.space, cluster.entrance
         )
 
-    async def sample_from(self, target: WorkloadSpec, window: Window, stock: int) -> WindowResult:
+    async def sample_from(
+        self, target: WorkloadSpec, window: MeasurementWindow, stock: int
+    ) -> WindowResult:
         """As `sample`, for an operation of several requests, with data for so many of them."""
         operation = self._operations[target.operation]
         return await run_dialogues(

@@ -20,7 +20,7 @@ from flo.wire.messages.redis import LARGE_COMMANDS_MAX, LARGE_VALUE_BYTES_MAX
 from flo.wire.messages.run import (
     FunctionDefine,
     RunGet,
-    RunSend,
+    RunSendSignal,
     RunStart,
     RunTaskPoll,
     ServedFunction,
@@ -124,7 +124,7 @@ def _runs() -> Iterator[LargeRequestLoad]:
     yield _native(
         "run take, 1 MiB", lambda n: RunTaskPoll(_SPACE, n, (ServedFunction(b"f%d" % n),), b"w")
     )
-    yield _native("run send, 14 of 1 MiB", lambda n: RunSend(_SPACE, run(n), b"m", value), 14)
+    yield _native("run send, 14 of 1 MiB", lambda n: RunSendSignal(_SPACE, run(n), b"m", value), 14)
     yield _native("run get, 1 MiB", lambda n: RunGet(_SPACE, run(n), 0, whole=True))
 
 

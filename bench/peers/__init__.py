@@ -10,11 +10,11 @@
 
 from bench.peers.etcd import ETCD
 from bench.peers.nats import NATS
-from bench.peers.peer import ComparedSystem, LoadParameters, PeerCluster
+from bench.peers.peer import ComparedCluster, ComparedSystem, LoadParameters
 from bench.peers.rabbitmq import RABBITMQ
 from bench.peers.redis import REDIS
 
-__all__ = ["PEERS", "ComparedSystem", "LoadParameters", "PeerCluster"]
+__all__ = ["PEERS", "ComparedCluster", "ComparedSystem", "LoadParameters"]
 
 PEERS = {peer.name: peer for peer in (ETCD, NATS, RABBITMQ, REDIS)}
 """All peers by name; `missing()` tells whether one can be started here."""

@@ -8,7 +8,7 @@ from itertools import islice, takewhile
 from bench.load.multi_request import RanDryError
 from bench.load.window import WindowResult
 from bench.peers import amqp
-from bench.peers.closed_loop import LostError, PeerConnection
+from bench.peers.closed_loop import BenchConnection, LostError
 
 FRAME_BYTES_MAX = 131_072
 _CHANNELS_MAX = 8
@@ -17,7 +17,7 @@ _LOGIN = b"\x00guest\x00guest"
 _NO_WAIT = b"\x08"
 
 
-class AmqpLink(PeerConnection):
+class AmqpConnection(BenchConnection):
     """A connection with an open channel, which calls these methods in order at the start."""
 
     def __init__(self, sample: WindowResult, methods: Sequence[bytes] = ()) -> None:
@@ -70,7 +70,7 @@ class AmqpLink(PeerConnection):
             self.welcome()
 
 
-class ConfirmLink(AmqpLink):
+class AmqpPublisherConnection(AmqpConnection):
     """Publishes; an operation ends when the server confirms the message."""
 
     def __init__(self, sample: WindowResult, messages: Iterator[bytes]) -> None:
@@ -119,7 +119,7 @@ class RemainingMessages:
         self.left = left
 
 
-class ConsumeLink(AmqpLink):
+class AmqpConsumerConnection(AmqpConnection):
     """Consumes and acknowledges each message. AMQP does not confirm acknowledgements.
 
     So an operation lasts from an acknowledgement to the next delivery, which it makes possible.

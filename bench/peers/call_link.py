@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from bench.load.window import WindowResult
 from bench.peers import http2
-from bench.peers.closed_loop import LostError, PeerConnection
+from bench.peers.closed_loop import BenchConnection, LostError
 
 _SEND_HEADERS = 4_096
 """The default size of the server's header table."""
@@ -30,7 +30,7 @@ class _UnsentRequest:
         self.window = window
 
 
-class GrpcCallLink(PeerConnection):
+class GrpcConnection(BenchConnection):
     """`requests` are messages as gRPC frames them."""
 
     def __init__(self, sample: WindowResult, requests: Iterator[bytes], method: GrpcMethod) -> None:

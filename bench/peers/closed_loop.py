@@ -12,17 +12,17 @@ from random import Random
 from typing import TypeVar, cast
 
 from bench.load.multi_request import RanDryError
-from bench.load.window import Window, WindowResult, measure
+from bench.load.window import MeasurementWindow, WindowResult, measure
 
 _RequestT = TypeVar("_RequestT")
-_LinkT = TypeVar("_LinkT", bound="PeerConnection")
+_LinkT = TypeVar("_LinkT", bound="BenchConnection")
 
 
 class LostError(ConnectionError):
     """A server closed the connection, or sent an unexpected answer."""
 
 
-class PeerConnection(asyncio.Protocol):
+class BenchConnection(asyncio.Protocol):
     """One connection; each protocol has its own."""
 
     def __init__(self, sample: WindowResult) -> None:
@@ -100,7 +100,7 @@ async def connect(port: int, makes: Sequence[Callable[[], _LinkT]]) -> list[_Lin
     return links
 
 
-async def close(links: Sequence[PeerConnection]) -> None:
+async def close(links: Sequence[BenchConnection]) -> None:
     """Closes them at once."""
     for link in links:
         link.transport.abort()
@@ -109,9 +109,9 @@ async def close(links: Sequence[PeerConnection]) -> None:
 
 
 async def drive(
-    links: Sequence[PeerConnection],
+    links: Sequence[BenchConnection],
     outstanding: int,
-    window: Window,
+    window: MeasurementWindow,
     cpu_seconds: Callable[[], float],
 ) -> WindowResult:
     """Keeps `outstanding` operations running, and returns the measurements of the window.
@@ -131,7 +131,7 @@ async def drive(
         await close(links)
 
 
-async def send_all(links: Sequence[PeerConnection], total: int, outstanding: int) -> None:
+async def send_all(links: Sequence[BenchConnection], total: int, outstanding: int) -> None:
     """Waits until the links, whose requests end, have had `total` answers; then closes them.
 
     Raises LostError when a request is refused.
@@ -154,7 +154,7 @@ def shares(outstanding: int, links: int) -> list[int]:
     return [least + (number < more) for number in range(links)]
 
 
-async def _watch(links: Sequence[PeerConnection], seconds: float) -> None:
+async def _watch(links: Sequence[BenchConnection], seconds: float) -> None:
     await asyncio.wait(
         [link.lost for link in links], timeout=seconds, return_when="FIRST_COMPLETED"
     )

@@ -13,7 +13,7 @@ from typing import NotRequired, TypedDict, cast
 from bench.harness.local_cluster import free_ports
 from bench.harness.servers import ServerProcesses, StartError
 from bench.load.window import WindowResult
-from bench.peers.call_link import GrpcCallLink, GrpcMethod
+from bench.peers.call_link import GrpcConnection, GrpcMethod
 from bench.peers.certificate import write_certificate
 from bench.peers.closed_loop import connect, drive, forever, send_all
 from bench.peers.http2 import message
@@ -68,7 +68,7 @@ class EtcdCluster:
         links = await connect(
             self.leader_port(),
             [
-                partial(GrpcCallLink, sample, forever(requests, seed), method)
+                partial(GrpcConnection, sample, forever(requests, seed), method)
                 for seed in range(min(_LINKS, load.outstanding))
             ],
         )
@@ -93,7 +93,7 @@ class EtcdCluster:
         value = load.value
         puts = [(key, value) for key in load.keys]
         requests = [message(puts_request(puts[at : at + size])) for at in range(0, len(puts), size)]
-        make = partial(GrpcCallLink, WindowResult(), iter(requests), GrpcMethod(_TXN))
+        make = partial(GrpcConnection, WindowResult(), iter(requests), GrpcMethod(_TXN))
         links = await connect(self.leader_port(), [make])
         await send_all(links, len(requests), _PRELOAD_OUTSTANDING)
         self._loaded_bytes, self._written = load.value_bytes, True

@@ -16,14 +16,14 @@ from bench.harness.servers import ServerProcesses, StartError
 from bench.load.consumers import batch_sizes
 from bench.load.window import WindowResult
 from bench.peers.certificate import write_certificate
-from bench.peers.closed_loop import PeerConnection, close, connect, drive, forever, send_all
+from bench.peers.closed_loop import BenchConnection, close, connect, drive, forever, send_all
 from bench.peers.nats_links import (
-    AckAndPullLink,
-    BatchPullLink,
-    ControlLink,
+    NatsAckAndPullConnection,
+    NatsAdminConnection,
+    NatsBatchPullConnection,
+    NatsRequestConnection,
+    NatsSinglePullConnection,
     Request,
-    RequestReplyLink,
-    SinglePullLink,
 )
 from bench.peers.nats_text import publication
 from bench.peers.peer import ComparedSystem, LoadParameters, PrefillEstimator, version_of
@@ -31,10 +31,10 @@ from bench.peers.peer import ComparedSystem, LoadParameters, PrefillEstimator, v
 _NODES = 3
 _START_S = 60.0
 _LINKS, _LINKS_FOR_MANY, _MANY = 2, 4, 64
-_PULLING: dict[str, Callable[[WindowResult, bytes], PeerConnection]] = {
-    "group": SinglePullLink,
-    "pull": BatchPullLink,
-    "follow": AckAndPullLink,
+_PULLING: dict[str, Callable[[WindowResult, bytes], BenchConnection]] = {
+    "group": NatsSinglePullConnection,
+    "pull": NatsBatchPullConnection,
+    "follow": NatsAckAndPullConnection,
 }
 _FILL_OUTSTANDING = 1_024
 _RATE_MAX = 20_000
@@ -120,7 +120,7 @@ class NatsCluster:
         count = min(load.outstanding, _LINKS_FOR_MANY if load.outstanding > _MANY else _LINKS)
         sample = WindowResult()
         makes = [
-            partial(RequestReplyLink, sample, forever(requests, seed)) for seed in range(count)
+            partial(NatsRequestConnection, sample, forever(requests, seed)) for seed in range(count)
         ]
         async with self._control() as control:
             port = await self._leader_port(control, f"STREAM.INFO.{stream}")
@@ -129,7 +129,7 @@ class NatsCluster:
 
     async def _group(
         self,
-        link: Callable[[WindowResult, bytes], PeerConnection],
+        link: Callable[[WindowResult, bytes], BenchConnection],
         load: LoadParameters,
         stock: int,
     ) -> WindowResult:
@@ -158,17 +158,17 @@ class NatsCluster:
         self._loaded_bytes = load.value_bytes
 
     async def _send_all(
-        self, control: ControlLink, stream: str, requests: Sequence[Request]
+        self, control: NatsAdminConnection, stream: str, requests: Sequence[Request]
     ) -> None:
         port = await self._leader_port(control, f"STREAM.INFO.{stream}")
         sample = WindowResult()
         makes = [
-            partial(RequestReplyLink, sample, islice(requests, number, None, _LINKS))
+            partial(NatsRequestConnection, sample, islice(requests, number, None, _LINKS))
             for number in range(_LINKS)
         ]
         await send_all(await connect(port, makes), len(requests), _FILL_OUTSTANDING)
 
-    async def _prepare(self, control: ControlLink) -> None:
+    async def _prepare(self, control: NatsAdminConnection) -> None:
         """Creates the stream and the bucket as soon as the cluster is ready."""
         if self._prepared:
             return
@@ -176,7 +176,7 @@ class NatsCluster:
             await _asked(control, f"STREAM.CREATE.{config['name']}", config)
         self._prepared = True
 
-    async def _leader_port(self, control: ControlLink, question: str) -> int:
+    async def _leader_port(self, control: NatsAdminConnection, question: str) -> int:
         """Waits until all replicas are up to date, and returns the leader's port."""
         deadline = time.monotonic() + _START_S
         while True:
@@ -192,15 +192,17 @@ class NatsCluster:
             await asyncio.sleep(0.1)
 
     @asynccontextmanager
-    async def _control(self) -> AsyncGenerator[ControlLink]:
-        links = await connect(self._ports[0], [ControlLink])
+    async def _control(self) -> AsyncGenerator[NatsAdminConnection]:
+        links = await connect(self._ports[0], [NatsAdminConnection])
         try:
             yield links[0]
         finally:
             await close(links)
 
 
-async def _asked(control: ControlLink, subject: str, body: object = None) -> dict[str, object]:
+async def _asked(
+    control: NatsAdminConnection, subject: str, body: object = None
+) -> dict[str, object]:
     """Returns the first response that is no error. Raises StartError."""
     deadline = time.monotonic() + _START_S
     while True:

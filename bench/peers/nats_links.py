@@ -10,7 +10,7 @@ from typing import cast
 
 from bench.load.multi_request import RanDryError
 from bench.load.window import WindowResult
-from bench.peers.closed_loop import LostError, PeerConnection
+from bench.peers.closed_loop import BenchConnection, LostError
 from bench.peers.nats_text import Message, cut_events, publication, status_of
 
 Request = tuple[bytes, bytes]
@@ -26,7 +26,7 @@ _NONE_PENDING = b".0"
 would wait, and look like a slow server."""
 
 
-class NatsLink(PeerConnection):
+class NatsConnection(BenchConnection):
     """A connection that receives everything sent to subjects with its inbox as prefix."""
 
     def __init__(self, sample: WindowResult) -> None:
@@ -59,7 +59,7 @@ class NatsLink(PeerConnection):
         return int(message.subject[len(self.inbox) :])
 
 
-class RequestReplyLink(NatsLink):
+class NatsRequestConnection(NatsConnection):
     """Each operation is a request with its own reply subject."""
 
     def __init__(self, sample: WindowResult, requests: Iterator[Request]) -> None:
@@ -96,7 +96,7 @@ class RequestReplyLink(NatsLink):
         self.begin(len(messages))
 
 
-class BatchPullLink(NatsLink):
+class NatsBatchPullConnection(NatsConnection):
     """Pulls a batch of records, acknowledges each, and waits for all confirmations.
 
     Acknowledgements have a reply subject, so they are confirmed. An operation lasts from the pull
@@ -143,8 +143,9 @@ class BatchPullLink(NatsLink):
             self.sample.errors += 1
 
 
-class SinglePullLink(NatsLink):
-    """As `BatchPullLink`, with a pull of its own for each record; they are answered in order."""
+class NatsSinglePullConnection(NatsConnection):
+    """As `NatsBatchPullConnection`, with a pull of its own for each record; they are answered in
+    order."""
 
     def __init__(self, sample: WindowResult, consumer: bytes) -> None:
         super().__init__(sample)
@@ -181,7 +182,7 @@ class SinglePullLink(NatsLink):
         return self._pull * count
 
 
-class AckAndPullLink(SinglePullLink):
+class NatsAckAndPullConnection(NatsSinglePullConnection):
     """Sends each ack together with the next pull. An operation ends when both are answered."""
 
     def __init__(self, sample: WindowResult, consumer: bytes) -> None:
@@ -216,7 +217,7 @@ def _refusal_of_pull(message: Message) -> Exception:
     return LostError(f"NATS rejected a consumer's pull request: {message.headers.decode()}")
 
 
-class ControlLink(NatsLink):
+class NatsAdminConnection(NatsConnection):
     """Sends one JSON request at a time."""
 
     def __init__(self) -> None:

@@ -11,7 +11,7 @@ from typing import NamedTuple, Protocol
 
 from bench.load.multi_request import RanDryError
 from bench.load.rows import Clients
-from bench.load.window import Window, WindowResult
+from bench.load.window import MeasurementWindow, WindowResult
 
 KEYS = 100_000
 _KEYS_BYTES_MAX = 256 << 20
@@ -25,7 +25,7 @@ class LoadParameters(NamedTuple):
     """The parameters of a measurement."""
 
     outstanding: int
-    window: Window
+    window: MeasurementWindow
     value_bytes: int
     keys_max: int = KEYS
     """Number of keys, reduced if large values would not fit."""
@@ -42,7 +42,7 @@ class LoadParameters(NamedTuple):
         return [b"key-%012d" % number for number in range(count)]
 
 
-class PeerCluster(Protocol):
+class ComparedCluster(Protocol):
     """The running servers of a peer."""
 
     @property
@@ -76,7 +76,7 @@ class ComparedSystem:
     """What the peer does for each of our operations."""
     missing: Callable[[], str | None]
     """Why it cannot be started here and what to install, or None."""
-    start: Callable[[Path | None], AbstractContextManager[PeerCluster]]
+    start: Callable[[Path | None], AbstractContextManager[ComparedCluster]]
     """Starts its servers in a temporary directory, below the given one if there is one."""
     clients: Clients = "leaders"
 

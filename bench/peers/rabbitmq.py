@@ -16,9 +16,9 @@ from bench.load.window import WindowResult
 from bench.peers import amqp
 from bench.peers.amqp_links import (
     FRAME_BYTES_MAX,
-    AmqpLink,
-    ConfirmLink,
-    ConsumeLink,
+    AmqpConnection,
+    AmqpConsumerConnection,
+    AmqpPublisherConnection,
     RemainingMessages,
 )
 from bench.peers.certificate import write_certificate
@@ -89,16 +89,18 @@ class RabbitCluster:
         await self._call(_PURGE)
         sample = WindowResult()
         message = amqp.publication(_QUEUE, load.value, FRAME_BYTES_MAX)
-        make = partial(ConfirmLink, sample, repeat(message))
+        make = partial(AmqpPublisherConnection, sample, repeat(message))
         links = await connect(self._ports[0], [make] * _links(load.outstanding))
         return await drive(links, load.outstanding, load.window, self.cpu_seconds)
 
     async def _dequeue(self, load: LoadParameters, stock: int, *, singly: bool) -> WindowResult:
         await self._call(_PURGE)
         messages = repeat(amqp.publication(_QUEUE, load.value, FRAME_BYTES_MAX))
-        fill = partial(ConfirmLink, WindowResult(), islice(messages, stock))
+        fill = partial(AmqpPublisherConnection, WindowResult(), islice(messages, stock))
         await send_all(await connect(self._ports[0], [fill] * _LINKS), stock, _FILL_OUTSTANDING)
-        make = partial(ConsumeLink, WindowResult(), _QUEUE, RemainingMessages(stock), singly=singly)
+        make = partial(
+            AmqpConsumerConnection, WindowResult(), _QUEUE, RemainingMessages(stock), singly=singly
+        )
         links = await connect(self._ports[0], [make] * len(batch_sizes(load.outstanding)))
         return await drive(links, load.outstanding, load.window, self.cpu_seconds)
 
@@ -113,7 +115,9 @@ class RabbitCluster:
 
     async def _call(self, method: bytes) -> None:
         """Calls it at the queue's leader."""
-        await close(await connect(self._ports[0], [partial(AmqpLink, WindowResult(), [method])]))
+        await close(
+            await connect(self._ports[0], [partial(AmqpConnection, WindowResult(), [method])])
+        )
 
     def _start(self, number: int) -> None:
         """Returns when the node serves, and has joined the earlier ones."""

@@ -11,9 +11,9 @@ from bench.harness.local_cluster import free_ports
 from bench.harness.servers import ServerProcesses
 from bench.load.window import WindowResult
 from bench.peers.certificate import write_certificate
-from bench.peers.closed_loop import PeerConnection, connect, drive, forever, send_all
+from bench.peers.closed_loop import BenchConnection, connect, drive, forever, send_all
 from bench.peers.peer import ComparedSystem, LoadParameters, PrefillEstimator, version_of
-from bench.peers.redis_links import CommandLink, GroupConsumerLink
+from bench.peers.redis_links import RedisCommandConnection, RedisConsumerConnection
 from bench.peers.resp import encode
 
 _LINKS, _LINKS_FOR_MANY, _MANY = 4, 8, 64
@@ -74,7 +74,7 @@ class RedisNode:
         sample = WindowResult()
         commands = _commands(operation, load)
         makes = [
-            partial(CommandLink, sample, forever(commands, seed))
+            partial(RedisCommandConnection, sample, forever(commands, seed))
             for seed in range(_links(load.outstanding))
         ]
         return await self._drive(makes, load)
@@ -83,7 +83,9 @@ class RedisNode:
         size = _fill_size(load)
         fill = encode(b"LPUSH", _LIST, *[load.value] * size)
         await self._send_all([encode(b"DEL", _LIST), *[fill] * -(-stock // size)])
-        pop = partial(CommandLink, WindowResult(), repeat(encode(b"RPOP", _LIST)), takes=True)
+        pop = partial(
+            RedisCommandConnection, WindowResult(), repeat(encode(b"RPOP", _LIST)), takes=True
+        )
         return await self._drive([pop] * _links(load.outstanding), load)
 
     async def _group(self, load: LoadParameters, stock: int) -> WindowResult:
@@ -93,7 +95,7 @@ class RedisNode:
         await self._send_all([encode(b"DEL", _STREAM)])
         await self._send_all([add] * stock, _FILL_OUTSTANDING * size)
         await self._send_all([create])
-        make = partial(GroupConsumerLink, WindowResult(), _STREAM, _GROUP)
+        make = partial(RedisConsumerConnection, WindowResult(), _STREAM, _GROUP)
         return await self._drive([make] * _links(load.outstanding), load)
 
     async def _load(self, load: LoadParameters) -> None:
@@ -105,11 +107,13 @@ class RedisNode:
     async def _send_all(
         self, commands: Sequence[bytes], outstanding: int = _FILL_OUTSTANDING
     ) -> None:
-        links = await connect(self.port, [partial(CommandLink, WindowResult(), iter(commands))])
+        links = await connect(
+            self.port, [partial(RedisCommandConnection, WindowResult(), iter(commands))]
+        )
         await send_all(links, len(commands), outstanding)
 
     async def _drive(
-        self, makes: Sequence[Callable[[], PeerConnection]], load: LoadParameters
+        self, makes: Sequence[Callable[[], BenchConnection]], load: LoadParameters
     ) -> WindowResult:
         links = await connect(self.port, makes)
         return await drive(links, load.outstanding, load.window, self.cpu_seconds)

@@ -8,11 +8,11 @@ from typing import NamedTuple
 
 from bench.load.multi_request import RanDryError
 from bench.load.window import WindowResult
-from bench.peers.closed_loop import PeerConnection
+from bench.peers.closed_loop import BenchConnection
 from bench.peers.resp import RefusedError, Reply, cut_replies, encode
 
 
-class CommandLink(PeerConnection):
+class RedisCommandConnection(BenchConnection):
     """Each operation is one prepared command."""
 
     def __init__(
@@ -53,7 +53,7 @@ class _PendingCommand(NamedTuple):
     is_read: bool
 
 
-class GroupConsumerLink(PeerConnection):
+class RedisConsumerConnection(BenchConnection):
     """Each operation reads one entry as a member of a group, and acknowledges it."""
 
     def __init__(self, sample: WindowResult, stream: bytes, group: bytes) -> None:

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from bench.harness.servers import ServerProcesses
 from bench.load.rows import ResultRow
-from bench.load.window import Window
+from bench.load.window import MeasurementWindow
 from bench.peers.redis import start_redis
 from bench.resp.load import KEYS, SINGLE, Endpoint, connections, words
 from bench.scenarios.compare import MARKED_FROM
@@ -20,7 +20,9 @@ _RANDOM = b"__rand_int__"
 _BUSY_CORES = 0.9
 
 
-def cross_check(rows: Sequence[ResultRow], window: Window, directory: Path | None) -> None:
+def cross_check(
+    rows: Sequence[ResultRow], window: MeasurementWindow, directory: Path | None
+) -> None:
     """Prints a table, and adds `redis_benchmark_ops_s` to the rows of "redis"."""
     ours = {(row["operation"], row["outstanding"]): row for row in rows if row["system"] == "flo"}
     print(
@@ -49,7 +51,7 @@ def line(redis: ResultRow, flo: ResultRow) -> str:
     )
 
 
-def _redis_benchmark(port: int, row: ResultRow, window: Window) -> float:
+def _redis_benchmark(port: int, row: ResultRow, window: MeasurementWindow) -> float:
     clients = connections(row["operation"], row["outstanding"])
     # It measures whole milliseconds, so a very short run has no rate.
     count = max(1_000, window.count or int(row["ops_s"] * window.seconds))

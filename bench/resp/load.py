@@ -7,9 +7,9 @@ from itertools import cycle, islice
 from random import Random
 
 from bench.load.window import WindowResult
-from bench.peers.closed_loop import PeerConnection, close, connect, drive, send_all
+from bench.peers.closed_loop import BenchConnection, close, connect, drive, send_all
 from bench.peers.peer import LoadParameters
-from bench.peers.redis_links import CommandLink
+from bench.peers.redis_links import RedisCommandConnection
 from bench.peers.resp import RefusedError, cut_replies, encode
 from bench.resp import pairs
 
@@ -33,7 +33,7 @@ SINGLE = ("set", "get", "incr", "zadd", "pipeline")
 _FILL_OUTSTANDING = 256
 
 
-class RequestLink(PeerConnection):
+class RespPipelineConnection(BenchConnection):
     """A request is one command, or a pipeline of as many as `begin` is given."""
 
     def __init__(
@@ -106,7 +106,7 @@ class Endpoint:
         self._commands: dict[str, Iterator[bytes]] = {}
 
     async def sample(self, operation: str, load: LoadParameters) -> WindowResult:
-        port, waits, others = self._port, self._waits, list[PeerConnection]()
+        port, waits, others = self._port, self._waits, list[BenchConnection]()
         if operation == "list":
             links, others = await pairs.list_links(port, load.outstanding, load.value, waits=waits)
         elif operation == "lock":
@@ -126,11 +126,11 @@ class Endpoint:
         finally:
             await close(others)
 
-    async def _links(self, operation: str, load: LoadParameters) -> list[PeerConnection]:
+    async def _links(self, operation: str, load: LoadParameters) -> list[BenchConnection]:
         commands = await self.prepare(operation, load.value)
         usual = {"get": b"$%d\r\n%s\r\n" % (load.value_bytes, load.value), "zadd": b":0\r\n"}
         make = partial(
-            RequestLink,
+            RespPipelineConnection,
             WindowResult(),
             commands,
             usual.get(operation, b"+OK\r\n"),
@@ -147,7 +147,7 @@ class Endpoint:
             if operation == "get":
                 await self.prepare("set", value)
             else:
-                fill = partial(CommandLink, WindowResult(), islice(commands, KEYS))
+                fill = partial(RedisCommandConnection, WindowResult(), islice(commands, KEYS))
                 await send_all(await connect(self._port, [fill]), KEYS, _FILL_OUTSTANDING)
         return self._commands[operation]
 

@@ -9,8 +9,8 @@ from itertools import repeat
 from secrets import token_hex
 
 from bench.load.window import WindowResult
-from bench.peers.closed_loop import LostError, PeerConnection, connect, send_all
-from bench.peers.redis_links import CommandLink
+from bench.peers.closed_loop import BenchConnection, LostError, connect, send_all
+from bench.peers.redis_links import RedisCommandConnection
 from bench.peers.resp import RefusedError, cut_replies, encode
 
 WAIT = encode(b"WAIT", b"1", b"0")
@@ -21,7 +21,7 @@ Step = tuple[bytes, object]
 """A command and its reply. Any error equals the class `RefusedError`."""
 
 
-class CommandSequenceLink(PeerConnection):
+class RespSequenceConnection(BenchConnection):
     """Sends commands one after the other; all of them count as one operation."""
 
     def __init__(self, sample: WindowResult, steps: Sequence[Step], *, waits: bool) -> None:
@@ -60,7 +60,7 @@ class CommandSequenceLink(PeerConnection):
         self.begin(1)
 
 
-class _ListClient(CommandSequenceLink):
+class _ListClient(RespSequenceConnection):
     """The producer or the consumer of a list. The next element is pushed when both are done."""
 
     other: "_ListClient"
@@ -86,7 +86,7 @@ class _Producer(_ListClient):
 
 async def list_links(
     port: int, count: int, value: bytes, *, waits: bool
-) -> tuple[list[PeerConnection], list[PeerConnection]]:
+) -> tuple[list[BenchConnection], list[BenchConnection]]:
     """Consumers, whose `begin` starts a pair, and producers. Each pair has a list of its own."""
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (min(most, 1 << 16), most))
@@ -101,24 +101,26 @@ async def list_links(
     return [*links[::2]], [*links[1::2]]
 
 
-async def lock_links(port: int, count: int, *, waits: bool) -> list[PeerConnection]:
+async def lock_links(port: int, count: int, *, waits: bool) -> list[BenchConnection]:
     """Each takes and releases a lock of its own, as redis-py's `Lock` does."""
-    load = partial(CommandLink, WindowResult(), repeat(encode(b"SCRIPT", b"LOAD", RELEASE), 1))
+    load = partial(
+        RedisCommandConnection, WindowResult(), repeat(encode(b"SCRIPT", b"LOAD", RELEASE), 1)
+    )
     await send_all(await connect(port, [load]), 1, 1)
     sha, sample = sha1(RELEASE, usedforsecurity=False).hexdigest().encode(), WindowResult()
-    makes: list[Callable[[], PeerConnection]] = []
+    makes: list[Callable[[], BenchConnection]] = []
     for key in _new_keys(count):
         take = encode(b"SET", key, b"token", b"NX", b"PX", b"60000")
         release = encode(b"EVALSHA", sha, b"1", key, b"token")
         makes.append(
-            partial(CommandSequenceLink, sample, [(take, b"OK"), (release, 1)], waits=waits)
+            partial(RespSequenceConnection, sample, [(take, b"OK"), (release, 1)], waits=waits)
         )
     return await connect(port, makes)
 
 
-async def endless_links(port: int) -> list[PeerConnection]:
+async def endless_links(port: int) -> list[BenchConnection]:
     """One that sends a script without an end again and again."""
-    make = partial(CommandSequenceLink, WindowResult(), [(ENDLESS, RefusedError)], waits=False)
+    make = partial(RespSequenceConnection, WindowResult(), [(ENDLESS, RefusedError)], waits=False)
     return [*await connect(port, [make])]
 
 

@@ -8,7 +8,7 @@ from bench.harness.cluster_view import ask
 from bench.harness.measured_cluster import MeasuredCluster
 from cluster.testing import HOST, HeldPorts
 from flo._util.api_keys import digest_of, new_key
-from flo.wire.messages.access import RIGHTS, KeyCreate
+from flo.wire.messages.access import RIGHTS, AccessKeyCreate
 
 
 class SecuredCluster(MeasuredCluster):
@@ -32,7 +32,7 @@ class SecuredCluster(MeasuredCluster):
         """Returns the only key, which may write in one namespace."""
         key = new_key()
         digest = digest_of(key.encode())
-        ask(self.client_ports[1], KeyCreate(b"bench", digest, RIGHTS["write"], namespace))
+        ask(self.client_ports[1], AccessKeyCreate(b"bench", digest, RIGHTS["write"], namespace))
         return key
 
     def _command(self, node: int) -> list[str]:

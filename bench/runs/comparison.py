@@ -11,7 +11,7 @@ from bench.harness.isolated_env import NotInstalledError
 from bench.harness.local_cluster import free_ports
 from bench.harness.progress import ProgressLine
 from bench.harness.servers import ServerProcesses
-from bench.load.window import Window, machine_cpu_seconds
+from bench.load.window import MeasurementWindow, machine_cpu_seconds
 from bench.runs import figures
 from bench.runs.program import OUTCOME_FILE, ProgramArguments
 from bench.runs.systems import ComparedSystem, ServerSetup
@@ -20,14 +20,14 @@ WORKLOADS = ("job", "function", "call", "cpu")
 
 
 @dataclass(frozen=True)
-class RunsPlan:
+class DurableRunBenchPlan:
     """What is measured."""
 
     systems: dict[str, ComparedSystem]
     """Flo comes first, if it takes part."""
     workloads: tuple[str, ...]
     outstanding: tuple[int, ...]
-    window: Window
+    window: MeasurementWindow
     repetitions: int
     place: ServerSetup
     searches: bool = False
@@ -36,7 +36,9 @@ class RunsPlan:
     """The workloads that are counted in steps, and how many a unit has."""
 
 
-def run_contest(plan: RunsPlan, complain: Callable[[str], object]) -> list[dict[str, object]]:
+def run_contest(
+    plan: DurableRunBenchPlan, complain: Callable[[str], object]
+) -> list[dict[str, object]]:
     """Prints a table and returns its rows. `complain` gets the errors of other systems."""
     cases = [
         (workload, outstanding, name)
@@ -78,7 +80,7 @@ def run_contest(plan: RunsPlan, complain: Callable[[str], object]) -> list[dict[
 
 
 def _measure_best(
-    plan: RunsPlan, system: ComparedSystem, workload: str, outstanding: int
+    plan: DurableRunBenchPlan, system: ComparedSystem, workload: str, outstanding: int
 ) -> tuple[dict[str, float], dict[str, object]]:
     def trial(tuning: dict[str, str]) -> float:
         found, _ = _measure(replace(plan, repetitions=1), system, workload, outstanding, tuning)
@@ -90,7 +92,11 @@ def _measure_best(
 
 
 def _measure(
-    plan: RunsPlan, system: ComparedSystem, workload: str, outstanding: int, tuning: dict[str, str]
+    plan: DurableRunBenchPlan,
+    system: ComparedSystem,
+    workload: str,
+    outstanding: int,
+    tuning: dict[str, str],
 ) -> tuple[dict[str, float], dict[str, object]]:
     """The medians of a row, and what else its file keeps."""
     with (

@@ -17,9 +17,9 @@ from bench.runs import program
 from flo import App, Context, FloClient
 from flo.functions._store.gateway import Gateway
 from flo.wire.messages.core import Body
-from flo.wire.messages.run import FunctionList, FunctionPage, RunReport
+from flo.wire.messages.run import FunctionList, FunctionPage, RunTaskReport
 from flo.wire.routing import slot_of
-from flo.wire.run_terms import Next, RunState
+from flo.wire.run_terms import NextRunAction, RunState
 
 NAMESPACE = "default"
 _SQUARES = 500_000
@@ -78,13 +78,13 @@ def _notify_through(gateways: type[Gateway], port: int) -> None:
     """Wraps a private method, as the API has no hook for the response to a report."""
     write, notify = gateways.write, program.notifier(port)
 
-    async def complete(gateway: Gateway, body: RunReport, slot: int) -> object:
+    async def complete(gateway: Gateway, body: RunTaskReport, slot: int) -> object:
         answer = await write(gateway, body, slot)
         notify(body.output.decode().strip('"'))
         return answer
 
     def watched(self: Gateway, body: Body, slot: int) -> Awaitable[object]:
-        if isinstance(body, RunReport) and body.next == Next.COMPLETE:
+        if isinstance(body, RunTaskReport) and body.next == NextRunAction.COMPLETE:
             return complete(self, body, slot)
         return write(self, body, slot)
 
@@ -124,7 +124,7 @@ async def serve(client: FloClient, app: App, given: program.ProgramArguments) ->
         await worker.start()
 
 
-class _TicketQueue(asyncio.DatagramProtocol):
+class _DatagramQueue(asyncio.DatagramProtocol):
     def __init__(self) -> None:
         self.queue = asyncio.Queue[bytes]()
 
@@ -136,7 +136,7 @@ class _TicketQueue(asyncio.DatagramProtocol):
 async def tickets_of(tally: program.CompletionCounter) -> AsyncGenerator[asyncio.Queue[bytes]]:
     """The tickets that workers send."""
     loop = asyncio.get_running_loop()
-    transport, tickets = await loop.create_datagram_endpoint(_TicketQueue, sock=tally.socket)
+    transport, tickets = await loop.create_datagram_endpoint(_DatagramQueue, sock=tally.socket)
     with closing(transport):
         yield tickets.queue
 

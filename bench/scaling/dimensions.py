@@ -136,7 +136,7 @@ def _at_most(length: int) -> int:
     return min(_FEW, max(1, length // 10))
 
 
-class Dimension(NamedTuple):
+class ScalingDimension(NamedTuple):
     """One dimension."""
 
     measure: Callable[[ScalingRunner, Sequence[int]], Awaitable[None]]
@@ -148,25 +148,29 @@ class Dimension(NamedTuple):
 
 
 DIMENSIONS = {
-    "nodes": Dimension(nodes, (1, 3, 5, 6), 1, 9, "nodes in the cluster, all on this machine"),
-    "partitions": Dimension(partitions, (1, 3, 8, 16, 64), 1, 256, "partitions in the cluster"),
-    "keys": Dimension(
+    "nodes": ScalingDimension(
+        nodes, (1, 3, 5, 6), 1, 9, "nodes in the cluster, all on this machine"
+    ),
+    "partitions": ScalingDimension(
+        partitions, (1, 3, 8, 16, 64), 1, 256, "partitions in the cluster"
+    ),
+    "keys": ScalingDimension(
         keys, (10_000, 100_000, 1_000_000, 5_000_000), 100, 50_000_000, "keys to preload"
     ),
-    "value-bytes": Dimension(
+    "value-bytes": ScalingDimension(
         value_bytes, (16, 128, 1024, 8192, 65536), 1, 64 << 10, "bytes per value"
     ),
-    "connections": Dimension(
+    "connections": ScalingDimension(
         connections,
         (1, 100, 500, 2000),
         1,
         9_000,
         "client connections, measured idle and then busy",
     ),
-    "queue-length": Dimension(
+    "queue-length": ScalingDimension(
         queue_length, (1_000, 100_000, 1_000_000), 10, 100_000_000, "messages in a queue"
     ),
-    "stream-length": Dimension(
+    "stream-length": ScalingDimension(
         stream_length, (1_000, 100_000, 1_000_000), 10, 100_000_000, "records in a stream"
     ),
 }

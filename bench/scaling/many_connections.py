@@ -11,7 +11,7 @@ from bench.harness.cluster_view import leaders_of
 from bench.harness.measured_cluster import MeasuredCluster
 from bench.load.closed_loop import LoadConnection, close_load, connect_load
 from bench.load.frames import Workload
-from bench.load.window import Window, WindowResult, measure
+from bench.load.window import MeasurementWindow, WindowResult, measure
 from flo._util.system import allow_files
 from flo.wire.connection import encode_request
 from flo.wire.messages.core import Ping
@@ -40,7 +40,7 @@ async def idle_crowd(cluster: MeasuredCluster, count: int) -> AsyncGenerator[Non
 
 
 async def busy_crowd(
-    cluster: MeasuredCluster, workload: Workload, count: int, window: Window
+    cluster: MeasuredCluster, workload: Workload, count: int, window: MeasurementWindow
 ) -> WindowResult:
     """Opens connections to leaders, each with one outstanding request."""
     leaders = await leaders_of(cluster)

@@ -15,7 +15,7 @@ from bench.load.closed_loop import run_load
 from bench.load.frames import Workload, payload
 from bench.load.multi_request import MultiRequestOp, TargetCluster, run_dialogues
 from bench.load.rows import VALUE_BYTES, row
-from bench.load.window import Window, WindowResult
+from bench.load.window import MeasurementWindow, WindowResult
 from bench.load.workloads import WorkloadRunner, WorkloadSpec
 from bench.scaling.limits import ResourceUsage, limit_of, measure_sync_ms
 from bench.scaling.points import ScalingResult, cores_used, line
@@ -31,7 +31,7 @@ class ScalingPlan:
 
     points: dict[str, tuple[int, ...]]
     """By dimension."""
-    window: Window
+    window: MeasurementWindow
     repetitions: int
     idle_s: float
     nodes: int = 3
@@ -94,7 +94,9 @@ class ScalingRunner:
         """Measures operations on keys with the given concurrency."""
         keys = max(1, min(_KEYS, _KEYS_BYTES // place.value_bytes))
         workbench = WorkloadRunner(place.cluster, place.value_bytes, keys)
-        await workbench.sample(WorkloadSpec("put", "leaders", 1), Window(count=1, warmup_s=0.0))
+        await workbench.sample(
+            WorkloadSpec("put", "leaders", 1), MeasurementWindow(count=1, warmup_s=0.0)
+        )
 
         def load(operation: str, outstanding: int) -> ScalingLoad:
             target = WorkloadSpec(operation, "leaders", outstanding)

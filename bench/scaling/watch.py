@@ -30,21 +30,21 @@ class CpuSampledCluster(MeasuredCluster):
         return max(end[node] - begin[node] for node in end)
 
 
-class AppliedTotals(NamedTuple):
+class RaftApplyTotals(NamedTuple):
     """Totals over all replicas since the nodes started."""
 
     commands: int
     entries: int
 
 
-async def applied(cluster: MeasuredCluster) -> AppliedTotals:
+async def applied(cluster: MeasuredCluster) -> RaftApplyTotals:
     """The current totals; two differences give the number of commands per entry."""
     commands = entries = 0
     for port in cluster.client_ports.values():
         for replica in await asyncio.to_thread(replicas_of, port):
             commands += replica["commands"]
             entries += replica["applied_index"]
-    return AppliedTotals(commands, entries)
+    return RaftApplyTotals(commands, entries)
 
 
 async def idle_percent(cluster: MeasuredCluster, seconds: float) -> float:

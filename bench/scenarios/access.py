@@ -12,7 +12,7 @@ from bench.peers import ComparedSystem
 from bench.scenarios.flo_peer import FloCluster, flo
 from cluster.gate.callers import Caller, ConnectionOrigin
 from cluster.gate.gate import AccessGate
-from cluster.gate.grants import ApiKey, KeyTable
+from cluster.gate.grants import ApiKey, ApiKeyTable
 from flo._util.api_keys import digest_of, new_key
 from flo.wire.messages.access import RIGHTS
 from flo.wire.messages.core import KvPut
@@ -57,7 +57,7 @@ def check_costs(calls: int) -> dict[str, float]:
         ApiKey("writer", digest_of(writer), RIGHTS["write"], b"shop"),
     )
     closed = AccessGate()
-    closed.set_table(KeyTable(1, True, keys))
+    closed.set_table(ApiKeyTable(1, True, keys))
     put = KvPut(b"shop", b"key", b"value")
     checks: dict[str, Callable[[], object]] = {
         "request, admin key": partial(_caller(closed, admin).refuse, put),

@@ -10,7 +10,7 @@ from pathlib import Path
 from bench.harness.cluster_view import ReplicaStatus, replicas_of
 from bench.harness.footprint import MemoryUsage, snapshots_in, written_mb
 from bench.harness.measured_cluster import MeasuredCluster
-from bench.harness.tcp_stats import ReceivedBytes
+from bench.harness.tcp_stats import ReceivedBytesMeter
 
 _LAG_S = 0.2
 """A node has caught up when it has applied everything that was committed this long ago."""
@@ -51,7 +51,7 @@ class _RestartMonitor:
         """Snapshots of the other nodes. If this node has the same one, it was sent to it."""
         self._own: set[Path] = set()
         self._memory: list[MemoryUsage] = []
-        self._received = ReceivedBytes(
+        self._received = ReceivedBytesMeter(
             cluster.processes[node].pid, but_port=cluster.client_ports[node]
         )
 

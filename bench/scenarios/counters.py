@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, TypeAlias, cast
 
 import click
 
-from bench.scenarios.counters_cluster import COUNTERS, REPLICAS, CountedCluster
+from bench.scenarios.counters_cluster import COUNTERS, REPLICAS, InstrumentedCluster
 from bench.scenarios.counters_workloads import NAMESPACE, WORKLOADS, Workload
 from flo.wire.routing import partition_of
 from flo.wire.status import Refusal
@@ -41,7 +41,7 @@ class _SequentialClient:
     """Runs one operation after the other."""
 
     def __init__(
-        self, cluster: CountedCluster, dialogues: "Iterator[tuple[int, Dialogue]]"
+        self, cluster: InstrumentedCluster, dialogues: "Iterator[tuple[int, Dialogue]]"
     ) -> None:
         self._cluster = cluster
         self._dialogues = dialogues
@@ -74,7 +74,7 @@ class _SequentialClient:
 
 def measure(workload: Workload, outstanding: int) -> dict[str, int]:
     """The counts of 1,000 operations in a new cluster; always the same."""
-    cluster = CountedCluster()
+    cluster = InstrumentedCluster()
     names = _names()
     measured = OUTSTANDING[outstanding]
     if workload.fill is not None:
@@ -95,7 +95,7 @@ def measure(workload: Workload, outstanding: int) -> dict[str, int]:
 
 
 def _run(
-    cluster: CountedCluster, dialogues: "Iterator[tuple[int, Dialogue]]", outstanding: int
+    cluster: InstrumentedCluster, dialogues: "Iterator[tuple[int, Dialogue]]", outstanding: int
 ) -> None:
     clients: list[_SequentialClient] = []
     while not (len(clients) == outstanding and all(client.ended for client in clients)):

@@ -61,7 +61,7 @@ _ROUNDS_MAX = 100_000
 """Limit for all requests to one cluster."""
 
 
-class _CountedFile:
+class _IoCountingFile:
     """A file of the log."""
 
     def __init__(self, file: File, counts: Counter[str]) -> None:
@@ -81,7 +81,7 @@ class _CountedFile:
         self._file.sync()
 
 
-class _CountedFiles:
+class _IoCountingDirectory:
     """The directory of a log."""
 
     def __init__(self, counts: Counter[str], files: Storage) -> None:
@@ -91,18 +91,18 @@ class _CountedFiles:
         self.rename = files.rename
         self.remove = files.remove
 
-    def open(self, name: str) -> _CountedFile:
-        return _CountedFile(self._files.open(name), self._counts)
+    def open(self, name: str) -> _IoCountingFile:
+        return _IoCountingFile(self._files.open(name), self._counts)
 
-    def create(self, name: str) -> _CountedFile:
-        return _CountedFile(self._files.create(name), self._counts)
+    def create(self, name: str) -> _IoCountingFile:
+        return _IoCountingFile(self._files.create(name), self._counts)
 
     def sync_directory(self) -> None:
         self._counts["syncs"] += 1
         self._files.sync_directory()
 
 
-class _CountedRead:
+class _CallCountingReadTxn:
     """A transaction that reads: each call is one of LMDB."""
 
     def __init__(self, counts: Counter[str], txn: ReadTransaction) -> None:
@@ -127,7 +127,7 @@ class _CountedRead:
             yield row
 
 
-class _CountedWrite(_CountedRead):
+class _CallCountingWriteTxn(_CallCountingReadTxn):
     """A transaction that writes."""
 
     def __init__(self, counts: Counter[str], txn: WriteTransaction) -> None:
@@ -150,7 +150,7 @@ class _CountedWrite(_CountedRead):
         return self._writing.delete(table, key)
 
 
-class _CountedStore:
+class _CallCountingStore:
     """The state of a replica."""
 
     def __init__(self, counts: Counter[str], store: Store) -> None:
@@ -159,15 +159,15 @@ class _CountedStore:
         self.close = store.close
 
     @contextmanager
-    def read(self) -> Generator[_CountedRead]:
+    def read(self) -> Generator[_CallCountingReadTxn]:
         self._counts["reads"] += 1
         with self._store.read() as txn:
-            yield _CountedRead(self._counts, txn)
+            yield _CallCountingReadTxn(self._counts, txn)
 
     @contextmanager
-    def write(self) -> Generator[_CountedWrite]:
+    def write(self) -> Generator[_CallCountingWriteTxn]:
         with self._store.write() as txn:
-            yield _CountedWrite(self._counts, txn)
+            yield _CallCountingWriteTxn(self._counts, txn)
         self._counts["commits"] += 1
 
 
@@ -177,7 +177,7 @@ class _PendingRequest(NamedTuple):
     done: Callable[[Answer], None]
 
 
-class CountedCluster:
+class InstrumentedCluster:
     """Three nodes with the settings of real ones, each of which leads a partition."""
 
     def __init__(self) -> None:
@@ -191,8 +191,8 @@ class CountedCluster:
             wal=WalConfig(segment_bytes=8 << 20, batch_bytes_max=2 << 20, groups_max=4),
             message_bytes=group.message_bytes,
             window_bytes=group.window_bytes,
-            files=partial(_CountedFiles, self._counts),
-            state=partial(_CountedStore, self._counts),
+            files=partial(_IoCountingDirectory, self._counts),
+            state=partial(_CallCountingStore, self._counts),
             is_new_cluster=True,
         )
         self._world = World(1, 3, log_bytes_max=1 << 40, replicas=REPLICAS, setup=setup)

@@ -17,18 +17,18 @@ from flo.wire.messages.queue import (
     QueueMessages,
 )
 from flo.wire.messages.run import (
-    Commit,
     FunctionDefine,
+    KvCommitWithOutbox,
     LeasedTasks,
-    RunReport,
     RunStart,
     RunTaskPoll,
+    RunTaskReport,
     ServedFunction,
 )
 from flo.wire.messages.run_ids import new_id
 from flo.wire.messages.stream import Records, StreamAppend, StreamItem
 from flo.wire.routing import slot_of
-from flo.wire.run_terms import Next
+from flo.wire.run_terms import NextRunAction
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator
@@ -98,7 +98,7 @@ def _transaction(name: bytes, number: int) -> Dialogue:
 
 def _commit(name: bytes, number: int) -> Dialogue:
     put = KvPut(NAMESPACE, b"%s%d" % (name, number), PAYLOAD)
-    yield Commit(NAMESPACE, _slot(name), changes=(put,))
+    yield KvCommitWithOutbox(NAMESPACE, _slot(name), changes=(put,))
 
 
 def _job(name: bytes, number: int) -> Dialogue:
@@ -107,7 +107,9 @@ def _job(name: bytes, number: int) -> Dialogue:
     (task,) = cast(
         LeasedTasks, (yield RunTaskPoll(NAMESPACE, slot, (ServedFunction(name),), _CONSUMER))
     ).tasks
-    yield RunReport(NAMESPACE, task.run, task.task, 1, _CONSUMER, Next.COMPLETE.value, PAYLOAD)
+    yield RunTaskReport(
+        NAMESPACE, task.run, task.task, 1, _CONSUMER, NextRunAction.COMPLETE.value, PAYLOAD
+    )
 
 
 def _slot(name: bytes) -> int:

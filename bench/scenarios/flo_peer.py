@@ -7,7 +7,7 @@ from pathlib import Path
 
 from bench.harness.cluster_view import wait_until_settled
 from bench.harness.measured_cluster import MeasuredCluster
-from bench.harness.releases import ReleaseCommand
+from bench.harness.releases import ReleaseInterpreter
 from bench.load.operations import OPERATIONS as OF_SEVERAL_REQUESTS
 from bench.load.rows import Clients
 from bench.load.window import WindowResult
@@ -63,7 +63,7 @@ def flo(
     partitions: int,
     settings: tuple[str, ...],
     clients: Clients = "leaders",
-    program: ReleaseCommand | None = None,
+    program: ReleaseInterpreter | None = None,
 ) -> ComparedSystem:
     """Flo as a system to measure; with `program`, another build or release."""
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from bench.harness.cluster_view import wait_until_settled
 from bench.harness.measured_cluster import MeasuredCluster
 from bench.load.window import WindowResult
-from bench.peers.closed_loop import PeerConnection, connect, drive, forever, send_all, shares
+from bench.peers.closed_loop import BenchConnection, connect, drive, forever, send_all, shares
 from bench.peers.peer import ComparedSystem, LoadParameters
 from flo import __version__
 
@@ -21,7 +21,7 @@ _KEYS_PER_SECOND = 20_000
 """Keys for each second of the window, so that a short run does not spend its time on filling."""
 
 
-class HttpLink(PeerConnection):
+class HttpLoadConnection(BenchConnection):
     def __init__(self, sample: WindowResult, requests: Iterator[bytes]) -> None:
         super().__init__(sample)
         self._requests = requests
@@ -72,12 +72,12 @@ class _HttpCluster:
         links = await self._links(forever(requests, seed=1), load.outstanding)
         return await drive(links, load.outstanding, load.window, self.cpu_seconds)
 
-    async def _links(self, requests: Iterator[bytes], count: int) -> list[HttpLink]:
+    async def _links(self, requests: Iterator[bytes], count: int) -> list[HttpLoadConnection]:
         ports, make = (
             self._cluster.client_ports.values(),
-            partial(HttpLink, WindowResult(), requests),
+            partial(HttpLoadConnection, WindowResult(), requests),
         )
-        links: list[HttpLink] = []
+        links: list[HttpLoadConnection] = []
         for port, share in zip(ports, shares(count, len(ports)), strict=True):
             links += await connect(port, [make] * share)
         return links

@@ -9,7 +9,7 @@ from bench.harness.cluster_view import wait_until_settled
 from bench.harness.local_cluster import LocalCluster
 
 
-class IdleNode(TypedDict):
+class IdleNodeUsage(TypedDict):
     node: int
     cpu_percent: float
     """Of one core."""
@@ -21,7 +21,9 @@ def cpu_ns(pid: int) -> int:
     return sum(int(each.read_text().split()[0]) for each in threads)
 
 
-async def run_idle(cluster: LocalCluster, *, settle_s: float, seconds: float) -> list[IdleNode]:
+async def run_idle(
+    cluster: LocalCluster, *, settle_s: float, seconds: float
+) -> list[IdleNodeUsage]:
     """Prints and returns each node's share."""
     await wait_until_settled(cluster)
     await asyncio.sleep(settle_s)
@@ -29,7 +31,7 @@ async def run_idle(cluster: LocalCluster, *, settle_s: float, seconds: float) ->
     began_ns, before = time.monotonic_ns(), {node: cpu_ns(pid) for node, pid in pids.items()}
     await asyncio.sleep(seconds)
     passed_ns = time.monotonic_ns() - began_ns
-    rows: list[IdleNode] = [
+    rows: list[IdleNodeUsage] = [
         {"node": node, "cpu_percent": round(100 * (cpu_ns(pid) - before[node]) / passed_ns, 3)}
         for node, pid in pids.items()
     ]

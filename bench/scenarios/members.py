@@ -17,7 +17,7 @@ from bench.harness.cluster_view import (
     wait_until_settled,
 )
 from bench.harness.measured_cluster import MeasuredCluster
-from bench.harness.releases import ReleaseCommand
+from bench.harness.releases import ReleaseInterpreter
 from bench.load.audited import AuditedLoad
 from bench.scenarios.timeline import DataAuditResult, Timeline, TimelineResult
 from flo.wire.messages.member import (
@@ -110,7 +110,7 @@ async def _kill_while_replicas_move(
 
 
 async def run_rolling(
-    cluster: MeasuredCluster, plan: LoadPlan, former: ReleaseCommand | None = None
+    cluster: MeasuredCluster, plan: LoadPlan, former: ReleaseInterpreter | None = None
 ) -> TimelineResult:
     """Restarts each node with the present release, and raises the level if they ran another.
 

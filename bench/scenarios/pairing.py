@@ -10,7 +10,7 @@ import statistics
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from bench.load.rows import PairedRatios, PeerRatio
+from bench.load.rows import PairedRatios, RatioToCompetitor
 from bench.load.window import WindowResult
 
 Turn = Callable[[float], WindowResult]
@@ -26,7 +26,7 @@ class SilentError(RuntimeError):
 
 
 @dataclass(frozen=True)
-class AlternationPlan:
+class InterleavedTimingPlan:
     """The turns of one row. Seconds are those of each system."""
 
     seconds: float
@@ -77,7 +77,7 @@ class InterleavedMeasurement:
     def __init__(
         self,
         turns: Mapping[str, Turn],
-        schedule: AlternationPlan,
+        schedule: InterleavedTimingPlan,
         cores: int,
         tolerated: tuple[type[Exception], ...] = (),
     ) -> None:
@@ -170,7 +170,7 @@ def paired(outcome: PairedResult, ours: str, theirs: str) -> PairedRatios:
     """Our figures divided by theirs, repetition by repetition."""
     pairs = list(zip(outcome.samples[ours], outcome.samples[theirs], strict=True))
 
-    def ratio(figure: Callable[[WindowResult], float]) -> PeerRatio | None:
+    def ratio(figure: Callable[[WindowResult], float]) -> RatioToCompetitor | None:
         figures = [(figure(own), figure(other)) for own, other in pairs]
         if not all(own and other for own, other in figures):
             return None  # Leaving out the repetition in which a system stood still would favour it.

@@ -16,7 +16,7 @@ import uvloop
 
 from bench.harness.servers import ProcessTree
 from bench.load.window import WindowResult, machine_cpu_seconds
-from bench.peers import LoadParameters, PeerCluster
+from bench.peers import ComparedCluster, LoadParameters
 
 
 class _RunningLoad(NamedTuple):
@@ -30,11 +30,11 @@ class PausableLoad:
     """A context manager: it prepares the data and starts the load, which then waits for `turn`.
 
     The window of `load` only tells how much data to prepare. Entering and `turn` raise what
-    `PeerCluster.sample` does.
+    `ComparedCluster.sample` does.
     """
 
     def __init__(
-        self, cluster: PeerCluster, operation: str, load: LoadParameters, prepare_s: float
+        self, cluster: ComparedCluster, operation: str, load: LoadParameters, prepare_s: float
     ) -> None:
         self._cluster = cluster
         self._operation = operation

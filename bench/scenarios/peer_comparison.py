@@ -14,10 +14,15 @@ import uvloop
 from bench.harness.calibration import calibrate
 from bench.harness.progress import ProgressLine
 from bench.load.multi_request import RanDryError
-from bench.load.rows import PairedRatios, PeerRatio, ResultRow, line, row, title
-from bench.load.window import Window
-from bench.peers import ComparedSystem, LoadParameters, PeerCluster
-from bench.scenarios.pairing import AlternationPlan, InterleavedMeasurement, PairedResult, paired
+from bench.load.rows import PairedRatios, RatioToCompetitor, ResultRow, line, row, title
+from bench.load.window import MeasurementWindow
+from bench.peers import ComparedCluster, ComparedSystem, LoadParameters
+from bench.scenarios.pairing import (
+    InterleavedMeasurement,
+    InterleavedTimingPlan,
+    PairedResult,
+    paired,
+)
 from bench.scenarios.pausable_load import PausableLoad
 
 TURN_S = 0.25
@@ -45,12 +50,12 @@ class ComparisonPlan:
     cases: tuple[ComparisonCase, ...]
     value_bytes: int
     repetitions: int
-    window: Window
+    window: MeasurementWindow
     """The sum of a system's turns in one repetition. The warm-up comes once in a row."""
     directory: Path | None = None
     turn_s: float = TURN_S
     retries: int | None = None
-    """See `AlternationPlan`."""
+    """See `InterleavedTimingPlan`."""
 
 
 class _RunningSystem:
@@ -62,9 +67,9 @@ class _RunningSystem:
         self.can_start = True
         self.servers = ExitStack()
         self._directory = directory
-        self._cluster: PeerCluster | None = None
+        self._cluster: ComparedCluster | None = None
 
-    def cluster(self) -> PeerCluster:
+    def cluster(self) -> ComparedCluster:
         """Starts the servers if need be."""
         if self._cluster is None:
             self.can_start = False
@@ -130,21 +135,21 @@ class _Comparison:
         """A short run by itself, which loads the keys and shows how fast data will be taken."""
         self._tell(f"preparing {system.peer.name}")
         window = self._plan.window
-        short = Window(min(window.seconds, _PILOT_S), min(window.warmup_s, _PILOT_S / 4))
+        short = MeasurementWindow(min(window.seconds, _PILOT_S), min(window.warmup_s, _PILOT_S / 4))
         if window.count is not None:
             short = replace(short, count=min(window.count, 4 * self._case.outstanding + 200))
         sampling = system.cluster().sample(self._case.operation, self._load(short))
         sample = uvloop.run(asyncio.wait_for(sampling, _PREPARE_S))
         return max(1, len(sample.latencies) + sample.errors) / sample.seconds
 
-    def _schedule(self, slowest_rate: float) -> AlternationPlan:
+    def _schedule(self, slowest_rate: float) -> InterleavedTimingPlan:
         plan, window = self._plan, self._plan.window
         seconds = window.seconds if window.count is None else window.count / slowest_rate
-        return AlternationPlan(
+        return InterleavedTimingPlan(
             seconds, plan.turn_s, window.warmup_s, plan.repetitions, plan.retries, window.count or 0
         )
 
-    def _with_enough_data(self, schedule: AlternationPlan) -> PairedResult:
+    def _with_enough_data(self, schedule: InterleavedTimingPlan) -> PairedResult:
         # `PrefillEstimator` adds half as much again, which covers the other retries or a faster
         # system.
         rounds = schedule.rounds * schedule.repetitions + schedule.retries_max / 2
@@ -157,14 +162,17 @@ class _Comparison:
         return self._alternate(schedule, _STOCKS[-1] * seconds, (*_FAILURES, RanDryError))
 
     def _alternate(
-        self, schedule: AlternationPlan, stock_s: float, tolerated: tuple[type[Exception], ...]
+        self,
+        schedule: InterleavedTimingPlan,
+        stock_s: float,
+        tolerated: tuple[type[Exception], ...],
     ) -> PairedResult:
         loads: dict[str, PausableLoad] = {}
         with ExitStack() as stack:
 
             def start(system: _RunningSystem) -> None:
                 self._tell(f"starting the load of {system.peer.name}")
-                load = self._load(Window(stock_s, 0.0))
+                load = self._load(MeasurementWindow(stock_s, 0.0))
                 held = PausableLoad(system.cluster(), self._case.operation, load, _PREPARE_S)
                 loads[system.peer.name] = stack.enter_context(held)
 
@@ -176,7 +184,7 @@ class _Comparison:
                 self._tell
             )
 
-    def _load(self, window: Window) -> LoadParameters:
+    def _load(self, window: MeasurementWindow) -> LoadParameters:
         return LoadParameters(self._case.outstanding, window, self._plan.value_bytes)
 
 
@@ -231,10 +239,10 @@ def _taking_part(systems: Sequence[_RunningSystem], case: ComparisonCase) -> lis
 
 
 def _ratios(found: PairedRatios) -> str:
-    def median(ratio: PeerRatio | None) -> str:
+    def median(ratio: RatioToCompetitor | None) -> str:
         return f"{ratio['median']:.2f}" if ratio else "-"
 
-    def spread(ratio: PeerRatio | None) -> str:
+    def spread(ratio: RatioToCompetitor | None) -> str:
         return (
             f"{median(ratio)} ({ratio['lowest']:.2f} to {ratio['highest']:.2f})" if ratio else "-"
         )

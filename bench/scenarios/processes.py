@@ -9,7 +9,7 @@ from typing import NamedTuple
 from bench.harness.machines import MultiProcessCluster
 from bench.load.closed_loop import run_load
 from bench.load.frames import Workload
-from bench.load.window import Window
+from bench.load.window import MeasurementWindow
 from bench.scenarios.failover import longest_gap_s
 from flo import FloClient, FloError
 from flo.wire.routing import partition_of
@@ -28,7 +28,7 @@ class ThroughputResult(NamedTuple):
 
 
 async def measure_spread(
-    machine: MultiProcessCluster, outstanding: int, window: Window
+    machine: MultiProcessCluster, outstanding: int, window: MeasurementWindow
 ) -> ThroughputResult:
     """Puts go to the leaders of one machine's members, as from Flo's client."""
     leaders = await machine.settled()

@@ -9,12 +9,12 @@ from bench.harness.cluster_view import wait_until_settled
 from bench.harness.measured_cluster import MeasuredCluster
 from bench.harness.progress import ProgressLine
 from bench.load.rows import Clients, ResultRow, line, row, title
-from bench.load.window import Window, WindowResult
+from bench.load.window import MeasurementWindow, WindowResult
 from bench.load.workloads import ANYWHERE, MeasurableCluster, WorkloadRunner, WorkloadSpec
 
 
 @dataclass(frozen=True)
-class RunPlan:
+class BenchmarkPlan:
     """What is measured."""
 
     operations: tuple[str, ...]
@@ -24,7 +24,7 @@ class RunPlan:
     keys: int | None
     """None: see `WorkloadRunner`."""
     repetitions: int
-    window: Window
+    window: MeasurementWindow
 
     def targets(self) -> Iterator[WorkloadSpec]:
         """The targets for each size of values, in the order of measurement."""
@@ -35,7 +35,7 @@ class RunPlan:
 
 
 async def run_plan(
-    cluster: MeasurableCluster, plan: RunPlan, keep: Callable[[ResultRow], object]
+    cluster: MeasurableCluster, plan: BenchmarkPlan, keep: Callable[[ResultRow], object]
 ) -> None:
     """Prints a table, and passes each complete row to `keep`.
 
@@ -67,7 +67,7 @@ async def run_plan(
 async def _row(
     workbench: WorkloadRunner,
     target: WorkloadSpec,
-    plan: RunPlan,
+    plan: BenchmarkPlan,
     value_bytes: int,
     progress: ProgressLine,
 ) -> ResultRow:

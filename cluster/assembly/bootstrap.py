@@ -26,7 +26,7 @@ from cluster.control.joining import (
 from cluster.control.placement import effective_replication
 from cluster.errors import NodeRemovedError, StartError, removed_message
 from cluster.levels import MEMBERS, NEWEST, release_of
-from cluster.peers.identity import Identity
+from cluster.peers.identity import PeerIdentity
 from cluster.peers.join_connections import GUEST, OutgoingJoin
 from cluster.peers.secret import secret_fingerprint
 from cluster.storage.sealed_files import DataDirectoryError
@@ -178,7 +178,7 @@ class _JoinClient:
         own = config.own
         self._secret = config.secret
         self._addresses = [each for each in config.join if each != own.address]
-        self._identity = Identity(
+        self._identity = PeerIdentity(
             "00" * 16, incarnation, GUEST, NEWEST, str(config.client_address), is_founder=False
         )
         # A machine with one member needs no name, and so no new level.

@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING, Any, Final, cast
 from cluster.gate.refusals import out_of_range
 from cluster.routing.calls import answering
 from flo.wire.admin.member_ops import COMPACT
-from flo.wire.messages.member import NodeCompact, NodeSpace
+from flo.wire.messages.member import NodeCompact, NodeDiskUsage
 from flo.wire.registry import OP_OF_REQUEST
 from flo.wire.shapes import Blob, Int
 
 if TYPE_CHECKING:
-    from cluster.backup.node_calls import NodeCalls, Tell
+    from cluster.backup.node_calls import BackupRpcClient, Tell
     from cluster.control.topology import Topology
     from cluster.gate.request import ClientRequest
     from cluster.partition.partition import Partition
@@ -24,13 +24,13 @@ _CODE: Final = OP_OF_REQUEST[NodeCompact].code
 _ANSWER_S: Final = 3.0
 
 
-class CompactCalls:
+class CompactionRequestHandler:
     def __init__(
         self,
         topology: Topology,
         partitions: dict[int, Partition],
         reclaiming: SpaceReclaimer,
-        calls: NodeCalls,
+        calls: BackupRpcClient,
         router: Router,
     ) -> None:
         self._topology = topology
@@ -48,9 +48,9 @@ class CompactCalls:
         if body.node not in self._topology.document.nodes:
             done(out_of_range(f"the cluster has no node {body.node}: see `flo cluster status`"))
         elif not held:
-            done(NodeSpace(0, 0, 0, b""))
+            done(NodeDiskUsage(0, 0, 0, b""))
         else:
-            kind: Any = NodeSpace
+            kind: Any = NodeDiskUsage
             answered = answering(lambda result: kind(*result[1:]), done)
             self._calls.ask((body.node, min(held)), _CODE, tuple(body), _ANSWER_S, answered)
 

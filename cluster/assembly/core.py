@@ -10,7 +10,7 @@ from functools import partial
 from math import inf
 from typing import TYPE_CHECKING
 
-from cluster.assembly.compact_calls import CompactCalls
+from cluster.assembly.compact_calls import CompactionRequestHandler
 from cluster.assembly.members import MembershipServices
 from cluster.assembly.partition_factory import PartitionFactory
 from cluster.assembly.status import NodeDescription
@@ -29,9 +29,9 @@ from cluster.partition.alarm import WakeupTimer
 from cluster.partition.cluster_usage import ClusterUsage
 from cluster.partition.outbox_relay import OutboxRelay
 from cluster.partition.space_admission import DiskBudget
-from cluster.partition.storing import StoreScheduler
+from cluster.partition.storing import StateFlushScheduler
 from cluster.partition.ticking import Ticker
-from cluster.partition.turn import SyncSendLoop
+from cluster.partition.turn import WalSyncAndSendLoop
 from cluster.primitives.runs.posts import POSTED
 from cluster.raft.types import GroupConfig
 from cluster.routing.cursor_cache import CursorCache
@@ -39,7 +39,7 @@ from cluster.routing.dispatch import Dispatcher
 from cluster.routing.forwarding import CallForwarder
 from cluster.routing.notifications import KeyspaceEventPublisher
 from cluster.services.access import ApiKeySync, gate_of
-from cluster.services.access_calls import AccessCalls
+from cluster.services.access_calls import ApiKeyCalls
 from cluster.services.router import Router
 from cluster.services.scan_cursors import ScanCursors
 from cluster.services.usage_reports import UsageReports
@@ -143,12 +143,14 @@ class NodeAssembly:
             self.leadership.hand_over,
             partial(free_bytes, config.data_dir),
         )
-        CompactCalls(topology, self.partitions, self.reclaiming, self.backups.calls, self.router)
+        CompactionRequestHandler(
+            topology, self.partitions, self.reclaiming, self.backups.calls, self.router
+        )
 
     def _assemble(self, levels: Sequence[Level]) -> None:
         """Creates the partitions and their background work."""
         config, data, devices, clock = self._config, self._data, self._devices, self._clock
-        self.turns = SyncSendLoop(
+        self.turns = WalSyncAndSendLoop(
             wal=data.wal,
             network=devices.network,
             clock=clock,
@@ -165,7 +167,7 @@ class NodeAssembly:
         self.idle_detector = IdleDetector(clock)
         self.usage = ClusterUsage(self._topology.partition_count)
         self.metering = UsageScanScheduler(self.partitions, clock)
-        self.storing = StoreScheduler(self.groups, clock)
+        self.storing = StateFlushScheduler(self.groups, clock)
         self.upgrade = UpgradeCoordinator(
             config.node_id,
             self._topology.document.nodes,
@@ -277,7 +279,7 @@ class NodeAssembly:
         config, devices = self._config, self._devices
         for partition in self.groups.values():
             self._connect(partition)
-        keys: AccessCalls | None = None
+        keys: ApiKeyCalls | None = None
         if self._control is not None:
             self.access = ApiKeySync(
                 admission.gate,
@@ -287,7 +289,7 @@ class NodeAssembly:
                 dispatcher=self.dispatcher,
                 peers=self._topology.peer_addresses(),
             )
-            keys = AccessCalls(self.access, self.dispatcher, config.node_id, self.want_control)
+            keys = ApiKeyCalls(self.access, self.dispatcher, config.node_id, self.want_control)
             self.dispatcher.on_tick.append(keys.tick)
         self.members = MembershipServices(
             self._topology,

@@ -39,17 +39,17 @@ from cluster.control.topology import CONTROL
 from cluster.errors import DataDamagedError, LogLostError, StartError
 from cluster.levels import ACCESS, CHECKPOINTS, MEMBERS, NEWEST
 from cluster.partition.replica import UNSTORED_BYTES_MAX, Replica
-from cluster.partition.store_throttle import StoreCooldown, StoreThrottle
+from cluster.partition.store_throttle import StateFlushCooldown, StateFlushThrottle
 from cluster.primitives.checking import checked_rows
 from cluster.primitives.table import new_machine
 from cluster.state.errors import CorruptState, StoreFull, UnknownCommand
 from cluster.storage.checkpoint_file import has_checkpoint
-from cluster.storage.copy_check import CopyChecker
+from cluster.storage.copy_check import StateFileCopyVerifier
 from cluster.storage.crash_file import CrashFile
 from cluster.storage.files import DirectoryInUse, DiskStorage, SyncFailed, sync_path, volume_bytes
 from cluster.storage.lmdb_store import LmdbStore
-from cluster.storage.log_marks import SyncPositions, open_marks
-from cluster.storage.missing_store import MissingStore
+from cluster.storage.log_marks import WalSyncPositions, open_marks
+from cluster.storage.missing_store import PlaceholderStore
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.storage.snapshots import DiskSnapshots, SnapshotDamaged
 from cluster.storage.start_check import NODE_BUDGET
@@ -75,7 +75,7 @@ from flo._util.system import read_boot_id
 
 if TYPE_CHECKING:
     from cluster.config.node import NodeConfig
-    from cluster.gate.grants import KeyTable
+    from cluster.gate.grants import ApiKeyTable
     from cluster.storage.checkpoints import Checkpoints
 
 logger = logging.getLogger("flo.node")
@@ -84,7 +84,7 @@ _UNSTORED_BYTES_MAX, _UNSTORED_BYTES_LEAST = 64 << 20, 256 << 10
 """Limit of applied changes in memory, for all replicas of a machine, and the minimum for each."""
 
 
-class NodeData:
+class OpenNodeStorage:
     """The open data directory of a node. Raises StartError and NodeRemovedError."""
 
     can_rebuild = True
@@ -93,7 +93,7 @@ class NodeData:
         self, config: "NodeConfig", *, boot_id: Callable[[], str | None] = read_boot_id
     ) -> None:
         self._boot_id = boot_id
-        self.checker = CopyChecker()
+        self.checker = StateFileCopyVerifier()
         self._stores: dict[int, LmdbStore] = {}
         self.replicas: dict[int, Replica] = {}
         self.snapshots: dict[int, DiskSnapshots] = {}
@@ -101,15 +101,15 @@ class NodeData:
         """The partitions whose snapshot has become their state, which is not open yet."""
         self._path = config.data_dir
         self._storage: DiskStorage | None = None
-        self.marks = SyncPositions(None)
+        self.marks = WalSyncPositions(None)
         try:
             self.config, self.directory = open_directory(config)
             """The settings with what the directory tells: id, partitions and replication."""
         except (DataDirectoryError, PlacementError) as refused:
             raise StartError(str(refused)) from refused
         self._partition_count = count = self.directory.founding.partition_count
-        self._paces: dict[int, StoreThrottle] = {}
-        self._rest = StoreCooldown()
+        self._paces: dict[int, StateFlushThrottle] = {}
+        self._rest = StateFlushCooldown()
         self._crash = self._watch_crashes()
         self.keyring = Keyring(config.secret, config.encryption_key)
         try:
@@ -261,10 +261,10 @@ class NodeData:
         for number in set(range(self._partition_count)) - set(numbers):
             self.detach_replica(number)()
 
-    def load_keys(self) -> "KeyTable":
+    def load_keys(self) -> "ApiKeyTable":
         return load_keys(self._path)
 
-    def store_keys(self, table: "KeyTable") -> None:
+    def store_keys(self, table: "ApiKeyTable") -> None:
         store_keys(self._path, table)
 
     def _open_wal(self, config: "NodeConfig") -> Wal:
@@ -375,7 +375,7 @@ class NodeData:
                 logger.error("partition %d cannot start: %s", number, error)
                 self._forget_store(number)
                 machine = new_machine(partition=number, partition_count=self._partition_count)
-                return Replica(MissingStore(self.directory.level, str(error)), machine)
+                return Replica(PlaceholderStore(self.directory.level, str(error)), machine)
             self.close()
             state_of = number if isinstance(error, CorruptState) else None
             raise DataDamagedError(str(error), state_of) from error
@@ -530,7 +530,7 @@ class NodeData:
                     self._check_pages(number, store)
                 machine = new_machine(partition=number, partition_count=self._partition_count)
                 store.read_ahead.member_count = self.config.member_count
-                pace = self._paces[number] = StoreThrottle(
+                pace = self._paces[number] = StateFlushThrottle(
                     UNSTORED_BYTES_MAX, SystemClock(), self._rest
                 )
                 self._share_unstored()

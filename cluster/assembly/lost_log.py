@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, cast
 
 from cluster.assembly.bootstrap import RESTORING
-from cluster.assembly.data import NodeData
+from cluster.assembly.data import OpenNodeStorage
 from cluster.control import local_replicas
 from cluster.control.directory_files import (
     FOUNDING_FILE,
@@ -40,9 +40,10 @@ def prepare_directory(data_dir: Path) -> None:
         raise StartError(str(error)) from error
 
 
-def open_data(config: "NodeConfig", loss: str = "") -> NodeData:
+def open_data(config: "NodeConfig", loss: str = "") -> OpenNodeStorage:
     """Opens the data, or sets it aside and begins without any. `loss` is a proof that the running
-    node has found. Raises as `NodeData` does; LogLostError only if no peers can repair it."""
+    node has found. Raises as `OpenNodeStorage` does; LogLostError only if no peers can repair
+    it."""
     data_dir = config.data_dir
     prepare_directory(data_dir)
     try:
@@ -96,8 +97,8 @@ def _identity_damage(data_dir: Path) -> str:
     return next((f"{each} is damaged or missing" for each in paths if is_damaged(each)), "")
 
 
-def _open_whole(config: "NodeConfig") -> NodeData:
-    data = NodeData(config)
+def _open_whole(config: "NodeConfig") -> OpenNodeStorage:
+    data = OpenNodeStorage(config)
     for number, replica in data.replicas.items():
         applied, last = replica.applied_index, data.wal.group(number).last_index
         if applied > last:

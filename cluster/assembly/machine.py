@@ -22,7 +22,7 @@ from flo._util.system import sync_file
 logger = logging.getLogger("flo.node")
 
 
-class MemberNumbers(NamedTuple):
+class LocalMemberIndexes(NamedTuple):
     """The numbers of the members to run."""
 
     present: list[int]
@@ -39,14 +39,16 @@ class MemberNumbers(NamedTuple):
         return not any(self.numbers)
 
 
-def roster_of(data_dir: Path, processes: int) -> MemberNumbers:
+def roster_of(data_dir: Path, processes: int) -> LocalMemberIndexes:
     """Members with data run whatever `processes` says: the cluster counts on their replicas."""
     try:
         others = [at for at, path in member_directories(data_dir).items() if is_founded(path)]
     except OSError:
-        return MemberNumbers([0], list(range(1, processes)))  # Member 0 will say what is wrong.
+        return LocalMemberIndexes(
+            [0], list(range(1, processes))
+        )  # Member 0 will say what is wrong.
     if not others and processes == 1:
-        return MemberNumbers([0], [])
+        return LocalMemberIndexes([0], [])
     present: list[int] = []
     for number in [0, *others]:
         path = member_directory(data_dir, number)
@@ -68,7 +70,7 @@ def roster_of(data_dir: Path, processes: int) -> MemberNumbers:
             "members, which join through member 0: remove the remaining members with `flo "
             "cluster remove NODE --machine`, and join again with an empty data directory"
         )
-    return MemberNumbers(present, new if 0 in present else [])
+    return LocalMemberIndexes(present, new if 0 in present else [])
 
 
 def check_distinct(data_dir: Path, numbers: Sequence[int]) -> None:

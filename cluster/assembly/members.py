@@ -9,7 +9,7 @@ from cluster.control.document import CONTROL
 from cluster.control.hosting import ReplicaManager
 from cluster.control.reconfiguration import ReplicaReconfiguration
 from cluster.errors import NodeFailedError, NodeRemovedError, removed_message
-from cluster.membership.member_calls import MemberCalls
+from cluster.membership.member_calls import MembershipRequestHandler
 from cluster.membership.reconciler import MembershipReconciler
 from cluster.membership.registry import MembershipStore
 from cluster.peers.identity import RefusalCode
@@ -93,7 +93,7 @@ class MembershipServices:
         parts, access = self._parts, self._parts.access
         if self.registry is not None and access is not None:
             is_linked = access.is_linked_elsewhere
-            calls = MemberCalls(
+            calls = MembershipRequestHandler(
                 self._topology, self.registry, parts.groups, parts.upgrade, is_linked
             )
             calls.serve(router)

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 
 from cluster.partition.partition import Partition
 from cluster.partition.transactions import TransactionBudget
-from cluster.raft.election_log import ElectionLog
+from cluster.raft.election_log import ElectionEventLogger
 from cluster.raft.group import RaftGroup
-from cluster.storage.missing_store import MissingStore
+from cluster.storage.missing_store import PlaceholderStore
 from cluster.util.byte_budget import ByteBudget
 from cluster.util.memory_budget import MemoryBudget
 
@@ -47,14 +47,14 @@ class PartitionFactory:
         self._transaction_budget = TransactionBudget()
         self.commands_budget = ByteBudget(limits.calls_bytes_max)
         self.memory = MemoryBudget(limits.answers_bytes_max)
-        self.election_log = ElectionLog(devices.clock)
+        self.election_log = ElectionEventLogger(devices.clock)
 
     def make(self, number: int) -> Partition:
         """Creates a replica from its log and stored state."""
         data, devices = self._data, self._devices
         log, replica = data.wal.group(number), data.replicas[number]
         store = replica.backing
-        damage = store.damage if isinstance(store, MissingStore) else None
+        damage = store.damage if isinstance(store, PlaceholderStore) else None
         group = RaftGroup(
             replace(
                 self._group_config,

@@ -5,14 +5,14 @@ from typing import TYPE_CHECKING
 
 from cluster.control.directory_files import read_members
 from cluster.storage.sealed_files import DataDirectoryError
-from cluster.upkeep.damage import PeerCopies
+from cluster.upkeep.damage import PeerReplicaAvailability
 
 if TYPE_CHECKING:
     from cluster.config.node import NodeConfig
     from cluster.control.document import MembershipDocument
 
 
-def others_of(config: "NodeConfig") -> PeerCopies | None:
+def others_of(config: "NodeConfig") -> PeerReplicaAvailability | None:
     """By the members in the data directory; None if that has none, or they cannot be read."""
     document: MembershipDocument | None = None
     with suppress(DataDirectoryError):
@@ -23,7 +23,7 @@ def others_of(config: "NodeConfig") -> PeerCopies | None:
     own = {config.node_id} if config.member else set(document.siblings(config.node_id))
     voted = [each for each in document.plan.values() if not own.isdisjoint(each.voters)]
     others = [each for at, each in document.nodes.items() if at not in own]
-    return PeerCopies(
+    return PeerReplicaAvailability(
         have_data=all(not own.issuperset(each.nodes) for each in voted),
         have_majority=all(each.voter_count > 2 for each in voted),
         addresses=tuple([each.address for each in others if each.address]),

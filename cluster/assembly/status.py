@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from cluster.routing.dispatch import Dispatcher
     from cluster.routing.forwarding import MessageSender
     from cluster.upkeep.clocks import ClockSkewMonitor
-    from cluster.upkeep.reports import PeerReports
+    from cluster.upkeep.reports import PeerStatusReports
     from cluster.util.addresses import Member
 
 
@@ -34,7 +34,7 @@ def build() -> str:
 
 
 class NodeDescription:
-    """Implements the router's `NodeDescriber`."""
+    """Implements the router's `ClusterInfoProvider`."""
 
     def __init__(
         self,
@@ -44,7 +44,7 @@ class NodeDescription:
         dispatcher: "Dispatcher",
         network: "MessageSender",
         takes_part: "Callable[[int], bool]",
-        reports: "PeerReports",
+        reports: "PeerStatusReports",
         clocks: "ClockSkewMonitor",
         version: str,
         pending_upgrade: "Callable[[], str | None]",

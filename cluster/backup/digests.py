@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from cluster.backup.node_calls import Tell
     from cluster.control.devices import NodeEnvironment
     from cluster.partition.partition import Partition
-    from flo.wire.messages.backup import RestorePointDigest
+    from flo.wire.messages.backup import RestorePointDigestRequest
 
 logger = logging.getLogger("flo.backup")
 
@@ -51,7 +51,7 @@ class StateDigestJobs:
         self._works[partition.partition_id] = _DigestJob(partition, entry, _used_bytes(partition))
         partition.replica.freeze_at(entry)
 
-    def tell(self, asked: RestorePointDigest, tell: Tell) -> None:
+    def tell(self, asked: RestorePointDigestRequest, tell: Tell) -> None:
         self._asked_at = self._clock.monotonic()
         work, found = self._works.get(asked.partition), self._found.get(asked.partition)
         if found is not None and found[0] == asked.entry:

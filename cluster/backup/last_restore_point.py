@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from cluster.control.keys import NAMESPACE, encoded
 from cluster.primitives.kv.commands import kv_get
 from cluster.primitives.kv.system import system_namespace
-from flo.wire.messages.engine import SystemChange, SystemCommit
+from flo.wire.messages.engine import SystemKeyChange, SystemKeysCommit
 
 if TYPE_CHECKING:
     from cluster.state.store import ReadTransaction
@@ -34,6 +34,6 @@ def read_last_cut(cluster_id: str, txn: ReadTransaction) -> LastRestorePoint:
     )
 
 
-def commit_of(cluster_id: str, cut: LastRestorePoint) -> SystemCommit:
+def commit_of(cluster_id: str, cut: LastRestorePoint) -> SystemKeysCommit:
     row = encoded({"of": cluster_id, "at_ms": cut.at_ms, "every_ms": cut.every_ms})
-    return SystemCommit(NAMESPACE, 0, (), (SystemChange(_KEY, row),))
+    return SystemKeysCommit(NAMESPACE, 0, (), (SystemKeyChange(_KEY, row),))

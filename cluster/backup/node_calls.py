@@ -43,7 +43,7 @@ def no_replica(node: NodeId, partition: int) -> Refusal:
     return busy(f"node {node} has no replica of partition {partition} yet")
 
 
-class _NodeCall(Call):
+class _BackupRpcCall(Call):
     """Trusts nothing in a response. `fields` are the shapes of those after the 0 of a success; a
     later release may append more."""
 
@@ -59,7 +59,7 @@ class _NodeCall(Call):
             self.finish(no_replica(self.forwarded_to, self.partition))
 
 
-class NodeCalls(CallOwner):
+class BackupRpcClient(CallOwner):
     """`replicas` are the partitions that this node holds. Call `tick` often."""
 
     def __init__(
@@ -102,7 +102,7 @@ class NodeCalls(CallOwner):
         """`at`: the node, and a partition that it holds. `done` gets a success or a `Refusal`.
         `timeout_s` leaves out the round trip."""
         node, partition = at
-        call = _NodeCall(self, partition, code, args, done)
+        call = _BackupRpcCall(self, partition, code, args, done)
         call.stale, call.fields, call.needs = True, self._fields[code], self._needs[code]
         self._deadlines.set(call, self.now() + timeout_s + self.timing.round_trip_s)
         if node == self._node_id:

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from pathlib import Path
 
-    from cluster.backup.node_calls import NodeCalls
+    from cluster.backup.node_calls import BackupRpcClient
     from cluster.backup.service import BackupDependencies
     from cluster.control.topology import Topology
     from cluster.partition.partition import Partition
@@ -57,7 +57,7 @@ class _RepairAttempts:
 class _SnapshotDownload:
     """One attempt to get a snapshot. If the source lags, this replica's log has the rest."""
 
-    def __init__(self, partition: Partition, node: NodeId, calls: NodeCalls) -> None:
+    def __init__(self, partition: Partition, node: NodeId, calls: BackupRpcClient) -> None:
         self.partition = partition
         self.node = node
         self.incoming: IncomingSnapshot | None = None
@@ -140,7 +140,7 @@ class _SnapshotDownload:
 
 
 @dataclass(slots=True)
-class _RejectedState:
+class _DivergedReplica:
     """A state that a comparison has rejected."""
 
     partition: Partition
@@ -160,7 +160,7 @@ class ReplicaRepairer:
         self,
         topology: Topology,
         parts: BackupDependencies,
-        calls: NodeCalls,
+        calls: BackupRpcClient,
         node_heartbeats: NodeHeartbeats,
         data_dir: Path,
     ) -> None:
@@ -173,7 +173,7 @@ class ReplicaRepairer:
         self._data_dir = data_dir
         self._download: _SnapshotDownload | None = None
         self._attempts: dict[int, _RepairAttempts] = {}
-        self._rejected: dict[int, _RejectedState] = {}
+        self._rejected: dict[int, _DivergedReplica] = {}
         for number, partition in self._groups.items():
             sources = read_mark(data_dir, number)
             if sources is not None and self.has_peers(number):
@@ -181,7 +181,7 @@ class ReplicaRepairer:
                     "the replica's rows differed from those of the majority before the node "
                     "restarted"
                 )
-                self._rejected[number] = _RejectedState(
+                self._rejected[number] = _DivergedReplica(
                     partition, sources, why, True, is_recorded=True
                 )
                 self._stop_rejected(number)
@@ -211,7 +211,7 @@ class ReplicaRepairer:
         number, group = partition.partition_id, partition.group
         if partition.broken or number in self._rejected:
             return
-        rejected = self._rejected[number] = _RejectedState(partition, sources, why, differs)
+        rejected = self._rejected[number] = _DivergedReplica(partition, sources, why, differs)
         if any(group.transfer_leadership(node) for node in sources):
             rejected.stops_at = self._calls.now() + _HAND_OVER_S
             self._request_turn(number)

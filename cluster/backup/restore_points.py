@@ -15,7 +15,7 @@ from flo.wire.status import Ran, Reason, Refusal
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from cluster.backup.node_calls import NodeCalls
+    from cluster.backup.node_calls import BackupRpcClient
     from cluster.primitives.operation import DoneCallback
     from cluster.raft.types import NodeId
     from cluster.routing.calls import Outcome
@@ -31,7 +31,7 @@ class RestorePointAttempt:
 
     def __init__(
         self,
-        calls: NodeCalls,
+        calls: BackupRpcClient,
         replicas: Mapping[int, tuple[NodeId, ...]],
         token: int,
         done: DoneCallback,

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 from cluster.backup import write_barriers
 from cluster.backup.digests import StateDigestJobs
 from cluster.backup.last_restore_point import LastRestorePoint, commit_of, read_last_cut
-from cluster.backup.node_calls import NodeCalls
+from cluster.backup.node_calls import BackupRpcClient
 from cluster.backup.replica_reader import ReplicaReader
 from cluster.backup.restore_points import RestorePointAttempt
 from cluster.control.topology import CONTROL
@@ -69,7 +69,7 @@ class BackupService:
         self._dispatcher = parts.dispatcher
         self._rng = devices.rng
         self._control = control_relay(parts.dispatcher)
-        self.calls = calls = NodeCalls(
+        self.calls = calls = BackupRpcClient(
             topology.node_id, groups, parts.forwarding, devices.clock, parts.timing
         )
         self._digests = StateDigestJobs(devices)
@@ -98,9 +98,9 @@ class BackupService:
         ):
             calls.serve(OP_OF_REQUEST[cast("Any", shape.kind)].code, shape, serve, *fields)
             parts.router.serve(shape.kind, self._at_node)
-        parts.router.serve(wire.BackupPlan, self._plan)
+        parts.router.serve(wire.BackupSourcesRequest, self._plan)
         parts.router.serve(wire.RestorePointCreate, self._cut)
-        parts.router.serve(wire.BackupNote, self._note)
+        parts.router.serve(wire.BackupCompletedNotice, self._note)
 
     @property
     def last_cut(self) -> LastRestorePoint:
@@ -191,7 +191,8 @@ class BackupService:
             done(Done())
             return
         commit = commit_of(
-            self._topology.cluster_id, LastRestorePoint(*cast(wire.BackupNote, asked.body))
+            self._topology.cluster_id,
+            LastRestorePoint(*cast(wire.BackupCompletedNotice, asked.body)),
         )
         noted = translating(lambda _: Done(), done)
         self._control.send(commit, without_session(asked.context), noted)

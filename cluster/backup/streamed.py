@@ -10,7 +10,7 @@ from cluster.storage.snapshots import SnapshotInfo
 
 if TYPE_CHECKING:
     from cluster.partition.partition import Partition
-    from cluster.storage.pinned_state import PinnedState
+    from cluster.storage.pinned_state import PinnedLmdbSnapshot
     from cluster.storage.wal import Wal
     from cluster.util.clock import Clock
 
@@ -20,7 +20,7 @@ _FINISHED_S: Final = 2.0
 
 
 class _SnapshotStream:
-    def __init__(self, partition: Partition, state: PinnedState, term: int) -> None:
+    def __init__(self, partition: Partition, state: PinnedLmdbSnapshot, term: int) -> None:
         self.partition = partition
         self.state = state
         self.index, self.term = partition.replica.stored_index, term

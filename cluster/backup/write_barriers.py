@@ -12,7 +12,7 @@ from cluster.storage.records import COMMANDS_KIND
 from cluster.storage.wal_errors import WalFailed
 from flo.wire.crc import crc32
 from flo.wire.messages.backup import RestorePointEntry
-from flo.wire.shapes import Bool, Int, ListShape, Record
+from flo.wire.shapes import Bool, Int, ListShape, NamedTupleShape
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
@@ -59,12 +59,16 @@ class BarrierRequest(NamedTuple):
 
 _U16: Final = Int(0, 2**16 - 1)
 _U64: Final = Int(0, 2**64 - 1)
-ORDER: Final = Record(BarrierRequest, Int(1, 2**64 - 1), ListShape(_U16, 2**16, least=1), Bool())
+ORDER: Final = NamedTupleShape(
+    BarrierRequest, Int(1, 2**64 - 1), ListShape(_U16, 2**16, least=1), Bool()
+)
 LED: Final = ListShape(_U16, 2**16)
-MARKS: Final = ListShape(Record(RestorePointEntry, _U16, _U16, _U64, _U64, _U64, _U64), 2**16)
+MARKS: Final = ListShape(
+    NamedTupleShape(RestorePointEntry, _U16, _U16, _U64, _U64, _U64, _U64), 2**16
+)
 
 
-class _AppendedMarkers(NamedTuple):
+class _AppendedRestoreMarkers(NamedTuple):
     partitions: list[Partition]
     marks: list[RestorePointEntry]
     tell: Tell
@@ -97,7 +101,7 @@ class WriteBarriers:
         self._since = 0.0
         self._hold_s = HOLD_S
         self._rests_until = 0.0
-        self._appended: list[_AppendedMarkers] = []
+        self._appended: list[_AppendedRestoreMarkers] = []
 
     def leads(self, _order: BarrierRequest, tell: Tell) -> None:
         """Tells the partitions that this node leads."""
@@ -131,7 +135,7 @@ class WriteBarriers:
                 marks = [self._append_to(each, order) for each in self._held]
                 now = self._clock.monotonic()
                 until = now + commit_s(self._timing, now)
-                self._appended.append(_AppendedMarkers(list(self._held), marks, tell, until))
+                self._appended.append(_AppendedRestoreMarkers(list(self._held), marks, tell, until))
             except (LogFullError, WalFailed):
                 message = f"the disk of node {self._node_id} is full, or has failed"
                 refusal = refused(Reason.WRITES_STOPPED, message)
@@ -214,7 +218,7 @@ def _objection(number: int, partition: Partition | None) -> Result | None:
     return None
 
 
-def _outcome(appended: _AppendedMarkers, now: float) -> Result | None:
+def _outcome(appended: _AppendedRestoreMarkers, now: float) -> Result | None:
     """None while an entry may still be committed. A leader never replaces its own entries."""
     for partition, mark in zip(appended.partitions, appended.marks, strict=True):
         if partition.broken or partition.group.leads_term != mark.term:

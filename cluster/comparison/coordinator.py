@@ -14,7 +14,7 @@ from flo.wire.status import Reason, Refusal
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from cluster.backup.node_calls import NodeCalls
+    from cluster.backup.node_calls import BackupRpcClient
     from cluster.partition.partition import Partition
     from cluster.raft.types import NodeId
     from cluster.routing.calls import Outcome
@@ -53,7 +53,7 @@ class ReplicaComparison:
     def __init__(
         self,
         partition: Partition,
-        calls: NodeCalls,
+        calls: BackupRpcClient,
         serial: int,
         on_end: Callable[[], None],
         *,

@@ -10,13 +10,13 @@ from cluster.comparison.ranges import END, LATE, RangeDigest, RangeDigests, RowR
 from cluster.upkeep.compaction import INSTALLING
 from flo._version import full_version
 from flo.wire.messages import comparison as wire
-from flo.wire.shapes import Blob, Bool, Int, ListShape, Record
+from flo.wire.shapes import Blob, Bool, Int, ListShape, NamedTupleShape
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from cluster.backup.node_calls import NodeCalls, Tell
+    from cluster.backup.node_calls import BackupRpcClient, Tell
     from cluster.backup.repairs import ReplicaRepairer
     from cluster.control.devices import NodeEnvironment
     from cluster.partition.partition import Partition
@@ -31,9 +31,9 @@ U16: Final = Int(0, 2**16 - 1)
 U64: Final = Int(0, 2**64 - 1)
 TEXT: Final = Blob(0, wire.DETAIL_BYTES_MAX)
 _KEY: Final = Blob(0, 2**32)
-_RANGE: Final = Record(RowRange, U16, U64, Int(0, END), _KEY, U64)
-_DIGEST: Final = Record(RangeDigest, TEXT, TEXT, TEXT, Int(0, END), _KEY, U64, U64)
-_VERDICT: Final = Record(
+_RANGE: Final = NamedTupleShape(RowRange, U16, U64, Int(0, END), _KEY, U64)
+_DIGEST: Final = NamedTupleShape(RangeDigest, TEXT, TEXT, TEXT, Int(0, END), _KEY, U64, U64)
+_VERDICT: Final = NamedTupleShape(
     ComparisonResult, U16, Bool(), Bool(), U16, U64, TEXT, TEXT, ListShape(U16, 2**16)
 )
 
@@ -44,7 +44,7 @@ class ComparisonResponder:
     def __init__(
         self,
         groups: Mapping[int, Partition],
-        calls: NodeCalls,
+        calls: BackupRpcClient,
         repairs: ReplicaRepairer,
         devices: NodeEnvironment,
     ) -> None:

@@ -13,7 +13,7 @@ from cluster.primitives.kv import keyspace
 from cluster.state.checked_pages import PageCheckingReader
 from cluster.state.checksum import corrupt
 from cluster.state.errors import CorruptState
-from cluster.state.store import FileTransaction, ReadTransaction, Table
+from cluster.state.store import FileReadTransaction, ReadTransaction, Table
 from cluster.upkeep.space import space_of
 from flo.wire.messages.comparison import DAMAGED, DETAIL_BYTES_MAX, INTACT, UNCHECKED
 
@@ -72,7 +72,7 @@ def digest_steps(
 ) -> Iterator[RangeDigest | None]:
     """Yields None after each short step, and at last the result. Equal states end the range at the
     same row. Raises `CorruptState`."""
-    pages = stored.stored_rows() if isinstance(stored, FileTransaction) else None
+    pages = stored.stored_rows() if isinstance(stored, FileReadTransaction) else None
     if pages is not None:
         txn.move_to(PageCheckingReader(stored, pages))
     digest = blake2b(digest_size=16)

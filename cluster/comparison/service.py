@@ -14,11 +14,11 @@ from cluster.gate.refusals import out_of_range
 from flo.wire.admin.member_ops import COMPARE
 from flo.wire.messages import comparison as wire
 from flo.wire.registry import OP_OF_REQUEST
-from flo.wire.shapes import ListShape, Record
+from flo.wire.shapes import ListShape, NamedTupleShape
 from flo.wire.status import Reason, Refusal
 
 if TYPE_CHECKING:
-    from cluster.backup.node_calls import NodeCalls, Tell
+    from cluster.backup.node_calls import BackupRpcClient, Tell
     from cluster.backup.service import BackupDependencies
     from cluster.comparison.participant import ComparisonResponder
     from cluster.control.topology import Topology
@@ -36,8 +36,8 @@ _LOOK_EVERY_S: Final = 5.0
 _POLL_S: Final = 0.5
 _ANSWER_S: Final = 3.0
 _CODE: Final = OP_OF_REQUEST[wire.ReplicasCompare].code
-_RESULTS: Final = ListShape(Record(wire.ReplicaResult, U16, TEXT, TEXT), 2**16)
-_PROGRESS: Final = Record(wire.ReplicasCompared, TEXT, TEXT, U16, U64, U64, U64, _RESULTS)
+_RESULTS: Final = ListShape(NamedTupleShape(wire.ReplicaComparisonResult, U16, TEXT, TEXT), 2**16)
+_PROGRESS: Final = NamedTupleShape(wire.ReplicasCompared, TEXT, TEXT, U16, U64, U64, U64, _RESULTS)
 _NO_LEADER: Final = wire.ReplicasCompared(wire.INTERRUPTED, b"the partition has no leader")
 
 
@@ -55,7 +55,7 @@ class ComparisonService:
         self,
         topology: Topology,
         parts: BackupDependencies,
-        calls: NodeCalls,
+        calls: BackupRpcClient,
         participant: ComparisonResponder,
         node_heartbeats: NodeHeartbeats,
     ) -> None:
@@ -159,7 +159,7 @@ class ComparisonService:
         if partition is None or not is_alone or not self._compaction.cannot_rebuild(number):
             return _NO_LEADER
         detail = partition.damage.encode()[: wire.DETAIL_BYTES_MAX]
-        result = wire.ReplicaResult(own, wire.DAMAGED, detail)
+        result = wire.ReplicaComparisonResult(own, wire.DAMAGED, detail)
         return wire.ReplicasCompared(wire.FINISHED, replicas=(result,))
 
     def _serve(self, asked: wire.ReplicasCompare, tell: Tell) -> None:

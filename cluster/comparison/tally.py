@@ -12,7 +12,7 @@ from flo.wire.messages.comparison import (
     INTACT,
     REPAIRING,
     UNCHECKED,
-    ReplicaResult,
+    ReplicaComparisonResult,
 )
 
 if TYPE_CHECKING:
@@ -31,7 +31,7 @@ class DigestTally:
         self.agreeing = list(self.nodes)
         """The replicas whose rows have verified and were equal in all ranges so far."""
         self.releases: dict[NodeId, bytes] = {}
-        self._others: dict[NodeId, ReplicaResult] = {}
+        self._others: dict[NodeId, ReplicaComparisonResult] = {}
 
     def count(self, digests: Mapping[NodeId, RangeDigest]) -> RangeDigest | None:
         """Takes a range's digest of each agreeing replica. The group with the most voters
@@ -43,7 +43,7 @@ class DigestTally:
                 groups.setdefault(digest, []).append(node)
             else:
                 status = digest.status if digest.status in (DAMAGED, REPAIRING) else UNCHECKED
-                self._others[node] = ReplicaResult(node, status, digest.detail)
+                self._others[node] = ReplicaComparisonResult(node, status, digest.detail)
         best = max(groups, key=lambda each: self._votes(groups[each]), default=None)
         self.agreeing = [] if best is None else groups.pop(best)
         for nodes in groups.values():
@@ -67,14 +67,14 @@ class DigestTally:
                 return node
         return 0
 
-    def results(self, replaced: NodeId = 0) -> tuple[ReplicaResult, ...]:
+    def results(self, replaced: NodeId = 0) -> tuple[ReplicaComparisonResult, ...]:
         return tuple([self._result(node, replaced) for node in sorted(self.nodes)])
 
-    def _result(self, node: NodeId, replaced: NodeId) -> ReplicaResult:
+    def _result(self, node: NodeId, replaced: NodeId) -> ReplicaComparisonResult:
         result = self._others.get(node)
         if result is None:
             if not self._is_undecided:
-                return ReplicaResult(node, INTACT)
+                return ReplicaComparisonResult(node, INTACT)
             result = _differs(node, self.having(DIFFERS))
         if node == replaced:
             return result._replace(status=REPAIRING)
@@ -83,8 +83,8 @@ class DigestTally:
             return result._replace(detail=result.detail[: DETAIL_BYTES_MAX - len(ending)] + ending)
         return result
 
-    def fault_of(self, node: NodeId) -> ReplicaResult:
-        return self._others.get(node, ReplicaResult(node, INTACT))
+    def fault_of(self, node: NodeId) -> ReplicaComparisonResult:
+        return self._others.get(node, ReplicaComparisonResult(node, INTACT))
 
     def _obstacle(self, node: NodeId) -> bytes:
         """A checksum proves damage; a difference needs a majority."""
@@ -108,6 +108,6 @@ class DigestTally:
         return len(self._voters.intersection(nodes))
 
 
-def _differs(node: NodeId, others: list[NodeId]) -> ReplicaResult:
+def _differs(node: NodeId, others: list[NodeId]) -> ReplicaComparisonResult:
     detail = f"its rows differ from those of {listed('node', sorted(others))}"
-    return ReplicaResult(node, DIFFERS, detail.encode())
+    return ReplicaComparisonResult(node, DIFFERS, detail.encode())

@@ -38,7 +38,7 @@ class _LoadedCertificate(NamedTuple):
         return self.begins_ms <= now_ms <= self.ends_ms
 
 
-class _ReloadingContext(ssl.SSLContext):
+class _ReloadingSslContext(ssl.SSLContext):
     """Hands each new connection to `current`.
 
     A context cannot forget an authority, nor the sessions that it has granted, so each change of
@@ -82,7 +82,7 @@ class Certificates:
                 f"{error}.\nCorrect the file, or its path in [tls]; see "
                 "docs/operate/security.md#tls"
             ) from error
-        self._following = _ReloadingContext(ssl.PROTOCOL_TLS_SERVER)
+        self._following = _ReloadingSslContext(ssl.PROTOCOL_TLS_SERVER)
         self._following.follow(self._in_force.context)
         self._found: _LoadedCertificate | str = self._in_force
         """What the latest read gave, or why it gave nothing. The thread writes nothing else."""

@@ -3,16 +3,16 @@
 from cluster.control.data_directory import DataDirectory, IncarnationMismatch
 from cluster.control.document import MembershipDocument
 from cluster.levels import FIRST, NEWEST, release_of
-from cluster.peers.identity import Identity, PeerRefusal, RefusalCode
+from cluster.peers.identity import PeerIdentity, PeerRefusal, RefusalCode
 from cluster.storage.sealed_files import DataDirectoryError
 
 
 def own_identity(
     directory: DataDirectory, client_address: str, level: int = NEWEST, start_id: int = 0
-) -> Identity:
+) -> PeerIdentity:
     """The identity that this node presents to peers; `level` is the highest that its program
     knows."""
-    return Identity(
+    return PeerIdentity(
         cluster_id=directory.founding.cluster_id,
         incarnation=directory.incarnation,
         generation=directory.generation,
@@ -28,7 +28,7 @@ def own_identity(
 
 
 def admit(
-    directory: DataDirectory, identity: Identity, document: MembershipDocument | None = None
+    directory: DataDirectory, identity: PeerIdentity, document: MembershipDocument | None = None
 ) -> PeerRefusal | None:
     """Checks a peer, and records a founder's identity, synced, when it is seen for the first time.
     A node that `document` does not know yet may have joined while this one was unreachable.
@@ -74,7 +74,7 @@ def admit(
     return _remember(directory, identity)
 
 
-def _remember(directory: DataDirectory, identity: Identity) -> PeerRefusal | None:
+def _remember(directory: DataDirectory, identity: PeerIdentity) -> PeerRefusal | None:
     node_id, own_id = identity.node_id, directory.node_id
     if (identity.is_new or identity.is_untried) and not directory.is_founder:
         # This node cannot know the first incarnation, but the bootstrap is long over.

@@ -69,7 +69,7 @@ class MessageFlusher:
 
 
 class NodeStorage(Protocol):
-    """The stored data of a node; see `cluster.assembly.data.NodeData`."""
+    """The stored data of a node; see `cluster.assembly.data.OpenNodeStorage`."""
 
     @property
     def directory(self) -> DataDirectory: ...

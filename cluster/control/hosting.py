@@ -14,7 +14,7 @@ from cluster.control.document import CONTROL
 from cluster.control.identity_row import is_only_row
 from cluster.raft.configuration import NUMBER_BITS
 from cluster.storage.files import is_disk_failure
-from cluster.storage.missing_store import MissingStore
+from cluster.storage.missing_store import PlaceholderStore
 from cluster.storage.sealed_files import DataDirectoryError
 
 if TYPE_CHECKING:
@@ -153,7 +153,7 @@ class ReplicaManager:
         topology, members = self._topology, partition.group.members
         if number == CONTROL or topology.node_id in topology.document.plan[number].nodes:
             return False
-        if isinstance(partition.replica.backing, MissingStore):
+        if isinstance(partition.replica.backing, PlaceholderStore):
             return False  # Its state may have had a later configuration.
         committed = topology.configurations[number]
         is_newest = committed.entry > 0 and not members.current.is_after(committed)

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 
 from cluster.control.bootstrap_config import BootstrapConfig
 from cluster.control.document import MembershipDocument, document_of
-from cluster.gate.grants import KeyTable, table_of_json
+from cluster.gate.grants import ApiKeyTable, table_of_json
 from cluster.util.addresses import NODE_ID_MAX, Address, check_machine, check_zone, parse_address
 
 JOIN: Final = 1
@@ -63,7 +63,7 @@ class JoinResponse(NamedTuple):
     node_id: int
     founding: BootstrapConfig
     document: MembershipDocument
-    keys: KeyTable
+    keys: ApiKeyTable
     """So the node refuses clients without a key from its first moment."""
 
     def to_message(self) -> list[object]:

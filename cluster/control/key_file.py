@@ -7,7 +7,7 @@ a node knows from its first moment whom to refuse, also while the control partit
 import logging
 from pathlib import Path
 
-from cluster.gate.grants import KeyTable, table_of_json
+from cluster.gate.grants import ApiKeyTable, table_of_json
 from cluster.storage.sealed_files import (
     LEVEL_FORMAT,
     DataDirectoryError,
@@ -21,10 +21,10 @@ logger = logging.getLogger("flo.node")
 KEYS_FILE = "keys.json"
 
 
-def load_keys(directory: Path) -> KeyTable:
+def load_keys(directory: Path) -> ApiKeyTable:
     path = directory / KEYS_FILE
     if not path.exists():
-        return KeyTable()
+        return ApiKeyTable()
     try:
         return table_of_json(read_sealed(path))
     except DataDirectoryError:
@@ -32,9 +32,9 @@ def load_keys(directory: Path) -> KeyTable:
             "%s is unreadable: all API keys are rejected until the file is restored from the log",
             path,
         )
-        return KeyTable(is_closed=True)
+        return ApiKeyTable(is_closed=True)
 
 
-def store_keys(directory: Path, table: KeyTable) -> None:
+def store_keys(directory: Path, table: ApiKeyTable) -> None:
     """Synced when this returns. Raises DataDirectoryError."""
     write_sealed(directory / KEYS_FILE, table.to_json(), sync_file, LEVEL_FORMAT, mode=0o600)

@@ -15,7 +15,7 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from cluster.gate.grants import ApiKey, KeyTable, key_of_json
+from cluster.gate.grants import ApiKey, ApiKeyTable, key_of_json
 from cluster.primitives.kv import commands as kv
 from cluster.primitives.kv.system import system_namespace
 from flo.wire.messages.access import KEYS_MAX, AuditRow
@@ -34,7 +34,7 @@ _STORED: Final = system_namespace(NAMESPACE)
 _LAST: Final = (1 << 48) - 1
 
 
-class KeyTableHeader(NamedTuple):
+class ApiKeyTableHeader(NamedTuple):
     version: int = 0
     closed: bool = False
     keys: int = 0
@@ -44,9 +44,9 @@ def encoded(content: object) -> bytes:
     return json.dumps(content, separators=(",", ":")).encode()
 
 
-def head_of(value: bytes) -> KeyTableHeader:
+def head_of(value: bytes) -> ApiKeyTableHeader:
     content = json.loads(value)
-    return KeyTableHeader(content["version"], content["closed"], content["keys"])
+    return ApiKeyTableHeader(content["version"], content["closed"], content["keys"])
 
 
 def key_of(value: bytes) -> ApiKey:
@@ -63,19 +63,19 @@ def audit_key(time_ms: int, number: int, node_id: int) -> bytes:
     return AUDIT + b"%012x%012x%04x" % (_LAST - time_ms, _LAST - number, node_id)
 
 
-class KeyTableReader:
+class ApiKeyTableReader:
     """Reads the keys from a replica's state, and parses only those that have changed."""
 
     def __init__(self) -> None:
         self._parsed: dict[bytes, ApiKey] = {}
 
-    def read(self, known_version: int, txn: ReadTransaction) -> KeyTable | None:
+    def read(self, known_version: int, txn: ReadTransaction) -> ApiKeyTable | None:
         """None unless the state has a later version."""
         stored = kv.kv_get(txn, 0, _STORED, HEAD)
-        head = KeyTableHeader() if stored is None else head_of(stored.value)
+        head = ApiKeyTableHeader() if stored is None else head_of(stored.value)
         if head.version <= known_version:
             return None
         page = kv.kv_scan(txn, 0, _STORED, KEY, b"", limit=KEYS_MAX, max_bytes=1 << 30)
         values = [record.value for _, record in page.entries]
         self._parsed = {each: self._parsed.get(each) or key_of(each) for each in values}
-        return KeyTable(head.version, head.closed, tuple(self._parsed.values()))
+        return ApiKeyTable(head.version, head.closed, tuple(self._parsed.values()))

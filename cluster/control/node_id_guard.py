@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from cluster.peers.identity import PeerRefusal, RefusalCode
 
 if TYPE_CHECKING:
-    from cluster.peers.identity import Identity
+    from cluster.peers.identity import PeerIdentity
     from cluster.raft.types import NodeId
     from cluster.util.clock import Clock
 
@@ -25,7 +25,7 @@ class NodeIdGuard:
         self._holders: dict[NodeId, tuple[str, float]] = {}
         """The incarnation that was last connected, and when its place becomes free."""
 
-    def refuse(self, identity: Identity) -> PeerRefusal | None:
+    def refuse(self, identity: PeerIdentity) -> PeerRefusal | None:
         incarnation, free_at = self._holders.get(identity.node_id, (identity.incarnation, 0.0))
         if incarnation == identity.incarnation or self._clock.monotonic() >= free_at:
             return None
@@ -36,7 +36,7 @@ class NodeIdGuard:
             f"replace the old one once that has been unreachable for {self._wait_s:g} s",
         )
 
-    def connected(self, identity: Identity) -> None:
+    def connected(self, identity: PeerIdentity) -> None:
         self._holders[identity.node_id] = identity.incarnation, inf
 
     def disconnected(self, node_id: NodeId) -> None:

@@ -34,7 +34,7 @@ _AGAIN_S = 10.0
 """Delay after a failure such as a full disk; each attempt is logged."""
 
 
-class UpgradableGroup(Protocol):
+class UpgradableRaftGroup(Protocol):
     """The part of `RaftGroup` that raises a level."""
 
     @property
@@ -49,7 +49,7 @@ class UpgradableGroup(Protocol):
     def propose(self, payload: bytes, kind: int) -> LogPosition: ...
 
 
-class UpgradableState(Protocol):
+class UpgradableReplica(Protocol):
     """The part of `Replica` that knows its level."""
 
     @property
@@ -63,10 +63,10 @@ class UpgradablePartition(Protocol):
     def partition_id(self) -> int: ...
 
     @property
-    def group(self) -> UpgradableGroup: ...
+    def group(self) -> UpgradableRaftGroup: ...
 
     @property
-    def replica(self) -> UpgradableState: ...
+    def replica(self) -> UpgradableReplica: ...
 
     @property
     def broken(self) -> str | None: ...

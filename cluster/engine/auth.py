@@ -13,7 +13,7 @@ class AccessDenial(NamedTuple):
     message: str
 
 
-class KeyRequest(NamedTuple):
+class ApiKeyAdminRequest(NamedTuple):
     """A request about the cluster's API keys, whose fields are within the limits of its keys."""
 
     action: Literal["list", "create", "rotate", "remove"]
@@ -29,7 +29,7 @@ class KeyRequest(NamedTuple):
     limit: int = 1
 
 
-class KeyEntry(NamedTuple):
+class ApiKeyListEntry(NamedTuple):
     """A time of 0 is never."""
 
     name: str
@@ -40,8 +40,8 @@ class KeyEntry(NamedTuple):
     used_ms: int = 0
 
 
-class KeyReport(NamedTuple):
-    keys: Sequence[KeyEntry]
+class ApiKeyAdminResponse(NamedTuple):
+    keys: Sequence[ApiKeyListEntry]
     """A page of the list; after a change the new key, unless this node is unconfirmed."""
     more: bool
     is_required: bool
@@ -66,7 +66,7 @@ class CallerContext(Protocol):
 
     def audit(self, action: str, namespace: bytes, name: bytes) -> None: ...
 
-    async def order(self, order: KeyRequest) -> KeyReport | AccessDenial:
+    async def order(self, order: ApiKeyAdminRequest) -> ApiKeyAdminResponse | AccessDenial:
         """The node runs it with this caller's permissions, never with the engine's."""
         ...
 

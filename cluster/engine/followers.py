@@ -6,15 +6,15 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
 
-from cluster.engine.followers_events import EventFollower
-from cluster.engine.followers_streams import StreamFollower
+from cluster.engine.followers_events import EventTriggerConsumer
+from cluster.engine.followers_streams import StreamTriggerConsumer
 from cluster.engine.work import GatewayOf, Push
 from flo._rpc.retry_loop import PAUSES
 from flo.exceptions import ConflictError, FloError
 from flo.functions._store import system_keys as system
-from flo.functions._store.followers import FollowerEntry, followed_by
+from flo.functions._store.followers import TriggerRegistryEntry, followed_by
 from flo.functions._store.gateway import BLOCK_MS
-from flo.wire.messages.engine import SystemRead, SystemRows
+from flo.wire.messages.engine import SystemKeyPage, SystemKeysRead
 from flo.wire.messages.engine_terms import ENGINE, REGISTRY
 from flo.wire.routing import partition_of_slot
 from flo.wire.run_terms import ITEMS_MAX
@@ -25,13 +25,13 @@ _logger = logging.getLogger("flo.engine")
 async def follow(gateway_of: GatewayOf, partition: int, push: Push | None = None) -> None:
     """Runs until it is cancelled. Several may run for one partition at once. Without `push` it
     serves no endpoints."""
-    tasks: dict[tuple[FollowerEntry, int], asyncio.Task[None]] = {}
+    tasks: dict[tuple[TriggerRegistryEntry, int], asyncio.Task[None]] = {}
 
     async def watch() -> None:
         gateway = gateway_of(ENGINE)
-        body = SystemRead(ENGINE, partition, REGISTRY, limit=ITEMS_MAX)
+        body = SystemKeysRead(ENGINE, partition, REGISTRY, limit=ITEMS_MAX)
         while True:
-            page: SystemRows = await gateway.ask(body, partition, body.wait_ms)
+            page: SystemKeyPage = await gateway.ask(body, partition, body.wait_ms)
             if page.digest is None:
                 continue
             entries = await _entries(gateway_of, partition)
@@ -45,9 +45,9 @@ async def follow(gateway_of: GatewayOf, partition: int, push: Push | None = None
         await _repeat(f"the trigger registry of partition {partition}", watch)
 
 
-async def _entries(gateway_of: GatewayOf, partition: int) -> set[tuple[FollowerEntry, int]]:
+async def _entries(gateway_of: GatewayOf, partition: int) -> set[tuple[TriggerRegistryEntry, int]]:
     """What the partition follows, each with the version of its entry."""
-    entries: set[tuple[FollowerEntry, int]] = set()
+    entries: set[tuple[TriggerRegistryEntry, int]] = set()
     for row in await system.scan(gateway_of(ENGINE), partition, REGISTRY):
         if (followed := followed_by(row.key)) is None:
             continue
@@ -60,16 +60,16 @@ async def _entries(gateway_of: GatewayOf, partition: int) -> set[tuple[FollowerE
 
 
 def _follower(
-    gateway_of: GatewayOf, partition: int, followed: FollowerEntry
-) -> EventFollower | StreamFollower:
+    gateway_of: GatewayOf, partition: int, followed: TriggerRegistryEntry
+) -> EventTriggerConsumer | StreamTriggerConsumer:
     gateway = gateway_of(followed.namespace)
     if followed.function:
-        return StreamFollower(gateway, followed.function)
-    return EventFollower(gateway, partition)
+        return StreamTriggerConsumer(gateway, followed.function)
+    return EventTriggerConsumer(gateway, partition)
 
 
 async def _keep(
-    gateway_of: GatewayOf, partition: int, followed: FollowerEntry, push: Push | None
+    gateway_of: GatewayOf, partition: int, followed: TriggerRegistryEntry, push: Push | None
 ) -> None:
     async def rounds() -> None:
         while True:

@@ -65,13 +65,13 @@ class _EventRecord(NamedTuple):
     data: object = None
 
 
-class EventFollower:
+class EventTriggerConsumer:
     """After an error it must not be used again: a new one reads the cursor."""
 
     def __init__(self, gateway: Gateway, partition: int) -> None:
         self._gateway = gateway
         self._partition = partition
-        self._stored: wire.SystemRow | None = None
+        self._stored: wire.SystemKeyRow | None = None
         self._cursor = b""
         self._pending: list[_EventRecord] = []
         """Read, and not yet worked off."""
@@ -99,10 +99,10 @@ class EventFollower:
             await self._commit(self._stored, posts)
         return True
 
-    async def _load(self, wait_ms: int) -> wire.SystemRow | None:
+    async def _load(self, wait_ms: int) -> wire.SystemKeyRow | None:
         """An import may bring the cursor later than the entry of the registry."""
-        body = wire.SystemRead(self._gateway.namespace, self._partition, CURSOR)
-        page: wire.SystemRows = await self._gateway.ask(body, self._partition)
+        body = wire.SystemKeysRead(self._gateway.namespace, self._partition, CURSOR)
+        page: wire.SystemKeyPage = await self._gateway.ask(body, self._partition)
         if not page.rows and wait_ms:
             body = body._replace(seen=page.digest, wait_ms=wait_ms)
             page = await self._gateway.ask(body, self._partition, wait_ms)
@@ -158,12 +158,12 @@ class EventFollower:
         gateway, slot = self._gateway, self._partition
         names = tuple(dict.fromkeys([each.event.name.encode() for each in batch if each.event]))
         paths: wire.EventMatchPaths = await gateway.ask(
-            wire.EventPaths(gateway.namespace, slot, names), slot
+            wire.EventMatchPathsRequest(gateway.namespace, slot, names), slot
         )
         batch, matches = _matches(batch, dict(zip(names, paths.paths, strict=True)))
         if not matches:
             return batch, {}, False
-        body = wire.EventListeners(gateway.namespace, slot, tuple(matches), POSTS_MAX)
+        body = wire.EventListenersRequest(gateway.namespace, slot, tuple(matches), POSTS_MAX)
         page: wire.EventListenerPage = await gateway.ask(body, slot)
         found: dict[bytes, list[wire.EventListener]] = {}
         for listener in page.listeners:
@@ -229,12 +229,12 @@ class EventFollower:
                 return False
         return True
 
-    async def _commit(self, stored: wire.SystemRow, posts: list[Post]) -> None:
-        write = wire.SystemChange(CURSOR, self._cursor)
+    async def _commit(self, stored: wire.SystemKeyRow, posts: list[Post]) -> None:
+        write = wire.SystemKeyChange(CURSOR, self._cursor)
         version = await system.commit(
             self._gateway, self._partition, {CURSOR: stored.version}, (write,), tuple(posts)
         )
-        self._stored = wire.SystemRow(CURSOR, self._cursor, version)
+        self._stored = wire.SystemKeyRow(CURSOR, self._cursor, version)
 
 
 def _matches(

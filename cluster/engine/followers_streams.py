@@ -19,7 +19,7 @@ from flo.functions._store.triggers import (
     trigger_key,
 )
 from flo.wire.limits import READ_LIMIT_MAX
-from flo.wire.messages.engine import SystemChange, SystemRead, SystemRows
+from flo.wire.messages.engine import SystemKeyChange, SystemKeyPage, SystemKeysRead
 from flo.wire.messages.run import RunStart
 from flo.wire.messages.run_ids import derived_id
 from flo.wire.messages.stream import Records, StreamRead, StreamRecord
@@ -31,7 +31,7 @@ _LOOK_MS = 1000
 _logger = logging.getLogger("flo.engine")
 
 
-class StreamFollower:
+class StreamTriggerConsumer:
     """After an error it must not be used again: a new one reads the cursor."""
 
     def __init__(self, gateway: Gateway, function: bytes) -> None:
@@ -71,7 +71,7 @@ class StreamFollower:
             done += count
         if done:
             key = cursor_key(self._function)
-            write = SystemChange(key, self._pending[done - 1][0])
+            write = SystemKeyChange(key, self._pending[done - 1][0])
             self._versions[key] = await system.commit(
                 self._gateway, self._slot, self._versions, (write,), tuple(posts.taken)
             )
@@ -81,8 +81,8 @@ class StreamFollower:
     async def _load(self, wait_ms: int) -> StreamTrigger | None:
         """None while there is nothing to follow; then it has waited for a change."""
         gateway, slot = self._gateway, self._slot
-        body = SystemRead(gateway.namespace, slot, trigger_key(self._function))
-        page: SystemRows = await gateway.ask(body, slot)
+        body = SystemKeysRead(gateway.namespace, slot, trigger_key(self._function))
+        page: SystemKeyPage = await gateway.ask(body, slot)
         is_set = bool(page.rows) and page.rows[0].key == body.prefix
         trigger = decode_trigger(page.rows[0].value) if is_set else None
         if trigger is not None and not await may_follow(gateway, self._function, trigger):

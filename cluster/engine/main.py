@@ -24,9 +24,9 @@ from cluster.config.access import TlsConfig
 from cluster.config.certificates import LOOK_S, Certificates
 from cluster.engine.engine import FINISH_S, Engine
 from cluster.engine.host.auth import GateAuthenticator
-from cluster.engine.host.ipc import Inbox, IpcMessage, Outbox
+from cluster.engine.host.ipc import IpcMessage, IpcReceiver, Outbox
 from cluster.engine.host.key_replica import ApiKeyReplica
-from cluster.engine.host.socket_pairs import PairConnector
+from cluster.engine.host.socket_pairs import SocketPairConnector
 from cluster.errors import StartError
 from cluster.util.clock import SystemClock
 from cluster.util.log_lines import log_to_stderr
@@ -109,7 +109,7 @@ async def _run(settings: dict[str, Any]) -> None:
     node = socket.socket(fileno=os.dup(sys.stdin.fileno()))
     outbox = Outbox(node)
     keys = ApiKeyReplica(outbox)
-    client = FloClient(_OWN_NODE, tracing=False, connector=PairConnector(outbox))
+    client = FloClient(_OWN_NODE, tracing=False, connector=SocketPairConnector(outbox))
     async with await _connected(client, settings["parent"]):
         engine = Engine(client, settings["worker"].encode())
         serving = asyncio.create_task(engine.run())
@@ -201,7 +201,7 @@ def _listen(
     receive: Callable[[IpcMessage | socket.socket], None],
     stop: Callable[[], None],
 ) -> None:
-    inbox = Inbox(node)
+    inbox = IpcReceiver(node)
     while (received := inbox.read()) is not None:
         for each in received:
             loop.call_soon_threadsafe(receive, each)

@@ -9,8 +9,8 @@ from cluster.engine.work import TaskContext
 from flo.exceptions import NotFoundError
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.schedules import (
+    FunctionScheduleStore,
     Schedule,
-    ScheduleLocation,
     ScheduleState,
     StoredSchedule,
     restart,
@@ -18,9 +18,9 @@ from flo.functions._store.schedules import (
     slots_of,
 )
 from flo.wire.messages.engine_terms import SCHEDULE
-from flo.wire.messages.run import FunctionList, Post, RunGet, RunReport, RunStart
+from flo.wire.messages.run import FunctionList, Post, RunGet, RunStart, RunTaskReport
 from flo.wire.messages.run_ids import slot_of_id
-from flo.wire.run_terms import Next, RunState
+from flo.wire.run_terms import NextRunAction, RunState
 
 STRETCH_MS = 3_600_000
 """The longest sleep, after which a corrected clock is noticed."""
@@ -69,18 +69,18 @@ def _with_slot(
     return tuple(series)
 
 
-async def serve(work: TaskContext) -> RunReport:
+async def serve(work: TaskContext) -> RunTaskReport:
     gateway, task = work.gateway, work.task
     function = task.function.removeprefix(SCHEDULE)
-    place = ScheduleLocation(gateway, function)
+    place = FunctionScheduleStore(gateway, function)
     stored, _ = await place.read()
     if stored is None:
-        return work.report(Next.CANCEL, output=b"the function has no schedule")
+        return work.report(NextRunAction.CANCEL, output=b"the function has no schedule")
     if task.run != place.run:
         # It was imported from a cluster with another number of partitions.
         successor = place.posts(exists=True, memo=task.memo)
         return work.report(
-            Next.CANCEL,
+            NextRunAction.CANCEL,
             output=b"this imported scheduler run was replaced by a new one",
             posts=successor,
         )
@@ -108,7 +108,7 @@ async def serve(work: TaskContext) -> RunReport:
     if run.summary.taken_ms > now_ms + _AHEAD_MS:
         sleep_ms = (sleep_ms + 1) // 2
     amount = min(max(1, sleep_ms), STRETCH_MS)
-    return work.report(Next.RELEASE, amount=amount, memo=memo.encode(), posts=posts)
+    return work.report(NextRunAction.RELEASE, amount=amount, memo=memo.encode(), posts=posts)
 
 
 async def _is_skipped(gateway: Gateway, function: bytes, schedule: Schedule, last_ms: int) -> bool:

@@ -9,9 +9,9 @@ from flo._rpc.retry_loop import insist
 from flo._util.cancellation import FAILURES, is_interruption
 from flo.exceptions import FloError, NotConnectedError
 from flo.functions._store.values import describe, text_of
-from flo.wire.messages.run import RunReport
+from flo.wire.messages.run import RunTaskReport
 from flo.wire.messages.run_ids import format_id, slot_of_id
-from flo.wire.run_terms import Next
+from flo.wire.run_terms import NextRunAction
 from flo.wire.status import Reason
 
 _OUTAGE_PAUSE_MS = 250
@@ -47,9 +47,9 @@ class TaskExecution:
             _logger.warning(
                 "failing %s, because the cluster rejected its result: %s", self, refusal
             )
-            await self._send(self.work.report(Next.FAIL, output=describe(refusal)))
+            await self._send(self.work.report(NextRunAction.FAIL, output=describe(refusal)))
 
-    async def _decide(self, handlers: HandlerRegistry) -> RunReport:
+    async def _decide(self, handlers: HandlerRegistry) -> RunTaskReport:
         work = self.work
         try:
             return await (await handlers.of(work.task.function))(work)
@@ -60,11 +60,11 @@ class TaskExecution:
                 _logger.warning(
                     "%s is postponed, because the cluster is unavailable: %s", self, error
                 )
-                return work.report(Next.RELEASE, amount=_OUTAGE_PAUSE_MS)
+                return work.report(NextRunAction.RELEASE, amount=_OUTAGE_PAUSE_MS)
             _logger.error("%s failed", self, exc_info=error)
-            return work.report(Next.AGAIN, output=describe(error))
+            return work.report(NextRunAction.AGAIN, output=describe(error))
 
-    async def _send(self, report: RunReport) -> Exception | None:
+    async def _send(self, report: RunTaskReport) -> Exception | None:
         """Returns the error if the report is invalid."""
         send = partial(self.work.gateway.write, report, slot_of_id(self.work.task.run))
         for _ in range(_SENDS):

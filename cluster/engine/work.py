@@ -4,8 +4,8 @@ from collections.abc import Awaitable, Callable
 from typing import Any, NamedTuple, TypeAlias
 
 from flo.functions._store.gateway import Gateway
-from flo.wire.messages.run import RunReport, Task
-from flo.wire.run_terms import Next
+from flo.wire.messages.run import RunTaskReport, Task
+from flo.wire.run_terms import NextRunAction
 
 GatewayOf: TypeAlias = Callable[[bytes], Gateway]
 Push: TypeAlias = Callable[[Gateway, bytes], Awaitable[None]]
@@ -19,12 +19,12 @@ class TaskContext(NamedTuple):
     task: Task
     worker: bytes
 
-    def report(self, then: Next, **fields: Any) -> RunReport:  # noqa: ANN401
+    def report(self, then: NextRunAction, **fields: Any) -> RunTaskReport:  # noqa: ANN401
         """The only report of the task."""
         run, task = self.task.run, self.task.task
-        return RunReport(self.gateway.namespace, run, task, 1, self.worker, int(then), **fields)
+        return RunTaskReport(self.gateway.namespace, run, task, 1, self.worker, int(then), **fields)
 
 
-Handler: TypeAlias = Callable[[TaskContext], Awaitable[RunReport]]
+Handler: TypeAlias = Callable[[TaskContext], Awaitable[RunTaskReport]]
 """Decides a task. The engine renews the lease meanwhile, and sends the report. An exception is a
 failed attempt, unless it says that the cluster is unavailable."""

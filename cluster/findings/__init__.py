@@ -8,7 +8,7 @@ add one.
 from cluster.findings.members import moves_in_words
 from cluster.findings.moves import PlacementProgress, plan_of
 from cluster.findings.nodes import CLOCKS_DIFFER_MS, RELEASES_DIFFER_S, release
-from cluster.findings.rows import Finding, FindingRule, Problem, Severity, listed
+from cluster.findings.rows import Finding, FindingDetails, FindingRule, Severity, listed
 from cluster.findings.table import TABLE, find
 from cluster.findings.work import BEHIND_MAX
 
@@ -18,9 +18,9 @@ __all__ = [
     "RELEASES_DIFFER_S",
     "TABLE",
     "Finding",
+    "FindingDetails",
     "FindingRule",
     "PlacementProgress",
-    "Problem",
     "Severity",
     "find",
     "listed",

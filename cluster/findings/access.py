@@ -3,14 +3,14 @@
 from datetime import UTC, datetime
 
 from cluster.findings.cluster_view import ClusterView
-from cluster.findings.rows import Problem, dropping, listed
+from cluster.findings.rows import FindingDetails, dropping, listed
 
 ENDING_DAYS = 14
 _RENEW = "the node reloads the files without a restart"
 
 
-def open_to_network(known: ClusterView) -> list[Problem]:
-    found: list[Problem] = []
+def open_to_network(known: ClusterView) -> list[FindingDetails]:
+    found: list[FindingDetails] = []
     for each in known.nodes:
         address, network = each.vitals.open_address, each.vitals.open_network
         if not address:
@@ -25,13 +25,13 @@ def open_to_network(known: ClusterView) -> list[Problem]:
                 "create an API key with `flo key create`, or, if the network is private, start "
                 "with `flo node --open`"
             )
-        found.append(Problem(sentence, advice, (each.node,)))
+        found.append(FindingDetails(sentence, advice, (each.node,)))
     return found
 
 
-def keys_in_clear(known: ClusterView) -> list[Problem]:
+def keys_in_clear(known: ClusterView) -> list[FindingDetails]:
     return [
-        Problem(
+        FindingDetails(
             f"node {each.node} requires API keys but has no [tls]: keys are sent unencrypted",
             f"configure a certificate and its key in [tls] of node {each.node}, restart it, and "
             "connect clients over TLS (docs/operate/security.md#tls)",
@@ -42,8 +42,8 @@ def keys_in_clear(known: ClusterView) -> list[Problem]:
     ]
 
 
-def key_file_comment(known: ClusterView) -> list[Problem]:
-    found: list[Problem] = []
+def key_file_comment(known: ClusterView) -> list[FindingDetails]:
+    found: list[FindingDetails] = []
     if nodes := tuple([each.node for each in known.nodes if each.vitals.legacy_key]):
         sentence = (
             f"the --encryption-key-file of {listed('node', nodes)} begins with a comment, or is "
@@ -54,7 +54,7 @@ def key_file_comment(known: ClusterView) -> list[Problem]:
             " (`flo secret set`), with new values if the line can be guessed; then move it below"
             " the key, or convert the file to UTF-8"
         )
-        found.append(Problem(sentence, advice, nodes))
+        found.append(FindingDetails(sentence, advice, nodes))
     if nodes := tuple([each.node for each in known.nodes if each.vitals.legacy_secret]):
         sentence = (
             f"the --secret-file of {listed('node', nodes)} has a comment, or is in UTF-16: "
@@ -65,12 +65,12 @@ def key_file_comment(known: ClusterView) -> list[Problem]:
             "are set again (`flo secret set`); then remove the comments, or convert the file to "
             "UTF-8"
         )
-        found.append(Problem(sentence, advice, nodes))
+        found.append(FindingDetails(sentence, advice, nodes))
     return found
 
 
-def keys_behind(known: ClusterView) -> list[Problem]:
-    found: list[Problem] = []
+def keys_behind(known: ClusterView) -> list[FindingDetails]:
+    found: list[FindingDetails] = []
     for each in known.nodes:
         if each.vitals.control_stopped:
             sentence = (
@@ -85,19 +85,19 @@ def keys_behind(known: ClusterView) -> list[Problem]:
                     f"see the log of node {each.node}, and restart it; if a majority of the nodes "
                     f"stops at the same entry again, {dropping('control', entry)}"
                 )
-            found.append(Problem(sentence, advice, (each.node,)))
+            found.append(FindingDetails(sentence, advice, (each.node,)))
         elif each.vitals.lacks_keys:
             sentence = f"node {each.node} has missed a change of API keys, and serves no data"
             advice = f"start a majority of all nodes, and check the disk of node {each.node}"
-            found.append(Problem(sentence, advice, (each.node,)))
+            found.append(FindingDetails(sentence, advice, (each.node,)))
     return found
 
 
-def learns_keys(known: ClusterView) -> list[Problem]:
+def learns_keys(known: ClusterView) -> list[FindingDetails]:
     """A node that has just joined catches up, too, but nothing is lost."""
     voters = known.plan.control_voters
     return [
-        Problem(
+        FindingDetails(
             f"node {each.node} is being repaired, and does not vote on changes of API keys yet",
             "keep the other nodes running until the repaired node has caught up",
             (each.node,),
@@ -107,9 +107,9 @@ def learns_keys(known: ClusterView) -> list[Problem]:
     ]
 
 
-def ending(known: ClusterView) -> list[Problem]:
+def ending(known: ClusterView) -> list[FindingDetails]:
     return [
-        Problem(
+        FindingDetails(
             f"the certificate of node {each.node} expires on"
             f" {_shown(each.vitals.certificate_ends_ms)}",
             f"replace the TLS certificate files of node {each.node} by then; {_RENEW}",
@@ -120,9 +120,9 @@ def ending(known: ClusterView) -> list[Problem]:
     ]
 
 
-def ended(known: ClusterView) -> list[Problem]:
+def ended(known: ClusterView) -> list[FindingDetails]:
     return [
-        Problem(
+        FindingDetails(
             f"the certificate of node {each.node} expired on"
             f" {_shown(each.vitals.certificate_ends_ms)}: clients refuse to connect",
             f"replace the TLS certificate files of node {each.node}; {_RENEW}",
@@ -133,9 +133,9 @@ def ended(known: ClusterView) -> list[Problem]:
     ]
 
 
-def unusable(known: ClusterView) -> list[Problem]:
+def unusable(known: ClusterView) -> list[FindingDetails]:
     return [
-        Problem(
+        FindingDetails(
             f"node {each.node} cannot reload its TLS files, and still uses the previous ones: "
             f"{each.vitals.certificate_problem}",
             f"correct the files before node {each.node} is restarted; {_RENEW}",

@@ -8,8 +8,8 @@ from collections.abc import Callable
 from shlex import quote
 from typing import Final
 
-from cluster.findings.cluster_view import AffectedObject, ClusterView
-from cluster.findings.rows import Problem
+from cluster.findings.cluster_view import ClusterView, FindingSubject
+from cluster.findings.rows import FindingDetails
 
 FAILING: Final = "function_failing"
 UNSERVED_RUNS: Final = "runs_unserved"
@@ -49,63 +49,63 @@ RUN_PROJECTION: Final = (
 _PLACEHOLDER: Final = re.compile(r"\b(NAMESPACE|FUNCTION|QUEUE|STREAM|GROUP|PROJECTION)\b")
 
 
-def failing(known: ClusterView) -> list[Problem]:
+def failing(known: ClusterView) -> list[FindingDetails]:
     return _named(known, FAILING, _failed, RETRY_RUNS, "more functions have failed runs")
 
 
-def _failed(each: AffectedObject) -> str:
+def _failed(each: FindingSubject) -> str:
     runs = _counted(each.amount, "failed or timed-out run")
     return f"function {each.name} in namespace {each.namespace} has {runs}"
 
 
-def unserved_runs(known: ClusterView) -> list[Problem]:
+def unserved_runs(known: ClusterView) -> list[FindingDetails]:
     others = "more functions have runs that no worker can take"
     return _named(known, UNSERVED_RUNS, _unserved, START_WORKER, others)
 
 
-def _unserved(each: AffectedObject) -> str:
+def _unserved(each: FindingSubject) -> str:
     runs = _counted(each.amount, "ready run")
     sentence = f"no worker can take {runs} of function {each.name} in namespace {each.namespace}"
     return f"{sentence}: {each.detail}" if each.detail else sentence
 
 
-def dead_messages(known: ClusterView) -> list[Problem]:
+def dead_messages(known: ClusterView) -> list[FindingDetails]:
     return _named(
         known, DEAD_MESSAGES, _in_queue, REQUEUE_MESSAGES, "more queues have dead letters"
     )
 
 
-def _in_queue(each: AffectedObject) -> str:
+def _in_queue(each: FindingSubject) -> str:
     letters = _counted(each.amount, "dead letter")
     return f"queue {each.name} in namespace {each.namespace} has {letters}"
 
 
-def dead_records(known: ClusterView) -> list[Problem]:
+def dead_records(known: ClusterView) -> list[FindingDetails]:
     return _named(known, DEAD_RECORDS, _in_group, REQUEUE_RECORDS, "more groups have dead letters")
 
 
-def _in_group(each: AffectedObject) -> str:
+def _in_group(each: FindingSubject) -> str:
     letters = _counted(each.amount, "dead letter")
     return f"group {each.group} of stream {each.name} in namespace {each.namespace} has {letters}"
 
 
-def stopped_projections(known: ClusterView) -> list[Problem]:
+def stopped_projections(known: ClusterView) -> list[FindingDetails]:
     others = "more projections have stopped"
     return _named(known, STOPPED_PROJECTION, _stopped, RUN_PROJECTION, others)
 
 
-def _stopped(each: AffectedObject) -> str:
+def _stopped(each: FindingSubject) -> str:
     return f"projection {each.name} in namespace {each.namespace} has stopped: {each.detail}"
 
 
 def _named(
     known: ClusterView,
     code: str,
-    sentence: Callable[[AffectedObject], str],
+    sentence: Callable[[FindingSubject], str],
     advice: str,
     others: str,
-) -> list[Problem]:
-    summed: dict[tuple[str, str, str], AffectedObject] = {}
+) -> list[FindingDetails]:
+    summed: dict[tuple[str, str, str], FindingSubject] = {}
     for node in known.nodes:
         for each in node.vitals.affected:
             if each.code == code:
@@ -115,15 +115,15 @@ def _named(
     worst = sorted(summed.values(), key=_worst_first)
     found = [_trouble(each, sentence(each), advice) for each in worst[:NAMED_MAX]]
     if len(worst) > NAMED_MAX:
-        found.append(Problem(others, advice))
+        found.append(FindingDetails(others, advice))
     return found
 
 
-def _worst_first(each: AffectedObject) -> tuple[int, str, str, str]:
+def _worst_first(each: FindingSubject) -> tuple[int, str, str, str]:
     return -each.amount, each.namespace, each.name, each.group
 
 
-def _trouble(each: AffectedObject, sentence: str, advice: str) -> Problem:
+def _trouble(each: FindingSubject, sentence: str, advice: str) -> FindingDetails:
     names = {"namespace": each.namespace}
     if each.code == DEAD_RECORDS:
         names["stream"], names["group"] = each.name, each.group
@@ -136,7 +136,7 @@ def _trouble(each: AffectedObject, sentence: str, advice: str) -> Problem:
     parts: list[str] = _PLACEHOLDER.split(advice)
     for at in range(1, len(parts), 2):
         parts[at] = quote(names[parts[at].lower()])
-    return Problem(sentence, "".join(parts), (), (), tuple(names.items()))
+    return FindingDetails(sentence, "".join(parts), (), (), tuple(names.items()))
 
 
 def _counted(amount: int, what: str) -> str:

@@ -1,20 +1,20 @@
 """The findings about backups, and the freeze before a last one."""
 
 from cluster.findings.cluster_view import ClusterView, newest_cut
-from cluster.findings.rows import Problem, about, span
+from cluster.findings.rows import FindingDetails, about, span
 
 GRACE_S = 3_600
 UNFREEZE = "run `flo cluster unfreeze`, unless a restored cluster replaces this one"
 
 
-def late(known: ClusterView) -> list[Problem]:
+def late(known: ClusterView) -> list[FindingDetails]:
     newest = newest_cut(each.vitals for each in known.nodes)
     every_s = newest.backup_every_ms / 1000
     if not every_s or newest.last_cut_age_s <= every_s + GRACE_S:
         return []
     every = span(every_s) if every_s >= 120 else f"{every_s:g} s"
     return [
-        Problem(
+        FindingDetails(
             f"the last backup is {span(newest.last_cut_age_s)} old, and one is expected every"
             f" {every}",
             "start `flo backup follow DIR` again, or run the scheduled `flo backup create DIR`; "
@@ -23,6 +23,10 @@ def late(known: ClusterView) -> list[Problem]:
     ]
 
 
-def frozen(known: ClusterView) -> list[Problem]:
+def frozen(known: ClusterView) -> list[FindingDetails]:
     numbers = sorted({number for each in known.nodes for number in each.vitals.frozen})
-    return [about(numbers, Problem("frozen, so writes are refused", UNFREEZE))] if numbers else []
+    return (
+        [about(numbers, FindingDetails("frozen, so writes are refused", UNFREEZE))]
+        if numbers
+        else []
+    )

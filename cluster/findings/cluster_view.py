@@ -176,7 +176,7 @@ class RepeatedSnapshots(NamedTuple):
     starts: int = 0
 
 
-class AffectedObject(NamedTuple):
+class FindingSubject(NamedTuple):
     """A function, queue, group or projection that a finding is about."""
 
     code: str = ""
@@ -275,7 +275,7 @@ class NodeHealth(NamedTuple):
     """Blocked runs in the partitions that it leads."""
     blocked_names: str = ""
     """Those of their functions."""
-    affected: tuple[AffectedObject, ...] = ()
+    affected: tuple[FindingSubject, ...] = ()
     """The worst cases in the partitions that it leads."""
     full_maps: tuple[int, ...] = ()
     """Partitions whose states have outgrown their memory maps."""
@@ -396,14 +396,14 @@ def vitals_of(document: object) -> NodeHealth:
         for each in _items(told, "restarting")
     )
     told["affected"] = tuple(
-        AffectedObject(**_fields(each, AffectedObject())) for each in _items(told, "affected")
+        FindingSubject(**_fields(each, FindingSubject())) for each in _items(told, "affected")
     )
     return NodeHealth(**told)
 
 
 def _fields(
     document: object,
-    defaults: "NodeHealth | BusyPartition | StalledSnapshot | RepeatedSnapshots | AffectedObject",
+    defaults: "NodeHealth | BusyPartition | StalledSnapshot | RepeatedSnapshots | FindingSubject",
 ) -> dict[str, Any]:
     """The members of `document` that have the name and the type of a field."""
     if not isinstance(document, dict):

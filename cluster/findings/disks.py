@@ -10,7 +10,7 @@ from cluster.findings.cluster_view import (
     NodeHealth,
     PartitionView,
 )
-from cluster.findings.rows import Problem, by_partition, size, span
+from cluster.findings.rows import FindingDetails, by_partition, size, span
 
 FULL_WITHIN_S = 86_400
 SLOW_SYNC_S = 0.1
@@ -20,12 +20,12 @@ _NEARLY_USED = (
 _NO_SNAPSHOTS = ", and no space for snapshots: only a backup can repair a damaged state"
 
 
-def full(known: ClusterView) -> list[Problem]:
+def full(known: ClusterView) -> list[FindingDetails]:
     uses = {each.node: f" ({_use(each.vitals)})" for each in known.nodes if each.vitals.data_dir}
 
-    def look(partition: PartitionView) -> Iterable[Problem]:
+    def look(partition: PartitionView) -> Iterable[FindingDetails]:
         return [
-            Problem(
+            FindingDetails(
                 f"node {each.node} refuses writes: its disk is full{uses.get(each.node, '')}",
                 f"free space on the disk of node {each.node}; it then resumes automatically",
                 (each.node,),
@@ -37,7 +37,7 @@ def full(known: ClusterView) -> list[Problem]:
     stopped = by_partition(known, look)
     told = {node for each in stopped for node in each.nodes}
     return stopped + [
-        Problem(
+        FindingDetails(
             f"the disk of node {each.node} is at its reserve of {size(each.vitals.reserve_bytes)}:"
             " a partition refuses new data unless a majority of its replicas has space"
             + (_NEARLY_USED if each.vitals.space == SPACE_CRITICAL else ""),
@@ -50,9 +50,9 @@ def full(known: ClusterView) -> list[Problem]:
     ]
 
 
-def low(known: ClusterView) -> list[Problem]:
+def low(known: ClusterView) -> list[FindingDetails]:
     return [
-        Problem(
+        FindingDetails(
             f"node {each.node} has space for {size(each.vitals.headroom_bytes)} of new data"
             + (_NO_SNAPSHOTS if each.vitals.lacks_snapshots else ""),
             f"consume or delete data, or enlarge the disk of node {each.node}",
@@ -63,10 +63,10 @@ def low(known: ClusterView) -> list[Problem]:
     ]
 
 
-def filling(known: ClusterView) -> list[Problem]:
+def filling(known: ClusterView) -> list[FindingDetails]:
     are_full = {node for each in full(known) for node in each.nodes}
     return [
-        Problem(
+        FindingDetails(
             f"the disk of node {each.node} will be full in "
             f"{span(max(each.vitals.full_in_s, 120))} at the current rate: "
             f"{size(each.vitals.free_bytes)} are free ({_use(each.vitals)})",
@@ -79,9 +79,9 @@ def filling(known: ClusterView) -> list[Problem]:
     ]
 
 
-def no_room_to_compact(known: ClusterView) -> list[Problem]:
+def no_room_to_compact(known: ClusterView) -> list[FindingDetails]:
     return [
-        Problem(
+        FindingDetails(
             f"node {each.node} cannot reclaim the space of deleted data: a compaction needs "
             f"{size(each.vitals.compaction_lacks_bytes)} more free space",
             f"free space on the disk of node {each.node}; compaction is retried every minute",
@@ -99,9 +99,9 @@ def _use(vitals: NodeHealth) -> str:
     )
 
 
-def slow_syncs(known: ClusterView) -> list[Problem]:
+def slow_syncs(known: ClusterView) -> list[FindingDetails]:
     return [
-        Problem(
+        FindingDetails(
             f"{each.vitals.slow_syncs_percent} % of the syncs of node {each.node} take more than"
             f" {SLOW_SYNC_S * 1000:.0f} ms, on {each.vitals.device or 'the disk'} with"
             f" {each.vitals.data_dir}: writes that wait for this node take as long",
@@ -114,9 +114,9 @@ def slow_syncs(known: ClusterView) -> list[Problem]:
     ]
 
 
-def no_boot_id(known: ClusterView) -> list[Problem]:
+def no_boot_id(known: ClusterView) -> list[FindingDetails]:
     return [
-        Problem(
+        FindingDetails(
             f"node {each.node} rebuilt its state at startup, because the boot id cannot be read "
             "to rule out a reboot: every start after a crash will be this slow",
             f"let node {each.node} read /proc/sys/kernel/random/boot_id, and restart it",
@@ -127,9 +127,9 @@ def no_boot_id(known: ClusterView) -> list[Problem]:
     ]
 
 
-def damaged_files(known: ClusterView) -> list[Problem]:
+def damaged_files(known: ClusterView) -> list[FindingDetails]:
     return [
-        Problem(
+        FindingDetails(
             f"node {each.node} keeps {size(each.vitals.damaged_folder_bytes)} of files that it "
             f"moved aside after losing log entries: {each.vitals.damaged_folders}",
             "check its disk, and delete them once the cluster is healthy; until then "

@@ -1,7 +1,7 @@
 """Findings about functions and their workers. Each node tells of the partitions that it leads."""
 
 from cluster.findings.cluster_view import ClusterView
-from cluster.findings.rows import Problem
+from cluster.findings.rows import FindingDetails
 
 UNSERVED_S = 60.0
 SERVE_OR_DELETE = (
@@ -18,28 +18,28 @@ DEPLOY_OR_CANCEL = (
 )
 
 
-def blocked(known: ClusterView) -> list[Problem]:
+def blocked(known: ClusterView) -> list[FindingDetails]:
     told = [(each.vitals.blocked, each.vitals.blocked_names) for each in known.nodes]
     return _summed(told, "no worker could replay {}", DEPLOY_OR_CANCEL, "blocked run")
 
 
-def unserved(known: ClusterView) -> list[Problem]:
+def unserved(known: ClusterView) -> list[FindingDetails]:
     told = [(each.vitals.unserved, each.vitals.unserved_names) for each in known.nodes]
     return _summed(told, "no worker has served {} for a minute", SERVE_OR_DELETE)
 
 
-def contested(known: ClusterView) -> list[Problem]:
+def contested(known: ClusterView) -> list[FindingDetails]:
     told = [(each.vitals.contested, each.vitals.contested_names) for each in known.nodes]
     return _summed(told, "workers of different apps take the runs of {}", RENAME)
 
 
 def _summed(
     told: list[tuple[int, str]], sentence: str, advice: str, what: str = "function"
-) -> list[Problem]:
+) -> list[FindingDetails]:
     count = sum([each[0] for each in told])
     if not count:
         return []
     sentence = sentence.format(f"a {what}" if count == 1 else f"{count} {what}s")
     names = ", ".join([each[1] for each in told if each[1]])
     full = f"{sentence}; affected: {names}" if names else sentence
-    return [Problem(full, advice, redacted=sentence)]
+    return [FindingDetails(full, advice, redacted=sentence)]

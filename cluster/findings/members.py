@@ -5,16 +5,16 @@ from collections.abc import Iterable, Sequence
 from cluster.findings.cluster_view import CONTROL_LED, CONTROL_UNLED, ClusterView, PartitionView
 from cluster.findings.moves import CONTROL, PartitionMove
 from cluster.findings.nodes import release
-from cluster.findings.rows import RESTORE, Problem, about, by_partition, listed
+from cluster.findings.rows import RESTORE, FindingDetails, about, by_partition, listed
 from cluster.levels import MEMBERS, release_of
 
 
-def no_spare(known: ClusterView) -> list[Problem]:
-    def look(partition: PartitionView) -> Iterable[Problem]:
+def no_spare(known: ClusterView) -> list[FindingDetails]:
+    def look(partition: PartitionView) -> Iterable[FindingDetails]:
         # With one or two voters there is never one to spare.
         if partition.has_leader and partition.size > 2 and partition.spare_voters <= 0:
             names = partition.unfit
-            yield Problem(
+            yield FindingDetails(
                 f"no spare replica while {_are(names)} missing: another failure would lose the "
                 "quorum",
                 f"{_way_to_spare(known, partition)}; stop no other node until then",
@@ -54,12 +54,12 @@ def _are(nodes: Sequence[int]) -> str:
     return f"{listed('node', nodes)} {'is' if len(nodes) == 1 else 'are'}"
 
 
-def copies_waiting(known: ClusterView) -> list[Problem]:
+def copies_waiting(known: ClusterView) -> list[FindingDetails]:
     """Copies that the plan wants on a node which is unreachable, or which gets no further."""
     leaders = {each.number for each in known.partitions if not each.has_leader}
     awaited = {node for each in upgrade_awaited(known) for node in each.nodes}
     told = {(copy.partition, copy.node) for each in known.nodes for copy in each.vitals.stalled}
-    found: list[Problem] = []
+    found: list[FindingDetails] = []
     for each in known.nodes:
         node, vitals = each.node, each.vitals
         moves = [move for move in known.plan.moving if move.partition not in leaders]
@@ -78,7 +78,7 @@ def copies_waiting(known: ClusterView) -> list[Problem]:
             sentence = (
                 f"the replica transfer to node {node} has stalled: {why}{_removals(known, moves)}"
             )
-            found.append(_about_moves(moves, Problem(sentence, advice, (node,))))
+            found.append(_about_moves(moves, FindingDetails(sentence, advice, (node,))))
     return found
 
 
@@ -87,11 +87,11 @@ def _removals(known: ClusterView, moves: Sequence[PartitionMove]) -> str:
     return f"; the removal of {listed('node', held)} waits for it" if held else ""
 
 
-def _about_moves(moves: Sequence[PartitionMove], trouble: Problem) -> Problem:
+def _about_moves(moves: Sequence[PartitionMove], trouble: FindingDetails) -> FindingDetails:
     return _about_partitions([move.partition for move in moves], trouble)
 
 
-def _about_partitions(partitions: Sequence[int], trouble: Problem) -> Problem:
+def _about_partitions(partitions: Sequence[int], trouble: FindingDetails) -> FindingDetails:
     numbers = [number for number in partitions if number != CONTROL]
     if numbers:
         return about(numbers, trouble)
@@ -115,23 +115,25 @@ def moves_in_words(moving: Sequence[PartitionMove]) -> list[str]:
                 else "switching to the planned replica configuration"
             )
         alike.setdefault(words, []).append(move)
-    return [_about_moves(moves, Problem(words, "")).sentence for words, moves in alike.items()]
+    return [
+        _about_moves(moves, FindingDetails(words, "")).sentence for words, moves in alike.items()
+    ]
 
 
-def zones_shared(known: ClusterView) -> list[Problem]:
+def zones_shared(known: ClusterView) -> list[FindingDetails]:
     zones = {each.node: each.zone for each in known.nodes}
-    found: dict[Problem, list[int]] = {}
+    found: dict[FindingDetails, list[int]] = {}
     for each in known.plan.crowded:
         sentence = (
             f"{_are(each.nodes)} both in zone {zones.get(each.nodes[0], '')}, while zone"
             f" {each.free_zone} has no replica"
         )
-        trouble = Problem(sentence, "run `flo cluster rebalance`", each.nodes)
+        trouble = FindingDetails(sentence, "run `flo cluster rebalance`", each.nodes)
         found.setdefault(trouble, []).append(each.partition)
     return [about(numbers, trouble) for trouble, numbers in found.items()]
 
 
-def zones_needed(known: ClusterView) -> list[Problem]:
+def zones_needed(known: ClusterView) -> list[FindingDetails]:
     staying = [each for each in known.nodes if each.node not in known.leaving]
     steps: list[str] = []
     if len({each.zone for each in staying if each.zone}) < 3:
@@ -141,31 +143,33 @@ def zones_needed(known: ClusterView) -> list[Problem]:
     advice = (
         "; ".join(steps) or "use the same number of nodes in each zone; run `flo cluster rebalance`"
     )
-    found: list[Problem] = []
+    found: list[FindingDetails] = []
     for needed in known.plan.needed_zones:
         nodes = tuple([each.node for each in staying if each.zone == needed.zone])
-        trouble = Problem(f"the loss of zone {needed.zone} would leave no majority", advice, nodes)
+        trouble = FindingDetails(
+            f"the loss of zone {needed.zone} would leave no majority", advice, nodes
+        )
         found.append(_about_partitions(needed.partitions, trouble))
     return found
 
 
-def machines_needed(known: ClusterView) -> list[Problem]:
+def machines_needed(known: ClusterView) -> list[FindingDetails]:
     staying = sum([any(e.node not in known.leaving for e in nodes) for nodes in known.machines])
     steps = ["add machines until there are three"] if staying < 3 else []
     if known.plan.replication < 3:
         steps.append("run `flo cluster set replication=3`")
     if known.plan.replication >= 3 and staying >= 3:
         steps = ["start all members of each machine, then run `flo cluster rebalance`"]
-    found: list[Problem] = []
+    found: list[FindingDetails] = []
     for needed in known.plan.needed_machines:
         nodes = listed("node", needed.nodes)
         sentence = f"the loss of the machine of {nodes} would leave no majority"
-        trouble = Problem(sentence, "; ".join(steps), needed.nodes)
+        trouble = FindingDetails(sentence, "; ".join(steps), needed.nodes)
         found.append(_about_partitions(needed.partitions, trouble))
     return found
 
 
-def no_control_leader(known: ClusterView) -> list[Problem]:
+def no_control_leader(known: ClusterView) -> list[FindingDetails]:
     there = [each for each in known.nodes if each.away is None]
     said = {each.vitals.control for each in there}
     if CONTROL_LED in said or CONTROL_UNLED not in said:
@@ -176,9 +180,9 @@ def no_control_leader(known: ClusterView) -> list[Problem]:
     sentence = "the control partition has no leader, so members and API keys cannot be changed"
     majority = len(voters) // 2 + 1
     if len(voters) - len(missing) >= majority or not missing:
-        return [Problem(f"{sentence}: an election is in progress", "wait a few seconds")]
+        return [FindingDetails(f"{sentence}: an election is in progress", "wait a few seconds")]
     return [
-        Problem(
+        FindingDetails(
             f"{sentence}: {listed('node', missing)} cannot vote, {majority} of {len(voters)}"
             " replicas are needed",
             f"start {listed('node', missing, last='or')} with its data directory; if the data is"
@@ -189,10 +193,10 @@ def no_control_leader(known: ClusterView) -> list[Problem]:
     ]
 
 
-def upgrade_awaited(known: ClusterView) -> list[Problem]:
+def upgrade_awaited(known: ClusterView) -> list[FindingDetails]:
     versions = {each.node: release(each.version or "") for each in known.nodes}
 
-    def look(partition: PartitionView) -> Iterable[Problem]:
+    def look(partition: PartitionView) -> Iterable[FindingDetails]:
         if not 0 < partition.level < MEMBERS:
             return
         for node in partition.lost:
@@ -204,9 +208,9 @@ def upgrade_awaited(known: ClusterView) -> list[Problem]:
             sentence = f"the new replica on node {node} cannot vote before the upgrade is complete"
             if late:
                 advice = f"start Flo {release_of(MEMBERS)} or newer on {listed('node', late)}"
-                yield Problem(sentence, advice, (node,))
+                yield FindingDetails(sentence, advice, (node,))
             elif known.plan.is_held:
                 advice = "finish the upgrade with `flo cluster upgrade --now`; it cannot be undone"
-                yield Problem(f"{sentence}, and the upgrade is held", advice, (node,))
+                yield FindingDetails(f"{sentence}, and the upgrade is held", advice, (node,))
 
     return by_partition(known, look)

@@ -3,16 +3,16 @@
 from statistics import median_low
 
 from cluster.findings.cluster_view import ClusterView
-from cluster.findings.rows import Problem, listed
+from cluster.findings.rows import FindingDetails, listed
 
 CLOCKS_DIFFER_MS = 1_000
 DISTANT_MS = 100
 RELEASES_DIFFER_S = 86_400.0
 
 
-def unreachable(known: ClusterView) -> list[Problem]:
+def unreachable(known: ClusterView) -> list[FindingDetails]:
     """One finding for a machine whose members are all away."""
-    found: list[Problem] = []
+    found: list[FindingDetails] = []
     for members in known.machines:
         staying = [each for each in members if each.node not in known.leaving]
         away = [each for each in staying if each.away is not None]
@@ -28,14 +28,16 @@ def unreachable(known: ClusterView) -> list[Problem]:
     return found
 
 
-def _unreachable(subject: str, name: str, why: str | None, nodes: tuple[int, ...]) -> Problem:
+def _unreachable(
+    subject: str, name: str, why: str | None, nodes: tuple[int, ...]
+) -> FindingDetails:
     advice = f"if {name} is not running, start it; its log shows why it stopped"
-    return Problem(f"{subject} is unreachable: {why}", advice, nodes)
+    return FindingDetails(f"{subject} is unreachable: {why}", advice, nodes)
 
 
-def apart(known: ClusterView) -> list[Problem]:
+def apart(known: ClusterView) -> list[FindingDetails]:
     return [
-        Problem(
+        FindingDetails(
             f"node {node} has no connection to {listed('node', others)}",
             f"the log of node {node} says why; compare addresses and cluster secrets",
             (node,),
@@ -44,9 +46,9 @@ def apart(known: ClusterView) -> list[Problem]:
     ]
 
 
-def duplicated(known: ClusterView) -> list[Problem]:
+def duplicated(known: ClusterView) -> list[FindingDetails]:
     return [
-        Problem(
+        FindingDetails(
             f"node {node} runs twice, on copies of one data directory",
             "stop the duplicate node; the logs of the other nodes show both addresses",
             (node,),
@@ -55,9 +57,9 @@ def duplicated(known: ClusterView) -> list[Problem]:
     ]
 
 
-def distant(known: ClusterView) -> list[Problem]:
+def distant(known: ClusterView) -> list[FindingDetails]:
     told = {each.node: each.vitals for each in known.nodes}
-    found: list[Problem] = []
+    found: list[FindingDetails] = []
     for node, others in _pairs_once({node: vitals.distant for node, vitals in told.items()}):
         longest_ms = max([told[each].round_trip_ms for each in (node, *others) if each in told])
         sentence = (
@@ -65,7 +67,7 @@ def distant(known: ClusterView) -> list[Problem]:
             f"{round(longest_ms, -1)} ms, which delays every request that involves both"
         )
         advice = f"if that is not intended, check the network and the load of node {node}"
-        found.append(Problem(sentence, advice, (node,)))
+        found.append(FindingDetails(sentence, advice, (node,)))
     return found
 
 
@@ -84,14 +86,14 @@ def _pairs_once(told: dict[int, tuple[int, ...]]) -> list[tuple[int, list[int]]]
     return found
 
 
-def clocks(known: ClusterView) -> list[Problem]:
+def clocks(known: ClusterView) -> list[FindingDetails]:
     there = [each for each in known.nodes if each.away is None]
     if not there:
         return []
     # The lower one of two clocks counts as right: a clock that is ahead does more harm.
     usual = median_low({each.machine or each.node: each.ahead_ms for each in there}.values())
     return [
-        Problem(
+        FindingDetails(
             f"the clock of node {each.node} is {_distance(each.ahead_ms - usual)} the others",
             f"synchronize the clock of node {each.node} with a time service such as chrony",
             (each.node,),
@@ -105,7 +107,7 @@ def _distance(ahead_ms: int) -> str:
     return f"{abs(ahead_ms) / 1000:.1f} s {'ahead of' if ahead_ms > 0 else 'behind'}"
 
 
-def releases(known: ClusterView) -> list[Problem]:
+def releases(known: ClusterView) -> list[FindingDetails]:
     by_release: dict[str, list[int]] = {}
     for each in known.nodes:
         if each.version is not None:
@@ -115,7 +117,7 @@ def releases(known: ClusterView) -> list[Problem]:
     who = ", ".join(f"{listed('node', nodes)}: {name}" for name, nodes in by_release.items())
     hours = int(known.releases_differ_s // 3600)
     return [
-        Problem(
+        FindingDetails(
             f"nodes have run different releases for {hours} hours ({who})",
             "start the newest release on all nodes, one after the other",
             tuple(sorted(node for nodes in by_release.values() for node in nodes)),

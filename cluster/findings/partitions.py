@@ -7,7 +7,7 @@ from cluster.findings.nodes import CLOCKS_DIFFER_MS
 from cluster.findings.rows import (
     CAUSE_HIDDEN,
     RESTORE,
-    Problem,
+    FindingDetails,
     by_partition,
     dropping,
     listed,
@@ -28,17 +28,17 @@ def awaits_copy(reason: str | None) -> bool:
     return reason is not None and reason.startswith(AWAITS_COPY)
 
 
-def no_leader(known: ClusterView) -> list[Problem]:
+def no_leader(known: ClusterView) -> list[FindingDetails]:
     moved_aside = {each.node for each in known.nodes if each.vitals.damaged_folders}
     return by_partition(known, lambda each: _no_leader(each, moved_aside))
 
 
-def _no_leader(partition: PartitionView, moved_aside: set[int]) -> Iterable[Problem]:
+def _no_leader(partition: PartitionView, moved_aside: set[int]) -> Iterable[FindingDetails]:
     if partition.has_leader:
         return
     able = len(partition.replicas) + len(partition.untold)
     if not partition.size:
-        yield Problem(
+        yield FindingDetails(
             "no leader: no reachable node has a replica",
             f"start the other nodes; if they are lost permanently, {RESTORE}",
         )
@@ -48,7 +48,7 @@ def _no_leader(partition: PartitionView, moved_aside: set[int]) -> Iterable[Prob
         return
     if able < partition.majority:
         they, are = ("it", "is") if len(partition.away) == 1 else ("they", "are")
-        yield Problem(
+        yield FindingDetails(
             f"no leader: {listed('node', partition.away)} {are} unreachable,{_lost(partition)}"
             f" {partition.majority} of {partition.size} replicas are needed",
             f"start {listed('node', partition.away, last='or')}; if {they} {are} lost permanently,"
@@ -58,7 +58,7 @@ def _no_leader(partition: PartitionView, moved_aside: set[int]) -> Iterable[Prob
         return
     unfit = tuple(each.node for each in partition.replicas if not each.votes)
     if able - len(unfit) < partition.majority:
-        yield Problem(
+        yield FindingDetails(
             f"no leader: {listed('node', unfit)} cannot vote, {partition.majority} of"
             f" {partition.size} replicas are needed",
             "see the problems below; if the data of too many replicas is lost permanently,"
@@ -66,14 +66,14 @@ def _no_leader(partition: PartitionView, moved_aside: set[int]) -> Iterable[Prob
             unfit,
         )
     elif partition.leader in partition.away:
-        yield Problem(
+        yield FindingDetails(
             f"no leader: the previous leader, node {partition.leader}, is unreachable, and an "
             "election is in progress",
             "wait a few seconds",
             (partition.leader,),
         )
     else:
-        yield Problem("no leader: an election is in progress", "wait a few seconds")
+        yield FindingDetails("no leader: an election is in progress", "wait a few seconds")
 
 
 def _lost(partition: PartitionView) -> str:
@@ -82,7 +82,7 @@ def _lost(partition: PartitionView) -> str:
     return f" {listed('node', nodes)} {has_lost} data," if nodes else ""
 
 
-def _lost_majority(partition: PartitionView, moved_aside: list[int]) -> Problem:
+def _lost_majority(partition: PartitionView, moved_aside: list[int]) -> FindingDetails:
     """New replicas get no vote without a leader, so waiting does not help."""
     if moved_aside:
         left = (
@@ -96,7 +96,7 @@ def _lost_majority(partition: PartitionView, moved_aside: list[int]) -> Problem:
         left = f", or the data directory of {listed('node', partition.away, last='or')}"
     else:
         left = ""
-    return Problem(
+    return FindingDetails(
         f"no leader:{_lost(partition)} {partition.majority} of {partition.size} replicas are"
         " needed",
         f"stop all nodes and {RESTORE}{left}",
@@ -110,12 +110,12 @@ def _way_out(replicas_left: int) -> str:
     return f"stop the other nodes and {RESTORE}, or the data directories that are left"
 
 
-def stopped(partition: PartitionView) -> Iterable[Problem]:
+def stopped(partition: PartitionView) -> Iterable[FindingDetails]:
     left = partition.size - sum(each.broken is not None for each in partition.replicas)
     for each in partition.all_replicas:
         if each.broken is not None:
             sentence = f"the replica on node {each.node} has stopped"
-            yield Problem(
+            yield FindingDetails(
                 f"{sentence}: {each.broken}",
                 _after_stop(partition.number, each.node, each.broken, left >= partition.majority),
                 (each.node,),
@@ -123,9 +123,9 @@ def stopped(partition: PartitionView) -> Iterable[Problem]:
             )
 
 
-def degraded(known: ClusterView) -> list[Problem]:
+def degraded(known: ClusterView) -> list[FindingDetails]:
     return [
-        Problem(
+        FindingDetails(
             f"node {each.node} has damaged data in {listed('partition', each.vitals.degraded)} and"
             " no intact copy: requests that need it fail, and so do full backups",
             f"check the disk of node {each.node}, whose log describes the damage; {SALVAGE}",
@@ -152,14 +152,14 @@ def _after_stop(number: int, node: int, reason: str, has_majority: bool) -> str:
     return f"{first}; if that does not help, {dropping(number, entry)}"
 
 
-def not_accepted(partition: PartitionView) -> Iterable[Problem]:
+def not_accepted(partition: PartitionView) -> Iterable[FindingDetails]:
     others = partition.away
     for each in partition.all_replicas:
         if each.takes_part:
             continue
         if others:
             # It may be new, like the whole cluster: say nothing of lost data.
-            yield Problem(
+            yield FindingDetails(
                 f"node {each.node} cannot participate until it has connected to "
                 f"{listed('node', others)}",
                 f"start {listed('node', others)}; if already running, see the log of node "
@@ -167,7 +167,7 @@ def not_accepted(partition: PartitionView) -> Iterable[Problem]:
                 (each.node,),
             )
         else:
-            yield Problem(
+            yield FindingDetails(
                 f"node {each.node} cannot participate: not enough replicas have accepted its data "
                 "directory (its log says why)",
                 f"start node {each.node} with its previous data directory; if that is lost, use "
@@ -176,25 +176,25 @@ def not_accepted(partition: PartitionView) -> Iterable[Problem]:
             )
 
 
-def learning(partition: PartitionView) -> Iterable[Problem]:
+def learning(partition: PartitionView) -> Iterable[FindingDetails]:
     for node in partition.being_repaired:
         # Without a majority of former replicas, nothing repairs it.
         if partition.size - len(partition.lost) >= partition.majority:
-            yield Problem(
+            yield FindingDetails(
                 f"node {node} is being repaired, and does not vote yet",
                 "keep the other nodes running until the repaired node has caught up",
                 (node,),
             )
 
 
-def time_ahead(partition: PartitionView) -> Iterable[Problem]:
+def time_ahead(partition: PartitionView) -> Iterable[FindingDetails]:
     ahead = [each for each in partition.replicas if each.time_ahead_ms > CLOCKS_DIFFER_MS]
     if ahead:
         # The leader's clock continues with it.
         first = min(ahead, key=lambda each: each.node != partition.leader)
         by = first.time_ahead_by
         whose = f"the clock of node {by}" if by else "the clock of a former leader"
-        yield Problem(
+        yield FindingDetails(
             f"partition time is {span(first.time_ahead_ms / 1000)} ahead, because {whose} was "
             "wrong; it advances at half speed until it is correct, so leases, delays and TTLs "
             "last longer",

@@ -51,7 +51,7 @@ class Finding(NamedTuple):
         return fields
 
 
-class Problem(NamedTuple):
+class FindingDetails(NamedTuple):
     """What a row's function says: a finding without the row's code and severity."""
 
     sentence: str
@@ -68,7 +68,7 @@ class FindingRule(NamedTuple):
     code: str
     severity: Severity
     condition: str
-    look: Callable[[ClusterView], Iterable[Problem]]
+    look: Callable[[ClusterView], Iterable[FindingDetails]]
     helps: str
     """The advice for an alert, which knows neither nodes nor partitions."""
     pages: bool = False
@@ -83,17 +83,17 @@ class FindingRule(NamedTuple):
 
 
 def by_partition(
-    known: ClusterView, look: Callable[[PartitionView], Iterable[Problem]]
-) -> list[Problem]:
+    known: ClusterView, look: Callable[[PartitionView], Iterable[FindingDetails]]
+) -> list[FindingDetails]:
     """Makes one trouble of the equal ones of all partitions."""
-    found: dict[Problem, list[int]] = {}
+    found: dict[FindingDetails, list[int]] = {}
     for partition in known.partitions:
         for trouble in look(partition):
             found.setdefault(trouble, []).append(partition.number)
     return [about(numbers, trouble) for trouble, numbers in found.items()]
 
 
-def about(partitions: Sequence[int], trouble: Problem) -> Problem:
+def about(partitions: Sequence[int], trouble: FindingDetails) -> FindingDetails:
     """Names the partitions that have the trouble."""
     prefix = f"{listed('partition', partitions)}: "
     return trouble._replace(

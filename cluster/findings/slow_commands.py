@@ -2,8 +2,8 @@
 
 from typing import Final
 
-from cluster.findings.cluster_view import AffectedObject, ClusterView
-from cluster.findings.rows import Problem
+from cluster.findings.cluster_view import ClusterView, FindingSubject
+from cluster.findings.rows import FindingDetails
 
 HELD_UP: Final = "partition_held_up"
 HELD_UP_MINUTES: Final = 10
@@ -13,16 +13,16 @@ SPLIT_WORK: Final = (
 )
 
 
-def sentence_of(each: AffectedObject) -> str:
+def sentence_of(each: FindingSubject) -> str:
     return (
         f"partition {each.partition}: {each.name} of Redis client {each.detail} in namespace "
         f"{each.namespace} has blocked the partition for over {each.amount} s"
     )
 
 
-def held_up(known: ClusterView) -> list[Problem]:
+def held_up(known: ClusterView) -> list[FindingDetails]:
     return [
-        Problem(
+        FindingDetails(
             sentence_of(each),
             SPLIT_WORK,
             (node.node,),

@@ -62,7 +62,7 @@ from cluster.findings.partitions import (
     stopped,
     time_ahead,
 )
-from cluster.findings.rows import Finding, FindingRule, Problem, by_partition
+from cluster.findings.rows import Finding, FindingDetails, FindingRule, by_partition
 from cluster.findings.slow_commands import HELD_UP, HELD_UP_MINUTES, SPLIT_WORK, held_up
 from cluster.findings.work import BEHIND_MAX, behind, engine_failing, refusing, restarting, stalled
 
@@ -77,19 +77,19 @@ def find(known: ClusterView) -> list[Finding]:
 
 
 def _each(
-    look: Callable[[PartitionView], Iterable[Problem]],
-) -> Callable[[ClusterView], list[Problem]]:
+    look: Callable[[PartitionView], Iterable[FindingDetails]],
+) -> Callable[[ClusterView], list[FindingDetails]]:
     return lambda known: by_partition(known, look)
 
 
-def _repairs(known: ClusterView) -> list[Problem]:
+def _repairs(known: ClusterView) -> list[FindingDetails]:
     found = by_partition(known, learning)
     named = {node for each in found for node in each.nodes}
     keys = [] if no_control_leader(known) else learns_keys(known)
     return found + [each for each in keys if each.nodes[0] not in named]
 
 
-def _copies(known: ClusterView) -> list[Problem]:
+def _copies(known: ClusterView) -> list[FindingDetails]:
     return stalled(known) + copies_waiting(known)
 
 

@@ -5,7 +5,7 @@ from shlex import quote
 from typing import Final
 
 from cluster.findings.cluster_view import ClusterView
-from cluster.findings.rows import Problem, size
+from cluster.findings.rows import FindingDetails, size
 
 LARGEST: Final = "largest_data"
 CAUSES: Final = frozenset(("disk_filling", "disk_full", "disk_low"))
@@ -25,7 +25,7 @@ _ADVICE: Final = {
 }
 
 
-def largest(known: ClusterView) -> list[Problem]:
+def largest(known: ClusterView) -> list[FindingDetails]:
     sizes: dict[str, Counter[tuple[str, str]]] = {kind: Counter() for kind in _ADVICE}
     for node in known.nodes:
         for each in node.vitals.affected:
@@ -40,11 +40,11 @@ def largest(known: ClusterView) -> list[Problem]:
     ]
 
 
-def _trouble(kind: str, namespace: str, name: str, nbytes: int) -> Problem:
+def _trouble(kind: str, namespace: str, name: str, nbytes: int) -> FindingDetails:
     what, names = f"namespace {namespace}", {"namespace": namespace}
     if name:
         what, names[kind] = f"{kind} {name} in {what}", name
-    return Problem(
+    return FindingDetails(
         f"{what} is among the largest, with about {size(nbytes)}",
         _ADVICE[kind].format(name=quote(name), namespace=quote(namespace)),
         names=tuple(names.items()),

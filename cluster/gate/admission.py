@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Protocol
 from cluster.gate import refusals
 from cluster.gate.counts import RequestStats
 from cluster.gate.gate import AccessGate
-from cluster.gate.large_redis import RedisLimitsSwitch
+from cluster.gate.large_redis import LargeRedisLimitsToggle
 from cluster.util.byte_budget import LARGE_BYTES, ByteBudget
 from cluster.util.memory_budget import MemoryBudget
 
@@ -69,7 +69,7 @@ class AdmissionControl:
         """Byte budget for results of some partitions, kept until the others have answered."""
         self.unread = self.memory.unread
         """Byte budget for responses that clients have not read."""
-        self.large_redis = RedisLimitsSwitch()
+        self.large_redis = LargeRedisLimitsToggle()
         self.counts = RequestStats()
         """Answered requests, for metrics."""
 

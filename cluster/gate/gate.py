@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.gate import refusals
 from cluster.gate.callers import Caller, ConnectionOrigin
-from cluster.gate.grants import ANYBODY, NOBODY, OWN, ROOT, Grant, KeyTable
+from cluster.gate.grants import ANYBODY, NOBODY, OWN, ROOT, ApiKeyTable, Grant
 from cluster.util.clock import SystemClock
 from flo._util.api_keys import digest_of, root_key
 from flo._util.key_files import accepted_secrets
@@ -50,7 +50,7 @@ class AccessGate:
         """The digests of the keys that follow from the secret."""
         self._networks = networks
         self._clock: Clock = clock or SystemClock()
-        self.table = KeyTable()
+        self.table = ApiKeyTable()
         self.is_behind = False
         """Another node may know newer keys, so requests for data are refused for now."""
         self.refused = 0
@@ -118,7 +118,7 @@ class AccessGate:
         self.refused += 1
         return refusal
 
-    def set_table(self, table: KeyTable) -> None:
+    def set_table(self, table: ApiKeyTable) -> None:
         """Puts keys in force, and ends the callers that have no permissions any more."""
         now_ms, former = self._clock.wall_ms(), set(self.table.keys)
         valid = [each for each in table.keys if not 0 < each.expires_ms <= now_ms]

@@ -72,7 +72,7 @@ def key_of_json(content: dict[str, Any]) -> ApiKey:
     )
 
 
-class KeyTable(NamedTuple):
+class ApiKeyTable(NamedTuple):
     """All keys of a cluster."""
 
     version: int = 0
@@ -86,9 +86,9 @@ class KeyTable(NamedTuple):
         return {"version": self.version, "closed": self.is_closed, "keys": keys}
 
 
-def table_of_json(content: dict[str, Any]) -> KeyTable:
+def table_of_json(content: dict[str, Any]) -> ApiKeyTable:
     keys = tuple([key_of_json(each) for each in content["keys"]])
-    return KeyTable(content["version"], content["closed"], keys)
+    return ApiKeyTable(content["version"], content["closed"], keys)
 
 
 class TrustedNetwork(NamedTuple):

@@ -23,7 +23,7 @@ def _newest() -> int:
     return NEWEST
 
 
-class RedisLimitsSwitch:
+class LargeRedisLimitsToggle:
     __slots__ = ("_is_allowed", "_limits_memory", "level", "memory_bytes")
 
     def __init__(self) -> None:

@@ -14,7 +14,12 @@ from flo.wire.admin import backup_ops, member_ops
 from flo.wire.messages import access
 from flo.wire.messages import core as wire
 from flo.wire.messages.access import ADMIN, READ, WRITE
-from flo.wire.messages.engine import EngineTaskPoll, SystemChange, SystemCommit, SystemRead
+from flo.wire.messages.engine import (
+    EngineTaskPoll,
+    SystemKeyChange,
+    SystemKeysCommit,
+    SystemKeysRead,
+)
 from flo.wire.messages.engine_terms import ENDPOINT_END, ENGINE, REGISTRY, owner_of_entries
 from flo.wire.messages.export import ExportRead, ImportRows
 from flo.wire.messages.export_runs import OF_POSTS
@@ -22,9 +27,9 @@ from flo.wire.messages.group import GroupDlqPurge
 from flo.wire.messages.kv import NamespaceList, NamespaceSet
 from flo.wire.messages.node import ClusterIdentityRequest, NodeListRequest
 from flo.wire.messages.queue import QueueDelete, QueueDlqPurge, QueuePurge
-from flo.wire.messages.run import Commit, RunReport, TxnCommitPosts
+from flo.wire.messages.run import KvCommitWithOutbox, RunTaskReport, TxnCommitWithOutbox
 from flo.wire.messages.stream import StreamDelete
-from flo.wire.messages.usage import NamespaceLimit, NamespaceUsageRead, QueueLimit
+from flo.wire.messages.usage import NamespaceSetLimit, NamespaceUsageRead, QueueSetLimits
 from flo.wire.registry import OP_OF_REQUEST
 
 if TYPE_CHECKING:
@@ -40,8 +45,8 @@ AUDITED: Final[dict[type, tuple[str, ...]]] = {
     StreamDelete: ("stream",),
     GroupDlqPurge: ("stream", "group"),
     NamespaceSet: (),
-    NamespaceLimit: (),
-    QueueLimit: ("queue",),
+    NamespaceSetLimit: (),
+    QueueSetLimits: ("queue",),
     ImportRows: (),
 }
 """What needs `admin` outside of the control partition, with the fields that name its object."""
@@ -58,7 +63,7 @@ OF_NODE: Final[frozenset[type]] = frozenset(
 )
 """Requests that touch no data."""
 
-_REGISTRY_CHANGED: Final = SystemChange(REGISTRY, b"")
+_REGISTRY_CHANGED: Final = SystemKeyChange(REGISTRY, b"")
 _TRIGGER_BYTES_MAX: Final = 32 << 10
 
 
@@ -84,7 +89,9 @@ def _usage(body: NamespaceUsageRead) -> list[Need]:
     return [(READ, body.name)] if body.name else []
 
 
-def _with_posts(body: Commit | TxnCommitPosts | RunReport | SystemCommit) -> list[Need]:
+def _with_posts(
+    body: KvCommitWithOutbox | TxnCommitWithOutbox | RunTaskReport | SystemKeysCommit,
+) -> list[Need]:
     """Each change and each post has a namespace of its own."""
     nested: tuple[Any, ...] = (body, *getattr(body, "changes", ()), *body.posts)
     return [(WRITE, each.namespace) for each in nested]
@@ -95,11 +102,11 @@ def _status(body: wire.ClusterStatusRequest) -> list[Need]:
     return [(READ, None)] if body.digest else []
 
 
-def _system_read(body: SystemRead) -> list[Need]:
+def _system_read(body: SystemKeysRead) -> list[Need]:
     return [(READ, owner_of_entries(body.prefix) if body.namespace == ENGINE else body.namespace)]
 
 
-def _system_commit(body: SystemCommit) -> list[Need]:
+def _system_commit(body: SystemKeysCommit) -> list[Need]:
     """In `ENGINE`, an entry of the registry belongs to its namespace, and the rest to all."""
     if body.namespace != ENGINE:
         return _with_posts(body)
@@ -128,19 +135,19 @@ _SPECIAL: Final[dict[type, Callable[[Any], list[Need]]]] = {
     wire.OpenSession: _any_key,
     NamespaceList: _any_key,
     NamespaceUsageRead: _usage,
-    NamespaceLimit: _all_rights,
+    NamespaceSetLimit: _all_rights,
     ExportRead: _export,
     ImportRows: _all_rights,
     EngineTaskPoll: _writes_everywhere,
-    Commit: _with_posts,
-    TxnCommitPosts: _with_posts,
-    RunReport: _with_posts,
-    SystemRead: _system_read,
-    SystemCommit: _system_commit,
-    access.KeyCreate: _all_rights,
-    access.KeyRemove: _all_rights,
-    access.KeyRequire: _all_rights,
-    access.KeyList: _all_rights,
+    KvCommitWithOutbox: _with_posts,
+    TxnCommitWithOutbox: _with_posts,
+    RunTaskReport: _with_posts,
+    SystemKeysRead: _system_read,
+    SystemKeysCommit: _system_commit,
+    access.AccessKeyCreate: _all_rights,
+    access.AccessKeyRemove: _all_rights,
+    access.SetAuthRequired: _all_rights,
+    access.AccessKeyList: _all_rights,
     access.AuditRead: _all_rights,
     **dict.fromkeys([op.request for op in backup_ops.ROWS + member_ops.ROWS], _all_rights),
 }

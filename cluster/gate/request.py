@@ -26,7 +26,7 @@ class ProtocolLimits(NamedTuple):
     """The protocol's name in metrics: flo, resp, http or websocket."""
 
 
-class KeyRotate(NamedTuple):
+class RotateApiKeyRequest(NamedTuple):
     """Gives a key another digest in one commit, and keeps the rest. No protocol has this request:
     the node makes it for a caller of Ironflow's API."""
 

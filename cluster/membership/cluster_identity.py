@@ -19,7 +19,7 @@ from cluster.services.control_calls import control_relay, read_row
 from cluster.services.multi_step import MultiStepExecution
 from cluster.storage.sealed_files import DataDirectoryError, read_sealed, write_sealed
 from flo._util.system import sync_file
-from flo.wire.messages.engine import SystemChange, SystemCommit, SystemRead
+from flo.wire.messages.engine import SystemKeyChange, SystemKeysCommit, SystemKeysRead
 from flo.wire.messages.node import ClusterIdentity
 from flo.wire.messages.run import ExpectedVersion
 from flo.wire.status import Reason, Refusal
@@ -40,7 +40,7 @@ FILE: Final = "identity.json"
 _AGAIN_S: Final = 0.5
 
 
-class _ValidityKey(NamedTuple):
+class _IdentityCacheKey(NamedTuple):
     """A copy is valid while these stay the same. A node whose disk was lost may have founded a
     cluster of its own before it met the former one."""
 
@@ -88,12 +88,12 @@ class IdentityManager:
         if self._basis.is_founder and (control is None or not control.group.leader):
             return
         self._is_asking = True
-        asked = ClientRequest(SystemRead(NAMESPACE, 0, KEY), None, ProtocolLimits(protocol=OWN))
+        asked = ClientRequest(SystemKeysRead(NAMESPACE, 0, KEY), None, ProtocolLimits(protocol=OWN))
         done = partial(self._answered, self._basis)
         execution = MultiStepExecution(control_relay(dispatcher), asked, dispatcher.timeout_s, done)
         execution.begin(_read_or_write(self._basis.cluster_id, known or secrets.token_hex(16)))
 
-    def _answered(self, basis: _ValidityKey, answer: Answer) -> None:
+    def _answered(self, basis: _IdentityCacheKey, answer: Answer) -> None:
         self._is_asking = False
         if not isinstance(answer, ClusterIdentity):
             self._ask_at = self._dispatcher.now() + _AGAIN_S
@@ -103,8 +103,8 @@ class IdentityManager:
                 self._identity = answer.identity
                 self._disk.submit(self._store, basis, answer.identity)
 
-    def _present_basis(self) -> _ValidityKey:
-        return _ValidityKey(self._directory.founding.cluster_id, self._directory.is_founder)
+    def _present_basis(self) -> _IdentityCacheKey:
+        return _IdentityCacheKey(self._directory.founding.cluster_id, self._directory.is_founder)
 
     def _load(self) -> str:
         try:
@@ -115,7 +115,7 @@ class IdentityManager:
         basis = (content.get("cluster_id"), content.get("is_founder"))
         return str(content["identity"]) if basis == self._basis else ""
 
-    def _store(self, basis: _ValidityKey, identity: str) -> None:
+    def _store(self, basis: _IdentityCacheKey, identity: str) -> None:
         """Blocks."""
         try:
             write_sealed(self._path, {**basis._asdict(), "identity": identity}, sync_file)
@@ -135,8 +135,8 @@ def _read_or_write(cluster_id: str, proposed: str) -> Script[Answer]:
         if stored:
             return ClusterIdentity(stored)
         expected = ExpectedVersion(KEY, 0 if row is None else row.version)
-        change = SystemChange(KEY, encode_row(cluster_id, proposed))
-        answer = yield SystemCommit(NAMESPACE, 0, (expected,), (change,))
+        change = SystemKeyChange(KEY, encode_row(cluster_id, proposed))
+        answer = yield SystemKeysCommit(NAMESPACE, 0, (expected,), (change,))
         if not isinstance(answer, Refusal):
             return ClusterIdentity(proposed)
         if answer.reason is not Reason.CAS_MISMATCH:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 from cluster.peers.identity import PeerRefusal, RefusalCode
 
 if TYPE_CHECKING:
-    from cluster.peers.identity import Identity
+    from cluster.peers.identity import PeerIdentity
     from cluster.raft.heartbeats import NodeHeartbeats
     from cluster.raft.types import NodeId
     from cluster.util.clock import Clock
@@ -24,7 +24,7 @@ class DuplicateNodeDetector:
         self._refused: dict[NodeId, tuple[float, float]] = {}
         """The first and the last refusal during the present link of a node."""
 
-    def refuse(self, identity: Identity, linked: Identity | None) -> PeerRefusal | None:
+    def refuse(self, identity: PeerIdentity, linked: PeerIdentity | None) -> PeerRefusal | None:
         """`linked` is the connected node with the same id."""
         node_id, now = identity.node_id, self._clock.monotonic()
         if linked is None or linked.incarnation != identity.incarnation:

@@ -23,8 +23,8 @@ if TYPE_CHECKING:
     from cluster.control.document import MembershipDocument
     from cluster.control.joining import JoinRequest
     from cluster.control.topology import Topology
-    from cluster.membership.registry import ChangeResult, MembershipStore
-    from cluster.peers.identity import Identity
+    from cluster.membership.registry import MembershipChangeResult, MembershipStore
+    from cluster.peers.identity import PeerIdentity
     from cluster.services.access import ApiKeySync
     from cluster.util.addresses import Address
 
@@ -40,7 +40,7 @@ class JoinHandler:
         directory: DataDirectory,
         registry: MembershipStore,
         access: ApiKeySync,
-        linked: Mapping[int, Identity],
+        linked: Mapping[int, PeerIdentity],
         *,
         machine: str = "",
     ) -> None:
@@ -52,7 +52,7 @@ class JoinHandler:
         self._linked = linked
 
     def receive(
-        self, guest: Identity, question: list[object], answer: Callable[[list[object]], None]
+        self, guest: PeerIdentity, question: list[object], answer: Callable[[list[object]], None]
     ) -> None:
         """See `cluster.peers.join_connections.OnGuest`."""
         try:
@@ -88,7 +88,7 @@ class JoinHandler:
         """Raises the level. Siblings join only when it is reached: until then a former release
         could be started, and would drop the names of machines."""
 
-        def named(outcome: ChangeResult | Refusal) -> None:
+        def named(outcome: MembershipChangeResult | Refusal) -> None:
             why = outcome.message if isinstance(outcome, Refusal) else "the upgrade is in progress"
             answer([WAIT, f"several processes on a machine need level {MACHINES}: {why}"])
 
@@ -118,7 +118,7 @@ class JoinHandler:
             "--listen or --peer-listen to an address that the other nodes can reach"
         )
 
-    def _other_release(self, guest: Identity) -> str:
+    def _other_release(self, guest: PeerIdentity) -> str:
         needed = max(MEMBERS, self._directory.level)
         if guest.level < needed:
             return f"the cluster is at level {needed}: run Flo {release_of(needed)} or newer here"
@@ -204,7 +204,7 @@ class JoinHandler:
         incarnation: str,
         refusals: list[str],
         answer: Callable[[list[object]], None],
-        outcome: ChangeResult | Refusal,
+        outcome: MembershipChangeResult | Refusal,
     ) -> None:
         if isinstance(outcome, Refusal):
             answer([REFUSED if refusals else WAIT, outcome.message])

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.raft.heartbeats import NODE_HEARTBEAT_S
 from cluster.raft.messages import MalformedMessageError
-from cluster.storage.log_marks import PEERS_MAX, SyncPosition
+from cluster.storage.log_marks import PEERS_MAX, WalSyncPosition
 
 if TYPE_CHECKING:
     from concurrent.futures import Future
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from cluster.control.devices import NodeEnvironment
     from cluster.control.topology import Topology
     from cluster.raft.types import NodeId
-    from cluster.storage.log_marks import SyncPositions
+    from cluster.storage.log_marks import WalSyncPositions
 
 logger = logging.getLogger("flo.node")
 
@@ -43,7 +43,7 @@ class SyncPositionGossip:
 
     def __init__(
         self,
-        marks: SyncPositions,
+        marks: WalSyncPositions,
         incarnation: str,
         start_id: int,
         topology: Topology,
@@ -52,7 +52,7 @@ class SyncPositionGossip:
         self._marks = marks
         self._topology = topology
         self._devices = devices
-        self._own = SyncPosition(bytes.fromhex(incarnation), start_id, marks.batch, marks.batch)
+        self._own = WalSyncPosition(bytes.fromhex(incarnation), start_id, marks.batch, marks.batch)
         self._readers: dict[NodeId, bytes] = {}
         self._heard = {topology.node_id}
         self._wait_until = inf
@@ -113,7 +113,7 @@ class SyncPositionGossip:
         for node_id in self._readers:
             self._send(node_id, self._own)
 
-    def _check(self, sender: NodeId, mark: SyncPosition) -> None:
+    def _check(self, sender: NodeId, mark: WalSyncPosition) -> None:
         own = self._own
         if mark.start_id != own.start_id and mark.last > own.first:
             self._marks.note_lost(mark.last)
@@ -123,7 +123,7 @@ class SyncPositionGossip:
                 "copy, or its disk has lost writes"
             )
 
-    def _learn(self, sender: NodeId, mark: SyncPosition) -> None:
+    def _learn(self, sender: NodeId, mark: WalSyncPosition) -> None:
         peers = self._marks.peers
         known, is_direct = (
             peers.get(mark.incarnation),
@@ -149,13 +149,13 @@ class SyncPositionGossip:
                 self.delays_elections = False
                 self._marks.accept_location()
 
-    def _send(self, node_id: NodeId, *marks: SyncPosition) -> None:
+    def _send(self, node_id: NodeId, *marks: WalSyncPosition) -> None:
         self._devices.network.send(node_id, [MARKS, *map(list, marks)])
 
 
-def _mark_of(row: object) -> SyncPosition:
+def _mark_of(row: object) -> WalSyncPosition:
     match row:
         case [bytes(incarnation), int(start_id), int(first), int(last), *_]:
             if len(incarnation) == _INCARNATION_BYTES and start_id >= 0 and 0 <= first <= last:
-                return SyncPosition(incarnation, start_id, first, last)
+                return WalSyncPosition(incarnation, start_id, first, last)
     raise MalformedMessageError("malformed log position message")

@@ -8,7 +8,7 @@ from cluster.control import operator_commands
 from cluster.control.changes import ChangeRefused
 from cluster.control.document import CONTROL
 from cluster.gate import refusals
-from cluster.membership.registry import ChangeResult, MembershipEdit, refusal_of
+from cluster.membership.registry import MembershipChangeResult, MembershipEdit, refusal_of
 from flo.wire.messages import member as wire
 from flo.wire.status import Refusal
 
@@ -41,7 +41,7 @@ _AUDITED: Final = {
 """The action and the detail of each record."""
 
 
-class MemberCalls:
+class MembershipRequestHandler:
     """`is_linked_elsewhere` tells whether another node has a connection to a node."""
 
     def __init__(
@@ -79,7 +79,7 @@ class MemberCalls:
             scenes[0] = self._scene()
             return operator_commands.carry_out(document, order, scenes[0])
 
-        def changed(outcome: ChangeResult | Refusal) -> None:
+        def changed(outcome: MembershipChangeResult | Refusal) -> None:
             if isinstance(outcome, Refusal):
                 done(outcome)
                 return
@@ -156,10 +156,10 @@ class MemberCalls:
 
 def _step(
     number: int, voters: tuple[int, ...], nodes: tuple[int, ...], planned: Placement
-) -> wire.PlanStep:
+) -> wire.PartitionPlacementChange:
     learners = tuple([node for node in nodes if node not in voters])
     copies = planned.nodes[planned.voter_count :]
-    return wire.PlanStep(number, voters, learners, planned.voters, copies)
+    return wire.PartitionPlacementChange(number, voters, learners, planned.voters, copies)
 
 
 def _mistake_in(order: wire.MembersChange) -> str | None:

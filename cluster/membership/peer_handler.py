@@ -25,20 +25,20 @@ from cluster.raft.messages import (
 )
 from cluster.raft.timing import LatencyTracker
 from cluster.raft.types import ELECTION_TIMEOUT_S
-from cluster.routing.broadcast import ANSWER, QUESTION, Broadcast
+from cluster.routing.broadcast import ANSWER, QUESTION, QueryBroadcaster
 from cluster.routing.messages import FORWARD_KINDS
-from cluster.routing.node_calls import CALL, CALL_ANSWER, NodeCalls
+from cluster.routing.node_calls import CALL, CALL_ANSWER, NodeToNodeRpc
 from cluster.services.access import ACCESS
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.upkeep.clocks import PeerClocks
-from cluster.upkeep.reports import REPORT, PeerReports
+from cluster.upkeep.reports import REPORT, PeerStatusReports
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from cluster.control.topology import Topology
     from cluster.control.upgrade import UpgradeCoordinator
-    from cluster.peers.identity import Identity, PeerRefusal
+    from cluster.peers.identity import PeerIdentity, PeerRefusal
     from cluster.raft.types import NodeId
     from cluster.routing.dispatch import Dispatcher
     from cluster.routing.forwarding import CallForwarder
@@ -71,7 +71,7 @@ class NodePeerHandler:
     ) -> None:
         self._places = NodeIdGuard(clock, takeover_wait_s)
         self.configurations = ConfigurationGossip(topology)
-        self.linked: dict[NodeId, Identity] = {}
+        self.linked: dict[NodeId, PeerIdentity] = {}
         """The connected nodes; some may have joined since this node's document of members."""
         self.on_refusal: Callable[[NodeId, PeerRefusal], bool] = _unanswered
         """Returns true if this node has drawn the consequence, so that no error is left."""
@@ -81,13 +81,13 @@ class NodePeerHandler:
         self.clocks = PeerClocks(clock)
         self.timing = LatencyTracker()
         self.news = PeerGossip(topology, self.clocks, clock, self.timing)
-        self.reports = PeerReports(clock)
+        self.reports = PeerStatusReports(clock)
         self.node_heartbeats = NodeHeartbeats(self.timing, election_timeout_s)
         self.duplicates = DuplicateNodeDetector(clock, self.node_heartbeats)
         self.marks: SyncPositionGossip | None = None
         self._has_lost_entries = False
-        self.broadcast = Broadcast(clock, self.timing)
-        self.calls = NodeCalls(clock)
+        self.broadcast = QueryBroadcaster(clock, self.timing)
+        self.calls = NodeToNodeRpc(clock)
         self._partitions: Mapping[int, LocalPartition] = {}
         self._takes_part: set[int] = set()
         self._forwarding: CallForwarder
@@ -97,7 +97,7 @@ class NodePeerHandler:
         self.inbox: PeerMessageQueue
         self._access: ApiKeySync | None = None
         self._on_control: Callable[[], None] | None = None
-        self._verified: dict[NodeId, Identity] = {}
+        self._verified: dict[NodeId, PeerIdentity] = {}
 
     def attach(
         self,
@@ -130,7 +130,7 @@ class NodePeerHandler:
 
     # --- PeerHandler ---
 
-    def verify(self, identity: "Identity") -> "PeerRefusal | None":
+    def verify(self, identity: "PeerIdentity") -> "PeerRefusal | None":
         document = self._topology.document
         refused = admit(self._directory, identity, document) or self._places.refuse(identity)
         refused = refused or self.duplicates.refuse(identity, self.linked.get(identity.node_id))

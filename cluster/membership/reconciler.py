@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.control import changes
 from cluster.control.document import CONTROL, LEAVING, decode_document, read_document
-from cluster.membership.registry import ChangeResult, MembershipEdit
+from cluster.membership.registry import MembershipChangeResult, MembershipEdit
 from cluster.util.addresses import is_every_interface
 from flo.wire.status import Refusal
 
@@ -67,7 +67,7 @@ class MembershipReconciler:
             self._is_changing = True
             self._registry.change(change, partial(self._changed, now))
 
-    def _changed(self, begun_at: float, outcome: ChangeResult | Refusal) -> None:
+    def _changed(self, begun_at: float, outcome: MembershipChangeResult | Refusal) -> None:
         self._is_changing = False
         if isinstance(outcome, Refusal):
             self._look_at = begun_at + _AGAIN_S

@@ -21,7 +21,7 @@ from cluster.services.audit import log_record
 from cluster.services.control_calls import control_relay, read_row
 from cluster.services.multi_step import MultiStepExecution
 from flo.wire.messages.core import Done
-from flo.wire.messages.engine import SystemChange, SystemCommit, SystemRead
+from flo.wire.messages.engine import SystemKeyChange, SystemKeysCommit, SystemKeysRead
 from flo.wire.messages.run import ExpectedVersion
 from flo.wire.run_terms import DATA_BYTES_MAX
 from flo.wire.status import Ran, Reason, Refusal
@@ -59,7 +59,7 @@ class MembershipEdit(NamedTuple):
     """If not, it is refused until the cluster has the level that it needs."""
 
 
-class ChangeResult(NamedTuple):
+class MembershipChangeResult(NamedTuple):
     before: MembershipDocument
     after: MembershipDocument
 
@@ -93,7 +93,7 @@ class MembershipStore:
     def change(
         self,
         change: MembershipEdit,
-        done: Callable[[ChangeResult | Refusal], None],
+        done: Callable[[MembershipChangeResult | Refusal], None],
         asked: ClientRequest | None = None,
     ) -> None:
         """Makes a change for a client that has `asked`, or for this node itself."""
@@ -104,13 +104,13 @@ class MembershipStore:
         if refusal is not None:
             done(refusal)
             return
-        outcome: list[ChangeResult] = []
+        outcome: list[MembershipChangeResult] = []
 
         def answered(answer: Answer) -> None:
             done(answer if isinstance(answer, Refusal) else outcome[-1])
 
         asked = asked or ClientRequest(
-            SystemRead(keys.NAMESPACE, 0, KEY), None, ProtocolLimits(protocol=OWN)
+            SystemKeysRead(keys.NAMESPACE, 0, KEY), None, ProtocolLimits(protocol=OWN)
         )
         execution = MultiStepExecution(self._relay, asked, self._timeout_s, answered)
         execution.begin(self._commit(change, asked, outcome))
@@ -125,7 +125,7 @@ class MembershipStore:
             done(not isinstance(answer, Refusal))
 
         asked = ClientRequest(
-            SystemRead(keys.NAMESPACE, 0, KEY), None, ProtocolLimits(protocol=OWN)
+            SystemKeysRead(keys.NAMESPACE, 0, KEY), None, ProtocolLimits(protocol=OWN)
         )
         MultiStepExecution(self._relay, asked, _REFRESH_S, answered).begin(self._refresh())
 
@@ -145,14 +145,18 @@ class MembershipStore:
             self._topology.adopt(decode_document(row.value))
         return Done()
 
-    def _tried(self, change: MembershipEdit, before: MembershipDocument) -> ChangeResult | Refusal:
+    def _tried(
+        self, change: MembershipEdit, before: MembershipDocument
+    ) -> MembershipChangeResult | Refusal:
         try:
-            return ChangeResult(before, self._with_level(change, before, change.edit(before)))
+            return MembershipChangeResult(
+                before, self._with_level(change, before, change.edit(before))
+            )
         except ChangeRefused as refused:
             return refusal_of(refused)
 
     def _commit(
-        self, change: MembershipEdit, asked: ClientRequest, outcome: list[ChangeResult]
+        self, change: MembershipEdit, asked: ClientRequest, outcome: list[MembershipChangeResult]
     ) -> Script[Answer]:
         """It begins again whenever another change has come between."""
         while True:
@@ -173,12 +177,12 @@ class MembershipStore:
             name = change.name.encode()
             record = self._audit.record(asked.caller, change.action, b"", name, change.detail)
             expected = ExpectedVersion(KEY, 0 if row is None else row.version)
-            writes = SystemChange(KEY, value), record
-            answer = yield SystemCommit(keys.NAMESPACE, 0, (expected,), writes)
+            writes = SystemKeyChange(KEY, value), record
+            answer = yield SystemKeysCommit(keys.NAMESPACE, 0, (expected,), writes)
             if not isinstance(answer, Refusal):
                 log_record(record)
                 self._topology.adopt(after)
-                outcome.append(ChangeResult(before, after))
+                outcome.append(MembershipChangeResult(before, after))
                 return Done()
             if answer.reason is not Reason.CAS_MISMATCH:
                 return answer

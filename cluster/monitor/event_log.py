@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from cluster.control.topology import Topology
     from cluster.partition.partition import Partition
     from cluster.raft.types import NodeId
-    from cluster.upkeep.reports import PeerReports
+    from cluster.upkeep.reports import PeerStatusReports
     from cluster.util.clock import Clock
 
 logger = logging.getLogger("flo.node")
@@ -95,7 +95,7 @@ class EventLogger:
         *,
         topology: Topology,
         look: Callable[[], Sequence[ReplicaSample]],
-        reports: PeerReports,
+        reports: PeerStatusReports,
         connected: Callable[[NodeId], bool],
         find: Callable[[], list[Finding]],
         clock: Clock,

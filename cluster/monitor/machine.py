@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 from cluster.control.document import LEAVING
 from cluster.monitor.monitor import OPENMETRICS, content_type_for
-from cluster.routing.node_calls import HAND_OVER, ISSUES, METRICS, Answer, NodeCalls, Parts
+from cluster.routing.node_calls import HAND_OVER, ISSUES, METRICS, Answer, NodeToNodeRpc, Parts
 
 if TYPE_CHECKING:
     from cluster.control.topology import Topology
@@ -17,9 +17,9 @@ WORK_WAIT_S: Final = 5.0
 
 
 class MachineMonitor:
-    """Implements `flo.web._node.HostMachine`, and answers the other members."""
+    """Implements `flo.web._node.MultiProcessHostNode`, and answers the other members."""
 
-    def __init__(self, monitor: "NodeMonitor", topology: "Topology", calls: NodeCalls) -> None:
+    def __init__(self, monitor: "NodeMonitor", topology: "Topology", calls: NodeToNodeRpc) -> None:
         self._monitor = monitor
         self._topology = topology
         self._calls = calls

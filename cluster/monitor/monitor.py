@@ -21,7 +21,7 @@ from cluster.monitor.replicas import (
     SnapshotLoopMonitor,
     SnapshotStallMonitor,
 )
-from cluster.monitor.round_trips import RoundTripWatch
+from cluster.monitor.round_trips import PeerLatencyMonitor
 from cluster.monitor.slow_commands import SlowCommandMonitor
 from cluster.monitor.survey import SizeScanner, SizeScanResult
 from cluster.monitor.work import WorkloadMonitor
@@ -69,7 +69,7 @@ class NodeMonitor:
         self._rests_until = 0.0
         self._delays = Histogram()
         self._disk = DiskMonitor(sources)
-        self._distance = RoundTripWatch(sources.parts.timing)
+        self._distance = PeerLatencyMonitor(sources.parts.timing)
         self._functions = FunctionMonitor(sources)
         self._work = WorkloadMonitor(sources)
         self._ends = FinishedRunCounts()

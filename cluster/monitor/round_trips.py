@@ -13,7 +13,7 @@ LASTING_S: Final = 60.0
 """A busy moment makes no finding."""
 
 
-class RoundTripWatch:
+class PeerLatencyMonitor:
     def __init__(self, timing: "LatencyTracker") -> None:
         self._timing = timing
         self._since = inf

@@ -5,7 +5,7 @@ from hashlib import sha1
 from typing import TYPE_CHECKING
 
 from cluster.findings.applications import NAMED_MAX
-from cluster.findings.cluster_view import AffectedObject
+from cluster.findings.cluster_view import FindingSubject
 from cluster.findings.slow_commands import HELD_UP, HELD_UP_MINUTES, sentence_of
 from cluster.monitor.labels import text_of
 from cluster.protocols.resp.table import find
@@ -19,18 +19,18 @@ logger = logging.getLogger("flo.gateway")
 
 class SlowCommandMonitor:
     def __init__(self, in_flight: "InFlightRequests") -> None:
-        self._latest: dict[tuple[int, str, str], tuple[float, AffectedObject]] = {}
+        self._latest: dict[tuple[int, str, str], tuple[float, FindingSubject]] = {}
         """With the time at which each was last seen, oldest first."""
         in_flight.on_hold_up = self._note
 
-    def look(self, now: float) -> tuple[AffectedObject, ...]:
+    def look(self, now: float) -> tuple[FindingSubject, ...]:
         oldest = now - 60 * HELD_UP_MINUTES
         return tuple([each for seen_at, each in self._latest.values() if seen_at > oldest])
 
     def _note(self, hold_up: "SlowCommand", now: float) -> None:
         client = hold_up.client
         address = client.last_address or client.link.address("peername")
-        found = AffectedObject(
+        found = FindingSubject(
             HELD_UP,
             text_of(client.space.namespace),
             _summary(hold_up.words),

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from cluster.peers.network import PeerNetwork
     from cluster.protocols.gateway import Gateway
     from cluster.protocols.resp.in_flight import InFlightRequests
-    from cluster.upkeep.reports import PeerReports
+    from cluster.upkeep.reports import PeerStatusReports
     from cluster.util.clock import Clock
 
 
@@ -28,7 +28,7 @@ class MonitoredComponents:
         gateway: "Gateway",
         in_flight: "InFlightRequests",
         network: "PeerNetwork",
-        reports: "PeerReports",
+        reports: "PeerStatusReports",
         clock: "Clock",
         certificates: "Certificates | None" = None,
     ) -> None:

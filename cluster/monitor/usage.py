@@ -5,7 +5,7 @@ from heapq import nlargest
 from typing import TYPE_CHECKING
 
 from cluster.findings import usage
-from cluster.findings.cluster_view import AffectedObject
+from cluster.findings.cluster_view import FindingSubject
 from cluster.monitor.labels import text_of
 from cluster.monitor.records import names_in
 from cluster.primitives.usage.meter import LAZILY, SOON
@@ -21,14 +21,14 @@ if TYPE_CHECKING:
 _REPORTED_MAX = 10
 
 
-def largest(sources: "MonitoredComponents") -> tuple[AffectedObject, ...]:
+def largest(sources: "MonitoredComponents") -> tuple[FindingSubject, ...]:
     """Empty unless the disk of some node is filling."""
     if not any(each.code in usage.CAUSES for each in sources.parts.describe.findings):
         return ()
     sources.parts.metering.want(SOON)
     led = _led(sources)
     found = [
-        AffectedObject(usage.LARGEST, text_of(name), amount=size, detail="namespace")
+        FindingSubject(usage.LARGEST, text_of(name), amount=size, detail="namespace")
         for name, size in _sizes(led).most_common(_REPORTED_MAX)
     ]
     scans = [each.replica.meter.last for each in led if each.replica.meter.last is not None]
@@ -36,7 +36,7 @@ def largest(sources: "MonitoredComponents") -> tuple[AffectedObject, ...]:
         entries = [entry for scan in scans for entry in scan.largest[kind]]
         for size, full in nlargest(_REPORTED_MAX, entries):
             namespace, name = map(text_of, names_in(full))
-            found.append(AffectedObject(usage.LARGEST, namespace, name, amount=size, detail=word))
+            found.append(FindingSubject(usage.LARGEST, namespace, name, amount=size, detail=word))
     return tuple(found)
 
 

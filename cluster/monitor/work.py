@@ -15,7 +15,7 @@ from cluster.primitives.runs.record import FAILED, TIMED_OUT
 from cluster.services.relay import SubrequestRunner
 
 if TYPE_CHECKING:
-    from cluster.findings.cluster_view import AffectedObject
+    from cluster.findings.cluster_view import FindingSubject
     from cluster.monitor.records import Name
     from cluster.monitor.sources import MonitoredComponents
     from cluster.monitor.work_scan import Since, UnservedQueue
@@ -28,7 +28,7 @@ _SHARE: Final = 100
 
 class WorkloadMonitor:
     def __init__(self, sources: "MonitoredComponents") -> None:
-        self.affected: tuple[AffectedObject, ...] = ()
+        self.affected: tuple[FindingSubject, ...] = ()
         """As of the last complete pass."""
         self._partitions = sources.parts.partitions
         self._clock = sources.clock

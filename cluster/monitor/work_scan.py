@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 from urllib.parse import unquote_to_bytes
 
 from cluster.findings.applications import DEAD_MESSAGES, DEAD_RECORDS, STOPPED_PROJECTION
-from cluster.findings.cluster_view import AffectedObject
+from cluster.findings.cluster_view import FindingSubject
 from cluster.findings.functions import UNSERVED_S
 from cluster.monitor.labels import text_of
 from cluster.monitor.records import (
@@ -53,7 +53,7 @@ class UnservedQueue(NamedTuple):
     runs: int
 
 
-class WorstCases:
+class TopOffendersByFinding:
     """The `REPORTED_MAX` cases of each finding with the highest amounts."""
 
     def __init__(self) -> None:
@@ -68,12 +68,12 @@ class WorstCases:
         else:
             heappushpop(heap, (amount, names, detail))
 
-    def affected(self) -> tuple[AffectedObject, ...]:
-        found: list[AffectedObject] = []
+    def affected(self) -> tuple[FindingSubject, ...]:
+        found: list[FindingSubject] = []
         for code, heap in self._heaps.items():
             for amount, names, detail in heap:
                 namespace, name, group = text_of(names[0]), text_of(names[1]), text_of(names[2])
-                found.append(AffectedObject(code, namespace, name, group, amount, detail))
+                found.append(FindingSubject(code, namespace, name, group, amount, detail))
         return tuple(found)
 
 
@@ -85,7 +85,7 @@ class WorkloadScan:
         self._wall_ms = wall_ms
         self._before = before
         self.since: Since = {}
-        self.worst = WorstCases()
+        self.worst = TopOffendersByFinding()
         self.failed: dict[Name, int] = {}
         self.needs: dict[bytes, dict[bytes, list[UnservedQueue]]] = {}
         """By namespace and function."""

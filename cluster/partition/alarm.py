@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from cluster.partition.partition import Partition
-    from cluster.partition.turn import SyncSendLoop
+    from cluster.partition.turn import WalSyncAndSendLoop
 
 CallLater: TypeAlias = "Callable[[float, Callable[[], None]], object]"
 
@@ -18,7 +18,9 @@ CallLater: TypeAlias = "Callable[[float, Callable[[], None]], object]"
 class WakeupTimer:
     """Watches one partition from its creation on."""
 
-    def __init__(self, partition: Partition, turns: SyncSendLoop, call_later: CallLater) -> None:
+    def __init__(
+        self, partition: Partition, turns: WalSyncAndSendLoop, call_later: CallLater
+    ) -> None:
         self._partition = partition
         self._turns = turns
         self._call_later = call_later

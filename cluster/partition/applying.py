@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from cluster.raft.group import RaftGroup
     from cluster.state.commands import Result
     from cluster.storage.group_log import GroupLog
-    from cluster.storage.records import Entry
+    from cluster.storage.records import RaftLogEntry
     from cluster.util.clock import Clock
 
 logger = logging.getLogger("flo.partition")
@@ -73,7 +73,7 @@ class EntryApplier:
         self._bytes_max = limits.apply_bytes_per_turn
         self._slices = TimeSlicer(clock, _FIRST_SLICES)
         replica.yield_points.rest = self._rest
-        self._entries: list[Entry] = []
+        self._entries: list[RaftLogEntry] = []
         self._results: list[list[Result]] = []
         self._until = 0.0
         self._has_time = lambda: not self._slices.has_rested and clock.monotonic() < self._until
@@ -101,7 +101,7 @@ class EntryApplier:
         """Whether `run` has to continue with it in the next turn."""
         return self._slices.is_resting or (self._replica.has_long_store and not self._must_wait)
 
-    def run(self) -> "list[tuple[Entry, list[Result]]]":
+    def run(self) -> "list[tuple[RaftLogEntry, list[Result]]]":
         """Applies as many committed entries as fit in a turn; returns them with their results. Long
         work comes first, and its entries are returned after its last slice."""
         slices = self._slices

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
     from typing import TypeAlias
 
-    from cluster.partition.reads import CallWaiter, Waiter
+    from cluster.partition.reads import CancellableResultWaiter, Waiter
     from cluster.partition.transactions import OpenTransactions
     from cluster.primitives.view import Result
     from cluster.raft.types import NodeId
@@ -39,9 +39,9 @@ _NOT_RUN = (
 """Results which mean that the commit did not run: the transaction stays open."""
 
 
-class OperationCollector:
+class TransactionCommitProposer:
     """Waits for the operations of a transaction, and proposes them as one command. Implements
-    `CallWaiter`."""
+    `CancellableResultWaiter`."""
 
     __slots__ = ("_posts", "_submit", "_transactions", "_triple", "_txn_id", "_waiter")
 
@@ -51,7 +51,7 @@ class OperationCollector:
         args: Sequence[Any],
         triple: tuple[int, int, int],
         submit: Submit,
-        waiter: CallWaiter,
+        waiter: CancellableResultWaiter,
     ) -> None:
         self._transactions = transactions
         self._txn_id: int = args[1]

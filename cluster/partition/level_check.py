@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from cluster.raft.types import NodeId
 
 
-class LevelRefusal(Waiter):
+class FeatureLevelCheckWaiter(Waiter):
     """`refusal` tells why the command is refused by now, if it is."""
 
     def __init__(self, refusal: Callable[[], Result | None], waiter: Waiter) -> None:

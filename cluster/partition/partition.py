@@ -13,19 +13,19 @@ from typing import TYPE_CHECKING, Final, TypeVar
 from cluster.gate.refusals import CLIENT_LEFT
 from cluster.partition import defaults as partition_defaults
 from cluster.partition.applying import EntryApplier
-from cluster.partition.commits import OperationCollector
+from cluster.partition.commits import TransactionCommitProposer
 from cluster.partition.expansions import expand_all
 from cluster.partition.fatal_errors import BROKEN, tell_of
-from cluster.partition.level_check import LevelRefusal
+from cluster.partition.level_check import FeatureLevelCheckWaiter
 from cluster.partition.proposing import Proposer
-from cluster.partition.reads import TRANSACT, CallWaiter, PartitionReads, Waiter
-from cluster.partition.script_rounds import ScriptRounds
+from cluster.partition.reads import TRANSACT, CancellableResultWaiter, PartitionReads, Waiter
+from cluster.partition.script_rounds import ScriptBatchScheduler
 from cluster.partition.snapshot_transfer import SnapshotTransfer, TransferConfig
-from cluster.partition.space_admission import SpaceAdmission
+from cluster.partition.space_admission import DiskSpaceAdmission
 from cluster.partition.timestamps import LeaderTimestamps
 from cluster.partition.transactions import TXN_COMMIT_ASKED, OpenTransactions, TransactionBudget
 from cluster.partition.waiting import BlockedCalls
-from cluster.partition.waiting_commands import WaitingCommands
+from cluster.partition.waiting_commands import UnansweredCommands
 from cluster.primitives.table import SINCE
 from cluster.raft.messages import SNAPSHOT_KINDS, MalformedMessageError
 from cluster.raft.types import NodeId
@@ -137,7 +137,8 @@ class Partition:
             limits=limits,
             large_entries=memory.large_entries,
         )
-        self._commands = WaitingCommands(limits, clock, room or ByteBudget(limits.calls_bytes_max))
+        room = room or ByteBudget(limits.calls_bytes_max)
+        self._commands = UnansweredCommands(limits, clock, room)
         self.withdraw = self._commands.withdraw
         self.load = self._commands.load
         self.waiting = BlockedCalls(limits.partition_waiting_max)
@@ -155,8 +156,9 @@ class Partition:
             limits=limits,
             memory=memory,
         )
-        self._rounds = ScriptRounds(self._commands, group, replica, clock, memory)
-        self.space = self._rounds.space = SpaceAdmission(group, replica, self._commands, self.read)
+        self._rounds = ScriptBatchScheduler(self._commands, group, replica, clock, memory)
+        self.space = DiskSpaceAdmission(group, replica, self._commands, self.read)
+        self._rounds.space = self.space
         self._proposing = Proposer(self._rounds, self._reads, self.stamps, self.applying, replica)
 
     # --- requests ---
@@ -172,7 +174,9 @@ class Partition:
         elif self.applying.disk_full or self.log_too_long:
             waiter.on_result(self.applying.refusal if self.disk_full else (Reason.SHARD_BUSY,))
         elif command[0] in SINCE and self.refuse_new(self, command):
-            LevelRefusal(partial(self.refuse_new, self, command), waiter).confirm(self.read)
+            FeatureLevelCheckWaiter(partial(self.refuse_new, self, command), waiter).confirm(
+                self.read
+            )
         elif self.space.budget.full or size > self.space.budget.left or self.space.has_limits:
             self.space.submit(command, size, waiter)
         elif self._commands.add(command, size, waiter):
@@ -198,11 +202,15 @@ class Partition:
         return True
 
     def transact(
-        self, code: int, triple: tuple[int, int, int], args: Sequence[object], waiter: CallWaiter
+        self,
+        code: int,
+        triple: tuple[int, int, int],
+        args: Sequence[object],
+        waiter: CancellableResultWaiter,
     ) -> None:
         """Runs a call of a transaction that is open here; see `cluster.partition.transactions`."""
         if code == TXN_COMMIT_ASKED:
-            waiter = OperationCollector(self.transactions, args, triple, self.submit, waiter)
+            waiter = TransactionCommitProposer(self.transactions, args, triple, self.submit, waiter)
         args = (code, *triple[:2], *args)
         # Until a turn notices a change of leadership, the open transactions belong to an old term.
         may_answer = not self.broken and self._led_term == self.group.leads_term

@@ -64,7 +64,7 @@ class RowCounter:
             yield row
 
 
-class CountedReads(ReadTransaction):
+class RowCountingReadTransaction(ReadTransaction):
     __slots__ = ("_progress", "_reads")
 
     def __init__(self, txn: ReadTransaction, progress: RowCounter) -> None:
@@ -83,7 +83,7 @@ class CountedReads(ReadTransaction):
         return self._progress.counted(self._reads.scan_back(table, start))
 
 
-class CountedWrites(CountedReads):
+class RowCountingWriteTransaction(RowCountingReadTransaction):
     __slots__ = ("_writes",)
 
     def __init__(self, txn: WriteTransaction, progress: RowCounter) -> None:

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from cluster.partition.applying import EntryApplier
     from cluster.partition.reads import PartitionReads
     from cluster.partition.replica import Replica
-    from cluster.partition.script_rounds import ScriptRounds
+    from cluster.partition.script_rounds import ScriptBatchScheduler
     from cluster.partition.timestamps import LeaderTimestamps
     from cluster.partition.waiting_commands import CommandBatch
 
@@ -43,7 +43,7 @@ _DEFERRALS = (
 class Proposer:
     def __init__(
         self,
-        rounds: ScriptRounds,
+        rounds: ScriptBatchScheduler,
         reads: PartitionReads,
         stamps: LeaderTimestamps,
         applying: EntryApplier,

@@ -45,8 +45,9 @@ if TYPE_CHECKING:
 logger = logging.getLogger("flo.partition")
 
 TRANSACT: Final = 0x10100
-"""Code of a call within a transaction, from a `CallWaiter`. It uses a read index although it may
-write: this replica must still lead, and its state must include every commit that was answered."""
+"""Code of a call within a transaction, from a `CancellableResultWaiter`. It uses a read index
+although it may write: this replica must still lead, and its state must include every commit that
+was answered."""
 
 BUGS: Final = (ArithmeticError, AttributeError, LookupError, TypeError, ValueError)
 """Exceptions that only a bug raises."""
@@ -82,7 +83,7 @@ class Waiter(Protocol):
         ...
 
 
-class CallWaiter(Waiter, Protocol):
+class CancellableResultWaiter(Waiter, Protocol):
     """A waiter whose call may end, by timeout or disconnect, before the result is there."""
 
     @property
@@ -99,7 +100,7 @@ class _PendingRead:
         code: int,
         args: Sequence[object],
         waiter: Waiter,
-        call: CallWaiter | None = None,
+        call: CancellableResultWaiter | None = None,
         term: int = 0,
     ) -> None:
         self.code = code
@@ -193,13 +194,13 @@ class PartitionReads:
     def add(self, code: int, args: Sequence[object], waiter: Waiter) -> None:
         self.waiting += 1
         if code == TRANSACT:
-            call, term = cast("CallWaiter", waiter), self._group.leads_term
+            call, term = cast("CancellableResultWaiter", waiter), self._group.leads_term
             self._new.append(_PendingRead(code, args, waiter, call, term))
             self._calls[args[4]] += 1
         else:
             self._new.append(_PendingRead(code, args, waiter))
 
-    def transact_at_once(self, args: Sequence[object], waiter: CallWaiter) -> bool:
+    def transact_at_once(self, args: Sequence[object], waiter: CancellableResultWaiter) -> bool:
         """Answers a call of a transaction without a read index; false when it needs one."""
         if not self._group.is_ready or not self._transactions.needs_no_read(args):
             return False

@@ -10,8 +10,12 @@ from typing import TYPE_CHECKING, Final, NoReturn, cast
 import lmdb
 
 from cluster.levels import PENDING_CHANGES
-from cluster.partition.progress import CountedReads, CountedWrites, RowCounter
-from cluster.primitives.redis.scripts.rounds import ScriptRound
+from cluster.partition.progress import (
+    RowCounter,
+    RowCountingReadTransaction,
+    RowCountingWriteTransaction,
+)
+from cluster.primitives.redis.scripts.rounds import ScriptBatchExecution
 from cluster.primitives.usage.meter import UsageMeter
 from cluster.raft.configuration import Configuration, decode_configuration
 from cluster.state.errors import CorruptState, MapFull, StoreFull, StoreMerging, UnknownCommand
@@ -38,22 +42,22 @@ if TYPE_CHECKING:
     from contextlib import AbstractContextManager
     from types import TracebackType
 
-    from cluster.partition.store_throttle import StoreThrottle
+    from cluster.partition.store_throttle import StateFlushThrottle
     from cluster.primitives.context import Context
-    from cluster.primitives.kv.notifier import Notifier
+    from cluster.primitives.kv.notifier import KeyspaceEventCollector
     from cluster.primitives.runs.end_counts import EndedRunCounts
     from cluster.primitives.usage.quotas import Quotas
     from cluster.state.commands import Result
     from cluster.state.machine import StateMachine
-    from cluster.state.recent import RecentChanges
+    from cluster.state.recent import RecentKeyChanges
     from cluster.state.store import ReadTransaction, Store
-    from cluster.storage.records import Entry
+    from cluster.storage.records import RaftLogEntry
 
 
 logger = logging.getLogger("flo.partition")
 
 UNSTORED_BYTES_MAX = 8 << 20
-"""Limit of applied changes kept in memory; a `StoreThrottle` lowers it where storing them is
+"""Limit of applied changes kept in memory; a `StateFlushThrottle` lowers it where storing them is
 slow."""
 LONG_STORE_BYTES = 10 << 20
 """More changes, which only a large entry leaves, are stored with yield points."""
@@ -139,7 +143,7 @@ class Replica:
         machine: StateMachine,
         *,
         unstored_bytes_max: int = UNSTORED_BYTES_MAX,
-        pace: StoreThrottle | None = None,
+        pace: StateFlushThrottle | None = None,
     ) -> None:
         # A restore, which has no pace, goes through whole states.
         read_ahead = store.read_ahead if pace is not None and isinstance(store, LmdbStore) else None
@@ -150,7 +154,7 @@ class Replica:
         self._store = store
         self.unstored_bytes_max = unstored_bytes_max
         self._machine = machine
-        self.notifier: Notifier = cast("Context", machine.context).notifier
+        self.notifier: KeyspaceEventCollector = cast("Context", machine.context).notifier
         self._usable = True
         self.damage_at_start = ""
         self.is_unstorable = False
@@ -247,7 +251,7 @@ class Replica:
         return self.notifier.due_ms(cast("Context", self._machine.context).expiry.earliest_ms)
 
     @property
-    def recent(self) -> RecentChanges:
+    def recent(self) -> RecentKeyChanges:
         """The latest changes of keys, for reads that ask what has changed."""
         return self._machine.recent
 
@@ -265,9 +269,9 @@ class Replica:
 
     def begin_round(
         self, txn: ReadTransaction, stamp_ms: int, rest: Callable[[], None] | None = None
-    ) -> ScriptRound:
+    ) -> ScriptBatchExecution:
         """A round of scripts above the applied state, which `view` has given as `txn`."""
-        return ScriptRound(cast("Context", self._machine.context), txn, stamp_ms, rest)
+        return ScriptBatchExecution(cast("Context", self._machine.context), txn, stamp_ms, rest)
 
     def listen(self, *, listening: bool) -> None:
         """Sets whether calls are blocked here; see `Context.listening`."""
@@ -279,7 +283,7 @@ class Replica:
 
     def apply(
         self,
-        entries: Sequence[Entry],
+        entries: Sequence[RaftLogEntry],
         durable_index: int,
         has_time: Callable[[], bool] = _always,
     ) -> list[list[Result]]:
@@ -448,7 +452,9 @@ class Replica:
         store, changes = self._store, self._changes
         try:
             with store.write() as txn:
-                changes.write_to(CountedWrites(verified_writes(txn), self.progress), yield_points)
+                changes.write_to(
+                    RowCountingWriteTransaction(verified_writes(txn), self.progress), yield_points
+                )
         except StoreFull as error:
             if isinstance(error, MapFull) or self.is_degraded or self.level < PENDING_CHANGES:
                 raise
@@ -563,7 +569,7 @@ class Replica:
         self._flushed_index = index
         self._usable = was_usable
 
-    def _payload(self, entry: Entry) -> bytes:
+    def _payload(self, entry: RaftLogEntry) -> bytes:
         """The encoded commands of an entry. Other kinds of entries have none; they are applied
         here."""
         data = entry.data
@@ -603,4 +609,4 @@ class Replica:
         """Opens a read transaction that lasts until the next write to the store."""
         self._reading = ExitStack()
         txn = self._reading.enter_context(self._store.read())
-        return CountedReads(verified_reads(txn), self.progress)
+        return RowCountingReadTransaction(verified_reads(txn), self.progress)

@@ -19,8 +19,8 @@ from flo.wire.status import Reason
 
 if TYPE_CHECKING:
     from cluster.partition.replica import Replica
-    from cluster.partition.space_admission import SpaceAdmission
-    from cluster.partition.waiting_commands import WaitingCommands
+    from cluster.partition.space_admission import DiskSpaceAdmission
+    from cluster.partition.waiting_commands import UnansweredCommands
     from cluster.primitives.view import Result
     from cluster.raft.group import RaftGroup
     from cluster.state.commands import Command
@@ -35,13 +35,13 @@ LONG_WAIT_S: Final = 1.0
 """A client that closes after a longer wait behind long work has given its command up."""
 
 
-class ScriptRounds:
+class ScriptBatchScheduler:
     """The rounds of one partition. A round needs all of the log applied, and nothing else proposed
     until its end."""
 
     def __init__(
         self,
-        commands: WaitingCommands,
+        commands: UnansweredCommands,
         group: RaftGroup,
         replica: Replica,
         clock: Clock,
@@ -53,7 +53,7 @@ class ScriptRounds:
         """After a round was dropped for lack of memory, what the next one claims first."""
         self.commands = commands
         self.group = group
-        self.space: SpaceAdmission | None = None
+        self.space: DiskSpaceAdmission | None = None
         self.stamp_ms = 0
         """The time of the latest round."""
         self.has_lost_work = False
@@ -146,7 +146,7 @@ class ScriptRounds:
         ), self._yield_points.position
 
     def withdraw(self, waiter: Waiter) -> Waiter | None:
-        """As `WaitingCommands.remove`, for a request with scripts. One that began without a long
+        """As `UnansweredCommands.remove`, for a request with scripts. One that began without a long
         wait runs to its end: it is the long work, and a retry would take as long."""
         scripted, done = self.commands.scripted, len(self._effects)
         place = next((at for at, e in enumerate(scripted) if sender_of(e.waiter) is waiter), -1)

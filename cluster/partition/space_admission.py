@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from cluster.partition.replica import Replica
-    from cluster.partition.waiting_commands import WaitingCommands
+    from cluster.partition.waiting_commands import UnansweredCommands
     from cluster.primitives.redis.command import Words
     from cluster.primitives.view import Result
     from cluster.raft.group import RaftGroup
@@ -55,14 +55,14 @@ class DiskBudget:
         """The nodes at their reserve, with the highest growth that each has space for."""
 
 
-class SpaceAdmission:
+class DiskSpaceAdmission:
     """That of one partition."""
 
     def __init__(
         self,
         group: RaftGroup,
         replica: Replica,
-        commands: WaitingCommands,
+        commands: UnansweredCommands,
         read: Callable[[int, Sequence[object], Waiter], None],
     ) -> None:
         self.budget = DiskBudget()
@@ -224,7 +224,7 @@ class _DuplicateCheckWaiter(Waiter):
 
     def __init__(
         self,
-        admission: SpaceAdmission,
+        admission: DiskSpaceAdmission,
         command: Command,
         size: int,
         waiter: Waiter,

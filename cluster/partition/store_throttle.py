@@ -18,7 +18,7 @@ that is slow already."""
 _BYTES_FIRST: Final = 2 << 20
 
 
-class StoreCooldown:
+class StateFlushCooldown:
     """Shared by the replicas of a node: after a store, the loop gets as much time for other work.
 
     Under an even load all partitions reach their limits together, and their stores would add up to
@@ -31,13 +31,13 @@ class StoreCooldown:
         self.until = 0.0
 
 
-class StoreThrottle:
+class StateFlushThrottle:
     """When one replica stores: from three quarters of its limit on unless the loop rests, and at
     its limit in any case. The limit never exceeds `bytes_max`."""
 
     __slots__ = ("_begun", "_bytes_max", "_clock", "_limit", "_rest")
 
-    def __init__(self, bytes_max: int, clock: "Clock", rest: StoreCooldown) -> None:
+    def __init__(self, bytes_max: int, clock: "Clock", rest: StateFlushCooldown) -> None:
         self._bytes_max = bytes_max
         self._clock = clock
         self._rest = rest

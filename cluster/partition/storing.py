@@ -25,7 +25,7 @@ class FlushablePartition(Protocol):
         ...
 
 
-class StoreScheduler:
+class StateFlushScheduler:
     """Checks a few partitions with each tick, so that they do not all store at once.
 
     A partition with many changes stores them without being told; see `Replica.apply`.

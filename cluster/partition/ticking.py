@@ -9,7 +9,7 @@ from cluster.raft.messages import NODE_HEARTBEAT, PROBE, PROBE_REPLY
 
 if TYPE_CHECKING:
     from cluster.partition.partition import Partition
-    from cluster.partition.turn import PeerSender, SyncSendLoop
+    from cluster.partition.turn import PeerSender, WalSyncAndSendLoop
     from cluster.raft.group import RaftGroup
     from cluster.util.clock import Clock
 
@@ -25,7 +25,7 @@ class Ticker:
         self,
         partitions: "dict[int, Partition]",
         node_heartbeats: NodeHeartbeats,
-        turns: "SyncSendLoop",
+        turns: "WalSyncAndSendLoop",
         network: "PeerSender",
         clock: "Clock",
     ) -> None:

@@ -287,7 +287,7 @@ class OpenTransactions:
             return _TOO_LARGE
         if not self._budget.room.has(size + _OPERATION_BYTES):
             return _NO_ROOM
-        key_view = _KeyView(entry, view, cast(bytes, operation[2]))
+        key_view = _TransactionKeyView(entry, view, cast(bytes, operation[2]))
         written = -key_view.written
         result = key_view.do(operation)
         if result[0] != 0:
@@ -308,7 +308,7 @@ class _TransactionLimitError(Exception):
     """The transaction writes more than `WRITTEN_MAX`."""
 
 
-class _KeyView:
+class _TransactionKeyView:
     """One key as a transaction sees it: the committed state with the transaction's own changes.
 
     An operation whose condition fails by now is skipped: the commit will be refused.
@@ -386,7 +386,7 @@ def _outcome(view: ReadView, namespace: bytes, txn_id: int, recalled: Result | N
 
 
 def _read(entry: _OpenTransaction, view: ReadView, code: int, key: bytes) -> Result:
-    record = _KeyView(entry, view, key).record
+    record = _TransactionKeyView(entry, view, key).record
     if code == EXISTS:
         return (0, False, 0) if record is None else (0, True, _shown(record.version))
     if record is None:

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from cluster.raft.timing import LatencyTracker
     from cluster.raft.types import NodeId, Outgoing
     from cluster.storage.wal import Wal
-    from cluster.storage.wal_buffer import SyncTicket
+    from cluster.storage.wal_buffer import PendingWalSync
     from cluster.util.clock import Clock
 
 logger = logging.getLogger("flo.turn")
@@ -97,7 +97,7 @@ class SyncPolicy:
             self._shortest_s, self._count = inf, 0
 
 
-class SyncSendLoop:
+class WalSyncAndSendLoop:
     """Runs the turns of one node. Other code asks for a turn with `request`."""
 
     def __init__(
@@ -126,9 +126,9 @@ class SyncSendLoop:
         """Partitions whose records came later and wait for the next sync."""
         self._scheduled = False
         self._stopped = False
-        self._in_flight: SyncTicket | None = None
+        self._in_flight: PendingWalSync | None = None
         self._in_flight_since = 0.0
-        self._found_no_space: SyncTicket | None = None
+        self._found_no_space: PendingWalSync | None = None
         """Records that could not be written for lack of space; they must be written before any
         others."""
         self._write_again_at = 0.0
@@ -261,14 +261,14 @@ class SyncSendLoop:
             self._timing.sync_ended(self._clock.monotonic(), seconds)
             self._wal.complete(ticket)
 
-    def _keep(self, ticket: "SyncTicket", covered: "dict[Partition, None]") -> None:
+    def _keep(self, ticket: "PendingWalSync", covered: "dict[Partition, None]") -> None:
         """Keeps records that found no space. The next tick after the delay requests a turn, which
         tries again."""
         self._found_no_space = ticket
         self._write_again_at = self._clock.monotonic() + _WRITE_AGAIN_S
         self._waiting = {**covered, **self._waiting}
 
-    def _timed_sync(self, ticket: "SyncTicket") -> float:
+    def _timed_sync(self, ticket: "PendingWalSync") -> float:
         begun = self._clock.monotonic()
         self._wal.write_and_sync(ticket)
         return self._clock.monotonic() - begun

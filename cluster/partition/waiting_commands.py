@@ -98,7 +98,7 @@ class ProposedCommands:
 class _LargeCommandWaiter(Waiter):
     """The waiter of a large command, whose bytes are counted apart until its outcome."""
 
-    def __init__(self, commands: "WaitingCommands", size: int, waiter: Waiter) -> None:
+    def __init__(self, commands: "UnansweredCommands", size: int, waiter: Waiter) -> None:
         self._commands = commands
         self._size = size
         self.waiter = waiter
@@ -122,7 +122,7 @@ def sender_of(waiter: Waiter) -> Waiter:
     return waiter.waiter if isinstance(waiter, _LargeCommandWaiter) else waiter
 
 
-class WaitingCommands:
+class UnansweredCommands:
     """Unanswered commands, limited by the partition's `AdaptiveQueueLimit` and the node's byte
     budget (`ByteBudget`)."""
 

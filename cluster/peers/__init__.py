@@ -1,7 +1,7 @@
 """The network between nodes: authenticated links, frames of messages, redialing. See DESIGN.md."""
 
 from cluster.peers.config import PeerConfig, PeerHandler
-from cluster.peers.identity import Identity, PeerRefusal, RefusalCode
+from cluster.peers.identity import PeerIdentity, PeerRefusal, RefusalCode
 from cluster.peers.network import ListenError, MessageTooLargeError, PeerNetwork
 from cluster.peers.packing import Message, pack_message
 from cluster.peers.secret import (
@@ -13,7 +13,6 @@ from cluster.peers.secret import (
 from cluster.peers.timers import LoopTimers, ManualTimers, Timer, Timers
 
 __all__ = [
-    "Identity",
     "ListenError",
     "LoopTimers",
     "ManualTimers",
@@ -21,6 +20,7 @@ __all__ = [
     "MessageTooLargeError",
     "PeerConfig",
     "PeerHandler",
+    "PeerIdentity",
     "PeerNetwork",
     "PeerRefusal",
     "RefusalCode",

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Protocol
 
 from cluster.peers.frames import DEFAULT_FRAME_BYTES_MAX
-from cluster.peers.identity import Identity, PeerRefusal
+from cluster.peers.identity import PeerIdentity, PeerRefusal
 from cluster.peers.packing import Message
 from cluster.util.addresses import Address
 
@@ -16,7 +16,7 @@ from cluster.util.addresses import Address
 class PeerConfig:
     """Raises ValueError, naming both settings, when two of them are incompatible."""
 
-    identity: Identity
+    identity: PeerIdentity
     listen: Address
     peers: Mapping[int, Address]
     """Peer addresses of the other nodes at the start."""
@@ -75,7 +75,7 @@ class PeerHandler(Protocol):
     """The user of the network. All methods are called from the event loop; never from inside `send`
     or `flush`, nor after `close` was called."""
 
-    def verify(self, identity: Identity) -> PeerRefusal | None:
+    def verify(self, identity: PeerIdentity) -> PeerRefusal | None:
         """Checks a peer that has proved to know the secret; None accepts it. Must not raise."""
         ...
 

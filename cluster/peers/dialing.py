@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 
 from cluster.peers.config import PeerConfig
-from cluster.peers.link import Link
+from cluster.peers.link import FramedPeerConnection
 from cluster.peers.timers import Timers, sleep
 
 
@@ -31,7 +31,7 @@ class Backoff:
 
 
 async def keep_dialing(
-    dial: Callable[[], Awaitable[Link | None]],
+    dial: Callable[[], Awaitable[FramedPeerConnection | None]],
     timers: Timers,
     backoff: Backoff,
     *,
@@ -56,7 +56,7 @@ class PeerDialers:
     def __init__(
         self,
         config: PeerConfig,
-        dial: Callable[[int], Awaitable[Link | None]],
+        dial: Callable[[int], Awaitable[FramedPeerConnection | None]],
         timers: Timers,
         random: Callable[[], float],
     ) -> None:

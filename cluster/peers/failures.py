@@ -3,7 +3,7 @@
 from typing import Final, NamedTuple
 
 from cluster.peers.handshake import WrongProofError
-from cluster.peers.link import Link
+from cluster.peers.link import FramedPeerConnection
 
 REASONS: Final = ("proof", "malformed", "unfinished", "refused")
 """The labels of `flo_peer_handshake_failures_total`."""
@@ -16,7 +16,7 @@ class HandshakeFailure(NamedTuple):
     """One of `REASONS`."""
 
 
-def failure_of(link: Link) -> HandshakeFailure:
+def failure_of(link: FramedPeerConnection) -> HandshakeFailure:
     handshake = link.handshake
     if handshake.peer is not None:
         source = f"node {handshake.peer.node_id}"

@@ -22,8 +22,8 @@ from cluster.peers.identity import (
     IDENTITY_BYTES,
     SUPPLEMENT_BYTES,
     VERDICT_BYTES,
-    Identity,
     IdentityError,
+    PeerIdentity,
     PeerRefusal,
     RefusalCode,
     decode_identity,
@@ -48,7 +48,7 @@ _HELLO_BYTES = _HELLO.size
 _MAC_BYTES = 32
 _PROOF_BYTES = IDENTITY_BYTES + _MAC_BYTES
 
-Verify = Callable[[Identity], PeerRefusal | None]
+Verify = Callable[[PeerIdentity], PeerRefusal | None]
 
 
 class HandshakeError(Exception):
@@ -84,7 +84,7 @@ class Handshake:
     def __init__(
         self,
         role: HandshakeRole,
-        identity: Identity,
+        identity: PeerIdentity,
         *,
         secret: bytes,
         nonce: bytes,
@@ -99,7 +99,7 @@ class Handshake:
         connection is a Unix socket, which needs no certificate."""
         assert len(nonce) == NONCE_BYTES, len(nonce)
         self.done = False
-        self.peer: Identity | None = None
+        self.peer: PeerIdentity | None = None
         self.refused_by_us: PeerRefusal | None = None
         self.refused_by_peer: PeerRefusal | None = None
         self.tls: TlsSession | None = None
@@ -238,7 +238,7 @@ class Handshake:
             "replayed, relayed or modified"
         )
 
-    def _refuse_clear(self, peer: Identity) -> PeerRefusal | None:
+    def _refuse_clear(self, peer: PeerIdentity) -> PeerRefusal | None:
         if self.tls is not None or self._certificate is None or not knows_tls(peer.level):
             return None
         return PeerRefusal(

@@ -23,7 +23,7 @@ class IdentityError(ValueError):
     """An identity that cannot be encoded, or bytes that are not an identity."""
 
 
-class Identity(NamedTuple):
+class PeerIdentity(NamedTuple):
     """The identity of a node, which it presents together with a proof that it knows the cluster
     secret."""
 
@@ -77,7 +77,7 @@ class PeerRefusal(NamedTuple):
     message: str
 
 
-def encode_identity(identity: Identity) -> bytes:
+def encode_identity(identity: PeerIdentity) -> bytes:
     """Encodes to a fixed size. Raises IdentityError when a field does not fit."""
     cluster_id = _from_hex(identity.cluster_id)
     incarnation = _from_hex(identity.incarnation)
@@ -98,16 +98,16 @@ def encode_identity(identity: Identity) -> bytes:
     )
 
 
-def decode_identity(data: bytes) -> Identity:
+def decode_identity(data: bytes) -> PeerIdentity:
     """Raises IdentityError."""
     cluster_id, incarnation, node_id, version, length, address, generation = _IDENTITY.unpack(data)
     text = address[:length].decode("ascii", errors="replace")
     if length > _ADDRESS_BYTES_MAX or not text.isascii() or not text.isprintable():
         raise IdentityError("the client address is not printable text")
-    return Identity(cluster_id.hex(), incarnation.hex(), node_id, version, text, generation)
+    return PeerIdentity(cluster_id.hex(), incarnation.hex(), node_id, version, text, generation)
 
 
-def encode_supplement(identity: Identity) -> bytes:
+def encode_supplement(identity: PeerIdentity) -> bytes:
     """Encodes the fields that are told only under TLS, to a fixed size."""
     digest = bytes.fromhex(identity.founding_digest)
     return _SUPPLEMENT.pack(
@@ -115,7 +115,7 @@ def encode_supplement(identity: Identity) -> bytes:
     )
 
 
-def with_supplement(identity: Identity, data: bytes) -> Identity:
+def with_supplement(identity: PeerIdentity, data: bytes) -> PeerIdentity:
     """Any bytes of the right size are valid."""
     digest, is_new, is_later, is_untried, start_id = _SUPPLEMENT.unpack(data)
     text = digest.hex() if any(digest) else ""

@@ -12,8 +12,8 @@ from typing import Final
 from cluster.peers.certificate import Certificate
 from cluster.peers.frames import DEFAULT_FRAME_BYTES_MAX
 from cluster.peers.handshake import NONCE_BYTES, Handshake, HandshakeRole
-from cluster.peers.identity import Identity, PeerRefusal
-from cluster.peers.link import Link, LinkLimits
+from cluster.peers.identity import PeerIdentity, PeerRefusal
+from cluster.peers.link import FramedPeerConnection, PeerConnectionLimits
 from cluster.peers.packing import Message, pack_message
 from cluster.util.addresses import Address
 from flo._util.happy_eyeballs import create_connection
@@ -21,16 +21,16 @@ from flo._util.happy_eyeballs import create_connection
 GUEST: Final = 0
 VISIT_S: Final = 10.0
 """How long a guest may stay: longer than a commit is tried."""
-_LIMITS: Final = LinkLimits(DEFAULT_FRAME_BYTES_MAX, DEFAULT_FRAME_BYTES_MAX, 1)
+_LIMITS: Final = PeerConnectionLimits(DEFAULT_FRAME_BYTES_MAX, DEFAULT_FRAME_BYTES_MAX, 1)
 
-OnGuest = Callable[[Identity, Message, Callable[[Message], None]], None]
+OnGuest = Callable[[PeerIdentity, Message, Callable[[Message], None]], None]
 """Gets a guest's identity, its question, and what sends the response."""
 
 
 class IncomingJoin:
     """The accepting side of a guest's link."""
 
-    def __init__(self, link: Link, on_guest: OnGuest) -> None:
+    def __init__(self, link: FramedPeerConnection, on_guest: OnGuest) -> None:
         self._link = link
         self._on_guest = on_guest
         self._has_asked = False
@@ -52,7 +52,7 @@ class OutgoingJoin:
     """The asking side. After `ask`, `link` tells why there is no response."""
 
     def __init__(
-        self, identity: Identity, secret: bytes | None, question: Message, rejections: int = 0
+        self, identity: PeerIdentity, secret: bytes | None, question: Message, rejections: int = 0
     ) -> None:
         self.answer: Message | None = None
         self._question = question
@@ -66,7 +66,7 @@ class OutgoingJoin:
             certificate=Certificate(),
             rejections=rejections,
         )
-        self.link = Link(handshake, self, self._hear, _LIMITS, expected_id=GUEST)
+        self.link = FramedPeerConnection(handshake, self, self._hear, _LIMITS, expected_id=GUEST)
 
     async def ask(self, address: Address, connect_timeout_s: float = 2.0) -> None:
         """Returns when the connection has ended. Raises OSError and UnicodeError."""
@@ -79,15 +79,15 @@ class OutgoingJoin:
             if self._is_open:
                 self.link.drop("no answer")
 
-    def link_opened(self, link: Link) -> str | None:
+    def link_opened(self, link: FramedPeerConnection) -> str | None:
         self._is_open = True
         return None
 
-    def link_established(self, link: Link) -> None:
+    def link_established(self, link: FramedPeerConnection) -> None:
         link.enqueue(pack_message(self._question))
         link.flush()
 
-    def link_closed(self, link: Link) -> None:
+    def link_closed(self, link: FramedPeerConnection) -> None:
         self._is_open = False
 
     def _hear(self, _node_id: int, messages: list[Message]) -> None:
@@ -95,5 +95,5 @@ class OutgoingJoin:
         self.link.drop("the join request has been answered")
 
 
-def _accept(_identity: Identity) -> PeerRefusal | None:
+def _accept(_identity: PeerIdentity) -> PeerRefusal | None:
     return None

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from cluster.peers.timers import Timer
 
 
-class LinkLimits(NamedTuple):
+class PeerConnectionLimits(NamedTuple):
     """See PeerConfig."""
 
     frame_bytes_max: int
@@ -33,34 +33,34 @@ class LinkLimits(NamedTuple):
     silent_ticks_max: int
 
 
-class LinkCallbacks(Protocol):
+class PeerConnectionCallbacks(Protocol):
     """Callbacks to the owner of a link; `link_closed` comes last and exactly once."""
 
-    def link_opened(self, link: "Link") -> str | None:
+    def link_opened(self, link: "FramedPeerConnection") -> str | None:
         """Connected, but nothing was sent or read yet. A returned text is the reason to close it at
         once."""
         ...
 
-    def link_established(self, link: "Link") -> None:
+    def link_established(self, link: "FramedPeerConnection") -> None:
         """Both sides have accepted each other; `node_id` and `client_address` are set."""
         ...
 
-    def link_closed(self, link: "Link") -> None: ...
+    def link_closed(self, link: "FramedPeerConnection") -> None: ...
 
 
 def tell_nobody(_node_id: int) -> None:
     """The default of `on_part`."""
 
 
-class Link(asyncio.Protocol):
+class FramedPeerConnection(asyncio.Protocol):
     """A connection from its first byte on. While `closing`, nothing is sent or delivered."""
 
     def __init__(
         self,
         handshake: Handshake,
-        events: LinkCallbacks,
+        events: PeerConnectionCallbacks,
         on_messages: Callable[[int, list[Message]], None],
-        limits: LinkLimits,
+        limits: PeerConnectionLimits,
         *,
         expected_id: int,
         memory: MemoryBudget | None = None,

@@ -13,7 +13,7 @@ _BACKLOG: Final = 64
 _OWNER_ONLY: Final = 0o700
 
 
-class LocalSockets:
+class PeerUnixSockets:
     """The caller must hold the lock of the node's data directory. Raises OSError."""
 
     def __init__(self, folder: Path, node_id: int) -> None:

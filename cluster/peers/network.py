@@ -15,13 +15,13 @@ from cluster.peers.dialing import PeerDialers
 from cluster.peers.failures import REASONS, failure_of
 from cluster.peers.frames import FRAME_OVERHEAD_BYTES, PARTED_BYTES_MAX
 from cluster.peers.handshake import NONCE_BYTES, Handshake, HandshakeRole
-from cluster.peers.identity import Identity, PeerRefusal, RefusalCode
+from cluster.peers.identity import PeerIdentity, PeerRefusal, RefusalCode
 from cluster.peers.join_connections import GUEST, VISIT_S, IncomingJoin, OnGuest
-from cluster.peers.link import Link, LinkLimits, tell_nobody
-from cluster.peers.local_sockets import LocalSockets
+from cluster.peers.link import FramedPeerConnection, PeerConnectionLimits, tell_nobody
+from cluster.peers.local_sockets import PeerUnixSockets
 from cluster.peers.packing import pack_message, release_buffer
 from cluster.peers.parts import ORDERED_BYTES_MAX, QUEUED_BYTES_MAX, pieces_of, slices_of
-from cluster.peers.problem_log import ProblemLog, logger
+from cluster.peers.problem_log import DedupingProblemLogger, logger
 from cluster.peers.timers import LoopTimers, Timer, Timers
 from cluster.util.addresses import Address
 from cluster.util.addresses import is_loopback as is_loopback
@@ -65,7 +65,7 @@ class PeerNetwork:
         random: Callable[[], float] = _random.random,
         addresses_of: Callable[[int], Sequence[Address]] | None = None,
         news: Callable[[], list[object]] | None = None,
-        identity: Callable[[], Identity] | None = None,
+        identity: Callable[[], PeerIdentity] | None = None,
     ) -> None:
         """`addresses_of` returns where a peer may be, the best guess first; by default where
         `config` says. The message that `news` returns is sent to each peer at once and then once a
@@ -83,18 +83,18 @@ class PeerNetwork:
         """By peer, since its last connection."""
         self._handler = handler
         self._timers = timers or LoopTimers()
-        self._limits = LinkLimits(
+        self._limits = PeerConnectionLimits(
             config.frame_bytes_max, config.unsent_bytes_max, config.silent_ticks_max
         )
         self._message_bytes_max = config.frame_bytes_max - FRAME_OVERHEAD_BYTES
-        self._open: set[Link] = set()
-        self._links: dict[int, Link] = {}
+        self._open: set[FramedPeerConnection] = set()
+        self._links: dict[int, FramedPeerConnection] = {}
         """The established connection of each peer, until its loss has been reported."""
-        self._queued: list[Link] = []
-        self._troubles = ProblemLog()
+        self._queued: list[FramedPeerConnection] = []
+        self._troubles = DedupingProblemLogger()
         self._stopping = False
         self._server: asyncio.Server | None = None
-        self._local: LocalSockets | None = None
+        self._local: PeerUnixSockets | None = None
         self._local_server: asyncio.Server | None = None
         self._dialers = PeerDialers(config, self._dial, self._timers, random)
         self.memory = MemoryBudget(QUEUED_BYTES_MAX)
@@ -102,7 +102,7 @@ class PeerNetwork:
         self.on_guest: OnGuest | None = None
         """Answers nodes that ask to join."""
         self.on_part: Callable[[int], None] = tell_nobody
-        """See `Link.on_part`."""
+        """See `FramedPeerConnection.on_part`."""
         self._tick_timer: Timer | None = None
 
     async def start(self) -> None:
@@ -130,7 +130,7 @@ class PeerNetwork:
         if folder is None:
             return
         try:
-            local = LocalSockets(folder, self._config.identity.node_id)
+            local = PeerUnixSockets(folder, self._config.identity.node_id)
         except OSError as error:
             logger.warning(
                 "no Unix socket can be created in %s, so the nodes on this machine connect over "
@@ -250,7 +250,7 @@ class PeerNetwork:
 
     # Called by the links
 
-    def link_opened(self, link: Link) -> str | None:
+    def link_opened(self, link: FramedPeerConnection) -> str | None:
         """See LinkCallbacks."""
         self._open.add(link)
         timeout_s = self._config.handshake_timeout_s
@@ -269,7 +269,7 @@ class PeerNetwork:
             return "too many connections are waiting for their handshake"
         return None
 
-    def link_established(self, link: Link) -> None:
+    def link_established(self, link: FramedPeerConnection) -> None:
         """See LinkCallbacks."""
         node_id = link.node_id
         if link.deadline is not None:
@@ -299,7 +299,7 @@ class PeerNetwork:
         self._handler.on_connected(node_id, link.client_address)
         self._tell_news(link)
 
-    def link_closed(self, link: Link) -> None:
+    def link_closed(self, link: FramedPeerConnection) -> None:
         """See LinkCallbacks."""
         self._open.discard(link)
         if link.deadline is not None:
@@ -311,22 +311,22 @@ class PeerNetwork:
         elif self._links.get(link.node_id) is link:
             self._report_loss(link)
 
-    def _crossed(self, old: Link, new: Link) -> bool:
+    def _crossed(self, old: FramedPeerConnection, new: FramedPeerConnection) -> bool:
         """Whether both nodes have dialed at once, and the old connection is the one that both
         keep."""
         return old.ticks < _YOUNG_TICKS and self._is_from_higher(old) > self._is_from_higher(new)
 
-    def _is_from_higher(self, link: Link) -> bool:
+    def _is_from_higher(self, link: FramedPeerConnection) -> bool:
         """Whether the node with the higher id has dialed."""
         return (link.expected_id != 0) == (self._config.identity.node_id > link.node_id)
 
-    def _report_loss(self, link: Link) -> None:
+    def _report_loss(self, link: FramedPeerConnection) -> None:
         del self._links[link.node_id]
         if link.reason != _REMOVED:
             self._troubles.report(f"node {link.node_id}", f"connection lost: {link.reason}")
         self._handler.on_disconnected(link.node_id)
 
-    def _report_failure(self, link: Link) -> None:
+    def _report_failure(self, link: FramedPeerConnection) -> None:
         """Counts a failed handshake, and logs why it failed, once."""
         handshake = link.handshake
         refused = handshake.refused_by_peer
@@ -343,7 +343,7 @@ class PeerNetwork:
         elif self._troubles.report(source, trouble) and refused is not None:
             self._handler.on_refused(handshake.peer.node_id, refused)
 
-    def _new_link(self, expected_id: int, is_local: bool = False) -> Link:
+    def _new_link(self, expected_id: int, is_local: bool = False) -> FramedPeerConnection:
         handshake = Handshake(
             HandshakeRole.DIALER if expected_id else HandshakeRole.ACCEPTOR,
             self._identity(),
@@ -354,7 +354,7 @@ class PeerNetwork:
             rejections=self._rejections[expected_id],
             is_local=is_local,
         )
-        return Link(
+        return FramedPeerConnection(
             handshake,
             self,
             self._handler.on_messages,
@@ -363,7 +363,7 @@ class PeerNetwork:
             memory=self.memory,
         )
 
-    def _verify(self, expected_id: int, identity: Identity) -> PeerRefusal | None:
+    def _verify(self, expected_id: int, identity: PeerIdentity) -> PeerRefusal | None:
         if identity.node_id == GUEST:
             is_welcome = self.on_guest is not None and not expected_id
             return (
@@ -383,7 +383,7 @@ class PeerNetwork:
             )
         return None
 
-    async def _dial(self, node_id: int) -> Link | None:
+    async def _dial(self, node_id: int) -> FramedPeerConnection | None:
         """The present connection to a peer, or a new one."""
         known = self._links.get(node_id)
         if known is not None:
@@ -429,7 +429,7 @@ class PeerNetwork:
                 self._tell_news(link)
         self._schedule_tick()
 
-    def _tell_news(self, link: Link) -> None:
+    def _tell_news(self, link: FramedPeerConnection) -> None:
         """Sends what `news` returns, unless the peer's release does not know it."""
         peer = link.handshake.peer
         if self._news is not None and peer is not None and peer.level >= _NEWS_LEVEL:

@@ -9,7 +9,7 @@ UNPROVEN_LINES_MAX = 20
 logger = logging.getLogger("flo.peers")
 
 
-class ProblemLog:
+class DedupingProblemLogger:
     """Remembers the last problem of each source, so that retries every second do not fill the
     log."""
 

@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING
 from cluster.primitives.kv.keyspace import PIECE_BYTES
 from cluster.state.checksum import corrupt, unseal
 from cluster.state.errors import CorruptState
-from cluster.state.store import FileTransaction, Table
+from cluster.state.store import FileReadTransaction, Table
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from cluster.state.store import ReadTransaction, StoredRows
+    from cluster.state.store import RawRowScanner, ReadTransaction
 
 
 def checked_rows(
@@ -24,9 +24,9 @@ def checked_rows(
     A store's own transaction also has its pages checked, and damage cannot crash the process. Only
     a call that runs from beginning to end checks all row counts and the free pages.
     """
-    stored = txn.stored_rows() if isinstance(txn, FileTransaction) else None
+    stored = txn.stored_rows() if isinstance(txn, FileReadTransaction) else None
     source = txn if stored is None else stored
-    keys = _KeyChecker(source)
+    keys = _KvRowIntegrityChecker(source)
     first, last_key = after
     for number in range(first, len(Table)):
         table, start = Table(number), last_key + b"\x00" if last_key else b""
@@ -47,10 +47,10 @@ def checked_rows(
             stored.check_free_space()
 
 
-class _KeyChecker:
+class _KvRowIntegrityChecker:
     """Checks KV and LONG together: the checksum of a row of LONG covers its full key."""
 
-    def __init__(self, source: ReadTransaction | StoredRows) -> None:
+    def __init__(self, source: ReadTransaction | RawRowScanner) -> None:
         self._source = source
         self.long_rows = 0
 

@@ -7,18 +7,18 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.levels import LARGE_REDIS, QUOTAS
 from cluster.primitives.group.rows import Group, decode_group, drop_entry_timer
-from cluster.primitives.group.unwritten import UnwrittenEntries
+from cluster.primitives.group.unwritten import UnackedEntryWriteBuffer
 from cluster.primitives.kv.bounds import COUNTED_BYTES_MAX, HistoryLimits
 from cluster.primitives.kv.databases import KeyAccounting
 from cluster.primitives.kv.expiry import ExpiryIndex
 from cluster.primitives.kv.flushes import first_mark
 from cluster.primitives.kv.history import Tombstones
-from cluster.primitives.kv.notifier import KeyspaceEvents, Notifier
+from cluster.primitives.kv.notifier import KeyspaceEventCollector, KeyspaceEvents
 from cluster.primitives.kv.removal import sweep
 from cluster.primitives.objects import ObjectTable
 from cluster.primitives.queue import backfill
 from cluster.primitives.queue.dedup import drop_dedup, drop_pending, drop_ready
-from cluster.primitives.queue.leases import UnwrittenLeases
+from cluster.primitives.queue.leases import LeaseWriteBuffer
 from cluster.primitives.queue.rows import Queue, decode_queue
 from cluster.primitives.redis.zsets import index_backfill as zset_sweep
 from cluster.primitives.runs.end_counts import EndedRunCounts
@@ -29,7 +29,7 @@ from cluster.primitives.stream.rows import STREAM_KIND, Stream, decode_stream, d
 from cluster.primitives.transaction.outcomes import CommitOutcomeTable
 from cluster.primitives.usage.quotas import Quotas
 from cluster.state.checksum import corrupt
-from cluster.state.context import BaseContext
+from cluster.state.context import BaseStateMachineContext
 from cluster.state.recent import MOVED
 from cluster.state.store import Table
 from cluster.state.yield_points import NO_YIELD_POINTS
@@ -48,7 +48,7 @@ _CLEANUP_WORK_MAX: Final = 8192
 """Cleanup grows with the work of Redis commands up to this; later entries do the rest."""
 
 
-class Context(BaseContext):
+class Context(BaseStateMachineContext):
     """The state around one command. Handlers get it and their command, nothing else."""
 
     __slots__ = (
@@ -96,10 +96,10 @@ class Context(BaseContext):
         self.ledger = KeyAccounting()
         self.outcomes = CommitOutcomeTable()
         self.queues: ObjectTable[Queue] = ObjectTable(decode_queue)
-        self.leases = UnwrittenLeases()
+        self.leases = LeaseWriteBuffer()
         self.streams: ObjectTable[Stream] = ObjectTable(decode_stream)
         self.groups: ObjectTable[Group] = ObjectTable(decode_group)
-        self.fresh_entries = UnwrittenEntries()
+        self.fresh_entries = UnackedEntryWriteBuffer()
         self.opened_groups: dict[tuple[bytes, bytes], CachedGroup] = {}
         """By full key of the stream and name of the group."""
         self.functions: ObjectTable[Function] = ObjectTable(decode_function)
@@ -125,7 +125,7 @@ class Context(BaseContext):
         self.is_backfilling = False
         """Whether queues from a lower level may lack their count of bytes."""
         self.quotas = Quotas()
-        self.notifier = Notifier()
+        self.notifier = KeyspaceEventCollector()
         self.events: KeyspaceEvents | None = None
         """Set during a log entry whose keyspace notifications this replica sends."""
 

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
     from cluster.primitives.usage.meter import UsageMeter
     from cluster.primitives.usage.quotas import Quotas
-    from cluster.state.recent import RecentChanges
+    from cluster.state.recent import RecentKeyChanges
     from cluster.state.store import ReadTransaction
 
 Result: TypeAlias = tuple[object, ...]
@@ -59,7 +59,7 @@ class ReadView:
         timers_due_ms: int = NEVER_MS,
         *,
         level: int = FIRST,
-        recent: RecentChanges | None = None,
+        recent: RecentKeyChanges | None = None,
     ) -> None:
         self._txn = txn
         self._recent = recent
@@ -80,7 +80,7 @@ class ReadView:
         return self._txn
 
     @property
-    def recent(self) -> RecentChanges:
+    def recent(self) -> RecentKeyChanges:
         assert self._recent is not None, "this read view does not track recent changes"
         return self._recent
 

@@ -4,8 +4,8 @@ import asyncio
 import logging
 from typing import TYPE_CHECKING, Final, cast
 
-from cluster.protocols.client_requests import SERIAL_BYTES, ClientRequests
-from cluster.protocols.client_responses import ClientResponses
+from cluster.protocols.client_requests import SERIAL_BYTES, ClientRequestBuffer
+from cluster.protocols.client_responses import ClientResponseQueue
 from cluster.protocols.connection import (
     ConnectionInfo,
     address_of,
@@ -24,8 +24,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from cluster.gate.callers import Caller
-    from cluster.protocols.handler import HandlerConnection, ProtocolHandler, PushingHandler
-    from cluster.protocols.owner import ConnectionOwner
+    from cluster.protocols.handler import HandlerConnection, ProtocolHandler, ServerPushHandler
+    from cluster.protocols.owner import GatewayForConnections
     from flo.wire.status import Refusal
 
 logger = logging.getLogger("flo.gateway")
@@ -71,8 +71,8 @@ class ClientConnection(asyncio.BufferedProtocol):
 
     def __init__(
         self,
-        gateway: "ConnectionOwner",
-        new_handler: "Callable[[HandlerConnection], PushingHandler] | None" = None,
+        gateway: "GatewayForConnections",
+        new_handler: "Callable[[HandlerConnection], ServerPushHandler] | None" = None,
         caller: "Caller | None" = None,
         only: "ProtocolHandler | None" = None,
         flo: "ProtocolHandler | None" = None,
@@ -84,7 +84,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._requests_max: int = gateway.limits.connection_requests_max
         self._pusher = None if new_handler is None else new_handler(self)
         handler = self._pusher or only or flo or gateway.new_handler(gateway.limits)
-        self._requests = ClientRequests(handler)
+        self._requests = ClientRequestBuffer(handler)
         self._is_fixed = only is not None or not (gateway.serial_handlers or gateway.successors)
         self._is_new = new_handler is None
         self._first_line = b""
@@ -96,7 +96,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._refusal: Refusal | None = None
         """Why the connection is refused, until the client is told."""
         self._transport: asyncio.Transport
-        self._answers: ClientResponses
+        self._answers: ClientResponseQueue
         self._waits = False
         """True while this connection is queued in `RequestScheduler`."""
         self._is_starved = False
@@ -114,7 +114,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._transport = cast("asyncio.Transport", transport)
         tune(self._transport, self._gateway.limits.connection_stall_s)
         gate = self._gateway.router.admission.gate
-        self._answers = ClientResponses(
+        self._answers = ClientResponseQueue(
             self._gateway,
             self._transport,
             self._own or enter(gate, self._transport, self._withdrawn),
@@ -156,7 +156,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._note_close()
         self.caller.leave()
         # An incomplete request would stay until the next collection of garbage.
-        self._requests = ClientRequests(self._gateway.new_handler(self._gateway.limits))
+        self._requests = ClientRequestBuffer(self._gateway.new_handler(self._gateway.limits))
         if self._pusher is not None:
             self._pusher.lose()
         if self._linger_timer is not None:

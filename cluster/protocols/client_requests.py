@@ -24,7 +24,7 @@ SERIAL_BYTES: Final = READ_BYTES
 """The portion of a serial handler, whose throughput is what it can put into one request."""
 
 
-class ClientRequests:
+class ClientRequestBuffer:
     __slots__ = ("_unread", "_unread_at", "handler", "parsed", "serial")
 
     def __init__(self, handler: ProtocolHandler) -> None:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.gate.refusals import ANSWER_UNUSABLE, UNREAD_FULL
 from cluster.protocols.liveness import LivenessMonitor
-from cluster.protocols.sent_deliveries import SentDeliveries, give_back, is_repeatable
+from cluster.protocols.sent_deliveries import DeliveryReceiptTracker, give_back, is_repeatable
 from cluster.util.byte_budget import LARGE_BYTES
 from cluster.util.memory_budget import LARGE_ANSWER_BYTES
 from cluster.util.spill import spill
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from cluster.gate.callers import Caller
     from cluster.primitives.operation import Answer
     from cluster.protocols.handler import ReceivedRequest
-    from cluster.protocols.owner import ResponseOwner
+    from cluster.protocols.owner import GatewayForResponses
     from cluster.protocols.runner import RequestRunner
     from cluster.services.relay import BlockingRequest
 
@@ -46,7 +46,7 @@ class _ResponseSlot:
 
     __slots__ = ("answers", "call", "frame", "is_next", "received")
 
-    def __init__(self, answers: "ClientResponses", received: "ReceivedRequest | None") -> None:
+    def __init__(self, answers: "ClientResponseQueue", received: "ReceivedRequest | None") -> None:
         self.answers = answers
         self.received = received
         """None if the protocol handler answered itself."""
@@ -93,7 +93,7 @@ def _may_be_refused(received: "ReceivedRequest", answer: "Answer") -> bool:
     return OP_OF_REQUEST[type(received.body)].kind != "write"
 
 
-class ClientResponses:
+class ClientResponseQueue:
     """Answers of one client, in the order that its protocol requires.
 
     `on_flush` is called after answers were written, `on_stall` when the client has read nothing for
@@ -130,7 +130,7 @@ class ClientResponses:
 
     def __init__(
         self,
-        gateway: "ResponseOwner",
+        gateway: "GatewayForResponses",
         transport: asyncio.Transport,
         caller: "Caller",
         *,
@@ -165,7 +165,7 @@ class ClientResponses:
         """How much the client had read when the stall timer started."""
         self.is_paused = False
         """The client does not read its responses: run no more of its requests."""
-        self._given = SentDeliveries(gateway.router)
+        self._given = DeliveryReceiptTracker(gateway.router)
         self.delivered_at = -inf
         """When a response last delivered something that the client cannot ask for again."""
         self.is_gone = False

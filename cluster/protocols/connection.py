@@ -63,7 +63,7 @@ class Connection(Protocol):
         ...
 
 
-class TakeoverProtocol(Protocol):
+class ConnectionTakeoverProtocol(Protocol):
     """A protocol that takes a connection over, since it does its own I/O: HTTP."""
 
     def take_over(

@@ -17,7 +17,7 @@ from flo.wire.limits import (
     V2_VALUE_BYTES_MAX,
     VALUE_BYTES_MAX_DEFAULT,
 )
-from flo.wire.messages.action import ActionAwait, ActionInvoke
+from flo.wire.messages.action import ActionInvoke, ActionTaskPoll
 from flo.wire.registry import OPS
 from flo.wire.runs.action_ops import PLAIN_AWAIT, PLAIN_INVOKE
 
@@ -124,7 +124,7 @@ class FloHandler:
             if revision == 1 and not extended:
                 if isinstance(body, ActionInvoke) and body.is_plain:
                     op, self._is_plain = PLAIN_INVOKE, True
-                elif self._is_plain and isinstance(body, ActionAwait):
+                elif self._is_plain and isinstance(body, ActionTaskPoll):
                     op = PLAIN_AWAIT
             encode = _ResponseEncoder(revision, request_id, op, extended, detailed)
             protocol_limits = self._v1 if revision == 1 else self._v2

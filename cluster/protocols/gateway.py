@@ -21,9 +21,13 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from cluster.config.node import Limits
-    from cluster.protocols.client_responses import ClientResponses
-    from cluster.protocols.connection import Connection, ConnectionInfo, TakeoverProtocol
-    from cluster.protocols.handler import HandlerConnection, ProtocolHandler, SerialHandler
+    from cluster.protocols.client_responses import ClientResponseQueue
+    from cluster.protocols.connection import Connection, ConnectionInfo, ConnectionTakeoverProtocol
+    from cluster.protocols.handler import (
+        HandlerConnection,
+        ProtocolHandler,
+        SerialHandler,
+    )
     from cluster.protocols.runner import RequestRunner
     from flo.wire.dialects import Dialect
     from flo.wire.status import Refusal
@@ -45,7 +49,7 @@ class Gateway:
     ) -> None:
         """`serial_handlers`: further protocols, by their names in `protocols`."""
         self.serial_handlers = serial_handlers or {}
-        self.successors: dict[str, TakeoverProtocol] = {}
+        self.successors: dict[str, ConnectionTakeoverProtocol] = {}
         """Protocols with connections of their own, also by their names."""
         self.router = router
         self.new_handler = new_handler
@@ -62,8 +66,8 @@ class Gateway:
         self.refused_connections = 0
         self._connections_max = limits.connections_max
         self._lingering: set[Connection] = set()
-        self._to_flush: list[ClientResponses] = []
-        self._unsent: set[ClientResponses] = set()
+        self._to_flush: list[ClientResponseQueue] = []
+        self._unsent: set[ClientResponseQueue] = set()
         """Clients that may have unread responses."""
         self._has_counted = False
         """`_unsent` was counted since the last flush."""
@@ -217,7 +221,7 @@ class Gateway:
         """Notes that another object handles an admitted connection from now on."""
         self._connections[successor] = self._connections.pop(former)
 
-    def dismiss(self, connection: "Connection", answers: "ClientResponses | None") -> None:
+    def dismiss(self, connection: "Connection", answers: "ClientResponseQueue | None") -> None:
         """Forgets a closed connection."""
         if answers is not None:
             self._unsent.discard(answers)
@@ -241,7 +245,7 @@ class Gateway:
             self._unsent = {each for each in self._unsent if each.count()}
         return self.unread.has(nbytes)
 
-    def flush_later(self, answers: "ClientResponses") -> None:
+    def flush_later(self, answers: "ClientResponseQueue") -> None:
         """Schedules a flush, so that all responses of one pass of the event loop share a write."""
         if not self._to_flush:
             self.loop.call_soon(self.flush)

@@ -89,7 +89,7 @@ class ProtocolHandler(Protocol):
 
 
 class HandlerConnection(Protocol):
-    """What a `SerialHandler` or a `PushingHandler` may ask of its connection."""
+    """What a `SerialHandler` or a `ServerPushHandler` may ask of its connection."""
 
     @property
     def caller(self) -> Caller:
@@ -135,7 +135,7 @@ class HandlerConnection(Protocol):
         ...
 
 
-class PushingHandler(ProtocolHandler):
+class ServerPushHandler(ProtocolHandler):
     """A protocol that also sends without being asked, through `HandlerConnection.push`."""
 
     @abstractmethod

@@ -9,17 +9,21 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from cluster.config.node import Limits
-    from cluster.protocols.client_responses import ClientResponses
-    from cluster.protocols.connection import Connection, TakeoverProtocol
-    from cluster.protocols.handler import HandlerConnection, ProtocolHandler, SerialHandler
+    from cluster.protocols.client_responses import ClientResponseQueue
+    from cluster.protocols.connection import Connection, ConnectionTakeoverProtocol
+    from cluster.protocols.handler import (
+        HandlerConnection,
+        ProtocolHandler,
+        SerialHandler,
+    )
     from cluster.protocols.request_scheduler import RequestScheduler
     from cluster.protocols.runner import RequestRunner
     from cluster.util.byte_budget import ByteBudget
     from flo.wire.status import Refusal
 
 
-class ResponseOwner(Protocol):
-    """The part of `Gateway` that `ClientResponses` uses."""
+class GatewayForResponses(Protocol):
+    """The part of `Gateway` that `ClientResponseQueue` uses."""
 
     @property
     def limits(self) -> Limits: ...
@@ -44,12 +48,12 @@ class ResponseOwner(Protocol):
         """Whether clients may leave this many more bytes unread."""
         ...
 
-    def flush_later(self, answers: ClientResponses) -> None:
+    def flush_later(self, answers: ClientResponseQueue) -> None:
         """Calls `answers.flush` at the end of this pass of the event loop."""
         ...
 
 
-class ConnectionOwner(ResponseOwner, Protocol):
+class GatewayForConnections(GatewayForResponses, Protocol):
     """The part of `Gateway` that a connection uses."""
 
     @property
@@ -64,10 +68,12 @@ class ConnectionOwner(ResponseOwner, Protocol):
         ...
 
     @property
-    def serial_handlers(self) -> dict[str, Callable[[HandlerConnection], SerialHandler]]: ...
+    def serial_handlers(
+        self,
+    ) -> dict[str, Callable[[HandlerConnection], SerialHandler]]: ...
 
     @property
-    def successors(self) -> dict[str, TakeoverProtocol]: ...
+    def successors(self) -> dict[str, ConnectionTakeoverProtocol]: ...
 
     def admit(self, connection: Connection) -> Refusal | None:
         """Counts the connection, or returns why it is refused."""
@@ -77,6 +83,6 @@ class ConnectionOwner(ResponseOwner, Protocol):
         """Whether to wait until this refused client has read the reason."""
         ...
 
-    def dismiss(self, connection: Connection, answers: ClientResponses) -> None:
+    def dismiss(self, connection: Connection, answers: ClientResponseQueue) -> None:
         """Forgets a closed connection."""
         ...

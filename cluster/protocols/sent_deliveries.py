@@ -17,7 +17,7 @@ from cluster.routing.node_sessions import has_exclusive_session
 from cluster.services.relay import ignore
 from flo.wire.messages.deliveries import report
 from flo.wire.messages.group import GroupSettle
-from flo.wire.messages.outcomes import Outcome
+from flo.wire.messages.outcomes import DeliveryOutcome
 from flo.wire.messages.releases import lacks_session, release_context
 
 if TYPE_CHECKING:
@@ -43,7 +43,7 @@ def give_back(
     router: RequestRunner, request: Body, answer: Answer, context: CallContext | None = None
 ) -> bool:
     """Returns what `answer` delivers, without counting the deliveries; false if that is nothing."""
-    unseen = report(request, answer, Outcome.UNSEEN)
+    unseen = report(request, answer, DeliveryOutcome.UNSEEN)
     if unseen is None:
         return False
     _settle(router, unseen, context)
@@ -94,7 +94,7 @@ class _UnconfirmedDelivery:
         arrive from it afterwards."""
 
 
-class SentDeliveries:
+class DeliveryReceiptTracker:
     """The deliveries of one connection, until the client has them, or longer if it asked for that.
 
     The client has a response when the kernel has taken all its bytes, and the client has shown that
@@ -126,7 +126,7 @@ class SentDeliveries:
         is_heard: bool,
     ) -> None:
         """Notes a response that is about to be written."""
-        unseen = report(body, answer, Outcome.UNSEEN)
+        unseen = report(body, answer, DeliveryOutcome.UNSEEN)
         if unseen is None:
             return
         self.unsure.append(_UnconfirmedDelivery(place, unseen, context, is_heard=is_heard))

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, TypeVar
 
-from flo.wire.messages.group import GroupAck, GroupNack, GroupSettle, SettledRecord
-from flo.wire.messages.outcomes import Outcome
-from flo.wire.messages.queue import QueueAck, QueueNack, QueueSettle, SettledMessage
+from flo.wire.messages.group import GroupAck, GroupNack, GroupSettle, RecordOutcomeReport
+from flo.wire.messages.outcomes import DeliveryOutcome
+from flo.wire.messages.queue import MessageOutcomeReport, QueueAck, QueueNack, QueueSettle
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -78,18 +78,20 @@ class UnsettledDeliveries:
 
     def reports(self) -> list[Settle]:
         """Reports that bring everything back, one for each queue and group."""
-        outcome, ms = (Outcome.HELD, EXPIRY_MS) if self._expires else (Outcome.BACK, None)
+        outcome, ms = (
+            (DeliveryOutcome.HELD, EXPIRY_MS) if self._expires else (DeliveryOutcome.BACK, None)
+        )
         found: list[Settle] = []
         for (namespace, queue), messages in self._messages.items():
-            items = tuple(SettledMessage(*each, outcome, ms) for each in messages.items())
+            items = tuple(MessageOutcomeReport(*each, outcome, ms) for each in messages.items())
             found.append(QueueSettle(namespace, queue, items))
         for (namespace, stream, group), records in self._records.items():
-            back = tuple(SettledRecord(*each, outcome, ms) for each in records.items())
+            back = tuple(RecordOutcomeReport(*each, outcome, ms) for each in records.items())
             found.append(GroupSettle(namespace, stream, group, b"", back))
         return found
 
-    def _is_end(self, outcome: Outcome) -> bool:
-        return self._expires or outcome is not Outcome.HELD
+    def _is_end(self, outcome: DeliveryOutcome) -> bool:
+        return self._expires or outcome is not DeliveryOutcome.HELD
 
 
 def _note(places: dict[_Place, dict[_Id, int]], place: _Place, each: _Id, token: int) -> bool:

@@ -20,7 +20,7 @@ _FLUSH_EVERY_S: Final = 1.0
 """Limits the lines while elections continue."""
 
 
-class ElectionLog:
+class ElectionEventLogger:
     """Call `tick` often, and `flush` at the end."""
 
     def __init__(self, clock: "Clock") -> None:

@@ -14,7 +14,7 @@ from cluster.raft import messages
 from cluster.raft.configuration import Configuration, encode_configuration
 from cluster.raft.core import ConsensusCore
 from cluster.raft.election import Election
-from cluster.raft.election_log import ElectionLog
+from cluster.raft.election_log import ElectionEventLogger
 from cluster.raft.heartbeats import NodeHeartbeats
 from cluster.raft.inbound import InboundFilter
 from cluster.raft.journal import JournalAdapter
@@ -39,7 +39,7 @@ from cluster.storage.records import COMMANDS_KIND, CONFIGURATION_KIND
 
 if TYPE_CHECKING:
     from cluster.storage.group_log import GroupLog
-    from cluster.storage.records import Entry
+    from cluster.storage.records import RaftLogEntry
     from cluster.util.clock import Clock
 
 
@@ -69,7 +69,7 @@ class RaftGroup:
         configuration: Configuration | None = None,
         note_level: Callable[[int], bool] = _always,
         node_heartbeats: NodeHeartbeats | None = None,
-        election_log: ElectionLog | None = None,
+        election_log: ElectionEventLogger | None = None,
     ) -> None:
         self.config = config
         self.is_leader = False
@@ -113,7 +113,7 @@ class RaftGroup:
             members=members,
             legacy_repair=self._legacy_repair,
             note_level=note_level,
-            election_log=election_log or ElectionLog(clock),
+            election_log=election_log or ElectionEventLogger(clock),
         )
         self._core = ConsensusCore(config, journal, clock, self)
         self._inbound.attach(self._core)
@@ -247,7 +247,7 @@ class RaftGroup:
         """Messages that had to wait for a sync: votes, vote requests, acknowledgements."""
         return self._outbox.take_synced()
 
-    def take_committed(self, max_bytes: int) -> "list[Entry]":
+    def take_committed(self, max_bytes: int) -> "list[RaftLogEntry]":
         """The next entries to apply, oldest first: committed, and synced on this replica."""
         first = self.applied_index + 1
         last = self.commit_index

@@ -17,7 +17,7 @@ from cluster.raft.types import InvariantBrokenError, NodeId, Role
 if TYPE_CHECKING:
     from cluster.raft.core import ConsensusCore
     from cluster.raft.election import Election
-    from cluster.raft.election_log import ElectionLog
+    from cluster.raft.election_log import ElectionEventLogger
     from cluster.raft.journal import JournalAdapter, Truncation
     from cluster.raft.legacy_repair import LegacyReplicaRepair
     from cluster.raft.membership import Membership
@@ -39,7 +39,7 @@ class _DeferredVote(NamedTuple):
     """A vote that was given on a notice. It leaves only in answer to the request itself."""
 
     candidate: NodeId
-    request: messages.Vote
+    request: messages.VoteRequest
     lsn: int
     reply: tuple[object, ...]
 
@@ -62,7 +62,7 @@ class InboundFilter:
         members: "Membership",
         legacy_repair: "LegacyReplicaRepair",
         note_level: "Callable[[int], bool]",
-        election_log: "ElectionLog",
+        election_log: "ElectionEventLogger",
     ) -> None:
         self._election_log = election_log
         self._config = config
@@ -72,7 +72,7 @@ class InboundFilter:
         """The end of its replies."""
         self._candidate = 0
         """The number of the replica whose vote request the core handles."""
-        self._notice: messages.Vote | None = None
+        self._notice: messages.VoteRequest | None = None
         """Set while the core handles a notice."""
         self._held_vote: _DeferredVote | None = None
         self._clock = clock
@@ -321,7 +321,7 @@ class InboundFilter:
         if refusal:
             self.report(vote.term, f"refused to vote for node {sender}: {refusal}")
 
-    def _vote_refusal(self, sender: NodeId, vote: messages.Vote) -> str:
+    def _vote_refusal(self, sender: NodeId, vote: messages.VoteRequest) -> str:
         """Why a request that was just handled got no vote; "" if it got one."""
         voted_for = self._log.hard_state.voted_for
         if vote.term < self._core.term:
@@ -341,7 +341,7 @@ class InboundFilter:
         finally:
             self._notice = None
 
-    def _consider(self, sender: NodeId, vote: messages.Vote) -> None:
+    def _consider(self, sender: NodeId, vote: messages.VoteRequest) -> None:
         if self._core.is_leader and vote.term > self._core.term:
             self.report(vote.term, f"stepped down: node {sender} has started an election")
         self._candidate = vote.round
@@ -389,7 +389,7 @@ class InboundFilter:
         )
         self._outbox.send_early((sender, reply + self._signature))
 
-    def _prevote_refusal(self, sender: NodeId, vote: messages.Vote, now: float) -> str:
+    def _prevote_refusal(self, sender: NodeId, vote: messages.VoteRequest, now: float) -> str:
         """Why a pre-vote is refused; "" if it is granted."""
         core, log, election = self._core, self._log, self._election
         if vote.term <= core.term:

@@ -40,14 +40,14 @@ def _journal_or_file(journal_file: object = None) -> Journal:
 syncobj.createJournal = _journal_or_file
 
 
-class _LibraryClock(local):
+class _PySyncObjClock(local):
     """The library reads time from a module global; nodes in other threads have clocks of their
     own."""
 
     now: Callable[[], float]
 
 
-_library_clock = _LibraryClock()
+_library_clock = _PySyncObjClock()
 
 
 def use_clock(now: Callable[[], float]) -> None:
@@ -88,7 +88,7 @@ class _NullPoller:
         """Does nothing: the node's event loop polls, the core only computes."""
 
 
-class _CoreTransport(Transport):
+class _PySyncObjTransport(Transport):
     """Passes the core's messages to the group; it is always ready and makes no connections."""
 
     ready = True
@@ -127,7 +127,7 @@ class PySyncObjAdapter(SyncObj):
         self._clock = clock
         self._events = events
         self._journal = journal
-        self.wire = _CoreTransport(events)
+        self.wire = _PySyncObjTransport(events)
         use_clock(self._clock.monotonic)
         super().__init__(
             PeerNodeId(config.node_id),

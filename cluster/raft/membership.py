@@ -17,7 +17,7 @@ from cluster.raft.types import GroupConfig, NodeId
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from cluster.storage.records import Entry
+    from cluster.storage.records import RaftLogEntry
 
 _NEVER: Final = 1 << 61
 
@@ -31,7 +31,7 @@ class Membership:
     configuration entries in its log."""
 
     def __init__(
-        self, config: GroupConfig, applied: Configuration | None, entries: "Sequence[Entry]"
+        self, config: GroupConfig, applied: Configuration | None, entries: "Sequence[RaftLogEntry]"
     ) -> None:
         self.own = ReplicaId(config.node_id, config.replica_number)
         self.on_change: Callable[[], None] = _tell_nobody

@@ -119,7 +119,7 @@ class AppendReply:
         self.applied_index = applied_index
 
 
-class Vote(NamedTuple):
+class VoteRequest(NamedTuple):
     """A vote request. In a pre-vote, `term` is the one in which the candidate would campaign; in
     a vote, `round` is the number of the candidate's replica."""
 
@@ -228,9 +228,9 @@ def decode_append_reply(fields: list[object]) -> AppendReply:
     return AppendReply(term, sequence, next_index, reset, success, applied_index=applied_index)
 
 
-def decode_vote(fields: list[object]) -> Vote:
+def decode_vote(fields: list[object]) -> VoteRequest:
     term, last_index, last_term, round_number = _numbers(fields, 4)
-    return Vote(term, last_index, last_term, round_number)
+    return VoteRequest(term, last_index, last_term, round_number)
 
 
 def decode_vote_reply(fields: list[object]) -> VoteReply:

@@ -16,7 +16,7 @@ from cluster.control.keyring import FILE as KEYRING
 from cluster.control.topology import CONTROL
 from cluster.levels import ACCESS
 from cluster.primitives.transfer.commands import VERSIONS_APART
-from cluster.restore.states import PartitionStates
+from cluster.restore.states import ScratchPartitionStores
 from cluster.state.freeze import FREEZE_KEY
 from cluster.state.machine import CONFIGURATION_KEY, skip_numbers
 from cluster.state.store import Table
@@ -34,7 +34,7 @@ _TERM = 1
 
 
 def write_directories(
-    states: PartitionStates,
+    states: ScratchPartitionStores,
     parameters: BootstrapParameters,
     paths: Mapping[int, Path],
     advance: Advance = quiet,
@@ -88,7 +88,9 @@ def write_directories(
     return cluster_id
 
 
-def _write_snapshots(states: PartitionStates, number: int, paths: list[Path]) -> SnapshotInfo:
+def _write_snapshots(
+    states: ScratchPartitionStores, number: int, paths: list[Path]
+) -> SnapshotInfo:
     # A copy is changed, so that the state is still that of the backup after an interruption.
     folder = paths[0] / "copy"
     states.open_store(number, folder).discard()

@@ -7,7 +7,7 @@ from typing import NamedTuple
 from cluster.primitives.redis.scripts.rounds import EFFECTS
 from cluster.primitives.runs.layouts import DELIVER, DELIVERED
 from cluster.primitives.table import RULES
-from cluster.restore.node_replica import NodeReplica
+from cluster.restore.node_replica import OfflineReplicaReader
 from cluster.state.commands import decode_entry
 from cluster.state.errors import UnknownCommand
 from cluster.storage.records import (
@@ -17,7 +17,7 @@ from cluster.storage.records import (
     LEVEL_KIND,
     NOOP_KIND,
     PART_KIND,
-    Entry,
+    RaftLogEntry,
 )
 from flo.wire.registry import OPS
 
@@ -29,7 +29,7 @@ _NAMES = {code: op.name for code, op in OPS.items()} | {
 _WITHOUT_COMMANDS = (NOOP_KIND, LEVEL_KIND, CONFIGURATION_KIND, PART_KIND)
 
 
-class DroppedEntries(NamedTuple):
+class DroppedLogTail(NamedTuple):
     """The end of a partition's log."""
 
     partition: int
@@ -41,7 +41,7 @@ class DroppedEntries(NamedTuple):
     """Entries that this release cannot decode, whose commands are not counted."""
 
 
-def dropped_of(copy: NodeReplica, first: int) -> DroppedEntries:
+def dropped_of(copy: OfflineReplicaReader, first: int) -> DroppedLogTail:
     """Of a log that has the entry `first`. Raises BackupError."""
     commands, unreadable = Counter[str](), 0
     for entries in copy.batches(first - 1, copy.last):
@@ -50,7 +50,7 @@ def dropped_of(copy: NodeReplica, first: int) -> DroppedEntries:
                 commands.update(_operations(entry))
             except UnknownCommand:
                 unreadable += 1
-    return DroppedEntries(copy.number, first, copy.last, dict(commands.most_common()), unreadable)
+    return DroppedLogTail(copy.number, first, copy.last, dict(commands.most_common()), unreadable)
 
 
 def operation_name(code: int) -> str:
@@ -58,7 +58,7 @@ def operation_name(code: int) -> str:
     return _NAMES.get(code, "cluster.import")
 
 
-def _operations(entry: Entry) -> Iterator[str]:
+def _operations(entry: RaftLogEntry) -> Iterator[str]:
     kind, payload = entry.data[0], entry.data[1:]
     if kind == COMMANDS_KIND:
         for command in decode_entry(payload, RULES.field_counts)[1] if payload else ():

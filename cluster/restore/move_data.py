@@ -23,23 +23,23 @@ from cluster.primitives.runs.system import call_engine, needs_engine
 from cluster.primitives.transfer.elements import scan_elements
 from cluster.primitives.transfer.export import ExportScope, export_rows
 from cluster.primitives.usage.quotas import Quotas
-from cluster.restore.moving import PartitionMover
+from cluster.restore.moving import DataRepartitioner
 from cluster.state.store import ReadTransaction, Table
 from flo.functions._store.followers import followed_by
 from flo.wire.messages.engine_terms import ENGINE, REGISTRY, home_of, name_key
-from flo.wire.messages.export import SECTIONS, STREAMS, Place, Row, RowKind
+from flo.wire.messages.export import SECTIONS, STREAMS, ExportRowKind, Place, Row
 from flo.wire.routing import partition_of
 
 _AFTER_OBJECTS = b"\x00\xff"
 _KEPT_GROUPS = b"\x00k"
 _WORKERS = b"{workers}"
 _NO_QUEUE = 0
-_BEFORE_QUEUES: Place = (int(RowKind.QUEUE), b"", b"")
+_BEFORE_QUEUES: Place = (int(ExportRowKind.QUEUE), b"", b"")
 _PAGE_BYTES = 256 << 10
 _ROWS_MAX = 16
 
 
-def move_settings(move: PartitionMover, source: int, txn: ReadTransaction) -> None:
+def move_settings(move: DataRepartitioner, source: int, txn: ReadTransaction) -> None:
     """What has no name that tells its partition. It must be there before the queues."""
     bounds = HistoryLimits()
     bounds.load(txn)
@@ -57,7 +57,7 @@ def move_settings(move: PartitionMover, source: int, txn: ReadTransaction) -> No
             move.add(target, partial(_remember_deleted_queue, digest, known))
 
 
-def move_data(move: PartitionMover, source: int, txn: ReadTransaction) -> None:
+def move_data(move: DataRepartitioner, source: int, txn: ReadTransaction) -> None:
     if source in move.sources:
         _move_keys(move, source, txn)
     _move_system_keys(move, source, txn)
@@ -97,7 +97,7 @@ def _remember_deleted_queue(digest: bytes, known: dedup.DedupEntry, context: Con
     dedup.remember(context, key, max(known, other or known))
 
 
-def _move_keys(move: PartitionMover, source: int, txn: ReadTransaction) -> None:
+def _move_keys(move: DataRepartitioner, source: int, txn: ReadTransaction) -> None:
     now_ms = move.new.now_ms
     for full, stored in keyspace.scan(txn, b"", _AFTER_OBJECTS):
         if live(stored, now_ms) is None:
@@ -141,7 +141,7 @@ def _put(
         context.txn.put(Table.HISTORY, slot, row)
 
 
-def _move_system_keys(move: PartitionMover, source: int, txn: ReadTransaction) -> None:
+def _move_system_keys(move: DataRepartitioner, source: int, txn: ReadTransaction) -> None:
     head = system_namespace(b"")
     for full, record in keyspace.scan(txn, head, b""):
         if live(record, move.new.now_ms) is not None:
@@ -152,7 +152,7 @@ def _move_system_keys(move: PartitionMover, source: int, txn: ReadTransaction) -
                 move.add(target, partial(_put_first, full, record), len(record.value))
 
 
-def _places_of(move: PartitionMover, source: int, namespace: bytes, key: bytes) -> Sequence[int]:
+def _places_of(move: DataRepartitioner, source: int, namespace: bytes, key: bytes) -> Sequence[int]:
     """The new partitions of a system key."""
     home = home_of(key)
     if home is None or key.startswith(_WORKERS):
@@ -176,7 +176,7 @@ def _put_first(full: bytes, record: Record, context: Context) -> None:
         _put(full, record, (), context)
 
 
-def _exported(move: PartitionMover, txn: ReadTransaction) -> Iterator[Row]:
+def _exported(move: DataRepartitioner, txn: ReadTransaction) -> Iterator[Row]:
     """The rows of all queues and streams."""
     after: Place | None = _BEFORE_QUEUES
     while after is not None:
@@ -190,7 +190,7 @@ def _object_of(row: Row) -> tuple[int, bytes, bytes]:
     return SECTIONS[kind], namespace, name
 
 
-def _move_rows(move: PartitionMover, target: int, rows: Iterable[Row]) -> None:
+def _move_rows(move: DataRepartitioner, target: int, rows: Iterable[Row]) -> None:
     """Those of one collection, queue or stream."""
     numbered = enumerate(rows)
     while batch := list(islice(numbered, _ROWS_MAX)):

@@ -17,12 +17,12 @@ from cluster.primitives.runs.record import (
     find_run,
     write_run,
 )
-from cluster.restore.moving import PartitionMover
-from cluster.restore.offline import OfflineCaller, read_page
+from cluster.restore.moving import DataRepartitioner
+from cluster.restore.offline import OfflineRequestExecutor, read_page
 from cluster.state.store import ReadTransaction, Table
 from flo.wire.admin.export import unpack_rows
 from flo.wire.messages.engine_terms import SCHEDULE
-from flo.wire.messages.export import ExportRead, Place, RowKind
+from flo.wire.messages.export import ExportRead, ExportRowKind, Place
 from flo.wire.messages.export_runs import BEFORE_FUNCTIONS, LAST_PART
 from flo.wire.messages.run_ids import derived_id, slot_of_id
 from flo.wire.routing import partition_of_slot, slot_of
@@ -31,10 +31,10 @@ _Row = tuple[Any, ...]
 _Name = tuple[bytes, bytes]
 
 _FUNCTIONS = object_key(b"f", b"", b"")[:-1]
-_BEFORE_RUNS: Place = (int(RowKind.RUN), b"", b"", 0, b"", LAST_PART)
+_BEFORE_RUNS: Place = (int(ExportRowKind.RUN), b"", b"", 0, b"", LAST_PART)
 
 
-def count_runs(old: OfflineCaller) -> int:
+def count_runs(old: OfflineRequestExecutor) -> int:
     """Without those that serve schedules, which can be given other ids."""
     count = 0
     for number in old.partitions:
@@ -46,8 +46,8 @@ def count_runs(old: OfflineCaller) -> int:
     return count
 
 
-class RunMover:
-    def __init__(self, move: PartitionMover) -> None:
+class FunctionRunRepartitioner:
+    def __init__(self, move: DataRepartitioner) -> None:
         self.dropped = 0
         self._move = move
         self._functions: dict[_Name, _Row] = {}
@@ -61,7 +61,7 @@ class RunMover:
             parts: list[_Row] = []
             for row in self.run_rows(source) if source in move.sources else ():
                 parts.append(row)
-                if row[0] == RowKind.RUN_INPUT:
+                if row[0] == ExportRowKind.RUN_INPUT:
                     self._move_run(source, parts)
                     parts = []
             self._move_lanes(view.txn)
@@ -79,7 +79,7 @@ class RunMover:
         move, spread = self._move, set[_Name]()
         for source in range(len(move.old)):
             for row in self._rows(source, BEFORE_FUNCTIONS):
-                if row[0] != RowKind.FUNCTION:
+                if row[0] != ExportRowKind.FUNCTION:
                     break
                 if row[3]:
                     spread.add(row[1:3])

@@ -9,7 +9,7 @@ from cluster.primitives.sizes import bytes_of
 from cluster.primitives.transfer.commands import restore
 from cluster.primitives.transfer.import_runs import restore_runs
 from cluster.primitives.view import ReadView
-from cluster.restore.offline import OfflineCaller
+from cluster.restore.offline import OfflineRequestExecutor
 from flo._backup.files import Advance, BackupError
 from flo._export.documents import describe
 from flo.wire.messages.export import EXPIRED, IMPORT_FINISH, RUN_KINDS, WRITTEN, Numbered, Row
@@ -24,11 +24,13 @@ def is_power_of_two(count: int) -> bool:
     return not count & (count - 1)
 
 
-class PartitionMover:
+class DataRepartitioner:
     """From all old partitions to the share that `new` has. The changes of one partition keep their
     order; those for other shares are ignored."""
 
-    def __init__(self, old: Sequence[ReadView], new: OfflineCaller, on_objects: Advance) -> None:
+    def __init__(
+        self, old: Sequence[ReadView], new: OfflineRequestExecutor, on_objects: Advance
+    ) -> None:
         self.old = old
         self.new = new
         self.share = frozenset(new.partitions)

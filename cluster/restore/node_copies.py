@@ -9,16 +9,16 @@ from typing import Any, NamedTuple
 
 from cluster.control.topology import CONTROL
 from cluster.partition.replica import Replica
-from cluster.restore.dropped import DroppedEntries, dropped_of
+from cluster.restore.dropped import DroppedLogTail, dropped_of
 from cluster.restore.node_files import NodeFiles
 from cluster.restore.node_keys import merged_keyrings, update_keys
 from cluster.restore.node_posts import last_post, set_marks
-from cluster.restore.node_replica import NodeReplica
+from cluster.restore.node_replica import OfflineReplicaReader
 from cluster.restore.replay import KEEP_EVERY_BYTES, apply_all
 from cluster.restore.salvage.losses import LostObject
 from cluster.restore.salvage.nodes import salvage_best
 from cluster.restore.salvage.rebuilding import rejoin_callers
-from cluster.restore.states import PartitionStates
+from cluster.restore.states import ScratchPartitionStores
 from cluster.state.errors import CorruptState, UnknownCommand
 from cluster.storage.log_marks import marked_batch
 from cluster.util.failure import ApplyFailure, described
@@ -28,7 +28,7 @@ _NOTE = "note.json"
 _NAMED_MAX = 8
 
 
-class CopyExtent(NamedTuple):
+class PartitionCopyLogEnd(NamedTuple):
     """How far the copy of a partition reaches; without a node if it begins empty."""
 
     partition: int
@@ -58,7 +58,7 @@ class NodeDirectoryRestorer:
         self._warn = warn
         self._allow_empty = allow_empty
         self._stop_before = stop_before
-        self.dropped: list[DroppedEntries] = []
+        self.dropped: list[DroppedLogTail] = []
         self._may_salvage = salvage
         self._salvaged: list[int] = []
         self.lost: list[LostObject] = []
@@ -66,7 +66,9 @@ class NodeDirectoryRestorer:
         numbers = set(range(self.partition_count))
         if any(each.has_control for each in self._nodes):
             numbers.add(CONTROL)
-        self._copies: dict[int, list[NodeReplica]] = {number: [] for number in sorted(numbers)}
+        self._copies: dict[int, list[OfflineReplicaReader]] = {
+            number: [] for number in sorted(numbers)
+        }
         """The best first."""
         self._troubles: dict[int, list[str]] = {number: [] for number in self._copies}
         self._sure_posts: dict[int, int] = {}
@@ -81,7 +83,7 @@ class NodeDirectoryRestorer:
             self._refuse_missing()
         self.dropped = [self._drop_from(*each) for each in sorted(self._stop_before.items())]
 
-    def _drop_from(self, number: int, entry: int) -> DroppedEntries:
+    def _drop_from(self, number: int, entry: int) -> DroppedLogTail:
         option = f"--stop-before {_name(number)}:{entry}"
         copies = self._copies.get(number)
         if not copies:
@@ -118,13 +120,13 @@ class NodeDirectoryRestorer:
     def keyring(self) -> list[str]:
         return merged_keyrings([each.path for each in self._nodes], self._warn)
 
-    def build(self, states: PartitionStates, advance: Advance) -> list[CopyExtent]:
+    def build(self, states: ScratchPartitionStores, advance: Advance) -> list[PartitionCopyLogEnd]:
         """Continues with what an interrupted call with the same `identity` has left in `states`."""
         path = states.folder / _NOTE
         if path.exists():
             # Posts may have been delivered since, so nothing is built or marked again.
             note = json.loads(path.read_bytes())
-            found = [CopyExtent(*each) for each in note["found"]]
+            found = [PartitionCopyLogEnd(*each) for each in note["found"]]
             for number in note["states"]:
                 if states.resume(number) is None:
                     raise BackupError(
@@ -137,7 +139,9 @@ class NodeDirectoryRestorer:
         self._warn_of_troubles()
         return found
 
-    def _build_all(self, states: PartitionStates, advance: Advance) -> list[CopyExtent]:
+    def _build_all(
+        self, states: ScratchPartitionStores, advance: Advance
+    ) -> list[PartitionCopyLogEnd]:
         found = [self._build_best(states, number, advance) for number in self._copies]
         for each in found:
             if each.node is None:
@@ -170,11 +174,13 @@ class NodeDirectoryRestorer:
                     raise BackupError(
                         f"the node of {node.path} is still under repair, so its data is incomplete"
                     )
-                self._copies[number].append(NodeReplica(node, wal, number))
+                self._copies[number].append(OfflineReplicaReader(node, wal, number))
             except BackupError as error:
                 self._troubles[number].append(str(error))
 
-    def _build_best(self, states: PartitionStates, number: int, advance: Advance) -> CopyExtent:
+    def _build_best(
+        self, states: ScratchPartitionStores, number: int, advance: Advance
+    ) -> PartitionCopyLogEnd:
         copies = self._copies[number]
         while copies:
             try:
@@ -188,25 +194,27 @@ class NodeDirectoryRestorer:
         if self._may_salvage:
             return self._salvage(states, number, advance)
         self._refuse_missing()
-        return CopyExtent(number)
+        return PartitionCopyLogEnd(number)
 
-    def _salvage(self, states: PartitionStates, number: int, advance: Advance) -> CopyExtent:
+    def _salvage(
+        self, states: ScratchPartitionStores, number: int, advance: Advance
+    ) -> PartitionCopyLogEnd:
         end = self._stop_before[number] - 1 if number in self._stop_before else None
         found = salvage_best(states, number, self._nodes, end, advance)
         if found is None:
             if not any(number in each.partitions for each in self._nodes):
                 self._refuse_missing([number])
             self.lost.append(LostObject(number, "all its data: no file has a readable row"))
-            return CopyExtent(number)
+            return PartitionCopyLogEnd(number)
         node, salvaged = found
         for trouble in self._troubles.pop(number):
             self._warn(f"{trouble}; {_named([number])} is salvaged")
         self.lost += salvaged.lost
         self._salvaged.append(number)
         self._sure_posts[number] = last_post(states.replicas[number])
-        return CopyExtent(number, node.node_id, salvaged.entry, salvaged.stamp_ms)
+        return PartitionCopyLogEnd(number, node.node_id, salvaged.entry, salvaged.stamp_ms)
 
-    def _begin(self, states: PartitionStates, copy: NodeReplica) -> Replica:
+    def _begin(self, states: ScratchPartitionStores, copy: OfflineReplicaReader) -> Replica:
         """A state has only committed entries, so that of a directory which is behind can stand in
         for a damaged one, and the longer log still counts."""
         try:
@@ -221,7 +229,9 @@ class NodeDirectoryRestorer:
                         return replica
             raise
 
-    def _build(self, states: PartitionStates, copy: NodeReplica, advance: Advance) -> CopyExtent:
+    def _build(
+        self, states: ScratchPartitionStores, copy: OfflineReplicaReader, advance: Advance
+    ) -> PartitionCopyLogEnd:
         number, path = copy.number, states.folder_of(copy.number) / _NOTE
         known = [each.committed for each in self._copies[number] if not copy.lacks_what(each)]
         note = json.loads(path.read_bytes()) if path.exists() else {}
@@ -240,7 +250,9 @@ class NodeDirectoryRestorer:
         _apply(states, copy, copy.end, advance)
         replica.store()
         unconfirmed = copy.end - note["committed"]
-        return CopyExtent(number, copy.node.node_id, copy.end, replica.stamp_ms, unconfirmed)
+        return PartitionCopyLogEnd(
+            number, copy.node.node_id, copy.end, replica.stamp_ms, unconfirmed
+        )
 
     def _refuse_missing(self, missing: Sequence[int] = ()) -> None:
         missing = missing or [number for number, copies in self._copies.items() if not copies]
@@ -284,14 +296,16 @@ def _check_one_cluster(nodes: Sequence[NodeFiles]) -> None:
             )
 
 
-def _best_first(copies: Sequence[NodeReplica]) -> list[NodeReplica]:
-    def rank(copy: NodeReplica) -> tuple[bool, int, int, int]:
+def _best_first(copies: Sequence[OfflineReplicaReader]) -> list[OfflineReplicaReader]:
+    def rank(copy: OfflineReplicaReader) -> tuple[bool, int, int, int]:
         return any(map(copy.lacks_what, copies)), -copy.term, -copy.last, copy.node.node_id
 
     return sorted(copies, key=rank)
 
 
-def _apply(states: PartitionStates, copy: NodeReplica, last: int, advance: Advance) -> None:
+def _apply(
+    states: ScratchPartitionStores, copy: OfflineReplicaReader, last: int, advance: Advance
+) -> None:
     replica, unkept = states.replicas[copy.number], 0
     for entries in copy.batches(replica.applied_index, last):
         apply_all(replica, entries)
@@ -302,7 +316,9 @@ def _apply(states: PartitionStates, copy: NodeReplica, last: int, advance: Advan
         advance(len(entries))
 
 
-def _damage_or_raise(states: PartitionStates, copy: NodeReplica, error: Exception) -> str:
+def _damage_or_raise(
+    states: ScratchPartitionStores, copy: OfflineReplicaReader, error: Exception
+) -> str:
     """What is wrong with a copy, if another one may do. None does for an entry that cannot be
     applied: a copy that lacks it would drop it unasked."""
     replica, name = states.replicas.get(copy.number), _name(copy.number)
@@ -323,7 +339,9 @@ def _damage_or_raise(states: PartitionStates, copy: NodeReplica, error: Exceptio
     ) from error
 
 
-def _failing_entry(states: PartitionStates, copy: NodeReplica, failure: ApplyFailure) -> int:
+def _failing_entry(
+    states: ScratchPartitionStores, copy: OfflineReplicaReader, failure: ApplyFailure
+) -> int:
     """Of several entries, the first after which the state cannot be stored."""
     if failure.first == failure.last:
         return failure.last
@@ -349,7 +367,7 @@ def _write_note(path: Path, note: dict[str, Any]) -> dict[str, Any]:
     return note
 
 
-def _remove(states: PartitionStates, number: int) -> None:
+def _remove(states: ScratchPartitionStores, number: int) -> None:
     states.drop(number)
     folder = states.folder_of(number)
     (folder / _NOTE).unlink(missing_ok=True)

@@ -6,12 +6,12 @@ from typing import cast
 
 from cluster.control import keyring, keys
 from cluster.control.topology import CONTROL
-from cluster.gate.grants import KeyTable, table_of_json
+from cluster.gate.grants import ApiKeyTable, table_of_json
 from cluster.levels import ACCESS
 from cluster.restore.replay import apply_all
-from cluster.restore.states import PartitionStates, raise_level
+from cluster.restore.states import ScratchPartitionStores, raise_level
 from cluster.state.commands import encode_entry
-from cluster.storage.records import COMMANDS_KIND, Entry
+from cluster.storage.records import COMMANDS_KIND, RaftLogEntry
 from cluster.storage.sealed_files import DataDirectoryError, read_sealed
 from flo.wire.runs.run_ops import SYSTEM_COMMIT
 
@@ -30,11 +30,11 @@ def merged_keyrings(nodes: Sequence[Path], warn: Callable[[str], None]) -> list[
 
 
 def update_keys(
-    states: PartitionStates, nodes: Sequence[Path], warn: Callable[[str], None]
+    states: ScratchPartitionStores, nodes: Sequence[Path], warn: Callable[[str], None]
 ) -> None:
     """Writes API keys that are newer than the control partition into it. In a file alone, they
     would hide the next changes, whose versions would be lower."""
-    stored = states.api_keys() or KeyTable()
+    stored = states.api_keys() or ApiKeyTable()
     tables = [stored]
     is_unreadable = False
     for path in (each / "keys.json" for each in nodes):
@@ -53,15 +53,15 @@ def update_keys(
         write_keys(states, newest)
 
 
-def write_keys(states: PartitionStates, newest: KeyTable) -> None:
-    stored = states.api_keys() or KeyTable()
+def write_keys(states: ScratchPartitionStores, newest: ApiKeyTable) -> None:
+    stored = states.api_keys() or ApiKeyTable()
     replica = states.replicas.get(CONTROL) or states.add(CONTROL)
     raise_level(replica, ACCESS)
-    head = keys.KeyTableHeader(newest.version, newest.is_closed, len(newest.keys))
+    head = keys.ApiKeyTableHeader(newest.version, newest.is_closed, len(newest.keys))
     rows: dict[bytes, bytes | None] = {keys.KEY + each.name.encode(): None for each in stored.keys}
     rows |= {keys.KEY + each.name.encode(): keys.encoded(each.to_json()) for each in newest.keys}
     rows[keys.HEAD] = keys.encoded(head._asdict())
     writes = tuple((key, value, 0) for key, value in rows.items())
     command = (SYSTEM_COMMIT, 0, 0, 0, keys.NAMESPACE, (), writes, ())
     data = bytes([COMMANDS_KIND]) + encode_entry(replica.stamp_ms, [command])
-    apply_all(replica, [Entry(replica.applied_index + 1, 1, data)])
+    apply_all(replica, [RaftLogEntry(replica.applied_index + 1, 1, data)])

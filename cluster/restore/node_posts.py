@@ -14,8 +14,8 @@ from cluster.partition.replica import Replica
 from cluster.primitives.runs.layouts import DELIVER
 from cluster.primitives.runs.posts import read_batch
 from cluster.primitives.table import RULES
-from cluster.restore.node_replica import NodeReplica
-from cluster.restore.states import PartitionStates
+from cluster.restore.node_replica import OfflineReplicaReader
+from cluster.restore.states import ScratchPartitionStores
 from cluster.state.checksum import seal, unseal
 from cluster.state.commands import decode_entry
 from cluster.state.packing import pack
@@ -33,7 +33,9 @@ def last_post(replica: Replica) -> int:
 
 
 def set_marks(
-    states: PartitionStates, copies: Mapping[int, NodeReplica | None], sure: Mapping[int, int]
+    states: ScratchPartitionStores,
+    copies: Mapping[int, OfflineReplicaReader | None],
+    sure: Mapping[int, int],
 ) -> None:
     """`sure` has, for each partition, the last post of a committed entry. A salvaged partition has
     no copy."""
@@ -77,7 +79,9 @@ def _held(source: Replica, target: int, last: int) -> Iterator[tuple[int, bytes]
         after = max(numbers, default=last)
 
 
-def _delivered(target: NodeReplica, source: int, posts: Mapping[int, bytes]) -> Iterator[int]:
+def _delivered(
+    target: OfflineReplicaReader, source: int, posts: Mapping[int, bytes]
+) -> Iterator[int]:
     """Those of the posts that the target's log has, with the same content."""
     for entries in target.batches(target.base, target.end) if posts else ():
         for entry in entries:

@@ -10,10 +10,10 @@ from cluster.partition.replica import Replica
 from cluster.raft.configuration import FOUNDING, ReplicaId, decode_configuration
 from cluster.restore.node_files import NodeFiles
 from cluster.restore.replay import BATCH_BYTES, check_snapshot
-from cluster.restore.states import PartitionStates
+from cluster.restore.states import ScratchPartitionStores
 from cluster.state.errors import CorruptState
 from cluster.storage.checkpoint_file import has_checkpoint
-from cluster.storage.records import Entry
+from cluster.storage.records import RaftLogEntry
 from cluster.storage.trust import killed_by
 from cluster.storage.wal import Wal
 from cluster.storage.wal_errors import WalDamaged
@@ -24,7 +24,7 @@ from flo._util.system import read_boot_id
 _UNFINISHED = "has not finished receiving its replica"
 
 
-class NodeReplica:
+class OfflineReplicaReader:
     """Raises BackupError, as its methods do for what they cannot read."""
 
     def __init__(self, node: NodeFiles, wal: Wal, number: int) -> None:
@@ -54,13 +54,13 @@ class NodeReplica:
             why = _UNFINISHED if is_new else "has never heard from a leader"
             raise BackupError(f"{node.path} {why}")
 
-    def lacks_what(self, other: "NodeReplica") -> bool:
+    def lacks_what(self, other: "OfflineReplicaReader") -> bool:
         """Whether `other` has a committed entry that is not here, however late the term is."""
         index = other.committed
         return index > self.base and self._term_at(index) != other._term_at(index)
 
-    def begin(self, states: PartitionStates) -> Replica:
-        """Adds a state that the log continues. Raises what `PartitionStates.add` raises."""
+    def begin(self, states: ScratchPartitionStores) -> Replica:
+        """Adds a state that the log continues. Raises what `ScratchPartitionStores.add` raises."""
         replica = self._first_state(states)
         # A new replica is complete once it has the entry that names it.
         known = [decode_configuration(each.data[1:]) for each in self._log.configurations]
@@ -69,7 +69,7 @@ class NodeReplica:
             raise BackupError(f"{self.node.path} {_UNFINISHED}")
         return replica
 
-    def _first_state(self, states: PartitionStates) -> Replica:
+    def _first_state(self, states: ScratchPartitionStores) -> Replica:
         """The node's own state is the last choice: it has no digest, and in a snapshot of a volume
         it may be torn although it has the present boot id, unless it has a checkpoint."""
         if read_mark(self.node.path, self.number) is not None:  # Its snapshot may be as wrong.
@@ -109,7 +109,7 @@ class NodeReplica:
             )
         raise BackupError(lack)
 
-    def batches(self, after: int, last: int) -> Iterator[list[Entry]]:
+    def batches(self, after: int, last: int) -> Iterator[list[RaftLogEntry]]:
         while after < last:
             try:
                 entries = self._log.entries(after + 1, last + 1, BATCH_BYTES)

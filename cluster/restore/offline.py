@@ -15,15 +15,15 @@ from cluster.primitives.table import READS, REQUESTS, RULES
 from cluster.primitives.transfer.export_queries import EXPORT
 from cluster.primitives.transfer.export_runs import EXPORT_RUNS
 from cluster.primitives.view import ReadView, Result
-from cluster.restore.states import PartitionStates
+from cluster.restore.states import ScratchPartitionStores
 from cluster.state.commands import Command, encode_entry
 from cluster.state.freeze import FREEZE
 from cluster.state.machine import StateMachine
-from cluster.storage.records import COMMANDS_KIND, Entry
+from cluster.storage.records import COMMANDS_KIND, RaftLogEntry
 from flo._backup.files import BackupError
 from flo._export.exporter import export_objects
 from flo._export.fields import Document
-from flo._rpc.caller import Caller
+from flo._rpc.caller import RpcCaller
 from flo.exceptions import FloError
 from flo.functions._store.events import CURSOR
 from flo.functions._store.gateway import Gateway
@@ -48,10 +48,10 @@ def read_page(view: ReadView, read: ExportRead, partition_count: int) -> ExportP
     return ExportPage(rows, None if last is None else unpack_place(last))
 
 
-class OfflineCaller:
-    """Stands in for the `Caller` of a client. Raises CorruptState, StoreFull and BackupError."""
+class OfflineRequestExecutor:
+    """Stands in for the `RpcCaller` of a client. Raises CorruptState, StoreFull and BackupError."""
 
-    def __init__(self, states: PartitionStates, share: Sequence[int] = ()) -> None:
+    def __init__(self, states: ScratchPartitionStores, share: Sequence[int] = ()) -> None:
         """`share` names the partitions that are open, if not all are."""
         self.states = states
         self.partition_count = states.partition_count
@@ -82,7 +82,7 @@ class OfflineCaller:
         self, namespace: str | None = None, prefix: str = "", after: Document | None = None
     ) -> AsyncGenerator[Document, None]:
         """As `FloClient.export`, after `settle`."""
-        return export_objects(cast(Caller, self), namespace, prefix, after)
+        return export_objects(cast(RpcCaller, self), namespace, prefix, after)
 
     async def call(self, body: Body, *, partition: int, **_: object) -> object:
         """The response to a request, which never waits."""
@@ -128,7 +128,7 @@ class OfflineCaller:
         """Applies an entry; returns the result of its last command."""
         replica = self.states.replicas[number]
         data = bytes([COMMANDS_KIND]) + encode_entry(self.now_ms, commands)
-        entry = Entry(replica.applied_index + 1, 1, data)
+        entry = RaftLogEntry(replica.applied_index + 1, 1, data)
         (results,) = replica.apply([entry], entry.index)
         replica.take_touched()
         return results[-1] if results else ()
@@ -163,9 +163,11 @@ class OfflineCaller:
         for number in self.partitions:
             for namespace in self._following(number):
                 # Its filters are slow to import.
-                from cluster.engine.followers_events import EventFollower
+                from cluster.engine.followers_events import EventTriggerConsumer
 
-                follower = EventFollower(Gateway(lambda: cast(Caller, self), namespace), number)
+                follower = EventTriggerConsumer(
+                    Gateway(lambda: cast(RpcCaller, self), namespace), number
+                )
                 has_more = True
                 while has_more:
                     has_more = await follower.round()

@@ -12,22 +12,22 @@ from cluster.primitives.kv.notifier import read_setting, write_setting
 from cluster.primitives.transfer.commands import VERSIONS_APART
 from cluster.restore.move_runs import count_runs
 from cluster.restore.moving import is_power_of_two
-from cluster.restore.offline import OfflineCaller
+from cluster.restore.offline import OfflineRequestExecutor
 from cluster.restore.shares import fill
-from cluster.restore.states import PartitionStates, plain_errors
-from cluster.storage.records import LEVEL_KIND, Entry
+from cluster.restore.states import ScratchPartitionStores, plain_errors
+from cluster.storage.records import LEVEL_KIND, RaftLogEntry
 from flo._backup.files import BackupError, make_folder
 
 
 class RepartitionResult(NamedTuple):
-    states: PartitionStates
+    states: ScratchPartitionStores
     objects: int
     dropped_runs: int
 
 
 @contextmanager
 def repartitioned(
-    states: PartitionStates,
+    states: ScratchPartitionStores,
     count: int,
     folder: Path,
     on_objects: Callable[[int], None],
@@ -46,8 +46,8 @@ def repartitioned(
     if folder.exists():
         shutil.rmtree(folder)
     make_folder(folder)
-    with plain_errors(folder), PartitionStates(folder, count) as made:
-        old = OfflineCaller(states)
+    with plain_errors(folder), ScratchPartitionStores(folder, count) as made:
+        old = OfflineRequestExecutor(states)
         _check_runs(old, count, drop_runs=drop_runs)
         _settle(old)
         _check_runs(old, count, drop_runs=drop_runs)  # Posts and events may have started some.
@@ -58,7 +58,7 @@ def repartitioned(
         yield RepartitionResult(made, *moved)
 
 
-def _check_runs(old: OfflineCaller, count: int, *, drop_runs: bool) -> None:
+def _check_runs(old: OfflineRequestExecutor, count: int, *, drop_runs: bool) -> None:
     former = old.partition_count
     if drop_runs or (is_power_of_two(former) and is_power_of_two(count)):
         return
@@ -73,7 +73,7 @@ def _check_runs(old: OfflineCaller, count: int, *, drop_runs: bool) -> None:
         )
 
 
-def _settle(old: OfflineCaller) -> None:
+def _settle(old: OfflineRequestExecutor) -> None:
     for number in old.partitions:
         old.apply(
             number
@@ -84,10 +84,10 @@ def _settle(old: OfflineCaller) -> None:
     old.settle()
 
 
-def _found(old: OfflineCaller, made: PartitionStates) -> OfflineCaller:
+def _found(old: OfflineRequestExecutor, made: ScratchPartitionStores) -> OfflineRequestExecutor:
     """Empty partitions with the level and settings of the old ones, and numbers above theirs."""
     level = max(old.states.replicas[number].level for number in old.partitions)
-    entry = Entry(1, 1, bytes([LEVEL_KIND]) + encode_level(level, release_of(level)))
+    entry = RaftLogEntry(1, 1, bytes([LEVEL_KIND]) + encode_level(level, release_of(level)))
     former = []
     events = (0, 0)
     for number in old.partitions:
@@ -101,7 +101,7 @@ def _found(old: OfflineCaller, made: PartitionStates) -> OfflineCaller:
     made.at_ms = old.states.at_ms
     for number in range(made.partition_count):
         made.add(number).apply([entry], entry.index)
-    new = OfflineCaller(made)
+    new = OfflineRequestExecutor(made)
     new.now_ms = old.now_ms
     for number in new.partitions:
         with new.changing(number) as context:
@@ -113,7 +113,7 @@ def _found(old: OfflineCaller, made: PartitionStates) -> OfflineCaller:
     return new
 
 
-def _copy_control(states: PartitionStates, made: PartitionStates) -> None:
+def _copy_control(states: ScratchPartitionStores, made: ScratchPartitionStores) -> None:
     if CONTROL in states.replicas:
         states.replicas[CONTROL].store()
         path = made.folder / "control.snapshot"

@@ -9,10 +9,10 @@ from shutil import copyfile
 from tempfile import TemporaryDirectory
 
 from cluster.partition.replica import Replica
-from cluster.restore.states import PartitionStates, plain_errors
+from cluster.restore.states import ScratchPartitionStores, plain_errors
 from cluster.state.errors import CorruptState, UnknownCommand
 from cluster.storage.copy_check import check_copy
-from cluster.storage.records import Entry
+from cluster.storage.records import RaftLogEntry
 from flo._backup.files import (
     Advance,
     BackupError,
@@ -38,7 +38,7 @@ def replayed(
     advance: Advance = quiet,
     on_compared: Callable[[RestorePoint], None] = lambda _: None,
     on_mismatch: Callable[[MismatchError], None] | None = None,
-) -> Iterator[PartitionStates]:
+) -> Iterator[ScratchPartitionStores]:
     """The states at the last restore point of a chain (`flo._backup.sets.chain_to`), kept in
     `folder`. That is empty, or has what a call with the same chain has left since the machine was
     started.
@@ -48,7 +48,7 @@ def replayed(
     these too. With `on_mismatch`, a state that differs from its digest is only reported.
     """
     first = read_manifest(chain[0])
-    with plain_errors(folder), PartitionStates(folder, first.partition_count) as states:
+    with plain_errors(folder), ScratchPartitionStores(folder, first.partition_count) as states:
         numbers = [part.partition for part in first.parts]
         for cut in replay(states, map(read_manifest, chain), numbers, advance, on_mismatch):
             on_compared(cut)
@@ -57,7 +57,7 @@ def replayed(
 
 
 def replay(
-    states: PartitionStates,
+    states: ScratchPartitionStores,
     cuts: Iterable[RestorePoint],
     numbers: Collection[int],
     advance: Advance,
@@ -108,14 +108,14 @@ def _check_mapped(path: Path, on_step: Callable[[], None]) -> None:
             check_copy(copyfile(path, Path(folder, path.name)), on_step)
 
 
-def apply_all(replica: Replica, entries: list[Entry]) -> None:
+def apply_all(replica: Replica, entries: list[RaftLogEntry]) -> None:
     """Raises what `Replica.apply` raises."""
     while entries:
         entries = entries[len(replica.apply(entries, entries[-1].index)) :]
 
 
 def _load(
-    states: PartitionStates,
+    states: ScratchPartitionStores,
     cut: RestorePoint,
     part: PartitionManifest,
     advance: Advance,
@@ -142,7 +142,9 @@ class _LogReplayer:
     """Applies the entries of one restore point after the other, but for those that a state has
     already."""
 
-    def __init__(self, states: PartitionStates, ends: dict[int, int], advance: Advance) -> None:
+    def __init__(
+        self, states: ScratchPartitionStores, ends: dict[int, int], advance: Advance
+    ) -> None:
         self._states = states
         self._ends = ends
         """The last entry of each partition in the files so far."""
@@ -171,7 +173,7 @@ class _LogReplayer:
                 )
 
     def _apply_file(self, cut: RestorePoint) -> None:
-        batch: list[Entry] = []
+        batch: list[RaftLogEntry] = []
         size = 0
         before = None
         for part, term, data in entries_of(cut, self._ends):
@@ -180,7 +182,7 @@ class _LogReplayer:
             replica, before = self._states.replicas[part.partition], part
             index = self._ends[part.partition] = self._ends[part.partition] + 1
             if index > replica.applied_index:
-                batch.append(Entry(index, term, data))
+                batch.append(RaftLogEntry(index, term, data))
             size += RECORD_HEAD.size + len(data)
             if size >= BATCH_BYTES or index >= part.entry:
                 apply_all(replica, batch)
@@ -193,7 +195,7 @@ class _LogReplayer:
 
 
 def _mismatches(
-    states: PartitionStates,
+    states: ScratchPartitionStores,
     first: RestorePoint,
     compared: RestorePoint | None,
     cut: RestorePoint,
@@ -222,7 +224,7 @@ def _mismatches(
 
 
 @contextmanager
-def _naming_entry(states: PartitionStates) -> Iterator[None]:
+def _naming_entry(states: ScratchPartitionStores) -> Iterator[None]:
     try:
         yield
     except Exception as error:

@@ -16,15 +16,15 @@ from cluster.control.quarantine import damaged_folders
 from cluster.primitives.kv import keyspace
 from cluster.primitives.kv.system import system_namespace
 from cluster.restore.directories import write_directories
-from cluster.restore.dropped import DroppedEntries
-from cluster.restore.node_copies import CopyExtent, NodeDirectoryRestorer
+from cluster.restore.dropped import DroppedLogTail
+from cluster.restore.node_copies import NodeDirectoryRestorer, PartitionCopyLogEnd
 from cluster.restore.node_files import FOUNDING
 from cluster.restore.repartition import repartitioned
 from cluster.restore.replay import replayed
 from cluster.restore.salvage.backups import salvage_backup
 from cluster.restore.salvage.losses import LostObject
 from cluster.restore.staging import StagingDirectory
-from cluster.restore.states import PartitionStates, plain_errors
+from cluster.restore.states import ScratchPartitionStores, plain_errors
 from cluster.restore.workers import default_count
 from cluster.storage.files import NO_SPACE
 from cluster.util.addresses import Address, Member
@@ -76,13 +76,13 @@ class RestoreReport(NamedTuple):
     replication: int = 0
     manifest: str | None = None
     """Of the restore point; None for the directories of nodes."""
-    copies: Sequence[CopyExtent] = ()
+    copies: Sequence[PartitionCopyLogEnd] = ()
     objects: int | None = None
     """How many were placed anew; None with the same number of partitions."""
     dropped_runs: int = 0
     is_closed: bool = False
     has_secrets: bool = False
-    dropped: Sequence[DroppedEntries] = ()
+    dropped: Sequence[DroppedLogTail] = ()
     lost: Sequence[LostObject] = ()
     """What a salvage has left out."""
 
@@ -112,9 +112,9 @@ def restore(request: RestoreRequest, stage: Stage, warn: Callable[[str], None]) 
         else:
             report = RestoreReport(*stored)
             report = report._replace(
-                copies=[CopyExtent(*each) for each in report.copies],
+                copies=[PartitionCopyLogEnd(*each) for each in report.copies],
                 lost=[LostObject(*each) for each in report.lost],
-                dropped=[DroppedEntries(*each) for each in report.dropped],
+                dropped=[DroppedLogTail(*each) for each in report.dropped],
             )
         staging.publish()
     return report
@@ -199,14 +199,14 @@ class _BackupSource:
 
     def build(
         self, staging: StagingDirectory, stack: ExitStack, stage: Stage
-    ) -> tuple[PartitionStates, RestoreReport]:
+    ) -> tuple[ScratchPartitionStores, RestoreReport]:
         if staging.begin([self.name, self._partitions, self._on_mismatch is None, *self._attempt]):
             self._warn(_GOING_ON)
         total = sum(size for path in self._chain for _, size in read_manifest(path).files)
         with stage("restored", total, "bytes") as advance:
             if self._attempt:
                 count = read_manifest(self._chain[0]).partition_count
-                states = stack.enter_context(PartitionStates(staging.work, count))
+                states = stack.enter_context(ScratchPartitionStores(staging.work, count))
                 lost = salvage_backup(states, self._chain, advance, self._warn)
                 return states, RestoreReport(manifest=str(self._chain[-1]), lost=lost)
             replaying = replayed(self._chain, staging.work, advance, on_mismatch=self._on_mismatch)
@@ -246,12 +246,12 @@ class _NodeDirectorySource:
 
     def build(
         self, staging: StagingDirectory, stack: ExitStack, stage: Stage
-    ) -> tuple[PartitionStates, RestoreReport]:
+    ) -> tuple[ScratchPartitionStores, RestoreReport]:
         copies = self._copies
         copies.choose()
         if staging.begin([copies.identity, self._partitions, *self._attempt]):
             self._warn(_GOING_ON)
-        states = stack.enter_context(PartitionStates(staging.work, copies.partition_count))
+        states = stack.enter_context(ScratchPartitionStores(staging.work, copies.partition_count))
         with stage("restored", copies.entries, "entries") as advance:
             return states, RestoreReport(
                 copies=copies.build(states, advance), dropped=copies.dropped, lost=copies.lost
@@ -260,7 +260,7 @@ class _NodeDirectorySource:
 
 def _write(
     request: RestoreRequest,
-    states: PartitionStates,
+    states: ScratchPartitionStores,
     report: RestoreReport,
     staging: StagingDirectory,
     stage: Stage,
@@ -301,7 +301,7 @@ def _write(
     return report._replace(cluster_id=cluster_id)
 
 
-def _has_secrets(states: PartitionStates) -> bool:
+def _has_secrets(states: ScratchPartitionStores) -> bool:
     """Whether a namespace has sealed secrets; it reads one system key of each."""
     head, home = system_namespace(b""), system_key(SECRETS, b"")
     for replica in states.replicas.values():

@@ -13,10 +13,10 @@ from typing import NamedTuple
 
 from cluster.primitives.view import ReadView
 from cluster.restore.move_data import move_data, move_settings
-from cluster.restore.move_runs import RunMover
-from cluster.restore.moving import PartitionMover
-from cluster.restore.offline import OfflineCaller
-from cluster.restore.states import PartitionStates, plain_errors
+from cluster.restore.move_runs import FunctionRunRepartitioner
+from cluster.restore.moving import DataRepartitioner
+from cluster.restore.offline import OfflineRequestExecutor
+from cluster.restore.states import ScratchPartitionStores, plain_errors
 from cluster.restore.workers import run_all
 from cluster.state.errors import CorruptState
 from cluster.storage.lmdb_errors import DAMAGE
@@ -24,7 +24,7 @@ from cluster.storage.lmdb_store import read_copy
 from flo._backup.files import Advance
 
 
-class MoveCounts(NamedTuple):
+class MovedObjectCounts(NamedTuple):
     objects: int
     dropped_runs: int
 
@@ -43,13 +43,15 @@ def shares_of(former: int, count: int, processes: int) -> list[list[int]]:
     return [targets[count * n // parts : count * (n + 1) // parts] for n in range(parts)]
 
 
-def fill(old: OfflineCaller, new: OfflineCaller, processes: int, on_objects: Advance) -> MoveCounts:
+def fill(
+    old: OfflineRequestExecutor, new: OfflineRequestExecutor, processes: int, on_objects: Advance
+) -> MovedObjectCounts:
     """Moves everything; with a single share, in this process."""
     shares = shares_of(old.partition_count, new.partition_count, processes)
     if len(shares) == 1:
         with ExitStack() as stack:
             views = [stack.enter_context(old.view(number)) for number in old.partitions]
-            return _move_all(PartitionMover(views, new, on_objects))
+            return _move_all(DataRepartitioner(views, new, on_objects))
     old.states.store()
     sources = []
     for number in old.partitions:
@@ -64,7 +66,9 @@ def fill(old: OfflineCaller, new: OfflineCaller, processes: int, on_objects: Adv
     moved = run_all([partial(task, share) for share in shares], on_objects)
     for number in new.partitions:
         made.add(number)
-    return MoveCounts(sum(each.objects for each in moved), sum(each.dropped_runs for each in moved))
+    return MovedObjectCounts(
+        sum(each.objects for each in moved), sum(each.dropped_runs for each in moved)
+    )
 
 
 def _fill_share(
@@ -75,8 +79,8 @@ def _fill_share(
     on_objects: Advance,
     *,
     now_ms: int,
-) -> MoveCounts:
-    with plain_errors(folder), PartitionStates(folder, count) as made, ExitStack() as stack:
+) -> MovedObjectCounts:
+    with plain_errors(folder), ScratchPartitionStores(folder, count) as made, ExitStack() as stack:
         views = [
             ReadView(stack.enter_context(read_copy(file)), stamp_ms, None, level=level)
             for file, stamp_ms, level in sources
@@ -87,16 +91,18 @@ def _fill_share(
         for number in share:
             made.add(number)
         try:
-            return _move_all(PartitionMover(views, OfflineCaller(made, share), on_objects))
+            return _move_all(
+                DataRepartitioner(views, OfflineRequestExecutor(made, share), on_objects)
+            )
         except DAMAGE as error:
             raise CorruptState(f"LMDB: {error}") from error
 
 
-def _move_all(move: PartitionMover) -> MoveCounts:
+def _move_all(move: DataRepartitioner) -> MovedObjectCounts:
     for step in (move_settings, move_data):
         for source, view in enumerate(move.old):
             step(move, source, view.txn)
-    runs = RunMover(move)
+    runs = FunctionRunRepartitioner(move)
     runs.move_all()
     move.finish()
-    return MoveCounts(move.objects, runs.dropped)
+    return MovedObjectCounts(move.objects, runs.dropped)

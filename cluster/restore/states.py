@@ -8,9 +8,9 @@ from pathlib import Path
 
 import lmdb
 
-from cluster.control.keys import KeyTableReader
+from cluster.control.keys import ApiKeyTableReader
 from cluster.control.topology import CONTROL
-from cluster.gate.grants import KeyTable
+from cluster.gate.grants import ApiKeyTable
 from cluster.levels import NEWEST, encode_level, release_of
 from cluster.partition.replica import Replica
 from cluster.primitives.checking import checked_rows
@@ -21,7 +21,7 @@ from cluster.state.store import WriteTransaction
 from cluster.storage.files import DiskFailed
 from cluster.storage.lmdb_errors import means_full
 from cluster.storage.lmdb_store import LmdbStore
-from cluster.storage.records import LEVEL_KIND, NOOP_KIND, Entry
+from cluster.storage.records import LEVEL_KIND, NOOP_KIND, RaftLogEntry
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.util.address_space import growth_bytes
 from flo._backup.files import BackupError
@@ -30,7 +30,7 @@ from flo._util.system import allow_files
 _UNSTORED_BYTES_MAX, _UNSTORED_BYTES_LEAST = 64 << 20, 256 << 10
 
 
-class PartitionStates:
+class ScratchPartitionStores:
     """They are kept in `folder`, and never synced: its content is of no use after a reboot."""
 
     def __init__(self, folder: Path, partition_count: int) -> None:
@@ -45,7 +45,7 @@ class PartitionStates:
         """By partition, with the control partition if the cluster had one."""
         self.stores: dict[int, LmdbStore] = {}
 
-    def __enter__(self) -> "PartitionStates":
+    def __enter__(self) -> "ScratchPartitionStores":
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -126,12 +126,12 @@ class PartitionStates:
             machine.load(txn)
         return machine.revision
 
-    def api_keys(self) -> KeyTable | None:
+    def api_keys(self) -> ApiKeyTable | None:
         """None if there has never been one."""
         if CONTROL not in self.replicas:
             return None
         with self.replicas[CONTROL].view() as (txn, _):
-            return KeyTableReader().read(0, txn)
+            return ApiKeyTableReader().read(0, txn)
 
     def drop(self, number: int) -> None:
         """Closes a state, if it is open."""
@@ -153,7 +153,7 @@ def raise_level(replica: Replica, level: int) -> None:
         entries.append(bytes([LEVEL_KIND]) + encode_level(level, release_of(level), founds=is_new))
     for data in entries:
         index = replica.applied_index + 1
-        replica.apply([Entry(index, 1, data)], index)
+        replica.apply([RaftLogEntry(index, 1, data)], index)
 
 
 @contextmanager

@@ -7,7 +7,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from cluster.restore.replay import check_snapshot, replay
-from cluster.restore.states import PartitionStates, plain_errors
+from cluster.restore.states import ScratchPartitionStores, plain_errors
 from cluster.state.errors import UnknownCommand
 from flo._backup.checking import ContentVerifier
 from flo._backup.files import Advance, BackupError, MismatchError
@@ -32,7 +32,10 @@ def try_restore(
     for numbers in _groups(first):
         folder.mkdir(0o700)
         try:
-            with plain_errors(folder), PartitionStates(folder, first.partition_count) as states:
+            with (
+                plain_errors(folder),
+                ScratchPartitionStores(folder, first.partition_count) as states,
+            ):
                 compared = replay(states, cuts(), numbers, advance, on_mismatch, checked=checked)
         finally:
             shutil.rmtree(folder, ignore_errors=True)
@@ -58,7 +61,7 @@ def _groups(first: RestorePoint) -> Iterator[set[int]]:
     yield numbers
 
 
-class RestoringVerifier(ContentVerifier):
+class TrialRestoreVerifier(ContentVerifier):
     """Restores into `folder`, which is its own, or else into TMPDIR."""
 
     def __init__(self, folder: Path, warn: Callable[[str], None]) -> None:

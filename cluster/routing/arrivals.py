@@ -23,7 +23,7 @@ class _LatestAttempt:
         self.link: NodeId = 0
 
 
-class AttemptOrdering:
+class CallAttemptOrderTracker:
     """An origin is a process, known by its token; it numbers its attempts upwards. `on_moved` gets
     an origin and a link when the origin's calls begin to come over that link."""
 

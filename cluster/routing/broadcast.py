@@ -101,7 +101,7 @@ def _know_nothing(_question: Parts) -> Work:
     return ()
 
 
-class Broadcast:
+class QueryBroadcaster:
     """`serve` answers the questions. Without `devices` there are no peers, and work has no pauses.
     Call `tick` often."""
 

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from random import Random
 
-    from cluster.routing.node_calls import Answer, NodeCalls, Parts
+    from cluster.routing.node_calls import Answer, NodeToNodeRpc, Parts
 
 KEPT_MAX: Final = 10_000
 """Of cursors that were not used yet, and of used ones, which a client may send again."""
@@ -43,7 +43,7 @@ def restarts_of(cursor: int) -> int:
 
 
 class CursorCache:
-    def __init__(self, node_id: int, rng: Random, calls: NodeCalls) -> None:
+    def __init__(self, node_id: int, rng: Random, calls: NodeToNodeRpc) -> None:
         self._node_id = node_id
         self._calls = calls
         # Not from 0: a cursor from before a restart must not match a new one.

@@ -10,7 +10,7 @@ from cluster.primitives.table import COMMANDS, is_command, is_read, topics_of
 from cluster.primitives.view import Result
 from cluster.raft.messages import MalformedMessageError
 from cluster.raft.types import NodeId
-from cluster.routing.arrivals import AttemptOrdering
+from cluster.routing.arrivals import CallAttemptOrderTracker
 from cluster.routing.leader_wait import BlockingCallWaiter, BlockingRequest, LeaderBlockingCall
 from cluster.routing.messages import (
     ARGUMENTS,
@@ -117,7 +117,7 @@ class CallForwarder:
         must not be sent."""
         self.routes = RelayRoutes(token, self._send)
         self.transit = CallRelay(self.routes, self._send, self.has_capacity)
-        self._arrivals = AttemptOrdering(self._end_waits_of_other_links)
+        self._arrivals = CallAttemptOrderTracker(self._end_waits_of_other_links)
 
     def is_connected(self, node: NodeId) -> bool:
         return self._network.connected(node) and node not in self.unheard

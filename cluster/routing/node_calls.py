@@ -34,7 +34,7 @@ Answer: TypeAlias = "Callable[[Parts], None]"
 """The empty tuple is no response."""
 
 
-class NodeCalls:
+class NodeToNodeRpc:
     """`serve` has what answers each subject, now or later. Without `devices` there are no peers.
     Call `tick` often."""
 

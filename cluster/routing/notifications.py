@@ -9,7 +9,7 @@ from flo.wire.messages.redis import DATABASES
 if TYPE_CHECKING:
     from cluster.partition.partition import Partition
     from cluster.primitives.kv.notifier import Batch
-    from cluster.routing.broadcast import Broadcast
+    from cluster.routing.broadcast import QueryBroadcaster
 
 NOTIFY: Final = 3
 """The question `(NOTIFY, namespace, numbers of the database, flags, packed events)`. The other
@@ -17,7 +17,9 @@ questions are in `protocols/resp/subscriptions.py`."""
 
 
 class KeyspaceEventPublisher:
-    def __init__(self, broadcast: Broadcast, redis_databases: tuple[tuple[int, str], ...]) -> None:
+    def __init__(
+        self, broadcast: QueryBroadcaster, redis_databases: tuple[tuple[int, str], ...]
+    ) -> None:
         self._broadcast = broadcast
         self._numbers: dict[bytes, tuple[int, ...]] = {}
         named = {number: name.encode() for number, name in redis_databases}

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Protocol
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from cluster.partition.reads import CallWaiter, Waiter
+    from cluster.partition.reads import CancellableResultWaiter, Waiter
     from cluster.partition.waiting import BlockedCalls
     from cluster.raft.membership import Membership
     from cluster.raft.types import NodeId
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from cluster.state.store import ReadTransaction
 
 
-class LocalGroup(Protocol):
+class LocalRaftGroup(Protocol):
     """The part of `RaftGroup` that routing uses."""
 
     @property
@@ -64,7 +64,7 @@ class LocalPartition(Protocol):
     takes_part: bool
 
     @property
-    def group(self) -> LocalGroup: ...
+    def group(self) -> LocalRaftGroup: ...
 
     @property
     def transactions(self) -> LocalTransactions: ...
@@ -111,7 +111,11 @@ class LocalPartition(Protocol):
     def look(self, read: Callable[[ReadTransaction], bool]) -> bool | None: ...
 
     def transact(
-        self, code: int, triple: tuple[int, int, int], args: Sequence[object], waiter: CallWaiter
+        self,
+        code: int,
+        triple: tuple[int, int, int],
+        args: Sequence[object],
+        waiter: CancellableResultWaiter,
     ) -> None: ...
 
     def step(self, sender: NodeId, message: list[object]) -> bool: ...

@@ -14,7 +14,7 @@ import logging
 from functools import partial
 from typing import TYPE_CHECKING, Final, Protocol
 
-from cluster.control.keys import KeyTableReader
+from cluster.control.keys import ApiKeyTableReader
 from cluster.control.topology import CONTROL
 from cluster.gate.gate import AccessGate
 from cluster.raft.messages import MalformedMessageError
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
     from cluster.config.node import NodeConfig
     from cluster.control.devices import NodeEnvironment
-    from cluster.gate.grants import KeyTable
+    from cluster.gate.grants import ApiKeyTable
     from cluster.partition.partition import Partition
     from cluster.raft.types import NodeId
     from cluster.routing.calls import Call
@@ -49,15 +49,15 @@ def gate_of(config: NodeConfig, clock: Clock) -> AccessGate:
 
 
 class ControlPartitionData(Protocol):
-    """What a node stores for the control partition; see `cluster.assembly.data.NodeData`."""
+    """What a node stores for the control partition; see `cluster.assembly.data.OpenNodeStorage`."""
 
     def open_control(self) -> None:
         """Adds its replica to the node's data. Raises DataDirectoryError."""
         ...
 
-    def load_keys(self) -> KeyTable: ...
+    def load_keys(self) -> ApiKeyTable: ...
 
-    def store_keys(self, table: KeyTable) -> None:
+    def store_keys(self, table: ApiKeyTable) -> None:
         """Blocks. Raises DataDirectoryError."""
         ...
 
@@ -87,7 +87,7 @@ class ApiKeySync:
         self.used_ms: dict[bytes, int] = {}
         """The last use of each key on any node, by its digest."""
         self._untold: set[bytes] = set()
-        self._reader = KeyTableReader()
+        self._reader = ApiKeyTableReader()
         self._read_at = -1
         gate.set_table(data.load_keys())
         self.confirmed = self._stored = gate.table.version

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, cast
 from cluster.control import keys
 from cluster.gate import refusals
 from cluster.gate.grants import ANYBODY, ApiKey
-from cluster.gate.request import KeyRotate
+from cluster.gate.request import RotateApiKeyRequest
 from cluster.services.access import LAG_S
 from cluster.services.audit import AuditLog, log_record
 from cluster.services.control_calls import control_relay, read_page, read_row
@@ -19,7 +19,7 @@ from flo.wire.errors import ProtocolError
 from flo.wire.limits import check_namespace
 from flo.wire.messages import access as wire
 from flo.wire.messages.core import Done
-from flo.wire.messages.engine import SystemChange, SystemCommit
+from flo.wire.messages.engine import SystemKeyChange, SystemKeysCommit
 from flo.wire.messages.engine_terms import ENGINE
 from flo.wire.messages.run import ExpectedVersion
 from flo.wire.status import Ran, Reason, Refusal
@@ -39,27 +39,27 @@ _MARGIN_S: Final = 0.5
 """The response names the nodes that are late so long before the client's deadline."""
 
 
-class _KeyChangePlan(NamedTuple):
+class _ApiKeyChangePlan(NamedTuple):
     """What a request makes of the present keys. Without writes, it has nothing left to do."""
 
-    head: keys.KeyTableHeader
-    writes: tuple[SystemChange, ...] = ()
+    head: keys.ApiKeyTableHeader
+    writes: tuple[SystemKeyChange, ...] = ()
 
 
-class _KeyChangeRequest:
+class _ApiKeyChangeRequest:
     """One request that changes keys."""
 
     def __init__(self, asked: ClientRequest, done: DoneCallback) -> None:
         self.asked = asked
         self.done = done
-        self.head = keys.KeyTableHeader()
+        self.head = keys.ApiKeyTableHeader()
         """As it left the keys."""
         self.until = 0.0
         self.heard_at = 0.0
         """When the last connected node confirmed it."""
 
 
-class AccessCalls:
+class ApiKeyCalls:
     """`open_control` creates this node's replica of the control partition, or says why the cluster
     cannot have one yet."""
 
@@ -76,18 +76,18 @@ class AccessCalls:
         self._relay = control_relay(dispatcher)
         self._timeout_s = dispatcher.timeout_s
         self.audit = AuditLog(self._relay, access.gate, node_id, dispatcher.timeout_s)
-        self._queued: deque[tuple[MultiStepExecution, _KeyChangeRequest]] = deque()
+        self._queued: deque[tuple[MultiStepExecution, _ApiKeyChangeRequest]] = deque()
         """A node makes one change at a time, since each expects the version of the one before."""
         self._is_changing = self._is_beginning = False
-        self._committed: list[_KeyChangeRequest] = []
+        self._committed: list[_ApiKeyChangeRequest] = []
 
     def handlers(self) -> dict[type, Callable[[ClientRequest, DoneCallback], None]]:
         return {
-            wire.KeyCreate: self._change,
-            KeyRotate: self._change,
-            wire.KeyRemove: self._change,
-            wire.KeyRequire: self._change,
-            wire.KeyList: self._list,
+            wire.AccessKeyCreate: self._change,
+            RotateApiKeyRequest: self._change,
+            wire.AccessKeyRemove: self._change,
+            wire.SetAuthRequired: self._change,
+            wire.AccessKeyList: self._list,
             wire.AuditRead: self._read_audit,
         }
 
@@ -108,9 +108,11 @@ class AccessCalls:
             if is_expected and now < change.until:
                 self._committed.append(change)
             else:
-                self._answer(change, wire.KeysChanged(self._is_required(change.head), tuple(late)))
+                self._answer(
+                    change, wire.AccessKeysChanged(self._is_required(change.head), tuple(late))
+                )
 
-    def _is_required(self, head: keys.KeyTableHeader) -> bool:
+    def _is_required(self, head: keys.ApiKeyTableHeader) -> bool:
         return head.closed or self._access.gate.is_required
 
     def _if_no_keys(self, answer: Answer) -> Answer:
@@ -121,9 +123,9 @@ class AccessCalls:
 
     def _list(self, asked: ClientRequest, done: DoneCallback) -> None:
         if not self._access.has_partition:
-            done(self._if_no_keys(wire.KeyPage((), False, self._access.gate.is_closed)))
+            done(self._if_no_keys(wire.AccessKeyPage((), False, self._access.gate.is_closed)))
             return
-        script = self._page(cast(wire.KeyList, asked.body))
+        script = self._page(cast(wire.AccessKeyList, asked.body))
         MultiStepExecution(self._relay, asked, self._timeout_s, done).begin(script)
 
     def _read_audit(self, asked: ClientRequest, done: DoneCallback) -> None:
@@ -132,12 +134,12 @@ class AccessCalls:
         else:
             self.audit.read(asked, done)
 
-    def _page(self, body: wire.KeyList) -> Script[Answer]:
+    def _page(self, body: wire.AccessKeyList) -> Script[Answer]:
         head, _ = yield from _read_head()
         page = yield from read_page(keys.KEY, body.after, body.limit)
         self._access.note_used(self._access.gate.take_used())
         rows = [_row(keys.key_of(each.value), self._access.used_ms) for each in page.rows]
-        return wire.KeyPage(tuple(rows), page.more, self._is_required(head))
+        return wire.AccessKeyPage(tuple(rows), page.more, self._is_required(head))
 
     # --- changing ---
 
@@ -148,7 +150,7 @@ class AccessCalls:
             return
         if asked.caller is not None:
             asked.caller.changes += 1
-        change = _KeyChangeRequest(asked, done)
+        change = _ApiKeyChangeRequest(asked, done)
         execution = MultiStepExecution(
             self._relay, asked, self._timeout_s, partial(self._decided, change)
         )
@@ -163,14 +165,14 @@ class AccessCalls:
             return refusals.FIRST_KEY_ELSEWHERE
         if len(self._queued) >= _QUEUED_MAX:
             return refusals.TOO_MANY_CALLS
-        if isinstance(body, wire.KeyCreate):
+        if isinstance(body, wire.AccessKeyCreate):
             return _mistake_in(body)
         if not self._access.has_partition:
             refusal = _NO_KEY_YET
-            if isinstance(body, (wire.KeyRemove, KeyRotate)):
+            if isinstance(body, (wire.AccessKeyRemove, RotateApiKeyRequest)):
                 refusal = _no_such_key(body.name)
             return cast(Refusal, self._if_no_keys(refusal))
-        opens = isinstance(body, wire.KeyRequire) and not body.is_required
+        opens = isinstance(body, wire.SetAuthRequired) and not body.is_required
         return _REQUIRED_BY_SETTING if opens and self._access.gate.is_required else None
 
     def _begin_next(self) -> None:
@@ -181,7 +183,7 @@ class AccessCalls:
             execution.begin(self._commit(change))
             self._is_beginning = False
 
-    def _decided(self, change: _KeyChangeRequest, answer: Answer) -> None:
+    def _decided(self, change: _ApiKeyChangeRequest, answer: Answer) -> None:
         if isinstance(answer, Refusal):
             self._answer(change, answer)
         else:
@@ -189,12 +191,12 @@ class AccessCalls:
         self._is_changing = False
         self._begin_next()
 
-    def _answer(self, change: _KeyChangeRequest, answer: Answer) -> None:
+    def _answer(self, change: _ApiKeyChangeRequest, answer: Answer) -> None:
         if change.asked.caller is not None:
             change.asked.caller.changes -= 1
         change.done(answer)
 
-    def _commit(self, change: _KeyChangeRequest) -> Script[Answer]:
+    def _commit(self, change: _ApiKeyChangeRequest) -> Script[Answer]:
         """It begins again whenever another node's change has come between."""
         while True:
             head, version = yield from _read_head()
@@ -208,9 +210,9 @@ class AccessCalls:
             change.head = decision.head._replace(version=head.version + 1)
             writes = (
                 *decision.writes,
-                SystemChange(keys.HEAD, keys.encoded(change.head._asdict())),
+                SystemKeyChange(keys.HEAD, keys.encoded(change.head._asdict())),
             )
-            answer = yield SystemCommit(
+            answer = yield SystemKeysCommit(
                 keys.NAMESPACE, 0, (ExpectedVersion(keys.HEAD, version),), writes
             )
             if not isinstance(answer, Refusal):
@@ -219,30 +221,32 @@ class AccessCalls:
             if answer.reason is not Reason.CAS_MISMATCH:
                 return answer
 
-    def _decide(self, asked: ClientRequest, head: keys.KeyTableHeader) -> Script[_KeyChangePlan]:
+    def _decide(
+        self, asked: ClientRequest, head: keys.ApiKeyTableHeader
+    ) -> Script[_ApiKeyChangePlan]:
         """The last write of a decision is its record for the audit."""
         body = cast(object, asked.body)
-        if isinstance(body, wire.KeyCreate):
+        if isinstance(body, wire.AccessKeyCreate):
             return (yield from self._create(asked, body, head))
-        if isinstance(body, KeyRotate):
+        if isinstance(body, RotateApiKeyRequest):
             return (yield from self._rotate(asked, body, head))
-        if isinstance(body, wire.KeyRemove):
+        if isinstance(body, wire.AccessKeyRemove):
             return (yield from self._remove(asked, body, head))
-        is_required = cast(wire.KeyRequire, body).is_required
+        is_required = cast(wire.SetAuthRequired, body).is_required
         if is_required == head.closed:
-            return _KeyChangePlan(head)
+            return _ApiKeyChangePlan(head)
         if is_required and not head.keys:
             raise refusing(_NO_KEY_YET)
         record = self.audit.record(asked.caller, "key.require", b"", b"", _ON_OFF[is_required])
-        return _KeyChangePlan(head._replace(closed=is_required), (record,))
+        return _ApiKeyChangePlan(head._replace(closed=is_required), (record,))
 
     def _create(
-        self, asked: ClientRequest, body: wire.KeyCreate, head: keys.KeyTableHeader
-    ) -> Script[_KeyChangePlan]:
+        self, asked: ClientRequest, body: wire.AccessKeyCreate, head: keys.ApiKeyTableHeader
+    ) -> Script[_ApiKeyChangePlan]:
         name = body.name.decode()
         row = yield from read_row(keys.KEY + body.name)
         if row is not None and keys.key_of(row.value).digest == body.digest:
-            return _KeyChangePlan(head)
+            return _ApiKeyChangePlan(head)
         if row is not None:
             raise refusing(
                 _conflict(f"the API key {name!r} already exists: remove it, or choose another name")
@@ -262,43 +266,43 @@ class AccessCalls:
         key = ApiKey(name, body.digest, body.right, body.scope, now_ms, by, expires_ms)
         right = wire.RIGHT_NAMES[body.right]
         writes = (
-            SystemChange(keys.KEY + body.name, keys.encoded(key.to_json())),
+            SystemKeyChange(keys.KEY + body.name, keys.encoded(key.to_json())),
             self.audit.record(asked.caller, "key.create", body.scope, body.name, right),
         )
         closed = head.closed or not body.keeps_open
-        return _KeyChangePlan(head._replace(closed=closed, keys=head.keys + 1), writes)
+        return _ApiKeyChangePlan(head._replace(closed=closed, keys=head.keys + 1), writes)
 
     def _rotate(
-        self, asked: ClientRequest, body: KeyRotate, head: keys.KeyTableHeader
-    ) -> Script[_KeyChangePlan]:
+        self, asked: ClientRequest, body: RotateApiKeyRequest, head: keys.ApiKeyTableHeader
+    ) -> Script[_ApiKeyChangePlan]:
         row = yield from read_row(keys.KEY + body.name)
         if row is None:
             raise refusing(_no_such_key(body.name))
         key = keys.key_of(row.value)
         if key.digest == body.digest:
-            return _KeyChangePlan(head)
+            return _ApiKeyChangePlan(head)
         rotated = key._replace(digest=body.digest)
         writes = (
-            SystemChange(keys.KEY + body.name, keys.encoded(rotated.to_json())),
+            SystemKeyChange(keys.KEY + body.name, keys.encoded(rotated.to_json())),
             self.audit.record(asked.caller, "key.rotate", key.scope, body.name),
         )
-        return _KeyChangePlan(head, writes)
+        return _ApiKeyChangePlan(head, writes)
 
     def _remove(
-        self, asked: ClientRequest, body: wire.KeyRemove, head: keys.KeyTableHeader
-    ) -> Script[_KeyChangePlan]:
+        self, asked: ClientRequest, body: wire.AccessKeyRemove, head: keys.ApiKeyTableHeader
+    ) -> Script[_ApiKeyChangePlan]:
         row = yield from read_row(keys.KEY + body.name)
         if row is None:
             if (yield from read_row(keys.REMOVED + body.name)) is None:
                 raise refusing(_no_such_key(body.name))
-            return _KeyChangePlan(head)
+            return _ApiKeyChangePlan(head)
         key = keys.key_of(row.value)
         writes = (
-            SystemChange(keys.KEY + body.name, None),
-            SystemChange(keys.REMOVED + body.name, key.digest, keys.REMOVED_MS),
+            SystemKeyChange(keys.KEY + body.name, None),
+            SystemKeyChange(keys.REMOVED + body.name, key.digest, keys.REMOVED_MS),
             self.audit.record(asked.caller, "key.remove", key.scope, body.name),
         )
-        return _KeyChangePlan(head._replace(keys=head.keys - 1), writes)
+        return _ApiKeyChangePlan(head._replace(keys=head.keys - 1), writes)
 
 
 def _no_such_key(name: bytes) -> Refusal:
@@ -325,7 +329,7 @@ def _is_stranger(asked: ClientRequest) -> bool:
     return caller is not None and caller.grant is ANYBODY and not caller.origin.is_local
 
 
-def _mistake_in(body: wire.KeyCreate) -> Refusal | None:
+def _mistake_in(body: wire.AccessKeyCreate) -> Refusal | None:
     problem = name_problem(body.name.decode(errors="replace"))
     if problem is None and body.scope == ENGINE:
         problem = f"the namespace {ENGINE.decode()!r} is reserved for the engine: choose another"
@@ -338,13 +342,13 @@ def _mistake_in(body: wire.KeyCreate) -> Refusal | None:
     return None
 
 
-def _read_head() -> Script[tuple[keys.KeyTableHeader, int]]:
+def _read_head() -> Script[tuple[keys.ApiKeyTableHeader, int]]:
     """The head, and the version of its row."""
     row = yield from read_row(keys.HEAD)
-    return (keys.KeyTableHeader(), 0) if row is None else (keys.head_of(row.value), row.version)
+    return (keys.ApiKeyTableHeader(), 0) if row is None else (keys.head_of(row.value), row.version)
 
 
-def _row(key: ApiKey, used_ms: dict[bytes, int]) -> wire.KeyRow:
+def _row(key: ApiKey, used_ms: dict[bytes, int]) -> wire.AccessKeyRow:
     name, digest, right, scope, created_ms, created_by, expires_ms = key
     used = used_ms.get(digest, 0)
-    return wire.KeyRow(name.encode(), right, scope, created_ms, created_by, expires_ms, used)
+    return wire.AccessKeyRow(name.encode(), right, scope, created_ms, created_by, expires_ms, used)

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 from cluster.gate import refusals
 from cluster.services.relay import ignore, without_session
-from flo.wire.messages.action import ActionAwait, ActionAwaitResult
+from flo.wire.messages.action import ActionTaskPoll, ActionTaskPollResult
 from flo.wire.messages.run import (
     Lease,
     LeasedTasks,
@@ -44,7 +44,7 @@ _WARY_MS: Final = 250
 _WORKERS_MAX: Final = 10_000
 
 
-class _AwaitHistory:
+class _WorkerPollHints:
     """What the earlier awaits of a worker have shown."""
 
     def __init__(self) -> None:
@@ -59,13 +59,13 @@ class ActionTaskPoller:
     def __init__(self, relay: SubrequestRunner, workers: WorkerCalls) -> None:
         self._relay = relay
         self._workers = workers
-        self._pasts: dict[Name, _AwaitHistory] = {}
+        self._pasts: dict[Name, _WorkerPollHints] = {}
         """Of the latest workers, the least recent first."""
 
     def run(self, client_request: ClientRequest, done: DoneCallback) -> BlockingRequest:
-        body = cast(ActionAwait, client_request.body)
+        body = cast(ActionTaskPoll, client_request.body)
         name = (body.namespace, body.worker)
-        past = self._pasts.pop(name, None) or _AwaitHistory()
+        past = self._pasts.pop(name, None) or _WorkerPollHints()
         self._pasts[name] = past
         if len(self._pasts) > _WORKERS_MAX:
             del self._pasts[next(iter(self._pasts))]
@@ -82,12 +82,12 @@ class _PendingTaskPoll:
         self,
         relay: SubrequestRunner,
         workers: WorkerCalls,
-        past: _AwaitHistory,
+        past: _WorkerPollHints,
         client_request: ClientRequest,
         *,
         done: DoneCallback,
     ) -> None:
-        body = cast(ActionAwait, client_request.body)
+        body = cast(ActionTaskPoll, client_request.body)
         self._relay = relay
         self._workers = workers
         self._past = past
@@ -146,7 +146,7 @@ class _PendingTaskPoll:
 
     def _round(self) -> None:
         if self._is_stopped:
-            self._answer(ActionAwaitResult())
+            self._answer(ActionTaskPollResult())
             return
         past, now = self._past, self._relay.clock.monotonic()
         turns = [each for each in past.turns if each in self._homes]
@@ -197,7 +197,7 @@ class _PendingTaskPoll:
         elif self._refusal is not None:
             self._answer(self._refusal)
         elif self._is_last:
-            self._answer(ActionAwaitResult())
+            self._answer(ActionTaskPollResult())
         else:
             self._next()
 
@@ -222,7 +222,7 @@ class _PendingTaskPoll:
             return
         if task.failures and not self._is_wary:
             self._past.suspect = task.run
-        self._answer(ActionAwaitResult(assignment_of(task)))
+        self._answer(ActionTaskPollResult(assignment_of(task)))
 
     def _release(self, task: Task) -> None:
         body, leases = self._body, (Lease(task.run, task.task),)

@@ -12,7 +12,6 @@ from cluster.services.relay import translating, without_session
 from flo.wire.errors import ProtocolError
 from flo.wire.limits import cut_text
 from flo.wire.messages.action import (
-    ActionAwait,
     ActionComplete,
     ActionDelete,
     ActionFail,
@@ -23,7 +22,8 @@ from flo.wire.messages.action import (
     ActionPage,
     ActionRegister,
     ActionRuns,
-    ActionStatus,
+    ActionStatusRequest,
+    ActionTaskPoll,
     ActionTouch,
 )
 from flo.wire.messages.core import Done
@@ -35,12 +35,12 @@ from flo.wire.messages.run import (
     RunGet,
     RunList,
     RunPage,
-    RunReport,
+    RunTaskReport,
     RunTouch,
     RunTouchResult,
 )
 from flo.wire.messages.run_ids import format_id, slot_of_id
-from flo.wire.run_terms import Next
+from flo.wire.run_terms import NextRunAction
 from flo.wire.runs import run_shapes as shapes
 from flo.wire.runs.action_runs import define_of, entry_of, excess_of, id_of, run_of, start_of
 from flo.wire.status import Ran, Reason, Refusal
@@ -54,7 +54,7 @@ if TYPE_CHECKING:
     from cluster.services.relay import BlockingRequest, SubrequestRunner
     from cluster.services.worker_calls import WorkerCalls
     from flo.wire.messages.core import Body, Result
-    from flo.wire.shapes import Record
+    from flo.wire.shapes import NamedTupleShape
 
 _PAGE_MAX: Final = 256
 """So many actions with the longest descriptions fit in a response."""
@@ -65,7 +65,9 @@ class _TranslatedRequest:
 
     __slots__ = ("body", "translate")
 
-    def __init__(self, shape: Record, body: Body, translate: Callable[[Result], Answer]) -> None:
+    def __init__(
+        self, shape: NamedTupleShape, body: Body, translate: Callable[[Result], Answer]
+    ) -> None:
         """Raises `ProtocolError`."""
         shape.read(body, "the request")
         self.body = body
@@ -83,16 +85,16 @@ class ActionCalls:
     ) -> dict[type[Body], Callable[[ClientRequest, DoneCallback], BlockingRequest | None]]:
         """By the type of the request."""
         return {
-            ActionRegister: _PlanHandler(self._relay, self._register),
+            ActionRegister: _TranslatingHandler(self._relay, self._register),
             ActionDelete: partial(delete_function, self._relay),
-            ActionInvoke: _PlanHandler(self._relay, self._invoke),
-            ActionStatus: _PlanHandler(self._relay, _status),
-            ActionListRuns: _PlanHandler(self._relay, self._list_runs),
-            ActionComplete: _PlanHandler(self._relay, self._complete),
-            ActionFail: _PlanHandler(self._relay, self._fail),
-            ActionTouch: _PlanHandler(self._relay, _touch),
+            ActionInvoke: _TranslatingHandler(self._relay, self._invoke),
+            ActionStatusRequest: _TranslatingHandler(self._relay, _status),
+            ActionListRuns: _TranslatingHandler(self._relay, self._list_runs),
+            ActionComplete: _TranslatingHandler(self._relay, self._complete),
+            ActionFail: _TranslatingHandler(self._relay, self._fail),
+            ActionTouch: _TranslatingHandler(self._relay, _touch),
             ActionList: self._list,
-            ActionAwait: ActionTaskPoller(self._relay, self._workers).run,
+            ActionTaskPoll: ActionTaskPoller(self._relay, self._workers).run,
         }
 
     def _register(self, body: ActionRegister) -> _TranslatedRequest:
@@ -118,25 +120,25 @@ class ActionCalls:
     def _complete(self, body: ActionComplete) -> _TranslatedRequest:
         excess = excess_of(body)
         if excess is None:
-            return self._report(body, Next.COMPLETE, body.result, Done())
+            return self._report(body, NextRunAction.COMPLETE, body.result, Done())
         refusal = Refusal(Reason.FIELD_TOO_LONG, Ran.NO, f"{excess}. The run has failed")
-        return self._report(body, Next.FAIL, excess.encode(), refusal)
+        return self._report(body, NextRunAction.FAIL, excess.encode(), refusal)
 
     def _fail(self, body: ActionFail) -> _TranslatedRequest:
-        then = Next.AGAIN if body.retry else Next.FAIL
+        then = NextRunAction.AGAIN if body.retry else NextRunAction.FAIL
         return self._report(body, then, cut_text(body.error), Done())
 
     def _report(
-        self, body: ActionComplete | ActionFail, then: Next, output: bytes, answer: Answer
+        self, body: ActionComplete | ActionFail, then: NextRunAction, output: bytes, answer: Answer
     ) -> _TranslatedRequest:
-        namespace, worker, failed = body.namespace, body.worker, then is not Next.COMPLETE
+        namespace, worker, failed = body.namespace, body.worker, then is not NextRunAction.COMPLETE
 
         def reported(_result: Result) -> Answer:
             self._workers.count((namespace, worker), failed=failed)
             return answer
 
         outcome = b"" if failed else cast(ActionComplete, body).outcome or b"success"
-        report = RunReport(namespace, id_of(body.run), 0, 0, worker, int(then), output, outcome)
+        report = RunTaskReport(namespace, id_of(body.run), 0, 0, worker, int(then), output, outcome)
         return _TranslatedRequest(shapes.REPORT, report, reported)
 
     def _list(self, client_request: ClientRequest, done: DoneCallback) -> None:
@@ -154,7 +156,7 @@ class ActionCalls:
             self._relay.send(request, client_request.context, listed)
 
 
-class _PlanHandler:
+class _TranslatingHandler:
     """The handler of requests that have a plan."""
 
     def __init__(self, relay: SubrequestRunner, plan_of: Callable[..., _TranslatedRequest]) -> None:
@@ -180,7 +182,7 @@ def _done(_result: Result) -> Answer:
     return Done()
 
 
-def _status(body: ActionStatus) -> _TranslatedRequest:
+def _status(body: ActionStatusRequest) -> _TranslatedRequest:
     get = RunGet(body.namespace, id_of(body.run), whole=True)
     return _TranslatedRequest(shapes.GET, get, lambda details: run_of(cast(RunDetails, details)))
 

@@ -15,7 +15,7 @@ from cluster.services.control_calls import read_page
 from cluster.services.multi_step import MultiStepExecution
 from flo.wire.messages.access import AuditPage, AuditRead, AuditRow
 from flo.wire.messages.core import CallContext
-from flo.wire.messages.engine import SystemChange, SystemCommit
+from flo.wire.messages.engine import SystemKeyChange, SystemKeysCommit
 from flo.wire.messages.export import ImportRows
 from flo.wire.registry import OP_OF_REQUEST
 from flo.wire.status import Ran, Refusal
@@ -50,7 +50,7 @@ class AuditLog:
         self._node_id = node_id
         self._timeout_s = timeout_s
         self._made = 0
-        self._unwritten: list[SystemChange] = []
+        self._unwritten: list[SystemKeyChange] = []
         self._again_at = 0.0
         self._imports: set[tuple[str, str]] = set()
         self._imports_until = 0.0
@@ -58,7 +58,7 @@ class AuditLog:
 
     def record(
         self, caller: Caller | None, action: str, namespace: bytes, name: bytes, detail: str = ""
-    ) -> SystemChange:
+    ) -> SystemKeyChange:
         """The row of one record."""
         caller = caller or self._gate.own_caller("node")
         now_ms = self._relay.clock.wall_ms()
@@ -75,7 +75,7 @@ class AuditLog:
         )
         self._made += 1
         key = keys.audit_key(now_ms, self._made, self._node_id)
-        return SystemChange(key, keys.encoded(row._asdict()), keys.AUDIT_MS)
+        return SystemKeyChange(key, keys.encoded(row._asdict()), keys.AUDIT_MS)
 
     def note(self, caller: Caller, action: str, namespace: bytes, name: bytes) -> None:
         """Records a deed, once the cluster has keys."""
@@ -124,21 +124,21 @@ class AuditLog:
         self._imports.add(importer)
         return is_new
 
-    def _write(self, record: SystemChange, then: Callable[[], None]) -> None:
+    def _write(self, record: SystemKeyChange, then: Callable[[], None]) -> None:
         log_record(record)
         self._commit([record], then)
 
-    def _commit(self, records: list[SystemChange], then: Callable[[], None]) -> None:
+    def _commit(self, records: list[SystemKeyChange], then: Callable[[], None]) -> None:
         def committed(answer: Answer) -> None:
             if isinstance(answer, Refusal) and len(self._unwritten) < _UNWRITTEN_MAX:
                 self._unwritten += records
             then()
 
-        commit = SystemCommit(keys.NAMESPACE, 0, (), tuple(records))
+        commit = SystemKeysCommit(keys.NAMESPACE, 0, (), tuple(records))
         self._relay.send(commit, _FIRST_TRY, committed)
 
 
-def log_record(record: SystemChange) -> None:
+def log_record(record: SystemKeyChange) -> None:
     logger.info("%s", (record.value or b"").decode())
 
 

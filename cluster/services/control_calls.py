@@ -10,7 +10,7 @@ from cluster.primitives.operation import to_answer
 from cluster.primitives.table import REQUESTS
 from cluster.services.multi_step import ask
 from cluster.services.relay import SubrequestRunner
-from flo.wire.messages.engine import SystemRead, SystemRow, SystemRows
+from flo.wire.messages.engine import SystemKeyPage, SystemKeyRow, SystemKeysRead
 from flo.wire.run_terms import ITEMS_MAX
 from flo.wire.status import Refusal
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 
 def control_relay(dispatcher: Dispatcher) -> SubrequestRunner:
-    """A relay for `SystemRead` and `SystemCommit`."""
+    """A relay for `SystemKeysRead` and `SystemKeysCommit`."""
 
     def run(asked: ClientRequest, done: DoneCallback) -> None:
         operation = REQUESTS[type(asked.body)]
@@ -40,13 +40,13 @@ def control_relay(dispatcher: Dispatcher) -> SubrequestRunner:
     return SubrequestRunner(run, 1, dispatcher.clock)
 
 
-def read_row(key: bytes) -> Script[SystemRow | None]:
-    page: SystemRows = yield from ask(SystemRead(NAMESPACE, 0, key))
+def read_row(key: bytes) -> Script[SystemKeyRow | None]:
+    page: SystemKeyPage = yield from ask(SystemKeysRead(NAMESPACE, 0, key))
     return page.rows[0] if page.rows and page.rows[0].key == key else None
 
 
-def read_page(prefix: bytes, after: bytes, limit: int) -> Script[SystemRows]:
+def read_page(prefix: bytes, after: bytes, limit: int) -> Script[SystemKeyPage]:
     """`after` is a key without the prefix, or empty."""
-    request = SystemRead(NAMESPACE, 0, prefix, after and prefix + after, min(limit, ITEMS_MAX))
-    page: SystemRows = yield from ask(request)
+    request = SystemKeysRead(NAMESPACE, 0, prefix, after and prefix + after, min(limit, ITEMS_MAX))
+    page: SystemKeyPage = yield from ask(request)
     return page

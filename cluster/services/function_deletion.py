@@ -9,7 +9,7 @@ from flo.functions._store.deletion import FunctionCleanup
 from flo.wire.errors import ProtocolError
 from flo.wire.messages.core import Done
 from flo.wire.messages.run import FunctionDefine
-from flo.wire.run_terms import Define
+from flo.wire.run_terms import FunctionDefineMode
 from flo.wire.runs import run_shapes as shapes
 from flo.wire.status import Refusal
 
@@ -26,7 +26,7 @@ def delete_function(
     """The definition goes last, so that a repeated request completes one that was cut off."""
     body = cast("ActionDelete", client_request.body)
     slot = relay.slot_of(body.namespace, body.action)
-    delete = FunctionDefine(body.namespace, slot, body.action, int(Define.DELETE))
+    delete = FunctionDefine(body.namespace, slot, body.action, int(FunctionDefineMode.DELETE))
     try:
         shapes.DEFINE.read(delete, "the request")
     except ProtocolError as error:

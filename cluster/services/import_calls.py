@@ -26,7 +26,7 @@ from flo.wire.messages.export import (
     RUN_KINDS,
     SECTIONS,
     STREAMS,
-    RowKind,
+    ExportRowKind,
     needs_types,
 )
 from flo.wire.messages.export_runs import needs_engine
@@ -38,14 +38,14 @@ if TYPE_CHECKING:
     from flo.wire.messages.export import ImportRows, Row
     from flo.wire.status import Refusal
 
-_GROUP_KINDS = (RowKind.GROUP, RowKind.CONSUMER, RowKind.PENDING)
+_GROUP_KINDS = (ExportRowKind.GROUP, ExportRowKind.CONSUMER, ExportRowKind.PENDING)
 _REDIS_KINDS = (
-    RowKind.KEY,
-    RowKind.VERSION,
-    RowKind.MEMBER,
-    RowKind.FIELD,
-    RowKind.SET_MEMBER,
-    RowKind.ELEMENT,
+    ExportRowKind.KEY,
+    ExportRowKind.VERSION,
+    ExportRowKind.MEMBER,
+    ExportRowKind.FIELD,
+    ExportRowKind.SET_MEMBER,
+    ExportRowKind.ELEMENT,
 )
 """Rows whose value a Redis client may have written."""
 
@@ -89,7 +89,7 @@ def refuse_page(packed: bytes, flags: int) -> Refusal | None:
     for row in () if flags == KNOWS_ALL else unpack_rows(packed):
         if not flags & KNOWS_TYPES and needs_types(row):
             return _too_old(row, "hashes, sets, lists or streams of Redis", "0.10.0")
-        if row[0] == RowKind.MEMBER and not flags & KNOWS_MEMBERS:
+        if row[0] == ExportRowKind.MEMBER and not flags & KNOWS_MEMBERS:
             return _too_old(row, "sorted sets", "0.6.0")
         if not flags & KNOWS_ENGINE and needs_engine(row):
             return _too_old(row, "workflows, schedules, events or limits of functions", "0.7.0")
@@ -110,14 +110,14 @@ def _refuse_runs(request: ImportRows, partition_count: int) -> Refusal | None:
             check_namespace(cast(bytes, row[1]))
         except ProtocolError as error:
             return error.refusal
-        if row[0] == RowKind.SYSTEM:
+        if row[0] == ExportRowKind.SYSTEM:
             namespace, key = cast("tuple[bytes, bytes]", row[1:3])
             home = home_of(key)
             if home is None or 0 in key:
                 return refusals.malformed("an imported system key is malformed")
             if home and partition_of(namespace, home, partition_count) != request.partition:
                 return refusals.lives_elsewhere(home, request.partition)
-        elif row[0] != RowKind.FUNCTION:
+        elif row[0] != ExportRowKind.FUNCTION:
             run = cast(bytes, row[4])
             if partition_of_slot(slot_of_id(run), partition_count) != request.partition:
                 return refusals.lives_elsewhere(format_id(run).encode(), request.partition)
@@ -136,16 +136,16 @@ def _check_row(row: Row, value_bytes_max: int) -> None:
         )
     if refusal is not None:
         raise ProtocolError(refusal, closes=False)
-    if kind == RowKind.RECORD and stream_home(name) == TOPICS:
+    if kind == ExportRowKind.RECORD and stream_home(name) == TOPICS:
         # Partitions announce runs there, with their outputs, whatever the limit is.
         value_bytes_max = max(value_bytes_max, VALUE_BYTES_MAX_DEFAULT)
     if kind in _GROUP_KINDS:
         # Redis clients may give names that are not UTF-8.
         check_name("group", cast(bytes, row[3]))
-        consumer = cast(bytes, row[4] if kind == RowKind.CONSUMER else row[-1])
-        if consumer or kind == RowKind.CONSUMER:
+        consumer = cast(bytes, row[4] if kind == ExportRowKind.CONSUMER else row[-1])
+        if consumer or kind == ExportRowKind.CONSUMER:
             check_name("consumer", consumer)
     elif type(row[-1]) is bytes:
         check_length("value", row[-1], value_bytes_max)
-    if kind == RowKind.FIELD:
+    if kind == ExportRowKind.FIELD:
         check_length("field", cast(bytes, row[4]), value_bytes_max)

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from cluster.routing.dispatch import Dispatcher
 
 
-class KeyCalls:
+class KeyPrefixCalls:
     def __init__(self, dispatcher: Dispatcher, partition_count: int, limits: Limits) -> None:
         self._dispatcher = dispatcher
         self._partition_count = partition_count

@@ -7,8 +7,14 @@ from typing import TYPE_CHECKING, Any, Final
 
 from cluster.gate.request import ClientRequest
 from cluster.primitives.runs.delivery import has_origin
-from flo.wire.messages.engine import SystemCommit
-from flo.wire.messages.run import Commit, RunList, RunReport, RunStart, TxnCommitPosts
+from flo.wire.messages.engine import SystemKeysCommit
+from flo.wire.messages.run import (
+    KvCommitWithOutbox,
+    RunList,
+    RunStart,
+    RunTaskReport,
+    TxnCommitWithOutbox,
+)
 from flo.wire.status import Reason, Refusal
 
 if TYPE_CHECKING:
@@ -19,10 +25,10 @@ if TYPE_CHECKING:
 MAY_HAVE_LATER_FIELDS: Final[tuple[type, ...]] = (
     RunStart,
     RunList,
-    RunReport,
-    Commit,
-    TxnCommitPosts,
-    SystemCommit,
+    RunTaskReport,
+    KvCommitWithOutbox,
+    TxnCommitWithOutbox,
+    SystemKeysCommit,
 )
 
 

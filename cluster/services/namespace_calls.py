@@ -16,9 +16,9 @@ from flo.wire.messages.access import READ
 from flo.wire.messages.engine_terms import ENGINE
 from flo.wire.messages.kv import NamespaceEntry, NamespaceList, NamespacePage, NamespaceSet
 from flo.wire.messages.usage import (
-    NamespaceLimit,
+    NamespaceSetLimit,
+    NamespaceUsageEntry,
     NamespaceUsageRead,
-    NamespaceUsed,
     PartitionUsage,
 )
 
@@ -81,7 +81,7 @@ class NamespaceCalls:
             self._dispatcher.write(partition, NAMESPACE_SET, args, client_request.context, finished)
 
     def limit(self, client_request: ClientRequest, done: DoneCallback) -> None:
-        namespace, partition, max_bytes = cast(NamespaceLimit, client_request.body)
+        namespace, partition, max_bytes = cast(NamespaceSetLimit, client_request.body)
         if self._is_there(partition, done):
             args, finished = (namespace, max_bytes), answering(to_limits, done)
             self._dispatcher.write(
@@ -93,7 +93,7 @@ class NamespaceCalls:
         partition, name, least_index = cast(NamespaceUsageRead, client_request.body)
 
         def answer(result: tuple[Any, ...]) -> PartitionUsage:
-            rows = [NamespaceUsed(*each) for each in result[4] if name or each[0] != ENGINE]
+            rows = [NamespaceUsageEntry(*each) for each in result[4] if name or each[0] != ENGINE]
             if client_request.caller is not None:
                 rows = [
                     each for each in rows if client_request.caller.grant.allows(READ, each.name)

@@ -23,12 +23,17 @@ from cluster.services.action_calls import ActionCalls
 from cluster.services.authorization import PermissionFilter
 from cluster.services.freeze_calls import freeze_all
 from cluster.services.import_calls import code_of_import, refuse_import, refuse_page
-from cluster.services.key_calls import KeyCalls
+from cluster.services.key_calls import KeyPrefixCalls
 from cluster.services.later_fields import falling_back, has_later_fields, without_later_fields
 from cluster.services.listings import ListingService
 from cluster.services.namespace_calls import NamespaceCalls
 from cluster.services.relay import BlockingRequest, SubrequestRunner, ignore
-from cluster.services.routes import PartitionLookupCache, ResponseBuilder, ResponseCounter, Route
+from cluster.services.routes import (
+    PartitionLookupCache,
+    ResponseBuilder,
+    ResponseStatsRecorder,
+    Route,
+)
 from cluster.services.scans import KeyScanService
 from cluster.services.secret_calls import SecretCalls
 from cluster.services.transaction_calls import TransactionCalls
@@ -56,10 +61,10 @@ from flo.wire.messages.node import (
 )
 from flo.wire.messages.queue import QueueList
 from flo.wire.messages.redis import REDIS_TAKE, REDIS_WRITE
-from flo.wire.messages.run import TxnCommitPosts
-from flo.wire.messages.secret import SecretOpen, SecretSeal
+from flo.wire.messages.run import TxnCommitWithOutbox
+from flo.wire.messages.secret import SecretDecrypt, SecretEncrypt
 from flo.wire.messages.stream import StreamList
-from flo.wire.messages.usage import NamespaceLimit, NamespaceUsageRead
+from flo.wire.messages.usage import NamespaceSetLimit, NamespaceUsageRead
 from flo.wire.messages.worker import (
     WorkerDeregister,
     WorkerDrain,
@@ -82,11 +87,11 @@ if TYPE_CHECKING:
     from cluster.primitives.operation import Arguments, DoneCallback
     from cluster.primitives.view import Result
     from cluster.routing.dispatch import Dispatcher
-    from cluster.services.access_calls import AccessCalls
+    from cluster.services.access_calls import ApiKeyCalls
     from cluster.services.scan_cursors import ScanCursors
 
 
-class NodeDescriber(Protocol):
+class ClusterInfoProvider(Protocol):
     """Describes this node and the cluster to clients."""
 
     def partition_table(self) -> wire.PartitionTable: ...
@@ -111,13 +116,13 @@ class Router:
         *,
         partition_count: int,
         cursors: "ScanCursors",
-        describe: NodeDescriber,
+        describe: ClusterInfoProvider,
         rng: Random,
         limits: "Limits",
         admission: "AdmissionControl",
         keyring: "Keyring",
         disk: "Executor",
-        keys: "AccessCalls | None" = None,
+        keys: "ApiKeyCalls | None" = None,
     ) -> None:
         self._dispatcher = dispatcher
         self._partition_count = partition_count
@@ -149,7 +154,7 @@ class Router:
         cursors, limits, admission, rng = self._cursors, self._limits, self.admission, self._rng
         listings = ListingService(dispatcher, partition_count, cursors, limits, admission.gathered)
         namespaces = NamespaceCalls(dispatcher, partition_count, admission.gathered)
-        keys = KeyCalls(dispatcher, partition_count, limits)
+        keys = KeyPrefixCalls(dispatcher, partition_count, limits)
         workers = WorkerCalls(relay, dispatcher)
         dispatcher.on_tick.append(workers.tick)
         return {
@@ -162,8 +167,8 @@ class Router:
             WorkerList: workers.page,
             **ActionCalls(relay, workers, rng).handlers(),
             **WorkflowCalls(relay, dispatcher.timeout_s, rng).handlers(),
-            SecretSeal: self.secrets.seal,
-            SecretOpen: self.secrets.open,
+            SecretEncrypt: self.secrets.seal,
+            SecretDecrypt: self.secrets.open,
             wire.KvMget: self._mget,
             wire.KvScan: KeyScanService(
                 dispatcher, partition_count, cursors, limits, admission.gathered
@@ -176,13 +181,13 @@ class Router:
             wire.OpenSession: self._open_session,
             TxnBegin: self._transactions.begin,
             TxnCommit: self._transactions.commit,
-            TxnCommitPosts: self._transactions.commit,
+            TxnCommitWithOutbox: self._transactions.commit,
             TxnRollback: self._transactions.rollback,
             wire.ClusterStatusRequest: self._cluster_status,
             ClusterFreeze: partial(freeze_all, dispatcher, partition_count),
             NamespaceList: namespaces.list,
             NamespaceSet: namespaces.set,
-            NamespaceLimit: namespaces.limit,
+            NamespaceSetLimit: namespaces.limit,
             NamespaceUsageRead: namespaces.usage,
             ExportRead: self._export,
             ImportRows: self._import,
@@ -224,7 +229,7 @@ class Router:
             done = confined
         if operation is None:
             began = NOT_TIMED if getattr(body, "wait_ms", 0) else monotonic()
-            counted = ResponseCounter(done, tally, began)
+            counted = ResponseStatsRecorder(done, tally, began)
             return self._others.get(request, _not_served)(client_request, counted)
         early, txn_of, wait_of = operation.early, operation.txn, operation.wait_ms
         if early is not None and (refusal := early(body)) is not None:
@@ -232,7 +237,7 @@ class Router:
             done(refusal)
             return None
         if txn_of is not None and (txn := txn_of(body)) is not None:
-            counted = ResponseCounter(done, tally, monotonic())
+            counted = ResponseStatsRecorder(done, tally, monotonic())
             self._transactions.operate(client_request, operation, txn, counted)
             return None
         wait_ms: int = wait_of(body) if wait_of is not None else 0

@@ -82,7 +82,7 @@ class ResponseBuilder:
         self.done(answer)
 
 
-class ResponseCounter:
+class ResponseStatsRecorder:
     """Counts the response to a request that is not one call."""
 
     __slots__ = ("began", "done", "tally")

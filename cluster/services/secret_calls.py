@@ -12,9 +12,14 @@ from cluster.gate.request import ClientRequest, ProtocolLimits
 from cluster.services.multi_step import MultiStepExecution, ask
 from cluster.storage.sealed_files import DataDirectoryError
 from flo.wire.messages.core import Done, Ping
-from flo.wire.messages.engine import SystemChange, SystemCommit, SystemRead, SystemRows
+from flo.wire.messages.engine import (
+    SystemKeyChange,
+    SystemKeyPage,
+    SystemKeysCommit,
+    SystemKeysRead,
+)
 from flo.wire.messages.engine_terms import ENGINE, system_key
-from flo.wire.messages.secret import SECRETS, SecretBytes, SecretOpen, SecretSeal
+from flo.wire.messages.secret import SECRETS, SecretBytes, SecretDecrypt, SecretEncrypt
 from flo.wire.run_terms import ITEMS_MAX
 from flo.wire.status import Ran, Reason, Refusal
 
@@ -47,12 +52,12 @@ class SecretCalls:
 
     def seal(self, asked: ClientRequest, done: DoneCallback) -> None:
         self.wrap_retired()
-        script = self._seal(cast(SecretSeal, asked.body))
+        script = self._seal(cast(SecretEncrypt, asked.body))
         MultiStepExecution(self._relay, asked, self._timeout_s, done).begin(script)
 
     def open(self, asked: ClientRequest, done: DoneCallback) -> None:
         self.wrap_retired()
-        script = self._open(cast(SecretOpen, asked.body))
+        script = self._open(cast(SecretDecrypt, asked.body))
         MultiStepExecution(self._relay, asked, self._timeout_s, done).begin(script)
 
     def wrap_retired(self) -> None:
@@ -69,14 +74,14 @@ class SecretCalls:
                 self._wrap()
             )
 
-    def _seal(self, body: SecretSeal) -> Script[Answer]:
+    def _seal(self, body: SecretEncrypt) -> Script[Answer]:
         unstored = self._keyring.for_legacy_nodes
         if unstored is not None:
             yield from self._store(*unstored)
             self._keyring.for_legacy_nodes = None
         return SecretBytes(self._keyring.seal(body.namespace, body.name, body.value))
 
-    def _open(self, body: SecretOpen) -> Script[Answer]:
+    def _open(self, body: SecretDecrypt) -> Script[Answer]:
         keyring = self._keyring
         if keyring.lacks_key_of(body.sealed):
             yield from self._learn()
@@ -96,8 +101,8 @@ class SecretCalls:
         wrapped: list[bytes] = []
         after, more = b"", True
         while more:
-            request = SystemRead(ENGINE, self._slot, _WRAPPED, after, ITEMS_MAX)
-            page: SystemRows = yield from ask(request)
+            request = SystemKeysRead(ENGINE, self._slot, _WRAPPED, after, ITEMS_MAX)
+            page: SystemKeyPage = yield from ask(request)
             for row in page.rows:
                 wrapped.append(row.value)
                 after = row.key
@@ -110,8 +115,8 @@ class SecretCalls:
         return Done()
 
     def _store(self, name: bytes, wrapped: bytes) -> Script[None]:
-        writes = (SystemChange(_WRAPPED + name, wrapped),)
-        yield from ask(SystemCommit(ENGINE, self._slot, (), writes))
+        writes = (SystemKeyChange(_WRAPPED + name, wrapped),)
+        yield from ask(SystemKeysCommit(ENGINE, self._slot, (), writes))
 
     def _wrapped(self, answer: Answer) -> None:
         self._is_wrapping = False

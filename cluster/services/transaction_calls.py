@@ -20,7 +20,7 @@ from cluster.primitives.transaction.operations import to_committed
 from cluster.routing.calls import answering
 from flo.wire.messages import core as wire
 from flo.wire.messages.kv import TxnBegin, TxnBegun
-from flo.wire.messages.run import TxnCommitPosts
+from flo.wire.messages.run import TxnCommitWithOutbox
 from flo.wire.registry import OP_OF_REQUEST
 from flo.wire.routing import partition_of
 from flo.wire.status import Refusal
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from cluster.routing.dispatch import Dispatcher
 
 
-class _EndRequest(NamespacedRequest, Protocol):
+class _EndTransactionRequest(NamespacedRequest, Protocol):
     """A request that ends a transaction."""
 
     @property
@@ -63,7 +63,7 @@ class TransactionCalls:
 
     def commit(self, client_request: ClientRequest, done: DoneCallback) -> None:
         body = client_request.body
-        posts = body.posts if isinstance(body, TxnCommitPosts) else ()
+        posts = body.posts if isinstance(body, TxnCommitWithOutbox) else ()
         refusal = refuse_posts(posts)
         if refusal is None:
             more: tuple[object, ...] = (to_posts(posts),) if posts else ()
@@ -107,7 +107,7 @@ class TransactionCalls:
         finished: Callable[[Outcome], None],
         more: tuple[object, ...] = (),
     ) -> None:
-        body = cast("_EndRequest", client_request.body)
+        body = cast("_EndTransactionRequest", client_request.body)
         partition = partition_of_id(body.txn)
         if partition >= self._partition_count:
             finished(refusals.no_such_transaction(body.txn))

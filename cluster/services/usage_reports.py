@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from cluster.partition.cluster_usage import ClusterUsage
     from cluster.partition.partition import Partition
     from cluster.routing.dispatch import Dispatcher
-    from cluster.routing.node_calls import Answer, NodeCalls, Parts
+    from cluster.routing.node_calls import Answer, NodeToNodeRpc, Parts
     from cluster.state.fields import Layout
     from cluster.state.store import ReadTransaction
 
@@ -56,7 +56,7 @@ class UsageReports:
         self,
         usage: ClusterUsage,
         partitions: Mapping[int, Partition],
-        calls: NodeCalls,
+        calls: NodeToNodeRpc,
         dispatcher: Dispatcher,
     ) -> None:
         self._usage = usage

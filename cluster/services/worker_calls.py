@@ -14,7 +14,7 @@ from flo.wire import shapes
 from flo.wire.limits import U8_MAX, cut_text
 from flo.wire.messages.core import CallContext, Done, KvDelete, KvGet, KvPut, Value
 from flo.wire.messages.labels import offered_labels
-from flo.wire.messages.run import Commit
+from flo.wire.messages.run import KvCommitWithOutbox
 from flo.wire.messages.worker import (
     ACTIVE,
     DRAINING,
@@ -241,7 +241,9 @@ class WorkerCalls:
             done(refusals.not_served(f"worker ids longer than {NAME_BYTES_MAX} bytes"))
             return
         namespace = system_namespace(name[0])
-        commit = Commit(namespace, self._relay.slot_of(namespace, _PREFIX), changes=changes)
+        commit = KvCommitWithOutbox(
+            namespace, self._relay.slot_of(namespace, _PREFIX), changes=changes
+        )
         self._relay.send(commit, without_session(context), committed)
 
 

@@ -24,9 +24,9 @@ from flo.wire.limits import WAIT_MS_MAX, cut_text
 from flo.wire.messages import workflow as wire
 from flo.wire.messages.access import READ
 from flo.wire.messages.core import Done
-from flo.wire.messages.engine import FunctionRule, SystemChange, SystemCommit
+from flo.wire.messages.engine import FunctionDefineWithRules, SystemKeyChange, SystemKeysCommit
 from flo.wire.messages.engine_terms import DEPLOY, ENGINE
-from flo.wire.messages.run import RunAwait, RunControl, RunEnd, RunSend, RunStart
+from flo.wire.messages.run import RunAwait, RunAwaitResult, RunControl, RunSendSignal, RunStart
 from flo.wire.messages.run_ids import format_id, new_id, slot_of_id
 from flo.wire.messages.workflow_terms import (
     DEPLOY_RULES,
@@ -34,13 +34,13 @@ from flo.wire.messages.workflow_terms import (
     REFUSED,
     UNKNOWN,
     DeployAction,
-    Deployment,
+    WorkflowDeployInput,
     function_name,
     permit_key,
     serial_key,
     source_key,
 )
-from flo.wire.run_terms import Define, Order, RunState
+from flo.wire.run_terms import FunctionDefineMode, RunControlAction, RunState
 from flo.wire.runs.workflow_runs import id_in, run_of, stored_version, text_of
 from flo.wire.shapes import pack
 from flo.wire.status import Ran, Reason, Refusal
@@ -77,7 +77,7 @@ class WorkflowCalls:
             wire.WorkflowStart: lambda _, body: start(relay, body, rng.getrandbits(64)),
             wire.WorkflowSignal: _signal,
             wire.WorkflowCancel: _cancel,
-            wire.WorkflowStatus: _status,
+            wire.WorkflowStatusRequest: _status,
             wire.WorkflowHistory: lambda _, body: history(relay, body),
             wire.WorkflowListRuns: lambda execution, body: RunListing(execution, body).run(),
             wire.WorkflowListDefinitions: lambda _, body: list_definitions(relay, body),
@@ -96,10 +96,10 @@ class WorkflowCalls:
         return execution if kind in _DEPLOYMENTS and not execution.has_ended else None
 
     def _create(self, execution: MultiStepExecution, body: wire.WorkflowCreate) -> Script[Answer]:
-        deployment = Deployment(int(DeployAction.CREATE), body.workflow, body.source)
+        deployment = WorkflowDeployInput(int(DeployAction.CREATE), body.workflow, body.source)
         yield from self._permit(execution.asked.caller, body)
         yield from self._deploy(execution, body.namespace, deployment)
-        return wire.WorkflowText(body.workflow)
+        return wire.WorkflowTextResponse(body.workflow)
 
     def _permit(self, caller: Caller | None, body: wire.WorkflowCreate) -> Script[None]:
         """Tells the engine which other namespaces the author may read, if the text may name one."""
@@ -108,8 +108,8 @@ class WorkflowCalls:
         others = [] if reads_all else [name for name in grant.rights if name != body.namespace]
         if (reads_all or others) and b"namespace" in body.source:
             key, slot = permit_key(body.namespace, body.source), self._slot_of(body.namespace)
-            permit = SystemChange(key, b"\x00".join(others), _PERMIT_MS)
-            yield from ask(SystemCommit(ENGINE, slot, (), (permit,)))
+            permit = SystemKeyChange(key, b"\x00".join(others), _PERMIT_MS)
+            yield from ask(SystemKeysCommit(ENGINE, slot, (), (permit,)))
 
     def _slot_of(self, namespace: bytes) -> int:
         return self._relay.slot_of(namespace, DEPLOY)
@@ -121,24 +121,26 @@ class WorkflowCalls:
         slot = self._relay.slot_of(namespace, function_name(workflow))
         yield from find_workflow(namespace, slot, workflow)
         verb = DeployAction.DISABLE if type(body) is wire.WorkflowDisable else DeployAction.ENABLE
-        yield from self._deploy(execution, namespace, Deployment(int(verb), workflow))
+        yield from self._deploy(execution, namespace, WorkflowDeployInput(int(verb), workflow))
         return Done()
 
     def _deploy(
-        self, execution: MultiStepExecution, namespace: bytes, deployment: Deployment
+        self, execution: MultiStepExecution, namespace: bytes, deployment: WorkflowDeployInput
     ) -> Script[None]:
-        slot, mode = self._slot_of(namespace), int(Define.IF_ABSENT)
+        slot, mode = self._slot_of(namespace), int(FunctionDefineMode.IF_ABSENT)
         run = new_id(slot, self._relay.clock.wall_ms(), self._rng.getrandbits(64))
         request = RunStart(namespace, run, DEPLOY, pack(deployment))
         answer = yield request
         if isinstance(answer, Refusal):
             if answer.reason is not Reason.NOT_FOUND:
                 raise refusing(answer)
-            rule = FunctionRule(namespace, slot, DEPLOY, mode, DEPLOY_SETTINGS, b"", DEPLOY_RULES)
+            rule = FunctionDefineWithRules(
+                namespace, slot, DEPLOY, mode, DEPLOY_SETTINGS, b"", DEPLOY_RULES
+            )
             yield from ask(rule)
             yield from ask(request)
         wait_ms = 0 if execution.is_stopped else min(execution.left_ms, WAIT_MS_MAX)
-        end: RunEnd | Refusal = yield RunAwait(namespace, run, wait_ms)
+        end: RunAwaitResult | Refusal = yield RunAwait(namespace, run, wait_ms)
         if isinstance(end, Refusal) or end.state is None:
             cause = end.message if isinstance(end, Refusal) else "the engine is starting or busy"
             message = (
@@ -149,7 +151,7 @@ class WorkflowCalls:
         _check_end(deployment.name, end)
 
 
-def _check_end(workflow: bytes, end: RunEnd) -> None:
+def _check_end(workflow: bytes, end: RunAwaitResult) -> None:
     message = cut_text(end.output).decode()
     if end.outcome == UNKNOWN:
         raise no_workflow(workflow)
@@ -170,10 +172,10 @@ def _get_definition(
     row = yield from read_key(namespace, slot, source_key(workflow, version.serial))
     if row is None:
         raise no_workflow(workflow)
-    return wire.WorkflowText(row.value)
+    return wire.WorkflowTextResponse(row.value)
 
 
-def _status(execution: MultiStepExecution, body: wire.WorkflowStatus) -> Script[Answer]:
+def _status(execution: MultiStepExecution, body: wire.WorkflowStatusRequest) -> Script[Answer]:
     details = yield from find_run(execution.relay, body.namespace, body.run, whole=True)
     run, summary = run_of(details), details.summary
     assert summary is not None
@@ -192,7 +194,7 @@ def _signal(execution: MultiStepExecution, body: wire.WorkflowSignal) -> Script[
     assert details.summary is not None
     # A session belongs to a partition, which the client can only know from an id.
     execution.uses_session = id_in(body.run) is not None
-    answer = yield RunSend(body.namespace, details.summary.run, body.signal, body.data)
+    answer = yield RunSendSignal(body.namespace, details.summary.run, body.signal, body.data)
     if not isinstance(answer, Refusal):
         return Done()
     if answer.reason is Reason.CONDITION_FAILED:
@@ -204,5 +206,7 @@ def _cancel(execution: MultiStepExecution, body: wire.WorkflowCancel) -> Script[
     details = yield from find_run(execution.relay, body.namespace, body.run, whole=False)
     assert details.summary is not None
     reason = body.reason or b"cancelled by user"
-    yield from ask(RunControl(body.namespace, details.summary.run, int(Order.CANCEL), None, reason))
+    yield from ask(
+        RunControl(body.namespace, details.summary.run, int(RunControlAction.CANCEL), None, reason)
+    )
     return Done()

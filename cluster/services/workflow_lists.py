@@ -9,7 +9,7 @@ from cluster.services.multi_step import ask
 from cluster.services.workflow_lookup import find_run
 from flo.wire.errors import ProtocolError, refused
 from flo.wire.limits import U64_MAX, cut_text
-from flo.wire.messages.engine import NotePage, RunNotes
+from flo.wire.messages.engine import RunHistoryPage, RunHistoryRead
 from flo.wire.messages.engine_terms import WORKFLOW
 from flo.wire.messages.run import FunctionList, FunctionPage, RunDetails
 from flo.wire.messages.run_ids import slot_of_id
@@ -80,7 +80,9 @@ def history(relay: SubrequestRunner, body: WorkflowHistory) -> Script[Answer]:
     first, size, more = int(body.cursor or b"0"), 0, True
     while more and len(events) < body.limit and size < _HISTORY_BYTES_MAX:
         limit = min(body.limit - len(events), ITEMS_MAX)
-        page: NotePage = yield from ask(RunNotes(body.namespace, summary.run, first, limit))
+        page: RunHistoryPage = yield from ask(
+            RunHistoryRead(body.namespace, summary.run, first, limit)
+        )
         first, more = page.first + len(page.notes), page.more
         for note in page.notes:
             size += len(note.kind) + len(note.detail)

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.services.multi_step import ask, refusing
 from flo.wire.errors import ProtocolError, refused
-from flo.wire.messages.engine import SystemRead, SystemRow, SystemRows
+from flo.wire.messages.engine import SystemKeyPage, SystemKeyRow, SystemKeysRead
 from flo.wire.messages.engine_terms import WORKFLOW, name_key
 from flo.wire.messages.run import FunctionInfo, FunctionList, FunctionPage, RunDetails, RunGet
 from flo.wire.messages.run_ids import ID_BYTES
@@ -39,8 +39,8 @@ def no_run(run: bytes) -> ProtocolError:
     return refused(Reason.NOT_FOUND, f"there is no run {shown(run)}: {cause}")
 
 
-def read_key(namespace: bytes, slot: int, key: bytes) -> Script[SystemRow | None]:
-    page: SystemRows = yield from ask(SystemRead(namespace, slot, key))
+def read_key(namespace: bytes, slot: int, key: bytes) -> Script[SystemKeyRow | None]:
+    page: SystemKeyPage = yield from ask(SystemKeysRead(namespace, slot, key))
     return page.rows[0] if page.rows and page.rows[0].key == key else None
 
 

@@ -18,14 +18,14 @@ from cluster.services.workflow_lookup import (
     shown,
 )
 from flo.wire.errors import ProtocolError, refused
-from flo.wire.messages.engine import SystemChange, SystemCommit
+from flo.wire.messages.engine import SystemKeyChange, SystemKeysCommit
 from flo.wire.messages.engine_terms import NAME_MARK, name_key
 from flo.wire.messages.run import ExpectedVersion, Post, RunControl, RunStart
 from flo.wire.messages.run_ids import ID_BYTES, derived_id, format_id, new_id
-from flo.wire.messages.workflow import OWN_KEY, WorkflowStart, WorkflowText
+from flo.wire.messages.workflow import OWN_KEY, WorkflowStart, WorkflowTextResponse
 from flo.wire.messages.workflow_terms import function_name
 from flo.wire.phrases import DISABLED
-from flo.wire.run_terms import NAME_BYTES_MAX, Order
+from flo.wire.run_terms import NAME_BYTES_MAX, RunControlAction
 from flo.wire.runs.action_runs import kept_key
 from flo.wire.runs.workflow_runs import id_in, name_value, shown_id
 from flo.wire.status import Ran, Reason, Refusal
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 CLAIM_MS: Final = 10_000
 """After this time, a name without a run counts as one whose START was refused."""
 _TRIES: Final = 4
-_CANCEL: Final = int(Order.CANCEL)
+_CANCEL: Final = int(RunControlAction.CANCEL)
 
 
 def start(relay: SubrequestRunner, body: WorkflowStart, chance: int) -> Script[Answer]:
@@ -66,14 +66,14 @@ def start(relay: SubrequestRunner, body: WorkflowStart, chance: int) -> Script[A
             raise _refusal_of(workflow, answer)
         if answer.existed:
             known = yield from _known_as(request)
-        return WorkflowText(known or format_id(run).encode())
+        return WorkflowTextResponse(known or format_id(run).encode())
     if key is not None:
         known = yield from _known_as(request)
     if known is None:
         if defined.rules.disabled:
             raise _disabled(workflow)
-        known = yield from _NamedStart(relay, body, request, has_key=has_key).start()
-    return WorkflowText(known)
+        known = yield from _NamedRunStarter(relay, body, request, has_key=has_key).start()
+    return WorkflowTextResponse(known)
 
 
 def _label_of(name: bytes) -> bytes:
@@ -105,7 +105,7 @@ def _refusal_of(workflow: bytes, refusal: Refusal) -> ProtocolError:
     return _disabled(workflow) if is_disabled else refusing(refusal)
 
 
-class _NamedStart:
+class _NamedRunStarter:
     """Starts a run under a name. The name's key holds the id, a time and the function."""
 
     def __init__(
@@ -176,9 +176,14 @@ class _NamedStart:
             return ()
         return (self._cancel(run),)
 
-    def _commit(self, version: int, value: bytes | None, posts: tuple[Post, ...]) -> SystemCommit:
-        expected, writes = (ExpectedVersion(self._key, version),), (SystemChange(self._key, value),)
-        return SystemCommit(self._request.namespace, self._slot, expected, writes, posts)
+    def _commit(
+        self, version: int, value: bytes | None, posts: tuple[Post, ...]
+    ) -> SystemKeysCommit:
+        expected, writes = (
+            (ExpectedVersion(self._key, version),),
+            (SystemKeyChange(self._key, value),),
+        )
+        return SystemKeysCommit(self._request.namespace, self._slot, expected, writes, posts)
 
     def _cancel(self, run: bytes) -> RunControl:
         return RunControl(

@@ -2,13 +2,13 @@
 
 from collections.abc import Iterator
 
-from cluster.state.store import ReadTransaction, StoredRows, Table
+from cluster.state.store import RawRowScanner, ReadTransaction, Table
 
 
 class PageCheckingReader(ReadTransaction):
     """Scans check each page before a lookup of their rows lets LMDB read it."""
 
-    def __init__(self, stored: ReadTransaction, pages: StoredRows) -> None:
+    def __init__(self, stored: ReadTransaction, pages: RawRowScanner) -> None:
         self._stored = stored
         self._pages = pages
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from cluster.levels import FIRST
 from cluster.state.freeze import WriteFreeze
 from cluster.state.garbage import GarbageCollector
-from cluster.state.recent import RecentChanges
+from cluster.state.recent import RecentKeyChanges
 from cluster.state.sessions import SessionTable
 from cluster.state.timers import Timers
 from cluster.state.yield_points import YieldPoints
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from cluster.state.store import ReadTransaction, Table, WriteTransaction
 
 
-class BaseContext:
+class BaseStateMachineContext:
     """State that the state machine itself uses; `cluster.primitives.context` adds what handlers
     need.
 
@@ -60,7 +60,7 @@ class BaseContext:
         self.level = FIRST
         self.revision = 0
         self.last_id = 0
-        self.recent = RecentChanges()
+        self.recent = RecentKeyChanges()
         """The latest changes of keys. They are not part of the state either."""
         self.yield_points = YieldPoints()
         """Where long commands count their steps."""

@@ -26,8 +26,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from cluster.state.commands import DecodedCommand, Result
-    from cluster.state.context import BaseContext
-    from cluster.state.recent import RecentChanges
+    from cluster.state.context import BaseStateMachineContext
+    from cluster.state.recent import RecentKeyChanges
     from cluster.state.store import ReadTransaction, WriteTransaction
     from cluster.state.timers import TimerHandler
 
@@ -101,7 +101,11 @@ class StateMachine:
     """
 
     def __init__(
-        self, rules: OperationHandlers, context: BaseContext, *, newest_level: int = NEWEST
+        self,
+        rules: OperationHandlers,
+        context: BaseStateMachineContext,
+        *,
+        newest_level: int = NEWEST,
     ) -> None:
         self.applied_index = 0
         self._handlers, self._field_counts = rules.handlers, rules.field_counts
@@ -113,7 +117,7 @@ class StateMachine:
         self._context = context
 
     @property
-    def context(self) -> BaseContext:
+    def context(self) -> BaseStateMachineContext:
         """To be read between entries; only they change it."""
         return self._context
 
@@ -143,7 +147,7 @@ class StateMachine:
         return self._context.timers.earliest_ms
 
     @property
-    def recent(self) -> RecentChanges:
+    def recent(self) -> RecentKeyChanges:
         """The latest changes of keys."""
         return self._context.recent
 

@@ -40,7 +40,7 @@ _bisect_left: Final = bisect_left
 _insort: Final = insort
 
 
-class DeferredRows(Protocol):
+class DeferredRowInserts(Protocol):
     """New rows that their owner keeps decoded, since most are deleted before anybody reads them."""
 
     __slots__ = ()
@@ -74,7 +74,7 @@ class _TableChanges:
         deleted again, no trace is left."""
         self.drafts: dict[bytes, tuple[object, ...]] = {}
         """The fields of the rows that are `_DRAFTED` in `old`."""
-        self.late: list[DeferredRows] | None = None
+        self.late: list[DeferredRowInserts] | None = None
         """Who may have further rows; see `Overlay.insert_later`."""
         self.keys: list[bytes] | None = None
         """Sorted keys of all rows here; created by the first scan."""
@@ -166,7 +166,7 @@ class Overlay(WriteTransaction):
         return self._below
 
     def changed(self, table: Table) -> list[bytes]:
-        """The keys of the written and deleted rows of a table without `DeferredRows`."""
+        """The keys of the written and deleted rows of a table without `DeferredRowInserts`."""
         changes = self._changes_of(table)
         if changes is None:
             return []
@@ -268,7 +268,7 @@ class Overlay(WriteTransaction):
             return None
         return changes.drafts[key]
 
-    def insert_later(self, rows: DeferredRows, tables: tuple[Table, ...]) -> None:
+    def insert_later(self, rows: DeferredRowInserts, tables: tuple[Table, ...]) -> None:
         """Has `rows` written before anybody could miss them in these tables: at a scan, a `get`
         that finds nothing, a copy or `write_to`. Only their owner changes or deletes one without
         reading it."""
@@ -280,7 +280,7 @@ class Overlay(WriteTransaction):
                 changes.late.append(rows)
 
     def write_late(self) -> None:
-        """Writes all `DeferredRows` now."""
+        """Writes all `DeferredRowInserts` now."""
         for changes in self._tables:
             if changes is not None:
                 self._write_late(changes)

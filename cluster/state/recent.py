@@ -67,7 +67,7 @@ class ChangeBuffer:
         return True
 
 
-class RecentChanges:
+class RecentKeyChanges:
     """What a partition remembers of the latest changes of its keys."""
 
     __slots__ = ("gone", "last", "written")
@@ -83,7 +83,7 @@ class RecentChanges:
         self.last = revision
         """The revision of the latest change."""
 
-    def inherit(self, later: RecentChanges) -> None:
+    def inherit(self, later: RecentKeyChanges) -> None:
         """Takes the changes up to `last` from a later state of the same partition."""
         self.written = later.written.until(self.last)
         self.gone = later.gone.until(self.last)

@@ -103,7 +103,7 @@ class WriteTransaction(ReadTransaction, Protocol):
         ...
 
 
-class StoredRows(Protocol):
+class RawRowScanner(Protocol):
     """A state as its file has it, for one check. Its methods raise `CorruptState` for damage in the
     structure of the file; checksums are left to the caller."""
 
@@ -116,13 +116,13 @@ class StoredRows(Protocol):
         ...
 
 
-class FileTransaction(ReadTransaction):
+class FileReadTransaction(ReadTransaction):
     """A transaction that reads a file."""
 
     __slots__ = ()
 
     @abstractmethod
-    def stored_rows(self) -> StoredRows | None:
+    def stored_rows(self) -> RawRowScanner | None:
         """Valid as long as this transaction; None if the structure cannot be checked."""
 
     @abstractmethod
@@ -133,13 +133,13 @@ class FileTransaction(ReadTransaction):
 def verified_reads(txn: ReadTransaction) -> ReadTransaction:
     """The same transaction, for sealed rows. Where a damaged row could change a result, such as a
     miss or the end of a range, it raises `CorruptState`."""
-    return txn.verified() if isinstance(txn, FileTransaction) else txn
+    return txn.verified() if isinstance(txn, FileReadTransaction) else txn
 
 
 def verified_writes(txn: WriteTransaction) -> WriteTransaction:
     """Likewise; it neither replaces a damaged row nor is misled by one."""
     reads: ReadTransaction = txn
-    return reads.verified() if isinstance(reads, FileTransaction) else txn
+    return reads.verified() if isinstance(reads, FileReadTransaction) else txn
 
 
 class Store(Protocol):

@@ -16,7 +16,7 @@ from cluster.state.store import Table
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from cluster.state.context import BaseContext
+    from cluster.state.context import BaseStateMachineContext
     from cluster.state.store import ReadTransaction, WriteTransaction
 
 TimerHandler: TypeAlias = "Callable[..., None]"
@@ -76,7 +76,7 @@ class Timers:
 
     def expect(self, at_ms: int) -> None:
         """Notes the time of a timer whose row `insert_timer` writes later, as one of
-        `DeferredRows`."""
+        `DeferredRowInserts`."""
         if at_ms < self._earliest_ms:
             self._earliest_ms = at_ms
 
@@ -89,7 +89,7 @@ class Timers:
             raise corrupt(Table.TIMERS, key, "an expected timer row is missing")
         self._to_run.remove(key)
 
-    def run(self, context: BaseContext, handlers: Mapping[int, TimerHandler]) -> None:
+    def run(self, context: BaseStateMachineContext, handlers: Mapping[int, TimerHandler]) -> None:
         """Runs due timers, earliest first, at most `TIMERS_PER_ENTRY`.
 
         A timer is deleted before its handler is called. The handler may add others, which run with

@@ -55,7 +55,7 @@ def _has_interpreter() -> bool:
     return is_python and not getattr(sys, "frozen", False)
 
 
-class CopyChecker:
+class StateFileCopyVerifier:
     """The child starts when it is needed, and exits after an idle minute."""
 
     def __init__(self) -> None:

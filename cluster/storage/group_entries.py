@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.storage.records import CONFIGURATION_KIND, Entry
-from cluster.storage.wal_index import EntryIndex, TermRuns
+from cluster.storage.records import CONFIGURATION_KIND, RaftLogEntry
+from cluster.storage.wal_index import EntryIndex, RaftTermRanges
 
 if TYPE_CHECKING:
     from cluster.storage.wal_index import WalLocation
     from cluster.storage.wal_reader import LogReader
 
-# Memory of an `Entry` and its fields beside the data.
+# Memory of an `RaftLogEntry` and its fields beside the data.
 ENTRY_OVERHEAD_BYTES: Final = 160
 
 _NO_LIMIT: Final = 1 << 62
@@ -20,7 +20,7 @@ _UNAPPLIED_TAILS: Final = 3
 make a replica that is behind fall further behind."""
 
 
-class GroupEntries:
+class RaftLogEntries:
     """The entries of a `GroupLog`. Memory is limited by the number of entries still in the log."""
 
     __slots__ = (
@@ -36,13 +36,13 @@ class GroupEntries:
     )
 
     def __init__(self, reader: LogReader, *, tail_bytes_max: int) -> None:
-        self.runs = TermRuns()
+        self.runs = RaftTermRanges()
         self.applied_index = _NO_LIMIT
         """Later entries will be read soon."""
-        self.configurations: list[Entry] = []
+        self.configurations: list[RaftLogEntry] = []
         """The configuration entries, so that a start need not read the log again for them."""
         self._reader = reader
-        self._tail: list[Entry] = []
+        self._tail: list[RaftLogEntry] = []
         self._tail_first = 1
         self._tail_bytes = 0
         self._tail_bytes_max = tail_bytes_max
@@ -53,7 +53,7 @@ class GroupEntries:
         """The oldest segment with an entry that is still in the log, 0 for none."""
         return self._index.first_sequence
 
-    def add(self, entry: Entry, offset: int) -> None:
+    def add(self, entry: RaftLogEntry, offset: int) -> None:
         """Add the next entry, whose term `runs` knows already; `offset` is that of its data among
         the records of the open batch."""
         self._tail.append(entry)
@@ -130,7 +130,7 @@ class GroupEntries:
         del tail[:count]
         self._tail_first += count
 
-    def read(self, lo: int, hi: int, max_bytes: int | None) -> list[Entry]:
+    def read(self, lo: int, hi: int, max_bytes: int | None) -> list[RaftLogEntry]:
         """Return the entries from `lo` up to, not including, `hi`; see `GroupLog.entries`."""
         room = _NO_LIMIT if max_bytes is None else max_bytes
         if lo >= self._tail_first:
@@ -144,7 +144,7 @@ class GroupEntries:
 
     def _from_memory(
         self, lo: int, hi: int, room: int, *, at_least_one: bool = True
-    ) -> list[Entry]:
+    ) -> list[RaftLogEntry]:
         entries = self._tail[lo - self._tail_first : hi - self._tail_first]
         for position, entry in enumerate(entries):
             room -= len(entry.data)
@@ -152,16 +152,16 @@ class GroupEntries:
                 return entries[:position]
         return entries
 
-    def _from_disk(self, lo: int, hi: int, room: int) -> list[Entry]:
+    def _from_disk(self, lo: int, hi: int, room: int) -> list[RaftLogEntry]:
         end = self._index.end_within(lo, hi, room)
-        found: list[Entry] = []
+        found: list[RaftLogEntry] = []
         while lo < end:
             sequence, extents = self._index.adjacent(lo, end)
             for data in self._reader.read(sequence, extents):
-                found.append(Entry(lo, self.runs.term_at(lo), data))
+                found.append(RaftLogEntry(lo, self.runs.term_at(lo), data))
                 lo += 1
         return found
 
 
-def _memory_bytes(entries: list[Entry]) -> int:
+def _memory_bytes(entries: list[RaftLogEntry]) -> int:
     return sum(len(entry.data) for entry in entries) + len(entries) * ENTRY_OVERHEAD_BYTES

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from cluster.storage.group_entries import GroupEntries
+from cluster.storage.group_entries import RaftLogEntries
 from cluster.storage.records import (
     BASE,
     COMPACT_KIND,
@@ -17,8 +17,8 @@ from cluster.storage.records import (
     RESET_KIND,
     TRUNCATE,
     TRUNCATE_KIND,
-    Entry,
     HardState,
+    RaftLogEntry,
 )
 
 if TYPE_CHECKING:
@@ -72,7 +72,7 @@ class GroupLog:
         self._sealed_index = 0  # the last index that the current or last ticket covers
 
         self._buffer = buffer
-        self._entries = GroupEntries(reader, tail_bytes_max=tail_bytes_max)
+        self._entries = RaftLogEntries(reader, tail_bytes_max=tail_bytes_max)
         self._freeing_lsn = 0  # the last record that removed entries from the log
         self._needed_before = 0  # the oldest segment needed until that record is durable
 
@@ -83,7 +83,16 @@ class GroupLog:
         # Used by the buffer only.
         self.touched = False
         self.commit_noted = False
-        self.head = (-1, 0, 0, 0, 0, 0, 0, 0)  # a `GroupHead` after the last batch, if it had one
+        self.head = (
+            -1,
+            0,
+            0,
+            0,
+            0,
+            0,
+            0,
+            0,
+        )  # a `RaftGroupHeader` after the last batch, if it had one
 
     @property
     def hard_state(self) -> HardState:
@@ -193,7 +202,7 @@ class GroupLog:
         self._clear()
 
     @property
-    def configurations(self) -> list[Entry]:
+    def configurations(self) -> list[RaftLogEntry]:
         """The configuration entries in the log, oldest first."""
         return self._entries.configurations
 
@@ -220,7 +229,7 @@ class GroupLog:
         self._check_range(index, index + 1)
         return max(self._entries.runs.start_of(index), self.first_index)
 
-    def entries(self, lo: int, hi: int, max_bytes: int | None = None) -> list[Entry]:
+    def entries(self, lo: int, hi: int, max_bytes: int | None = None) -> list[RaftLogEntry]:
         """Return the entries from `lo` up to, not including, `hi`.
 
         Returns fewer if they have more than `max_bytes` of data, but at least one. Entries that
@@ -266,7 +275,7 @@ class GroupLog:
             self._entries.runs.append(index, term)
             self.last_term = term
         self.last_index = index
-        self._entries.add(Entry(index, term, data), offset)
+        self._entries.add(RaftLogEntry(index, term, data), offset)
 
     def _drop_from(self, index: int) -> None:
         self._entries.truncate_from(index)

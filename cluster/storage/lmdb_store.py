@@ -32,7 +32,7 @@ from cluster.storage.lmdb_errors import (
     no_address_space,
 )
 from cluster.storage.lmdb_tables import LmdbReadTransaction, LmdbWriteTransaction, Tables
-from cluster.storage.pinned_state import PinnedState
+from cluster.storage.pinned_state import PinnedLmdbSnapshot
 from cluster.storage.start_check import check_pages
 from cluster.storage.trust import IntegrityMarkers, needs_full_check, outside_lmdb, set_full_check
 from cluster.util.address_space import MORE_ADDRESS_SPACE, map_bytes_for
@@ -238,7 +238,7 @@ class LmdbStore:
                 raise CorruptState(f"{path}: {failure}") from failure
             raise
         self._reader: _SharedReadTxn | None = None
-        self._pinned: list[PinnedState] = []
+        self._pinned: list[PinnedLmdbSnapshot] = []
         self.holes = HolePuncher(self._tables, self._file)
 
     def _open_env(self, *, is_new: bool) -> lmdb.Environment:
@@ -286,13 +286,13 @@ class LmdbStore:
             with self._copies_lock:
                 self._copies -= 1
 
-    def pin(self) -> PinnedState:
+    def pin(self) -> PinnedLmdbSnapshot:
         """The last commit, for other threads. It is closed with the store at the latest."""
         assert not self.is_merging, (
             "cannot pin the state for copying while its tables are incomplete"
         )
         self._pinned = [each for each in self._pinned if not each.is_closed]
-        self._pinned.append(PinnedState(self._tables))
+        self._pinned.append(PinnedLmdbSnapshot(self._tables))
         return self._pinned[-1]
 
     def _close_env(self) -> None:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import lmdb
 
-from cluster.state.store import FileTransaction, StoredRows, Table, WriteTransaction
+from cluster.state.store import FileReadTransaction, RawRowScanner, Table, WriteTransaction
 from cluster.storage.lmdb_pages import PageFile, tree_of
 from cluster.storage.lmdb_trees import NAMES, PageRows, TreeWalker
 from cluster.storage.verified_table import VerificationState, VerifiedTable
@@ -77,7 +77,7 @@ class Tables:
             return None
 
 
-class LmdbReadTransaction(FileTransaction):
+class LmdbReadTransaction(FileReadTransaction):
     """Reads one state as LMDB gives it."""
 
     __slots__ = ("_cursors", "_databases", "_tables", "_txn")
@@ -111,7 +111,7 @@ class LmdbReadTransaction(FileTransaction):
         is_placed = cursor.prev() if cursor.set_range(start + b"\x00") else cursor.last()
         return cursor.iterprev() if is_placed else iter(())
 
-    def stored_rows(self) -> StoredRows | None:
+    def stored_rows(self) -> RawRowScanner | None:
         walk = self._tables.walk(self._txn.id())
         if walk is None:
             return None
@@ -141,7 +141,7 @@ class LmdbWriteTransaction(LmdbReadTransaction):
 
     __slots__ = ()
 
-    def stored_rows(self) -> StoredRows | None:
+    def stored_rows(self) -> RawRowScanner | None:
         return None
 
     def put(self, table: Table, key: bytes, value: bytes) -> None:

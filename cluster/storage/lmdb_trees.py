@@ -11,7 +11,7 @@ from operator import lt
 from typing import TYPE_CHECKING, Final
 
 from cluster.state.errors import CorruptState
-from cluster.state.store import StoredRows, Table
+from cluster.state.store import RawRowScanner, Table
 from cluster.storage.lmdb_pages import (
     BRANCH,
     IS_TABLE,
@@ -161,7 +161,7 @@ class TreeWalker:
         return page
 
 
-class PageRows(StoredRows):
+class PageRows(RawRowScanner):
     """The rows of `tables`, read from checked pages."""
 
     def __init__(self, walk: TreeWalker, tables: dict[bytes, BTreeRecord]) -> None:

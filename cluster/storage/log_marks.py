@@ -32,7 +32,7 @@ _DIRECTORY_SLOT: Final = 1
 _FIRST_PEER_SLOT: Final = 2
 
 
-class SyncPosition(NamedTuple):
+class WalSyncPosition(NamedTuple):
     """What a node has reported of its log, in batch numbers."""
 
     incarnation: bytes
@@ -43,7 +43,7 @@ class SyncPosition(NamedTuple):
     last: int
 
 
-class SyncPositions:
+class WalSyncPositions:
     """Without a `file` they are kept in memory. `location` differs in a copy of the file."""
 
     def __init__(self, file: File | None, location: int = 0) -> None:
@@ -61,12 +61,12 @@ class SyncPositions:
         self._accepted_location: int = directory[1]
         self.reported_batch: int = directory[2]
         """Unless 0, a batch that a peer knows of, and that this directory has lost."""
-        self.peers: dict[bytes, SyncPosition] = {}
+        self.peers: dict[bytes, WalSyncPosition] = {}
         self._slots: dict[bytes, int] = {}
         for slot in range(_FIRST_PEER_SLOT, len(data) // _SLOT_BYTES):
             incarnation, start_id, first, last = _unpack(data, slot)
             if incarnation:
-                self.peers[incarnation] = SyncPosition(incarnation, start_id, first, last)
+                self.peers[incarnation] = WalSyncPosition(incarnation, start_id, first, last)
                 self._slots[incarnation] = slot
 
     @property
@@ -88,7 +88,7 @@ class SyncPositions:
         self.reported_batch = batch
         self._write(_DIRECTORY_SLOT, b"", self._accepted_location, batch, 0)
 
-    def note_peer(self, mark: SyncPosition) -> None:
+    def note_peer(self, mark: WalSyncPosition) -> None:
         """Beyond `PEERS_MAX`, it replaces the mark that has been unchanged for the longest time."""
         key = mark.incarnation
         if self.peers.pop(key, None) is None:
@@ -131,17 +131,17 @@ class SyncPositions:
             )
 
 
-def open_marks(data_dir: Path) -> SyncPositions:
+def open_marks(data_dir: Path) -> WalSyncPositions:
     """Creates the file if it is missing and the disk has space. Raises OSError."""
     try:
         descriptor = os.open(data_dir / MARKS_FILE, os.O_RDWR | os.O_CREAT, 0o600)
     except OSError as error:
         if error.errno not in NO_SPACE:
             raise
-        return SyncPositions(None)
+        return WalSyncPositions(None)
     try:
         inodes = f"{os.fstat(descriptor).st_ino} {data_dir.stat().st_ino}"
-        return SyncPositions(DiskFile(descriptor), 1 + crc32(inodes.encode()))
+        return WalSyncPositions(DiskFile(descriptor), 1 + crc32(inodes.encode()))
     except OSError:
         os.close(descriptor)
         raise

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from cluster.state.store import WriteTransaction
 
 
-class MissingStore(ReadTransaction):
+class PlaceholderStore(ReadTransaction):
     """A `Store` that has nothing but a level. Its replica must be stopped from the start."""
 
     def __init__(self, level: int, damage: str) -> None:

@@ -19,7 +19,7 @@ from cluster.state.yield_points import sort_resting
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from cluster.state.store import ReadTransaction, StoredRows, WriteTransaction
+    from cluster.state.store import RawRowScanner, ReadTransaction, WriteTransaction
     from cluster.state.yield_points import YieldPoints
 
 Change: TypeAlias = tuple[int, bytes, bytes | None]
@@ -57,7 +57,7 @@ def read_parts(txn: ReadTransaction) -> Overlay | None:
     return pending if pending.nbytes else None
 
 
-def has_parts(txn: ReadTransaction | StoredRows) -> bool:
+def has_parts(txn: ReadTransaction | RawRowScanner) -> bool:
     return any(_stored(txn))
 
 
@@ -73,7 +73,7 @@ def merge_part(txn: WriteTransaction) -> bool:
     return has_parts(txn)
 
 
-def _stored(txn: ReadTransaction | StoredRows) -> Iterator[tuple[bytes, bytes]]:
+def _stored(txn: ReadTransaction | RawRowScanner) -> Iterator[tuple[bytes, bytes]]:
     return takewhile(lambda row: row[0].startswith(_PREFIX), txn.scan(Table.META, _PREFIX))
 
 

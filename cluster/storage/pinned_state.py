@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 _READ_BYTES: Final = 1 << 20
 
 
-class PinnedState:
+class PinnedLmdbSnapshot:
     """The last commit. LMDB reuses no pages until `close`, which any thread may call. Use one of
     the other methods at a time. Their futures fail with `CorruptState` or OSError."""
 

@@ -49,7 +49,7 @@ GROUP_ID_MAX: Final = 0xFFFF
 
 
 @dataclass(slots=True, init=False)
-class Entry:
+class RaftLogEntry:
     """One entry of a group's log."""
 
     index: int
@@ -70,7 +70,7 @@ class HardState(NamedTuple):
     commit: int
 
 
-class GroupHead(NamedTuple):
+class RaftGroupHeader(NamedTuple):
     """The state of a group without its entries; written at the start of each segment."""
 
     group_id: int
@@ -84,7 +84,7 @@ class GroupHead(NamedTuple):
 
 
 class EntryRecord(NamedTuple):
-    """An `Entry` of a group, whose data is still part of the batch that was read."""
+    """An `RaftLogEntry` of a group, whose data is still part of the batch that was read."""
 
     group_id: int
     entry_index: int
@@ -100,7 +100,7 @@ class TruncateRecord(NamedTuple):
     from_index: int
 
 
-class CompactRecord(NamedTuple):
+class LogCompactedRecord(NamedTuple):
     """The entries up to and including `base_index` were removed from the group's log."""
 
     group_id: int
@@ -108,7 +108,7 @@ class CompactRecord(NamedTuple):
     base_term: int
 
 
-class ResetRecord(NamedTuple):
+class LogResetRecord(NamedTuple):
     """The group's log was emptied, and continues after `base_index`."""
 
     group_id: int
@@ -116,7 +116,7 @@ class ResetRecord(NamedTuple):
     base_term: int
 
 
-class DropRecord(NamedTuple):
+class ReplicaDroppedRecord(NamedTuple):
     """The group's replica was deleted: its log and hard state are those of a new group."""
 
     group_id: int
@@ -141,12 +141,12 @@ class CommitRecord(NamedTuple):
 Record = (
     EntryRecord
     | TruncateRecord
-    | CompactRecord
-    | ResetRecord
-    | DropRecord
+    | LogCompactedRecord
+    | LogResetRecord
+    | ReplicaDroppedRecord
     | HardStateRecord
     | CommitRecord
-    | GroupHead
+    | RaftGroupHeader
 )
 
 
@@ -174,11 +174,11 @@ def decode_records(payload: memoryview) -> Iterator[Record]:
             yield record
 
 
-def _old_head(*fields: int) -> GroupHead:
+def _old_head(*fields: int) -> RaftGroupHeader:
     group_id, term, voted_for, commit, first_index, last_index, last_term = fields
     if first_index != 1:
         raise BadRecord(f"the log of group {group_id} begins with entry {first_index}, not 1")
-    return GroupHead(group_id, term, voted_for, commit, 0, 0, last_index, last_term)
+    return RaftGroupHeader(group_id, term, voted_for, commit, 0, 0, last_index, last_term)
 
 
 _FIXED: dict[int, tuple[struct.Struct, Callable[..., Record]]] = {
@@ -186,10 +186,10 @@ _FIXED: dict[int, tuple[struct.Struct, Callable[..., Record]]] = {
     HARD_STATE_KIND: (HARD_STATE, HardStateRecord),
     COMMIT_KIND: (COMMIT, CommitRecord),
     OLD_HEAD_KIND: (_OLD_HEAD, _old_head),
-    COMPACT_KIND: (BASE, CompactRecord),
-    RESET_KIND: (BASE, ResetRecord),
-    HEAD_KIND: (HEAD, GroupHead),
-    DROP_KIND: (DROP, DropRecord),
+    COMPACT_KIND: (BASE, LogCompactedRecord),
+    RESET_KIND: (BASE, LogResetRecord),
+    HEAD_KIND: (HEAD, RaftGroupHeader),
+    DROP_KIND: (DROP, ReplicaDroppedRecord),
 }
 
 

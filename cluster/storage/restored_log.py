@@ -5,18 +5,18 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from cluster.storage.group_log import GroupLog
-from cluster.storage.records import BadRecord, GroupHead, HardState
+from cluster.storage.records import BadRecord, HardState, RaftGroupHeader
 
 if TYPE_CHECKING:
     from cluster.storage.wal_index import WalLocation
 
 
-class RestoredLog(GroupLog):
+class WalReplayGroupLog(GroupLog):
     """`WalReplayer` calls one of its methods for each record."""
 
     __slots__ = ()
 
-    def restore_head(self, head: GroupHead) -> None:
+    def restore_head(self, head: RaftGroupHeader) -> None:
         """Begin with the state in the oldest segment's head; the entries before it are deleted."""
         self._hard_state = (head.term, head.voted_for, head.commit)
         self._start_over(head.base_index, head.base_term)
@@ -24,13 +24,13 @@ class RestoredLog(GroupLog):
         self.last_index = self.durable_index = self._missing_last = head.last_index
         self._learn_last_term(head.last_term)
 
-    def restore_next_head(self, head: GroupHead) -> None:
+    def restore_next_head(self, head: RaftGroupHeader) -> None:
         """Check the head of a later segment; raises `BadRecord` if it contradicts the state so
         far."""
         if self._unknown_last and self.last_index == self._unknown_last:
             self._unknown_last = 0
             self._learn_last_term(head.last_term)
-        known = GroupHead(*self._make_head())
+        known = RaftGroupHeader(*self._make_head())
         # At the last start, the commit index was limited to the end of the log, so the two may
         # differ.
         if known._replace(commit=head.commit) != head:

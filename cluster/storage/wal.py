@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING
 
 from cluster.storage.files import NO_SPACE
 from cluster.storage.records import ENTRY, GROUP_ID_MAX, BadRecord
-from cluster.storage.restored_log import RestoredLog
-from cluster.storage.wal_buffer import LogBuffer, SyncTicket, WritePosition
+from cluster.storage.restored_log import WalReplayGroupLog
+from cluster.storage.wal_buffer import LogBuffer, PendingWalSync, WritePosition
 from cluster.storage.wal_errors import WalDamaged, WalFull
 from cluster.storage.wal_format import BATCH_HEADER, UNFINISHED_SUFFIX, segment_name
 from cluster.storage.wal_reader import LogReader
@@ -24,7 +24,7 @@ from cluster.storage.wal_writer import SegmentWriter
 if TYPE_CHECKING:
     from cluster.storage.files import File, Storage
     from cluster.storage.group_log import GroupLog
-    from cluster.storage.log_marks import SyncPositions
+    from cluster.storage.log_marks import WalSyncPositions
     from cluster.storage.wal_buffer import WriteBatch
     from cluster.storage.wal_config import WalConfig
 
@@ -45,7 +45,7 @@ class Wal:
     """
 
     def __init__(
-        self, storage: Storage, config: WalConfig, where: str, marks: SyncPositions | None = None
+        self, storage: Storage, config: WalConfig, where: str, marks: WalSyncPositions | None = None
     ) -> None:
         """Read the log in `storage`; use `open`."""
         self.holds_back = False
@@ -56,9 +56,9 @@ class Wal:
         self._where = where
         self._marks = marks
         self._found_no_space = False  # by the batch that must be written next
-        self._groups: dict[int, RestoredLog] = {}
+        self._groups: dict[int, WalReplayGroupLog] = {}
         self._ends: dict[int, int] = {}
-        self._ticket: SyncTicket | None = None
+        self._ticket: PendingWalSync | None = None
         self._synced_sequence = 0  # the segment of the newest batch that is durable
         self._warned = False
         self.written_lsn = 0
@@ -74,7 +74,7 @@ class Wal:
         config: WalConfig,
         *,
         where: str = "its directory",
-        marks: SyncPositions | None = None,
+        marks: WalSyncPositions | None = None,
     ) -> Wal:
         """Open the log in `storage`, creating it if there is none. Blocks, as it reads the whole
         log.
@@ -120,7 +120,7 @@ class Wal:
         """Whether there are records for `seal`; a noted commit index alone does not count."""
         return self._buffer.has_unwritten
 
-    def seal(self) -> SyncTicket | None:
+    def seal(self) -> PendingWalSync | None:
         """Take the buffered records of all groups, `None` when there are none.
 
         Pass the ticket to `write_and_sync` and then to `complete`; only one may be in progress.
@@ -130,7 +130,7 @@ class Wal:
         self._ticket = self._buffer.seal()
         return self._ticket
 
-    def write_and_sync(self, ticket: SyncTicket) -> None:
+    def write_and_sync(self, ticket: PendingWalSync) -> None:
         """Write and sync a ticket. Blocks; may run in any thread, while the loop thread buffers
         more.
 
@@ -175,7 +175,7 @@ class Wal:
         self._found_no_space = False
         return written
 
-    def complete(self, ticket: SyncTicket) -> None:
+    def complete(self, ticket: PendingWalSync) -> None:
         """Advance the durable positions of all groups after `write_and_sync` returned."""
         self._buffer.check()
         assert ticket is self._ticket, "this log write is not the one in progress"
@@ -299,7 +299,7 @@ class Wal:
         self._writer.close()
         self._reader.close()
 
-    def _new_group(self, group_id: int) -> RestoredLog:
+    def _new_group(self, group_id: int) -> WalReplayGroupLog:
         if not 0 <= group_id <= GROUP_ID_MAX:
             raise ValueError(f"group {group_id} is not in 0..{GROUP_ID_MAX}")
         if len(self._groups) >= self._config.groups_max:
@@ -307,7 +307,7 @@ class Wal:
                 f"Raft group {group_id} would exceed groups_max {self._config.groups_max}: raise "
                 "that limit"
             )
-        group = RestoredLog(
+        group = WalReplayGroupLog(
             group_id, self._buffer, self._reader, tail_bytes_max=self._config.tail_bytes
         )
         self._groups[group_id] = group

@@ -58,7 +58,7 @@ class WriteBatch:
         self.parts = parts
 
 
-class SyncTicket:
+class PendingWalSync:
     """The batches of one seal, to be written and synced."""
 
     __slots__ = ("batches", "groups", "lsn", "nbytes", "written")
@@ -145,13 +145,13 @@ class LogBuffer:
             group.commit_noted = True
             self._noted.append(group)
 
-    def seal(self) -> SyncTicket | None:
+    def seal(self) -> PendingWalSync | None:
         """Take all buffered records; `None` if there are none."""
         if len(self._parts) > 1:
             self._close_batch()
         if not self._closed:
             return None
-        ticket = SyncTicket(self._closed, self._touched, self.lsn, self._closed_bytes)
+        ticket = PendingWalSync(self._closed, self._touched, self.lsn, self._closed_bytes)
         for group in self._touched:
             group.touched = False
             group.on_sealed()

@@ -26,7 +26,7 @@ class WalLocation:
         self.offset = offset
 
 
-class TermRuns:
+class RaftTermRanges:
     """The terms of all entries of a log, as runs of equal terms; the first run begins with the
     base."""
 

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from cluster.storage.files import Storage
-    from cluster.storage.log_marks import SyncPositions
+    from cluster.storage.log_marks import WalSyncPositions
     from cluster.storage.wal_config import WalConfig
     from cluster.storage.wal_format import BatchHeader, SegmentHeader
 
@@ -90,7 +90,7 @@ def recover(storage: Storage, replay: Replay) -> RecoveryResult:
     return RecoveryResult(scan.tail, scan.ends, spares, scan.torn, scan.is_cut)
 
 
-def check_end(storage: Storage, recovered: RecoveryResult, marks: SyncPositions) -> None:
+def check_end(storage: Storage, recovered: RecoveryResult, marks: WalSyncPositions) -> None:
     """Raises `WalDamaged` if no crash explains where the log ends. A segment has its full size,
     durably, before its first batch, and a mark is written only after a sync."""
     tail, torn = recovered.tail, recovered.torn

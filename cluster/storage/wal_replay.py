@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING
 from cluster.storage.records import (
     BadRecord,
     CommitRecord,
-    CompactRecord,
-    DropRecord,
     EntryRecord,
-    GroupHead,
     HardState,
     HardStateRecord,
-    ResetRecord,
+    LogCompactedRecord,
+    LogResetRecord,
+    RaftGroupHeader,
+    ReplicaDroppedRecord,
     TruncateRecord,
     decode_records,
 )
@@ -23,27 +23,27 @@ from cluster.storage.wal_index import WalLocation
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from cluster.storage.restored_log import RestoredLog
+    from cluster.storage.restored_log import WalReplayGroupLog
 
 
 class WalReplayer:
     """Called with each batch, oldest first; raises `BadRecord` if one contradicts another."""
 
     def __init__(
-        self, groups: dict[int, RestoredLog], new_group: Callable[[int], RestoredLog]
+        self, groups: dict[int, WalReplayGroupLog], new_group: Callable[[int], WalReplayGroupLog]
     ) -> None:
         self._groups = groups
         self._new_group = new_group
         self._is_first = True
 
     def __call__(self, location: WalLocation, payload: memoryview) -> None:
-        touched: dict[int, RestoredLog] = {}
-        heads: list[GroupHead] = []
+        touched: dict[int, WalReplayGroupLog] = {}
+        heads: list[RaftGroupHeader] = []
         known = len(self._groups)
         for record in decode_records(payload):
             group = self._groups.get(record.group_id) or self._new_group(record.group_id)
             touched[record.group_id] = group
-            if isinstance(record, GroupHead):
+            if isinstance(record, RaftGroupHeader):
                 heads.append(record)
                 self._take_head(group, record)
             else:
@@ -63,7 +63,7 @@ class WalReplayer:
         for group in self._groups.values():
             group.finish_restore()
 
-    def _take_head(self, group: RestoredLog, head: GroupHead) -> None:
+    def _take_head(self, group: WalReplayGroupLog, head: RaftGroupHeader) -> None:
         if self._is_first:
             group.restore_head(head)
         else:
@@ -71,12 +71,12 @@ class WalReplayer:
 
 
 def _restore(
-    group: RestoredLog,
+    group: WalReplayGroupLog,
     record: EntryRecord
     | TruncateRecord
-    | CompactRecord
-    | ResetRecord
-    | DropRecord
+    | LogCompactedRecord
+    | LogResetRecord
+    | ReplicaDroppedRecord
     | HardStateRecord
     | CommitRecord,
 ) -> None:
@@ -89,9 +89,9 @@ def _restore(
             group.restore_commit(record.commit)
         case TruncateRecord():
             group.restore_truncation(record.from_index)
-        case CompactRecord():
+        case LogCompactedRecord():
             group.restore_compaction(record.base_index, record.base_term)
-        case ResetRecord():
+        case LogResetRecord():
             group.restore_reset(record.base_index, record.base_term)
-        case DropRecord():
+        case ReplicaDroppedRecord():
             group.restore_drop()

@@ -19,18 +19,18 @@ _CHECK_EVERY_S = 0.5
 _SAMPLES = 2
 
 
-class GroupWithLeader(Protocol):
+class RaftLeaderView(Protocol):
     """The part of `RaftGroup` that names the leader."""
 
     @property
     def leader(self) -> NodeId: ...
 
 
-class PartitionWithTime(Protocol):
+class PartitionClockView(Protocol):
     """The part of `Partition` that has a time."""
 
     @property
-    def group(self) -> GroupWithLeader: ...
+    def group(self) -> RaftLeaderView: ...
 
     @property
     def stamps(self) -> LeaderTimestamps: ...
@@ -77,7 +77,7 @@ class ClockSkewMonitor:
     def __init__(
         self,
         node_id: NodeId,
-        partitions: Mapping[int, PartitionWithTime],
+        partitions: Mapping[int, PartitionClockView],
         clock: Clock,
         peers: PeerClocks,
     ) -> None:

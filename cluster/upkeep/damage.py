@@ -27,14 +27,14 @@ def state_folder(data_dir: Path, partition: int) -> Path:
     return data_dir / "state" / f"{partition:04d}"
 
 
-class BreakablePartition(Protocol):
+class PartitionFailureView(Protocol):
     """The part of `Partition` that says why it stopped."""
 
     @property
     def broken(self) -> str | None: ...
 
 
-class PeerCopies(NamedTuple):
+class PeerReplicaAvailability(NamedTuple):
     """What the other nodes have, of the partitions in which this one votes."""
 
     have_data: bool
@@ -50,14 +50,14 @@ class RepairAdvice:
         self,
         config: "NodeConfig",
         command: str,
-        others_of: "Callable[[NodeConfig], PeerCopies | None] | None" = None,
+        others_of: "Callable[[NodeConfig], PeerReplicaAvailability | None] | None" = None,
         founding_options: dict[str, int] | None = None,
     ) -> None:
         self._founding_options = founding_options or {}
         self._others_of = others_of
         self._config = config
         self._command = command
-        self._told: set[BreakablePartition] = set()
+        self._told: set[PartitionFailureView] = set()
 
     def how_to_repair(self, state_of: int | None = None) -> str:
         """`state_of` is set when only the state of this partition is damaged."""
@@ -71,7 +71,9 @@ class RepairAdvice:
                 "If the error occurs again:",
             ]
         stored = None if self._others_of is None else self._others_of(self._config)
-        others = stored or PeerCopies(self._config.replication > 1, self._config.replication > 2)
+        others = stored or PeerReplicaAvailability(
+            self._config.replication > 1, self._config.replication > 2
+        )
         if not others.have_data:
             lines.append(
                 "No other node has this node's data: restore an intact copy of the damaged file, "
@@ -97,7 +99,7 @@ class RepairAdvice:
             ]
         return "\n".join(lines)
 
-    def _start_empty(self, others: PeerCopies) -> str:
+    def _start_empty(self, others: PeerReplicaAvailability) -> str:
         """Without these options, a node that has founded the cluster alone would found another
         one, and one that has joined would get a new id."""
         config, command = self._config, self._command
@@ -113,7 +115,7 @@ class RepairAdvice:
 
     def tell_broken(
         self,
-        partitions: "Mapping[int, BreakablePartition]",
+        partitions: "Mapping[int, PartitionFailureView]",
         is_replaceable: "Callable[[int], bool] | None" = None,
     ) -> None:
         """Logs the advice once for each replica that stopped because of damage, unless a peer's
@@ -124,7 +126,7 @@ class RepairAdvice:
                 if not (is_of_state and is_replaceable is not None and is_replaceable(number)):
                     self._tell(number, partition)
 
-    def _tell(self, number: int, partition: BreakablePartition) -> None:
+    def _tell(self, number: int, partition: PartitionFailureView) -> None:
         kind = (partition.broken or "").partition(":")[0]
         data_dir = self._config.data_dir
         if kind == CorruptState.__name__:

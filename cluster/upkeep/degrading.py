@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from cluster.storage.wal import Wal
     from cluster.upkeep.compaction import Compaction
     from cluster.upkeep.replica_host import ReplicaHost
-    from cluster.upkeep.reports import PeerReports
+    from cluster.upkeep.reports import PeerStatusReports
     from cluster.util.clock import Clock
 
 logger = logging.getLogger("flo.snapshot")
@@ -30,7 +30,7 @@ _INTACT_FOR_S: Final = 10.0
 """The first reports of a peer that has restarted may lack its damage."""
 
 
-class DegradedRestart:
+class DegradedReplicaRestarter:
     """Call `tick` often. `reopen` loads a stopped replica's stored state again, `voters` returns
     the other voters of a partition."""
 
@@ -41,7 +41,7 @@ class DegradedRestart:
         host: ReplicaHost,
         *,
         wal: Wal,
-        reports: PeerReports,
+        reports: PeerStatusReports,
         clock: Clock,
         voters: Callable[[int], list[NodeId]],
         reopen: Callable[[int], None],

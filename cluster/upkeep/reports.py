@@ -61,7 +61,7 @@ _COLUMNS_MIN = 18
 """Those of the releases before 0.12.0."""
 
 
-class PeerReport(NamedTuple):
+class PeerStatusReport(NamedTuple):
     """The last report of a node."""
 
     version: str
@@ -74,7 +74,7 @@ class PeerReport(NamedTuple):
     """The counters of `cluster.monitor.rates`. Nodes before 0.6.0 tell neither."""
 
 
-class PeerReports:
+class PeerStatusReports:
     """The reports of the other nodes, and when each was last there."""
 
     def __init__(self, clock: Clock) -> None:
@@ -82,7 +82,7 @@ class PeerReports:
         self._levels: dict[NodeId, int] = {}
         self._versions: dict[NodeId, str] = {}
         """Of nodes that have sent a report, also after they have gone."""
-        self._reports: dict[NodeId, PeerReport] = {}
+        self._reports: dict[NodeId, PeerStatusReport] = {}
         self._heard_at: dict[NodeId, float] = {}
         self._lost_at: dict[NodeId, float] = {}
         self._connected: set[NodeId] = set()
@@ -179,7 +179,7 @@ class PeerReports:
         self._heard_at[node_id] = now
         self._versions[node_id] = version
         vitals, traffic = [*message[5:], None, None][:2]
-        self._reports[node_id] = PeerReport(
+        self._reports[node_id] = PeerStatusReport(
             version,
             build,
             upgrade,
@@ -196,7 +196,7 @@ class PeerReports:
         rows = [] if report is None else report.rows
         return any(row[0] == partition and not (row[broken] or row[learning]) for row in rows)
 
-    def of(self, node_id: NodeId) -> PeerReport | None:
+    def of(self, node_id: NodeId) -> PeerStatusReport | None:
         """The last report of a connected node."""
         return self._reports.get(node_id)
 

@@ -16,7 +16,7 @@ from cluster.primitives.growth import NONE, WORK
 from cluster.storage import files
 from cluster.upkeep.hole_punching import HolePunchScheduler
 from cluster.upkeep.spare_snapshots import SpareSnapshots
-from cluster.upkeep.watermarks import Watermarks
+from cluster.upkeep.watermarks import DiskSpaceWatermarks
 
 if TYPE_CHECKING:
     from cluster.config.node import NodeConfig
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from cluster.upkeep.checkpointing import CheckpointScheduler
     from cluster.upkeep.compaction import Compaction
     from cluster.upkeep.reclaiming import SpaceReclaimer
-    from cluster.upkeep.reports import PeerReports
+    from cluster.upkeep.reports import PeerStatusReports
     from cluster.util.clock import Clock
 
 logger = logging.getLogger("flo.storage")
@@ -66,12 +66,12 @@ class DiskReserve:
         config: NodeConfig,
         parts: DiskConsumers,
         wal: Wal,
-        reports: PeerReports,
+        reports: PeerStatusReports,
         *,
         clock: Clock,
     ) -> None:
         self.pressure = ""
-        self.marks: Watermarks | None = None
+        self.marks: DiskSpaceWatermarks | None = None
         self._config = config
         self._parts = parts
         self._wal = wal
@@ -113,7 +113,7 @@ class DiskReserve:
             lacks_snapshots=bool(self._limits.without_snapshot),
         )
 
-    def _measure(self) -> Watermarks | None:
+    def _measure(self) -> DiskSpaceWatermarks | None:
         free, wal = files.free_bytes(self._config.data_dir), self._wal
         if free is None:
             return None
@@ -122,7 +122,7 @@ class DiskReserve:
             latest = partition.snapshots.latest
             snapshots += 0 if latest is None else latest.size
             unstored += 0 if partition.broken else partition.replica.unstored_bytes
-        return Watermarks(
+        return DiskSpaceWatermarks(
             free=free - unstored,
             data=self._parts.state_bytes() + unstored + snapshots,
             log=wal.bytes_on_disk,
@@ -130,7 +130,7 @@ class DiskReserve:
             log_limit=self._config.limits.log_bytes_max,
         )
 
-    def _limit_admission(self, marks: Watermarks) -> None:
+    def _limit_admission(self, marks: DiskSpaceWatermarks) -> None:
         budget = self._parts.disk_budget
         pressures = self._reports.space() | {self._config.node_id: self.pressure}
         full = {node: _GROWTH_MAX[each] for node, each in pressures.items() if each in _GROWTH_MAX}
@@ -141,7 +141,7 @@ class DiskReserve:
         budget.full.update(full)
         budget.left = (marks.free - marks.reserve // 4) // _COPIES - self._parts.waiting_bytes
 
-    def _limit_compaction(self, marks: Watermarks) -> None:
+    def _limit_compaction(self, marks: DiskSpaceWatermarks) -> None:
         limits = self._limits
         is_critical = self.pressure == SPACE_CRITICAL
         is_critical = is_critical or (marks.is_tight and self._wal.has_oversized_segment)
@@ -153,7 +153,7 @@ class DiskReserve:
         limits.snapshot_bytes = min(marks.headroom, marks.free - marks.reserve) // 2
         self._wal.keep_one_spare(is_on=marks.is_tight)
 
-    def _save_space(self, marks: Watermarks) -> None:
+    def _save_space(self, marks: DiskSpaceWatermarks) -> None:
         parts, now = self._parts, self._clock.monotonic()
         most = marks.reserve // _STORES_PER_RESERVE if marks.is_tight else UNSTORED_BYTES_MAX
         for partition in parts.groups.values():
@@ -166,7 +166,7 @@ class DiskReserve:
             self._compact_at = now + _COMPACT_EVERY_S
             parts.reclaiming.compact_all()
 
-    def _report(self, pressure: str, marks: Watermarks) -> None:
+    def _report(self, pressure: str, marks: DiskSpaceWatermarks) -> None:
         self._reports.hurry()
         folder = self._config.data_dir
         if pressure in _GROWTH_MAX and self.pressure not in _GROWTH_MAX:

@@ -17,9 +17,9 @@ if TYPE_CHECKING:
     from concurrent.futures import Future
 
     from cluster.partition.partition import Partition
-    from cluster.storage.pinned_state import PinnedState
+    from cluster.storage.pinned_state import PinnedLmdbSnapshot
     from cluster.storage.wal import Wal
-    from cluster.upkeep.watermarks import Watermarks
+    from cluster.upkeep.watermarks import DiskSpaceWatermarks
 
 logger = logging.getLogger("flo.snapshot")
 
@@ -33,9 +33,9 @@ class SpareSnapshots:
         self._partitions = partitions
         self._wal = wal
         self._given_up = given_up
-        self._checking: tuple[Partition, PinnedState, Future[None]] | None = None
+        self._checking: tuple[Partition, PinnedLmdbSnapshot, Future[None]] | None = None
 
-    def look(self, marks: "Watermarks", is_replaceable: "Callable[[int], bool]") -> None:
+    def look(self, marks: "DiskSpaceWatermarks", is_replaceable: "Callable[[int], bool]") -> None:
         if self._checking is not None:
             if not self._checking[2].done():
                 return
@@ -72,7 +72,9 @@ class SpareSnapshots:
             state = store.pin()
             self._checking = partition, state, state.check()
 
-    def _end_check(self, partition: "Partition", state: "PinnedState", job: "Future[None]") -> None:
+    def _end_check(
+        self, partition: "Partition", state: "PinnedLmdbSnapshot", job: "Future[None]"
+    ) -> None:
         self._checking, number = None, partition.partition_id
         state.close()
         error = job.exception()

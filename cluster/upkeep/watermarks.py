@@ -24,7 +24,7 @@ def fitted(config: WalConfig, volume_bytes: int) -> WalConfig:
     return replace(config, segment_bytes=min(config.segment_bytes, mebibytes << 20))
 
 
-class Watermarks(NamedTuple):
+class DiskSpaceWatermarks(NamedTuple):
     """One measurement, in bytes."""
 
     free: int

@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import Any
 
-from flo._rpc.caller import Caller
+from flo._rpc.caller import RpcCaller
 from flo._rpc.endpoints import Endpoint, parse_endpoint
 from flo.exceptions import FloError, NotFoundError, ServerError
 from flo.wire.messages.backup import (
@@ -27,7 +27,7 @@ _PROOF_AGAIN_S = 60.0
 
 
 class NodeAddresses:
-    def __init__(self, caller: Caller, given: Iterable[Endpoint]) -> None:
+    def __init__(self, caller: RpcCaller, given: Iterable[Endpoint]) -> None:
         self._caller = caller
         self._usable = list(given)
         """The one that has failed last is at the end."""

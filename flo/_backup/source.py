@@ -9,7 +9,7 @@ from typing import Any, cast
 
 from flo._backup.addresses import NodeAddresses
 from flo._backup.files import Advance
-from flo._rpc.caller import Caller
+from flo._rpc.caller import RpcCaller
 from flo._rpc.endpoints import Endpoint
 from flo.exceptions import (
     ConnectionFailedError,
@@ -43,7 +43,7 @@ class SourceCluster:
 
     plan: wire.BackupSources
 
-    def __init__(self, caller: Caller, given: Iterable[Endpoint], timeout_ms: float) -> None:
+    def __init__(self, caller: RpcCaller, given: Iterable[Endpoint], timeout_ms: float) -> None:
         self._addresses = NodeAddresses(caller, given)
         self._timeout_ms = timeout_ms
         self._leaders: dict[int, int] = {}
@@ -60,7 +60,7 @@ class SourceCluster:
         return tuple(f"{node}/{age}/{name.decode()}" for node, age, name in self.plan.directories)
 
     async def refresh(self) -> None:
-        self.plan = await self._call(wire.BackupPlan())
+        self.plan = await self._call(wire.BackupSourcesRequest())
         self._reachable = {each.node for each in self.plan.nodes}
         for partition, leader, nodes in self.plan.partitions:
             self._holders[partition] = nodes
@@ -90,7 +90,7 @@ class SourceCluster:
         return list(found.values())
 
     async def _digest(self, mark: wire.RestorePointEntry, advance: Advance) -> str:
-        request, digest = wire.RestorePointDigest(mark.node, mark.partition, mark.entry), b""
+        request, digest = wire.RestorePointDigestRequest(mark.node, mark.partition, mark.entry), b""
         with suppress(NotFoundError):
             while not (digest := (await self.ask(request)).digest):
                 advance(0)
@@ -100,7 +100,7 @@ class SourceCluster:
     async def note(self, at_ms: int, every_ms: int | None) -> None:
         """With None, the cluster continues expecting backups as often as before."""
         every_ms = self.plan.every_ms if every_ms is None else every_ms
-        await self._call(wire.BackupNote(at_ms, every_ms))
+        await self._call(wire.BackupCompletedNotice(at_ms, every_ms))
 
     def replicas(self, partition: int) -> list[int]:
         """The nodes to ask, in order: followers first, and not the same for all partitions."""

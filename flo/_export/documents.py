@@ -41,9 +41,9 @@ from flo.wire.messages.export import (
     ELEMENT_KINDS,
     PLACE_FIELDS,
     POSITION,
+    ExportRowKind,
     Place,
     Row,
-    RowKind,
     member_digest,
 )
 from flo.wire.messages.export_runs import LAST_PART
@@ -65,58 +65,58 @@ _MEMBER = Text("member", _VALUE_BYTES_MAX)
 _EXPIRES = Number("expires_at_ms", without=0, most=TTL_MS_MAX)
 _DELIVERIES = DeliveryCountField("delivery_count")
 
-_NAMES: dict[RowKind, str] = {
-    RowKind.VERSION: "version",
-    RowKind.KEY: "key",
-    RowKind.MEMBER: "member",
-    RowKind.FIELD: "field",
-    RowKind.SET_MEMBER: "set_member",
-    RowKind.ELEMENT: "element",
-    RowKind.QUEUE: "queue",
-    RowKind.MESSAGE: "message",
-    RowKind.DEDUP: "dedup",
-    RowKind.STREAM: "stream",
-    RowKind.RECORD: "record",
-    RowKind.GROUP: "group",
-    RowKind.CONSUMER: "consumer",
-    RowKind.PENDING: "pending",
-    RowKind.FUNCTION: "function",
-    RowKind.SYSTEM: "system",
+_NAMES: dict[ExportRowKind, str] = {
+    ExportRowKind.VERSION: "version",
+    ExportRowKind.KEY: "key",
+    ExportRowKind.MEMBER: "member",
+    ExportRowKind.FIELD: "field",
+    ExportRowKind.SET_MEMBER: "set_member",
+    ExportRowKind.ELEMENT: "element",
+    ExportRowKind.QUEUE: "queue",
+    ExportRowKind.MESSAGE: "message",
+    ExportRowKind.DEDUP: "dedup",
+    ExportRowKind.STREAM: "stream",
+    ExportRowKind.RECORD: "record",
+    ExportRowKind.GROUP: "group",
+    ExportRowKind.CONSUMER: "consumer",
+    ExportRowKind.PENDING: "pending",
+    ExportRowKind.FUNCTION: "function",
+    ExportRowKind.SYSTEM: "system",
 }
 
-_FIELDS: dict[RowKind, tuple[Field, ...]] = {
-    RowKind.VERSION: (_NAMESPACE, _KEY, Number("version"), Number("at_ms"), _VALUE),
-    RowKind.KEY: (_NAMESPACE, _KEY, Number("version"), Number("at_ms"), _EXPIRES, _VALUE),
-    RowKind.MEMBER: (_NAMESPACE, _KEY, _EXPIRES, ScoreField(), _MEMBER),
-    RowKind.FIELD: (_NAMESPACE, _KEY, _EXPIRES, Text("field", _VALUE_BYTES_MAX), _VALUE),
-    RowKind.SET_MEMBER: (_NAMESPACE, _KEY, _EXPIRES, _MEMBER),
-    RowKind.ELEMENT: (
+_FIELDS: dict[ExportRowKind, tuple[Field, ...]] = {
+    ExportRowKind.VERSION: (_NAMESPACE, _KEY, Number("version"), Number("at_ms"), _VALUE),
+    ExportRowKind.KEY: (_NAMESPACE, _KEY, Number("version"), Number("at_ms"), _EXPIRES, _VALUE),
+    ExportRowKind.MEMBER: (_NAMESPACE, _KEY, _EXPIRES, ScoreField(), _MEMBER),
+    ExportRowKind.FIELD: (_NAMESPACE, _KEY, _EXPIRES, Text("field", _VALUE_BYTES_MAX), _VALUE),
+    ExportRowKind.SET_MEMBER: (_NAMESPACE, _KEY, _EXPIRES, _MEMBER),
+    ExportRowKind.ELEMENT: (
         *(_NAMESPACE, _KEY, _EXPIRES),
         *(Number("position", least=-_I64_MAX, most=_I64_MAX, without=0), _VALUE),
     ),
-    RowKind.QUEUE: (
+    ExportRowKind.QUEUE: (
         *(_NAMESPACE, _QUEUE, EnumField("delivery", "lease", "consume")),
         Number("visibility_ms", least=1, most=LEASE_MS_MAX),
         Number("max_attempts", least=1, most=QUEUE_ATTEMPTS_MAX),
         Number("last_seq"),
     ),
-    RowKind.MESSAGE: (
+    ExportRowKind.MESSAGE: (
         *(_NAMESPACE, _QUEUE, Number("seq", least=1)),
         EnumField("state", "ready", "delayed", "leased", "dead"),
         *(Number("until_ms", without=0), Number("death", without=0)),
         *(_DELIVERIES, Number("priority", most=255)),
         *(Number("enqueued_at_ms"), _PAYLOAD),
     ),
-    RowKind.DEDUP: (
+    ExportRowKind.DEDUP: (
         *(_NAMESPACE, _QUEUE, DigestField("key_hash", 16), Number("seq", least=1)),
         Number("until_ms"),
     ),
-    RowKind.STREAM: (
+    ExportRowKind.STREAM: (
         *(_NAMESPACE, _STREAM, Number("partitions", without=0, most=STREAM_PARTITIONS_MAX)),
         *(Number("maxlen", without=0, most=U64_MAX), Number("max_age_ms", without=0)),
         *(Number("maxbytes", without=0, most=U64_MAX), RecordIdField("last_id")),
     ),
-    RowKind.RECORD: (
+    ExportRowKind.RECORD: (
         *(
             _NAMESPACE,
             _STREAM,
@@ -125,7 +125,7 @@ _FIELDS: dict[RowKind, tuple[Field, ...]] = {
         ),
         *(Number("key_hash", without=0, most=_U32_MAX), HeadersField(), _PAYLOAD),
     ),
-    RowKind.GROUP: (
+    ExportRowKind.GROUP: (
         *(_NAMESPACE, _STREAM, _GROUP, EnumField("mode", "shared", "exclusive", "key-shared")),
         Number("ack_timeout_ms", most=LEASE_MS_MAX),
         Number("max_deliver", most=GROUP_DELIVERIES_MAX),
@@ -133,11 +133,11 @@ _FIELDS: dict[RowKind, tuple[Field, ...]] = {
         *(Number("slots", least=1, most=0xFFFF), RecordIdField("cursor", is_cursor=True)),
         *(Number("lease_until_ms", without=0), Text("holder", GROUP_NAME_BYTES_MAX, optional=True)),
     ),
-    RowKind.CONSUMER: (
+    ExportRowKind.CONSUMER: (
         *(_NAMESPACE, _STREAM, _GROUP, Text("consumer", GROUP_NAME_BYTES_MAX, is_name=True)),
         Number("seen_ms", without=0),
     ),
-    RowKind.PENDING: (
+    ExportRowKind.PENDING: (
         *(_NAMESPACE, _STREAM, _GROUP, RecordIdField("id")),
         EnumField("state", "parked", "leased", "delayed", "due"),
         *(
@@ -147,8 +147,8 @@ _FIELDS: dict[RowKind, tuple[Field, ...]] = {
         Number("delivered_ms", without=0),
         Text("consumer", GROUP_NAME_BYTES_MAX, optional=True),
     ),
-    RowKind.FUNCTION: FUNCTION_FIELDS,
-    RowKind.SYSTEM: SYSTEM_FIELDS,
+    ExportRowKind.FUNCTION: FUNCTION_FIELDS,
+    ExportRowKind.SYSTEM: SYSTEM_FIELDS,
 }
 
 _PAUSES = (
@@ -157,21 +157,21 @@ _PAUSES = (
 )
 _IS_COUNTER = Number("is_counter", without=0, most=1)
 _EXCUSED = DeliveryCountField("excused_count", without=0)
-_MORE_FIELDS: dict[RowKind, tuple[Field, ...]] = {
-    RowKind.VERSION: (_IS_COUNTER,),
-    RowKind.KEY: (_IS_COUNTER,),
-    RowKind.QUEUE: _PAUSES,
-    RowKind.MESSAGE: (_EXCUSED, DigestField("key_hash", 16, optional=True)),
-    RowKind.DEDUP: (Number("until_delivered", without=0, most=1),),
-    RowKind.STREAM: (Number("key_expires_at_ms", most=TTL_MS_MAX),),
-    RowKind.GROUP: _PAUSES,
-    RowKind.FUNCTION: RULE_FIELDS,
-    RowKind.PENDING: (
+_MORE_FIELDS: dict[ExportRowKind, tuple[Field, ...]] = {
+    ExportRowKind.VERSION: (_IS_COUNTER,),
+    ExportRowKind.KEY: (_IS_COUNTER,),
+    ExportRowKind.QUEUE: _PAUSES,
+    ExportRowKind.MESSAGE: (_EXCUSED, DigestField("key_hash", 16, optional=True)),
+    ExportRowKind.DEDUP: (Number("until_delivered", without=0, most=1),),
+    ExportRowKind.STREAM: (Number("key_expires_at_ms", most=TTL_MS_MAX),),
+    ExportRowKind.GROUP: _PAUSES,
+    ExportRowKind.FUNCTION: RULE_FIELDS,
+    ExportRowKind.PENDING: (
         *(_EXCUSED, Number("paused", without=0, most=1), Number("dead", without=0, most=1)),
     ),
 }
 """Fields at the end of a row, which it has only if one of them is no default."""
-_LATEST_FIELDS: dict[RowKind, tuple[Field, ...]] = {RowKind.FUNCTION: LATER_RULE_FIELDS}
+_LATEST_FIELDS: dict[ExportRowKind, tuple[Field, ...]] = {ExportRowKind.FUNCTION: LATER_RULE_FIELDS}
 """The same for fields behind these."""
 
 _KINDS = {name: kind for kind, name in _NAMES.items()}
@@ -223,9 +223,9 @@ def to_row(document: Document) -> Row:
 
 def place_of(row: Row) -> Place:
     """The place of a row, after which a read continues."""
-    if row[0] == RowKind.RUN_INPUT:
-        return int(RowKind.RUN), *row[1:5], LAST_PART
-    if row[0] == RowKind.ELEMENT:
+    if row[0] == ExportRowKind.RUN_INPUT:
+        return int(ExportRowKind.RUN), *row[1:5], LAST_PART
+    if row[0] == ExportRowKind.ELEMENT:
         return *row[:3], POSITION.pack(cast(int, row[4]) >= 0, row[4])
     if row[0] in ELEMENT_KINDS:
         return *row[:3], member_digest(_element_in(row))
@@ -233,17 +233,18 @@ def place_of(row: Row) -> Place:
 
 
 def _element_in(row: Row) -> bytes:
-    return cast(bytes, row[4] if row[0] == RowKind.FIELD else row[-1])
+    return cast(bytes, row[4] if row[0] == ExportRowKind.FIELD else row[-1])
 
 
 def describe(row: Row) -> str:
     """Describes a row in words: message seq 7 of queue 'mail'."""
-    if row[0] == RowKind.RUN_INPUT:
-        return f"run {format_id(cast(bytes, row[4]))} of {describe((RowKind.FUNCTION, *row[1:3]))}"
+    if row[0] == ExportRowKind.RUN_INPUT:
+        function = describe((ExportRowKind.FUNCTION, *row[1:3]))
+        return f"run {format_id(cast(bytes, row[4]))} of {function}"
     if row[0] in ELEMENT_KINDS:
         noun = _BY_NUMBER[row[0]][0].removeprefix("set_")
         element = _element_in(row)[:_SHOWN_BYTES_MAX].decode(errors="replace")
-        return f"{describe((RowKind.KEY, *row[1:3]))} (for its {noun} {element!r})"
+        return f"{describe((ExportRowKind.KEY, *row[1:3]))} (for its {noun} {element!r})"
     document = to_document(row)
     kind, fields = _BY_NUMBER[cast(int, row[0])]
     names = [field.names[0] for field in fields[1 : len(place_of(row)) - 1]]

@@ -14,7 +14,7 @@ from flo._export.documents import place_of, to_document, to_rows
 from flo._export.fields import Document, Malformed
 from flo._export.outbox import await_posts
 from flo._export.runs import run_document
-from flo._rpc.caller import Caller
+from flo._rpc.caller import RpcCaller
 from flo._validation.names import encode_namespace, encode_prefix
 from flo.exceptions import UnavailableError, ValidationError
 from flo.wire.admin.export import unpack_rows
@@ -25,9 +25,9 @@ from flo.wire.messages.export import (
     SECTIONS,
     ExportPage,
     ExportRead,
+    ExportRowKind,
     Place,
     Row,
-    RowKind,
 )
 from flo.wire.messages.export_runs import BEFORE_FUNCTIONS
 from flo.wire.messages.run_ids import format_id
@@ -41,7 +41,10 @@ _Order: TypeAlias = tuple[int, Row]
 
 
 async def export_objects(
-    caller: Caller, namespace: str | None, prefix: str | bytes, after: Mapping[str, object] | None
+    caller: RpcCaller,
+    namespace: str | None,
+    prefix: str | bytes,
+    after: Mapping[str, object] | None,
 ) -> AsyncGenerator[Document, None]:
     """Yields all objects after `after`, or from the start. Raises FloError."""
     wanted = None if namespace is None else encode_namespace(namespace)
@@ -73,11 +76,11 @@ async def _functions_and_runs(rows: AsyncGenerator[Row, None]) -> AsyncGenerator
         if named and row[:3] != named[:3]:
             yield to_document(named)
             named = ()
-        if row[0] == RowKind.FUNCTION:
+        if row[0] == ExportRowKind.FUNCTION:
             named = max(named, row)  # Prefers one that is marked as spread.
-        elif row[0] == RowKind.SYSTEM:
+        elif row[0] == ExportRowKind.SYSTEM:
             named = min(named or row, row)  # Of the cursors of a stream, the one that is behind.
-        elif row[0] == RowKind.RUN:
+        elif row[0] == ExportRowKind.RUN:
             readings = readings + 1 if parts and parts[0][1:5] == row[1:5] else 1
             if readings > _READINGS_MAX:
                 run = format_id(cast(bytes, row[4]))
@@ -89,14 +92,14 @@ async def _functions_and_runs(rows: AsyncGenerator[Row, None]) -> AsyncGenerator
             parts = [row]
         else:
             parts.append(row)
-            if row[0] == RowKind.RUN_INPUT:
+            if row[0] == ExportRowKind.RUN_INPUT:
                 yield run_document(parts)
     if named:
         yield to_document(named)
 
 
 async def read_rows(
-    caller: Caller, namespace: bytes | None, prefix: bytes, after: Place
+    caller: RpcCaller, namespace: bytes | None, prefix: bytes, after: Place
 ) -> AsyncGenerator[Row, None]:
     """Yields the rows after a place, of one namespace or of all (None). Raises FloError."""
     count = caller.partition_count
@@ -126,7 +129,7 @@ async def read_rows(
 class _PartitionRows:
     """The rows of one partition."""
 
-    def __init__(self, caller: Caller, read: ExportRead) -> None:
+    def __init__(self, caller: RpcCaller, read: ExportRead) -> None:
         self.rows: list[Row] = []
         self.end: _Order | None = None
         """All rows that are still to come sort after this; None if there are none."""

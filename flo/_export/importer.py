@@ -10,12 +10,12 @@ from typing import TypeAlias, cast
 
 from flo._export.documents import describe, to_rows
 from flo._export.fields import Malformed
-from flo._rpc.caller import Caller
+from flo._rpc.caller import RpcCaller
 from flo.exceptions import ValidationError
 from flo.export_types import PROBLEMS_MAX, ImportResult
 from flo.functions._store.endpoints import endpoint_key
 from flo.functions._store.events import CURSOR
-from flo.functions._store.followers import FollowerEntry
+from flo.functions._store.followers import TriggerRegistryEntry
 from flo.functions._store.triggers import trigger_key
 from flo.wire.messages.engine_terms import ENGINE, home_of
 from flo.wire.messages.export import (
@@ -30,11 +30,11 @@ from flo.wire.messages.export import (
     SECTIONS,
     STREAMS,
     SYSTEM,
+    ExportRowKind,
     ImportRows,
     ImportRowsResult,
     Numbered,
     Row,
-    RowKind,
 )
 from flo.wire.messages.run_ids import slot_of_id
 from flo.wire.routing import partition_of_slot, stream_home
@@ -55,7 +55,7 @@ _Name: TypeAlias = tuple[int, bytes, bytes]
 
 
 async def import_objects(
-    caller: Caller,
+    caller: RpcCaller,
     objects: Iterable[Mapping[str, object]] | AsyncIterable[Mapping[str, object]],
     source: str,
     *,
@@ -86,7 +86,7 @@ def _rows_of(document: Mapping[str, object]) -> list[Row]:
 
 
 class _ImportJob:
-    def __init__(self, caller: Caller, source: str, flags: int) -> None:
+    def __init__(self, caller: RpcCaller, source: str, flags: int) -> None:
         self._caller = caller
         self._source = int.from_bytes(blake2b(source.encode(), digest_size=8).digest())
         self._flags = flags
@@ -136,7 +136,7 @@ class _ImportJob:
             self._cursors.append(row)
         is_endpoint = bool(home and key == endpoint_key(home))
         if is_endpoint or key == (trigger_key(home) if home else CURSOR):
-            entry = FollowerEntry(namespace, home or b"", is_endpoint).key
+            entry = TriggerRegistryEntry(namespace, home or b"", is_endpoint).key
             self._registry.append((row[0], ENGINE, entry, 0, value if home else b""))
 
     async def _add_function(self, row: Row) -> None:
@@ -164,7 +164,7 @@ class _ImportJob:
 
     def _home_of(self, row: Row) -> int:
         namespace, name = cast("tuple[bytes, bytes]", row[1:3])
-        home = home_of(name) or b"" if row[0] == RowKind.SYSTEM else name
+        home = home_of(name) or b"" if row[0] == ExportRowKind.SYSTEM else name
         return self._caller.partition_of(namespace, home)
 
     async def _add_data(self, row: Row) -> None:
@@ -211,7 +211,7 @@ class _ImportJob:
             imported = await self.send(partition, tuple(rows), self._flags)
         for (_, row), outcome in zip(rows, imported.outcomes, strict=True):
             section = SECTIONS[cast(int, row[0])]
-            if row[0] == RowKind.RUN_INPUT:
+            if row[0] == ExportRowKind.RUN_INPUT:
                 self._count(row, outcome, _RUN_REFUSED)
             elif section == SYSTEM and row[1] == ENGINE:
                 continue  # No object of the file.

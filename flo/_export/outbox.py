@@ -8,7 +8,7 @@ import asyncio
 import time
 from typing import NamedTuple, cast
 
-from flo._rpc.caller import Caller
+from flo._rpc.caller import RpcCaller
 from flo.exceptions import ServerError, UnavailableError
 from flo.wire.admin.export import unpack_rows
 from flo.wire.messages.export import ExportPage, ExportRead
@@ -25,7 +25,7 @@ class _OutboxStatus(NamedTuple):
     newest: int
 
 
-async def await_posts(caller: Caller) -> bool:
+async def await_posts(caller: RpcCaller) -> bool:
     """Returns when all posts made before are delivered; false if the cluster is too old to have
     runs. Raises FloError."""
     partitions = range(caller.partition_count)
@@ -40,7 +40,7 @@ async def await_posts(caller: Caller) -> bool:
     return True
 
 
-async def _has_runs(caller: Caller, partition: int) -> bool:
+async def _has_runs(caller: RpcCaller, partition: int) -> bool:
     try:
         return bool((await _read(caller, partition)).has_runs)
     except ServerError as error:
@@ -50,7 +50,7 @@ async def _has_runs(caller: Caller, partition: int) -> bool:
         raise
 
 
-async def _await_delivery(caller: Caller, partition: int, posts: _OutboxStatus) -> None:
+async def _await_delivery(caller: RpcCaller, partition: int, posts: _OutboxStatus) -> None:
     oldest, since = posts.oldest, time.monotonic()
     while 0 < oldest <= posts.newest:
         before, oldest = oldest, (await _read(caller, partition)).oldest
@@ -66,7 +66,7 @@ async def _await_delivery(caller: Caller, partition: int, posts: _OutboxStatus) 
             )
 
 
-async def _read(caller: Caller, partition: int) -> _OutboxStatus:
+async def _read(caller: RpcCaller, partition: int) -> _OutboxStatus:
     page = await caller.call(ExportRead(partition, after=OF_POSTS), partition=partition)
     (row,) = unpack_rows(cast(ExportPage, page).rows)
     return _OutboxStatus(*cast("tuple[int, int, int]", row[:3]))

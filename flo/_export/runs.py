@@ -9,16 +9,16 @@ from flo.wire import run_terms as terms
 from flo.wire.errors import ProtocolError
 from flo.wire.limits import NAMESPACE_BYTES_MAX, TTL_MS_MAX, U8_MAX, U32_MAX
 from flo.wire.messages.engine_terms import SYSTEM_KEY_BYTES_MAX, home_of, system_key
+from flo.wire.messages.export import ExportRowKind, Row
 from flo.wire.messages.export import Field as Value
-from flo.wire.messages.export import Row, RowKind
 from flo.wire.messages.export_runs import (
     COUNT_MAX,
     KEPT_MESSAGES_MAX,
     SEQ_MAX,
     TIME_MS_MAX,
-    WholeRun,
+    AssembledExportedRun,
 )
-from flo.wire.messages.run import Headers, Settings
+from flo.wire.messages.run import FunctionRunSettings, Headers
 from flo.wire.messages.run_edits import EDITED_BYTES_MAX
 from flo.wire.messages.run_ids import format_id, parse_id
 from flo.wire.run_terms import DATA_BYTES_MAX, NAME_BYTES_MAX, STEPS_MAX, TEXT_BYTES_MAX, RunState
@@ -185,7 +185,7 @@ _NAMES = (Text("namespace", NAMESPACE_BYTES_MAX, is_name=True), _NameField("func
 FUNCTION_FIELDS: tuple[Field, ...] = (
     *(*_NAMES, *_numbers(1, "spread", "deleted"), Number("revision", most=COUNT_MAX)),
     Number("attempts", least=1, most=U32_MAX),
-    *(Number(name, most=TTL_MS_MAX) for name in Settings._fields[1:-1]),
+    *(Number(name, most=TTL_MS_MAX) for name in FunctionRunSettings._fields[1:-1]),
     *(*_numbers(1, "counts_all"), _text("about", TEXT_BYTES_MAX)),
 )
 RULE_FIELDS: tuple[Field, ...] = (
@@ -229,9 +229,9 @@ _STEP: tuple[Field, ...] = (
 _MESSAGE = (_NameField("name"), Text("data", DATA_BYTES_MAX))
 _NOTE = (_NameField("kind"), _text("detail", EDITED_BYTES_MAX), Number("at_ms", most=TIME_MS_MAX))
 _LISTS = {
-    int(RowKind.RUN_MESSAGE): _ListField("messages", KEPT_MESSAGES_MAX, *_MESSAGE),
-    int(RowKind.RUN_NOTE): _ListField("notes", terms.HISTORY_MAX, *_NOTE),
-    int(RowKind.RUN_STEP): _ListField("steps", STEPS_MAX, *_STEP),
+    int(ExportRowKind.RUN_MESSAGE): _ListField("messages", KEPT_MESSAGES_MAX, *_MESSAGE),
+    int(ExportRowKind.RUN_NOTE): _ListField("notes", terms.HISTORY_MAX, *_NOTE),
+    int(ExportRowKind.RUN_STEP): _ListField("steps", STEPS_MAX, *_STEP),
 }
 _KNOWN = {"type", *_names_of(_RUN), *(each.name for each in _LISTS.values())}
 
@@ -239,7 +239,7 @@ _KNOWN = {"type", *_names_of(_RUN), *(each.name for each in _LISTS.values())}
 def run_document(parts: list[Row]) -> Document:
     """The document of a run. If it went on while its parts were read, its new steps are left out,
     and a wait that has ended wakes it."""
-    whole = WholeRun(parts)
+    whole = AssembledExportedRun(parts)
     head, steps = whole.head, whole.steps[: whole.head.steps]
     if head.state == RunState.WAITING and any(step.order > head.order for step in steps):
         head = head._replace(state=int(RunState.READY), wakes_after=0)
@@ -256,10 +256,10 @@ def run_parts(document: Document) -> list[Row]:
     *fields, data, key, headers, scheduled_ms = _read(_RUN, document, _KNOWN)
     origin = (key, headers, scheduled_ms) if key or headers or scheduled_ms else ()
     of = fields[:4]
-    parts: list[Row] = [(int(RowKind.RUN), *fields)]
+    parts: list[Row] = [(int(ExportRowKind.RUN), *fields)]
     parts += [(kind, *of, *item) for kind, items in _LISTS.items() for item in items.read(document)]
-    parts.append((int(RowKind.RUN_INPUT), *of, data, *origin))
-    flaw = WholeRun(parts).flaw()
+    parts.append((int(ExportRowKind.RUN_INPUT), *of, data, *origin))
+    flaw = AssembledExportedRun(parts).flaw()
     if flaw:
         raise Malformed(flaw)
     return parts

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final, cast
 from flo._rpc.sessions import Session
 from flo._validation.names import decode_key
 from flo.exceptions import Outcome
-from flo.wire.messages.access import KeyCreate, KeyRemove, KeyRequire
+from flo.wire.messages.access import AccessKeyCreate, AccessKeyRemove, SetAuthRequired
 from flo.wire.messages.core import Body, CallContext, KvGet, KvMget, OpenSession
 from flo.wire.messages.group import GroupClaim, GroupInfo, GroupRead
 from flo.wire.messages.kv import KvHistory
@@ -30,7 +30,7 @@ _DETAILED: Final = frozenset(
 """Requests whose responses have fields that earlier clients do not read."""
 _ENQUEUES: Final = frozenset((QueueEnqueue, QueueEnqueueBatch))
 """Their responses have such fields if they have a deduplication key."""
-_REPEATABLE: Final = frozenset((KeyCreate, KeyRemove, KeyRequire, MembersChange))
+_REPEATABLE: Final = frozenset((AccessKeyCreate, AccessKeyRemove, SetAuthRequired, MembersChange))
 """Requests that change something, and need no session: a second copy changes nothing."""
 
 
@@ -44,7 +44,7 @@ class CancellationScope:
         self.ended: ChannelLost | None = None
 
 
-class RepeatedCommits:
+class CommitRetryState:
     """Links the calls in which a program repeats one commit after unknown outcomes. They share a
     sequence number, so the node can tell whether an earlier one has run."""
 
@@ -121,7 +121,7 @@ class Call:
         self.session: Session | None = None
         self.sequence = (0, 0)
         self.may_have_run = False
-        self.copies: RepeatedCommits | None = None
+        self.copies: CommitRetryState | None = None
 
     @property
     def outcome(self) -> Outcome:

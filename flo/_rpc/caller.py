@@ -9,13 +9,13 @@ from time import time_ns
 from typing import Final, TypeVar, cast
 
 from flo._rpc import errors as failures
-from flo._rpc.call import Call, CancellationScope, RepeatedCommits
+from flo._rpc.call import Call, CancellationScope, CommitRetryState
 from flo._rpc.call_events import CallReporter
 from flo._rpc.connection import Connection
 from flo._rpc.deadlines import DeadlineTimer
 from flo._rpc.endpoints import Endpoint
 from flo._rpc.held_leases import LeaseHolderRegistry
-from flo._rpc.loop_guard import OwningLoop
+from flo._rpc.loop_guard import EventLoopGuard
 from flo._rpc.observer import CallRetried, EventReporter
 from flo._rpc.router import Router
 from flo._rpc.sessions import PartitionSessions, Session
@@ -41,7 +41,7 @@ from flo.wire.messages.core import (
     SessionOpened,
 )
 from flo.wire.messages.deliveries import TAKES, delivers, report
-from flo.wire.messages.outcomes import Outcome
+from flo.wire.messages.outcomes import DeliveryOutcome
 from flo.wire.messages.releases import RELEASE_MS, lacks_session, release_context
 from flo.wire.status import Ran, Reason, Refusal
 
@@ -61,7 +61,7 @@ _FAILED: Final = (Refusal, ChannelLost, DeadlineExpired)
 _T = TypeVar("_T")
 
 
-class Caller:
+class RpcCaller:
     """Makes calls. Beyond `in_flight_max`, further calls queue in order of arrival.
 
     `watch` is notified of every call of the program; None costs nothing. With `recovers_takes`,
@@ -92,7 +92,7 @@ class Caller:
         self._recovers_takes = recovers_takes and retry.max_attempts > 1
         self.tracer = None if watch is None else watch.tracer
         self.slots = ConcurrencyLimiter(in_flight_max)
-        self.home = OwningLoop()
+        self.home = EventLoopGuard()
         self.kept = LeaseHolderRegistry()
         self.interruptions = 0
         self.wall_ms: Callable[[], int] = lambda: time_ns() // 1_000_000
@@ -179,7 +179,7 @@ class Caller:
             return self._run(call)
         return self._watch.watch(call, self._run(call))
 
-    async def commit(self, body: Body, partition: int, copies: RepeatedCommits) -> Result:
+    async def commit(self, body: Body, partition: int, copies: CommitRetryState) -> Result:
         """Like `call`, for a write that runs once in any session, and that the program may repeat
         with the same `copies`."""
         self.home.check()
@@ -358,7 +358,7 @@ class Caller:
 
     def _give_back(self, call: Call, reply: Reply) -> "asyncio.Future[Reply] | None":
         """Releases what the latest attempt has leased, if anything: the program does not get it."""
-        unseen = report(call.body, reply, Outcome.UNSEEN)
+        unseen = report(call.body, reply, DeliveryOutcome.UNSEEN)
         if unseen is None or call.channel is None:
             return None
         # Only a recovered answer may have been released by somebody else.

@@ -26,7 +26,7 @@ from flo.wire.errors import Fault, LocalProtocolError
 from flo.wire.errors import ProtocolError as WireError
 from flo.wire.messages.core import Body, CallContext, CancelWait, Ping
 from flo.wire.messages.deliveries import TAKES, report
-from flo.wire.messages.outcomes import Outcome
+from flo.wire.messages.outcomes import DeliveryOutcome
 from flo.wire.messages.releases import WITHOUT_SESSION, lacks_session, release_context
 from flo.wire.status import Ran, Reason, Refusal
 
@@ -389,7 +389,7 @@ class Connection(asyncio.Protocol, asyncio.BufferedProtocol):
         if context is not None and context.session:
             self._free_session(context.session)
         body = self._taking.pop(request_id, None)
-        unseen = None if body is None else report(body, result, Outcome.UNSEEN)
+        unseen = None if body is None else report(body, result, DeliveryOutcome.UNSEEN)
         if unseen is not None and not is_wanted:
             self._release(unseen, release_context(context, unseen))
         elif unseen is not None and self._loop.time() - self._last_sent_s > _SIGN_AFTER_S:

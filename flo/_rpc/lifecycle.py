@@ -1,12 +1,12 @@
 """Everything that a client has only while it is open: connections, background tasks, its
-`Caller`."""
+`RpcCaller`."""
 
 import asyncio
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
 
 from flo._rpc.call_events import CallReporter
-from flo._rpc.caller import Caller, timeout_s
+from flo._rpc.caller import RpcCaller, timeout_s
 from flo._rpc.connection import Connection
 from flo._rpc.discovery import NodeDiscovery
 from flo._rpc.endpoints import Endpoint
@@ -14,7 +14,7 @@ from flo._rpc.failover import FailoverMonitor
 from flo._rpc.health import ClientHealth
 from flo._rpc.identity import ClusterPinningConnector
 from flo._rpc.observer import ClientObserver, EventReporter
-from flo._rpc.pool import Pool
+from flo._rpc.pool import NodeConnectionPool
 from flo._rpc.router import Router
 from flo._rpc.tracing import find_tracer
 from flo._rpc.transport import Connector
@@ -29,7 +29,7 @@ ASK_NEXT_AFTER_S = 0.25
 
 
 @dataclass(frozen=True, slots=True)
-class LinkSettings:
+class ClusterConnectionSettings:
     """Settings that stay the same when a client is closed and opened again."""
 
     endpoints: tuple[Endpoint, ...]
@@ -48,7 +48,7 @@ class LinkSettings:
 class ClusterConnection:
     """The connection to one cluster. Open and close it in the event loop that uses it."""
 
-    def __init__(self, settings: LinkSettings) -> None:
+    def __init__(self, settings: ClusterConnectionSettings) -> None:
         self._settings = settings
         self._tasks = TaskOwner()
         reporter = EventReporter(settings.observer)
@@ -63,7 +63,7 @@ class ClusterConnection:
             known=self._addresses,
             on_change=self._invalidate_sessions,
         )
-        self.pool = Pool(
+        self.pool = NodeConnectionPool(
             settings.endpoints,
             self._connector,
             self._tasks,
@@ -73,7 +73,7 @@ class ClusterConnection:
             unconfirmed=self._connector.unconfirmed,
         )
         self._router.attach(self.pool)
-        self.caller = Caller(
+        self.caller = RpcCaller(
             self._router,
             reporter,
             timeout_ms=settings.timeout_ms,

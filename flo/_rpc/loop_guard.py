@@ -8,7 +8,7 @@ from flo._util.system import after_fork
 from flo.exceptions import WrongLoopError
 
 
-class OwningLoop:
+class EventLoopGuard:
     """The running loop, its thread and this process.
 
     `check` is for rare calls. Frequent ones compare `thread` themselves, and check that `loop` is
@@ -47,7 +47,7 @@ class OwningLoop:
             )
 
 
-_owning_loops: WeakSet[OwningLoop] = WeakSet()
+_owning_loops: WeakSet[EventLoopGuard] = WeakSet()
 
 
 def _forked() -> None:

@@ -45,7 +45,7 @@ NOT_DIALLED = (
 _RECONNECT = RetryPolicy(initial_backoff_ms=20, max_backoff_ms=2_000)
 
 
-class Pool:
+class NodeConnectionPool:
     """Channels by address.
 
     The user's `endpoints` are kept forever; other addresses come from the partition table and the

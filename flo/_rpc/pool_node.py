@@ -72,7 +72,7 @@ class PoolNode:
         return self.refused_s is not None and now < self.refused_s + REFUSED_PAUSE_S
 
 
-class KeyRefusal(NamedTuple):
+class ApiKeyRejection(NamedTuple):
     """A node has refused the key, and no other has accepted it."""
 
     error: UnauthorizedError
@@ -80,7 +80,7 @@ class KeyRefusal(NamedTuple):
     """How long to wait for other nodes before the error is raised."""
 
 
-def refusal_among(nodes: Mapping[Endpoint, PoolNode], now: float) -> KeyRefusal | None:
+def refusal_among(nodes: Mapping[Endpoint, PoolNode], now: float) -> ApiKeyRejection | None:
     """The earliest refusal of the key by a node that is not being asked again."""
     found = [
         (node.refused_s, endpoint)
@@ -92,7 +92,7 @@ def refusal_among(nodes: Mapping[Endpoint, PoolNode], now: float) -> KeyRefusal 
     refused_s, endpoint = min(found)
     error = UnauthorizedError(f"{nodes[endpoint].error} (at {endpoint})", ran=Ran.NO)
     is_trying = any(node.connecting is not None for node in nodes.values())
-    return KeyRefusal(error, max(0.0, refused_s + _OTHERS_S - now) if is_trying else 0.0)
+    return ApiKeyRejection(error, max(0.0, refused_s + _OTHERS_S - now) if is_trying else 0.0)
 
 
 def connection_error(nodes: Iterable[PoolNode], message: str) -> ConnectionFailedError:

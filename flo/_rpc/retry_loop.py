@@ -7,7 +7,7 @@ from math import inf
 from time import monotonic
 from typing import TypeVar
 
-from flo._rpc.caller import Caller
+from flo._rpc.caller import RpcCaller
 from flo.exceptions import FloError
 from flo.retry import RetryPolicy
 
@@ -21,7 +21,7 @@ _T = TypeVar("_T")
 
 
 async def persist(
-    caller: Callable[[], Caller], call: Callable[[], Awaitable[_T]], until: float = inf
+    caller: Callable[[], RpcCaller], call: Callable[[], Awaitable[_T]], until: float = inf
 ) -> _T:
     """Returns the call's result, after as many attempts as it takes, or as begin before `until` on
     the monotonic clock.

@@ -5,7 +5,7 @@ import logging
 from collections.abc import Awaitable, Callable, Iterable
 
 from flo._rpc.endpoints import Endpoint, parse_endpoint
-from flo._rpc.pool import Pool
+from flo._rpc.pool import NodeConnectionPool
 from flo._rpc.transport import Channel
 from flo.exceptions import FloError, InvalidEndpointError
 from flo.wire.messages.core import PartitionTable
@@ -28,7 +28,7 @@ class Router:
 
     def __init__(self, on_renumbered: Callable[[], None]) -> None:
         self._on_renumbered = on_renumbered
-        self._pool: Pool | None = None
+        self._pool: NodeConnectionPool | None = None
         self._leaders: list[Endpoint | None] = []
         # The chosen channel of each partition; reset whenever the choice may change.
         self._chosen: list[Channel | None] = []
@@ -43,12 +43,12 @@ class Router:
         self._draining: set[Channel] = set()
         """These come before the silent ones, and after all others."""
 
-    def attach(self, pool: Pool) -> None:
+    def attach(self, pool: NodeConnectionPool) -> None:
         """Sets the connections to choose from; call it first."""
         self._pool = pool
 
     @property
-    def pool(self) -> Pool:
+    def pool(self) -> NodeConnectionPool:
         assert self._pool is not None, "attach() must be called before the pool is used"
         return self._pool
 

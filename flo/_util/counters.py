@@ -5,7 +5,7 @@ from typing import TypeVar
 from flo.wire.counters import number_of
 
 
-class MaybeCounter:
+class CounterValueMixin:
     """Base class of read results that adds `counter`, which does not affect equality or `repr`."""
 
     value: bytes
@@ -20,7 +20,7 @@ class MaybeCounter:
         return number_of(self.value) if self._is_counter else None
 
 
-_C = TypeVar("_C", bound=MaybeCounter)
+_C = TypeVar("_C", bound=CounterValueMixin)
 
 
 def marked(result: _C, *, is_counter: bool) -> _C:

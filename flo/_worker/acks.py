@@ -8,7 +8,7 @@ one outcome at a time, which every server understands.
 from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple, TypeAlias, cast
 
-from flo._rpc.caller import Caller
+from flo._rpc.caller import RpcCaller
 from flo._validation.stream_arguments import place_of
 from flo.argument_types import Duration
 from flo.queue_types import MessageSeq
@@ -16,7 +16,7 @@ from flo.stream_types import StreamID
 from flo.wire.messages import group as group_messages
 from flo.wire.messages import queue as queue_messages
 from flo.wire.messages.core import Body, Result
-from flo.wire.messages.outcomes import Outcome, SettleResult
+from flo.wire.messages.outcomes import DeliveryOutcome, SettleResult
 from flo.wire.routing import stream_home
 
 Key: TypeAlias = int | StreamID
@@ -27,7 +27,7 @@ class DeliveryReport(NamedTuple):
     """What becomes of a delivery. `ms` is for the outcomes that have a time."""
 
     key: Key
-    outcome: Outcome
+    outcome: DeliveryOutcome
     ms: int | None = None
 
 
@@ -39,7 +39,9 @@ def token_of(key: Key) -> int:
 class Acknowledger:
     """Takes the reports of one queue or group."""
 
-    def __init__(self, caller: Callable[[], Caller], where: tuple[bytes, ...], home: bytes) -> None:
+    def __init__(
+        self, caller: Callable[[], RpcCaller], where: tuple[bytes, ...], home: bytes
+    ) -> None:
         """`home` is the key whose partition has the queue or group."""
         self._caller = caller
         self.where = where
@@ -63,7 +65,7 @@ class Acknowledger:
     async def report_all(
         self,
         keys: Sequence[Key],
-        outcome: Outcome,
+        outcome: DeliveryOutcome,
         ms: int | None = None,
         *,
         timeout_ms: Duration | None = None,
@@ -73,7 +75,11 @@ class Acknowledger:
         await self._report_alike(keys, outcome, ms, timeout_ms)
 
     async def _report_alike(
-        self, keys: Sequence[Key], outcome: Outcome, ms: int | None, timeout_ms: Duration | None
+        self,
+        keys: Sequence[Key],
+        outcome: DeliveryOutcome,
+        ms: int | None,
+        timeout_ms: Duration | None,
     ) -> None:
         plain = None if any(map(token_of, keys)) else self._plain(keys, outcome, ms)
         if plain is None:
@@ -94,7 +100,7 @@ class Acknowledger:
     def _settlement(self, reports: Sequence[DeliveryReport]) -> Body:
         raise NotImplementedError
 
-    def _plain(self, keys: Sequence[Key], outcome: Outcome, ms: int | None) -> Body | None:
+    def _plain(self, keys: Sequence[Key], outcome: DeliveryOutcome, ms: int | None) -> Body | None:
         """The request without tokens; None if there is none that says this."""
         raise NotImplementedError
 
@@ -102,7 +108,7 @@ class Acknowledger:
 class QueueAcknowledger(Acknowledger):
     """The acknowledger of a queue."""
 
-    def __init__(self, caller: Callable[[], Caller], namespace: bytes, queue: bytes) -> None:
+    def __init__(self, caller: Callable[[], RpcCaller], namespace: bytes, queue: bytes) -> None:
         self._where = (namespace, queue)
         super().__init__(caller, self._where, queue)
 
@@ -110,27 +116,27 @@ class QueueAcknowledger(Acknowledger):
         return queue_messages.QueueSettle(
             *self._where,
             tuple(
-                queue_messages.SettledMessage(int(cast(int, key)), token_of(key), outcome, ms)
+                queue_messages.MessageOutcomeReport(int(cast(int, key)), token_of(key), outcome, ms)
                 for key, outcome, ms in reports
             ),
         )
 
-    def _plain(self, keys: Sequence[Key], outcome: Outcome, ms: int | None) -> Body | None:
+    def _plain(self, keys: Sequence[Key], outcome: DeliveryOutcome, ms: int | None) -> Body | None:
         sequences = tuple(map(int, cast("Sequence[int]", keys)))
-        if outcome is Outcome.DONE:
+        if outcome is DeliveryOutcome.DONE:
             return queue_messages.QueueAck(*self._where, sequences)
-        if outcome is Outcome.HELD:
+        if outcome is DeliveryOutcome.HELD:
             return queue_messages.QueueTouch(*self._where, sequences, ms)
-        if outcome is Outcome.BACK and ms:
+        if outcome is DeliveryOutcome.BACK and ms:
             return None
-        return queue_messages.QueueNack(*self._where, sequences, outcome is Outcome.DEAD)
+        return queue_messages.QueueNack(*self._where, sequences, outcome is DeliveryOutcome.DEAD)
 
 
 class GroupAcknowledger(Acknowledger):
     """The acknowledger of a consumer group, for one consumer; its name may be empty."""
 
     def __init__(
-        self, caller: Callable[[], Caller], where: tuple[bytes, bytes, bytes], consumer: bytes
+        self, caller: Callable[[], RpcCaller], where: tuple[bytes, bytes, bytes], consumer: bytes
     ) -> None:
         super().__init__(caller, where, stream_home(where[1]))
         self._where = (*where, consumer)
@@ -139,25 +145,27 @@ class GroupAcknowledger(Acknowledger):
         return group_messages.GroupSettle(
             *self._where,
             tuple(
-                group_messages.SettledRecord(
+                group_messages.RecordOutcomeReport(
                     place_of(cast(StreamID, key)), token_of(key), outcome, ms
                 )
                 for key, outcome, ms in reports
             ),
         )
 
-    def _plain(self, keys: Sequence[Key], outcome: Outcome, ms: int | None) -> Body | None:
+    def _plain(self, keys: Sequence[Key], outcome: DeliveryOutcome, ms: int | None) -> Body | None:
         ids = tuple(map(place_of, cast("Sequence[StreamID]", keys)))
-        if outcome is Outcome.DONE:
+        if outcome is DeliveryOutcome.DONE:
             return group_messages.GroupAck(*self._where, ids)
-        if outcome is Outcome.HELD:
+        if outcome is DeliveryOutcome.HELD:
             return group_messages.GroupTouch(*self._where, ids, ms)
         return group_messages.GroupNack(*self._where, ids, ms or 0)
 
 
-def _alike(reports: Iterable[DeliveryReport]) -> list[tuple[Outcome, int | None, list[Key]]]:
+def _alike(
+    reports: Iterable[DeliveryReport],
+) -> list[tuple[DeliveryOutcome, int | None, list[Key]]]:
     """The reports by outcome, in the order in which each was first reported."""
-    found: dict[tuple[Outcome, int | None], list[Key]] = {}
+    found: dict[tuple[DeliveryOutcome, int | None], list[Key]] = {}
     for key, outcome, ms in reports:
         found.setdefault((outcome, ms), []).append(key)
     return [(outcome, ms, keys) for (outcome, ms), keys in found.items()]

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from flo._rpc.retry_loop import PAUSES, insist
 from flo._validation.checks import ms_of, number_of
 from flo._validation.payloads import payload_of
-from flo._worker.action_rotation import ActionRotation
+from flo._worker.action_rotation import RoundRobinActionPoller
 from flo._worker.handler import NotAsyncError, run_handler, too_long
 from flo.action_context import ActionContext, ActionHandler, ActionResult, ActionWorkerOptions
 from flo.action_types import (
@@ -61,7 +61,7 @@ class ActionWorkerLoop:
         self._actions = dict(actions)
         self._running: set[asyncio.Task[None]] = set()
         self._capacity = asyncio.Semaphore(config.concurrency)
-        self._rotation = ActionRotation(
+        self._rotation = RoundRobinActionPoller(
             client._open_caller, client.namespace, config.worker_id, list(actions)
         )
         self._poller: asyncio.Task[None] | None = None

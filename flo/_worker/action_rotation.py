@@ -8,27 +8,27 @@ from contextlib import suppress
 from time import monotonic
 from typing import Any, cast
 
-from flo._rpc.caller import Caller
+from flo._rpc.caller import RpcCaller
 from flo._worker.assignments import task_of
 from flo._worker.priorities import outranked
-from flo._worker.rotation import FunctionRotation
+from flo._worker.rotation import FunctionRoundRobin
 from flo.action_types import TaskAssignment
 from flo.exceptions import FloError
-from flo.wire.messages.action import ActionAwait, ActionAwaitResult, AssignedTask
+from flo.wire.messages.action import ActionTaskPoll, ActionTaskPollResult, AssignedTask
 from flo.wire.messages.run import Lease, RunGet, RunTouch
 from flo.wire.messages.run_ids import slot_of_id
 from flo.wire.runs.action_runs import id_of
 
 
-class ActionRotation:
+class RoundRobinActionPoller:
     def __init__(
-        self, caller: Callable[[], Caller], namespace: str, worker: str, actions: Sequence[str]
+        self, caller: Callable[[], RpcCaller], namespace: str, worker: str, actions: Sequence[str]
     ) -> None:
         self._caller = caller
         self._namespace = namespace.encode()
         self._worker = worker.encode()
         self._actions = [each.encode() for each in actions]
-        self._rotations: dict[int, FunctionRotation[bytes]] = {}
+        self._rotations: dict[int, FunctionRoundRobin[bytes]] = {}
         self._latest: tuple[int, bytes] | None = None
         """The partition and the run of the latest usual take."""
 
@@ -36,7 +36,7 @@ class ActionRotation:
         partition = self._partition_of(action.encode())
         if partition not in self._rotations:
             names = (each for each in self._actions if self._partition_of(each) == partition)
-            self._rotations[partition] = FunctionRotation(names)
+            self._rotations[partition] = FunctionRoundRobin(names)
         self._rotations[partition].note_usual({action.encode()}, is_full=True)
         self._latest = partition, run.encode()
 
@@ -59,12 +59,12 @@ class ActionRotation:
         return self._caller().partition_of(self._namespace, action)
 
     async def _await(self, actions: tuple[bytes, ...]) -> AssignedTask | None:
-        request = ActionAwait(self._namespace, self._worker, actions, 0)
+        request = ActionTaskPoll(self._namespace, self._worker, actions, 0)
         with suppress(FloError):  # The usual take tells of it.
             # The node of the usual takes, which knows whether the worker holds a suspect.
             at = self._partition_of(self._actions[0])
             return cast(
-                ActionAwaitResult, await self._caller().call(request, partition=at)
+                ActionTaskPollResult, await self._caller().call(request, partition=at)
             ).assignment
         return None
 

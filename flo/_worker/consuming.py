@@ -5,14 +5,14 @@ import logging
 from collections.abc import Awaitable, Callable, Iterable
 from time import perf_counter
 
-from flo._rpc.caller import Caller
+from flo._rpc.caller import RpcCaller
 from flo._rpc.held_leases import CLOSE_S
 from flo._rpc.retry_loop import persist
 from flo._worker.acks import DeliveryReport, Key, QueueAcknowledger
 from flo._worker.leases import DeliveryLeases
 from flo._worker.prefetch import DurationEstimator
 from flo.queue_types import DequeueResult, Message
-from flo.wire.messages.outcomes import Outcome
+from flo.wire.messages.outcomes import DeliveryOutcome
 
 PATIENCE_S = 5.0
 """What was taken ahead goes back when the body works on one message for so long."""
@@ -20,7 +20,7 @@ PATIENCE_S = 5.0
 _logger = logging.getLogger("flo")
 
 
-class ConsumedMessages:
+class LeasedMessageBuffer:
     """Implements `LeaseHolder`.
 
     The body's current message stays leased until the body asks for the next one. A few are
@@ -29,7 +29,7 @@ class ConsumedMessages:
 
     def __init__(
         self,
-        caller: Callable[[], Caller],
+        caller: Callable[[], RpcCaller],
         acknowledger: QueueAcknowledger,
         dequeue: Callable[[int], Awaitable[DequeueResult]],
         *,
@@ -129,7 +129,9 @@ class ConsumedMessages:
     def _return_ahead(self) -> None:
         if self._leases is not None and self._ahead:
             ahead, self._ahead = self._ahead, {}
-            self._leases.post([DeliveryReport(each.seq, Outcome.UNSEEN) for each in ahead.values()])
+            self._leases.post(
+                [DeliveryReport(each.seq, DeliveryOutcome.UNSEEN) for each in ahead.values()]
+            )
 
     def _on_lost(self, key: Key) -> None:
         if isinstance(key, int) and self._ahead.pop(key, None) is None:

@@ -12,10 +12,10 @@ from flo._worker.acks import Acknowledger, DeliveryReport, Key, token_of
 from flo._worker.leases import LEASE_MS, DeliveryLeases, Filed
 from flo._worker.ordering import OrderingGroups
 from flo.exceptions import FloError, LeaseLostError, NonRetryableError
-from flo.wire.messages.outcomes import Outcome
+from flo.wire.messages.outcomes import DeliveryOutcome
 from flo.worker_types import DeliveryContext
 
-_IN_ORDER = (Outcome.BACK, Outcome.FAILED)
+_IN_ORDER = (DeliveryOutcome.BACK, DeliveryOutcome.FAILED)
 """After these, what is behind in the ordering group has to wait too."""
 
 _logger = logging.getLogger("flo.worker")
@@ -68,7 +68,7 @@ class InFlightDelivery:
         self.taken_s = perf_counter()
         self.task: asyncio.Task[None] | None = None
         """The handler, once it was begun."""
-        self.outcome: Outcome | None = None
+        self.outcome: DeliveryOutcome | None = None
         """What was reported, which ends it."""
         self.is_lost = False
         """Another consumer has it."""
@@ -81,7 +81,7 @@ class InFlightDelivery:
         """Whether there is nothing left to do or to say."""
         return self.is_lost or self.outcome is not None
 
-    async def settle(self, outcome: Outcome, ms: int | None = None) -> None:
+    async def settle(self, outcome: DeliveryOutcome, ms: int | None = None) -> None:
         if not self.is_over:
             self.is_asking = True
             try:
@@ -132,17 +132,21 @@ class Consumer:
         }
         if early:
             self._leases.post(
-                [DeliveryReport(each.key, Outcome.UNSEEN) for each in taken if each.group in early]
+                [
+                    DeliveryReport(each.key, DeliveryOutcome.UNSEEN)
+                    for each in taken
+                    if each.group in early
+                ]
             )
         for each in taken:
             if each.group not in early:
                 self._receive(each)
 
     def settle(
-        self, delivery: InFlightDelivery, outcome: Outcome, ms: int | None = None
+        self, delivery: InFlightDelivery, outcome: DeliveryOutcome, ms: int | None = None
     ) -> asyncio.Future[Filed]:
         """Reports what becomes of a delivery; what has to wait for it goes back."""
-        if outcome is Outcome.HELD:
+        if outcome is DeliveryOutcome.HELD:
             filed = self._leases.post([DeliveryReport(delivery.key, outcome, LEASE_MS)])
             self._leases.hold(delivery.key)
             return filed
@@ -159,9 +163,9 @@ class Consumer:
         if delivery.is_lost:
             self._forget(delivery)
         elif delivery.outcome is None:
-            outcome = Outcome.DONE if error is None else Outcome.FAILED
+            outcome = DeliveryOutcome.DONE if error is None else DeliveryOutcome.FAILED
             if isinstance(error, NonRetryableError):
-                outcome = Outcome.DEAD
+                outcome = DeliveryOutcome.DEAD
             self.settle(delivery, outcome)
         self.skip(delivery)
 
@@ -192,7 +196,7 @@ class Consumer:
         """Gives back everything, and leaves the source."""
         self._return(self._waiting())
         for delivery in [each for each in self.deliveries.values() if not each.is_over]:
-            self.settle(delivery, Outcome.BACK)
+            self.settle(delivery, DeliveryOutcome.BACK)
         await self._leases.close(within_s)
         try:
             async with asyncio.timeout(within_s):
@@ -205,13 +209,17 @@ class Consumer:
         if token_of(key):
             self.source.acknowledger.settles = True
         known = self.deliveries.get(key)
-        if known is not None and not known.is_lost and known.outcome in (None, Outcome.DONE):
+        if (
+            known is not None
+            and not known.is_lost
+            and known.outcome in (None, DeliveryOutcome.DONE)
+        ):
             # Its lease had ended, and it has come back to this worker.
             known.key = key
             if known.outcome is None:
                 self._leases.hold(key, at_once=not self.source.is_leased)
             else:
-                self._leases.post([DeliveryReport(key, Outcome.DONE)])
+                self._leases.post([DeliveryReport(key, DeliveryOutcome.DONE)])
             return
         delivery = self.deliveries[key] = InFlightDelivery(self, taken)
         self._leases.hold(key, at_once=not self.source.is_leased)
@@ -253,7 +261,7 @@ class Consumer:
                 )
             return
         for delivery in deliveries:
-            if delivery.key in result and delivery.outcome is not Outcome.UNSEEN:
+            if delivery.key in result and delivery.outcome is not DeliveryOutcome.UNSEEN:
                 _logger.warning("%s: %s", self.name, lease_lost(delivery))
 
     def _on_lost(self, key: Key) -> None:
@@ -277,4 +285,4 @@ def lease_lost(delivery: InFlightDelivery) -> LeaseLostError:
 
 
 def _unseen(delivery: InFlightDelivery) -> tuple[InFlightDelivery, DeliveryReport]:
-    return delivery, DeliveryReport(delivery.key, Outcome.UNSEEN)
+    return delivery, DeliveryReport(delivery.key, DeliveryOutcome.UNSEEN)

@@ -9,7 +9,7 @@ from flo._rpc.retry_loop import PAUSES
 from flo._worker.acks import Acknowledger, DeliveryReport, Key, token_of
 from flo.exceptions import FloError
 from flo.wire.limits import GROUP_IDS_MAX
-from flo.wire.messages.outcomes import Outcome
+from flo.wire.messages.outcomes import DeliveryOutcome
 
 LEASE_MS = 30_000
 """For how long workers and loops lease: after a crash, others get the work within this time."""
@@ -22,7 +22,7 @@ Filed: TypeAlias = tuple[Key, ...] | FloError
 """The deliveries that another consumer has got since, or why the reports were refused for good."""
 
 
-class _ReportBatch(NamedTuple):
+class _DeliveryReportBatch(NamedTuple):
     reports: Sequence[DeliveryReport]
     filed: asyncio.Future[Filed]
 
@@ -44,7 +44,7 @@ class DeliveryLeases:
         self._loop = asyncio.get_running_loop()
         self._held: dict[Key, Key] = {}
         self._due: set[Key] = set()
-        self._posts: list[_ReportBatch] = []
+        self._posts: list[_DeliveryReportBatch] = []
         self._sender: asyncio.Task[None] | None = None
         self._timer: asyncio.TimerHandle | None = None
 
@@ -68,7 +68,7 @@ class DeliveryLeases:
         """Reports outcomes, in this order; the future never raises."""
         self.release(report.key for report in reports)
         filed: asyncio.Future[Filed] = self._loop.create_future()
-        self._posts.append(_ReportBatch(reports, filed))
+        self._posts.append(_DeliveryReportBatch(reports, filed))
         self._send_soon()
         return filed
 
@@ -120,10 +120,12 @@ class DeliveryLeases:
         finally:
             self._sender = None
 
-    async def _report(self, posts: list[_ReportBatch], renewals: list[Key]) -> FloError | None:
+    async def _report(
+        self, posts: list[_DeliveryReportBatch], renewals: list[Key]
+    ) -> FloError | None:
         """Returns an error if another attempt may help."""
         reports = [report for post in posts for report in post.reports]
-        reports += [DeliveryReport(key, Outcome.HELD, self._lease_ms) for key in renewals]
+        reports += [DeliveryReport(key, DeliveryOutcome.HELD, self._lease_ms) for key in renewals]
         try:
             lost = set(await self._acknowledger.report(reports)) if reports else set[int]()
         except FloError as error:
@@ -144,7 +146,7 @@ class DeliveryLeases:
                 self._on_lost(key)
         return None
 
-    def _next_posts(self) -> list[_ReportBatch]:
+    def _next_posts(self) -> list[_DeliveryReportBatch]:
         """As many as fit into a request, at least one."""
         count = size = 0
         for post in self._posts:

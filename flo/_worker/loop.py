@@ -15,7 +15,7 @@ from flo._worker.handler import NotAsyncError, cancelled, run_handler, too_long
 from flo._worker.inflight import Consumer, DeliverySource, InFlightDelivery, lease_lost
 from flo._worker.prefetch import DurationEstimator
 from flo.exceptions import FloError, LeaseLostError, ValidationError
-from flo.wire.messages.outcomes import Outcome
+from flo.wire.messages.outcomes import DeliveryOutcome
 from flo.worker_types import DeliveryContext
 
 PATIENCE_S = 5.0
@@ -173,7 +173,7 @@ class WorkerLoop:
         self._durations.note(took_s)
         consumer = delivery.consumer
         if error is not None and error is self._misuse:
-            consumer.settle(delivery, Outcome.UNSEEN)
+            consumer.settle(delivery, DeliveryOutcome.UNSEEN)
             return
         if isinstance(error, LeaseLostError):
             _logger.warning("%s: %s", consumer.name, error)

@@ -12,7 +12,7 @@ from typing import Generic, NamedTuple, TypeVar
 _T = TypeVar("_T")
 
 
-class _GroupFailure(NamedTuple):
+class _OrderingGroupFailure(NamedTuple):
     """A failure in an ordering group: what failed, and the last request that may have been answered
     before the server knew of it; None until it knows."""
 
@@ -25,7 +25,7 @@ class OrderingGroups(Generic[_T]):
 
     def __init__(self) -> None:
         self._ordering_groups: dict[int, deque[_T]] = {}
-        self._breaks: dict[int, _GroupFailure] = {}
+        self._breaks: dict[int, _OrderingGroupFailure] = {}
 
     def accepts(self, group: int, keys: Sequence[Hashable], request: int) -> bool:
         """Whether what a request has delivered of an ordering group, with these keys, comes in
@@ -56,13 +56,13 @@ class OrderingGroups(Generic[_T]):
 
     def fail(self, group: int, key: Hashable) -> list[_T]:
         """The first of an ordering group has failed: returns what was behind it."""
-        self._breaks[group] = _GroupFailure(key)
+        self._breaks[group] = _OrderingGroupFailure(key)
         return self._cut(group)
 
     def know(self, group: int, key: Hashable, request: int) -> None:
         """The server knows of a failure; `request` is the last one that was begun before."""
-        if self._breaks.get(group) == _GroupFailure(key):
-            self._breaks[group] = _GroupFailure(key, request)
+        if self._breaks.get(group) == _OrderingGroupFailure(key):
+            self._breaks[group] = _OrderingGroupFailure(key, request)
 
     def clear(self) -> list[_T]:
         """Returns everything that waits for another one."""

@@ -20,7 +20,7 @@ _SHORT_TAKES_MAX = 16
 _Name = TypeVar("_Name")
 
 
-class FunctionRotation(Generic[_Name]):
+class FunctionRoundRobin(Generic[_Name]):
     def __init__(self, names: Iterable[_Name]) -> None:
         self._resting_until = dict.fromkeys(names, 0.0)
         self._unserved: set[_Name] = set()

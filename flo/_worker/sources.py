@@ -13,7 +13,7 @@ from flo._worker.leases import LEASE_MS
 from flo.queue_types import Delivery, DequeueOptions
 from flo.stream_types import FIRST_ID, StreamGroupReadOptions, StreamID, StreamRecord
 from flo.wire.limits import QUEUE_COUNT_MAX
-from flo.wire.messages.outcomes import Outcome
+from flo.wire.messages.outcomes import DeliveryOutcome
 from flo.worker_types import QueueContext, QueueWorkerOptions, StreamContext, StreamWorkerOptions
 
 if TYPE_CHECKING:
@@ -111,7 +111,7 @@ class StreamSource:
         missed = [each for run in await self._find_missed(in_flight) for each in run]
         if missed:
             await self.acknowledger.report(
-                [DeliveryReport(each, Outcome.UNSEEN) for each in missed]
+                [DeliveryReport(each, DeliveryOutcome.UNSEEN) for each in missed]
             )
         await self._client.stream.group_leave(*self._place)
 

@@ -20,7 +20,7 @@ from flo.cli.common.processes import Backoff, describe_exit
 from flo.cli.common.terminal import echo
 
 if TYPE_CHECKING:
-    from cluster.assembly.machine import MemberNumbers
+    from cluster.assembly.machine import LocalMemberIndexes
     from cluster.config.node import NodeConfig
 
 logger = logging.getLogger("flo.node")
@@ -28,7 +28,7 @@ logger = logging.getLogger("flo.node")
 
 def supervise(
     config: "NodeConfig",
-    roster: "MemberNumbers",
+    roster: "LocalMemberIndexes",
     arguments: Sequence[str],
     signals: StopSignals,
     notify: Callable[[str], None],
@@ -39,13 +39,13 @@ def supervise(
     ignore_write_errors(sys.stdout)
     ignore_write_errors(sys.stderr)
     try:
-        return asyncio.run(Supervisor(config, roster, arguments, notify).run(signals))
+        return asyncio.run(NodeProcessSupervisor(config, roster, arguments, notify).run(signals))
     except StartError as error:
         say_why_it_ends(error, config)
         return EXIT_FAILED
 
 
-class Supervisor:
+class NodeProcessSupervisor:
     """The machine has started when member 0 and all members with data serve. Until then the failure
     of one ends all; afterwards it is started again. New members come last, as they may have to wait
     for the other machines."""
@@ -53,7 +53,7 @@ class Supervisor:
     def __init__(
         self,
         config: "NodeConfig",
-        roster: "MemberNumbers",
+        roster: "LocalMemberIndexes",
         arguments: Sequence[str],
         notify: Callable[[str], None],
     ) -> None:

@@ -31,7 +31,7 @@ from flo.cli.config.load import (
 from flo.cli.config.setting import Value
 from flo.cli.config.table import CONFIG_ENVIRONMENT, CONFIG_FLAG, TABLES
 from flo.cli.config.values import pairs_of
-from flo.cli.service_manager import ServiceManager
+from flo.cli.service_manager import SystemdNotifier
 
 if TYPE_CHECKING:
     from cluster.config.access import TlsConfig
@@ -130,7 +130,7 @@ def _run(
     from cluster.config.machine import member_config
     from cluster.process import run
 
-    arguments, notify = sys.argv[1:], ServiceManager().notify
+    arguments, notify = sys.argv[1:], SystemdNotifier().notify
     if member is not None:
         die_with_parent()
         _check_machine(config, [member[0]], chosen)

@@ -10,7 +10,7 @@ _SEND_S = 1.0
 logger = logging.getLogger("flo.node")
 
 
-class ServiceManager:
+class SystemdNotifier:
     """Takes the manager's address out of the environment, so that no child process gets it."""
 
     def __init__(self) -> None:

@@ -24,7 +24,7 @@ from flo.functions._store.arguments import backoff_ms, span_ms
 from flo.functions._store.converters import fields_of
 from flo.functions._store.event_records import event_name, path_of
 from flo.wire.limits import U32_MAX
-from flo.wire.messages.run_rules import CancelOn, Rules, Settings
+from flo.wire.messages.run_rules import CancelOnEventRule, FunctionRunSettings, RunSchedulingRules
 from flo.wire.run_terms import CANCEL_ON_MAX
 
 LEASE_MS_MIN = 5000
@@ -85,8 +85,8 @@ def settings_of(
     *,
     lease: Duration,
     keep: Duration,
-) -> Settings:
-    return Settings(
+) -> FunctionRunSettings:
+    return FunctionRunSettings(
         within("attempts", attempts, 1, U32_MAX),
         span_ms("lease", lease, LEASE_MS_MIN),
         *backoff_ms(backoff),
@@ -111,9 +111,9 @@ def rules_of(
     debounce: Debounce | None,
     throttle: tuple[int, Duration] | None,
     key: str | None,
-) -> Rules:
+) -> RunSchedulingRules:
     debounce_ms, debounce_max_ms = (0, 0) if debounce is None else _debounce_ms(debounce)
-    rules = Rules(
+    rules = RunSchedulingRules(
         key=b"" if key is None else path_of("key", key),
         concurrency=within_if_given("concurrency", concurrency, 1, U32_MAX) or 0,
         debounce_ms=debounce_ms,
@@ -152,7 +152,7 @@ def _throttle_ms(throttle: object) -> int:
     return -(-period_ms // count)
 
 
-def _cancellers(given: object) -> tuple[CancelOn, ...]:
+def _cancellers(given: object) -> tuple[CancelOnEventRule, ...]:
     if isinstance(given, str):
         given = [given]
     if isinstance(given, list):
@@ -165,12 +165,14 @@ def _cancellers(given: object) -> tuple[CancelOn, ...]:
             f'{{"order.cancelled": "id"}}'
         )
     return tuple(
-        CancelOn(event_name(name).encode(), b"" if path is None else path_of("cancel_on", path))
+        CancelOnEventRule(
+            event_name(name).encode(), b"" if path is None else path_of("cancel_on", path)
+        )
         for name, path in given.items()
     )
 
 
-def check_paths(function: str, rules: Rules, annotation: object) -> None:
+def check_paths(function: str, rules: RunSchedulingRules, annotation: object) -> None:
     """Refuses a field that the type of the input cannot have."""
     paths = [("key", rules.key), *[("cancel_on", each.path) for each in rules.cancel_on]]
     for option, path in paths:

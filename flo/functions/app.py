@@ -41,7 +41,7 @@ from flo.functions._store.values import Codec, annotated, annotation_of, codec_o
 from flo.functions.job_types import Failure
 from flo.functions.projection import Projection, State
 from flo.wire.limits import U32_MAX
-from flo.wire.messages.run_rules import Rules, Settings
+from flo.wire.messages.run_rules import FunctionRunSettings, RunSchedulingRules
 from flo.wire.phrases import INPUT_OF
 
 if TYPE_CHECKING:
@@ -49,7 +49,7 @@ if TYPE_CHECKING:
     from flo.functions.context import Context
     from flo.functions.current import Middleware
 
-_NO_RULES = Rules()
+_NO_RULES = RunSchedulingRules()
 _FIRST_POLICY = WorkerPolicy()
 
 In = TypeVar("In")
@@ -76,12 +76,12 @@ class Function(Generic[In, Out]):
         self,
         code: Callable[..., Any],
         name: str,
-        settings: Settings,
+        settings: FunctionRunSettings,
         *,
         app: str,
         version: int,
         spread: bool,
-        rules: Rules = _NO_RULES,
+        rules: RunSchedulingRules = _NO_RULES,
         on: tuple[str, ...] = (),
         schedule: Schedule | None = None,
         secrets: tuple[str, ...] = (),
@@ -231,7 +231,7 @@ if TYPE_CHECKING:
         ) -> _Returned: ...
 
 
-class _Decorator(Protocol):
+class _FunctionDecorator(Protocol):
     """The types of `App.function`: each form of code, and the options."""
 
     @overload
@@ -285,7 +285,7 @@ class _Decorator(Protocol):
         coalesce: bool = ...,
         inherit_priority: bool = ...,
         on_failure: Callable[..., object] | None = ...,
-    ) -> "_Decorator": ...
+    ) -> "_FunctionDecorator": ...
 
 
 def _schedule(every: Duration | None, timezone: str | None) -> Schedule | None:
@@ -294,12 +294,12 @@ def _schedule(every: Duration | None, timezone: str | None) -> Schedule | None:
     return None if every is None else schedule_of(every, timezone)
 
 
-def _with_defaults_of_edition(method: Callable[..., object]) -> _Decorator:
+def _with_defaults_of_edition(method: Callable[..., object]) -> _FunctionDecorator:
     @wraps(method)
     def function(app: "App", *args: object, **options: object) -> object:
         return method(app, *args, **{**app._edition.options, **options})
 
-    return cast(_Decorator, function)
+    return cast(_FunctionDecorator, function)
 
 
 class App:

@@ -4,7 +4,7 @@ from collections.abc import AsyncGenerator, Callable, Mapping
 from contextlib import aclosing
 from typing import Any
 
-from flo._rpc.caller import Caller
+from flo._rpc.caller import RpcCaller
 from flo._validation.checks import within_if_given
 from flo.functions._sourcing import entities as _entities
 from flo.functions._sourcing.entity_appends import append
@@ -27,7 +27,7 @@ class EntityOperations:
         await client.entities.append("order-7", "order.placed", {"total": 30}, type="order")
     """
 
-    def __init__(self, caller: Callable[[], Caller], namespace: bytes) -> None:
+    def __init__(self, caller: Callable[[], RpcCaller], namespace: bytes) -> None:
         self._gateway = Gateway(caller, namespace)
 
     async def append(

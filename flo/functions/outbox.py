@@ -131,7 +131,7 @@ class UnsentMessages:
         return unsent.receipt
 
 
-class _OutboxSection:
+class _OutboxWriterBase:
     def __init__(self, gateway: Gateway, add: Callable[[UnsentMessage], str]) -> None:
         self._gateway = gateway
         self._add = add
@@ -141,7 +141,7 @@ class _OutboxSection:
         return encoded, encode_key(encoded, name, what)
 
 
-class KVOutbox(_OutboxSection):
+class KVOutbox(_OutboxWriterBase):
     """Unconditional key-value writes of a transactional outbox, available as `outbox.kv`."""
 
     def put(self, key: str | bytes, value: Payload, options: PutOptions | None = None) -> None:
@@ -186,7 +186,7 @@ class KVOutbox(_OutboxSection):
         self._add(unsent_of(f"kv.incr {text_of(post.key)}", post).of(options.delta))
 
 
-class QueueOutbox(_OutboxSection):
+class QueueOutbox(_OutboxWriterBase):
     """Queue writes of a transactional outbox, available as `outbox.queue`."""
 
     def enqueue(self, queue: str, payload: Payload, options: EnqueueOptions | None = None) -> None:
@@ -204,7 +204,7 @@ class QueueOutbox(_OutboxSection):
         self._add(unsent_of(f"queue.enqueue {queue}", post).of(payload))
 
 
-class StreamOutbox(_OutboxSection):
+class StreamOutbox(_OutboxWriterBase):
     """Stream writes of a transactional outbox, available as `outbox.stream`."""
 
     def append(
@@ -228,7 +228,7 @@ class StreamOutbox(_OutboxSection):
         self._add(unsent_of(f"stream.append {stream}", post).of(payload))
 
 
-class Outbox(_OutboxSection):
+class Outbox(_OutboxWriterBase):
     """A transactional outbox for writes to any partition: `txn.outbox` or `ctx.outbox`.
 
     Its methods buffer writes, and are not awaited. The writes are committed with the transaction,

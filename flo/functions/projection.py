@@ -40,7 +40,7 @@ class Projection(Generic[State]):
         is_strict: bool = False,
     ) -> None:
         # Imported late: they need the module of `App`, which needs this one.
-        from flo.functions._sourcing.projection_rows import EXTERNAL, MANAGED, Definition
+        from flo.functions._sourcing.projection_rows import EXTERNAL, MANAGED, ProjectionDefinition
         from flo.functions._sourcing.projections import check
 
         update_wrapper(self, code, updated=())
@@ -52,7 +52,7 @@ class Projection(Generic[State]):
         self._is_async = any(map(inspect.iscoroutinefunction, (code, inspect.unwrap(code))))
         _check_code(code, name, initial, key)
         path = "" if key is None else "entity_id" if key == ENTITY else f"data.{key}"
-        self._definition = Definition(
+        self._definition = ProjectionDefinition(
             name, on, EXTERNAL if initial is None else MANAGED, path, version
         )
         check(self._definition)

@@ -6,14 +6,14 @@ from collections.abc import AsyncGenerator, Callable
 from contextlib import suppress
 from typing import Any, overload
 
-from flo._rpc.caller import Caller
+from flo._rpc.caller import RpcCaller
 from flo.argument_types import Duration
 from flo.exceptions import RequestTimeoutError, UnauthorizedError, ValidationError
 from flo.functions._sourcing import projection_rows as rows
 from flo.functions._sourcing.log import sequence_of
 from flo.functions._sourcing.projection_feed import CatchUpWaiter, key_of
 from flo.functions._sourcing.projection_rows import GLOBAL, MANAGED, SQL, StoredProjection
-from flo.functions._sourcing.projections import Projections
+from flo.functions._sourcing.projections import ProjectionRepository
 from flo.functions._store.arguments import span_ms
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.values import UNKNOWN
@@ -31,7 +31,7 @@ class ProjectionOperations:
             print(projection.name, projection.behind)
     """
 
-    def __init__(self, caller: Callable[[], Caller], namespace: bytes) -> None:
+    def __init__(self, caller: Callable[[], RpcCaller], namespace: bytes) -> None:
         self._gateway = Gateway(caller, namespace)
 
     @overload
@@ -65,7 +65,7 @@ class ProjectionOperations:
         """
         if not isinstance(key, str | int | None):
             raise ValidationError(f"invalid key {key!r:.80}: expected text or a whole number")
-        core, name = Projections(self._gateway), _name_of(projection)
+        core, name = ProjectionRepository(self._gateway), _name_of(projection)
         text = GLOBAL if key is None else key_of(key)
         stored = _managed(await core.get(name))
         if key is not None and not stored.definition.key:
@@ -91,7 +91,7 @@ class ProjectionOperations:
             async for key, state in client.projections.states(orders):
                 print(key, state)
         """
-        core, name = Projections(self._gateway), _name_of(projection)
+        core, name = ProjectionRepository(self._gateway), _name_of(projection)
         codec = UNKNOWN if isinstance(projection, str) else projection._state
         async for key, state in core.states(_managed(await core.get(name))):
             yield key, codec.decode(state.data, f"the state of {key!r}")
@@ -105,7 +105,7 @@ class ProjectionOperations:
         Example:
             print((await client.projections.status(orders)).state)  # active
         """
-        core = Projections(self._gateway)
+        core = ProjectionRepository(self._gateway)
         return await _info(core, await core.get(_name_of(projection)))
 
     async def list(self) -> builtins.list[ProjectionInfo]:
@@ -115,7 +115,7 @@ class ProjectionOperations:
             for projection in await client.projections.list():
                 print(projection.name, projection.state)
         """
-        core = Projections(self._gateway)
+        core = ProjectionRepository(self._gateway)
         return [await _info(core, each) for each in await core.all()]
 
     async def rebuild(self, projection: Projection[Any] | str) -> ProjectionInfo:
@@ -133,7 +133,7 @@ class ProjectionOperations:
         Example:
             print((await client.projections.rebuild(orders)).name)  # orders
         """
-        core = Projections(self._gateway)
+        core = ProjectionRepository(self._gateway)
         return await _info(core, await core.rebuild(_name_of(projection)))
 
     async def cancel_rebuild(self, projection: Projection[Any] | str) -> bool:
@@ -151,7 +151,7 @@ class ProjectionOperations:
         Example:
             print(await client.projections.cancel_rebuild(orders))  # False
         """
-        return await Projections(self._gateway).cancel(_name_of(projection))
+        return await ProjectionRepository(self._gateway).cancel(_name_of(projection))
 
     async def pause(self, projection: Projection[Any] | str) -> bool:
         """Pauses a projection, so that it applies no events until `resume`.
@@ -165,7 +165,7 @@ class ProjectionOperations:
         Example:
             print(await client.projections.pause(orders))  # True
         """
-        return await Projections(self._gateway).pause(_name_of(projection), True)
+        return await ProjectionRepository(self._gateway).pause(_name_of(projection), True)
 
     async def resume(self, projection: Projection[Any] | str) -> bool:
         """Resumes a paused projection.
@@ -179,7 +179,7 @@ class ProjectionOperations:
         Example:
             print(await client.projections.resume(orders))  # False
         """
-        return await Projections(self._gateway).pause(_name_of(projection), False)
+        return await ProjectionRepository(self._gateway).pause(_name_of(projection), False)
 
     async def delete(self, projection: Projection[Any] | str) -> bool:
         """Deletes a projection and its states. The events are not affected.
@@ -193,7 +193,7 @@ class ProjectionOperations:
         Example:
             print(await client.projections.delete("former"))  # False
         """
-        core = Projections(self._gateway)
+        core = ProjectionRepository(self._gateway)
         was_there = await core.delete(_name_of(projection))
         await core.sweep()
         return was_there
@@ -219,7 +219,7 @@ def _managed(stored: StoredProjection) -> StoredProjection:
 
 
 async def _fresh(
-    core: Projections, stored: StoredProjection, key: str, wait_ms: int
+    core: ProjectionRepository, stored: StoredProjection, key: str, wait_ms: int
 ) -> StoredProjection:
     chase = CatchUpWaiter(core, stored, (await core.log.info()).last, key)
     with suppress(TimeoutError):
@@ -241,7 +241,7 @@ async def _fresh(
     )
 
 
-async def _info(core: Projections, stored: StoredProjection) -> ProjectionInfo:
+async def _info(core: ProjectionRepository, stored: StoredProjection) -> ProjectionInfo:
     definition, progress, behind, done = stored.definition, stored.progress, None, None
     rebuild = progress.rebuild if progress.is_rebuilding and definition.mode != SQL else None
     if definition.mode != SQL:

@@ -36,7 +36,7 @@ from flo.functions.app import Out
 from flo.functions.run_types import STATES, RunDetails, RunEntry, RunInfo
 from flo.wire.messages import run as wire
 from flo.wire.messages.run_ids import format_id, slot_of_id, time_of_id
-from flo.wire.run_terms import STEPS_MAX, TEXT_BYTES_MAX, Order, RunState
+from flo.wire.run_terms import STEPS_MAX, TEXT_BYTES_MAX, RunControlAction, RunState
 
 _YOUNG_MS = 60_000
 _ARRIVAL_PAUSES_S = (0.005, 0.02, 0.075, 0.2, 0.3, 0.4, 0.5, 0.5)
@@ -109,7 +109,7 @@ class Run(Generic[Out]):
             )
         until = math.inf if timeout is None else monotonic() + span_ms("timeout", timeout) / 1000
 
-        def ask() -> Awaitable[wire.RunEnd]:
+        def ask() -> Awaitable[wire.RunAwaitResult]:
             wait_ms = math.ceil(max(0, min(BLOCK_MS, (until - monotonic()) * 1000)))
             body = wire.RunAwait(self._gateway.namespace, self._run, wait_ms)
             return self._gateway.ask(body, self._slot, wait_ms)
@@ -216,7 +216,9 @@ class Run(Generic[Out]):
             run = await client.start(greet, "Ada", delay="1h")
             print(await run.cancel("not needed"))  # True
         """
-        return await self._order(Order.CANCEL, data=encode_text(reason, "reason")[:TEXT_BYTES_MAX])
+        return await self._order(
+            RunControlAction.CANCEL, data=encode_text(reason, "reason")[:TEXT_BYTES_MAX]
+        )
 
     async def retry(self, from_step: int | None = None) -> bool:
         """Restarts an ended run, reusing the results of its successful steps.
@@ -238,7 +240,9 @@ class Run(Generic[Out]):
             await run.cancel()
             await run.retry()
         """
-        return await self._order(Order.RETRY, within_if_given("from_step", from_step, 0, STEPS_MAX))
+        return await self._order(
+            RunControlAction.RETRY, within_if_given("from_step", from_step, 0, STEPS_MAX)
+        )
 
     async def pause(self) -> bool:
         """Pauses the run, so that no worker picks it up. Its timers and waits continue.
@@ -250,7 +254,7 @@ class Run(Generic[Out]):
             run = await client.start(greet, "Ada", delay="1h")
             print(await run.pause())  # True
         """
-        return await self._order(Order.PAUSE)
+        return await self._order(RunControlAction.PAUSE)
 
     async def resume(self) -> bool:
         """Resumes a paused run, or retries a blocked run now.
@@ -262,7 +266,7 @@ class Run(Generic[Out]):
             run = await client.start(greet, "Ada", delay="1h")
             print(await run.resume())  # False
         """
-        return await self._order(Order.RESUME)
+        return await self._order(RunControlAction.RESUME)
 
     async def patch(self, step: int | str, value: object, reason: str = "") -> None:
         """Marks a step as successful with the given result. An open wait ends with that result.
@@ -333,7 +337,9 @@ class Run(Generic[Out]):
         found = await self._found(partial(self._gateway.ask, body, self._slot))
         return await history_of(self._gateway, found)
 
-    async def _order(self, order: Order, step: int | None = None, data: bytes = b"") -> bool:
+    async def _order(
+        self, order: RunControlAction, step: int | None = None, data: bytes = b""
+    ) -> bool:
         body = wire.RunControl(self._gateway.namespace, self._run, order.value, step, data)
         return bool((await self._found(partial(self._gateway.write, body, self._slot))).changed)
 
@@ -362,6 +368,6 @@ class Run(Generic[Out]):
         return await request()
 
 
-def message_of(gateway: Gateway, run: bytes, name: str, value: object) -> wire.RunSend:
+def message_of(gateway: Gateway, run: bytes, name: str, value: object) -> wire.RunSendSignal:
     data = UNKNOWN.encode(value, f"the message {name!r}")
-    return wire.RunSend(gateway.namespace, run, name_of("message name", name), data)
+    return wire.RunSendSignal(gateway.namespace, run, name_of("message name", name), data)

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable, Mapping
 from datetime import datetime
 from typing import Any, overload
 
-from flo._rpc.caller import Caller
+from flo._rpc.caller import RpcCaller
 from flo._validation.checks import within
 from flo._validation.names import encode_text
 from flo.functions._history.conversions import function_of, status_of
@@ -31,7 +31,7 @@ class RunOperations:
             print(status.id, status.key, status.error)
     """
 
-    def __init__(self, caller: Callable[[], Caller], namespace: bytes) -> None:
+    def __init__(self, caller: Callable[[], RpcCaller], namespace: bytes) -> None:
         self._gateway = Gateway(caller, namespace)
 
     @overload

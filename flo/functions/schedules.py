@@ -5,11 +5,11 @@ import builtins
 from collections.abc import Callable
 from typing import Any
 
-from flo._rpc.caller import Caller
+from flo._rpc.caller import RpcCaller
 from flo.exceptions import NotFoundError
 from flo.functions._store.gateway import Gateway, name_of_target
 from flo.functions._store.schedules import (
-    ScheduleLocation,
+    FunctionScheduleStore,
     ScheduleState,
     StoredSchedule,
     run_of_slot,
@@ -37,7 +37,7 @@ class ScheduleOperations:
             await client.schedules.pause(schedule.function)
     """
 
-    def __init__(self, caller: Callable[[], Caller], namespace: bytes) -> None:
+    def __init__(self, caller: Callable[[], RpcCaller], namespace: bytes) -> None:
         self._gateway = Gateway(caller, namespace)
 
     async def list(self) -> builtins.list[ScheduleInfo]:
@@ -109,7 +109,7 @@ class ScheduleOperations:
                 print((await client.schedules.run(schedule.function)).id)
         """
         gateway, name = self._gateway, name_of_target(function)
-        stored, _ = await ScheduleLocation(gateway, name).read()
+        stored, _ = await FunctionScheduleStore(gateway, name).read()
         data = self._needed(name, stored).schedule.input
         body = gateway.new_start(text_of(name), None)._replace(input=data)
         await gateway.start(text_of(name), body)
@@ -136,7 +136,7 @@ class ScheduleOperations:
         decide: Callable[[StoredSchedule], StoredSchedule | None],
     ) -> bool:
         name = name_of_target(function)
-        return await ScheduleLocation(self._gateway, name).change(
+        return await FunctionScheduleStore(self._gateway, name).change(
             lambda old: decide(self._needed(name, old))
         )
 
@@ -151,7 +151,7 @@ class ScheduleOperations:
         return stored
 
     async def _info(self, name: bytes) -> ScheduleInfo | None:
-        place = ScheduleLocation(self._gateway, name)
+        place = FunctionScheduleStore(self._gateway, name)
         stored, _ = await place.read()
         if stored is None:
             return None

@@ -3,7 +3,7 @@
 import builtins
 from collections.abc import Callable
 
-from flo._rpc.caller import Caller
+from flo._rpc.caller import RpcCaller
 from flo.functions._store import secrets as _secrets
 from flo.functions._store.gateway import Gateway
 from flo.functions.secret_types import SecretInfo
@@ -17,7 +17,7 @@ class SecretOperations:
         await client.secrets.set("STRIPE_KEY", "sk_test_1")
     """
 
-    def __init__(self, caller: Callable[[], Caller], namespace: bytes) -> None:
+    def __init__(self, caller: Callable[[], RpcCaller], namespace: bytes) -> None:
         self._gateway = Gateway(caller, namespace)
 
     async def set(self, name: str, value: str, *, description: str | None = None) -> SecretInfo:

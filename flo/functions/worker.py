@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from flo._validation.checks import within
 from flo._worker.base import BaseWorker, WorkerLoopInterface
 from flo.exceptions import ValidationError
-from flo.functions._sourcing.projections import Projections
+from flo.functions._sourcing.projections import ProjectionRepository
 from flo.functions._store.arguments import labels_of, name_of
 from flo.functions._store.gateway import Gateway
 from flo.functions.app import App
@@ -96,7 +96,7 @@ class FunctionWorker(BaseWorker):
             self._gateway, self._app.functions.values(), self._id
         ).announce_all()
         for projection in self._app.projections.values():
-            await Projections(self._gateway).define(projection._definition)
+            await ProjectionRepository(self._gateway).define(projection._definition)
 
     async def _work(self) -> None:
         from flo.functions._runtime import lifespan
@@ -110,9 +110,9 @@ class FunctionWorker(BaseWorker):
 
     def _new_worker_loop(self) -> WorkerLoopInterface:
         # Imported late: most programs only start runs.
-        from flo.functions._runtime.host import WorkerHost
+        from flo.functions._runtime.host import WorkerRuntime
         from flo.functions._runtime.loop import WorkerLoop
 
-        host = WorkerHost(self._gateway, self._id, self._concurrency)
+        host = WorkerRuntime(self._gateway, self._id, self._concurrency)
         host.state = self._state
         return WorkerLoop(host, self._app, self._labels, self._metadata, self._monitor)

@@ -11,7 +11,7 @@ from flo.argument_types import Duration
 from flo.functions._store.arguments import name_of
 from flo.jobs._calling import blocking, call, resolved
 from flo.jobs._cron import flowli_rule, next_run
-from flo.jobs._drivers import Driver, KeyDriver
+from flo.jobs._drivers import Driver, RedisLayoutDriver
 from flo.jobs._errors import (
     FlowliSchedulingError,
     FlowliStrategyError,
@@ -183,7 +183,7 @@ class BoundJob(Generic[In, Out]):
         return self._driver
 
     async def _store(self, work: Awaitable[Any]) -> None:
-        if isinstance(self._driver, KeyDriver):
+        if isinstance(self._driver, RedisLayoutDriver):
             await work
         else:  # It needs an event loop, even for a blocking caller.
             await resolved(work)

@@ -131,7 +131,7 @@ class Driver(Protocol):
         """
 
 
-class KeyDriver:
+class RedisLayoutDriver:
     """The driver for Flowli's key layout, on Flo or Redis."""
 
     def __init__(self, kind: str, transport: Transport, prefix: str, retry_s: float = 0) -> None:
@@ -285,8 +285,10 @@ def flo_driver(
         )
     run = partial(run_on_flo, Gateway(inner._open_caller, namespace))
     if isinstance(client, FloClient):
-        return KeyDriver("flo", AsyncTransport(run), prefix)
-    return KeyDriver("flo", BlockingTransport(lambda each: client._runner.run(run(each))), prefix)
+        return RedisLayoutDriver("flo", AsyncTransport(run), prefix)
+    return RedisLayoutDriver(
+        "flo", BlockingTransport(lambda each: client._runner.run(run(each))), prefix
+    )
 
 
 def redis_driver(client: "redis.Redis | redis.asyncio.Redis", *, prefix: str = "default") -> Driver:
@@ -313,7 +315,7 @@ def redis_driver(client: "redis.Redis | redis.asyncio.Redis", *, prefix: str = "
 
     if isinstance(client, redis.asyncio.Redis):
         transport = AsyncTransport(in_turns(run, client.connection_pool.max_connections))
-        return KeyDriver("redis", transport, prefix, REDIS_RETRY_S)
-    return KeyDriver(
+        return RedisLayoutDriver("redis", transport, prefix, REDIS_RETRY_S)
+    return RedisLayoutDriver(
         "redis", BlockingTransport(lambda each: blocking(run(each))), prefix, REDIS_RETRY_S
     )

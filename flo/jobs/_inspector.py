@@ -5,7 +5,7 @@ from typing import TypeVar
 from flo._validation.checks import within
 from flo.functions._store.arguments import name_of
 from flo.jobs._calling import blocking
-from flo.jobs._drivers import Driver, KeyDriver
+from flo.jobs._drivers import Driver, RedisLayoutDriver
 from flo.jobs._errors import FlowliDriverError, FlowliStrategyError, refusing
 from flo.jobs._records import JobRecord, JobState, QueueCounts, Record, ScheduleRecord
 from flo.jobs._transitions import parsed
@@ -82,8 +82,8 @@ class Inspector:
         )
 
     @property
-    def _driver(self) -> KeyDriver:
-        if not isinstance(self._given, KeyDriver):
+    def _driver(self) -> RedisLayoutDriver:
+        if not isinstance(self._given, RedisLayoutDriver):
             raise FlowliDriverError("inspect needs a runtime with flo_driver or redis_driver")
         return self._given
 

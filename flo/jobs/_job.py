@@ -100,7 +100,7 @@ def _parameters_of(name: str, handler: Callable[..., object]) -> dict[str, inspe
     return found
 
 
-class _Decorator(Protocol[Context]):
+class _JobDecorator(Protocol[Context]):
     @overload
     def __call__(self, handler: Handler[In, Out, Context], /) -> Job[In, Out, Context]: ...
     @overload
@@ -134,7 +134,7 @@ class JobFactory(Generic[Context]):
         self, name: str, *, handler: Callable[[], Out], **options: Unpack[JobOptions]
     ) -> Job[None, Out, Context]: ...
     @overload
-    def __call__(self, name: str, **options: Unpack[JobOptions]) -> _Decorator[Context]: ...
+    def __call__(self, name: str, **options: Unpack[JobOptions]) -> _JobDecorator[Context]: ...
     def __call__(
         self, name: object, *, handler: Any = None, **options: Unpack[JobOptions]
     ) -> object:

@@ -19,7 +19,7 @@ from flo.argument_types import Duration
 from flo.exceptions import FloError, NotConnectedError, UnauthorizedError, WrongLoopError
 from flo.functions.worker import CONCURRENCY_MAX
 from flo.jobs._calling import call
-from flo.jobs._drivers import KeyDriver
+from flo.jobs._drivers import RedisLayoutDriver
 from flo.jobs._errors import FlowliDefinitionError, FlowliDriverError, FlowliStrategyError, refusing
 from flo.jobs._options import check_kind
 from flo.jobs._records import AcquiredJob, JobError, JobRecord, job_error, now_ms
@@ -252,7 +252,7 @@ class Runner:
     async def _process(self, acquired: AcquiredJob) -> None:
         record, hooks = acquired.record, self._hooks
         if record.name not in self._jobs:
-            if isinstance(self._driver, KeyDriver):
+            if isinstance(self._driver, RedisLayoutDriver):
                 await self._driver.postpone(acquired, now_ms(), self._lease_ms)
             raise FlowliStrategyError(
                 f"this runtime has no job named {record.name!r}: define it for all runners of the "

@@ -9,10 +9,10 @@ from flo.web._inputs import (
     REQUIRED,
     BoolInput,
     ChoiceInput,
-    Duration,
+    DurationInput,
     Field,
+    JsonObjectInput,
     NameInput,
-    Record,
     RegexInput,
 )
 from flo.web._route import ANY_KEY, PAGE, Request, Routes
@@ -95,7 +95,9 @@ async def get_access(request: Request) -> Document:
 @routes.add(
     "PUT /v1/access",
     "Turns API key authentication on or off for the cluster.",
-    body=Record(Field("required", BoolInput(), "Whether clients must send an API key.", REQUIRED)),
+    body=JsonObjectInput(
+        Field("required", BoolInput(), "Whether clients must send an API key.", REQUIRED)
+    ),
     answer=record(None, **_CHANGE),
     is_global=True,
     right=ADMIN,
@@ -121,7 +123,7 @@ async def list_api_keys(request: Request) -> Document:
 @routes.add(
     "POST /v1/keys",
     "Creates an API key, shown only in this response. By default, all clients then need a key.",
-    body=Record(
+    body=JsonObjectInput(
         _NAME,
         Field(
             "allow",
@@ -136,7 +138,7 @@ async def list_api_keys(request: Request) -> Document:
         ),
         Field(
             "expires",
-            Duration(KEY_TTL_MS_MAX, least_ms=1),
+            DurationInput(KEY_TTL_MS_MAX, least_ms=1),
             "The key expires after this duration. Default: never.",
         ),
         Field(

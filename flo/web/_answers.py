@@ -43,7 +43,7 @@ _TITLES = {413: "Content Too Large"}
 _encode = JSONEncoder(ensure_ascii=False, check_circular=False, allow_nan=False).encode
 
 
-class Answer:
+class BufferedHttpResponse:
     __slots__ = ("body", "headers", "status")
 
     def __init__(self, status: int, headers: Headers, body: bytes = b"") -> None:
@@ -70,7 +70,7 @@ class ProblemError(Exception):
         self.ran = ran
         self.headers = headers
 
-    def answer(self) -> Answer:
+    def answer(self) -> BufferedHttpResponse:
         document = {
             "status": self.status,
             "title": _TITLES.get(self.status) or HTTPStatus(self.status).phrase,
@@ -79,7 +79,9 @@ class ProblemError(Exception):
             "detail": str(self),
         }
         advice = [_ADVICE[self.status]] if self.status in _ADVICE else []
-        return Answer(self.status, [*_PROBLEM_HEADERS, *advice, *self.headers], encoded(document))
+        return BufferedHttpResponse(
+            self.status, [*_PROBLEM_HEADERS, *advice, *self.headers], encoded(document)
+        )
 
 
 def malformed(detail: str) -> ProblemError:

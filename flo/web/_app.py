@@ -16,7 +16,7 @@ from flo.web._answers import (
     EVENTS,
     JSON_HEADERS,
     NO_STORE,
-    Answer,
+    BufferedHttpResponse,
     Document,
     Headers,
     ProblemError,
@@ -28,7 +28,7 @@ from flo.web._answers import (
 )
 from flo.web._context import AppContext
 from flo.web._guard import OriginGuard
-from flo.web._inputs import REQUIRED, Record, query_of
+from flo.web._inputs import REQUIRED, JsonObjectInput, query_of
 from flo.web._load import InFlightLimiter
 from flo.web._node import HostNode, HttpCaller
 from flo.web._openapi import document_of
@@ -129,8 +129,8 @@ class App:
         if isinstance(answer, SseResponse):
             await _send_events(answer, common, scope["method"], receive, send)
             return
-        if not isinstance(answer, Answer):
-            answer = Answer(200, JSON_HEADERS, encoded(answer))
+        if not isinstance(answer, BufferedHttpResponse):
+            answer = BufferedHttpResponse(200, JSON_HEADERS, encoded(answer))
         status, body = answer.status, answer.body
         head = [*answer.headers, *common]
         if status != 304 and status != 204:
@@ -138,7 +138,7 @@ class App:
         await send({"type": "http.response.start", "status": status, "headers": head})
         await send({"type": "http.response.body", "body": body})
 
-    def refusal(self, scope: Message) -> Answer | None:
+    def refusal(self, scope: Message) -> BufferedHttpResponse | None:
         """The response to a request that its head alone rules out; for a server that would read the
         whole body before it calls the application."""
         headers = _joined(scope["headers"])
@@ -155,7 +155,9 @@ class App:
             return self._common
         return (*self._common, (b"access-control-allow-origin", origin), _EXPOSED)
 
-    def _admit(self, scope: Message, headers: dict[bytes, bytes]) -> tuple[Route, Request] | Answer:
+    def _admit(
+        self, scope: Message, headers: dict[bytes, bytes]
+    ) -> tuple[Route, Request] | BufferedHttpResponse:
         """All checks that need no body. Raises ProblemError."""
         visitor: HttpCaller | None = scope.get("flo.visitor")
         any_host = visitor is not None and visitor.is_key_required
@@ -184,9 +186,9 @@ class App:
 
     async def _answer(
         self, scope: Message, headers: dict[bytes, bytes], receive: Receive
-    ) -> Document | Answer | SseResponse:
+    ) -> Document | BufferedHttpResponse | SseResponse:
         admitted = self._admit(scope, headers)
-        if isinstance(admitted, Answer):
+        if isinstance(admitted, BufferedHttpResponse):
             return admitted
         route, request = admitted
         address: str | None = None
@@ -291,7 +293,7 @@ def _read_body(request: Request, route: Route, body: bytes) -> None:
             raise malformed(f"this route does not support the {name} header")
     if request.headers.get(b"content-encoding", b"identity").lower() != b"identity":
         raise ProblemError(415, "encoded", "the body must not be compressed")
-    if isinstance(route.body, Record):
+    if isinstance(route.body, JsonObjectInput):
         request.args = {**request.args, **route.body.of_json("", _json.parsed(body))}
     elif route.body is not None:
         request.body = body
@@ -302,11 +304,11 @@ def _read_body(request: Request, route: Route, body: bytes) -> None:
 
 def _without_route(
     scope: Message, path: bytes, methods: dict[str, Route], headers: dict[bytes, bytes]
-) -> Answer:
+) -> BufferedHttpResponse:
     if not path:
         # The console's URLs are relative to a folder.
         folder = quote(scope.get("root_path", "").rstrip("/").rpartition("/")[2])
-        return Answer(307, [(b"location", f"./{folder}/".encode()), NO_STORE])
+        return BufferedHttpResponse(307, [(b"location", f"./{folder}/".encode()), NO_STORE])
     if not methods:
         detail = f"there is no route {shown(path)}: see /openapi.json for all routes"
         raise ProblemError(404, "no_route", detail)
@@ -324,10 +326,10 @@ def _without_route(
         ]
         if asked and not asked.translate(None, _HEADER_NAME_BYTES):
             allow.append((b"access-control-allow-headers", asked))
-    return Answer(204, [*allow, NO_STORE])
+    return BufferedHttpResponse(204, [*allow, NO_STORE])
 
 
-async def _handled(route: Route, request: Request) -> Document | Answer | SseResponse:
+async def _handled(route: Route, request: Request) -> Document | BufferedHttpResponse | SseResponse:
     return await route.handler(request)
 
 

@@ -10,7 +10,7 @@ from flo.web._answers import (
     JSON,
     JSON_HEADERS,
     NO_STORE,
-    Answer,
+    BufferedHttpResponse,
     Document,
     cursor_of,
     encoded,
@@ -158,7 +158,7 @@ async def get_health(_: Request) -> Document:
     is_local=True,
     right=NO_KEY,
 )
-async def get_ready(request: Request) -> Document | Answer:
+async def get_ready(request: Request) -> Document | BufferedHttpResponse:
     site = request.site
     if (machine := request.machine()) is not None:
         issues = await machine.issues()
@@ -167,7 +167,7 @@ async def get_ready(request: Request) -> Document | Answer:
     if not issues:
         return {"status": "ready", "issues": []}
     body = encoded({"status": "not_ready", "issues": issues})
-    return Answer(503, [*JSON_HEADERS, (b"retry-after", b"1")], body)
+    return BufferedHttpResponse(503, [*JSON_HEADERS, (b"retry-after", b"1")], body)
 
 
 async def _issues_of_cluster(site: AppContext) -> list[str]:
@@ -191,12 +191,12 @@ async def _issues_of_cluster(site: AppContext) -> list[str]:
     is_local=True,
     right=ANY_KEY,
 )
-async def get_metrics(request: Request) -> Answer:
+async def get_metrics(request: Request) -> BufferedHttpResponse:
     accept = request.headers.get(b"accept", b"").decode("latin-1")
     body, kind = await (request.machine() or request.site.host()).metrics(
         accept, request.readable()
     )
-    return Answer(200, [(b"content-type", kind.encode()), NO_STORE], body)
+    return BufferedHttpResponse(200, [(b"content-type", kind.encode()), NO_STORE], body)
 
 
 @routes.add(
@@ -206,5 +206,5 @@ async def get_metrics(request: Request) -> Answer:
     is_local=True,
     right=ANY_KEY,
 )
-async def get_openapi(request: Request) -> Answer:
-    return Answer(200, JSON_HEADERS, request.site.describe())
+async def get_openapi(request: Request) -> BufferedHttpResponse:
+    return BufferedHttpResponse(200, JSON_HEADERS, request.site.describe())

@@ -4,7 +4,7 @@ from functools import cache
 from hashlib import blake2b
 from pathlib import Path
 
-from flo.web._answers import NO_STORE, Answer, not_found
+from flo.web._answers import NO_STORE, BufferedHttpResponse, not_found
 from flo.web._conditions import matches
 from flo.web._inputs import REQUIRED, Field, NameInput
 from flo.web._route import NO_KEY, Request, Routes
@@ -24,20 +24,20 @@ routes = Routes("Console", Field("key", NameInput(), "The file's path.", REQUIRE
 
 
 @routes.add("GET /", "Returns the web console.", is_local=True, right=NO_KEY)
-async def index(request: Request) -> Answer:
+async def index(request: Request) -> BufferedHttpResponse:
     return _answer(request, "index.html")
 
 
 @routes.add(
     "GET /console/{key}", "Returns a static file of the web console.", is_local=True, right=NO_KEY
 )
-async def file(request: Request) -> Answer:
+async def file(request: Request) -> BufferedHttpResponse:
     return _answer(request, request.names[0])
 
 
 @routes.add("GET /docs", "Opens the API reference in the web console.", is_local=True, right=NO_KEY)
-async def docs(_: Request) -> Answer:
-    return Answer(307, [(b"location", b"./#/docs"), NO_STORE])
+async def docs(_: Request) -> BufferedHttpResponse:
+    return BufferedHttpResponse(307, [(b"location", b"./#/docs"), NO_STORE])
 
 
 @cache
@@ -52,7 +52,7 @@ def _files() -> dict[str, tuple[bytes, bytes, bytes]]:
     return found
 
 
-def _answer(request: Request, name: str) -> Answer:
+def _answer(request: Request, name: str) -> BufferedHttpResponse:
     if name not in _files():
         raise not_found("file", name)
     kind, tag, content = _files()[name]
@@ -62,5 +62,5 @@ def _answer(request: Request, name: str) -> Answer:
         (b"content-security-policy", POLICY),
     ]
     if matches(request.headers.get(b"if-none-match", b""), tag):
-        return Answer(304, headers)
-    return Answer(200, [(b"content-type", kind), *headers], content)
+        return BufferedHttpResponse(304, headers)
+    return BufferedHttpResponse(200, [(b"content-type", kind), *headers], content)

@@ -14,7 +14,15 @@ from flo.stream_types import (
 )
 from flo.streams import group_name
 from flo.web._answers import Document, malformed, not_found
-from flo.web._inputs import REQUIRED, Duration, Field, IntInput, ListInput, NameInput, Record
+from flo.web._inputs import (
+    REQUIRED,
+    DurationInput,
+    Field,
+    IntInput,
+    JsonObjectInput,
+    ListInput,
+    NameInput,
+)
 from flo.web._queues import ASKED, REMOVED
 from flo.web._route import ALL, LIMIT, PAUSE, WAIT, Request, Routes
 from flo.web._rows import rows_after
@@ -28,7 +36,7 @@ from flo.wire.limits import (
     U64_MAX,
 )
 from flo.wire.messages.access import ADMIN
-from flo.wire.messages.export import ENTRY_LEASED, ENTRY_PARKED, RowKind
+from flo.wire.messages.export import ENTRY_LEASED, ENTRY_PARKED, ExportRowKind
 from flo.wire.routing import stream_home
 
 if TYPE_CHECKING:
@@ -87,7 +95,7 @@ async def _pending(
 ) -> tuple[list[Document], str | None]:
     """Pending records after an id, and the id to continue after."""
     namespace, name = request.client.stream._place(request.names[0], None)
-    head = (RowKind.PENDING.value, namespace, name, group_name(request.names[1], "group"))
+    head = (ExportRowKind.PENDING.value, namespace, name, group_name(request.names[1], "group"))
     place: Place | None = (*head, (after.timestamp_ms, after.sequence))
     found: list[Document] = []
     last, size = None, min(_PAGE_BYTES, (limit + 8) * _ROW_BYTES)
@@ -172,7 +180,9 @@ async def read_group(request: Request) -> Document:
     return {"records": list(map(record_fields, found.records))}
 
 
-@routes.add(f"POST {_AT}/ack", "Acknowledges records.", body=Record(_IDS, _HOLDER), answer=ASKED)
+@routes.add(
+    f"POST {_AT}/ack", "Acknowledges records.", body=JsonObjectInput(_IDS, _HOLDER), answer=ASKED
+)
 async def ack_records(request: Request) -> Document:
     (stream, group), args = request.names, request.args
     options = StreamGroupAckOptions(None, args["consumer"])
@@ -183,7 +193,7 @@ async def ack_records(request: Request) -> Document:
 @routes.add(
     f"POST {_AT}/nack",
     "Releases pending records for redelivery.",
-    body=Record(_IDS, _HOLDER, PAUSE),
+    body=JsonObjectInput(_IDS, _HOLDER, PAUSE),
     answer=ASKED,
 )
 async def nack_records(request: Request) -> Document:
@@ -196,12 +206,12 @@ async def nack_records(request: Request) -> Document:
 @routes.add(
     f"POST {_AT}/touch",
     "Extends the acknowledgement deadline of pending records.",
-    body=Record(
+    body=JsonObjectInput(
         _IDS,
         _HOLDER,
         Field(
             "extend",
-            Duration(LEASE_MS_MAX),
+            DurationInput(LEASE_MS_MAX),
             "The new acknowledgement timeout, from now. Default: the group's setting.",
         ),
     ),
@@ -217,7 +227,7 @@ async def touch_records(request: Request) -> Document:
 @routes.add(
     f"POST {_AT}/claim",
     "Reassigns pending records to a consumer, selected by id or by idle time.",
-    body=Record(
+    body=JsonObjectInput(
         _CONSUMER,
         Field(
             "ids",
@@ -226,7 +236,7 @@ async def touch_records(request: Request) -> Document:
         ),
         Field(
             "idle",
-            Duration(LEASE_MS_MAX, least_ms=1),
+            DurationInput(LEASE_MS_MAX, least_ms=1),
             "Claims only records last delivered at least this long ago.",
             1,
         ),
@@ -283,7 +293,7 @@ async def list_dead_records(request: Request) -> Document:
 @routes.add(
     f"POST {_AT}/requeue",
     "Requeues dead letters for delivery to the group.",
-    body=Record(_IDS._replace(default=None), ALL, PAUSE, one_of=("ids", "all")),
+    body=JsonObjectInput(_IDS._replace(default=None), ALL, PAUSE, one_of=("ids", "all")),
     answer=ASKED,
 )
 async def requeue_records(request: Request) -> Document:

@@ -84,7 +84,7 @@ class BoolInput(InputType):
         return given
 
 
-class TrueFlag(InputType):
+class TrueOnlyInput(InputType):
     def __init__(self) -> None:
         self.schema = {"type": "boolean", "const": True}
         self.wanted = "true (or omit the field)"
@@ -151,7 +151,7 @@ class RegexInput(InputType):
         return text
 
 
-class Duration(RegexInput):
+class DurationInput(RegexInput):
     """A duration with its unit; the value is milliseconds."""
 
     def __init__(self, most_ms: int, *, least_ms: int = 0) -> None:
@@ -237,7 +237,7 @@ class ListInput(InputType):
         return [self._item.of_json(f"{name}[{at}]", each) for at, each in enumerate(given)]
 
 
-class Record(InputType):
+class JsonObjectInput(InputType):
     """A JSON object with these fields, and exactly one of those named in `one_of`."""
 
     def __init__(self, *fields: Field, one_of: tuple[str, ...] = ()) -> None:

@@ -20,7 +20,7 @@ from flo.web import _inputs, _json
 from flo.web._answers import (
     JSON,
     JSON_HEADERS,
-    Answer,
+    BufferedHttpResponse,
     Document,
     ProblemError,
     cursor_of,
@@ -33,9 +33,9 @@ from flo.web._inputs import (
     BoolInput,
     Field,
     IntInput,
+    JsonObjectInput,
     ListInput,
     NameInput,
-    Record,
     value_in,
 )
 from flo.web._keys import BY, ETAG, FAILED, KEY, TTL, VERSION, versioned
@@ -45,7 +45,7 @@ from flo.wire.limits import HISTORY_ENTRIES_MAX, JSON_PATH_BYTES_MAX, MGET_KEYS_
 from flo.wire.messages.access import READ
 from flo.wire.messages.core import KvDelete, KvIncr, KvPut, Value
 from flo.wire.messages.kv import KvJsonGet
-from flo.wire.messages.run import Commit
+from flo.wire.messages.run import KvCommitWithOutbox
 
 OPERATIONS_MAX = 256
 VALUES_BYTES = 1 << 20
@@ -67,17 +67,17 @@ _IF_VERSION = Field(
     VERSION,
     "Requires the key to be at this version; 0 requires that it does not exist.",
 )
-_PUT = Record(
+_PUT = JsonObjectInput(
     KEY,
     *_inputs.value_fields("value", "The value."),
     TTL,
     _IF_VERSION,
     one_of=("value", "value_base64"),
 )
-_OPERATION = Record(
+_OPERATION = JsonObjectInput(
     Field("put", _PUT, "Stores a value."),
-    Field("delete", Record(KEY, _IF_VERSION), "Deletes a key."),
-    Field("incr", Record(KEY, BY), "Adds to a counter."),
+    Field("delete", JsonObjectInput(KEY, _IF_VERSION), "Deletes a key."),
+    Field("incr", JsonObjectInput(KEY, BY), "Adds to a counter."),
     one_of=("put", "delete", "incr"),
 )
 
@@ -144,7 +144,9 @@ async def _first_entries(
     "POST /v1/mget",
     "Reads several keys.",
     query=(STALE,),
-    body=Record(Field("keys", ListInput(NameInput(), MGET_KEYS_MAX), "The keys.", REQUIRED)),
+    body=JsonObjectInput(
+        Field("keys", ListInput(NameInput(), MGET_KEYS_MAX), "The keys.", REQUIRED)
+    ),
     answer=record(entries=array(_ENTRY)),
     right=READ,
 )
@@ -177,13 +179,13 @@ async def get_history(request: Request) -> Document:
     answer=RawBody("The JSON value at the path, exactly as stored.", (JSON,)),
     answer_headers=ETAG,
 )
-async def get_json(request: Request) -> Answer:
+async def get_json(request: Request) -> BufferedHttpResponse:
     key, path = request.names[0], request.args["path"]
     caller, namespace = request.client._open_caller(), request.client.kv._default_namespace
     # Not `json_get`, which parses the part.
     body = KvJsonGet(namespace, encode_key(namespace, key), encode_text(path, "path"))
     found = cast(Value, await caller.call(body, partition=caller.partition_of(namespace, body.key)))
-    return Answer(200, [*JSON_HEADERS, (b"etag", tag_of(found.version))], found.value)
+    return BufferedHttpResponse(200, [*JSON_HEADERS, (b"etag", tag_of(found.version))], found.value)
 
 
 @routes.add(
@@ -194,7 +196,7 @@ async def get_json(request: Request) -> Answer:
     answer=record(version=INTEGER),
     answer_headers=ETAG,
 )
-async def put_json(request: Request) -> Answer:
+async def put_json(request: Request) -> BufferedHttpResponse:
     part = _json.checked(request.body)
     stored = await request.client.kv.json_set(request.names[0], request.args["path"], part)
     return versioned(stored.version)
@@ -216,7 +218,7 @@ async def delete_json(request: Request) -> Document:
 @routes.add(
     "POST /v1/transactions",
     "Atomically changes several keys of one partition.",
-    body=Record(
+    body=JsonObjectInput(
         Field(
             "operations",
             ListInput(_OPERATION, OPERATIONS_MAX),
@@ -241,7 +243,9 @@ async def commit(request: Request) -> Document:
                 "use the same hash tag in all keys of a transaction, for example "
                 f"{{order:7}}state and {{order:7}}total",
             )
-    version, _ = await gateway.write(Commit(namespace, partition, changes=changes), partition)
+    version, _ = await gateway.write(
+        KvCommitWithOutbox(namespace, partition, changes=changes), partition
+    )
     return {"operations": len(changes), "version": version}
 
 

@@ -23,7 +23,7 @@ from flo.web._answers import (
     JSON_HEADERS,
     NO_STORE,
     PROBLEM,
-    Answer,
+    BufferedHttpResponse,
     Document,
     ProblemError,
     SseResponse,
@@ -37,7 +37,7 @@ from flo.web._inputs import (
     REQUIRED,
     BoolInput,
     ChoiceInput,
-    Duration,
+    DurationInput,
     Field,
     IntInput,
     NameInput,
@@ -50,7 +50,7 @@ from flo.wire.limits import I64_MAX, I64_MIN, TTL_MS_MAX, U64_MAX
 from flo.wire.messages.kv_watch import KvChange, KvChanges, KvWatch, KvWatchCursor
 
 KEY = Field("key", NameInput(), "The key, which may contain slashes.", REQUIRED)
-TTL = Field("ttl", Duration(TTL_MS_MAX), "The time to live; 0 means no expiry.", 0)
+TTL = Field("ttl", DurationInput(TTL_MS_MAX), "The time to live; 0 means no expiry.", 0)
 BY = Field("by", IntInput(I64_MIN, I64_MAX), "The amount to add.", 1)
 VERSION = IntInput(0, U64_MAX)
 FAILED = {412: RawBody("A precondition of the request failed.", (PROBLEM,))}
@@ -98,7 +98,7 @@ routes = Routes("Keys", KEY)
         **FAILED,
     },
 )
-async def get_key(request: Request) -> Answer | SseResponse:
+async def get_key(request: Request) -> BufferedHttpResponse | SseResponse:
     client, key, args, headers = request.client, request.names[0], request.args, request.headers
     if _EVENTS in headers.get(b"accept", b""):
         return await _follow(request)
@@ -117,7 +117,7 @@ async def get_key(request: Request) -> Answer | SseResponse:
     if b"if-match" in headers and not matches(headers[b"if-match"], tag, weakly=False):
         raise ProblemError(412, "cas_mismatch", f"If-Match failed: the version is {found.version}")
     if known is not None and matches(known, tag):
-        return Answer(304, [(b"etag", tag), NO_STORE])
+        return BufferedHttpResponse(304, [(b"etag", tag), NO_STORE])
     head = [*BYTES_HEADERS, (b"etag", tag)]
     if found.counter is not None:
         head.append((b"flo-counter", b"%d" % found.counter))
@@ -125,7 +125,7 @@ async def get_key(request: Request) -> Answer | SseResponse:
         left_ms := await _left_ms(client, key)
     ) is not None:
         head.append((b"flo-expires-ms", b"%d" % left_ms))
-    return Answer(200, head, found.value)
+    return BufferedHttpResponse(200, head, found.value)
 
 
 async def _left_ms(client: FloClient, key: str) -> int | None:
@@ -206,7 +206,7 @@ def _event_of(change: KvChange) -> bytes:
     answer_headers=ETAG,
     others=FAILED,
 )
-async def put_key(request: Request) -> Answer:
+async def put_key(request: Request) -> BufferedHttpResponse:
     args, headers, options = request.args, request.headers, None
     if args["ttl"] or args["if"] or b"if-match" in headers or b"if-none-match" in headers:
         options = _put_options(request)
@@ -214,8 +214,10 @@ async def put_key(request: Request) -> Answer:
     return versioned(stored.version)
 
 
-def versioned(version: int) -> Answer:
-    return Answer(200, [*JSON_HEADERS, (b"etag", tag_of(version))], b'{"version": %d}\n' % version)
+def versioned(version: int) -> BufferedHttpResponse:
+    return BufferedHttpResponse(
+        200, [*JSON_HEADERS, (b"etag", tag_of(version))], b'{"version": %d}\n' % version
+    )
 
 
 def _put_options(request: Request) -> PutOptions:

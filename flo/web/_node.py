@@ -59,7 +59,7 @@ class HttpCaller(Protocol):
         ...
 
 
-class HostMachine(Protocol):
+class MultiProcessHostNode(Protocol):
     """The methods of `HostNode` for all members of a `flo node --processes`."""
 
     async def issues(self) -> list[str]: ...
@@ -70,7 +70,7 @@ class HostMachine(Protocol):
 
 
 class HostNode(Protocol):
-    def machine_at(self, port: int) -> HostMachine | None:
+    def machine_at(self, port: int) -> MultiProcessHostNode | None:
         """The node's machine, if its members share this port."""
         ...
 

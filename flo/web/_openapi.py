@@ -5,7 +5,7 @@ from http import HTTPStatus
 
 from flo._version import __version__
 from flo.web._answers import JSON, PROBLEM, Document
-from flo.web._inputs import REQUIRED, Field, ListInput, Record, Schema
+from flo.web._inputs import REQUIRED, Field, JsonObjectInput, ListInput, Schema
 from flo.web._route import ANY_KEY, NO_KEY, RawBody, Route
 from flo.web._schemas import INTEGER, TEXT, record, told, words
 from flo.wire.messages.access import RIGHT_NAMES
@@ -85,7 +85,7 @@ def _operation(route: Route) -> Document:
         ],
         "responses": dict(sorted(answers.items())),
     }
-    if isinstance(route.body, Record):
+    if isinstance(route.body, JsonObjectInput):
         found["requestBody"] = {"required": True, "content": {JSON: {"schema": route.body.schema}}}
     elif route.body is not None:
         found["requestBody"] = {"description": route.body.about, "content": _content(route.body)}

@@ -19,12 +19,12 @@ from flo.web._answers import Document, cursor_of, malformed, not_found, value_fi
 from flo.web._inputs import (
     REQUIRED,
     BoolInput,
-    Duration,
+    DurationInput,
     Field,
     IntInput,
+    JsonObjectInput,
     ListInput,
     NameInput,
-    Record,
 )
 from flo.web._route import ALL, FORCE, LIMIT, PAGE, PAUSE, PREFIX, WAIT, RawBody, Request, Routes
 from flo.web._rows import rows_after
@@ -38,10 +38,10 @@ from flo.wire.limits import (
     U64_MAX,
 )
 from flo.wire.messages.access import ADMIN
-from flo.wire.messages.export import RowKind
+from flo.wire.messages.export import ExportRowKind
 
 _DETAILS_AT_ONCE = 16
-_LEASE = Duration(LEASE_MS_MAX, least_ms=1)
+_LEASE = DurationInput(LEASE_MS_MAX, least_ms=1)
 _SEQS = Field(
     "seqs",
     ListInput(IntInput(0, U64_MAX), QUEUE_SEQUENCES_MAX),
@@ -93,8 +93,10 @@ async def _details(client: FloClient, info: QueueInfo) -> Document:
     """Empty if the queue does not exist."""
     namespace = client.kv._default_namespace
     name = encode_key(namespace, info.name)
-    rows, _ = await rows_after(client, name, name, (RowKind.QUEUE.value, namespace, name[:-1]), 1)
-    if not rows or rows[0][:3] != (RowKind.QUEUE, namespace, name):
+    rows, _ = await rows_after(
+        client, name, name, (ExportRowKind.QUEUE.value, namespace, name[:-1]), 1
+    )
+    if not rows or rows[0][:3] != (ExportRowKind.QUEUE, namespace, name):
         return {}
     visibility_ms, max_attempts, last_seq = rows[0][4:7]
     first = (await client.queue.peek(info.name)).messages if info.ready else []
@@ -184,7 +186,7 @@ async def delete_queue(request: Request) -> Document:
             "The message's priority; lower values are delivered first.",
             0,
         ),
-        Field("delay", Duration(TTL_MS_MAX), "Delays delivery by this duration.", 0),
+        Field("delay", DurationInput(TTL_MS_MAX), "Delays delivery by this duration.", 0),
         Field(
             "dedup",
             NameInput(255),
@@ -241,7 +243,7 @@ async def dequeue(request: Request) -> Document:
 @routes.add(
     "POST /v1/queues/{queue}/ack",
     "Acknowledges leased messages, which deletes them.",
-    body=Record(_SEQS),
+    body=JsonObjectInput(_SEQS),
     answer=ASKED,
 )
 async def ack_messages(request: Request) -> Document:
@@ -252,7 +254,7 @@ async def ack_messages(request: Request) -> Document:
 @routes.add(
     "POST /v1/queues/{queue}/nack",
     "Releases leased messages for redelivery, or dead-letters them.",
-    body=Record(
+    body=JsonObjectInput(
         _SEQS,
         Field(
             "dead", BoolInput(), "Dead-letters the messages instead of redelivering them.", False
@@ -275,7 +277,7 @@ async def nack_messages(request: Request) -> Document:
 @routes.add(
     "POST /v1/queues/{queue}/touch",
     "Extends the leases of messages.",
-    body=Record(
+    body=JsonObjectInput(
         _SEQS,
         Field(
             "visibility", _LEASE, "The new lease duration, from now. Default: the queue's setting."
@@ -313,7 +315,7 @@ async def list_dead_messages(request: Request) -> Document:
 @routes.add(
     "POST /v1/queues/{queue}/requeue",
     "Moves dead letters back into the queue.",
-    body=Record(_SEQS._replace(default=None), ALL, PAUSE, one_of=("seqs", "all")),
+    body=JsonObjectInput(_SEQS._replace(default=None), ALL, PAUSE, one_of=("seqs", "all")),
     answer=ASKED,
 )
 async def requeue_messages(request: Request) -> Document:

@@ -9,7 +9,7 @@ from flo._validation.names import decode_key
 from flo.web import _inputs
 from flo.web._answers import (
     BYTES_HEADERS,
-    Answer,
+    BufferedHttpResponse,
     Document,
     ProblemError,
     cursor_of,
@@ -24,9 +24,9 @@ from flo.web._inputs import (
     Field,
     InputType,
     IntInput,
+    JsonObjectInput,
     ListInput,
     NameInput,
-    Record,
     RegexInput,
     value_in,
 )
@@ -87,7 +87,9 @@ _BOUND = RegexInput(
 )
 _MEMBER = _inputs.value_fields("member", "The member.")
 _ONE_FORM = ("member", "member_base64")
-_ADDED = Record(*_MEMBER, Field("score", _SCORE, "The member's score.", REQUIRED), one_of=_ONE_FORM)
+_ADDED = JsonObjectInput(
+    *_MEMBER, Field("score", _SCORE, "The member's score.", REQUIRED), one_of=_ONE_FORM
+)
 _KEY = record(
     key=TEXT,
     type=words(*_SIZES),
@@ -236,13 +238,13 @@ async def touch_redis_key(request: Request) -> Document:
     answer_headers={"Flo-Expires-Ms": "The milliseconds until the key expires, if it does."},
     in_database=True,
 )
-async def get_string(request: Request) -> Answer:
+async def get_string(request: Request) -> BufferedHttpResponse:
     database, key = request.names
     found, left_ms = await run(request, database, [("GET", key), ("PTTL", key)])
     if found is None:
         raise not_found("key", key)
     expires = [] if left_ms < 0 else [(b"flo-expires-ms", b"%d" % left_ms)]
-    return Answer(200, [*BYTES_HEADERS, *expires], found)
+    return BufferedHttpResponse(200, [*BYTES_HEADERS, *expires], found)
 
 
 @routes.add(
@@ -305,9 +307,13 @@ async def get_members(request: Request) -> Document:
 @routes.add(
     f"POST {AT}/zsets/{{key}}",
     "Adds members to a sorted set or sets their scores, or removes members.",
-    body=Record(
+    body=JsonObjectInput(
         Field("add", ListInput(_ADDED, MEMBERS_MAX), "Members with their scores."),
-        Field("remove", ListInput(Record(*_MEMBER, one_of=_ONE_FORM), MEMBERS_MAX), "Members."),
+        Field(
+            "remove",
+            ListInput(JsonObjectInput(*_MEMBER, one_of=_ONE_FORM), MEMBERS_MAX),
+            "Members.",
+        ),
         one_of=("add", "remove"),
     ),
     answer=record(added=INTEGER, removed=INTEGER),

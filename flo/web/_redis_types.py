@@ -5,18 +5,28 @@ from typing import Any
 
 from flo.web import _inputs
 from flo.web._answers import Document, cursor_of, malformed, not_found, value_fields
-from flo.web._inputs import BoolInput, Field, IntInput, ListInput, NameInput, Record, value_in
+from flo.web._inputs import (
+    BoolInput,
+    Field,
+    IntInput,
+    JsonObjectInput,
+    ListInput,
+    NameInput,
+    value_in,
+)
 from flo.web._redis import AT, MEMBERS_MAX, NAMES, Command, run
 from flo.web._route import LIMIT, PAGE, Request, Routes
 from flo.web._schemas import INTEGER, TEXT, array, nullable, record, told, value
 from flo.wire.limits import U32_MAX
 
 
-def _one(name: str) -> Record:
-    return Record(*_inputs.value_fields(name, f"The {name}."), one_of=(name, f"{name}_base64"))
+def _one(name: str) -> JsonObjectInput:
+    return JsonObjectInput(
+        *_inputs.value_fields(name, f"The {name}."), one_of=(name, f"{name}_base64")
+    )
 
 
-class _FieldValueInput(Record):
+class _FieldValueInput(JsonObjectInput):
     """A field and its value, each in one of its forms."""
 
     _VALUES = ("value", "value_base64")
@@ -96,7 +106,7 @@ async def get_hash(request: Request) -> Document:
 @routes.add(
     f"POST {AT}/hashes/{{key}}",
     "Sets fields of a hash, or removes fields.",
-    body=Record(
+    body=JsonObjectInput(
         Field("set", _PAIRS, "Fields with their values."),
         Field("remove", _FIELDS, "Fields."),
         one_of=("set", "remove"),
@@ -127,7 +137,7 @@ async def get_set(request: Request) -> Document:
 @routes.add(
     f"POST {AT}/sets/{{key}}",
     "Adds members to a set, or removes members.",
-    body=Record(
+    body=JsonObjectInput(
         Field("add", _MEMBERS, "Members."),
         Field("remove", _MEMBERS, "Members."),
         one_of=("add", "remove"),
@@ -160,7 +170,7 @@ async def get_list(request: Request) -> Document:
 @routes.add(
     f"POST {AT}/lists/{{key}}",
     "Appends or prepends elements to a list, or removes one element.",
-    body=Record(
+    body=JsonObjectInput(
         Field("append", _VALUES, "Elements to append to the list."),
         Field("prepend", _VALUES, "Elements to prepend to the list, keeping their order."),
         Field("remove", _one("value"), "Removes the first element with this value."),
@@ -207,7 +217,7 @@ async def get_entries(request: Request) -> Document:
 @routes.add(
     f"POST {AT}/streams/{{key}}",
     "Adds an entry to a stream.",
-    body=Record(Field("fields", _PAIRS, "Fields with their values.", _inputs.REQUIRED)),
+    body=JsonObjectInput(Field("fields", _PAIRS, "Fields with their values.", _inputs.REQUIRED)),
     answer=record(id=TEXT),
     in_database=True,
 )

@@ -5,21 +5,21 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple, TypeAlias, TypedDict, Unpack
 
 from flo.client import FloClient
-from flo.web._answers import BYTES, JSON, Answer, Document, SseResponse
+from flo.web._answers import BYTES, JSON, BufferedHttpResponse, Document, SseResponse
 from flo.web._context import AppContext
 from flo.web._inputs import (
     REQUIRED,
     BoolInput,
     CursorInput,
-    Duration,
+    DurationInput,
     Field,
     IntInput,
+    JsonObjectInput,
     NameInput,
-    Record,
     Schema,
-    TrueFlag,
+    TrueOnlyInput,
 )
-from flo.web._node import HostMachine, HttpCaller
+from flo.web._node import HttpCaller, MultiProcessHostNode
 from flo.wire.limits import LEASE_MS_MAX, NAMESPACE_BYTES_MAX, WAIT_MS_MAX
 from flo.wire.messages.access import ADMIN, READ, WRITE
 
@@ -33,7 +33,7 @@ NAMESPACE = Field(
     "The namespace to use. Default: `default`.",
 )
 WAIT = Field(
-    "wait", Duration(WAIT_MS_MAX), "Long polling: waits up to this duration for a result.", 0
+    "wait", DurationInput(WAIT_MS_MAX), "Long polling: waits up to this duration for a result.", 0
 )
 STALE = Field(
     "stale", BoolInput(), "Reads from the nearest replica, which may return outdated data.", False
@@ -43,8 +43,8 @@ LIMIT = Field("limit", IntInput(1, 1000), "The maximum number of items to return
 CURSOR = Field("cursor", CursorInput(), "The cursor returned with the previous page.")
 PAGE = (LIMIT, CURSOR)
 FORCE = Field("force", BoolInput(), "Deletes the queue or stream even if it is not empty.", False)
-PAUSE = Field("delay", Duration(LEASE_MS_MAX), "Delays redelivery by this duration.", 0)
-ALL = Field("all", TrueFlag(), "Selects all dead letters.")
+PAUSE = Field("delay", DurationInput(LEASE_MS_MAX), "Delays redelivery by this duration.", 0)
+ALL = Field("all", TrueOnlyInput(), "Selects all dead letters.")
 
 
 class Request:
@@ -72,7 +72,7 @@ class Request:
         _, everywhere, rights = self.visitor.rights()
         return None if everywhere >= READ else frozenset(rights)
 
-    def machine(self) -> HostMachine | None:
+    def machine(self) -> MultiProcessHostNode | None:
         """The node's machine, if the request has come to a port that its members share."""
         return None if self.site.node is None else self.site.node.machine_at(self.port)
 
@@ -81,7 +81,7 @@ class Request:
             self.visitor.audit(action, name.encode())
 
 
-Handler: TypeAlias = Callable[[Request], Awaitable[Document | Answer | SseResponse]]
+Handler: TypeAlias = Callable[[Request], Awaitable[Document | BufferedHttpResponse | SseResponse]]
 
 
 class RawBody(NamedTuple):
@@ -93,7 +93,7 @@ class RawBody(NamedTuple):
 
 class RouteOptions(TypedDict, total=False):
     query: tuple[Field, ...]
-    body: Record | RawBody
+    body: JsonObjectInput | RawBody
     answer: Schema | RawBody
     others: Mapping[int, Schema | RawBody]
     headers: tuple[Field, ...]
@@ -114,7 +114,7 @@ class Route:
     group: str
     names: tuple[Field, ...]
     query: tuple[Field, ...] = ()
-    body: Record | RawBody | None = None
+    body: JsonObjectInput | RawBody | None = None
     answer: Schema | RawBody = field(default_factory=lambda: RawBody("", (JSON,)))
     others: Mapping[int, Schema | RawBody] = field(default_factory=dict)
     """Further answers that are no problems, by status."""

@@ -13,7 +13,15 @@ from flo.functions.run import Run
 from flo.functions.run_types import STATES, RunDetails, RunStep
 from flo.web import _json
 from flo.web._answers import JSON, Document, cursor_of, value_fields
-from flo.web._inputs import REQUIRED, Duration, Field, InputType, IntInput, NameInput, RegexInput
+from flo.web._inputs import (
+    REQUIRED,
+    DurationInput,
+    Field,
+    InputType,
+    IntInput,
+    NameInput,
+    RegexInput,
+)
 from flo.web._route import PAGE, PREFIX, WAIT, RawBody, Request, Routes
 from flo.web._schemas import (
     FLAG,
@@ -61,7 +69,7 @@ _START = (
         _NAME,
         "An idempotency key: starting again with the same key returns the existing run.",
     ),
-    Field("delay", Duration(TTL_MS_MAX), "Delays the start of the run by this duration.", 0),
+    Field("delay", DurationInput(TTL_MS_MAX), "Delays the start of the run by this duration.", 0),
     Field(
         "priority",
         IntInput(0, U8_MAX),

@@ -3,7 +3,7 @@
 from dataclasses import asdict
 
 from flo.web._answers import Document
-from flo.web._inputs import REQUIRED, BoolInput, Field, IntInput, NameInput, Record
+from flo.web._inputs import REQUIRED, BoolInput, Field, IntInput, JsonObjectInput, NameInput
 from flo.web._route import ANY_KEY, Request, Routes
 from flo.web._schemas import FLAG, INTEGER, TEXT, array, nullable, record, told
 from flo.wire.limits import NAMESPACE_BYTES_MAX, QUOTA_MAX
@@ -54,7 +54,7 @@ async def get_queue_usage(request: Request) -> Document:
 @routes.add(
     "POST /v1/queues/{queue}/limits",
     "Updates a queue's limits; omitted limits are unchanged.",
-    body=Record(
+    body=JsonObjectInput(
         Field("max_messages", _LIMIT, "The new limit; 0 removes it."),
         Field("max_bytes", _LIMIT, "The limit on total payload bytes; 0 removes it."),
     ),
@@ -97,7 +97,7 @@ async def get_usage(request: Request) -> Document:
 @routes.add(
     "POST /v1/namespaces/{name}/limits",
     "Limits the size of a namespace.",
-    body=Record(Field("max_bytes", _LIMIT, "The new limit; 0 removes it.", REQUIRED)),
+    body=JsonObjectInput(Field("max_bytes", _LIMIT, "The new limit; 0 removes it.", REQUIRED)),
     answer=record(namespace=TEXT),
     is_global=True,
     right=ADMIN,

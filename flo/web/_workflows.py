@@ -11,7 +11,7 @@ from flo.web._answers import (
     JSON,
     JSON_HEADERS,
     NO_STORE,
-    Answer,
+    BufferedHttpResponse,
     Document,
     ProblemError,
     cursor_of,
@@ -115,10 +115,10 @@ async def put_workflow(request: Request) -> Document:
     query=(_VERSION, _REVISION),
     answer=RawBody("The definition.", (_YAML,)),
 )
-async def get_workflow(request: Request) -> Answer:
+async def get_workflow(request: Request) -> BufferedHttpResponse:
     name, serial = await _revision(request)
     source = await _stored(request, name, source_key(name, serial))
-    return Answer(200, [(b"content-type", _YAML.encode()), NO_STORE], source)
+    return BufferedHttpResponse(200, [(b"content-type", _YAML.encode()), NO_STORE], source)
 
 
 @routes.add(
@@ -129,15 +129,15 @@ async def get_workflow(request: Request) -> Answer:
         "The parsed definition. Its structure is versioned by the `format` field.", (JSON,)
     ),
 )
-async def get_program(request: Request) -> Answer:
+async def get_program(request: Request) -> BufferedHttpResponse:
     name, serial = await _revision(request)
     packed = await _stored(request, name, program_key(name, serial))
     # It is stored in the form that HTTP calls deflate.
     accepted = request.headers.get(b"accept-encoding", b"").lower().split(b",")
     if b"deflate" in map(bytes.strip, accepted):
-        return Answer(200, [*JSON_HEADERS, (b"content-encoding", b"deflate")], packed)
+        return BufferedHttpResponse(200, [*JSON_HEADERS, (b"content-encoding", b"deflate")], packed)
     text = await asyncio.to_thread(zlib.decompressobj().decompress, packed, _PROGRAM_BYTES_MAX)
-    return Answer(200, JSON_HEADERS, text)
+    return BufferedHttpResponse(200, JSON_HEADERS, text)
 
 
 async def _revision(request: Request) -> tuple[bytes, int]:

@@ -4,8 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from flo.wire.codec.answers import Call, decode_answer, decode_refusal
-from flo.wire.codec.payload import EMPTY_PAYLOAD, Payload, join_payload, join_table_payload
+from flo.wire.codec.answers import UnansweredRequest, decode_answer, decode_refusal
+from flo.wire.codec.payload import (
+    EMPTY_PAYLOAD,
+    DecodedRequestPayload,
+    join_payload,
+    join_table_payload,
+)
 from flo.wire.codec.tlv import has_own_tag
 from flo.wire.errors import LocalProtocolError, ProtocolError, unreadable
 from flo.wire.frames import (
@@ -71,7 +76,11 @@ def _codec(revision: int, op: Op) -> AnyCodec:
 
 
 def _join_frame(
-    revision: int, request_id: int, op: Op, payload: Payload, context: CallContext | None
+    revision: int,
+    request_id: int,
+    op: Op,
+    payload: DecodedRequestPayload,
+    context: CallContext | None,
 ) -> bytes:
     if revision == 2:
         if context is not None or payload.context is not None:
@@ -104,7 +113,7 @@ class ClientConnection:
     ) -> None:
         self._buffer = FrameBuffer()
         self._data_bytes_max = max_frame_bytes - HEADER_BYTES
-        self._calls: dict[int, Call] = {}
+        self._calls: dict[int, UnansweredRequest] = {}
         self._calls_max = max_outstanding
         self._next_id = 1
         self._failure: ProtocolError | None = None
@@ -150,7 +159,7 @@ class ClientConnection:
             frame = _join_frame(revision, request_id, op, payload, context)
             extended = has_own_tag(payload.options)
         self._next_id = request_id + 1
-        self._calls[request_id] = build(Call, (revision, codec, body, extended))
+        self._calls[request_id] = build(UnansweredRequest, (revision, codec, body, extended))
         return request_id, frame
 
     def receive(self, data: bytes) -> list[Answer]:

@@ -17,7 +17,7 @@ from flo.wire.stream import sdk as stream
 
 if TYPE_CHECKING:
     from flo.wire.codec.base import Codec
-    from flo.wire.codec.payload import Payload
+    from flo.wire.codec.payload import DecodedRequestPayload
     from flo.wire.messages.action import ActionInvoke
     from flo.wire.messages.core import KvExpire, KvPut, KvScan, Page, Value
     from flo.wire.messages.stream import StreamAppend
@@ -39,14 +39,14 @@ def _foreign(what: str) -> ProtocolError:
     )
 
 
-def _decode_put_ms(payload: Payload, value_bytes_max: int) -> KvPut:
+def _decode_put_ms(payload: DecodedRequestPayload, value_bytes_max: int) -> KvPut:
     ttl = payload.options.get(tlv.TTL_SECONDS)
     if ttl is not None:
         payload = payload._replace(options={**payload.options, tlv.TTL_MS: ttl})
     return kv.PUT.decode_request(payload, value_bytes_max)
 
 
-def _decode_touch_ms(payload: Payload, value_bytes_max: int) -> KvExpire:
+def _decode_touch_ms(payload: DecodedRequestPayload, value_bytes_max: int) -> KvExpire:
     options = {**payload.options, tlv.TTL_MS: payload.value}
     return kv.TOUCH.decode_request(payload._replace(options=options), value_bytes_max)
 
@@ -57,7 +57,7 @@ def _encode_page_cursor_last(page: Page) -> bytes:
     return u32(len(page.entries)) + entries + end
 
 
-def _decode_scan_bare_cursor(payload: Payload, value_bytes_max: int) -> KvScan:
+def _decode_scan_bare_cursor(payload: DecodedRequestPayload, value_bytes_max: int) -> KvScan:
     limit = tlv.integer_option(payload.options, tlv.LIMIT, 4) or 0
     usual = payload._replace(value=u32(limit) + payload.value)
     return kv.SCAN.decode_request(usual, value_bytes_max)
@@ -67,7 +67,7 @@ def _encode_bare_value(value: Value) -> bytes:
     return value.value
 
 
-def _decode_invoke_unlabelled(payload: Payload, value_bytes_max: int) -> ActionInvoke:
+def _decode_invoke_unlabelled(payload: DecodedRequestPayload, value_bytes_max: int) -> ActionInvoke:
     if payload.value[1:_DELAY_END] != bytes(8):
         raise _foreign("flo-js sends a priority and no delay before an action's input")
     request = action.INVOKE_V1.decode_request(payload, value_bytes_max)
@@ -76,18 +76,18 @@ def _decode_invoke_unlabelled(payload: Payload, value_bytes_max: int) -> ActionI
     return request
 
 
-def _decode_invoke_labelled(payload: Payload, value_bytes_max: int) -> ActionInvoke:
+def _decode_invoke_labelled(payload: DecodedRequestPayload, value_bytes_max: int) -> ActionInvoke:
     request = action.INVOKE_V1.decode_request(payload, value_bytes_max)
     if request.is_plain:
         raise _foreign("only flo-js invokes an action without the labels field")
     return request
 
 
-def _decode_append_either(payload: Payload, value_bytes_max: int) -> StreamAppend:
+def _decode_append_either(payload: DecodedRequestPayload, value_bytes_max: int) -> StreamAppend:
     return stream.unwrapped(stream.APPEND_V1.decode_request(payload, value_bytes_max))
 
 
-def _decode_append_batch(payload: Payload, value_bytes_max: int) -> StreamAppend:
+def _decode_append_batch(payload: DecodedRequestPayload, value_bytes_max: int) -> StreamAppend:
     append = stream.APPEND_V1.decode_request(payload, value_bytes_max)
     batch = stream.unwrapped(append)
     if batch.records == append.records:
@@ -97,14 +97,19 @@ def _decode_append_batch(payload: Payload, value_bytes_max: int) -> StreamAppend
     return batch
 
 
-def _decode_all_definitions(payload: Payload, value_bytes_max: int) -> WorkflowListDefinitions:
+def _decode_all_definitions(
+    payload: DecodedRequestPayload, value_bytes_max: int
+) -> WorkflowListDefinitions:
     """A client that sends no limit sends no cursor either, so it gets the longest page."""
     longest = payload._replace(value=payload.value or u32(ITEMS_MAX))
     return workflow.LIST_DEFINITIONS.decode_request(longest, value_bytes_max)
 
 
 def _decode_without(
-    codec: Codec[Any, Any], tags: tuple[int, ...], payload: Payload, value_bytes_max: int
+    codec: Codec[Any, Any],
+    tags: tuple[int, ...],
+    payload: DecodedRequestPayload,
+    value_bytes_max: int,
 ) -> object:
     for tag in tags:
         if tag in payload.options:
@@ -117,7 +122,9 @@ def without(codec: Codec[Any, Any], *tags: int) -> Codec[Any, Any]:
     return codec._replace(decode_request=partial(_decode_without, codec, tags))
 
 
-def _decode_briefly(codec: Codec[Any, Any], payload: Payload, value_bytes_max: int) -> object:
+def _decode_briefly(
+    codec: Codec[Any, Any], payload: DecodedRequestPayload, value_bytes_max: int
+) -> object:
     request = codec.decode_request(payload, value_bytes_max)
     return request._replace(wait_ms=min(request.wait_ms, SHORT_WAIT_MS))
 

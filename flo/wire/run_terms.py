@@ -113,7 +113,7 @@ class StepStatus(IntEnum):
     """A retry of the run has removed the step. It keeps its number, and a replay ignores it."""
 
 
-class Next(IntEnum):
+class NextRunAction(IntEnum):
     """What follows a report."""
 
     GO_ON = 0
@@ -133,7 +133,7 @@ class Next(IntEnum):
     """The run begins anew with the output as its input, and keeps its messages. Level 15."""
 
 
-class Order(IntEnum):
+class RunControlAction(IntEnum):
     """What is done to a run from outside."""
 
     CANCEL = 0
@@ -161,7 +161,7 @@ class CrashedRunFilter(IntEnum):
     ONLY = 2
 
 
-class Define(IntEnum):
+class FunctionDefineMode(IntEnum):
     """What happens to the definition of a function."""
 
     REPLACE = 0

@@ -163,7 +163,7 @@ class BlobPairs(Shape):
         return pairs
 
 
-class Record(Shape):
+class NamedTupleShape(Shape):
     """A named tuple, with a shape for each field. The last `later` fields may all be missing."""
 
     def __init__(self, kind: type[tuple[object, ...]], *shapes: Shape, later: int = 0) -> None:

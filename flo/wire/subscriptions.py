@@ -24,7 +24,7 @@ from flo.wire.status import Reason
 from flo.wire.stream.sdk import READ_V1
 
 if TYPE_CHECKING:
-    from flo.wire.codec.payload import Payload
+    from flo.wire.codec.payload import DecodedRequestPayload
 
 SUBSCRIBE: Final = 0x137
 UNSUBSCRIBE: Final = 0x138
@@ -40,27 +40,27 @@ class Unsubscribe(NamedTuple):
     id: int
 
 
-def _id_of(payload: Payload) -> int:
+def _id_of(payload: DecodedRequestPayload) -> int:
     number = tlv.exact_option(payload.options, _ID, 8)
     if number is None:
         raise refused(Reason.MALFORMED, f"missing subscription id: send it as option 0x{_ID:02x}")
     return number
 
 
-def _decode_subscribe(payload: Payload, value_bytes_max: int) -> Subscribe:
+def _decode_subscribe(payload: DecodedRequestPayload, value_bytes_max: int) -> Subscribe:
     return Subscribe(_id_of(payload), READ_V1.decode_request(payload, value_bytes_max))
 
 
-def _encode_subscribe(request: Subscribe) -> Payload:
+def _encode_subscribe(request: Subscribe) -> DecodedRequestPayload:
     payload = READ_V1.encode_request(request.read)
     return payload._replace(options={**payload.options, _ID: u64(request.id)})
 
 
-def _decode_unsubscribe(payload: Payload, _value_bytes_max: int) -> Unsubscribe:
+def _decode_unsubscribe(payload: DecodedRequestPayload, _value_bytes_max: int) -> Unsubscribe:
     return Unsubscribe(_id_of(payload))
 
 
-def _encode_unsubscribe(request: Unsubscribe) -> Payload:
+def _encode_unsubscribe(request: Unsubscribe) -> DecodedRequestPayload:
     return EMPTY_PAYLOAD._replace(options={_ID: u64(request.id)})
 
 

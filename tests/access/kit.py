@@ -4,7 +4,7 @@ from contextlib import asynccontextmanager
 
 from cluster.storage.wal_config import WalConfig
 from flo._util.api_keys import digest_of, new_key, root_key
-from flo.wire.messages.access import RIGHTS, KeyCreate, KeyRemove, KeysChanged
+from flo.wire.messages.access import RIGHTS, AccessKeyCreate, AccessKeyRemove, AccessKeysChanged
 from flo.wire.messages.core import CallContext
 from tests.support.nodes import EmbeddedNodes
 from tests.support.stable_clusters import ELECTION_TIMEOUT_MS
@@ -38,13 +38,13 @@ class Nodes(EmbeddedNodes):
         """Returns the key, which is in force on all running nodes."""
         key = new_key()
         fields = (name.encode(), digest_of(key.encode()), RIGHTS[right], namespace.encode())
-        answer = await self.ask(KeyCreate(*fields, **more), node)
-        assert isinstance(answer, KeysChanged), answer
+        answer = await self.ask(AccessKeyCreate(*fields, **more), node)
+        assert isinstance(answer, AccessKeysChanged), answer
         return key
 
     async def remove_key(self, name, *, node=1):
-        answer = await self.ask(KeyRemove(name.encode()), node)
-        assert isinstance(answer, KeysChanged), answer
+        answer = await self.ask(AccessKeyRemove(name.encode()), node)
+        assert isinstance(answer, AccessKeysChanged), answer
         return answer
 
 

@@ -15,7 +15,14 @@ from flo.cli.common.settings import Settings
 from flo.cli.config.load import load
 from flo.cli.import_redis.command import _node_urls
 from flo.cli.import_redis.servers import ImportFailedError, RedisConnection
-from flo.wire.messages.access import AuditPage, AuditRead, AuditRow, Auth, KeyRemove, KeysChanged
+from flo.wire.messages.access import (
+    AccessKeyRemove,
+    AccessKeysChanged,
+    AuditPage,
+    AuditRead,
+    AuditRow,
+    Auth,
+)
 from flo.wire.messages.core import Done
 from tests.access.certificates import Authority
 from tests.access.kit import PATIENCE_S, ROOT_KEY, SECRET, running
@@ -159,7 +166,9 @@ async def test_late_nodes_are_named_and_texts_stay_text():
     def script(request):
         if isinstance(request.body, AuditRead):
             return AuditPage((AuditRow(1, "a", "", "flo", 1, "b", "\x1b[2J", "c\nd", ""),), None)
-        return KeysChanged(True, (2, 3)) if isinstance(request.body, KeyRemove) else None
+        return (
+            AccessKeysChanged(True, (2, 3)) if isinstance(request.body, AccessKeyRemove) else None
+        )
 
     async with FakeCluster() as fake:
         fake.nodes[0].script = script
@@ -174,7 +183,7 @@ async def test_a_node_of_an_earlier_release_is_to_be_upgraded():
     async with FakeCluster() as fake:
         unknown = not_served("this")
         fake.nodes[0].script = lambda it: (
-            unknown if type(it.body) in (AuditRead, KeyRemove) else None
+            unknown if type(it.body) in (AuditRead, AccessKeyRemove) else None
         )
         for line in ("audit", "key remove web"):
             assert "upgrade all nodes" in (await commands_at(fake.endpoints)(line, 3)).stderr

@@ -14,7 +14,13 @@ from flo._rpc import connection, pool_node
 from flo._rpc import pool as _pool
 from flo.jobs import create_runner, define_jobs, flo_driver, job
 from flo.wire.messages import core as wire
-from flo.wire.messages.access import Auth, KeyCreate, KeyList, KeyPage, KeyRow
+from flo.wire.messages.access import (
+    AccessKeyCreate,
+    AccessKeyList,
+    AccessKeyPage,
+    AccessKeyRow,
+    Auth,
+)
 from tests.access.kit import PATIENCE_S, ROOT_KEY, running
 from tests.support.waiting import until
 from tests.unit.client.fake_node import FakeCluster, Lose, Park
@@ -168,22 +174,24 @@ async def test_a_refused_client_recovers_when_its_key_is_accepted(monkeypatch):
 
 async def test_a_lost_answer_to_a_new_key_is_unknown():
     async with FakeCluster() as cluster:
-        cluster.nodes[0].script = lambda it: Lose(False) if type(it.body) is KeyCreate else None
+        cluster.nodes[0].script = lambda it: (
+            Lose(False) if type(it.body) is AccessKeyCreate else None
+        )
         retry = flo.RetryPolicy(max_attempts=2)
         async with FloClient(cluster.endpoints, retry=retry) as client:
             with pytest.raises(flo.UnexpectedEofError) as lost:
                 await client.keys.create("web", "write")
         assert lost.value.outcome == "unknown"
-        first, second = cluster.nodes[0].of_type(KeyCreate)
+        first, second = cluster.nodes[0].of_type(AccessKeyCreate)
         assert first.body == second.body
 
 
 async def test_the_list_has_all_pages():
     def pages(request):
-        if not isinstance(request.body, KeyList):
+        if not isinstance(request.body, AccessKeyList):
             return None
         name = request.body.after + b"a"
-        return KeyPage((KeyRow(name, 1, b"", 1, "x", 0, 0),), len(name) < 3, True)
+        return AccessKeyPage((AccessKeyRow(name, 1, b"", 1, "x", 0, 0),), len(name) < 3, True)
 
     async with FakeCluster() as cluster, FloClient(cluster.endpoints) as client:
         cluster.nodes[0].script = pages

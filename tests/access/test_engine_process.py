@@ -14,11 +14,11 @@ from websockets.asyncio.client import connect
 
 from bench.harness.local_cluster import LocalCluster
 from cluster.engine.host.auth import GateAuthenticator
-from cluster.engine.host.child import ChildEngine
-from cluster.engine.host.ipc import Inbox, Outbox
+from cluster.engine.host.child import SubprocessEngine
+from cluster.engine.host.ipc import IpcReceiver, Outbox
 from cluster.engine.host.key_replica import ApiKeyReplica, ApiKeySender
 from cluster.gate.gate import AccessGate
-from cluster.gate.grants import ApiKey, KeyTable
+from cluster.gate.grants import ApiKey, ApiKeyTable
 from cluster.testing import HOST, HeldPorts
 from flo import FloClient
 from flo._util.api_keys import digest_of
@@ -120,7 +120,7 @@ async def follows_its_files(cluster, address, trust):
 
 
 async def test_an_engine_goes_on_when_keys_come_and_a_removal_waits_for_it(tmp_path, monkeypatch):
-    monkeypatch.setattr("cluster.engine.host.inline.InlineEngine", ChildEngine)
+    monkeypatch.setattr("cluster.engine.host.inline.InProcessEngine", SubprocessEngine)
     with HeldPorts(1) as held:
         (port,) = held.numbers
         async with running(tmp_path, ironflow_port=port) as nodes:
@@ -160,8 +160,8 @@ async def test_a_copy_refuses_until_it_has_the_keys_and_never_holds_up_its_node(
     with ours, theirs:
         to_engine, access = Outbox(ours), SimpleNamespace(gate=gate, holds=[])
         sender, copy = ApiKeySender(access, to_engine), ApiKeyReplica(Outbox(theirs))
-        inboxes = {Inbox(theirs): lambda message: copy.receive(message["keys"])}
-        inboxes[Inbox(ours)] = sender.receive
+        inboxes = {IpcReceiver(theirs): lambda message: copy.receive(message["keys"])}
+        inboxes[IpcReceiver(ours)] = sender.receive
 
         def denial(key, host="192.0.2.1", **more):
             given = {"is_encrypted": False, **more}
@@ -181,7 +181,7 @@ async def test_a_copy_refuses_until_it_has_the_keys_and_never_holds_up_its_node(
 
         assert denial(b"") == denial(b"1") == "unavailable"
         for version in (1, 2, 3):  # Nobody reads, and the sockets would block.
-            gate.set_table(KeyTable(version, True, tuple(many[version:])))
+            gate.set_table(ApiKeyTable(version, True, tuple(many[version:])))
             sender.send()
         assert not to_engine.is_empty
         ours.setblocking(False)

@@ -11,7 +11,7 @@ from cluster.config.access import trusted_networks_of
 from cluster.gate import refusals
 from cluster.gate.callers import UNKNOWN, ConnectionOrigin, origin_of
 from cluster.gate.gate import WRONG_KEYS_MAX, AccessGate
-from cluster.gate.grants import ApiKey, KeyTable, table_of_json
+from cluster.gate.grants import ApiKey, ApiKeyTable, table_of_json
 from flo._util.api_keys import digest_of, root_key
 from flo.wire.messages.access import ADMIN, READ, WRITE
 from flo.wire.messages.core import KvGet, KvPut, Ping
@@ -34,7 +34,7 @@ def key(name, right=WRITE, scope=b"", **more):
 
 def closed(*keys, **settings):
     gate = AccessGate(**settings)
-    gate.set_table(KeyTable(1, True, keys))
+    gate.set_table(ApiKeyTable(1, True, keys))
     return gate
 
 
@@ -57,7 +57,7 @@ def test_every_caller_has_the_rights_of_the_present_table(tables):
         assert name is None or callers[name].present(name.encode()) is None
     had = set(callers)
     for version, (is_closed, keys) in enumerate(tables, 1):
-        table = KeyTable(version, is_closed, tuple(keys))
+        table = ApiKeyTable(version, is_closed, tuple(keys))
         assert table_of_json(table.to_json()) == table
         gate.set_table(table)
         known = {each.name: each for each in keys}
@@ -75,7 +75,7 @@ def test_every_caller_has_the_rights_of_the_present_table(tables):
 def test_a_caller_that_has_left_is_forgotten():
     gate, ended = AccessGate(), []
     gate.enter("flo", FAR, lambda: ended.append(1)).leave()
-    gate.set_table(KeyTable(1, True))
+    gate.set_table(ApiKeyTable(1, True))
     assert not ended
 
 
@@ -147,7 +147,7 @@ def test_trusted_networks_add_up_and_hold_for_flos_protocol_alone():
 def test_a_connection_that_has_sent_nothing_outlasts_the_first_key():
     gate, ended = AccessGate(networks=trusted_networks_of("10.0.0.0/8 write")), []
     caller = gate.enter(UNKNOWN, FAR, lambda: ended.append(1))
-    gate.set_table(KeyTable(1, True))
+    gate.set_table(ApiKeyTable(1, True))
     caller.speaks("flo")
     assert (highest(caller, b"n"), ended) == (WRITE, [])
 

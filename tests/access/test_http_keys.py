@@ -18,9 +18,15 @@ from cluster.protocols.http.caller import HttpCaller
 from flo import FloClient
 from flo.web import create_app
 from flo.wire.messages.core import KvPut
-from flo.wire.messages.run import FunctionDefine, NewStep, RunReport, RunTaskPoll, ServedFunction
+from flo.wire.messages.run import (
+    FunctionDefine,
+    NewStep,
+    RunTaskPoll,
+    RunTaskReport,
+    ServedFunction,
+)
 from flo.wire.messages.stream import StreamRead
-from flo.wire.run_terms import Next, StepKind, StepStatus
+from flo.wire.run_terms import NextRunAction, StepKind, StepStatus
 from flo.wire.status import Status
 from flo.wire.subscriptions import Subscribe
 from tests.access.kit import PATIENCE_S, ROOT_KEY, running
@@ -291,7 +297,9 @@ async def test_an_edit_needs_write_and_names_its_key(nodes, http, name):
             await gateway.write(RunTaskPoll(space, home, (ServedFunction(b"f"),), b"w"), home)
         ).tasks
         steps = (NewStep(b"a", b"a", StepKind.STEP.value, StepStatus.DONE.value),)
-        report = RunReport(space, task.run, task.task, 1, b"w", Next.COMPLETE.value, steps=steps)
+        report = RunTaskReport(
+            space, task.run, task.task, 1, b"w", NextRunAction.COMPLETE.value, steps=steps
+        )
         await gateway.write(report, home)
     for right, status in ("read", 403), ("write", 200):
         given = {"params": query, "headers": bearer(keys[right])}

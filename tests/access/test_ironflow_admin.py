@@ -9,7 +9,7 @@ import ironflow
 import pytest
 from ironflow.rpc import v1
 
-from cluster.engine.auth import KeyRequest
+from cluster.engine.auth import ApiKeyAdminRequest
 from cluster.engine.host.key_requests import CallerIdentity, run_order
 from cluster.engine.ironflow.values import time_ms
 from cluster.testing import HOST, HeldPorts
@@ -170,7 +170,7 @@ async def test_the_node_itself_checks_who_orders(tmp_path):
                 key and digest_of(key.encode()).hex(), "192.0.2.1", is_local, False
             )
             digest = digest_of(new_key().encode()).hex()
-            order = KeyRequest(action, "web", digest, wire.READ, keeps_open=True)
+            order = ApiKeyAdminRequest(action, "web", digest, wire.READ, keeps_open=True)
             outcome = await run_order(nodes.nodes[1]._core.router, who, order)
             return getattr(outcome, "code", "done")
 

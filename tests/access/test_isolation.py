@@ -6,11 +6,11 @@ import json
 import pytest
 import pytest_asyncio
 
-from cluster.engine.followers_streams import StreamFollower
+from cluster.engine.followers_streams import StreamTriggerConsumer
 from cluster.findings.cluster_view import (
-    AffectedObject,
     BusyPartition,
     ClusterView,
+    FindingSubject,
     Node,
     NodeHealth,
     PartitionView,
@@ -22,7 +22,7 @@ from cluster.gate.request import ClientRequest, ProtocolLimits
 from cluster.services.authorization import PermissionFilter
 from cluster.state.sessions import HIDDEN_ID
 from flo import FloClient, FloError
-from flo.functions._store.followers import FollowerEntry, set_entry
+from flo.functions._store.followers import TriggerRegistryEntry, set_entry
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.triggers import StreamTrigger, _encode, cursor_key, trigger_key
 from flo.wire.admin.export import unpack_rows
@@ -30,17 +30,17 @@ from flo.wire.messages import core as kv
 from flo.wire.messages import run
 from flo.wire.messages.access import Auth
 from flo.wire.messages.core import CallContext
-from flo.wire.messages.engine import SystemChange, SystemCommit, SystemRead
+from flo.wire.messages.engine import SystemKeyChange, SystemKeysCommit, SystemKeysRead
 from flo.wire.messages.engine_terms import ENGINE, REGISTRY, system_key
-from flo.wire.messages.export import KNOWS_ENGINE, KNOWS_MEMBERS, ExportRead, RowKind
+from flo.wire.messages.export import KNOWS_ENGINE, KNOWS_MEMBERS, ExportRead, ExportRowKind
 from flo.wire.messages.kv import NamespaceList, TxnBegin, TxnCommit, TxnRollback
 from flo.wire.messages.kv_watch import KvWatch, KvWatchCursor
 from flo.wire.messages.queue import QueueDequeue, QueueEnqueue
 from flo.wire.messages.run_ids import new_id
-from flo.wire.messages.secret import SECRETS, SecretOpen, SecretSeal
+from flo.wire.messages.secret import SECRETS, SecretDecrypt, SecretEncrypt
 from flo.wire.messages.stream import StreamAppend, StreamItem
 from flo.wire.messages.workflow_terms import permit_key
-from flo.wire.run_terms import Next, Order, StepKind, StepStatus
+from flo.wire.run_terms import NextRunAction, RunControlAction, StepKind, StepStatus
 from flo.wire.status import Reason, Refusal
 from tests.access.kit import PATIENCE_S, running
 from tests.access.wires import is_denied, wire
@@ -129,7 +129,7 @@ async def test_a_transaction_is_unknown_in_other_namespaces(a, b):
         kv.KvPut(A, b"t", b"w", txn=txn),
         TxnRollback(A, b"t", txn),
         TxnCommit(A, b"t", txn),
-        run.TxnCommitPosts(A, txn, (kv.KvPut(A, b"t", b"w"),)),
+        run.TxnCommitWithOutbox(A, txn, (kv.KvPut(A, b"t", b"w"),)),
     ]
     assert {reason(await a.ask(each)) for each in tries} == {Reason.NO_SUCH_TRANSACTION}
     committed = await b.do(TxnCommit(B, b"t", txn))
@@ -161,15 +161,17 @@ async def test_a_run_is_unknown_in_other_namespaces(a, b):
     tries = [
         run.RunGet(A, theirs.run),
         run.RunAwait(A, theirs.run),
-        run.RunSend(A, theirs.run, b"m", b""),
-        run.RunControl(A, theirs.run, Order.CANCEL.value),
-        run.RunReport(A, theirs.run, theirs.task, 1, b"w", Next.COMPLETE.value),
+        run.RunSendSignal(A, theirs.run, b"m", b""),
+        run.RunControl(A, theirs.run, RunControlAction.CANCEL.value),
+        run.RunTaskReport(A, theirs.run, theirs.task, 1, b"w", NextRunAction.COMPLETE.value),
     ]
     assert {reason(await a.ask(each)) for each in tries} == {Reason.NOT_FOUND}
     touch = run.RunTouch(A, 0, b"w", (run.Lease(theirs.run, theirs.task),), release=True)
     assert (await a.do(touch)).reasons == (Reason.NOT_FOUND,)
     call = run.NewStep(b"1", b"f", StepKind.CALL.value, StepStatus.OPEN.value, child=theirs.run)
-    await a.do(run.RunReport(A, own.run, own.task, 1, b"w", Next.GO_ON.value, steps=(call,)))
+    await a.do(
+        run.RunTaskReport(A, own.run, own.task, 1, b"w", NextRunAction.GO_ON.value, steps=(call,))
+    )
     assert (await a.do(run.RunGet(A, own.run, 0))).steps[0].detail == b"refused"
     assert await b.do(run.RunGet(B, theirs.run)) == before
 
@@ -183,8 +185,8 @@ async def test_nobody_occupies_the_id_of_another_namespace_s_run(a, b):
         assert await each.do(run.RunStart(namespace, shared, b"g", b"")) == (True,)
         touch = run.RunTouch(namespace, 0, b"w", (run.Lease(shared, task.task),))
         assert (await each.do(touch)).reasons == (0,)
-        complete = Next.COMPLETE.value
-        await each.do(run.RunReport(namespace, shared, task.task, 1, b"w", complete, namespace))
+        complete = NextRunAction.COMPLETE.value
+        await each.do(run.RunTaskReport(namespace, shared, task.task, 1, b"w", complete, namespace))
         assert (await each.do(run.RunAwait(namespace, shared))).output == namespace
         assert [one.run for one in (await each.do(run.RunList(namespace, 0, b"g"))).runs] == [
             shared
@@ -209,15 +211,15 @@ async def test_an_export_goes_on_from_no_place_outside_its_namespace(a, b):
     await b.do(StreamAppend(B, b"x", (StreamItem(b"theirs"),)))
     await b.do(run.FunctionDefine(B, 0, b"x"))
     await b.do(run.RunStart(B, new_id(0, 3, 1), b"x", b"theirs"))
-    await b.do(SystemCommit(B, 0, (), (SystemChange(system_key(b"x", b""), b"theirs"),)))
+    await b.do(SystemKeysCommit(B, 0, (), (SystemKeyChange(system_key(b"x", b""), b"theirs"),)))
     places = [
-        (RowKind.VERSION, B, b"x", 0),
-        (RowKind.VERSION, b"", b"y" + B + b"\x00x\x01", 0),
-        (RowKind.QUEUE, B, b"x"),
-        (RowKind.STREAM, B, b"x"),
-        (RowKind.FUNCTION, B, b"x"),
-        (RowKind.SYSTEM, B, b""),
-        (RowKind.RUN, B, b"x", 0, b"", b""),
+        (ExportRowKind.VERSION, B, b"x", 0),
+        (ExportRowKind.VERSION, b"", b"y" + B + b"\x00x\x01", 0),
+        (ExportRowKind.QUEUE, B, b"x"),
+        (ExportRowKind.STREAM, B, b"x"),
+        (ExportRowKind.FUNCTION, B, b"x"),
+        (ExportRowKind.SYSTEM, B, b""),
+        (ExportRowKind.RUN, B, b"x", 0, b"", b""),
     ]
     for kind, *fields in places:
         page = await a.do(ExportRead(0, KNOWS_MEMBERS | KNOWS_ENGINE, A, b"", (int(kind), *fields)))
@@ -270,8 +272,8 @@ async def test_the_status_names_nothing_of_other_namespaces(nodes, a, everywhere
 
 async def test_findings_about_a_namespace_are_told_to_the_keys_that_may_read_it(nodes, a):
     affected = [
-        AffectedObject("function_failing", A.decode(), "charge", amount=1),
-        AffectedObject("group_dead_letters", B.decode(), "payroll", "payroll", 1),
+        FindingSubject("function_failing", A.decode(), "charge", amount=1),
+        FindingSubject("group_dead_letters", B.decode(), "payroll", "payroll", 1),
     ]
     vitals = NodeHealth(affected=tuple(affected))
     status = json.loads((await a.do(kv.ClusterStatusRequest())).document)
@@ -301,23 +303,30 @@ async def test_findings_about_a_namespace_are_told_to_the_keys_that_may_read_it(
 
 
 def entry(key, value=b""):
-    return SystemCommit(ENGINE, 0, (), (SystemChange(key, value), SystemChange(REGISTRY, b"")))
+    return SystemKeysCommit(
+        ENGINE, 0, (), (SystemKeyChange(key, value), SystemKeyChange(REGISTRY, b""))
+    )
 
 
 async def test_a_key_has_its_own_entries_in_the_registry_and_nothing_else_there(nodes, a, reader):
-    own, trigger = FollowerEntry(A, b"f", is_endpoint=True).key, FollowerEntry(A, b"none").key
+    own, trigger = (
+        TriggerRegistryEntry(A, b"f", is_endpoint=True).key,
+        TriggerRegistryEntry(A, b"none").key,
+    )
     await a.do(entry(own, None))
     await a.do(entry(trigger, _encode(StreamTrigger(b"s", A))))
-    assert [row.key for row in (await reader.do(SystemRead(ENGINE, 0, trigger))).rows] == [trigger]
+    assert [row.key for row in (await reader.do(SystemKeysRead(ENGINE, 0, trigger))).rows] == [
+        trigger
+    ]
     others = [
-        FollowerEntry(B).key,
+        TriggerRegistryEntry(B).key,
         REGISTRY,
         REGISTRY + A.hex().encode(),
         system_key(SECRETS, b"key/"),
     ]
     others += [b"", permit_key(A, b""), REGISTRY + b"\xff."]
     for key in others:
-        assert is_denied(await a.ask(SystemRead(ENGINE, 0, key)))
+        assert is_denied(await a.ask(SystemKeysRead(ENGINE, 0, key)))
         if key:
             assert is_denied(await a.ask(entry(key, b"x")))
             guess = entry(own)._replace(expected=(run.ExpectedVersion(key, 1),))
@@ -336,23 +345,26 @@ async def test_a_key_has_its_own_entries_in_the_registry_and_nothing_else_there(
 
 
 async def test_a_sealed_secret_opens_only_in_its_namespace(a, b):
-    sealed = (await b.do(SecretSeal(B, b"TOKEN", b"theirs")))[0]
-    assert "another name" in (await a.ask(SecretOpen(A, b"TOKEN", sealed))).message
+    sealed = (await b.do(SecretEncrypt(B, b"TOKEN", b"theirs")))[0]
+    assert "another name" in (await a.ask(SecretDecrypt(A, b"TOKEN", sealed))).message
 
 
 async def test_a_trigger_that_a_key_stores_itself_reads_no_other_namespace(nodes, a, b):
     await b.do(StreamAppend(B, b"wages", (StreamItem(b"theirs"),)))
     await a.do(run.FunctionDefine(A, 0, b"spy"))
     trigger = _encode(StreamTrigger(b"wages", B))
-    keys = (SystemChange(trigger_key(b"spy"), trigger), SystemChange(cursor_key(b"spy"), b"0" * 32))
-    await a.do(SystemCommit(A, 0, (), keys))
-    await a.do(entry(FollowerEntry(A, b"spy").key, _encode(StreamTrigger(b"wages", A))))
+    keys = (
+        SystemKeyChange(trigger_key(b"spy"), trigger),
+        SystemKeyChange(cursor_key(b"spy"), b"0" * 32),
+    )
+    await a.do(SystemKeysCommit(A, 0, (), keys))
+    await a.do(entry(TriggerRegistryEntry(A, b"spy").key, _encode(StreamTrigger(b"wages", A))))
     async with client_of(nodes, "all") as client:
         gateway = Gateway(client._open_caller, A)
-        assert not await StreamFollower(gateway, b"spy").round()
+        assert not await StreamTriggerConsumer(gateway, b"spy").round()
         assert (await a.do(run.RunList(A, 0, b"spy"))).runs == ()
-        await a.do(entry(FollowerEntry(A, b"spy").key, None))
-        await set_entry(gateway, 0, FollowerEntry(A, b"spy"), trigger, 0)
+        await a.do(entry(TriggerRegistryEntry(A, b"spy").key, None))
+        await set_entry(gateway, 0, TriggerRegistryEntry(A, b"spy"), trigger, 0)
         async with asyncio.timeout(PATIENCE_S):
             while not (await a.do(run.RunList(A, 0, b"spy"))).runs:  # noqa: ASYNC110
                 await asyncio.sleep(0.01)

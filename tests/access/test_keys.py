@@ -37,7 +37,7 @@ def names(nodes, node):
 
 
 def creation(name, key=None, **more):
-    return wire.KeyCreate(name, digest_of((key or new_key()).encode()), wire.WRITE, **more)
+    return wire.AccessKeyCreate(name, digest_of((key or new_key()).encode()), wire.WRITE, **more)
 
 
 async def test_changes_through_all_nodes_at_once_are_in_force_everywhere_when_answered(tmp_path):
@@ -47,10 +47,10 @@ async def test_changes_through_all_nodes_at_once_are_in_force_everywhere_when_an
             *(nodes.create_key(name, node=1 + at % 3) for at, name in enumerate(wanted))
         )
         assert [names(nodes, n) for n in (1, 2, 3)] == [wanted] * 3
-        assert await nodes.remove_key("k00", node=3) == wire.KeysChanged(True, ())
+        assert await nodes.remove_key("k00", node=3) == wire.AccessKeysChanged(True, ())
         assert [names(nodes, n) for n in (1, 2, 3)] == [wanted[1:]] * 3
-        first = await nodes.ask(wire.KeyList(limit=20))
-        rest = await nodes.ask(wire.KeyList(first.keys[-1].name))
+        first = await nodes.ask(wire.AccessKeyList(limit=20))
+        rest = await nodes.ask(wire.AccessKeyList(first.keys[-1].name))
         assert [each.name.decode() for each in (*first.keys, *rest.keys)] == wanted[1:]
         assert (first.more, rest.more) == (True, False)
         newest = await nodes.ask(wire.AuditRead(limit=1))
@@ -193,24 +193,24 @@ async def test_the_audit_has_what_needs_admin_and_no_reads_or_writes(tmp_path):
         purge, creation = (await nodes.ask(wire.AuditRead())).records
         assert purge[1:] == ("ops", "127.0.0.1", "flo", 1, "queue.purge", "shop", "mail\n", "")
         assert creation[5:] == ("key.create", "shop", "ops", "admin")
-        (listed,) = (await nodes.ask(wire.KeyList())).keys
+        (listed,) = (await nodes.ask(wire.AccessKeyList())).keys
         assert listed.used_ms >= listed.created_ms > 0
 
 
 async def test_mistakes_are_refused_and_repetitions_change_nothing(tmp_path):
     async with running(tmp_path) as nodes:
         key = new_key()
-        assert (await nodes.ask(wire.KeyRequire(True))).reason is Reason.CONDITION_FAILED
+        assert (await nodes.ask(wire.SetAuthRequired(True))).reason is Reason.CONDITION_FAILED
         for _ in range(2):
             answer = await nodes.ask(creation(b"a", key, keeps_open=True))
-            assert answer == wire.KeysChanged(False, ())
+            assert answer == wire.AccessKeysChanged(False, ())
         for body, words in (
             (creation(b"a"), "exists: remove it"),
             (creation(b"b", key), "under another name"),
             (creation(b"a b"), "not a valid API key name"),
             (creation(b"b", scope=b"flo.engine"), "reserved for the engine"),
             (creation(b"b", scope=b"\x00y"), "namespace"),
-            (wire.KeyRemove(b"b"), "there is no key 'b'"),
+            (wire.AccessKeyRemove(b"b"), "there is no key 'b'"),
         ):
             assert words in (await nodes.ask(body)).message
         stranger, answers = nodes.gate().enter("flo", ConnectionOrigin("10.0.0.1")), []
@@ -218,7 +218,7 @@ async def test_mistakes_are_refused_and_repetitions_change_nothing(tmp_path):
             ClientRequest(creation(b"c"), None, ProtocolLimits(), stranger), answers.append
         )
         assert answers == [refusals.FIRST_KEY_ELSEWHERE]
-        assert await nodes.ask(wire.KeyRequire(True)) == wire.KeysChanged(True, ())
+        assert await nodes.ask(wire.SetAuthRequired(True)) == wire.AccessKeysChanged(True, ())
         await nodes.remove_key("a")
         await nodes.remove_key("a")
         assert "was removed" in (await nodes.ask(creation(b"a", key))).message

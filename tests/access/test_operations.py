@@ -9,10 +9,10 @@ from flo.wire.messages import core as kv
 from flo.wire.messages import engine, run
 from flo.wire.messages.access import Auth
 from flo.wire.messages.backup import DIGEST_BYTES
-from flo.wire.messages.group import SettledRecord
+from flo.wire.messages.group import RecordOutcomeReport
 from flo.wire.messages.member import REBALANCE
 from flo.wire.messages.outcomes import RetryBackoff
-from flo.wire.messages.queue import QueueEnqueue, QueueItem, SettledMessage
+from flo.wire.messages.queue import MessageOutcomeReport, QueueEnqueue, QueueItem
 from flo.wire.messages.stream import StreamAppend, StreamId, StreamItem
 from flo.wire.registry import OPS
 from tests.access.kit import running
@@ -90,8 +90,8 @@ FIELDS = {
     "routing_key": b"x",
 }
 OF_OPERATION = {
-    "stream.group_settle": {"items": (SettledRecord(StreamId(1, 1), 1, 0),)},
-    "queue.settle": {"items": (SettledMessage(1, 1, 0),)},
+    "stream.group_settle": {"items": (RecordOutcomeReport(StreamId(1, 1), 1, 0),)},
+    "queue.settle": {"items": (MessageOutcomeReport(1, 1, 0),)},
     "queue.enqueue_batch": {"items": (QueueItem(b"x"),)},
     "namespace.usage": {"name": B},
     "stream.trim": {"max_len": 1},
@@ -190,10 +190,10 @@ def posts_in(namespace):
         QueueEnqueue(namespace, b"q", b"v"),
         StreamAppend(namespace, b"s", (StreamItem(b"v"),)),
         run.RunStart(namespace, RUN, b"f", b""),
-        run.RunSend(namespace, RUN, b"m", b""),
+        run.RunSendSignal(namespace, RUN, b"m", b""),
         run.RunControl(namespace, RUN, 0),
         engine.RunDeliverEvent(namespace, RUN, None, b"", b""),
-        engine.FunctionRule(namespace, 0, b"f"),
+        engine.FunctionDefineWithRules(namespace, 0, b"f"),
     ]
 
 

@@ -11,7 +11,7 @@ import pytest
 
 from cluster.levels import ACCESS
 from flo import FloClient
-from flo.wire.messages.secret import SecretBytes, SecretOpen, SecretSeal
+from flo.wire.messages.secret import SecretBytes, SecretDecrypt, SecretEncrypt
 from tests.access.kit import PATIENCE_S, Nodes
 from tests.integration.kit import ask
 from tests.integration.monitor.watched import Scrape
@@ -70,8 +70,10 @@ async def test_it_dials_is_dialed_shares_secrets_and_reads_why_it_is_refused(bef
         async with FloClient(nodes.endpoint(2)) as client:
             await client.kv.put("k", b"v")
         for sealer, opener in ((1, 2), (2, 3)):
-            sealed = await ask_node(sealer, SecretSeal(b"n", b"s", b"v"))
-            assert await ask_node(opener, SecretOpen(b"n", b"s", sealed.data)) == SecretBytes(b"v")
+            sealed = await ask_node(sealer, SecretEncrypt(b"n", b"s", b"v"))
+            assert await ask_node(opener, SecretDecrypt(b"n", b"s", sealed.data)) == SecretBytes(
+                b"v"
+            )
 
         nodes.nodes[1]._core._data.directory.note_level(ACCESS)
         await until(lambda: link(1, 2))

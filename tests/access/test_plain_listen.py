@@ -8,7 +8,7 @@ import pytest
 
 from bench.harness.isolated_env import OFFICIAL_SDK, installed, run_apart
 from cluster import StartError
-from cluster.gate.grants import KeyTable
+from cluster.gate.grants import ApiKeyTable
 from cluster.testing import HOST
 from flo import FloClient, FloError
 from flo.wire.messages.node import NodeList, NodeListRequest, NodeRow
@@ -65,7 +65,7 @@ async def test_other_protocols_are_refused_there_and_not_trusted_at_all(tmp_path
         with pytest.raises(ssl.SSLError, match="WRONG_VERSION_NUMBER"):
             await answer_to(port_of(plain), b"", ssl=node.context)
 
-        node.nodes.gate().set_table(KeyTable(1, is_closed=True))
+        node.nodes.gate().set_table(ApiKeyTable(1, is_closed=True))
         assert (await answer_to(node.port, get, ssl=node.context)).startswith(b"HTTP/1.1 401")
         answer = await answer_to(node.port, resp("GET", "a") + resp("QUIT"), ssl=node.context)
         assert answer.startswith(b"-NOAUTH")

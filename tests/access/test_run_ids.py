@@ -3,11 +3,11 @@
 import pytest
 
 from flo.wire.messages import run as wire
-from flo.wire.messages.engine import EngineTaskPoll, FunctionRule
+from flo.wire.messages.engine import EngineTaskPoll, FunctionDefineWithRules
 from flo.wire.messages.engine_terms import ENGINE
 from flo.wire.messages.run_ids import derived_id
-from flo.wire.messages.run_rules import Rules, Settings
-from flo.wire.run_terms import Next, Order, RunState
+from flo.wire.messages.run_rules import FunctionRunSettings, RunSchedulingRules
+from flo.wire.run_terms import NextRunAction, RunControlAction, RunState
 from flo.wire.status import Reason
 from tests.unit.node.export_kit import exported, restore
 from tests.unit.node.run_kit import NS, Runs
@@ -20,7 +20,17 @@ def occupied(**rules):
     """The other namespace has been first."""
     runs = Runs()
     for namespace in (OTHER, NS):
-        runs.ask(FunctionRule(namespace, 1, b"f", 0, Settings(keep_ms=5000), b"", Rules(**rules)))
+        runs.ask(
+            FunctionDefineWithRules(
+                namespace,
+                1,
+                b"f",
+                0,
+                FunctionRunSettings(keep_ms=5000),
+                b"",
+                RunSchedulingRules(**rules),
+            )
+        )
         assert runs.ask(wire.RunStart(namespace, RUN, b"f", namespace)) == wire.RunStarted(False)
     return runs
 
@@ -28,13 +38,13 @@ def occupied(**rules):
 @pytest.mark.parametrize("rules", [{}, {"debounce_ms": 1000, "concurrency": 1}])
 def test_a_run_outlives_the_other_one_with_its_id_and_is_removed_in_time(rules):
     runs = occupied(**rules)
-    runs.ask(wire.RunControl(OTHER, RUN, Order.CANCEL))
+    runs.ask(wire.RunControl(OTHER, RUN, RunControlAction.CANCEL))
     runs.advance(6)
     assert [run.namespace for run in runs.audit()] == [NS]
     assert runs.ask(wire.RunStart(NS, RUN, b"f", b"again")) == wire.RunStarted(True)
     (task,) = runs.take()
     assert (task.run, task.input) == (RUN, NS)
-    runs.report(task, Next.COMPLETE)
+    runs.report(task, NextRunAction.COMPLETE)
     assert runs.state(RUN) == RunState.COMPLETED
     runs.advance(6)
     assert runs.audit() == []

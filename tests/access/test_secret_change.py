@@ -18,7 +18,7 @@ from cluster.peers.secret import load_secret
 from cluster.util.addresses import parse_members
 from flo import FloClient
 from flo._util.key_files import secret_lines
-from flo.wire.messages.secret import SecretBytes, SecretOpen, SecretSeal
+from flo.wire.messages.secret import SecretBytes, SecretDecrypt, SecretEncrypt
 from tests.access.kit import PATIENCE_S, has_new_votes, running
 from tests.support.waiting import until
 
@@ -180,10 +180,10 @@ async def test_no_call_fails_no_secret_is_lost_and_a_disk_can_be_replaced(tmp_pa
     async def seal_and_open_everywhere():
         for node in nodes.nodes:
             name = b"%d" % len(sealed)
-            sealed[name] = (await nodes.ask(SecretSeal(b"n", name, name), node)).data
+            sealed[name] = (await nodes.ask(SecretEncrypt(b"n", name, name), node)).data
         for node in nodes.nodes:
             for name, value in sealed.items():
-                assert await nodes.ask(SecretOpen(b"n", name, value), node) == SecretBytes(name)
+                assert await nodes.ask(SecretDecrypt(b"n", name, value), node) == SecretBytes(name)
 
     async def restart(node, **settings):
         await nodes.start(node, **settings)

@@ -15,7 +15,7 @@ from cluster.config.node import Limits
 from cluster.control.topology import CONTROL
 from cluster.primitives.kv.commands import kv_get
 from cluster.restore.replay import replayed
-from cluster.restore.verifying import RestoringVerifier
+from cluster.restore.verifying import TrialRestoreVerifier
 from cluster.storage.wal_config import WalConfig
 from flo import FloClient
 from flo._backup.addresses import NodeAddresses
@@ -194,7 +194,7 @@ async def following(cluster, directory, *, keep_ms=DAY_MS, **options):
         )
         await source.refresh()
         with TargetDirectory(directory) as target:
-            verifier = RestoringVerifier(directory / ".verify.part", warnings.append)
+            verifier = TrialRestoreVerifier(directory / ".verify.part", warnings.append)
             recorder = BackupWriter(source, target, lambda _: None, warnings.append, verifier)
             told = {"on_cut": cuts.append, "warn": warnings.append}
             follower = ContinuousBackup(

@@ -6,7 +6,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from cluster.storage.copy_check import CopyChecker
+from cluster.storage.copy_check import StateFileCopyVerifier
 
 COLD = b"a cold value"
 
@@ -34,12 +34,12 @@ async def damage(cluster, *nodes, folders=("state",), text=COLD):
 @contextmanager
 def unchecked_copies(*folders):
     """Nodes that start in the block with these directories copy as earlier releases do."""
-    check = CopyChecker.check
+    check = StateFileCopyVerifier.check
 
     def lenient(self, path):
         if not any(map(path.is_relative_to, folders)):
             check(self, path)
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(CopyChecker, "check", lenient)
+        patch.setattr(StateFileCopyVerifier, "check", lenient)
         yield

@@ -13,7 +13,7 @@ from cluster.restore import verifying
 from cluster.state.checksum import seal
 from cluster.state.errors import CorruptState
 from cluster.state.store import Table
-from cluster.storage.copy_check import SMALL_ROWS, CopyChecker
+from cluster.storage.copy_check import SMALL_ROWS, StateFileCopyVerifier
 from cluster.storage.lmdb_pages import PageFile
 from cluster.storage.lmdb_store import LmdbStore
 from cluster.upkeep.hole_punching import HolePunchScheduler
@@ -43,7 +43,7 @@ def test_a_program_that_embeds_python_is_not_started_as_a_checker(tmp_path, monk
     monkeypatch.setattr(sys, "executable", None if host == "unknown" else str(program))
     monkeypatch.setattr(sys, "frozen", host == "frozen", raising=False)
     with pytest.raises(CorruptState, match="09000"):
-        CopyChecker().check(path)
+        StateFileCopyVerifier().check(path)
     assert not list(tmp_path.glob("*.started"))
 
 

@@ -10,7 +10,7 @@ from redis.exceptions import ResponseError
 from cluster.state.checksum import seal
 from cluster.state.errors import CorruptState
 from cluster.state.store import Table
-from cluster.storage.copy_check import SMALL_ROWS, CopyChecker
+from cluster.storage.copy_check import SMALL_ROWS, StateFileCopyVerifier
 from cluster.storage.lmdb_store import LmdbStore
 from flo import DequeueOptions, EnqueueOptions, FloError, PutOptions
 from flo._backup.sets import finished_sets
@@ -46,7 +46,7 @@ def test_a_child_process_checks_a_large_copy(tmp_path):
     with path.open("wb") as file:
         store.copy_to(file.fileno())
     store.close()
-    checker = CopyChecker()
+    checker = StateFileCopyVerifier()
     checker.check(path)
     flip(tmp_path, b"of 09000")
     with pytest.raises(CorruptState, match="09000"):

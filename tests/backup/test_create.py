@@ -13,11 +13,11 @@ from cluster.testing import HOST, HeldPorts
 from flo import FloClient, NotFoundError, QueueItem
 from flo._backup.manifests import read_manifest
 from flo._backup.sets import choose, entries_of
-from flo._rpc.caller import Caller
+from flo._rpc.caller import RpcCaller
 from flo.wire.messages.backup import (
     LogRead,
     RestorePointCreate,
-    RestorePointDigest,
+    RestorePointDigestRequest,
     SnapshotRead,
     SnapshotTake,
 )
@@ -75,7 +75,7 @@ async def test_three_nodes_are_read_at_followers_also_with_one_down_but_not_with
 async def test_advertised_addresses_may_lead_nowhere_or_to_a_cluster_with_the_same_id(
     tmp_path, monkeypatch
 ):
-    backups, asked, call_node = tmp_path / "backups", [], Caller.call_node
+    backups, asked, call_node = tmp_path / "backups", [], RpcCaller.call_node
 
     def noting(self, endpoint, body, **options):
         asked.append((str(endpoint), body))
@@ -95,7 +95,7 @@ async def test_advertised_addresses_may_lead_nowhere_or_to_a_cluster_with_the_sa
                     client._open_caller()._router.pool.set_known(())
                     for key, value in VALUES.items():
                         await client.kv.put(key, value)
-                monkeypatch.setattr(Caller, "call_node", noting)
+                monkeypatch.setattr(RpcCaller, "call_node", noting)
                 await cluster.create(backups, through=[1])
                 twins_id = twin.running[1]._data.directory.founding.cluster_id
     assert read_manifest(choose(backups)).cluster_id == twins_id
@@ -110,7 +110,7 @@ async def test_a_node_may_die_or_restart_at_each_stage(tmp_path, is_sample):
     stages = {
         "take": lambda request: isinstance(request, SnapshotTake) and request.least,
         "snapshot": lambda request: isinstance(request, SnapshotRead) and request.offset,
-        "digest": _is(RestorePointDigest),
+        "digest": _is(RestorePointDigestRequest),
         "log": _is(LogRead),
     }
     values = some("large", 40, 20_000)

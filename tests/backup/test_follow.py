@@ -20,7 +20,7 @@ from flo._util.display import now_ms
 from flo.cli.backup import shared
 from flo.cli.common.progress import Progress
 from flo.exceptions import InternalServerError, UnauthorizedError
-from flo.wire.messages.backup import BackupNote, SnapshotRead, SnapshotTake
+from flo.wire.messages.backup import BackupCompletedNotice, SnapshotRead, SnapshotTake
 from tests.access.kit import ROOT_KEY, SECRET
 from tests.backup.client_kit import (
     DAY_MS,
@@ -246,7 +246,7 @@ async def test_a_failing_renewal_waits_and_is_told_once(node, backups, monkeypat
     failed = []
 
     async def fail(request):
-        if isinstance(request, SnapshotTake | BackupNote):
+        if isinstance(request, SnapshotTake | BackupCompletedNotice):
             failed.append(type(request))
             raise InternalServerError("no snapshot", 5)
 

@@ -10,7 +10,7 @@ import pytest
 
 from cluster.control import changes, local_replicas
 from cluster.control.data_directory import read_founding
-from cluster.membership.registry import ChangeResult, MembershipEdit
+from cluster.membership.registry import MembershipChangeResult, MembershipEdit
 from cluster.storage.sealed_files import read_sealed, write_sealed
 from cluster.testing import HOST, HeldPorts
 from flo._backup.files import BackupError
@@ -35,7 +35,7 @@ async def change(cluster, edit, **arguments):
     told = asyncio.get_running_loop().create_future()
     registry = cluster.running[1]._parts.members.registry
     registry.change(MembershipEdit(partial(edit, **arguments), "test"), told.set_result)
-    assert isinstance(await told, ChangeResult)
+    assert isinstance(await told, MembershipChangeResult)
     await until(lambda: is_reached(cluster, told.result().after.version))
 
 

@@ -4,11 +4,11 @@ import asyncio
 
 from flo import App, Context, NonRetryableError
 from flo.wire.messages import run as wire
-from flo.wire.messages.engine import FunctionRule
+from flo.wire.messages.engine import FunctionDefineWithRules
 from flo.wire.messages.run_ids import format_id
-from flo.wire.messages.run_rules import Rules
+from flo.wire.messages.run_rules import RunSchedulingRules
 from flo.wire.routing import slot_of
-from flo.wire.run_terms import Next
+from flo.wire.run_terms import NextRunAction
 from tests.access.kit import PATIENCE_S, running
 from tests.backup.restore_kit import back_up, client_of, restored
 
@@ -47,7 +47,7 @@ async def test_a_retried_run_still_waits_for_its_lane(tmp_path):
 
 
 async def test_a_lane_keeps_its_worker_and_a_freed_place(tmp_path):
-    rules = Rules(concurrency=1, release_paused=True, sticky_ms=3_600_000)
+    rules = RunSchedulingRules(concurrency=1, release_paused=True, sticky_ms=3_600_000)
 
     async def take(gateway, worker):
         body = wire.RunTaskPoll(
@@ -58,11 +58,13 @@ async def test_a_lane_keeps_its_worker_and_a_freed_place(tmp_path):
     async with running(tmp_path / "old") as nodes, client_of(nodes) as client:
         gateway = client.runs._gateway
         slot = slot_of(b"default", b"f", gateway.partition_count)
-        await gateway.write(FunctionRule(b"default", slot, b"f", rules=rules), slot)
+        await gateway.write(FunctionDefineWithRules(b"default", slot, b"f", rules=rules), slot)
         _, paused = [await client.start("f") for _ in range(2)]
         await paused.pause()
         (task,) = await take(gateway, b"w")
-        await gateway.write(wire.RunReport(b"default", *task[:2], 1, b"w", Next.COMPLETE), slot)
+        await gateway.write(
+            wire.RunTaskReport(b"default", *task[:2], 1, b"w", NextRunAction.COMPLETE), slot
+        )
         await back_up(nodes, tmp_path / "backups")
     arguments = (tmp_path / "backups", "--partitions", 4)
     async with restored(arguments, tmp_path / "new") as nodes, client_of(nodes) as client:

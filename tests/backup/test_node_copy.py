@@ -17,7 +17,7 @@ from cluster.storage.lmdb_store import LmdbStore
 from cluster.storage.sealed_files import LEVEL_FORMAT, read_sealed, write_sealed
 from flo.functions._store import secrets as _secrets
 from flo.wire.messages.core import KvIncr
-from flo.wire.messages.run import Commit
+from flo.wire.messages.run import KvCommitWithOutbox
 from tests.access.kit import SECRET, running
 from tests.backup.node_logs import (
     COUNTERS,
@@ -135,7 +135,7 @@ async def test_posts_arrive_whose_numbers_a_target_has_had(old, tmp_path):
     with log_of(old[1]) as wal:
         append(wal.group(1), (DELIVER, 0, 0, 0, 0, (5 * APART,), counting(1, 1)), commits=True)
     async with restored([old[1]], tmp_path / "new") as nodes:
-        await nodes.ask(Commit(NS, 0, posts=(KvIncr(NS, COUNTERS[1], 10),)))
+        await nodes.ask(KvCommitWithOutbox(NS, 0, posts=(KvIncr(NS, COUNTERS[1], 10),)))
         assert await counted(nodes, 1) == 11
 
 

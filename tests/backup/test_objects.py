@@ -10,10 +10,10 @@ from math import inf
 import pytest
 
 from cluster.primitives.runs.posts import read_batch, read_targets
-from cluster.restore.offline import OfflineCaller
+from cluster.restore.offline import OfflineRequestExecutor
 from cluster.restore.repartition import repartitioned
 from cluster.restore.replay import replayed
-from cluster.restore.states import PartitionStates
+from cluster.restore.states import ScratchPartitionStores
 from cluster.state.checksum import unseal
 from cluster.state.store import Table
 from flo import FloClient, ScanOptions
@@ -74,7 +74,7 @@ async def restored(source, folder, partitions, *options, count=1):
 
 
 async def export_of(states):
-    return [each async for each in OfflineCaller(states).export()]
+    return [each async for each in OfflineRequestExecutor(states).export()]
 
 
 def differences(found, wanted):
@@ -157,7 +157,7 @@ def test_nothing_changes_on_the_way_through_several_numbers_of_partitions(source
 def test_several_processes_write_the_same_rows_as_one(source, tmp_path, monkeypatch, counts):
     def place(count, processes):
         told, folder = [], tmp_path / f"{count}-by-{processes}"
-        copy = stack.enter_context(PartitionStates(folder / "old", states.partition_count))
+        copy = stack.enter_context(ScratchPartitionStores(folder / "old", states.partition_count))
         copy.at_ms = states.at_ms
         for number in states.replicas:
             copy.add(number, states.file_of(number))
@@ -171,7 +171,7 @@ def test_several_processes_write_the_same_rows_as_one(source, tmp_path, monkeypa
     monkeypatch.setattr("cluster.restore.moving._BATCH_BYTES", 20_000)
     with ExitStack() as stack:
         states = stack.enter_context(replayed(chain_to(choose(source.backup)), tmp_path))
-        OfflineCaller(states).settle()
+        OfflineRequestExecutor(states).settle()
         for count, processes in counts:
             states.store()
             single, wanted = place(count, 1)
@@ -184,7 +184,7 @@ def test_several_processes_write_the_same_rows_as_one(source, tmp_path, monkeypa
 def test_states_of_earlier_releases_keep_their_level_and_expire_nothing(release, tmp_path):
     kept = Kept(HERE / release / "stopped", tmp_path)
     with closing(kept.open(1)) as data:
-        states = PartitionStates(tmp_path, kept.partitions)
+        states = ScratchPartitionStores(tmp_path, kept.partitions)
         states.at_ms = kept.at_ms
         for number in range(kept.partitions):
             states.replicas[number] = data.replicas[number]

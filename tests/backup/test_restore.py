@@ -18,7 +18,7 @@ from flo.wire.messages import run as wire
 from flo.wire.messages.core import CallContext, KvIncr, OpenSession
 from flo.wire.messages.run_ids import new_id
 from flo.wire.routing import partition_of
-from flo.wire.run_terms import Next
+from flo.wire.run_terms import NextRunAction
 from flo.wire.status import Reason, Refusal
 from tests.access.kit import running
 from tests.access.wires import resp
@@ -52,7 +52,7 @@ async def new_session(nodes):
 
 
 def completion(task):
-    return wire.RunReport(NS, task.run, task.task, 1, b"w", Next.COMPLETE)
+    return wire.RunTaskReport(NS, task.run, task.task, 1, b"w", NextRunAction.COMPLETE)
 
 
 async def live(folder):
@@ -69,7 +69,9 @@ async def live(folder):
         old.key = await nodes.create_key("web")
         old.session = await new_session(nodes)
         old.counted = await count_up(nodes, old.session, 1)
-        await nodes.ask(wire.FunctionDefine(NS, 1, b"f", settings=wire.Settings(lease_ms=900_000)))
+        await nodes.ask(
+            wire.FunctionDefine(NS, 1, b"f", settings=wire.FunctionRunSettings(lease_ms=900_000))
+        )
         await nodes.ask(wire.RunStart(NS, RUNS[0], b"f", b""))
         (old.task,) = (await nodes.ask(TAKE)).tasks
         await nodes.ask(wire.RunStart(NS, RUNS[1], b"f", b""))

@@ -11,7 +11,7 @@ from itertools import count
 
 import pytest
 
-from cluster.assembly.data import NodeData
+from cluster.assembly.data import OpenNodeStorage
 from cluster.config.node import NodeConfig
 from cluster.errors import StartError
 from cluster.restore import node_copies, node_replica, replay, staging
@@ -21,7 +21,7 @@ from flo._backup.source import SourceCluster
 from flo._backup.target import TargetDirectory
 from flo._rpc.endpoints import parse_endpoints
 from flo.wire.messages.core import KvIncr
-from flo.wire.messages.run import Commit
+from flo.wire.messages.run import KvCommitWithOutbox
 from tests.access.kit import running
 from tests.backup.restore_kit import content_of, fill, flo, flo_json, refusal
 
@@ -39,7 +39,9 @@ async def live(folder):
             for tag in "abc":
                 for number in range(6):
                     await fill(client, 4, f"{tag}{number}")
-                    await nodes.ask(Commit(b"default", number, posts=(KvIncr(b"default", b"n"),)))
+                    await nodes.ask(
+                        KvCommitWithOutbox(b"default", number, posts=(KvIncr(b"default", b"n"),))
+                    )
                 cut = await recorder.cut(cut, with_digests=True)
 
 
@@ -96,7 +98,7 @@ def at_each_step(act):
 def is_refused(path, node, members, partitions=2):
     config = NodeConfig(path, node_id=node, members=members, partition_count=partitions)
     try:
-        data = NodeData(config)
+        data = OpenNodeStorage(config)
     except StartError as error:
         return "not completely restored" in str(error)
     data.close()

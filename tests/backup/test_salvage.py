@@ -7,11 +7,11 @@ from random import Random
 import pytest
 from redis.asyncio import Redis
 
-from cluster.restore.offline import OfflineCaller
+from cluster.restore.offline import OfflineRequestExecutor
 from cluster.restore.replay import replayed
 from cluster.restore.salvage.backups import salvage_backup
-from cluster.restore.salvage.pages import DamagedFile
-from cluster.restore.states import PartitionStates
+from cluster.restore.salvage.pages import DamagedLmdbReader
+from cluster.restore.states import ScratchPartitionStores
 from cluster.state.checksum import seal
 from cluster.state.errors import CorruptState
 from cluster.state.store import Table
@@ -54,7 +54,7 @@ def test_each_row_is_saved_or_in_a_hole(tmp_path, count):
     for seed in range(count):
         path.write_bytes(_harmed(intact, Random(seed)))
         with path.open("rb") as opened:
-            file = DamagedFile(opened)
+            file = DamagedLmdbReader(opened)
             saved = set(file.rows())
         assert saved <= {(Table.KV, *each) for each in rows.items()}, seed
         missing = rows.keys() - {key for _, key, _ in saved}
@@ -173,7 +173,7 @@ def _objects(states):
     async def read():
         return [each async for each in offline.export()]
 
-    offline = OfflineCaller(states)
+    offline = OfflineRequestExecutor(states)
     offline.settle()
     return asyncio.run(read())
 
@@ -206,7 +206,7 @@ def test_a_state_with_every_kind_of_object_stays_usable(tmp_path):
         intact = file.read_bytes()
         for data in _damages(file, rng, tables):
             file.write_bytes(data)
-            with PartitionStates(tmp_path / "work", PARTITIONS) as states:
+            with ScratchPartitionStores(tmp_path / "work", PARTITIONS) as states:
                 lost = [what for _, what in salvage_backup(states, chain, quiet, lambda _: None)]
                 left = len(_objects(states))
                 assert not any(each.startswith("all its data") for each in lost)

@@ -15,10 +15,10 @@ from bench.__main__ import main
 from bench.harness.local_cluster import free_ports
 from bench.harness.servers import ServerProcesses, StartError, children_of
 from bench.load.multi_request import RanDryError
-from bench.load.window import Window, WindowResult, measure
+from bench.load.window import MeasurementWindow, WindowResult, measure
 from bench.peers import PEERS, ComparedSystem, LoadParameters
 from bench.peers.closed_loop import connect, drive
-from bench.peers.redis_links import CommandLink
+from bench.peers.redis_links import RedisCommandConnection
 from bench.scenarios.pausable_load import PausableLoad
 from bench.scenarios.peer_comparison import ComparisonCase, ComparisonPlan, run_beside
 from bench.scenarios.results import load
@@ -81,7 +81,7 @@ def failing(error, when):
 
 
 def plan(*systems):
-    return ComparisonPlan(systems, CASES, 128, 2, Window(0.01, 0), retries=0)
+    return ComparisonPlan(systems, CASES, 128, 2, MeasurementWindow(0.01, 0), retries=0)
 
 
 def named(rows):
@@ -144,7 +144,7 @@ class Echo:
 
     async def sample(self, operation, load):
         links = await connect(
-            self._port, [partial(CommandLink, WindowResult(), repeat(b"+OK\r\n"))]
+            self._port, [partial(RedisCommandConnection, WindowResult(), repeat(b"+OK\r\n"))]
         )
         return await drive(links, load.outstanding, load.window, float)
 
@@ -160,7 +160,7 @@ def test_servers_and_their_children_stand_still_between_turns(tmp_path):
         echo = Echo(servers)
         (child,) = children_of(servers.pids())
         pids = [*servers.pids(), child]
-        with PausableLoad(echo, "", LoadParameters(4, Window(), 1), 60) as held:
+        with PausableLoad(echo, "", LoadParameters(4, MeasurementWindow(), 1), 60) as held:
             turns = [held.turn(0.02)]
             wait_until_suspended(pids, True)
             time.sleep(0.2)  # The pause that no latency may include.

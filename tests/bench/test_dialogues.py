@@ -8,7 +8,7 @@ from bench.harness.cluster_view import leaders_of, wait_until_led
 from bench.harness.measured_cluster import MeasuredCluster
 from bench.load.multi_request import RanDryError, TargetCluster, run_dialogues
 from bench.load.operations import OPERATIONS
-from bench.load.window import Window, WindowResult
+from bench.load.window import MeasurementWindow, WindowResult
 from flo import FloClient
 from flo.wire.routing import partition_of
 
@@ -31,7 +31,7 @@ async def run(
         OPERATIONS[name],
         outstanding=4,
         stock=stock,
-        window=Window(seconds, warmup_s=0.0),
+        window=MeasurementWindow(seconds, warmup_s=0.0),
         cpu_seconds=cluster.cpu_seconds,
     )
 

@@ -8,7 +8,7 @@ import pytest
 
 from bench.load.closed_loop import shares
 from bench.load.frames import RequestParameters, Workload, fresh_names, mgets, mixed, scans, zipfian
-from bench.load.window import Window, WindowResult, measure
+from bench.load.window import MeasurementWindow, WindowResult, measure
 from flo.wire.connection import Request, ServerConnection
 from flo.wire.messages.core import Body, KvGet, KvMget, KvPut, KvScan
 from flo.wire.routing import partition_of
@@ -94,12 +94,12 @@ class Load:
         self._succeeded += more
         self.sample.latencies += [0.1] * more
 
-    async def measured(self, window: Window) -> WindowResult:
+    async def measured(self, window: MeasurementWindow) -> WindowResult:
         return await measure(self.sample, window, lambda: self.now, self.pause, clock=self.clock)
 
 
 async def test_a_window_is_counted_second_by_second_without_its_warm_up() -> None:
-    sample = await Load().measured(Window(seconds=2.5, warmup_s=1.0))
+    sample = await Load().measured(MeasurementWindow(seconds=2.5, warmup_s=1.0))
     assert len(sample.latencies) == 250
     assert sample.by_second == [100, 100]
     assert (sample.seconds, sample.per_second) == (2.5, 100)
@@ -108,6 +108,6 @@ async def test_a_window_is_counted_second_by_second_without_its_warm_up() -> Non
 
 async def test_a_window_ends_when_enough_were_answered() -> None:
     load = Load()
-    sample = await load.measured(Window(count=150, warmup_s=3.0))
+    sample = await load.measured(MeasurementWindow(count=150, warmup_s=3.0))
     assert 150 <= len(sample.latencies) < 160
     assert sample.per_second == pytest.approx(100, rel=0.1)

@@ -6,8 +6,8 @@ import pytest
 
 from bench.load.window import WindowResult
 from bench.scenarios.pairing import (
-    AlternationPlan,
     InterleavedMeasurement,
+    InterleavedTimingPlan,
     PairedResult,
     SilentError,
     joined,
@@ -41,7 +41,7 @@ class Machine:
 
 def test_systems_alternate_in_short_turns_after_a_warm_up():
     machine = Machine()
-    outcome = machine.run(AlternationPlan(0.6, 0.25, 0.5, 2), flo=3000, etcd=1000)
+    outcome = machine.run(InterleavedTimingPlan(0.6, 0.25, 0.5, 2), flo=3000, etcd=1000)
     assert [name for name, _ in machine.turns] == 8 * ["flo", "etcd"]
     assert [seconds for _, seconds in machine.turns] == pytest.approx(4 * [0.25] + 12 * [0.2])
     assert [len(each.latencies) for each in outcome.samples["flo"]] == [1800, 1800]
@@ -56,7 +56,9 @@ def test_equal_systems_are_equal_on_a_machine_whose_speed_drifts(seed):
     random, speeds = Random(seed), [1.0]
     for _ in range(64):
         speeds.append(speeds[-1] * random.uniform(0.93, 1.03))
-    outcome = Machine(speeds.__getitem__).run(AlternationPlan(1, 0.25, 0, 8), flo=2000, other=2000)
+    outcome = Machine(speeds.__getitem__).run(
+        InterleavedTimingPlan(1, 0.25, 0, 8), flo=2000, other=2000
+    )
     rates = [each.per_second for each in outcome.samples["flo"]]
     assert max(rates) > 2 * min(rates)
     assert 0.95 <= paired(outcome, "flo", "other")["ops_s"]["median"] <= 1.05
@@ -65,7 +67,7 @@ def test_equal_systems_are_equal_on_a_machine_whose_speed_drifts(seed):
 def test_a_round_with_stolen_cpu_is_repeated_for_all():
     machine = Machine(stolen=lambda turn: 1.0 if turn in (1, 6) else 0.1)
     found = paired(
-        machine.run(AlternationPlan(0.5, 0.25, 0, 2), flo=800, other=800), "flo", "other"
+        machine.run(InterleavedTimingPlan(0.5, 0.25, 0, 2), flo=800, other=800), "flo", "other"
     )
     assert found["ops_s"]["reps"] == [1, 1]
     assert (found["rounds"], found["repeated"], found["disturbed"]) == (4, 2, 0)
@@ -74,7 +76,7 @@ def test_a_round_with_stolen_cpu_is_repeated_for_all():
 @pytest.mark.parametrize(("retries", "repeated"), [(None, 4), (0, 0), (20, 20)])
 def test_retries_are_bounded_and_their_end_is_reported(retries, repeated):
     machine = Machine(stolen=lambda turn: 0.3)
-    outcome = machine.run(AlternationPlan(1, 0.25, 0, 2, retries), flo=800, other=800)
+    outcome = machine.run(InterleavedTimingPlan(1, 0.25, 0, 2, retries), flo=800, other=800)
     assert (outcome.rounds, outcome.repeated, outcome.disturbed) == (8, repeated, 8)
     assert len(machine.turns) == 2 * (8 + repeated)
 
@@ -82,19 +84,19 @@ def test_retries_are_bounded_and_their_end_is_reported(retries, repeated):
 def test_refusals_count_in_discarded_rounds_too():
     machine = Machine(stolen=lambda turn: turn == 0)
     turns = {"flo": machine.system("flo", 100, errors=3)}
-    outcome = InterleavedMeasurement(turns, AlternationPlan(0.25, 0.25, 0, 1, retries=1), 2).run(
-        str
-    )
+    outcome = InterleavedMeasurement(
+        turns, InterleavedTimingPlan(0.25, 0.25, 0, 1, retries=1), 2
+    ).run(str)
     assert outcome.samples["flo"][0].errors == 6
 
 
 def test_with_a_count_all_go_on_until_the_slowest_has_it():
-    outcome = Machine().run(AlternationPlan(0.25, 0.25, 0, 1, count=100), flo=400, other=100)
+    outcome = Machine().run(InterleavedTimingPlan(0.25, 0.25, 0, 1, count=100), flo=400, other=100)
     assert [len(each.latencies) for (each,) in outcome.samples.values()] == [400, 100]
 
 
 def test_a_silent_system_drops_out_unless_it_is_ours():
-    schedule = AlternationPlan(0.5, 0.5, 0, 2, count=1)
+    schedule = InterleavedTimingPlan(0.5, 0.5, 0, 2, count=1)
     outcome = Machine().run(schedule, flo=10, etcd=0, nats=10)
     assert {name: len(each) for name, each in outcome.samples.items()} == {"flo": 2, "nats": 2}
     assert str(outcome.failures["etcd"]) == "etcd has not responded for 30 s"

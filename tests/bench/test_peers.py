@@ -11,7 +11,7 @@ import redis
 
 from bench.harness.servers import ServerProcesses
 from bench.load.multi_request import RanDryError
-from bench.load.window import Window, WindowResult
+from bench.load.window import MeasurementWindow, WindowResult
 from bench.peers import PEERS, LoadParameters
 from bench.peers.peer import PrefillEstimator
 from bench.peers.redis import start_with_replica
@@ -50,7 +50,9 @@ async def test_each_operation_of_a_peer_is_measured(name: str, tmp_path: Path) -
     with peer.start(tmp_path) as cluster:
         for operation in peer.operations:
             for value_bytes in (100, 70_000):
-                load = LoadParameters(5, Window(count=200, warmup_s=0.0), value_bytes, KEYS)
+                load = LoadParameters(
+                    5, MeasurementWindow(count=200, warmup_s=0.0), value_bytes, KEYS
+                )
                 seen = await cluster.sample(operation, load)
                 assert seen.errors == 0, operation
                 assert len(seen.latencies) >= 200
@@ -91,7 +93,7 @@ async def test_a_stock_that_runs_dry_is_made_larger() -> None:
         return WindowResult(seconds=1.0, latencies=[0.1] * 30_000)
 
     stock = PrefillEstimator(20_000)
-    load = LoadParameters(8, Window(seconds=2.0, warmup_s=0.0), 100)
+    load = LoadParameters(8, MeasurementWindow(seconds=2.0, warmup_s=0.0), 100)
     await stock.take("dequeue", load, once)
     assert stocks == [40_016, 120_048]
     await stock.take("dequeue", load, once)
@@ -103,4 +105,6 @@ async def test_a_stock_that_never_suffices_is_an_error() -> None:
         raise RanDryError
 
     with pytest.raises(RanDryError):
-        await PrefillEstimator(100).take("dequeue", LoadParameters(1, Window(seconds=1.0), 1), once)
+        await PrefillEstimator(100).take(
+            "dequeue", LoadParameters(1, MeasurementWindow(seconds=1.0), 1), once
+        )

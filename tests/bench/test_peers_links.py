@@ -8,22 +8,31 @@ from struct import pack
 import pytest
 
 from bench.load.multi_request import RanDryError
-from bench.load.window import Window, WindowResult
+from bench.load.window import MeasurementWindow, WindowResult
 from bench.peers import amqp, http2
-from bench.peers.amqp_links import ConfirmLink, ConsumeLink, RemainingMessages
-from bench.peers.call_link import GrpcCallLink, GrpcMethod
+from bench.peers.amqp_links import (
+    AmqpConsumerConnection,
+    AmqpPublisherConnection,
+    RemainingMessages,
+)
+from bench.peers.call_link import GrpcConnection, GrpcMethod
 from bench.peers.closed_loop import (
+    BenchConnection,
     LostError,
-    PeerConnection,
     close,
     connect,
     drive,
     send_all,
     shares,
 )
-from bench.peers.nats_links import AckAndPullLink, BatchPullLink, RequestReplyLink, SinglePullLink
-from bench.peers.redis_links import CommandLink
-from bench.peers.redis_links import GroupConsumerLink as RedisGroupLink
+from bench.peers.nats_links import (
+    NatsAckAndPullConnection,
+    NatsBatchPullConnection,
+    NatsRequestConnection,
+    NatsSinglePullConnection,
+)
+from bench.peers.redis_links import RedisCommandConnection
+from bench.peers.redis_links import RedisConsumerConnection as RedisGroupLink
 from bench.peers.resp import encode
 
 
@@ -46,7 +55,7 @@ class Wire(asyncio.Transport):
         return sent
 
 
-def wired(link: PeerConnection) -> Wire:
+def wired(link: BenchConnection) -> Wire:
     wire = Wire()
     link.connection_made(wire)
     return wire
@@ -61,8 +70,8 @@ def answer(stream: int, message: bytes = b"\x00\x00\x00\x00\x02ok") -> bytes:
     )
 
 
-def calls(requests: Iterator[bytes], *, answer_bytes_min: int = 1) -> tuple[GrpcCallLink, Wire]:
-    link = GrpcCallLink(WindowResult(), requests, GrpcMethod(b"/a/B", answer_bytes_min))
+def calls(requests: Iterator[bytes], *, answer_bytes_min: int = 1) -> tuple[GrpcConnection, Wire]:
+    link = GrpcConnection(WindowResult(), requests, GrpcMethod(b"/a/B", answer_bytes_min))
     wire = wired(link)
     assert wire.take().startswith(http2.PREFACE)
     link.data_received(http2.settings({}))
@@ -136,7 +145,7 @@ async def test_a_server_that_goes_away_ends_the_link() -> None:
 
 
 async def test_answers_of_nats_find_their_requests() -> None:
-    link = RequestReplyLink(WindowResult(), repeat((b"PUB a ", b" 1\r\nx\r\n")))
+    link = NatsRequestConnection(WindowResult(), repeat((b"PUB a ", b" 1\r\nx\r\n")))
     wire = wired(link)
     assert wire.take().endswith(b"PING\r\n")
     link.data_received(b"INFO {}\r\nPONG\r\nPING\r\n")
@@ -156,7 +165,7 @@ async def test_answers_of_nats_find_their_requests() -> None:
 
 
 async def test_a_batch_of_nats_is_pulled_acknowledged_and_confirmed() -> None:
-    link = BatchPullLink(WindowResult(), b"bench.group")
+    link = NatsBatchPullConnection(WindowResult(), b"bench.group")
     wire = wired(link)
     wire.take()
     link.begin(2)
@@ -179,7 +188,7 @@ async def test_a_batch_of_nats_is_pulled_acknowledged_and_confirmed() -> None:
 
 
 async def test_single_records_of_nats_have_a_pull_each() -> None:
-    link = SinglePullLink(WindowResult(), b"bench.group")
+    link = NatsSinglePullConnection(WindowResult(), b"bench.group")
     wire = wired(link)
     wire.take()
     link.begin(2)
@@ -194,7 +203,7 @@ async def test_single_records_of_nats_have_a_pull_each() -> None:
     assert len(link.sample.latencies) == 1
 
 
-@pytest.mark.parametrize("kind", [BatchPullLink, SinglePullLink])
+@pytest.mark.parametrize("kind", [NatsBatchPullConnection, NatsSinglePullConnection])
 async def test_the_last_record_of_nats_ends_the_load(kind) -> None:
     link = kind(WindowResult(), b"bench.group")
     wired(link)
@@ -206,7 +215,7 @@ async def test_the_last_record_of_nats_ends_the_load(kind) -> None:
 
 
 async def test_a_follower_of_nats_waits_for_the_record_and_the_confirmation() -> None:
-    link = AckAndPullLink(WindowResult(), b"bench.group")
+    link = NatsAckAndPullConnection(WindowResult(), b"bench.group")
     wire = wired(link)
     wire.take()
     link.begin(1)
@@ -220,14 +229,14 @@ async def test_a_follower_of_nats_waits_for_the_record_and_the_confirmation() ->
     assert len(link.sample.latencies) == 2
 
 
-def set_up(link: ConfirmLink | ConsumeLink) -> Wire:
+def set_up(link: AmqpPublisherConnection | AmqpConsumerConnection) -> Wire:
     wire = wired(link)
     assert wire.take() == amqp.PREAMBLE
     for number in (amqp.CONNECTION_START, amqp.CONNECTION_TUNE):
         link.data_received(amqp.method(number, bytes(8), channel=0))
     link.data_received(amqp.method(amqp.CONNECTION_OPEN_OK, b"\x00", channel=0))
     link.data_received(amqp.method(amqp.CHANNEL_OPEN_OK, bytes(4)))
-    if isinstance(link, ConfirmLink):
+    if isinstance(link, AmqpPublisherConnection):
         link.data_received(amqp.method(amqp.CONFIRM_SELECT + 1))
     assert link.ready.done()
     frames, rest = amqp.cut_frames(wire.take())
@@ -243,7 +252,7 @@ def confirm(number: int, tag: int, multiple: bool) -> bytes:
 
 
 async def test_confirms_of_one_and_of_many() -> None:
-    link = ConfirmLink(WindowResult(), repeat(b"message"))
+    link = AmqpPublisherConnection(WindowResult(), repeat(b"message"))
     wire = set_up(link)
     link.begin(4)
     assert wire.take() == b"message" * 4
@@ -257,7 +266,7 @@ async def test_confirms_of_one_and_of_many() -> None:
 
 
 async def test_deliveries_are_acknowledged_when_they_are_whole() -> None:
-    link = ConsumeLink(WindowResult(), b"bench", RemainingMessages(2))
+    link = AmqpConsumerConnection(WindowResult(), b"bench", RemainingMessages(2))
     wire = set_up(link)
     link.begin(1)
     frames, _ = amqp.cut_frames(wire.take())
@@ -274,7 +283,7 @@ async def test_deliveries_are_acknowledged_when_they_are_whole() -> None:
 
 
 async def test_single_deliveries_have_a_consumer_each() -> None:
-    link = ConsumeLink(WindowResult(), b"bench", RemainingMessages(9), singly=True)
+    link = AmqpConsumerConnection(WindowResult(), b"bench", RemainingMessages(9), singly=True)
     wire = set_up(link)
     link.begin(3)
     (limit, *consumers), _ = amqp.cut_frames(wire.take())
@@ -283,7 +292,7 @@ async def test_single_deliveries_have_a_consumer_each() -> None:
 
 
 async def test_rabbitmq_tells_why_it_closes() -> None:
-    link = ConfirmLink(WindowResult(), repeat(b"message"))
+    link = AmqpPublisherConnection(WindowResult(), repeat(b"message"))
     set_up(link)
     link.data_received(amqp.method(amqp.CHANNEL_CLOSE, b"\x01\x94\x09NOT_FOUND", bytes(4)))
     assert isinstance(link.error, LostError)
@@ -291,7 +300,7 @@ async def test_rabbitmq_tells_why_it_closes() -> None:
 
 
 async def test_commands_of_redis_and_their_replies() -> None:
-    link = CommandLink(WindowResult(), iter([b"1", b"2", b"3", b"4"]))
+    link = RedisCommandConnection(WindowResult(), iter([b"1", b"2", b"3", b"4"]))
     wire = wired(link)
     link.begin(3)
     assert wire.take() == b"123"
@@ -301,7 +310,7 @@ async def test_commands_of_redis_and_their_replies() -> None:
 
 
 async def test_a_list_of_redis_that_is_empty() -> None:
-    link = CommandLink(WindowResult(), repeat(b"RPOP"), takes=True)
+    link = RedisCommandConnection(WindowResult(), repeat(b"RPOP"), takes=True)
     wire = wired(link)
     link.begin(1)
     link.data_received(b"$-1\r\n")
@@ -354,8 +363,8 @@ async def test_a_window_is_measured() -> None:
     async with await loop.create_server(lambda: Redis(10**9), "127.0.0.1", 0) as server:
         port = int(server.sockets[0].getsockname()[1])
         sample = WindowResult()
-        links = await connect(port, [lambda: CommandLink(sample, repeat(b"x"))] * 2)
-        seen = await drive(links, 5, Window(count=100, warmup_s=0.0), lambda: 7.0)
+        links = await connect(port, [lambda: RedisCommandConnection(sample, repeat(b"x"))] * 2)
+        seen = await drive(links, 5, MeasurementWindow(count=100, warmup_s=0.0), lambda: 7.0)
         assert len(seen.latencies) >= 100
         assert (seen.errors, seen.server_cpu_s) == (0, 0.0)
         assert all(link.lost.done() for link in links)
@@ -365,16 +374,20 @@ async def test_a_load_that_runs_dry_says_so() -> None:
     loop = asyncio.get_running_loop()
     async with await loop.create_server(lambda: Redis(9, b"$-1\r\n"), "127.0.0.1", 0) as server:
         port = int(server.sockets[0].getsockname()[1])
-        links = await connect(port, [lambda: CommandLink(WindowResult(), repeat(b"x"), takes=True)])
+        links = await connect(
+            port, [lambda: RedisCommandConnection(WindowResult(), repeat(b"x"), takes=True)]
+        )
         with pytest.raises(RanDryError):
-            await drive(links, 2, Window(seconds=60.0), lambda: 0.0)
+            await drive(links, 2, MeasurementWindow(seconds=60.0), lambda: 0.0)
 
 
 async def test_everything_is_sent_once() -> None:
     loop = asyncio.get_running_loop()
     async with await loop.create_server(lambda: Redis(1_000), "127.0.0.1", 0) as server:
         port = int(server.sockets[0].getsockname()[1])
-        links = await connect(port, [lambda: CommandLink(WindowResult(), iter([b"x"] * 1_000))])
+        links = await connect(
+            port, [lambda: RedisCommandConnection(WindowResult(), iter([b"x"] * 1_000))]
+        )
         await send_all(links, 1_000, 8)
         assert len(links[0].sample.latencies) == 1_000
 
@@ -383,9 +396,9 @@ async def test_a_server_that_hangs_up_is_an_error() -> None:
     loop = asyncio.get_running_loop()
     async with await loop.create_server(lambda: Redis(50), "127.0.0.1", 0) as server:
         port = int(server.sockets[0].getsockname()[1])
-        links = await connect(port, [lambda: CommandLink(WindowResult(), repeat(b"x"))])
+        links = await connect(port, [lambda: RedisCommandConnection(WindowResult(), repeat(b"x"))])
         with pytest.raises(LostError):
-            await drive(links, 2, Window(seconds=60.0), lambda: 0.0)
+            await drive(links, 2, MeasurementWindow(seconds=60.0), lambda: 0.0)
 
 
 async def test_a_connection_that_is_refused() -> None:
@@ -393,5 +406,5 @@ async def test_a_connection_that_is_refused() -> None:
     async with await loop.create_server(lambda: Redis(0), "127.0.0.1", 0) as server:
         port = int(server.sockets[0].getsockname()[1])
         with pytest.raises(LostError):
-            await connect(port, [lambda: RequestReplyLink(WindowResult(), repeat((b"", b"")))])
+            await connect(port, [lambda: NatsRequestConnection(WindowResult(), repeat((b"", b"")))])
         await close([])

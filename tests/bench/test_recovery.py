@@ -9,7 +9,7 @@ from typing import cast
 import pytest
 
 from bench.harness.measured_cluster import MeasuredCluster
-from bench.harness.tcp_stats import ReceivedBytes
+from bench.harness.tcp_stats import ReceivedBytesMeter
 from bench.scenarios.recovery import SCENARIOS, RecoveryPlan, run_recovery
 from bench.scenarios.report import recovery_tables
 from tests.bench.kit import LITTLE_LOG
@@ -65,14 +65,14 @@ def test_what_a_process_receives_is_counted() -> None:
             assert process.stdout is not None
             sender, (_, port) = server.accept()
             with sender:
-                received = ReceivedBytes(process.pid, but_port=0)
+                received = ReceivedBytesMeter(process.pid, but_port=0)
                 received.look()
                 assert received.total == 0
                 sender.sendall(b"x" * 50_000)
                 assert process.stdout.readline() == b"got it\n"
                 received.look()
                 assert received.total == 50_000
-                without = ReceivedBytes(process.pid, but_port=port)
+                without = ReceivedBytesMeter(process.pid, but_port=port)
                 without.look()
                 assert without.total == 0
                 process.stdin.close()

@@ -9,7 +9,7 @@ from click.testing import CliRunner
 from bench.__main__ import main
 from bench.harness.isolated_env import NotInstalledError
 from bench.load.rows import row
-from bench.load.window import Window, WindowResult
+from bench.load.window import MeasurementWindow, WindowResult
 from bench.peers import PEERS, LoadParameters
 from bench.resp import load
 from bench.resp.cross_check import line
@@ -64,7 +64,9 @@ def test_bad_options_are_refused(options, message):
 
 async def test_every_zadd_changes_the_set():
     with redis_server() as port, redis.Redis("127.0.0.1", port) as client:
-        await load.Endpoint("", port, float).sample("zadd", LoadParameters(1, Window(0, 0, 500), 8))
+        await load.Endpoint("", port, float).sample(
+            "zadd", LoadParameters(1, MeasurementWindow(0, 0, 500), 8)
+        )
         info = client.info("all")
     assert info["rdb_changes_since_last_save"] == info["cmdstat_zadd"]["calls"] > 500
 
@@ -84,7 +86,7 @@ class Written(list):
 )
 async def test_a_request_ends_with_its_last_reply(replies, errors):
     sample, written = WindowResult(), Written()
-    link = load.RequestLink(sample, repeat(b"command "), b"+OK\r\n", waits=True)
+    link = load.RespPipelineConnection(sample, repeat(b"command "), b"+OK\r\n", waits=True)
     link.connection_made(written)
     link.begin(2)
     for byte in replies:

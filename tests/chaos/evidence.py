@@ -2,13 +2,13 @@
 
 from pathlib import Path
 
-from bench.chaos.histories.deliveries import CheckCoverage
+from bench.chaos.histories.deliveries import DeliveryCheckCounts
 from bench.chaos.loads.queue_accounts import DeliveryHistory
 
 _SURE_MIN = 0.5
 
 
-def check_evidence(account: DeliveryHistory, evidence: CheckCoverage, faults: int) -> None:
+def check_evidence(account: DeliveryHistory, evidence: DeliveryCheckCounts, faults: int) -> None:
     """Fails unless there was enough to judge. What clients do is spread so that there is."""
     told = (account.target.name, evidence, dict(account.counts))
     assert account.least() >= faults, told

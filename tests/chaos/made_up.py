@@ -2,7 +2,13 @@
 
 from random import Random
 
-from bench.chaos.result import ChaosResult, CheckResult, CheckStatus, RoundResult, SecondStats
+from bench.chaos.result import (
+    ChaosResult,
+    CheckResult,
+    CheckStatus,
+    PerSecondCallStats,
+    RoundResult,
+)
 
 RATES = {"writes": 38, "keys": 80, "queues": 70, "transactions": 45, "redis": 60, "runs": 40}
 RATES["events"] = 50
@@ -80,8 +86,8 @@ def failed(result):
 
 def _second(at_s, lost, rng):
     if lost == 1:
-        return SecondStats(at_s, {}, rng.randrange(60), None, None)
+        return PerSecondCallStats(at_s, {}, rng.randrange(60), None, None)
     share = (1 - lost) * rng.uniform(0.92, 1.08)
     succeeded = {load: round(rate * share) for load, rate in RATES.items()}
     p99_ms = round(rng.uniform(15, 40) + 1500 * lost, 2)
-    return SecondStats(at_s, succeeded, int(20 * lost), round(rng.uniform(3, 5), 2), p99_ms)
+    return PerSecondCallStats(at_s, succeeded, int(20 * lost), round(rng.uniform(3, 5), 2), p99_ms)

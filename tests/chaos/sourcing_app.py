@@ -19,7 +19,7 @@ from pathlib import Path
 from ironflow.projection import create_projection
 from ironflow.worker import StreamingWorker, function
 
-from bench.chaos.client_access import ClientAccess
+from bench.chaos.client_access import ClientConnectSettings
 from bench.chaos.loads.run_worker import attach, serve
 from flo import App, Event
 from tests.chaos.ironflow_app import Execution
@@ -104,7 +104,7 @@ async def main(name, directory, url):
     )
     async with asyncio.TaskGroup() as group:
         group.create_task(worker.start())
-        group.create_task(serve(ClientAccess.inherited().client(), flo_app(ledger)))
+        group.create_task(serve(ClientConnectSettings.inherited().client(), flo_app(ledger)))
         await until("the worker connects", lambda: worker.state == "connected")
         ledger.write(Line("ready", ""))
 

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from bench.chaos.cluster import ChaosCluster, Downtime
-from bench.chaos.histories.deliveries import CheckCoverage
+from bench.chaos.histories.deliveries import DeliveryCheckCounts
 from bench.chaos.histories.timing import ONE_CLOCK
 from bench.chaos.loads.queue_accounts import KINDS, DeliveryHistory, QueueTarget
 from bench.chaos.loads.queues import HISTORY_FILE, QueueLoad, check_enough
@@ -88,11 +88,13 @@ def test_it_has_not_reached_one_that_is_still_stopped(cluster: ChaosCluster) -> 
     assert now <= cluster.earliest(1, now - 1.0) <= time.monotonic()
 
 
-GOOD = CheckCoverage(delivered=100, again=20, certain=90, sure=100)
+GOOD = DeliveryCheckCounts(delivered=100, again=20, certain=90, sure=100)
 COUNTS = {"single": 9, "batch": 9, "taken": 9, "acknowledged": 9, "given back": 9}
 
 
-def check_nine_faults(evidence: CheckCoverage = GOOD, counts: Mapping[str, int] = COUNTS) -> None:
+def check_nine_faults(
+    evidence: DeliveryCheckCounts = GOOD, counts: Mapping[str, int] = COUNTS
+) -> None:
     check_evidence(
         DeliveryHistory(QueueTarget("queue"), counts=Counter(counts)), evidence, faults=9
     )

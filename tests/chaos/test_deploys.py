@@ -4,7 +4,7 @@ import pytest
 
 from bench.chaos.histories.deploys import judge_deploys
 from bench.chaos.histories.explain import Violation
-from bench.chaos.loads.runs import RunLoad
+from bench.chaos.loads.runs import DurableRunLoad
 from bench.chaos.rounds import ChaosSettings
 from tests.chaos.kit import good_run_of
 
@@ -13,7 +13,7 @@ async def test_a_deploy_blocks_a_run_that_ends_after_the_rollback(tmp_path):
     settings = ChaosSettings(
         1, rounds_max=1, fault_s=(0.1, 0.4), names=("deploy an inserted step",)
     )
-    result = await good_run_of(tmp_path, settings, RunLoad)
+    result = await good_run_of(tmp_path, settings, DurableRunLoad)
     (evidence,) = [each.evidence for each in result.checks if "deploy" in each.claim]
     assert "deploys and rollbacks: 1, seen to block a run: 1" in evidence
 

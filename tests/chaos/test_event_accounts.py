@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from bench.chaos.client_access import ClientAccess
+from bench.chaos.client_access import ClientConnectSettings
 from bench.chaos.cluster import ChaosCluster
 from bench.chaos.engine_faults import ENGINE_FAULTS
 from bench.chaos.histories.events import (
@@ -20,7 +20,7 @@ from bench.chaos.histories.explain import Violation
 from bench.chaos.loads.event_slots import ScheduleSlots
 from bench.chaos.loads.events import EventLoad
 from bench.chaos.loads.run_app import app
-from bench.chaos.loads.runs import RunLoad
+from bench.chaos.loads.runs import DurableRunLoad
 from bench.chaos.loads.stored_runs import check_unused
 from bench.chaos.result import ChaosResult, CheckResult, CheckStatus
 from bench.chaos.rounds import ChaosSettings, InconclusiveRun
@@ -53,7 +53,7 @@ class Somebodys(ChaosCluster):
     is_local = False
 
     @property
-    def reach(self) -> ClientAccess:
+    def reach(self) -> ClientConnectSettings:
         return replace(super().reach, namespace="own")
 
     @property
@@ -74,7 +74,7 @@ class Somebodys(ChaosCluster):
 async def test_beside_durable_functions_on_somebodys_cluster(tmp_path: Path) -> None:
     settings = ChaosSettings(FIXED_SEED, rounds_max=1, fault_s=(0.5, 0.5), names=NAMES[:1])
     blank = ChaosResult(FIXED_SEED, command="", release="", machine="", cluster="", began="")
-    run = ChaosRun(Somebodys(tmp_path, has_clocks=False), [RunLoad, Unhurt], settings, blank)
+    run = ChaosRun(Somebodys(tmp_path, has_clocks=False), [DurableRunLoad, Unhurt], settings, blank)
     run.scene.pace = 0.5
     result = await run.go(say)
     assert result.verdict is CheckStatus.GOOD, [each for each in result.checks if each.detail]

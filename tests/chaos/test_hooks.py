@@ -12,13 +12,13 @@ import pytest
 from click.testing import CliRunner
 
 from bench.chaos import command, hooks_cluster, hooks_faults
-from bench.chaos.client_access import ClientAccess
+from bench.chaos.client_access import ClientConnectSettings
 from bench.chaos.faults import FaultHadNoEffect, TargetPicker
 from bench.chaos.hooks_cluster import (
     ClusterLayout,
     ClusterNotReady,
     FaultCommand,
-    HookedCluster,
+    HookControlledCluster,
     layout_of,
 )
 from bench.chaos.hooks_file import HEALED_BY, HooksConfig
@@ -154,7 +154,7 @@ async def test_key_and_certificates_reach_the_loads_but_no_report(tmp_path, monk
             assert (await cluster.check())[0].evidence == "6 replicas of 2 partitions"
 
 
-class Pretended(HookedCluster):
+class Pretended(HookControlledCluster):
     """Its commands are real. A file that `hurt-{node}` names says what the status shows."""
 
     def __init__(self, directory, script='echo "$0" > "hurt-$1"', heal='rm -f "hurt-$1"'):
@@ -163,7 +163,7 @@ class Pretended(HookedCluster):
         hooks = HooksConfig(directory / "hooks.toml", "c1", 60, commands, {})
         layout = ClusterLayout("c1", dict.fromkeys((1, 2, 5), ""), 1, 3)
         # Its client never connects.
-        super().__init__(directory, hooks, layout, ClientAccess("127.0.0.1:1"))
+        super().__init__(directory, hooks, layout, ClientConnectSettings("127.0.0.1:1"))
         self.rows = lambda node: (7, "same")
 
     def state(self, node):

@@ -8,9 +8,9 @@ from random import Random
 import pytest
 
 from bench.chaos.power import (
+    LoseAllUnsyncedRandom,
     PowerLossDisk,
     ShimUnavailable,
-    TotalLossRandom,
     build_shim,
     find_compiler,
 )
@@ -78,12 +78,12 @@ def test_names_are_durable_with_their_directory(
         "os.mkdir('folder')"
     )
     assert names(tmp_path) == {"new", "c", "folder"}
-    disk.cut(TotalLossRandom(0))
+    disk.cut(LoseAllUnsyncedRandom(0))
     assert names(tmp_path) == {"a", "b", "c"}
     for name in "abc":
         assert (tmp_path / "data" / name).read_text() == name
     execute("os.remove('a'); sync_directory(); os.remove('b')")
-    disk.cut(TotalLossRandom(0))
+    disk.cut(LoseAllUnsyncedRandom(0))
     assert names(tmp_path) == {"b", "c"}
 
 
@@ -93,14 +93,14 @@ def test_a_truncated_file_gets_its_content_back(
     execute("write('a', 0, b'o' * 5000); sync_directory()")
     execute("open('a', 'wb').write(b'new')")
     assert (tmp_path / "data" / "a").read_bytes() == b"new"
-    disk.cut(TotalLossRandom(0))
+    disk.cut(LoseAllUnsyncedRandom(0))
     assert (tmp_path / "data" / "a").read_bytes() == b"o" * 5000
 
 
 def test_reserved_space_is_lost_without_a_sync(tmp_path, disk, execute):
     execute("write('a', 0, b'o'); sync_directory()")
     execute("os.posix_fallocate(os.open('a', os.O_RDWR), 0, 9000)")
-    disk.cut(TotalLossRandom(0))
+    disk.cut(LoseAllUnsyncedRandom(0))
     assert (tmp_path / "data" / "a").read_bytes() == b"o"
 
 
@@ -111,7 +111,7 @@ def test_a_reserved_segment_is_whole_after_a_cut(tmp_path, disk, execute):
         "from cluster.storage.wal_segments import create_segment\n"
         "create_segment(DiskStorage(os.getcwd()), 1, 9000, fill=False)"
     )
-    disk.cut(TotalLossRandom(0))
+    disk.cut(LoseAllUnsyncedRandom(0))
     assert (tmp_path / "data" / segment_name(1)).read_bytes() == bytes(9000)
 
 
@@ -120,7 +120,7 @@ def test_a_disk_that_lies_loses_what_was_synced(
 ) -> None:
     disk.lie()
     execute("write('a', 0, b'data'); sync_directory()")
-    disk.cut(TotalLossRandom(0))
+    disk.cut(LoseAllUnsyncedRandom(0))
     assert names(tmp_path) == set()
 
 
@@ -131,7 +131,7 @@ def test_a_kill_loses_nothing_and_forgets_nothing(
     with (tmp_path / "data.power" / "journal").open("ab") as journal:
         journal.write(b"W\0\0\0a record of which the rest is missing")
     execute("assert open('a').read() == 'new'; write('b', 0, b'more')")
-    disk.cut(TotalLossRandom(0))
+    disk.cut(LoseAllUnsyncedRandom(0))
     assert (tmp_path / "data" / "a").read_bytes() == b"old"
     assert names(tmp_path) == {"a"}
 
@@ -157,10 +157,10 @@ def test_a_removed_directory_comes_back_until_its_parent_is_synced(tmp_path, dis
         "shutil.rmtree('d'); os.mkdir('d/'); write('d/a', 0, b'another')"
     )
     disk.tidy()
-    disk.cut(TotalLossRandom(0))
+    disk.cut(LoseAllUnsyncedRandom(0))
     assert (tmp_path / "data/d/a").read_bytes() == b"a"
     execute("import shutil; shutil.rmtree('d'); sync_directory()")
-    disk.cut(TotalLossRandom(0))
+    disk.cut(LoseAllUnsyncedRandom(0))
     assert names(tmp_path) == set()
 
 
@@ -179,7 +179,7 @@ def test_thousands_of_files_leave_nothing_behind(tmp_path, disk, execute):
     journal = (side / "journal").stat()
     assert journal.st_blocks * 512 < journal.st_size / 4
     execute("for name in 'abc': write(name, 0, b'synced')\nsync_directory()")
-    assert disk.cut(TotalLossRandom(0)).unsynced == 1
+    assert disk.cut(LoseAllUnsyncedRandom(0)).unsynced == 1
     found = {path.name: path.read_bytes() for path in (tmp_path / "data").iterdir()}
     assert found == {"kept": b"old", **dict.fromkeys("abc", b"synced")}
 
@@ -190,7 +190,7 @@ def test_a_record_that_is_cut_short_hides_no_later_one(tmp_path, disk, execute):
     journal = tmp_path / "data.power/journal"
     journal.write_bytes(journal.read_bytes()[:-4000])
     execute("write('a', 0, b'n'); write('a', 0, b'x', sync=False)")
-    disk.cut(TotalLossRandom(0))
+    disk.cut(LoseAllUnsyncedRandom(0))
     assert (tmp_path / "data/a").read_bytes() == b"n" + b"o" * 4095
 
 
@@ -201,7 +201,7 @@ def test_a_directory_behind_a_symbolic_link_is_watched(tmp_path, shim):
     program = "import os, sys; os.rename(sys.argv[1] + '/a', sys.argv[1] + '/b')"
     command = [sys.executable, "-c", program, tmp_path / "link/data"]
     subprocess.run(command, env=disk.environment(), check=True)
-    disk.cut(TotalLossRandom(0))
+    disk.cut(LoseAllUnsyncedRandom(0))
     assert names(tmp_path) == {"a"}
 
 
@@ -233,7 +233,7 @@ def test_a_lost_disk_is_empty_and_stays_so_through_a_cut(tmp_path, disk, execute
     disk.wipe()
     assert names(tmp_path) == set()
     execute("write('b', 0, b'new', sync=False)")
-    disk.cut(TotalLossRandom(0))
+    disk.cut(LoseAllUnsyncedRandom(0))
     assert names(tmp_path) == set()
 
 

@@ -1,6 +1,6 @@
 """Losses that runs have found, each with the few steps that led to it."""
 
-from bench.chaos.power import PowerLossDisk, TotalLossRandom
+from bench.chaos.power import LoseAllUnsyncedRandom, PowerLossDisk
 from tests.chaos.conftest import Execute
 
 _OPEN = """
@@ -25,5 +25,5 @@ snapshots.adopt(Path("snapshots/new.tmp"), info)
     execute(_OPEN + "assert snapshots.latest is None")
     execute(_OPEN + rename_and_die)
     execute(_OPEN + "assert snapshots.latest == info")
-    disk.cut(TotalLossRandom(0))
+    disk.cut(LoseAllUnsyncedRandom(0))
     execute(_OPEN + "assert snapshots.latest == info")

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from bench.chaos.client_access import ClientAccess
+from bench.chaos.client_access import ClientConnectSettings
 from bench.chaos.histories.explain import Violation
 from bench.chaos.histories.transfers import AccountState, BalanceRead, Transfer
 from bench.chaos.load import LoadContext
@@ -25,7 +25,7 @@ async def test_both_add_up_while_nodes_fail(tmp_path: Path) -> None:
 
 
 def test_redis_clients_that_did_nothing_prove_nothing(tmp_path):
-    cluster = SimpleNamespace(reach=ClientAccess(""), partitions=1, directory=tmp_path)
+    cluster = SimpleNamespace(reach=ClientConnectSettings(""), partitions=1, directory=tmp_path)
     with pytest.raises(InconclusiveRun, match="MULTI, pop, read, script"):
         RedisLoad(LoadContext(cluster, seed=1)).judge(has_ended=True)
 
@@ -33,7 +33,7 @@ def test_redis_clients_that_did_nothing_prove_nothing(tmp_path):
 def test_no_leap_of_time_excuses_a_refused_commit_that_took_effect(tmp_path: Path) -> None:
     clocks = SimpleNamespace(unsteady=[(1.5, 1.6)])
     cluster = SimpleNamespace(
-        reach=ClientAccess(""), partitions=1, clocks=clocks, directory=tmp_path
+        reach=ClientConnectSettings(""), partitions=1, clocks=clocks, directory=tmp_path
     )
     load = TransactionLoad(LoadContext(cluster, seed=1))
     written = (AccountState(0, -5, 1, 1), AccountState(1, 5, 1, 1))

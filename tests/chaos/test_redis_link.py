@@ -6,11 +6,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from bench.chaos.client_access import ClientAccess
+from bench.chaos.client_access import ClientConnectSettings
 from bench.chaos.histories.operations import OpOutcome
 from bench.chaos.load import LoadContext
 from bench.chaos.loads import redis
-from bench.chaos.loads.redis_link import RedisLink
+from bench.chaos.loads.redis_link import NoRetryRedisConnection
 from bench.chaos.result import CheckStatus
 from bench.chaos.waiting import eventually
 from cluster.held_ports import HeldPorts
@@ -37,7 +37,9 @@ async def outcome_after(replies: bytes, commands: list[tuple[str, ...]]) -> OpOu
         writer.close()
 
     async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
-        link = RedisLink(ClientAccess(f"127.0.0.1:{server.sockets[0].getsockname()[1]}"), 1, 60)
+        link = NoRetryRedisConnection(
+            ClientConnectSettings(f"127.0.0.1:{server.sockets[0].getsockname()[1]}"), 1, 60
+        )
         try:
             outcome, _ = await link.call(commands)
         finally:
@@ -77,7 +79,7 @@ async def test_other_errors_are_findings(reply: bytes) -> None:
 
 async def test_a_command_that_was_never_sent_has_not_run() -> None:
     with HeldPorts(1) as held:
-        link = RedisLink(ClientAccess(f"127.0.0.1:{held.numbers[0]}"), 1, 60)
+        link = NoRetryRedisConnection(ClientConnectSettings(f"127.0.0.1:{held.numbers[0]}"), 1, 60)
         assert await link.call(WRITE) == (OpOutcome.FAILED, None)
 
 
@@ -90,7 +92,7 @@ async def test_it_leaves_a_cluster_with_tls_as_it_found_it(
     own = clients.client()
     async with served(tmp_path, client_ca=clients.path, access="required") as node:
         files = map(str, (node.authority.path, own.certificate, own.key))
-        reach = ClientAccess(node.nodes.endpoint(), "guest", ROOT_KEY, True, *files)
+        reach = ClientConnectSettings(node.nodes.endpoint(), "guest", ROOT_KEY, True, *files)
         async with reach.client(60_000) as client:
             await client.kv.put("theirs", b"")
             cluster = SimpleNamespace(reach=reach, partitions=1, directory=tmp_path)

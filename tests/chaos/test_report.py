@@ -12,7 +12,13 @@ from bench.chaos.report import stored, terminal
 from bench.chaos.report.columns import columns_of
 from bench.chaos.report.page import ROUNDS_MAX, page_of
 from bench.chaos.report.picture import alone
-from bench.chaos.result import ChaosResult, CheckResult, CheckStatus, RoundResult, SecondStats
+from bench.chaos.result import (
+    ChaosResult,
+    CheckResult,
+    CheckStatus,
+    PerSecondCallStats,
+    RoundResult,
+)
 from tests.chaos.made_up import DETAIL, failed, made_up
 from tests.support.browser import chromium
 
@@ -31,7 +37,7 @@ def odd():
     result = ChaosResult(1, *[ODD] * 5, verdict=CheckStatus.FAILED, left_out={ODD: ODD})
     result.checks = [CheckResult(ODD, ODD, ODD, CheckStatus.FAILED, f"{ODD}\n{'x' * 300}")]
     result.rounds = [RoundResult([ODD], [ODD], [1], 1.0, 2.0, gap_s=1.0)]
-    result.timeline = [SecondStats(at_s, {ODD: 1}, 0, 1.0, 1.0) for at_s in range(200)]
+    result.timeline = [PerSecondCallStats(at_s, {ODD: 1}, 0, 1.0, 1.0) for at_s in range(200)]
     return result
 
 
@@ -133,9 +139,9 @@ def test_the_picture_of_an_hour_is_small_and_has_a_mark_for_each_fault():
 
 
 def test_a_column_keeps_its_worst_second():
-    seconds = [SecondStats(at_s, {"keys": 100}, 0, 2.0, 5.0) for at_s in range(10)]
-    seconds[3] = SecondStats(3, {}, 7, None, None)
-    seconds[4] = SecondStats(4, {"keys": 100}, 1, 90.0, 1200.0)
+    seconds = [PerSecondCallStats(at_s, {"keys": 100}, 0, 2.0, 5.0) for at_s in range(10)]
+    seconds[3] = PerSecondCallStats(3, {}, 7, None, None)
+    seconds[4] = PerSecondCallStats(4, {"keys": 100}, 1, 90.0, 1200.0)
     (column,) = columns_of(seconds, 10)
     assert (column.succeeded, column.least, column.failed) == ({"keys": 90}, 0, 7)
     assert (column.p50_ms, column.p99_ms) == (2.0, 1200.0)
@@ -143,8 +149,8 @@ def test_a_column_keeps_its_worst_second():
 
 def test_one_second_without_an_answer_is_visible_in_an_hour():
     result = blank()
-    result.timeline = [SecondStats(at_s, {"keys": 100}, 0, 2.0, 5.0) for at_s in range(3600)]
-    result.timeline[1800] = SecondStats(1800, {}, 0, None, None)
+    result.timeline = [PerSecondCallStats(at_s, {"keys": 100}, 0, 2.0, 5.0) for at_s in range(3600)]
+    result.timeline[1800] = PerSecondCallStats(1800, {}, 0, None, None)
     outline = re.search(r'class="dips" d="([^"]*)"', alone(result))[1]
     dip, level, top = map(int, re.findall(r"V(\d+)", outline))
     assert dip > 40 + level
@@ -203,7 +209,7 @@ def test_a_run_that_ended_at_once_has_a_report():
     assert "No calls were counted." in texts(alone(result), "text")
     assert report.summary(result).endswith("\ninconclusive")
     result.rounds = [RoundResult(["kill all"], ["kill"], [1, 2, 3], 0.2)]
-    result.timeline = [SecondStats(0, {}, 0, None, None)]
+    result.timeline = [PerSecondCallStats(0, {}, 0, None, None)]
     assert "0:00 kill all; nodes 1, 2, 3; never healed" in texts(alone(result), "title")
     assert rows(page_of(result), "rounds")[0][4] == "never healed"
 

@@ -17,7 +17,7 @@ from bench.chaos.histories.runs import (
     judge_runs,
     repeated,
 )
-from bench.chaos.loads.runs import RunLoad
+from bench.chaos.loads.runs import DurableRunLoad
 from bench.chaos.rounds import ChaosSettings
 from tests.chaos.kit import good_run_of, say
 
@@ -28,7 +28,7 @@ NAMES = ("kill a node", "kill all", "pause a node", "isolate a node")
 @pytest.mark.early
 async def test_some_faults_once(tmp_path: Path) -> None:
     settings = ChaosSettings(FIXED_SEED, rounds_max=len(NAMES), fault_s=(0.5, 1.5), names=NAMES)
-    await good_run_of(tmp_path, settings, RunLoad)
+    await good_run_of(tmp_path, settings, DurableRunLoad)
 
 
 @pytest.mark.long
@@ -38,7 +38,7 @@ async def test_for_minutes(
 ) -> None:
     with capsys.disabled():
         say(f"\nseed {for_minutes.seed}, everything is kept in {tmp_path}")
-        await good_run_of(tmp_path, for_minutes, RunLoad)
+        await good_run_of(tmp_path, for_minutes, DurableRunLoad)
 
 
 DRAWN = [f"7 {step} aa" for step in STEPS]

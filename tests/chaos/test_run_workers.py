@@ -30,10 +30,10 @@ from pathlib import Path
 
 sys.path.insert(0, sys.argv[1])
 from bench.chaos.loads.run_workers import WorkerProcess
-from bench.chaos.client_access import ClientAccess
+from bench.chaos.client_access import ClientConnectSettings
 
 async def main():
-    given = {**ClientAccess("unused:1").environment(), "PYTHONPATH": "modules"}
+    given = {**ClientConnectSettings("unused:1").environment(), "PYTHONPATH": "modules"}
     worker = WorkerProcess(["idle"], given, Path("out"), Path("log"))
     await worker.busy()
     assert worker.popen.poll() is None, Path("log").read_text()

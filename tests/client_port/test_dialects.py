@@ -11,7 +11,7 @@ from cluster.protocols.flo_handler import FloHandler
 from cluster.testing import HOST, HeldPorts
 from flo import FloClient
 from flo.wire import CallContext, Status, encode_request
-from flo.wire.codec.payload import Payload, join_payload
+from flo.wire.codec.payload import DecodedRequestPayload, join_payload
 from flo.wire.dialects import DIALECTS
 from flo.wire.fields import Reader, b16, b32, u32, u64
 from flo.wire.frames import HEADER_BYTES, RESPONSE_HEADER, request_frame
@@ -35,7 +35,9 @@ BATCH = u32(1) + b32(b"record") + bytes(2)
 
 
 def frame(name, key=b"", value=b"", options=None):
-    return request_frame(1, 1, CODES[name], join_payload(Payload(NS, key, value, options or {})))
+    return request_frame(
+        1, 1, CODES[name], join_payload(DecodedRequestPayload(NS, key, value, options or {}))
+    )
 
 
 class Sdk:

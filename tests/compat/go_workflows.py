@@ -8,7 +8,7 @@ import socket
 import time
 
 from flo.wire import OP_OF_REQUEST, OPS, Status, encode_request
-from flo.wire.codec.payload import Payload, join_payload
+from flo.wire.codec.payload import DecodedRequestPayload, join_payload
 from flo.wire.fields import b16, u32
 from flo.wire.frames import HEADER_BYTES, RESPONSE_HEADER, request_frame
 from flo.wire.messages.worker import WorkerHeartbeat
@@ -79,7 +79,9 @@ def recorded_calls():
         if row["event"] == "request":
             key, options = row["key"].encode(), row["options"]
             options = {int(tag, 16): u32(number) for tag, number in options.items()}
-            payload = Payload(row["namespace"].encode(), key, _bytes(row["value"], key), options)
+            payload = DecodedRequestPayload(
+                row["namespace"].encode(), key, _bytes(row["value"], key), options
+            )
             requests[place] = (int(row["op"], 16), payload)
         elif row["event"] == "answer":
             code, payload = requests[place]

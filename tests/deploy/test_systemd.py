@@ -12,7 +12,7 @@ import pytest
 
 from cluster.peers.secret import create_secret_file
 from cluster.testing import HOST, free_ports
-from flo.cli.service_manager import ServiceManager
+from flo.cli.service_manager import SystemdNotifier
 from tests.deploy.kit import DEPLOY, FLO, PATIENCE_S, output_of, plain_environment, unit
 from tests.support.prerequisites import require_program
 
@@ -97,7 +97,7 @@ def test_the_manager_may_have_a_path_and_children_do_not_get_it(tmp_path, monkey
     monkeypatch.chdir(tmp_path)  # The path of a socket must be short.
     monkeypatch.setenv("NOTIFY_SOCKET", "manager")
     with listening("manager") as manager:
-        ServiceManager().notify("READY=1")
+        SystemdNotifier().notify("READY=1")
         assert manager.recv(100) == b"READY=1"
     assert "NOTIFY_SOCKET" not in os.environ
 
@@ -109,8 +109,8 @@ def test_a_manager_that_cannot_be_reached_is_a_warning(name, tmp_path, monkeypat
         "flo.cli.service_manager.logger.warning", lambda form, *given: warnings.append(form % given)
     )
     monkeypatch.setenv("NOTIFY_SOCKET", str(tmp_path / name))
-    ServiceManager().notify("READY=1")
-    ServiceManager().notify("READY=1")  # The variable is gone, so this one has no manager.
+    SystemdNotifier().notify("READY=1")
+    SystemdNotifier().notify("READY=1")  # The variable is gone, so this one has no manager.
     assert ["cannot send READY=1" in each for each in warnings] == [True]
 
 

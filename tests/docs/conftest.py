@@ -14,10 +14,10 @@ import pytest
 
 from bench.harness.local_cluster import LocalCluster, free_ports
 from flo import FloClient, NotFoundError
-from flo.wire.messages.engine import FunctionRule
-from flo.wire.messages.run import RunControl, RunList, Settings
-from flo.wire.messages.run_rules import Rules
-from flo.wire.run_terms import Define, Order
+from flo.wire.messages.engine import FunctionDefineWithRules
+from flo.wire.messages.run import FunctionRunSettings, RunControl, RunList
+from flo.wire.messages.run_rules import RunSchedulingRules
+from flo.wire.run_terms import FunctionDefineMode, RunControlAction
 from tests.docs.pages import ROOT
 from tests.support.led_cluster import led_cluster
 from tests.support.ports import free_base_port
@@ -156,12 +156,16 @@ async def _delete_all(endpoints: str) -> None:
 async def _delete_function(gateway, partition: int, name: bytes, rules) -> None:
     """No call deletes a run, so each ends once more, and is kept for a millisecond."""
     where = gateway.namespace, partition, name
-    brief = FunctionRule(*where, settings=Settings(keep_ms=1), rules=Rules(rules.engine))
+    brief = FunctionDefineWithRules(
+        *where, settings=FunctionRunSettings(keep_ms=1), rules=RunSchedulingRules(rules.engine)
+    )
     await gateway.write(brief, partition)
     for run in (await gateway.ask(RunList(*where), partition)).runs:
         with suppress(NotFoundError):
             if run.ended_ms:
-                await gateway.write(RunControl(where[0], run.run, Order.RETRY, 0), partition)
-            await gateway.write(RunControl(where[0], run.run, Order.CANCEL), partition)
-    await gateway.write(brief._replace(mode=Define.DELETE), partition)
+                await gateway.write(
+                    RunControl(where[0], run.run, RunControlAction.RETRY, 0), partition
+                )
+            await gateway.write(RunControl(where[0], run.run, RunControlAction.CANCEL), partition)
+    await gateway.write(brief._replace(mode=FunctionDefineMode.DELETE), partition)
     await asyncio.sleep(0.002)

@@ -11,7 +11,7 @@ from redis import Redis, ResponseError
 
 from bench.chaos.backlog_faults import is_full
 from bench.chaos.backlogs import BACKLOGS, ITEM_BYTES, QueueBacklog
-from bench.chaos.client_access import ClientAccess
+from bench.chaos.client_access import ClientConnectSettings
 from bench.harness.isolated_env import installed, run_apart
 from cluster import Node, NodeConfig
 from tests.compat.javascript import start_node
@@ -49,7 +49,7 @@ async def restart(cluster):
 
 async def backlogs_in_turn(cluster):
     await begin_on_small_volumes(cluster, cluster.client_ports)
-    reach = ClientAccess(cluster.endpoints)
+    reach = ClientConnectSettings(cluster.endpoints)
     async with reach.client(PATIENCE_MS) as client:
         for kind, make in BACKLOGS.items():
             backlog = make(reach, client)
@@ -65,7 +65,7 @@ async def backlogs_in_turn(cluster):
 
 async def backup_while_full(cluster):
     await begin_on_small_volumes(cluster, cluster.client_ports)
-    reach, backup = ClientAccess(cluster.endpoints), cluster.directory / "backup"
+    reach, backup = ClientConnectSettings(cluster.endpoints), cluster.directory / "backup"
     async with reach.client(PATIENCE_MS) as client:
         backlog = QueueBacklog(reach, client)
         await backlog.fill(partial(is_full, cluster))
@@ -151,7 +151,7 @@ async def filled_by_0_17(cluster):
         nodes = [rows_of(cluster, node) for node in cluster.client_ports]
         return sum(any(row["disk_full"] for row in rows) for rows in nodes) >= 2
 
-    reach = ClientAccess(cluster.endpoints)
+    reach = ClientConnectSettings(cluster.endpoints)
     async with reach.client(PATIENCE_MS) as client:
         backlog = QueueBacklog(reach, client)
         await backlog.fill(have_no_space)
@@ -171,7 +171,7 @@ async def one_small_volume(cluster):
         return any(row["role"] == "leader" for row in rows_of(cluster, 1))
 
     await eventually("node 1 leads", leads)
-    async with ClientAccess(cluster.endpoints).client(PATIENCE_MS) as client:
+    async with ClientConnectSettings(cluster.endpoints).client(PATIENCE_MS) as client:
         for number in range((VOLUME_MIB << 20) // ITEM_BYTES):
             await client.kv.put(f"key-{number}", bytes(ITEM_BYTES))
     await cluster.says(1, "no space for new data")
@@ -182,7 +182,7 @@ async def redis_workers(cluster):
     """They start when the disk is full."""
     await begin_on_small_volumes(cluster, [1], 96)
     celery = partial(run_apart, [installed(*PACKAGES)], str(PROGRAMS / "backlog_celery.py"))
-    reach, port = ClientAccess(cluster.endpoints), str(cluster.client_ports[1])
+    reach, port = ClientConnectSettings(cluster.endpoints), str(cluster.client_ports[1])
     for start in (celery, partial(start_node, PROGRAMS / "backlog_bullmq.cjs")):
         output, errors = start("fill", port).communicate()
         assert output.strip(), errors

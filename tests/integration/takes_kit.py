@@ -7,7 +7,7 @@ from cluster import Limits
 from cluster.levels import NEWEST
 from cluster.storage.wal_config import WalConfig
 from flo import Delivery, QueueConfigureOptions
-from flo.wire.messages.action import ActionAwait
+from flo.wire.messages.action import ActionTaskPoll
 from flo.wire.messages.group import GroupRead
 from flo.wire.messages.queue import QueueDequeue
 from flo.wire.messages.run import RunTaskPoll, ServedFunction
@@ -21,7 +21,7 @@ TAKES = {
     "consumed": QueueDequeue(NS, b"x", 1, WAIT_MS),
     "group": GroupRead(NS, b"x", b"g", b"c", 1, WAIT_MS),
     "run": RunTaskPoll(NS, 0, (ServedFunction(b"x"),), b"w", wait_ms=WAIT_MS),
-    "action": ActionAwait(NS, b"w", (b"x",), WAIT_MS),
+    "action": ActionTaskPoll(NS, b"w", (b"x",), WAIT_MS),
 }
 
 

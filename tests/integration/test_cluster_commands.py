@@ -18,7 +18,7 @@ from flo.cli import main
 from flo.wire.messages import member as wire
 from flo.wire.messages.access import AuditRead
 from flo.wire.messages.core import CallContext
-from flo.wire.messages.engine import SystemChange, SystemCommit
+from flo.wire.messages.engine import SystemKeyChange, SystemKeysCommit
 from flo.wire.status import Reason, Refusal
 from tests.access.kit import PATIENCE_S, SECRET
 from tests.support.waiting import until
@@ -152,7 +152,9 @@ async def test_the_row_follows_operators_and_nodes_but_no_other_cluster(tmp_path
     async with founded(tmp_path, 3) as cluster:
         await cluster.ask(wire.MembersChange(wire.RESUME))
         inherited = cluster.document()._replace(cluster_id="former", version=9, replication=1)
-        commit = SystemCommit(keys.NAMESPACE, 0, (), (SystemChange(KEY, inherited.encode()),))
+        commit = SystemKeysCommit(
+            keys.NAMESPACE, 0, (), (SystemKeyChange(KEY, inherited.encode()),)
+        )
         stored = asyncio.get_running_loop().create_future()
         relay = control_relay(cluster.nodes[1]._core._parts.dispatcher)
         relay.send(commit, CONTEXT, stored.set_result)

@@ -30,12 +30,12 @@ from flo.wire.messages import run as runs
 from flo.wire.messages import stream as streams
 from flo.wire.messages.core import KvPut
 from flo.wire.messages.engine_terms import TOPICS
-from flo.wire.messages.export import ImportRows, RowKind
+from flo.wire.messages.export import ExportRowKind, ImportRows
 from flo.wire.messages.export_runs import TIME_MS_MAX
 from flo.wire.messages.outcomes import RetryBackoff
 from flo.wire.messages.run_ids import derived_id
 from flo.wire.routing import slot_of
-from flo.wire.run_terms import Next, Order, StepKind
+from flo.wire.run_terms import NextRunAction, RunControlAction, StepKind
 
 SEED = 1
 PARTITIONS = 2
@@ -141,13 +141,13 @@ async def write_runs(send, rng, namespace, name):
         return rng.choice(NAMES)[:255] or b"a"
 
     slot, ms = slot_of(namespace, name, PARTITIONS), rng.choice(LONG_MS)
-    settings = runs.Settings(U32_MAX, *[ms] * 6, True)
+    settings = runs.FunctionRunSettings(U32_MAX, *[ms] * 6, True)
     await send(runs.FunctionDefine(namespace, slot, name, 0, settings, text()))
-    for then in rng.sample([each for each in Next if each != Next.GO_ON], 3):
+    for then in rng.sample([each for each in NextRunAction if each != NextRunAction.GO_ON], 3):
         run, labels = derived_id(slot, namespace, name, bytes([then])), (text(),)
         origin = (name, ((labels[0], name),), TIME_MS_MAX)
         await send(runs.RunStart(namespace, run, name, text(), 0, 255, labels, 0, *origin))
-        await send(runs.RunSend(namespace, run, text(), text()))
+        await send(runs.RunSendSignal(namespace, run, text(), text()))
         worker = text()
         taken = await send(
             runs.RunTaskPoll(namespace, slot, (runs.ServedFunction(name),), worker, 1, labels)
@@ -157,9 +157,19 @@ async def write_runs(send, rng, namespace, name):
                 runs.NewStep(text(), text(), int(StepKind.STEP), 1, text(), rng.choice([0, ms])),
                 runs.NewStep(text(), text(), int(StepKind.RECEIVE), 0, b"", ms),
             )
-            said = (text(), text(), ms, steps, (), text(), (runs.Note(text(), text(), U64_MAX),))
-            await send(runs.RunReport(namespace, task.run, task.task, 1, worker, int(then), *said))
-        await send(runs.RunControl(namespace, run, int(rng.choice([*Order])), 0, text()))
+            said = (
+                text(),
+                text(),
+                ms,
+                steps,
+                (),
+                text(),
+                (runs.RunHistoryEntry(text(), text(), U64_MAX),),
+            )
+            await send(
+                runs.RunTaskReport(namespace, task.run, task.task, 1, worker, int(then), *said)
+            )
+        await send(runs.RunControl(namespace, run, int(rng.choice([*RunControlAction])), 0, text()))
 
 
 async def write_wire(endpoint, rng):
@@ -328,7 +338,7 @@ async def test_numbers_beyond_the_reach_of_any_record_are_lowered(target):
 
 def test_announcements_of_runs_may_exceed_a_small_limit_of_values():
     def refusal(stream):
-        record = (int(RowKind.RECORD), b"default", stream, (1, 1), 0, 0, (), bytes(16 << 10))
+        record = (int(ExportRowKind.RECORD), b"default", stream, (1, 1), 0, 0, (), bytes(16 << 10))
         return refuse_import(ImportRows(0, 1, 0, ((1, record),)), 1, Limits(value_bytes_max=1024))
 
     assert refusal(TOPICS) is None

@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 from bench.harness.local_cluster import LocalCluster
 from flo import App, Context, FloClient
 from flo.wire.messages import run as wire
-from flo.wire.run_terms import Next, RunState
+from flo.wire.run_terms import NextRunAction, RunState
 from tests.integration.export_kit import flo, objects_of
 from tests.integration.kit import eventually
 from tests.releases.every_run import NS, Driver, write_runs
@@ -20,7 +20,9 @@ async def test_runs_go_on_in_a_cluster_with_more_partitions(before_runs, tmp_pat
             driver = Driver(client)
             large = bytes(1 << 20)
             await driver.start(b"large", input=large)
-            await driver.work(b"large", Next.COMPLETE, output=large, memo=large[: 64 << 10])
+            await driver.work(
+                b"large", NextRunAction.COMPLETE, output=large, memo=large[: 64 << 10]
+            )
         backup = flo(PRESENT, first, "export")
         objects = objects_of(backup)
         assert {each.get("state") for each in objects} > {each.name.lower() for each in RunState}
@@ -35,7 +37,7 @@ async def test_runs_go_on_in_a_cluster_with_more_partitions(before_runs, tmp_pat
             driver = Driver(client)
             again = wire.RunStart(NS, driver.id_of(b"completed"), b"completed", b"")
             assert (await driver.ask(again)).existed
-            await driver.work(b"child", Next.COMPLETE, output=b"42")
+            await driver.work(b"child", NextRunAction.COMPLETE, output=b"42")
             task = await driver.take(b"waiting")
             assert (task.memo, task.steps[3].output) == (b"memo", b"42")
     with LocalCluster(1, 3, tmp_path) as third:

@@ -15,8 +15,8 @@ from cluster.control.data_directory import DataDirectory
 from cluster.control.directory_files import JoiningNodeDirectory
 from cluster.control.joining import REFUSED
 from cluster.errors import ConfigError, NodeRemovedError, StartError
-from cluster.membership.registry import ChangeResult, MembershipEdit
-from cluster.peers import Identity
+from cluster.membership.registry import MembershipChangeResult, MembershipEdit
+from cluster.peers import PeerIdentity
 from cluster.peers.join_connections import OutgoingJoin
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.testing import EmbeddedCluster
@@ -42,7 +42,7 @@ def document(nodes, node=1):
 async def change(nodes, edit):
     done = asyncio.get_running_loop().create_future()
     nodes.running[1]._parts.members.registry.change(MembershipEdit(edit, "test"), done.set_result)
-    assert isinstance(await done, ChangeResult), done.result()
+    assert isinstance(await done, MembershipChangeResult), done.result()
 
 
 def flo_node(config, *options):
@@ -248,7 +248,7 @@ async def test_a_node_of_an_earlier_release_is_named(tmp_path):
 
 async def test_a_node_without_an_id_can_only_ask_to_join(tmp_path):
     async with nodes_here(tmp_path, founders=1) as nodes:
-        guest = Identity("00" * 16, "ab" * 16, 0, 14, "", is_founder=False)
+        guest = PeerIdentity("00" * 16, "ab" * 16, 0, 14, "", is_founder=False)
         for question in ([48, 0, []], [1, -1, "a:1", ""], [1, 0, "a", ""], [1, 0, "a:1", "x y"]):
             visit = OutgoingJoin(guest, None, question)
             await visit.ask(nodes.config(1).peer_listen)

@@ -11,7 +11,7 @@ import httpx
 import pytest
 from websockets.sync.client import connect
 
-from cluster.engine.host.child import ChildEngine
+from cluster.engine.host.child import SubprocessEngine
 from cluster.engine.ironflow import catalog
 from cluster.engine.ironflow.calls import BidiStream, ServerStream
 from cluster.engine.ironflow.http.connect import frame
@@ -52,15 +52,15 @@ class Closed:
     def key(self, right, namespace="", **more):
         key = new_key()
         fields = name_of(key).encode(), digest_of(key.encode()), wire.RIGHTS[right]
-        self.change(wire.KeyCreate(*fields, namespace.encode(), **more))
+        self.change(wire.AccessKeyCreate(*fields, namespace.encode(), **more))
         return key
 
     def remove(self, key):
-        self.change(wire.KeyRemove(name_of(key).encode()))
+        self.change(wire.AccessKeyRemove(name_of(key).encode()))
 
     def change(self, body):
         """On a stalled host the first response may come before the engine has confirmed."""
-        until_sync(lambda: self.ask(body) == wire.KeysChanged(True))
+        until_sync(lambda: self.ask(body) == wire.AccessKeysChanged(True))
 
     def http(self, key=None, env=None):
         options = {"timeout": PATIENCE_S, "trust_env": False, "verify": False}
@@ -114,7 +114,7 @@ def closed(request, tmp_path_factory):
     directory = tmp_path_factory.mktemp("keys")
     with pytest.MonkeyPatch.context() as patch:
         if request.param == "process":
-            patch.setattr("cluster.engine.host.inline.InlineEngine", ChildEngine)
+            patch.setattr("cluster.engine.host.inline.InProcessEngine", SubprocessEngine)
         with running_node(directory, partition_count=2, secret=SECRET, access="required") as node:
             found = Closed(node)
             assert found.status(HEALTH, None) == 401

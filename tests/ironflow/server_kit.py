@@ -21,7 +21,7 @@ from cluster.engine.ironflow.calls import (
 )
 from cluster.engine.ironflow.http import app, probes
 from cluster.gate.gate import AccessGate
-from cluster.gate.grants import ApiKey, KeyTable
+from cluster.gate.grants import ApiKey, ApiKeyTable
 from flo import exceptions
 from flo._util.api_keys import digest_of
 
@@ -124,4 +124,4 @@ async def opened(door, caplog, tls=None):
 
 
 def keys(right, scope=b""):
-    return KeyTable(1, True, (ApiKey("k", digest_of(b"k"), right, scope),))
+    return ApiKeyTable(1, True, (ApiKey("k", digest_of(b"k"), right, scope),))

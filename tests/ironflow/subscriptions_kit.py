@@ -6,7 +6,7 @@ from contextlib import contextmanager
 
 from websockets.sync.client import connect
 
-from flo.wire.messages.engine import SystemRead
+from flo.wire.messages.engine import SystemKeysRead
 from flo.wire.messages.engine_terms import ANNOUNCE
 from tests.ironflow.conftest import TIMEOUT_S
 from tests.ironflow.stores_kit import with_flo
@@ -59,7 +59,7 @@ def announced(endpoint, env):
 
     async def read(flo):
         gateway = flo.runs._gateway
-        asked = [gateway.ask(SystemRead(env.encode(), n, ANNOUNCE), n) for n in range(4)]
+        asked = [gateway.ask(SystemKeysRead(env.encode(), n, ANNOUNCE), n) for n in range(4)]
         return [page.rows[0].value if page.rows else None for page in await asyncio.gather(*asked)]
 
     return with_flo(endpoint, env, read)

@@ -6,7 +6,7 @@ from cluster.engine.ironflow.pubsub import acks
 from flo import FloClient
 from flo.functions._store import system_keys as system
 from flo.functions._store.topics import TOPICS
-from flo.wire.messages.engine import SystemChange
+from flo.wire.messages.engine import SystemKeyChange
 
 
 async def test_more_notes_than_a_commit_holds_are_each_taken_and_removed(endpoint, env):
@@ -18,7 +18,7 @@ async def test_more_notes_than_a_commit_holds_are_each_taken_and_removed(endpoin
         held = acks.UnackedEvent(SimpleNamespace(attempt=1), 0)
         holder.held = dict.fromkeys([*ids, "unanswered"], held)
         notes = [
-            SystemChange(acks._note_key("sub_1", each), b'["%b","nak",0,0]' % each.encode())
+            SystemKeyChange(acks._note_key("sub_1", each), b'["%b","nak",0,0]' % each.encode())
             for each in ids
         ]
         for some in (notes[:150], notes[150:]):

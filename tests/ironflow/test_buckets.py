@@ -9,9 +9,9 @@ from ironflow import PreconditionFailedError
 
 from cluster.engine.ironflow.kv import sweep as kv_sweep
 from cluster.engine.ironflow.kv.store import VALUE_BYTES_MAX
-from cluster.engine.ironflow.shared_state import SharedState
+from cluster.engine.ironflow.shared_state import SharedReadsAndLocks
 from flo import FloError, StreamID, StreamTrimOptions
-from flo.functions._sourcing.wildcards import Pattern
+from flo.functions._sourcing.wildcards import WildcardPattern
 from flo.functions._store import system_keys as _system
 from tests.ironflow.conftest import BoundClient
 from tests.ironflow.stores_kit import BUCKETS, exported, refused, value_of, with_flo
@@ -144,9 +144,9 @@ def test_keys_are_listed_by_both_kinds_of_wildcards(client):
     ],
 )
 def test_patterns(pattern, fitting):
-    found = list(filter(Pattern(pattern).fits, ["a", "a.b", "a.b.c", "ab", "a-b.c", "x.b"]))
+    found = list(filter(WildcardPattern(pattern).fits, ["a", "a.b", "a.b.c", "ab", "a-b.c", "x.b"]))
     assert found == fitting.split()
-    assert all(name.startswith(Pattern(pattern).prefix) for name in found)
+    assert all(name.startswith(WildcardPattern(pattern).prefix) for name in found)
 
 
 def test_a_key_expires_after_its_last_write_and_frees_its_bytes(client, http):
@@ -192,7 +192,7 @@ def rows_of_lives(endpoint, env):
 def test_a_deleted_bucket_is_gone_at_once_and_a_later_sweep_ends_a_broken_one(
     client, endpoint, env, monkeypatch
 ):
-    monkeypatch.setattr(SharedState, "is_due", lambda *_: False)
+    monkeypatch.setattr(SharedReadsAndLocks, "is_due", lambda *_: False)
     client.kv_buckets({"name": "b"})
     last = [put(client, f"old{number}", number) for number in range(6)][-1]
     commit, pieces = _system.commit, []
@@ -218,7 +218,7 @@ def test_a_deleted_bucket_is_gone_at_once_and_a_later_sweep_ends_a_broken_one(
     assert client.kv_buckets({"name": "b"})["values"] == 0
     assert put(client, "old5", "new", if_none_match="*") > last
     with monkeypatch.context() as patch:
-        patch.setattr(SharedState, "is_due", lambda *_: True)  # As in a new engine.
+        patch.setattr(SharedReadsAndLocks, "is_due", lambda *_: True)  # As in a new engine.
         assert keys(client) == ["old5"]
     until_sync(lambda: len(rows_of_lives(endpoint, env)) == 2)
     assert value_of(client.kv_get_buckets_keys("b", "old5")) == "new"

@@ -132,7 +132,7 @@ async def test_many_writers_of_one_entity_take_turns(own, endpoint, env, client_
 
 async def test_a_writer_that_has_died_in_the_line_is_passed(own, monkeypatch):
     monkeypatch.setattr(_entity_line, "PLACE_MS", 200)
-    await _entity_line.QueuePosition(EntityKeys(own.entities._gateway, "o1")).wait()
+    await _entity_line.WriterQueueTicket(EntityKeys(own.entities._gateway, "o1")).wait()
     assert (await own.entities.append("o1", "a")).version == 1
 
 

@@ -17,7 +17,7 @@ from cluster.engine.ironflow.calls import BidiStream
 from cluster.engine.ironflow.http import probes
 from cluster.engine.ironflow.http.bodies import BodyMemoryBudget, RequestBody
 from cluster.engine.ironflow.http.connect import frame
-from cluster.engine.ironflow.http.exchange import Exchange
+from cluster.engine.ironflow.http.exchange import HttpExchange
 from cluster.engine.ironflow.routes import ROUTES
 from cluster.engine.ironflow.runs import presence, reports
 from cluster.engine.ironflow.streaming import leases as seats
@@ -196,13 +196,13 @@ async def test_after_a_lost_stream_an_end_counts_and_steps_behind_a_gap_do_not(s
 
 
 async def test_a_slow_report_holds_up_no_other_job(sdk, connect, monkeypatch):
-    send, slow = reports.ReportWriter._send, set()
+    send, slow = reports.StepReportWriter._send, set()
 
     async def slowly(writer, *arguments):
         await until(lambda: writer.ticket.job_id not in slow)
         return await send(writer, *arguments)
 
-    monkeypatch.setattr(reports.ReportWriter, "_send", slowly)
+    monkeypatch.setattr(reports.StepReportWriter, "_send", slowly)
     async with connect(maxConcurrentJobs=1) as stream:
         await sdk.start("go")
         await sdk.start("go")
@@ -303,6 +303,6 @@ async def test_other_calls_have_turns_between_the_messages_of_one_read():
             asyncio.get_running_loop().call_soon(order.append, "other")
         yield {}
 
-    exchange = Exchange(scope, receive, asyncio.Queue().put, RequestBody(BodyMemoryBudget()))
+    exchange = HttpExchange(scope, receive, asyncio.Queue().put, RequestBody(BodyMemoryBudget()))
     await exchange.duplex(BidiStream("WorkerService/Connect", handle), None)
     assert order[:3] == ["message", "other", "message"]

@@ -12,9 +12,9 @@ from websockets.sync.client import connect
 from cluster.engine.ironflow.pubsub import groups, sockets
 from flo import FloClient, ValidationError, sync
 from flo.functions._sourcing import subscribing as _subscribing
-from flo.functions._sourcing.wildcards import Pattern
+from flo.functions._sourcing.wildcards import WildcardPattern
 from flo.functions._store.gateway import Gateway
-from flo.wire.messages.engine import SystemRead
+from flo.wire.messages.engine import SystemKeysRead
 from tests.ironflow.conftest import TIMEOUT_S
 from tests.ironflow.entities_kit import appending
 from tests.ironflow.kit import Poller, call
@@ -164,7 +164,7 @@ async def test_a_partition_that_is_down_joins_in_later(flo, endpoint, env, monke
     is_up, ask = asyncio.Event(), Gateway.ask
 
     async def held_up(self, body, slot, wait_ms=0):
-        if self is flo.runs._gateway and isinstance(body, SystemRead) and slot == 2:
+        if self is flo.runs._gateway and isinstance(body, SystemKeysRead) and slot == 2:
             await is_up.wait()
         return await ask(self, body, slot, wait_ms)
 
@@ -306,6 +306,6 @@ def test_patterns_agree_with_a_plain_matcher():
         wanted.append(chance.choice(["run", "b", "*", ">"]))
         parts = chance.choices(["run", "ru", "b"], k=chance.randint(1, 4))
         pattern = ".".join(wanted)
-        assert Pattern(pattern).fits(".".join(parts)) == fits(wanted, parts)
+        assert WildcardPattern(pattern).fits(".".join(parts)) == fits(wanted, parts)
         if fits(wanted, parts) and parts[0] == "run":
             assert _subscribing.TopicFilter("system." + pattern).may_fit_runs

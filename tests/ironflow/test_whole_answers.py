@@ -5,7 +5,7 @@ from unittest.mock import Mock, call
 
 import pytest
 
-from cluster.engine.ironflow.http.connections import WholeResponse
+from cluster.engine.ironflow.http.connections import SingleWriteTransport
 
 
 @pytest.mark.parametrize(
@@ -18,7 +18,7 @@ from cluster.engine.ironflow.http.connections import WholeResponse
 )
 async def test_a_head_waits_for_its_body_within_one_pass_of_the_loop(then, calls):
     transport = Mock(is_closing=lambda: False)
-    answer = WholeResponse(transport)
+    answer = SingleWriteTransport(transport)
     answer.write(b"head ")
     then(answer)
     await asyncio.sleep(0)

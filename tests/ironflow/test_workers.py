@@ -194,7 +194,7 @@ def test_an_overloaded_cluster_has_the_worker_report_again(poller, monkeypatch):
         raise flo.OverloadedError("too many")
 
     job = poller.job()
-    monkeypatch.setattr(reports.ReportWriter, "write", overloaded)
+    monkeypatch.setattr(reports.StepReportWriter, "write", overloaded)
     assert poller.put(job, status="completed").status_code == 503
 
 

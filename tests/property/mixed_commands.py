@@ -6,7 +6,7 @@ from cluster.primitives.table import REQUESTS
 from cluster.primitives.transaction.layouts import TXN_COMMIT
 from flo.wire.errors import ProtocolError
 from flo.wire.limits import VALUE_BYTES_MAX_DEFAULT
-from flo.wire.messages.outcomes import Outcome
+from flo.wire.messages.outcomes import DeliveryOutcome
 from flo.wire.messages.redis import ATOMIC, SCRIPTED, TAGGED
 from flo.wire.registry import OP_OF_REQUEST
 from tests.property.run_requests import Requests
@@ -92,7 +92,9 @@ class MixedCommands(Random):
             )
         item = (b"p", self.pick(0, 0, 1), self.pick(0, 0, 5), self.pick(None, None, b"once"))
         take = queues.dequeue(self.pick(1, 1, 5, 40), visibility_ms=self.pick(None, None, 5))
-        reports = [(*each, self.choice(list(Outcome)), self.pick(None, 5)) for each in given]
+        reports = [
+            (*each, self.choice(list(DeliveryOutcome)), self.pick(None, 5)) for each in given
+        ]
         add = queues.batch(*[item] * self.pick(1, 4, 70))
         return self.pick(add, take, take, queues.ack(*sequences), queues.settle(*reports))
 
@@ -100,7 +102,7 @@ class MixedCommands(Random):
         given = [self.choice(self.records[-8:]) for _ in range(self.pick(1, 3))]
         ids, who = [of for of, _ in given], self.pick(b"a", b"a", b"b")
         settings = streams.Settings(self.pick(0, 5, 1000), self.pick(0, 2), None, 2)
-        reports = [streams.report(*each, self.choice(list(Outcome))) for each in given]
+        reports = [streams.report(*each, self.choice(list(DeliveryOutcome))) for each in given]
         usual = self.pick(
             streams.append(*[b"r"] * self.pick(1, 3, 20), key=self.pick(None, b"1", b"2")),
             *[streams.read(who, self.pick(1, 1, 3, 100))] * 2,

@@ -9,14 +9,14 @@ from flo.wire import run_terms as terms
 from flo.wire.limits import I64_MAX, TTL_MS_MAX, U32_MAX, U64_MAX
 from flo.wire.messages import run as wire
 from flo.wire.messages.core import KvDelete, KvExpire, KvIncr, KvPut
-from flo.wire.messages.engine import FunctionRule, SystemChange, SystemCommit
+from flo.wire.messages.engine import FunctionDefineWithRules, SystemKeyChange, SystemKeysCommit
 from flo.wire.messages.engine_terms import ANNOUNCE
 from flo.wire.messages.export_runs import TIME_MS_MAX
 from flo.wire.messages.queue import QueueEnqueue
-from flo.wire.messages.run_rules import Rules
+from flo.wire.messages.run_rules import RunSchedulingRules
 from flo.wire.messages.run_sagas import COMPENSATES
 from flo.wire.messages.stream import StreamAppend, StreamItem
-from flo.wire.run_terms import Next, RunState, StepKind
+from flo.wire.run_terms import NextRunAction, RunState, StepKind
 
 _NAMES = (b"f", b"f", b"f\x00", b"\xff" * terms.NAME_BYTES_MAX)
 _LABELS = (b"a=1", b"\xfe" * terms.NAME_BYTES_MAX)
@@ -47,19 +47,21 @@ class Requests(Random):
 
     def define(self):
         times = [self.ms() for _ in range(6)]
-        settings = wire.Settings(self.pick(1, 2, 3, U32_MAX), *times, self.flag())
+        settings = wire.FunctionRunSettings(self.pick(1, 2, 3, U32_MAX), *times, self.flag())
         about = self.pick(b"", b'{"keep_failed_ms": 900, "lost_leases_max": 1}', b"keep_failed_ms")
         mode = self.pick(0, 0, 0, 1, 2)
         return wire.FunctionDefine(*self.home(), self.name(), mode, settings, about)
 
     def rule(self):
         lane = {"concurrency": self.pick(0, 1, 2), "throttle_ms": self.rarely(50, 0)}
-        rules = Rules(**lane, release_paused=self.rarely(False, True), sticky_ms=self.ms())
-        return FunctionRule(*self.define(), rules)
+        rules = RunSchedulingRules(
+            **lane, release_paused=self.rarely(False, True), sticky_ms=self.ms()
+        )
+        return FunctionDefineWithRules(*self.define(), rules)
 
     def announce(self):
-        change = SystemChange(ANNOUNCE, self.rarely(None, b""), self.pick(0, 1, 500))
-        return SystemCommit(*self.home(), writes=(change,))
+        change = SystemKeyChange(ANNOUNCE, self.rarely(None, b""), self.pick(0, 1, 500))
+        return SystemKeysCommit(*self.home(), writes=(change,))
 
     def start(self):
         what = (self.namespace(), self.choice(_IDS), self.name(), self.data())
@@ -84,21 +86,31 @@ class Requests(Random):
         run = self.held()
         if run is None:
             return self.start()
-        then = int(self.pick(*Next, Next.GO_ON, Next.GO_ON, Next.WAIT, Next.WAIT))
+        then = int(
+            self.pick(
+                *NextRunAction,
+                NextRunAction.GO_ON,
+                NextRunAction.GO_ON,
+                NextRunAction.WAIT,
+                NextRunAction.WAIT,
+            )
+        )
         end = (run.holder, then, self.data(), self.pick(b"", *_NAMES), self.pick(None, self.ms()))
         if self.rarely(True, False):
-            end = (run.holder, int(Next.RELEASE), end[2], terms.BLOCKED, end[4])
+            end = (run.holder, int(NextRunAction.RELEASE), end[2], terms.BLOCKED, end[4])
         if self.rarely(True, False):
-            return wire.RunReport(run.namespace, run.id, 0, 0, *end)
+            return wire.RunTaskReport(run.namespace, run.id, 0, 0, *end)
         number = self.rarely(self.pick(0, 1, U64_MAX), run.report + 1)
         posts = self.some(self.post)
         children = [post.run for post in posts if isinstance(post, wire.RunStart)]
-        return wire.RunReport(
+        return wire.RunTaskReport(
             *(run.namespace, run.id, run.task, number, *end),
             steps=self.some(lambda: self.step(children), terms.ITEMS_MAX),
             abandoned=self.some(lambda: self.randrange(run.steps)) if run.steps else (),
             memo=self.pick(None, b"", b"memo", COMPENSATES, COMPENSATES, b"@cancelling "),
-            notes=self.some(lambda: wire.Note(self.name(), b"\xff", U64_MAX), terms.NOTES_MAX),
+            notes=self.some(
+                lambda: wire.RunHistoryEntry(self.name(), b"\xff", U64_MAX), terms.NOTES_MAX
+            ),
             posts=posts,
         )
 
@@ -117,11 +129,16 @@ class Requests(Random):
         return wire.RunTouch(run.namespace, slot, run.holder, leases, self.ms(), self.flag())
 
     def send(self):
-        return wire.RunSend(*self.target(), self.name(), self.data())
+        return wire.RunSendSignal(*self.target(), self.name(), self.data())
 
     def order(self):
         order = int(
-            self.pick(*terms.Order, terms.Order.RETRY, terms.Order.PAUSE, terms.Order.RESUME)
+            self.pick(
+                *terms.RunControlAction,
+                terms.RunControlAction.RETRY,
+                terms.RunControlAction.PAUSE,
+                terms.RunControlAction.RESUME,
+            )
         )
         data = self.pick(b"{}\n", b"{}\n\xff", self.data())
         return wire.RunControl(*self.target(), order, self.step_number(), data)
@@ -133,7 +150,9 @@ class Requests(Random):
         changes = self.pick((), self.some(self.change))
         posts = self.some(self.post)
         flood = (self.send()._replace(data=b""),) * terms.ITEMS_MAX
-        return wire.Commit(*self.home(), expected, changes, self.rarely(flood, posts, 40))
+        return wire.KvCommitWithOutbox(
+            *self.home(), expected, changes, self.rarely(flood, posts, 40)
+        )
 
     def change(self):
         key = (self.namespace(), self.choice(_KEYS))

@@ -10,10 +10,10 @@ import pytest
 
 from cluster.testing import ClockedNode
 from flo import App, Context
-from flo.wire.messages.run import RunReport
+from flo.wire.messages.run import RunTaskReport
 from flo.wire.messages.run_ids import format_id
 from flo.wire.messages.stream import StreamAppend
-from flo.wire.run_terms import Next
+from flo.wire.run_terms import NextRunAction
 from tests.support.deploys import serve, serve_ready, take
 
 KINDS = ("charge", "charge", "ship", "call", "map", "start", "emit", "compensate", "wait", "wait")
@@ -139,11 +139,11 @@ class World:
             self.work[run] += labels
             if isinstance(post, StreamAppend):
                 self.effects.update(labels)
-        if report.next == Next.RELEASE and report.output:
+        if report.next == NextRunAction.RELEASE and report.output:
             self.blocks += 1
             if self.work[run]:
                 self.mistakes.append(f"effects before a block: {self.work[run]} {report.output}")
-        if report.next != Next.GO_ON:
+        if report.next != NextRunAction.GO_ON:
             self.work.pop(run, None)
 
 
@@ -157,7 +157,7 @@ async def deploy(turn, *, is_checked):
         write = gateway.write
 
         def listening(body, slot):
-            if isinstance(body, RunReport):
+            if isinstance(body, RunTaskReport):
                 world.hear(body)
             return write(body, slot)
 

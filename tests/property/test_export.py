@@ -26,7 +26,7 @@ from flo._export.documents import place_of, to_document, to_row
 from flo._export.fields import Malformed
 from flo.cli.transfer.export_lines import parse_line, to_line
 from flo.wire.admin.export import pack_place, pack_rows, unpack_place, unpack_rows
-from flo.wire.messages.export import IMPORT_FINISH, SECTIONS, WRITTEN, RowKind
+from flo.wire.messages.export import IMPORT_FINISH, SECTIONS, WRITTEN, ExportRowKind
 from tests.property.logs import Steps, logs
 from tests.unit.state.export_kit import (
     EVERY_LONG_ROW,
@@ -107,8 +107,8 @@ def test_export_has_every_message_and_record_that_is_counted(steps: Steps) -> No
     with bench.replica.view() as (txn, _):
         for name in {row[2] for row in rows}:
             assert isinstance(name, bytes)
-            assert found[RowKind.MESSAGE, name] == sum(stats(txn, NAMESPACE, name)[1:5])
-            assert found[RowKind.RECORD, name] == stream_info(txn, NAMESPACE, name)[5]
+            assert found[ExportRowKind.MESSAGE, name] == sum(stats(txn, NAMESPACE, name)[1:5])
+            assert found[ExportRowKind.RECORD, name] == stream_info(txn, NAMESPACE, name)[5]
 
 
 @given(logs, st.integers(1, 9))
@@ -153,8 +153,8 @@ def test_imported_state_continues_like_the_original(steps: Steps, later: Steps) 
         for bench in (before, after):
             bench.run(*plain, at_ms=at_ms)
     found, expected = (without_versions(rows_of(bench)) for bench in (after, before))
-    assert [row for row in found if kind_of(row) > RowKind.KEY] == [
-        row for row in expected if kind_of(row) > RowKind.KEY
+    assert [row for row in found if kind_of(row) > ExportRowKind.KEY] == [
+        row for row in expected if kind_of(row) > ExportRowKind.KEY
     ]
 
 
@@ -168,7 +168,7 @@ def forget_deleted_queues(bench: Bench, steps: Steps) -> None:
 
 def forget_kept(bench: Bench, at_ms: int) -> None:
     """Settings of groups whose stream was deleted are not exported."""
-    there = {row[2] for row in rows_of(bench) if kind_of(row) == RowKind.STREAM}
+    there = {row[2] for row in rows_of(bench) if kind_of(row) == ExportRowKind.STREAM}
     for name in {b"s", b"s.dlq", b"long" * 200} - there:
         bench.run(*(group_delete(group, stream=name) for group in (b"g", b"h")), at_ms=at_ms)
 

@@ -20,7 +20,7 @@ def test_a_ready_function_waits_for_a_bounded_number_of_takes(seed):
     """Against a model of a partition. Other partitions win some seats, never two in a row."""
     random = Random(seed)
     names = range(random.randint(2, 6))
-    turns, ready = rotation.FunctionRotation(names), {name: deque() for name in names}
+    turns, ready = rotation.FunctionRoundRobin(names), {name: deque() for name in names}
     limit, take_s = random.randint(1, 4), random.choice([0.1, 5])
     is_cut = random.random() < 0.2  # Large runs fill each response before its limit.
     most = (2 * len(names) + 2) * (17 if is_cut else 4 + rotation.IDLE_S / take_s)

@@ -14,7 +14,7 @@ from cluster.primitives.group import rows as rows
 from cluster.primitives.group.members import find_slot, scan_members
 from cluster.primitives.group.rows import NO_SLOT
 from cluster.primitives.stream.rows import FIRST_ID
-from flo.wire.messages.outcomes import Outcome
+from flo.wire.messages.outcomes import DeliveryOutcome
 from tests.unit.state import stream_kit as kit
 from tests.unit.state.stream_kit import Settings, StreamBench
 
@@ -132,7 +132,7 @@ class Run:
             self.done.add(of)
             self.bench.one(kit.ack(of), at_ms=self.at_ms)
         elif what == "fail":
-            failed = kit.report(of, 0, Outcome.FAILED, 150)
+            failed = kit.report(of, 0, DeliveryOutcome.FAILED, 150)
             assert self.bench.one(kit.settle(failed, consumer=who), at_ms=self.at_ms) == (0, ())
         else:
             delay_ms = 150 if what == "delay" else 0

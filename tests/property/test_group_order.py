@@ -14,7 +14,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cluster.levels import NEWEST
-from flo.wire.messages.outcomes import Outcome
+from flo.wire.messages.outcomes import DeliveryOutcome
 from tests.unit.state import stream_kit as kit
 from tests.unit.state.stream_kit import Delivered, Settings, StreamBench
 
@@ -102,25 +102,29 @@ class Run:
         elif what == "die":
             self.consumers[self.consumers.index(consumer)] = self.bear()
         elif what == "return":
-            reports = [kit.report(each.id, each.token, Outcome.UNSEEN) for each in consumer.held]
+            reports = [
+                kit.report(each.id, each.token, DeliveryOutcome.UNSEEN) for each in consumer.held
+            ]
             consumer.held = []
             self.settle(consumer, reports)
         elif what == "renew":
             every = consumer.begun + consumer.held
-            self.settle(consumer, [kit.report(each.id, each.token, Outcome.HELD) for each in every])
+            self.settle(
+                consumer, [kit.report(each.id, each.token, DeliveryOutcome.HELD) for each in every]
+            )
 
     def end(self, consumer: Consumer, delivery: Delivered, *, is_done: bool) -> None:
         of, token, lane = delivery
-        outcome = Outcome.DONE if is_done else Outcome.FAILED
+        outcome = DeliveryOutcome.DONE if is_done else DeliveryOutcome.FAILED
         if is_done:
             self.succeed(of)
         rest = [] if is_done else consumer.take_lane(lane)
-        reports = [kit.report(each.id, each.token, Outcome.UNSEEN) for each in rest]
+        reports = [kit.report(each.id, each.token, DeliveryOutcome.UNSEEN) for each in rest]
         lost = self.settle(consumer, [kit.report(of, token, outcome), *reports])
         if 0 in lost:
             rest = consumer.take_lane(lane)
             self.settle(
-                consumer, [kit.report(each.id, each.token, Outcome.UNSEEN) for each in rest]
+                consumer, [kit.report(each.id, each.token, DeliveryOutcome.UNSEEN) for each in rest]
             )
 
     def settle(

@@ -7,14 +7,14 @@ import pytest
 
 from cluster.primitives.group import commands, unwritten
 from cluster.primitives.group.take import DELIVERY
-from flo.wire.messages.outcomes import Outcome
+from flo.wire.messages.outcomes import DeliveryOutcome
 from tests.support.builds import interpreted_only
 from tests.unit.state import stream_kit as kit
 from tests.unit.state.helpers import START_MS
 
 ENTRIES = 120
 CONSUMERS = (b"one", b"two")
-OUTCOMES = (*Outcome, *[Outcome.DONE] * 6, *[Outcome.HELD] * 3)
+OUTCOMES = (*DeliveryOutcome, *[DeliveryOutcome.DONE] * 6, *[DeliveryOutcome.HELD] * 3)
 
 
 def random_command(rng, delivered):

@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cluster.primitives.table import is_command
-from flo.wire.messages.export import IMPORT_DELIVERIES_MAX, IMPORT_NUMBER_MAX, Row, RowKind
+from flo.wire.messages.export import IMPORT_DELIVERIES_MAX, IMPORT_NUMBER_MAX, ExportRowKind, Row
 from tests.unit.state import stream_kit
 from tests.unit.state.export_kit import bring_back, numbered, outcomes, rows_of
 from tests.unit.state.helpers import START_MS, Bench
@@ -31,17 +31,19 @@ consumers = st.sampled_from([b"one", b"two"])
 bounds = st.sampled_from([0, 0, 1, 2**62])
 
 
-def row(kind: RowKind, *fields: st.SearchStrategy[object]) -> st.SearchStrategy[Row]:
+def row(kind: ExportRowKind, *fields: st.SearchStrategy[object]) -> st.SearchStrategy[Row]:
     return st.tuples(st.just(int(kind)), NS, *fields)
 
 
 messages = row(
-    *(RowKind.MESSAGE, Q, numbers, st.integers(0, 3), times, numbers, deliveries),
+    *(ExportRowKind.MESSAGE, Q, numbers, st.integers(0, 3), times, numbers, deliveries),
     *(st.sampled_from([0, 9]), times, payloads),
 )
 digests = st.sampled_from([bytes(16), bytes(16), b"short", b""])
-dedups = row(RowKind.DEDUP, Q, digests, numbers, times)
-queues = row(RowKind.QUEUE, Q, st.integers(0, 1), st.just(20), st.sampled_from([1, 5]), numbers)
+dedups = row(ExportRowKind.DEDUP, Q, digests, numbers, times)
+queues = row(
+    ExportRowKind.QUEUE, Q, st.integers(0, 1), st.just(20), st.sampled_from([1, 5]), numbers
+)
 
 
 def longer(
@@ -56,11 +58,13 @@ flags = st.integers(0, 1)
 messages = longer(messages, deliveries, digests)
 dedups = longer(dedups, st.just(1))
 queues = longer(queues, pauses, pauses)
-streams = row(RowKind.STREAM, S, st.sampled_from([0, 1, 3]), bounds, bounds, bounds, ids)
-records = row(RowKind.RECORD, S, ids, st.integers(0, 2), st.integers(0, 3), st.just(()), payloads)
+streams = row(ExportRowKind.STREAM, S, st.sampled_from([0, 1, 3]), bounds, bounds, bounds, ids)
+records = row(
+    ExportRowKind.RECORD, S, ids, st.integers(0, 2), st.integers(0, 3), st.just(()), payloads
+)
 made_groups = row(
     *(
-        RowKind.GROUP,
+        ExportRowKind.GROUP,
         S,
         groups,
         st.integers(0, 2),
@@ -69,9 +73,18 @@ made_groups = row(
     ),
     *(st.sampled_from([0, 9]), st.just(2), ids, times, st.sampled_from([b"", b"one"])),
 )
-members = row(RowKind.CONSUMER, S, groups, consumers, times)
+members = row(ExportRowKind.CONSUMER, S, groups, consumers, times)
 pending = row(
-    *(RowKind.PENDING, S, groups, ids, st.integers(0, 3), st.none() | times, deliveries, times),
+    *(
+        ExportRowKind.PENDING,
+        S,
+        groups,
+        ids,
+        st.integers(0, 3),
+        st.none() | times,
+        deliveries,
+        times,
+    ),
     st.sampled_from([b"", b"one", b"two"]),
 )
 made_groups = longer(made_groups, pauses, pauses)

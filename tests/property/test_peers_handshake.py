@@ -4,7 +4,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cluster.peers.handshake import Handshake, HandshakeError
-from cluster.peers.identity import IDENTITY_BYTES, Identity, decode_identity, encode_identity
+from cluster.peers.identity import IDENTITY_BYTES, PeerIdentity, decode_identity, encode_identity
 from tests.unit.peers.kit import acceptor, converse, dialer
 
 HELLO_BYTES = 48
@@ -76,5 +76,5 @@ def test_any_chunks_of_the_true_bytes_let_both_in(chunk_sizes: list[int]) -> Non
 def test_identities_survive(
     cluster_id: str, incarnation: str, node_id: int, version: int, address: str
 ) -> None:
-    identity = Identity(cluster_id, incarnation, node_id, version, address)
+    identity = PeerIdentity(cluster_id, incarnation, node_id, version, address)
     assert decode_identity(encode_identity(identity)) == identity

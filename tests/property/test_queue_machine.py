@@ -15,7 +15,7 @@ from cluster.primitives.queue.dedup import DEDUP_MS
 from cluster.state.commands import BELOW_FLOOR, EMPTY, OPEN_SESSION, SESSION_UNKNOWN
 from cluster.state.sessions import SESSION_IDLE_MS
 from cluster.state.store import Table
-from flo.wire.messages.outcomes import Outcome, RetryBackoff
+from flo.wire.messages.outcomes import DeliveryOutcome, RetryBackoff
 from flo.wire.messages.queue import DELIVERY_CONSUME
 from flo.wire.status import Reason
 from tests.property.machines import BatchMachine
@@ -293,22 +293,22 @@ class Model:
                 continue
             is_leased = message.place == LEASED
             counts = is_leased if token == 0 else token == message.deliveries
-            if not counts and (token == 0 or outcome != Outcome.DONE or is_leased):
+            if not counts and (token == 0 or outcome != DeliveryOutcome.DONE or is_leased):
                 lost.append(place)
-            elif outcome == Outcome.DONE:
+            elif outcome == DeliveryOutcome.DONE:
                 del queue.messages[sequence]
-            elif outcome == Outcome.BACK and ms is None and not is_leased:
+            elif outcome == DeliveryOutcome.BACK and ms is None and not is_leased:
                 pass
-            elif outcome == Outcome.DEAD:
+            elif outcome == DeliveryOutcome.DEAD:
                 queue.bury(message)
-            elif outcome == Outcome.HELD:
+            elif outcome == DeliveryOutcome.HELD:
                 message.place = LEASED
                 message.at_ms = self.stamp_ms + (queue.visibility_ms if ms is None else ms)
-            elif outcome == Outcome.UNSEEN:
+            elif outcome == DeliveryOutcome.UNSEEN:
                 message.place = READY
                 message.excused = min(message.excused + 1, message.deliveries)
             else:
-                after_ms = 0 if ms is None and outcome == Outcome.BACK else ms
+                after_ms = 0 if ms is None and outcome == DeliveryOutcome.BACK else ms
                 queue.give_back_after(message, self.stamp_ms, after_ms)
         return 0, tuple(lost)
 

@@ -5,7 +5,7 @@ from random import Random
 
 import pytest
 
-from cluster.peers.identity import Identity
+from cluster.peers.identity import PeerIdentity
 from cluster.peers.join_connections import OutgoingJoin
 from cluster.primitives.redis.replies import bulks
 from cluster.protocols.detection import FIRST_LINE_BYTES, FLO, HTTP, RESP, protocol_of
@@ -120,6 +120,6 @@ def test_what_is_no_http(data, protocol):
 
 
 async def test_a_node_at_the_wrong_port_is_not_waited_for():
-    identity = Identity("00" * 16, "ab" * 16, 0, 19, "", is_founder=False)
+    identity = PeerIdentity("00" * 16, "ab" * 16, 0, 19, "", is_founder=False)
     hello = OutgoingJoin(identity, None, []).link.handshake.start()
     assert verdicts(hello) == {FLO}

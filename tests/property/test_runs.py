@@ -19,7 +19,7 @@ from cluster.storage.lmdb_store import LmdbStore
 from flo.wire.admin.export import unpack_rows
 from flo.wire.errors import ProtocolError
 from flo.wire.limits import VALUE_BYTES_MAX_DEFAULT
-from flo.wire.messages.export import IMPORT_FINISH, REFUSED, RowKind
+from flo.wire.messages.export import IMPORT_FINISH, REFUSED, ExportRowKind
 from flo.wire.registry import OP_OF_REQUEST
 from flo.wire.routing import partition_of_slot
 from flo.wire.run_terms import RunState
@@ -153,8 +153,12 @@ def imported(leader):
         _, page, place = leader.query(export_runs, args)
         parts = []
         for row in unpack_rows(page):
-            number = 0 if row[0] in (RowKind.FUNCTION, RowKind.SYSTEM, RowKind.RUN) else number + 1
-            parts.append((number, row[:-2] if row[0] == RowKind.RUN else row))
+            number = (
+                0
+                if row[0] in (ExportRowKind.FUNCTION, ExportRowKind.SYSTEM, ExportRowKind.RUN)
+                else number + 1
+            )
+            parts.append((number, row[:-2] if row[0] == ExportRowKind.RUN else row))
         for at in range(0, len(parts), 500):
             [result] = copy.run((IMPORT_RUNS, *NO_SESSION, 1, 0, parts[at : at + 500]))
             assert REFUSED not in result[1]

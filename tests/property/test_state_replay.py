@@ -22,12 +22,12 @@ from tests.unit.state.helpers import START_MS, commands_entry, level_entry, noop
 if TYPE_CHECKING:
     from cluster.state.commands import Result
     from cluster.state.store import Store
-    from cluster.storage.records import Entry
+    from cluster.storage.records import RaftLogEntry
 
 
-def build_log(steps: Steps) -> list[Entry]:
+def build_log(steps: Steps) -> list[RaftLogEntry]:
     """Entries of the batches; None becomes a no-op, a number raises the level."""
-    log: list[Entry] = []
+    log: list[RaftLogEntry] = []
     at_ms = START_MS
     for index, (batch, step_ms) in enumerate(steps, 1):
         at_ms += step_ms
@@ -40,7 +40,7 @@ def build_log(steps: Steps) -> list[Entry]:
     return log
 
 
-def replay(store: Store, log: list[Entry], group: int) -> tuple[str, list[list[Result]]]:
+def replay(store: Store, log: list[RaftLogEntry], group: int) -> tuple[str, list[list[Result]]]:
     """Applies a log `group` entries at a time, and stores it; the digest and all results."""
     replica = Replica(store, new_machine())
     results = apply(replica, log, group)
@@ -49,7 +49,7 @@ def replay(store: Store, log: list[Entry], group: int) -> tuple[str, list[list[R
     return digest, results
 
 
-def apply(replica: Replica, log: list[Entry], group: int) -> list[list[Result]]:
+def apply(replica: Replica, log: list[RaftLogEntry], group: int) -> list[list[Result]]:
     results: list[list[Result]] = []
     while len(results) < len(log):
         start = len(results)

@@ -16,7 +16,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from cluster.storage.records import Entry, HardState
+from cluster.storage.records import HardState, RaftLogEntry
 from cluster.storage.wal import Wal
 from cluster.storage.wal_config import WalConfig
 from cluster.storage.wal_format import segment_name
@@ -24,7 +24,7 @@ from tests.support.cases import examples
 from tests.support.memory_files import Crash, MemoryStorage, Operation
 
 if TYPE_CHECKING:
-    from cluster.storage.wal_buffer import SyncTicket
+    from cluster.storage.wal_buffer import PendingWalSync
 
 GROUPS = (1, 2, 3)
 
@@ -36,7 +36,7 @@ CRAMPED = WalConfig(segment_bytes=700, tail_bytes=0, batch_bytes_max=160, groups
 class GroupState(NamedTuple):
     """What a group must look like after a prefix of the records; commit indexes are kept apart."""
 
-    entries: tuple[Entry, ...] = ()
+    entries: tuple[RaftLogEntry, ...] = ()
     base: tuple[int, int] = (0, 0)
     term: int = 0
     voted_for: int = 0
@@ -45,10 +45,10 @@ class GroupState(NamedTuple):
     def last(self) -> tuple[int, int]:
         return (self.entries[-1].index, self.entries[-1].term) if self.entries else self.base
 
-    def until(self, index: int) -> tuple[Entry, ...]:
+    def until(self, index: int) -> tuple[RaftLogEntry, ...]:
         return self.entries[: max(0, index - self.base[0])]
 
-    def after(self, index: int) -> tuple[Entry, ...]:
+    def after(self, index: int) -> tuple[RaftLogEntry, ...]:
         return self.entries[max(0, index - self.base[0]) :]
 
     def position(self, index: int) -> tuple[int, int] | None:
@@ -69,7 +69,7 @@ class History:
         self.storage = MemoryStorage()
         self.commits: dict[int, list[int]] = {group_id: [0] for group_id in GROUPS}
         self.states: list[State] = [dict.fromkeys(GROUPS, GroupState())]
-        self.ticket: SyncTicket | None = None
+        self.ticket: PendingWalSync | None = None
         self.sealed_lsn = 0
         self.boundaries = {0}
         self.dropped: dict[int, int] = {}
@@ -81,7 +81,7 @@ class History:
         state = self.states[-1][group_id]
         last_index, last_term = state.last
         term = max(last_term, state.term)
-        entry = Entry(last_index + 1, term, self.random.randbytes(amount % 120))
+        entry = RaftLogEntry(last_index + 1, term, self.random.randbytes(amount % 120))
         self.wal.group(group_id).append(entry.index, entry.term, entry.data)
         self._record(group_id, state._replace(entries=(*state.entries, entry)))
 

@@ -28,21 +28,21 @@ from flo.wire import (
 )
 from flo.wire.codec.payload import DEFAULT_NAMESPACE
 from flo.wire.limits import TTL_MS_MAX, check_namespace
-from flo.wire.messages.engine import EventPathValue, SystemChange
+from flo.wire.messages.engine import EventPathValue, SystemKeyChange
 from flo.wire.messages.export import ExportRead, ImportRows
-from flo.wire.messages.group import SettledRecord
+from flo.wire.messages.group import RecordOutcomeReport
 from flo.wire.messages.kv_watch import KvWatch, KvWatchCursor
-from flo.wire.messages.outcomes import Outcome, RetryBackoff
+from flo.wire.messages.outcomes import DeliveryOutcome, RetryBackoff
 from flo.wire.messages.queue import (
+    MessageOutcomeReport,
     QueueDequeue,
     QueueEnqueue,
     QueueEnqueueBatch,
     QueueItem,
     QueueSettle,
-    SettledMessage,
 )
-from flo.wire.messages.run import ExpectedVersion, Lease, Post, ServedFunction, Settings
-from flo.wire.messages.run_rules import Rules
+from flo.wire.messages.run import ExpectedVersion, FunctionRunSettings, Lease, Post, ServedFunction
+from flo.wire.messages.run_rules import RunSchedulingRules
 from flo.wire.messages.worker import WorkerProcess
 from flo.wire.rules import checked
 from tests.property import (
@@ -85,20 +85,20 @@ RECORDS = (
     *(StreamItem(b"r", headers) for headers in HEADERS),
 )
 OUTCOMES = (
-    *(SettledMessage(number, 1, Outcome.DONE) for number in NUMBERS),
-    *(SettledMessage(1, number, Outcome.DONE) for number in NUMBERS),
-    *(SettledMessage(1, 1, outcome) for outcome in (*Outcome, 1, 6, None)),
-    *(SettledMessage(1, 1, Outcome.BACK, number) for number in NUMBERS),
+    *(MessageOutcomeReport(number, 1, DeliveryOutcome.DONE) for number in NUMBERS),
+    *(MessageOutcomeReport(1, number, DeliveryOutcome.DONE) for number in NUMBERS),
+    *(MessageOutcomeReport(1, 1, outcome) for outcome in (*DeliveryOutcome, 1, 6, None)),
+    *(MessageOutcomeReport(1, 1, DeliveryOutcome.BACK, number) for number in NUMBERS),
 )
 IDS = (
     *(StreamId(1, number) for number in NUMBERS),
     *(StreamId(number, 1) for number in NUMBERS),
 )
 REPORTS = (
-    *(SettledRecord(of, 1, Outcome.DONE) for of in IDS),
-    *(SettledRecord(IDS[0], number, Outcome.BACK) for number in NUMBERS),
-    *(SettledRecord(IDS[0], 1, outcome) for outcome in (*Outcome, 0, 6, None)),
-    *(SettledRecord(IDS[0], 1, Outcome.HELD, number) for number in NUMBERS),
+    *(RecordOutcomeReport(of, 1, DeliveryOutcome.DONE) for of in IDS),
+    *(RecordOutcomeReport(IDS[0], number, DeliveryOutcome.BACK) for number in NUMBERS),
+    *(RecordOutcomeReport(IDS[0], 1, outcome) for outcome in (*DeliveryOutcome, 0, 6, None)),
+    *(RecordOutcomeReport(IDS[0], 1, DeliveryOutcome.HELD, number) for number in NUMBERS),
 )
 
 
@@ -124,15 +124,15 @@ VALUES: dict[object, tuple[object, ...]] = {
     int: (*NUMBERS, *SIGNED),
     bool: (False, True, 0, 1, None),
     StreamId: IDS,
-    Settings: varied(SETTINGS),
-    Rules: varied(RULES),
+    FunctionRunSettings: varied(SETTINGS),
+    RunSchedulingRules: varied(RULES),
     tuple[Post, ...]: some((PUT, *varied(START), KvGet(b"default", b"k"), None), 257, 1001),
     **{
         tuple[type(each), ...]: some(varied(each), 257, 1001)
         for each in (ServedFunction(b"f"), Lease(RUN, 1), ExpectedVersion(b"k", 1), NEW_STEP, NOTE)
     },
     tuple[EventPathValue, ...]: some(varied(EventPathValue(b"e", b"id", b"7", b"0f")), 1001),
-    tuple[SystemChange, ...]: some(varied(SystemChange(b"k", b"v")), 257),
+    tuple[SystemKeyChange, ...]: some(varied(SystemKeyChange(b"k", b"v")), 257),
     GroupMode: (*GroupMode, 3, None),
     Retention: tuple(Retention(*([None] * at), number) for at in range(3) for number in NUMBERS),
     GroupSettings: tuple(
@@ -148,12 +148,12 @@ VALUES: dict[object, tuple[object, ...]] = {
     tuple[int, ...]: some(NUMBERS, 10_000, 10_001),
     tuple[bytes, ...]: some(TEXTS, 256, 257),
     tuple[StreamId, ...]: some(IDS, 10_001),
-    tuple[SettledRecord, ...]: some(REPORTS, 10_000, 10_001),
+    tuple[RecordOutcomeReport, ...]: some(REPORTS, 10_000, 10_001),
     RetryBackoff: tuple(
         RetryBackoff(*pair) for number in NUMBERS for pair in ((0, number), (number, 5))
     ),
     tuple[QueueItem, ...]: some(ITEMS, 1000, 1001),
-    tuple[SettledMessage, ...]: some(OUTCOMES, 10_000, 10_001),
+    tuple[MessageOutcomeReport, ...]: some(OUTCOMES, 10_000, 10_001),
     tuple[StreamItem, ...]: some(RECORDS, 33, 34, 1001),
     tuple[WorkerProcess, ...]: some(
         (*(WorkerProcess(text, 1) for text in TEXTS), *(WorkerProcess(b"w", n) for n in NUMBERS))
@@ -238,7 +238,7 @@ def test_several_fields_at_once(body):
         QueueEnqueue(b"default", b"q", b"m", dedup_key=b"d"),
         QueueEnqueueBatch(b"default", b"q", (QueueItem(b"m"), QueueItem(b"n"))),
         QueueDequeue(b"default", b"q"),
-        QueueSettle(b"default", b"q", (SettledMessage(1, 1, Outcome.DONE),)),
+        QueueSettle(b"default", b"q", (MessageOutcomeReport(1, 1, DeliveryOutcome.DONE),)),
         StreamAppend(b"default", b"s", (StreamItem(b"r"),)),
         StreamAppend(b"default", b"s", (StreamItem(b"r", ((b"n", b"v"),)), StreamItem(b"r"))),
         StreamRead(b"default", b"s", StreamId(1, 0)),

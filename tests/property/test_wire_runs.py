@@ -20,7 +20,7 @@ from flo.wire.messages.run_ids import (
     slot_of_id,
     time_of_id,
 )
-from flo.wire.messages.run_rules import Rules
+from flo.wire.messages.run_rules import RunSchedulingRules
 from flo.wire.shapes import pack, unpack
 from tests.property import wire_runs
 from tests.property.round_trips import answered, sent
@@ -113,7 +113,14 @@ def damaged(value: object) -> Iterator[object]:
             yield from ((*value[:at], other, *value[at + 1 :]) for other in damaged(part))
 
 
-LATER_FIELDS = {FunctionInfo: 1, RunDetails: 3, RunPage: 1, RunSummary: 3, Rules: 2, Task: 3}
+LATER_FIELDS = {
+    FunctionInfo: 1,
+    RunDetails: 3,
+    RunPage: 1,
+    RunSummary: 3,
+    RunSchedulingRules: 2,
+    Task: 3,
+}
 
 
 def begins_as(read: object, sent: object) -> bool:
@@ -128,7 +135,7 @@ def test_the_answers_of_an_earlier_release_are_read() -> None:
     body, result = RUNS["function.list"]
     (function,) = result.functions
     read = OP_OF_REQUEST[type(body)].v1.decode_result(pack(((function[:-1],), True)), body)
-    assert read.functions == (function._replace(rules=Rules()),)
+    assert read.functions == (function._replace(rules=RunSchedulingRules()),)
 
 
 @pytest.mark.parametrize("name", RUNS)

@@ -10,10 +10,10 @@ _LIMIT = st.integers(1, access.PAGE_MAX)
 _DIGEST = st.binary(min_size=32, max_size=32)
 _TTL = st.integers(0, access.KEY_TTL_MS_MAX)
 _OWN = {
-    access.KeyCreate: (_NAME, _DIGEST, st.integers(1, 3), _TEXT, _TTL, st.booleans()),
-    access.KeyRemove: (_NAME,),
-    access.KeyRequire: (st.booleans(),),
-    access.KeyList: (_TEXT, _LIMIT),
+    access.AccessKeyCreate: (_NAME, _DIGEST, st.integers(1, 3), _TEXT, _TTL, st.booleans()),
+    access.AccessKeyRemove: (_NAME,),
+    access.SetAuthRequired: (st.booleans(),),
+    access.AccessKeyList: (_TEXT, _LIMIT),
     access.AuditRead: (_TEXT, _LIMIT),
 }
 

@@ -9,13 +9,13 @@ _U63 = st.integers(0, 2**63 - 1)
 _ENTRY = st.integers(1, 2**63 - 1)
 _DIGEST = st.binary(min_size=backup.DIGEST_BYTES, max_size=backup.DIGEST_BYTES)
 _OWN = {
-    backup.BackupPlan: (),
+    backup.BackupSourcesRequest: (),
     backup.RestorePointCreate: (st.booleans(),),
-    backup.RestorePointDigest: (_U16, _U16, _ENTRY),
+    backup.RestorePointDigestRequest: (_U16, _U16, _ENTRY),
     backup.SnapshotTake: (_U16, _U16, _U63),
     backup.SnapshotRead: (_U16, _U16, _DIGEST, _U63),
     backup.LogRead: (_U16, _U16, _ENTRY, _ENTRY),
-    backup.BackupNote: (st.integers(0, 2**47), st.integers(0, backup.EVERY_MS_MAX)),
+    backup.BackupCompletedNotice: (st.integers(0, 2**47), st.integers(0, backup.EVERY_MS_MAX)),
 }
 
 V1_ONLY = st.one_of([st.builds(kind, *fields) for kind, fields in _OWN.items()])

@@ -5,11 +5,11 @@ from __future__ import annotations
 from hypothesis import strategies as st
 
 from flo.wire import Body, Deleted, Done, Result
-from flo.wire.messages.outcomes import Outcome, RetryBackoff, SettleResult
+from flo.wire.messages.outcomes import DeliveryOutcome, RetryBackoff, SettleResult
 from flo.wire.messages.queue import (
     Enqueued,
     EnqueuedBatch,
-    Purged,
+    MessageOutcomeReport,
     QueueAck,
     QueueConfigure,
     QueueDelete,
@@ -17,7 +17,7 @@ from flo.wire.messages.queue import (
     QueueDlqList,
     QueueDlqPurge,
     QueueDlqRequeue,
-    QueueDlqRequeueAfter,
+    QueueDlqRequeueDelayed,
     QueueEnqueue,
     QueueEnqueueBatch,
     QueueItem,
@@ -28,12 +28,12 @@ from flo.wire.messages.queue import (
     QueueNack,
     QueuePeek,
     QueuePurge,
+    QueuePurgeResult,
     QueueSetRetries,
     QueueSettle,
     QueueStats,
     QueueSummary,
     QueueTouch,
-    SettledMessage,
 )
 
 
@@ -55,7 +55,8 @@ _COUNTS = st.integers(1, 100)
 _LIMITS = st.none() | st.integers(1, 1000)
 _SEQUENCES = st.lists(_U64, max_size=40).map(tuple)
 _REPORTS = st.lists(
-    st.builds(SettledMessage, _U64, _U32, st.sampled_from(Outcome), st.none() | _U32), max_size=40
+    st.builds(MessageOutcomeReport, _U64, _U32, st.sampled_from(DeliveryOutcome), st.none() | _U32),
+    max_size=40,
 ).map(tuple)
 _RETRIES = st.tuples(_U32, _U32).map(sorted).map(lambda pauses: RetryBackoff(*pauses))
 
@@ -94,7 +95,7 @@ V1_ONLY: st.SearchStrategy[Body] = st.one_of(
     ),
     st.builds(QueueSettle, _NAMESPACES, _QUEUES, _REPORTS),
     st.builds(QueueSetRetries, _NAMESPACES, _QUEUES, _RETRIES),
-    st.builds(QueueDlqRequeueAfter, _NAMESPACES, _QUEUES, _DELAYS, st.none() | _SEQUENCES),
+    st.builds(QueueDlqRequeueDelayed, _NAMESPACES, _QUEUES, _DELAYS, st.none() | _SEQUENCES),
 )
 
 _ITEMS = (QueueItem(b"a"), QueueItem(b"b"))
@@ -140,9 +141,9 @@ V1_EXCHANGES: st.SearchStrategy[tuple[Body, Result]] = st.one_of(
         st.builds(SettleResult, st.lists(_U32).map(tuple)),
     ),
     st.tuples(st.just(QueueSetRetries(b"default", b"q", RetryBackoff())), st.just(Done())),
-    st.tuples(st.just(QueueDlqRequeueAfter(b"default", b"q")), st.builds(Purged, _U64)),
-    st.tuples(st.just(QueueDlqPurge(b"default", b"q")), st.builds(Purged, _U64)),
-    st.tuples(st.just(QueuePurge(b"default", b"q")), st.builds(Purged, _U64)),
+    st.tuples(st.just(QueueDlqRequeueDelayed(b"default", b"q")), st.builds(QueuePurgeResult, _U64)),
+    st.tuples(st.just(QueueDlqPurge(b"default", b"q")), st.builds(QueuePurgeResult, _U64)),
+    st.tuples(st.just(QueuePurge(b"default", b"q")), st.builds(QueuePurgeResult, _U64)),
     st.tuples(st.just(QueueDelete(b"default", b"q")), st.builds(Deleted, st.booleans())),
     st.tuples(st.just(QueueStats(b"default", b"q")), _SUMMARIES),
     st.tuples(
@@ -186,5 +187,5 @@ TRIED_V1: set[type[Body]] = {
     QueueConfigure,
     QueueSettle,
     QueueSetRetries,
-    QueueDlqRequeueAfter,
+    QueueDlqRequeueDelayed,
 }

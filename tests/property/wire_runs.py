@@ -9,8 +9,8 @@ from flo.wire.limits import TTL_MS_MAX
 from flo.wire.messages import action, engine, run, workflow
 from flo.wire.messages.queue import QueueEnqueue
 from flo.wire.messages.redis import RedisBlockingPop, RedisBlockingRead, RedisRead, RedisWrite
-from flo.wire.messages.run_rules import CancelOn, Rules
-from flo.wire.messages.secret import SecretOpen, SecretSeal
+from flo.wire.messages.run_rules import CancelOnEventRule, RunSchedulingRules
+from flo.wire.messages.secret import SecretDecrypt, SecretEncrypt
 from flo.wire.messages.stream import StreamAppend, StreamItem
 from flo.wire.messages.worker import (
     WorkerDeregister,
@@ -49,7 +49,7 @@ LIMIT = st.integers(1, 1000)
 _ORIGIN = st.just((b"", (), 0)) | st.tuples(DATA, few(st.tuples(NAME, DATA)), upto(2**46))
 _PLAIN_START = st.tuples(NS, RUN, NAME, DATA, MS, U8, few(NAME), U32)
 _START = st.builds(lambda plain, origin: run.RunStart(*plain, *origin), _PLAIN_START, _ORIGIN)
-_SEND = st.builds(run.RunSend, NS, RUN, NAME, DATA)
+_SEND = st.builds(run.RunSendSignal, NS, RUN, NAME, DATA)
 _ORDER = st.builds(run.RunControl, NS, RUN, upto(4), maybe(STEP), DATA)
 _KEYS = st.tuples(NS, NAME)
 _CHANGE = st.one_of(
@@ -68,32 +68,43 @@ _POSTS = few(
         _KEYS.map(lambda key: StreamAppend(*key, (StreamItem(b"r", ((b"h", b"1"),)),))),
     )
 )
-_SETTINGS = st.builds(run.Settings, LIMIT, MS, MS, MS, MS, MS, MS, FLAG)
+_SETTINGS = st.builds(run.FunctionRunSettings, LIMIT, MS, MS, MS, MS, MS, MS, FLAG)
 _STEPS = few(st.builds(run.NewStep, DATA, NAME, upto(7), upto(2), DATA, maybe(MS), RUN, FLAG))
-_NOTES = few(st.builds(run.Note, NAME, DATA, U64))
+_NOTES = few(st.builds(run.RunHistoryEntry, NAME, DATA, U64))
 _SERVED = few(st.builds(run.ServedFunction, NAME, maybe(U32)), 1)
 _REPORT = (NS, RUN, U64, U64, NAME, upto(7), DATA, NAME, maybe(MS), _STEPS, few(STEP))
 _RULES = st.builds(
-    Rules, FLAG, U32, FLAG, DATA, U32, MS, MS, MS, few(st.builds(CancelOn, NAME, DATA)), FLAG, MS
+    RunSchedulingRules,
+    FLAG,
+    U32,
+    FLAG,
+    DATA,
+    U32,
+    MS,
+    MS,
+    MS,
+    few(st.builds(CancelOnEventRule, NAME, DATA)),
+    FLAG,
+    MS,
 )
 _POSITION = st.binary(max_size=32)
 _MATCHES = few(st.builds(engine.EventPathValue, NAME, DATA, DATA, _POSITION))
 _EXPECTED = few(st.builds(run.ExpectedVersion, NAME, U64))
-_WRITES = few(st.builds(engine.SystemChange, NAME, maybe(DATA), MS))
+_WRITES = few(st.builds(engine.SystemKeyChange, NAME, maybe(DATA), MS))
 _SHORT = NAME.map(lambda name: name[:200])
 _STATUS_NAME = st.sampled_from([b"", *[each.encode() for each in workflow.STATUSES]])
 _OF_ENGINE = {
     workflow.WorkflowScan: (U16, DATA, DATA, U64, RUN, U64, maybe(upto(6)), DATA, LIMIT),
-    engine.FunctionRule: (U16, NAME, upto(2), _SETTINGS, DATA, _RULES),
+    engine.FunctionDefineWithRules: (U16, NAME, upto(2), _SETTINGS, DATA, _RULES),
     engine.EngineTaskPoll: (U16, NAME, st.integers(1, 256), upto(2), WAIT),
-    engine.RunNotes: (RUN, U64, LIMIT),
-    engine.EventPaths: (U16, few(NAME)),
-    engine.EventListeners: (U16, _MATCHES, LIMIT),
+    engine.RunHistoryRead: (RUN, U64, LIMIT),
+    engine.EventMatchPathsRequest: (U16, few(NAME)),
+    engine.EventListenersRequest: (U16, _MATCHES, LIMIT),
     engine.RunDeliverEvent: (RUN, maybe(STEP), _POSITION, DATA),
-    engine.SystemRead: (U16, DATA, DATA, LIMIT, maybe(U64), WAIT),
-    engine.SystemCommit: (U16, _EXPECTED, _WRITES, _POSTS),
-    SecretSeal: (NAME, DATA),
-    SecretOpen: (NAME, DATA),
+    engine.SystemKeysRead: (U16, DATA, DATA, LIMIT, maybe(U64), WAIT),
+    engine.SystemKeysCommit: (U16, _EXPECTED, _WRITES, _POSTS),
+    SecretEncrypt: (NAME, DATA),
+    SecretDecrypt: (NAME, DATA),
 }
 
 RUN_REQUESTS: dict[type, st.SearchStrategy[Body]] = {
@@ -103,11 +114,11 @@ RUN_REQUESTS: dict[type, st.SearchStrategy[Body]] = {
     run.RunTaskPoll: st.builds(
         run.RunTaskPoll, NS, U16, _SERVED, NAME, st.integers(1, 256), few(NAME), upto(2), WAIT
     ),
-    run.RunReport: st.builds(run.RunReport, *_REPORT, maybe(DATA), _NOTES, _POSTS),
+    run.RunTaskReport: st.builds(run.RunTaskReport, *_REPORT, maybe(DATA), _NOTES, _POSTS),
     run.RunTouch: st.builds(
         run.RunTouch, NS, U16, NAME, few(st.builds(run.Lease, RUN, U64)), MS, FLAG
     ),
-    run.RunSend: _SEND,
+    run.RunSendSignal: _SEND,
     run.RunControl: _ORDER,
     run.RunGet: st.builds(run.RunGet, NS, RUN, maybe(STEP), FLAG, maybe(U64), WAIT),
     run.RunAwait: st.builds(run.RunAwait, NS, RUN, WAIT),
@@ -116,19 +127,21 @@ RUN_REQUESTS: dict[type, st.SearchStrategy[Body]] = {
     RedisBlockingPop: st.builds(RedisBlockingPop, NS, U16, upto(15), DATA, WAIT),
     RedisBlockingRead: st.builds(RedisBlockingRead, NS, U16, upto(15), DATA, WAIT),
     run.RunList: st.builds(run.RunList, NS, U16, NAME, U8, U64, LIMIT, few(NAME), U64, U64, FLAG),
-    run.Commit: st.builds(run.Commit, NS, U16, _EXPECTED, few(_CHANGE), _POSTS),
-    run.TxnCommitPosts: st.builds(run.TxnCommitPosts, NS, U64, _POSTS),
+    run.KvCommitWithOutbox: st.builds(
+        run.KvCommitWithOutbox, NS, U16, _EXPECTED, few(_CHANGE), _POSTS
+    ),
+    run.TxnCommitWithOutbox: st.builds(run.TxnCommitWithOutbox, NS, U64, _POSTS),
     **{kind: st.builds(kind, NS, *fields) for kind, fields in _OF_ENGINE.items()},
 }
 _INVOKE, _TASK = (NS, NAME, DATA, maybe(DATA)), (NS, NAME, NAME, NAME)
 _FIELDS: dict[type, tuple[st.SearchStrategy[object], ...]] = {
     action.ActionRegister: (NS, NAME, U32, U32, DATA),
     action.ActionInvoke: (*_INVOKE, st.just(10), st.just(0), st.none(), st.just(False)),
-    action.ActionStatus: (NS, NAME),
+    action.ActionStatusRequest: (NS, NAME),
     action.ActionList: (NS, DATA, LIMIT, DATA),
     action.ActionListRuns: (NS, NAME, LIMIT),
     action.ActionDelete: (NS, NAME),
-    action.ActionAwait: (NS, NAME, few(NAME, 1), WAIT),
+    action.ActionTaskPoll: (NS, NAME, few(NAME, 1), WAIT),
     action.ActionComplete: (*_TASK, DATA | st.just(bytes(65_537)), DATA, st.just(0)),
     action.ActionFail: (*_TASK, DATA, FLAG),
     action.ActionTouch: (*_TASK, U32),
@@ -139,7 +152,7 @@ _FIELDS: dict[type, tuple[st.SearchStrategy[object], ...]] = {
     workflow.WorkflowStart: (NS, _SHORT, DATA, _SHORT, maybe(NAME), maybe(_SHORT)),
     workflow.WorkflowSignal: (NS, _SHORT, NAME, DATA),
     workflow.WorkflowCancel: (NS, _SHORT, DATA),
-    workflow.WorkflowStatus: (NS, _SHORT),
+    workflow.WorkflowStatusRequest: (NS, _SHORT),
     workflow.WorkflowHistory: (NS, _SHORT, LIMIT, DATA),
     workflow.WorkflowListRuns: (NS, _SHORT, LIMIT, _STATUS_NAME, DATA, DATA),
     workflow.WorkflowListDefinitions: (NS, LIMIT, DATA),
@@ -156,8 +169,8 @@ V1_ONLY: st.SearchStrategy[Body] = st.one_of(
 )
 TRIED, TRIED_V1 = set(_FIELDS), set(RUN_REQUESTS)
 
-_AWAIT = action.ActionAwait(b"default", b"w", (b"a",))
-_STATUS = action.ActionStatus(b"default", b"r")
+_AWAIT = action.ActionTaskPoll(b"default", b"w", (b"a",))
+_STATUS = action.ActionStatusRequest(b"default", b"r")
 _INVOCATION = action.ActionInvoke(b"default", b"a", b"")
 _ASSIGNMENT = st.builds(action.AssignedTask, NAME, NAME, MS, U32, DATA, NAME, DATA, st.just(0))
 _ACTIONS = few(st.builds(action.ActionEntry, NAME, U32, MS, U32, DATA))
@@ -165,8 +178,8 @@ _RUN = (st.just(b"r"), upto(5), MS, MS, maybe(MS), LIMIT, maybe(DATA), maybe(DAT
 _WORKER = (NAME, U8, U8, U32, U32, U64, U64, MS, MS, maybe(NAME), few(NAME), maybe(DATA))
 _FLOW = (*[DATA] * 3, upto(6), DATA, DATA, MS, maybe(MS), maybe(MS), maybe(DATA), maybe(DATA))
 _OF_WORKFLOWS = {
-    workflow.WorkflowStart(b"n", b"w"): st.builds(workflow.WorkflowText, DATA),
-    workflow.WorkflowStatus(b"n", b"r"): st.tuples(*_FLOW).map(
+    workflow.WorkflowStart(b"n", b"w"): st.builds(workflow.WorkflowTextResponse, DATA),
+    workflow.WorkflowStatusRequest(b"n", b"r"): st.tuples(*_FLOW).map(
         lambda fields: workflow.WorkflowRun(*fields)
     ),
     workflow.WorkflowHistory(b"n", b"r"): st.builds(
@@ -184,7 +197,7 @@ _OF_WORKFLOWS = {
 
 EXCHANGES: st.SearchStrategy[tuple[Body, Result]] = st.one_of(
     *[st.tuples(st.just(body), results) for body, results in _OF_WORKFLOWS.items()],
-    st.tuples(st.just(_AWAIT), st.builds(action.ActionAwaitResult, maybe(_ASSIGNMENT))),
+    st.tuples(st.just(_AWAIT), st.builds(action.ActionTaskPollResult, maybe(_ASSIGNMENT))),
     st.tuples(st.just(_STATUS), st.builds(action.ActionRun, *_RUN)),
     st.tuples(st.just(_INVOCATION), st.builds(action.ActionInvoked, NAME)),
     st.tuples(

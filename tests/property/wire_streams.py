@@ -56,10 +56,10 @@ from flo.wire.messages.group import (
     GroupSetRetries,
     GroupSettle,
     GroupSummary,
-    SettledRecord,
+    RecordOutcomeReport,
 )
-from flo.wire.messages.outcomes import Outcome, RetryBackoff, SettleResult
-from flo.wire.messages.queue import Purged
+from flo.wire.messages.outcomes import DeliveryOutcome, RetryBackoff, SettleResult
+from flo.wire.messages.queue import QueuePurgeResult
 
 NS, S, G, C = b"default", b"events", b"g", b"w1"
 
@@ -99,7 +99,8 @@ _SETTINGS = st.builds(
     GroupSettings, st.none() | _U32, st.none() | _U8, st.none() | _U16, st.none() | _U16
 )
 _REPORTS = st.lists(
-    st.builds(SettledRecord, _IDS, _U32, st.sampled_from(Outcome), st.none() | _U32), max_size=40
+    st.builds(RecordOutcomeReport, _IDS, _U32, st.sampled_from(DeliveryOutcome), st.none() | _U32),
+    max_size=40,
 ).map(tuple)
 _RETRIES = st.tuples(_U32, _U32).map(lambda pair: RetryBackoff(min(pair), max(pair)))
 _BEFORE = _IDS.filter(lambda one: one != (0, 0))
@@ -222,7 +223,7 @@ V1_EXCHANGES: st.SearchStrategy[tuple[Body, Result]] = st.one_of(
         st.builds(SettleResult, st.lists(_U32, max_size=20).map(tuple)),
     ),
     st.tuples(st.just(GroupDlqList(NS, S, G)), st.builds(Claimed, _RECORDS, _NEXT)),
-    st.tuples(st.just(GroupDlqPurge(NS, S, G)), st.builds(Purged, _U64)),
+    st.tuples(st.just(GroupDlqPurge(NS, S, G)), st.builds(QueuePurgeResult, _U64)),
     st.tuples(
         st.just(GroupList(NS, S)),
         st.builds(

@@ -8,9 +8,9 @@ from flo.wire.messages import usage
 _NAME = st.binary(min_size=1, max_size=20).map(lambda name: name.replace(b"\x00", b"0"))
 _LIMIT, _PARTITION = st.integers(0, QUOTA_MAX), st.integers(0, U16_MAX)
 _OWN = {
-    usage.QueueLimit: (_NAME, _NAME, st.none() | _LIMIT, st.none() | _LIMIT),
+    usage.QueueSetLimits: (_NAME, _NAME, st.none() | _LIMIT, st.none() | _LIMIT),
     usage.QueueUsageRead: (_NAME, _NAME),
-    usage.NamespaceLimit: (_NAME, _PARTITION, _LIMIT),
+    usage.NamespaceSetLimit: (_NAME, _PARTITION, _LIMIT),
     usage.NamespaceUsageRead: (_PARTITION, _NAME, _LIMIT),
 }
 

@@ -5,7 +5,13 @@ from flo.wire import KvIncr
 from flo.wire.messages import run as wire
 from flo.wire.messages.run_ids import derived_id, slot_of_id
 from flo.wire.routing import slot_of
-from flo.wire.run_terms import Define, Next, Order, StepKind, StepStatus
+from flo.wire.run_terms import (
+    FunctionDefineMode,
+    NextRunAction,
+    RunControlAction,
+    StepKind,
+    StepStatus,
+)
 
 SPACE = "runs"
 NS = SPACE.encode()
@@ -32,7 +38,7 @@ class Driver:
 
     async def define(self, name, **settings):
         """Returns the request that starts its run."""
-        chosen = wire.Settings(lease_ms=HOUR_MS, **settings)
+        chosen = wire.FunctionRunSettings(lease_ms=HOUR_MS, **settings)
         await self.ask(wire.FunctionDefine(NS, self.slot(name), name, 0, chosen, b'{"a": 1}'))
         return wire.RunStart(NS, self.id_of(name), name, b'"input"')
 
@@ -47,7 +53,7 @@ class Driver:
 
     async def work(self, name, what, **fields):
         task = await self.take(name)
-        await self.ask(wire.RunReport(NS, task.run, task.task, 1, b"w", what, **fields))
+        await self.ask(wire.RunTaskReport(NS, task.run, task.task, 1, b"w", what, **fields))
 
 
 async def write_runs(client: FloClient) -> None:
@@ -57,16 +63,21 @@ async def write_runs(client: FloClient) -> None:
     await driver.start(b"held")
     await driver.take(b"held")
     for name, what in (
-        (b"completed", Next.COMPLETE),
-        (b"failed", Next.FAIL),
-        (b"again", Next.AGAIN),
+        (b"completed", NextRunAction.COMPLETE),
+        (b"failed", NextRunAction.FAIL),
+        (b"again", NextRunAction.AGAIN),
     ):
         await driver.start(name)
         await driver.work(name, what, output=name, amount=HOUR_MS)
-    for name, order in ((b"paused", Order.PAUSE), (b"cancelled", Order.CANCEL)):
+    for name, order in (
+        (b"paused", RunControlAction.PAUSE),
+        (b"cancelled", RunControlAction.CANCEL),
+    ):
         await driver.ask(wire.RunControl(NS, await driver.start(name), order))
     await driver.start(b"deleted")
-    await driver.ask(wire.FunctionDefine(NS, driver.slot(b"deleted"), b"deleted", Define.DELETE))
+    await driver.ask(
+        wire.FunctionDefine(NS, driver.slot(b"deleted"), b"deleted", FunctionDefineMode.DELETE)
+    )
     await driver.ask(await driver.define(b"timed-out", run_ms=1, keep_ms=0, counts_all=True))
     assert (await driver.ask(wire.RunAwait(NS, driver.id_of(b"timed-out"), 10_000))).state
     await _waiting(driver)
@@ -81,7 +92,9 @@ async def _waiting(driver: Driver) -> None:
         wire.NewStep(b"3", b"child", StepKind.CALL, StepStatus.OPEN, child=child.run, pooled=True),
     )
     posts = (child, *(KvIncr(NS, b"posted:%d" % number) for number in range(8)))
-    notes = (wire.Note(b"log", b"falls asleep"),)
-    await driver.work(b"waiting", Next.WAIT, steps=steps, posts=posts, notes=notes, memo=b"memo")
+    notes = (wire.RunHistoryEntry(b"log", b"falls asleep"),)
+    await driver.work(
+        b"waiting", NextRunAction.WAIT, steps=steps, posts=posts, notes=notes, memo=b"memo"
+    )
     for data in (b"first", b"second"):
-        await driver.ask(wire.RunSend(NS, run, b"early", data))
+        await driver.ask(wire.RunSendSignal(NS, run, b"early", data))

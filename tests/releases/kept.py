@@ -11,7 +11,7 @@ from hashlib import blake2b
 from itertools import islice
 from pathlib import Path
 
-from cluster.assembly.data import NodeData
+from cluster.assembly.data import OpenNodeStorage
 from cluster.config.node import NodeConfig
 from cluster.node import NodeCore
 from cluster.partition.replica import Replica
@@ -98,7 +98,7 @@ class Kept:
         with lzma.open(f"{self.source}.export.xz") as lines:
             return list(lines)
 
-    def open(self, node: int) -> NodeData:
+    def open(self, node: int) -> OpenNodeStorage:
         """What a node opens first, without the node: nothing continues by itself.
 
         Its machine has not been started anew, so states are believed that were not closed.
@@ -106,7 +106,9 @@ class Kept:
         ports = list(range(1, 2 * len(self.nodes) + 1))
         state = self.folder / f"node-{node}" / "state"
         boots = [path.read_text() for path in state.glob("*/boot")]
-        return NodeData(self.config(node, ports), boot_id=lambda: boots[0] if boots else None)
+        return OpenNodeStorage(
+            self.config(node, ports), boot_id=lambda: boots[0] if boots else None
+        )
 
 
 def tables_of(replica: Replica) -> list[tuple[str, str]]:

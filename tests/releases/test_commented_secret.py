@@ -12,7 +12,7 @@ from flo._rpc.connection import TcpConnector
 from flo._rpc.endpoints import Endpoint
 from flo._util.api_keys import root_key_of_file
 from flo.wire.messages.core import CallContext
-from flo.wire.messages.secret import SecretBytes, SecretOpen, SecretSeal
+from flo.wire.messages.secret import SecretBytes, SecretDecrypt, SecretEncrypt
 from tests.integration.kit import eventually
 from tests.releases.upgraded import Upgraded
 from tests.support.key_files import COMMENT, KEY, OTHER, saved_forms
@@ -79,11 +79,13 @@ async def check_all_nodes(cluster, sealed):
         await eventually("all nodes are connected", is_whole)
         assert (await client.kv.incr("rounds")).value == len(sealed) // 3 + 1
     for node in (1, 2, 3):
-        (value,) = await ask(cluster, node, SecretSeal(b"default", b"S", b"v"))
+        (value,) = await ask(cluster, node, SecretEncrypt(b"default", b"S", b"v"))
         sealed.append(value)
     for node in (1, 2, 3):
         for each in sealed:
-            assert await ask(cluster, node, SecretOpen(b"default", b"S", each)) == SecretBytes(b"v")
+            assert await ask(cluster, node, SecretDecrypt(b"default", b"S", each)) == SecretBytes(
+                b"v"
+            )
 
 
 async def test_a_cluster_with_a_commented_secret_upgrades_node_by_node(release_0_12, tmp_path):

@@ -11,7 +11,7 @@ from cluster.levels import LARGE_REDIS, NEWEST
 from cluster.primitives.redis.running import homes
 from cluster.primitives.redis.zsets import index_backfill as zset_sweep
 from cluster.restore.repartition import repartitioned
-from cluster.restore.states import PartitionStates
+from cluster.restore.states import ScratchPartitionStores
 from cluster.state.freeze import FREEZE
 from cluster.state.store import Table
 from flo.wire.resp import decode_reply
@@ -160,7 +160,7 @@ class Swept(RedisBench):
 
 @pytest.fixture
 def bench(stored, tmp_path):
-    with PartitionStates(tmp_path / "states", 1) as states:
+    with ScratchPartitionStores(tmp_path / "states", 1) as states:
         yield Swept(states, stored)
 
 

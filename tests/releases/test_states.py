@@ -6,7 +6,7 @@ A failure means that the layout of a row, or the effect of a command, has change
 import shutil
 from contextlib import ExitStack
 
-from cluster.assembly.data import NodeData
+from cluster.assembly.data import OpenNodeStorage
 from cluster.restore.node_files import NodeFiles
 from tests.releases.kept import Kept, tables_of
 
@@ -71,7 +71,7 @@ def _at_the_end(
         data.close()
 
 
-def _apply(data: NodeData, partition: int, index: int) -> None:
+def _apply(data: OpenNodeStorage, partition: int, index: int) -> None:
     replica, log = data.replicas[partition], data.wal.group(partition)
     while replica.applied_index < index:
         entries = log.entries(replica.applied_index + 1, index + 1, 1 << 20)

@@ -5,13 +5,13 @@ from itertools import count
 
 from cluster.control.topology import CONTROL
 from cluster.gate.request import ClientRequest, ProtocolLimits
-from cluster.storage.records import Entry
+from cluster.storage.records import RaftLogEntry
 from flo._util.api_keys import digest_of
 from flo.wire.crc import crc32
 from flo.wire.messages import backup as wire
-from flo.wire.messages.access import READ, KeyCreate
+from flo.wire.messages.access import READ, AccessKeyCreate
 from flo.wire.messages.core import CallContext, KvGet, KvIncr, KvPut, Value
-from flo.wire.messages.run import Commit
+from flo.wire.messages.run import KvCommitWithOutbox
 from flo.wire.routing import partition_of, slot_of
 from flo.wire.status import Ran, Reason, Refusal
 from tests.simulation.backup_judge import Restored, Write
@@ -98,7 +98,7 @@ class Chain(Script):
                 partition = yield from self._read(self.rng.choice(self.ledger.writes[-6:]))
             elif draw > 0.96:
                 name = b"k%d" % self.ledger.tick()
-                yield from self._write(CONTROL, name, KeyCreate(name, digest_of(name), READ))
+                yield from self._write(CONTROL, name, AccessKeyCreate(name, digest_of(name), READ))
             else:
                 partition = self._other(partition)
                 yield from self._put(partition, has_posts=draw > 0.65)
@@ -120,7 +120,7 @@ class Chain(Script):
             posts = [Write(each, self._new_key(each), begun=0) for each in targets]
             slot = slot_of(NAMESPACE, key, self.world.founding.partition_count)
             counts = tuple(KvIncr(NAMESPACE, each.key) for each in posts)
-            body = Commit(NAMESPACE, slot, (), (body,), counts)
+            body = KvCommitWithOutbox(NAMESPACE, slot, (), (body,), counts)
         yield from self._write(partition, key, body, posts)
 
     def _write(self, partition, key, body, posts=()):
@@ -162,7 +162,7 @@ class Backup(Script):
                 self.ledger.met[str(gap)] += 1
 
     def _snapshots(self):
-        while _has_failed(plan := (yield wire.BackupPlan())):
+        while _has_failed(plan := (yield wire.BackupSourcesRequest())):
             pass
         restored = Restored(plan.partition_count)
         for number, _, nodes in plan.partitions:
@@ -218,7 +218,7 @@ class Backup(Script):
 
     def _digest(self, mark):
         for _ in range(_TRIES):
-            answer = yield wire.RestorePointDigest(mark.node, mark.partition, mark.entry)
+            answer = yield wire.RestorePointDigestRequest(mark.node, mark.partition, mark.entry)
             if _has_failed(answer):
                 break
             if answer.digest:
@@ -253,4 +253,4 @@ def _entries(records, first):
         term, length, crc = wire.RECORD_HEAD.unpack_from(records, at)
         at += wire.RECORD_HEAD.size + length
         assert crc32(records[at - length : at]) == crc
-        yield Entry(index, term, records[at - length : at])
+        yield RaftLogEntry(index, term, records[at - length : at])

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from math import inf
 
 from bench.chaos.histories.operations import counter_bytes
-from cluster.control.keys import KeyTableReader
+from cluster.control.keys import ApiKeyTableReader
 from cluster.control.topology import CONTROL
 from cluster.partition.replica import Replica
 from cluster.primitives.kv.commands import kv_get
@@ -13,7 +13,7 @@ from cluster.primitives.runs.layouts import DELIVER
 from cluster.primitives.runs.posts import read_batch, read_targets
 from cluster.primitives.table import new_machine
 from cluster.state.commands import encode_entry
-from cluster.storage.records import COMMANDS_KIND, Entry
+from cluster.storage.records import COMMANDS_KIND, RaftLogEntry
 from flo.wire.crc import crc32
 from tests.simulation.caller import NAMESPACE
 from tests.simulation.releases import NEXT
@@ -62,7 +62,7 @@ class Restored:
         if CONTROL not in self.replicas:
             return set()
         with self.replicas[CONTROL].view() as (txn, _):
-            return {each.name.encode() for each in KeyTableReader().read(-1, txn).keys}
+            return {each.name.encode() for each in ApiKeyTableReader().read(-1, txn).keys}
 
     def delivered(self):
         """A copy in which all pending posts were delivered, as after a restore."""
@@ -82,7 +82,7 @@ class Restored:
     def _run(self, number, command):
         replica = self.replicas[number]
         data = bytes((COMMANDS_KIND,)) + encode_entry(replica.stamp_ms, [command])
-        self.apply(number, [Entry(replica.applied_index + 1, 0, data)])
+        self.apply(number, [RaftLogEntry(replica.applied_index + 1, 0, data)])
 
 
 class Ledger:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Generic, Protocol, TypeVar
 
 from cluster.gate.request import ClientRequest, ProtocolLimits
 from flo.wire.messages import core as wire
-from flo.wire.messages.engine import EngineTaskPoll, SystemRead
+from flo.wire.messages.engine import EngineTaskPoll, SystemKeysRead
 from flo.wire.messages.group import GroupRead
 from flo.wire.messages.queue import QueueDequeue
 from flo.wire.messages.redis import RedisBlockingPop
@@ -49,7 +49,7 @@ _WAITING = (
         RunTaskPoll,
         RunAwait,
         EngineTaskPoll,
-        SystemRead,
+        SystemKeysRead,
         RedisBlockingPop,
     ),
 )

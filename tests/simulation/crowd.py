@@ -18,7 +18,7 @@ from tests.simulation.stream_judge import judge_stream
 from tests.simulation.txn_clients import TxnClient
 
 if TYPE_CHECKING:
-    from bench.chaos.histories.deliveries import CheckCoverage
+    from bench.chaos.histories.deliveries import DeliveryCheckCounts
     from tests.simulation.caller import Actor
     from tests.simulation.plan import Plan
     from tests.simulation.world import World
@@ -90,7 +90,7 @@ class Crowd:
         self._queue_drain.others_are_busy = are_busy
         self._stream_drain.others_are_busy = are_busy
 
-    def judge(self) -> dict[str, CheckCoverage]:
+    def judge(self) -> dict[str, DeliveryCheckCounts]:
         """Checks the queue and the stream. Raises Violation."""
         dead, log = self._queue_drain.dead, self._stream_drain.log
         assert dead is not None

@@ -12,7 +12,7 @@ from typing import NamedTuple, ParamSpec, TypeVar
 from cluster.control import local_replicas
 from cluster.control.bootstrap_config import BootstrapConfig
 from cluster.control.data_directory import DataDirectory
-from cluster.gate.grants import KeyTable
+from cluster.gate.grants import ApiKeyTable
 from cluster.storage.files import Storage
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.storage.wal_format import segment_sequence, unpack_segment_header
@@ -196,4 +196,4 @@ class Disk(NamedTuple):
     directory: SimDirectory
     stores: dict[int, MemoryStore]
     snapshots: dict[int, MemorySnapshots]
-    keys: KeyTable
+    keys: ApiKeyTable

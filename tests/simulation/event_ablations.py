@@ -52,7 +52,7 @@ def batches_go_on_behind_a_listening_run(patch: pytest.MonkeyPatch) -> None:
     def batch(self):
         return self._pending[: followers_events.POSTS_MAX]
 
-    patch.setattr(followers_events.EventFollower, "_batch", batch)
+    patch.setattr(followers_events.EventTriggerConsumer, "_batch", batch)
 
 
 def positions_of_listens_are_ignored(patch: pytest.MonkeyPatch) -> None:

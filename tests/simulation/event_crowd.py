@@ -165,5 +165,5 @@ async def _read_events(found: Found, program: Program) -> None:
 def _stored(txn: ReadTransaction, run: Run) -> Stored:
     data, _, _, parent = rows.need(txn, run, rows.BIRTH)[:4]
     steps = [wire.Step(*row) for row in reads.read_steps(txn, run, 0, 1 << 30)[0]]
-    notes = [wire.Note(*row) for _, row in rows.scan(txn, run, rows.NOTE)]
+    notes = [wire.RunHistoryEntry(*row) for _, row in rows.scan(txn, run, rows.NOTE)]
     return Stored(wire.RunSummary(*reads.summary_of(run)), data, parent, steps, notes)

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from flo.functions._store.event_records import Event, decode_event
 from flo.wire.messages.engine_terms import WORKFLOW
-from flo.wire.messages.run import Note, RunSummary, Step
+from flo.wire.messages.run import RunHistoryEntry, RunSummary, Step
 from flo.wire.messages.run_ids import format_id
 from flo.wire.run_terms import RunState, StepKind, StepStatus
 from tests.simulation import event_ledger as names
@@ -23,7 +23,7 @@ class Stored(NamedTuple):
     input: bytes
     parent: bytes
     steps: list[Step]
-    notes: list[Note]
+    notes: list[RunHistoryEntry]
 
 
 class Found(NamedTuple):

@@ -14,24 +14,24 @@ from flo.exceptions import ConflictError, ServerError
 from flo.functions._runtime import registration as _announcing
 from flo.functions._runtime.journal import Journal, TaskOutcome
 from flo.functions._store.event_records import Event, listen_of
-from flo.functions._store.followers import FollowerEntry, stream_slot
+from flo.functions._store.followers import TriggerRegistryEntry, stream_slot
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.schedules import Schedule, ScheduleState, set_schedule
 from flo.functions._store.triggers import StreamTrigger, set_stream_trigger
 from flo.wire.messages import run as wire
-from flo.wire.messages.engine import EngineTaskPoll, SystemRead
+from flo.wire.messages.engine import EngineTaskPoll, SystemKeysRead
 from flo.wire.messages.engine_terms import ENGINE, SCHEDULE, WORKFLOW, encode_listen
 from flo.wire.messages.run_ids import format_id, new_id, slot_of_id
 from flo.wire.messages.stream import StreamAppend, StreamItem
 from flo.wire.routing import partition_of_slot
-from flo.wire.run_terms import Next, StepKind, StepStatus
+from flo.wire.run_terms import NextRunAction, StepKind, StepStatus
 from tests.simulation import event_ledger as names
 from tests.simulation.caller import NAMESPACE
 from tests.simulation.event_ledger import Emit, EventLedger, Serving, Span, Wait
 from tests.simulation.programs import LostError, Program
 
 if TYPE_CHECKING:
-    from flo.functions._runtime.host import WorkerHost
+    from flo.functions._runtime.host import WorkerRuntime
 
 _EVENTS = (*[names.OPEN, names.WORK] * 2, *[names.PAID] * 3, names.STOP)
 _PARSED = parse(names.DEFINITION)
@@ -120,7 +120,7 @@ async def signal_workflows(ledger: EventLedger, program: Program) -> None:
             start.answered = ledger.tick()
             await program.pause(names.SIGNAL_MS / 1000, names.SIGNAL_MS / 300)
             signal = ledger.signals[run] = Span(ledger.tick())
-            await gateway.write(wire.RunSend(NAMESPACE, run, names.SIGNAL, b"true"), slot)
+            await gateway.write(wire.RunSendSignal(NAMESPACE, run, names.SIGNAL, b"true"), slot)
             signal.answered = ledger.tick()
 
 
@@ -174,11 +174,11 @@ async def _work_on(
     ledger.shown[task.run].update(each for each in enumerate(task.steps) if each[1].order)
     host = SimpleNamespace(gateway=gateway, worker=b"worker", uses_markers=False)
     function, rng = ledger.functions[task.function], program.rng
-    journal = Journal(cast("WorkerHost", host), task, function._policy, function._rules)
+    journal = Journal(cast("WorkerRuntime", host), task, function._policy, function._rules)
     journal.load(task.steps)
     step_id = b"%d" % ledger.tick()
     if task.function == names.WAITER and _replay_waits(journal):
-        await journal.report(TaskOutcome(Next.WAIT))
+        await journal.report(TaskOutcome(NextRunAction.WAIT))
     elif task.function == names.WAITER and len(journal.stored) < names.WAITS:
         wanted, ms = rng.choice((None, *range(names.IDS))), rng.choice((None, None, 500, 2000))
         wait = ledger.waits[step_id] = Wait(ledger.tick(), id=wanted, ms=ms)
@@ -187,14 +187,14 @@ async def _work_on(
         if function._policy.early_events:
             journal.use_early_events()
         journal.early.unsearched[journal.add(step)] = None
-        await journal.report(TaskOutcome(Next.WAIT))
+        await journal.report(TaskOutcome(NextRunAction.WAIT))
         wait.answered = ledger.tick()
     elif task.function == names.NARROW and not task.step_count:
         ms = rng.randrange(100, 1500 if program.has_faults else 200)
         journal.add(wire.NewStep(step_id, b"sleep", StepKind.SLEEP.value, _OPEN, ms=ms))
-        await journal.report(TaskOutcome(Next.WAIT))
+        await journal.report(TaskOutcome(NextRunAction.WAIT))
     else:
-        await journal.report(TaskOutcome(Next.COMPLETE, b"null"))
+        await journal.report(TaskOutcome(NextRunAction.COMPLETE, b"null"))
         ledger.completed[task.run] = ledger.tick()
 
 
@@ -213,7 +213,7 @@ def _replay_waits(journal: Journal) -> bool:
 
 async def follow(ledger: EventLedger, partition: int, function: bytes, program: Program) -> None:
     """Follows the events, or the trigger of a function, once the registry says so."""
-    followed = FollowerEntry(NAMESPACE, function)
+    followed = TriggerRegistryEntry(NAMESPACE, function)
     while True:
         await program.pause(0, 0.3)
         try:
@@ -233,8 +233,8 @@ async def follow(ledger: EventLedger, partition: int, function: bytes, program: 
             pass
 
 
-async def _await_registry(program: Program, partition: int, followed: FollowerEntry) -> None:
-    gateway, body = program.gateway_of(ENGINE), SystemRead(ENGINE, partition, followed.key)
+async def _await_registry(program: Program, partition: int, followed: TriggerRegistryEntry) -> None:
+    gateway, body = program.gateway_of(ENGINE), SystemKeysRead(ENGINE, partition, followed.key)
     page = await gateway.ask(body, partition)
     if not page.rows:
         await gateway.ask(body._replace(seen=page.digest, wait_ms=program.wait_ms), partition)

@@ -35,8 +35,8 @@ def drop_late_news_of_keys(world):
 class Key:
     name: bytes
     is_being_removed: bool = False
-    created: wire.KeysChanged | None = None
-    removed: wire.KeysChanged | None = None
+    created: wire.AccessKeysChanged | None = None
+    removed: wire.AccessKeysChanged | None = None
     excused: set = field(default_factory=set)
     """Nodes through which it may work after its removal."""
 
@@ -73,8 +73,8 @@ class KeyRun(Run):
             key.is_being_removed, again_at = True, now
         if now >= again_at and (key.is_being_removed or not key.created):
             again_at = now + _GIVE_UP_S
-            body = wire.KeyCreate(key.name, digest_of(key.name), wire.WRITE, NAMESPACE)
-            body = wire.KeyRemove(key.name) if key.is_being_removed else body
+            body = wire.AccessKeyCreate(key.name, digest_of(key.name), wire.WRITE, NAMESPACE)
+            body = wire.AccessKeyRemove(key.name) if key.is_being_removed else body
             node.ask(
                 ClientRequest(body, None, ProtocolLimits()),
                 partial(self._changed, operator, key, body),
@@ -83,11 +83,11 @@ class KeyRun(Run):
 
     def _changed(self, operator, key, body, answer):
         if isinstance(answer, Refusal):
-            is_late = key.is_being_removed and isinstance(body, wire.KeyCreate)
+            is_late = key.is_being_removed and isinstance(body, wire.AccessKeyCreate)
             assert is_late or answer.reason not in (Reason.CONDITION_FAILED, Reason.NOT_FOUND)
             if self._operators[operator][0] is key and answer.reason is Reason.UNKNOWN_OP:
                 self._operators[operator] = key, self.world.clock.now + 0.1
-        elif isinstance(body, wire.KeyCreate):
+        elif isinstance(body, wire.AccessKeyCreate):
             key.created = key.created or answer
         elif key.removed is None:
             key.removed, late = answer, answer.unconfirmed

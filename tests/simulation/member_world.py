@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 from cluster.control.document import MembershipDocument, founding_document
 from cluster.errors import NodeRemovedError
 from cluster.levels import MEMBERS
-from cluster.membership.registry import ChangeResult, MembershipEdit
+from cluster.membership.registry import MembershipChangeResult, MembershipEdit
 from cluster.raft import messages
 from cluster.raft.configuration import FOUNDING, ReplicaId
 from cluster.raft.types import NodeId
@@ -39,7 +39,7 @@ class Order:
     def __init__(self, change: MembershipEdit, on_refused: Callable[[], None] | None) -> None:
         self.change, self.on_refused = change, on_refused
         self.ask_at, self.tries = 0.0, 0
-        self.outcome: ChangeResult | Refusal | None = None
+        self.outcome: MembershipChangeResult | Refusal | None = None
 
 
 class MemberWorld(World):
@@ -70,7 +70,10 @@ class MemberWorld(World):
             is_due = self.clock.now >= order.ask_at
             if order.outcome is not None or (is_due and order.tries == _TRIES):
                 self.orders.remove(order)
-                if not isinstance(order.outcome, ChangeResult) and order.on_refused is not None:
+                if (
+                    not isinstance(order.outcome, MembershipChangeResult)
+                    and order.on_refused is not None
+                ):
                     order.on_refused()
             elif is_due and running:
                 order.ask_at, order.tries = self.clock.now + _ASK_AGAIN_S, order.tries + 1
@@ -80,8 +83,8 @@ class MemberWorld(World):
                 done = partial(self._answered, order)
                 node.callbacks.append(partial(registry.change, order.change, done))
 
-    def _answered(self, order: Order, outcome: ChangeResult | Refusal) -> None:
-        if isinstance(outcome, ChangeResult):
+    def _answered(self, order: Order, outcome: MembershipChangeResult | Refusal) -> None:
+        if isinstance(outcome, MembershipChangeResult):
             order.outcome = outcome
             self.faults[f"ordered: {order.change.action}"] += outcome.after != outcome.before
         elif outcome.reason is Reason.CONDITION_FAILED:

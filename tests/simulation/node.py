@@ -11,18 +11,18 @@ from cluster.config.node import Limits, NodeConfig
 from cluster.control.devices import NodeEnvironment
 from cluster.control.topology import CONTROL, Topology
 from cluster.findings.partitions import AWAITS_COPY
-from cluster.gate.grants import KeyTable
+from cluster.gate.grants import ApiKeyTable
 from cluster.levels import ACCESS, CHECKPOINTS, MEMBERS
 from cluster.membership.mark_gossip import SyncPositionGossip
 from cluster.membership.peer_handler import NodePeerHandler
 from cluster.partition.partition import Partition
 from cluster.partition.replica import Replica
 from cluster.partition.snapshot_transfer import TransferConfig
-from cluster.partition.turn import SyncSendLoop
+from cluster.partition.turn import WalSyncAndSendLoop
 from cluster.primitives.table import new_machine
 from cluster.raft.group import RaftGroup
 from cluster.raft.types import GroupConfig, NodeId
-from cluster.storage.log_marks import MARKS_FILE, SyncPositions
+from cluster.storage.log_marks import MARKS_FILE, WalSyncPositions
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.storage.wal import Wal
 from cluster.storage.wal_config import WalConfig
@@ -126,7 +126,7 @@ def peer_address_of(node_id: NodeId) -> Address:
 
 
 class SimData:
-    """The data of a simulated node; see `cluster.assembly.data.NodeData`."""
+    """The data of a simulated node; see `cluster.assembly.data.OpenNodeStorage`."""
 
     can_rebuild = False
 
@@ -176,10 +176,10 @@ class SimData:
             self.replicas.pop(number).abandon()
         return partial(node.delete_files, number)
 
-    def load_keys(self) -> KeyTable:
+    def load_keys(self) -> ApiKeyTable:
         return self._node.stored_keys
 
-    def store_keys(self, table: KeyTable) -> None:
+    def store_keys(self, table: ApiKeyTable) -> None:
         self.directory._write("keys.json", {})
         self._node.stored_keys = table
 
@@ -188,7 +188,7 @@ class SimNode:
     """One node. Its disk outlives it, and so do its state stores unless the machine crashes."""
 
     partitions: dict[int, Partition]
-    turns: SyncSendLoop
+    turns: WalSyncAndSendLoop
 
     def __init__(
         self, world: "World", node_id: NodeId, joined: "MembershipDocument | None" = None
@@ -234,7 +234,7 @@ class SimNode:
             directory.store_document(joined)
         elif self.setup.is_new_cluster:
             directory.record_bootstrap(self.release.newest_level)
-        self.disk = Disk(storage, directory, {}, {}, KeyTable())
+        self.disk = Disk(storage, directory, {}, {}, ApiKeyTable())
 
     @property
     def disk(self) -> Disk:
@@ -262,7 +262,7 @@ class SimNode:
         self.all_snapshots.pop(number, None)
 
     def _remove_leftovers(self) -> None:
-        """Ends interrupted deletions like `NodeData`."""
+        """Ends interrupted deletions like `OpenNodeStorage`."""
         if self.directory.level < MEMBERS:
             return
         for number in set(self.wal.used_groups) - set(self.numbers):
@@ -311,9 +311,9 @@ class SimNode:
         for partition in self.partitions.values():
             self.turns.request(partition)
 
-    def _open_marks(self) -> SyncPositions:
+    def _open_marks(self) -> WalSyncPositions:
         storage = self.storage
-        return SyncPositions(
+        return WalSyncPositions(
             (storage.open if MARKS_FILE in storage.list() else storage.create)(MARKS_FILE)
         )
 
@@ -398,7 +398,7 @@ class SimNode:
         self.timers.append((self.world.clock.now + delay_s, callback))
 
     def note_level(self, level: int) -> None:
-        """Notes a level like `NodeData`."""
+        """Notes a level like `OpenNodeStorage`."""
         if level > self.release.newest_level:
             raise DataDirectoryError(f"level {level} is not known to this node's program")
         self.directory.note_level(level)

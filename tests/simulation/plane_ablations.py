@@ -6,7 +6,7 @@ from typing import TypeAlias
 import pytest
 
 from cluster.partition.partition import Partition
-from cluster.partition.reads import CallWaiter
+from cluster.partition.reads import CancellableResultWaiter
 from cluster.primitives.context import Context
 from cluster.primitives.transaction.outcomes import CommitOutcome, CommitOutcomeTable
 from cluster.routing.calls import Call
@@ -67,7 +67,11 @@ def calls_of_transactions_are_never_in_progress(patch: pytest.MonkeyPatch) -> No
     transact = Partition.transact
 
     def forget(
-        self: Partition, code: int, triple: Triple, args: Sequence[object], waiter: CallWaiter
+        self: Partition,
+        code: int,
+        triple: Triple,
+        args: Sequence[object],
+        waiter: CancellableResultWaiter,
     ) -> None:
         if isinstance(waiter, Call):
             waiter.in_progress = False

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
     from cluster.primitives.operation import Answer
     from cluster.raft.types import NodeId
-    from flo._rpc.caller import Caller
+    from flo._rpc.caller import RpcCaller
     from flo.wire.messages.core import Body
     from tests.simulation.world import World
 
@@ -57,7 +57,7 @@ def _suspend(until: _Request | float) -> Generator[object, Any, Any]:
 
 
 class Program:
-    """An `Actor`, and the `Caller` of its gateways. It reads the clock of one node's machine.
+    """An `Actor`, and the `RpcCaller` of its gateways. It reads the clock of one node's machine.
 
     One that `serves` never ends. It hangs, writes late, and dies, also with that node; then its
     coroutines begin again with nothing in memory.
@@ -97,7 +97,7 @@ class Program:
     tracer = None
 
     def gateway_of(self, namespace: bytes) -> Gateway:
-        return Gateway(lambda: cast("Caller", self), namespace)
+        return Gateway(lambda: cast("RpcCaller", self), namespace)
 
     def wall_ms(self) -> int:
         return self.world.nodes[self._home].clock.wall_ms() + self.ahead_ms * self.has_faults

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from flo.wire.messages import queue as wire
-from flo.wire.messages.outcomes import Outcome
+from flo.wire.messages.outcomes import DeliveryOutcome
 from tests.simulation.accounts import Account, AccountCall, AccountClient
 from tests.simulation.caller import NAMESPACE
 
@@ -28,7 +28,7 @@ _WAITS_MS = (200, 800)
 _DRAIN = 100
 _SETTLES = 0.5
 """Share of the reports with tokens, where the partition gives any."""
-_OUTCOMES = (*Outcome, *[Outcome.DONE] * 6)
+_OUTCOMES = (*DeliveryOutcome, *[DeliveryOutcome.DONE] * 6)
 _PAUSES_MS = (None, 0, 300)
 
 
@@ -89,15 +89,15 @@ class QueueClient(AccountClient):
         return self.made_exact(body)
 
     def _settle(self, some: tuple[int, ...]) -> AccountCall:
-        reports: list[wire.SettledMessage] = []
+        reports: list[wire.MessageOutcomeReport] = []
         for sequence in some:
             outcome = self.rng.choice(_OUTCOMES)
-            if outcome is Outcome.HELD:
+            if outcome is DeliveryOutcome.HELD:
                 ms: int | None = EXTEND_MS
             else:
                 ms = self.rng.choice(_PAUSES_MS)
                 self.held.remove(sequence)
-            reports.append(wire.SettledMessage(sequence, self.tokens[sequence], outcome, ms))
+            reports.append(wire.MessageOutcomeReport(sequence, self.tokens[sequence], outcome, ms))
         return self.made_exact(wire.QueueSettle(NAMESPACE, self.account.name, tuple(reports)))
 
     def finish(self) -> None:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from bench.chaos.histories.deliveries import (
     NEVER_ANSWERED,
     Added,
-    CheckCoverage,
+    DeliveryCheckCounts,
     DeliveryLog,
     Returned,
     Taken,
@@ -17,7 +17,7 @@ from bench.chaos.histories.explain import Violation
 from bench.chaos.histories.operations import OpOutcome
 from cluster.primitives.queue.dedup import DEDUP_MS
 from flo.wire.messages import queue as wire
-from flo.wire.messages.outcomes import Outcome as Report
+from flo.wire.messages.outcomes import DeliveryOutcome as Report
 from flo.wire.messages.outcomes import SettleResult
 from tests.simulation.queue_clients import EXTEND_MS
 
@@ -40,7 +40,7 @@ class _Message(NamedTuple):
     sequence: int
 
 
-def judge_queue(account: Account, dead: Iterable[wire.QueueMessage]) -> CheckCoverage:
+def judge_queue(account: Account, dead: Iterable[wire.QueueMessage]) -> DeliveryCheckCounts:
     """Checks that nothing is lost, invented, duplicated, leased twice at once, or delivered out of
     order."""
     history = DeliveryLog(added=_added(account))

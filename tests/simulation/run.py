@@ -27,7 +27,7 @@ from tests.simulation.releases import NEXT, PRESENT
 from tests.simulation.world import World
 
 if TYPE_CHECKING:
-    from bench.chaos.histories.deliveries import CheckCoverage
+    from bench.chaos.histories.deliveries import DeliveryCheckCounts
 
 QUIET_S = 0.04
 QUIET_ROUNDS = 1_500
@@ -61,7 +61,7 @@ class Run:
         self.history = self.crowd.history
         self.workers: list[Actor] = list(self.crowd.clients.values())
         self.verdict = Verdict()
-        self.evidence: dict[str, CheckCoverage] = {}
+        self.evidence: dict[str, DeliveryCheckCounts] = {}
         self.step = 0
         self.quiet_rounds = 0
         self.time_factor = 1.0

@@ -11,7 +11,14 @@ from flo.wire.messages import run as wire
 from flo.wire.messages.core import KvPut
 from flo.wire.messages.kv import TxnBegin, TxnBegun
 from flo.wire.messages.run_ids import slot_of_id
-from flo.wire.run_terms import CrashedRunFilter, Define, Next, RunState, StepKind, StepStatus
+from flo.wire.run_terms import (
+    CrashedRunFilter,
+    FunctionDefineMode,
+    NextRunAction,
+    RunState,
+    StepKind,
+    StepStatus,
+)
 from tests.simulation.caller import NAMESPACE
 from tests.simulation.run_ledger import BRIEF, FUNCTIONS, JOB, LABEL, MESSAGES, LedgerClient
 
@@ -26,12 +33,12 @@ _WAITS_MS = (0, 200, 800)
 _NEAR_MS = 150
 """About the time that a message needs to reach the log."""
 _NEXT = (
-    *[Next.WAIT] * 9,
-    *[Next.GO_ON] * 4,
-    *[Next.COMPLETE] * 3,
-    *(Next.AGAIN, Next.RELEASE, Next.FAIL),
+    *[NextRunAction.WAIT] * 9,
+    *[NextRunAction.GO_ON] * 4,
+    *[NextRunAction.COMPLETE] * 3,
+    *(NextRunAction.AGAIN, NextRunAction.RELEASE, NextRunAction.FAIL),
 )
-_NEXT_OF_JOBS = (*[Next.COMPLETE] * 4, Next.AGAIN, Next.FAIL)
+_NEXT_OF_JOBS = (*[NextRunAction.COMPLETE] * 4, NextRunAction.AGAIN, NextRunAction.FAIL)
 _KINDS = (*[StepKind.RECEIVE] * 3, StepKind.CALL, StepKind.CALL, StepKind.SLEEP)
 _REPEATS, _STALLS, _RETURNS, _TOUCHES = 0.1, 0.06, 0.06, 0.15
 
@@ -43,7 +50,7 @@ class Caller(LedgerClient):
         if self.ledger.undefined:
             slot, name = self.ledger.undefined.pop(0)
             self.ledger.undefined.append((slot, name))
-            mode = self.rng.choice((Define.REPLACE, Define.IF_ABSENT)).value
+            mode = self.rng.choice((FunctionDefineMode.REPLACE, FunctionDefineMode.IF_ABSENT)).value
             return self.made(
                 wire.FunctionDefine(NAMESPACE, slot, name, mode, FUNCTIONS[name]), slot
             )
@@ -79,7 +86,9 @@ class Sender(Caller):
             if left_ms < 2 * _NEAR_MS:
                 self.ledger.time_outs.remove((at_ms, run, name))
                 if left_ms > -_NEAR_MS:
-                    return self.about(wire.RunSend(NAMESPACE, run, name, self.ledger.new_token()))
+                    return self.about(
+                        wire.RunSendSignal(NAMESPACE, run, name, self.ledger.new_token())
+                    )
         return self.about(self.new_send())
 
 
@@ -87,7 +96,7 @@ class Committer(Caller):
     """Makes posts with commits and transactions, and repeats some in a new call."""
 
     pace = 0.3
-    _next: tuple[wire.Commit | wire.TxnCommitPosts, int] | None = None
+    _next: tuple[wire.KvCommitWithOutbox | wire.TxnCommitWithOutbox, int] | None = None
 
     def work(self) -> RunCall:
         rng = self.rng
@@ -99,7 +108,7 @@ class Committer(Caller):
             expected = (wire.ExpectedVersion(key, int(rng.random() < 0.15)),)
             changes = (KvPut(NAMESPACE, key, b"made"),)
             posts = tuple(self.new_posts())
-            self._next = wire.Commit(NAMESPACE, slot, expected, changes, posts), slot
+            self._next = wire.KvCommitWithOutbox(NAMESPACE, slot, expected, changes, posts), slot
         call = self.made(*self._next)
         if rng.random() < 0.7:
             self._next = None
@@ -109,7 +118,7 @@ class Committer(Caller):
         super().heard(call, answer)
         if isinstance(answer, TxnBegun):
             posts = tuple(self.new_posts())
-            self._next = wire.TxnCommitPosts(NAMESPACE, answer.txn, posts), call.partition
+            self._next = wire.TxnCommitWithOutbox(NAMESPACE, answer.txn, posts), call.partition
 
 
 @dataclass(eq=False)
@@ -118,7 +127,7 @@ class _Held:
 
     task: wire.Task
     reports: int = 0
-    unanswered: wire.RunReport | None = None
+    unanswered: wire.RunTaskReport | None = None
 
 
 class RunWorker(Caller):
@@ -138,7 +147,7 @@ class RunWorker(Caller):
         self.labels = (LABEL,) if able else ()
         self.held: list[_Held] = []
         self._stalled: list[_Held] = []
-        self._sent: list[wire.RunReport] = []
+        self._sent: list[wire.RunTaskReport] = []
 
     def work(self) -> RunCall:
         rng = self.rng
@@ -174,12 +183,12 @@ class RunWorker(Caller):
         release = self.rng.random() < 0.1
         return self.made(wire.RunTouch(NAMESPACE, slot, self.name, leases, 0, release), slot)
 
-    def report(self, held: _Held, then: Next) -> RunCall:
+    def report(self, held: _Held, then: NextRunAction) -> RunCall:
         """Sends the next report, or again the one that has no response."""
         task = held.task
         if held.unanswered is None:
             token = self.ledger.new_token()
-            body = wire.RunReport(NAMESPACE, task.run, 0, 0, self.name, then.value, token)
+            body = wire.RunTaskReport(NAMESPACE, task.run, 0, 0, self.name, then.value, token)
             if self.fence(task):
                 held.reports += 1
                 mark = wire.NewStep(token, b"", StepKind.POST.value, StepStatus.DONE.value)
@@ -189,16 +198,16 @@ class RunWorker(Caller):
             self._sent.append(body)
         return self.made(held.unanswered, slot_of_id(task.run))
 
-    def filled(self, body: wire.RunReport, task: wire.Task) -> wire.RunReport:
+    def filled(self, body: wire.RunTaskReport, task: wire.Task) -> wire.RunTaskReport:
         """Adds waits, posts and a memo."""
         rng = self.rng
         posts = self.new_posts()
-        count = rng.choice((1, 1, 2, 3) if body.next == Next.WAIT else (0, 0, 0, 1))
+        count = rng.choice((1, 1, 2, 3) if body.next == NextRunAction.WAIT else (0, 0, 0, 1))
         waits = [self._new_wait(task.run, posts) for _ in range(count)]
         still_open = [at for at, step in enumerate(task.steps) if step.status == StepStatus.OPEN]
         pooled = sum(each.pooled for each in waits)
         return body._replace(
-            amount=rng.randint(1, pooled or 1) if body.next == Next.WAIT else None,
+            amount=rng.randint(1, pooled or 1) if body.next == NextRunAction.WAIT else None,
             steps=(*body.steps, *waits),
             abandoned=tuple(each for each in still_open if rng.random() < 0.3),
             memo=rng.choice((None, body.output)),
@@ -230,7 +239,9 @@ class RunWorker(Caller):
             self.ledger.lively += [each.run for each in answer.tasks]
         for held in [each for each in self.held if each.unanswered is call.body]:
             assert held.unanswered is not None
-            if held.unanswered.next != Next.GO_ON or answer != wire.RunReportResult(RunState.HELD):
+            if held.unanswered.next != NextRunAction.GO_ON or answer != wire.RunReportResult(
+                RunState.HELD
+            ):
                 self.held.remove(held)
             held.unanswered = None
 
@@ -269,12 +280,13 @@ class Finisher(_Blocking, RunWorker):
     def next_call(self) -> RunCall:
         if self.held:
             return self.report(
-                self.held[0], Next.WAIT if self.rng.random() < 0.25 else Next.COMPLETE
+                self.held[0],
+                NextRunAction.WAIT if self.rng.random() < 0.25 else NextRunAction.COMPLETE,
             )
         return self.take(self._slot, WAIT_MS_MAX)
 
-    def filled(self, body: wire.RunReport, task: wire.Task) -> wire.RunReport:
-        return super().filled(body, task) if body.next == Next.WAIT else body
+    def filled(self, body: wire.RunTaskReport, task: wire.Task) -> wire.RunTaskReport:
+        return super().filled(body, task) if body.next == NextRunAction.WAIT else body
 
 
 class Watcher(_Blocking):

@@ -15,7 +15,7 @@ from flo.wire.messages import run as wire
 from flo.wire.messages.core import CallContext, KvGet, Value
 from flo.wire.messages.run_ids import slot_of_id
 from flo.wire.messages.stream import Records, StreamRead
-from flo.wire.run_terms import ITEMS_MAX, Order, RunState, StepStatus
+from flo.wire.run_terms import ITEMS_MAX, RunControlAction, RunState, StepStatus
 from flo.wire.status import Reason, Refusal
 from tests.simulation import run_clients as clients
 from tests.simulation.caller import NAMESPACE, Session
@@ -141,7 +141,7 @@ class RunCrowd:
 
     def _resume(self, runs: list[wire.RunSummary], until: Until) -> None:
         paused = [each.run for each in runs if each.paused and each.state < RunState.COMPLETED]
-        orders = [wire.RunControl(NAMESPACE, run, Order.RESUME.value) for run in paused]
+        orders = [wire.RunControl(NAMESPACE, run, RunControlAction.RESUME.value) for run in paused]
         for order in orders:
             self.ledger.calls.append(RunCall(order, start=self.ledger.now(slot_of_id(order.run))))
         self._ask(orders, until)

@@ -13,7 +13,7 @@ from flo.wire.messages.stream import StreamAppend
 from tests.simulation.run_ledger import NEVER, RunCall
 
 if TYPE_CHECKING:
-    from flo.wire.run_terms import Order
+    from flo.wire.run_terms import RunControlAction
     from tests.simulation.run_ledger import Ledger, Moment
 
 B = TypeVar("B")
@@ -45,7 +45,7 @@ class Taken(NamedTuple):
 class Carrier(NamedTuple):
     """A report or commit whose posts were made, over all calls that sent it."""
 
-    body: wire.RunReport | wire.Commit | wire.TxnCommitPosts
+    body: wire.RunTaskReport | wire.KvCommitWithOutbox | wire.TxnCommitWithOutbox
     source: int
     start: Moment
     accepted: Moment
@@ -72,7 +72,7 @@ class Story:
         calls = [each for each in self.calls if each.may_count]
         return [(each, each.body) for each in calls if isinstance(each.body, kind)]
 
-    def orders(self, order: Order) -> list[RunCall]:
+    def orders(self, order: RunControlAction) -> list[RunCall]:
         """The orders of one kind that may have changed the run."""
         return [
             call
@@ -104,17 +104,24 @@ def judge_posts(ledger: Ledger, found: Found) -> list[Carrier]:
 
 
 def _carriers(ledger: Ledger, found: Found) -> list[Carrier]:
-    sent: dict[wire.RunReport | wire.Commit | wire.TxnCommitPosts, list[RunCall]] = {}
+    sent: dict[
+        wire.RunTaskReport | wire.KvCommitWithOutbox | wire.TxnCommitWithOutbox, list[RunCall]
+    ] = {}
     for call in ledger.calls:
         body = call.body
-        if isinstance(body, wire.RunReport | wire.Commit | wire.TxnCommitPosts) and body.posts:
+        if (
+            isinstance(
+                body, wire.RunTaskReport | wire.KvCommitWithOutbox | wire.TxnCommitWithOutbox
+            )
+            and body.posts
+        ):
             sent.setdefault(body, []).append(call)
     carriers: list[Carrier] = []
     for body, calls in sent.items():
         first, accepted = body.posts[0], min(each.accepted for each in calls)
         assert isinstance(first, StreamAppend)
         if first.records[0].payload in found.records[first.stream]:
-            is_barred = isinstance(body, wire.Commit) and body.expected[0].version
+            is_barred = isinstance(body, wire.KvCommitWithOutbox) and body.expected[0].version
             may_count = any(each.may_count for each in calls) and not is_barred
             require(may_count, "a refused request made posts", *calls)
             carriers.append(Carrier(body, calls[0].partition, calls[0].start, accepted))
@@ -139,7 +146,13 @@ def stories_of(ledger: Ledger, found: Found, carriers: list[Carrier]) -> dict[by
     """Sorts calls, posts and tasks by their runs."""
     stories = {run: Story(name, found.runs.get(run)) for run, name in ledger.functions.items()}
     require(found.runs.keys() <= stories.keys(), "there is a run that nobody has named")
-    about_one = (wire.RunStart, wire.RunReport, wire.RunSend, wire.RunControl, wire.RunAwait)
+    about_one = (
+        wire.RunStart,
+        wire.RunTaskReport,
+        wire.RunSendSignal,
+        wire.RunControl,
+        wire.RunAwait,
+    )
     for call in ledger.calls:
         body = call.body
         if isinstance(body, about_one):
@@ -152,9 +165,9 @@ def stories_of(ledger: Ledger, found: Found, carriers: list[Carrier]) -> dict[by
                 for task in answer.tasks if isinstance(answer, wire.LeasedTasks) else ():
                     stories[task.run].tasks.append(Taken(task, body, call, end))
     for carrier in carriers:
-        steps = carrier.body.steps if isinstance(carrier.body, wire.RunReport) else ()
+        steps = carrier.body.steps if isinstance(carrier.body, wire.RunTaskReport) else ()
         for post in carrier.body.posts:
-            if isinstance(post, wire.RunStart | wire.RunSend | wire.RunControl):
+            if isinstance(post, wire.RunStart | wire.RunSendSignal | wire.RunControl):
                 stories[post.run].calls.append(Posted(post, start=carrier.start._replace(ms=0)))
             if isinstance(post, wire.RunStart) and any(each.child == post.run for each in steps):
                 stories[post.run].called.add(post)

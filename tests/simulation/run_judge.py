@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from flo.wire.messages import run as wire
 from flo.wire.messages.run_ids import slot_of_id
-from flo.wire.run_terms import Next, Order, RunState, StepKind, StepStatus
+from flo.wire.run_terms import NextRunAction, RunControlAction, RunState, StepKind, StepStatus
 from tests.simulation.run_facts import Posted, judge_posts, require, stories_of
 from tests.simulation.run_leases import LogTimes, judge_leases
 from tests.simulation.run_ledger import BRIEF, FUNCTIONS, NEVER, UNDEFINED
@@ -17,7 +17,10 @@ if TYPE_CHECKING:
     from tests.simulation.run_facts import Found, Story
     from tests.simulation.run_ledger import Ledger
 
-_ENDS: dict[int, RunState] = {Next.COMPLETE: RunState.COMPLETED, Next.FAIL: RunState.FAILED}
+_ENDS: dict[int, RunState] = {
+    NextRunAction.COMPLETE: RunState.COMPLETED,
+    NextRunAction.FAIL: RunState.FAILED,
+}
 _CLOSE_MS = 100
 
 
@@ -55,13 +58,13 @@ class _RunJudge:
         self._story, self._stories, self._met = story, stories, met
         self._details, self._summary = story.details, story.details.summary
         self._steps = story.details.steps
-        marks = {body.steps[0].id: body for _, body in story.of(wire.RunReport) if body.steps}
+        marks = {body.steps[0].id: body for _, body in story.of(wire.RunTaskReport) if body.steps}
         self._reports = [marks[step.id] for step in self._steps if step.id in marks]
         """Those with numbers that were accepted, in the order of the log."""
         self._asked = [step for report in self._reports for step in report.steps]
-        self._retries = len(story.orders(Order.RETRY))
+        self._retries = len(story.orders(RunControlAction.RETRY))
         orders = [body for _, body in story.of(wire.RunControl)]
-        self._patched = {each.step for each in orders if each.order == Order.PATCH}
+        self._patched = {each.step for each in orders if each.order == RunControlAction.PATCH}
         self._abandoned = {number for report in self._reports for number in report.abandoned}
 
     def check(self, posted: set[object]) -> None:
@@ -107,8 +110,8 @@ class _RunJudge:
         self._require(fences == sorted(set(fences)), "a report counted twice or late", fences)
         are_equal = [each.id for each in self._asked] == [each.id for each in self._steps]
         self._require(are_equal, "the steps are not those of the reports", *self._reports)
-        answered: set[wire.RunReport] = set()
-        for call, body in self._story.of(wire.RunReport):
+        answered: set[wire.RunTaskReport] = set()
+        for call, body in self._story.of(wire.RunTaskReport):
             counts = body in self._reports
             self._require(not body.posts or counts == (body in posted), "half a report", call)
             if call.accepted != NEVER:
@@ -141,8 +144,8 @@ class _RunJudge:
 
     def _check_pauses(self) -> None:
         story = self._story
-        lifts = story.orders(Order.RESUME) + story.orders(Order.RETRY)
-        for pause in story.orders(Order.PAUSE):
+        lifts = story.orders(RunControlAction.RESUME) + story.orders(RunControlAction.RETRY)
+        for pause in story.orders(RunControlAction.PAUSE):
             self._met["paused"] += pause.accepted != NEVER
             ends = [each.start.tick for each in lifts if each.accepted.tick > pause.start.tick]
             until = min(ends, default=NEVER.tick)
@@ -153,23 +156,26 @@ class _RunJudge:
     def _check_end(self) -> None:
         summary, details, story = self._summary, self._details, self._story
         ends = {_end_of(details)} if summary.state >= RunState.COMPLETED else set()
-        reports = story.of(wire.RunReport)
+        reports = story.of(wire.RunTaskReport)
         for call, body in reports:
             if body.next in _ENDS and (call.accepted != NEVER or body in self._reports):
                 ends.add((_ENDS[body.next], body.output))
         for call, _ in story.of(wire.RunAwait):
-            if isinstance(call.said, wire.RunEnd) and call.said.state is not None:
+            if isinstance(call.said, wire.RunAwaitResult) and call.said.state is not None:
                 ends.add((call.said.state, call.said.output))
         most = self._retries + (summary.state >= RunState.COMPLETED)
         self._require(len(ends) <= most, "a run has ended more than once", ends)
-        self._met["retried"] += any(each.accepted != NEVER for each in story.orders(Order.RETRY))
+        self._met["retried"] += any(
+            each.accepted != NEVER for each in story.orders(RunControlAction.RETRY)
+        )
         said = {(body.next, body.output, body.worker) for _, body in reports}
         rules = FUNCTIONS[story.function]
         is_spent = summary.failures >= rules.attempts <= summary.attempt
         causes: dict[int, object] = {
-            RunState.COMPLETED: (Next.COMPLETE, details.output, summary.worker) in said,
-            RunState.FAILED: is_spent or (Next.FAIL, details.error, summary.worker) in said,
-            RunState.CANCELLED: story.called or story.orders(Order.CANCEL),
+            RunState.COMPLETED: (NextRunAction.COMPLETE, details.output, summary.worker) in said,
+            RunState.FAILED: is_spent
+            or (NextRunAction.FAIL, details.error, summary.worker) in said,
+            RunState.CANCELLED: story.called or story.orders(RunControlAction.CANCEL),
             RunState.TIMED_OUT: is_spent
             or 0 < rules.run_ms <= summary.ended_ms - summary.created_ms,
         }
@@ -206,8 +212,8 @@ class _RunJudge:
         self._met["call refused"] += step.detail == b"refused"
         if child.function == UNDEFINED or step.detail == b"refused":
             is_right = (child.function, step.detail) == (UNDEFINED, b"refused")
-        elif end is None or child.function == BRIEF or child.orders(Order.RETRY):
-            results = [each.output for _, each in child.of(wire.RunReport)]
+        elif end is None or child.function == BRIEF or child.orders(RunControlAction.RETRY):
+            results = [each.output for _, each in child.of(wire.RunTaskReport)]
             is_right = step.status == StepStatus.FAILED or step.output in results
         elif step.status == StepStatus.DONE:
             is_right = end == (RunState.COMPLETED, step.output)
@@ -220,7 +226,7 @@ class _RunJudge:
 
     def _check_messages(self) -> None:
         """Each ends at most one wait, and none is passed over by a wait for its name."""
-        sent = {(body.name, body.data): call for call, body in self._story.of(wire.RunSend)}
+        sent = {(body.name, body.data): call for call, body in self._story.of(wire.RunSendSignal)}
         waits = [
             step
             for number, step in enumerate(self._steps)
@@ -250,7 +256,9 @@ class _RunJudge:
     def _check_sleep(self) -> None:
         """Nothing that should wake the run has ended since its last task was taken."""
         report = self._reports[-1]
-        self._require(report.next == Next.WAIT, "a run waits without having asked to", report)
+        self._require(
+            report.next == NextRunAction.WAIT, "a run waits without having asked to", report
+        )
         shown = next(each.task for each in self._story.tasks if each.task.task == report.task)
         unseen = [
             asked.pooled and step.status == StepStatus.DONE
@@ -267,7 +275,7 @@ class _RunJudge:
         has started is never cancelled for that."""
         story, summary = self._story, self._summary
         own = [call for call, body in story.of(wire.RunStart) if body not in story.called]
-        if summary.state == RunState.CANCELLED and not story.orders(Order.CANCEL):
+        if summary.state == RunState.CANCELLED and not story.orders(RunControlAction.CANCEL):
             self._met["left by its callers"] += 1
             is_wanted = any(each.accepted.ms < summary.ended_ms for each in own)
             self._require(not is_wanted, "callers have cancelled the run of a client", *own)

@@ -10,7 +10,7 @@ from cluster.primitives.table import RULES
 from cluster.state.commands import decode_entry
 from cluster.storage.records import COMMANDS_KIND
 from flo.wire.messages import run as wire
-from flo.wire.run_terms import Next, Order, RunState
+from flo.wire.run_terms import NextRunAction, RunControlAction, RunState
 from flo.wire.status import Reason
 from tests.simulation.run_facts import require
 from tests.simulation.run_ledger import FUNCTIONS, NEVER
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from collections import Counter
     from collections.abc import Iterator
 
-    from cluster.storage.records import Entry
+    from cluster.storage.records import RaftLogEntry
     from tests.simulation.run_facts import Story, Taken
     from tests.simulation.run_ledger import Moment, RunCall
 
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 class LogTimes:
     """The times at which a partition applied entries; nothing happens between them."""
 
-    def __init__(self, committed: dict[int, Entry]) -> None:
+    def __init__(self, committed: dict[int, RaftLogEntry]) -> None:
         self._stamps = [0]
         self._after_gaps: set[int] = set()
         """Places before which an entry was compacted before the simulation saw it."""
@@ -90,7 +90,10 @@ def _calls_of(story: Story, taken: Taken) -> Iterator[tuple[RunCall, int]]:
     lease = wire.Lease(taken.task.run, 0 if _is_by_name(taken) else taken.task.task)
     for call in story.calls:
         body = call.body
-        if isinstance(body, wire.RunReport | wire.RunTouch) and body.worker == taken.take.worker:
+        if (
+            isinstance(body, wire.RunTaskReport | wire.RunTouch)
+            and body.worker == taken.take.worker
+        ):
             leases = body.leases if isinstance(body, wire.RunTouch) else ((body.run, body.task),)
             if lease in leases:
                 yield call, leases.index(lease)
@@ -111,8 +114,12 @@ def _answered(story: Story, taken: Taken) -> Iterator[tuple[RunCall, bool]]:
 def _may_be_over(story: Story, taken: Taken, by: Moment, times: LogTimes) -> bool:
     summary = story.details.summary if story.details else None
     # A summary with another time is of a later run, which got the id after this one was removed.
-    if summary is None or summary.created_ms != taken.task.created_ms or story.orders(Order.RETRY):
-        if story.called or story.orders(Order.CANCEL):
+    if (
+        summary is None
+        or summary.created_ms != taken.task.created_ms
+        or story.orders(RunControlAction.RETRY)
+    ):
+        if story.called or story.orders(RunControlAction.CANCEL):
             return True  # Nothing shows any more whether it was cancelled.
     elif summary.state == RunState.CANCELLED and summary.ended_ms <= by.ms:
         return True
@@ -125,8 +132,10 @@ def _may_end(story: Story, call: RunCall) -> bool:
     body = call.body
     if isinstance(body, wire.RunTouch):
         return call.may_count and body.release
-    assert isinstance(body, wire.RunReport)
-    return call.may_count and (body.next != Next.GO_ON or bool(story.orders(Order.PAUSE)))
+    assert isinstance(body, wire.RunTaskReport)
+    return call.may_count and (
+        body.next != NextRunAction.GO_ON or bool(story.orders(RunControlAction.PAUSE))
+    )
 
 
 def _lease_end_ms(story: Story, taken: Taken, times: LogTimes) -> int:

@@ -9,17 +9,17 @@ from typing import TYPE_CHECKING, NamedTuple, TypeVar
 from flo.wire.messages.core import KvIncr, OpenSession
 from flo.wire.messages.run import (
     FunctionDefine,
+    FunctionRunSettings,
     RunAwait,
     RunControl,
-    RunSend,
+    RunSendSignal,
     RunStart,
     RunTaskPoll,
-    Settings,
 )
 from flo.wire.messages.run_ids import derived_id, new_id, slot_of_id
 from flo.wire.messages.stream import StreamAppend, StreamItem
 from flo.wire.routing import partition_of
-from flo.wire.run_terms import Order
+from flo.wire.run_terms import RunControlAction
 from flo.wire.status import Reason, Refusal
 from tests.simulation.caller import NAMESPACE, Call, Client
 
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from tests.simulation.caller import Session
     from tests.simulation.world import World
 
-_RULES = Settings(attempts=6, lease_ms=2_000, backoff_first_ms=50, backoff_max_ms=400)
+_RULES = FunctionRunSettings(attempts=6, lease_ms=2_000, backoff_first_ms=50, backoff_max_ms=400)
 JOB, FLOW, LIMITED, BRIEF, UNDEFINED = b"job", b"flow", b"limited", b"brief", b"undefined"
 FUNCTIONS = {
     JOB: _RULES._replace(attempts=3, lease_ms=1_000),
@@ -46,7 +46,14 @@ LABEL = b"gpu=true"
 MESSAGES = (b"a", b"a", b"b")
 """Names of messages."""
 _STARTED = (*[FLOW] * 6, JOB, JOB, LIMITED, BRIEF, BRIEF, UNDEFINED)
-_ORDERS = (Order.CANCEL, Order.PAUSE, Order.RESUME, Order.RESUME, Order.RETRY, Order.PATCH)
+_ORDERS = (
+    RunControlAction.CANCEL,
+    RunControlAction.PAUSE,
+    RunControlAction.RESUME,
+    RunControlAction.RESUME,
+    RunControlAction.RETRY,
+    RunControlAction.PATCH,
+)
 _RECENT = 8
 _ANSWERS = frozenset(
     (
@@ -162,7 +169,7 @@ class LedgerClient(Client[RunCall]):
         self.ledger.calls.append(call)
         return self.give_sequence(call)
 
-    def about(self, body: RunStart | RunSend | RunControl | RunAwait) -> RunCall:
+    def about(self, body: RunStart | RunSendSignal | RunControl | RunAwait) -> RunCall:
         return self.made(body, slot_of_id(body.run))
 
     def is_answer(self, call: RunCall, refusal: Refusal) -> bool:
@@ -202,13 +209,15 @@ class LedgerClient(Client[RunCall]):
     def some_run(self) -> bytes:
         return self.rng.choice(self.ledger.lively[-_RECENT:] or [self.new_start().run])
 
-    def new_send(self) -> RunSend:
+    def new_send(self) -> RunSendSignal:
         name = self.rng.choice(MESSAGES)
-        return RunSend(NAMESPACE, self.some_run(), name, self.ledger.new_token())
+        return RunSendSignal(NAMESPACE, self.some_run(), name, self.ledger.new_token())
 
     def new_order(self) -> RunControl:
         order = self.rng.choice(_ORDERS)
-        has_step = order is Order.PATCH or (order is Order.RETRY and self.rng.random() < 0.5)
+        has_step = order is RunControlAction.PATCH or (
+            order is RunControlAction.RETRY and self.rng.random() < 0.5
+        )
         step = self.rng.randrange(3) if has_step else None
         return RunControl(NAMESPACE, self.some_run(), order.value, step, self.ledger.new_token())
 

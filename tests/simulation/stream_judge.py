@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from bench.chaos.histories.deliveries import (
     Added,
-    CheckCoverage,
+    DeliveryCheckCounts,
     DeliveryLog,
     Returned,
     StoredRecord,
@@ -33,7 +33,7 @@ class _Known(NamedTuple):
     id: wire.StreamId
 
 
-def judge_stream(account: Account, log: Sequence[wire.StreamRecord]) -> CheckCoverage:
+def judge_stream(account: Account, log: Sequence[wire.StreamRecord]) -> DeliveryCheckCounts:
     """Checks that nothing is lost, invented, duplicated or out of order, and that each read was
     complete."""
     added = [_added(account, call, body) for call, body in account.of(wire.StreamAppend)]

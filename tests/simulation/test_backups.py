@@ -9,7 +9,7 @@ from bench.chaos.histories.explain import Violation
 from cluster.control.topology import CONTROL
 from cluster.gate.request import ClientRequest, ProtocolLimits
 from flo._util.api_keys import digest_of
-from flo.wire.messages.access import READ, KeyCreate, KeysChanged
+from flo.wire.messages.access import READ, AccessKeyCreate, AccessKeysChanged
 from flo.wire.messages.backup import RestorePointCreate, RestorePointCreated
 from flo.wire.messages.core import CallContext
 from flo.wire.status import Reason
@@ -129,7 +129,7 @@ def test_a_node_that_has_missed_the_first_key_makes_no_cut_without_it():
 
     # Without space it cannot create its replica of the control partition.
     world.nodes[5].storage.space_bytes = 0
-    assert isinstance(ask(1, KeyCreate(b"k", digest_of(b"k"), READ)), KeysChanged)
+    assert isinstance(ask(1, AccessKeyCreate(b"k", digest_of(b"k"), READ)), AccessKeysChanged)
     assert CONTROL not in world.nodes[5].partitions
     assert ask(5, RestorePointCreate()).reason is Reason.SHARD_BUSY
 

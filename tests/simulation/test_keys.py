@@ -10,7 +10,7 @@ from cluster.gate.callers import ConnectionOrigin
 from cluster.gate.request import ClientRequest, ProtocolLimits
 from cluster.services.access import ApiKeySync
 from flo._util.api_keys import digest_of
-from flo.wire.messages.access import WRITE, KeyCreate, KeyRemove, KeysChanged
+from flo.wire.messages.access import WRITE, AccessKeyCreate, AccessKeyRemove, AccessKeysChanged
 from flo.wire.messages.core import CallContext, KvPut
 from tests.simulation.key_run import KeyRun
 from tests.simulation.node import SimData
@@ -94,11 +94,11 @@ def test_a_removal_waits_until_a_node_that_only_others_reach_has_stopped_serving
     for pair in world.pairs:
         world.connect(*pair)
     leader = world.nodes[1]
-    assert change(KeyCreate(b"k", digest_of(b"k"), WRITE)) == KeysChanged(True)
+    assert change(AccessKeyCreate(b"k", digest_of(b"k"), WRITE)) == AccessKeysChanged(True)
     leader = next(each for each in world.nodes.values() if each.partitions[CONTROL].group.is_leader)
     far = world.nodes[2 if leader.node_id == 3 else 3]
     world.parted.add(tuple(sorted((leader.node_id, far.node_id))))
     world.disconnect(leader.node_id, far.node_id)
-    assert change(KeyRemove(b"k")) == KeysChanged(True, (far.node_id,))
+    assert change(AccessKeyRemove(b"k")) == AccessKeysChanged(True, (far.node_id,))
     caller = far.router.admission.gate.enter("flo", ConnectionOrigin("10.0.0.1"))
     assert caller.present(b"k") or caller.refuse(KvPut(b"n", b"k", b"v"))

@@ -11,13 +11,13 @@ from cluster.primitives.runs.announcing import status_of
 from cluster.primitives.stream.rows import next_id
 from flo.functions._store.event_records import decode_event
 from flo.wire.messages import run as wire
-from flo.wire.messages.engine import FunctionRule, SystemChange, SystemCommit
+from flo.wire.messages.engine import FunctionDefineWithRules, SystemKeyChange, SystemKeysCommit
 from flo.wire.messages.engine_terms import ANNOUNCE, TOPICS
 from flo.wire.messages.run_edits import encode_edit
 from flo.wire.messages.run_ids import format_id, new_id
-from flo.wire.messages.run_rules import Rules
+from flo.wire.messages.run_rules import RunSchedulingRules
 from flo.wire.messages.stream import Records, StreamId, StreamRead
-from flo.wire.run_terms import Next, Order
+from flo.wire.run_terms import NextRunAction, RunControlAction
 from flo.wire.status import Reason
 from tests.simulation.caller import Call, Client
 from tests.simulation.plan import plan_of
@@ -26,9 +26,18 @@ from tests.simulation.shrink import run_of
 from tests.unit.node.run_kit import done, sleep
 
 SPACE = b"lanes"
-RULES = Rules(concurrency=1, release_paused=True, sticky_ms=300)
-SETTINGS = wire.Settings(lease_ms=2000, backoff_first_ms=50, keep_ms=0)
-ORDERS = (*Order, *[Order.PAUSE, Order.RESUME, Order.EDIT, Order.DELETE] * 2)
+RULES = RunSchedulingRules(concurrency=1, release_paused=True, sticky_ms=300)
+SETTINGS = wire.FunctionRunSettings(lease_ms=2000, backoff_first_ms=50, keep_ms=0)
+ORDERS = (
+    *RunControlAction,
+    *[
+        RunControlAction.PAUSE,
+        RunControlAction.RESUME,
+        RunControlAction.EDIT,
+        RunControlAction.DELETE,
+    ]
+    * 2,
+)
 ANSWERS = (Reason.NOT_FOUND, Reason.STALE_REPORT, Reason.CONDITION_FAILED, Reason.OUT_OF_RANGE)
 
 
@@ -43,9 +52,11 @@ class Operator(Client[Call]):
         self._slot, self._met, self._name = number % 2, met, b"w%d" % number
         self._ids = (new_id(self._slot, number, each) for each in count())
         self._runs, self._tasks = [], []
-        rule = FunctionRule(SPACE, self._slot, b"f", 0, SETTINGS, b"", RULES)
+        rule = FunctionDefineWithRules(SPACE, self._slot, b"f", 0, SETTINGS, b"", RULES)
         # One commit, so no run begins unannounced.
-        self._setup = SystemCommit(SPACE, self._slot, (), (SystemChange(ANNOUNCE, b""),), (rule,))
+        self._setup = SystemKeysCommit(
+            SPACE, self._slot, (), (SystemKeyChange(ANNOUNCE, b""),), (rule,)
+        )
 
     def next_call(self):
         return Call(self._setup or self._request())
@@ -54,9 +65,17 @@ class Operator(Client[Call]):
         rng, draw = self.rng, self.rng.random()
         if self._tasks and draw < 0.8:
             task = self._tasks.pop()
-            then = rng.choice((Next.COMPLETE, Next.COMPLETE, Next.WAIT, Next.AGAIN, Next.GO_ON))
+            then = rng.choice(
+                (
+                    NextRunAction.COMPLETE,
+                    NextRunAction.COMPLETE,
+                    NextRunAction.WAIT,
+                    NextRunAction.AGAIN,
+                    NextRunAction.GO_ON,
+                )
+            )
             steps = (done(b"a", b"1"), sleep(100))
-            return wire.RunReport(SPACE, task.run, task.task, 1, self._name, then, steps=steps)
+            return wire.RunTaskReport(SPACE, task.run, task.task, 1, self._name, then, steps=steps)
         if draw < 0.15 or not self._runs:
             self._runs.append(next(self._ids))
             return wire.RunStart(SPACE, self._runs[-1], b"f", b"")
@@ -74,7 +93,7 @@ class Operator(Client[Call]):
         if isinstance(answer, wire.LeasedTasks):
             self._tasks += answer.tasks
         elif isinstance(answer, wire.RunControlResult):
-            self._met[Order(call.body.order).name] += answer.changed
+            self._met[RunControlAction(call.body.order).name] += answer.changed
         elif hasattr(answer, "commit_index"):
             self._setup = None
 

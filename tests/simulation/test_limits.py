@@ -8,7 +8,7 @@ import pytest
 from cluster.gate.refusals import is_over_limit
 from flo.wire.limits import QUOTA_MAX
 from flo.wire.messages.core import KvExists, KvPut
-from flo.wire.messages.usage import NamespaceLimit
+from flo.wire.messages.usage import NamespaceSetLimit
 from flo.wire.status import Reason, Refusal
 from tests.property.usage_kit import recount, tracked_sums
 from tests.simulation.backup_clients import Script
@@ -29,7 +29,7 @@ class Operator(Script):
             limits[b"own"] = self.rng.choice((0, 1, 1, QUOTA_MAX))
             for namespace, limit in limits.items():
                 for partition in range(count):
-                    yield NamespaceLimit(namespace, partition, limit)
+                    yield NamespaceSetLimit(namespace, partition, limit)
             for _ in range(8):
                 key = self.rng.randbytes(8).hex().encode()
                 answer = yield KvPut(b"own", key, b"v")

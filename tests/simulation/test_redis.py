@@ -4,7 +4,7 @@ from collections import Counter
 
 import pytest
 
-from cluster.partition.script_rounds import ScriptRounds
+from cluster.partition.script_rounds import ScriptBatchScheduler
 from cluster.primitives.redis import operations
 from cluster.primitives.redis.scripts import rounds
 from cluster.primitives.table import RULES
@@ -97,7 +97,7 @@ def watched_keys_are_ignored(patch: pytest.MonkeyPatch) -> None:
 
 
 def rounds_do_not_wait_for_the_log(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(ScriptRounds, "may_begin", True)
+    patch.setattr(ScriptBatchScheduler, "may_begin", True)
 
 
 def effects_ignore_their_place(patch: pytest.MonkeyPatch) -> None:

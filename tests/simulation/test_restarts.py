@@ -3,7 +3,7 @@
 import pytest
 
 from bench.chaos.histories.explain import Violation
-from cluster.protocols.client_responses import ClientResponses
+from cluster.protocols.client_responses import ClientResponseQueue
 from tests.simulation.restart_run import RestartRun
 from tests.support.builds import interpreted_only
 
@@ -31,7 +31,7 @@ def assert_strands(fault):
 
 @interpreted_only("it replaces a method")
 def test_the_check_notices_a_node_that_closes_before_its_client(monkeypatch):
-    monkeypatch.setattr(ClientResponses, "note_delivery", lambda _: None)
+    monkeypatch.setattr(ClientResponseQueue, "note_delivery", lambda _: None)
     assert_strands(STOP)
 
 

@@ -11,7 +11,7 @@ from cluster.control.bootstrap_config import BootstrapConfig
 from cluster.control.hosting import DELETED
 from cluster.findings.partitions import AWAITS_COPY
 from cluster.peers.frames import FrameDecoder, FrameError, encode_frame
-from cluster.peers.identity import Identity, PeerRefusal, RefusalCode
+from cluster.peers.identity import PeerIdentity, PeerRefusal, RefusalCode
 from cluster.raft.types import NodeId
 from cluster.storage.wal_errors import WalDamaged, WalFailed
 from cluster.upkeep.compaction import INSTALLING, REBUILDING
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from cluster.partition.partition import Partition
-    from cluster.storage.records import Entry
+    from cluster.storage.records import RaftLogEntry
     from tests.simulation.releases import Release
 
 __all__ = ["TRANSFER", "SimNode", "StepExecutor", "World", "unpacked"]
@@ -79,7 +79,7 @@ class World:
             self.nodes[node_id] = SimNode(self, node_id)
         self.leaders: dict[tuple[int, int], NodeId] = {}
         """By partition and term."""
-        self.committed: dict[int, dict[int, Entry]] = defaultdict(dict)
+        self.committed: dict[int, dict[int, RaftLogEntry]] = defaultdict(dict)
         self.violation = ""
         """What was seen inside a call of a node."""
         self.roll = Roll(self)
@@ -128,7 +128,7 @@ class World:
                 me.handler.on_refused(other, refused)
         return verdicts == [None, None]
 
-    def _verdict(self, me: SimNode, other: Identity) -> PeerRefusal | None:
+    def _verdict(self, me: SimNode, other: PeerIdentity) -> PeerRefusal | None:
         refused = me.handler.verify(other)
         if refused is None:
             return None

@@ -2,8 +2,8 @@
 
 import asyncio
 
-from flo.functions._runtime.attempt import Attempt
-from flo.functions._runtime.host import WorkerHost
+from flo.functions._runtime.attempt import FunctionRunAttempt
+from flo.functions._runtime.host import WorkerRuntime
 from flo.wire.messages.run import RunTaskPoll, ServedFunction
 from flo.wire.run_terms import TAKE_MAX
 
@@ -17,9 +17,9 @@ async def take(client, name):
 
 
 async def serve(client, function, task):
-    host = WorkerHost(client.runs._gateway, b"test", 1)
+    host = WorkerRuntime(client.runs._gateway, b"test", 1)
     try:
-        await Attempt(host, function, task).run()
+        await FunctionRunAttempt(host, function, task).run()
     finally:
         host.close()
 

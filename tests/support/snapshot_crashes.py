@@ -5,7 +5,7 @@ from collections.abc import Callable
 from pathlib import Path
 from random import Random
 
-from cluster.assembly.data import NodeData
+from cluster.assembly.data import OpenNodeStorage
 from cluster.config.node import NodeConfig
 from cluster.levels import CHECKPOINTS
 from cluster.storage.records import COMMANDS_KIND
@@ -38,7 +38,7 @@ class Disk:
 
     def __init__(self, path: Path, *, boot_id: str | None = BOOT) -> None:
         self.path = path
-        self.data = NodeData(config(path), boot_id=lambda: boot_id)
+        self.data = OpenNodeStorage(config(path), boot_id=lambda: boot_id)
         self.log = self.data.wal.group(0)
 
     @property

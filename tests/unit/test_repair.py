@@ -19,7 +19,7 @@ from cluster.control.directory_files import (
 from cluster.control.document import founding_document
 from cluster.control.joining import JoinResponse
 from cluster.control.key_file import load_keys
-from cluster.gate.grants import KeyTable
+from cluster.gate.grants import ApiKeyTable
 from cluster.levels import ACCESS, MEMBERS
 from cluster.peers.identity import RefusalCode
 from cluster.storage.sealed_files import DataDirectoryError, write_sealed
@@ -83,7 +83,7 @@ def test_a_directory_that_has_joined_never_passes_for_a_founder(
 
 def join_response(node_id: int) -> JoinResponse:
     founding = found_cluster(THREE)
-    return JoinResponse(node_id, founding, founding_document(founding), KeyTable(is_closed=True))
+    return JoinResponse(node_id, founding, founding_document(founding), ApiKeyTable(is_closed=True))
 
 
 def test_a_join_that_is_cut_off_at_any_sync_keeps_its_incarnation(tmp_path: Path) -> None:

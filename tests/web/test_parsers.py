@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from flo.web import _json
 from flo.web._answers import ProblemError, encoded
 from flo.web._events import event
-from flo.web._inputs import NameInput, Record, query_of
+from flo.web._inputs import JsonObjectInput, NameInput, query_of
 from flo.web._route import PREFIX
 from flo.web._routing import Router
 from flo.web._streams import lines_of
@@ -22,7 +22,7 @@ from flo.web._table import TABLE
 from tests.web.support import events
 
 FIELDS = list({each.kind: each for route in TABLE for each in route.parameters.values()}.values())
-BODIES = [route.body for route in TABLE if isinstance(route.body, Record)]
+BODIES = [route.body for route in TABLE if isinstance(route.body, JsonObjectInput)]
 WORDS = sorted(set(re.findall(r'"(\w+)": \{"type"', json.dumps([each.schema for each in BODIES]))))
 ROUTER = Router(TABLE)
 

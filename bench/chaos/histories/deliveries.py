@@ -88,7 +88,7 @@ class DeliveryLog:
                 yield each.added_at - min(added.end, each.end), each.added_at - added.start
 
 
-class CheckCoverage(NamedTuple):
+class DeliveryCheckCounts(NamedTuple):
     """How much a verdict rests on."""
 
     delivered: int
@@ -104,7 +104,7 @@ class CheckCoverage(NamedTuple):
 
 def judge_deliveries(
     history: DeliveryLog, timing: ClockAssumptions = ONE_CLOCK, *, drained: bool = True
-) -> CheckCoverage:
+) -> DeliveryCheckCounts:
     """Judges a queue, or a group, that was drained: there is nothing left to take.
 
     Nothing is lost, invented or doubled; batches are whole; nothing that was acknowledged in time
@@ -136,7 +136,7 @@ def judge_deliveries(
         leases = _MessageLeases(since, deliveries, returned[place], timing)
         certain += leases.check()
         sure += leases.count_sure()
-    return CheckCoverage(len(found), len(history.taken) - len(found), certain, sure)
+    return DeliveryCheckCounts(len(found), len(history.taken) - len(found), certain, sure)
 
 
 def judge_log(added: Sequence[Added], log: Sequence[StoredRecord]) -> None:
@@ -310,7 +310,7 @@ class _MessageLeases:
         return bool(acknowledged)
 
     def count_sure(self) -> int:
-        """See `CheckCoverage.sure`."""
+        """See `DeliveryCheckCounts.sure`."""
         return sum(self._earliest_end(each) > each.end for each in self._taken)
 
     def _check_gone(self, one: Taken, other: Taken) -> None:

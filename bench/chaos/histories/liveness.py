@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from operator import itemgetter
 
-from bench.chaos.result import CheckResult, CheckStatus, PhaseResult, RoundResult, WriteWait
+from bench.chaos.result import CheckResult, CheckStatus, PhaseResult, RoundResult, WriteAckDelay
 
 CLAIM = "While a majority is connected, every partition commits within the bound."
 RULE = "1 s + 6 round trips + 4 syncs after a kill, plus 2 syncs during leadership transfers"
@@ -57,14 +57,16 @@ def measured(phase: PhaseResult, writes: Iterable[ProbeWrite], lost: Sequence[Sp
 
 def _waits(
     phase: PhaseResult, writes: Iterable[ProbeWrite], lost: Sequence[Span]
-) -> Iterator[WriteWait]:
+) -> Iterator[WriteAckDelay]:
     ends: defaultdict[tuple[int, int], float] = defaultdict(lambda: phase.ended_s)
     within = (each for each in writes if phase.began_s <= each.began_s < phase.ended_s)
     for each in sorted(within, key=lambda one: -one.began_s):
         target = each.node, each.partition
         end = ends[target] = min(ends[target], each.acknowledged_s)
         seconds, allowance_s = round(end - each.began_s, 3), covered_s(lost, each.began_s, end)
-        yield WriteWait(*target, each.began_s, seconds, round(allowance_s, 3), end < phase.ended_s)
+        yield WriteAckDelay(
+            *target, each.began_s, seconds, round(allowance_s, 3), end < phase.ended_s
+        )
 
 
 def is_late(phase: PhaseResult) -> bool:
@@ -120,7 +122,7 @@ def conditions(phase: PhaseResult) -> str:
     return ", ".join(each for each in parts if each)
 
 
-def _explained(phase: PhaseResult, wait: WriteWait) -> str:
+def _explained(phase: PhaseResult, wait: WriteAckDelay) -> str:
     return (
         f"With {conditions(phase)}: from {wait.began_s:.1f} s on, node {wait.node} acknowledged no"
         f" write of partition {wait.partition} for {'' if wait.has_ended else 'at least '}"

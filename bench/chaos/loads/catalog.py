@@ -5,7 +5,7 @@ from bench.chaos.loads.events import EventLoad
 from bench.chaos.loads.keys import KeyLoad
 from bench.chaos.loads.queues import QueueLoad
 from bench.chaos.loads.redis import RedisLoad
-from bench.chaos.loads.runs import RunLoad
+from bench.chaos.loads.runs import DurableRunLoad
 from bench.chaos.loads.transactions import TransactionLoad
 
 _ABOUT: dict[type[Load], str] = {
@@ -13,7 +13,7 @@ _ABOUT: dict[type[Load], str] = {
     QueueLoad: "queues, streams, consumer groups and workers",
     TransactionLoad: "transactions over several keys",
     RedisLoad: "Redis data types, over the Redis protocol",
-    RunLoad: "durable functions, including worker failures",
+    DurableRunLoad: "durable functions, including worker failures",
     EventLoad: "events, schedules and workflows",
 }
 LOADS = {each.name: each for each in _ABOUT}

@@ -8,7 +8,7 @@ import os
 import sys
 from secrets import token_hex
 
-from bench.chaos.client_access import ClientAccess
+from bench.chaos.client_access import ClientConnectSettings
 from bench.chaos.histories.deploys import RAN, STORED, UNDONE
 from bench.chaos.loads.run_worker import attach, serve, sturdy, tell_busy
 from flo import App, Context, NonRetryableError
@@ -63,4 +63,4 @@ async def order(ctx: Context, key: str) -> list[str]:
 if __name__ == "__main__":
     attach()
     tell_busy()
-    asyncio.run(serve(ClientAccess.inherited().client(), app, stops_on_signal=True))
+    asyncio.run(serve(ClientConnectSettings.inherited().client(), app, stops_on_signal=True))

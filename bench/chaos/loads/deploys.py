@@ -1,4 +1,4 @@
-"""The part of the load `RunLoad` that deploys hit: orders, with workers of their own."""
+"""The part of the load `DurableRunLoad` that deploys hit: orders, with workers of their own."""
 
 import asyncio
 import json

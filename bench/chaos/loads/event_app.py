@@ -6,7 +6,7 @@ Each run posts a line to the ledger through its outbox, so a line is there once 
 import sys
 from itertools import count
 
-from bench.chaos.client_access import ClientAccess
+from bench.chaos.client_access import ClientConnectSettings
 from bench.chaos.histories.events import BEGIN, END, LANE_PLACES
 from bench.chaos.loads.run_worker import main, sturdy, tell_busy
 from flo import App, Context
@@ -122,4 +122,4 @@ start: {_enter("@workflow/beat", "$.flo.run_id")}
 
 
 if __name__ == "__main__":
-    main(*ShopApps(ClientAccess.inherited().namespace, *map(int, sys.argv[1:])).apps)
+    main(*ShopApps(ClientConnectSettings.inherited().namespace, *map(int, sys.argv[1:])).apps)

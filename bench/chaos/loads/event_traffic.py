@@ -27,7 +27,7 @@ _GIVES_UP = 0.5
 """How often an emit without a response is not repeated."""
 
 
-class PostedLines:
+class PostedLedgerLines:
     """The lines that runs have posted, as far as they were read."""
 
     def __init__(self) -> None:
@@ -68,7 +68,7 @@ class SimulatedCustomers:
         self._shop = shop
         self._calls = calls
         self._rng = rng
-        self.ledger = PostedLines()
+        self.ledger = PostedLedgerLines()
         self.stories = (self.place, self.pay, self.withdraw, self.approve, self.arrive)
         self.told: defaultdict[str, list[str]] = defaultdict(list)
         """What was acknowledged, by the name of the event, stream or workflow."""

@@ -11,7 +11,7 @@ from bench.chaos.clocks import NodeClockOffsets
 from bench.chaos.histories.deliveries import (
     NEVER_ANSWERED,
     Added,
-    CheckCoverage,
+    DeliveryCheckCounts,
     Returned,
     StoredRecord,
     Taken,
@@ -92,9 +92,9 @@ def judge_traffic(
     traffic: QueueTraffic,
     logs: Sequence[FinalStreamContents] | None,
     timing: ClockAssumptions = ONE_CLOCK,
-) -> dict[str, CheckCoverage]:
+) -> dict[str, DeliveryCheckCounts]:
     """By target. Without what `collect` gives, what is missing says nothing. Raises Violation."""
-    found: dict[str, CheckCoverage] = {}
+    found: dict[str, DeliveryCheckCounts] = {}
     name = ""
     try:
         for account in traffic.accounts:

@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Callable
 from itertools import count
 
-from bench.chaos.histories.deliveries import CheckCoverage
+from bench.chaos.histories.deliveries import DeliveryCheckCounts
 from bench.chaos.histories.timing import ClockAssumptions
 from bench.chaos.load import Load, LoadContext
 from bench.chaos.loads.callers import open_callers
@@ -18,7 +18,7 @@ from bench.chaos.loads.queue_verdict import (
     store,
     timing_of,
 )
-from bench.chaos.loads.restart_flows import RestartFlows
+from bench.chaos.loads.restart_flows import RestartMessageTraffic
 from bench.chaos.loads.worker_load import WorkerLoad, working
 from bench.chaos.result import CheckResult
 from bench.chaos.rounds import InconclusiveRun
@@ -41,10 +41,10 @@ class QueueLoad(Load):
         super().__init__(scene)
         targets = targets_in(scene.cluster.reach.namespace, scene.cluster.partitions)
         self.traffic = QueueTraffic(targets, self.rng)
-        self.evidence: dict[str, CheckCoverage] = {}
+        self.evidence: dict[str, DeliveryCheckCounts] = {}
         """By target, once it is judged."""
         self._worked = (WorkerLoad("worked-queue", self.rng), WorkerLoad("worked-stream", self.rng))
-        self._flows = RestartFlows(scene.rounds)
+        self._flows = RestartMessageTraffic(scene.rounds)
         self._logs: list[FinalStreamContents] | None = None
         scene.rounds.before_fault.append(self.traffic.rush)
 
@@ -78,7 +78,7 @@ class QueueLoad(Load):
         if not has_ended:
             return []
         counts = sum((account.counts for account in accounts), Counter[str]())
-        evidence = CheckCoverage(*map(sum, zip(*self.evidence.values(), strict=True)))
+        evidence = DeliveryCheckCounts(*map(sum, zip(*self.evidence.values(), strict=True)))
         check_enough(counts, evidence, timing)
         if not all(each.certain for each in self._worked):
             raise InconclusiveRun("the workers received no messages: let the run last longer")
@@ -104,7 +104,7 @@ class QueueLoad(Load):
 
 
 def _of_deliveries(
-    counts: Counter[str], evidence: CheckCoverage, timing: ClockAssumptions
+    counts: Counter[str], evidence: DeliveryCheckCounts, timing: ClockAssumptions
 ) -> list[tuple[str, str]]:
     return [
         (
@@ -129,7 +129,9 @@ def _of_deliveries(
     ]
 
 
-def check_enough(counts: Counter[str], evidence: CheckCoverage, timing: ClockAssumptions) -> None:
+def check_enough(
+    counts: Counter[str], evidence: DeliveryCheckCounts, timing: ClockAssumptions
+) -> None:
     """Raises InconclusiveRun if a claim would rest on nothing."""
     for kind in KINDS:
         if not counts[kind]:

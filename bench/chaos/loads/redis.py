@@ -16,7 +16,7 @@ from bench.chaos.histories.redis_pops import PopCall, check_pops
 from bench.chaos.histories.rows import row_of
 from bench.chaos.load import Load, LoadContext
 from bench.chaos.loads.pacer import Pacer
-from bench.chaos.loads.redis_link import Command, RedisLink, Reply
+from bench.chaos.loads.redis_link import Command, NoRetryRedisConnection, Reply
 from bench.chaos.loads.tags import tags_of
 from bench.chaos.result import CheckResult
 from bench.chaos.rounds import InconclusiveRun
@@ -56,7 +56,7 @@ _READS = {
 
 
 @dataclass
-class KeyGeneration:
+class RedisKeySetHistory:
     """One key of each type in one partition, and all calls on them. Short histories judge fast."""
 
     name: str
@@ -96,7 +96,7 @@ class KeyGeneration:
         return (name, self.key(kind), *arguments)
 
 
-_Step = Callable[[RedisLink, KeyGeneration], Awaitable[None]]
+_Step = Callable[[NoRetryRedisConnection, RedisKeySetHistory], Awaitable[None]]
 
 
 class RedisLoad(Load):
@@ -107,9 +107,9 @@ class RedisLoad(Load):
     def __init__(self, scene: LoadContext) -> None:
         super().__init__(scene)
         self._tags = tags_of(scene.cluster, self.name)
-        self._all: list[KeyGeneration] = []
+        self._all: list[RedisKeySetHistory] = []
         self._present = [self._generation(tag) for tag in self._tags]
-        self._former: deque[KeyGeneration] = deque()
+        self._former: deque[RedisKeySetHistory] = deque()
         self._tokens = count(1)
         self._acknowledged = 0
         self._pacer = Pacer(self.rng)
@@ -121,8 +121,12 @@ class RedisLoad(Load):
         writes: list[_Step] = [self._add, self._add, self._add, self._push, self._pop]
         # Readers never wait behind a write, so a deposed leader is still asked.
         roles = ((writes, _PATIENT_S), (writes, _HASTY_S), ([self._read], _HASTY_S))
-        workers = [(RedisLink(reach, node, s), steps) for node in nodes for steps, s in roles]
-        closers = [RedisLink(reach, node, _PATIENT_S) for node in nodes for _ in range(3)]
+        workers = [
+            (NoRetryRedisConnection(reach, node, s), steps) for node in nodes for steps, s in roles
+        ]
+        closers = [
+            NoRetryRedisConnection(reach, node, _PATIENT_S) for node in nodes for _ in range(3)
+        ]
         pause_s = len(workers) / (_CALLS_PER_S * self.scene.pace)
         try:
             async with asyncio.TaskGroup() as group:
@@ -198,11 +202,13 @@ class RedisLoad(Load):
             CheckResult(self.name, "Lists returned each element once, and in order.", lists),
         ]
 
-    def _generation(self, tag: str) -> KeyGeneration:
-        self._all.append(KeyGeneration(f"{tag}{len(self._all)}"))
+    def _generation(self, tag: str) -> RedisKeySetHistory:
+        self._all.append(RedisKeySetHistory(f"{tag}{len(self._all)}"))
         return self._all[-1]
 
-    async def _call_on(self, link: RedisLink, steps: Sequence[_Step], pause_s: float) -> None:
+    async def _call_on(
+        self, link: NoRetryRedisConnection, steps: Sequence[_Step], pause_s: float
+    ) -> None:
         while not self.scene.healed.is_set():
             at = self.rng.randrange(len(self._tags))
             generation = self._present[at]
@@ -215,7 +221,7 @@ class RedisLoad(Load):
             generation.ended += 1
             await self._pacer.pause(pause_s)
 
-    async def _add(self, link: RedisLink, generation: KeyGeneration) -> None:
+    async def _add(self, link: NoRetryRedisConnection, generation: RedisKeySetHistory) -> None:
         form = self.rng.choice(("command", "command", "MULTI", "script"))
         kinds = tuple(self.rng.sample(KEYS, 1 if form == "command" else 3))
         token = self._token()
@@ -232,13 +238,13 @@ class RedisLoad(Load):
             call.counts = tuple(map(_count_in, kinds, [reply] if form == "command" else reply))
             self._acknowledged += 1
 
-    async def _push(self, link: RedisLink, generation: KeyGeneration) -> None:
+    async def _push(self, link: NoRetryRedisConnection, generation: RedisKeySetHistory) -> None:
         token = self._token()
         call = RedisCall(link.node, "command", (_JOBS,), token, time.monotonic())
         generation.pushes.append(call)
         await self._send(link, call, [generation.add(_JOBS, token)])
 
-    async def _pop(self, link: RedisLink, generation: KeyGeneration) -> None:
+    async def _pop(self, link: NoRetryRedisConnection, generation: RedisKeySetHistory) -> None:
         pop = PopCall(link.node, self.rng.random() < 0.6, time.monotonic())
         generation.pops.append(pop)
         key = generation.key(_JOBS)
@@ -246,12 +252,12 @@ class RedisLoad(Load):
         reply = await self._send(link, pop, [command])
         pop.token = reply[1] if reply and pop.is_blocking else reply
 
-    async def _read(self, link: RedisLink, generation: KeyGeneration) -> None:
+    async def _read(self, link: NoRetryRedisConnection, generation: RedisKeySetHistory) -> None:
         kinds = self.rng.sample(KEYS, self.rng.choice((1, 1, 3)))
         await self._look(link, generation, tuple(kinds))
 
     async def _look(
-        self, link: RedisLink, generation: KeyGeneration, kinds: tuple[str, ...]
+        self, link: NoRetryRedisConnection, generation: RedisKeySetHistory, kinds: tuple[str, ...]
     ) -> None:
         """Reads keys at one moment."""
         commands, is_single = list(map(generation.read, kinds)), len(kinds) == 1
@@ -268,7 +274,7 @@ class RedisLoad(Load):
             generation.calls.append(call)
 
     async def _send(
-        self, link: RedisLink, call: RedisCall | PopCall, commands: Sequence[Command]
+        self, link: NoRetryRedisConnection, call: RedisCall | PopCall, commands: Sequence[Command]
     ) -> Reply:
         call.outcome, reply = await link.call(commands)
         if call.outcome is not OpOutcome.UNKNOWN:
@@ -280,7 +286,7 @@ class RedisLoad(Load):
     def _token(self) -> str:
         return intern(str(next(self._tokens)).zfill(_TOKEN_BYTES - 1))
 
-    async def _close_former(self, links: Sequence[RedisLink]) -> None:
+    async def _close_former(self, links: Sequence[NoRetryRedisConnection]) -> None:
         """Keeps the data small, as it is in every snapshot that a fault causes."""
         former = self._former
         while not self.scene.healed.is_set():
@@ -290,12 +296,14 @@ class RedisLoad(Load):
             else:
                 await asyncio.sleep(0.1)
 
-    async def _close_all(self, link: RedisLink, generations: deque[KeyGeneration]) -> None:
+    async def _close_all(
+        self, link: NoRetryRedisConnection, generations: deque[RedisKeySetHistory]
+    ) -> None:
         while generations:
             closing = partial(self._close, link, generations.popleft())
             await eventually(f"node {link.node} reads and deletes Redis keys", closing)
 
-    async def _close(self, link: RedisLink, generation: KeyGeneration) -> bool:
+    async def _close(self, link: NoRetryRedisConnection, generation: RedisKeySetHistory) -> bool:
         """Reads all keys a last time, and deletes them; False if it has to be called again."""
         if generation.left is None:
             await self._look(link, generation, tuple(_READS))
@@ -306,7 +314,7 @@ class RedisLoad(Load):
 
 
 def _count_in(kind: str, reply: Reply) -> int:
-    """What `RedisCall.counts` has of the reply to `KeyGeneration.add`."""
+    """What `RedisCall.counts` has of the reply to `RedisKeySetHistory.add`."""
     if kind == "stream":
         return 1
     return int(reply) // _TOKEN_BYTES if kind == "string" else int(reply)

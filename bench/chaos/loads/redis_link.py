@@ -8,7 +8,7 @@ from typing import Any, TypeAlias
 from redis import exceptions
 from redis.asyncio import Connection, SSLConnection
 
-from bench.chaos.client_access import ClientAccess
+from bench.chaos.client_access import ClientConnectSettings
 from bench.chaos.histories.operations import OpOutcome
 from flo.wire.phrases import NOT_RUN, OUTCOME_UNKNOWN, SCRIPT_TOO_LONG
 
@@ -21,10 +21,10 @@ _NOT_RUN = re.compile(f"([A-Z]+ )?{NOT_RUN}|{SCRIPT_TOO_LONG}")
 _BROKEN = (exceptions.ConnectionError, exceptions.TimeoutError, OSError)
 
 
-class RedisLink:
+class NoRetryRedisConnection:
     """For one call at a time. It sends nothing twice, as redis-py's `Redis` would."""
 
-    def __init__(self, reach: ClientAccess, node: int, timeout_s: float) -> None:
+    def __init__(self, reach: ClientConnectSettings, node: int, timeout_s: float) -> None:
         self.node = node
         """Whose entrance it uses."""
         self._timeout_s = timeout_s

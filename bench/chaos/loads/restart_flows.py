@@ -16,7 +16,7 @@ _AFTERMATH_S = 2 * BLOCK_MS / 1000
 """For so long after another fault, a node may hold a take of a connection that it has broken."""
 
 
-class RestartFlows:
+class RestartMessageTraffic:
     """Their producers rest in other rounds, where consumers are not connected all the time."""
 
     def __init__(self, rounds: FaultRounds) -> None:

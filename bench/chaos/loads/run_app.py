@@ -1,4 +1,4 @@
-"""The functions of the load `RunLoad`; as a program, their worker.
+"""The functions of the load `DurableRunLoad`; as a program, their worker.
 
 Steps never give the same result twice. So results and effects show which execution has counted.
 """

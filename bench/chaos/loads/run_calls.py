@@ -1,4 +1,4 @@
-"""How the customers of `RunLoad` and `EventLoad` call, read streams, and come to an end."""
+"""How the customers of `DurableRunLoad` and `EventLoad` call, read streams, and come to an end."""
 
 import asyncio
 import time

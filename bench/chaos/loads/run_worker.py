@@ -11,7 +11,7 @@ from contextlib import suppress
 from functools import cache
 from typing import TypedDict
 
-from bench.chaos.client_access import ClientAccess
+from bench.chaos.client_access import ClientConnectSettings
 from flo import App, FloClient, FloError
 
 LEASE_S = 5
@@ -43,7 +43,7 @@ def sturdy(keep_s: int = KEEP_S) -> FunctionOptions:
 def main(*apps: App) -> None:
     """Serves the apps until the process is killed, or the harness has ended."""
     attach()
-    asyncio.run(serve(ClientAccess.inherited().client(), *apps))
+    asyncio.run(serve(ClientConnectSettings.inherited().client(), *apps))
 
 
 def attach() -> str:

@@ -43,7 +43,7 @@ _BEHIND_S = 2 * 3600
 """More than the time of a partition is ever behind a clock that is right."""
 
 
-class RunLoad(Load):
+class DurableRunLoad(Load):
     """Each customer starts a run, sends it messages, waits for its result, and begins again."""
 
     name = "runs"

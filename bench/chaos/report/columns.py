@@ -6,7 +6,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from bench.chaos.result import ChaosResult, SecondStats
+from bench.chaos.result import ChaosResult, PerSecondCallStats
 
 _STEPS_S = (1, 2, 5, 10, 15, 20, 30, 60, 120, 300, 600, 900, 1200, 1800, 3600, 7200, 14400, 21600)
 CLOSE_UP_S = 60
@@ -37,14 +37,14 @@ def step_s(span_s: float, count: float) -> int:
     return next((each for each in _STEPS_S if each >= needed_s), longest_s)
 
 
-def columns_of(timeline: Iterable[SecondStats], width_s: int) -> list[TimeBucket]:
-    parts: dict[int, list[SecondStats]] = defaultdict(list)
+def columns_of(timeline: Iterable[PerSecondCallStats], width_s: int) -> list[TimeBucket]:
+    parts: dict[int, list[PerSecondCallStats]] = defaultdict(list)
     for each in timeline:
         parts[each.at_s // width_s].append(each)
     return [_column(parts[index]) for index in sorted(parts)]
 
 
-def _column(seconds: list[SecondStats]) -> TimeBucket:
+def _column(seconds: list[PerSecondCallStats]) -> TimeBucket:
     sums: Counter[str] = Counter()
     for each in seconds:
         sums.update(each.succeeded)

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from cluster.control.topology import Topology
     from cluster.engine.host.api_port import ApiPort
     from cluster.state.store import ReadTransaction
-    from cluster.upkeep.reports import PeerReports
+    from cluster.upkeep.reports import PeerStatusReports
 
 _SUSPECTS_ONLY: Final = (b"", b"", 1, int(CrashedRunFilter.ONLY))
 _READS_PER_LOOK: Final = 32
@@ -32,7 +32,11 @@ class AssignmentTracker:
     """Reads a replica only after it has applied an entry."""
 
     def __init__(
-        self, parts: "NodeAssembly", topology: "Topology", reports: "PeerReports", api: "ApiPort"
+        self,
+        parts: "NodeAssembly",
+        topology: "Topology",
+        reports: "PeerStatusReports",
+        api: "ApiPort",
     ) -> None:
         self._api = api
         self._parts = parts

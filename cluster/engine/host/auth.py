@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 from ssl import SSLContext
 from typing import Any
 
-from cluster.engine.auth import AccessDenial, KeyRequest
+from cluster.engine.auth import AccessDenial, ApiKeyAdminRequest
 from cluster.engine.host.key_requests import PROTOCOL, KeyHandler, Outcome, denial_of, who_is
 from cluster.gate.callers import Caller, origin_of
 from cluster.gate.gate import AccessGate
@@ -68,7 +68,7 @@ class GateCallerContext:
     def audit(self, action: str, namespace: bytes, name: bytes) -> None:
         self._caller.audit(action, namespace, name)
 
-    async def order(self, order: KeyRequest) -> Outcome:
+    async def order(self, order: ApiKeyAdminRequest) -> Outcome:
         if self._key_handler is None:
             return _NO_KEY_HANDLER
         if order.action != "list":

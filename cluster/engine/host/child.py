@@ -17,7 +17,7 @@ import threading
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from cluster.engine.host.ipc import Inbox, IpcMessage, Outbox
+from cluster.engine.host.ipc import IpcMessage, IpcReceiver, Outbox
 from cluster.engine.host.key_replica import ApiKeySender, answer_order
 from cluster.protocols.client_connection import ClientConnection
 from cluster.util.log_lines import is_json, log_level
@@ -32,7 +32,7 @@ STOP_S = 3.0
 _LOOK_S = 0.01
 
 
-class ChildEngine:
+class SubprocessEngine:
     """Implements `RunningEngine`."""
 
     def __init__(self, site: "NodeInfo") -> None:
@@ -110,7 +110,7 @@ class _ChildSocket:
         self._site = site
         self._socket = ours
         self._loop = asyncio.get_running_loop()
-        self._inbox, self._outbox = Inbox(ours), Outbox(ours)
+        self._inbox, self._outbox = IpcReceiver(ours), Outbox(ours)
         self._keys = ApiKeySender(site.access, self._outbox)
         self._assignment: PartitionAssignment | None = None
         self._opening: set[asyncio.Task[None]] = set()

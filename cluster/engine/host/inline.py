@@ -29,7 +29,7 @@ _HERE = Endpoint("localhost", 9000)
 logger = logging.getLogger("flo.engine")
 
 
-class _TrackingRunner:
+class _ActivityTrackingRunner:
     """Implements `RequestRunner`, and notes whether the engine does anything but wait."""
 
     def __init__(self, router: "RequestRunner") -> None:
@@ -55,12 +55,12 @@ class _TrackingRunner:
         done(answer)
 
 
-class InlineEngine:
+class InProcessEngine:
     """Implements `RunningEngine`."""
 
     def __init__(self, site: "NodeInfo") -> None:
         self._site = site
-        self._requests = _TrackingRunner(site.router)
+        self._requests = _ActivityTrackingRunner(site.router)
         self._assignment = PartitionAssignment()
         self._engine: Engine | None = None
         self._ending: str | None = None
@@ -133,4 +133,4 @@ def was_busy(supervisor: "Supervisor | None") -> bool:
     if supervisor is None:
         return False
     supervisor.look()
-    return isinstance(supervisor.running, InlineEngine) and supervisor.running.was_busy()
+    return isinstance(supervisor.running, InProcessEngine) and supervisor.running.was_busy()

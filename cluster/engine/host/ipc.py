@@ -72,7 +72,7 @@ class Outbox:
             given.close()
 
 
-class Inbox:
+class IpcReceiver:
     """It blocks if its socket does."""
 
     def __init__(self, line: socket.socket) -> None:

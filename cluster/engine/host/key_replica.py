@@ -7,12 +7,17 @@ from collections.abc import Callable
 from itertools import count
 from typing import TYPE_CHECKING
 
-from cluster.engine.auth import AccessDenial, KeyEntry, KeyReport, KeyRequest
+from cluster.engine.auth import (
+    AccessDenial,
+    ApiKeyAdminRequest,
+    ApiKeyAdminResponse,
+    ApiKeyListEntry,
+)
 from cluster.engine.host.ipc import IpcMessage, Outbox
 from cluster.engine.host.key_requests import PROTOCOL, CallerIdentity, Outcome, run_order
 from cluster.gate.callers import Caller, ConnectionOrigin
 from cluster.gate.gate import AccessGate
-from cluster.gate.grants import Grant, KeyTable, table_of_json
+from cluster.gate.grants import ApiKeyTable, Grant, table_of_json
 
 if TYPE_CHECKING:
     from cluster.protocols.runner import RequestRunner
@@ -26,7 +31,7 @@ class ApiKeySender:
         self._gate = access.gate
         self._access = access
         self._outbox = outbox
-        self._table: KeyTable | None = None
+        self._table: ApiKeyTable | None = None
         self._rest: IpcMessage = {}
         self._confirmed = -1
 
@@ -80,7 +85,7 @@ def answer_order(
         result = outcome.result()
         send({"outcome": (number, isinstance(result, AccessDenial), result)})
 
-    run_order(router, CallerIdentity(*who), KeyRequest(*order)).add_done_callback(answer)
+    run_order(router, CallerIdentity(*who), ApiKeyAdminRequest(*order)).add_done_callback(answer)
 
 
 class ApiKeyReplica:
@@ -89,7 +94,7 @@ class ApiKeyReplica:
     def __init__(self, outbox: Outbox) -> None:
         self._outbox = outbox
         self.gate = AccessGate()
-        self.gate.set_table(KeyTable(is_closed=True))
+        self.gate.set_table(ApiKeyTable(is_closed=True))
         self.gate.is_behind = True
         self.gate.on_audit = self._audit
         self._used: set[bytes] = set()
@@ -105,7 +110,7 @@ class ApiKeyReplica:
         # After the tasks that were cancelled just now have had their turn.
         asyncio.get_running_loop().call_soon(self._outbox.put, {"confirmed": gate.table.version})
 
-    async def order(self, who: CallerIdentity, order: KeyRequest) -> Outcome:
+    async def order(self, who: CallerIdentity, order: ApiKeyAdminRequest) -> Outcome:
         """It is a `KeyHandler`."""
         number = next(self._numbers)
         self._orders[number] = asyncio.get_running_loop().create_future()
@@ -123,7 +128,9 @@ class ApiKeyReplica:
         if is_denial:
             outcome.set_result(AccessDenial(first, *rest))
         else:
-            outcome.set_result(KeyReport([KeyEntry(*each) for each in first], *rest))
+            outcome.set_result(
+                ApiKeyAdminResponse([ApiKeyListEntry(*each) for each in first], *rest)
+            )
 
     def news(self) -> IpcMessage:
         """What has happened since the last call."""

@@ -1,4 +1,5 @@
-"""Runs the `KeyRequest` of a caller of Ironflow's API in the node, as a request of that caller.
+"""Runs the `ApiKeyAdminRequest` of a caller of Ironflow's API in the node, as a request of that
+caller.
 
 The engine only says who asks. The node's own gate decides, and the audit names the caller.
 """
@@ -7,11 +8,23 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias, cast
 
-from cluster.engine.auth import AccessDenial, KeyEntry, KeyReport, KeyRequest
+from cluster.engine.auth import (
+    AccessDenial,
+    ApiKeyAdminRequest,
+    ApiKeyAdminResponse,
+    ApiKeyListEntry,
+)
 from cluster.gate import refusals
 from cluster.gate.callers import Caller, ConnectionOrigin
-from cluster.gate.request import ClientRequest, KeyRotate, ProtocolLimits
-from flo.wire.messages.access import KeyCreate, KeyList, KeyPage, KeyRemove, KeyRow, KeysChanged
+from cluster.gate.request import ClientRequest, ProtocolLimits, RotateApiKeyRequest
+from flo.wire.messages.access import (
+    AccessKeyCreate,
+    AccessKeyList,
+    AccessKeyPage,
+    AccessKeyRemove,
+    AccessKeyRow,
+    AccessKeysChanged,
+)
 from flo.wire.messages.core import Body, CallContext
 from flo.wire.status import Ran, Refusal, Status
 
@@ -49,8 +62,8 @@ class CallerIdentity(NamedTuple):
     is_encrypted: bool
 
 
-Outcome: TypeAlias = KeyReport | AccessDenial
-KeyHandler: TypeAlias = Callable[[CallerIdentity, KeyRequest], Awaitable[Outcome]]
+Outcome: TypeAlias = ApiKeyAdminResponse | AccessDenial
+KeyHandler: TypeAlias = Callable[[CallerIdentity, ApiKeyAdminRequest], Awaitable[Outcome]]
 
 
 def who_is(caller: Caller) -> CallerIdentity:
@@ -66,7 +79,7 @@ def denial_of(refusal: Refusal) -> AccessDenial:
 
 
 def run_order(
-    router: "RequestRunner", who: CallerIdentity, order: KeyRequest
+    router: "RequestRunner", who: CallerIdentity, order: ApiKeyAdminRequest
 ) -> "asyncio.Future[Outcome]":
     """With its router, it is a `KeyHandler`. The order continues if the future is cancelled."""
     outcome: asyncio.Future[Outcome] = asyncio.get_running_loop().create_future()
@@ -88,30 +101,30 @@ def run_order(
     return outcome
 
 
-def _request_of(order: KeyRequest) -> Body:
+def _request_of(order: ApiKeyAdminRequest) -> Body:
     name, digest = order.name.encode(), bytes.fromhex(order.digest)
     if order.action == "list":
-        return KeyList(name, order.limit)
+        return AccessKeyList(name, order.limit)
     if order.action == "remove":
-        return KeyRemove(name)
+        return AccessKeyRemove(name)
     if order.action == "rotate":
-        return cast(Body, KeyRotate(name, digest))
+        return cast(Body, RotateApiKeyRequest(name, digest))
     scope = order.namespace.encode()
-    return KeyCreate(name, digest, order.right, scope, order.ttl_ms, order.keeps_open)
+    return AccessKeyCreate(name, digest, order.right, scope, order.ttl_ms, order.keeps_open)
 
 
-def _outcome_of(answer: "Answer", order: KeyRequest, gate: "AccessGate") -> Outcome:
+def _outcome_of(answer: "Answer", order: ApiKeyAdminRequest, gate: "AccessGate") -> Outcome:
     if isinstance(answer, Refusal):
         return denial_of(answer)
-    if isinstance(answer, KeyPage):
+    if isinstance(answer, AccessKeyPage):
         page = [_entry(row.name.decode(), row, row.used_ms) for row in answer.keys]
-        return KeyReport(page, answer.more, answer.is_required, ())
-    changed, digest = cast(KeysChanged, answer), bytes.fromhex(order.digest)
+        return ApiKeyAdminResponse(page, answer.more, answer.is_required, ())
+    changed, digest = cast(AccessKeysChanged, answer), bytes.fromhex(order.digest)
     # The change may have taken the caller's permission to list keys.
     made = [_entry(key.name, key) for key in gate.table.keys if key.digest == digest]
-    return KeyReport(made, False, changed.is_required, changed.unconfirmed)
+    return ApiKeyAdminResponse(made, False, changed.is_required, changed.unconfirmed)
 
 
-def _entry(name: str, key: "ApiKey | KeyRow", used_ms: int = 0) -> KeyEntry:
+def _entry(name: str, key: "ApiKey | AccessKeyRow", used_ms: int = 0) -> ApiKeyListEntry:
     namespace = key.scope.decode(errors="replace")
-    return KeyEntry(name, key.right, namespace, key.created_ms, key.expires_ms, used_ms)
+    return ApiKeyListEntry(name, key.right, namespace, key.created_ms, key.expires_ms, used_ms)

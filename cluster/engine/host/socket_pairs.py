@@ -16,7 +16,7 @@ from flo.wire.client import ClientConnection
 _ANSWER_BYTES_MAX = 64 << 20
 
 
-class PairConnector:
+class SocketPairConnector:
     """Implements `Connector`."""
 
     def __init__(self, outbox: Outbox) -> None:

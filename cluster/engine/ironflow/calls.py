@@ -147,7 +147,7 @@ class WatchRoute(NamedTuple):
     handle: Callable[[Call], Awaitable[AsyncIterator[object]]]
 
 
-class SocketRoute(NamedTuple):
+class WebSocketRoute(NamedTuple):
     """A WebSocket on which both speak. The handler gets the client's frames as they are, and each
     of its items is sent as JSON; bytes are JSON already."""
 
@@ -155,5 +155,5 @@ class SocketRoute(NamedTuple):
     handle: Callable[[Call, AsyncIterator[bytes]], AsyncIterator[object]]
 
 
-Route: TypeAlias = UnaryRpc | ServerStream | BidiStream | RestRoute | WatchRoute | SocketRoute
+Route: TypeAlias = UnaryRpc | ServerStream | BidiStream | RestRoute | WatchRoute | WebSocketRoute
 """A module of handlers lists its own as `ROUTES`."""

@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from cluster.engine.ironflow.calls import RestRoute, Route, SocketRoute, WatchRoute
+from cluster.engine.ironflow.calls import RestRoute, Route, WatchRoute, WebSocketRoute
 
 ANY = "*"
 """The verb of a whole group of REST routes."""
@@ -17,7 +17,7 @@ ONE_RIGHT = (
 _PART = re.compile(r"\{[^}]*\}")
 
 
-class ApiArea(NamedTuple):
+class ApiEndpointGroup(NamedTuple):
     name: str
     calls: tuple[str, ...]
     """Methods as "IronflowService/GetRun", and routes as "GET /api/v1/runs"."""
@@ -37,8 +37,8 @@ def _groups(names: str) -> list[str]:
     return [f"{ANY} /api/v1/{name}" for name in names.split()]
 
 
-def _area(name: str, *calls: list[str], instead: str = "") -> ApiArea:
-    return ApiArea(name, tuple(call for each in calls for call in each), instead)
+def _area(name: str, *calls: list[str], instead: str = "") -> ApiEndpointGroup:
+    return ApiEndpointGroup(name, tuple(call for each in calls for call in each), instead)
 
 
 AREAS = (
@@ -238,17 +238,17 @@ AREAS = (
 
 
 def call_of(route: Route) -> str:
-    """As `ApiArea.calls` has it."""
+    """As `ApiEndpointGroup.calls` has it."""
     if isinstance(route, RestRoute):
         return f"{route.verb} {route.pattern}"
     return (
         f"{WEBSOCKET} {route.pattern}"
-        if isinstance(route, WatchRoute | SocketRoute)
+        if isinstance(route, WatchRoute | WebSocketRoute)
         else route.method
     )
 
 
-def missing(routes: Iterable[Route]) -> dict[str, ApiArea]:
+def missing(routes: Iterable[Route]) -> dict[str, ApiEndpointGroup]:
     """The calls that have no handler. The names of a pattern's parts do not count."""
     served = {_PART.sub("{}", call_of(route)) for route in routes}
     return {

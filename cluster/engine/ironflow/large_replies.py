@@ -10,7 +10,7 @@ SMALL_BYTES = 2 << 20
 WAIT_S = 10.0
 
 
-class ReplyPermit:
+class LargeReplyPermit:
     """That of the call in the present task. `permits` is shared by all calls."""
 
     def __init__(self, permits: asyncio.Semaphore) -> None:
@@ -36,7 +36,7 @@ class ReplyPermit:
             self._permits.release()
 
 
-_CURRENT: ContextVar[ReplyPermit] = ContextVar("reply permit")
+_CURRENT: ContextVar[LargeReplyPermit] = ContextVar("reply permit")
 
 
 async def reply_grows_to(nbytes: int) -> None:

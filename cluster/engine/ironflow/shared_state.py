@@ -14,16 +14,16 @@ Out = TypeVar("Out")
 
 
 @dataclass
-class _SharedRead:
+class _SingleFlightRead:
     task: asyncio.Task[Any]
     readers: int = 0
 
 
-class SharedState:
+class SharedReadsAndLocks:
     """A part of the site. Losing it costs only time."""
 
     def __init__(self, _site: ApiContext) -> None:
-        self._reads: dict[Hashable, _SharedRead] = {}
+        self._reads: dict[Hashable, _SingleFlightRead] = {}
         self._locks: WeakValueDictionary[Hashable, asyncio.Lock] = WeakValueDictionary()
         self._done_ms: dict[Hashable, int] = {}
 
@@ -32,7 +32,7 @@ class SharedState:
         cost one request."""
         shared = self._reads.get(key)
         if shared is None or shared.task.done():
-            shared = self._reads[key] = _SharedRead(asyncio.create_task(read()))
+            shared = self._reads[key] = _SingleFlightRead(asyncio.create_task(read()))
         shared.readers += 1
         try:
             return cast("Out", await asyncio.shield(shared.task))

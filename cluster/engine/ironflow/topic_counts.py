@@ -17,10 +17,10 @@ from cluster.engine.ironflow.calls import ApiContext, Call
 from cluster.engine.ironflow.kv.rows import read_all
 from flo.exceptions import FloError
 from flo.functions._sourcing.log import EventLogReader, name_in
-from flo.functions._sourcing.wildcards import Pattern
+from flo.functions._sourcing.wildcards import WildcardPattern
 from flo.functions._store import system_keys as system
 from flo.functions._store.topics import TOPICS
-from flo.wire.messages.engine import SystemChange
+from flo.wire.messages.engine import SystemKeyChange
 from flo.wire.messages.engine_terms import system_key
 from flo.wire.messages.stream import StreamId
 
@@ -35,7 +35,7 @@ _RENEW_S = 30
 _PROGRESS_S = 1
 
 
-class TopicCount(NamedTuple):
+class TopicMessageStats(NamedTuple):
     messages: int
     first: StreamId
     last: StreamId
@@ -46,17 +46,19 @@ class _StreamIdRange:
     first: StreamId
     last: StreamId
     records: int = 0
-    counts: dict[str, TopicCount] = field(default_factory=dict)
+    counts: dict[str, TopicMessageStats] = field(default_factory=dict)
 
 
-class TopicCounts:
+class TopicMessageCounter:
     """The spans of one environment."""
 
     def __init__(self) -> None:
         self._spans: deque[_StreamIdRange] = deque()
         self._lock = asyncio.Lock()
 
-    async def counts(self, log: EventLogReader, after: StreamId = _START) -> dict[str, TopicCount]:
+    async def counts(
+        self, log: EventLogReader, after: StreamId = _START
+    ) -> dict[str, TopicMessageStats]:
         """Of the messages behind a position, by topic."""
         async with self._lock:
             spans, info = self._spans, await log.info()
@@ -67,31 +69,38 @@ class TopicCounts:
                     spans.append(_StreamIdRange(record.id, record.id))
                 spans[-1].last = record.id
                 spans[-1].records += 1
-                _add(spans[-1].counts, [(name_in(record), TopicCount(1, record.id, record.id))])
-            found: dict[str, TopicCount] = {}
+                _add(
+                    spans[-1].counts,
+                    [(name_in(record), TopicMessageStats(1, record.id, record.id))],
+                )
+            found: dict[str, TopicMessageStats] = {}
             for span in spans:
                 if span.first > after and span.first >= info.first:
                     _add(found, span.counts.items())
                     continue
                 async for record in log.between(after, span.last):
-                    _add(found, [(name_in(record), TopicCount(1, record.id, record.id))])
+                    _add(found, [(name_in(record), TopicMessageStats(1, record.id, record.id))])
             return found
 
 
-def _add(counts: dict[str, TopicCount], later: Iterable[tuple[str, TopicCount]]) -> None:
+def _add(
+    counts: dict[str, TopicMessageStats], later: Iterable[tuple[str, TopicMessageStats]]
+) -> None:
     for name, new in later:
         old = counts.get(name)
-        counts[name] = TopicCount(old.messages + new.messages, old.first, new.last) if old else new
+        counts[name] = (
+            TopicMessageStats(old.messages + new.messages, old.first, new.last) if old else new
+        )
 
 
 class TopicCountCache:
     """A part of the site, for the environments that were last asked about."""
 
     def __init__(self, _site: ApiContext) -> None:
-        self._tallies: dict[bytes, TopicCounts] = {}
+        self._tallies: dict[bytes, TopicMessageCounter] = {}
 
-    def of(self, namespace: bytes) -> TopicCounts:
-        tally = self._tallies[namespace] = self._tallies.pop(namespace, TopicCounts())
+    def of(self, namespace: bytes) -> TopicMessageCounter:
+        tally = self._tallies[namespace] = self._tallies.pop(namespace, TopicMessageCounter())
         if len(self._tallies) > _ENVIRONMENTS_MAX:
             del self._tallies[next(iter(self._tallies))]
         return tally
@@ -105,10 +114,10 @@ class Subscriber:
     """It has been sent all messages up to here."""
 
 
-async def subscribers(log: EventLogReader) -> list[tuple[Pattern, StreamId]]:
+async def subscribers(log: EventLogReader) -> list[tuple[WildcardPattern, StreamId]]:
     """Those of all nodes."""
     found = [json.loads(row.value) async for row in read_all(log.gateway, log.slot, _SUBSCRIBERS)]
-    return [(Pattern(each["pattern"]), StreamId(*each["position"])) for each in found]
+    return [(WildcardPattern(each["pattern"]), StreamId(*each["position"])) for each in found]
 
 
 @asynccontextmanager
@@ -118,7 +127,7 @@ async def present(call: Call, subscriber: Subscriber) -> AsyncIterator[None]:
     has_left = asyncio.Event()
 
     async def write(value: bytes | None) -> None:
-        change = SystemChange(key, value, _PRESENCE_MS if value else 0)
+        change = SystemKeyChange(key, value, _PRESENCE_MS if value else 0)
         with suppress(FloError):  # An outage must not end the subscription.
             await system.commit(gateway, gateway.home(TOPICS), {}, (change,))
 

@@ -3,7 +3,7 @@
 from functools import partial
 
 from cluster.engine.ironflow.calls import Call
-from cluster.engine.ironflow.shared_state import SharedState
+from cluster.engine.ironflow.shared_state import SharedReadsAndLocks
 from flo.functions._sourcing.log import EventLogReader
 from flo.functions._sourcing.subscribing import keep
 from flo.functions._store.events import KEEP_S
@@ -16,10 +16,10 @@ KEEP_MS = 1000 * KEEP_S
 _RENEW_MS = 60_000
 
 
-class SharedLog(EventLogReader):
+class TopicEventLog(EventLogReader):
     def __init__(self, call: Call, stream: bytes = TOPICS) -> None:
         super().__init__(call.gateway, stream)
-        self._sharing = call.site.part(SharedState)
+        self._sharing = call.site.part(SharedReadsAndLocks)
 
     async def keep(self) -> None:
         """Sets the retention now and then, since an append makes the stream without one."""

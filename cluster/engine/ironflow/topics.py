@@ -5,14 +5,14 @@ from contextlib import suppress
 
 from cluster.engine.ironflow.calls import Call, Message, Route, UnaryRpc, invalid
 from cluster.engine.ironflow.topic_counts import TopicCountCache, subscribers
-from cluster.engine.ironflow.topic_log import KEEP_MS, SharedLog
+from cluster.engine.ironflow.topic_log import KEEP_MS, TopicEventLog
 from cluster.engine.ironflow.values import dump
 from flo.exceptions import ConflictError
 from flo.functions._sourcing.log import EventLogReader, sequence_of
 from flo.functions._store import system_keys as system
 from flo.functions._store.event_records import EVENT_BYTES_MAX, Event
 from flo.functions._store.topics import PUBLISHED, TOPICS, append_of, new_message
-from flo.wire.messages.engine import SystemChange
+from flo.wire.messages.engine import SystemKeyChange
 from flo.wire.messages.engine_terms import system_key
 from flo.wire.messages.stream import Appended, StreamId
 from flo.wire.run_terms import NAME_BYTES_MAX
@@ -34,7 +34,7 @@ async def publish(call: Call, request: Message) -> Message:
             f"the data has {len(data)} bytes: at most {EVENT_BYTES_MAX}. Store it elsewhere, and"
             " publish its key"
         )
-    run, log = call.headers.get("x-ironflow-run-id", ""), SharedLog(call)
+    run, log = call.headers.get("x-ironflow-run-id", ""), TopicEventLog(call)
     source = run if _is_word(run, NAME_BYTES_MAX) else ""
     message = new_message(PUBLISHED + topic, data, call.gateway.now_ms(), source)
     await log.keep()
@@ -48,7 +48,7 @@ async def _publish_once(log: EventLogReader, message: Event, key: bytes) -> Mess
     """A commit does not answer with the ids of its records. So the key has the message's id and a
     position shortly before it, and the first call finds the record as a repetition does."""
     gateway, after = log.gateway, (await log.info()).last
-    write = SystemChange(key, dump({"id": message.id, "after": after}), KEEP_MS)
+    write = SystemKeyChange(key, dump({"id": message.id, "after": after}), KEEP_MS)
     post = append_of(gateway.namespace, message)
     while True:
         with suppress(ConflictError):
@@ -65,7 +65,7 @@ async def _publish_once(log: EventLogReader, message: Event, key: bytes) -> Mess
 
 
 async def list_topics(call: Call, _request: Message) -> Message:
-    log = SharedLog(call)
+    log = TopicEventLog(call)
     counts = await call.site.part(TopicCountCache).of(call.gateway.namespace).counts(log)
     patterns = [pattern for pattern, _ in await subscribers(log)]
     topics = [
@@ -83,7 +83,7 @@ async def list_topics(call: Call, _request: Message) -> Message:
 
 
 async def get_topic_stats(call: Call, request: Message) -> Message:
-    topic, log = _topic_of(request), SharedLog(call)
+    topic, log = _topic_of(request), TopicEventLog(call)
     tally = call.site.part(TopicCountCache).of(call.gateway.namespace)
     positions = [position for pattern, position in await subscribers(log) if pattern.fits(topic)]
     stats: Message = {"name": topic, "consumer_count": len(positions)}

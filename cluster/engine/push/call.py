@@ -11,15 +11,15 @@ from cluster.engine.push.http_client import CallError, EndpointClient, shown
 from flo._rpc.retry_loop import insist
 from flo.exceptions import FloError
 from flo.functions._store import push as pushing
-from flo.functions._store.endpoints import FLO, Endpoint
+from flo.functions._store.endpoints import FLO, HttpEndpointConfig
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.leases import RunLeaseRenewer, give_back, lease_of
 from flo.functions._store.secrets import reveal
 from flo.functions._store.values import cut, describe, text_of
-from flo.wire.messages.run import RunReport, Task
+from flo.wire.messages.run import RunTaskReport, Task
 from flo.wire.messages.run_ids import format_id, slot_of_id
 from flo.wire.phrases import ENDPOINT
-from flo.wire.run_terms import TEXT_BYTES_MAX, Next
+from flo.wire.run_terms import TEXT_BYTES_MAX, NextRunAction
 
 FLO_TIMEOUT_MS = 900_000
 _FLO_GRACE_MS = 5000
@@ -33,7 +33,7 @@ class EndpointCall:
         self,
         poster: EndpointClient,
         gateway: Gateway,
-        endpoint: Endpoint,
+        endpoint: HttpEndpointConfig,
         task: Task,
         worker: bytes,
     ) -> None:
@@ -131,7 +131,9 @@ class EndpointCall:
         run has another holder or none, and this is refused."""
         self.is_reporting = True
         run, error = self._task.run, cut(text, TEXT_BYTES_MAX)
-        body = RunReport(self._gateway.namespace, run, 0, 1, self._worker, Next.AGAIN.value, error)
+        body = RunTaskReport(
+            self._gateway.namespace, run, 0, 1, self._worker, NextRunAction.AGAIN.value, error
+        )
         body = body._replace(amount=pause_ms)
         with suppress(FloError):
             await insist(partial(self._gateway.write, body, slot_of_id(run)))

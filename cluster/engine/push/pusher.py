@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 
 from flo._rpc.retry_loop import PAUSES
 from flo.exceptions import FloError
-from flo.functions._store.endpoints import FLO, Endpoint, endpoint_of
+from flo.functions._store.endpoints import FLO, HttpEndpointConfig, endpoint_of
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.leases import give_back, lease_of
 from flo.functions._store.push import WORKER
@@ -41,7 +41,7 @@ _logger = logging.getLogger("flo.engine")
 class _PushTarget:
     """A function with the endpoint that it has now."""
 
-    def __init__(self, gateway: Gateway, function: bytes, endpoint: Endpoint) -> None:
+    def __init__(self, gateway: Gateway, function: bytes, endpoint: HttpEndpointConfig) -> None:
         self.gateway = gateway
         self.function = function
         self.endpoint = endpoint
@@ -105,7 +105,7 @@ class PushDispatcher:
                 await asyncio.gather(*takes, *left.values(), return_exceptions=True)
                 await asyncio.gather(*[call.abandon() for call in left], *self._releases)
 
-    async def _load(self, endpoint: Endpoint) -> None:
+    async def _load(self, endpoint: HttpEndpointConfig) -> None:
         """In a thread: the loop may be that of a node, and this can outlast an election timeout."""
         self.loading += 1
         try:

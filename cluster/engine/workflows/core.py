@@ -24,7 +24,7 @@ from cluster.engine.workflows.task import (
 from cluster.engine.workflows.values import ValueResolver
 from flo.wire.limits import cut_text
 from flo.wire.messages import run as wire
-from flo.wire.run_terms import Next, StepKind, StepStatus
+from flo.wire.run_terms import NextRunAction, StepKind, StepStatus
 
 ADVANCES_MAX = 256
 
@@ -35,23 +35,23 @@ capacity."""
 _CAUSE_BYTES = 500
 _FALLBACKS = {NOT_FOUND: (BROKEN, FAILURE), DISABLED: (BROKEN, FAILURE), BROKEN: (FAILURE,)}
 _ENDS = {
-    "completed": Next.COMPLETE,
-    "failed": Next.FAIL,
-    "cancelled": Next.CANCEL,
-    "timed_out": Next.TIME_OUT,
+    "completed": NextRunAction.COMPLETE,
+    "failed": NextRunAction.FAIL,
+    "cancelled": NextRunAction.CANCEL,
+    "timed_out": NextRunAction.TIME_OUT,
 }
 
 
 async def decide(turn: WorkflowTask) -> None:
     """Fills the report of the turn, and changes its state."""
-    core = _TaskDecider(turn)
+    core = _WorkflowStepDecider(turn)
     try:
         await core.run()
     except StepError as error:
         core.fail(error.args[1])
 
 
-class _TaskDecider:
+class _WorkflowStepDecider:
     def __init__(self, turn: WorkflowTask) -> None:
         self._turn = turn
         self._state = turn.state
@@ -76,7 +76,7 @@ class _TaskDecider:
             result = await self._enter()
             if result is None or not await self._leave(result):
                 return
-        turn.next = Next.RELEASE
+        turn.next = NextRunAction.RELEASE
 
     async def _is_retried(self) -> bool:
         """After `flo run retry` the run goes back to the first of the steps that were dropped from
@@ -247,5 +247,5 @@ class _TaskDecider:
     def fail(self, reason: str) -> None:
         turn = self._turn
         turn.note(b"workflow_failed", reason)
-        turn.next, turn.output = Next.FAIL, reason.encode()
+        turn.next, turn.output = NextRunAction.FAIL, reason.encode()
         self._state.phase, self._state.cause = RunPhase.ENDED, ""

@@ -21,14 +21,24 @@ from flo.functions._store.gateway import Gateway
 from flo.functions._store.schedules import Schedule, set_schedule
 from flo.functions._store.triggers import StreamTrigger, may_follow, set_stream_trigger
 from flo.wire.messages import workflow_terms as terms
-from flo.wire.messages.engine import FunctionRule, SystemChange, SystemRead, SystemRows
+from flo.wire.messages.engine import (
+    FunctionDefineWithRules,
+    SystemKeyChange,
+    SystemKeyPage,
+    SystemKeysRead,
+)
 from flo.wire.messages.engine_terms import DEPLOY, ENGINE, system_key
-from flo.wire.messages.run import FunctionList, FunctionPage, RunReport
-from flo.wire.messages.run_rules import Rules, Settings
-from flo.wire.messages.workflow_terms import DeployAction, Deployment, WorkflowVersion, program_key
-from flo.wire.run_terms import Define, Next
+from flo.wire.messages.run import FunctionList, FunctionPage, RunTaskReport
+from flo.wire.messages.run_rules import FunctionRunSettings, RunSchedulingRules
+from flo.wire.messages.workflow_terms import (
+    DeployAction,
+    WorkflowDeployInput,
+    WorkflowVersion,
+    program_key,
+)
+from flo.wire.run_terms import FunctionDefineMode, NextRunAction
 
-SETTINGS = Settings(attempts=5, lease_ms=10_000, backoff_max_ms=10_000, task_ms=60_000)
+SETTINGS = FunctionRunSettings(attempts=5, lease_ms=10_000, backoff_max_ms=10_000, task_ms=60_000)
 """Those of every workflow. They concern the engine's tasks, not the actions."""
 _NOT_PERMITTED = (
     b"the trigger reads a stream of another namespace: deploy the workflow with a key that may "
@@ -44,11 +54,11 @@ class _LatestDefinition(NamedTuple):
     disabled: bool
 
 
-async def serve(work: TaskContext) -> RunReport:
+async def serve(work: TaskContext) -> RunTaskReport:
     deployment = _deployment(work.task.input)
     if deployment is None:
         message = b"the input is not a workflow deployment: use `flo workflow create`"
-        return work.report(Next.COMPLETE, output=message, outcome=terms.REFUSED)
+        return work.report(NextRunAction.COMPLETE, output=message, outcome=terms.REFUSED)
     workflow = _StoredWorkflow(work.gateway, deployment.name)
     shown = deployment.name.decode(errors="surrogateescape")
     if deployment.verb == DeployAction.CREATE:
@@ -60,24 +70,24 @@ async def serve(work: TaskContext) -> RunReport:
             if len(mistakes) > 1:
                 text += f" (`flo workflow check` lists all {len(mistakes)} mistakes)"
             output = text.encode(errors="backslashreplace")
-            return work.report(Next.COMPLETE, output=output, outcome=terms.REFUSED)
+            return work.report(NextRunAction.COMPLETE, output=output, outcome=terms.REFUSED)
         if not await workflow.permits(deployment.source, program):
-            return work.report(Next.COMPLETE, output=_NOT_PERMITTED, outcome=terms.REFUSED)
+            return work.report(NextRunAction.COMPLETE, output=_NOT_PERMITTED, outcome=terms.REFUSED)
         await workflow.create(deployment.source, program, stored)
     elif not await workflow.switch(disabled=deployment.verb == DeployAction.DISABLE):
         output = f"there is no workflow {shown!r}: see `flo workflow list-definitions`".encode()
-        return work.report(Next.COMPLETE, output=output, outcome=terms.UNKNOWN)
+        return work.report(NextRunAction.COMPLETE, output=output, outcome=terms.UNKNOWN)
     await workflow.set_starters()
-    return work.report(Next.COMPLETE, output=deployment.name)
+    return work.report(NextRunAction.COMPLETE, output=deployment.name)
 
 
-def _deployment(data: bytes) -> Deployment | None:
+def _deployment(data: bytes) -> WorkflowDeployInput | None:
     """Any client can start a run of this function, with any input."""
     try:
         verb, name, source = msgpack.unpackb(data)
         if isinstance(name, bytes) and isinstance(source, bytes):
             is_name = 0 < len(name) <= terms.WORKFLOW_NAME_BYTES_MAX and 0 not in name
-            return Deployment(DeployAction(verb), name, source) if is_name else None
+            return WorkflowDeployInput(DeployAction(verb), name, source) if is_name else None
     except (ValueError, TypeError):
         pass
     return None
@@ -99,7 +109,7 @@ class _StoredWorkflow:
         if trigger is None or await self._may_follow(trigger):
             return True
         key, slot = terms.permit_key(gateway.namespace, source), gateway.home(DEPLOY)
-        page: SystemRows = await gateway.ask(SystemRead(ENGINE, slot, key), slot)
+        page: SystemKeyPage = await gateway.ask(SystemKeysRead(ENGINE, slot, key), slot)
         if any(not row.value or trigger.namespace in row.value.split(b"\x00") for row in page.rows):
             self._permitted = trigger[:2]
         return self._permitted is not None
@@ -119,7 +129,7 @@ class _StoredWorkflow:
         name, digest = self._name, blake2b(source, digest_size=16).digest()
         while True:
             old, guard = await self._head()
-            writes: tuple[SystemChange, ...] = ()
+            writes: tuple[SystemKeyChange, ...] = ()
             if old is not None and old.digest == digest:
                 if await self._is_defined():
                     return
@@ -133,10 +143,10 @@ class _StoredWorkflow:
                     msgpack.packb(newest),
                 )
                 writes = (
-                    SystemChange(terms.source_key(name, serial), source),
-                    SystemChange(program_key(name, serial), stored),
-                    SystemChange(terms.serial_key(name, serial), row),
-                    SystemChange(terms.version_key(name, newest.version.encode()), row),
+                    SystemKeyChange(terms.source_key(name, serial), source),
+                    SystemKeyChange(program_key(name, serial), stored),
+                    SystemKeyChange(terms.serial_key(name, serial), row),
+                    SystemKeyChange(terms.version_key(name, newest.version.encode()), row),
                 )
             with suppress(ConflictError):
                 return await self._commit(head, guard, writes)
@@ -188,18 +198,18 @@ class _StoredWorkflow:
         return any(each.name == self._function and not each.deleted for each in page.functions)
 
     async def _commit(
-        self, head: _LatestDefinition, guard: int, writes: tuple[SystemChange, ...]
+        self, head: _LatestDefinition, guard: int, writes: tuple[SystemKeyChange, ...]
     ) -> None:
-        rule = FunctionRule(
+        rule = FunctionDefineWithRules(
             self._gateway.namespace,
             self._slot,
             self._function,
-            Define.REPLACE.value,
+            FunctionDefineMode.REPLACE.value,
             SETTINGS,
             json.dumps(head.newest._asdict()).encode(),
-            Rules(engine=True, version=head.newest.serial, disabled=head.disabled),
+            RunSchedulingRules(engine=True, version=head.newest.serial, disabled=head.disabled),
         )
-        writes = (*writes, SystemChange(self._key, msgpack.packb(head)))
+        writes = (*writes, SystemKeyChange(self._key, msgpack.packb(head)))
         await system.commit(self._gateway, self._slot, {self._key: guard}, writes, (rule,))
 
 

@@ -124,7 +124,7 @@ def _one_escape(pair: re.Match[str]) -> str:
 
 
 @dataclass(slots=True)
-class _OpenContainer:
+class _UnclosedListOrMap:
     """A list or a map whose end has not come yet."""
 
     node: Node
@@ -135,7 +135,7 @@ class _OpenContainer:
 class _NodeTreeBuilder:
     def __init__(self) -> None:
         self.mistakes: list[Diagnostic] = []
-        self._open: list[_OpenContainer] = []
+        self._open: list[_UnclosedListOrMap] = []
         self._anchors: dict[str, Node] = {}
         self._root: Node | None = None
         self._weight = 0
@@ -163,7 +163,7 @@ class _NodeTreeBuilder:
             is_map = isinstance(event, yaml.MappingStartEvent)
             node = Node(line, column, {} if is_map else [], depth=1)
             self._count(node, event.tag)
-            self._open.append(_OpenContainer(node, event.anchor, []))
+            self._open.append(_UnclosedListOrMap(node, event.anchor, []))
         elif isinstance(event, yaml.CollectionEndEvent):
             self._close(self._open.pop())
         elif isinstance(event, yaml.AliasEvent):
@@ -204,7 +204,7 @@ class _NodeTreeBuilder:
         elif not node.is_null:
             self._tell(node, "a second document begins here: a file holds one workflow")
 
-    def _close(self, ended: _OpenContainer) -> None:
+    def _close(self, ended: _UnclosedListOrMap) -> None:
         node, items = ended.node, ended.items
         node.value = items if isinstance(node.value, list) else self._entries(items)
         self._add(node, ended.anchor)

@@ -17,7 +17,7 @@ from cluster.engine.workflows.task import (
 )
 from cluster.engine.workflows.values import ValueResolver, decoded, encoded, too_large
 from flo.wire.messages import run as wire
-from flo.wire.run_terms import DATA_BYTES_MAX, ITEMS_MAX, STEPS_MAX, Next, StepStatus
+from flo.wire.run_terms import DATA_BYTES_MAX, ITEMS_MAX, STEPS_MAX, NextRunAction, StepStatus
 
 _ITEM: Template = [["item", 0]]
 _GAP = 64
@@ -130,7 +130,7 @@ class FanOut:
             data = await self._values.render(template, (index, items[index]))
             is_large = turn.nbytes + len(data) > DATA_BYTES_MAX // 2
             if (turn.posts and is_large) or len(turn.steps) >= ITEMS_MAX:
-                turn.next = Next.RELEASE
+                turn.next = NextRunAction.RELEASE
                 return
             delay_ms = turn.backoff_ms(rule, tries - 1) if rule and tries else 0
             number = await turn.call(step["target"], data, delay_ms=delay_ms, item=index)

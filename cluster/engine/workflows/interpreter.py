@@ -20,12 +20,12 @@ from flo.functions._store.followers import end_of, id_after, position_of, stream
 from flo.functions._store.gateway import Gateway
 from flo.wire.limits import READ_LIMIT_MAX
 from flo.wire.messages.engine_terms import EVENTS, WORKFLOW
-from flo.wire.messages.run import RunDetails, RunGet, RunReport, Step
+from flo.wire.messages.run import RunDetails, RunGet, RunTaskReport, Step
 from flo.wire.messages.run_ids import near_engine_id, new_id, slot_of_id
 from flo.wire.messages.stream import Records, StreamRead
 from flo.wire.messages.workflow_terms import WorkflowVersion, program_key, serial_key, version_key
 from flo.wire.routing import partition_of_slot
-from flo.wire.run_terms import Next
+from flo.wire.run_terms import NextRunAction
 
 _LATER_MS = 5000
 """How long a run is left alone that needs the engine of a later release."""
@@ -40,7 +40,7 @@ class Interpreter:
         self._chance = Random()
         self._unsent: dict[_Key, asyncio.Task[LoadedProgram | None]] = {}
 
-    async def serve(self, work: TaskContext) -> RunReport:
+    async def serve(self, work: TaskContext) -> RunTaskReport:
         task = work.task
         key = (work.gateway.namespace, task.function, task.version)
         try:
@@ -49,13 +49,13 @@ class Interpreter:
             if loaded is None or loaded.stamp != state.stamp:
                 loaded = await self._confirmed(work.gateway, key)
         except LaterFormatError:
-            return work.report(Next.RELEASE, amount=_LATER_MS)
+            return work.report(NextRunAction.RELEASE, amount=_LATER_MS)
         if loaded is None:
             reason = (
                 b"revision %d of the workflow definition was not found: start a new run"
                 % task.version
             )
-            return work.report(Next.FAIL, output=reason)
+            return work.report(NextRunAction.FAIL, output=reason)
         state.stamp = loaded.stamp
         turn = WorkflowTask(
             loaded, state, task, _TaskClusterAccess(work, self._chance), self._memory

@@ -7,7 +7,7 @@ from hashlib import blake2b
 
 from cluster.engine.workflows.cache import CachedResult, ExecutorHealth
 from cluster.engine.workflows.program import CacheSpec, ExecutorPlan, Step
-from cluster.engine.workflows.state import PlanState
+from cluster.engine.workflows.state import ExecutorPlanState
 from cluster.engine.workflows.task import (
     FAILURE,
     SUCCESS,
@@ -47,10 +47,12 @@ class PlanExecution:
                 if output is not None:
                     return StepResult(SUCCESS, output)
                 position = await turn.world.events_end() if cache["events"] else b""
-            way = turn.state.plan = PlanState(self._order(), key, position)
+            way = turn.state.plan = ExecutorPlanState(self._order(), key, position)
         return await self._try(way, data, None)
 
-    async def take(self, way: PlanState, ended: wire.Step, result: StepResult) -> StepResult | None:
+    async def take(
+        self, way: ExecutorPlanState, ended: wire.Step, result: StepResult
+    ) -> StepResult | None:
         """Continues after the end of an executor's call."""
         turn, plan = self._turn, self._plan
         executor = plan["executors"][way.order[0]]
@@ -78,7 +80,9 @@ class PlanExecution:
         data = await self._values.render(self._step.get("input")) if way.order else b""
         return await self._try(way, data, result)
 
-    async def _try(self, way: PlanState, data: bytes, last: StepResult | None) -> StepResult | None:
+    async def _try(
+        self, way: ExecutorPlanState, data: bytes, last: StepResult | None
+    ) -> StepResult | None:
         turn, now_ms = self._turn, self._now_ms
         while way.order:
             gauge = self._gauges[way.order[0]]
@@ -107,14 +111,14 @@ class PlanExecution:
             return StepResult(FAILURE, reason.encode(), is_error=True)
         return last._replace(outcome=FAILURE)
 
-    def _give_up(self, way: PlanState, kind: bytes, *, has_failed: bool) -> None:
+    def _give_up(self, way: ExecutorPlanState, kind: bytes, *, has_failed: bool) -> None:
         plan = self._plan
         self._turn.note(kind, plan["executors"][way.order.pop(0)]["name"])
         way.tries = way.first_ms = 0
         if has_failed and plan["falls_early"]:
             way.order.clear()
 
-    def _prefer_one_with_room(self, way: PlanState) -> bool:
+    def _prefer_one_with_room(self, way: ExecutorPlanState) -> bool:
         """Puts the next executor first that can take a call now, if there is one."""
         for at, place in enumerate(way.order):
             gauge = self._gauges[place]

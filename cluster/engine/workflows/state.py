@@ -7,7 +7,7 @@ from typing import Any
 import msgpack  # type: ignore[import-untyped]
 
 from cluster.engine.workflows.program import START
-from flo.wire.messages.workflow_terms import MEMO_FORMAT, WorkflowMemo
+from flo.wire.messages.workflow_terms import MEMO_FORMAT, WorkflowRunCheckpoint
 from flo.wire.shapes import pack
 
 
@@ -26,7 +26,7 @@ class RunPhase(IntEnum):
 
 
 @dataclass(slots=True)
-class PlanState:
+class ExecutorPlanState:
     """The way of one call through a plan."""
 
     order: list[int]
@@ -77,7 +77,7 @@ class WorkflowState:
     """By the number of a step that paths refer to: the number of the run's step that has its
     result, or a list of that number, the outcome and the output."""
     result_bytes: int = 0
-    plan: PlanState | None = None
+    plan: ExecutorPlanState | None = None
     fan: FanOutState | None = None
 
 
@@ -96,7 +96,7 @@ def encode_memo(state: WorkflowState, version: str, signal: str) -> bytes:
     )
     is_waiting = RunPhase.SIGNAL <= state.phase <= RunPhase.PAUSE
     packed = pack(own)
-    standing = WorkflowMemo(
+    standing = WorkflowRunCheckpoint(
         MEMO_FORMAT, version, state.step, is_waiting, signal, state.attributes, packed
     )
     return pack(standing)
@@ -109,8 +109,8 @@ def decode_memo(memo: bytes) -> WorkflowState:
     fields = msgpack.unpackb(memo, strict_map_key=False)
     if fields[0] > MEMO_FORMAT:
         raise LaterFormatError
-    standing = WorkflowMemo(*fields)
+    standing = WorkflowRunCheckpoint(*fields)
     head, way, results, plan, fan = msgpack.unpackb(standing.state, strict_map_key=False)
     state = WorkflowState(head[0], standing.step, standing.attributes, *head[1:], *way, *results)
-    state.plan, state.fan = plan and PlanState(*plan), fan and FanOutState(*fan)
+    state.plan, state.fan = plan and ExecutorPlanState(*plan), fan and FanOutState(*fan)
     return state

@@ -10,12 +10,12 @@ from cluster.engine.workflows.state import RunPhase, WorkflowState
 from flo.wire import phrases
 from flo.wire.limits import cut_text
 from flo.wire.messages.engine_terms import MARK, WORKFLOW, marked
-from flo.wire.messages.run import NewStep, Note, RunStart, Step, Task
+from flo.wire.messages.run import NewStep, RunHistoryEntry, RunStart, Step, Task
 from flo.wire.run_terms import (
     DEFAULT_PRIORITY,
     HISTORY_BYTES_MAX,
     STEPS_MAX,
-    Next,
+    NextRunAction,
     StepKind,
     StepStatus,
 )
@@ -89,13 +89,13 @@ class WorkflowTask:
         self.task = task
         self.world = world
         self.memory = memory
-        self.next = Next.WAIT
+        self.next = NextRunAction.WAIT
         self.output = b""
         self.least: int | None = None
         self.signal = ""
         self.steps: list[NewStep] = []
         self.abandoned: tuple[int, ...] = ()
-        self.notes: list[Note] = []
+        self.notes: list[RunHistoryEntry] = []
         self.posts: list[RunStart] = []
         self.nbytes = 0
         """What steps, notes and posts take of the report."""
@@ -110,7 +110,7 @@ class WorkflowTask:
         data = detail.encode() if isinstance(detail, str) else detail
         if len(data) > HISTORY_BYTES_MAX or data is detail:
             data = cut_text(data, HISTORY_BYTES_MAX)
-        self.notes.append(Note(kind, data))
+        self.notes.append(RunHistoryEntry(kind, data))
         self.nbytes += len(data) + 32
 
     def add(self, new: NewStep) -> int:

@@ -36,8 +36,8 @@ from cluster.state.fields import (
 from flo.wire.limits import GROUP_NAME_BYTES_MAX, READ_LIMIT_MAX
 from flo.wire.messages import group as wire
 from flo.wire.messages.group import GroupMode
-from flo.wire.messages.outcomes import Outcome, RetryBackoff, SettleResult
-from flo.wire.messages.queue import Purged
+from flo.wire.messages.outcomes import DeliveryOutcome, RetryBackoff, SettleResult
+from flo.wire.messages.queue import QueuePurgeResult
 from flo.wire.messages.stream import Records, StreamId
 from flo.wire.tuples import build
 
@@ -184,7 +184,7 @@ def _groups(result: Result) -> WireResult:
 
 
 def _purged(result: Result) -> WireResult:
-    return Purged(cast(int, result[1]))
+    return QueuePurgeResult(cast(int, result[1]))
 
 
 _GROUP = Bytes(GROUP_NAME_BYTES_MAX)
@@ -195,7 +195,7 @@ _LIMIT = Number(1, READ_LIMIT_MAX)
 _U16 = Number(0, 2**16 - 1, optional=True)
 _U32 = Number(0, 2**32 - 1, optional=True)
 _SETTINGS = (_U32, Number(0, 255, optional=True), _U16, _U16)
-_REPORTS = ListOf((U64, U64, U32, Number(0, max(Outcome)), _U32), IDS_MAX)
+_REPORTS = ListOf((U64, U64, U32, Number(0, max(DeliveryOutcome)), _U32), IDS_MAX)
 _GROUPS_LIMIT_DEFAULT = 100
 _IDS_AT = 8
 """Index of the ids, the reports or the limit in a command."""

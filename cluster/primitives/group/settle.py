@@ -13,7 +13,7 @@ from cluster.primitives.group import dead_letters
 from cluster.primitives.group.lease import renew_lease
 from cluster.primitives.group.rows import DUE, EXCLUSIVE, FIRST_TOKEN, LEASED
 from cluster.primitives.group.work import find_group, open_group
-from flo.wire.messages.outcomes import Outcome, RetryBackoff
+from flo.wire.messages.outcomes import DeliveryOutcome, RetryBackoff
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
@@ -24,8 +24,8 @@ if TYPE_CHECKING:
     from cluster.primitives.stream.rows import Id
     from cluster.state.commands import Result
 
-_DONE: Final = int(Outcome.DONE)
-_HELD: Final = int(Outcome.HELD)
+_DONE: Final = int(DeliveryOutcome.DONE)
+_HELD: Final = int(DeliveryOutcome.HELD)
 _NOT_FOUND: Final[Result] = (int(Reason.NOT_FOUND), b"no such stream or group")
 
 
@@ -88,14 +88,14 @@ def _change(work: GroupUpdate, of: Id, entry: UnackedEntry, report: Report) -> b
     _, _, _, outcome, ms = report
     if work.is_gone(of):
         work.drop(of, entry)
-    elif outcome == Outcome.HELD:
+    elif outcome == DeliveryOutcome.HELD:
         return _hold(work, of, entry, ms)
-    elif outcome == Outcome.UNSEEN:
+    elif outcome == DeliveryOutcome.UNSEEN:
         entry.excused = min(entry.excused + 1, entry.deliveries)
         work.give_back(of, entry)
-    elif outcome == Outcome.FAILED:
+    elif outcome == DeliveryOutcome.FAILED:
         work.pause(of, entry, work.pause_ms(of, entry) if ms is None else ms)
-    elif outcome == Outcome.DEAD:
+    elif outcome == DeliveryOutcome.DEAD:
         work.condemn(of, entry)
     elif ms is not None or entry.state == LEASED:
         work.give_back(of, entry, ms or 0)

@@ -17,7 +17,7 @@ from cluster.primitives.group.rows import (
     has_timer,
     insert_entry,
 )
-from cluster.state.overlay import DeferredRows, Overlay
+from cluster.state.overlay import DeferredRowInserts, Overlay
 from cluster.state.store import Table
 from cluster.state.timers import insert_timer
 
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from cluster.primitives.stream.rows import Id
-    from cluster.state.context import BaseContext
+    from cluster.state.context import BaseStateMachineContext
     from cluster.state.store import WriteTransaction
 
 FRESH_MAX: Final = 2048
@@ -33,7 +33,7 @@ FRESH_MAX: Final = 2048
 _TABLES: Final[tuple[Table, ...]] = (Table.GROUP_PENDING, Table.TIMERS)
 
 
-class UnwrittenEntries(DeferredRows):
+class UnackedEntryWriteBuffer(DeferredRowInserts):
     """Those of one partition. Records share their entries, so nobody may change one."""
 
     __slots__ = ("_by_group", "_count")
@@ -48,7 +48,9 @@ class UnwrittenEntries(DeferredRows):
         self._by_group = {}
         self._count = 0
 
-    def add(self, context: BaseContext, prefix: bytes, ids: list[Id], entry: UnackedEntry) -> None:
+    def add(
+        self, context: BaseStateMachineContext, prefix: bytes, ids: list[Id], entry: UnackedEntry
+    ) -> None:
         """Keeps the same entry for records that had none."""
         entries = self._by_group.get(prefix)
         if entries is None:
@@ -67,7 +69,9 @@ class UnwrittenEntries(DeferredRows):
         entries = self._by_group.get(prefix)
         return None if entries is None else entries.get(of)
 
-    def replace(self, context: BaseContext, prefix: bytes, of: Id, entry: UnackedEntry) -> None:
+    def replace(
+        self, context: BaseStateMachineContext, prefix: bytes, of: Id, entry: UnackedEntry
+    ) -> None:
         """Gives another entry to a record that has one here."""
         self._by_group[prefix][of] = entry
         context.timers.expect(entry.due_ms)

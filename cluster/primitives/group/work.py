@@ -332,7 +332,7 @@ class GroupUpdate:
 
     def hold_fresh(self, of: Id, ms: int) -> bool:
         """Like `hold` for a lease, without a look at its rows; false unless the entry is in
-        `UnwrittenEntries` and its record is still there."""
+        `UnackedEntryWriteBuffer` and its record is still there."""
         context = self.context
         entry = context.fresh_entries.get(self.prefix, of)
         if entry is None or is_gone(context.txn, self.stream, of):
@@ -343,8 +343,8 @@ class GroupUpdate:
         return True
 
     def drop_fresh(self, ids: Sequence[Id]) -> list[int]:
-        """Like `drop` for the entries that are in `UnwrittenEntries`, without a look at any row.
-        Returns the places of the other ids."""
+        """Like `drop` for the entries that are in `UnackedEntryWriteBuffer`, without a look at any
+        row. Returns the places of the other ids."""
         others: list[int] = []
         last: UnackedEntry | None = None
         count = 0

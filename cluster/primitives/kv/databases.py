@@ -12,7 +12,7 @@ from cluster.levels import REDIS
 from cluster.primitives.kv import keyspace
 from cluster.primitives.kv.flushes import database_of
 from cluster.primitives.kv.retained_versions import STREAM
-from cluster.primitives.kv.traces import DeletionTraces
+from cluster.primitives.kv.traces import DeletedKeyMarkerBuffer
 from cluster.state.checksum import seal, unseal
 from cluster.state.store import Table
 
@@ -44,7 +44,7 @@ class KeyAccounting:
 
     def __init__(self) -> None:
         self._counts: dict[bytes, _KeyCounts] = {}
-        self._traces = DeletionTraces()
+        self._traces = DeletedKeyMarkerBuffer()
 
     def add(self, txn: ReadTransaction, database: bytes, keys: int, expiring: int) -> None:
         counts = self._counts.get(database)

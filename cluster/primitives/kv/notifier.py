@@ -144,7 +144,7 @@ class KeyspaceEvents:
         return 0 < stored.expires_at_ms <= self._stamp_ms
 
 
-class Notifier:
+class KeyspaceEventCollector:
     """Collects the events of the entries that this replica has made as the leader. Every entry has
     one such replica, and a replay none."""
 

@@ -34,7 +34,7 @@ class _DeletedKeyMarker:
         """The unwritten deletions of its row, in order."""
 
 
-class DeletionTraces:
+class DeletedKeyMarkerBuffer:
     """Deletions that are not in their rows yet. A lock or a queue's list is deleted again and
     again, which only replaces a version."""
 

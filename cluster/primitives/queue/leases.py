@@ -11,20 +11,20 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.queue.messages import LEASED
 from cluster.primitives.queue.rows import MESSAGE_TIMER, insert_pending
-from cluster.state.overlay import DeferredRows, Overlay
+from cluster.state.overlay import DeferredRowInserts, Overlay
 from cluster.state.store import Table
 from cluster.state.timers import insert_timer
 
 if TYPE_CHECKING:
     from cluster.primitives.queue.messages import Message
-    from cluster.state.context import BaseContext
+    from cluster.state.context import BaseStateMachineContext
     from cluster.state.store import WriteTransaction
 
 UNWRITTEN_MAX: Final = 2048
 """Limit for a partition, as `unstored_bytes` counts a lease only when it is written."""
 
 
-class UnwrittenLeases(DeferredRows):
+class LeaseWriteBuffer(DeferredRowInserts):
     """The unwritten leases of a partition."""
 
     __slots__ = ("_by_queue", "_count")
@@ -39,7 +39,9 @@ class UnwrittenLeases(DeferredRows):
         self._by_queue = {}
         self._count = 0
 
-    def add(self, context: BaseContext, live_id: int, messages: list[Message], at_ms: int) -> None:
+    def add(
+        self, context: BaseStateMachineContext, live_id: int, messages: list[Message], at_ms: int
+    ) -> None:
         """Leases messages until `at_ms`, and keeps them."""
         leased = self._by_queue.get(live_id)
         if leased is None:

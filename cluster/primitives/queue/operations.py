@@ -28,7 +28,7 @@ from flo.wire.limits import (
 )
 from flo.wire.messages import queue as wire
 from flo.wire.messages.core import Deleted, Done
-from flo.wire.messages.outcomes import Outcome, SettleResult
+from flo.wire.messages.outcomes import DeliveryOutcome, SettleResult
 from flo.wire.messages.queue import DELIVERY_CONSUME, DELIVERY_LEASE
 from flo.wire.tuples import build
 
@@ -60,7 +60,7 @@ _NamedBody: TypeAlias = (
     | wire.QueueConfigure
     | wire.QueueSettle
     | wire.QueueSetRetries
-    | wire.QueueDlqRequeueAfter
+    | wire.QueueDlqRequeueDelayed
 )
 
 
@@ -81,7 +81,7 @@ def _batch_arguments(body: wire.QueueEnqueueBatch) -> Arguments:
     return body.namespace, body.queue, tuple(tuple(item) for item in body.items)
 
 
-def _requeue_arguments(body: wire.QueueDlqRequeueAfter) -> Arguments:
+def _requeue_arguments(body: wire.QueueDlqRequeueDelayed) -> Arguments:
     takes_all = int(body.sequences is None)
     return body.namespace, body.queue, body.delay_ms, takes_all, body.sequences or ()
 
@@ -144,7 +144,7 @@ def _settled(result: Result) -> WireResult:
 
 
 def _purged(result: Result) -> WireResult:
-    return wire.Purged(cast(int, result[1]))
+    return wire.QueuePurgeResult(cast(int, result[1]))
 
 
 def _deleted(result: Result) -> WireResult:
@@ -169,7 +169,7 @@ _DEDUP_KEY = Bytes(255, optional=True)
 _ITEM = (VALUE, Number(0, 255), _DELAY, _DEDUP_KEY)
 _SEQUENCES = SequenceOf(U64, QUEUE_SEQUENCES_MAX)
 _VISIBILITY = Number(1, 2**32 - 1, optional=True)
-_REPORT = (U64, U32, Number(0, max(Outcome)), Number(0, 2**32 - 1, optional=True))
+_REPORT = (U64, U32, Number(0, max(DeliveryOutcome)), Number(0, 2**32 - 1, optional=True))
 _DELIVERY = Number(DELIVERY_LEASE, DELIVERY_CONSUME, optional=True)
 _PAGE: Layout = (ANY_BYTES, ANY_BYTES, ANY_INT, ANY_INT)
 """namespace, queue, count, maximum bytes of the response"""

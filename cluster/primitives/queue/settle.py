@@ -22,7 +22,7 @@ from cluster.primitives.queue.moves import (
     take,
 )
 from cluster.primitives.queue.rows import queue_key
-from flo.wire.messages.outcomes import Outcome
+from flo.wire.messages.outcomes import DeliveryOutcome
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from cluster.primitives.queue.rows import Queue
     from cluster.state.commands import Result
 
-_DONE: Final = int(Outcome.DONE)
+_DONE: Final = int(DeliveryOutcome.DONE)
 
 
 def settle(context: Context, command: SettleCommand) -> Result:
@@ -72,7 +72,7 @@ def _is_back(found: Message, report: Report) -> bool:
     """Whether a latest delivery that should come back at once has ended already."""
     _, token, outcome, ms = report
     is_latest = token == found.deliveries and token > 0
-    return is_latest and outcome == Outcome.BACK and ms is None and found.state != LEASED
+    return is_latest and outcome == DeliveryOutcome.BACK and ms is None and found.state != LEASED
 
 
 def _counts(found: Message, report: Report) -> bool:
@@ -80,23 +80,23 @@ def _counts(found: Message, report: Report) -> bool:
     if token == found.deliveries and token:
         return True
     is_leased = found.state == LEASED
-    return is_leased if not token else outcome == Outcome.DONE and not is_leased
+    return is_leased if not token else outcome == DeliveryOutcome.DONE and not is_leased
 
 
 def _apply(context: Context, full: bytes, queue: Queue, message: Message, report: Report) -> None:
     _, _, outcome, ms = report
     take(context, queue, message)
-    if outcome == Outcome.DONE:
+    if outcome == DeliveryOutcome.DONE:
         finish(context, queue, message)
-    elif outcome == Outcome.DEAD:
+    elif outcome == DeliveryOutcome.DEAD:
         dead_letter(context, queue, message)
-    elif outcome == Outcome.HELD:
+    elif outcome == DeliveryOutcome.HELD:
         at_ms = context.stamp_ms + (queue.visibility_ms if ms is None else ms)
         hold(context, queue, message, LEASED, at_ms)
-    elif outcome == Outcome.UNSEEN:
+    elif outcome == DeliveryOutcome.UNSEEN:
         message.excused = min(message.excused + 1, message.deliveries)
         offer(context, full, queue, message)
-    elif outcome == Outcome.FAILED and ms is None:
+    elif outcome == DeliveryOutcome.FAILED and ms is None:
         give_back(context, full, queue, message, pause_after(queue, message))
     else:
         give_back(context, full, queue, message, ms or 0)

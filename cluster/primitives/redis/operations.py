@@ -11,7 +11,7 @@ from cluster.primitives.operation import Operation
 from cluster.primitives.redis import running, waits
 from cluster.primitives.redis.database import Database
 from cluster.primitives.redis.replies import TooMuchError
-from cluster.primitives.redis.scripts.calls import ScriptCalls
+from cluster.primitives.redis.scripts.calls import RequestScriptHost
 from cluster.primitives.redis.scripts.rounds import EFFECTS, apply_effects
 from cluster.primitives.redis.scripts.stopwatch import SECONDS, Stopwatch
 from cluster.primitives.redis.table import COMMANDS, look_up
@@ -69,7 +69,7 @@ def _read(view: ReadView, args: Sequence[object]) -> ReadResult:
     if flags & SCRIPTED:
         watch = Stopwatch(SECONDS, view.yield_points.offer, view.yield_points.meter)
         db.yield_points = YieldPoints(watch.rest, watch.meter)
-        db.scripting = ScriptCalls(watch, db.limits, view.partition, view.partition_count)
+        db.scripting = RequestScriptHost(watch, db.limits, view.partition, view.partition_count)
     if not db.is_atomic:
         return running.run_pipeline(db, commands)
     try:

@@ -16,12 +16,12 @@ from cluster.primitives.stream.operations import STREAM_OPERATIONS
 from cluster.state.checksum import seal, unseal
 from cluster.state.fields import CommandListField, Number
 from cluster.state.store import Table
-from flo.wire.messages.engine import FunctionRule
+from flo.wire.messages.engine import FunctionDefineWithRules
 from flo.wire.messages.engine_terms import MARK
 from flo.wire.messages.run import RunControl
 from flo.wire.messages.run_rules import FIRST_RULES, row_of_rules
 from flo.wire.registry import OP_OF_REQUEST
-from flo.wire.run_terms import ITEMS_MAX, Order, StepStatus
+from flo.wire.run_terms import ITEMS_MAX, RunControlAction, StepStatus
 from flo.wire.runs import run_ops
 from flo.wire.runs import run_shapes as shapes
 from flo.wire.shapes import OptionalShape
@@ -111,7 +111,9 @@ def refuse_posts(requests: tuple[Any, ...]) -> Refusal | None:
         if refusal is not None:
             return refusal
         records += len(getattr(request, "records", ()))
-    orders_made = sum([isinstance(request, RunControl | FunctionRule) for request in requests])
+    orders_made = sum(
+        [isinstance(request, RunControl | FunctionDefineWithRules) for request in requests]
+    )
     if orders_made > _ORDERS_MAX:
         return out_of_range(
             f"too many run control commands in the outbox: {orders_made}, at most {_ORDERS_MAX}"
@@ -148,7 +150,7 @@ def has_origin(start: Fields) -> bool:
     return bool(start[8] or start[9] or start[10])
 
 
-def rule_arguments(body: FunctionRule) -> Fields:
+def rule_arguments(body: FunctionDefineWithRules) -> Fields:
     return *body[:-1], row_of_rules(body.rules)
 
 
@@ -177,7 +179,13 @@ def level_of_order(command: Fields) -> int:
 
 
 def _level_of(order: int) -> int:
-    return DEPLOYS if order > Order.DELETE else HISTORY if order > Order.PATCH else RUNS
+    return (
+        DEPLOYS
+        if order > RunControlAction.DELETE
+        else HISTORY
+        if order > RunControlAction.PATCH
+        else RUNS
+    )
 
 
 def level_of_start(command: Fields) -> int:

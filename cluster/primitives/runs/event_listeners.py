@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
     from cluster.primitives.view import ReadView, Result
     from cluster.state.store import ReadTransaction, WriteTransaction
-    from flo.wire.messages.run_rules import Rules
+    from flo.wire.messages.run_rules import RunSchedulingRules
 
 CANCELS: Final = 0xFFFF
 CUTS_MAX = 4000
@@ -69,7 +69,11 @@ def counts(key: bytes, position: bytes) -> bool:
 
 
 def add_cancellers(
-    txn: WriteTransaction, run: Run, rules: Rules, data: bytes, labels: tuple[bytes, ...]
+    txn: WriteTransaction,
+    run: Run,
+    rules: RunSchedulingRules,
+    data: bytes,
+    labels: tuple[bytes, ...],
 ) -> None:
     """Has an unfinished run listen to the events that cancel it."""
     after = (marked(labels, AFTER_MARK) or b"").strip(b'"')

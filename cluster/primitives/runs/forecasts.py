@@ -11,14 +11,14 @@ from cluster.primitives.runs.functions import ENGINE_TOPIC, function_key
 from cluster.primitives.runs.layouts import ANSWER, ORIGIN_CHILD, ORIGIN_START, START_CHILD
 from flo.wire.messages.engine_terms import MARK, WORKFLOW
 from flo.wire.messages.run_ids import is_near_engine
-from flo.wire.run_terms import Next
+from flo.wire.run_terms import NextRunAction
 from flo.wire.runs.run_ops import START
 
 if TYPE_CHECKING:
     from cluster.primitives.operation import Topics
     from cluster.primitives.runs.layouts import Fields
 
-_COMPLETE: Final = int(Next.COMPLETE)
+_COMPLETE: Final = int(NextRunAction.COMPLETE)
 _FOR_ENGINE: Final[Topics] = (ENGINE_TOPIC,)
 
 

@@ -18,7 +18,12 @@ from cluster.levels import ENGINE
 from cluster.primitives.objects import object_key
 from cluster.state.packing import pack, unpack
 from flo.wire.messages.engine_terms import MARK
-from flo.wire.messages.run_rules import CancelOn, Rules, Settings, row_of_rules
+from flo.wire.messages.run_rules import (
+    CancelOnEventRule,
+    FunctionRunSettings,
+    RunSchedulingRules,
+    row_of_rules,
+)
 from flo.wire.run_terms import LABEL_SETS_MAX, CrashedRunFilter, RunState
 
 if TYPE_CHECKING:
@@ -32,7 +37,7 @@ _BLOCKED: Final = b"\xff" * 8 + bytes(5)
 _TOO: Final = int(CrashedRunFilter.TOO)
 _ONLY: Final = int(CrashedRunFilter.ONLY)
 _STATES: Final = len(RunState)
-NO_RULES: Final = Rules()
+NO_RULES: Final = RunSchedulingRules()
 ENGINE_TOPIC: Final = b"\x00fengine"
 """That of takes which wait for runs of the engine."""
 WORKER_TOPIC: Final = b"\x00w"
@@ -40,7 +45,7 @@ WORKER_TOPIC: Final = b"\x00w"
 
 
 class Function:
-    def __init__(self, number: bytes, settings: Settings, about: bytes) -> None:
+    def __init__(self, number: bytes, settings: FunctionRunSettings, about: bytes) -> None:
         self.number = number
         self.settings = settings
         self.about = about
@@ -122,7 +127,7 @@ def _mixed(demand: bytes, worker: bytes) -> bytes:
 
 def decode_function(body: bytes) -> Function:
     row: Any = unpack(body)
-    function = Function(row[0], Settings(*row[1]), row[2])
+    function = Function(row[0], FunctionRunSettings(*row[1]), row[2])
     function.revision, function.deleted, function.counts = row[3], row[4], list(row[5])
     function.demands, function.lines = row[6], row[7]
     if len(row) > 8:
@@ -130,9 +135,11 @@ def decode_function(body: bytes) -> Function:
     return function
 
 
-def rules_of(row: tuple[Any, ...]) -> Rules:
+def rules_of(row: tuple[Any, ...]) -> RunSchedulingRules:
     """Rules as a command or a record has them."""
-    rules = Rules(*row)._replace(cancel_on=tuple([CancelOn(*each) for each in row[8]]))
+    rules = RunSchedulingRules(*row)._replace(
+        cancel_on=tuple([CancelOnEventRule(*each) for each in row[8]])
+    )
     return NO_RULES if rules == NO_RULES else rules
 
 

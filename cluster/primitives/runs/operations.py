@@ -35,7 +35,7 @@ from flo.wire.messages import run as wire
 from flo.wire.messages.run_edits import EDITED
 from flo.wire.messages.run_ids import slot_of_id
 from flo.wire.registry import OPS
-from flo.wire.run_terms import ITEMS_MAX, Next
+from flo.wire.run_terms import ITEMS_MAX, NextRunAction
 from flo.wire.runs import run_ops as ops
 from flo.wire.runs import run_shapes as shapes
 from flo.wire.runs import workflow_ops
@@ -48,11 +48,11 @@ if TYPE_CHECKING:
     from cluster.primitives.runs.layouts import Fields
     from cluster.primitives.view import Result
     from flo.wire.messages.core import Result as WireResult
-    from flo.wire.shapes import Answer, Record
+    from flo.wire.shapes import Answer, NamedTupleShape
     from flo.wire.status import Refusal
 
-_FAIL: Final = int(Next.FAIL)
-_CONTINUE: Final = int(Next.CONTINUE)
+_FAIL: Final = int(NextRunAction.FAIL)
+_CONTINUE: Final = int(NextRunAction.CONTINUE)
 
 
 def run_due(context: Context, run_id: bytes) -> None:
@@ -87,10 +87,10 @@ def _hear(context: Context, command: Fields) -> Result:
     return _with_posts(context, messages.hear(context, command))
 
 
-class _MessageConverter:
+class _WireMessageConverter:
     """Between the messages of an operation, and its arguments and results."""
 
-    def __init__(self, request: Record, answer: Answer, later: int) -> None:
+    def __init__(self, request: NamedTupleShape, answer: Answer, later: int) -> None:
         """The last `later` fields of the request are no arguments."""
         names = request.names[: len(request.names) - later]
         self.kept = [at for at, name in enumerate(names) if name not in ("slot", "wait_ms")]
@@ -120,9 +120,11 @@ def _plain(field: object) -> object:
     return field
 
 
-def _operation(code: int, request: Record, answer: Answer, run: Callable[..., Result]) -> Operation:
+def _operation(
+    code: int, request: NamedTupleShape, answer: Answer, run: Callable[..., Result]
+) -> Operation:
     """Without the later fields of the request."""
-    translation = _MessageConverter(request, answer, len(request.defaults))
+    translation = _WireMessageConverter(request, answer, len(request.defaults))
     return Operation(
         code,
         "read" if OPS[code].kind == "read" else "write",
@@ -136,8 +138,10 @@ def _operation(code: int, request: Record, answer: Answer, run: Callable[..., Re
     )
 
 
-def _with_later_fields(plain: Operation, code: int, request: Record, answer: Answer) -> Operation:
-    translation = _MessageConverter(request, answer, 0)
+def _with_later_fields(
+    plain: Operation, code: int, request: NamedTupleShape, answer: Answer
+) -> Operation:
+    translation = _WireMessageConverter(request, answer, 0)
     return plain._replace(
         code=code,
         layout=tuple([request.shapes[at] for at in translation.kept]),
@@ -173,7 +177,7 @@ def _end_topics(args: Sequence[Any]) -> Topics:
     return (ENDED + args[1],)
 
 
-def _refuse_report(body: wire.RunReport) -> Refusal | None:
+def _refuse_report(body: wire.RunTaskReport) -> Refusal | None:
     if not body.task and (body.steps or body.posts or body.abandoned):
         return malformed(
             "a worker's report that contains steps or outbox writes must include its task number"
@@ -190,7 +194,7 @@ def _refuse_report(body: wire.RunReport) -> Refusal | None:
     return delivery.refuse_posts(body.posts) if body.posts else None
 
 
-def _report_arguments(body: wire.RunReport) -> Arguments:
+def _report_arguments(body: wire.RunTaskReport) -> Arguments:
     fields: Fields = body
     if not (body.steps or body.notes or body.posts):
         return fields[:]
@@ -214,13 +218,13 @@ def _engine_topics(args: Sequence[Any]) -> Topics:
     return b"tengine%d" % args[3], b"lengine%d" % args[3], ENGINE_TOPIC
 
 
-def _refuse_system(body: engine.SystemCommit) -> Refusal | None:
+def _refuse_system(body: engine.SystemKeysCommit) -> Refusal | None:
     if any(0 in each.key for each in body.expected) or any(0 in each.key for each in body.writes):
         return malformed("a system key contains a NUL byte")
     return delivery.refuse_posts(body.posts)
 
 
-def _system_arguments(body: engine.SystemCommit) -> Arguments:
+def _system_arguments(body: engine.SystemKeysCommit) -> Arguments:
     return body.namespace, _plain(body.expected), _plain(body.writes), delivery.to_posts(body.posts)
 
 
@@ -279,7 +283,7 @@ RUN_OPERATIONS = (
         empty=wire.RunDetails(None), waits_for=_change_topics
     ),
     _operation(ops.AWAIT, shapes.AWAIT, shapes.END, reads.get_end)._replace(
-        empty=wire.RunEnd(None), waits_for=_end_topics
+        empty=wire.RunAwaitResult(None), waits_for=_end_topics
     ),
     _LIST,
 )
@@ -311,7 +315,7 @@ _OF_ENGINE = (
         lists_at=(6, 7),
     ),
     _operation(ops.SYSTEM_READ, shapes.SYSTEM_READ, shapes.SYSTEM_ROWS, system.read)._replace(
-        empty=engine.SystemRows(None), waits_for=system.topics
+        empty=engine.SystemKeyPage(None), waits_for=system.topics
     ),
     _operation(ops.NOTES, shapes.NOTES, shapes.NOTE_PAGE, reads.get_notes),
     _operation(ops.EVENT_PATHS, shapes.EVENT_PATHS, shapes.PATHS, event_listeners.read_paths),

@@ -43,7 +43,7 @@ from flo.wire.messages.run_edits import (
     encode_edited,
 )
 from flo.wire.phrases import STEP_PATCHED
-from flo.wire.run_terms import NAME_BYTES_MAX, Order, StepKind, StepStatus
+from flo.wire.run_terms import NAME_BYTES_MAX, RunControlAction, StepKind, StepStatus
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
@@ -56,19 +56,25 @@ def order(context: Context, command: Fields) -> Result:
     run = find_run(context.txn, namespace, run_id)
     if run is None:
         return refusals.no_run(run_id)
-    if what == Order.RETRY:
+    if what == RunControlAction.RETRY:
         return _retry(context, run, number)
-    if what == Order.PATCH:
+    if what == RunControlAction.PATCH:
         return _patch(context, run, number, data)
-    if what == Order.EDIT:
+    if what == RunControlAction.EDIT:
         return _edit(context, run, number, data)
-    if what == Order.DELETE:
+    if what == RunControlAction.DELETE:
         return _delete(context, run)
-    if what == Order.UNBLOCK or (what == Order.RESUME and run.blocked and not run.paused):
-        return _unblock(context, run, data[:NAME_BYTES_MAX] if what == Order.UNBLOCK else b"")
-    if run.has_ended or (what != Order.CANCEL and run.paused == (what == Order.PAUSE)):
+    if what == RunControlAction.UNBLOCK or (
+        what == RunControlAction.RESUME and run.blocked and not run.paused
+    ):
+        return _unblock(
+            context, run, data[:NAME_BYTES_MAX] if what == RunControlAction.UNBLOCK else b""
+        )
+    if run.has_ended or (
+        what != RunControlAction.CANCEL and run.paused == (what == RunControlAction.PAUSE)
+    ):
         return 0, False, run.state
-    if what == Order.CANCEL:
+    if what == RunControlAction.CANCEL:
         note(context, run, b"cancelled", data)
         stopping.stop(context, run, CANCELLED, data or b"the run was cancelled")
     else:

@@ -21,7 +21,7 @@ from flo.wire.runs.run_ops import RULE, START
 
 if TYPE_CHECKING:
     from cluster.primitives.runs.layouts import Fields
-    from cluster.state.context import BaseContext
+    from cluster.state.context import BaseStateMachineContext
     from cluster.state.store import ReadTransaction, WriteTransaction
 
 POSTED: Final = b"o"
@@ -88,7 +88,9 @@ class PartitionOutbox:
         home = stream_home(name) if code == STREAM_APPEND else name
         return partition_of(namespace, home, self.partition_count)
 
-    def add(self, context: BaseContext, post: Fields, *, can_wait: bool = False) -> None:
+    def add(
+        self, context: BaseStateMachineContext, post: Fields, *, can_wait: bool = False
+    ) -> None:
         """Leaves a post behind. One that `can_wait` may be overtaken by later ones: in an entry
         without capacity it becomes a row even for this partition, which ends chain reactions."""
         target = self.target_of(post)

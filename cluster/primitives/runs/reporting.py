@@ -36,7 +36,7 @@ from cluster.primitives.runs.taking import is_of_task, release
 from flo.wire.crc import crc32
 from flo.wire.messages.outcomes import RetryBackoff
 from flo.wire.messages.run_sagas import encode_stop
-from flo.wire.run_terms import BLOCKED, Next
+from flo.wire.run_terms import BLOCKED, NextRunAction
 from flo.wire.runs.run_ops import START
 
 if TYPE_CHECKING:
@@ -44,13 +44,13 @@ if TYPE_CHECKING:
     from cluster.primitives.runs.layouts import Fields
     from cluster.state.commands import Result
 
-_GO_ON: Final = int(Next.GO_ON)
-_WAIT: Final = int(Next.WAIT)
-_RELEASE: Final = int(Next.RELEASE)
-_COMPLETE: Final = int(Next.COMPLETE)
-_FAIL: Final = int(Next.FAIL)
-_CANCEL: Final = int(Next.CANCEL)
-_CONTINUE: Final = int(Next.CONTINUE)
+_GO_ON: Final = int(NextRunAction.GO_ON)
+_WAIT: Final = int(NextRunAction.WAIT)
+_RELEASE: Final = int(NextRunAction.RELEASE)
+_COMPLETE: Final = int(NextRunAction.COMPLETE)
+_FAIL: Final = int(NextRunAction.FAIL)
+_CANCEL: Final = int(NextRunAction.CANCEL)
+_CONTINUE: Final = int(NextRunAction.CONTINUE)
 _CHECKSUM: Final = 1 << 32
 """Marks a checksum in the place of a report's number."""
 

@@ -17,8 +17,8 @@ from cluster.state.store import Table
 from flo.wire.messages.export_runs import TIME_MS_MAX
 from flo.wire.messages.run import bytes_of_origin
 from flo.wire.messages.run_ids import format_id
-from flo.wire.messages.run_rules import Rules, Settings
-from flo.wire.run_terms import Define
+from flo.wire.messages.run_rules import FunctionRunSettings, RunSchedulingRules
+from flo.wire.run_terms import FunctionDefineMode
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
@@ -38,13 +38,15 @@ def rule(context: Context, command: Fields) -> Result:
     return _define(context, command[4], command[6:10], rules_of(command[10]))
 
 
-def _define(context: Context, namespace: bytes, definition: Fields, rules: Rules) -> Result:
+def _define(
+    context: Context, namespace: bytes, definition: Fields, rules: RunSchedulingRules
+) -> Result:
     name, mode, settings, about = definition
     full = function_key(namespace, name)
     function = context.functions.get(context.txn, full)
     if function is not None and function.rules.engine != rules.engine:
         return refusals.OTHER_SERVER
-    if mode == Define.DELETE:
+    if mode == FunctionDefineMode.DELETE:
         if function is None or function.deleted:
             return refusals.no_function(name, b"check its name and namespace")
         function.deleted = True
@@ -52,13 +54,19 @@ def _define(context: Context, namespace: bytes, definition: Fields, rules: Rules
         forget_if_unused(context, full, function)
         return 0, (), False
     if function is None:
-        function = Function(context.new_id().to_bytes(8, "big"), Settings(*settings), about)
+        function = Function(
+            context.new_id().to_bytes(8, "big"), FunctionRunSettings(*settings), about
+        )
         function.rules = rules
         context.functions.create(context.txn, full, function)
         if rules.engine:
             system.call_engine(context.txn)
-    elif mode == Define.REPLACE or function.deleted:
-        function.settings, function.about, function.deleted = Settings(*settings), about, False
+    elif mode == FunctionDefineMode.REPLACE or function.deleted:
+        function.settings, function.about, function.deleted = (
+            FunctionRunSettings(*settings),
+            about,
+            False,
+        )
         limit, function.rules = function.rules.concurrency, rules
         function.revision += 1
         context.functions.changed(full, function)

@@ -14,7 +14,7 @@ from flo.wire.messages.run_sagas import (
     COMPENSATES,
     ROLLBACK,
     ROLLED_BACK,
-    StopMemo,
+    SagaAbortState,
     decode_stop,
     encode_stop,
 )
@@ -41,17 +41,17 @@ def set_memo(context: Context, run: Run, rest: bytes) -> None:
     run.memo_bytes = len(memo)
 
 
-def stop_of(context: Context, run: Run) -> StopMemo | None:
+def stop_of(context: Context, run: Run) -> SagaAbortState | None:
     """None unless the run was stopped, and ends after its rollback."""
     memo = _memo(context, run)
     return decode_stop(memo) if memo else None
 
 
-def ask(context: Context, run: Run, state: int, error: bytes) -> StopMemo | None:
+def ask(context: Context, run: Run, state: int, error: bytes) -> SagaAbortState | None:
     """Marks a run as stopped, if it has compensations and was not stopped before."""
     if _memo(context, run) != COMPENSATES:
         return None
-    asked = StopMemo(state, False, error[:TEXT_BYTES_MAX])
+    asked = SagaAbortState(state, False, error[:TEXT_BYTES_MAX])
     set_memo(context, run, encode_stop(asked))
     run.run_end_ms = 0
     if run.listens:
@@ -76,7 +76,7 @@ def stop(context: Context, run: Run, state: int, error: bytes) -> None:
     save(context, run)
 
 
-def begin(context: Context, run: Run, asked: StopMemo) -> None:
+def begin(context: Context, run: Run, asked: SagaAbortState) -> None:
     """Makes a stopped run ready for its rollback. It has no task, or its task is over."""
     first = (ROLLBACK, b"rollback", _VALUE, steps.DONE, asked.error, None, b"", False)
     has_no_room = bool(refusals.excess(run, steps.bytes_of_step(first), steps=1))
@@ -86,7 +86,7 @@ def begin(context: Context, run: Run, asked: StopMemo) -> None:
     while run.waits:
         steps.end_first_wait(context, run, _CUT)
     steps.add_step(context, run, first)
-    set_memo(context, run, encode_stop(StopMemo(asked.state, True, asked.error)))
+    set_memo(context, run, encode_stop(SagaAbortState(asked.state, True, asked.error)))
     run.failures = 0
     if run.gate == OUTSIDE:
         flow_control.advance(context, run)

@@ -19,15 +19,15 @@ from flo.wire.runs.run_ops import COMMIT
 if TYPE_CHECKING:
     from cluster.primitives.operation import Arguments
     from cluster.primitives.view import Result
-    from flo.wire.messages.run import Commit
+    from flo.wire.messages.run import KvCommitWithOutbox
     from flo.wire.status import Refusal
 
 
-def _slot(body: Commit) -> int:
+def _slot(body: KvCommitWithOutbox) -> int:
     return body.slot
 
 
-def _refuse_early(body: Commit) -> Refusal | None:
+def _refuse_early(body: KvCommitWithOutbox) -> Refusal | None:
     for key, _ in body.expected:
         if len(body.namespace) + len(key) > KEY_WITH_NAMESPACE_BYTES_MAX or 0 in key:
             return malformed(
@@ -44,7 +44,7 @@ def _refuse_early(body: Commit) -> Refusal | None:
     return refuse_posts(body.posts)
 
 
-def _arguments(body: Commit) -> Arguments:
+def _arguments(body: KvCommitWithOutbox) -> Arguments:
     changes: list[Arguments] = []
     for change in cast("tuple[Any, ...]", body.changes):
         code = OP_OF_REQUEST[type(change)].code

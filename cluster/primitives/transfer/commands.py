@@ -37,9 +37,9 @@ from flo.wire.messages.export import (
     SECTIONS,
     THERE,
     WRITTEN,
+    ExportRowKind,
     Numbered,
     Row,
-    RowKind,
 )
 
 if TYPE_CHECKING:
@@ -58,7 +58,7 @@ def restore(context: Context, command: ImportCommand) -> Result:
     replace = bool(flags & IMPORT_REPLACE)
     outcomes = bytearray()
     for (section, element_kind, _, _), numbered in groupby(rows, key=_object_of):
-        if element_kind == RowKind.MEMBER:
+        if element_kind == ExportRowKind.MEMBER:
             outcomes += bytes(import_members(context, source, list(numbered), replace=replace))
         elif element_kind:
             outcomes += bytes(import_elements(context, source, list(numbered), replace=replace))
@@ -82,7 +82,7 @@ def _import_key(context: Context, numbered: Numbered, *, replace: bool) -> int:
     number, row = numbered
     full = b"\x00".join(cast("tuple[bytes, bytes]", row[1:3]))
     stored = keyspace.get(context.txn, full)
-    if row[0] == RowKind.VERSION:
+    if row[0] == ExportRowKind.VERSION:
         version, created_ms, value = cast("tuple[int, int, bytes]", row[3:6])
         earlier = KeyVersion(version + VERSIONS_APART, created_ms, value, _is_counter(row, 6))
         if stored is not None or not history.restore(context.txn, full, number + 1, earlier):

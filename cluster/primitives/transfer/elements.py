@@ -15,7 +15,15 @@ from cluster.primitives.redis.lists.rows import RIGHT, ListRows
 from cluster.primitives.redis.replies import CommandError
 from cluster.primitives.transfer.marks import ImportProgress, find_mark, put_mark
 from cluster.primitives.transfer.members import id_of, scan_members
-from flo.wire.messages.export import EXISTS, EXPIRED, POSITION, REFUSED, THERE, WRITTEN, RowKind
+from flo.wire.messages.export import (
+    EXISTS,
+    EXPIRED,
+    POSITION,
+    REFUSED,
+    THERE,
+    WRITTEN,
+    ExportRowKind,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -26,10 +34,10 @@ if TYPE_CHECKING:
     from flo.wire.messages.export import Numbered, Place, Row
 
 ROW_KINDS: Final[dict[int, int]] = {
-    ZSET: int(RowKind.MEMBER),
-    HASH: int(RowKind.FIELD),
-    SET: int(RowKind.SET_MEMBER),
-    LIST: int(RowKind.ELEMENT),
+    ZSET: int(ExportRowKind.MEMBER),
+    HASH: int(ExportRowKind.FIELD),
+    SET: int(ExportRowKind.SET_MEMBER),
+    LIST: int(ExportRowKind.ELEMENT),
 }
 """By the kind of the key. The key of a stream has no rows: it goes with its stream."""
 _KEY_KINDS: Final[dict[int, int]] = {row: key for key, row in ROW_KINDS.items()}
@@ -43,7 +51,7 @@ def scan_elements(
     namespace, _, key = full.partition(b"\x00")
     db = Database(txn, namespace, 0, 0, 0)
     if record.kind not in ROW_KINDS:
-        yield (RowKind.KEY, namespace, key), None
+        yield (ExportRowKind.KEY, namespace, key), None
         return
     names: Place = (ROW_KINDS[record.kind], namespace, key)
     for last, fields in _contents(db, key, record, after + b"\x00"):
@@ -105,7 +113,7 @@ def _open(db: Database, key: bytes, kind: int, record: Record | None) -> HashRow
 
 
 def _pair_in(row: Row) -> tuple[bytes, bytes]:
-    return cast(bytes, row[4]), cast(bytes, row[5]) if row[0] == RowKind.FIELD else b""
+    return cast(bytes, row[4]), cast(bytes, row[5]) if row[0] == ExportRowKind.FIELD else b""
 
 
 def _compare(target: HashRows | ListRows, numbered: list[Numbered]) -> list[bool]:

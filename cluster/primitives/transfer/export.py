@@ -36,9 +36,9 @@ from flo.wire.messages.export import (
     MESSAGE_READY,
     QUEUES,
     SECTIONS,
+    ExportRowKind,
     Place,
     Row,
-    RowKind,
 )
 
 if TYPE_CHECKING:
@@ -142,7 +142,7 @@ def _scan_keys(
     start = _BEFORE_KEYS
     if after:
         start = b"\x00".join(cast("tuple[bytes, bytes]", after[1:3]))
-        is_inside = after[0] != RowKind.KEY and scope.has(after)
+        is_inside = after[0] != ExportRowKind.KEY and scope.has(after)
         stored = keyspace.get(txn, start) if is_inside else None
         if stored is not None and after[0] in ELEMENT_KINDS:
             if ROW_KINDS.get(stored.kind) == after[0] and live(stored, stamp_ms) is not None:
@@ -152,7 +152,7 @@ def _scan_keys(
     prefix = scope.prefix
     for full, stored in keyspace.scan(txn, scope.head, start):
         if prefix and not full.partition(b"\x00")[2].startswith(prefix):
-            yield (RowKind.KEY, *full.split(b"\x00")), None
+            yield (ExportRowKind.KEY, *full.split(b"\x00")), None
         else:
             yield from _scan_key(txn, stamp_ms, full, stored, 0)
 
@@ -161,7 +161,7 @@ def _scan_key(
     txn: ReadTransaction, stamp_ms: int, full: bytes, stored: Record, after: int
 ) -> Iterator[Found]:
     namespace, _, key = full.partition(b"\x00")
-    place = (RowKind.KEY, namespace, key)
+    place = (ExportRowKind.KEY, namespace, key)
     if live(stored, stamp_ms) is None:
         yield place, None
         return
@@ -171,7 +171,7 @@ def _scan_key(
         return
     if stored.writes > 1:
         for version, created_ms, value, counter in history.scan_earlier(txn, full, stored, after):
-            earlier = (RowKind.VERSION, namespace, key, version)
+            earlier = (ExportRowKind.VERSION, namespace, key, version)
             yield earlier, (*earlier, created_ms, value, *_COUNTER[counter])
     row = (*place, stored.version, stored.created_ms, stored.expires_at_ms, stored.value)
     yield place, (*row, *_COUNTER[stored.counter])
@@ -186,18 +186,18 @@ def _scan_queue(
     namespace, name, queue = named
     begun = after[0] if after else 0
     if not begun:
-        place: Place = (RowKind.QUEUE, namespace, name)
+        place: Place = (ExportRowKind.QUEUE, namespace, name)
         settings = (queue.delivery, queue.visibility_ms, queue.max_attempts)
         more = () if queue.retries == RETRIES_DEFAULT else queue.retries
         yield place, (*place, *settings, queue.last_sequence, *more)
-    if begun != RowKind.DEDUP:
-        first = cast(int, after[3]) if begun == RowKind.MESSAGE else 0
+    if begun != ExportRowKind.DEDUP:
+        first = cast(int, after[3]) if begun == ExportRowKind.MESSAGE else 0
         for sequence, body in queues.scan_bodies(txn, queue.queue_id, first):
-            place = (RowKind.MESSAGE, namespace, name, sequence)
+            place = (ExportRowKind.MESSAGE, namespace, name, sequence)
             yield place, _message_row(txn, queue, place, body)
-    last = cast(bytes, after[3]) if begun == RowKind.DEDUP else b""
+    last = cast(bytes, after[3]) if begun == ExportRowKind.DEDUP else b""
     for digest, known in dedup.scan_dedups(txn, queue.queue_id, last):
-        place = (RowKind.DEDUP, namespace, name, digest)
+        place = (ExportRowKind.DEDUP, namespace, name, digest)
         is_over = known.until_ms <= stamp_ms and not known.waits
         if is_over or not dedup.is_held(txn, queue, known):
             yield place, None

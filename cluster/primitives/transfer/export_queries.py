@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, cast
 
 from cluster.primitives.transfer.export import ExportScope, export_rows
 from flo.wire.admin.export import pack_place, pack_rows, unpack_place
-from flo.wire.messages.export import ELEMENT_KINDS, RowKind
+from flo.wire.messages.export import ELEMENT_KINDS, ExportRowKind
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 EXPORT = 0xF005
 
-_EXPIRES_AT: dict[object, int] = {RowKind.KEY: 5, **dict.fromkeys(ELEMENT_KINDS, 3)}
+_EXPIRES_AT: dict[object, int] = {ExportRowKind.KEY: 5, **dict.fromkeys(ELEMENT_KINDS, 3)}
 """Index of the expiry time in the rows that have one."""
 
 
@@ -28,7 +28,7 @@ def export(view: ReadView, args: Sequence[object]) -> Result:
     for row in rows:
         if row[0] in _EXPIRES_AT:
             view.check_time(cast(int, row[_EXPIRES_AT[row[0]]]))
-        elif row[0] != RowKind.VERSION:
+        elif row[0] != ExportRowKind.VERSION:
             view.check_timers()
             break
     return 0, pack_rows(rows), None if last is None else pack_place(last)

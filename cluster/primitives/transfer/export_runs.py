@@ -23,7 +23,7 @@ from cluster.state.machine import read_level
 from cluster.state.store import Table
 from flo.wire.admin.export import pack_place, pack_rows, unpack_place
 from flo.wire.messages.engine_terms import ENGINE, home_of
-from flo.wire.messages.export import RowKind
+from flo.wire.messages.export import ExportRowKind
 from flo.wire.messages.export_runs import BEFORE_FUNCTIONS, LAST_PART, OF_POSTS
 from flo.wire.messages.run_rules import row_of_rules
 from flo.wire.routing import partition_of
@@ -43,9 +43,9 @@ _ROW_BYTES: Final = 128
 _NUMBER_MAX: Final = 2**64 - 1
 _ACTION: Final = b"a"
 _LISTS: Final[tuple[tuple[int, bytes], ...]] = (
-    (int(RowKind.RUN_MESSAGE), rows.MESSAGE),
-    (int(RowKind.RUN_NOTE), rows.NOTE),
-    (int(RowKind.RUN_STEP), rows.STEP),
+    (int(ExportRowKind.RUN_MESSAGE), rows.MESSAGE),
+    (int(ExportRowKind.RUN_NOTE), rows.NOTE),
+    (int(ExportRowKind.RUN_STEP), rows.STEP),
 )
 
 
@@ -62,7 +62,7 @@ def export_runs(view: ReadView, args: Sequence[Any]) -> Result:
         if row:
             page.append(row)
         room -= _ROW_BYTES + bytes_of(row)
-        is_inside = place[0] == RowKind.RUN and place[5] != LAST_PART
+        is_inside = place[0] == ExportRowKind.RUN and place[5] != LAST_PART
         if room < (-_WHOLE_BYTES if is_inside else 0):
             return 0, pack_rows(page), pack_place(place)
     return 0, pack_rows(page), None
@@ -73,15 +73,15 @@ def _scan(
 ) -> Iterator[tuple[Fields, Fields]]:
     """Places with their rows. An empty row only counts towards the size of the page."""
     txn = view.txn
-    if after[0] == RowKind.FUNCTION:
+    if after[0] == ExportRowKind.FUNCTION:
         for namespace, name, function in _scan_functions(txn, scope, after):
-            place: Fields = (int(RowKind.FUNCTION), namespace, name)
+            place: Fields = (int(ExportRowKind.FUNCTION), namespace, name)
             if place != after:
                 spread = partition_of(namespace, name, here[1]) != here[0]
                 numbers = (spread, function.deleted, function.revision, *function.settings)
                 yield place, (*place, *map(int, numbers), function.about, *_rules(function))
-        after = (int(RowKind.SYSTEM), b"", b"")
-    if after[0] == RowKind.SYSTEM:
+        after = (int(ExportRowKind.SYSTEM), b"", b"")
+    if after[0] == ExportRowKind.SYSTEM:
         yield from _scan_keys(view, scope, after)
         after = ()
     for namespace, name, function in _scan_functions(txn, scope, after):
@@ -93,9 +93,9 @@ def _scan(
                 begun = part if number == seq and run.id == run_id else b""
                 of: Fields = (namespace, name, number, run.id)
                 for at, kind, fields in scan_parts(txn, run, begun):
-                    yield (int(RowKind.RUN), *of, at), (kind, *of, *fields)
+                    yield (int(ExportRowKind.RUN), *of, at), (kind, *of, *fields)
         if seq < _NUMBER_MAX:
-            yield (int(RowKind.RUN), *names, _NUMBER_MAX, b"", LAST_PART), ()
+            yield (int(ExportRowKind.RUN), *names, _NUMBER_MAX, b"", LAST_PART), ()
 
 
 def _rules(function: Function) -> Fields:
@@ -114,7 +114,7 @@ def _scan_keys(
     start = head + after[1] + b"\x00" + after[2] if after[1] else b""
     for full, record in keyspace.scan(view.txn, wanted, start):
         namespace, _, key = full[len(head) :].partition(b"\x00")
-        place: Fields = (int(RowKind.SYSTEM), namespace, key)
+        place: Fields = (int(ExportRowKind.SYSTEM), namespace, key)
         is_wanted = home_of(key) is not None and key.startswith(scope.prefix[len(_ACTION) :])
         if is_wanted and namespace != ENGINE and live(record, view.stamp_ms) is not None:
             yield place, (*place, record.expires_at_ms, record.value)
@@ -165,7 +165,7 @@ def scan_parts(txn: ReadTransaction, run: Run, after: bytes) -> Iterator[tuple[b
     after = after.removesuffix(created) if after.endswith(created) else b""
     birth = rows.need(txn, run, rows.BIRTH)
     if not after:
-        yield b"\x00" + created, int(RowKind.RUN), _head(txn, run, birth)
+        yield b"\x00" + created, int(ExportRowKind.RUN), _head(txn, run, birth)
     for kind, prefix in _LISTS:
         rank = bytes((kind,))
         if rank < after[:1]:
@@ -174,7 +174,7 @@ def scan_parts(txn: ReadTransaction, run: Run, after: bytes) -> Iterator[tuple[b
         for place, row in rows.scan(txn, run, prefix, start):
             more: Fields = (_pooled(txn, run, place, row),) if prefix == rows.STEP else ()
             yield rank + place + created, kind, row + more
-    yield LAST_PART, int(RowKind.RUN_INPUT), birth[:1] + birth[rows.ORIGIN_AT :]
+    yield LAST_PART, int(ExportRowKind.RUN_INPUT), birth[:1] + birth[rows.ORIGIN_AT :]
 
 
 def _pooled(txn: ReadTransaction, run: Run, place: bytes, row: Fields) -> int:

@@ -30,9 +30,9 @@ from flo.wire.messages.export import (
     ENTRY_DUE,
     ENTRY_LEASED,
     ENTRY_PARKED,
+    ExportRowKind,
     Place,
     Row,
-    RowKind,
 )
 from flo.wire.messages.outcomes import RetryBackoff
 
@@ -62,24 +62,24 @@ def scan_stream(
     place: Place
     full = object_key(STREAM_KIND, namespace, name)
     if is_hidden(txn, full, stream, stamp_ms):
-        yield (RowKind.STREAM, namespace, name), None
+        yield (ExportRowKind.STREAM, namespace, name), None
         return
     begun = after[0] if after else 0
     if not begun:
-        place = (RowKind.STREAM, namespace, name)
+        place = (ExportRowKind.STREAM, namespace, name)
         bounds = (stream.max_len, stream.max_age_ms, stream.max_bytes)
         expiry = [key_of(txn, full).expires_at_ms] if stream.has_key else []
         yield place, (*place, stream.partitions, *bounds, stream.last, *expiry)
-    if begun in (0, RowKind.STREAM, RowKind.RECORD):
-        start = next_id(cast("Id", after[3])) if begun == RowKind.RECORD else FIRST_ID
+    if begun in (0, ExportRowKind.STREAM, ExportRowKind.RECORD):
+        start = next_id(cast("Id", after[3])) if begun == ExportRowKind.RECORD else FIRST_ID
         for row in scan_records(txn, stream, start):
-            record = (RowKind.RECORD, namespace, name, row.id)
+            record = (ExportRowKind.RECORD, namespace, name, row.id)
             headers = decode_headers(row.headers)
             yield record, (*record, row.partition, row.key_hash, headers, row.payload)
         after = ()
     for group_name, group in _scan_groups(txn, stream, after):
         inside = after if after[3:4] == (group_name,) else ()
-        place = (RowKind.GROUP, namespace, name, group_name)
+        place = (ExportRowKind.GROUP, namespace, name, group_name)
         if not inside:
             yield place, (*place, *_settings(group))
         yield from _scan_group(txn, stream, group, (namespace, name, group_name), inside)
@@ -121,14 +121,14 @@ def _scan_group(
     place: Place
     prefix = groups.group_prefix(stream.stream_id, group.group_id)
     begun = after[0] if after else 0
-    if begun != RowKind.PENDING:
-        last = cast(bytes, after[4]) if begun == RowKind.CONSUMER else b""
+    if begun != ExportRowKind.PENDING:
+        last = cast(bytes, after[4]) if begun == ExportRowKind.CONSUMER else b""
         for consumer, member in scan_members(txn, prefix, last):
-            place = (RowKind.CONSUMER, *names, consumer)
+            place = (ExportRowKind.CONSUMER, *names, consumer)
             yield place, (*place, member.seen_ms) if member.joined else None
-    start = next_id(cast("Id", after[4])) if begun == RowKind.PENDING else FIRST_ID
+    start = next_id(cast("Id", after[4])) if begun == ExportRowKind.PENDING else FIRST_ID
     for of, entry in _scan_pending(txn, group, prefix, max(start, stream.first)):
-        place = (RowKind.PENDING, *names, of)
+        place = (ExportRowKind.PENDING, *names, of)
         if is_gone(txn, stream, of):
             yield place, None
             continue

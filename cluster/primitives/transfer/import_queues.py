@@ -23,9 +23,9 @@ from flo.wire.messages.export import (
     REFUSED,
     THERE,
     WRITTEN,
+    ExportRowKind,
     Numbered,
     Row,
-    RowKind,
 )
 from flo.wire.messages.outcomes import RetryBackoff
 
@@ -42,7 +42,7 @@ def import_queue(
     queue = context.queues.get(context.txn, full)
     mark = None if queue is None else find_mark(context.txn, queue.queue_id, source)
     if queue is None or mark is None:
-        if kind != RowKind.QUEUE:
+        if kind != ExportRowKind.QUEUE:
             return [REFUSED if queue is None else LEFT] * len(numbered)
         if queue is not None:
             if not replace:
@@ -69,9 +69,9 @@ def _give_up(context: Context, queue: Queue, names: tuple[bytes, bytes]) -> None
 
 
 def _import_row(context: Context, full: bytes, queue: Queue, row: Row) -> int:
-    if row[0] == RowKind.MESSAGE:
+    if row[0] == ExportRowKind.MESSAGE:
         return _import_message(context, full, queue, row)
-    if row[0] == RowKind.DEDUP:
+    if row[0] == ExportRowKind.DEDUP:
         return _import_dedup(context, queue, row)
     queue.delivery, queue.visibility_ms, queue.max_attempts, queue.last_sequence = cast(
         "tuple[int, int, int, int]", row[3:7]

@@ -27,16 +27,16 @@ from cluster.primitives.transfer.rebuild_run import rebuild
 from cluster.state.checksum import seal, unseal
 from cluster.state.packing import pack, unpack
 from cluster.state.store import Table
-from flo.wire.messages.export import EXISTS, EXPIRED, REFUSED, THERE, WRITTEN, RowKind
+from flo.wire.messages.export import EXISTS, EXPIRED, REFUSED, THERE, WRITTEN, ExportRowKind
 from flo.wire.messages.export_runs import (
     BYTES_MAX,
     RULES_AT,
-    WholeRun,
+    AssembledExportedRun,
     needs_engine,
     needs_history,
     needs_origins,
 )
-from flo.wire.messages.run import Settings
+from flo.wire.messages.run import FunctionRunSettings
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
@@ -63,11 +63,11 @@ def restore_runs(context: Context, command: Fields) -> Result:
     marks = _marks_of(source)
     outcomes: list[int] = []
     for number, row in numbered:
-        if row[0] == RowKind.FUNCTION:
+        if row[0] == ExportRowKind.FUNCTION:
             outcomes.append(_import_function(context, marks, row, replace=bool(replace)))
-        elif row[0] == RowKind.SYSTEM:
+        elif row[0] == ExportRowKind.SYSTEM:
             outcomes.append(_import_key(context, row, replace=bool(replace)))
-        elif row[0] == RowKind.RUN_INPUT:
+        elif row[0] == ExportRowKind.RUN_INPUT:
             whole = _collect(context, marks, number, row)
             outcomes.append(REFUSED if whole is None else _import_run(context, marks, whole))
         else:
@@ -95,7 +95,7 @@ def finish_runs(context: Context, source: int) -> bool:
 
 def _import_function(context: Context, marks: bytes, row: Fields, *, replace: bool) -> int:
     _, namespace, name, _, deleted, revision = row[:6]
-    settings, about = Settings(*row[6:13])._replace(counts_all=bool(row[13])), row[14]
+    settings, about = FunctionRunSettings(*row[6:13])._replace(counts_all=bool(row[13])), row[14]
     ruled = [bool(each) if at in _FLAGS else each for at, each in enumerate(row[RULES_AT:])]
     rules = rules_of(tuple(ruled)) if ruled else NO_RULES
     full = function_key(namespace, name)
@@ -146,7 +146,9 @@ def _delete_function(context: Context, mark: Fields) -> None:
         forget_if_unused(context, full, function)
 
 
-def _collect(context: Context, marks: bytes, count: int, last: Fields) -> WholeRun | None:
+def _collect(
+    context: Context, marks: bytes, count: int, last: Fields
+) -> AssembledExportedRun | None:
     """Takes the earlier parts of a run out of META; None if they are not those of a valid run."""
     parts: list[Fields] = []
     room = BYTES_MAX
@@ -158,13 +160,13 @@ def _collect(context: Context, marks: bytes, count: int, last: Fields) -> WholeR
         context.txn.delete(Table.META, key)
         parts.append(_decode(key, stored))
         room -= bytes_of(parts[-1][5:])
-    if not parts or parts[0][0] != RowKind.RUN:
+    if not parts or parts[0][0] != ExportRowKind.RUN:
         return None
-    whole = WholeRun([*parts, last])
+    whole = AssembledExportedRun([*parts, last])
     return None if whole.flaw() else whole
 
 
-def _import_run(context: Context, marks: bytes, whole: WholeRun) -> int:
+def _import_run(context: Context, marks: bytes, whole: AssembledExportedRun) -> int:
     run_key, present = place_run(context.txn, whole.namespace, whole.id, context.level)
     key, outcome = marks + _RUN + (run_key if present is None else present.key), THERE
     if present is not None:

@@ -46,9 +46,9 @@ from flo.wire.messages.export import (
     REFUSED,
     THERE,
     WRITTEN,
+    ExportRowKind,
     Numbered,
     Row,
-    RowKind,
 )
 from flo.wire.messages.group import GroupMode
 from flo.wire.messages.outcomes import RetryBackoff
@@ -70,7 +70,7 @@ def import_stream(
     stream = live_stream(context, full)
     mark = None if stream is None else find_mark(context.txn, stream.stream_id, source)
     if stream is None or mark is None:
-        if kind != RowKind.STREAM:
+        if kind != ExportRowKind.STREAM:
             noted = find_mark(context.txn, _name_id(full), source)
             missing = REFUSED if noted is None else noted.number
             return [missing if stream is None else LEFT] * len(numbered)
@@ -139,11 +139,11 @@ class _StreamImport:
             return THERE
         self._mark = self._mark._replace(number=number + 1)
         match row[0]:
-            case RowKind.STREAM:
+            case ExportRowKind.STREAM:
                 return self._set(row)
-            case RowKind.RECORD:
+            case ExportRowKind.RECORD:
                 return self._append(row)
-            case RowKind.GROUP:
+            case ExportRowKind.GROUP:
                 return self._make_group(row)
             case _:
                 return self._add_to_group(row)
@@ -229,7 +229,7 @@ class _StreamImport:
             if work.group.group_id != self._mark.group_id:
                 return LEFT
             self._group = work
-        if row[0] == RowKind.CONSUMER:
+        if row[0] == ExportRowKind.CONSUMER:
             consumer, seen_ms = cast("tuple[bytes, int]", row[4:])
             work.set_joined(consumer, joined=True)
             work.saw(consumer, seen_ms)

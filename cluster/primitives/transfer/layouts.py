@@ -29,9 +29,9 @@ from flo.wire.messages.export import (
     IMPORT_FINISH,
     IMPORT_NUMBER_MAX,
     IMPORT_REPLACE,
+    ExportRowKind,
     Numbered,
     Row,
-    RowKind,
     needs_types,
 )
 from flo.wire.messages.group import GroupMode
@@ -92,60 +92,60 @@ _HEADERS = ListOf((_TEXT, _TEXT), 1024)
 """Higher than the limit of an append, since each dead-lettering adds some."""
 
 _ROWS: dict[object, Layout] = {
-    int(RowKind.VERSION): (*_NAMES, _NUMBER, _NUMBER, VALUE),
-    int(RowKind.KEY): (*_NAMES, _NUMBER, _NUMBER, Number(0, TTL_MS_MAX), VALUE),
-    int(RowKind.QUEUE): (
+    int(ExportRowKind.VERSION): (*_NAMES, _NUMBER, _NUMBER, VALUE),
+    int(ExportRowKind.KEY): (*_NAMES, _NUMBER, _NUMBER, Number(0, TTL_MS_MAX), VALUE),
+    int(ExportRowKind.QUEUE): (
         *(*_NAMES, Number(0, DELIVERY_CONSUME), Number(1, 2**32 - 1), Number(1, 2**16 - 1)),
         _NUMBER,
     ),
-    int(RowKind.MESSAGE): (
+    int(ExportRowKind.MESSAGE): (
         *(*_NAMES, Number(1, IMPORT_NUMBER_MAX), Number(0, 3), _NUMBER, _NUMBER, _DELIVERIES),
         *(Number(0, 255), _NUMBER, VALUE),
     ),
-    int(RowKind.DEDUP): (*_NAMES, Bytes(16), U64, _NUMBER),
-    int(RowKind.STREAM): (*_NAMES, Number(0, STREAM_PARTITIONS_MAX), U64, _NUMBER, U64, _ID),
-    int(RowKind.RECORD): (*_NAMES, _ID, U16, U32, _HEADERS, VALUE),
-    int(RowKind.GROUP): (
+    int(ExportRowKind.DEDUP): (*_NAMES, Bytes(16), U64, _NUMBER),
+    int(ExportRowKind.STREAM): (*_NAMES, Number(0, STREAM_PARTITIONS_MAX), U64, _NUMBER, U64, _ID),
+    int(ExportRowKind.RECORD): (*_NAMES, _ID, U16, U32, _HEADERS, VALUE),
+    int(ExportRowKind.GROUP): (
         *(*_NAMES, _GROUP, Number(0, max(GroupMode)), U32, Number(0, 255), U16),
         *(Number(1, 2**16 - 1), _ID, _NUMBER, _GROUP),
     ),
-    int(RowKind.CONSUMER): (*_NAMES, _GROUP, _GROUP, _NUMBER),
-    int(RowKind.PENDING): (
+    int(ExportRowKind.CONSUMER): (*_NAMES, _GROUP, _GROUP, _NUMBER),
+    int(ExportRowKind.PENDING): (
         *(*_NAMES, _GROUP, _ID, Number(0, 3), OPTIONAL_U64, _DELIVERIES, _NUMBER, _GROUP),
     ),
 }
 
 _MORE: dict[object, Layout] = {
-    int(RowKind.QUEUE): (U32, U32),
-    int(RowKind.MESSAGE): (_DELIVERIES, Bytes(16)),
-    int(RowKind.DEDUP): (Number(1, 1),),
-    int(RowKind.GROUP): (U32, U32),
-    int(RowKind.PENDING): (_DELIVERIES, Number(0, 1), Number(0, 1)),
+    int(ExportRowKind.QUEUE): (U32, U32),
+    int(ExportRowKind.MESSAGE): (_DELIVERIES, Bytes(16)),
+    int(ExportRowKind.DEDUP): (Number(1, 1),),
+    int(ExportRowKind.GROUP): (U32, U32),
+    int(ExportRowKind.PENDING): (_DELIVERIES, Number(0, 1), Number(0, 1)),
 }
 """Fields at the end of rows from level 5 on. They are left out if all have their defaults."""
 
 _COUNTERS: dict[object, Layout] = {
-    int(RowKind.VERSION): (Number(0, 1),),
-    int(RowKind.KEY): (Number(0, 1),),
+    int(ExportRowKind.VERSION): (Number(0, 1),),
+    int(ExportRowKind.KEY): (Number(0, 1),),
 }
 """The same from level 6 on."""
 
 _ALL_ROWS: dict[object, Layout] = {
     **_ROWS,
-    int(RowKind.MEMBER): (*_NAMES, Number(0, TTL_MS_MAX), Bytes(8), VALUE),
+    int(ExportRowKind.MEMBER): (*_NAMES, Number(0, TTL_MS_MAX), Bytes(8), VALUE),
 }
 """The rows from level 8 on."""
 
 _EXPIRES = Number(0, TTL_MS_MAX)
 _TYPE_ROWS: dict[object, Layout] = {
     **_ALL_ROWS,
-    int(RowKind.FIELD): (*_NAMES, _EXPIRES, VALUE, VALUE),
-    int(RowKind.SET_MEMBER): (*_NAMES, _EXPIRES, VALUE),
-    int(RowKind.ELEMENT): (*_NAMES, _EXPIRES, Number(-(2**63), 2**63 - 1), VALUE),
-    int(RowKind.RECORD): (*_NAMES, _ID, U16, U32, ListOf((VALUE, VALUE), 1024), VALUE),
+    int(ExportRowKind.FIELD): (*_NAMES, _EXPIRES, VALUE, VALUE),
+    int(ExportRowKind.SET_MEMBER): (*_NAMES, _EXPIRES, VALUE),
+    int(ExportRowKind.ELEMENT): (*_NAMES, _EXPIRES, Number(-(2**63), 2**63 - 1), VALUE),
+    int(ExportRowKind.RECORD): (*_NAMES, _ID, U16, U32, ListOf((VALUE, VALUE), 1024), VALUE),
 }
 """The rows from level 12 on."""
-_TYPE_MORE: dict[object, Layout] = {**_MORE, **_COUNTERS, int(RowKind.STREAM): (_EXPIRES,)}
+_TYPE_MORE: dict[object, Layout] = {**_MORE, **_COUNTERS, int(ExportRowKind.STREAM): (_EXPIRES,)}
 
 
 def first_fields(row: Row) -> Row:
@@ -157,7 +157,7 @@ def import_code(rows: tuple[Numbered, ...]) -> int:
     """The command that can import these rows."""
     if any(needs_types(row) for _, row in rows):
         return IMPORT_TYPES
-    if any(row[0] == RowKind.MEMBER for _, row in rows):
+    if any(row[0] == ExportRowKind.MEMBER for _, row in rows):
         return IMPORT_MEMBERS
     code = IMPORT
     for _, row in rows:

@@ -17,13 +17,13 @@ from flo.wire.run_terms import HISTORY_MAX, NOTES_MAX, TIMELINE_MAX
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
-    from flo.wire.messages.export_runs import WholeRun
+    from flo.wire.messages.export_runs import AssembledExportedRun
 
 _TASKS_APART: Final = 1_000_000_000
 """New tasks get numbers far from those that workers of the exported cluster may still hold."""
 
 
-def rebuild(context: Context, whole: WholeRun, run_key: bytes) -> bool:
+def rebuild(context: Context, whole: AssembledExportedRun, run_key: bytes) -> bool:
     """Writes a run without a flaw whose key is free; false if its function cannot have it."""
     txn, head, run = context.txn, whole.head, _record_of(whole, run_key)
     full = function_key(run.namespace, run.function)
@@ -66,7 +66,7 @@ def rebuild(context: Context, whole: WholeRun, run_key: bytes) -> bool:
     return True
 
 
-def _record_of(whole: WholeRun, key: bytes) -> Run:
+def _record_of(whole: AssembledExportedRun, key: bytes) -> Run:
     head, run = whole.head, Run(key)
     run.namespace, run.function, run.holder = whole.namespace, whole.function, head.worker
     run.state = READY if head.state == HELD else head.state
@@ -81,7 +81,7 @@ def _record_of(whole: WholeRun, key: bytes) -> Run:
     return run
 
 
-def _write_notes(context: Context, run: Run, whole: WholeRun) -> None:
+def _write_notes(context: Context, run: Run, whole: AssembledExportedRun) -> None:
     has_edits = context.level >= HISTORY and not run.by_engine
     kept = HISTORY_MAX if run.by_engine else TIMELINE_MAX if has_edits else NOTES_MAX
     for number, note in enumerate(whole.notes):
@@ -93,7 +93,7 @@ def _write_notes(context: Context, run: Run, whole: WholeRun) -> None:
         run.notes += 1
 
 
-def _write_steps(context: Context, run: Run, whole: WholeRun) -> None:
+def _write_steps(context: Context, run: Run, whole: AssembledExportedRun) -> None:
     """The ended steps keep their order, which is numbered anew, without gaps."""
     for _, number in sorted([(each.order, at) for at, each in enumerate(whole.steps)]):
         stored = whole.steps[number]
@@ -108,7 +108,7 @@ def _write_steps(context: Context, run: Run, whole: WholeRun) -> None:
             step.write(context.txn, run)
 
 
-def _write_messages(context: Context, run: Run, whole: WholeRun) -> None:
+def _write_messages(context: Context, run: Run, whole: AssembledExportedRun) -> None:
     for name, data in whole.messages:
         receiver = steps.find_receiver(context.txn, run, name)
         if receiver is None:

@@ -8,7 +8,7 @@ from cluster.primitives.transfer.layouts import ImportRowField
 from cluster.state.fields import U8, U32, U64, Bytes, Layout, ListOf, Number, SequenceOf
 from flo.wire import run_terms as terms
 from flo.wire.limits import IMPORT_ROWS_MAX, NAMESPACE_BYTES_MAX, TTL_MS_MAX
-from flo.wire.messages.export import IMPORT_REPLACE, RowKind
+from flo.wire.messages.export import IMPORT_REPLACE, ExportRowKind
 from flo.wire.messages.export_runs import COUNT_MAX, PARTS_MAX, SEQ_MAX, TIME_MS_MAX
 from flo.wire.messages.run_edits import EDITED_BYTES_MAX
 from flo.wire.messages.run_rules import FIRST_RULES
@@ -33,8 +33,8 @@ _NAMES: Layout = (U8, Blob(1, NAMESPACE_BYTES_MAX), _NAME)
 _PART: Layout = (*_NAMES, Number(0, SEQ_MAX), RUN)
 
 _ROWS: dict[object, Layout] = {
-    int(RowKind.FUNCTION): (*_NAMES, _BIT, _BIT, _COUNT, *SETTINGS.shapes[:-1], _BIT, _TEXT),
-    int(RowKind.RUN): (
+    int(ExportRowKind.FUNCTION): (*_NAMES, _BIT, _BIT, _COUNT, *SETTINGS.shapes[:-1], _BIT, _TEXT),
+    int(ExportRowKind.RUN): (
         *(*_PART, Number(0, int(terms.RunState.TIMED_OUT)), _BIT, _BIT, _BIT, U8),
         *(
             SequenceOf(_NAME, terms.LABELS_MAX),
@@ -49,20 +49,20 @@ _ROWS: dict[object, Layout] = {
         *(_TIME, _TIME, _TIME, _TIME, _TIME, STEP_NUMBER),
         *(Bytes(terms.MEMO_BYTES_MAX), DATA, ANY_NAME, _TEXT),
     ),
-    int(RowKind.RUN_MESSAGE): (*_PART, _NAME, DATA),
-    int(RowKind.RUN_NOTE): (*_PART, _NAME, Bytes(EDITED_BYTES_MAX), _TIME),
-    int(RowKind.RUN_STEP): (
+    int(ExportRowKind.RUN_MESSAGE): (*_PART, _NAME, DATA),
+    int(ExportRowKind.RUN_NOTE): (*_PART, _NAME, Bytes(EDITED_BYTES_MAX), _TIME),
+    int(ExportRowKind.RUN_STEP): (
         *(*_PART, Bytes(terms.STEP_ID_BYTES_MAX), ANY_NAME, Number(0, int(terms.StepKind.EVENT))),
         *(Number(0, int(terms.StepStatus.DROPPED)), DATA, ANY_RUN, ANY_NAME, STEP_NUMBER),
         *(_TIME, _TIME, _BIT),
     ),
-    int(RowKind.RUN_INPUT): (*_PART, DATA),
-    int(RowKind.SYSTEM): (*_NAMES[:2], SYSTEM_KEY, Number(0, TTL_MS_MAX), DATA),
+    int(ExportRowKind.RUN_INPUT): (*_PART, DATA),
+    int(ExportRowKind.SYSTEM): (*_NAMES[:2], SYSTEM_KEY, Number(0, TTL_MS_MAX), DATA),
 }
 _RULES: Layout = (_BIT, U32, _BIT, *RULES.shapes[3:FIRST_RULES])
 _ROW = ImportRowField(
     _ROWS,
-    {int(RowKind.FUNCTION): _RULES, int(RowKind.RUN_INPUT): ORIGIN},
+    {int(ExportRowKind.FUNCTION): _RULES, int(ExportRowKind.RUN_INPUT): ORIGIN},
     (_BIT, Number(0, TTL_MS_MAX)),
 )
 

@@ -15,7 +15,7 @@ from cluster.primitives.usage.meter import LAZILY, SOON
 from cluster.state.fields import ANY_BYTES, ANY_INT, NAME, U64, Number
 from flo.wire.admin.usage_ops import NAMESPACE_LIMIT, NAMESPACE_USAGE, QUEUE_LIMIT, QUEUE_USAGE
 from flo.wire.limits import LIMITED_MAX, QUOTA_MAX
-from flo.wire.messages.usage import LimitsSet, QueueUsed
+from flo.wire.messages.usage import QueueUsageResult, SetLimitsResult
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
@@ -104,12 +104,12 @@ def _namespace_usage(view: ReadView, args: Sequence[Any]) -> Result:
     return 0, view.applied_index, index, at_ms, rows
 
 
-def to_limits(result: Sequence[Any]) -> LimitsSet:
-    return LimitsSet(*result[1:])
+def to_limits(result: Sequence[Any]) -> SetLimitsResult:
+    return SetLimitsResult(*result[1:])
 
 
-def _to_used(result: Sequence[Any]) -> QueueUsed:
-    return QueueUsed(*result[1:])
+def _to_used(result: Sequence[Any]) -> QueueUsageResult:
+    return QueueUsageResult(*result[1:])
 
 
 _LIMIT = Number(0, QUOTA_MAX, optional=True)

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from cluster.protocols.http.reader import Request
     from flo.web._app import App
     from flo.web._guard import OriginGuard
-    from flo.web._node import ConnectionInfo, HostMachine, RequestRateSample
+    from flo.web._node import ConnectionInfo, MultiProcessHostNode, RequestRateSample
     from flo.wire.status import Refusal
 
 LOOK_S = 1.0
@@ -50,19 +50,19 @@ class HealthMetricsSource(Protocol):
 
 
 class HttpServer:
-    """Implements `TakeoverProtocol` and `ServerContext`. The application is loaded with the first
-    request, so nodes without HTTP clients start sooner."""
+    """Implements `ConnectionTakeoverProtocol` and `ServerContext`. The application is loaded with
+    the first request, so nodes without HTTP clients start sooner."""
 
     def __init__(
         self,
         config: "NodeConfig",
         gateway: "Gateway",
         monitor: HealthMetricsSource,
-        machine: "HostMachine | None" = None,
+        machine: "MultiProcessHostNode | None" = None,
     ) -> None:
         self._config = config
         self._gateway = gateway
-        self._node = _LocalHostNode(gateway, monitor, machine, config.listen.port)
+        self._node = _InProcessHostNode(gateway, monitor, machine, config.listen.port)
         self.app: App | None = None
         self._guard: OriginGuard
         self._loading: asyncio.Task[App] | None = None
@@ -196,14 +196,14 @@ class HttpServer:
             connection.look(now)
 
 
-class _LocalHostNode:
+class _InProcessHostNode:
     """Implements `HostNode`."""
 
     def __init__(
         self,
         gateway: "Gateway",
         monitor: HealthMetricsSource,
-        machine: "HostMachine | None",
+        machine: "MultiProcessHostNode | None",
         own_port: int,
     ) -> None:
         self._gateway = gateway
@@ -211,7 +211,7 @@ class _LocalHostNode:
         self._machine = machine
         self._own_port = own_port
 
-    def machine_at(self, port: int) -> "HostMachine | None":
+    def machine_at(self, port: int) -> "MultiProcessHostNode | None":
         return None if port == self._own_port else self._machine
 
     def issues(self) -> list[str]:

@@ -10,9 +10,9 @@ from cluster.primitives.redis.running import homes
 from cluster.protocols.resp.burst import PipelineTracker
 from cluster.protocols.resp.masters import MasterSelector
 from cluster.protocols.resp.subscriptions import Subscriptions
-from cluster.routing.broadcast import Broadcast
+from cluster.routing.broadcast import QueryBroadcaster
 from cluster.routing.cursor_cache import CursorCache
-from cluster.routing.node_calls import NodeCalls
+from cluster.routing.node_calls import NodeToNodeRpc
 from flo.wire.messages.redis import DATABASES, RESP3, TAGGED
 from flo.wire.phrases import CROSS_PARTITION
 from flo.wire.routing import partition_of
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from cluster.primitives.redis.command import Command, Words
     from cluster.protocols.handler import HandlerConnection
     from cluster.protocols.resp.in_flight import PendingRequest
-    from cluster.protocols.resp.steps import NodeCommand
+    from cluster.protocols.resp.steps import NodeLocalCommand
     from cluster.protocols.runner import RequestRunner
     from cluster.util.clock import Clock
 
@@ -69,7 +69,11 @@ class Keyspace:
 
 class RespServerState:
     def __init__(
-        self, config: NodeConfig, clock: Clock, rng: Random, broadcast: Broadcast | None = None
+        self,
+        config: NodeConfig,
+        clock: Clock,
+        rng: Random,
+        broadcast: QueryBroadcaster | None = None,
     ) -> None:
         """Without `broadcast`, messages stay on this node."""
         self.config = config
@@ -81,14 +85,14 @@ class RespServerState:
         self.masters = MasterSelector(config)
         self.clock = clock
         self.rng = rng
-        self.cursors = CursorCache(config.node_id, rng, NodeCalls(clock))
+        self.cursors = CursorCache(config.node_id, rng, NodeToNodeRpc(clock))
         """A node sets those that it shares with its peers."""
         named = {number: name.encode() for number, name in config.redis_databases}
         self.databases = [
             Keyspace(named.get(number, namespace), config.partition_count)
             for number, namespace in enumerate(DATABASES)
         ]
-        self.broadcast = broadcast or Broadcast(clock)
+        self.broadcast = broadcast or QueryBroadcaster(clock)
         self.subscriptions = Subscriptions(self.broadcast)
         self.event_flags = 0
         """`notify-keyspace-events`, as this node has last read it."""
@@ -131,7 +135,7 @@ class MultiExecState:
         self.is_open = False
         self.packed: list[bytes] = []
         """The commands for the partition. They are prepared as they come, so EXEC is short."""
-        self.at_node: list[tuple[int, NodeCommand, Words]] = []
+        self.at_node: list[tuple[int, NodeLocalCommand, Words]] = []
         """The others, with their places among all."""
         self.rows: dict[Command, Words] = {}
         """Those of `packed`, with their names."""

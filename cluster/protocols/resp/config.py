@@ -14,7 +14,7 @@ from cluster.protocols.resp.errors import refused
 from cluster.protocols.resp.steps import (
     BRIEFLY,
     PROTOCOL_LIMITS,
-    NodeCommand,
+    NodeLocalCommand,
     RefusedError,
     run_all,
     values_of,
@@ -141,7 +141,7 @@ def _set_events(client: Client, flags: int, letters: bytes) -> Steps[bytes]:
     return OK
 
 
-_SET: Final = NodeCommand(
+_SET: Final = NodeLocalCommand(
     "CONFIG|SET notify-keyspace-events flags",
     -4,
     _set,
@@ -150,6 +150,6 @@ _SET: Final = NodeCommand(
 )
 _SET.level = LARGE_REDIS
 CONFIG_COMMANDS: Final[list[Command]] = [
-    NodeCommand("CONFIG|GET pattern [pattern ...]", -3, _get, "Returns settings.", "admin"),
+    NodeLocalCommand("CONFIG|GET pattern [pattern ...]", -3, _get, "Returns settings.", "admin"),
     _SET,
 ]

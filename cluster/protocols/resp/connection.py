@@ -23,7 +23,7 @@ from cluster.primitives.redis.replies import (
 )
 from cluster.protocols.resp.client import Keyspace
 from cluster.protocols.resp.info import REDIS_VERSION
-from cluster.protocols.resp.steps import NodeCommand, RefusedError
+from cluster.protocols.resp.steps import NodeLocalCommand, RefusedError
 from cluster.protocols.resp.subscriptions import CHANNEL, PATTERN, SHARD
 from flo.wire.limits import NAMESPACE_BYTES_MAX
 from flo.wire.messages.access import ADMIN
@@ -236,34 +236,34 @@ def _matches(client: Client, name: bytes, value: bytes) -> bool:
 
 
 CONNECTION_COMMANDS: Final[list[Command]] = [
-    NodeCommand("PING [message]", -1, _ping, "Checks the connection."),
-    NodeCommand("ECHO message", 2, _echo, "Returns the message."),
-    NodeCommand("QUIT", -1, _quit, "Closes the connection."),
-    NodeCommand("RESET", 1, _reset, "Resets the connection's state."),
-    NodeCommand("SELECT number|namespace", 2, _select, "Chooses a database or a namespace."),
-    NodeCommand(
+    NodeLocalCommand("PING [message]", -1, _ping, "Checks the connection."),
+    NodeLocalCommand("ECHO message", 2, _echo, "Returns the message."),
+    NodeLocalCommand("QUIT", -1, _quit, "Closes the connection."),
+    NodeLocalCommand("RESET", 1, _reset, "Resets the connection's state."),
+    NodeLocalCommand("SELECT number|namespace", 2, _select, "Chooses a database or a namespace."),
+    NodeLocalCommand(
         "AUTH [user] password", -2, _auth, "Authenticates with an API key as the password."
     ),
-    NodeCommand(
+    NodeLocalCommand(
         "HELLO [2|3] [AUTH user password] [SETNAME name]", -1, _hello, "Chooses RESP2 or RESP3."
     ),
-    NodeCommand("CLIENT|ID", 2, _id, "Returns the id of the connection."),
-    NodeCommand("CLIENT|INFO", 2, _info, "Describes the connection."),
-    NodeCommand(
+    NodeLocalCommand("CLIENT|ID", 2, _id, "Returns the id of the connection."),
+    NodeLocalCommand("CLIENT|INFO", 2, _info, "Describes the connection."),
+    NodeLocalCommand(
         "CLIENT|LIST [TYPE type|ID id ...]", -2, _list, "Lists this node's clients.", "admin"
     ),
-    NodeCommand(
+    NodeLocalCommand(
         "CLIENT|KILL filter [value ...]", -3, _kill, "Disconnects clients of this node.", "admin"
     ),
-    NodeCommand("CLIENT|GETNAME", 2, _get_name, "Returns the name of the connection."),
-    NodeCommand("CLIENT|SETNAME name", 3, _set_name, "Names the connection."),
-    NodeCommand(
+    NodeLocalCommand("CLIENT|GETNAME", 2, _get_name, "Returns the name of the connection."),
+    NodeLocalCommand("CLIENT|SETNAME name", 3, _set_name, "Names the connection."),
+    NodeLocalCommand(
         "CLIENT|SETINFO LIB-NAME|LIB-VER value",
         4,
         _set_info,
         "Sets the client library's name or version.",
     ),
-    NodeCommand("CLIENT|NO-EVICT ON|OFF", 3, _switch, "Has no effect: nothing is evicted."),
-    NodeCommand("CLIENT|NO-TOUCH ON|OFF", 3, _switch, "Has no effect: nothing is evicted."),
-    NodeCommand("CLIENT|REPLY ON|OFF|SKIP", 3, _reply, "Turns replies on or off."),
+    NodeLocalCommand("CLIENT|NO-EVICT ON|OFF", 3, _switch, "Has no effect: nothing is evicted."),
+    NodeLocalCommand("CLIENT|NO-TOUCH ON|OFF", 3, _switch, "Has no effect: nothing is evicted."),
+    NodeLocalCommand("CLIENT|REPLY ON|OFF|SKIP", 3, _reply, "Turns replies on or off."),
 ]

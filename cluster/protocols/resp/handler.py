@@ -22,7 +22,7 @@ from cluster.protocols.resp.multi_partition import PAGED, SPLIT, WHOLE
 from cluster.protocols.resp.partial_replies import PartialReplies
 from cluster.protocols.resp.permissions import refusal_of
 from cluster.protocols.resp.reader import InvalidRequest, RespParser, bytes_in
-from cluster.protocols.resp.steps import PROTOCOL_LIMITS, NodeCommand, RefusedError
+from cluster.protocols.resp.steps import PROTOCOL_LIMITS, NodeLocalCommand, RefusedError
 from cluster.protocols.resp.table import find, why_not
 from cluster.state.packing import pack, unpack
 from cluster.util.byte_budget import LARGE_BYTES
@@ -280,7 +280,7 @@ class RespHandler(SerialHandler):
             return _AT_NODE
 
     def _server_of(self, row: Command, words: Words) -> Serve:
-        if isinstance(row, NodeCommand):
+        if isinstance(row, NodeLocalCommand):
             return row.serve
         serve = _IN_STEPS.get(row.name) or WHOLE.get(row.name) or SPLIT.get(row.name)
         if serve is None:

@@ -16,7 +16,7 @@ from cluster.primitives.redis.replies import (
 )
 from cluster.protocols.resp.config import CONFIG_COMMANDS
 from cluster.protocols.resp.multi_partition import flush_all
-from cluster.protocols.resp.steps import BRIEFLY, NodeCommand, request, run_all
+from cluster.protocols.resp.steps import BRIEFLY, NodeLocalCommand, request, run_all
 from cluster.protocols.resp.subscriptions import CHANNEL, PATTERN, SHARD
 from flo._util.system import resident_bytes
 from flo._version import __version__
@@ -126,17 +126,19 @@ def _done(_client: Client, _words: Words) -> bytes:
 
 
 SERVER_COMMANDS: Final[list[Command]] = [
-    NodeCommand("INFO [section ...]", -1, _info, "Describes this node."),
-    NodeCommand("TIME", 1, _time, "Returns the time of this node."),
-    NodeCommand(
+    NodeLocalCommand("INFO [section ...]", -1, _info, "Describes this node."),
+    NodeLocalCommand("TIME", 1, _time, "Returns the time of this node."),
+    NodeLocalCommand(
         "WAIT replicas timeout",
         3,
         _wait,
         "Returns a replica count without waiting: writes are already replicated.",
     ),
-    NodeCommand("FLUSHALL [ASYNC|SYNC]", -1, flush_all, "Empties all databases.", "write admin"),
+    NodeLocalCommand(
+        "FLUSHALL [ASYNC|SYNC]", -1, flush_all, "Empties all databases.", "write admin"
+    ),
     *CONFIG_COMMANDS,
-    NodeCommand("SLOWLOG|GET [count]", -2, _none, "Returns an empty list.", "admin"),
-    NodeCommand("MODULE|LIST", 2, _none, "Returns an empty list.", "admin"),
-    NodeCommand("FUNCTION|FLUSH [ASYNC|SYNC]", -2, _done, "Has no effect."),
+    NodeLocalCommand("SLOWLOG|GET [count]", -2, _none, "Returns an empty list.", "admin"),
+    NodeLocalCommand("MODULE|LIST", 2, _none, "Returns an empty list.", "admin"),
+    NodeLocalCommand("FUNCTION|FLUSH [ASYNC|SYNC]", -2, _done, "Has no effect."),
 ]

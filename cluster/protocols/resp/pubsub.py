@@ -21,7 +21,7 @@ from cluster.primitives.redis.scripts.publications import (
     check_channel,
     take_publications,
 )
-from cluster.protocols.resp.steps import NodeCommand, RefusedError
+from cluster.protocols.resp.steps import NodeLocalCommand, RefusedError
 from cluster.protocols.resp.subscriptions import (
     CHANNEL,
     COUNT,
@@ -221,7 +221,7 @@ def _listing(client: Client, kind: int, glob: bytes | None) -> Steps[bytes]:
 
 
 def _row(usage: str, arity: int, serve: Serve, summary: str) -> Command:
-    row = NodeCommand(usage, arity, serve, summary, "pubsub")
+    row = NodeLocalCommand(usage, arity, serve, summary, "pubsub")
     row.level = SCRIPTS
     return row
 

@@ -17,7 +17,7 @@ from cluster.primitives.redis.replies import (
     null_array,
     status,
 )
-from cluster.protocols.resp.steps import NodeCommand
+from cluster.protocols.resp.steps import NodeLocalCommand
 from cluster.protocols.resp.subscriptions import CHANNEL, COUNT
 from cluster.util.addresses import Address, is_every_interface, is_this_machine, parse_address
 
@@ -208,16 +208,20 @@ def _role(_client: Client, _words: Words) -> bytes:
 
 
 SENTINEL_COMMANDS: Final[list[Command]] = [
-    NodeCommand("ROLE", 1, _role, "Returns master, since every node accepts writes."),
-    NodeCommand(
+    NodeLocalCommand("ROLE", 1, _role, "Returns master, since every node accepts writes."),
+    NodeLocalCommand(
         "SENTINEL|GET-MASTER-ADDR-BY-NAME name", 3, _address, "Returns the node to connect to."
     ),
-    NodeCommand("SENTINEL|MASTER name", 3, _master, "Describes the node reported as master."),
-    NodeCommand("SENTINEL|MASTERS", 2, _masters, "Lists the one node reported as master."),
-    NodeCommand("SENTINEL|REPLICAS name", 3, _replicas, "Lists the nodes other than the master."),
-    NodeCommand("SENTINEL|SLAVES name", 3, _replicas, "Alias of SENTINEL REPLICAS."),
-    NodeCommand("SENTINEL|SENTINELS name", 3, _sentinels, "Lists the nodes other than this one."),
-    NodeCommand("SENTINEL|CKQUORUM name", 3, _check_quorum, "Checks that a majority is up."),
-    NodeCommand("SENTINEL|MYID", 2, _own_id, "Returns the id of this node as a sentinel."),
-    NodeCommand("SENTINEL|HELP", 2, _help, "Lists the subcommands."),
+    NodeLocalCommand("SENTINEL|MASTER name", 3, _master, "Describes the node reported as master."),
+    NodeLocalCommand("SENTINEL|MASTERS", 2, _masters, "Lists the one node reported as master."),
+    NodeLocalCommand(
+        "SENTINEL|REPLICAS name", 3, _replicas, "Lists the nodes other than the master."
+    ),
+    NodeLocalCommand("SENTINEL|SLAVES name", 3, _replicas, "Alias of SENTINEL REPLICAS."),
+    NodeLocalCommand(
+        "SENTINEL|SENTINELS name", 3, _sentinels, "Lists the nodes other than this one."
+    ),
+    NodeLocalCommand("SENTINEL|CKQUORUM name", 3, _check_quorum, "Checks that a majority is up."),
+    NodeLocalCommand("SENTINEL|MYID", 2, _own_id, "Returns the id of this node as a sentinel."),
+    NodeLocalCommand("SENTINEL|HELP", 2, _help, "Lists the subcommands."),
 ]

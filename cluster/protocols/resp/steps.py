@@ -33,7 +33,7 @@ BRIEFLY: Final = CallContext(deadline_ms=300)
 """For parts of a report that must also be given while a partition has no leader."""
 
 
-class NodeCommand(Command):
+class NodeLocalCommand(Command):
     __slots__ = ("serve",)
 
     def __init__(self, usage: str, arity: int, serve: Serve, summary: str, flags: str = "") -> None:

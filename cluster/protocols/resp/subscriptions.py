@@ -17,7 +17,7 @@ from flo.wire.messages.access import READ
 if TYPE_CHECKING:
     from cluster.primitives.redis.command import Words
     from cluster.protocols.resp.client import Client
-    from cluster.routing.broadcast import Broadcast, Parts, Work
+    from cluster.routing.broadcast import Parts, QueryBroadcaster, Work
 
 CHANNEL: Final = 0
 PATTERN: Final = 1
@@ -90,7 +90,7 @@ class _Glob:
 
 
 class Subscriptions:
-    def __init__(self, broadcast: Broadcast) -> None:
+    def __init__(self, broadcast: QueryBroadcaster) -> None:
         self.tables: list[dict[bytes, _Subscribers]] = [{}, {}, {}]
         """By kind and name."""
         self.nbytes = 0

@@ -27,7 +27,7 @@ from cluster.protocols.resp.errors import not_served, unknown
 from cluster.protocols.resp.info import SERVER_COMMANDS
 from cluster.protocols.resp.pubsub import PUBSUB_COMMANDS
 from cluster.protocols.resp.sentinel import SENTINEL_COMMANDS
-from cluster.protocols.resp.steps import NodeCommand
+from cluster.protocols.resp.steps import NodeLocalCommand
 from cluster.protocols.resp.transactions import TRANSACTION_COMMANDS
 
 if TYPE_CHECKING:
@@ -140,7 +140,7 @@ def _subcommands(rows: list[Command]) -> dict[str, list[Command]]:
     return found
 
 
-_COMMAND: Final = NodeCommand("COMMAND", -1, _info, "Describes all commands.")
+_COMMAND: Final = NodeLocalCommand("COMMAND", -1, _info, "Describes all commands.")
 GROUPS: Final[dict[str, list[Command]]] = {
     **PARTITION_GROUPS,
     "transactions": PARTITION_GROUPS["transactions"] + TRANSACTION_COMMANDS,
@@ -150,11 +150,11 @@ GROUPS: Final[dict[str, list[Command]]] = {
     "server": [
         *SERVER_COMMANDS,
         _COMMAND,
-        NodeCommand("COMMAND|COUNT", 2, _count, "Counts the commands."),
-        NodeCommand("COMMAND|LIST", -2, _list, "Lists the names of the commands."),
-        NodeCommand("COMMAND|INFO [name ...]", -2, _info, "Returns arity, flags and keys."),
-        NodeCommand("COMMAND|DOCS [name ...]", -2, _docs, "Returns summary and syntax."),
-        NodeCommand(
+        NodeLocalCommand("COMMAND|COUNT", 2, _count, "Counts the commands."),
+        NodeLocalCommand("COMMAND|LIST", -2, _list, "Lists the names of the commands."),
+        NodeLocalCommand("COMMAND|INFO [name ...]", -2, _info, "Returns arity, flags and keys."),
+        NodeLocalCommand("COMMAND|DOCS [name ...]", -2, _docs, "Returns summary and syntax."),
+        NodeLocalCommand(
             "COMMAND|GETKEYS command [word ...]",
             -4,
             _get_keys,

@@ -21,7 +21,7 @@ from cluster.protocols.resp.pubsub import (
 from cluster.protocols.resp.reader import SPARE_BYTES, WORD_BYTES, WORD_MEMORY, bytes_in
 from cluster.protocols.resp.steps import (
     PROTOCOL_LIMITS,
-    NodeCommand,
+    NodeLocalCommand,
     RefusedError,
     request,
     run_all,
@@ -128,7 +128,7 @@ def queue(client: Client, row: Command, words: Words) -> bytes:
 
 
 def _keep(space: Keyspace, transaction: MultiExecState, row: Command, words: Words) -> None:
-    if isinstance(row, NodeCommand):
+    if isinstance(row, NodeLocalCommand):
         transaction.at_node.append((transaction.count - 1, row, words))
         return
     transaction.rows[row] = words[:1]
@@ -295,7 +295,7 @@ def _joined(commands: list[bytes]) -> bytes:
     return packed
 
 
-def _serve(client: Client, row: NodeCommand, words: Words) -> bytes | Steps[bytes]:
+def _serve(client: Client, row: NodeLocalCommand, words: Words) -> bytes | Steps[bytes]:
     try:
         return row.serve(client, words)
     except CommandError as failure:
@@ -305,8 +305,8 @@ def _serve(client: Client, row: NodeCommand, words: Words) -> bytes | Steps[byte
 
 
 TRANSACTION_COMMANDS: Final[list[Command]] = [
-    NodeCommand("UNWATCH", 1, _unwatch, "Forgets the watched keys."),
-    NodeCommand("MULTI", 1, _multi, "Begins a transaction."),
-    NodeCommand("EXEC", 1, _exec, "Runs the transaction."),
-    NodeCommand("DISCARD", 1, _discard, "Drops the transaction."),
+    NodeLocalCommand("UNWATCH", 1, _unwatch, "Forgets the watched keys."),
+    NodeLocalCommand("MULTI", 1, _multi, "Begins a transaction."),
+    NodeLocalCommand("EXEC", 1, _exec, "Runs the transaction."),
+    NodeLocalCommand("DISCARD", 1, _discard, "Drops the transaction."),
 ]

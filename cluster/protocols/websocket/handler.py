@@ -10,7 +10,7 @@ from websockets.protocol import Protocol, Side, State
 
 from cluster.protocols.connection import ClientIdentity, text_of
 from cluster.protocols.flo_handler import FloHandler
-from cluster.protocols.handler import DirectReply, PushingHandler, ReceivedRequest
+from cluster.protocols.handler import DirectReply, ReceivedRequest, ServerPushHandler
 from cluster.protocols.websocket.subscriptions import Subscriptions
 from flo.wire.subscriptions import WEBSOCKET_OPS, Subscribe, Unsubscribe
 
@@ -31,7 +31,7 @@ MESSAGE_REQUESTS_MAX: Final = 1_024
 _PORTION_BYTES: Final = 32 << 10
 
 
-class WebSocketHandler(PushingHandler):
+class WebSocketHandler(ServerPushHandler):
     """Answers leave in any order, each in a message of its own: clients match them by their ids."""
 
     def __init__(

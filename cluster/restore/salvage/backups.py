@@ -5,23 +5,26 @@ from functools import partial
 from pathlib import Path
 
 from cluster.control.topology import CONTROL
-from cluster.gate.grants import KeyTable
+from cluster.gate.grants import ApiKeyTable
 from cluster.levels import NEWEST
 from cluster.restore.node_keys import write_keys
 from cluster.restore.replay import BATCH_BYTES, replay
 from cluster.restore.salvage.losses import LostObject
 from cluster.restore.salvage.partitions import SalvageSource, salvage
 from cluster.restore.salvage.rebuilding import rejoin_callers
-from cluster.restore.states import PartitionStates
+from cluster.restore.states import ScratchPartitionStores
 from cluster.state.store import Table
-from cluster.storage.records import Entry
+from cluster.storage.records import RaftLogEntry
 from flo._backup.files import Advance, BackupError, DamagedError, MismatchError
 from flo._backup.manifests import PartitionManifest, read_manifest, time_of
 from flo._backup.sets import entries_of
 
 
 def salvage_backup(
-    states: PartitionStates, chain: Sequence[Path], advance: Advance, warn: Callable[[str], None]
+    states: ScratchPartitionStores,
+    chain: Sequence[Path],
+    advance: Advance,
+    warn: Callable[[str], None],
 ) -> list[LostObject]:
     def tolerate(mismatch: MismatchError) -> None:
         warn(str(mismatch))
@@ -43,7 +46,7 @@ def salvage_backup(
 
 
 def _salvage(
-    states: PartitionStates,
+    states: ScratchPartitionStores,
     chain: Sequence[Path],
     part: PartitionManifest,
     level: int,
@@ -57,8 +60,12 @@ def _salvage(
     except BackupError as error:
         states.begin_empty(number)
         lost, tables = [LostObject(number, f"all its data: {error}")], set(Table)
-    if number == CONTROL and Table.KV in tables and not (states.api_keys() or KeyTable()).is_closed:
-        write_keys(states, KeyTable()._replace(version=1 << 32, is_closed=True))
+    if (
+        number == CONTROL
+        and Table.KV in tables
+        and not (states.api_keys() or ApiKeyTable()).is_closed
+    ):
+        write_keys(states, ApiKeyTable()._replace(version=1 << 32, is_closed=True))
         lost.append(
             LostObject(
                 number, "any API keys: clients need one, so run `flo key create` with --secret-file"
@@ -67,14 +74,14 @@ def _salvage(
     return lost
 
 
-def _batches(chain: Sequence[Path], number: int, index: int) -> Iterator[list[Entry]]:
+def _batches(chain: Sequence[Path], number: int, index: int) -> Iterator[list[RaftLogEntry]]:
     """Each entry has a checksum of its own, so those before the damage of a file count."""
-    batch, size = list[Entry](), 0
+    batch, size = list[RaftLogEntry](), 0
     try:
         for path in chain:
             for _, term, data in entries_of(read_manifest(path), [number]):
                 index, size = index + 1, size + len(data)
-                batch.append(Entry(index, term, data))
+                batch.append(RaftLogEntry(index, term, data))
                 if size >= BATCH_BYTES:
                     yield batch
                     batch, size = [], 0

@@ -63,7 +63,7 @@ def _text(name: bytes) -> str:
     return repr(name.decode(errors="backslashreplace"))
 
 
-class LostRowNamer:
+class LostRowDescriber:
     """`txn` has the readable rows."""
 
     def __init__(self, txn: ReadTransaction) -> None:

@@ -5,16 +5,16 @@ from contextlib import suppress
 from functools import partial
 
 from cluster.restore.node_files import NodeFiles
-from cluster.restore.node_replica import NodeReplica
+from cluster.restore.node_replica import OfflineReplicaReader
 from cluster.restore.salvage.partitions import SalvageResult, SalvageSource, salvage
-from cluster.restore.states import PartitionStates
-from cluster.storage.records import Entry
+from cluster.restore.states import ScratchPartitionStores
+from cluster.storage.records import RaftLogEntry
 from cluster.upkeep.damage import state_folder
 from flo._backup.files import Advance, BackupError
 
 
 def salvage_best(
-    states: PartitionStates,
+    states: ScratchPartitionStores,
     number: int,
     nodes: Sequence[NodeFiles],
     end: int | None,
@@ -45,7 +45,7 @@ def _origins(node: NodeFiles, number: int, end: int | None) -> Iterator[SalvageS
     wal, damage = node.readable_log
     copy, snapshot = None, None
     with suppress(BackupError):
-        copy = None if wal is None else NodeReplica(node, wal, number)
+        copy = None if wal is None else OfflineReplicaReader(node, wal, number)
     with suppress(OSError):
         snapshot = node.snapshot(number)
     batches = partial(_batches, copy, end, damage)
@@ -57,8 +57,8 @@ def _origins(node: NodeFiles, number: int, end: int | None) -> Iterator[SalvageS
 
 
 def _batches(
-    copy: NodeReplica | None, end: int | None, damage: str, after: int
-) -> Iterator[list[Entry]]:
+    copy: OfflineReplicaReader | None, end: int | None, damage: str, after: int
+) -> Iterator[list[RaftLogEntry]]:
     if copy is None or after < copy.base:
         raise BackupError(damage or "the log does not continue from the state's last applied entry")
     yield from copy.batches(after, min(copy.last, end or copy.last))

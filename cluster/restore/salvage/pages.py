@@ -47,7 +47,7 @@ class _BTreeNode(NamedTuple):
     rest: memoryview
 
 
-class DamagedFile:
+class DamagedLmdbReader:
     """`metas` are those of the file's checkpoint, if it has one."""
 
     def __init__(self, file: BinaryIO, metas: tuple[bytes, ...] = ()) -> None:

@@ -8,16 +8,16 @@ from pathlib import Path
 from typing import NamedTuple
 
 from cluster.primitives.context import Context
-from cluster.restore.salvage.losses import LostObject, LostRowNamer
-from cluster.restore.salvage.pages import DamagedFile, LostRange
+from cluster.restore.salvage.losses import LostObject, LostRowDescriber
+from cluster.restore.salvage.pages import DamagedLmdbReader, LostRange
 from cluster.restore.salvage.rebuilding import rebuild
-from cluster.restore.salvage.replaying import INCONSISTENT, Replayer
+from cluster.restore.salvage.replaying import INCONSISTENT, SalvageLogReplayer
 from cluster.restore.salvage.row_repair import STATE_KEY, RowRepairer
-from cluster.restore.states import PartitionStates
+from cluster.restore.states import ScratchPartitionStores
 from cluster.state.errors import CorruptState
 from cluster.state.store import Store, Table
 from cluster.storage.checkpoint_file import read_metas
-from cluster.storage.records import Entry
+from cluster.storage.records import RaftLogEntry
 from flo._backup.files import Advance, BackupError, unreadable
 from flo._util.display import moment
 
@@ -33,7 +33,7 @@ class SalvageSource(NamedTuple):
     """The last one in the file, if that is known without reading it."""
     level: int
     """Counts if the file has lost its own."""
-    batches: Callable[[int], Iterable[list[Entry]]]
+    batches: Callable[[int], Iterable[list[RaftLogEntry]]]
     """The entries after a given one. Raises BackupError where the log is damaged."""
 
 
@@ -46,7 +46,7 @@ class SalvageResult(NamedTuple):
 
 
 def salvage(
-    states: PartitionStates, number: int, origin: SalvageSource, advance: Advance
+    states: ScratchPartitionStores, number: int, origin: SalvageSource, advance: Advance
 ) -> SalvageResult:
     """Replaces a partition of `states`. Raises BackupError if the file gives nothing."""
     folder, lost = states.folder / "readable", list[str]()
@@ -61,11 +61,11 @@ def salvage(
         with store.write() as txn:
             is_placed = origin.entry is not None or txn.get(Table.META, STATE_KEY) is not None
             RowRepairer(txn, damaged, lost.append).mend(origin.entry or 0, origin.level)
-            names = LostRowNamer(txn)
+            names = LostRowDescriber(txn)
             lost[:0] = [name for hole in holes for name in names.of(hole)]
         context = Context(number, states.partition_count)
         lacks_sessions = bool(damaged & {Table.SESSIONS, Table.META})
-        replayer = Replayer(context, lost.append, lacks_sessions=lacks_sessions)
+        replayer = SalvageLogReplayer(context, lost.append, lacks_sessions=lacks_sessions)
         with store.read() as stored:
             replayer.machine.load(stored)
         try:
@@ -100,7 +100,7 @@ def _copy_rows(path: Path, store: Store, advance: Advance) -> list[LostRange]:
     except OSError as error:
         raise unreadable(path, error) from error
     with opened:
-        file = DamagedFile(opened, metas)
+        file = DamagedLmdbReader(opened, metas)
         rows, count = file.rows(), _BATCH_ROWS
         while count == _BATCH_ROWS:
             count = 0

@@ -15,25 +15,29 @@ from cluster.primitives.transfer.export_runs import scan_parts
 from cluster.primitives.transfer.import_runs import join_children
 from cluster.primitives.view import ReadView
 from cluster.restore.move_data import move_data, move_settings
-from cluster.restore.move_runs import RunMover
-from cluster.restore.moving import PartitionMover
-from cluster.restore.offline import OfflineCaller
+from cluster.restore.move_runs import FunctionRunRepartitioner
+from cluster.restore.moving import DataRepartitioner
+from cluster.restore.offline import OfflineRequestExecutor
 from cluster.restore.salvage.losses import run_name
 from cluster.restore.salvage.replaying import INCONSISTENT
-from cluster.restore.states import PartitionStates
+from cluster.restore.states import ScratchPartitionStores
 from cluster.state.store import ReadTransaction, Table
-from cluster.storage.records import LEVEL_KIND, Entry
+from cluster.storage.records import LEVEL_KIND, RaftLogEntry
 from flo._backup.files import Advance
 from flo._export.documents import describe
 from flo.wire.messages.engine_terms import ENGINE
 from flo.wire.messages.export import Row
 
 
-class _InPlaceMove(PartitionMover):
+class _SamePartitionMover(DataRepartitioner):
     """From one partition into a new state of the same."""
 
     def __init__(
-        self, view: ReadView, new: OfflineCaller, advance: Advance, lose: Callable[[str], None]
+        self,
+        view: ReadView,
+        new: OfflineRequestExecutor,
+        advance: Advance,
+        lose: Callable[[str], None],
     ) -> None:
         super().__init__([view], new, lambda _: advance(0))
         self.keeps_slots = True
@@ -50,8 +54,8 @@ class _InPlaceMove(PartitionMover):
         self.lose(describe(row))
 
 
-class _SalvagedRunMover(RunMover):
-    _move: _InPlaceMove
+class _SalvagedRunMover(FunctionRunRepartitioner):
+    _move: _SamePartitionMover
 
     def run_rows(self, source: int) -> Iterator[tuple[Any, ...]]:
         """Without the index that an export follows."""
@@ -70,7 +74,7 @@ class _SalvagedRunMover(RunMover):
 
 
 def rebuild(
-    states: PartitionStates,
+    states: ScratchPartitionStores,
     old: Context,
     txn: ReadTransaction,
     advance: Advance,
@@ -78,12 +82,14 @@ def rebuild(
 ) -> None:
     """Adds the partition of `old`, whose rows `txn` has."""
     number = old.posts.partition
-    entry = Entry(1, 1, bytes([LEVEL_KIND]) + encode_level(old.level, release_of(old.level)))
+    entry = RaftLogEntry(1, 1, bytes([LEVEL_KIND]) + encode_level(old.level, release_of(old.level)))
     states.add(number).apply([entry], entry.index)
-    new = OfflineCaller(states, [number])
+    new = OfflineRequestExecutor(states, [number])
     new.now_ms = old.stamp_ms
     new.apply(number)
-    move = _InPlaceMove(ReadView(txn, old.stamp_ms, None, level=old.level), new, advance, lose)
+    move = _SamePartitionMover(
+        ReadView(txn, old.stamp_ms, None, level=old.level), new, advance, lose
+    )
     move.add(number, partial(_continue, old, txn))
     move_settings(move, 0, txn)
     move_data(move, 0, txn)
@@ -91,11 +97,11 @@ def rebuild(
     move.finish()
 
 
-def rejoin_callers(states: PartitionStates) -> None:
+def rejoin_callers(states: ScratchPartitionStores) -> None:
     """A rebuilt run has lost its callers in other partitions. One whose child was dropped calls
     again."""
     for number in range(states.partition_count):
-        with OfflineCaller(states, [number]).changing(number) as context:
+        with OfflineRequestExecutor(states, [number]).changing(number) as context:
             for key in [key for key, _ in context.txn.scan(Table.RUNS, b"")]:
                 join_children(context, key)
 

@@ -29,7 +29,7 @@ from cluster.storage.records import (
     LEVEL_KIND,
     NOOP_KIND,
     PART_KIND,
-    Entry,
+    RaftLogEntry,
 )
 from flo.wire.status import Reason
 
@@ -37,7 +37,7 @@ INCONSISTENT = (CorruptState, AssertionError, StopIteration, struct_error, *BUGS
 """What code may raise that relies on a lost row."""
 
 
-class Replayer:
+class SalvageLogReplayer:
     """With `lacks_sessions`, the commands of unknown sessions run too."""
 
     def __init__(
@@ -53,7 +53,7 @@ class Replayer:
         )
         self.machine = StateMachine(rules, context)
 
-    def apply(self, store: Store, entries: Iterable[Entry]) -> None:
+    def apply(self, store: Store, entries: Iterable[RaftLogEntry]) -> None:
         machine = self.machine
         with store.write() as txn:
             changes = Overlay(txn)
@@ -77,7 +77,7 @@ class Replayer:
                 records.load()
                 self._lose("recent changes of queues, streams, groups or functions")
 
-    def _payload(self, txn: WriteTransaction, entry: Entry) -> bytes:
+    def _payload(self, txn: WriteTransaction, entry: RaftLogEntry) -> bytes:
         kind, content, payload = entry.data[0], entry.data[1:], b""
         if kind == COMMANDS_KIND:
             payload = content

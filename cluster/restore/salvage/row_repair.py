@@ -24,7 +24,7 @@ from cluster.state.checksum import seal
 from cluster.state.garbage import is_garbage
 from cluster.state.machine import LEVEL_KEY
 from cluster.state.store import ReadTransaction, Table, WriteTransaction
-from flo.wire.messages.run import Settings
+from flo.wire.messages.run import FunctionRunSettings
 
 STATE_KEY = b"state"
 _ID = 8
@@ -145,7 +145,7 @@ class RowRepairer:
         for key, row in txn.scan(Table.LISTED, b""):
             run = read_run(txn, row[4:]) if len(key) == 2 * _ID and row[4:] else None
             if run and not keyspace.get(txn, full := function_key(run.namespace, run.function)):
-                self._put(full, Function(key[:_ID], Settings(), b"").encode())
+                self._put(full, Function(key[:_ID], FunctionRunSettings(), b"").encode())
                 self._lose(
                     named("the settings of function", run.namespace + b"\x00" + run.function)
                 )

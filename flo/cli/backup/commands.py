@@ -212,9 +212,9 @@ def _recorder(
 ) -> BackupWriter:
     verifier = ContentVerifier()
     if has_server():
-        from cluster.restore.verifying import RestoringVerifier
+        from cluster.restore.verifying import TrialRestoreVerifier
 
-        verifier = RestoringVerifier(target.path / ".verify.part", teller.warn)
+        verifier = TrialRestoreVerifier(target.path / ".verify.part", teller.warn)
     return BackupWriter(source, target, meter.advance, teller.warn, verifier)
 
 

@@ -9,8 +9,8 @@ from flo.cli.common import output
 from flo.cli.common.settings import Format
 
 if TYPE_CHECKING:
-    from cluster.restore.dropped import DroppedEntries
-    from cluster.restore.node_copies import CopyExtent
+    from cluster.restore.dropped import DroppedLogTail
+    from cluster.restore.node_copies import PartitionCopyLogEnd
     from cluster.restore.restoring import RestoreReport, RestoreRequest
 
 _SECRET_FILE = "/etc/flo/secret"
@@ -49,7 +49,7 @@ def print_report(
     output.print_result({}, "\n".join(map(escaped, lines)), output_format, keep="\n")
 
 
-def _row(copy: "CopyExtent") -> tuple[object, ...]:
+def _row(copy: "PartitionCopyLogEnd") -> tuple[object, ...]:
     name = "control" if copy.partition == CONTROL else copy.partition
     if copy.node is None:
         return name, "-", "-", "-", "begins empty"
@@ -72,7 +72,7 @@ def _counted(count: int, thing: str) -> str:
     return f"{count:,} {thing}{'s' * (count != 1)}"
 
 
-def _dropped(dropped: "DroppedEntries") -> str:
+def _dropped(dropped: "DroppedLogTail") -> str:
     name = "control" if dropped.partition == CONTROL else dropped.partition
     first, last = dropped.first_entry, dropped.last_entry
     text = f"Dropped from partition {name}: "

@@ -35,7 +35,7 @@ _machine_option = click.option(
 )
 
 
-class ResultMessages(NamedTuple):
+class CommandSuccessTexts(NamedTuple):
     """What a command prints when the cluster has taken it, and after `--wait`."""
 
     taken: str
@@ -71,7 +71,7 @@ def remove(settings: Settings, node: int, *, machine: bool, dry_run: bool, wait:
     """
     order = MembersChange(wire.REMOVE, node, is_dry=dry_run)
     who = f"the machine of node {node}" if machine else f"node {node}"
-    words = ResultMessages(f"{who} is leaving", f"{who} is removed")
+    words = CommandSuccessTexts(f"{who} is leaving", f"{who} is removed")
     _run(settings, order, words, WaitTarget(gone=node) if wait else None, machine=machine)
 
 
@@ -98,7 +98,7 @@ def set_command(settings: Settings, pairs: tuple[str, ...], *, dry_run: bool, wa
     _run(
         settings,
         order,
-        ResultMessages(f"set {' '.join(pairs)}"),
+        CommandSuccessTexts(f"set {' '.join(pairs)}"),
         WaitTarget(plan=True) if wait else None,
     )
 
@@ -130,12 +130,12 @@ def drain(
     order = MembersChange(wire.UNDRAIN if undo else wire.DRAIN, node, is_dry=dry_run)
     who = f"the machine of node {node}" if machine else f"node {node}"
     words, goal = (
-        ResultMessages(f"{who} is draining", f"{who} leads nothing"),
+        CommandSuccessTexts(f"{who} is draining", f"{who} leads nothing"),
         WaitTarget(idle=node),
     )
     if undo:
         words, goal = (
-            ResultMessages(f"{who} is active", "the leaders are back"),
+            CommandSuccessTexts(f"{who} is active", "the leaders are back"),
             WaitTarget(leaders=True),
         )
     _run(settings, order, words, goal if wait else None, machine=machine)
@@ -159,7 +159,7 @@ def rebalance(settings: Settings, *, dry_run: bool, wait: bool) -> None:
     Example: flo cluster rebalance --dry-run
     """
     order, goal = MembersChange(wire.REBALANCE, is_dry=dry_run), WaitTarget(plan=True, leaders=True)
-    _run(settings, order, ResultMessages("there is a new plan"), goal if wait else None)
+    _run(settings, order, CommandSuccessTexts("there is a new plan"), goal if wait else None)
 
 
 @click.command("upgrade")
@@ -200,9 +200,9 @@ def upgrade(settings: Settings, /, **flags: bool) -> None:
         "hold": (wire.HOLD, "the level is held"),
         "resume": (wire.RESUME, "the level is not held"),
     }[chosen[0]]
-    words = ResultMessages(taken, "all partitions have the newest level")
+    words = CommandSuccessTexts(taken, "all partitions have the newest level")
     if flags["hold"] and goal is not None:
-        words, goal = ResultMessages(taken, "the hold is in force"), WaitTarget()
+        words, goal = CommandSuccessTexts(taken, "the hold is in force"), WaitTarget()
     _run(settings, MembersChange(action, is_dry=flags["dry_run"]), words, goal)
 
 
@@ -277,7 +277,7 @@ def _read_settings(pairs: tuple[str, ...]) -> MembersChange:
 def _run(
     settings: Settings,
     order: MembersChange,
-    words: ResultMessages,
+    words: CommandSuccessTexts,
     goal: WaitTarget | None,
     *,
     machine: bool = False,
@@ -325,7 +325,7 @@ async def _siblings(client: FloClient, node: int) -> tuple[int, ...]:
     return ()
 
 
-def _print_change(changed: MembersChanged, words: ResultMessages, *, is_dry: bool) -> None:
+def _print_change(changed: MembersChanged, words: CommandSuccessTexts, *, is_dry: bool) -> None:
     if is_dry and changed.steps:
         cluster_steps.print_steps(changed.steps)
         echo()

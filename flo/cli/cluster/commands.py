@@ -20,7 +20,7 @@ from flo.cli.common.output import EXIT_NO, EXIT_OK
 from flo.cli.common.settings import Settings, global_options, pass_settings
 from flo.cli.common.terminal import echo, echo_unescaped
 from flo.client import FloClient
-from flo.wire.messages.member import PlanStep
+from flo.wire.messages.member import PartitionPlacementChange
 
 if TYPE_CHECKING:
     from cluster.findings import Finding
@@ -212,7 +212,7 @@ def _print_changes(views: NodeStatuses) -> None:
     if plan.moving:
         echo()
         cluster_steps.print_steps(
-            PlanStep(
+            PartitionPlacementChange(
                 each.partition,
                 each.voters,
                 each.learners,

@@ -16,7 +16,7 @@ from flo.cli.common.settings import Settings, global_options, pass_settings
 from flo.cli.common.terminal import echo
 from flo.client import FloClient
 from flo.exceptions import FloError, RequestTimeoutError, ServerError
-from flo.wire.messages.member import NODE_ID_MAX, NodeCompact, NodeSpace
+from flo.wire.messages.member import NODE_ID_MAX, NodeCompact, NodeDiskUsage
 from flo.wire.status import Reason
 
 _POLL_S = 0.1
@@ -67,8 +67,10 @@ def compact(settings: Settings, nodes: tuple[int, ...]) -> None:
 
 
 async def _compact(client: FloClient, node: int) -> _CompactionResult:
-    async def ask(*, begins: bool) -> NodeSpace:
-        return cast("NodeSpace", await cluster_calls.call(client, NodeCompact(node, begins), None))
+    async def ask(*, begins: bool) -> NodeDiskUsage:
+        return cast(
+            "NodeDiskUsage", await cluster_calls.call(client, NodeCompact(node, begins), None)
+        )
 
     progress = Progress(f"node {node}: compacted", things="partitions")
     try:

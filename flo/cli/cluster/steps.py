@@ -4,16 +4,16 @@ from collections.abc import Iterable, Sequence
 from itertools import zip_longest
 
 from flo.cli.common import output
-from flo.wire.messages.member import CONTROL, PlanStep
+from flo.wire.messages.member import CONTROL, PartitionPlacementChange
 
 
-def added(step: PlanStep) -> list[int]:
+def added(step: PartitionPlacementChange) -> list[int]:
     """The nodes that get a replica."""
     planned = step.planned_voters + step.planned_learners
     return [node for node in planned if node not in step.voters + step.learners]
 
 
-def dropped(step: PlanStep) -> list[int]:
+def dropped(step: PartitionPlacementChange) -> list[int]:
     planned = step.planned_voters + step.planned_learners
     return [node for node in step.voters + step.learners if node not in planned]
 
@@ -22,7 +22,7 @@ def counted(count: int, thing: str) -> str:
     return f"{count:,} {thing}{'s' * (count != 1)}"
 
 
-def step_json(step: PlanStep) -> dict[str, object]:
+def step_json(step: PartitionPlacementChange) -> dict[str, object]:
     return {
         "partition": step.partition,
         "voters": list(step.voters),
@@ -34,7 +34,7 @@ def step_json(step: PlanStep) -> dict[str, object]:
     }
 
 
-def summary(steps: Sequence[PlanStep]) -> str:
+def summary(steps: Sequence[PartitionPlacementChange]) -> str:
     """Counts what happens to the partitions with data; empty if nothing does."""
     of_data = [step for step in steps if step.partition != CONTROL]
     counts = (
@@ -45,7 +45,7 @@ def summary(steps: Sequence[PlanStep]) -> str:
     return ", ".join(f"{counted(count, thing)} {verb}" for count, thing, verb in counts if count)
 
 
-def print_steps(steps: Iterable[PlanStep]) -> None:
+def print_steps(steps: Iterable[PartitionPlacementChange]) -> None:
     output.print_table(
         ("PARTITION", "NOW", "PLANNED", "STEPS"),
         [
@@ -66,7 +66,7 @@ def _nodes(voters: Sequence[int], learners: Sequence[int]) -> str:
     return " ".join([*map(str, voters), *(f"({node})" for node in learners)])
 
 
-def _words(step: PlanStep) -> list[str]:
+def _words(step: PartitionPlacementChange) -> list[str]:
     words = [
         f"move from node {old} to {new}"
         if old and new

@@ -51,7 +51,7 @@ async def run_with_client(
     after_error: Callable[[FloError], None] | None = None,
 ) -> int:
     """Connects, and returns the exit code of `work`, or prints its error."""
-    contact = _FirstConnection(settings)
+    contact = _FailFastConnector(settings)
     try:
         client = settings.client(contact.observe)
         try:
@@ -102,7 +102,7 @@ def access_hint(settings: Settings, error: FloError) -> str:
     )
 
 
-class _FirstConnection:
+class _FailFastConnector:
     """Connects. With a single address, it gives up early if the peer is no node."""
 
     def __init__(self, settings: Settings) -> None:

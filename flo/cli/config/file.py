@@ -13,14 +13,14 @@ _HEADER = re.compile(r"\s*\[{1,2}\s*([\w.-]+)\s*\]")
 _KEY = re.compile(r"""\s*["']?([\w-]+)["']?\s*(?:\.\s*["']?([\w-]+)["']?\s*)?=""")
 
 
-class FileValue(NamedTuple):
+class ConfigFileValue(NamedTuple):
     """The value of a setting in the file, and its position."""
 
     value: object
     where: str
 
 
-def read_file(path: str, named_by: str) -> dict[str, FileValue]:
+def read_file(path: str, named_by: str) -> dict[str, ConfigFileValue]:
     """Returns the settings in the file by place, such as "node.listen". Raises ConfigurationError.
 
     named_by: the option or variable that holds the path.
@@ -31,7 +31,7 @@ def read_file(path: str, named_by: str) -> dict[str, FileValue]:
     def where(place: str) -> str:
         return f"{path}, line {lines[place]}" if place in lines else path
 
-    found: dict[str, FileValue] = {}
+    found: dict[str, ConfigFileValue] = {}
     for table, content in _parse(path, text).items():
         if not isinstance(content, dict) and table not in TABLES:
             raise ConfigurationError(f"{where(table)}: {_unknown(table)}")
@@ -49,7 +49,7 @@ def read_file(path: str, named_by: str) -> dict[str, FileValue]:
             )
         for name, value in cast("dict[str, object]", content).items():
             place = f"{table}.{name}"
-            found[place] = FileValue(value, where(place))
+            found[place] = ConfigFileValue(value, where(place))
     _check_names(found)
     return found
 
@@ -98,7 +98,7 @@ def _lines(text: str) -> dict[str, int]:
     return lines
 
 
-def _check_names(found: dict[str, FileValue]) -> None:
+def _check_names(found: dict[str, ConfigFileValue]) -> None:
     known = {setting.place for setting in SETTINGS}
     for place, given in found.items():
         if place not in known:

@@ -10,7 +10,7 @@ from flo.cli.config.table import CONFIG_ENVIRONMENT, CONFIG_FLAG, KEY_ENVIRONMEN
 from flo.cli.config.values import ValueProblemError, from_text, from_toml
 
 if TYPE_CHECKING:
-    from flo.cli.config.file import FileValue
+    from flo.cli.config.file import ConfigFileValue
 
 DEFAULT = "default"
 
@@ -48,7 +48,9 @@ def load(tables: Iterable[str], given: SettingSources) -> Configuration:
     }
 
 
-def _choose(setting: Setting, given: SettingSources, in_file: "FileValue | None") -> ResolvedValue:
+def _choose(
+    setting: Setting, given: SettingSources, in_file: "ConfigFileValue | None"
+) -> ResolvedValue:
     """Later sources override earlier ones; an invalid value is refused even if it is overridden."""
     chosen = ResolvedValue(setting.default, DEFAULT)
     flag = given.flags.get(setting.place)
@@ -74,7 +76,7 @@ def settings_of(tables: Iterable[str]) -> list[Setting]:
     return [setting for setting in SETTINGS if setting.table in wanted]
 
 
-def _read_file(given: SettingSources) -> "Mapping[str, FileValue]":
+def _read_file(given: SettingSources) -> "Mapping[str, ConfigFileValue]":
     path, named_by = given.config_file, CONFIG_FLAG
     if path is None:
         path, named_by = given.environment.get(CONFIG_ENVIRONMENT), CONFIG_ENVIRONMENT

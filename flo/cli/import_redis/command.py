@@ -23,7 +23,7 @@ from flo.cli.common.output import EXIT_FAILED, EXIT_INTERRUPTED, EXIT_NO, EXIT_O
 from flo.cli.common.progress import Progress
 from flo.cli.common.settings import Settings
 from flo.cli.common.terminal import echo
-from flo.cli.import_redis.copying import Copier
+from flo.cli.import_redis.copying import RedisKeyCopier
 from flo.cli.import_redis.gaps import gaps
 from flo.cli.import_redis.ledger import KeyOutcomes
 from flo.cli.import_redis.reading import KeyReader
@@ -218,7 +218,7 @@ class _KeyScanPass(NamedTuple):
         _, value_bytes_max = target.call("CONFIG", "GET", "proto-max-bulk-len")
         progress = Progress("compared" if comparing else "copied", things="keys")
         reader = KeyReader(source, selection.pattern, int(value_bytes_max), progress)
-        copier = Copier(reader, target, replace=selection.replace)
+        copier = RedisKeyCopier(reader, target, replace=selection.replace)
         work = copier.compare if comparing else copier.copy
         try:
             for database, into in routes.items():

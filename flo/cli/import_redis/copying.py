@@ -39,7 +39,7 @@ _HARMLESS = ("no such key", "BUSYGROUP", "The ID specified in XADD is equal or s
 """The key has expired, or an attempt whose response was lost has done the work."""
 
 
-class Copier:
+class RedisKeyCopier:
     """Works on the databases that source and target have selected."""
 
     def __init__(self, reader: KeyReader, target: RedisConnection, *, replace: bool) -> None:

@@ -16,7 +16,7 @@ from flo.types import DeleteOptions, ScanOptions
 from flo.wire.limits import V1_SCAN_LIMIT_MAX
 
 
-class _Options(TypedDict):
+class _KeyDeleteOptions(TypedDict):
     prefix: str | None
     force: bool
     everything: bool
@@ -39,7 +39,7 @@ class _Options(TypedDict):
 @global_options
 @pass_settings
 def delete_keys(
-    settings: Settings, key: str | None, more: tuple[str, ...], **options: Unpack[_Options]
+    settings: Settings, key: str | None, more: tuple[str, ...], **options: Unpack[_KeyDeleteOptions]
 ) -> None:
     """Delete keys; exit code 1 when one did not exist.
 
@@ -76,7 +76,9 @@ def delete_keys(
     with_client(settings, work)
 
 
-async def _delete(client: FloClient, settings: Settings, key: str, options: _Options) -> int:
+async def _delete(
+    client: FloClient, settings: Settings, key: str, options: _KeyDeleteOptions
+) -> int:
     how, txn = DeleteOptions(cas_version=options["cas"]), options["txn"]
     if txn is not None:
         await client.kv.resume(txn).delete(key, how)

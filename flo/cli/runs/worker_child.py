@@ -12,11 +12,11 @@ from flo.cli.runs.worker_options import ProcessConfig
 from flo.cli.runs.worker_state import (
     OVERDUE_AFTER_S,
     TICK_S,
-    AppProfile,
+    AppRegistrationInfo,
     LeaseRow,
-    SharedField,
-    SharedState,
+    SharedMemoryField,
     SupervisorCommand,
+    WorkerSharedMemory,
 )
 from flo.wire.messages.run_ids import format_id
 
@@ -31,11 +31,11 @@ _EXIT_S = 5.0
 
 
 class ChildProcess:
-    def __init__(self, assignment: ProcessConfig, state: SharedState) -> None:
+    def __init__(self, assignment: ProcessConfig, state: WorkerSharedMemory) -> None:
         """Starts the process. Raises OSError."""
         self.state = state
         self.is_retiring = False
-        self.profile: AppProfile | None = None
+        self.profile: AppRegistrationInfo | None = None
         self.blocked_s = 0.0
         """Counted in looks, so that a freeze of the supervisor adds nothing."""
         self.kill_reason: str | None = None
@@ -53,7 +53,7 @@ class ChildProcess:
 
     @property
     def is_loaded(self) -> bool:
-        return bool(self.state.fields[SharedField.IS_LOADED])
+        return bool(self.state.fields[SharedMemoryField.IS_LOADED])
 
     @property
     def is_blocked(self) -> bool:
@@ -62,24 +62,24 @@ class ChildProcess:
     def look(self) -> None:
         """Called once in each tick."""
         fields = self.state.fields
-        fields[SharedField.SUPERVISOR_HEARTBEAT] += 1
-        if fields[SharedField.IS_FROZEN]:
+        fields[SharedMemoryField.SUPERVISOR_HEARTBEAT] += 1
+        if fields[SharedMemoryField.IS_FROZEN]:
             self.process.send_signal(signal.SIGCONT)
-        is_silent = self.is_loaded and fields[SharedField.HEARTBEAT] == self._heartbeat
+        is_silent = self.is_loaded and fields[SharedMemoryField.HEARTBEAT] == self._heartbeat
         self.blocked_s = self.blocked_s + TICK_S if is_silent else 0.0
-        self._heartbeat = fields[SharedField.HEARTBEAT]
+        self._heartbeat = fields[SharedMemoryField.HEARTBEAT]
         self.profile = self.profile or self.state.profile()
 
     def order(self, order: SupervisorCommand) -> None:
         """Has it end after the work that has begun."""
         self.is_retiring = True
-        self.state.fields[SharedField.ORDER] = order
+        self.state.fields[SharedMemoryField.ORDER] = order
         # The app may have its own handler. On Windows this would be a kill.
         if not self.is_loaded or (order is SupervisorCommand.STOP and IS_POSIX):
             self.process.terminate()
 
     def pass_signal(self, number: int) -> None:
-        if self.state.fields[SharedField.SIGNALS] >> number & 1:
+        if self.state.fields[SharedMemoryField.SIGNALS] >> number & 1:
             self.process.send_signal(number)
 
     def kill(self, reason: str) -> None:

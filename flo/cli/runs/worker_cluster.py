@@ -8,7 +8,7 @@ from time import monotonic
 from flo._worker.loop import LEAVE_S
 from flo.cli.runs.worker_child import ChildProcess
 from flo.cli.runs.worker_leases import LeaseRenewer
-from flo.cli.runs.worker_state import TICK_S, AppProfile, LeaseRow, SharedField
+from flo.cli.runs.worker_state import TICK_S, AppRegistrationInfo, LeaseRow, SharedMemoryField
 from flo.client import FloClient
 from flo.exceptions import FloError
 from flo.functions._runtime.presence import WorkerRegistration
@@ -18,7 +18,7 @@ _UNSERVED_S = 10.0
 """Without a serving process for so long, the worker sends no more heartbeats."""
 
 
-class SupervisorClient:
+class SupervisorClusterClient:
     """All processes are one worker to the cluster, with one id and one heartbeat."""
 
     def __init__(
@@ -33,7 +33,7 @@ class SupervisorClient:
         self._children = children
         self._drain = drain
         self._renewer = LeaseRenewer(self._gateway, worker.encode(errors="replace"))
-        self._profile: AppProfile | None = None
+        self._profile: AppRegistrationInfo | None = None
         self._listing: WorkerRegistration | None = None
         self._serving: list[asyncio.Task[None]] = []
         self._endings: set[asyncio.Task[None]] = set()
@@ -64,7 +64,7 @@ class SupervisorClient:
                     self._stop_serving()
                 if self._listing is not None and self._listing.listed.is_set():
                     for each in self._children:
-                        each.state.fields[SharedField.IS_LISTED] = each.profile is not None
+                        each.state.fields[SharedMemoryField.IS_LISTED] = each.profile is not None
                 await asyncio.sleep(TICK_S)
 
     def end(self, held: Sequence[LeaseRow], *, counts: bool) -> None:
@@ -82,7 +82,7 @@ class SupervisorClient:
                 if self._listing is not None:
                     await self._listing.leave()
 
-    def _serve(self, tasks: asyncio.TaskGroup, profile: AppProfile) -> None:
+    def _serve(self, tasks: asyncio.TaskGroup, profile: AppRegistrationInfo) -> None:
         self._stop_serving()
         self._profile = profile
         self._listing = WorkerRegistration(
@@ -106,4 +106,4 @@ class SupervisorClient:
         return [each.blocked_s for each in self._children if each.is_blocked]
 
     def _load(self) -> int:
-        return sum(each.state.fields[SharedField.LOAD] for each in self._children)
+        return sum(each.state.fields[SharedMemoryField.LOAD] for each in self._children)

@@ -8,7 +8,7 @@ from math import inf
 from time import monotonic
 
 from flo._rpc.retry_loop import EAGER_PAUSES, insist
-from flo.cli.runs.worker_state import AppProfile, LeaseRow
+from flo.cli.runs.worker_state import AppRegistrationInfo, LeaseRow
 from flo.exceptions import FloError
 from flo.functions._store import timeout_markers as markers
 from flo.functions._store.gateway import BLOCK_MS, Gateway
@@ -75,7 +75,7 @@ class LeaseRenewer:
                     await markers.delete(gateway, partition, marked.pop(lease)[0])
 
     async def keep_unread(
-        self, partition: int, profile: AppProfile, blocked_s: Callable[[], Sequence[float]]
+        self, partition: int, profile: AppRegistrationInfo, blocked_s: Callable[[], Sequence[float]]
     ) -> None:
         """A take that was on its way when a process was blocked may have brought runs, which that
         process has not entered in its table. This asks the cluster for them until it is cancelled.
@@ -116,7 +116,7 @@ class LeaseRenewer:
             found.setdefault(partition_of_slot(slot_of_id(each.run), count), []).append(each)
         return found
 
-    async def _search(self, partition: int, profile: AppProfile) -> set[Lease]:
+    async def _search(self, partition: int, profile: AppRegistrationInfo) -> set[Lease]:
         gateway = self._gateway
         found: set[Lease] = set()
         for function in await gateway.functions(partition):

@@ -11,15 +11,15 @@ from flo.cli.runs.worker_options import WorkerOptions
 from flo.cli.runs.worker_state import (
     OVERDUE_AFTER_S,
     TICK_S,
-    AppProfile,
+    AppRegistrationInfo,
     ExitCause,
-    SharedField,
-    SharedState,
+    SharedMemoryField,
     SupervisorCommand,
+    WorkerSharedMemory,
 )
-from flo.functions._runtime.attempt import Attempt
-from flo.functions._runtime.host import WorkerHost
-from flo.functions._runtime.presence import WorkerPresence
+from flo.functions._runtime.attempt import FunctionRunAttempt
+from flo.functions._runtime.host import WorkerRuntime
+from flo.functions._runtime.presence import LocalWorkerRegistration
 from flo.functions._runtime.timed_out import GRACE_S, TaskTimeouts
 from flo.functions.app import App
 
@@ -30,14 +30,14 @@ class ProcessMonitor:
     """A task costs it two writes to the shared memory, and no message."""
 
     def __init__(
-        self, state: SharedState, options: WorkerOptions, app: App, stop: Callable[[], None]
+        self, state: WorkerSharedMemory, options: WorkerOptions, app: App, stop: Callable[[], None]
     ) -> None:
         self._state = state
         self._options = options
         self._app = app
         self._stop = stop
-        self._host: WorkerHost | None = None
-        self._rows: dict[Attempt, tuple[int, float]] = {}
+        self._host: WorkerRuntime | None = None
+        self._rows: dict[FunctionRunAttempt, tuple[int, float]] = {}
         """The place in the table, and the end of the timeout."""
         self._outliving: dict[TaskTimeouts, int] = {}
         """The rows of timed-out code whose task has ended."""
@@ -54,22 +54,22 @@ class ProcessMonitor:
         """Whether timed-out code may run, also in a thread that the code has started itself."""
         return self._has_timed_out or bool(self._hung_since or self._rows)
 
-    def attach(self, host: WorkerHost) -> None:
+    def attach(self, host: WorkerRuntime) -> None:
         self._host = host
 
-    def hold(self, attempt: Attempt) -> None:
+    def hold(self, attempt: FunctionRunAttempt) -> None:
         now, scope, overdue_at = monotonic(), b"", inf
         if timeout_ms := attempt._function._settings.task_ms:
             scope, overdue_at = attempt.timeouts.scope, now + timeout_ms / 1000
         self._rows[attempt] = self._state.add(attempt.task, now, scope, overdue_at), overdue_at
 
-    def begin(self, attempt: Attempt) -> None:
+    def begin(self, attempt: FunctionRunAttempt) -> None:
         self._runs_left -= 1
         # A stopping worker begins no step, so a durable function would never advance.
         if self._runs_left <= 0 and not attempt._function._has_context:
             self.leave(ExitCause.RUNS)
 
-    def forget(self, attempt: Attempt) -> None:
+    def forget(self, attempt: FunctionRunAttempt) -> None:
         self._state.remove(self._rows.pop(attempt)[0])
         self._has_served = True
         if (timeouts := attempt.timeouts).has_expired:
@@ -79,15 +79,15 @@ class ProcessMonitor:
         if self._runs_left <= 0:
             self.leave(ExitCause.RUNS)
 
-    async def stay_listed(self, presence: WorkerPresence) -> None:
+    async def stay_listed(self, presence: LocalWorkerRegistration) -> None:
         assert self._host is not None, "the worker has not been started"
         options, functions = self._options, self._app.functions.values()
         concurrency = options.concurrency * options.processes
         registration = presence.registration._replace(max_concurrency=concurrency)
         partitions = {it for each in functions for it in self._host.gateway.partitions_of(each)}
         names = tuple(each._encoded_name for each in functions)
-        self._state.publish(AppProfile(registration, names, tuple(sorted(partitions))))
-        while not self._state.fields[SharedField.IS_LISTED]:  # noqa: ASYNC110
+        self._state.publish(AppRegistrationInfo(registration, names, tuple(sorted(partitions))))
+        while not self._state.fields[SharedMemoryField.IS_LISTED]:  # noqa: ASYNC110
             await asyncio.sleep(TICK_S / 4)
         presence.listed.set()
 
@@ -100,18 +100,18 @@ class ProcessMonitor:
             )
         if not self._is_leaving:
             self._is_leaving = True
-            self._state.fields[SharedField.LEAVES] = cause
+            self._state.fields[SharedMemoryField.LEAVES] = cause
             self._stop()
 
     async def run(self) -> None:
         """Until it is cancelled."""
         fields, most = self._state.fields, self._options.max_memory
         while True:
-            fields[SharedField.HEARTBEAT] += 1
+            fields[SharedMemoryField.HEARTBEAT] += 1
             if (host := self._host) is not None:
-                fields[SharedField.LOAD] = min(host.claimed, host.concurrency)
+                fields[SharedMemoryField.LOAD] = min(host.claimed, host.concurrency)
                 self._follow_timeouts(host)
-            if order := fields[SharedField.ORDER]:
+            if order := fields[SharedMemoryField.ORDER]:
                 self.is_stopped |= order == SupervisorCommand.DRAIN
                 self.leave(ExitCause.SIGNAL if order == SupervisorCommand.STOP else ExitCause.ORDER)
             # A limit below the app's own size must not keep it from working.
@@ -119,7 +119,7 @@ class ProcessMonitor:
                 self.leave(ExitCause.MEMORY)
             await asyncio.sleep(TICK_S)
 
-    def _follow_timeouts(self, host: WorkerHost) -> None:
+    def _follow_timeouts(self, host: WorkerRuntime) -> None:
         now = monotonic()
         for timeouts in [each for each in self._outliving if not each.goes_on]:
             self._state.remove(self._outliving.pop(timeouts))

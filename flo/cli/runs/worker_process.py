@@ -28,7 +28,12 @@ from flo.cli.runs.worker_app import load_app
 from flo.cli.runs.worker_log import open_log
 from flo.cli.runs.worker_monitor import ProcessMonitor
 from flo.cli.runs.worker_options import WorkerOptions, take_assignment
-from flo.cli.runs.worker_state import PASSED_SIGNALS, ExitCause, SharedField, SharedState
+from flo.cli.runs.worker_state import (
+    PASSED_SIGNALS,
+    ExitCause,
+    SharedMemoryField,
+    WorkerSharedMemory,
+)
 from flo.client import FloClient
 from flo.exceptions import FloError
 from flo.functions._editions import NEWEST
@@ -56,7 +61,7 @@ def main() -> int:
     use_utf8_output()
     ignore_write_errors(sys.stderr)
     settings, options, address, supervisor = take_assignment()
-    state = SharedState.open(address)
+    state = WorkerSharedMemory.open(address)
     threading.Thread(target=_follow, args=(state, supervisor), daemon=True).start()
     try:
         app = load_app(options.target)
@@ -69,7 +74,7 @@ def main() -> int:
             if monitor.has_timed_out:
                 _exit_without_threads()
     except FloError as error:
-        state.fields[SharedField.HAS_FAILED] = True
+        state.fields[SharedMemoryField.HAS_FAILED] = True
         output.print_error(error, settings.output_format, hint=access_hint(settings, error))
         return output.exit_code(error)
     finally:
@@ -78,20 +83,20 @@ def main() -> int:
     return output.EXIT_OK
 
 
-def _follow(state: SharedState, supervisor: int) -> NoReturn:
+def _follow(state: WorkerSharedMemory, supervisor: int) -> NoReturn:
     """Ends this process when the supervisor has ended, and freezes it while that is frozen."""
     fields, seen, silent = state.fields, 0, 0
     while True:
         time.sleep(_LOOK_EVERY_S)
-        heartbeat = fields[SharedField.SUPERVISOR_HEARTBEAT]
+        heartbeat = fields[SharedMemoryField.SUPERVISOR_HEARTBEAT]
         seen, silent = heartbeat, (silent + 1 if heartbeat == seen else 0)
         # On Windows a process keeps the id of its parent, which may be a mere launcher.
         if os.getppid() != supervisor if IS_POSIX else silent >= _LOOKS_TO_EXIT:
             os._exit(output.EXIT_FAILED)
         if IS_POSIX and silent >= _LOOKS_TO_FREEZE:
-            fields[SharedField.IS_FROZEN] = True
+            fields[SharedMemoryField.IS_FROZEN] = True
             signal.raise_signal(signal.SIGSTOP)  # Unlike `kill`, it stops this thread first.
-            fields[SharedField.IS_FROZEN] = silent = 0
+            fields[SharedMemoryField.IS_FROZEN] = silent = 0
 
 
 def _exit_without_threads() -> NoReturn:
@@ -104,7 +109,7 @@ def _exit_without_threads() -> NoReturn:
 
 
 async def _serve(
-    settings: Settings, app: App, options: WorkerOptions, state: SharedState
+    settings: Settings, app: App, options: WorkerOptions, state: WorkerSharedMemory
 ) -> ProcessMonitor:
     client = settings.client()
     worker = client.new_worker(
@@ -119,13 +124,13 @@ async def _serve(
     monitor = worker._monitor = ProcessMonitor(state, options, app, stop)
     _handle_signals(lambda: monitor.leave(ExitCause.SIGNAL))
     handled = [each for each in PASSED_SIGNALS if callable(signal.getsignal(each))]
-    state.fields[SharedField.SIGNALS] = sum(1 << each for each in handled)
-    state.fields[SharedField.IS_LOADED] = True
+    state.fields[SharedMemoryField.SIGNALS] = sum(1 << each for each in handled)
+    state.fields[SharedMemoryField.IS_LOADED] = True
     monitoring = asyncio.create_task(monitor.run())
     try:
         with suppress(asyncio.CancelledError):
             await connecting
-            if state.fields[SharedField.IS_FIRST]:
+            if state.fields[SharedMemoryField.IS_FIRST]:
                 _logger.info("worker %s serves %s", worker.id, _summary(settings, app, options))
                 if app.edition < NEWEST:
                     _logger.info(_OF_EDITION, app.name, app.edition, NEWEST)

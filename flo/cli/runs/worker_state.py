@@ -27,7 +27,7 @@ PASSED_SIGNALS = [each for each in signal.Signals if each.name in ("SIGHUP", "SI
 """The supervisor passes them on if the app handles them."""
 
 
-class SharedField(IntEnum):
+class SharedMemoryField(IntEnum):
     # Written by the supervisor:
     SUPERVISOR_HEARTBEAT = 0
     ORDER = 1
@@ -87,7 +87,7 @@ class LeaseRow(NamedTuple):
         return Lease(self.run, self.task)
 
 
-class AppProfile(NamedTuple):
+class AppRegistrationInfo(NamedTuple):
     """What the supervisor, which does not import the app, needs to know of it."""
 
     registration: WorkerRegister
@@ -105,7 +105,7 @@ _BYTES = _TABLE_AT + _ROWS_MAX * _ROW.size
 """Pages that are never written take no memory."""
 
 
-class SharedState:
+class WorkerSharedMemory:
     def __init__(self, descriptor: int, path: str | None = None) -> None:
         self._descriptor = descriptor
         self._path = path
@@ -151,8 +151,8 @@ class SharedState:
         """Returns the place of the new row, or 0 if the table is full."""
         if self._free:
             at = self._free.pop()
-        elif (rows := self.fields[SharedField.ROWS]) < _ROWS_MAX:
-            at, self.fields[SharedField.ROWS] = _TABLE_AT + rows * _ROW.size, rows + 1
+        elif (rows := self.fields[SharedMemoryField.ROWS]) < _ROWS_MAX:
+            at, self.fields[SharedMemoryField.ROWS] = _TABLE_AT + rows * _ROW.size, rows + 1
         else:
             return 0
         row = _ROW.pack(task.run, task.task, task.lease_ms, now, scope, overdue_at)
@@ -170,19 +170,19 @@ class SharedState:
             self._memory[at + _ROW.size - len(_NEVER) : at + _ROW.size] = _NEVER
 
     def held(self) -> list[LeaseRow]:
-        end = _TABLE_AT + self.fields[SharedField.ROWS] * _ROW.size
+        end = _TABLE_AT + self.fields[SharedMemoryField.ROWS] * _ROW.size
         return [LeaseRow(*row) for row in _ROW.iter_unpack(self._memory[_TABLE_AT:end]) if row[1]]
 
-    def publish(self, profile: AppProfile) -> None:
+    def publish(self, profile: AppRegistrationInfo) -> None:
         data = msgpack.packb(profile)
         self._memory[_PROFILE_AT : _PROFILE_AT + len(data)] = data
-        self.fields[SharedField.PROFILE_BYTES] = len(data)
+        self.fields[SharedMemoryField.PROFILE_BYTES] = len(data)
 
-    def profile(self) -> AppProfile | None:
-        if not (size := self.fields[SharedField.PROFILE_BYTES]):
+    def profile(self) -> AppRegistrationInfo | None:
+        if not (size := self.fields[SharedMemoryField.PROFILE_BYTES]):
             return None
         data = self._memory[_PROFILE_AT : _PROFILE_AT + size]
         fields, functions, partitions = msgpack.unpackb(data, use_list=False)
         registration = WorkerRegister(*fields)
         served = tuple(WorkerProcess(*each) for each in registration.processes)
-        return AppProfile(registration._replace(processes=served), functions, partitions)
+        return AppRegistrationInfo(registration._replace(processes=served), functions, partitions)

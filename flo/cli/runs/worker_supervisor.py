@@ -17,7 +17,7 @@ from flo.cli.common.connecting import access_hint
 from flo.cli.common.processes import ProcessGroup, describe_exit
 from flo.cli.common.settings import Settings
 from flo.cli.runs.worker_child import ChildProcess
-from flo.cli.runs.worker_cluster import SupervisorClient
+from flo.cli.runs.worker_cluster import SupervisorClusterClient
 from flo.cli.runs.worker_log import open_log
 from flo.cli.runs.worker_options import ProcessConfig, WorkerOptions
 from flo.cli.runs.worker_reload import check_reload, on_changes
@@ -25,9 +25,9 @@ from flo.cli.runs.worker_state import (
     PASSED_SIGNALS,
     TICK_S,
     ExitCause,
-    SharedField,
-    SharedState,
+    SharedMemoryField,
     SupervisorCommand,
+    WorkerSharedMemory,
 )
 from flo.exceptions import FloError
 
@@ -49,7 +49,7 @@ def supervise(settings: Settings, options: WorkerOptions) -> int:
     try:
         if options.reload:
             check_reload()
-        supervisor = Supervisor(settings, options)
+        supervisor = WorkerProcessSupervisor(settings, options)
         with asyncio.Runner(loop_factory=new_event_loop) as runner:
             return runner.run(supervisor.run())
     except FloError as error:
@@ -57,13 +57,13 @@ def supervise(settings: Settings, options: WorkerOptions) -> int:
         return output.exit_code(error)
 
 
-class Supervisor:
+class WorkerProcessSupervisor:
     def __init__(self, settings: Settings, options: WorkerOptions) -> None:
         self._settings = settings
         self._options = options
         self._client = settings.client()
         self._group = ProcessGroup(options.processes, self._start)
-        self._cluster = SupervisorClient(
+        self._cluster = SupervisorClusterClient(
             self._client, options.worker_id, self._group.members, self._drain
         )
         self._has_loaded = False
@@ -113,8 +113,8 @@ class Supervisor:
         return bool(self._group.members) or not self._is_stopping
 
     def _start(self) -> ChildProcess:
-        state = SharedState.create()
-        state.fields[SharedField.IS_FIRST] = not self._is_proven
+        state = WorkerSharedMemory.create()
+        state.fields[SharedMemoryField.IS_FIRST] = not self._is_proven
         try:
             return ChildProcess(
                 ProcessConfig(self._settings, self._options, state.address, os.getpid()), state
@@ -129,7 +129,7 @@ class Supervisor:
             self._has_loaded = self._is_proven = True
             self._pass_signals(child)
         if not child.is_retiring:
-            if cause := _CAUSES.get(ExitCause(child.state.fields[SharedField.LEAVES])):
+            if cause := _CAUSES.get(ExitCause(child.state.fields[SharedMemoryField.LEAVES])):
                 _logger.info("%s is replaced: %s", child, cause)
                 child.is_retiring = True
             elif reason := child.overdue():
@@ -143,8 +143,8 @@ class Supervisor:
     def _ended(self, child: ChildProcess) -> None:
         code, fields, now = child.process.returncode, child.state.fields, monotonic()
         held = [each for each in child.state.held() if each.overdue_at > now]
-        has_failed, is_loaded = fields[SharedField.HAS_FAILED], child.is_loaded
-        has_left = child.is_retiring or fields[SharedField.LEAVES]
+        has_failed, is_loaded = fields[SharedMemoryField.HAS_FAILED], child.is_loaded
+        has_left = child.is_retiring or fields[SharedMemoryField.LEAVES]
         child.state.close()
         self._cluster.end(held, counts=now < self._kill_at)
         if child.kill_reason:
@@ -197,5 +197,5 @@ class Supervisor:
                 each.pass_signal(number)
 
         for number in PASSED_SIGNALS:
-            if child.state.fields[SharedField.SIGNALS] >> number & 1:
+            if child.state.fields[SharedMemoryField.SIGNALS] >> number & 1:
                 signal.signal(number, pass_on)

@@ -57,7 +57,7 @@ _SETTINGS = (
 )
 
 
-class _GroupOptions(TypedDict):
+class _ConsumerGroupOptions(TypedDict):
     ack_timeout: int | None
     max_deliver: int | None
     max_standbys: int | None
@@ -122,7 +122,7 @@ def create(
     *,
     mode: str,
     start: StartPosition,
-    **options: Unpack[_GroupOptions],
+    **options: Unpack[_ConsumerGroupOptions],
 ) -> None:
     """Create a consumer group with its own settings.
 
@@ -161,7 +161,7 @@ def create(
 @global_options
 @pass_settings
 def configure(
-    settings: Settings, stream: str, group: str, **options: Unpack[_GroupOptions]
+    settings: Settings, stream: str, group: str, **options: Unpack[_ConsumerGroupOptions]
 ) -> None:
     """Change the settings of GROUP. Omitted settings are unchanged, but --retry and --retry-max are
     set together.

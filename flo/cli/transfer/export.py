@@ -24,7 +24,7 @@ from flo.cli.common.settings import Settings, global_options, pass_settings
 from flo.cli.common.terminal import echo
 from flo.cli.transfer import export_file
 from flo.cli.transfer.export_backup import opened_backup
-from flo.cli.transfer.export_file import PartialExport
+from flo.cli.transfer.export_file import InterruptedExport
 from flo.cli.transfer.export_lines import ExportScope, end_line, header_line, to_line
 from flo.client import FloClient
 from flo.exceptions import ValidationError
@@ -141,7 +141,7 @@ class _ExportJob:
         file, scope = self._file, self._scope
         if str(file) == STDOUT:
             return await _print(origin, scope)
-        begun: PartialExport | None = None
+        begun: InterruptedExport | None = None
         if self._resume:
             target, begun = export_file.reopen(file)
         else:
@@ -175,7 +175,7 @@ class _ExportJob:
         output.print_result(document, text, self._settings.output_format)
         return EXIT_OK
 
-    def _check_same(self, begun: PartialExport, cluster_id: object, cut_ms: int | None) -> None:
+    def _check_same(self, begun: InterruptedExport, cluster_id: object, cut_ms: int | None) -> None:
         """Raises UsageError if the file belongs to another export."""
         file, scope = self._file, self._scope
         # Without options, the file defines the scope.
@@ -212,7 +212,7 @@ async def _write(
     origin: _ExportSource,
     write: Callable[[bytes], object],
     scope: ExportScope,
-    begun: PartialExport | None,
+    begun: InterruptedExport | None,
 ) -> int:
     """Writes the missing objects; returns the number of all objects in the file."""
     progress = Progress("exported", 0 if begun is None else begun.objects)

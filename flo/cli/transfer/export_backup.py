@@ -30,7 +30,7 @@ def opened_backup(
     """Calls `check` with the cluster's id and the time of the cut before the long work. Exits with
     a message if the backup cannot be used."""
     output.need_server()
-    from cluster.restore.offline import OfflineCaller
+    from cluster.restore.offline import OfflineRequestExecutor
     from cluster.restore.replay import replayed
 
     with failures(settings, Path(gettempdir()), advice=ADVICE), ExitStack() as stack:
@@ -39,6 +39,8 @@ def opened_backup(
         check(cut.cluster_id, cut.at_ms)
         with ProgressMeter("unpacked") as meter:
             folder = stack.enter_context(scratch())
-            offline = OfflineCaller(stack.enter_context(replayed(chain, folder, meter.advance)))
+            offline = OfflineRequestExecutor(
+                stack.enter_context(replayed(chain, folder, meter.advance))
+            )
             offline.settle()
         yield Backup(cut.cluster_id, cut.at_ms, lambda scope, after: offline.export(*scope, after))

@@ -12,7 +12,7 @@ from flo.cli.transfer.export_lines import END, HEADER, ExportScope, check_header
 _HEADER_BYTES_MAX = 64 << 10
 
 
-class PartialExport(NamedTuple):
+class InterruptedExport(NamedTuple):
     """The content of an interrupted file."""
 
     cluster_id: object
@@ -47,7 +47,7 @@ def create(path: Path, *, force: bool) -> BinaryIO:
         raise click.UsageError(f"cannot write {path}: {error.strerror}") from error
 
 
-def reopen(path: Path) -> tuple[BinaryIO, PartialExport | None]:
+def reopen(path: Path) -> tuple[BinaryIO, InterruptedExport | None]:
     """Opens an interrupted file for appending, and truncates it after the last complete line.
     Returns None if even the header is incomplete. Raises UsageError."""
     try:
@@ -68,7 +68,7 @@ def reopen(path: Path) -> tuple[BinaryIO, PartialExport | None]:
     return file, begun
 
 
-def _read(file: BinaryIO) -> tuple[PartialExport | None, int]:
+def _read(file: BinaryIO) -> tuple[InterruptedExport | None, int]:
     """Returns the file's content, and the end of its last complete line."""
     first = file.readline(_HEADER_BYTES_MAX)
     if not first.endswith(b"\n"):
@@ -89,11 +89,11 @@ def _read(file: BinaryIO) -> tuple[PartialExport | None, int]:
     cluster_id, at_ms = header.get("cluster_id"), header.get("at_ms")
     cut_ms = at_ms if header.get("from_backup") and isinstance(at_ms, int) else None
     if not count:
-        return PartialExport(cluster_id, scope, 0, None, False, cut_ms), end
+        return InterruptedExport(cluster_id, scope, 0, None, False, cut_ms), end
     try:
         after = parse_line(last)
     except Malformed as error:
         raise Malformed(f"line {count + 1}: {error}. Truncate the file before that line") from error
     if after.get("type") == END:
-        return PartialExport(cluster_id, scope, count - 1, None, True, cut_ms), end
-    return PartialExport(cluster_id, scope, count, after, False, cut_ms), end
+        return InterruptedExport(cluster_id, scope, count - 1, None, True, cut_ms), end
+    return InterruptedExport(cluster_id, scope, count, after, False, cut_ms), end

@@ -22,7 +22,7 @@ from flo.cli.common.settings import Settings, global_options, pass_settings
 from flo.cli.common.terminal import echo
 from flo.cli.transfer.export_backup import Backup, opened_backup
 from flo.cli.transfer.export_lines import ExportScope
-from flo.cli.transfer.import_file import ImportFile, open_file
+from flo.cli.transfer.import_file import ImportFileReader, open_file
 from flo.client import FloClient
 from flo.exceptions import FloError, ValidationError
 from flo.export_types import ImportResult
@@ -176,10 +176,10 @@ def _import_file(
     async def work(client: FloClient) -> int:
         with open_file(file, partial=partial) as stream:
             progress = Progress("imported")
-            lines: ImportFile | None = None
+            lines: ImportFileReader | None = None
             goes_on = True
             try:
-                lines = ImportFile(stream, partial=partial)
+                lines = ImportFileReader(stream, partial=partial)
                 result = await client.import_objects(
                     _wanted(lines, scope, progress), source=lines.source, overwrite=overwrite
                 )
@@ -201,7 +201,7 @@ def _import_file(
     with_client(settings, work)
 
 
-def _wanted(lines: ImportFile, scope: ExportScope, progress: Progress) -> Iterator[Document]:
+def _wanted(lines: ImportFileReader, scope: ExportScope, progress: Progress) -> Iterator[Document]:
     for count, each in enumerate(lines.objects(), 1):
         if count % _STEP == 0:
             progress.add(_STEP)

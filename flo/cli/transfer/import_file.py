@@ -21,7 +21,7 @@ _GZIP = b"\x1f\x8b"
 _TAIL_BYTES = 4096
 
 
-class ImportFile:
+class ImportFileReader:
     """Reads a file once, from start to end. Raises Malformed for invalid content."""
 
     def __init__(self, stream: BinaryIO, *, partial: bool) -> None:

@@ -8,7 +8,7 @@ from flo.functions._history.core import History
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.step_ids import ACCEPTED, DIFFERS, UNASKED
 from flo.wire.messages import run as wire
-from flo.wire.messages.engine import NotePage, RunNotes
+from flo.wire.messages.engine import RunHistoryPage, RunHistoryRead
 from flo.wire.messages.run_edits import encode_edit
 from flo.wire.messages.run_ids import slot_of_id
 from flo.wire.phrases import OLD_RANGE_ERROR
@@ -17,7 +17,7 @@ from flo.wire.run_terms import (
     ITEMS_MAX,
     NOTES_MAX,
     TEXT_BYTES_MAX,
-    Order,
+    RunControlAction,
     StepKind,
     StepStatus,
 )
@@ -33,28 +33,28 @@ async def history_of(gateway: Gateway, run: wire.RunDetails) -> History:
     return History(run, steps, await _notes_of(gateway, run.summary.run, run.notes))
 
 
-async def read_notes(gateway: Gateway, run: bytes) -> list[wire.Note]:
+async def read_notes(gateway: Gateway, run: bytes) -> list[wire.RunHistoryEntry]:
     """All that the run has kept, oldest first."""
     found = await gateway.ask(wire.RunGet(gateway.namespace, run, whole=True), slot_of_id(run))
     return list((await _notes_of(gateway, run, found.notes)).values())
 
 
 async def _notes_of(
-    gateway: Gateway, run: bytes, latest: Sequence[wire.Note]
-) -> dict[int, wire.Note]:
+    gateway: Gateway, run: bytes, latest: Sequence[wire.RunHistoryEntry]
+) -> dict[int, wire.RunHistoryEntry]:
     notes = dict(enumerate(latest))
     if len(notes) == NOTES_MAX or any(len(note.detail) == TEXT_BYTES_MAX for note in latest):
         return await _all_notes(gateway, run) or notes
     return notes
 
 
-async def _all_notes(gateway: Gateway, run: bytes) -> dict[int, wire.Note]:
+async def _all_notes(gateway: Gateway, run: bytes) -> dict[int, wire.RunHistoryEntry]:
     """Empty from a node that is too old for the request."""
-    notes: dict[int, wire.Note] = {}
-    page = NotePage(0, (), more=True)
+    notes: dict[int, wire.RunHistoryEntry] = {}
+    page = RunHistoryPage(0, (), more=True)
     try:
         while page.more:
-            body = RunNotes(gateway.namespace, run, page.first + len(page.notes), ITEMS_MAX)
+            body = RunHistoryRead(gateway.namespace, run, page.first + len(page.notes), ITEMS_MAX)
             page = await gateway.ask(body, slot_of_id(run))
             notes.update(enumerate(page.notes, page.first))
     except ServerError as error:
@@ -107,10 +107,12 @@ def record_of_mismatch(steps: Sequence[wire.Step], stored: int) -> int:
 async def edit(gateway: Gateway, run: bytes, step: int, head: bytes, output: bytes) -> None:
     """Below level 11, and if the output leaves no capacity for the head, it patches. That keeps no
     head, and only the beginning of the former output."""
-    patch = wire.RunControl(gateway.namespace, run, Order.PATCH.value, step, output)
+    patch = wire.RunControl(gateway.namespace, run, RunControlAction.PATCH.value, step, output)
     if len(data := encode_edit(head, output)) <= DATA_BYTES_MAX:
         try:
-            await gateway.write(patch._replace(order=Order.EDIT.value, data=data), slot_of_id(run))
+            await gateway.write(
+                patch._replace(order=RunControlAction.EDIT.value, data=data), slot_of_id(run)
+            )
         except ServerError as error:
             if not _is_too_new(error):
                 raise
@@ -121,5 +123,7 @@ async def edit(gateway: Gateway, run: bytes, step: int, head: bytes, output: byt
 
 def _is_too_new(error: ServerError) -> bool:
     """A node of an earlier release does not know the order's number."""
-    unknown = OLD_RANGE_ERROR.format(value=Order.EDIT.value, most=Order.PATCH.value)
+    unknown = OLD_RANGE_ERROR.format(
+        value=RunControlAction.EDIT.value, most=RunControlAction.PATCH.value
+    )
     return error.reason is Reason.UNKNOWN_OP or unknown in str(error)

@@ -90,7 +90,7 @@ def _error_of(run: wire.RunDetails) -> str | None:
     return text_of((has_failed and run.output) or run.error) or None
 
 
-def _traceback_in(notes: Sequence[wire.Note]) -> str | None:
+def _traceback_in(notes: Sequence[wire.RunHistoryEntry]) -> str | None:
     for note in reversed(notes):
         if note.kind == TRACEBACK:
             return text_of(note.detail) or None
@@ -119,7 +119,7 @@ def details_of(run: wire.RunDetails, steps: list[wire.Step]) -> RunDetails:
     )
 
 
-def _note_of(note: wire.Note) -> RunNote:
+def _note_of(note: wire.RunHistoryEntry) -> RunNote:
     if (edit := edit_in(note)) is not None:
         return RunNote("patched", f"step {edit.step} was: {text_of(edit.former)}", note.at_ms)
     return RunNote(text_of(note.kind), text_of(note.detail), note.at_ms)

@@ -28,7 +28,7 @@ _WAITS = (StepKind.SLEEP, StepKind.RECEIVE, StepKind.EVENT, StepKind.CALL, StepK
 _STEP, _DROPPED = StepKind.STEP.value, StepStatus.DROPPED.value
 
 
-class RunEnd(NamedTuple):
+class RunFinalOutcome(NamedTuple):
     at_ms: int
     state: int
     text: bytes
@@ -43,7 +43,10 @@ class History:
     """`notes` are by their numbers, oldest first; some may be gone."""
 
     def __init__(
-        self, run: wire.RunDetails, steps: Sequence[wire.Step], notes: Mapping[int, wire.Note]
+        self,
+        run: wire.RunDetails,
+        steps: Sequence[wire.Step],
+        notes: Mapping[int, wire.RunHistoryEntry],
     ) -> None:
         assert run.summary is not None, "the run's summary is missing from the response"
         self.run = run
@@ -125,9 +128,9 @@ class History:
         return max(run.created_ms, run.taken_ms, run.ended_ms, *times)
 
     @cached_property
-    def ends(self) -> list[RunEnd]:
+    def ends(self) -> list[RunFinalOutcome]:
         """Each time that the run has ended."""
-        found: list[RunEnd] = []
+        found: list[RunFinalOutcome] = []
         cause, latest_ms = None, self.summary.created_ms
         for number, note in self.notes.items():
             if note.kind == b"retried":
@@ -143,20 +146,20 @@ class History:
             last = None if cause is None else self.notes[cause]
             if last is None or (last.at_ms, _CAUSES[last.kind]) != (run.ended_ms, run.state):
                 cause = None
-            found.append(RunEnd(run.ended_ms, run.state, text, cause, None))
+            found.append(RunFinalOutcome(run.ended_ms, run.state, text, cause, None))
         return found
 
-    def _end_before(self, retry: int, cause: int | None, latest_ms: int) -> RunEnd:
+    def _end_before(self, retry: int, cause: int | None, latest_ms: int) -> RunFinalOutcome:
         _, text, retried_ms = self.notes[retry]
         if cause is not None:
             kind, detail, at_ms = self.notes[cause]
             if kind == b"cancelled" or detail[:HISTORY_BYTES_MAX] == text[:HISTORY_BYTES_MAX]:
-                return RunEnd(at_ms, _CAUSES[kind], text, cause, retry)
+                return RunFinalOutcome(at_ms, _CAUSES[kind], text, cause, retry)
         # No note tells the time, which is that of the last step if one report has brought both.
         before = bisect_left(self._step_ends, retried_ms)
         at_ms = max(latest_ms, self._step_ends[before - 1] if before else 0)
         state = RunState.COMPLETED if _is_result(text) else RunState.FAILED
-        return RunEnd(at_ms, state, text, None, retry)
+        return RunFinalOutcome(at_ms, state, text, None, retry)
 
     @cached_property
     def _step_ends(self) -> list[int]:

@@ -10,7 +10,7 @@ from contextlib import suppress
 from typing import Literal, NamedTuple, TypeAlias
 
 from flo.functions._store.values import cut, text_of
-from flo.wire.messages.run import Note
+from flo.wire.messages.run import RunHistoryEntry
 from flo.wire.messages.run_edits import EDITED, HEAD_BYTES_MAX, decode_edited
 from flo.wire.phrases import STEP_PATCHED
 
@@ -45,7 +45,7 @@ def head_of(kind: EditKind, reason: str, by: str = "") -> bytes:
         most //= 2  # A control character takes six bytes.
 
 
-def edit_in(note: Note) -> StepEditRecord | None:
+def edit_in(note: RunHistoryEntry) -> StepEditRecord | None:
     """A worker may write notes of any kind and content, and any client the head of an edit."""
     if note.kind == b"patched" and (found := _PATCHED.match(note.detail)):
         return StepEditRecord(note.at_ms, int(found[1]), note.detail[found.end() :])

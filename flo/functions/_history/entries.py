@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from flo._util.display import span
 from flo.functions._history.conversions import HIDDEN_NOTES
-from flo.functions._history.core import History, RunEnd, has_succeeded
+from flo.functions._history.core import History, RunFinalOutcome, has_succeeded
 from flo.functions._store import step_ids
 from flo.functions._store.values import text_of
 from flo.functions.run_types import STATES, RunEntry
@@ -225,7 +225,7 @@ def _edit_entry(history: History, mark: EntryPosition) -> RunEntry:
     )
 
 
-def _end_entry(history: History, end: RunEnd, what: str) -> RunEntry:
+def _end_entry(history: History, end: RunFinalOutcome, what: str) -> RunEntry:
     if end.state == RunState.CANCELLED:
         reason = end.text if end.cause is None else history.notes[end.cause].detail
         return RunEntry(

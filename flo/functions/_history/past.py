@@ -6,7 +6,7 @@ from typing import NamedTuple
 from flo._util.display import moment
 from flo.exceptions import NotFoundError
 from flo.functions._history.conversions import details_of, step_of
-from flo.functions._history.core import History, RunEnd
+from flo.functions._history.core import History, RunFinalOutcome
 from flo.functions.run_types import RunDetails
 from flo.wire.messages import run as wire
 from flo.wire.messages.run_ids import format_id
@@ -59,7 +59,7 @@ def past_of(history: History, at_ms: int) -> PastRunState:
     return PastRunState(run, steps)
 
 
-def _end_at(history: History, at_ms: int) -> RunEnd | None:
+def _end_at(history: History, at_ms: int) -> RunFinalOutcome | None:
     for end in history.ends:
         if end.at_ms <= at_ms and (end.retry is None or at_ms < history.notes[end.retry].at_ms):
             return end
@@ -87,7 +87,7 @@ def _steps_at(history: History, at_ms: int) -> dict[int, wire.Step]:
 
 
 def _summary_at(
-    history: History, at_ms: int, steps: dict[int, wire.Step], notes: list[wire.Note]
+    history: History, at_ms: int, steps: dict[int, wire.Step], notes: list[wire.RunHistoryEntry]
 ) -> tuple[wire.RunSummary, bytes]:
     """That of a run which had not ended, and its latest error. No take is stored but the latest,
     so between two steps the run counts as running."""

@@ -22,8 +22,8 @@ from flo.functions._history.calls import read_notes
 from flo.functions._runtime import refusals, saga, tracebacks
 from flo.functions._runtime.crash_backoff import FAILURES_AT_ONCE, crash_delay_ms
 from flo.functions._runtime.failure_handlers import start_handler
-from flo.functions._runtime.host import ConcurrencySlot, WorkerHost
-from flo.functions._runtime.journal import GO_ON, Entry, Journal, TaskOutcome, blocked
+from flo.functions._runtime.host import ConcurrencySlot, WorkerRuntime
+from flo.functions._runtime.journal import GO_ON, Journal, JournalStepEntry, TaskOutcome, blocked
 from flo.functions._runtime.middleware import with_middleware
 from flo.functions._runtime.progress import is_work, without_wind_down
 from flo.functions._runtime.progress_writer import ProgressWriter
@@ -31,7 +31,7 @@ from flo.functions._runtime.replay import Replay
 from flo.functions._runtime.scope import RunningAttempt, TaskScope, running
 from flo.functions._runtime.steps import StepOptions, is_permanent
 from flo.functions._runtime.telemetry import observe
-from flo.functions._runtime.time_limits import Pending, TimeLimit, limited, overdue
+from flo.functions._runtime.time_limits import Pending, ThreadCallTimeLimit, limited, overdue
 from flo.functions._runtime.timed_out import GRACE_S, RETRY_MS
 from flo.functions._store.gateway import Gateway, verify_input
 from flo.functions._store.values import describe, text_of
@@ -39,10 +39,10 @@ from flo.functions.app import Function
 from flo.functions.context import Context
 from flo.functions.secret_types import Secrets
 from flo.wire.messages.engine_terms import WORKFLOW
-from flo.wire.messages.run import FunctionList, Note, RunGet, Step, Task
+from flo.wire.messages.run import FunctionList, RunGet, RunHistoryEntry, Step, Task
 from flo.wire.messages.run_ids import format_id, slot_of_id
 from flo.wire.phrases import ENDPOINT, INPUT_OF
-from flo.wire.run_terms import Next, RunState, StepKind
+from flo.wire.run_terms import NextRunAction, RunState, StepKind
 from flo.wire.status import Reason
 from flo.wire.tuples import build
 
@@ -53,24 +53,24 @@ _SEALED_MS = 30_000
 _NOT_UPGRADED = (Reason.UNKNOWN_OP.name, Reason.MALFORMED.name, Reason.OUT_OF_RANGE.name)
 _CANNOT_CONTINUE = "ctx.continue_as_new needs a cluster at level 15: finish the upgrade to 0.13.0"
 _UPGRADE_LOOK_MS = 5000
-_FAILURES = (Next.AGAIN, Next.FAIL)
-_AFTER_TIMED_OUT_CODE = TaskOutcome(Next.RELEASE, amount=RETRY_MS)
+_FAILURES = (NextRunAction.AGAIN, NextRunAction.FAIL)
+_AFTER_TIMED_OUT_CODE = TaskOutcome(NextRunAction.RELEASE, amount=RETRY_MS)
 
 _logger = logging.getLogger("flo.worker")
 
 
-class Attempt:
+class FunctionRunAttempt:
     """Claims a concurrency slot when it is made."""
 
-    def __init__(self, host: WorkerHost, function: Function[Any, Any], task: Task) -> None:
+    def __init__(self, host: WorkerRuntime, function: Function[Any, Any], task: Task) -> None:
         self._host = host
         self._function = function
         self._journal = Journal(host, task, function._policy, function._rules)
         self.timeouts = self._journal.timeouts
         self._replay: Replay | None = None
-        self._ahead: list[Entry] | None = None
+        self._ahead: list[JournalStepEntry] | None = None
         """What the run had stored beyond the point at which the code has failed."""
-        self._missed: Entry | None = None
+        self._missed: JournalStepEntry | None = None
         """One of those that a wind-down of the saga cannot have begun."""
         self._scope = TaskScope(host, function, task)
         self.task = task
@@ -102,7 +102,9 @@ class Attempt:
                 await self._keep_traceback(ending)
             if progress.is_used:
                 await progress.drain()
-            await (self._continue if ending.next is Next.CONTINUE else self._report)(ending)
+            await (self._continue if ending.next is NextRunAction.CONTINUE else self._report)(
+                ending
+            )
             if (handler := self._function._on_failure) is not None and self._is_final(ending):
                 with suppress(FloError):  # A search finds the run later.
                     await start_handler(self._host.gateway, handler, self.task.run)
@@ -166,7 +168,7 @@ class Attempt:
 
     async def _after_timeout(self, ending: TaskOutcome) -> TaskOutcome:
         await self.timeouts.wait_for_markers()
-        if ending.next is Next.CONTINUE and self.timeouts.forbids_work:
+        if ending.next is NextRunAction.CONTINUE and self.timeouts.forbids_work:
             return _AFTER_TIMED_OUT_CODE  # The next round would have no step that tells of it.
         return ending
 
@@ -181,7 +183,7 @@ class Attempt:
         if not function._policy.delays_after_crashes:
             return False
         if ms := await crash_delay_ms(self._host.gateway, self.task, function._settings):
-            await self._report(TaskOutcome(Next.RELEASE, amount=ms))
+            await self._report(TaskOutcome(NextRunAction.RELEASE, amount=ms))
         return bool(ms)
 
     async def _continue(self, ending: TaskOutcome) -> None:
@@ -195,13 +197,15 @@ class Attempt:
             if error.code not in _NOT_UPGRADED:
                 raise
             _logger.warning("%s waits: %s", self, _CANNOT_CONTINUE)
-            await self._report(TaskOutcome(Next.RELEASE, amount=_UPGRADE_LOOK_MS))
+            await self._report(TaskOutcome(NextRunAction.RELEASE, amount=_UPGRADE_LOOK_MS))
 
     async def _warn_of_unread(self, ending: TaskOutcome, *, has_received: bool) -> None:
         checks, name = self._host.unread_checks, self.task.function
         if has_received:
             checks.expect(name)
-        if (ending.next is Next.COMPLETE or self._is_final(ending)) and checks.admits(name):
+        if (ending.next is NextRunAction.COMPLETE or self._is_final(ending)) and checks.admits(
+            name
+        ):
             with suppress(FloError):
                 summary = (await self._journal.read()).summary
                 if summary is not None and summary.messages and summary.state >= RunState.COMPLETED:
@@ -215,10 +219,10 @@ class Attempt:
             return
         # Every later task would make the same report.
         self._journal.discard()
-        ending = TaskOutcome(Next.FAIL, describe(error))
+        ending = TaskOutcome(NextRunAction.FAIL, describe(error))
         if self._journal.undos and self._replay is not None and not self._replay.is_sealed:
             saga.begin(self._journal, self._journal.rollback or ending.output)
-            ending = TaskOutcome(Next.RELEASE)
+            ending = TaskOutcome(NextRunAction.RELEASE)
         try:
             await self._report(ending)
         except FloError as second:
@@ -231,7 +235,7 @@ class Attempt:
             of_workflow = self.task.parent_function.startswith(WORKFLOW)
             arguments = function._arguments(self.task.input, of_workflow=of_workflow)
             result = await self._begin(arguments)
-            return TaskOutcome(Next.COMPLETE, self._encoded(result))
+            return TaskOutcome(NextRunAction.COMPLETE, self._encoded(result))
         except FAILURES as error:
             if self._replay is not None:
                 self._replay.check_open()
@@ -240,7 +244,9 @@ class Attempt:
             self.error = error
             if arguments is None and isinstance(error, ValidationError):
                 return await self._refuse_input(error)
-            ending = TaskOutcome(Next.FAIL if is_permanent(error) else Next.AGAIN, describe(error))
+            ending = TaskOutcome(
+                NextRunAction.FAIL if is_permanent(error) else NextRunAction.AGAIN, describe(error)
+            )
             self._ahead = [] if self._replay is None else self._replay.ahead()
             if self._replay is not None and self._journal.undos and not self._is_final(ending):
                 self._ahead = without_wind_down(self._ahead, self._replay.tree.paths())
@@ -259,7 +265,7 @@ class Attempt:
             )
         self._log_failure(error)
         is_left = self._function._policy.leaves_input
-        return TaskOutcome(Next.AGAIN if is_left else Next.FAIL, describe(error))
+        return TaskOutcome(NextRunAction.AGAIN if is_left else NextRunAction.FAIL, describe(error))
 
     @staticmethod
     async def had_fitting_code(gateway: Gateway, run: bytes) -> bool:
@@ -276,11 +282,11 @@ class Attempt:
     def _misfit(self, replay: Replay, ending: TaskOutcome) -> str | None:
         """Why the run must not end like this: the code has not come as far as the run had."""
         progress = self._journal.progress
-        if progress is None or ending.next in (Next.WAIT, Next.RELEASE):
+        if progress is None or ending.next in (NextRunAction.WAIT, NextRunAction.RELEASE):
             return None
         if reason := replay.doubted():
             return reason
-        if ending.next in (Next.COMPLETE, Next.CONTINUE):
+        if ending.next in (NextRunAction.COMPLETE, NextRunAction.CONTINUE):
             return None
         ahead = replay.ahead() if self._ahead is None else self._ahead
         left = self._missed or progress.first_unasked(ahead, replay.tree.lagging)
@@ -332,9 +338,12 @@ class Attempt:
         replay.encode_input = self._function._encode_input
         if journal.stop is not None and not journal.stop.has_begun and journal.rollback is None:
             saga.begin(journal, journal.stop.error)  # An import has ended the task of this run.
-            return TaskOutcome(Next.RELEASE)
+            return TaskOutcome(NextRunAction.RELEASE)
         if journal.rollback is not None:
-            replay.failure, replay.is_sealed = TaskOutcome(Next.FAIL, journal.rollback), True
+            replay.failure, replay.is_sealed = (
+                TaskOutcome(NextRunAction.FAIL, journal.rollback),
+                True,
+            )
         if journal.is_strict:
             replay.verify_input = partial(verify_input, self._function)
             replay.tree.refuse = partial(refusals.reject_soon, replay, asyncio.get_running_loop())
@@ -344,8 +353,11 @@ class Attempt:
             self._log_failure(replay.refusal)
             return ending
         if journal.is_stopped:
-            return TaskOutcome(Next.RELEASE)  # The cluster begins the rollback.
-        has_failed = replay.failure is not None and ending.next not in (Next.WAIT, Next.RELEASE)
+            return TaskOutcome(NextRunAction.RELEASE)  # The cluster begins the rollback.
+        has_failed = replay.failure is not None and ending.next not in (
+            NextRunAction.WAIT,
+            NextRunAction.RELEASE,
+        )
         if replay.failure and has_failed:
             ending = replay.failure
         if not replay.is_sealed and (reason := self._misfit(replay, ending)):
@@ -356,12 +368,12 @@ class Attempt:
         is_saga = journal.undos or replay.is_sealed
         return await self._roll_back(replay, ending) if is_saga else ending
 
-    def _notes(self) -> Awaitable[list[Note]]:
+    def _notes(self) -> Awaitable[list[RunHistoryEntry]]:
         return insist(partial(read_notes, self._host.gateway, self.task.run))
 
     async def _would_end(self, ending: TaskOutcome) -> bool:
         """`_is_final`, also by the stored definition: another worker's may have fewer attempts."""
-        if ending.next is Next.AGAIN and not self._is_final(ending):
+        if ending.next is NextRunAction.AGAIN and not self._is_final(ending):
             gateway, name = self._host.gateway, self.task.function
             body = FunctionList(gateway.namespace, slot_of_id(self.task.run), name, limit=1)
             with suppress(FloError):
@@ -372,8 +384,8 @@ class Attempt:
 
     def _is_final(self, ending: TaskOutcome, attempts: int | None = None) -> bool:
         """Whether the run would fail by this ending."""
-        if ending.next is not Next.AGAIN:
-            return ending.next is Next.FAIL
+        if ending.next is not NextRunAction.AGAIN:
+            return ending.next is NextRunAction.FAIL
         failures = 0 if self._journal.has_advanced else self.task.failures
         return failures + 1 >= (attempts or self._function._settings.attempts)
 
@@ -400,17 +412,17 @@ class Attempt:
             except ServerError as error:
                 _logger.error("%s cannot read its secrets: %s", self, error)
                 self._ahead = []
-                return TaskOutcome(Next.AGAIN, describe(error))
+                return TaskOutcome(NextRunAction.AGAIN, describe(error))
             replay.secrets = Secrets(names, values)
         if not limit_ms:
             return await replay.drive(self._play(replay))
-        late = TaskOutcome(Next.AGAIN, describe(overdue(limit_ms)))
+        late = TaskOutcome(NextRunAction.AGAIN, describe(overdue(limit_ms)))
 
         def interrupt() -> list[Pending]:
             replay.end(late)
             return [task for task, branch in replay.tree.branches.items() if branch.uses_context]
 
-        with TimeLimit(limit_ms, interrupt, self.timeouts.expired):
+        with ThreadCallTimeLimit(limit_ms, interrupt, self.timeouts.expired):
             return await replay.drive(self._play(replay))
 
     async def _play(self, replay: Replay) -> None:
@@ -418,11 +430,11 @@ class Attempt:
             ending = await self._call()
         except BaseException as error:
             if not replay.tree.is_closed:
-                replay.end(TaskOutcome(Next.AGAIN, describe(error)))
+                replay.end(TaskOutcome(NextRunAction.AGAIN, describe(error)))
             raise
         if replay.is_sealed:
             return
-        is_early = ending.next is Next.COMPLETE and replay.matcher.is_behind
+        is_early = ending.next is NextRunAction.COMPLETE and replay.matcher.is_behind
         if is_early and not replay.tree.is_closed and replay.block_if_behind(has_ended=True):
             return
         if self._is_final(ending) and (self._journal.undos or saga.may_register(replay.tree)):
@@ -432,7 +444,7 @@ class Attempt:
             if self._missed is None:
                 replay.failure = ending  # Other branches finish what they have begun.
                 return
-        if ending.next is Next.COMPLETE and not replay.tree.is_closed:
+        if ending.next is NextRunAction.COMPLETE and not replay.tree.is_closed:
             left = (each.step for each in self._journal.stored.values())
             if unasked := [text_of(step.id) for step in left if step.kind != StepKind.TRY]:
                 message = "%s did not replay %d of its stored steps, such as %r"

@@ -13,7 +13,7 @@ from flo.functions._store.gateway import FunctionLike, Gateway
 from flo.functions._store.values import text_of
 from flo.wire.messages.run import RunControl, RunList, RunPage, RunSummary
 from flo.wire.messages.run_ids import format_id, slot_of_id
-from flo.wire.run_terms import ITEMS_MAX, OF_BLOCKED, Order, RunState
+from flo.wire.run_terms import ITEMS_MAX, OF_BLOCKED, RunControlAction, RunState
 
 LOOK_EVERY_S = 2.0
 _PAUSE_MS = 1000
@@ -145,7 +145,7 @@ async def keep_unblocking(
 
 
 async def _unblock(gateway: Gateway, run: RunSummary, worker: bytes = b"") -> bool:
-    body = RunControl(gateway.namespace, run.run, Order.UNBLOCK.value, None, worker)
+    body = RunControl(gateway.namespace, run.run, RunControlAction.UNBLOCK.value, None, worker)
     try:
         return bool((await gateway.write(body, slot_of_id(run.run))).changed)
     except NotFoundError:

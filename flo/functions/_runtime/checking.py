@@ -10,8 +10,8 @@ from typing import Any, NoReturn
 from flo.exceptions import LeaseLostError, NotFoundError, ValidationError
 from flo.functions._history.conversions import function_of
 from flo.functions._runtime import lifespan
-from flo.functions._runtime.attempt import Attempt
-from flo.functions._runtime.host import WorkerHost
+from flo.functions._runtime.attempt import FunctionRunAttempt
+from flo.functions._runtime.host import WorkerRuntime
 from flo.functions._runtime.journal import TaskOutcome
 from flo.functions._runtime.matching import ReplayMismatch
 from flo.functions._store.gateway import Gateway
@@ -24,7 +24,7 @@ from flo.wire.messages.core import Body
 from flo.wire.messages.engine_terms import WORKFLOW
 from flo.wire.messages.run_ids import format_id, slot_of_id
 from flo.wire.messages.run_memos import split_memo
-from flo.wire.run_terms import ITEMS_MAX, Next, RunState, StepKind
+from flo.wire.run_terms import ITEMS_MAX, NextRunAction, RunState, StepKind
 
 REPLAY_S = 30.0
 """How long the replay of one run may take."""
@@ -46,7 +46,7 @@ class _ReadOnlyGateway(Gateway):
         raise _WouldWriteError
 
 
-class _ReplayOnlyHost(WorkerHost):
+class _ReplayOnlyWorkerRuntime(WorkerRuntime):
     """Like a worker that stops, it replays what is stored and begins nothing."""
 
     uses_markers = False
@@ -66,7 +66,7 @@ class ReplayCheck:
         self, gateway: Gateway, app: App, progress: Callable[[int, int], object] | None
     ) -> None:
         self._gateway = _ReadOnlyGateway(gateway._caller, gateway.namespace)
-        self._host = _ReplayOnlyHost(self._gateway)
+        self._host = _ReplayOnlyWorkerRuntime(self._gateway)
         self._app = app
         self._progress = progress
         self._problems: list[CheckedRun] = []
@@ -143,7 +143,9 @@ class ReplayCheck:
         try:
             function._arguments(task.input, of_workflow=bool(task.parent))
         except ValidationError as error:
-            is_stored = task.step_count or await Attempt.had_fitting_code(self._gateway, run.run)
+            is_stored = task.step_count or await FunctionRunAttempt.had_fitting_code(
+                self._gateway, run.run
+            )
             return "blocks" if is_stored else "fails", str(error)
         if not task.step_count or not function._has_context:
             return None
@@ -175,14 +177,14 @@ class ReplayCheck:
     async def _replay(
         self, function: Function[Any, Any], task: wire.Task
     ) -> tuple[TaskOutcome, ReplayMismatch | None]:
-        attempt = Attempt(self._host, function, task)
+        attempt = FunctionRunAttempt(self._host, function, task)
         attempt.enter()
         try:
             if not attempt.slot.is_taken:
                 await attempt.slot.take()
             ending = await attempt._drive()
         except _WouldWriteError:
-            ending = TaskOutcome(Next.GO_ON)
+            ending = TaskOutcome(NextRunAction.GO_ON)
         finally:
             attempt.slot.leave()
         return ending, None if attempt._replay is None else attempt._replay.matcher.found

@@ -7,13 +7,13 @@ from flo.functions._runtime.steps import backoff_ms
 from flo.functions._store.gateway import Gateway
 from flo.wire.messages.run import RunDetails, RunGet, Task
 from flo.wire.messages.run_ids import slot_of_id
-from flo.wire.messages.run_rules import Settings
+from flo.wire.messages.run_rules import FunctionRunSettings
 
 FAILURES_AT_ONCE = 2
 """So many lost leases cause no delay: they may be the fault of another run on the same worker."""
 
 
-async def crash_delay_ms(gateway: Gateway, task: Task, settings: Settings) -> int:
+async def crash_delay_ms(gateway: Gateway, task: Task, settings: FunctionRunSettings) -> int:
     """The rest of the backoff after a lost lease. The cluster makes such a run ready at once."""
     body = RunGet(gateway.namespace, task.run, whole=True)
     run: RunDetails = await insist(partial(gateway.ask, body, slot_of_id(task.run)))

@@ -15,7 +15,7 @@ from flo.wire.messages.run_ids import slot_of_id
 from flo.wire.messages.stream import StreamId
 
 if TYPE_CHECKING:
-    from flo.functions._runtime.journal import Entry
+    from flo.functions._runtime.journal import JournalStepEntry
 
 _RECORD = re.compile(rb'\{"id":"([^"]+)","name":".+?","time_ms":\d')
 _POSITION = re.compile(rb"[0-9a-f]{32}")
@@ -30,9 +30,9 @@ class EarlyEvents:
         self._origin = b""
         self._taken: set[str] = set()
         """The events that the code has got. It is the same at the same point of every replay."""
-        self._found: dict[Entry, str] = {}
+        self._found: dict[JournalStepEntry, str] = {}
         """Events for waits whose end the code has not seen yet."""
-        self.unsearched: dict[Entry, None] = {}
+        self.unsearched: dict[JournalStepEntry, None] = {}
         """Open waits for which the log was not searched since they were stored."""
 
     def take(self, heard: bytes) -> bool:
@@ -45,12 +45,12 @@ class EarlyEvents:
         self._taken.add(event_id)
         return is_free
 
-    def forget(self, wait: "Entry") -> None:
+    def forget(self, wait: "JournalStepEntry") -> None:
         """The code has seen its end, or has cancelled it."""
         self.unsearched.pop(wait, None)
         self._found.pop(wait, None)
 
-    async def search(self, wait: "Entry", end: bytes) -> bytes | None:
+    async def search(self, wait: "JournalStepEntry", end: bytes) -> bytes | None:
         """The output of a wait that gets an event up to this position."""
         if not end:
             return None

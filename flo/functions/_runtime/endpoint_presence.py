@@ -9,9 +9,9 @@ from flo._worker.loop import LEAVE_S
 from flo.exceptions import FloError
 from flo.functions._runtime.blocked import BlockedRuns, keep_unblocking
 from flo.functions._runtime.failure_handlers import searching
-from flo.functions._runtime.host import WorkerHost
+from flo.functions._runtime.host import WorkerRuntime
 from flo.functions._runtime.ownership import FunctionOwnership
-from flo.functions._runtime.presence import WorkerPresence
+from flo.functions._runtime.presence import LocalWorkerRegistration
 from flo.functions._store.gateway import Gateway
 from flo.functions.app import App
 
@@ -21,8 +21,8 @@ async def present(
     gateway: Gateway, worker: bytes, app: App, ownership: FunctionOwnership, blocks: BlockedRuns
 ) -> AsyncIterator[None]:
     """A drained endpoint gives up its definitions, and still serves the calls that it gets."""
-    host = WorkerHost(gateway, worker, 1)
-    presence = WorkerPresence(host, app, None)
+    host = WorkerRuntime(gateway, worker, 1)
+    presence = LocalWorkerRegistration(host, app, None)
     keepers: list[asyncio.Task[None]] = []
 
     def drain() -> None:

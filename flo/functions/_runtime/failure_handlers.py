@@ -20,7 +20,7 @@ from flo.functions._store.values import UNKNOWN, text_of
 from flo.functions.app import App, Function
 from flo.functions.job_types import Failure
 from flo.wire.messages import run as wire
-from flo.wire.messages.engine import SystemChange
+from flo.wire.messages.engine import SystemKeyChange
 from flo.wire.messages.engine_terms import system_key
 from flo.wire.messages.run_ids import format_id, slot_of_id
 from flo.wire.run_terms import ITEMS_MAX, RunState
@@ -147,7 +147,7 @@ class _FailedRunScan:
         await self._store(_ScanCursor(position.seen_ms, seen_ms, timed_out, end_ms + rest_ms), None)
 
     async def _store(self, position: _ScanCursor, version: int | None) -> None:
-        change = SystemChange(self._key, json.dumps(position).encode())
+        change = SystemKeyChange(self._key, json.dumps(position).encode())
         expected = {} if version is None else {self._key: version}
         await system_keys.commit(self._gateway, self._home, expected, (change,))
 

@@ -11,7 +11,7 @@ from flo._util.concurrency_limit import ConcurrencyLimiter
 from flo.functions._runtime.blocked import BlockedRuns
 from flo.functions._runtime.middleware import with_middleware
 from flo.functions._runtime.scope import NOT_ENTERED
-from flo.functions._runtime.threads import ThreadCall, ThreadPool
+from flo.functions._runtime.threads import ThreadPool, ThreadPoolJob
 from flo.functions._runtime.time_limits import current_limit
 from flo.functions._runtime.timed_out import TimedOutCalls
 from flo.functions._runtime.unread_checks import UnreadMessageChecks
@@ -23,13 +23,14 @@ _THREADS_SPARE = 256
 """Threads start when they are needed. A run may use several, for steps side by side."""
 
 
-class WorkerHost:
+class WorkerRuntime:
     """A worker, as its tasks see it."""
 
     uses_markers = True
     """Whether it writes and reads the markers of timed-out code."""
     keeps_errors = False
-    """Whether `Attempt.error` outlasts the task. Its traceback holds the code's local values."""
+    """Whether `FunctionRunAttempt.error` outlasts the task. Its traceback holds the code's local
+    values."""
 
     def __init__(self, gateway: Gateway, worker: bytes, concurrency: int) -> None:
         self.gateway = gateway
@@ -62,7 +63,7 @@ class WorkerHost:
         return await result if isawaitable(result) else result
 
     def in_thread(self, work: Callable[[], object]) -> asyncio.Future[object]:
-        call = ThreadCall(work)
+        call = ThreadPoolJob(work)
         self._threads.submit(call)
         if (limit := current_limit.get()) is not None:
             limit.cover(call)
@@ -85,7 +86,7 @@ class ConcurrencySlot:
 
     __slots__ = ("_host", "_is_claimed", "is_taken")
 
-    def __init__(self, host: WorkerHost) -> None:
+    def __init__(self, host: WorkerRuntime) -> None:
         self._host = host
         self._is_claimed = True
         host.claimed += 1

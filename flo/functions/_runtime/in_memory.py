@@ -11,8 +11,8 @@ from typing import Any, NoReturn
 
 from flo.exceptions import NotConnectedError, ValidationError
 from flo.functions._runtime import lifespan
-from flo.functions._runtime.attempt import Attempt
-from flo.functions._runtime.host import WorkerHost
+from flo.functions._runtime.attempt import FunctionRunAttempt
+from flo.functions._runtime.host import WorkerRuntime
 from flo.functions._store.event_records import Event, encode_event
 from flo.functions._store.events import EventLog, Triggers
 from flo.functions._store.gateway import Gateway, Target
@@ -23,8 +23,8 @@ from flo.wire.messages import run as wire
 from flo.wire.messages.core import Body
 from flo.wire.messages.engine_terms import decode_listen, value_at
 from flo.wire.messages.run_memos import join_memo, split_memo
-from flo.wire.messages.run_sagas import COMPENSATES, ROLLBACK, StopMemo, encode_stop
-from flo.wire.run_terms import BLOCKED, WAITS_MAX, Next, RunState, StepKind, StepStatus
+from flo.wire.messages.run_sagas import COMPENSATES, ROLLBACK, SagaAbortState, encode_stop
+from flo.wire.run_terms import BLOCKED, WAITS_MAX, NextRunAction, RunState, StepKind, StepStatus
 
 _LOOK_S = 0.001
 _CONTINUATIONS_MAX = 1000
@@ -43,13 +43,13 @@ class InMemoryRun:
         self.state = RunState.DELAYED
         self.steps: list[wire.Step] = []
         self.open: list[int] = []
-        self.pages: dict[bytes, wire.Note] = {}
+        self.pages: dict[bytes, wire.RunHistoryEntry] = {}
         """The notes with marks, by page."""
         self.messages: dict[bytes, deque[bytes]] = defaultdict(deque)
         self.order = self.shown = self.failures = self.blocks = 0
         self.output = self.memo = b""
         self.continuations = 0
-        self.attempt: Attempt | None = None
+        self.attempt: FunctionRunAttempt | None = None
         self.watched: int | None = None
         """The order after which its task waits for news."""
 
@@ -71,7 +71,7 @@ class InMemoryRun:
         """Begins the rollback of a run that its caller has left."""
         for number in list(self.open):
             self.end_step(number, StepStatus.CUT)
-        stop = StopMemo(
+        stop = SagaAbortState(
             RunState.CANCELLED, True, b"no parent run is waiting for this child run any more"
         )
         first = wire.Step(
@@ -113,7 +113,7 @@ def _stand_in(given: object) -> Callable[..., object]:
     return given if callable(given) else answer
 
 
-class _InMemoryHost(WorkerHost):
+class _InMemoryWorkerRuntime(WorkerRuntime):
     uses_markers = False
     keeps_errors = True
 
@@ -159,7 +159,7 @@ class InMemoryGateway(Gateway):
         """What replaces the value of the app's lifespan."""
         self._started: list[InMemoryRun] = []
         self._posts = posts
-        self._host = _InMemoryHost(self, replaced)
+        self._host = _InMemoryWorkerRuntime(self, replaced)
         self.secrets = self._host.secrets
         self._now_ms = time_ns() // 1_000_000
         self._functions: dict[str, Function[Any, Any]] = {}
@@ -240,7 +240,7 @@ class InMemoryGateway(Gateway):
         return wire.RunStarted(existed=False)
 
     async def write(self, body: Body, slot: int) -> wire.RunReportResult:
-        if not isinstance(body, wire.RunReport):
+        if not isinstance(body, wire.RunTaskReport):
             _no_cluster()
         run = self._runs[body.run]
         for number in sorted(set(body.abandoned), reverse=True):
@@ -254,7 +254,7 @@ class InMemoryGateway(Gateway):
             until_ms = 0 if new.ms is None else self._now_ms + new.ms
             run.open.append(len(run.steps))
             run.steps.append(wire.Step(*new[:5], new.child, b"", 0, self._now_ms, until_ms))
-            if new.status != StepStatus.OPEN or body.next == Next.WAIT:
+            if new.status != StepStatus.OPEN or body.next == NextRunAction.WAIT:
                 run.failures = run.blocks = 0
             if new.status != StepStatus.OPEN:
                 run.end_step(run.open[-1], new.status, new.output)
@@ -266,31 +266,31 @@ class InMemoryGateway(Gateway):
             self._posts.append(post)
             if isinstance(post, wire.RunStart) and post.function.decode() in self.calls:
                 self._started.append(self.add(self._function(post.function.decode()), post))
-            if isinstance(post, wire.RunSend) and post.run in self._runs:
+            if isinstance(post, wire.RunSendSignal) and post.run in self._runs:
                 self._runs[post.run].messages[post.name].append(post.data)
         self._go_on(run, body)
         return wire.RunReportResult(run.state)
 
-    def _go_on(self, run: InMemoryRun, report: wire.RunReport) -> None:
+    def _go_on(self, run: InMemoryRun, report: wire.RunTaskReport) -> None:
         settings = run.function._settings
         run.output = report.output
         run.pages |= {it.detail.split()[0]: it for it in report.notes if it.kind == PAGE_NOTE}
         if report.memo is not None:
             run.memo = report.memo
-        if report.next == Next.CONTINUE:
+        if report.next == NextRunAction.CONTINUE:
             run.continue_as_new(report.output, self._now_ms)
-        elif report.next == Next.WAIT:
+        elif report.next == NextRunAction.WAIT:
             run.state = RunState.WAITING
-        elif report.next == Next.COMPLETE:
+        elif report.next == NextRunAction.COMPLETE:
             run.state = RunState.COMPLETED
-        elif report.next == Next.RELEASE:
+        elif report.next == NextRunAction.RELEASE:
             run.blocks += report.outcome == BLOCKED
             run.state, run.due_ms = RunState.DELAYED, self._now_ms
-        elif report.next == Next.AGAIN and run.failures + 1 < settings.attempts:
+        elif report.next == NextRunAction.AGAIN and run.failures + 1 < settings.attempts:
             pause_ms = min(settings.backoff_first_ms << run.failures, settings.backoff_max_ms)
             run.state, run.due_ms = RunState.DELAYED, self._now_ms + pause_ms
             run.failures += 1
-        elif report.next != Next.GO_ON:
+        elif report.next != NextRunAction.GO_ON:
             run.state = RunState.FAILED
 
     def _function(self, name: str) -> Function[Any, Any]:
@@ -385,5 +385,5 @@ class InMemoryGateway(Gateway):
             key=run.start.idempotency_key,
             headers=run.start.headers,
         )
-        run.attempt = Attempt(self._host, run.function, task)
+        run.attempt = FunctionRunAttempt(self._host, run.function, task)
         return asyncio.create_task(run.attempt.run())

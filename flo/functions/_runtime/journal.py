@@ -10,7 +10,7 @@ from flo.exceptions import LeaseLostError, NotFoundError
 from flo.functions._editions import WorkerPolicy
 from flo.functions._history.conversions import TRACEBACK
 from flo.functions._runtime.early_events import EarlyEvents
-from flo.functions._runtime.host import WorkerHost
+from flo.functions._runtime.host import WorkerRuntime
 from flo.functions._runtime.progress import Progress
 from flo.functions._runtime.timed_out import TaskTimeouts
 from flo.functions._store.step_fingerprints import (
@@ -35,13 +35,13 @@ from flo.wire.messages import run as wire
 from flo.wire.messages.engine_terms import decode_listen, encode_listen
 from flo.wire.messages.run_ids import slot_of_id
 from flo.wire.messages.run_memos import join_memo, split_memo
-from flo.wire.messages.run_rules import Rules
+from flo.wire.messages.run_rules import RunSchedulingRules
 from flo.wire.messages.run_sagas import COMPENSATES, decode_stop
 from flo.wire.run_terms import (
     BLOCKED,
     ITEMS_MAX,
     REASON_BYTES_MAX,
-    Next,
+    NextRunAction,
     RunState,
     StepKind,
     StepStatus,
@@ -58,32 +58,37 @@ _ON_THE_WAY_MS = 3_600_000
 _EVENT, _POST = StepKind.EVENT.value, StepKind.POST.value
 _OPEN, _DONE = StepStatus.OPEN.value, StepStatus.DONE.value
 _WAITS = (StepKind.SLEEP.value, StepKind.RECEIVE.value)
-_LEAVES_WAITS = (Next.GO_ON, Next.WAIT, Next.RELEASE, Next.AGAIN)
+_LEAVES_WAITS = (
+    NextRunAction.GO_ON,
+    NextRunAction.WAIT,
+    NextRunAction.RELEASE,
+    NextRunAction.AGAIN,
+)
 _FIRST_POLICY = WorkerPolicy()
-_NO_RULES = Rules()
+_NO_RULES = RunSchedulingRules()
 
 
 class TaskOutcome(NamedTuple):
     """What a report says comes next."""
 
-    next: Next
+    next: NextRunAction
     output: bytes = b""
     amount: int | None = None
 
     @property
     def blocks(self) -> bool:
-        return self.next is Next.RELEASE and bool(self.output)
+        return self.next is NextRunAction.RELEASE and bool(self.output)
 
 
-GO_ON = TaskOutcome(Next.GO_ON)
+GO_ON = TaskOutcome(NextRunAction.GO_ON)
 
 
 def blocked(reason: str) -> TaskOutcome:
     """The run waits for code that can replay it, and keeps its attempts."""
-    return TaskOutcome(Next.RELEASE, cut(reason, REASON_BYTES_MAX))
+    return TaskOutcome(NextRunAction.RELEASE, cut(reason, REASON_BYTES_MAX))
 
 
-class Entry:
+class JournalStepEntry:
     """A stored or new step. `turn` orders the ends of entries, and is 0 until that is known."""
 
     __slots__ = ("number", "step", "turn", "unsent")
@@ -150,10 +155,10 @@ class Journal:
 
     def __init__(
         self,
-        host: WorkerHost,
+        host: WorkerRuntime,
         task: wire.Task,
         policy: WorkerPolicy = _FIRST_POLICY,
-        rules: Rules = _NO_RULES,
+        rules: RunSchedulingRules = _NO_RULES,
     ) -> None:
         self._host = host
         self.timeouts = TaskTimeouts(host, task, rules if policy.waits_for_timed_out else None)
@@ -164,11 +169,11 @@ class Journal:
         self._reports = 0
         self._turn = task.order
         self._numbered = self._stored_count = task.step_count
-        self._unsent: deque[tuple[wire.NewStep, Entry]] = deque()
+        self._unsent: deque[tuple[wire.NewStep, JournalStepEntry]] = deque()
         self._abandoned: list[int] = []
-        self._unsettled: dict[int, Entry] = {}
+        self._unsettled: dict[int, JournalStepEntry] = {}
         """Reported entries without a turn, by rising number."""
-        self.stored: dict[bytes, Entry] = {}
+        self.stored: dict[bytes, JournalStepEntry] = {}
         """What earlier tasks have stored, and the code has not asked for yet."""
         self._emitted = b""
         """The output of the last emit, while its event may be on the way: id and position."""
@@ -193,7 +198,7 @@ class Journal:
         """Number and output of the steps that record them, by id."""
         self.given_up: Sequence[range] = ()
         """The steps without which the run continues: from an accepted one to its record."""
-        self.notes: tuple[wire.Note, ...] = ()
+        self.notes: tuple[wire.RunHistoryEntry, ...] = ()
         """For the next report."""
         self.traceback: bytes | None = None
         """Of the latest failure. A report has capacity for one."""
@@ -257,7 +262,7 @@ class Journal:
             if step.id.startswith(MISMATCH):
                 self.mismatches[step.id] = number, step.output
                 continue
-            entry = self.stored[step.id] = Entry(step)
+            entry = self.stored[step.id] = JournalStepEntry(step)
             entry.number = number
             if _is_emit(step) and self._host.gateway.now_ms() - step.ended_ms < _ON_THE_WAY_MS:
                 self._emitted, self._host.gateway.events.has_emitted = step.output, True
@@ -291,8 +296,8 @@ class Journal:
             self.undos[step.id.removeprefix(COMPENSATE)] = step.name
         return step.id in (ROLLBACK, ROLLED_BACK)
 
-    def add(self, step: wire.NewStep, unsent: UnsentMessage | None = None) -> Entry:
-        entry = Entry(step, unsent)
+    def add(self, step: wire.NewStep, unsent: UnsentMessage | None = None) -> JournalStepEntry:
+        entry = JournalStepEntry(step, unsent)
         self.has_advanced |= step.status != _OPEN
         if self.progress is not None and (step.id[:1] != b"@" or step.id.startswith(COMPENSATE)):
             self.progress.note_step()
@@ -306,11 +311,11 @@ class Journal:
             step = wire.NewStep(EARLY_EVENTS, b"early events", StepKind.VALUE.value, _DONE)
             self.give_turn(self.add(step))
 
-    def give_turn(self, entry: Entry) -> None:
+    def give_turn(self, entry: JournalStepEntry) -> None:
         self._turn += 1
         entry.turn = self._turn
 
-    def abandon(self, entry: Entry) -> None:
+    def abandon(self, entry: JournalStepEntry) -> None:
         """Closes a wait whose end the code will not use."""
         kind = entry.step.kind
         if kind in (StepKind.STEP, StepKind.VALUE) or (entry.turn and kind != StepKind.RECEIVE):
@@ -354,8 +359,8 @@ class Journal:
         if a checkpoint has ended the task."""
         if self.early_from is not None and ending.next in _LEAVES_WAITS and not ending.blocks:
             has_found = await self._search_events()
-            if has_found and ending.next is Next.WAIT:
-                ending = TaskOutcome(Next.RELEASE)
+            if has_found and ending.next is NextRunAction.WAIT:
+                ending = TaskOutcome(NextRunAction.RELEASE)
         await self._report(ending)
 
     async def _search_events(self) -> bool:
@@ -379,12 +384,12 @@ class Journal:
                 await self._report(GO_ON)
         return has_found
 
-    def _is_pending(self, entry: Entry) -> bool:
+    def _is_pending(self, entry: JournalStepEntry) -> bool:
         if entry.number is None:
             return any(each is entry for _, each in self._unsent)
         return entry.number in self._unsettled
 
-    def _end_early(self, entry: Entry, heard: bytes) -> None:
+    def _end_early(self, entry: JournalStepEntry, heard: bytes) -> None:
         """Replaces a wait, also one that has heard a later event: of two steps with one id, a
         replay takes the last."""
         self.abandon(entry)
@@ -478,12 +483,12 @@ class Journal:
         if self._policy.compensate_on_cancel:
             # A stored result, or that of a call, may be one whose undo is not registered yet.
             waits = (each.step.kind for each in self._unsettled.values())
-            is_asleep = ending.next is Next.WAIT and StepKind.CALL not in waits
+            is_asleep = ending.next is NextRunAction.WAIT and StepKind.CALL not in waits
             wanted = bool(self.undos) or (self.expects_undo and not is_asleep)
         if wanted == self.is_guarded or self.stop is not None:
             return None
         # A task that has ended early knows too little to take the guard away.
-        return COMPENSATES if wanted else b"" if ending.next is Next.WAIT else None
+        return COMPENSATES if wanted else b"" if ending.next is NextRunAction.WAIT else None
 
     async def _place_among_events(
         self, steps: list[wire.NewStep], unsent_messages: Iterable[UnsentMessage]
@@ -548,10 +553,10 @@ class Journal:
                 self._unsettled[entry.number] = entry
         return steps, unsent_messages, room
 
-    def _with_marks(self, body: wire.RunReport) -> tuple[wire.RunReport, int]:
+    def _with_marks(self, body: wire.RunTaskReport) -> tuple[wire.RunTaskReport, int]:
         """Joins the two parts of the memo, if one of them has changed. Also returns the number of
         pages of marks that this report leaves in notes."""
-        if self._becomes_strict and body.next != Next.COMPLETE:
+        if self._becomes_strict and body.next != NextRunAction.COMPLETE:
             self._becomes_strict, self.marks.is_changed = False, True
         if body.memo is not None:
             self.memo = body.memo
@@ -563,11 +568,11 @@ class Journal:
             body = body._replace(notes=(*notes, *body.notes))
         return body._replace(memo=join_memo(self.marks.encode(pages), self.memo)), pages
 
-    def _blocking(self, body: wire.RunReport) -> wire.RunReport:
+    def _blocking(self, body: wire.RunTaskReport) -> wire.RunTaskReport:
         """Below level 15 this is a release with a pause, and only its note tells why."""
         blocks = self._host.blocks
         if blocks.add(body.run, self.count, body.output):
-            body = body._replace(notes=(*body.notes, wire.Note(BLOCKED, body.output)))
+            body = body._replace(notes=(*body.notes, wire.RunHistoryEntry(BLOCKED, body.output)))
         return body._replace(outcome=BLOCKED, amount=blocks.pause_ms)
 
     async def _send(
@@ -580,7 +585,7 @@ class Journal:
         gateway, task = self._host.gateway, self._task
         may_guard = self.is_guarded or self.expects_undo or self.undos
         memo = self._memo_for(ending) if may_guard else None
-        body = wire.RunReport(
+        body = wire.RunTaskReport(
             gateway.namespace,
             task.run,
             task.task,
@@ -588,7 +593,7 @@ class Journal:
             self._host.worker,
             int(ending.next),
             ending.output,
-            self.outcome if ending.next is Next.COMPLETE else b"",
+            self.outcome if ending.next is NextRunAction.COMPLETE else b"",
             amount=ending.amount,
             steps=tuple(steps),
             abandoned=tuple(abandoned),
@@ -597,7 +602,9 @@ class Journal:
             posts=tuple(posts),
         )
         if self.traceback is not None:
-            body = body._replace(notes=(*body.notes, wire.Note(TRACEBACK, self.traceback)))
+            body = body._replace(
+                notes=(*body.notes, wire.RunHistoryEntry(TRACEBACK, self.traceback))
+            )
             self.traceback = None
         if self.new_progress is not None:
             self.marks.set_progress(self.new_progress)

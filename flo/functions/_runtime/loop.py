@@ -11,13 +11,13 @@ from typing import Any
 from flo._rpc.retry_loop import insist
 from flo._worker.loop import LEAVE_S
 from flo.exceptions import FloError
-from flo.functions._runtime.attempt import Attempt
+from flo.functions._runtime.attempt import FunctionRunAttempt
 from flo.functions._runtime.blocked import BlockedRunQueues
-from flo.functions._runtime.host import WorkerHost
+from flo.functions._runtime.host import WorkerRuntime
 from flo.functions._runtime.monitor import TaskMonitor
 from flo.functions._runtime.ownership import FunctionOwnership
 from flo.functions._runtime.polling import PollerFairness, TaskBatch, TaskPoller
-from flo.functions._runtime.presence import WorkerPresence
+from flo.functions._runtime.presence import LocalWorkerRegistration
 from flo.functions._runtime.projection_runner import Runner
 from flo.functions._store.leases import RunLeaseRenewer, lease_of
 from flo.functions.app import App
@@ -47,7 +47,7 @@ async def _define(ownership: FunctionOwnership, partition: int, defined: asyncio
     await insist(partial(ownership.announce, partition))
 
 
-async def _give_back(leases: RunLeaseRenewer, attempt: Attempt) -> None:
+async def _give_back(leases: RunLeaseRenewer, attempt: FunctionRunAttempt) -> None:
     attempt.is_reporting = True
     with suppress(FloError):  # Then its lease ends.
         await insist(partial(leases.release, [lease_of(attempt.task)]))
@@ -58,7 +58,7 @@ class WorkerLoop:
 
     def __init__(
         self,
-        host: WorkerHost,
+        host: WorkerRuntime,
         app: App,
         labels: tuple[bytes, ...],
         metadata: bytes | None,
@@ -70,9 +70,9 @@ class WorkerLoop:
         self._labels = labels
         self._functions = {each._encoded_name: each for each in app.functions.values()}
         self._runners = [Runner(host, each) for each in app.projections.values()]
-        self._presence = WorkerPresence(host, app, metadata)
+        self._presence = LocalWorkerRegistration(host, app, metadata)
         self._loop = asyncio.get_running_loop()
-        self._working: dict[asyncio.Task[None], Attempt] = {}
+        self._working: dict[asyncio.Task[None], FunctionRunAttempt] = {}
         self._leases: dict[int, RunLeaseRenewer] = {}
         """By partition."""
         self._turns = PollerFairness(self._room)
@@ -216,7 +216,7 @@ class WorkerLoop:
 
     def _begin(self, partition: int, task: Task, batch: TaskBatch | None) -> asyncio.Task[None]:
         """A task without a batch waits for its concurrency slot however long."""
-        attempt = Attempt(self._host, self._functions[task.function], task)
+        attempt = FunctionRunAttempt(self._host, self._functions[task.function], task)
         leases = self._leases[partition]
         working = self._loop.create_task(self._serve(leases, attempt, batch))
         self._working[working] = attempt
@@ -227,7 +227,7 @@ class WorkerLoop:
         return working
 
     def _forget(
-        self, leases: RunLeaseRenewer, attempt: Attempt, working: asyncio.Task[None]
+        self, leases: RunLeaseRenewer, attempt: FunctionRunAttempt, working: asyncio.Task[None]
     ) -> None:
         del self._working[working]
         leases.forget(attempt.task)
@@ -236,7 +236,7 @@ class WorkerLoop:
         attempt.slot.leave()
 
     async def _serve(
-        self, leases: RunLeaseRenewer, attempt: Attempt, batch: TaskBatch | None
+        self, leases: RunLeaseRenewer, attempt: FunctionRunAttempt, batch: TaskBatch | None
     ) -> None:
         if batch and batch.outranked and attempt.task.run in await asyncio.shield(batch.outranked):
             await _give_back(leases, attempt)

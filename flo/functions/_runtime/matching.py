@@ -5,11 +5,11 @@ from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from flo.functions._runtime.fingerprints import is_same_code
-from flo.functions._runtime.journal import Entry, Journal
+from flo.functions._runtime.journal import Journal, JournalStepEntry
 from flo.functions._store.step_fingerprints import StepFingerprint
 from flo.functions._store.step_ids import ACCEPTED, COMPENSATE, DIFFERS, UNASKED
 from flo.functions._store.values import cut, text_of
-from flo.wire.messages.run import NewStep, Note
+from flo.wire.messages.run import NewStep, RunHistoryEntry
 from flo.wire.messages.run_ids import format_id
 from flo.wire.run_terms import STEPS_MAX, TEXT_BYTES_MAX, StepKind, StepStatus
 
@@ -132,19 +132,19 @@ class StepMatcher:
                 "run"
             )
             _logger.warning("run %s: %s", format_id(self._run), text)
-            self._journal.notes += (Note(b"mismatch", cut(text, TEXT_BYTES_MAX)),)
+            self._journal.notes += (RunHistoryEntry(b"mismatch", cut(text, TEXT_BYTES_MAX)),)
 
     def _is_accepted(self, family: bytes, number: int) -> bool:
         record = self._journal.mismatches.get(b"%b%d" % (family, number))
         return record is not None and record[1] == ACCEPTED
 
-    def _is_awaited(self, entry: Entry) -> bool:
+    def _is_awaited(self, entry: JournalStepEntry) -> bool:
         number = entry.number
         if number is None or self._journal.marks.get(number) is None:
             return False
         return not any(number in each for each in self._journal.given_up)
 
-    def _describe(self, entry: Entry) -> str:
+    def _describe(self, entry: JournalStepEntry) -> str:
         mark = self._journal.marks.get(entry.number or 0)
         code = f" of {_code(mark)}" if mark and mark.code else ""
         return f"step {entry.number} ({text_of(entry.step.id)}{code})"

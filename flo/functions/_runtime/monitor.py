@@ -2,25 +2,25 @@
 
 from typing import Protocol
 
-from flo.functions._runtime.attempt import Attempt
-from flo.functions._runtime.host import WorkerHost
-from flo.functions._runtime.presence import WorkerPresence
+from flo.functions._runtime.attempt import FunctionRunAttempt
+from flo.functions._runtime.host import WorkerRuntime
+from flo.functions._runtime.presence import LocalWorkerRegistration
 
 
 class TaskMonitor(Protocol):
     """The first three methods are called for each task, so they must be cheap."""
 
-    def hold(self, attempt: Attempt) -> None:
+    def hold(self, attempt: FunctionRunAttempt) -> None:
         """The worker has the lease of a task."""
 
-    def begin(self, attempt: Attempt) -> None:
+    def begin(self, attempt: FunctionRunAttempt) -> None:
         """The code of the task is about to run."""
 
-    def forget(self, attempt: Attempt) -> None:
+    def forget(self, attempt: FunctionRunAttempt) -> None:
         """The task has ended."""
 
-    def attach(self, host: WorkerHost) -> None:
+    def attach(self, host: WorkerRuntime) -> None:
         """The worker starts."""
 
-    async def stay_listed(self, presence: WorkerPresence) -> None:
-        """Replaces `WorkerPresence.keep` and `WorkerPresence.leave`."""
+    async def stay_listed(self, presence: LocalWorkerRegistration) -> None:
+        """Replaces `LocalWorkerRegistration.keep` and `LocalWorkerRegistration.leave`."""

@@ -16,7 +16,7 @@ from typing import Any
 from flo.exceptions import ConflictError, FloError
 from flo.functions._runtime import registration
 from flo.functions._runtime.live_workers import LiveWorker, LiveWorkers
-from flo.functions._store.endpoints import FLO, Endpoint, set_endpoint
+from flo.functions._store.endpoints import FLO, HttpEndpointConfig, set_endpoint
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.values import text_of
 from flo.functions.app import Function
@@ -259,7 +259,9 @@ class FunctionOwnership:
         for each in functions:
             if self._url is not None and registration.is_home(gateway, each, partition):
                 limits = each._settings.task_ms, each.version, each._spread
-                await set_endpoint(gateway, each._encoded_name, Endpoint(self._url, FLO, *limits))
+                await set_endpoint(
+                    gateway, each._encoded_name, HttpEndpointConfig(self._url, FLO, *limits)
+                )
 
     def _yield(self, claim: _OwnershipClaim, holders: Sequence[LiveWorker]) -> None:
         claim.has_defined, claim.has_yielded = False, True

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from flo._rpc.retry_loop import insist
 from flo._worker.priorities import outranked
-from flo._worker.rotation import FunctionRotation
+from flo._worker.rotation import FunctionRoundRobin
 from flo.exceptions import FloError
 from flo.functions._store.gateway import BLOCK_MS, Gateway
 from flo.wire.messages.run import RunDetails, RunGet, RunTaskPoll, Task
@@ -87,7 +87,7 @@ class TaskPoller:
         self._take = take._replace(suspects=CrashedRunFilter.NONE.value)
         self._turns = turns
         self._begin = begin
-        self._rotation = FunctionRotation(each.function for each in take.functions)
+        self._rotation = FunctionRoundRobin(each.function for each in take.functions)
         self._backlog_run = b""
         """The last run of the latest usual take. None that it has left has a higher priority."""
 

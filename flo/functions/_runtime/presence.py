@@ -9,7 +9,7 @@ from typing import Any
 
 from flo.exceptions import FloError, NotFoundError
 from flo.functions._history.conversions import function_of
-from flo.functions._runtime.host import WorkerHost
+from flo.functions._runtime.host import WorkerRuntime
 from flo.functions._store.gateway import Gateway
 from flo.functions.app import App
 from flo.functions.run_types import FunctionInfo
@@ -79,10 +79,10 @@ class WorkerRegistration:
         return self._gateway.ask(body, self._gateway.home(self.registration.worker))
 
 
-class WorkerPresence(WorkerRegistration):
+class LocalWorkerRegistration(WorkerRegistration):
     """The listing of a worker that runs in this process."""
 
-    def __init__(self, host: WorkerHost, app: App, metadata: bytes | None) -> None:
+    def __init__(self, host: WorkerRuntime, app: App, metadata: bytes | None) -> None:
         self._host = host
         self._app = app
         functions = list(app.functions.values())[:_NAMES_MAX]

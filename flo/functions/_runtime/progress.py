@@ -15,7 +15,7 @@ from flo.wire.messages.run import Step
 from flo.wire.run_terms import StepKind
 
 if TYPE_CHECKING:
-    from flo.functions._runtime.journal import Entry
+    from flo.functions._runtime.journal import JournalStepEntry
 
 _PATH = re.compile(rb"^(?:.*\(\)#\d+/)?")
 _AT_ONCE = (StepKind.STEP.value, StepKind.VALUE.value, StepKind.POST.value)
@@ -29,7 +29,7 @@ class Progress:
 
     def __init__(
         self,
-        stored: dict[bytes, "Entry"],
+        stored: dict[bytes, "JournalStepEntry"],
         count: int,
         marks: StepFingerprints,
         given_up: Sequence[range],
@@ -41,7 +41,7 @@ class Progress:
         self._loaded = [each for each in stored.values() if self._counts(each, given_up)]
         """Empty once the code has gone beyond all of them."""
 
-    def _counts(self, entry: "Entry", given_up: Sequence[range]) -> bool:
+    def _counts(self, entry: "JournalStepEntry", given_up: Sequence[range]) -> bool:
         step_id = entry.step.id
         if entry.step.kind == StepKind.TRY and step_id.rpartition(b".")[0] in self._stored:
             return False  # No replay asks for the failed attempts of a step that has ended.
@@ -51,7 +51,7 @@ class Progress:
         inserted = self._marks.inserted
         return is_own and (not inserted or _number_of(entry) < inserted)
 
-    def is_unasked(self, entry: "Entry") -> bool:
+    def is_unasked(self, entry: "JournalStepEntry") -> bool:
         return self._stored.get(entry.step.id) is entry
 
     def note_step(self) -> None:
@@ -63,7 +63,7 @@ class Progress:
         if is_behind != bool(marks.inserted):
             marks.inserted, marks.is_changed = self._count if is_behind else 0, True
 
-    def ahead(self, unshown: Collection["Entry"]) -> list["Entry"]:
+    def ahead(self, unshown: Collection["JournalStepEntry"]) -> list["JournalStepEntry"]:
         """What the run has stored after the latest end that the code has seen."""
         if not self._stored:
             return []
@@ -71,7 +71,7 @@ class Progress:
         shown = [each for each in asked if each.turn and each not in unshown]
         return self.after(max(shown, key=lambda each: each.turn)) if shown else list(self._loaded)
 
-    def after(self, end: "Entry") -> list["Entry"]:
+    def after(self, end: "JournalStepEntry") -> list["JournalStepEntry"]:
         """What the run has stored after this entry had ended."""
         if end.number is None or not isinstance(end.step, Step):
             return []
@@ -80,8 +80,8 @@ class Progress:
         return [each for each in later if _stored_ms(each) >= ended_ms]
 
     def first_unasked(
-        self, entries: Iterable["Entry"], lagging: AbstractSet[bytes]
-    ) -> "Entry | None":
+        self, entries: Iterable["JournalStepEntry"], lagging: AbstractSet[bytes]
+    ) -> "JournalStepEntry | None":
         """Branches that wait for something unknown may be slower than they were, so the steps below
         their paths do not count."""
         below = tuple(filter(None, lagging))
@@ -92,16 +92,18 @@ class Progress:
         return None
 
 
-def is_work(entry: "Entry") -> bool:
+def is_work(entry: "JournalStepEntry") -> bool:
     """Whether it is of a kind that no branch begins once a saga has failed."""
     return entry.step.kind not in (StepKind.VALUE, StepKind.POST)
 
 
-def without_wind_down(entries: Iterable["Entry"], living: Collection[bytes]) -> list["Entry"]:
+def without_wind_down(
+    entries: Iterable["JournalStepEntry"], living: Collection[bytes]
+) -> list["JournalStepEntry"]:
     """Leaves out what other branches of a saga may have stored after an earlier failure at the same
     point. That has reset the attempts, and only the last one lets these branches come so far."""
 
-    def is_of_wind_down(entry: "Entry") -> bool:
+    def is_of_wind_down(entry: "JournalStepEntry") -> bool:
         path = path_of(entry.step.id)
         return not is_work(entry) and bool(path) and path in living
 
@@ -114,11 +116,11 @@ def path_of(step_id: bytes) -> bytes:
     return path
 
 
-def _number_of(entry: "Entry") -> int:
+def _number_of(entry: "JournalStepEntry") -> int:
     return entry.number or 0
 
 
-def _stored_ms(entry: "Entry") -> int:
+def _stored_ms(entry: "JournalStepEntry") -> int:
     step = entry.step
     assert isinstance(step, Step), "the step must have been loaded from the run's history"
     return step.ended_ms if step.kind in _AT_ONCE else step.began_ms

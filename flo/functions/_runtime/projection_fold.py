@@ -8,10 +8,14 @@ from typing import Any, cast
 
 from flo._util.cancellation import FAILURES, is_interruption
 from flo.exceptions import ValidationError
-from flo.functions._runtime.host import WorkerHost
+from flo.functions._runtime.host import WorkerRuntime
 from flo.functions._sourcing.projection_feed import FeedEvent
-from flo.functions._sourcing.projection_rows import STATE_BYTES_MAX, StateRecord, StoredProjection
-from flo.functions._sourcing.projections import Projections
+from flo.functions._sourcing.projection_rows import (
+    STATE_BYTES_MAX,
+    ProjectionStateRow,
+    StoredProjection,
+)
+from flo.functions._sourcing.projections import ProjectionRepository
 from flo.functions._store.system_keys import WRITES_MAX
 from flo.functions.projection import Projection
 
@@ -38,9 +42,9 @@ class ProjectionReducer:
 
     def __init__(
         self,
-        host: WorkerHost,
+        host: WorkerRuntime,
         projection: Projection[Any],
-        projections: Projections,
+        projections: ProjectionRepository,
         stored: StoredProjection,
     ) -> None:
         self._host = host
@@ -52,7 +56,7 @@ class ProjectionReducer:
         self._reached = stored.progress.position
         """The code has had the events up to here."""
 
-    async def apply(self, items: Sequence[FeedEvent]) -> tuple[int, dict[str, StateRecord]]:
+    async def apply(self, items: Sequence[FeedEvent]) -> tuple[int, dict[str, ProjectionStateRow]]:
         """How many of the first events it has applied, and the states to store. Raises StuckError
         for the first one. Use it no further unless the states are stored."""
         if self._known_bytes > _CACHE_BYTES_MAX:
@@ -96,10 +100,10 @@ class ProjectionReducer:
         self._known_bytes += len(data or b"") - len(self._known.get(key) or b"")
         self._known[key] = data
 
-    async def _fold(self, items: Sequence[FeedEvent]) -> dict[str, StateRecord]:
+    async def _fold(self, items: Sequence[FeedEvent]) -> dict[str, ProjectionStateRow]:
         if not self._projection._is_async:
             folded = await self._host.in_thread(partial(self._fold_blocking, items))
-            return cast(dict[str, StateRecord], folded)
+            return cast(dict[str, ProjectionStateRow], folded)
         values: dict[str, object] = {}
         began = monotonic()
         for item in items:
@@ -114,7 +118,7 @@ class ProjectionReducer:
                 began = monotonic()
         return self._encoded(items, values)
 
-    def _fold_blocking(self, items: Sequence[FeedEvent]) -> dict[str, StateRecord]:
+    def _fold_blocking(self, items: Sequence[FeedEvent]) -> dict[str, ProjectionStateRow]:
         values: dict[str, object] = {}
         for item in items:
             try:
@@ -139,7 +143,7 @@ class ProjectionReducer:
 
     def _encoded(
         self, items: Sequence[FeedEvent], values: dict[str, object]
-    ) -> dict[str, StateRecord]:
+    ) -> dict[str, ProjectionStateRow]:
         states, now_ms = {}, self._host.gateway.now_ms()
         for key, item in {each.key: each for each in items}.items():
             try:
@@ -154,7 +158,7 @@ class ProjectionReducer:
             except ValidationError as error:
                 # Any event may have spoilt it: half of them are tried again.
                 raise StuckError(items[len(items) // 2]) from error
-            states[key] = StateRecord(
+            states[key] = ProjectionStateRow(
                 data, item.position, item.event.id, item.event.time_ms, now_ms
             )
         return states
@@ -166,5 +170,5 @@ def _given(state: object) -> object:
     return state
 
 
-def _size(states: dict[str, StateRecord]) -> int:
+def _size(states: dict[str, ProjectionStateRow]) -> int:
     return sum([_ROW_BYTES + len(key.encode()) + len(each.data) for key, each in states.items()])

@@ -12,13 +12,17 @@ from flo._rpc.tracing import Tracing
 from flo._util.cancellation import FAILURES, is_interruption
 from flo._worker.loop import LEAVE_S
 from flo.exceptions import ConflictError, FloError
-from flo.functions._runtime.host import WorkerHost
+from flo.functions._runtime.host import WorkerRuntime
 from flo.functions._runtime.middleware import with_connections
 from flo.functions._runtime.projection_fold import ProjectionReducer, StuckError
 from flo.functions._sourcing import projection_leases as leases
 from flo.functions._sourcing.projection_feed import FeedEvent, ProjectionFeed
-from flo.functions._sourcing.projection_rows import StateRecord, StoredProjection, state_change
-from flo.functions._sourcing.projections import Projections
+from flo.functions._sourcing.projection_rows import (
+    ProjectionStateRow,
+    StoredProjection,
+    state_change,
+)
+from flo.functions._sourcing.projections import ProjectionRepository
 from flo.functions._store.values import cut, describe, text_of
 from flo.functions.projection import Projection
 from flo.retry import RetryPolicy
@@ -36,11 +40,11 @@ _logger = logging.getLogger("flo.worker")
 
 
 class Runner:
-    def __init__(self, host: WorkerHost, projection: Projection[Any]) -> None:
+    def __init__(self, host: WorkerRuntime, projection: Projection[Any]) -> None:
         self._host = host
         self._projection = projection
         self._name = projection.name
-        self._projections = Projections(host.gateway)
+        self._projections = ProjectionRepository(host.gateway)
         self._token = leases.new_token()
         self._loop = asyncio.get_running_loop()
         self._said = ""
@@ -156,7 +160,7 @@ class Runner:
                 await asyncio.sleep(STUCK_PAUSES.pause_s(failures))
         return stored
 
-    async def _react(self, items: Sequence[FeedEvent]) -> tuple[int, dict[str, StateRecord]]:
+    async def _react(self, items: Sequence[FeedEvent]) -> tuple[int, dict[str, ProjectionStateRow]]:
         projection, until = self._projection, self._loop.time() + SAVE_S
         for done, item in enumerate(items):
             if done and (self._host.stopping or self._loop.time() >= until):
@@ -176,7 +180,7 @@ class Runner:
         return len(items), {}
 
     async def _save(
-        self, stored: StoredProjection, position: StreamId, states: dict[str, StateRecord]
+        self, stored: StoredProjection, position: StreamId, states: dict[str, ProjectionStateRow]
     ) -> StoredProjection:
         writes = [state_change(stored, key, state) for key, state in states.items()]
         progress = stored.progress._replace(position=position, error="")

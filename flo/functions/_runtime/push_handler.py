@@ -13,8 +13,8 @@ from flo._rpc.retry_loop import insist
 from flo._util.asgi import Message, Receive, Send
 from flo._worker.loop import LEAVE_S
 from flo.exceptions import FloError, NotFoundError
-from flo.functions._runtime.attempt import Attempt
-from flo.functions._runtime.host import WorkerHost
+from flo.functions._runtime.attempt import FunctionRunAttempt
+from flo.functions._runtime.host import WorkerRuntime
 from flo.functions._store import push as pushing
 from flo.functions._store.arguments import id_of
 from flo.functions._store.gateway import Gateway
@@ -52,7 +52,7 @@ class PushRoute:
         self._key = key
         self._connect = connect
         # The engine limits the calls, and only a task that it holds gets a concurrency slot.
-        self._host = WorkerHost(gateway, b"endpoint", CONCURRENCY_MAX)
+        self._host = WorkerRuntime(gateway, b"endpoint", CONCURRENCY_MAX)
         self.blocks = self._host.blocks
         self._serving: set[Lease] = set()
 
@@ -106,7 +106,7 @@ class PushRoute:
         self._serving.add(lease)
         try:
             function, task = await self._task(notice, lease)
-            await self._run(Attempt(self._host, function, task), lease)
+            await self._run(FunctionRunAttempt(self._host, function, task), lease)
         except FloError as error:
             message = f"the endpoint cannot use the cluster: {error}"
             raise _RefusalError(503, "UNAVAILABLE", message) from None
@@ -166,7 +166,7 @@ class PushRoute:
             return function
         raise _RefusalError(404, "FUNCTION_NOT_FOUND", f"{lack}: deploy the code that has it")
 
-    async def _run(self, attempt: Attempt, lease: Lease) -> None:
+    async def _run(self, attempt: FunctionRunAttempt, lease: Lease) -> None:
         """Keeps the lease too, so that the task outlasts the engine that has posted it."""
         working = asyncio.create_task(_work(attempt), name="flo endpoint")
         working.add_done_callback(lambda _: attempt.slot.leave())
@@ -186,7 +186,7 @@ class PushRoute:
             working.result()
 
 
-async def _work(attempt: Attempt) -> None:
+async def _work(attempt: FunctionRunAttempt) -> None:
     if not attempt.slot.is_taken:
         await attempt.slot.take()
     await attempt.run()

@@ -13,7 +13,7 @@ from flo.functions.app import Function
 from flo.wire.messages.run import FunctionInfo
 from flo.wire.messages.worker_apps import is_pushed
 from flo.wire.routing import partition_of_slot
-from flo.wire.run_terms import Define
+from flo.wire.run_terms import FunctionDefineMode
 
 _PARTS = ("on", "every", "endpoint")
 """What is stored beside a definition, as its `about` names it."""
@@ -53,7 +53,7 @@ async def _define(gateway: Gateway, function: Function[Any, Any], partition: int
 
 async def offer(gateway: Gateway, function: Function[Any, Any], partition: int) -> FunctionInfo:
     """Defines a function unless it exists, and returns the stored definition."""
-    return (await gateway.define(function, Define.IF_ABSENT, partition)).functions[0]
+    return (await gateway.define(function, FunctionDefineMode.IF_ABSENT, partition)).functions[0]
 
 
 async def replace(
@@ -69,7 +69,7 @@ async def replace(
     about = UNKNOWN.decode(old.about, "about")
     if isinstance(about, dict) and is_home(gateway, function, partition):
         await withdraw(gateway, function, [name for name, value in about.items() if value])
-    await gateway.define(function, Define.REPLACE, partition)
+    await gateway.define(function, FunctionDefineMode.REPLACE, partition)
 
 
 def is_home(gateway: Gateway, function: Function[Any, Any], partition: int) -> bool:

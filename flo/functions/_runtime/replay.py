@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any, NoReturn
 from flo.exceptions import ValidationError
 from flo.functions._editions import WorkerPolicy
 from flo.functions._runtime.branches import Branch, BranchActivity, BranchTree, current
-from flo.functions._runtime.host import ConcurrencySlot, WorkerHost
-from flo.functions._runtime.journal import GO_ON, Entry, Journal, TaskOutcome, blocked
+from flo.functions._runtime.host import ConcurrencySlot, WorkerRuntime
+from flo.functions._runtime.journal import GO_ON, Journal, JournalStepEntry, TaskOutcome, blocked
 from flo.functions._runtime.matching import ReplayMismatch, StepMatcher
 from flo.functions._runtime.progress import path_of
 from flo.functions._runtime.refusals import reject
@@ -24,7 +24,7 @@ from flo.functions.outbox import UnsentMessage
 from flo.functions.secret_types import NO_SECRETS
 from flo.wire.messages.run import NewStep, RunDetails, Task
 from flo.wire.messages.run_ids import format_id
-from flo.wire.run_terms import STEPS_MAX, Next, StepKind, StepStatus
+from flo.wire.run_terms import STEPS_MAX, NextRunAction, StepKind, StepStatus
 
 if TYPE_CHECKING:
     from types import FrameType
@@ -48,7 +48,7 @@ _ASK_S = 1.0
 """Between the checkpoints by which a saga learns that it was cancelled or has timed out."""
 _WIND_DOWN_S = 300.0
 """How long its running steps may take after that."""
-_STOPPED = TaskOutcome(Next.RELEASE)
+_STOPPED = TaskOutcome(NextRunAction.RELEASE)
 
 _logger = logging.getLogger("flo.worker")
 
@@ -59,7 +59,7 @@ class _ParkedBranch:
     __slots__ = ("branch", "entries", "future", "is_pooled", "need", "new_id")
 
     def __init__(
-        self, branch: Branch, entries: Sequence[Entry] = (), need: int | None = None
+        self, branch: Branch, entries: Sequence[JournalStepEntry] = (), need: int | None = None
     ) -> None:
         self.branch = branch
         self.entries = entries
@@ -74,7 +74,7 @@ class _ParkedBranch:
             self.future.set_result(turn)
 
 
-def _turn_of(entries: Sequence[Entry], need: int) -> int:
+def _turn_of(entries: Sequence[JournalStepEntry], need: int) -> int:
     """The turn with which such a wait is over; 0 if it is not."""
     if len(entries) == 1:
         return entries[0].turn
@@ -129,7 +129,7 @@ class Replay:
 
     def __init__(
         self,
-        host: WorkerHost,
+        host: WorkerRuntime,
         task: Task,
         journal: Journal,
         slot: ConcurrencySlot,
@@ -178,7 +178,7 @@ class Replay:
         self._must_sync = False
         self._is_paused = False
         self._held_up_s: float | None = None
-        self._doubts: list[tuple[Entry, str]] = []
+        self._doubts: list[tuple[JournalStepEntry, str]] = []
 
     # --- for branches ---
 
@@ -226,7 +226,7 @@ class Replay:
         if not self.tree.is_closed and (mismatch := self.matcher.compare(step_id, mark)):
             self._block_for(mismatch)
 
-    def add(self, step: NewStep, unsent: UnsentMessage | None = None) -> Entry:
+    def add(self, step: NewStep, unsent: UnsentMessage | None = None) -> JournalStepEntry:
         self.check_open()
         if self.is_sealed:
             raise asyncio.CancelledError
@@ -237,7 +237,7 @@ class Replay:
         self._sync_soon()
         return self.journal.add(step, unsent)
 
-    def finish(self, step: NewStep, *, stored_first: bool = False) -> Entry:
+    def finish(self, step: NewStep, *, stored_first: bool = False) -> JournalStepEntry:
         """Adds a step that has ended."""
         entry = self.add(step)
         if self.journal.is_guarded and (step.ms or 0) > 1000 * CHECKPOINT_S:
@@ -260,7 +260,7 @@ class Replay:
             return False
         return self._slot.is_taken and not (self._is_leaving or self.failure)
 
-    def may_see(self, entry: Entry) -> bool:
+    def may_see(self, entry: JournalStepEntry) -> bool:
         """Whether `until` would return at once."""
         return entry.turn > 0 and self.tree.size == 1 and not self.tree.is_closed
 
@@ -278,7 +278,7 @@ class Replay:
             if self._doubts and (reason := self.doubted()):
                 self.block(reason)
 
-    async def until(self, entries: Sequence[Entry], need: int | None = None) -> int:
+    async def until(self, entries: Sequence[JournalStepEntry], need: int | None = None) -> int:
         """Waits for one entry, or until `need` pooled ones have ended or one of them has failed.
         Returns the turn of that end."""
         self.check_open()
@@ -297,7 +297,7 @@ class Replay:
             self.abandon(entries)
             raise
 
-    def abandon(self, entries: Sequence[Entry]) -> None:
+    def abandon(self, entries: Sequence[JournalStepEntry]) -> None:
         if not self.tree.is_closed:
             for entry in entries:
                 self.journal.abandon(entry)
@@ -305,7 +305,7 @@ class Replay:
 
     def refuse(self, error: ValidationError) -> NoReturn:
         """Fails the run in a way that its code cannot catch."""
-        self.end(TaskOutcome(Next.FAIL, describe(error)))
+        self.end(TaskOutcome(NextRunAction.FAIL, describe(error)))
         raise asyncio.CancelledError
 
     def block(self, reason: str) -> NoReturn:
@@ -330,10 +330,10 @@ class Replay:
             for _, _, parked in self._ready:
                 self.abandon(parked.entries)
             self.journal.abandon_unread()
-        self.end(TaskOutcome(Next.CONTINUE, data))
+        self.end(TaskOutcome(NextRunAction.CONTINUE, data))
         raise asyncio.CancelledError
 
-    def doubt(self, entry: Entry, reason: str) -> None:
+    def doubt(self, entry: JournalStepEntry, reason: str) -> None:
         """Notes a message or event that the code cannot read. If the run has gone on after it, the
         code must take the same way now: else an earlier task could read it."""
         progress, path = self.journal.progress, self.branch().path
@@ -348,7 +348,7 @@ class Replay:
         self._doubts = [each for each in self._doubts if each[0].step.id in stored]
         return self._doubts[0][1] if self._doubts else None
 
-    def ahead(self) -> list[Entry]:
+    def ahead(self) -> list[JournalStepEntry]:
         """What the run has stored beyond the point at which the code is now."""
         progress = self.journal.progress
         if progress is None:
@@ -452,9 +452,9 @@ class Replay:
         elif not is_idle or not (self._waiting or self._beginning):
             await self._listen()
         elif activity is BranchActivity.JOINED and not (self._beginning or self._is_paused):
-            self.end(TaskOutcome(Next.WAIT, amount=self._least()))
+            self.end(TaskOutcome(NextRunAction.WAIT, amount=self._least()))
         elif self._is_leaving:
-            self.end(TaskOutcome(Next.RELEASE))
+            self.end(TaskOutcome(NextRunAction.RELEASE))
         else:
             # The run cannot sleep, but the children that it waits for may need its concurrency
             # slot.
@@ -485,9 +485,9 @@ class Replay:
                 await self._listen()
                 return
         elif self._is_paused:
-            failure = TaskOutcome(Next.RELEASE)
+            failure = TaskOutcome(NextRunAction.RELEASE)
         elif any(each.step.kind == StepKind.CALL for one in self._waiting for each in one.entries):
-            failure = TaskOutcome(Next.WAIT, amount=self._least())
+            failure = TaskOutcome(NextRunAction.WAIT, amount=self._least())
         self.end(failure)
 
     async def _resume(self) -> None:

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 from flo.exceptions import StepError
 from flo.functions._runtime import refusals, steps
 from flo.functions._runtime.branches import BranchTree
-from flo.functions._runtime.journal import GO_ON, Entry, Journal, TaskOutcome, blocked
+from flo.functions._runtime.journal import GO_ON, Journal, JournalStepEntry, TaskOutcome, blocked
 from flo.functions._runtime.replay import Replay
 from flo.functions._store.step_fingerprints import StepFingerprint
 from flo.functions._store.step_ids import COMPENSATE, ROLLBACK, ROLLED_BACK, UNDO
@@ -20,7 +20,7 @@ from flo.functions._store.values import Codec, describe, text_of
 from flo.functions.app import Function
 from flo.wire.messages.run import NewStep
 from flo.wire.messages.run_ids import format_id
-from flo.wire.run_terms import Next, StepKind, StepStatus
+from flo.wire.run_terms import NextRunAction, StepKind, StepStatus
 
 _STEP, _VALUE, _DONE = StepKind.STEP.value, StepKind.VALUE.value, StepStatus.DONE.value
 
@@ -130,7 +130,7 @@ def begin(journal: Journal, error: bytes) -> None:
 class Rollback(Replay):
     """Takes over the task when the function's code is closed. It stores each step at once."""
 
-    def finish(self, step: NewStep, *, stored_first: bool = True) -> Entry:
+    def finish(self, step: NewStep, *, stored_first: bool = True) -> JournalStepEntry:
         return super().finish(step, stored_first=True)
 
     def _heed_stop(self) -> None:
@@ -144,23 +144,23 @@ class Rollback(Replay):
         journal.abandon_waits(but=UNDO)
         if journal.has_news:
             if rules.timeout_ms is not None:
-                return TaskOutcome(Next.RELEASE)
+                return TaskOutcome(NextRunAction.RELEASE)
             await journal.report(GO_ON)
         ending = await self.drive(self._play(undos, rules))
-        if ending.next is Next.FAIL:
+        if ending.next is NextRunAction.FAIL:
             return TaskOutcome(
-                Next.FAIL, b"%b; its rollback has stopped: %b" % (error, ending.output)
+                NextRunAction.FAIL, b"%b; its rollback has stopped: %b" % (error, ending.output)
             )
-        if ending.next is not Next.COMPLETE:
+        if ending.next is not NextRunAction.COMPLETE:
             return ending
         journal.add(NewStep(ROLLED_BACK, b"rolled back", _VALUE, _DONE))
-        return TaskOutcome(Next.FAIL, error)
+        return TaskOutcome(NextRunAction.FAIL, error)
 
     async def _play(self, undos: dict[bytes, Compensation], rules: steps.StepOptions) -> None:
         try:
             self.end(await self._undo_all(undos, rules))
         except BaseException as error:
-            self.end(TaskOutcome(Next.AGAIN, describe(error)))
+            self.end(TaskOutcome(NextRunAction.AGAIN, describe(error)))
             raise
 
     async def _undo_all(
@@ -170,7 +170,7 @@ class Rollback(Replay):
         for key, registered in reversed(self.journal.undos.items()):
             if limit_ms is not None and self.journal.has_advanced:
                 # The function's timeout counts for a task, so each undo gets one.
-                return TaskOutcome(Next.RELEASE)
+                return TaskOutcome(NextRunAction.RELEASE)
             name = registered.removeprefix(b"compensate ")
             is_new = UNDO + key not in self.journal.stored
             if key not in undos:
@@ -187,7 +187,7 @@ class Rollback(Replay):
             except StepError as failure:
                 if is_new:
                     _logger.error("run %s: the compensation %s", format_id(self.task.run), failure)
-        return TaskOutcome(Next.COMPLETE)
+        return TaskOutcome(NextRunAction.COMPLETE)
 
 
 def _lack_of(undo: bytes, error: bytes) -> str:

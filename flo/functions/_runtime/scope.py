@@ -4,7 +4,7 @@ from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 if TYPE_CHECKING:
-    from flo.functions._runtime.host import WorkerHost
+    from flo.functions._runtime.host import WorkerRuntime
     from flo.functions._runtime.progress_writer import ProgressWriter
     from flo.functions._runtime.replay import Replay
     from flo.functions._runtime.telemetry import TelemetryScope
@@ -30,7 +30,7 @@ class TaskScope:
         "scheduled_ms",
     )
 
-    def __init__(self, host: "WorkerHost", function: "Function[Any, Any]", task: "Task") -> None:
+    def __init__(self, host: "WorkerRuntime", function: "Function[Any, Any]", task: "Task") -> None:
         self.host = host
         self.function = function
         self.run = task.run

@@ -13,7 +13,7 @@ from flo.exceptions import NonRetryableError, StepError, ValidationError, WaitTi
 from flo.functions._runtime import refusals
 from flo.functions._runtime.branches import current
 from flo.functions._runtime.fingerprints import mark_of_values
-from flo.functions._runtime.journal import Entry
+from flo.functions._runtime.journal import JournalStepEntry
 from flo.functions._runtime.replay import Replay
 from flo.functions._runtime.scope import RunningAttempt, TaskScope, running
 from flo.functions._runtime.time_limits import limited
@@ -129,7 +129,7 @@ async def step(
         replay.block(_unreadable(entry, error))
 
 
-def _unreadable(entry: Entry, error: ValidationError) -> str:
+def _unreadable(entry: JournalStepEntry, error: ValidationError) -> str:
     return f"the code cannot read step {entry.number} ({text_of(entry.step.id)}): {error}"
 
 
@@ -141,7 +141,7 @@ async def _try(
     rules: StepOptions,
     *,
     tries: int,
-) -> Entry:
+) -> JournalStepEntry:
     name, branch, began_s = place.name.decode(), replay.branch(), perf_counter()
     failure: BaseException | None = None
     replay.running += 1
@@ -205,7 +205,9 @@ def backoff_ms(first_ms: int, most_ms: int, failures: int, seed: bytes) -> int:
     return pause_ms - crc32(seed) % (pause_ms // 4 + 1)
 
 
-async def _wait(replay: Replay, new: NewStep, unsent: UnsentMessage | None = None) -> Entry:
+async def _wait(
+    replay: Replay, new: NewStep, unsent: UnsentMessage | None = None
+) -> JournalStepEntry:
     entry = replay.journal.stored.pop(new.id, None)
     if entry is None:
         await replay.begin(new.id)
@@ -255,7 +257,7 @@ async def wait_for(
     return _outcome(replay, entry, codec, "event")
 
 
-async def _next_event(replay: Replay, new: NewStep) -> Entry:
+async def _next_event(replay: Replay, new: NewStep) -> JournalStepEntry:
     """With early events, a wait that has heard what another one has taken continues in a new
     part."""
     journal, place, ms = replay.journal, StepHeader(*new[:3]), new.ms
@@ -296,7 +298,7 @@ async def emit(replay: Replay, place: StepHeader, event: Event) -> str:
     return remember(replay, place, event.id.encode(), unsent).partition(b" ")[0].decode()
 
 
-def _outcome(replay: Replay, entry: Entry, codec: Codec[_T], what: str) -> _T:
+def _outcome(replay: Replay, entry: JournalStepEntry, codec: Codec[_T], what: str) -> _T:
     ended = entry.step
     name = text_of(ended.name)
     if ended.status == StepStatus.ELAPSED:
@@ -349,7 +351,7 @@ async def call_each(
     """Fills a window of calls again whenever half of it has ended, as each waking is a replay."""
     codec, stored = result_codec(target), replay.journal.stored
     results: list[Any] = [None] * len(values)
-    window: dict[int, Entry] = {}
+    window: dict[int, JournalStepEntry] = {}
     begun = 0
     try:
         while begun < len(values) or window:

@@ -17,7 +17,7 @@ from time import monotonic, sleep
 _EXIT_POLL_S = 0.05
 
 
-class ThreadCall:
+class ThreadPoolJob:
     """Blocking code with its context. Cancelling `future` skips it, unless it has begun."""
 
     __slots__ = ("_loop", "_work", "deadline", "ended", "future")
@@ -31,7 +31,7 @@ class ThreadCall:
         self.ended: asyncio.Future[None] | None = None
         """If set, it is resolved when the code has returned, also after a cancellation."""
 
-    def run(self, calls: set["ThreadCall"]) -> None:
+    def run(self, calls: set["ThreadPoolJob"]) -> None:
         outcome = (None, None) if self.future.cancelled() else _outcome(self._work)
         calls.remove(self)
         with suppress(RuntimeError):  # The loop is closed.
@@ -82,12 +82,12 @@ class ThreadPool:
     def __init__(self, most: int) -> None:
         self._most = most
         self._count = 0
-        self._calls: set[ThreadCall] = set()
+        self._calls: set[ThreadPoolJob] = set()
         """Those that run or are queued."""
-        self._queue: SimpleQueue[ThreadCall | None] = SimpleQueue()
+        self._queue: SimpleQueue[ThreadPoolJob | None] = SimpleQueue()
         self._is_closed = False
 
-    def submit(self, call: ThreadCall) -> None:
+    def submit(self, call: ThreadPoolJob) -> None:
         if self._is_closed:
             raise RuntimeError("the worker has stopped")
         if self._count <= len(self._calls) and self._count < self._most:

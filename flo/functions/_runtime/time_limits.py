@@ -7,7 +7,7 @@ from math import inf
 from time import monotonic
 from typing import Any, Self, TypeAlias, TypeVar
 
-from flo.functions._runtime.threads import ThreadCall
+from flo.functions._runtime.threads import ThreadPoolJob
 
 Pending: TypeAlias = asyncio.Future[Any]
 """Done when a piece of a program's code has returned."""
@@ -17,10 +17,10 @@ _TOO_LONG = "it took longer than its timeout of "
 TIMEOUT_ERROR = f"TimeoutError: {_TOO_LONG}".encode()
 """Begins the stored error of a step that has timed out."""
 
-current_limit: ContextVar["TimeLimit | None"] = ContextVar("flo time limit", default=None)
+current_limit: ContextVar["ThreadCallTimeLimit | None"] = ContextVar("flo time limit", default=None)
 
 
-class TimeLimit:
+class ThreadCallTimeLimit:
     """Covers the calls in threads that begin inside its `with` block, also after the block is left.
 
     On expiry inside the block, `interrupt` ends the work and returns its asynchronous parts.
@@ -51,10 +51,10 @@ class TimeLimit:
         self._interrupt = None
         self._end_if_idle()
 
-    def cover(self, call: ThreadCall) -> None:
+    def cover(self, call: ThreadPoolJob) -> None:
         call.deadline = self._deadline
         call.ended = ended = asyncio.get_running_loop().create_future()
-        limit: TimeLimit | None = self
+        limit: ThreadCallTimeLimit | None = self
         while limit is not None:
             limit._calls.add(ended)
             ended.add_done_callback(limit._remove)
@@ -91,7 +91,7 @@ async def limited(
 
     try:
         async with timeout:
-            with TimeLimit(ms, interrupt, on_expiry):
+            with ThreadCallTimeLimit(ms, interrupt, on_expiry):
                 return await work
     except TimeoutError:
         if timeout.expired():

@@ -16,10 +16,10 @@ from flo.functions._store import timeout_markers as markers
 from flo.functions._store.values import text_of
 from flo.wire.messages.run import Step, Task
 from flo.wire.messages.run_ids import format_id, slot_of_id
-from flo.wire.messages.run_rules import Rules
+from flo.wire.messages.run_rules import RunSchedulingRules
 
 if TYPE_CHECKING:
-    from flo.functions._runtime.host import WorkerHost
+    from flo.functions._runtime.host import WorkerRuntime
 
 GRACE_S = 1.0
 """How long timed-out code may clean up, before it counts as hung."""
@@ -67,7 +67,9 @@ class TaskTimeouts:
 
     __slots__ = ("_calls", "_host", "_marked", "_rules", "_task", "is_hung")
 
-    def __init__(self, host: "WorkerHost", task: Task, rules: Rules | None = None) -> None:
+    def __init__(
+        self, host: "WorkerRuntime", task: Task, rules: RunSchedulingRules | None = None
+    ) -> None:
         self._host = host
         self._task = task
         self._rules = rules if host.uses_markers else None

@@ -7,7 +7,7 @@ from traceback import walk_tb
 
 from flo.functions._history.conversions import TRACEBACK
 from flo.functions._store.values import cut
-from flo.wire.messages.run import Note
+from flo.wire.messages.run import RunHistoryEntry
 from flo.wire.phrases import STEP_TRACEBACK
 
 BYTES_MAX = 8 << 10
@@ -44,7 +44,7 @@ def format_step(name: str, error: BaseException) -> bytes:
     return heading + format_error(error, _OF_STEP_BYTES_MAX - len(heading))
 
 
-def of_step_in(notes: Sequence[Note], name: str) -> bytes | None:
+def of_step_in(notes: Sequence[RunHistoryEntry], name: str) -> bytes | None:
     """The latest that `format_step` has made for this name."""
     heading = _heading_of_step(name)
     for kind, detail, _ in reversed(notes):

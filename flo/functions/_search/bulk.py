@@ -21,7 +21,7 @@ from flo.wire.messages.engine_terms import DEPLOY, SCHEDULE
 from flo.wire.messages.run_ids import slot_of_id, time_of_id
 from flo.wire.messages.run_memos import split_memo
 from flo.wire.messages.run_sagas import COMPENSATES, decode_stop
-from flo.wire.run_terms import Order, RunState, StepKind
+from flo.wire.run_terms import RunControlAction, RunState, StepKind
 
 PAGE_RUNS = 500
 OUTAGE_S = 120.0
@@ -135,7 +135,9 @@ class BulkOperation(ABC):
         self._matched += 1
         self._skipped += 1
 
-    async def _order(self, run: wire.RunSummary, order: Order, data: bytes = b"") -> None:
+    async def _order(
+        self, run: wire.RunSummary, order: RunControlAction, data: bytes = b""
+    ) -> None:
         """After an outage that outlasts a call, the run tells whether the order has arrived."""
         body = wire.RunControl(self._gateway.namespace, run.run, order.value, None, data)
         was_sent = False
@@ -206,7 +208,7 @@ class BulkRetry(BulkOperation):
             if is_late or await is_called(run):
                 self._skip()
             else:
-                await self._order(run, Order.RETRY)
+                await self._order(run, RunControlAction.RETRY)
 
         await for_each(runs, retry)
 
@@ -246,7 +248,7 @@ class BulkCancel(BulkOperation):
             elif now.parent and _memo(now) == COMPENSATES and run.run not in guarded_children:
                 guarded_children.add(run.run)
             else:
-                await self._order(run, Order.CANCEL, self.reason)
+                await self._order(run, RunControlAction.CANCEL, self.reason)
 
         await for_each(runs, cancel)
         if guarded_children:
@@ -266,7 +268,7 @@ class BulkDelete(BulkOperation):
     _USUAL = _POSSIBLE = mask_of(("completed", "failed", "cancelled", "timed_out"))
 
     async def _handle_all(self, runs: Sequence[wire.RunSummary]) -> None:
-        await for_each(runs, partial(self._order, order=Order.DELETE))
+        await for_each(runs, partial(self._order, order=RunControlAction.DELETE))
 
     def _has_taken_effect(self, before: wire.RunSummary, now: wire.RunDetails) -> bool:
         return now.summary is not None and now.summary.created_ms != before.created_ms

@@ -8,7 +8,7 @@ from typing import Any
 
 from flo._validation.checks import within
 from flo.exceptions import ConflictError, ValidationError, ValueTooLargeError
-from flo.functions._sourcing.entity_appends import AppendCall
+from flo.functions._sourcing.entity_appends import EntityAppendOperation
 from flo.functions._sourcing.entity_rows import (
     HEADS,
     TOMBSTONE,
@@ -23,7 +23,7 @@ from flo.functions._store.event_records import Event, new_event, new_event_id
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.values import codec_of
 from flo.functions.entity_types import EntityInfo, EntitySnapshot
-from flo.wire.messages.engine import SystemChange
+from flo.wire.messages.engine import SystemKeyChange
 from flo.wire.run_terms import ITEMS_MAX
 
 STATE_BYTES_MAX = 1000 << 10
@@ -91,7 +91,7 @@ async def save_snapshot(entity: EntityKeys, version: int, state: object) -> str:
     snapshot_id = "s" + new_event_id(now_ms)[1:]
     fields = snapshot_id.encode(), version, now_ms, encoded
     value = b'{"id":"%b","version":%d,"created_ms":%d,"state":%b}' % fields
-    write = SystemChange(entity.snapshot_key(version), value)
+    write = SystemKeyChange(entity.snapshot_key(version), value)
     try:
         await system.commit(entity.gateway, entity.slot, {entity.fence: 0}, (write,))
     except ConflictError:
@@ -124,7 +124,7 @@ async def delete(
         return None
     tombstone = new_event(TOMBSTONE, {}, entity.gateway.now_ms())._replace(source=source)
     with suppress(EntityDeletedError):
-        await AppendCall(entity, tombstone, None, None, sift).run()
+        await EntityAppendOperation(entity, tombstone, None, None, sift).run()
     if (info := await entity.info()) is None:
         return None
     if purge and info.event_count > 1:
@@ -140,7 +140,7 @@ async def delete(
 async def _remove(entity: EntityKeys, prefix: bytes, kept: bytes = b"") -> None:
     while True:
         rows = (await page(entity.gateway, prefix, b"", system.WRITES_MAX)).rows
-        writes = tuple([SystemChange(row.key, None) for row in rows if row.key != kept])
+        writes = tuple([SystemKeyChange(row.key, None) for row in rows if row.key != kept])
         if not writes:
             return
         await system.commit(entity.gateway, entity.slot, {}, writes)

@@ -15,9 +15,9 @@ from flo.exceptions import (
     ValidationError,
     ValueTooLargeError,
 )
-from flo.functions._sourcing.entity_contention import QueuePosition
+from flo.functions._sourcing.entity_contention import WriterQueueTicket
 from flo.functions._sourcing.entity_rows import TOMBSTONE, EntityKeys, info_of, links_of
-from flo.functions._sourcing.entity_sequences import SequenceLookup
+from flo.functions._sourcing.entity_sequences import EventSequenceLookup
 from flo.functions._sourcing.event_search import find_event
 from flo.functions._sourcing.log import EventLogReader, sequence_of
 from flo.functions._store.arguments import name_of
@@ -25,7 +25,7 @@ from flo.functions._store.event_records import EntityReference, Event, decode_ev
 from flo.functions._store.events import runs_of
 from flo.functions._store.gateway import Gateway
 from flo.functions.entity_types import Appended, EntityInfo
-from flo.wire.messages.engine import SystemChange
+from flo.wire.messages.engine import SystemKeyChange
 from flo.wire.messages.engine_terms import EVENTS
 from flo.wire.messages.run_ids import parse_id
 from flo.wire.run_terms import REPORT_BYTES_MAX
@@ -64,7 +64,7 @@ class _AppendLock:
 
 
 _append_locks: WeakValueDictionary[tuple[Gateway, str], _AppendLock] = WeakValueDictionary()
-_sequences: WeakValueDictionary[Gateway, SequenceLookup] = WeakValueDictionary()
+_sequences: WeakValueDictionary[Gateway, EventSequenceLookup] = WeakValueDictionary()
 # The appends that hold their locks continue only in the parent.
 after_fork(_append_locks.clear)
 after_fork(_sequences.clear)
@@ -83,10 +83,10 @@ async def append(
         raise ValidationError(f"event name {TOMBSTONE!r} is reserved for the entity's deletion")
     if kind is not None:
         name_of("entity type", kind)
-    return await AppendCall(entity, event, kind, expected, sift).run()
+    return await EntityAppendOperation(entity, event, kind, expected, sift).run()
 
 
-class AppendCall:
+class EntityAppendOperation:
     """One call, with all its attempts."""
 
     def __init__(
@@ -103,12 +103,12 @@ class AppendCall:
         self._expected = expected
         self._sift = sift
         self._key = None if event.key is None else entity.keys + event.key.encode()
-        self._place = QueuePosition(entity)
+        self._place = WriterQueueTicket(entity)
 
     async def run(self) -> Appended:
         entity = self._entity
         await entity.gateway.events.keep_all()
-        sequences = _sequences.setdefault(entity.gateway, SequenceLookup(entity.gateway))
+        sequences = _sequences.setdefault(entity.gateway, EventSequenceLookup(entity.gateway))
         await sequences.prepare()
         with sequences.wanting(self._event.id):
             async with _append_locks.setdefault(
@@ -181,7 +181,7 @@ class AppendCall:
             deleted=self._event.name == TOMBSTONE,
         )
 
-    def _writes(self, info: EntityInfo, event: Event) -> tuple[SystemChange, ...]:
+    def _writes(self, info: EntityInfo, event: Event) -> tuple[SystemKeyChange, ...]:
         entity, record = self._entity, encode_event(event)
         if len(record) > RECORD_BYTES_MAX:
             raise ValueTooLargeError(
@@ -189,14 +189,14 @@ class AppendCall:
                 f"runs that it starts: at most {RECORD_BYTES_MAX} allowed. Store its data "
                 "elsewhere, and pass its key"
             )
-        writes = [entity.head_of(info), SystemChange(entity.event_key(info.version), record)]
+        writes = [entity.head_of(info), SystemKeyChange(entity.event_key(info.version), record)]
         if self._key is not None:
-            writes.append(SystemChange(self._key, b"%d" % info.version))
+            writes.append(SystemKeyChange(self._key, b"%d" % info.version))
         if info.deleted:
-            writes.append(SystemChange(entity.fence, b""))
+            writes.append(SystemKeyChange(entity.fence, b""))
         if parse_id(event.source) is not None:
             link = links_of(event.source) + entity.id.encode()
-            writes.append(SystemChange(link, b"", LINK_KEEP_MS))
+            writes.append(SystemKeyChange(link, b"", LINK_KEEP_MS))
         return *writes, *self._place.leaving
 
     async def _search(self, event_id: str) -> int:

@@ -11,7 +11,7 @@ from flo.exceptions import FloError
 from flo.functions._sourcing.entity_rows import EntityKeys, page
 from flo.functions._store import system_keys as system
 from flo.wire.limits import U64_MAX
-from flo.wire.messages.engine import SystemChange, SystemRead
+from flo.wire.messages.engine import SystemKeyChange, SystemKeysRead
 
 PLACE_MS = 3000
 """So long at most does a writer that has died hold up the others."""
@@ -20,7 +20,7 @@ _LOOK_MS = 500
 """A place that expires wakes nobody."""
 
 
-class QueuePosition:
+class WriterQueueTicket:
     """Of one append. Later places sort first, so the next key is that of the writer ahead."""
 
     def __init__(self, entity: EntityKeys) -> None:
@@ -29,9 +29,9 @@ class QueuePosition:
         self._renewed_ms = 0
 
     @property
-    def leaving(self) -> tuple[SystemChange, ...]:
+    def leaving(self) -> tuple[SystemKeyChange, ...]:
         """For the append's commit."""
-        return (SystemChange(self._key, None),) if self._key else ()
+        return (SystemKeyChange(self._key, None),) if self._key else ()
 
     async def is_needed(self) -> bool:
         """Whether others wait, and this writer does not yet."""
@@ -47,13 +47,13 @@ class QueuePosition:
         while True:
             if not 0 <= gateway.now_ms() - self._renewed_ms < PLACE_MS // 2:
                 await system.commit(
-                    gateway, entity.slot, {}, (SystemChange(self._key, b"", PLACE_MS),)
+                    gateway, entity.slot, {}, (SystemKeyChange(self._key, b"", PLACE_MS),)
                 )
                 self._renewed_ms = gateway.now_ms()
             ahead = await page(gateway, entity.line, self._key, 1)
             if not ahead.rows:
                 return
-            body = SystemRead(gateway.namespace, entity.slot, ahead.rows[0].key)
+            body = SystemKeysRead(gateway.namespace, entity.slot, ahead.rows[0].key)
             body = body._replace(seen=ahead.digest, wait_ms=_LOOK_MS)
             await gateway.ask(body, entity.slot, _LOOK_MS)
 

@@ -22,7 +22,7 @@ from flo.functions._store import system_keys as system
 from flo.functions._store.arguments import name_of
 from flo.functions._store.gateway import Gateway
 from flo.functions.entity_types import EntityInfo
-from flo.wire.messages.engine import SystemChange, SystemRead, SystemRow, SystemRows
+from flo.wire.messages.engine import SystemKeyChange, SystemKeyPage, SystemKeyRow, SystemKeysRead
 from flo.wire.messages.engine_terms import EVENTS, system_key
 from flo.wire.status import Ran, Reason
 
@@ -58,12 +58,12 @@ class EntityKeys:
     def snapshot_key(self, version: int) -> bytes:
         return self.snapshots + b"%014x" % (VERSION_MAX + 1 - version)
 
-    def head_of(self, info: EntityInfo) -> SystemChange:
+    def head_of(self, info: EntityInfo) -> SystemKeyChange:
         fields = asdict(info)
         del fields["id"]
-        return SystemChange(self.head, json.dumps(fields, ensure_ascii=False).encode())
+        return SystemKeyChange(self.head, json.dumps(fields, ensure_ascii=False).encode())
 
-    async def get(self, key: bytes) -> SystemRow | None:
+    async def get(self, key: bytes) -> SystemKeyRow | None:
         return await system.get(self.gateway, self.slot, key)
 
     async def info(self) -> EntityInfo | None:
@@ -86,7 +86,7 @@ class EntityKeys:
         )
 
 
-def info_of(head: SystemRow) -> EntityInfo:
+def info_of(head: SystemKeyRow) -> EntityInfo:
     return EntityInfo(head.key.removeprefix(HEADS).decode(), **json.loads(head.value))
 
 
@@ -94,8 +94,8 @@ def links_of(run_id: str) -> bytes:
     return system_key(EVENTS, f"run-entities/{run_id}/".encode())
 
 
-async def page(gateway: Gateway, prefix: bytes, after: bytes, limit: int) -> SystemRows:
+async def page(gateway: Gateway, prefix: bytes, after: bytes, limit: int) -> SystemKeyPage:
     slot = gateway.home(EVENTS)
-    body = SystemRead(gateway.namespace, slot, prefix, after, limit)
-    found: SystemRows = await gateway.ask(body, slot)
+    body = SystemKeysRead(gateway.namespace, slot, prefix, after, limit)
+    found: SystemKeyPage = await gateway.ask(body, slot)
     return found

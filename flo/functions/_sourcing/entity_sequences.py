@@ -12,7 +12,7 @@ from flo.functions._store.gateway import Gateway
 from flo.wire.messages.engine_terms import EVENTS
 
 
-class SequenceLookup:
+class EventSequenceLookup:
     def __init__(self, gateway: Gateway) -> None:
         self._log = EventLogReader(gateway, EVENTS)
         self._lock = asyncio.Lock()

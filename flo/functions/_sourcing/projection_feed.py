@@ -8,8 +8,8 @@ from hashlib import blake2b
 from typing import NamedTuple
 
 from flo.functions._sourcing.log import START, before, event_of, name_in
-from flo.functions._sourcing.projection_rows import GLOBAL, Definition, StoredProjection
-from flo.functions._sourcing.projections import Projections
+from flo.functions._sourcing.projection_rows import GLOBAL, ProjectionDefinition, StoredProjection
+from flo.functions._sourcing.projections import ProjectionRepository
 from flo.functions._store.event_records import fits
 from flo.functions._store.gateway import BLOCK_MS
 from flo.functions.event_types import Event
@@ -40,7 +40,7 @@ class FeedEvent(NamedTuple):
 
 
 class ProjectionFeed:
-    def __init__(self, definition: Definition) -> None:
+    def __init__(self, definition: ProjectionDefinition) -> None:
         # The subscriptions' `>` is taken too, as users of Ironflow write either.
         patterns = [each[:-1] + "*" if each.endswith(">") else each for each in definition.events]
         self._fits = lru_cache(_NAMES_MAX)(lambda name: any(fits(each, name) for each in patterns))
@@ -77,7 +77,7 @@ class CatchUpWaiter:
     state. It has also if none lies between, however far its position is."""
 
     def __init__(
-        self, core: Projections, stored: StoredProjection, target: StreamId, key: str = ""
+        self, core: ProjectionRepository, stored: StoredProjection, target: StreamId, key: str = ""
     ) -> None:
         self.core = core
         self.stored = stored

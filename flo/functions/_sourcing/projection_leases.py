@@ -9,9 +9,9 @@ from os import urandom
 
 from flo.exceptions import ConflictError
 from flo.functions._sourcing.projection_rows import LEASE, PROGRESS, StoredProjection, encode
-from flo.functions._sourcing.projections import Projections
+from flo.functions._sourcing.projections import ProjectionRepository
 from flo.functions._store import system_keys as system
-from flo.wire.messages.engine import SystemChange
+from flo.wire.messages.engine import SystemKeyChange
 
 LEASE_MS = 10_000
 
@@ -21,18 +21,18 @@ def new_token() -> str:
 
 
 async def acquire(
-    projections: Projections, stored: StoredProjection, token: str
+    projections: ProjectionRepository, stored: StoredProjection, token: str
 ) -> StoredProjection | None:
     """None if another runner has the lease, or the projection has changed since it was read."""
     if stored.lease is not None and stored.progress.holder != token:
         return None
     progress = stored.progress.fenced()._replace(holder=token)
-    write = SystemChange(stored.key(PROGRESS), encode(progress))
+    write = SystemKeyChange(stored.key(PROGRESS), encode(progress))
     version = await _extend(projections, stored, token, {write.key: stored.version}, write)
     return stored._replace(progress=progress, version=version) if version else None
 
 
-async def renew(projections: Projections, name: str, token: str) -> bool:
+async def renew(projections: ProjectionRepository, name: str, token: str) -> bool:
     """Also after its time, unless somebody else has had the lease."""
     while (stored := await projections.find(name)) and stored.progress.holder == token:
         # Whoever ends a lease removes its row, so only a missing row needs the progress too.
@@ -42,7 +42,7 @@ async def renew(projections: Projections, name: str, token: str) -> bool:
     return False
 
 
-async def release(projections: Projections, name: str, token: str) -> None:
+async def release(projections: ProjectionRepository, name: str, token: str) -> None:
     while (stored := await projections.find(name)) and stored.progress.holder == token:
         with suppress(ConflictError):
             await projections.commit(stored, stored.progress.fenced())
@@ -50,14 +50,14 @@ async def release(projections: Projections, name: str, token: str) -> None:
 
 
 async def _extend(
-    projections: Projections,
+    projections: ProjectionRepository,
     stored: StoredProjection,
     token: str,
     expected: dict[bytes, int],
-    *others: SystemChange,
+    *others: SystemKeyChange,
 ) -> int:
     """The new version of the rows, or 0."""
-    write = SystemChange(stored.key(LEASE), token.encode(), LEASE_MS)
+    write = SystemKeyChange(stored.key(LEASE), token.encode(), LEASE_MS)
     expected = {**expected, write.key: stored.lease.version if stored.lease else 0}
     try:
         return await system.commit(

@@ -2,11 +2,11 @@
 
 The home `@projections` of a namespace has these system keys:
 
-    is/<name>/definition    the `Definition`
-    is/<name>/progress      the `Progress`; every other change rewrites it, so it is the fence
+    is/<name>/definition    the `ProjectionDefinition`
+    is/<name>/progress      the `ProjectionProgress`, and the fence: every change rewrites it
     is/<name>/lease         the token of the runner, for as long as that renews it
     is/<name>/batch         the events that a runner without a lease was given last; it expires
-    in/<life>/<key>         a `StateRecord`. A *life* is a random name, new for each rebuild
+    in/<life>/<key>         a `ProjectionStateRow`. A *life* is a random name, new for each rebuild
     old/<life>              says that the states of a life are still to be removed
 """
 
@@ -17,7 +17,7 @@ from typing import Any, Literal, NamedTuple
 from urllib.parse import quote
 
 from flo.functions._sourcing.log import START
-from flo.wire.messages.engine import SystemChange, SystemRow
+from flo.wire.messages.engine import SystemKeyChange, SystemKeyRow
 from flo.wire.messages.engine_terms import system_key
 from flo.wire.messages.stream import StreamId
 
@@ -33,7 +33,7 @@ DEFINITION, PROGRESS, LEASE, BATCH = b"definition", b"progress", b"lease", b"bat
 _write = json.JSONEncoder(separators=(",", ":")).encode
 
 
-class Definition(NamedTuple):
+class ProjectionDefinition(NamedTuple):
     name: str
     events: tuple[str, ...]
     """Patterns, as those of triggers."""
@@ -47,7 +47,7 @@ class Definition(NamedTuple):
     """SQL by the pattern of its events."""
 
 
-class RebuildRecord(NamedTuple):
+class ProjectionRebuildInfo(NamedTuple):
     id: str
     started_ms: int
     target: StreamId
@@ -62,7 +62,7 @@ class RebuildRecord(NamedTuple):
     """Or `completed`, or `cancelled`."""
 
 
-class Progress(NamedTuple):
+class ProjectionProgress(NamedTuple):
     life: str
     created_ms: int
     updated_ms: int
@@ -78,13 +78,13 @@ class Progress(NamedTuple):
     """Since they last were."""
     is_paused: bool = False
     error: str = ""
-    rebuild: RebuildRecord | None = None
+    rebuild: ProjectionRebuildInfo | None = None
 
     @property
     def is_rebuilding(self) -> bool:
         return self.rebuild is not None and self.rebuild.state == "running"
 
-    def fenced(self) -> "Progress":
+    def fenced(self) -> "ProjectionProgress":
         """Without a runner: whatever one still saves is refused."""
         return self._replace(epoch=self.epoch + 1, holder="", feeds=0, has_saved=False)
 
@@ -92,18 +92,18 @@ class Progress(NamedTuple):
 class StoredProjection(NamedTuple):
     """A projection at one moment."""
 
-    definition: Definition
-    progress: Progress
+    definition: ProjectionDefinition
+    progress: ProjectionProgress
     version: int
     """That of the row of its progress."""
-    lease: SystemRow | None = None
-    batch: SystemRow | None = None
+    lease: SystemKeyRow | None = None
+    batch: SystemKeyRow | None = None
 
     def key(self, part: bytes) -> bytes:
         return rows_of(self.definition.name) + part
 
 
-class StateRecord(NamedTuple):
+class ProjectionStateRow(NamedTuple):
     data: bytes
     """JSON."""
     position: StreamId = START
@@ -125,47 +125,47 @@ def states_of(life: str) -> bytes:
     return system_key(PROJECTIONS, b"in/%b/" % life.encode())
 
 
-def discard(life: str) -> SystemChange:
-    return SystemChange(OLD + life.encode(), b"")
+def discard(life: str) -> SystemKeyChange:
+    return SystemKeyChange(OLD + life.encode(), b"")
 
 
-def encode(fields: Definition | Progress) -> bytes:
+def encode(fields: ProjectionDefinition | ProjectionProgress) -> bytes:
     named: dict[str, Any] = fields._asdict()
-    if isinstance(fields, Progress) and fields.rebuild is not None:
+    if isinstance(fields, ProjectionProgress) and fields.rebuild is not None:
         named["rebuild"] = fields.rebuild._asdict()
     return _write(named).encode()
 
 
-def stored_of(rows: Mapping[bytes, SystemRow]) -> StoredProjection | None:
+def stored_of(rows: Mapping[bytes, SystemKeyRow]) -> StoredProjection | None:
     """`rows` are those of one projection, by their last part."""
     if DEFINITION not in rows or PROGRESS not in rows:
         return None
-    definition = Definition(**json.loads(rows[DEFINITION].value))
+    definition = ProjectionDefinition(**json.loads(rows[DEFINITION].value))
     progress = json.loads(rows[PROGRESS].value)
     if rebuild := progress["rebuild"]:
         ids = {name: StreamId(*rebuild[name]) for name in ("target", "former_position", "start")}
-        progress["rebuild"] = RebuildRecord(**rebuild | ids)
+        progress["rebuild"] = ProjectionRebuildInfo(**rebuild | ids)
     progress["position"] = StreamId(*progress["position"])
     definition = definition._replace(events=tuple(definition.events))
     version = rows[PROGRESS].version
     return StoredProjection(
-        definition, Progress(**progress), version, rows.get(LEASE), rows.get(BATCH)
+        definition, ProjectionProgress(**progress), version, rows.get(LEASE), rows.get(BATCH)
     )
 
 
-def status_of(progress: Progress) -> Literal["active", "rebuilding", "paused", "error"]:
+def status_of(progress: ProjectionProgress) -> Literal["active", "rebuilding", "paused", "error"]:
     if progress.is_paused or progress.error:
         return "paused" if progress.is_paused else "error"
     return "rebuilding" if progress.is_rebuilding else "active"
 
 
-def state_change(stored: StoredProjection, key: str, state: StateRecord) -> SystemChange:
+def state_change(stored: StoredProjection, key: str, state: ProjectionStateRow) -> SystemKeyChange:
     """Its row has a line of JSON, and the data."""
     value = b"%b\n%b" % (_write(state[1:]).encode(), state.data)
-    return SystemChange(states_of(stored.progress.life) + key.encode(), value)
+    return SystemKeyChange(states_of(stored.progress.life) + key.encode(), value)
 
 
-def state_of(row: SystemRow) -> StateRecord:
+def state_of(row: SystemKeyRow) -> ProjectionStateRow:
     line, _, data = row.value.partition(b"\n")
     position, *others = json.loads(line)
-    return StateRecord(data, StreamId(*position), *others)
+    return ProjectionStateRow(data, StreamId(*position), *others)

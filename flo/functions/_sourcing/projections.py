@@ -12,17 +12,17 @@ from flo.functions._sourcing import projection_rows as rows
 from flo.functions._sourcing.log import START, EventLogReader
 from flo.functions._sourcing.projection_rows import (
     EXTERNAL,
-    Definition,
-    Progress,
-    RebuildRecord,
-    StateRecord,
+    ProjectionDefinition,
+    ProjectionProgress,
+    ProjectionRebuildInfo,
+    ProjectionStateRow,
     StoredProjection,
 )
 from flo.functions._store import system_keys as system
 from flo.functions._store.arguments import name_of
 from flo.functions._store.event_records import event_name, path_of
 from flo.functions._store.gateway import Gateway
-from flo.wire.messages.engine import SystemChange, SystemRead, SystemRow, SystemRows
+from flo.wire.messages.engine import SystemKeyChange, SystemKeyPage, SystemKeyRow, SystemKeysRead
 from flo.wire.messages.engine_terms import EVENTS
 from flo.wire.messages.stream import StreamId
 from flo.wire.run_terms import ITEMS_MAX
@@ -32,10 +32,10 @@ PROJECTIONS_MAX = 1000
 PATTERNS_MAX = 256
 DEFINITION_BYTES_MAX = 128 << 10
 
-Change = tuple[Progress, Sequence[SystemChange]]
+Change = tuple[ProjectionProgress, Sequence[SystemKeyChange]]
 
 
-class Projections:
+class ProjectionRepository:
     def __init__(self, gateway: Gateway, log: EventLogReader | None = None) -> None:
         self.gateway = gateway
         self.slot = gateway.home(rows.PROJECTIONS)
@@ -66,24 +66,30 @@ class Projections:
         ]
         return sorted(filter(None, each_one), key=lambda each: each.definition.name)
 
-    async def page(self, prefix: bytes, after: bytes = b"", limit: int = ITEMS_MAX) -> SystemRows:
-        body = SystemRead(self.gateway.namespace, self.slot, prefix, after, limit)
-        page: SystemRows = await self.gateway.ask(body, self.slot)
+    async def page(
+        self, prefix: bytes, after: bytes = b"", limit: int = ITEMS_MAX
+    ) -> SystemKeyPage:
+        body = SystemKeysRead(self.gateway.namespace, self.slot, prefix, after, limit)
+        page: SystemKeyPage = await self.gateway.ask(body, self.slot)
         return page
 
     async def changed(self, name: str, seen: int | None, wait_ms: int) -> int | None:
         """Waits until a projection differs from `seen`, and returns what to give the next time."""
         prefix = rows.rows_of(name)
-        body = SystemRead(self.gateway.namespace, self.slot, prefix, b"", ITEMS_MAX, seen, wait_ms)
-        page: SystemRows = await self.gateway.ask(body, self.slot, wait_ms)
+        body = SystemKeysRead(
+            self.gateway.namespace, self.slot, prefix, b"", ITEMS_MAX, seen, wait_ms
+        )
+        page: SystemKeyPage = await self.gateway.ask(body, self.slot, wait_ms)
         return seen if page.digest is None else page.digest
 
-    async def state(self, stored: StoredProjection, key: str) -> StateRecord | None:
+    async def state(self, stored: StoredProjection, key: str) -> ProjectionStateRow | None:
         full = rows.states_of(stored.progress.life) + key.encode()
         row = await system.get(self.gateway, self.slot, full)
         return None if row is None else rows.state_of(row)
 
-    async def states(self, stored: StoredProjection) -> AsyncIterator[tuple[str, StateRecord]]:
+    async def states(
+        self, stored: StoredProjection
+    ) -> AsyncIterator[tuple[str, ProjectionStateRow]]:
         prefix, after = rows.states_of(stored.progress.life), b""
         while found := (await self.page(prefix, after)).rows:
             for row in found:
@@ -91,7 +97,10 @@ class Projections:
             after = found[-1].key
 
     async def commit(
-        self, stored: StoredProjection, progress: Progress, writes: Sequence[SystemChange] = ()
+        self,
+        stored: StoredProjection,
+        progress: ProjectionProgress,
+        writes: Sequence[SystemKeyChange] = (),
     ) -> StoredProjection:
         """Raises ConflictError if the projection has changed since it was read."""
         if (
@@ -102,12 +111,12 @@ class Projections:
             writes = (*writes, *_discarded(progress.rebuild))
             progress = progress._replace(rebuild=progress.rebuild._replace(state="completed"))
         if stored.progress.holder and not progress.holder:
-            writes = (*writes, SystemChange(stored.key(rows.LEASE), None))
+            writes = (*writes, SystemKeyChange(stored.key(rows.LEASE), None))
         key, progress = (
             stored.key(rows.PROGRESS),
             progress._replace(updated_ms=self.gateway.now_ms()),
         )
-        changes = (SystemChange(key, rows.encode(progress)), *writes)
+        changes = (SystemKeyChange(key, rows.encode(progress)), *writes)
         version = await system.commit(self.gateway, self.slot, {key: stored.version}, changes)
         return stored._replace(progress=progress, version=version)
 
@@ -120,7 +129,7 @@ class Projections:
                 return await self.commit(stored, *decided)
         return None
 
-    async def define(self, definition: Definition) -> StoredProjection:
+    async def define(self, definition: ProjectionDefinition) -> StoredProjection:
         """A definition of a lower version than the stored one changes nothing. With a higher one,
         another key or mode, or other SQL, the states are built anew."""
         check(definition)
@@ -130,7 +139,7 @@ class Projections:
             old, progress = stored.definition, stored.progress.fenced()
             if stored.version and (old == definition or old.version > definition.version):
                 return stored
-            writes = [SystemChange(stored.key(rows.DEFINITION), rows.encode(definition))]
+            writes = [SystemKeyChange(stored.key(rows.DEFINITION), rows.encode(definition))]
             if _shape(old) != _shape(definition):
                 progress, dropped = await self._anew(stored)
                 writes += dropped
@@ -154,7 +163,7 @@ class Projections:
         assert rebuilt is not None
         return rebuilt
 
-    async def done(self, rebuild: RebuildRecord, position: StreamId) -> int:
+    async def done(self, rebuild: ProjectionRebuildInfo, position: StreamId) -> int:
         """How many of its records a rebuild has read."""
         return max(0, rebuild.total - await self.log.count(position, rebuild.target))
 
@@ -185,7 +194,7 @@ class Projections:
     async def delete(self, name: str) -> bool:
         while (stored := await self.find(name)) is not None:
             parts, progress = (rows.DEFINITION, rows.PROGRESS, rows.LEASE), stored.progress
-            writes = [SystemChange(stored.key(each), None) for each in parts]
+            writes = [SystemKeyChange(stored.key(each), None) for each in parts]
             writes.append(rows.discard(progress.life))
             if progress.rebuild is not None and progress.is_rebuilding:
                 writes += _discarded(progress.rebuild)
@@ -203,18 +212,18 @@ class Projections:
                 await self._remove(found)
             await self._remove((old,))
 
-    async def _remove(self, found: Sequence[SystemRow]) -> None:
-        writes = tuple([SystemChange(row.key, None) for row in found])
+    async def _remove(self, found: Sequence[SystemKeyRow]) -> None:
+        writes = tuple([SystemKeyChange(row.key, None) for row in found])
         await system.commit(self.gateway, self.slot, {}, writes)
 
-    async def _new(self, definition: Definition) -> StoredProjection:
+    async def _new(self, definition: ProjectionDefinition) -> StoredProjection:
         if len(await self.all()) >= PROJECTIONS_MAX:
             raise ValidationError(
                 f"a namespace can have at most {PROJECTIONS_MAX} projections: delete some, or use "
                 "several namespaces"
             )
         now_ms = self.gateway.now_ms()
-        return StoredProjection(definition, Progress(rows.new_life(), now_ms, now_ms), 0)
+        return StoredProjection(definition, ProjectionProgress(rows.new_life(), now_ms, now_ms), 0)
 
     async def _anew(self, stored: StoredProjection) -> Change:
         info = await self.log.info()
@@ -232,11 +241,11 @@ class Projections:
             former = old.rebuild.former_life, old.rebuild.former_position
             writes.append(rows.discard(old.life))
         life = rows.new_life()
-        rebuild = RebuildRecord(life, self.gateway.now_ms(), end, total, *former, start)
+        rebuild = ProjectionRebuildInfo(life, self.gateway.now_ms(), end, total, *former, start)
         return old.fenced()._replace(life=life, position=start, error="", rebuild=rebuild), writes
 
 
-def check(definition: Definition) -> None:
+def check(definition: ProjectionDefinition) -> None:
     """Raises ValidationError."""
     name = definition.name
     name_of("projection name", name)
@@ -255,7 +264,7 @@ def check(definition: Definition) -> None:
         )
 
 
-def _shape(definition: Definition) -> object:
+def _shape(definition: ProjectionDefinition) -> object:
     """What its states depend on. An external projection has none, and repeats its effects only
     when it is told to."""
     if definition.mode == EXTERNAL:
@@ -264,5 +273,5 @@ def _shape(definition: Definition) -> object:
     return definition._replace(events=events, description="")
 
 
-def _discarded(rebuild: RebuildRecord) -> list[SystemChange]:
+def _discarded(rebuild: ProjectionRebuildInfo) -> list[SystemKeyChange]:
     return [rows.discard(rebuild.former_life)] if rebuild.former_life else []

@@ -13,12 +13,12 @@ from time import monotonic
 
 from flo.exceptions import ConflictError, ValidationError
 from flo.functions._sourcing.log import EventLogReader, before, name_in
-from flo.functions._sourcing.wildcards import Pattern
+from flo.functions._sourcing.wildcards import WildcardPattern
 from flo.functions._store import system_keys as system
 from flo.functions._store.events import KEEP_S
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.topics import PUBLISHED, TOPICS
-from flo.wire.messages.engine import SystemChange
+from flo.wire.messages.engine import SystemKeyChange
 from flo.wire.messages.engine_terms import ANNOUNCE, EVENTS
 from flo.wire.messages.stream import Retention, StreamCreate, StreamId, StreamRecord
 from flo.wire.routing import stream_home
@@ -58,7 +58,7 @@ class TopicFilter:
             self.rest = "secret.>"  # What JavaScript's `patterns.allSecrets()` means.
         self.text = self.prefix + self.rest
         self.stream = TOPICS if self.prefix in (PUBLISHED, SYSTEM) else EVENTS
-        self._pattern = Pattern(self.rest)
+        self._pattern = WildcardPattern(self.rest)
 
     @property
     def may_fit_runs(self) -> bool:
@@ -127,7 +127,7 @@ async def announce(gateway: Gateway, lasting: bool | None = None) -> None:
             row = await system.get(gateway, partition, ANNOUNCE)
             if row is not None and row.value == _LASTING and lasting is not False:
                 return
-            change = SystemChange(ANNOUNCE, *((_LASTING, 0) if lasting else (b"", _ANNOUNCE_MS)))
+            change = SystemKeyChange(ANNOUNCE, *((_LASTING, 0) if lasting else (b"", _ANNOUNCE_MS)))
             with suppress(ConflictError):
                 await system.commit(
                     gateway, partition, {ANNOUNCE: row.version if row else 0}, (change,)

@@ -10,7 +10,7 @@ from flo.functions._store.event_records import fits
 _LENGTH_MAX = 512
 
 
-class Pattern:
+class WildcardPattern:
     def __init__(self, text: str) -> None:
         """Raises ValidationError."""
         if not text.isprintable() or len(text.encode()) > _LENGTH_MAX:

@@ -31,7 +31,7 @@ _AS_TEXT = {("uuid", "UUID"), ("decimal", "Decimal")}
 """By name, so that their modules need not be imported."""
 
 
-class Converter(NamedTuple):
+class TypeConverter(NamedTuple):
     """Both functions raise `MismatchError`."""
 
     dump: Convert
@@ -49,7 +49,7 @@ class MismatchError(Exception):
         return self
 
 
-class ConverterCache(dict[object, Converter]):
+class ConverterCache(dict[object, TypeConverter]):
     """The records being compiled, which may contain themselves, and how all of them are read.
 
     restores: whether a record comes back as it was, and not just as its constructor makes it.
@@ -62,11 +62,11 @@ class ConverterCache(dict[object, Converter]):
 
 
 @lru_cache(maxsize=1024)
-def _shape_of_class(kind: type) -> Converter:
+def _shape_of_class(kind: type) -> TypeConverter:
     return shape_of(kind, ConverterCache())
 
 
-def shape_of(annotation: object, begun: ConverterCache) -> Converter:
+def shape_of(annotation: object, begun: ConverterCache) -> TypeConverter:
     """Raises TypeError for a type that JSON cannot hold, and NameError."""
     kind: Any = NoneType if annotation is None else get_origin(annotation) or annotation
     parts = get_args(annotation)
@@ -89,7 +89,7 @@ def shape_of(annotation: object, begun: ConverterCache) -> Converter:
     if meant is None:
         raise TypeError(f"JSON cannot hold {annotation!r}")
     if kind not in begun:
-        begun[kind] = Converter(lambda value: shape.dump(value), lambda data: shape.load(data))
+        begun[kind] = TypeConverter(lambda value: shape.dump(value), lambda data: shape.load(data))
         shape = shape_of(meant, begun)
     return begun[kind]
 
@@ -116,7 +116,7 @@ def _plain(value: object) -> object:
     raise _expected("plain JSON, or a type declared in an annotation", value)
 
 
-ANY = Converter(_plain, _same)
+ANY = TypeConverter(_plain, _same)
 
 
 def _checked(kinds: type | tuple[type, ...], name: str, convert: Convert = _same) -> Convert:
@@ -141,50 +141,50 @@ def _finite(number: float) -> float:
     return float(number)
 
 
-def _scalar(kind: type[Any]) -> Converter | None:
+def _scalar(kind: type[Any]) -> TypeConverter | None:
     name = "None" if kind is NoneType else kind.__name__
     if kind in (str, int, bool, NoneType):
-        return Converter(*[_exactly(kind, _checked(kind, name))] * 2)
+        return TypeConverter(*[_exactly(kind, _checked(kind, name))] * 2)
     if kind is float:
-        return Converter(*[_checked((int, float), "a finite float", _finite)] * 2)
+        return TypeConverter(*[_checked((int, float), "a finite float", _finite)] * 2)
     if kind is bytes:
         dump = _checked(bytes, name, lambda value: b64encode(value).decode())
-        return Converter(dump, _checked(str, "base64", partial(b64decode, validate=True)))
+        return TypeConverter(dump, _checked(str, "base64", partial(b64decode, validate=True)))
     if kind in (datetime, date, time):
         load = _checked(str, f"an ISO 8601 {name}", kind.fromisoformat)
-        return Converter(_checked(kind, name, kind.isoformat), load)
+        return TypeConverter(_checked(kind, name, kind.isoformat), load)
     if kind is timedelta:
         load = _checked((int, float), "seconds", lambda data: timedelta(seconds=data))
-        return Converter(_checked(kind, name, timedelta.total_seconds), load)
+        return TypeConverter(_checked(kind, name, timedelta.total_seconds), load)
     if (kind.__module__, name) in _AS_TEXT:
-        return Converter(_checked(kind, name, str), _checked(str, name, kind))
+        return TypeConverter(_checked(kind, name, str), _checked(str, name, kind))
     if issubclass(kind, Enum):
         return _choice([(each, _plain(each.value)) for each in kind])
     return None
 
 
-def _choice(pairs: list[tuple[object, object]]) -> Converter:
+def _choice(pairs: list[tuple[object, object]]) -> TypeConverter:
     def choose(side: int, value: object) -> object:
         for pair in pairs:
             if type(pair[side]) is type(value) and pair[side] == value:
                 return pair[1 - side]
         raise _expected("one of " + reprlib.repr([pair[side] for pair in pairs]), value)
 
-    return Converter(partial(choose, 0), partial(choose, 1))
+    return TypeConverter(partial(choose, 0), partial(choose, 1))
 
 
 def _equal(one: object, other: object) -> bool:
     return type(one) is type(other) and one == other
 
 
-def _loss(value: object, member: Converter, data: object) -> tuple[bool, bool]:
+def _loss(value: object, member: TypeConverter, data: object) -> tuple[bool, bool]:
     """Whether a value comes back with another type, and whether it comes back unequal."""
     back = member.load(data)
     return type(back) is not type(value), back != value
 
 
-def _union(annotation: object, members: list[Converter]) -> Converter:
-    def fitting(side: int, value: object) -> list[tuple[Converter, object]]:
+def _union(annotation: object, members: list[TypeConverter]) -> TypeConverter:
+    def fitting(side: int, value: object) -> list[tuple[TypeConverter, object]]:
         found, deepest = [], None
         for member in members:
             try:
@@ -195,7 +195,7 @@ def _union(annotation: object, members: list[Converter]) -> Converter:
             raise deepest or _expected(str(annotation), value)
         return found
 
-    def reading(data: object) -> tuple[Converter, object]:
+    def reading(data: object) -> tuple[TypeConverter, object]:
         found = fitting(1, data)
         # A record ignores unknown fields, so the member that uses all of them is preferred.
         exact = (each for each in found if len(found) > 1 and _equal(each[0].dump(each[1]), data))
@@ -216,16 +216,16 @@ def _union(annotation: object, members: list[Converter]) -> Converter:
             )
         return data
 
-    shape = members[0] if len(members) == 1 else Converter(dump, lambda data: reading(data)[1])
+    shape = members[0] if len(members) == 1 else TypeConverter(dump, lambda data: reading(data)[1])
     if NoneType not in get_args(annotation):
         return shape
-    return Converter(
+    return TypeConverter(
         lambda value: None if value is None else shape.dump(value),
         lambda data: None if data is None else shape.load(data),
     )
 
 
-def _list(kind: type, parts: tuple[object, ...], begun: ConverterCache) -> Converter:
+def _list(kind: type, parts: tuple[object, ...], begun: ConverterCache) -> TypeConverter:
     shapes = [shape_of(each, begun) for each in parts if each is not ...] or [ANY]
     is_fixed = kind is tuple and bool(parts) and parts[-1] is not ...
 
@@ -244,10 +244,10 @@ def _list(kind: type, parts: tuple[object, ...], begun: ConverterCache) -> Conve
             raise error.below(len(found)) from None
         return found
 
-    return Converter(partial(convert, 0), lambda data: kind(convert(1, data)))
+    return TypeConverter(partial(convert, 0), lambda data: kind(convert(1, data)))
 
 
-def _dict(keys: Converter, values: Converter) -> Converter:
+def _dict(keys: TypeConverter, values: TypeConverter) -> TypeConverter:
     def dump_key(key: object) -> object:
         data = keys.dump(key)
         if type(data) is int and keys is not ANY:
@@ -276,17 +276,17 @@ def _dict(keys: Converter, values: Converter) -> Converter:
                 raise error.below(key) from None
         return found
 
-    return Converter(
+    return TypeConverter(
         partial(convert, dump_key, values.dump), partial(convert, load_key, values.load)
     )
 
 
-def _record(kind: type[Any], parts: tuple[object, ...], begun: ConverterCache) -> Converter:
+def _record(kind: type[Any], parts: tuple[object, ...], begun: ConverterCache) -> TypeConverter:
     """Of a class with named fields. Unknown ones are ignored, so a version can drop a field."""
     if hasattr(kind, "model_validate_json"):
         return _model(kind, restores=begun.restores)
     hints, required = fields_of(kind)
-    fields: dict[str, Converter] = {}
+    fields: dict[str, TypeConverter] = {}
 
     def convert(side: int, given: object) -> dict[str, object]:
         if not isinstance(given, dict):
@@ -313,9 +313,9 @@ def _record(kind: type[Any], parts: tuple[object, ...], begun: ConverterCache) -
     def load(data: object) -> object:
         return _made(kind, convert(1, data))
 
-    later: dict[str, Converter] = {}
+    later: dict[str, TypeConverter] = {}
     later_hints = _later_fields(kind) if begun.restores else {}
-    begun[kind, parts] = Converter(dump, load)
+    begun[kind, parts] = TypeConverter(dump, load)
     if later_hints or (begun.restores and restoring.has_own_constructor(kind)):
         begun[kind, parts] = _restored(kind, dump, partial(convert, 1), later, is_own=begun.is_own)
     meant = dict(zip(getattr(kind, "__parameters__", ()), parts, strict=False))
@@ -351,10 +351,10 @@ def _restored(
     kind: type[Any],
     dump_given: Convert,
     read: Convert,
-    later: dict[str, Converter],
+    later: dict[str, TypeConverter],
     *,
     is_own: bool,
-) -> Converter:
+) -> TypeConverter:
     """Of a dataclass that its arguments do not determine. `later` has its `init=False` fields.
 
     The constructor always runs, as it may check the fields and set other attributes. What it does
@@ -400,7 +400,7 @@ def _restored(
         restoring.put_fields(made, kept)
         return made
 
-    return Converter(dump, load)
+    return TypeConverter(dump, load)
 
 
 def _filled(hint: object, meant: Mapping[object, object]) -> object:
@@ -435,7 +435,7 @@ def fields_of(kind: type[Any]) -> tuple[dict[str, object], set[str]]:
     return {each.name: hints[each.name] for each in fields}, required
 
 
-def _model(kind: type[Any], *, restores: bool) -> Converter:
+def _model(kind: type[Any], *, restores: bool) -> TypeConverter:
     """Of a pydantic model, which checks itself."""
     # To the others an earlier release would give the mark as a field.
     takes_mark = kind.model_config.get("extra") in (None, "ignore")
@@ -476,4 +476,4 @@ def _model(kind: type[Any], *, restores: bool) -> Converter:
                 mismatch.below(part)
             raise mismatch from None
 
-    return Converter(dump, load)
+    return TypeConverter(dump, load)

@@ -32,7 +32,7 @@ _YEARS_MAX = 50
 _EPOCH = datetime.fromtimestamp(0, UTC).replace(tzinfo=None)
 
 
-class Interval:
+class FixedIntervalSchedule:
     """The multiples of a time, counted from 1970: no delay adds up, and all nodes agree."""
 
     def __init__(self, ms: int) -> None:
@@ -56,10 +56,10 @@ class Cron:
             raise ValidationError(
                 f"{count} cron rules in one schedule: at most {RULES_MAX} allowed"
             )
-        plain = [Rule(rule, timezone) for rule in rules.split(";")]
-        self.rules: Sequence[Rule | RuleWithSeconds] = plain
+        plain = [CronExpression(rule, timezone) for rule in rules.split(";")]
+        self.rules: Sequence[CronExpression | CronExpressionWithSeconds] = plain
         if seconds:
-            self.rules = list(map(RuleWithSeconds, plain, seconds.split(";")))
+            self.rules = list(map(CronExpressionWithSeconds, plain, seconds.split(";")))
 
     def after(self, ms: int) -> int | None:
         """The first slot later than `ms`."""
@@ -72,7 +72,7 @@ class Cron:
         return max([slot for slot in slots if slot is not None], default=None)
 
 
-class Rule:
+class CronExpression:
     """A rule of five fields in a time zone. Raises ValidationError."""
 
     def __init__(self, rule: str, timezone: str) -> None:
@@ -128,10 +128,10 @@ class Rule:
         return [] if first > second else sorted({first, second})
 
 
-class RuleWithSeconds:
+class CronExpressionWithSeconds:
     """Some seconds of each minute that a rule matches. Raises ValidationError."""
 
-    def __init__(self, minutes: Rule, seconds: str) -> None:
+    def __init__(self, minutes: CronExpression, seconds: str) -> None:
         self.text = f"{seconds} {minutes.text}"
         self._minutes = minutes
         _check_length(self.text)

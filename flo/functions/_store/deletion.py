@@ -12,7 +12,7 @@ from flo.wire.messages.core import Body
 from flo.wire.messages.labels import json_object
 from flo.wire.messages.run import FunctionDefine, FunctionList, FunctionPage
 from flo.wire.routing import partition_of_slot
-from flo.wire.run_terms import Define
+from flo.wire.run_terms import FunctionDefineMode
 from flo.wire.status import Reason, Refusal
 
 _ERRORS = {Reason.CAS_MISMATCH: ConflictError, Reason.NOT_FOUND: NotFoundError}
@@ -38,7 +38,9 @@ async def withdraw(gateway: Gateway, function: bytes) -> None:
     if about.get("spread"):
         for partition in range(gateway.partition_count):
             if partition != partition_of_slot(home, gateway.partition_count):
-                delete = FunctionDefine(gateway.namespace, partition, function, Define.DELETE.value)
+                delete = FunctionDefine(
+                    gateway.namespace, partition, function, FunctionDefineMode.DELETE.value
+                )
                 with suppress(NotFoundError):
                     await gateway.write(delete, partition)
 

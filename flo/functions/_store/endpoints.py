@@ -13,10 +13,10 @@ from urllib.parse import urlsplit
 from flo._validation.checks import within
 from flo.exceptions import ConflictError, ValidationError
 from flo.functions._store import system_keys as system
-from flo.functions._store.followers import FollowerEntry, entry_of, set_entry
+from flo.functions._store.followers import TriggerRegistryEntry, entry_of, set_entry
 from flo.functions._store.gateway import Gateway
 from flo.wire.limits import TTL_MS_MAX
-from flo.wire.messages.engine import SystemChange
+from flo.wire.messages.engine import SystemKeyChange
 from flo.wire.messages.engine_terms import system_key
 
 URL_CHARACTERS_MAX = 2048
@@ -27,7 +27,7 @@ _METADATA_OF_EC2 = ip_network("fd00:ec2::/32")
 """It does for IPv6 what a link-local address does for IPv4."""
 
 
-class Endpoint(NamedTuple):
+class HttpEndpointConfig(NamedTuple):
     url: str
     dialect: str = IRONFLOW
     timeout_ms: int = 0
@@ -42,12 +42,18 @@ def endpoint_key(function: bytes) -> bytes:
     return system_key(function, b"endpoint")
 
 
-async def endpoint_of(gateway: Gateway, function: bytes) -> Endpoint | None:
+async def endpoint_of(gateway: Gateway, function: bytes) -> HttpEndpointConfig | None:
     row = await system.get(gateway, gateway.home(function), endpoint_key(function))
-    return None if row is None else Endpoint(*json.loads(row.value)[: len(Endpoint._fields)])
+    return (
+        None
+        if row is None
+        else HttpEndpointConfig(*json.loads(row.value)[: len(HttpEndpointConfig._fields)])
+    )
 
 
-async def set_endpoint(gateway: Gateway, function: bytes, endpoint: Endpoint | None) -> None:
+async def set_endpoint(
+    gateway: Gateway, function: bytes, endpoint: HttpEndpointConfig | None
+) -> None:
     """Sets the endpoint of a function, or removes it with None; may be repeated.
 
     Raises ValidationError.
@@ -63,14 +69,14 @@ async def set_endpoint(gateway: Gateway, function: bytes, endpoint: Endpoint | N
 
 async def _set(gateway: Gateway, function: bytes, value: bytes | None) -> None:
     slot, key = gateway.home(function), endpoint_key(function)
-    followed = FollowerEntry(gateway.namespace, function, is_endpoint=True)
+    followed = TriggerRegistryEntry(gateway.namespace, function, is_endpoint=True)
     # The entry is read first and written last, so that of two callers one begins again.
     entry = await entry_of(gateway, slot, followed)
     row = await system.get(gateway, slot, key)
     is_changed = value != (None if row is None else row.value)
     if is_changed:
         expected = {key: 0 if row is None else row.version}
-        await system.commit(gateway, slot, expected, (SystemChange(key, value),))
+        await system.commit(gateway, slot, expected, (SystemKeyChange(key, value),))
     if is_changed or value != (None if entry is None else entry.value):
         await set_entry(gateway, slot, followed, value, 0 if entry is None else entry.version)
 

@@ -14,7 +14,7 @@ from flo.functions._store import system_keys as system
 from flo.functions._store.event_index import EventIndex
 from flo.functions._store.event_records import Event, TriggeredRun, encode_event, fits
 from flo.functions._store.followers import (
-    FollowerEntry,
+    TriggerRegistryEntry,
     end_of,
     entry_of,
     id_after,
@@ -23,7 +23,7 @@ from flo.functions._store.followers import (
 )
 from flo.functions.run_types import Emitted
 from flo.wire.limits import READ_LIMIT_MAX
-from flo.wire.messages.engine import SystemChange
+from flo.wire.messages.engine import SystemKeyChange
 from flo.wire.messages.engine_terms import EVENTS, KEPT_S, system_key
 from flo.wire.messages.run_ids import format_id
 from flo.wire.messages.stream import (
@@ -138,7 +138,7 @@ class EventLog:
             create = StreamCreate(gateway.namespace, EVENTS, 1, Retention(max_age_s=KEPT_S))
             await gateway.write(create, slot)
         if not is_marked:
-            await system.commit(gateway, slot, {}, (SystemChange(_KEPT, b""),))
+            await system.commit(gateway, slot, {}, (SystemKeyChange(_KEPT, b""),))
         self._kept_all_ms = gateway.now_ms()
 
     async def follow(self, slot: int) -> None:
@@ -148,10 +148,10 @@ class EventLog:
         if self._is_recent(self._followed_ms.get(partition)):
             return
         if await system.get(gateway, slot, CURSOR) is None:
-            cursor = SystemChange(CURSOR, await self.end() + b":" + WHOLE)
+            cursor = SystemKeyChange(CURSOR, await self.end() + b":" + WHOLE)
             with suppress(ConflictError):
                 await system.commit(gateway, slot, {CURSOR: 0}, (cursor,))
-        followed = FollowerEntry(gateway.namespace)
+        followed = TriggerRegistryEntry(gateway.namespace)
         if await entry_of(gateway, slot, followed) is None:
             with suppress(ConflictError):
                 await set_entry(gateway, slot, followed, b"", 0)
@@ -169,7 +169,7 @@ class EventLog:
             new = {name: each for name, each in sorted(merged.items()) if each is not None}
             if new == old.by_function:
                 return
-            write = SystemChange(TRIGGERS, _encode_triggers(new))
+            write = SystemKeyChange(TRIGGERS, _encode_triggers(new))
             with suppress(ConflictError):
                 await system.commit(gateway, self._slot, {TRIGGERS: old.version}, (write,))
                 return
@@ -184,11 +184,11 @@ class EventLog:
         """
         key = system_key(EVENTS, f"key/{event.name} {event.key}".encode())
 
-        def remember(started: Event) -> tuple[SystemChange, ...]:
+        def remember(started: Event) -> tuple[SystemKeyChange, ...]:
             if event.key is None:
                 return ()
             answer = json.dumps([event.id, runs_of(started)], ensure_ascii=False).encode()
-            return (SystemChange(key, answer, keep_ms),)
+            return (SystemKeyChange(key, answer, keep_ms),)
 
         expected = {} if event.key is None else {key: 0}
         while True:
@@ -204,7 +204,7 @@ class EventLog:
         event: Event,
         sift: Callable[[Event], Event] | None,
         expected: Mapping[bytes, int],
-        writes_of: Callable[[Event], tuple[SystemChange, ...]],
+        writes_of: Callable[[Event], tuple[SystemKeyChange, ...]],
     ) -> Event:
         """Appends an event and changes system keys of its home, in one commit. `writes_of` gets the
         event with its starts, which is also the result. Raises ConflictError."""

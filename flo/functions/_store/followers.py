@@ -11,7 +11,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from flo.wire.limits import U64_MAX
-from flo.wire.messages.engine import SystemChange, SystemCommit, SystemRead, SystemRow, SystemRows
+from flo.wire.messages.engine import (
+    SystemKeyChange,
+    SystemKeyPage,
+    SystemKeyRow,
+    SystemKeysCommit,
+    SystemKeysRead,
+)
 from flo.wire.messages.engine_terms import ENDPOINT_END, ENGINE, REGISTRY
 from flo.wire.messages.run import ExpectedVersion
 from flo.wire.messages.stream import StreamId, StreamInfo, StreamInfoResult
@@ -45,7 +51,7 @@ async def end_of(gateway: Gateway, namespace: bytes, stream: bytes) -> bytes:
     return position_of(info.last)
 
 
-class FollowerEntry(NamedTuple):
+class TriggerRegistryEntry(NamedTuple):
     """An entry of the registry. Without a function it stands for the namespace's events."""
 
     namespace: bytes
@@ -59,26 +65,28 @@ class FollowerEntry(NamedTuple):
         return key + ENDPOINT_END if self.is_endpoint else key
 
 
-def followed_by(key: bytes) -> FollowerEntry | None:
+def followed_by(key: bytes) -> TriggerRegistryEntry | None:
     """None for a key that is no entry."""
     try:
         names = key.removeprefix(REGISTRY).removesuffix(ENDPOINT_END).decode().split(".")
         namespace, function = map(bytes.fromhex, names)
-        return FollowerEntry(namespace, function, key.endswith(ENDPOINT_END))
+        return TriggerRegistryEntry(namespace, function, key.endswith(ENDPOINT_END))
     except ValueError:
         return None
 
 
-async def entry_of(gateway: Gateway, slot: int, followed: FollowerEntry) -> SystemRow | None:
-    page: SystemRows = await gateway.ask(SystemRead(ENGINE, slot, followed.key), slot)
+async def entry_of(
+    gateway: Gateway, slot: int, followed: TriggerRegistryEntry
+) -> SystemKeyRow | None:
+    page: SystemKeyPage = await gateway.ask(SystemKeysRead(ENGINE, slot, followed.key), slot)
     return page.rows[0] if page.rows and page.rows[0].key == followed.key else None
 
 
 async def set_entry(
-    gateway: Gateway, slot: int, followed: FollowerEntry, value: bytes | None, version: int
+    gateway: Gateway, slot: int, followed: TriggerRegistryEntry, value: bytes | None, version: int
 ) -> None:
     """Starts the follower anew, or ends it with None. Raises ConflictError."""
-    writes = (SystemChange(followed.key, value), SystemChange(REGISTRY, b""))
+    writes = (SystemKeyChange(followed.key, value), SystemKeyChange(REGISTRY, b""))
     await gateway.write(
-        SystemCommit(ENGINE, slot, (ExpectedVersion(followed.key, version),), writes), slot
+        SystemKeysCommit(ENGINE, slot, (ExpectedVersion(followed.key, version),), writes), slot
     )

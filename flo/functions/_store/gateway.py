@@ -7,7 +7,7 @@ from math import inf
 from os import urandom
 from typing import Any, Protocol, TypeAlias, TypeVar, cast
 
-from flo._rpc.caller import Caller
+from flo._rpc.caller import RpcCaller
 from flo._rpc.retry_loop import persist
 from flo._rpc.tracing import CallTracer
 from flo._validation.checks import within
@@ -20,17 +20,17 @@ from flo.functions._store.values import UNKNOWN, Codec
 from flo.wire.limits import U8_MAX, cut_text
 from flo.wire.messages import run as wire
 from flo.wire.messages.core import Body
-from flo.wire.messages.engine import FunctionRule
+from flo.wire.messages.engine import FunctionDefineWithRules
 from flo.wire.messages.engine_terms import AFTER_MARK, mark
 from flo.wire.messages.run_ids import derived_id, new_id, slot_of_id
-from flo.wire.messages.run_rules import Rules, Settings
+from flo.wire.messages.run_rules import FunctionRunSettings, RunSchedulingRules
 from flo.wire.routing import SLOT_COUNT, partition_of_slot, slot_of
 from flo.wire.run_terms import (
     DEFAULT_PRIORITY,
     ITEMS_MAX,
     LABELS_MAX,
     SHORT_ERROR_BYTES_MAX,
-    Define,
+    FunctionDefineMode,
     RunState,
 )
 from flo.wire.status import Ran, Reason
@@ -42,11 +42,11 @@ _READS_AT_ONCE = 16
 Out = TypeVar("Out")
 
 
-class _DefaultInt(int):
+class _SentinelInt(int):
     """A default that can be told from the same number as an argument."""
 
 
-UNSET_PRIORITY: int = _DefaultInt(DEFAULT_PRIORITY)
+UNSET_PRIORITY: int = _SentinelInt(DEFAULT_PRIORITY)
 
 
 class FunctionLike(Protocol):
@@ -54,8 +54,8 @@ class FunctionLike(Protocol):
 
     version: int
     _encoded_name: bytes
-    _settings: Settings
-    _rules: Rules
+    _settings: FunctionRunSettings
+    _rules: RunSchedulingRules
     _about: bytes
     _spread: bool
 
@@ -85,7 +85,7 @@ def short_error(run: wire.RunDetails) -> bytes:
 class Gateway:
     """The way to the cluster; `flo.testing` has one without a server."""
 
-    def __init__(self, caller: Callable[[], Caller], namespace: bytes) -> None:
+    def __init__(self, caller: Callable[[], RpcCaller], namespace: bytes) -> None:
         self._caller = caller
         self.namespace = namespace
         self._defined: set[tuple[bytes, int]] = set()
@@ -182,7 +182,7 @@ class Gateway:
         except NotFoundError:
             if isinstance(target, str):
                 raise self.undefined(target) from None
-        await self.define(target, Define.IF_ABSENT, slot)
+        await self.define(target, FunctionDefineMode.IF_ABSENT, slot)
         return cast(wire.RunStarted, await self.write(body, slot))
 
     def may_listen(self, target: Target | None) -> bool:
@@ -192,12 +192,18 @@ class Gateway:
             return self.events.has_emitted
         return _has_cancel_on(target)
 
-    async def define(self, function: FunctionLike, mode: Define, slot: int) -> wire.FunctionPage:
+    async def define(
+        self, function: FunctionLike, mode: FunctionDefineMode, slot: int
+    ) -> wire.FunctionPage:
         name, rules = function._encoded_name, function._rules
         fields = (self.namespace, slot, name, mode.value, function._settings, function._about)
         if rules.cancel_on:
             await self.events.follow(slot)
-        body = wire.FunctionDefine(*fields) if rules == Rules() else FunctionRule(*fields, rules)
+        body = (
+            wire.FunctionDefine(*fields)
+            if rules == RunSchedulingRules()
+            else FunctionDefineWithRules(*fields, rules)
+        )
         return cast(wire.FunctionPage, await self.write(body, slot))
 
     async def ensure(self, target: Target, start: wire.RunStart) -> None:
@@ -210,7 +216,7 @@ class Gateway:
         if not any(each.name == name and not each.deleted for each in page.functions):
             if isinstance(target, str):
                 raise self.undefined(target)
-            await self.define(target, Define.IF_ABSENT, slot)
+            await self.define(target, FunctionDefineMode.IF_ABSENT, slot)
         self._defined.add(place)
 
     async def functions(self, partition: int, prefix: bytes = b"") -> list[wire.FunctionInfo]:

@@ -16,22 +16,24 @@ from flo.exceptions import ConflictError, NotFoundError, ValidationError
 from flo.functions._store import system_keys as _system
 from flo.functions._store.arguments import span_ms
 from flo.wire.limits import TTL_MS_MAX, U32_MAX
-from flo.wire.messages.engine import FunctionRule, SystemChange
+from flo.wire.messages.engine import FunctionDefineWithRules, SystemKeyChange
 from flo.wire.messages.engine_terms import SCHEDULE, system_key
 from flo.wire.messages.run import Post, RunControl, RunDetails, RunGet, RunStart
 from flo.wire.messages.run_ids import derived_id
-from flo.wire.messages.run_rules import Rules, Settings
-from flo.wire.run_terms import NAME_BYTES_MAX, Define, Order, RunState
+from flo.wire.messages.run_rules import FunctionRunSettings, RunSchedulingRules
+from flo.wire.run_terms import NAME_BYTES_MAX, FunctionDefineMode, RunControlAction, RunState
 
 if TYPE_CHECKING:
-    from flo.functions._store.cron import Cron, Interval
+    from flo.functions._store.cron import Cron, FixedIntervalSchedule
     from flo.functions._store.gateway import Gateway
 
 INTERVAL_MS_MIN = 100
 INPUT_BYTES_MAX = 256 << 10
 FUNCTION_BYTES_MAX = NAME_BYTES_MAX - len(SCHEDULE)
 
-_SETTINGS = Settings(attempts=U32_MAX, lease_ms=10_000, backoff_max_ms=10_000, keep_ms=1000)
+_SETTINGS = FunctionRunSettings(
+    attempts=U32_MAX, lease_ms=10_000, backoff_max_ms=10_000, keep_ms=1000
+)
 _PRIORITY = 200
 """A slot does not wait behind a backlog of workflow steps."""
 _LATER_FIELDS = ("overlap", "coalesce", "seconds")
@@ -126,7 +128,7 @@ class ScheduleState(NamedTuple):
     def has(self, slot_ms: int) -> bool:
         return any(first <= slot_ms <= last for first, last in self.done)
 
-    def next_slot(self, slots: "Cron | Interval", now_ms: int) -> int | None:
+    def next_slot(self, slots: "Cron | FixedIntervalSchedule", now_ms: int) -> int | None:
         """The first slot after `now_ms` that was not served before the clock went back."""
         slot_ms = slots.after(now_ms)
         for first, last in self.done:
@@ -146,12 +148,12 @@ class ScheduleState(NamedTuple):
         return cls(*[fields[name] for name in cls._fields])
 
 
-def slots_of(schedule: Schedule) -> "Cron | Interval":
-    from flo.functions._store.cron import Cron, Interval
+def slots_of(schedule: Schedule) -> "Cron | FixedIntervalSchedule":
+    from flo.functions._store.cron import Cron, FixedIntervalSchedule
 
     if schedule.cron:
         return Cron(schedule.cron, schedule.timezone, schedule.seconds)
-    return Interval(schedule.interval_ms)
+    return FixedIntervalSchedule(schedule.interval_ms)
 
 
 def check_schedule(schedule: Schedule) -> None:
@@ -219,7 +221,7 @@ def check_name(function: bytes) -> None:
         )
 
 
-class ScheduleLocation:
+class FunctionScheduleStore:
     """Where the schedule of a function is kept."""
 
     def __init__(self, gateway: "Gateway", function: bytes) -> None:
@@ -260,7 +262,7 @@ class ScheduleLocation:
                 new = new._replace(since_ms=self._gateway.now_ms(), owed_ms=0)
             elif new == old:
                 return False
-            write = SystemChange(self._key, None if new is None else new.encode())
+            write = SystemKeyChange(self._key, None if new is None else new.encode())
             expected, posts = {self._key: version}, self.posts(exists=new is not None)
             try:
                 await _system.commit(self._gateway, self._slot, expected, (write,), posts)
@@ -272,13 +274,21 @@ class ScheduleLocation:
         """What makes the run look at the schedule again, or ends it. A new run begins with
         `memo`, which is its input."""
         namespace = self._gateway.namespace
-        mode = Define.REPLACE if exists else Define.DELETE
-        rule = FunctionRule(
-            namespace, self._slot, self._name, mode.value, _SETTINGS, b"{}", Rules(engine=True)
+        mode = FunctionDefineMode.REPLACE if exists else FunctionDefineMode.DELETE
+        rule = FunctionDefineWithRules(
+            namespace,
+            self._slot,
+            self._name,
+            mode.value,
+            _SETTINGS,
+            b"{}",
+            RunSchedulingRules(engine=True),
         )
         if not exists:
             reason = b"the schedule was removed"
-            return RunControl(namespace, self.run, Order.CANCEL.value, None, reason), rule
+            return RunControl(
+                namespace, self.run, RunControlAction.CANCEL.value, None, reason
+            ), rule
         # The orders do nothing unless the run exists, and the start nothing if it does.
         start = RunStart(namespace, self.run, self._name, memo or b"null", priority=_PRIORITY)
         return rule, *restart(namespace, self.run, b"the schedule was changed"), start
@@ -292,8 +302,8 @@ def run_of_slot(gateway: "Gateway", function: bytes, slot_ms: int) -> bytes:
 def restart(namespace: bytes, run: bytes, reason: bytes) -> tuple[Post, ...]:
     """Posts that make a run ready in any state. It keeps its memo, and forgets its failures."""
     return (
-        RunControl(namespace, run, Order.CANCEL.value, None, reason),
-        RunControl(namespace, run, Order.RETRY.value),
+        RunControl(namespace, run, RunControlAction.CANCEL.value, None, reason),
+        RunControl(namespace, run, RunControlAction.RETRY.value),
     )
 
 
@@ -314,10 +324,10 @@ def changed(old: StoredSchedule | None, schedule: Schedule, now_ms: int) -> Stor
 async def set_schedule(gateway: "Gateway", function: bytes, schedule: Schedule | None) -> None:
     """Sets or removes the schedule of a function. An operator's pause stays."""
     if schedule is None:
-        await ScheduleLocation(gateway, function).change(lambda _: None)
+        await FunctionScheduleStore(gateway, function).change(lambda _: None)
         return
     check_name(function)
     check_schedule(schedule)
-    await ScheduleLocation(gateway, function).change(
+    await FunctionScheduleStore(gateway, function).change(
         lambda old: changed(old, schedule, gateway.now_ms())
     )

@@ -15,15 +15,15 @@ from flo.exceptions import ConflictError, NotFoundError, ValidationError
 from flo.functions._store import system_keys as _system
 from flo.functions._store.topics import announcement
 from flo.functions.secret_types import SecretInfo
-from flo.wire.messages.engine import SystemChange, SystemRow
+from flo.wire.messages.engine import SystemKeyChange, SystemKeyRow
 from flo.wire.messages.engine_terms import system_key
 from flo.wire.messages.secret import (
     SECRET_BYTES_MAX,
     SECRET_NAME_BYTES_MAX,
     SECRETS,
     SecretBytes,
-    SecretOpen,
-    SecretSeal,
+    SecretDecrypt,
+    SecretEncrypt,
 )
 from flo.wire.status import Ran, Reason
 
@@ -45,7 +45,7 @@ class _StoredSecret(NamedTuple):
     version: int = 0
 
     @classmethod
-    def of(cls, row: SystemRow) -> "_StoredSecret":
+    def of(cls, row: SystemKeyRow) -> "_StoredSecret":
         head, _, sealed = row.value.partition(b"\n")
         fields = json.loads(head)
         info = SecretInfo(row.key[len(_PREFIX) :].decode(), *[fields[each] for each in _HEAD])
@@ -177,12 +177,12 @@ def _next(old: SecretInfo, name: str, description: str | None, now_ms: int) -> S
 
 
 async def _seal(gateway: "Gateway", name: str, value: bytes) -> bytes:
-    body = SecretSeal(gateway.namespace, name.encode(), value)
+    body = SecretEncrypt(gateway.namespace, name.encode(), value)
     return cast(SecretBytes, await gateway.ask(body, gateway.home(SECRETS))).data
 
 
 async def _open(gateway: "Gateway", stored: _StoredSecret) -> bytes:
-    body = SecretOpen(gateway.namespace, stored.info.name.encode(), stored.sealed)
+    body = SecretDecrypt(gateway.namespace, stored.info.name.encode(), stored.sealed)
     return cast(SecretBytes, await gateway.ask(body, gateway.home(SECRETS))).data
 
 
@@ -216,7 +216,7 @@ async def _commit(gateway: "Gateway", old: _StoredSecret | None, new: _StoredSec
         changes[name] = "updated" if name in changes else "created", new.info, new.encode()
     writes, posts, now_ms = [], [], gateway.now_ms()
     for name, (action, info, value) in changes.items():
-        writes.append(SystemChange(_key(name), value))
+        writes.append(SystemKeyChange(_key(name), value))
         data = {"name": name, "action": action, "revision": info.revision}
         posts.append(
             announcement(gateway.namespace, f"system.secret.{name}.{action}", data, now_ms)

@@ -18,7 +18,7 @@ from base64 import b85decode, b85encode
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from flo.wire.messages.run import Note
+from flo.wire.messages.run import RunHistoryEntry
 from flo.wire.messages.run_memos import MARKS_BYTES_MAX
 from flo.wire.run_terms import STEPS_MAX
 from flo.wire.tuples import build
@@ -111,14 +111,14 @@ class StepFingerprints:
         if self.pages and (page := number // PAGE_STEPS) < self.pages and page not in self._stale:
             self._stale += (page,)
 
-    def restore(self, notes: Iterable[Note]) -> None:
+    def restore(self, notes: Iterable[RunHistoryEntry]) -> None:
         for note in notes:
             if note.kind == PAGE_NOTE:
                 page, _, text = note.detail.partition(b" ")
                 at = int(page) * _PAGE_BYTES
                 self._rows[at : at + _PAGE_BYTES] = b85decode(text)
 
-    def page_out(self, count: int) -> tuple[int, tuple[Note, ...]]:
+    def page_out(self, count: int) -> tuple[int, tuple[RunHistoryEntry, ...]]:
         """The number of full pages among so many steps, and the notes that they still need."""
         pages = max(self.pages, min(count // PAGE_STEPS, len(self._rows) // _PAGE_BYTES))
         return pages, tuple(map(self._note, (*self._stale, *range(self.pages, pages))))
@@ -127,9 +127,9 @@ class StepFingerprints:
         """The notes of `page_out` are stored."""
         self.pages, self._stale = pages, ()
 
-    def _note(self, page: int) -> Note:
+    def _note(self, page: int) -> RunHistoryEntry:
         rows = self._rows[page * _PAGE_BYTES : (page + 1) * _PAGE_BYTES]
-        return Note(PAGE_NOTE, b"%d %b" % (page, b85encode(rows)))
+        return RunHistoryEntry(PAGE_NOTE, b"%d %b" % (page, b85encode(rows)))
 
     def cut(self, count: int) -> None:
         """Forgets those of steps that were not stored after all."""

@@ -10,19 +10,19 @@ from os import urandom
 
 from flo.functions._store import system_keys
 from flo.functions._store.gateway import Gateway
-from flo.wire.messages.engine import SystemChange, SystemRead, SystemRows
+from flo.wire.messages.engine import SystemKeyChange, SystemKeyPage, SystemKeysRead
 from flo.wire.messages.engine_terms import value_at
 from flo.wire.messages.run import Task
-from flo.wire.messages.run_rules import Rules
+from flo.wire.messages.run_rules import RunSchedulingRules
 
 
-def scope_of(task: Task, rules: Rules) -> bytes:
+def scope_of(task: Task, rules: RunSchedulingRules) -> bytes:
     """The prefix of the markers of a run, or with a limit of concurrency, of the run's key."""
     name = b"%b\0%b" % (task.function, _key_of(task, rules)) if rules.concurrency else task.run
     return b"timed-out/%b/" % blake2b(name, digest_size=16).hexdigest().encode()
 
 
-def _key_of(task: Task, rules: Rules) -> bytes:
+def _key_of(task: Task, rules: RunSchedulingRules) -> bytes:
     try:
         return (rules.key and value_at(json.loads(task.input), rules.key)) or b""
     except (ValueError, RecursionError):
@@ -34,13 +34,13 @@ def new_marker(scope: bytes) -> bytes:
 
 
 async def put(gateway: Gateway, slot: int, marker: bytes, ttl_ms: int) -> None:
-    await system_keys.commit(gateway, slot, {}, (SystemChange(marker, b"", ttl_ms),))
+    await system_keys.commit(gateway, slot, {}, (SystemKeyChange(marker, b"", ttl_ms),))
 
 
 async def delete(gateway: Gateway, slot: int, marker: bytes) -> None:
-    await system_keys.commit(gateway, slot, {}, (SystemChange(marker, None),))
+    await system_keys.commit(gateway, slot, {}, (SystemKeyChange(marker, None),))
 
 
 async def exist(gateway: Gateway, slot: int, scope: bytes) -> bool:
-    page: SystemRows = await gateway.ask(SystemRead(gateway.namespace, slot, scope), slot)
+    page: SystemKeyPage = await gateway.ask(SystemKeysRead(gateway.namespace, slot, scope), slot)
     return bool(page.rows)

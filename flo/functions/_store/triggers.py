@@ -11,10 +11,10 @@ from flo._validation.checks import within
 from flo._validation.names import decode_key, encode_key
 from flo.exceptions import ConflictError, ValidationError
 from flo.functions._store import system_keys as system
-from flo.functions._store.followers import FollowerEntry, end_of, entry_of, set_entry
+from flo.functions._store.followers import TriggerRegistryEntry, end_of, entry_of, set_entry
 from flo.functions._store.gateway import Gateway
 from flo.wire.limits import NAMESPACE_BYTES_MAX, TTL_MS_MAX
-from flo.wire.messages.engine import SystemChange
+from flo.wire.messages.engine import SystemKeyChange
 from flo.wire.messages.engine_terms import system_key
 
 BATCH_SIZE_MAX = 10_000
@@ -75,7 +75,7 @@ async def may_follow(gateway: Gateway, function: bytes, trigger: StreamTrigger) 
     if trigger.namespace == gateway.namespace:
         return True
     entry = await entry_of(
-        gateway, gateway.home(function), FollowerEntry(gateway.namespace, function)
+        gateway, gateway.home(function), TriggerRegistryEntry(gateway.namespace, function)
     )
     return entry is not None and decode_trigger(entry.value)[:2] == trigger[:2]
 
@@ -93,19 +93,19 @@ def _check(trigger: StreamTrigger) -> None:
 
 async def _set(gateway: Gateway, function: bytes, trigger: StreamTrigger | None) -> None:
     slot, key = gateway.home(function), trigger_key(function)
-    followed = FollowerEntry(gateway.namespace, function)
+    followed = TriggerRegistryEntry(gateway.namespace, function)
     # The entry is read first and written last, so that of two callers one begins again.
     entry = await entry_of(gateway, slot, followed)
     row = await system.get(gateway, slot, key)
     value = None if trigger is None else _encode(trigger)
     is_changed = value != (None if row is None else row.value)
     if is_changed:
-        writes = [SystemChange(key, value)]
+        writes = [SystemKeyChange(key, value)]
         if trigger is None:
-            writes.append(SystemChange(cursor_key(function), None))
+            writes.append(SystemKeyChange(cursor_key(function), None))
         elif row is None or decode_trigger(row.value)[:2] != trigger[:2]:
             end = await end_of(gateway, trigger.namespace, trigger.stream)
-            writes.append(SystemChange(cursor_key(function), end))
+            writes.append(SystemKeyChange(cursor_key(function), end))
         await system.commit(gateway, slot, {key: 0 if row is None else row.version}, tuple(writes))
     if is_changed or value != (None if entry is None else entry.value):
         await set_entry(gateway, slot, followed, value, 0 if entry is None else entry.version)

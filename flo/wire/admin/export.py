@@ -13,7 +13,7 @@ from __future__ import annotations
 from typing import cast
 
 from flo.wire.codec.base import Codec
-from flo.wire.codec.payload import DEFAULT_NAMESPACE, EMPTY_PAYLOAD, Payload
+from flo.wire.codec.payload import DEFAULT_NAMESPACE, EMPTY_PAYLOAD, DecodedRequestPayload
 from flo.wire.errors import refused, unreadable
 from flo.wire.fields import Reader, b16, b32, flag, optional_b16, u8, u16, u32, u64
 from flo.wire.limits import check_namespace, check_prefix
@@ -26,12 +26,12 @@ from flo.wire.messages.export import (
     RUN_KINDS,
     ExportPage,
     ExportRead,
+    ExportRowKind,
     ImportRows,
     ImportRowsResult,
     Numbered,
     Place,
     Row,
-    RowKind,
 )
 from flo.wire.run_terms import NAME_BYTES_MAX
 from flo.wire.status import Reason
@@ -99,7 +99,7 @@ def is_place(place: object) -> bool:
     if type(kind) is not int or PLACE_FIELDS.get(kind) != len(fields):
         return False
     if kind in ELEMENT_KINDS:
-        size = POSITION.size if kind == RowKind.ELEMENT else MEMBER_DIGEST_BYTES
+        size = POSITION.size if kind == ExportRowKind.ELEMENT else MEMBER_DIGEST_BYTES
         are_bytes = all(type(field) is bytes for field in fields[1:])
         return are_bytes and len(cast("bytes", fields[3])) == size
     if kind in RUN_KINDS and not _is_among_runs(fields):
@@ -109,7 +109,7 @@ def is_place(place: object) -> bool:
 
 def _is_among_runs(place: tuple[object, ...]) -> bool:
     kinds = (int, bytes, bytes, int, bytes, bytes)
-    most = SYSTEM_KEY_BYTES_MAX if place[0] == RowKind.SYSTEM else NAME_BYTES_MAX
+    most = SYSTEM_KEY_BYTES_MAX if place[0] == ExportRowKind.SYSTEM else NAME_BYTES_MAX
     return all(
         type(field) is kind and not (isinstance(field, bytes) and len(field) > most)
         for field, kind in zip(place, kinds, strict=False)
@@ -125,7 +125,7 @@ def _is_part(field: object) -> bool:
     return type(field) is bytes
 
 
-def _decode_read(payload: Payload, _value_bytes_max: int) -> ExportRead:
+def _decode_read(payload: DecodedRequestPayload, _value_bytes_max: int) -> ExportRead:
     reader = Reader(payload.value)
     partition, max_bytes = reader.u16(), reader.u32()
     namespace, prefix = reader.optional_b16(), reader.b16()
@@ -136,7 +136,7 @@ def _decode_read(payload: Payload, _value_bytes_max: int) -> ExportRead:
     return ExportRead(partition, max_bytes, namespace, prefix, unpack_place(reader.rest()))
 
 
-def _encode_read(read: ExportRead) -> Payload:
+def _encode_read(read: ExportRead) -> DecodedRequestPayload:
     partition, max_bytes, namespace, prefix, after = read
     parts = (u16(partition), u32(max_bytes), optional_b16(namespace), b16(prefix))
     return EMPTY_PAYLOAD._replace(value=b"".join(parts) + pack_place(after))
@@ -153,7 +153,7 @@ def _decode_page(data: bytes, _read: ExportRead) -> ExportPage:
     return ExportPage(reader.rest(), after if has_more else None)
 
 
-def _decode_import(payload: Payload, _value_bytes_max: int) -> ImportRows:
+def _decode_import(payload: DecodedRequestPayload, _value_bytes_max: int) -> ImportRows:
     """The state machine checks the rows, as it has the layouts."""
     reader = Reader(payload.value)
     partition, source, flags = reader.u16(), reader.u64(), reader.u8()
@@ -161,7 +161,7 @@ def _decode_import(payload: Payload, _value_bytes_max: int) -> ImportRows:
     return ImportRows(partition, source, flags, rows)
 
 
-def _encode_import(request: ImportRows) -> Payload:
+def _encode_import(request: ImportRows) -> DecodedRequestPayload:
     head = u16(request.partition) + u64(request.source) + u8(request.flags)
     return EMPTY_PAYLOAD._replace(value=head + _pack(request.rows))
 

@@ -20,7 +20,7 @@ Addresses are UTF-8 "host:port" of the client port.
 from __future__ import annotations
 
 from flo.wire.codec.base import Codec
-from flo.wire.codec.payload import EMPTY_PAYLOAD, Payload
+from flo.wire.codec.payload import EMPTY_PAYLOAD, DecodedRequestPayload
 from flo.wire.errors import unreadable
 from flo.wire.fields import Reader, b16, flag, optional_b16, optional_u16, u8, u16, u32, u64
 from flo.wire.messages.core import (
@@ -45,13 +45,13 @@ from flo.wire.messages.node import (
 )
 
 
-def _decode_ping(_payload: Payload, _value_bytes_max: int) -> Ping:
+def _decode_ping(_payload: DecodedRequestPayload, _value_bytes_max: int) -> Ping:
     return Ping()
 
 
 def _encode_empty(
     _request: Ping | PartitionTableRequest | NodeListRequest | ClusterIdentityRequest,
-) -> Payload:
+) -> DecodedRequestPayload:
     return EMPTY_PAYLOAD
 
 
@@ -63,7 +63,9 @@ def _decode_pong(_data: bytes, _ping: Ping) -> Pong:
     return Pong()
 
 
-def _decode_table_request(payload: Payload, _value_bytes_max: int) -> PartitionTableRequest:
+def _decode_table_request(
+    payload: DecodedRequestPayload, _value_bytes_max: int
+) -> PartitionTableRequest:
     Reader(payload.value).finish()
     return PartitionTableRequest()
 
@@ -98,7 +100,7 @@ def _address(encoded: bytes) -> str:
         raise unreadable(f"an address of {len(encoded)} bytes is not UTF-8") from error
 
 
-def _decode_nodes_request(payload: Payload, _value_bytes_max: int) -> NodeListRequest:
+def _decode_nodes_request(payload: DecodedRequestPayload, _value_bytes_max: int) -> NodeListRequest:
     Reader(payload.value).finish()
     return NodeListRequest()
 
@@ -118,7 +120,9 @@ def _decode_nodes(data: bytes, _request: NodeListRequest) -> NodeList:
     return NodeList(node_id, tuple(rows))
 
 
-def _decode_identity_request(payload: Payload, _value_bytes_max: int) -> ClusterIdentityRequest:
+def _decode_identity_request(
+    payload: DecodedRequestPayload, _value_bytes_max: int
+) -> ClusterIdentityRequest:
     Reader(payload.value).finish()
     return ClusterIdentityRequest()
 
@@ -136,14 +140,14 @@ def _decode_identity(data: bytes, _request: ClusterIdentityRequest) -> ClusterId
     return ClusterIdentity(encoded.decode())
 
 
-def _decode_open_session(payload: Payload, _value_bytes_max: int) -> OpenSession:
+def _decode_open_session(payload: DecodedRequestPayload, _value_bytes_max: int) -> OpenSession:
     reader = Reader(payload.value)
     request = OpenSession(reader.u16())
     reader.finish()
     return request
 
 
-def _encode_open_session(request: OpenSession) -> Payload:
+def _encode_open_session(request: OpenSession) -> DecodedRequestPayload:
     return EMPTY_PAYLOAD._replace(value=u16(request.partition))
 
 
@@ -158,14 +162,14 @@ def _decode_session(data: bytes, _request: OpenSession) -> SessionOpened:
     return opened
 
 
-def _decode_cancel(payload: Payload, _value_bytes_max: int) -> CancelWait:
+def _decode_cancel(payload: DecodedRequestPayload, _value_bytes_max: int) -> CancelWait:
     reader = Reader(payload.value)
     request = CancelWait(reader.u64())
     reader.finish()
     return request
 
 
-def _encode_cancel(request: CancelWait) -> Payload:
+def _encode_cancel(request: CancelWait) -> DecodedRequestPayload:
     return EMPTY_PAYLOAD._replace(value=u64(request.request_id))
 
 
@@ -177,14 +181,16 @@ def _decode_done(_data: bytes, _request: CancelWait) -> Done:
     return Done()
 
 
-def _decode_status_request(payload: Payload, _value_bytes_max: int) -> ClusterStatusRequest:
+def _decode_status_request(
+    payload: DecodedRequestPayload, _value_bytes_max: int
+) -> ClusterStatusRequest:
     reader = Reader(payload.value)
     request = ClusterStatusRequest(reader.optional_u16(), reader.flag())
     reader.finish()
     return request
 
 
-def _encode_status_request(request: ClusterStatusRequest) -> Payload:
+def _encode_status_request(request: ClusterStatusRequest) -> DecodedRequestPayload:
     value = optional_u16(request.partition) + flag(request.digest)
     return EMPTY_PAYLOAD._replace(value=value)
 

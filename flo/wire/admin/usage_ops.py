@@ -24,15 +24,15 @@ from flo.wire.shapes import (
     Blob,
     Int,
     ListShape,
+    NamedTupleShape,
     OptionalShape,
-    Record,
     items_of,
     pack,
     unpack,
 )
 
 if TYPE_CHECKING:
-    from flo.wire.codec.payload import Payload
+    from flo.wire.codec.payload import DecodedRequestPayload
 
 QUEUE_LIMIT: Final = 0xF0E0
 QUEUE_USAGE: Final = 0xF0E1
@@ -41,18 +41,18 @@ NAMESPACE_USAGE: Final = 0xF0E3
 _NUMBERS_BYTES_MAX: Final = 64
 
 
-def _row(code: int, name: str, traits: OpTraits, request: Record, answer: Answer) -> Op:
+def _row(code: int, name: str, traits: OpTraits, request: NamedTupleShape, answer: Answer) -> Op:
     """The namespace and the queue have their places in the payload; its value has the numbers."""
     names = 2 if "queue" in request.names else 1
 
-    def decode(payload: Payload, _value_bytes_max: int) -> object:
+    def decode(payload: DecodedRequestPayload, _value_bytes_max: int) -> object:
         check_length("request", payload.value, _NUMBERS_BYTES_MAX)
         if names == 2:
             check_queue(payload.namespace, payload.key)
         numbers = items_of(unpack(payload.value), "the request")
         return request.read((payload.namespace, payload.key)[:names] + numbers, "the request")
 
-    def encode(body: tuple[Any, ...]) -> Payload:
+    def encode(body: tuple[Any, ...]) -> DecodedRequestPayload:
         key = body[1] if names == 2 else b""
         return EMPTY_PAYLOAD._replace(namespace=body[0], key=key, value=pack(body[names:]))
 
@@ -72,28 +72,34 @@ ROWS: Final[tuple[Op, ...]] = (
         QUEUE_LIMIT,
         "queue.limit",
         KEY_WRITE,
-        Record(usage.QueueLimit, _NAMESPACE, _QUEUE, OptionalShape(_LIMIT), OptionalShape(_LIMIT)),
-        Answer(usage.LimitsSet),
+        NamedTupleShape(
+            usage.QueueSetLimits, _NAMESPACE, _QUEUE, OptionalShape(_LIMIT), OptionalShape(_LIMIT)
+        ),
+        Answer(usage.SetLimitsResult),
     ),
     _row(
         QUEUE_USAGE,
         "queue.usage",
         KEY_READ,
-        Record(usage.QueueUsageRead, _NAMESPACE, _QUEUE),
-        Answer(usage.QueueUsed),
+        NamedTupleShape(usage.QueueUsageRead, _NAMESPACE, _QUEUE),
+        Answer(usage.QueueUsageResult),
     ),
     _row(
         NAMESPACE_LIMIT,
         "namespace.limit",
         OpTraits("write", "partition", True),
-        Record(usage.NamespaceLimit, _NAMESPACE, _PARTITION, _LIMIT),
-        Answer(usage.LimitsSet),
+        NamedTupleShape(usage.NamespaceSetLimit, _NAMESPACE, _PARTITION, _LIMIT),
+        Answer(usage.SetLimitsResult),
     ),
     node_row(
         NAMESPACE_USAGE,
         "namespace.usage",
         OpTraits("read", "partition", True),
-        Record(usage.NamespaceUsageRead, _PARTITION, Blob(0, NAMESPACE_BYTES_MAX), Int(0, U64_MAX)),
-        Answer(usage.PartitionUsage, namespaces=ListShape(Answer(usage.NamespaceUsed), U32_MAX)),
+        NamedTupleShape(
+            usage.NamespaceUsageRead, _PARTITION, Blob(0, NAMESPACE_BYTES_MAX), Int(0, U64_MAX)
+        ),
+        Answer(
+            usage.PartitionUsage, namespaces=ListShape(Answer(usage.NamespaceUsageEntry), U32_MAX)
+        ),
     ),
 )

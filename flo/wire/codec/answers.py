@@ -105,7 +105,7 @@ def encode_refusal(
     return response_frame(1, request_id, status, data)
 
 
-class Call(NamedTuple):
+class UnansweredRequest(NamedTuple):
     """An unanswered request, with what is needed to decode the response."""
 
     revision: int
@@ -114,7 +114,7 @@ class Call(NamedTuple):
     extended: bool
 
 
-def decode_answer(call: Call, status: int, data: bytes) -> Result | Refusal:
+def decode_answer(call: UnansweredRequest, status: int, data: bytes) -> Result | Refusal:
     """Decodes a response. Raises `ProtocolError` if it is malformed."""
     if status == Status.OK:
         return call.codec.decode_result(data, call.body)

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Generic, NamedTuple, TypeVar
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from flo.wire.codec.payload import Payload
+    from flo.wire.codec.payload import DecodedRequestPayload
 
 B = TypeVar("B")
 R = TypeVar("R")
@@ -22,8 +22,8 @@ class Codec(NamedTuple, Generic[B, R]):
     `encode_detailed` for one that asks for details; `decode_result` accepts these forms too.
     """
 
-    decode_request: Callable[[Payload, int], B]
-    encode_request: Callable[[B], Payload]
+    decode_request: Callable[[DecodedRequestPayload, int], B]
+    encode_request: Callable[[B], DecodedRequestPayload]
     encode_result: Callable[[R], bytes]
     decode_result: Callable[[bytes, B], R]
     missing: R | None = None

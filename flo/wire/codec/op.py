@@ -65,7 +65,7 @@ _B = TypeVar("_B", bound=Body)
 _R = TypeVar("_R", bound=Result)
 
 
-class OpMessages(NamedTuple):
+class OpTypesAndCodecs(NamedTuple):
     """Messages and codecs of an operation; the fields are those of `Op`."""
 
     request: type[Body]
@@ -76,11 +76,11 @@ class OpMessages(NamedTuple):
 
 def messages(
     request: type[_B], result: type[_R], v1: Codec[_B, _R], v2: Codec[_B, _R] | None
-) -> OpMessages:
+) -> OpTypesAndCodecs:
     """The request and result of an operation, with the codecs that fit them."""
     # This forgets the exact types, which is safe: the caller finds a row by its code or request
     # type, and passes it that request type. The parameters check that the parts of a row match.
-    return OpMessages(
+    return OpTypesAndCodecs(
         cast("type[Body]", request),
         cast("type[Result]", result),
         cast("AnyCodec", v1),
@@ -88,7 +88,7 @@ def messages(
     )
 
 
-def row(code: int, name: str, traits: OpTraits, messages: OpMessages) -> Op:
+def row(code: int, name: str, traits: OpTraits, messages: OpTypesAndCodecs) -> Op:
     return Op(
         code,
         name,

@@ -6,12 +6,12 @@ from typing import TYPE_CHECKING, Any, Final
 
 from flo.wire.codec.base import Codec
 from flo.wire.codec.op import Op, OpTraits, messages, row
-from flo.wire.codec.payload import EMPTY_PAYLOAD, Payload
+from flo.wire.codec.payload import EMPTY_PAYLOAD, DecodedRequestPayload
 from flo.wire.limits import check_length
 from flo.wire.shapes import pack, unpack
 
 if TYPE_CHECKING:
-    from flo.wire.shapes import Answer, Record
+    from flo.wire.shapes import Answer, NamedTupleShape
 
 _REQUEST_BYTES_MAX: Final = 4096
 
@@ -19,15 +19,15 @@ _REQUEST_BYTES_MAX: Final = 4096
 class MsgpackCodec:
     """Encodes and decodes one operation that has no namespace, and a short request."""
 
-    def __init__(self, request: Record, answer: Answer) -> None:
+    def __init__(self, request: NamedTupleShape, answer: Answer) -> None:
         self.request = request
         self._answer = answer
 
-    def decode_request(self, payload: Payload, value_bytes_max: int) -> object:
+    def decode_request(self, payload: DecodedRequestPayload, value_bytes_max: int) -> object:
         check_length("request", payload.value, _REQUEST_BYTES_MAX)
         return self.request.read(unpack(payload.value), "the request")
 
-    def encode_request(self, body: tuple[Any, ...]) -> Payload:
+    def encode_request(self, body: tuple[Any, ...]) -> DecodedRequestPayload:
         return EMPTY_PAYLOAD._replace(value=pack(body))
 
     def encode_result(self, result: object) -> bytes:
@@ -44,5 +44,7 @@ class MsgpackCodec:
         return row(code, name, traits, messages(kinds[0], kinds[1], codec, None))
 
 
-def node_row(code: int, name: str, traits: OpTraits, request: Record, answer: Answer) -> Op:
+def node_row(
+    code: int, name: str, traits: OpTraits, request: NamedTupleShape, answer: Answer
+) -> Op:
     return MsgpackCodec(request, answer).row(code, name, traits)

@@ -31,7 +31,7 @@ _pack_u16: Final = Struct("<H").pack
 _pack_u32: Final = Struct("<I").pack
 
 
-class Payload(NamedTuple):
+class DecodedRequestPayload(NamedTuple):
     """A decoded request payload. The namespace is never empty after decoding.
 
     `context` is set if the options were recognized as a whole; `options` is then empty.
@@ -44,14 +44,14 @@ class Payload(NamedTuple):
     context: CallContext | None = None
 
 
-EMPTY_PAYLOAD: Final = Payload(DEFAULT_NAMESPACE, b"", b"")
+EMPTY_PAYLOAD: Final = DecodedRequestPayload(DEFAULT_NAMESPACE, b"", b"")
 
 
 def _cut(field: str) -> ProtocolError:
     return unreadable(f"truncated message: the payload ends inside its {field}")
 
 
-def split_payload(data: bytes, at: int, end: int) -> Payload:
+def split_payload(data: bytes, at: int, end: int) -> DecodedRequestPayload:
     """Decodes the payload between two offsets of `data`. Raises `ProtocolError` if it is malformed.
 
     Every length is compared with the end of the frame before anything is sliced.
@@ -69,17 +69,19 @@ def split_payload(data: bytes, at: int, end: int) -> Payload:
     key = data[key_at + 2 : value_at]
     value = data[value_at + 4 : options_at]
     if options_at == end:  # old clients leave the field out
-        return build(Payload, (namespace, key, value, NO_OPTIONS, None))
+        return build(DecodedRequestPayload, (namespace, key, value, NO_OPTIONS, None))
     options_at += 2
     if options_at > end or options_at + u16_at(data, options_at - 2) != end:
         raise unreadable("the options field does not end where the payload ends")
     context = read_own_block(data, options_at, end)
     if context is not None or options_at == end:
-        return build(Payload, (namespace, key, value, NO_OPTIONS, context))
-    return build(Payload, (namespace, key, value, parse_options(data, options_at, end), None))
+        return build(DecodedRequestPayload, (namespace, key, value, NO_OPTIONS, context))
+    return build(
+        DecodedRequestPayload, (namespace, key, value, parse_options(data, options_at, end), None)
+    )
 
 
-def split_table_payload(data: bytes, at: int, end: int) -> Payload:
+def split_table_payload(data: bytes, at: int, end: int) -> DecodedRequestPayload:
     """Decodes the payload of a v2 table operation: two names, then its body."""
     key_at = at + 2
     if key_at > end or (key_at := key_at + u16_at(data, at)) + 2 > end:
@@ -89,11 +91,12 @@ def split_table_payload(data: bytes, at: int, end: int) -> Payload:
         raise _cut("key")
     namespace = data[at + 2 : key_at] or DEFAULT_NAMESPACE
     return build(
-        Payload, (namespace, data[key_at + 2 : body_at], data[body_at:end], NO_OPTIONS, None)
+        DecodedRequestPayload,
+        (namespace, data[key_at + 2 : body_at], data[body_at:end], NO_OPTIONS, None),
     )
 
 
-def join_payload(payload: Payload, context: CallContext | None = None) -> bytes:
+def join_payload(payload: DecodedRequestPayload, context: CallContext | None = None) -> bytes:
     """Encodes a payload with value and options, and with `context` instead of its own if one is
     given. Raises `LocalProtocolError`."""
     namespace, key, value, options, own = payload
@@ -123,6 +126,6 @@ def join_payload(payload: Payload, context: CallContext | None = None) -> bytes:
         ) from error
 
 
-def join_table_payload(payload: Payload) -> bytes:
+def join_table_payload(payload: DecodedRequestPayload) -> bytes:
     """Encodes the payload of a v2 table operation. Raises `LocalProtocolError`."""
     return b"".join((b16(payload.namespace), b16(payload.key), payload.value))

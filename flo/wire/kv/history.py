@@ -12,14 +12,14 @@ from __future__ import annotations
 
 from flo.wire.codec import tlv
 from flo.wire.codec.base import Codec
-from flo.wire.codec.payload import Payload
+from flo.wire.codec.payload import DecodedRequestPayload
 from flo.wire.counters import COUNTER_MARK
 from flo.wire.fields import Reader, b32, i64, optional_b16, optional_u32, u8, u32, u64
 from flo.wire.limits import HISTORY_ENTRIES_MAX, check_key, check_range, check_routing_key
 from flo.wire.messages.kv import History, HistoryEntry, KvHistory
 
 
-def _decode_v1(payload: Payload, _value_bytes_max: int) -> KvHistory:
+def _decode_v1(payload: DecodedRequestPayload, _value_bytes_max: int) -> KvHistory:
     namespace, key, _, options, _ = payload
     check_key(namespace, key)
     tlv.refuse_transaction(options)
@@ -29,13 +29,13 @@ def _decode_v1(payload: Payload, _value_bytes_max: int) -> KvHistory:
     return KvHistory(namespace, key, limit, options.get(tlv.ROUTING_KEY))
 
 
-def _encode_v1(history: KvHistory) -> Payload:
+def _encode_v1(history: KvHistory) -> DecodedRequestPayload:
     options: dict[int, bytes] = {}
     if history.routing_key is not None:
         options[tlv.ROUTING_KEY] = history.routing_key
     if history.limit is not None:
         options[tlv.LIMIT] = u32(history.limit)
-    return Payload(history.namespace, history.key, b"", options)
+    return DecodedRequestPayload(history.namespace, history.key, b"", options)
 
 
 def _encode_entries(history: History) -> bytes:
@@ -70,7 +70,7 @@ def _decode_history_v1(data: bytes, _history: KvHistory) -> History:
     return _read_entries(reader, reader.u32())
 
 
-def _decode_v2(payload: Payload, _value_bytes_max: int) -> KvHistory:
+def _decode_v2(payload: DecodedRequestPayload, _value_bytes_max: int) -> KvHistory:
     namespace, key, body, _, _ = payload
     reader = Reader(body)
     limit, routing_key = reader.optional_u32(), reader.optional_b16()
@@ -81,9 +81,9 @@ def _decode_v2(payload: Payload, _value_bytes_max: int) -> KvHistory:
     return KvHistory(namespace, key, limit, check_routing_key(routing_key))
 
 
-def _encode_v2(history: KvHistory) -> Payload:
+def _encode_v2(history: KvHistory) -> DecodedRequestPayload:
     body = optional_u32(history.limit) + optional_b16(history.routing_key)
-    return Payload(history.namespace, history.key, body)
+    return DecodedRequestPayload(history.namespace, history.key, body)
 
 
 def _encode_history_v2(history: History) -> bytes:

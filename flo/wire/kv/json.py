@@ -15,7 +15,7 @@ from typing import TypeVar
 
 from flo.wire.codec import tlv
 from flo.wire.codec.base import Codec
-from flo.wire.codec.payload import Payload
+from flo.wire.codec.payload import DecodedRequestPayload
 from flo.wire.errors import LocalProtocolError
 from flo.wire.fields import Reader, b16, b32, optional_b16, optional_u64, u64
 from flo.wire.limits import (
@@ -35,7 +35,7 @@ def _routing_options(routing_key: bytes | None) -> tlv.Options:
     return tlv.NO_OPTIONS if routing_key is None else {tlv.ROUTING_KEY: routing_key}
 
 
-def _check(payload: Payload, path: bytes) -> None:
+def _check(payload: DecodedRequestPayload, path: bytes) -> None:
     check_key(payload.namespace, payload.key)
     check_length("JSON path", path, JSON_PATH_BYTES_MAX)
     tlv.refuse_transaction(payload.options)
@@ -44,26 +44,26 @@ def _check(payload: Payload, path: bytes) -> None:
 # --- v1 ---
 
 
-def _decode_path_v1(kind: type[_P], payload: Payload) -> _P:
+def _decode_path_v1(kind: type[_P], payload: DecodedRequestPayload) -> _P:
     namespace, key, path, options, _ = payload
     _check(payload, path)
     return kind(namespace, key, path, options.get(tlv.ROUTING_KEY))
 
 
-def _decode_get_v1(payload: Payload, _value_bytes_max: int) -> KvJsonGet:
+def _decode_get_v1(payload: DecodedRequestPayload, _value_bytes_max: int) -> KvJsonGet:
     return _decode_path_v1(KvJsonGet, payload)
 
 
-def _decode_delete_v1(payload: Payload, _value_bytes_max: int) -> KvJsonDelete:
+def _decode_delete_v1(payload: DecodedRequestPayload, _value_bytes_max: int) -> KvJsonDelete:
     return _decode_path_v1(KvJsonDelete, payload)
 
 
-def _encode_path_v1(request: KvJsonGet | KvJsonDelete) -> Payload:
+def _encode_path_v1(request: KvJsonGet | KvJsonDelete) -> DecodedRequestPayload:
     options = _routing_options(request.routing_key)
-    return Payload(request.namespace, request.key, request.path, options)
+    return DecodedRequestPayload(request.namespace, request.key, request.path, options)
 
 
-def _decode_set_v1(payload: Payload, value_bytes_max: int) -> KvJsonSet:
+def _decode_set_v1(payload: DecodedRequestPayload, value_bytes_max: int) -> KvJsonSet:
     namespace, key, value, options, _ = payload
     reader = Reader(value)
     path, document = reader.b16(), reader.rest()
@@ -72,10 +72,10 @@ def _decode_set_v1(payload: Payload, value_bytes_max: int) -> KvJsonSet:
     return KvJsonSet(namespace, key, path, document, options.get(tlv.ROUTING_KEY))
 
 
-def _encode_set_v1(request: KvJsonSet) -> Payload:
+def _encode_set_v1(request: KvJsonSet) -> DecodedRequestPayload:
     value = b16(request.path) + request.document
     options = _routing_options(request.routing_key)
-    return Payload(request.namespace, request.key, value, options)
+    return DecodedRequestPayload(request.namespace, request.key, value, options)
 
 
 def _encode_value_v1(value: Value) -> bytes:
@@ -98,7 +98,7 @@ def _decode_stored_v1(data: bytes, _request: KvJsonSet | KvJsonDelete) -> Stored
 # --- v2 ---
 
 
-def _decode_path_v2(kind: type[_P], payload: Payload) -> _P:
+def _decode_path_v2(kind: type[_P], payload: DecodedRequestPayload) -> _P:
     reader = Reader(payload.value)
     path, routing_key = reader.optional_b16() or b"", reader.optional_b16()
     reader.finish()
@@ -106,20 +106,20 @@ def _decode_path_v2(kind: type[_P], payload: Payload) -> _P:
     return kind(payload.namespace, payload.key, path, check_routing_key(routing_key))
 
 
-def _decode_get_v2(payload: Payload, _value_bytes_max: int) -> KvJsonGet:
+def _decode_get_v2(payload: DecodedRequestPayload, _value_bytes_max: int) -> KvJsonGet:
     return _decode_path_v2(KvJsonGet, payload)
 
 
-def _decode_delete_v2(payload: Payload, _value_bytes_max: int) -> KvJsonDelete:
+def _decode_delete_v2(payload: DecodedRequestPayload, _value_bytes_max: int) -> KvJsonDelete:
     return _decode_path_v2(KvJsonDelete, payload)
 
 
-def _encode_path_v2(request: KvJsonGet | KvJsonDelete) -> Payload:
+def _encode_path_v2(request: KvJsonGet | KvJsonDelete) -> DecodedRequestPayload:
     body = optional_b16(request.path or None) + optional_b16(request.routing_key)
-    return Payload(request.namespace, request.key, body)
+    return DecodedRequestPayload(request.namespace, request.key, body)
 
 
-def _decode_set_v2(payload: Payload, value_bytes_max: int) -> KvJsonSet:
+def _decode_set_v2(payload: DecodedRequestPayload, value_bytes_max: int) -> KvJsonSet:
     reader = Reader(payload.value)
     path, document = reader.optional_b16() or b"", reader.b32()
     routing_key = reader.optional_b16()
@@ -130,13 +130,13 @@ def _decode_set_v2(payload: Payload, value_bytes_max: int) -> KvJsonSet:
     return KvJsonSet(payload.namespace, payload.key, path, document, routing_key)
 
 
-def _encode_set_v2(request: KvJsonSet) -> Payload:
+def _encode_set_v2(request: KvJsonSet) -> DecodedRequestPayload:
     body = (
         optional_b16(request.path or None),
         b32(request.document),
         optional_b16(request.routing_key),
     )
-    return Payload(request.namespace, request.key, b"".join(body))
+    return DecodedRequestPayload(request.namespace, request.key, b"".join(body))
 
 
 def _encode_value_v2(value: Value) -> bytes:

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from flo.wire.codec import tlv
 from flo.wire.codec.base import Codec
-from flo.wire.codec.payload import Payload
+from flo.wire.codec.payload import DecodedRequestPayload
 from flo.wire.counters import COUNTER_MARK
 from flo.wire.errors import LocalProtocolError
 from flo.wire.fields import Reader, b16, b32, u8, u16, u32, u64
@@ -16,7 +16,7 @@ _FOUND = 0
 _MISSING = 2
 
 
-def _decode_mget(payload: Payload, _value_bytes_max: int) -> KvMget:
+def _decode_mget(payload: DecodedRequestPayload, _value_bytes_max: int) -> KvMget:
     reader = Reader(payload.value)
     count = reader.u16()
     check_range("number of keys", count, least=1, most=MGET_KEYS_MAX)
@@ -28,10 +28,10 @@ def _decode_mget(payload: Payload, _value_bytes_max: int) -> KvMget:
     return KvMget(payload.namespace, keys, payload.options.get(tlv.ROUTING_KEY))
 
 
-def _encode_mget(mget: KvMget) -> Payload:
+def _encode_mget(mget: KvMget) -> DecodedRequestPayload:
     options = {} if mget.routing_key is None else {tlv.ROUTING_KEY: mget.routing_key}
     value = u16(len(mget.keys)) + b"".join(b16(key) for key in mget.keys)
-    return Payload(mget.namespace, b"", value, options)
+    return DecodedRequestPayload(mget.namespace, b"", value, options)
 
 
 def _encode_marked_values(values: Values) -> bytes:

@@ -9,14 +9,14 @@ set    value    partition:u16 history_bytes:u64
 from __future__ import annotations
 
 from flo.wire.codec.base import Codec
-from flo.wire.codec.payload import EMPTY_PAYLOAD, Payload
+from flo.wire.codec.payload import EMPTY_PAYLOAD, DecodedRequestPayload
 from flo.wire.fields import Reader, b16, flag, optional_u64, u16, u64
 from flo.wire.limits import NAMESPACE_BYTES_MAX, NAMESPACES_MAX, check_length, check_range
 from flo.wire.messages.core import Done
 from flo.wire.messages.kv import NamespaceEntry, NamespaceList, NamespacePage, NamespaceSet
 
 
-def _decode_list(payload: Payload, _value_bytes_max: int) -> NamespaceList:
+def _decode_list(payload: DecodedRequestPayload, _value_bytes_max: int) -> NamespaceList:
     reader = Reader(payload.value)
     request = NamespaceList(reader.u16(), reader.u16(), reader.b16())
     reader.finish()
@@ -25,7 +25,7 @@ def _decode_list(payload: Payload, _value_bytes_max: int) -> NamespaceList:
     return request
 
 
-def _encode_list(request: NamespaceList) -> Payload:
+def _encode_list(request: NamespaceList) -> DecodedRequestPayload:
     value = u16(request.partition) + u16(request.limit) + b16(request.after)
     return EMPTY_PAYLOAD._replace(value=value)
 
@@ -45,16 +45,16 @@ def _decode_page(data: bytes, _request: NamespaceList) -> NamespacePage:
     return NamespacePage(default, tuple(entries), more)
 
 
-def _decode_set(payload: Payload, _value_bytes_max: int) -> NamespaceSet:
+def _decode_set(payload: DecodedRequestPayload, _value_bytes_max: int) -> NamespaceSet:
     reader = Reader(payload.value)
     request = NamespaceSet(reader.u16(), payload.namespace, reader.u64())
     reader.finish()
     return request
 
 
-def _encode_set(request: NamespaceSet) -> Payload:
+def _encode_set(request: NamespaceSet) -> DecodedRequestPayload:
     value = u16(request.partition) + u64(request.history_bytes)
-    return Payload(request.namespace, b"", value)
+    return DecodedRequestPayload(request.namespace, b"", value)
 
 
 def _encode_done(_done: Done) -> bytes:

@@ -14,7 +14,7 @@ from typing import TypeVar
 
 from flo.wire.codec import tlv
 from flo.wire.codec.base import Codec
-from flo.wire.codec.payload import Payload
+from flo.wire.codec.payload import DecodedRequestPayload
 from flo.wire.errors import refused, unreadable
 from flo.wire.fields import Reader, u8, u16, u64
 from flo.wire.limits import check_routing_key
@@ -38,17 +38,17 @@ def _begin(namespace: bytes, routing_key: bytes) -> TxnBegin:
 # --- v1 ---
 
 
-def _named(namespace: bytes, routing_key: bytes, txn: int | None) -> Payload:
+def _named(namespace: bytes, routing_key: bytes, txn: int | None) -> DecodedRequestPayload:
     options: dict[int, bytes] = {}
     # The key has it already, so one that is too long for an option is omitted here.
     if 0 < len(routing_key) <= _OPTION_BYTES_MAX:
         options[tlv.ROUTING_KEY] = routing_key
     if txn is not None:
         options[tlv.TRANSACTION] = u64(txn)
-    return Payload(namespace, routing_key, b"", options)
+    return DecodedRequestPayload(namespace, routing_key, b"", options)
 
 
-def _routing_key(payload: Payload) -> bytes:
+def _routing_key(payload: DecodedRequestPayload) -> bytes:
     return payload.key or payload.options.get(tlv.ROUTING_KEY, b"")
 
 
@@ -58,11 +58,11 @@ def _read_kind(reader: Reader, expected: int) -> None:
         raise unreadable(f"unexpected transaction response of kind {kind}: {expected} expected")
 
 
-def _decode_begin_v1(payload: Payload, _value_bytes_max: int) -> TxnBegin:
+def _decode_begin_v1(payload: DecodedRequestPayload, _value_bytes_max: int) -> TxnBegin:
     return _begin(payload.namespace, _routing_key(payload))
 
 
-def _encode_begin_v1(begin: TxnBegin) -> Payload:
+def _encode_begin_v1(begin: TxnBegin) -> DecodedRequestPayload:
     return _named(begin.namespace, begin.routing_key, None)
 
 
@@ -76,22 +76,22 @@ def _decode_begun_v1(data: bytes, _begin: TxnBegin) -> TxnBegun:
     return TxnBegun(reader.u64(), reader.u64())
 
 
-def _decode_end_v1(kind: type[_E], payload: Payload) -> _E:
+def _decode_end_v1(kind: type[_E], payload: DecodedRequestPayload) -> _E:
     txn = tlv.integer_option(payload.options, tlv.TRANSACTION, 8)
     if txn is None:
         raise refused(Reason.MALFORMED, "missing transaction id: send it as option 0x09 (8 bytes)")
     return kind(payload.namespace, check_routing_key(_routing_key(payload)) or None, txn)
 
 
-def _decode_commit_v1(payload: Payload, _value_bytes_max: int) -> TxnCommit:
+def _decode_commit_v1(payload: DecodedRequestPayload, _value_bytes_max: int) -> TxnCommit:
     return _decode_end_v1(TxnCommit, payload)
 
 
-def _decode_rollback_v1(payload: Payload, _value_bytes_max: int) -> TxnRollback:
+def _decode_rollback_v1(payload: DecodedRequestPayload, _value_bytes_max: int) -> TxnRollback:
     return _decode_end_v1(TxnRollback, payload)
 
 
-def _encode_end_v1(end: TxnCommit | TxnRollback) -> Payload:
+def _encode_end_v1(end: TxnCommit | TxnRollback) -> DecodedRequestPayload:
     return _named(end.namespace, end.routing_key or b"", end.txn)
 
 
@@ -116,13 +116,13 @@ def _decode_done_v1(_data: bytes, _rollback: TxnRollback) -> Done:
 # --- v2 ---
 
 
-def _decode_begin_v2(payload: Payload, _value_bytes_max: int) -> TxnBegin:
+def _decode_begin_v2(payload: DecodedRequestPayload, _value_bytes_max: int) -> TxnBegin:
     Reader(payload.value).finish()
     return _begin(payload.namespace, payload.key)
 
 
-def _encode_begin_v2(begin: TxnBegin) -> Payload:
-    return Payload(begin.namespace, begin.routing_key, b"")
+def _encode_begin_v2(begin: TxnBegin) -> DecodedRequestPayload:
+    return DecodedRequestPayload(begin.namespace, begin.routing_key, b"")
 
 
 def _encode_begun_v2(begun: TxnBegun) -> bytes:
@@ -136,23 +136,23 @@ def _decode_begun_v2(data: bytes, _begin: TxnBegin) -> TxnBegun:
     return begun
 
 
-def _read_txn(payload: Payload) -> int:
+def _read_txn(payload: DecodedRequestPayload) -> int:
     reader = Reader(payload.value)
     txn = reader.u64()
     reader.finish()
     return txn
 
 
-def _decode_commit_v2(payload: Payload, _value_bytes_max: int) -> TxnCommit:
+def _decode_commit_v2(payload: DecodedRequestPayload, _value_bytes_max: int) -> TxnCommit:
     return TxnCommit(payload.namespace, None, _read_txn(payload))
 
 
-def _decode_rollback_v2(payload: Payload, _value_bytes_max: int) -> TxnRollback:
+def _decode_rollback_v2(payload: DecodedRequestPayload, _value_bytes_max: int) -> TxnRollback:
     return TxnRollback(payload.namespace, None, _read_txn(payload))
 
 
-def _encode_end_v2(end: TxnCommit | TxnRollback) -> Payload:
-    return Payload(end.namespace, b"", u64(end.txn))
+def _encode_end_v2(end: TxnCommit | TxnRollback) -> DecodedRequestPayload:
+    return DecodedRequestPayload(end.namespace, b"", u64(end.txn))
 
 
 def _encode_committed_v2(committed: TxnCommitted) -> bytes:

@@ -10,7 +10,7 @@ from typing import Final
 
 from flo.wire.codec import tlv
 from flo.wire.codec.base import Codec
-from flo.wire.codec.payload import Payload
+from flo.wire.codec.payload import DecodedRequestPayload
 from flo.wire.counters import COUNTER_MARK
 from flo.wire.errors import LocalProtocolError, refused
 from flo.wire.fields import Reader, b16, b32, flag, i64, u32, u64
@@ -84,7 +84,7 @@ def _ttl_option(options: tlv.Options) -> int | None:
     return _ttl_ms(options, int.from_bytes(seconds, "little")) or None
 
 
-def _decode_put(payload: Payload, value_bytes_max: int) -> KvPut:
+def _decode_put(payload: DecodedRequestPayload, value_bytes_max: int) -> KvPut:
     namespace, key, value, options, _ = payload
     check_key(namespace, key)
     check_length("value", value, value_bytes_max)
@@ -103,9 +103,9 @@ def _decode_put(payload: Payload, value_bytes_max: int) -> KvPut:
     )
 
 
-def _encode_put(put: KvPut) -> Payload:
+def _encode_put(put: KvPut) -> DecodedRequestPayload:
     if put[3:] == _PLAIN_PUT:
-        return build(Payload, (put[0], put[1], put[2], tlv.NO_OPTIONS, None))
+        return build(DecodedRequestPayload, (put[0], put[1], put[2], tlv.NO_OPTIONS, None))
     options = _transaction_options(put.routing_key, put.txn)
     if put.ttl_ms is not None:
         options[tlv.TTL_SECONDS] = u64(_seconds(put.ttl_ms))
@@ -117,7 +117,7 @@ def _encode_put(put: KvPut) -> Payload:
         options[tlv.ONLY_IF_PRESENT] = b""
     if put.ttl_ms is not None:
         _add_ttl(options, put.ttl_ms)
-    return Payload(put.namespace, put.key, put.value, options)
+    return DecodedRequestPayload(put.namespace, put.key, put.value, options)
 
 
 def _encode_stored(stored: Stored) -> bytes:
@@ -130,7 +130,7 @@ def _decode_stored(data: bytes, _put: KvPut) -> Stored:
     return Stored(Reader(data).u64() or None) if data else Stored(None)
 
 
-def _decode_get(payload: Payload, _value_bytes_max: int) -> KvGet:
+def _decode_get(payload: DecodedRequestPayload, _value_bytes_max: int) -> KvGet:
     namespace, key, _, options, _ = payload
     check_key(namespace, key)
     if not options:
@@ -147,15 +147,15 @@ def _decode_get(payload: Payload, _value_bytes_max: int) -> KvGet:
     )
 
 
-def _encode_get(get: KvGet) -> Payload:
+def _encode_get(get: KvGet) -> DecodedRequestPayload:
     if get[2:] == _PLAIN_GET:
-        return build(Payload, (get[0], get[1], b"", tlv.NO_OPTIONS, None))
+        return build(DecodedRequestPayload, (get[0], get[1], b"", tlv.NO_OPTIONS, None))
     options = _transaction_options(get.routing_key, get.txn)
     if get.wait_for_change:
         options[tlv.WAIT_FOR_CHANGE_MS] = u32(get.wait_ms)
     elif get.wait_ms:
         options[tlv.BLOCK_MS] = u32(get.wait_ms)
-    return Payload(get.namespace, get.key, b"", options)
+    return DecodedRequestPayload(get.namespace, get.key, b"", options)
 
 
 def _encode_value(value: Value) -> bytes:
@@ -175,7 +175,7 @@ def _decode_value(data: bytes, _get: KvGet) -> Value:
     return Value(version - COUNTER_MARK, data[8:], counter=True)
 
 
-def _decode_delete(payload: Payload, _value_bytes_max: int) -> KvDelete:
+def _decode_delete(payload: DecodedRequestPayload, _value_bytes_max: int) -> KvDelete:
     namespace, key, _, options, _ = payload
     check_key(namespace, key)
     return KvDelete(
@@ -187,11 +187,11 @@ def _decode_delete(payload: Payload, _value_bytes_max: int) -> KvDelete:
     )
 
 
-def _encode_delete(delete: KvDelete) -> Payload:
+def _encode_delete(delete: KvDelete) -> DecodedRequestPayload:
     options = _transaction_options(delete.routing_key, delete.txn)
     if delete.cas is not None:
         options[tlv.EXPECTED_VERSION] = u64(delete.cas)
-    return Payload(delete.namespace, delete.key, b"", options)
+    return DecodedRequestPayload(delete.namespace, delete.key, b"", options)
 
 
 def _encode_nothing(_result: Deleted | Done) -> bytes:
@@ -202,7 +202,7 @@ def _decode_deleted(_data: bytes, delete: KvDelete) -> Deleted:
     return Deleted(True if delete.txn is None else None)
 
 
-def _decode_scan(payload: Payload, _value_bytes_max: int) -> KvScan:
+def _decode_scan(payload: DecodedRequestPayload, _value_bytes_max: int) -> KvScan:
     namespace, prefix, value, options, _ = payload
     check_prefix(namespace, prefix)
     limit, cursor = 0, b""
@@ -216,9 +216,11 @@ def _decode_scan(payload: Payload, _value_bytes_max: int) -> KvScan:
     return KvScan(namespace, prefix, limit or None, cursor, keys_only > 0)
 
 
-def _encode_scan(scan: KvScan) -> Payload:
+def _encode_scan(scan: KvScan) -> DecodedRequestPayload:
     options = {tlv.KEYS_ONLY: b"\x01"} if scan.keys_only else tlv.NO_OPTIONS
-    return Payload(scan.namespace, scan.prefix, u32(scan.limit or 0) + scan.cursor, options)
+    return DecodedRequestPayload(
+        scan.namespace, scan.prefix, u32(scan.limit or 0) + scan.cursor, options
+    )
 
 
 def _encode_page(page: Page) -> bytes:
@@ -235,7 +237,7 @@ def _decode_page(data: bytes, _scan: KvScan) -> Page:
     return Page(entries, cursor if has_more else None)
 
 
-def _decode_incr(payload: Payload, _value_bytes_max: int) -> KvIncr:
+def _decode_incr(payload: DecodedRequestPayload, _value_bytes_max: int) -> KvIncr:
     namespace, key, value, options, _ = payload
     check_key(namespace, key)
     if len(value) not in (0, 8):
@@ -251,10 +253,10 @@ def _decode_incr(payload: Payload, _value_bytes_max: int) -> KvIncr:
     )
 
 
-def _encode_incr(incr: KvIncr) -> Payload:
+def _encode_incr(incr: KvIncr) -> DecodedRequestPayload:
     options = _transaction_options(incr.routing_key, incr.txn)
     value = b"" if incr.delta == 1 else i64(incr.delta)
-    return Payload(incr.namespace, incr.key, value, options)
+    return DecodedRequestPayload(incr.namespace, incr.key, value, options)
 
 
 def _encode_counter(counter: Counter) -> bytes:
@@ -273,7 +275,7 @@ def _decode_counter(data: bytes, incr: KvIncr) -> Counter:
     return Counter(reader.u64(), reader.i64())
 
 
-def _expire(payload: Payload, ttl_ms: int) -> KvExpire:
+def _expire(payload: DecodedRequestPayload, ttl_ms: int) -> KvExpire:
     namespace, key, _, options, _ = payload
     check_key(namespace, key)
     return KvExpire(
@@ -286,7 +288,7 @@ def _expire(payload: Payload, ttl_ms: int) -> KvExpire:
     )
 
 
-def _decode_touch(payload: Payload, _value_bytes_max: int) -> KvExpire:
+def _decode_touch(payload: DecodedRequestPayload, _value_bytes_max: int) -> KvExpire:
     value = payload.value
     if len(value) != 8:
         raise refused(Reason.MALFORMED, f"the TTL field has {len(value)} bytes: 8 expected")
@@ -300,27 +302,29 @@ def _expire_options(expire: KvExpire) -> dict[int, bytes]:
     return options
 
 
-def _encode_touch(expire: KvExpire) -> Payload:
+def _encode_touch(expire: KvExpire) -> DecodedRequestPayload:
     options = _expire_options(expire)
     _add_ttl(options, expire.ttl_ms)
-    return Payload(expire.namespace, expire.key, u64(_seconds(expire.ttl_ms)), options)
+    return DecodedRequestPayload(
+        expire.namespace, expire.key, u64(_seconds(expire.ttl_ms)), options
+    )
 
 
-def _decode_persist(payload: Payload, _value_bytes_max: int) -> KvExpire:
+def _decode_persist(payload: DecodedRequestPayload, _value_bytes_max: int) -> KvExpire:
     return _expire(payload, 0)
 
 
-def _encode_persist(expire: KvExpire) -> Payload:
+def _encode_persist(expire: KvExpire) -> DecodedRequestPayload:
     if expire.ttl_ms:
         raise LocalProtocolError(f"persist clears a TTL, it cannot set one of {expire.ttl_ms} ms")
-    return Payload(expire.namespace, expire.key, b"", _expire_options(expire))
+    return DecodedRequestPayload(expire.namespace, expire.key, b"", _expire_options(expire))
 
 
 def _decode_done(_data: bytes, _expire: KvExpire) -> Done:
     return Done()
 
 
-def _decode_exists(payload: Payload, _value_bytes_max: int) -> KvExists:
+def _decode_exists(payload: DecodedRequestPayload, _value_bytes_max: int) -> KvExists:
     namespace, key, _, options, _ = payload
     check_key(namespace, key)
     return KvExists(
@@ -331,9 +335,9 @@ def _decode_exists(payload: Payload, _value_bytes_max: int) -> KvExists:
     )
 
 
-def _encode_exists(exists: KvExists) -> Payload:
+def _encode_exists(exists: KvExists) -> DecodedRequestPayload:
     options = _transaction_options(exists.routing_key, exists.txn)
-    return Payload(exists.namespace, exists.key, b"", options)
+    return DecodedRequestPayload(exists.namespace, exists.key, b"", options)
 
 
 def _encode_existence(result: Exists) -> bytes:

@@ -6,7 +6,7 @@ Fields with a default may be absent; like the official SDKs, we always write the
 from __future__ import annotations
 
 from flo.wire.codec.base import Codec
-from flo.wire.codec.payload import Payload
+from flo.wire.codec.payload import DecodedRequestPayload
 from flo.wire.errors import LocalProtocolError, unreadable
 from flo.wire.fields import (
     Reader,
@@ -68,7 +68,7 @@ def _transaction_fields(routing_key: bytes | None, txn: int | None) -> bytes:
     return optional_b16(routing_key) + optional_u64(txn)
 
 
-def _decode_put(payload: Payload, value_bytes_max: int) -> KvPut:
+def _decode_put(payload: DecodedRequestPayload, value_bytes_max: int) -> KvPut:
     namespace, key, body, _, _ = payload
     reader = Reader(body)
     value = reader.b32()
@@ -96,7 +96,7 @@ def _decode_put(payload: Payload, value_bytes_max: int) -> KvPut:
     )
 
 
-def _encode_put(put: KvPut) -> Payload:
+def _encode_put(put: KvPut) -> DecodedRequestPayload:
     if put.if_absent and put.if_present:
         raise LocalProtocolError("v2 cannot ask for if_absent and if_present at once: choose one")
     condition = _IF_ABSENT if put.if_absent else _IF_PRESENT if put.if_present else _ALWAYS
@@ -107,7 +107,7 @@ def _encode_put(put: KvPut) -> Payload:
         optional_u64(put.cas),
         _transaction_fields(put.routing_key, put.txn),
     )
-    return Payload(put.namespace, put.key, b"".join(body))
+    return DecodedRequestPayload(put.namespace, put.key, b"".join(body))
 
 
 def _encode_stored(stored: Stored) -> bytes:
@@ -121,7 +121,7 @@ def _decode_stored(data: bytes, _put: KvPut) -> Stored:
     return stored
 
 
-def _decode_get(payload: Payload, _value_bytes_max: int) -> KvGet:
+def _decode_get(payload: DecodedRequestPayload, _value_bytes_max: int) -> KvGet:
     namespace, key, body, _, _ = payload
     reader = Reader(body)
     wait_ms = reader.optional_u64() or 0
@@ -141,13 +141,13 @@ def _decode_get(payload: Payload, _value_bytes_max: int) -> KvGet:
     )
 
 
-def _encode_get(get: KvGet) -> Payload:
+def _encode_get(get: KvGet) -> DecodedRequestPayload:
     body = (
         optional_u64(get.wait_ms),
         optional_flag(get.wait_for_change),
         _transaction_fields(get.routing_key, get.txn),
     )
-    return Payload(get.namespace, get.key, b"".join(body))
+    return DecodedRequestPayload(get.namespace, get.key, b"".join(body))
 
 
 def _encode_value(value: Value) -> bytes:
@@ -161,7 +161,7 @@ def _decode_value(data: bytes, _get: KvGet) -> Value:
     return value
 
 
-def _decode_mget(payload: Payload, _value_bytes_max: int) -> KvMget:
+def _decode_mget(payload: DecodedRequestPayload, _value_bytes_max: int) -> KvMget:
     reader = Reader(payload.value)
     count = reader.u16()
     check_range("number of keys", count, least=1, most=MGET_KEYS_MAX)
@@ -173,9 +173,11 @@ def _decode_mget(payload: Payload, _value_bytes_max: int) -> KvMget:
     return KvMget(payload.namespace, keys, check_routing_key(routing_key))
 
 
-def _encode_mget(mget: KvMget) -> Payload:
+def _encode_mget(mget: KvMget) -> DecodedRequestPayload:
     keys = b"".join(b16(key) for key in mget.keys)
-    return Payload(mget.namespace, b"", u16(len(mget.keys)) + keys + optional_b16(mget.routing_key))
+    return DecodedRequestPayload(
+        mget.namespace, b"", u16(len(mget.keys)) + keys + optional_b16(mget.routing_key)
+    )
 
 
 def _encode_values(values: Values) -> bytes:
@@ -206,7 +208,7 @@ def _decode_values(data: bytes, mget: KvMget) -> Values:
     return Values(entries, None if next_index == asked else next_index)
 
 
-def _decode_delete(payload: Payload, _value_bytes_max: int) -> KvDelete:
+def _decode_delete(payload: DecodedRequestPayload, _value_bytes_max: int) -> KvDelete:
     namespace, key, body, _, _ = payload
     reader = Reader(body)
     cas, routing_key, txn = reader.optional_u64(), reader.optional_b16(), reader.optional_u64()
@@ -215,9 +217,9 @@ def _decode_delete(payload: Payload, _value_bytes_max: int) -> KvDelete:
     return KvDelete(namespace, key, cas, check_routing_key(routing_key), txn)
 
 
-def _encode_delete(delete: KvDelete) -> Payload:
+def _encode_delete(delete: KvDelete) -> DecodedRequestPayload:
     body = optional_u64(delete.cas) + _transaction_fields(delete.routing_key, delete.txn)
-    return Payload(delete.namespace, delete.key, body)
+    return DecodedRequestPayload(delete.namespace, delete.key, body)
 
 
 def _encode_deleted(deleted: Deleted) -> bytes:
@@ -231,7 +233,7 @@ def _decode_deleted(data: bytes, _delete: KvDelete) -> Deleted:
     return deleted
 
 
-def _decode_scan(payload: Payload, _value_bytes_max: int) -> KvScan:
+def _decode_scan(payload: DecodedRequestPayload, _value_bytes_max: int) -> KvScan:
     namespace, prefix, body, _, _ = payload
     reader = Reader(body)
     limit = reader.optional_u32()
@@ -244,10 +246,12 @@ def _decode_scan(payload: Payload, _value_bytes_max: int) -> KvScan:
     return KvScan(namespace, prefix, limit, cursor, True)
 
 
-def _encode_scan(scan: KvScan) -> Payload:
+def _encode_scan(scan: KvScan) -> DecodedRequestPayload:
     # An absent limit would mean 1024 here, but None has the same meaning as in v1.
     limit = _V1_DEFAULT_SCAN_LIMIT if scan.limit is None else scan.limit
-    return Payload(scan.namespace, scan.prefix, flag(True) + u32(limit) + b8(scan.cursor))
+    return DecodedRequestPayload(
+        scan.namespace, scan.prefix, flag(True) + u32(limit) + b8(scan.cursor)
+    )
 
 
 def _encode_page(page: Page) -> bytes:
@@ -265,7 +269,7 @@ def _decode_page(data: bytes, _scan: KvScan) -> Page:
     return Page(entries, cursor)
 
 
-def _decode_incr(payload: Payload, _value_bytes_max: int) -> KvIncr:
+def _decode_incr(payload: DecodedRequestPayload, _value_bytes_max: int) -> KvIncr:
     namespace, key, body, _, _ = payload
     reader = Reader(body)
     delta, routing_key, txn = reader.optional_i64(), reader.optional_b16(), reader.optional_u64()
@@ -276,9 +280,9 @@ def _decode_incr(payload: Payload, _value_bytes_max: int) -> KvIncr:
     )
 
 
-def _encode_incr(incr: KvIncr) -> Payload:
+def _encode_incr(incr: KvIncr) -> DecodedRequestPayload:
     body = flag(True) + i64(incr.delta) + _transaction_fields(incr.routing_key, incr.txn)
-    return Payload(incr.namespace, incr.key, body)
+    return DecodedRequestPayload(incr.namespace, incr.key, body)
 
 
 def _encode_counter(counter: Counter) -> bytes:
@@ -295,7 +299,7 @@ def _decode_counter(data: bytes, _incr: KvIncr) -> Counter:
     return counter
 
 
-def _decode_expire(payload: Payload, _value_bytes_max: int) -> KvExpire:
+def _decode_expire(payload: DecodedRequestPayload, _value_bytes_max: int) -> KvExpire:
     namespace, key, body, _, _ = payload
     reader = Reader(body)
     ttl_ms = reader.u64()
@@ -305,13 +309,13 @@ def _decode_expire(payload: Payload, _value_bytes_max: int) -> KvExpire:
     return KvExpire(namespace, key, check_ttl_ms(ttl_ms), cas, check_routing_key(routing_key), txn)
 
 
-def _encode_expire(expire: KvExpire) -> Payload:
+def _encode_expire(expire: KvExpire) -> DecodedRequestPayload:
     body = (
         u64(expire.ttl_ms),
         optional_u64(expire.cas),
         _transaction_fields(expire.routing_key, expire.txn),
     )
-    return Payload(expire.namespace, expire.key, b"".join(body))
+    return DecodedRequestPayload(expire.namespace, expire.key, b"".join(body))
 
 
 def _encode_done(_done: Done) -> bytes:
@@ -323,7 +327,7 @@ def _decode_done(data: bytes, _expire: KvExpire) -> Done:
     return Done()
 
 
-def _decode_exists(payload: Payload, _value_bytes_max: int) -> KvExists:
+def _decode_exists(payload: DecodedRequestPayload, _value_bytes_max: int) -> KvExists:
     namespace, key, body, _, _ = payload
     reader = Reader(body)
     routing_key, txn = reader.optional_b16(), reader.optional_u64()
@@ -332,9 +336,9 @@ def _decode_exists(payload: Payload, _value_bytes_max: int) -> KvExists:
     return KvExists(namespace, key, check_routing_key(routing_key), txn)
 
 
-def _encode_exists(exists: KvExists) -> Payload:
+def _encode_exists(exists: KvExists) -> DecodedRequestPayload:
     body = _transaction_fields(exists.routing_key, exists.txn)
-    return Payload(exists.namespace, exists.key, body)
+    return DecodedRequestPayload(exists.namespace, exists.key, body)
 
 
 def _encode_existence(result: Exists) -> bytes:

@@ -13,7 +13,7 @@ place           gone:u64 written:u64 since:u64 ?listed:b16
 from __future__ import annotations
 
 from flo.wire.codec.base import Codec
-from flo.wire.codec.payload import Payload
+from flo.wire.codec.payload import DecodedRequestPayload
 from flo.wire.fields import (
     Reader,
     b16,
@@ -38,14 +38,14 @@ from flo.wire.messages.kv_watch import (
 )
 
 
-def _decode_ttl(payload: Payload, _value_bytes_max: int) -> KvTtl:
+def _decode_ttl(payload: DecodedRequestPayload, _value_bytes_max: int) -> KvTtl:
     Reader(payload.value).finish()
     check_key(payload.namespace, payload.key)
     return KvTtl(payload.namespace, payload.key)
 
 
-def _encode_ttl(request: KvTtl) -> Payload:
-    return Payload(request.namespace, request.key, b"")
+def _encode_ttl(request: KvTtl) -> DecodedRequestPayload:
+    return DecodedRequestPayload(request.namespace, request.key, b"")
 
 
 def _encode_left(left: KvTtlLeft) -> bytes:
@@ -59,7 +59,7 @@ def _decode_left(data: bytes, _request: KvTtl) -> KvTtlLeft:
     return left
 
 
-def _decode_delete(payload: Payload, _value_bytes_max: int) -> KvDeletePrefix:
+def _decode_delete(payload: DecodedRequestPayload, _value_bytes_max: int) -> KvDeletePrefix:
     reader = Reader(payload.value)
     partition, prefix, after = reader.u16(), reader.b16(), reader.b16()
     reader.finish()
@@ -68,9 +68,9 @@ def _decode_delete(payload: Payload, _value_bytes_max: int) -> KvDeletePrefix:
     return KvDeletePrefix(partition, payload.namespace, prefix, after)
 
 
-def _encode_delete(request: KvDeletePrefix) -> Payload:
+def _encode_delete(request: KvDeletePrefix) -> DecodedRequestPayload:
     partition, namespace, prefix, after = request
-    return Payload(namespace, b"", u16(partition) + b16(prefix) + b16(after))
+    return DecodedRequestPayload(namespace, b"", u16(partition) + b16(prefix) + b16(after))
 
 
 def _encode_deleted(deleted: KvPrefixDeleted) -> bytes:
@@ -84,7 +84,7 @@ def _decode_deleted(data: bytes, _request: KvDeletePrefix) -> KvPrefixDeleted:
     return deleted
 
 
-def _decode_watch(payload: Payload, _value_bytes_max: int) -> KvWatch:
+def _decode_watch(payload: DecodedRequestPayload, _value_bytes_max: int) -> KvWatch:
     reader = Reader(payload.value)
     partition, prefix, exact, wait_ms = reader.u16(), reader.b16(), reader.flag(), reader.u32()
     place = _read_place(reader) if reader.flag() else None
@@ -95,12 +95,12 @@ def _decode_watch(payload: Payload, _value_bytes_max: int) -> KvWatch:
     return KvWatch(partition, payload.namespace, prefix, exact, place, check_wait_ms(wait_ms))
 
 
-def _encode_watch(request: KvWatch) -> Payload:
+def _encode_watch(request: KvWatch) -> DecodedRequestPayload:
     partition, namespace, prefix, exact, place, wait_ms = request
     value = u16(partition) + b16(prefix) + flag(exact) + u32(wait_ms) + flag(place is not None)
     if place is not None:
         value += _encode_place(place)
-    return Payload(namespace, b"", value)
+    return DecodedRequestPayload(namespace, b"", value)
 
 
 def _encode_changes(answer: KvChanges) -> bytes:

@@ -30,7 +30,7 @@ class Auth(NamedTuple):
         return "Auth(...)"
 
 
-class KeyCreate(NamedTuple):
+class AccessKeyCreate(NamedTuple):
     """Refused with CONDITION_FAILED if another key has the name."""
 
     name: bytes
@@ -44,32 +44,32 @@ class KeyCreate(NamedTuple):
     """An open cluster continues serving clients without a key."""
 
 
-class KeyRemove(NamedTuple):
+class AccessKeyRemove(NamedTuple):
     """Refused with NOT_FOUND unless the key exists, or was removed within the last hour."""
 
     name: bytes
 
 
-class KeyRequire(NamedTuple):
+class SetAuthRequired(NamedTuple):
     """Closes the cluster to clients without a key, or opens it."""
 
     is_required: bool
 
 
-class KeysChanged(NamedTuple):
+class AccessKeysChanged(NamedTuple):
     is_required: bool
     """Whether clients need a key now."""
     unconfirmed: tuple[int, ...] = ()
     """The nodes that have not said that the change is in force there."""
 
 
-class KeyList(NamedTuple):
+class AccessKeyList(NamedTuple):
     after: bytes = b""
     """A name; keys come in the order of their names."""
     limit: int = PAGE_MAX
 
 
-class KeyRow(NamedTuple):
+class AccessKeyRow(NamedTuple):
     name: bytes
     right: int
     scope: bytes
@@ -81,8 +81,8 @@ class KeyRow(NamedTuple):
     """The last use that a running node remembers; 0 for none."""
 
 
-class KeyPage(NamedTuple):
-    keys: tuple[KeyRow, ...]
+class AccessKeyPage(NamedTuple):
+    keys: tuple[AccessKeyRow, ...]
     more: bool
     is_required: bool
 
@@ -113,5 +113,7 @@ class AuditPage(NamedTuple):
     """None on the last page."""
 
 
-AccessBody: TypeAlias = Auth | KeyCreate | KeyRemove | KeyRequire | KeyList | AuditRead
-AccessResult: TypeAlias = KeysChanged | KeyPage | AuditPage
+AccessBody: TypeAlias = (
+    Auth | AccessKeyCreate | AccessKeyRemove | SetAuthRequired | AccessKeyList | AuditRead
+)
+AccessResult: TypeAlias = AccessKeysChanged | AccessKeyPage | AuditPage

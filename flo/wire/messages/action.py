@@ -40,7 +40,7 @@ class ActionInvoked(NamedTuple):
     run: bytes
 
 
-class ActionStatus(NamedTuple):
+class ActionStatusRequest(NamedTuple):
     namespace: bytes
     run: bytes
 
@@ -101,7 +101,7 @@ class ActionDelete(NamedTuple):
     action: bytes
 
 
-class ActionAwait(NamedTuple):
+class ActionTaskPoll(NamedTuple):
     """Leases one run of any of the actions."""
 
     namespace: bytes
@@ -123,7 +123,7 @@ class AssignedTask(NamedTuple):
     """The number of the task, which is not sent."""
 
 
-class ActionAwaitResult(NamedTuple):
+class ActionTaskPollResult(NamedTuple):
     assignment: AssignedTask | None = None
 
 
@@ -159,11 +159,11 @@ ActionReport: TypeAlias = ActionComplete | ActionFail | ActionTouch
 ActionBody: TypeAlias = (
     ActionRegister
     | ActionInvoke
-    | ActionStatus
+    | ActionStatusRequest
     | ActionList
     | ActionListRuns
     | ActionDelete
-    | ActionAwait
+    | ActionTaskPoll
     | ActionReport
 )
-ActionAnswer: TypeAlias = ActionInvoked | ActionRun | ActionPage | ActionRuns | ActionAwaitResult
+ActionAnswer: TypeAlias = ActionInvoked | ActionRun | ActionPage | ActionRuns | ActionTaskPollResult

@@ -9,13 +9,13 @@ from struct import Struct
 from typing import Final, NamedTuple, TypeAlias
 
 RECORD_HEAD: Final = Struct("<QII")
-"""Before the data of each entry in a `LogPiece`: its term, length and CRC-32."""
+"""Before the data of each entry in a `RaftLogChunk`: its term, length and CRC-32."""
 DIGEST_BYTES: Final = 16
 """Of a snapshot: BLAKE2b of its file."""
 EVERY_MS_MAX: Final = 366 * 86_400_000
 
 
-class BackupPlan(NamedTuple):
+class BackupSourcesRequest(NamedTuple):
     """Answered by `BackupSources`."""
 
 
@@ -40,7 +40,7 @@ class BackupSources(NamedTuple):
     """The asked node, and those that it is connected to."""
     at_ms: int
     every_ms: int
-    """Those of the last `BackupNote`."""
+    """Those of the last `BackupCompletedNotice`."""
     directories: tuple[tuple[int, int, bytes], ...]
     """Node, generation and incarnation of each data directory that the asked node knows. They
     tell clusters apart that have the same id, as they were founded with the same settings."""
@@ -52,7 +52,7 @@ class RestorePointCreate(NamedTuple):
 
     with_digests: bool = False
     """Each leader computes the digest of its state at the restore point, for
-    `RestorePointDigest`."""
+    `RestorePointDigestRequest`."""
 
 
 class RestorePointEntry(NamedTuple):
@@ -70,7 +70,7 @@ class RestorePointCreated(NamedTuple):
     marks: tuple[RestorePointEntry, ...]
 
 
-class RestorePointDigest(NamedTuple):
+class RestorePointDigestRequest(NamedTuple):
     """Refused with NOT_FOUND if the node has given the digest up."""
 
     node: int
@@ -124,12 +124,12 @@ class LogRead(NamedTuple):
     last: int
 
 
-class LogPiece(NamedTuple):
+class RaftLogChunk(NamedTuple):
     records: bytes
     """Empty if the replica does not know yet that `first` is committed."""
 
 
-class BackupNote(NamedTuple):
+class BackupCompletedNotice(NamedTuple):
     """Tells the cluster that a backup has the restore point of `at_ms`. Answered by `Done`."""
 
     at_ms: int
@@ -137,8 +137,13 @@ class BackupNote(NamedTuple):
     """When the next one is expected; 0 for never."""
 
 
-AtNode: TypeAlias = RestorePointDigest | SnapshotTake | SnapshotRead | LogRead
-BackupBody: TypeAlias = BackupPlan | RestorePointCreate | BackupNote | AtNode
+AtNode: TypeAlias = RestorePointDigestRequest | SnapshotTake | SnapshotRead | LogRead
+BackupBody: TypeAlias = BackupSourcesRequest | RestorePointCreate | BackupCompletedNotice | AtNode
 BackupResult: TypeAlias = (
-    BackupSources | RestorePointCreated | StateDigest | NewestSnapshot | SnapshotPiece | LogPiece
+    BackupSources
+    | RestorePointCreated
+    | StateDigest
+    | NewestSnapshot
+    | SnapshotPiece
+    | RaftLogChunk
 )

@@ -31,7 +31,7 @@ class ReplicasCompare(NamedTuple):
     """Both from the previous response; 0 to begin."""
 
 
-class ReplicaResult(NamedTuple):
+class ReplicaComparisonResult(NamedTuple):
     node: int
     status: bytes
     detail: bytes = b""
@@ -45,5 +45,5 @@ class ReplicasCompared(NamedTuple):
     rows: int = 0
     nbytes: int = 0
     """Both of one replica, so far."""
-    replicas: tuple[ReplicaResult, ...] = ()
+    replicas: tuple[ReplicaComparisonResult, ...] = ()
     """Empty unless it is `FINISHED`."""

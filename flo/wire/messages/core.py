@@ -53,7 +53,7 @@ from flo.wire.messages.redis import (
     RedisWrite,
 )
 from flo.wire.messages.run import RunBody, RunResult
-from flo.wire.messages.secret import SecretBytes, SecretOpen, SecretSeal
+from flo.wire.messages.secret import SecretBytes, SecretDecrypt, SecretEncrypt
 from flo.wire.messages.stream import StreamBody, StreamResult
 from flo.wire.messages.usage import UsageBody, UsageResult
 from flo.wire.messages.worker import WorkerBody, WorkerPage, WorkerState
@@ -345,8 +345,8 @@ Body: TypeAlias = (
     | ActionBody
     | WorkerBody
     | WorkflowBody
-    | SecretSeal
-    | SecretOpen
+    | SecretEncrypt
+    | SecretDecrypt
     | AccessBody
     | BackupBody
     | MemberBody

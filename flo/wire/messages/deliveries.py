@@ -8,10 +8,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from flo.wire.messages.action import (
-    ActionAwait,
-    ActionAwaitResult,
     ActionComplete,
     ActionFail,
+    ActionTaskPoll,
+    ActionTaskPollResult,
     ActionTouch,
 )
 from flo.wire.messages.engine import EngineTaskPoll, EngineTasks
@@ -24,16 +24,16 @@ from flo.wire.messages.group import (
     GroupRead,
     GroupSettle,
     GroupTouch,
-    SettledRecord,
+    RecordOutcomeReport,
 )
 from flo.wire.messages.queue import (
+    MessageOutcomeReport,
     QueueAck,
     QueueDequeue,
     QueueMessages,
     QueueNack,
     QueueSettle,
     QueueTouch,
-    SettledMessage,
 )
 from flo.wire.messages.run import Lease, LeasedTasks, RunTaskPoll, RunTouch
 from flo.wire.messages.run_ids import parse_id, slot_of_id
@@ -42,10 +42,10 @@ from flo.wire.tuples import build
 
 if TYPE_CHECKING:
     from flo.wire.messages.core import Body, Result
-    from flo.wire.messages.outcomes import Outcome
+    from flo.wire.messages.outcomes import DeliveryOutcome
 
 TAKES: Final = frozenset(
-    (QueueDequeue, GroupRead, GroupClaim, RunTaskPoll, ActionAwait, EngineTaskPoll)
+    (QueueDequeue, GroupRead, GroupClaim, RunTaskPoll, ActionTaskPoll, EngineTaskPoll)
 )
 """Requests that lease messages, records or runs."""
 
@@ -56,7 +56,7 @@ REPORTS: Final = frozenset((*_OF_MESSAGES, ActionComplete, ActionFail, ActionTou
 Settle: TypeAlias = QueueSettle | GroupSettle | RunTouch
 
 
-def report(request: Body, answer: object, outcome: Outcome) -> Settle | None:
+def report(request: Body, answer: object, outcome: DeliveryOutcome) -> Settle | None:
     """Reports one outcome for everything that `answer` delivers.
 
     None if it delivers nothing, or without tokens, as a partition below level 5 does: then only the
@@ -66,7 +66,7 @@ def report(request: Body, answer: object, outcome: Outcome) -> Settle | None:
         if not isinstance(answer, QueueMessages):
             return None
         messages = tuple(
-            build(SettledMessage, (message.sequence, message.token, outcome, None))
+            build(MessageOutcomeReport, (message.sequence, message.token, outcome, None))
             for message in answer.messages
             if message.token
         )
@@ -75,18 +75,18 @@ def report(request: Body, answer: object, outcome: Outcome) -> Settle | None:
         )
     if isinstance(request, (GroupRead, GroupClaim)):
         return _of_records(request, answer, outcome)
-    if isinstance(request, (RunTaskPoll, ActionAwait, EngineTaskPoll)):
+    if isinstance(request, (RunTaskPoll, ActionTaskPoll, EngineTaskPoll)):
         return _release(request, answer)
     return None
 
 
 def _of_records(
-    request: GroupRead | GroupClaim, answer: object, outcome: Outcome
+    request: GroupRead | GroupClaim, answer: object, outcome: DeliveryOutcome
 ) -> GroupSettle | None:
     if not isinstance(answer, (Records, Claimed)):
         return None
     records = tuple(
-        build(SettledRecord, (record.id, record.token, outcome, None))
+        build(RecordOutcomeReport, (record.id, record.token, outcome, None))
         for record in answer.records
         if record.token
     )
@@ -97,14 +97,14 @@ def _of_records(
 
 
 def _release(
-    request: RunTaskPoll | ActionAwait | EngineTaskPoll, answer: object
+    request: RunTaskPoll | ActionTaskPoll | EngineTaskPoll, answer: object
 ) -> RunTouch | None:
     leases: tuple[Lease, ...] = ()
     if isinstance(answer, LeasedTasks):
         leases = tuple(Lease(task.run, task.task) for task in answer.tasks)
     elif isinstance(answer, EngineTasks):
         leases = tuple(Lease(each.task.run, each.task.task) for each in answer.tasks)
-    elif isinstance(answer, ActionAwaitResult) and answer.assignment is not None:
+    elif isinstance(answer, ActionTaskPollResult) and answer.assignment is not None:
         run = parse_id(answer.assignment.run.decode(errors="replace"))
         leases = () if run is None else (Lease(run, answer.assignment.task),)
     if not leases:
@@ -122,7 +122,7 @@ def delivers(answer: object) -> bool:
         return bool(answer.records)
     if isinstance(answer, (LeasedTasks, EngineTasks)):
         return bool(answer.tasks)
-    return isinstance(answer, ActionAwaitResult) and answer.assignment is not None
+    return isinstance(answer, ActionTaskPollResult) and answer.assignment is not None
 
 
 def without_deliveries(answer: object) -> Result:
@@ -135,6 +135,6 @@ def without_deliveries(answer: object) -> Result:
         return LeasedTasks(())
     if isinstance(answer, EngineTasks):
         return EngineTasks(())
-    if isinstance(answer, ActionAwaitResult):
-        return ActionAwaitResult()
+    if isinstance(answer, ActionTaskPollResult):
+        return ActionTaskPollResult()
     return Records(())

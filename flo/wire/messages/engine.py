@@ -7,20 +7,20 @@ from __future__ import annotations
 
 from typing import NamedTuple, TypeAlias
 
-from flo.wire.messages.run import ExpectedVersion, Note, Post, Task  # noqa: TC001  (mypyc needs them)
-from flo.wire.messages.run_rules import Rules, Settings
+from flo.wire.messages.run import ExpectedVersion, Post, RunHistoryEntry, Task  # noqa: TC001  (mypyc needs them)
+from flo.wire.messages.run_rules import FunctionRunSettings, RunSchedulingRules
 
 
-class FunctionRule(NamedTuple):
+class FunctionDefineWithRules(NamedTuple):
     """A `FunctionDefine` with rules; that one replaces them with none. It can be posted."""
 
     namespace: bytes
     slot: int
     function: bytes
     mode: int = 0
-    settings: Settings = Settings()
+    settings: FunctionRunSettings = FunctionRunSettings()
     about: bytes = b""
-    rules: Rules = Rules()
+    rules: RunSchedulingRules = RunSchedulingRules()
 
 
 class EngineTaskPoll(NamedTuple):
@@ -44,7 +44,7 @@ class EngineTasks(NamedTuple):
     tasks: tuple[EngineTask, ...]
 
 
-class RunNotes(NamedTuple):
+class RunHistoryRead(NamedTuple):
     """Reads the notes of a run, oldest first. They are numbered from 0."""
 
     namespace: bytes
@@ -53,15 +53,15 @@ class RunNotes(NamedTuple):
     limit: int = 100
 
 
-class NotePage(NamedTuple):
+class RunHistoryPage(NamedTuple):
     first: int
     """The number of the first note here: higher than asked if the older ones are gone."""
-    notes: tuple[Note, ...]
+    notes: tuple[RunHistoryEntry, ...]
     """Their numbers have no gap, so the next page begins at `first + len(notes)`."""
     more: bool
 
 
-class EventPaths(NamedTuple):
+class EventMatchPathsRequest(NamedTuple):
     """Asks by which paths the runs of one partition match these events."""
 
     namespace: bytes
@@ -83,7 +83,7 @@ class EventPathValue(NamedTuple):
     position: bytes
 
 
-class EventListeners(NamedTuple):
+class EventListenersRequest(NamedTuple):
     """Asks who listens in one partition, and began to before the position of a match."""
 
     namespace: bytes
@@ -120,7 +120,7 @@ class RunDeliverEvent(NamedTuple):
     data: bytes
 
 
-class SystemRead(NamedTuple):
+class SystemKeysRead(NamedTuple):
     """Reads the system keys of one partition that begin with `prefix`, in order.
 
     With `wait_ms` it waits until the page's `digest` differs from `seen`. It is woken by a change
@@ -136,28 +136,28 @@ class SystemRead(NamedTuple):
     wait_ms: int = 0
 
 
-class SystemRow(NamedTuple):
+class SystemKeyRow(NamedTuple):
     key: bytes
     value: bytes
     version: int
 
 
-class SystemRows(NamedTuple):
+class SystemKeyPage(NamedTuple):
     digest: int | None
     """None if it is still `seen`."""
-    rows: tuple[SystemRow, ...] = ()
+    rows: tuple[SystemKeyRow, ...] = ()
     more: bool = False
 
 
-class SystemChange(NamedTuple):
+class SystemKeyChange(NamedTuple):
     key: bytes
     value: bytes | None
     """None deletes the key."""
     ttl_ms: int = 0
 
 
-class SystemCommit(NamedTuple):
-    """A `Commit` of system keys, which live where `slot` says.
+class SystemKeysCommit(NamedTuple):
+    """A `KvCommitWithOutbox` of system keys, which live where `slot` says.
 
     The `commit_index` of its `TxnCommitted` is their new version. Refused with CAS_MISMATCH.
     """
@@ -165,10 +165,14 @@ class SystemCommit(NamedTuple):
     namespace: bytes
     slot: int
     expected: tuple[ExpectedVersion, ...] = ()
-    writes: tuple[SystemChange, ...] = ()
+    writes: tuple[SystemKeyChange, ...] = ()
     posts: tuple[Post, ...] = ()
 
 
-_Writes: TypeAlias = FunctionRule | EngineTaskPoll | RunDeliverEvent | SystemCommit
-EngineBody: TypeAlias = _Writes | RunNotes | EventPaths | EventListeners | SystemRead
-EngineResult: TypeAlias = EngineTasks | NotePage | EventMatchPaths | EventListenerPage | SystemRows
+_Writes: TypeAlias = FunctionDefineWithRules | EngineTaskPoll | RunDeliverEvent | SystemKeysCommit
+EngineBody: TypeAlias = (
+    _Writes | RunHistoryRead | EventMatchPathsRequest | EventListenersRequest | SystemKeysRead
+)
+EngineResult: TypeAlias = (
+    EngineTasks | RunHistoryPage | EventMatchPaths | EventListenerPage | SystemKeyPage
+)

@@ -44,7 +44,7 @@ from struct import Struct
 from typing import NamedTuple, TypeAlias, cast
 
 
-class RowKind(IntEnum):
+class ExportRowKind(IntEnum):
     """The kind of object in a row."""
 
     VERSION = 1
@@ -71,12 +71,16 @@ class RowKind(IntEnum):
     ELEMENT = 22
 
 
-RUN_KINDS = frozenset((*range(RowKind.FUNCTION, RowKind.POSTS + 1), int(RowKind.SYSTEM)))
+RUN_KINDS = frozenset(
+    (*range(ExportRowKind.FUNCTION, ExportRowKind.POSTS + 1), int(ExportRowKind.SYSTEM))
+)
 """Those that `export_runs` describes."""
 
-TYPE_KINDS = frozenset((int(RowKind.FIELD), int(RowKind.SET_MEMBER), int(RowKind.ELEMENT)))
+TYPE_KINDS = frozenset(
+    (int(ExportRowKind.FIELD), int(ExportRowKind.SET_MEMBER), int(ExportRowKind.ELEMENT))
+)
 """Those that came with 0.10.0."""
-ELEMENT_KINDS = TYPE_KINDS | {int(RowKind.MEMBER)}
+ELEMENT_KINDS = TYPE_KINDS | {int(ExportRowKind.MEMBER)}
 """Those that stand for one element of a key."""
 
 POSITION = Struct(">?q")
@@ -98,34 +102,41 @@ Place: TypeAlias = "tuple[Field, ...]"
 """The first fields of a row; empty for the start."""
 
 PLACE_FIELDS: dict[int, int] = {
-    RowKind.VERSION: 4,
-    RowKind.KEY: 3,
-    RowKind.QUEUE: 3,
-    RowKind.MESSAGE: 4,
-    RowKind.DEDUP: 4,
-    RowKind.STREAM: 3,
-    RowKind.RECORD: 4,
-    RowKind.GROUP: 4,
-    RowKind.CONSUMER: 5,
-    RowKind.PENDING: 5,
-    RowKind.FUNCTION: 3,
-    RowKind.RUN: 6,
-    RowKind.POSTS: 1,
+    ExportRowKind.VERSION: 4,
+    ExportRowKind.KEY: 3,
+    ExportRowKind.QUEUE: 3,
+    ExportRowKind.MESSAGE: 4,
+    ExportRowKind.DEDUP: 4,
+    ExportRowKind.STREAM: 3,
+    ExportRowKind.RECORD: 4,
+    ExportRowKind.GROUP: 4,
+    ExportRowKind.CONSUMER: 5,
+    ExportRowKind.PENDING: 5,
+    ExportRowKind.FUNCTION: 3,
+    ExportRowKind.RUN: 6,
+    ExportRowKind.POSTS: 1,
     **dict.fromkeys(ELEMENT_KINDS, 4),
-    RowKind.SYSTEM: 3,
+    ExportRowKind.SYSTEM: 3,
 }
 """Number of fields in the place of each kind."""
 
 KEYS, QUEUES, STREAMS, FUNCTIONS, SYSTEM, RUNS = range(6)
 SECTIONS: dict[int, int] = {
-    **dict.fromkeys((RowKind.VERSION, RowKind.KEY, *ELEMENT_KINDS), KEYS),
-    **dict.fromkeys((RowKind.QUEUE, RowKind.MESSAGE, RowKind.DEDUP), QUEUES),
+    **dict.fromkeys((ExportRowKind.VERSION, ExportRowKind.KEY, *ELEMENT_KINDS), KEYS),
+    **dict.fromkeys((ExportRowKind.QUEUE, ExportRowKind.MESSAGE, ExportRowKind.DEDUP), QUEUES),
     **dict.fromkeys(
-        (RowKind.STREAM, RowKind.RECORD, RowKind.GROUP, RowKind.CONSUMER, RowKind.PENDING), STREAMS
+        (
+            ExportRowKind.STREAM,
+            ExportRowKind.RECORD,
+            ExportRowKind.GROUP,
+            ExportRowKind.CONSUMER,
+            ExportRowKind.PENDING,
+        ),
+        STREAMS,
     ),
-    RowKind.FUNCTION: FUNCTIONS,
-    RowKind.SYSTEM: SYSTEM,
-    **dict.fromkeys(range(RowKind.RUN, RowKind.RUN_INPUT + 1), RUNS),
+    ExportRowKind.FUNCTION: FUNCTIONS,
+    ExportRowKind.SYSTEM: SYSTEM,
+    **dict.fromkeys(range(ExportRowKind.RUN, ExportRowKind.RUN_INPUT + 1), RUNS),
 }
 """The sections come in this order; in each, names in byte order."""
 
@@ -155,10 +166,10 @@ def _is_header(text: bytes) -> bool:
 
 def needs_types(row: Row) -> bool:
     """Whether releases before 0.10.0 would lose the row or a part of it."""
-    if row[0] == RowKind.RECORD:
+    if row[0] == ExportRowKind.RECORD:
         headers = cast("tuple[tuple[bytes, bytes], ...]", row[6])
         return not all(_is_header(text) for pair in headers for text in pair)
-    return row[0] in TYPE_KINDS or (row[0] == RowKind.STREAM and len(row) > _STREAM_FIELDS)
+    return row[0] in TYPE_KINDS or (row[0] == ExportRowKind.STREAM and len(row) > _STREAM_FIELDS)
 
 
 class ExportRead(NamedTuple):

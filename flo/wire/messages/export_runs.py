@@ -1,7 +1,7 @@
 """The rows of functions and runs in exports and imports.
 
-    FUNCTION      namespace, function | 1: spread, 1: deleted, revision, the `Settings`, about
-                  [the `Rules`]
+    FUNCTION      namespace, function | 1: spread, 1: deleted, revision, the `FunctionRunSettings`,
+                  about [the `RunSchedulingRules`]
     SYSTEM        namespace, a system key of the engine | expires_at_ms or 0, value
 
 A run may be larger than a frame, so it travels in parts. Each begins with its kind, the namespace,
@@ -23,7 +23,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from flo.wire import run_terms as terms
-from flo.wire.messages.export import RowKind
+from flo.wire.messages.export import ExportRowKind
 from flo.wire.messages.run_edits import EDITED
 from flo.wire.messages.run_rules import FIRST_RULES
 from flo.wire.run_terms import RunState, StepKind, StepStatus
@@ -31,8 +31,8 @@ from flo.wire.run_terms import RunState, StepKind, StepStatus
 if TYPE_CHECKING:
     from flo.wire.messages.export import Place
 
-BEFORE_FUNCTIONS: Final[Place] = (int(RowKind.FUNCTION), b"", b"")
-OF_POSTS: Final[Place] = (int(RowKind.POSTS),)
+BEFORE_FUNCTIONS: Final[Place] = (int(ExportRowKind.FUNCTION), b"", b"")
+OF_POSTS: Final[Place] = (int(ExportRowKind.POSTS),)
 """Asks for one row: 1 if the partition's level allows runs, and the numbers of its oldest and its
 newest undelivered post, or 0."""
 LAST_PART: Final = b"\xff"
@@ -53,22 +53,22 @@ BYTES_MAX: Final[int] = 2 * terms.RUN_BYTES_MAX
 
 def needs_engine(row: tuple[Any, ...], number: int = 0) -> bool:
     """Whether only releases from 0.7.0 on know a row; `number` is that of a run's part."""
-    if row[0] == RowKind.FUNCTION:
+    if row[0] == ExportRowKind.FUNCTION:
         return len(row) > RULES_AT
-    is_event = row[0] == RowKind.RUN_STEP and row[7] == StepKind.EVENT
-    return bool(row[0] == RowKind.SYSTEM or is_event or number > _PARTS_MAX_BEFORE)
+    is_event = row[0] == ExportRowKind.RUN_STEP and row[7] == StepKind.EVENT
+    return bool(row[0] == ExportRowKind.SYSTEM or is_event or number > _PARTS_MAX_BEFORE)
 
 
 def needs_history(row: tuple[Any, ...]) -> bool:
     """Whether only releases from 0.9.0 on know a row."""
-    if row[0] == RowKind.RUN_NOTE:
+    if row[0] == ExportRowKind.RUN_NOTE:
         return bool(row[5] == EDITED or len(row[6]) > terms.TEXT_BYTES_MAX)
-    return bool(row[0] == RowKind.FUNCTION and len(row) > RULES_AT + FIRST_RULES)
+    return bool(row[0] == ExportRowKind.FUNCTION and len(row) > RULES_AT + FIRST_RULES)
 
 
 def needs_origins(row: tuple[Any, ...]) -> bool:
     """Whether a row has fields of level 16. The exports of earlier clients leave them out."""
-    return bool(row[0] == RowKind.RUN_INPUT and len(row) > 6)
+    return bool(row[0] == ExportRowKind.RUN_INPUT and len(row) > 6)
 
 
 class RunHeader(NamedTuple):
@@ -121,7 +121,7 @@ class StoredStep(NamedTuple):
     pooled: int
 
 
-class WholeRun:
+class AssembledExportedRun:
     """The parts of one run, put together."""
 
     def __init__(self, parts: list[tuple[Any, ...]]) -> None:
@@ -132,11 +132,11 @@ class WholeRun:
         self.seq: int = first[3]
         self.id: bytes = first[4]
         self.head = RunHeader(*first[5:])
-        self.messages = [part[5:] for part in parts if part[0] == RowKind.RUN_MESSAGE]
-        self.notes = [part[5:] for part in parts if part[0] == RowKind.RUN_NOTE][
+        self.messages = [part[5:] for part in parts if part[0] == ExportRowKind.RUN_MESSAGE]
+        self.notes = [part[5:] for part in parts if part[0] == ExportRowKind.RUN_NOTE][
             -terms.HISTORY_MAX :
         ]
-        self.steps = [StoredStep(*part[5:]) for part in parts if part[0] == RowKind.RUN_STEP]
+        self.steps = [StoredStep(*part[5:]) for part in parts if part[0] == ExportRowKind.RUN_STEP]
         self.input: bytes = parts[-1][5]
         self.origin: tuple[Any, ...] = parts[-1][6:9]
         """Key, headers and scheduled time; or nothing."""

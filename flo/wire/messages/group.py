@@ -9,7 +9,7 @@ from __future__ import annotations
 from enum import IntEnum
 from typing import NamedTuple, TypeAlias
 
-from flo.wire.messages.outcomes import Outcome, RetryBackoff, SettleResult
+from flo.wire.messages.outcomes import DeliveryOutcome, RetryBackoff, SettleResult
 from flo.wire.messages.stream import READ_LIMIT_DEFAULT, StreamId, StreamRecord
 
 
@@ -140,7 +140,7 @@ class GroupTouch(NamedTuple):
     extend_ms: int | None = None
 
 
-class SettledRecord(NamedTuple):
+class RecordOutcomeReport(NamedTuple):
     """What a consumer reports about one record.
 
     `token` is that of the delivery, or 0 for whichever there is now. `ms` is for the outcomes that
@@ -149,7 +149,7 @@ class SettledRecord(NamedTuple):
 
     id: StreamId
     token: int
-    outcome: Outcome
+    outcome: DeliveryOutcome
     ms: int | None = None
 
 
@@ -164,7 +164,7 @@ class GroupSettle(NamedTuple):
     stream: bytes
     group: bytes
     consumer: bytes
-    items: tuple[SettledRecord, ...]
+    items: tuple[RecordOutcomeReport, ...]
 
 
 class GroupSetRetries(NamedTuple):

@@ -45,7 +45,7 @@ class MembersChange(NamedTuple):
     is_dry: bool = False
 
 
-class PlanStep(NamedTuple):
+class PartitionPlacementChange(NamedTuple):
     """A partition whose plan changes. Voters come with the preferred leader first."""
 
     partition: int
@@ -58,7 +58,7 @@ class PlanStep(NamedTuple):
 class MembersChanged(NamedTuple):
     is_changed: bool
     """False if the cluster was meant to look like that already."""
-    steps: tuple[PlanStep, ...]
+    steps: tuple[PartitionPlacementChange, ...]
     notes: tuple[str, ...]
     """Consequences that an operator may not expect."""
 
@@ -80,7 +80,7 @@ class MembersState(NamedTuple):
     is_current: bool
     """Whether the control partition has confirmed that there is no later plan."""
     nodes: tuple[MemberRow, ...]
-    moving: tuple[PlanStep, ...]
+    moving: tuple[PartitionPlacementChange, ...]
     """The partitions that have not reached the plan."""
     leaders: tuple[int, ...]
     """The preferred leader of each partition."""
@@ -104,7 +104,7 @@ class NodeCompact(NamedTuple):
     """It begins to compact its states, unless it is doing so."""
 
 
-class NodeSpace(NamedTuple):
+class NodeDiskUsage(NamedTuple):
     disk_bytes: int
     """Of states and snapshots."""
     live_bytes: int
@@ -132,7 +132,9 @@ class FreezeState(NamedTuple):
 
 
 MemberBody: TypeAlias = MembersChange | MembersRead | NodeCompact | ClusterFreeze | ReplicasCompare
-MemberResult: TypeAlias = MembersChanged | MembersState | NodeSpace | FreezeState | ReplicasCompared
+MemberResult: TypeAlias = (
+    MembersChanged | MembersState | NodeDiskUsage | FreezeState | ReplicasCompared
+)
 
 
 def zone_problem(zone: str) -> str | None:

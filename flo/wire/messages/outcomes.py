@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from flo.wire.messages.core import Body
 
 
-class Outcome(IntEnum):
+class DeliveryOutcome(IntEnum):
     """What becomes of a delivered message or record."""
 
     DONE = 0
@@ -32,7 +32,7 @@ class Outcome(IntEnum):
     """Its lease ends after the time that is given, from now."""
 
 
-_OUTCOMES: Final[tuple[Outcome, ...]] = tuple(Outcome)
+_OUTCOMES: Final[tuple[DeliveryOutcome, ...]] = tuple(DeliveryOutcome)
 
 
 class RetryBackoff(NamedTuple):
@@ -49,7 +49,7 @@ class SettleResult(NamedTuple):
     lost: tuple[int, ...] = ()
 
 
-def check_outcome(outcome: int) -> Outcome:
+def check_outcome(outcome: int) -> DeliveryOutcome:
     if not 0 <= outcome < len(_OUTCOMES):
         check_range("outcome", outcome, least=0, most=len(_OUTCOMES) - 1)
     return _OUTCOMES[outcome]

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import NamedTuple, TypeAlias
 
-from flo.wire.messages.outcomes import Outcome, RetryBackoff, SettleResult
+from flo.wire.messages.outcomes import DeliveryOutcome, RetryBackoff, SettleResult
 
 DELIVERY_LEASE = 0
 """Messages are leased, and delivered again unless they are acknowledged in time."""
@@ -102,7 +102,7 @@ class QueueTouch(NamedTuple):
     extend_ms: int | None = None
 
 
-class SettledMessage(NamedTuple):
+class MessageOutcomeReport(NamedTuple):
     """What a consumer reports about one message.
 
     `token` is that of the delivery, or 0 for whichever there is now. `ms` is for the outcomes that
@@ -111,7 +111,7 @@ class SettledMessage(NamedTuple):
 
     sequence: int
     token: int
-    outcome: Outcome
+    outcome: DeliveryOutcome
     ms: int | None = None
 
 
@@ -124,7 +124,7 @@ class QueueSettle(NamedTuple):
 
     namespace: bytes
     queue: bytes
-    items: tuple[SettledMessage, ...]
+    items: tuple[MessageOutcomeReport, ...]
 
 
 class QueueSetRetries(NamedTuple):
@@ -151,7 +151,7 @@ class QueueDlqRequeue(NamedTuple):
     sequences: tuple[int, ...]
 
 
-class QueueDlqRequeueAfter(NamedTuple):
+class QueueDlqRequeueDelayed(NamedTuple):
     """Returns dead letters to their queue after a delay, with a delivery count of 0: all, or those
     with these sequence numbers. The response tells how many."""
 
@@ -258,7 +258,7 @@ class QueueMessages(NamedTuple):
     messages: tuple[QueueMessage, ...]
 
 
-class Purged(NamedTuple):
+class QueuePurgeResult(NamedTuple):
     """How many messages were removed from where they were."""
 
     removed: int
@@ -294,7 +294,7 @@ QueueBody: TypeAlias = (
     | QueueSetRetries
     | QueueDlqList
     | QueueDlqRequeue
-    | QueueDlqRequeueAfter
+    | QueueDlqRequeueDelayed
     | QueueDlqPurge
     | QueuePurge
     | QueueDelete
@@ -304,5 +304,11 @@ QueueBody: TypeAlias = (
 )
 
 QueueResult: TypeAlias = (
-    Enqueued | EnqueuedBatch | SettleResult | QueueMessages | Purged | QueueSummary | QueueListing
+    Enqueued
+    | EnqueuedBatch
+    | SettleResult
+    | QueueMessages
+    | QueuePurgeResult
+    | QueueSummary
+    | QueueListing
 )

@@ -9,27 +9,28 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple, TypeAlias
 
-from flo.wire.messages.run_rules import Rules
-from flo.wire.messages.run_rules import Settings as Settings
+from flo.wire.messages.run_rules import FunctionRunSettings as FunctionRunSettings
+from flo.wire.messages.run_rules import RunSchedulingRules
 from flo.wire.run_terms import DEFAULT_PRIORITY
 
 Post: TypeAlias = tuple[object, ...]
 """A request that is carried out exactly once, without a response: `KvPut`, `KvDelete` and `KvIncr`
-without conditions, `QueueEnqueue`, `StreamAppend`, `RunStart`, `RunSend`, `RunControl`,
-`RunDeliverEvent` or `FunctionRule`."""
+without conditions, `QueueEnqueue`, `StreamAppend`, `RunStart`, `RunSendSignal`, `RunControl`,
+`RunDeliverEvent` or `FunctionDefineWithRules`."""
 
 Headers: TypeAlias = tuple[tuple[bytes, bytes], ...]
 """Names and values, as UTF-8 text, that go from the starter of a run to its workers."""
 
 
 class FunctionDefine(NamedTuple):
-    """Answered by `FunctionPage` with the present definition; without one after `Define.DELETE`."""
+    """Answered by `FunctionPage` with the present definition; without one after
+    `FunctionDefineMode.DELETE`."""
 
     namespace: bytes
     slot: int
     function: bytes
     mode: int = 0
-    settings: Settings = Settings()
+    settings: FunctionRunSettings = FunctionRunSettings()
     about: bytes = b""
     """A JSON object. The state machine reads only `keep_failed_ms` and `lost_leases_max`."""
 
@@ -50,13 +51,13 @@ class FunctionInfo(NamedTuple):
     """How often it was defined."""
     deleted: bool
     """It is listed only because it has runs."""
-    settings: Settings
+    settings: FunctionRunSettings
     about: bytes
     counts: tuple[int, ...]
     """Its runs by `RunState`."""
     wanted_version: int
     """The highest version among its ready runs."""
-    rules: Rules = Rules()
+    rules: RunSchedulingRules = RunSchedulingRules()
 
 
 class FunctionPage(NamedTuple):
@@ -188,7 +189,7 @@ class NewStep(NamedTuple):
     """If this wait ends as `DONE`, it only counts towards `least`, and does not wake the run."""
 
 
-class Note(NamedTuple):
+class RunHistoryEntry(NamedTuple):
     """A line of a run's history. The server writes the kinds `failed`, `lost`, `cancelled`,
     `paused`, `resumed`, `retried`, `continued`, `patched`, `edited` and `blocked`."""
 
@@ -197,7 +198,7 @@ class Note(NamedTuple):
     at_ms: int = 0
 
 
-class RunReport(NamedTuple):
+class RunTaskReport(NamedTuple):
     """What a task has done, and what comes next; refused with STALE_REPORT if the task is over.
 
     `number` counts the reports of the task from 1; a repeated one is answered and does nothing.
@@ -222,7 +223,7 @@ class RunReport(NamedTuple):
     """Numbers of earlier waits whose end the code will not use; closed before `steps` are added.
     A message that one has taken goes to the next wait. Other ended waits stay as they are."""
     memo: bytes | None = None
-    notes: tuple[Note, ...] = ()
+    notes: tuple[RunHistoryEntry, ...] = ()
     posts: tuple[Post, ...] = ()
 
 
@@ -259,7 +260,7 @@ class RunTouchResult(NamedTuple):
     """For each lease 0, STALE_REPORT or NOT_FOUND."""
 
 
-class RunSend(NamedTuple):
+class RunSendSignal(NamedTuple):
     """Ends the first open wait for `name`, or is kept for the next one. Answered by
     `RunReportResult`; refused with CONDITION_FAILED if the run has ended."""
 
@@ -270,7 +271,8 @@ class RunSend(NamedTuple):
 
 
 class RunControl(NamedTuple):
-    """Gives an `Order`; refused with CONDITION_FAILED in a state that does not allow it."""
+    """Gives an `RunControlAction`; refused with CONDITION_FAILED in a state that does not allow
+    it."""
 
     namespace: bytes
     run: bytes
@@ -340,8 +342,8 @@ class RunDetails(NamedTuple):
     input: bytes = b""
     labels: tuple[bytes, ...] = ()
     parent: bytes = b""
-    notes: tuple[Note, ...] = ()
-    """The latest ones, with edits cut; `RunNotes` reads all."""
+    notes: tuple[RunHistoryEntry, ...] = ()
+    """The latest ones, with edits cut; `RunHistoryRead` reads all."""
     memo: bytes = b""
     headers: Headers = ()
     scheduled_ms: int = 0
@@ -355,7 +357,7 @@ class RunAwait(NamedTuple):
     wait_ms: int = 0
 
 
-class RunEnd(NamedTuple):
+class RunAwaitResult(NamedTuple):
     state: int | None
     """None if the run has not ended."""
     output: bytes = b""
@@ -401,7 +403,7 @@ class ExpectedVersion(NamedTuple):
     version: int
 
 
-class Commit(NamedTuple):
+class KvCommitWithOutbox(NamedTuple):
     """Makes changes of one partition's keys and posts, all or none; answered by `TxnCommitted`."""
 
     namespace: bytes
@@ -412,7 +414,7 @@ class Commit(NamedTuple):
     posts: tuple[Post, ...] = ()
 
 
-class TxnCommitPosts(NamedTuple):
+class TxnCommitWithOutbox(NamedTuple):
     """Commits an open transaction together with posts; answered by `TxnCommitted`."""
 
     namespace: bytes
@@ -420,8 +422,10 @@ class TxnCommitPosts(NamedTuple):
     posts: tuple[Post, ...]
 
 
-_OfWorkers: TypeAlias = FunctionDefine | RunTaskPoll | RunReport | RunTouch
-_OfCallers: TypeAlias = RunStart | RunSend | RunControl | Commit | TxnCommitPosts
+_OfWorkers: TypeAlias = FunctionDefine | RunTaskPoll | RunTaskReport | RunTouch
+_OfCallers: TypeAlias = (
+    RunStart | RunSendSignal | RunControl | KvCommitWithOutbox | TxnCommitWithOutbox
+)
 _Reads: TypeAlias = FunctionList | RunGet | RunAwait | RunList
 RunBody: TypeAlias = _OfWorkers | _OfCallers | _Reads
 RunResult: TypeAlias = (
@@ -432,6 +436,6 @@ RunResult: TypeAlias = (
     | RunTouchResult
     | RunControlResult
     | RunDetails
-    | RunEnd
+    | RunAwaitResult
     | RunPage
 )

@@ -1,4 +1,5 @@
-"""The forms of `Order.EDIT` and of the note that it leaves. They are stored, so they never change.
+"""The forms of `RunControlAction.EDIT` and of the note that it leaves. They are stored, so they
+never change.
 
     the order    head, "\\n", the new output
     the note     "<step> <former status> <former ended_ms>", "\\n", head, "\\n", former output

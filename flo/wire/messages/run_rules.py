@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 FIRST_RULES: Final = 9
-"""The number of fields that `Rules` has below level 11."""
+"""The number of fields that `RunSchedulingRules` has below level 11."""
 
 
-class Settings(NamedTuple):
+class FunctionRunSettings(NamedTuple):
     """The rules for the runs of a function. Where a time is a limit, 0 is none."""
 
     attempts: int = 3
@@ -26,14 +26,14 @@ class Settings(NamedTuple):
     """New steps do not reset the count of failures."""
 
 
-class CancelOn(NamedTuple):
+class CancelOnEventRule(NamedTuple):
     """An event that cancels a run. With a path, its data must have there what the input has."""
 
     event: bytes
     path: bytes = b""
 
 
-class Rules(NamedTuple):
+class RunSchedulingRules(NamedTuple):
     """Who serves the runs of a function, and when they may begin. A path is names with dots.
 
     A new run passes its delay, the debounce, the throttle and the limit of concurrency in this
@@ -56,7 +56,7 @@ class Rules(NamedTuple):
     """How long such a series of runs waits in all; 0 for no limit."""
     throttle_ms: int = 0
     """The least time between the beginnings of two runs of a lane."""
-    cancel_on: tuple[CancelOn, ...] = ()
+    cancel_on: tuple[CancelOnEventRule, ...] = ()
     release_paused: bool = False
     """A paused run frees its place in its lane, and asks for another one when it is resumed."""
     sticky_ms: int = 0
@@ -67,7 +67,7 @@ class Rules(NamedTuple):
         return bool(self.concurrency or self.debounce_ms or self.throttle_ms)
 
 
-def row_of_rules(rules: Rules) -> tuple[object, ...]:
+def row_of_rules(rules: RunSchedulingRules) -> tuple[object, ...]:
     """Rules as they are sent and stored: in the form of earlier releases, if that says all."""
     first = (*rules[: FIRST_RULES - 1], tuple([each[:] for each in rules.cancel_on]))
     if rules.release_paused or rules.sticky_ms:

@@ -24,7 +24,7 @@ _HEADS: Final[dict[bytes, tuple[int, bool]]] = {
 }
 
 
-class StopMemo(NamedTuple):
+class SagaAbortState(NamedTuple):
     """The memo that takes the place of `COMPENSATES` when the run is cancelled or times out."""
 
     state: int
@@ -34,13 +34,13 @@ class StopMemo(NamedTuple):
     error: bytes
 
 
-def encode_stop(stop: StopMemo) -> bytes:
+def encode_stop(stop: SagaAbortState) -> bytes:
     heads = [head for head, said in _HEADS.items() if said == (stop.state, stop.has_begun)]
     return heads[0] + b" " + stop.error
 
 
-def decode_stop(memo: bytes) -> StopMemo | None:
+def decode_stop(memo: bytes) -> SagaAbortState | None:
     """None for any other memo."""
     head, _, error = memo.partition(b" ")
     said = _HEADS.get(head)
-    return None if said is None else StopMemo(said[0], said[1], error)
+    return None if said is None else SagaAbortState(said[0], said[1], error)

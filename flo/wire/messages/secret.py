@@ -11,13 +11,13 @@ SECRETS: Final = b"@secrets"
 """The home of the secrets of a namespace, and in `ENGINE` that of the wrapped keys."""
 
 
-class SecretSeal(NamedTuple):
+class SecretEncrypt(NamedTuple):
     namespace: bytes
     name: bytes
     value: bytes
 
 
-class SecretOpen(NamedTuple):
+class SecretDecrypt(NamedTuple):
     """A value opens only under the namespace and name for which it was sealed."""
 
     namespace: bytes

@@ -3,7 +3,7 @@
 from typing import NamedTuple, TypeAlias
 
 
-class QueueLimit(NamedTuple):
+class QueueSetLimits(NamedTuple):
     """None leaves a limit as it is."""
 
     namespace: bytes
@@ -12,7 +12,7 @@ class QueueLimit(NamedTuple):
     max_bytes: int | None
 
 
-class NamespaceLimit(NamedTuple):
+class NamespaceSetLimit(NamedTuple):
     """Tells one partition the limit for all partitions together."""
 
     namespace: bytes
@@ -20,7 +20,7 @@ class NamespaceLimit(NamedTuple):
     max_bytes: int
 
 
-class LimitsSet(NamedTuple):
+class SetLimitsResult(NamedTuple):
     max_messages: int
     max_bytes: int
 
@@ -30,7 +30,7 @@ class QueueUsageRead(NamedTuple):
     queue: bytes
 
 
-class QueueUsed(NamedTuple):
+class QueueUsageResult(NamedTuple):
     messages: int
     payload_bytes: int | None
     """None until the messages from below level 20 are counted."""
@@ -46,7 +46,7 @@ class NamespaceUsageRead(NamedTuple):
     """If the sums are older than this log entry, the leader renews them soon."""
 
 
-class NamespaceUsed(NamedTuple):
+class NamespaceUsageEntry(NamedTuple):
     name: bytes
     max_bytes: int
     key_bytes: int
@@ -60,8 +60,8 @@ class PartitionUsage(NamedTuple):
     counted_index: int
     """The last log entry that the sums are sure to include; 0 before the first count."""
     counted_at_ms: int
-    namespaces: tuple[NamespaceUsed, ...]
+    namespaces: tuple[NamespaceUsageEntry, ...]
 
 
-UsageBody: TypeAlias = QueueLimit | NamespaceLimit | QueueUsageRead | NamespaceUsageRead
-UsageResult: TypeAlias = LimitsSet | QueueUsed | PartitionUsage
+UsageBody: TypeAlias = QueueSetLimits | NamespaceSetLimit | QueueUsageRead | NamespaceUsageRead
+UsageResult: TypeAlias = SetLimitsResult | QueueUsageResult | PartitionUsage

@@ -45,7 +45,7 @@ class WorkflowStart(NamedTuple):
     run: bytes | None = None
 
 
-class WorkflowText(NamedTuple):
+class WorkflowTextResponse(NamedTuple):
     """The name of a created workflow, a definition, or a started run."""
 
     text: bytes
@@ -64,7 +64,7 @@ class WorkflowCancel(NamedTuple):
     reason: bytes = b""
 
 
-class WorkflowStatus(NamedTuple):
+class WorkflowStatusRequest(NamedTuple):
     namespace: bytes
     run: bytes
 
@@ -186,9 +186,9 @@ class ScannedRuns(NamedTuple):
 
 
 _Definitions: TypeAlias = WorkflowCreate | WorkflowDisable | WorkflowEnable | WorkflowGetDefinition
-_Runs: TypeAlias = WorkflowStart | WorkflowSignal | WorkflowCancel | WorkflowStatus
+_Runs: TypeAlias = WorkflowStart | WorkflowSignal | WorkflowCancel | WorkflowStatusRequest
 _Lists: TypeAlias = WorkflowHistory | WorkflowListRuns | WorkflowListDefinitions | WorkflowScan
 WorkflowBody: TypeAlias = _Definitions | _Runs | _Lists
 WorkflowAnswer: TypeAlias = (
-    WorkflowText | WorkflowRun | HistoryPage | RunEntries | DefinitionPage | ScannedRuns
+    WorkflowTextResponse | WorkflowRun | HistoryPage | RunEntries | DefinitionPage | ScannedRuns
 )

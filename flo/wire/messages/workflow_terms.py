@@ -11,15 +11,17 @@ from hashlib import sha256
 from typing import Final, NamedTuple
 
 from flo.wire.messages.engine_terms import WORKFLOW, system_key
-from flo.wire.messages.run_rules import Rules, Settings
+from flo.wire.messages.run_rules import FunctionRunSettings, RunSchedulingRules
 
 WORKFLOW_NAME_BYTES_MAX: Final = 200
 """For names of workflows and of their runs, and for versions."""
 SOURCE_BYTES_MAX: Final = 512 << 10
 MEMO_FORMAT: Final = 1
 
-DEPLOY_SETTINGS: Final = Settings(attempts=3, lease_ms=5000, task_ms=60_000, keep_ms=60_000)
-DEPLOY_RULES: Final = Rules(engine=True, concurrency=1)
+DEPLOY_SETTINGS: Final = FunctionRunSettings(
+    attempts=3, lease_ms=5000, task_ms=60_000, keep_ms=60_000
+)
+DEPLOY_RULES: Final = RunSchedulingRules(engine=True, concurrency=1)
 """Whoever starts a deployment defines `@deploy` with these, if it is absent."""
 REFUSED: Final = b"refused"
 UNKNOWN: Final = b"unknown"
@@ -33,7 +35,7 @@ class DeployAction(IntEnum):
     ENABLE = 2
 
 
-class Deployment(NamedTuple):
+class WorkflowDeployInput(NamedTuple):
     """The input of a run of `@deploy`, as msgpack."""
 
     verb: int
@@ -54,7 +56,7 @@ class WorkflowVersion(NamedTuple):
     created_ms: int
 
 
-class WorkflowMemo(NamedTuple):
+class WorkflowRunCheckpoint(NamedTuple):
     """The memo of a run, as msgpack. A run has none before its first task."""
 
     format: int

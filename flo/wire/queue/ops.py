@@ -8,7 +8,6 @@ from flo.wire.messages.outcomes import SettleResult
 from flo.wire.messages.queue import (
     Enqueued,
     EnqueuedBatch,
-    Purged,
     QueueAck,
     QueueConfigure,
     QueueDelete,
@@ -16,7 +15,7 @@ from flo.wire.messages.queue import (
     QueueDlqList,
     QueueDlqPurge,
     QueueDlqRequeue,
-    QueueDlqRequeueAfter,
+    QueueDlqRequeueDelayed,
     QueueEnqueue,
     QueueEnqueueBatch,
     QueueList,
@@ -25,6 +24,7 @@ from flo.wire.messages.queue import (
     QueueNack,
     QueuePeek,
     QueuePurge,
+    QueuePurgeResult,
     QueueSetRetries,
     QueueSettle,
     QueueStats,
@@ -76,7 +76,12 @@ ROWS: tuple[Op, ...] = (
         messages(QueuePeek, QueueMessages, queue.PEEK_V1, queue.PEEK_V2),
     ),
     row(0x17D, "queue.touch", KEY_WRITE, messages(QueueTouch, Done, queue.TOUCH, None)),
-    row(0x17F, "queue.purge", KEY_WRITE, messages(QueuePurge, Purged, queue_own.PURGE, None)),
+    row(
+        0x17F,
+        "queue.purge",
+        KEY_WRITE,
+        messages(QueuePurge, QueuePurgeResult, queue_own.PURGE, None),
+    ),
     row(
         0x198,
         "queue.list",
@@ -94,7 +99,7 @@ ROWS: tuple[Op, ...] = (
         0xF010,
         "queue.dlq_purge",
         KEY_WRITE,
-        messages(QueueDlqPurge, Purged, queue_own.DLQ_PURGE, None),
+        messages(QueueDlqPurge, QueuePurgeResult, queue_own.DLQ_PURGE, None),
     ),
     row(
         0xF011,
@@ -118,7 +123,7 @@ ROWS: tuple[Op, ...] = (
         0xF014,
         "queue.dlq_requeue_after",
         KEY_WRITE,
-        messages(QueueDlqRequeueAfter, Purged, queue_settle.DLQ_REQUEUE_AFTER, None),
+        messages(QueueDlqRequeueDelayed, QueuePurgeResult, queue_settle.DLQ_REQUEUE_AFTER, None),
     ),
     row(0xF038, "queue.delete", KEY_WRITE, messages(QueueDelete, Deleted, queue_own.DELETE, None)),
 )

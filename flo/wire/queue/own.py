@@ -20,7 +20,7 @@ means none.
 from __future__ import annotations
 
 from flo.wire.codec.base import Codec
-from flo.wire.codec.payload import Payload
+from flo.wire.codec.payload import DecodedRequestPayload
 from flo.wire.fields import (
     Reader,
     b8,
@@ -52,7 +52,6 @@ from flo.wire.messages.queue import (
     DELIVERY_CONSUME,
     DELIVERY_LEASE,
     EnqueuedBatch,
-    Purged,
     QueueConfigure,
     QueueDelete,
     QueueDlqPurge,
@@ -61,12 +60,13 @@ from flo.wire.messages.queue import (
     QueueList,
     QueueListing,
     QueuePurge,
+    QueuePurgeResult,
     QueueStats,
     QueueSummary,
 )
 
 
-def _decode_batch(payload: Payload, value_bytes_max: int) -> QueueEnqueueBatch:
+def _decode_batch(payload: DecodedRequestPayload, value_bytes_max: int) -> QueueEnqueueBatch:
     check_queue(payload.namespace, payload.key)
     reader = Reader(payload.value)
     count = reader.u16()
@@ -83,11 +83,11 @@ def _read_item(reader: Reader) -> QueueItem:
     return QueueItem(reader.b32(), reader.u8(), reader.u64(), reader.b8() or None)
 
 
-def _encode_batch(batch: QueueEnqueueBatch) -> Payload:
+def _encode_batch(batch: QueueEnqueueBatch) -> DecodedRequestPayload:
     parts = [u16(len(batch.items))]
     for payload, priority, delay_ms, dedup_key in batch.items:
         parts += (b32(payload), u8(priority), u64(delay_ms), b8(dedup_key or b""))
-    return Payload(batch.namespace, batch.queue, b"".join(parts))
+    return DecodedRequestPayload(batch.namespace, batch.queue, b"".join(parts))
 
 
 def _encode_enqueued(enqueued: EnqueuedBatch) -> bytes:
@@ -108,7 +108,7 @@ def _decode_enqueued(data: bytes, batch: QueueEnqueueBatch) -> EnqueuedBatch:
     return EnqueuedBatch(sequences, repeated)
 
 
-def _decode_list(payload: Payload, _value_bytes_max: int) -> QueueList:
+def _decode_list(payload: DecodedRequestPayload, _value_bytes_max: int) -> QueueList:
     namespace, prefix, value, _, _ = payload
     check_prefix(namespace, prefix)
     limit, cursor = 0, b""
@@ -120,8 +120,10 @@ def _decode_list(payload: Payload, _value_bytes_max: int) -> QueueList:
     return QueueList(namespace, prefix, limit or None, cursor)
 
 
-def _encode_list(request: QueueList) -> Payload:
-    return Payload(request.namespace, request.prefix, u32(request.limit or 0) + request.cursor)
+def _encode_list(request: QueueList) -> DecodedRequestPayload:
+    return DecodedRequestPayload(
+        request.namespace, request.prefix, u32(request.limit or 0) + request.cursor
+    )
 
 
 def _encode_listing(listing: QueueListing) -> bytes:
@@ -155,7 +157,7 @@ def _decode_summary(data: bytes, _request: QueueStats) -> QueueSummary:
     return summary
 
 
-def _decode_configure(payload: Payload, _value_bytes_max: int) -> QueueConfigure:
+def _decode_configure(payload: DecodedRequestPayload, _value_bytes_max: int) -> QueueConfigure:
     check_queue(payload.namespace, payload.key)
     reader = Reader(payload.value)
     delivery, visibility_ms = reader.optional_u8(), reader.optional_u32()
@@ -170,13 +172,13 @@ def _decode_configure(payload: Payload, _value_bytes_max: int) -> QueueConfigure
     return QueueConfigure(payload.namespace, payload.key, delivery, visibility_ms, max_attempts)
 
 
-def _encode_configure(settings: QueueConfigure) -> Payload:
+def _encode_configure(settings: QueueConfigure) -> DecodedRequestPayload:
     value = (
         optional_u8(settings.delivery),
         optional_u32(settings.visibility_ms),
         optional_u16(settings.max_attempts),
     )
-    return Payload(settings.namespace, settings.queue, b"".join(value))
+    return DecodedRequestPayload(settings.namespace, settings.queue, b"".join(value))
 
 
 def _encode_done(_done: Done) -> bytes:
@@ -188,22 +190,22 @@ def _decode_done(data: bytes, _request: QueueConfigure) -> Done:
     return Done()
 
 
-def _decode_stats(payload: Payload, _value_bytes_max: int) -> QueueStats:
+def _decode_stats(payload: DecodedRequestPayload, _value_bytes_max: int) -> QueueStats:
     check_queue(payload.namespace, payload.key)
     return QueueStats(payload.namespace, payload.key)
 
 
-def _decode_purge(payload: Payload, _value_bytes_max: int) -> QueuePurge:
+def _decode_purge(payload: DecodedRequestPayload, _value_bytes_max: int) -> QueuePurge:
     check_queue(payload.namespace, payload.key)
     return QueuePurge(payload.namespace, payload.key)
 
 
-def _decode_dlq_purge(payload: Payload, _value_bytes_max: int) -> QueueDlqPurge:
+def _decode_dlq_purge(payload: DecodedRequestPayload, _value_bytes_max: int) -> QueueDlqPurge:
     check_queue(payload.namespace, payload.key)
     return QueueDlqPurge(payload.namespace, payload.key)
 
 
-def _decode_delete(payload: Payload, _value_bytes_max: int) -> QueueDelete:
+def _decode_delete(payload: DecodedRequestPayload, _value_bytes_max: int) -> QueueDelete:
     check_queue(payload.namespace, payload.key)
     reader = Reader(payload.value)
     force = reader.flag()
@@ -211,8 +213,8 @@ def _decode_delete(payload: Payload, _value_bytes_max: int) -> QueueDelete:
     return QueueDelete(payload.namespace, payload.key, force)
 
 
-def _encode_delete(request: QueueDelete) -> Payload:
-    return Payload(request.namespace, request.queue, flag(request.force))
+def _encode_delete(request: QueueDelete) -> DecodedRequestPayload:
+    return DecodedRequestPayload(request.namespace, request.queue, flag(request.force))
 
 
 def _encode_deleted(_deleted: Deleted) -> bytes:
@@ -223,17 +225,17 @@ def _decode_deleted(_data: bytes, _request: QueueDelete) -> Deleted:
     return Deleted(True)
 
 
-def _encode_name(request: QueueStats | QueuePurge | QueueDlqPurge) -> Payload:
-    return Payload(request.namespace, request.queue, b"")
+def _encode_name(request: QueueStats | QueuePurge | QueueDlqPurge) -> DecodedRequestPayload:
+    return DecodedRequestPayload(request.namespace, request.queue, b"")
 
 
-def _encode_purged(purged: Purged) -> bytes:
+def _encode_purged(purged: QueuePurgeResult) -> bytes:
     return u64(purged.removed)
 
 
-def _decode_purged(data: bytes, _request: QueuePurge | QueueDlqPurge) -> Purged:
+def _decode_purged(data: bytes, _request: QueuePurge | QueueDlqPurge) -> QueuePurgeResult:
     reader = Reader(data)
-    purged = Purged(reader.u64())
+    purged = QueuePurgeResult(reader.u64())
     reader.finish()
     return purged
 
@@ -254,10 +256,10 @@ STATS: Codec[QueueStats, QueueSummary] = Codec(
 CONFIGURE: Codec[QueueConfigure, Done] = Codec(
     _decode_configure, _encode_configure, _encode_done, _decode_done
 )
-PURGE: Codec[QueuePurge, Purged] = Codec(
+PURGE: Codec[QueuePurge, QueuePurgeResult] = Codec(
     _decode_purge, _encode_name, _encode_purged, _decode_purged
 )
-DLQ_PURGE: Codec[QueueDlqPurge, Purged] = Codec(
+DLQ_PURGE: Codec[QueueDlqPurge, QueuePurgeResult] = Codec(
     _decode_dlq_purge, _encode_name, _encode_purged, _decode_purged
 )
 DELETE: Codec[QueueDelete, Deleted] = Codec(

@@ -18,7 +18,7 @@ from flo.wire.limits import (
     in_range,
     is_flag,
 )
-from flo.wire.messages.outcomes import Outcome
+from flo.wire.messages.outcomes import DeliveryOutcome
 
 if TYPE_CHECKING:
     from flo.wire.messages.queue import (
@@ -103,7 +103,7 @@ def settle(settle: QueueSettle, _value_bytes_max: int) -> bool:
     return len(settle.items) <= QUEUE_SEQUENCES_MAX and all(
         in_range(sequence, 0, U64_MAX)
         and in_range(token, 0, U32_MAX)
-        and type(outcome) is Outcome
+        and type(outcome) is DeliveryOutcome
         and (ms is None or in_range(ms, 0, U32_MAX))
         for sequence, token, outcome, ms in settle.items
     )

@@ -24,7 +24,7 @@ from typing import Final, TypeAlias
 
 from flo.wire.codec import tlv
 from flo.wire.codec.base import Codec
-from flo.wire.codec.payload import Payload
+from flo.wire.codec.payload import DecodedRequestPayload
 from flo.wire.errors import too_wide
 from flo.wire.fields import Reader, b32, flag, u8, u32, u64
 from flo.wire.limits import (
@@ -65,7 +65,9 @@ _TOKEN_BYTES = 4
 _Option: TypeAlias = Callable[[tlv.Options, int, int], "int | None"]
 
 
-def _decode_enqueue(option: _Option, payload: Payload, value_bytes_max: int) -> QueueEnqueue:
+def _decode_enqueue(
+    option: _Option, payload: DecodedRequestPayload, value_bytes_max: int
+) -> QueueEnqueue:
     namespace, queue, message, options, _ = payload
     check_queue(namespace, queue)
     check_length("payload", message, value_bytes_max)
@@ -81,7 +83,7 @@ def _decode_enqueue(option: _Option, payload: Payload, value_bytes_max: int) -> 
     )
 
 
-def _encode_enqueue(enqueue: QueueEnqueue) -> Payload:
+def _encode_enqueue(enqueue: QueueEnqueue) -> DecodedRequestPayload:
     options: dict[int, bytes] = {}
     if enqueue.priority:
         options[tlv.PRIORITY] = u8(enqueue.priority)
@@ -89,7 +91,7 @@ def _encode_enqueue(enqueue: QueueEnqueue) -> Payload:
         options[tlv.DELAY_MS] = u64(enqueue.delay_ms)
     if enqueue.dedup_key:
         options[tlv.DEDUP_KEY] = enqueue.dedup_key
-    return Payload(enqueue.namespace, enqueue.queue, enqueue.payload, options)
+    return DecodedRequestPayload(enqueue.namespace, enqueue.queue, enqueue.payload, options)
 
 
 def _encode_enqueued(enqueued: Enqueued) -> bytes:
@@ -118,7 +120,9 @@ def _count(option: _Option, options: tlv.Options, most: int) -> int | None:
     return count
 
 
-def _decode_dequeue(option: _Option, payload: Payload, _value_bytes_max: int) -> QueueDequeue:
+def _decode_dequeue(
+    option: _Option, payload: DecodedRequestPayload, _value_bytes_max: int
+) -> QueueDequeue:
     namespace, queue, _, options, _ = payload
     check_queue(namespace, queue)
     count = _count(option, options, QUEUE_COUNT_MAX) or 1
@@ -127,34 +131,38 @@ def _decode_dequeue(option: _Option, payload: Payload, _value_bytes_max: int) ->
     return build(QueueDequeue, (namespace, queue, count, wait_ms, visibility_ms))
 
 
-def _encode_dequeue(dequeue: QueueDequeue) -> Payload:
+def _encode_dequeue(dequeue: QueueDequeue) -> DecodedRequestPayload:
     options = {tlv.COUNT: u32(dequeue.count)}
     if dequeue.visibility_ms:
         options[tlv.VISIBILITY_MS] = u32(dequeue.visibility_ms)
     if dequeue.wait_ms:
         options[tlv.BLOCK_MS] = u32(dequeue.wait_ms)
-    return Payload(dequeue.namespace, dequeue.queue, b"", options)
+    return DecodedRequestPayload(dequeue.namespace, dequeue.queue, b"", options)
 
 
-def _decode_peek(option: _Option, payload: Payload, _value_bytes_max: int) -> QueuePeek:
+def _decode_peek(
+    option: _Option, payload: DecodedRequestPayload, _value_bytes_max: int
+) -> QueuePeek:
     namespace, queue, _, options, _ = payload
     check_queue(namespace, queue)
     return QueuePeek(namespace, queue, _count(option, options, QUEUE_COUNT_MAX) or 1)
 
 
-def _encode_peek(peek: QueuePeek) -> Payload:
-    return Payload(peek.namespace, peek.queue, b"", {tlv.COUNT: u32(peek.count)})
+def _encode_peek(peek: QueuePeek) -> DecodedRequestPayload:
+    return DecodedRequestPayload(peek.namespace, peek.queue, b"", {tlv.COUNT: u32(peek.count)})
 
 
-def _decode_dlq_list(option: _Option, payload: Payload, _value_bytes_max: int) -> QueueDlqList:
+def _decode_dlq_list(
+    option: _Option, payload: DecodedRequestPayload, _value_bytes_max: int
+) -> QueueDlqList:
     namespace, queue, _, options, _ = payload
     check_queue(namespace, queue)
     return QueueDlqList(namespace, queue, _count(option, options, QUEUE_DLQ_LIMIT_MAX))
 
 
-def _encode_dlq_list(listing: QueueDlqList) -> Payload:
+def _encode_dlq_list(listing: QueueDlqList) -> DecodedRequestPayload:
     options = tlv.NO_OPTIONS if listing.limit is None else {tlv.LIMIT: u32(listing.limit)}
-    return Payload(listing.namespace, listing.queue, b"", options)
+    return DecodedRequestPayload(listing.namespace, listing.queue, b"", options)
 
 
 def _encode_plain_messages(result: QueueMessages) -> bytes:
@@ -216,7 +224,7 @@ def _decode_messages_v2(data: bytes, _request: QueueBody) -> QueueMessages:
     )
 
 
-def _read_sequences(payload: Payload) -> tuple[bytes, bytes, tuple[int, ...]]:
+def _read_sequences(payload: DecodedRequestPayload) -> tuple[bytes, bytes, tuple[int, ...]]:
     check_queue(payload.namespace, payload.key)
     reader = Reader(payload.value)
     count = reader.u32()
@@ -229,36 +237,38 @@ def _read_sequences(payload: Payload) -> tuple[bytes, bytes, tuple[int, ...]]:
 def _encode_sequences(
     request: QueueAck | QueueNack | QueueTouch | QueueDlqRequeue,
     options: tlv.Options = tlv.NO_OPTIONS,
-) -> Payload:
+) -> DecodedRequestPayload:
     value = u32(len(request.sequences)) + b"".join(map(u64, request.sequences))
-    return Payload(request.namespace, request.queue, value, options)
+    return DecodedRequestPayload(request.namespace, request.queue, value, options)
 
 
-def _decode_ack(payload: Payload, _value_bytes_max: int) -> QueueAck:
+def _decode_ack(payload: DecodedRequestPayload, _value_bytes_max: int) -> QueueAck:
     return build(QueueAck, _read_sequences(payload))
 
 
-def _decode_nack(option: _Option, payload: Payload, _value_bytes_max: int) -> QueueNack:
+def _decode_nack(
+    option: _Option, payload: DecodedRequestPayload, _value_bytes_max: int
+) -> QueueNack:
     to_dead_letter = option(payload.options, tlv.TO_DEAD_LETTER, 1) or 0
     return QueueNack(*_read_sequences(payload), to_dead_letter > 0)
 
 
-def _encode_nack(nack: QueueNack) -> Payload:
+def _encode_nack(nack: QueueNack) -> DecodedRequestPayload:
     options = {tlv.TO_DEAD_LETTER: b"\x01"} if nack.to_dead_letter else tlv.NO_OPTIONS
     return _encode_sequences(nack, options)
 
 
-def _decode_touch(payload: Payload, _value_bytes_max: int) -> QueueTouch:
+def _decode_touch(payload: DecodedRequestPayload, _value_bytes_max: int) -> QueueTouch:
     extend_ms = tlv.integer_option(payload.options, tlv.VISIBILITY_MS, 4) or None
     return QueueTouch(*_read_sequences(payload), extend_ms)
 
 
-def _encode_touch(touch: QueueTouch) -> Payload:
+def _encode_touch(touch: QueueTouch) -> DecodedRequestPayload:
     options = {tlv.VISIBILITY_MS: u32(touch.extend_ms)} if touch.extend_ms else tlv.NO_OPTIONS
     return _encode_sequences(touch, options)
 
 
-def _decode_dlq_requeue(payload: Payload, _value_bytes_max: int) -> QueueDlqRequeue:
+def _decode_dlq_requeue(payload: DecodedRequestPayload, _value_bytes_max: int) -> QueueDlqRequeue:
     return QueueDlqRequeue(*_read_sequences(payload))
 
 

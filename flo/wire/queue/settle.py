@@ -15,7 +15,7 @@ from struct import Struct
 from typing import TYPE_CHECKING, Final
 
 from flo.wire.codec.base import Codec
-from flo.wire.codec.payload import Payload
+from flo.wire.codec.payload import DecodedRequestPayload
 from flo.wire.fields import Reader, optional_u32, u8, u32, u64
 from flo.wire.limits import QUEUE_SEQUENCES_MAX, check_delay_ms, check_queue, check_range
 from flo.wire.messages.core import Done
@@ -28,11 +28,11 @@ from flo.wire.messages.outcomes import (
     write_retries,
 )
 from flo.wire.messages.queue import (
-    Purged,
-    QueueDlqRequeueAfter,
+    MessageOutcomeReport,
+    QueueDlqRequeueDelayed,
+    QueuePurgeResult,
     QueueSetRetries,
     QueueSettle,
-    SettledMessage,
 )
 from flo.wire.tuples import build
 
@@ -42,7 +42,7 @@ if TYPE_CHECKING:
 _REPORT: Final = Struct("<QIB")
 
 
-def _decode_settle(payload: Payload, _value_bytes_max: int) -> QueueSettle:
+def _decode_settle(payload: DecodedRequestPayload, _value_bytes_max: int) -> QueueSettle:
     check_queue(payload.namespace, payload.key)
     reader = Reader(payload.value)
     count = reader.u32()
@@ -52,28 +52,32 @@ def _decode_settle(payload: Payload, _value_bytes_max: int) -> QueueSettle:
     return build(QueueSettle, (payload.namespace, payload.key, items))
 
 
-def _read_item(reader: Reader) -> SettledMessage:
+def _read_item(reader: Reader) -> MessageOutcomeReport:
     sequence, token, outcome = reader.integers(_REPORT)
-    return build(SettledMessage, (sequence, token, check_outcome(outcome), reader.optional_u32()))
+    return build(
+        MessageOutcomeReport, (sequence, token, check_outcome(outcome), reader.optional_u32())
+    )
 
 
-def _encode_settle(settle: QueueSettle) -> Payload:
+def _encode_settle(settle: QueueSettle) -> DecodedRequestPayload:
     parts = [u32(len(settle.items))]
     for sequence, token, outcome, ms in settle.items:
         parts += (u64(sequence), u32(token), u8(outcome), optional_u32(ms))
-    return Payload(settle.namespace, settle.queue, b"".join(parts))
+    return DecodedRequestPayload(settle.namespace, settle.queue, b"".join(parts))
 
 
-def _decode_set_retries(payload: Payload, _value_bytes_max: int) -> QueueSetRetries:
+def _decode_set_retries(payload: DecodedRequestPayload, _value_bytes_max: int) -> QueueSetRetries:
     check_queue(payload.namespace, payload.key)
     return QueueSetRetries(payload.namespace, payload.key, read_retries(Reader(payload.value)))
 
 
-def _encode_set_retries(request: QueueSetRetries) -> Payload:
-    return Payload(request.namespace, request.queue, write_retries(request.retries))
+def _encode_set_retries(request: QueueSetRetries) -> DecodedRequestPayload:
+    return DecodedRequestPayload(request.namespace, request.queue, write_retries(request.retries))
 
 
-def _decode_requeue_after(payload: Payload, _value_bytes_max: int) -> QueueDlqRequeueAfter:
+def _decode_requeue_after(
+    payload: DecodedRequestPayload, _value_bytes_max: int
+) -> QueueDlqRequeueDelayed:
     check_queue(payload.namespace, payload.key)
     reader = Reader(payload.value)
     delay_ms = check_delay_ms(reader.u64())
@@ -83,23 +87,23 @@ def _decode_requeue_after(payload: Payload, _value_bytes_max: int) -> QueueDlqRe
         check_range("number of sequences", count, least=0, most=QUEUE_SEQUENCES_MAX)
         sequences = tuple(reader.u64() for _ in range(count))
     reader.finish()
-    return QueueDlqRequeueAfter(payload.namespace, payload.key, delay_ms, sequences)
+    return QueueDlqRequeueDelayed(payload.namespace, payload.key, delay_ms, sequences)
 
 
-def _encode_requeue_after(request: QueueDlqRequeueAfter) -> Payload:
+def _encode_requeue_after(request: QueueDlqRequeueDelayed) -> DecodedRequestPayload:
     value = u64(request.delay_ms)
     if request.sequences is not None:
         value += u32(len(request.sequences)) + b"".join(map(u64, request.sequences))
-    return Payload(request.namespace, request.queue, value)
+    return DecodedRequestPayload(request.namespace, request.queue, value)
 
 
-def _encode_count(purged: Purged) -> bytes:
+def _encode_count(purged: QueuePurgeResult) -> bytes:
     return u64(purged.removed)
 
 
-def _decode_count(data: bytes, _request: Body) -> Purged:
+def _decode_count(data: bytes, _request: Body) -> QueuePurgeResult:
     reader = Reader(data)
-    purged = Purged(reader.u64())
+    purged = QueuePurgeResult(reader.u64())
     reader.finish()
     return purged
 
@@ -118,6 +122,6 @@ SETTLE: Codec[QueueSettle, SettleResult] = Codec(
 SET_RETRIES: Codec[QueueSetRetries, Done] = Codec(
     _decode_set_retries, _encode_set_retries, _encode_done, _decode_done
 )
-DLQ_REQUEUE_AFTER: Codec[QueueDlqRequeueAfter, Purged] = Codec(
+DLQ_REQUEUE_AFTER: Codec[QueueDlqRequeueDelayed, QueuePurgeResult] = Codec(
     _decode_requeue_after, _encode_requeue_after, _encode_count, _decode_count
 )

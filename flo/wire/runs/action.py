@@ -21,7 +21,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from flo.wire.codec.base import Codec
-from flo.wire.codec.payload import Payload
+from flo.wire.codec.payload import DecodedRequestPayload
 from flo.wire.errors import LocalProtocolError, refused
 from flo.wire.fields import Reader, b16, b32, flag, i64, optional_b16, optional_i64, u8, u32, u64
 from flo.wire.limits import DESCRIPTION_BYTES_MAX, U16_MAX, check_delay_ms, check_length, check_name
@@ -36,7 +36,7 @@ from flo.wire.messages.action import (
     ActionRegister,
     ActionRun,
     ActionRuns,
-    ActionStatus,
+    ActionStatusRequest,
 )
 from flo.wire.run_terms import DATA_BYTES_MAX, DEFAULT_PRIORITY, ITEMS_MAX, NAME_BYTES_MAX
 from flo.wire.runs.worker import done_codec
@@ -48,11 +48,11 @@ if TYPE_CHECKING:
 _LIMIT_DEFAULT: Final = 100
 
 
-def _action(payload: Payload) -> bytes:
+def _action(payload: DecodedRequestPayload) -> bytes:
     return check_name("action name", payload.key)
 
 
-def _decode_register(payload: Payload, revision: int) -> ActionRegister:
+def _decode_register(payload: DecodedRequestPayload, revision: int) -> ActionRegister:
     reader = Reader(payload.value)
     kind, timeout_ms, attempts = reader.u8(), reader.u32(), reader.u32()
     description = (reader.optional_b16() or b"") if revision == 1 else reader.b16()
@@ -66,24 +66,24 @@ def _decode_register(payload: Payload, revision: int) -> ActionRegister:
     return ActionRegister(payload.namespace, _action(payload), timeout_ms, attempts, description)
 
 
-def _decode_register_v1(payload: Payload, _value_bytes_max: int) -> ActionRegister:
+def _decode_register_v1(payload: DecodedRequestPayload, _value_bytes_max: int) -> ActionRegister:
     return _decode_register(payload, 1)
 
 
-def _decode_register_v2(payload: Payload, _value_bytes_max: int) -> ActionRegister:
+def _decode_register_v2(payload: DecodedRequestPayload, _value_bytes_max: int) -> ActionRegister:
     return _decode_register(payload, 2)
 
 
-def _encode_register(request: ActionRegister, tail: bytes) -> Payload:
+def _encode_register(request: ActionRegister, tail: bytes) -> DecodedRequestPayload:
     value = b"\x00" + u32(request.timeout_ms) + u32(request.attempts) + tail
-    return Payload(request.namespace, request.action, value)
+    return DecodedRequestPayload(request.namespace, request.action, value)
 
 
-def _encode_register_v1(request: ActionRegister) -> Payload:
+def _encode_register_v1(request: ActionRegister) -> DecodedRequestPayload:
     return _encode_register(request, optional_b16(request.description or None) + bytes(5))
 
 
-def _encode_register_v2(request: ActionRegister) -> Payload:
+def _encode_register_v2(request: ActionRegister) -> DecodedRequestPayload:
     return _encode_register(request, b16(request.description))
 
 
@@ -93,7 +93,7 @@ def _input(reader: Reader) -> bytes:
     return data
 
 
-def _decode_invoke_v1(payload: Payload, _value_bytes_max: int) -> ActionInvoke:
+def _decode_invoke_v1(payload: DecodedRequestPayload, _value_bytes_max: int) -> ActionInvoke:
     reader = Reader(payload.value)
     priority, delay_ms = reader.u8(), check_delay_ms(reader.i64())
     if reader.flag():
@@ -107,26 +107,28 @@ def _decode_invoke_v1(payload: Payload, _value_bytes_max: int) -> ActionInvoke:
     return ActionInvoke(payload.namespace, action, data, labels, priority, delay_ms, key, is_plain)
 
 
-def _encode_invoke_v1(request: ActionInvoke) -> Payload:
+def _encode_invoke_v1(request: ActionInvoke) -> DecodedRequestPayload:
     head = u8(request.priority) + i64(request.delay_ms) + b"\x00"
     head += optional_b16(request.idempotency_key)
     if not request.is_plain:
         head += optional_b16(request.labels)
-    return Payload(request.namespace, request.action, head + request.input)
+    return DecodedRequestPayload(request.namespace, request.action, head + request.input)
 
 
-def _decode_invoke_v2(payload: Payload, _value_bytes_max: int) -> ActionInvoke:
+def _decode_invoke_v2(payload: DecodedRequestPayload, _value_bytes_max: int) -> ActionInvoke:
     reader = Reader(payload.value)
     labels = reader.optional_b16()
     return ActionInvoke(payload.namespace, _action(payload), _input(reader), labels)
 
 
-def _encode_invoke_v2(request: ActionInvoke) -> Payload:
+def _encode_invoke_v2(request: ActionInvoke) -> DecodedRequestPayload:
     if request.priority != DEFAULT_PRIORITY or request.delay_ms or request.idempotency_key:
         raise LocalProtocolError(
             "protocol v2 has no priority, delay or idempotency key for action invocations: use v1"
         )
-    return Payload(request.namespace, request.action, optional_b16(request.labels) + request.input)
+    return DecodedRequestPayload(
+        request.namespace, request.action, optional_b16(request.labels) + request.input
+    )
 
 
 def _encode_invoked(invoked: ActionInvoked) -> bytes:
@@ -141,16 +143,16 @@ def _decode_invoked(data: bytes, request: ActionInvoke) -> ActionInvoked:
     return ActionInvoked(data if request.is_plain else Reader(data).b16())
 
 
-def _decode_status(payload: Payload, _value_bytes_max: int) -> ActionStatus:
+def _decode_status(payload: DecodedRequestPayload, _value_bytes_max: int) -> ActionStatusRequest:
     Reader(payload.value).finish()
     run = payload.key
     if run == _encode_invoked(ActionInvoked(run[2:-1])):
         run = run[2:-1]  # flo-python 0.1.1 takes the whole response of an invocation for the id.
-    return ActionStatus(payload.namespace, check_name("run id", run))
+    return ActionStatusRequest(payload.namespace, check_name("run id", run))
 
 
-def _encode_status(request: ActionStatus) -> Payload:
-    return Payload(request.namespace, request.run, b"")
+def _encode_status(request: ActionStatusRequest) -> DecodedRequestPayload:
+    return DecodedRequestPayload(request.namespace, request.run, b"")
 
 
 def _times(run: ActionRun) -> bytes:
@@ -171,7 +173,7 @@ def _encode_run_v1(run: ActionRun) -> bytes:
     return b16(run.run) + _times(run) + texts + u32(max(0, run.attempt - 1))
 
 
-def _decode_run_v1(data: bytes, _request: ActionStatus) -> ActionRun:
+def _decode_run_v1(data: bytes, _request: ActionStatusRequest) -> ActionRun:
     reader = Reader(data)
     run = _read_times(reader.b16(), reader)
     output = reader.b32() if reader.flag() else None
@@ -190,7 +192,7 @@ def _encode_run_v2(run: ActionRun) -> bytes:
     return _times(run) + u32(run.attempt) + texts
 
 
-def _decode_run_v2(data: bytes, request: ActionStatus) -> ActionRun:
+def _decode_run_v2(data: bytes, request: ActionStatusRequest) -> ActionRun:
     reader = Reader(data)
     run, attempt = _read_times(request.run, reader), reader.u32()
     output, error, worker = reader.optional_b16(), reader.optional_b16(), reader.optional_b16()
@@ -202,7 +204,7 @@ def _limit(reader: Reader) -> int:
     return min((reader.u32() if reader.left else 0) or _LIMIT_DEFAULT, ITEMS_MAX)
 
 
-def _decode_list(payload: Payload, _value_bytes_max: int) -> ActionList:
+def _decode_list(payload: DecodedRequestPayload, _value_bytes_max: int) -> ActionList:
     reader = Reader(payload.value)
     limit, cursor = _limit(reader), reader.rest()
     check_length("prefix", payload.key, NAME_BYTES_MAX)
@@ -210,8 +212,10 @@ def _decode_list(payload: Payload, _value_bytes_max: int) -> ActionList:
     return ActionList(payload.namespace, payload.key, limit, cursor)
 
 
-def _encode_list(request: ActionList) -> Payload:
-    return Payload(request.namespace, request.prefix, u32(request.limit) + request.cursor)
+def _encode_list(request: ActionList) -> DecodedRequestPayload:
+    return DecodedRequestPayload(
+        request.namespace, request.prefix, u32(request.limit) + request.cursor
+    )
 
 
 def _encode_page(page: ActionPage) -> bytes:
@@ -236,12 +240,12 @@ def _decode_page(data: bytes, _request: ActionList) -> ActionPage:
     return ActionPage(actions, cursor if more else None)
 
 
-def _decode_list_runs(payload: Payload, _value_bytes_max: int) -> ActionListRuns:
+def _decode_list_runs(payload: DecodedRequestPayload, _value_bytes_max: int) -> ActionListRuns:
     return ActionListRuns(payload.namespace, _action(payload), _limit(Reader(payload.value)))
 
 
-def _encode_list_runs(request: ActionListRuns) -> Payload:
-    return Payload(request.namespace, request.action, u32(request.limit))
+def _encode_list_runs(request: ActionListRuns) -> DecodedRequestPayload:
+    return DecodedRequestPayload(request.namespace, request.action, u32(request.limit))
 
 
 def _encode_runs(found: ActionRuns) -> bytes:
@@ -259,12 +263,12 @@ def _decode_runs(data: bytes, request: ActionListRuns) -> ActionRuns:
     return ActionRuns(request.action, tuple(runs))
 
 
-def _decode_delete(payload: Payload, _value_bytes_max: int) -> ActionDelete:
+def _decode_delete(payload: DecodedRequestPayload, _value_bytes_max: int) -> ActionDelete:
     return ActionDelete(payload.namespace, _action(payload))
 
 
-def _encode_delete(request: ActionDelete) -> Payload:
-    return Payload(request.namespace, request.action, b"")
+def _encode_delete(request: ActionDelete) -> DecodedRequestPayload:
+    return DecodedRequestPayload(request.namespace, request.action, b"")
 
 
 REGISTER_V1: Codec[ActionRegister, Done] = done_codec(_decode_register_v1, _encode_register_v1)
@@ -278,10 +282,10 @@ INVOKE_V2: Codec[ActionInvoke, ActionInvoked] = Codec(
 INVOKE_PLAIN: Codec[ActionInvoke, ActionInvoked] = INVOKE_V1._replace(
     encode_result=_encode_invoked_plain
 )
-STATUS_V1: Codec[ActionStatus, ActionRun] = Codec(
+STATUS_V1: Codec[ActionStatusRequest, ActionRun] = Codec(
     _decode_status, _encode_status, _encode_run_v1, _decode_run_v1
 )
-STATUS_V2: Codec[ActionStatus, ActionRun] = Codec(
+STATUS_V2: Codec[ActionStatusRequest, ActionRun] = Codec(
     _decode_status, _encode_status, _encode_run_v2, _decode_run_v2
 )
 LIST: Codec[ActionList, ActionPage] = Codec(_decode_list, _encode_list, _encode_page, _decode_page)

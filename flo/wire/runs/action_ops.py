@@ -6,8 +6,6 @@ from typing import cast
 
 from flo.wire.codec.op import AnyCodec, Op, OpTraits, messages, row
 from flo.wire.messages.action import (
-    ActionAwait,
-    ActionAwaitResult,
     ActionComplete,
     ActionDelete,
     ActionFail,
@@ -19,7 +17,9 @@ from flo.wire.messages.action import (
     ActionRegister,
     ActionRun,
     ActionRuns,
-    ActionStatus,
+    ActionStatusRequest,
+    ActionTaskPoll,
+    ActionTaskPollResult,
     ActionTouch,
 )
 from flo.wire.messages.core import Done
@@ -49,7 +49,7 @@ _AWAIT: Op = row(
     0x306,
     "action.await",
     _AT_HOME,
-    messages(ActionAwait, ActionAwaitResult, tasks.AWAIT_V1, tasks.AWAIT_V2),
+    messages(ActionTaskPoll, ActionTaskPollResult, tasks.AWAIT_V1, tasks.AWAIT_V2),
 )
 COMPLETE: Op = row(
     0x307,
@@ -70,7 +70,7 @@ ROWS: tuple[Op, ...] = (
         0x302,
         "action.status",
         OpTraits("read", "run", True),
-        messages(ActionStatus, ActionRun, action.STATUS_V1, action.STATUS_V2),
+        messages(ActionStatusRequest, ActionRun, action.STATUS_V1, action.STATUS_V2),
     ),
     row(
         0x303,

@@ -17,7 +17,14 @@ from flo.wire.messages.action import (
 )
 from flo.wire.messages.engine_terms import DEPLOY, SCHEDULE, WORKFLOW
 from flo.wire.messages.labels import json_object, wanted_labels
-from flo.wire.messages.run import FunctionDefine, FunctionInfo, RunDetails, RunStart, Settings, Task
+from flo.wire.messages.run import (
+    FunctionDefine,
+    FunctionInfo,
+    FunctionRunSettings,
+    RunDetails,
+    RunStart,
+    Task,
+)
 from flo.wire.messages.run_ids import derived_id, format_id, new_id, parse_id
 from flo.wire.messages.workflow import OWN_KEY
 from flo.wire.run_terms import DATA_BYTES_MAX, KEY_BYTES_MAX, NAME_BYTES_MAX, RunState
@@ -43,7 +50,7 @@ def is_of_engine(function: bytes) -> bool:
 
 
 def define_of(request: ActionRegister, slot: int) -> FunctionDefine:
-    settings = Settings(max(1, request.attempts), request.timeout_ms)
+    settings = FunctionRunSettings(max(1, request.attempts), request.timeout_ms)
     description = request.description.decode(errors="replace")
     about = json.dumps({"description": description}).encode() if description else b""
     return FunctionDefine(request.namespace, slot, request.action, settings=settings, about=about)

@@ -17,7 +17,7 @@ from flo.wire.limits import (
 )
 from flo.wire.messages import redis
 from flo.wire.runs.run_ops import SLOT_READ, SLOT_WRITE, packed_row
-from flo.wire.shapes import Answer, Blob, Int, ListShape, PairShape, Record
+from flo.wire.shapes import Answer, Blob, Int, ListShape, NamedTupleShape, PairShape
 
 if TYPE_CHECKING:
     from flo.wire.codec.op import Op
@@ -28,10 +28,10 @@ _COMMON = (Blob(1, NAMESPACE_BYTES_MAX), Int(0, U16_MAX), Int(0, redis.FLAGS_MAX
 WATCHED: Final = ListShape(
     PairShape(Blob(0, KEY_WITH_NAMESPACE_BYTES_MAX), Int(0, U64_MAX)), redis.COMMANDS_MAX
 )
-READ: Final = Record(redis.RedisRead, *_COMMON)
-WRITE: Final = Record(redis.RedisWrite, *_COMMON, WATCHED)
-TAKE: Final = Record(redis.RedisBlockingPop, *_COMMON, Int(0, WAIT_MS_MAX))
-AWAIT: Final = Record(redis.RedisBlockingRead, *_COMMON, Int(0, WAIT_MS_MAX))
+READ: Final = NamedTupleShape(redis.RedisRead, *_COMMON)
+WRITE: Final = NamedTupleShape(redis.RedisWrite, *_COMMON, WATCHED)
+TAKE: Final = NamedTupleShape(redis.RedisBlockingPop, *_COMMON, Int(0, WAIT_MS_MAX))
+AWAIT: Final = NamedTupleShape(redis.RedisBlockingRead, *_COMMON, Int(0, WAIT_MS_MAX))
 REPLIES: Final = Answer(redis.RedisReplies, replies=ListShape(_BYTES, redis.COMMANDS_MAX))
 
 ROWS: Final[tuple[Op, ...]] = (

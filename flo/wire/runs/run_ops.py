@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final, cast
 
 from flo.wire.codec.op import NODE, TXN_END, Op, OpTraits
 from flo.wire.codec.packed import MsgpackCodec
-from flo.wire.codec.payload import Payload, join_payload, split_payload
+from flo.wire.codec.payload import DecodedRequestPayload, join_payload, split_payload
 from flo.wire.codec.tlv import NO_OPTIONS
 from flo.wire.errors import LocalProtocolError, refused
 from flo.wire.kv import v1 as kv_v1
@@ -22,7 +22,7 @@ from flo.wire.messages.core import KvDelete, KvExpire, KvIncr, KvPut
 from flo.wire.messages.engine import EngineTasks
 from flo.wire.messages.queue import QueueEnqueue
 from flo.wire.messages.run import FunctionPage, LeasedTasks, RunDetails, RunPage
-from flo.wire.messages.run_rules import Rules, row_of_rules
+from flo.wire.messages.run_rules import RunSchedulingRules, row_of_rules
 from flo.wire.messages.stream import StreamAppend
 from flo.wire.queue import sdk as queue
 from flo.wire.run_terms import REPORT_BYTES_MAX
@@ -34,7 +34,7 @@ from flo.wire.tuples import build
 
 if TYPE_CHECKING:
     from flo.wire.messages.run import Post
-    from flo.wire.shapes import Answer, Record
+    from flo.wire.shapes import Answer, NamedTupleShape
 
 DEFINE: Final = 0xF040
 FUNCTION_LIST: Final = 0xF041
@@ -64,13 +64,13 @@ SECRET_OPEN: Final = 0xF081
 class _NamespacedCodec(MsgpackCodec):
     """Encodes and decodes one operation whose first field is its namespace."""
 
-    def __init__(self, request: Record, answer: Answer) -> None:
+    def __init__(self, request: NamedTupleShape, answer: Answer) -> None:
         super().__init__(request, answer)
         self._nested = [at for at, name in enumerate(request.names) if name in ("changes", "posts")]
         self._has_rules = request.names[-1] == "rules"
         self._later: tuple[object, ...] = request.defaults
 
-    def decode_request(self, payload: Payload, value_bytes_max: int) -> object:
+    def decode_request(self, payload: DecodedRequestPayload, value_bytes_max: int) -> object:
         check_length("request", payload.value, REPORT_BYTES_MAX)
         head: tuple[object, ...] = (payload.namespace,)
         fields = head + items_of(unpack(payload.value), "the request")
@@ -86,19 +86,23 @@ class _NamespacedCodec(MsgpackCodec):
                 body = build(self.request.kind, tuple(decoded))
         return body
 
-    def encode_request(self, body: tuple[Any, ...]) -> Payload:
+    def encode_request(self, body: tuple[Any, ...]) -> DecodedRequestPayload:
         fields = list(body)
         for at in self._nested:
             if fields[at]:
                 fields[at] = [encode_post(each) for each in fields[at]]
-        if self._has_rules and isinstance(fields[-1], Rules):
+        if self._has_rules and isinstance(fields[-1], RunSchedulingRules):
             fields[-1] = row_of_rules(fields[-1])
         if not self._later:
-            return build(Payload, (fields[0], b"", pack(fields[1:]), NO_OPTIONS, None))
+            return build(
+                DecodedRequestPayload, (fields[0], b"", pack(fields[1:]), NO_OPTIONS, None)
+            )
         first = len(fields) - len(self._later)
         later = body[first:]
         key = b"" if later == self._later else pack(later)
-        return build(Payload, (fields[0], key, pack(fields[1:first]), NO_OPTIONS, None))
+        return build(
+            DecodedRequestPayload, (fields[0], key, pack(fields[1:first]), NO_OPTIONS, None)
+        )
 
     def encode_result(self, result: object) -> bytes:
         if isinstance(result, FunctionPage):
@@ -126,7 +130,9 @@ def _trimmed(fields: tuple[object, ...], later: int) -> tuple[object, ...]:
     return fields[:end]
 
 
-def packed_row(code: int, name: str, traits: OpTraits, request: Record, answer: Answer) -> Op:
+def packed_row(
+    code: int, name: str, traits: OpTraits, request: NamedTupleShape, answer: Answer
+) -> Op:
     return _NamespacedCodec(request, answer).row(code, name, traits)
 
 

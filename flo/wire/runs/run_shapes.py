@@ -20,13 +20,13 @@ from flo.wire.messages.engine_terms import POSITION_BYTES_MAX, SYSTEM_KEY_BYTES_
 from flo.wire.messages.export_runs import TIME_MS_MAX
 from flo.wire.messages.kv import TxnCommitted
 from flo.wire.messages.run_ids import ID_BYTES
-from flo.wire.messages.run_rules import CancelOn, Rules
+from flo.wire.messages.run_rules import CancelOnEventRule, RunSchedulingRules
 from flo.wire.messages.secret import (
     SECRET_BYTES_MAX,
     SECRET_NAME_BYTES_MAX,
     SecretBytes,
-    SecretOpen,
-    SecretSeal,
+    SecretDecrypt,
+    SecretEncrypt,
 )
 from flo.wire.shapes import (
     Answer,
@@ -35,8 +35,8 @@ from flo.wire.shapes import (
     Bool,
     Int,
     ListShape,
+    NamedTupleShape,
     OptionalShape,
-    Record,
     Shape,
 )
 
@@ -56,8 +56,10 @@ _LIMIT = Int(1, terms.ITEMS_MAX)
 _POSTS = ListShape(Shape(), terms.ITEMS_MAX)
 _CHANGES_MAX = 256
 
-SETTINGS: Final = Record(run.Settings, Int(1, U32_MAX), _MS, _MS, _MS, _MS, _MS, _MS, FLAG)
-_NEW_STEP = Record(
+SETTINGS: Final = NamedTupleShape(
+    run.FunctionRunSettings, Int(1, U32_MAX), _MS, _MS, _MS, _MS, _MS, _MS, FLAG
+)
+_NEW_STEP = NamedTupleShape(
     run.NewStep,
     Blob(0, terms.STEP_ID_BYTES_MAX),
     ANY_NAME,
@@ -68,36 +70,46 @@ _NEW_STEP = Record(
     ANY_RUN,
     FLAG,
 )
-_NOTE = Record(run.Note, _NAME, _TEXT, _U64)
+_NOTE = NamedTupleShape(run.RunHistoryEntry, _NAME, _TEXT, _U64)
 
-DEFINE: Final = Record(
-    run.FunctionDefine, _NAMESPACE, _SLOT, _NAME, Int(0, terms.Define.DELETE.value), SETTINGS, _TEXT
+DEFINE: Final = NamedTupleShape(
+    run.FunctionDefine,
+    _NAMESPACE,
+    _SLOT,
+    _NAME,
+    Int(0, terms.FunctionDefineMode.DELETE.value),
+    SETTINGS,
+    _TEXT,
 )
-FUNCTION_LIST: Final = Record(run.FunctionList, _NAMESPACE, _SLOT, ANY_NAME, ANY_NAME, _LIMIT)
+FUNCTION_LIST: Final = NamedTupleShape(
+    run.FunctionList, _NAMESPACE, _SLOT, ANY_NAME, ANY_NAME, _LIMIT
+)
 _LABELS = ListShape(_NAME, terms.LABELS_MAX)
 PLAIN_START: Final[tuple[Shape, ...]] = (_NAMESPACE, RUN, _NAME, DATA, _MS, _U8, _LABELS, _U32)
 HEADERS: Final = BlobPairs(terms.HEADERS_MAX, terms.HEADERS_BYTES_MAX)
 ORIGIN: Final[tuple[Shape, ...]] = (Blob(0, terms.KEY_BYTES_MAX), HEADERS, Int(0, TIME_MS_MAX))
-START: Final = Record(run.RunStart, *PLAIN_START, *ORIGIN, later=3)
-TAKE: Final = Record(
+START: Final = NamedTupleShape(run.RunStart, *PLAIN_START, *ORIGIN, later=3)
+TAKE: Final = NamedTupleShape(
     run.RunTaskPoll,
     _NAMESPACE,
     _SLOT,
-    ListShape(Record(run.ServedFunction, _NAME, OptionalShape(_U32)), terms.TAKE_MAX, least=1),
+    ListShape(
+        NamedTupleShape(run.ServedFunction, _NAME, OptionalShape(_U32)), terms.TAKE_MAX, least=1
+    ),
     _NAME,
     Int(1, terms.TAKE_MAX),
     ListShape(_NAME, terms.WORKER_LABELS_MAX),
     Int(0, terms.CrashedRunFilter.ONLY.value),
     _WAIT,
 )
-REPORT: Final = Record(
-    run.RunReport,
+REPORT: Final = NamedTupleShape(
+    run.RunTaskReport,
     _NAMESPACE,
     RUN,
     _U64,
     _U64,
     ANY_NAME,
-    Int(0, max(terms.Next).value),
+    Int(0, max(terms.NextRunAction).value),
     DATA,
     ANY_NAME,
     OptionalShape(_MS),
@@ -107,66 +119,86 @@ REPORT: Final = Record(
     ListShape(_NOTE, terms.NOTES_MAX),
     _POSTS,
 )
-_LEASES = ListShape(Record(run.Lease, RUN, _U64), terms.ITEMS_MAX)
-TOUCH: Final = Record(run.RunTouch, _NAMESPACE, _SLOT, ANY_NAME, _LEASES, _MS, FLAG)
-SEND: Final = Record(run.RunSend, _NAMESPACE, RUN, _NAME, DATA)
-ORDER: Final = Record(
+_LEASES = ListShape(NamedTupleShape(run.Lease, RUN, _U64), terms.ITEMS_MAX)
+TOUCH: Final = NamedTupleShape(run.RunTouch, _NAMESPACE, _SLOT, ANY_NAME, _LEASES, _MS, FLAG)
+SEND: Final = NamedTupleShape(run.RunSendSignal, _NAMESPACE, RUN, _NAME, DATA)
+ORDER: Final = NamedTupleShape(
     run.RunControl,
     _NAMESPACE,
     RUN,
-    Int(0, max(terms.Order).value),
+    Int(0, max(terms.RunControlAction).value),
     OptionalShape(STEP_NUMBER),
     DATA,
 )
-GET: Final = Record(
+GET: Final = NamedTupleShape(
     run.RunGet, _NAMESPACE, RUN, OptionalShape(STEP_NUMBER), FLAG, OptionalShape(_U64), _WAIT
 )
-AWAIT: Final = Record(run.RunAwait, _NAMESPACE, RUN, _WAIT)
-LIST: Final = Record(
+AWAIT: Final = NamedTupleShape(run.RunAwait, _NAMESPACE, RUN, _WAIT)
+LIST: Final = NamedTupleShape(
     run.RunList, _NAMESPACE, _SLOT, _NAME, _U8, _U64, _LIMIT, _LABELS, _U64, _U64, FLAG, later=4
 )
 EXPECTED: Final = ListShape(
-    Record(run.ExpectedVersion, Blob(1, KEY_WITH_NAMESPACE_BYTES_MAX), _U64), _CHANGES_MAX
+    NamedTupleShape(run.ExpectedVersion, Blob(1, KEY_WITH_NAMESPACE_BYTES_MAX), _U64), _CHANGES_MAX
 )
-COMMIT: Final = Record(
-    run.Commit, _NAMESPACE, _SLOT, EXPECTED, ListShape(Shape(), _CHANGES_MAX), _POSTS
+COMMIT: Final = NamedTupleShape(
+    run.KvCommitWithOutbox, _NAMESPACE, _SLOT, EXPECTED, ListShape(Shape(), _CHANGES_MAX), _POSTS
 )
-TXN_COMMIT: Final = Record(run.TxnCommitPosts, _NAMESPACE, _U64, _POSTS)
+TXN_COMMIT: Final = NamedTupleShape(run.TxnCommitWithOutbox, _NAMESPACE, _U64, _POSTS)
 
-_CANCEL_ON = ListShape(Record(CancelOn, _NAME, ANY_NAME), terms.CANCEL_ON_MAX)
-RULES: Final = Record(
-    Rules, FLAG, _U32, FLAG, ANY_NAME, _U32, _MS, _MS, _MS, _CANCEL_ON, FLAG, _MS, later=2
+_CANCEL_ON = ListShape(NamedTupleShape(CancelOnEventRule, _NAME, ANY_NAME), terms.CANCEL_ON_MAX)
+RULES: Final = NamedTupleShape(
+    RunSchedulingRules,
+    FLAG,
+    _U32,
+    FLAG,
+    ANY_NAME,
+    _U32,
+    _MS,
+    _MS,
+    _MS,
+    _CANCEL_ON,
+    FLAG,
+    _MS,
+    later=2,
 )
-RULE: Final = Record(engine.FunctionRule, *DEFINE.shapes, RULES)
-ENGINE_TAKE: Final = Record(
+RULE: Final = NamedTupleShape(engine.FunctionDefineWithRules, *DEFINE.shapes, RULES)
+ENGINE_TAKE: Final = NamedTupleShape(
     engine.EngineTaskPoll, _NAMESPACE, _SLOT, _NAME, Int(1, terms.TAKE_MAX), *TAKE.shapes[-2:]
 )
-NOTES: Final = Record(engine.RunNotes, _NAMESPACE, RUN, _U64, _LIMIT)
+NOTES: Final = NamedTupleShape(engine.RunHistoryRead, _NAMESPACE, RUN, _U64, _LIMIT)
 _POSITION = Blob(0, POSITION_BYTES_MAX)
-EVENT_PATHS: Final = Record(engine.EventPaths, _NAMESPACE, _SLOT, ListShape(_NAME, terms.PATHS_MAX))
-_MATCHES = ListShape(
-    Record(engine.EventPathValue, _NAME, ANY_NAME, DATA, _POSITION), terms.ITEMS_MAX
+EVENT_PATHS: Final = NamedTupleShape(
+    engine.EventMatchPathsRequest, _NAMESPACE, _SLOT, ListShape(_NAME, terms.PATHS_MAX)
 )
-EVENT_LISTENERS: Final = Record(engine.EventListeners, _NAMESPACE, _SLOT, _MATCHES, _LIMIT)
-HEAR: Final = Record(
+_MATCHES = ListShape(
+    NamedTupleShape(engine.EventPathValue, _NAME, ANY_NAME, DATA, _POSITION), terms.ITEMS_MAX
+)
+EVENT_LISTENERS: Final = NamedTupleShape(
+    engine.EventListenersRequest, _NAMESPACE, _SLOT, _MATCHES, _LIMIT
+)
+HEAR: Final = NamedTupleShape(
     engine.RunDeliverEvent, _NAMESPACE, RUN, OptionalShape(STEP_NUMBER), _POSITION, DATA
 )
 SYSTEM_KEY: Final = Blob(1, SYSTEM_KEY_BYTES_MAX)
 _ANY_KEY = Blob(0, SYSTEM_KEY_BYTES_MAX)
-SYSTEM_READ: Final = Record(
-    engine.SystemRead, _NAMESPACE, _SLOT, _ANY_KEY, _ANY_KEY, _LIMIT, OptionalShape(_U64), _WAIT
+SYSTEM_READ: Final = NamedTupleShape(
+    engine.SystemKeysRead, _NAMESPACE, _SLOT, _ANY_KEY, _ANY_KEY, _LIMIT, OptionalShape(_U64), _WAIT
 )
-SYSTEM_COMMIT: Final = Record(
-    engine.SystemCommit,
+SYSTEM_COMMIT: Final = NamedTupleShape(
+    engine.SystemKeysCommit,
     _NAMESPACE,
     _SLOT,
-    ListShape(Record(run.ExpectedVersion, SYSTEM_KEY, _U64), _CHANGES_MAX),
-    ListShape(Record(engine.SystemChange, SYSTEM_KEY, OptionalShape(DATA), _MS), _CHANGES_MAX),
+    ListShape(NamedTupleShape(run.ExpectedVersion, SYSTEM_KEY, _U64), _CHANGES_MAX),
+    ListShape(
+        NamedTupleShape(engine.SystemKeyChange, SYSTEM_KEY, OptionalShape(DATA), _MS), _CHANGES_MAX
+    ),
     _POSTS,
 )
 _SECRET_NAME = Blob(1, SECRET_NAME_BYTES_MAX)
-SECRET_SEAL: Final = Record(SecretSeal, _NAMESPACE, _SECRET_NAME, Blob(0, SECRET_BYTES_MAX))
-SECRET_OPEN: Final = Record(SecretOpen, _NAMESPACE, _SECRET_NAME, DATA)
+SECRET_SEAL: Final = NamedTupleShape(
+    SecretEncrypt, _NAMESPACE, _SECRET_NAME, Blob(0, SECRET_BYTES_MAX)
+)
+SECRET_OPEN: Final = NamedTupleShape(SecretDecrypt, _NAMESPACE, _SECRET_NAME, DATA)
 
 
 def _all(shape: Shape) -> ListShape:
@@ -176,8 +208,10 @@ def _all(shape: Shape) -> ListShape:
 _PLAIN = _all(Shape())
 _STEPS = _all(Answer(run.Step))
 _SUMMARY = Answer(run.RunSummary, 3)
-_RULES = Answer(Rules, 2, cancel_on=_all(Answer(CancelOn)))
-_FUNCTION = Answer(run.FunctionInfo, 1, settings=Answer(run.Settings), counts=_PLAIN, rules=_RULES)
+_RULES = Answer(RunSchedulingRules, 2, cancel_on=_all(Answer(CancelOnEventRule)))
+_FUNCTION = Answer(
+    run.FunctionInfo, 1, settings=Answer(run.FunctionRunSettings), counts=_PLAIN, rules=_RULES
+)
 _TASK = Answer(run.Task, 3, steps=_STEPS)
 
 FUNCTIONS: Final = Answer(run.FunctionPage, functions=_all(_FUNCTION))
@@ -192,14 +226,14 @@ DETAILS: Final = Answer(
     summary=OptionalShape(_SUMMARY),
     steps=_STEPS,
     labels=_PLAIN,
-    notes=_all(Answer(run.Note)),
+    notes=_all(Answer(run.RunHistoryEntry)),
 )
-END: Final = Answer(run.RunEnd)
+END: Final = Answer(run.RunAwaitResult)
 PAGE: Final = Answer(run.RunPage, 1, runs=_all(_SUMMARY))
 COMMITTED: Final = Answer(TxnCommitted)
 ENGINE_TASKS: Final = Answer(engine.EngineTasks, tasks=_all(Answer(engine.EngineTask, task=_TASK)))
-NOTE_PAGE: Final = Answer(engine.NotePage, notes=_all(Answer(run.Note)))
+NOTE_PAGE: Final = Answer(engine.RunHistoryPage, notes=_all(Answer(run.RunHistoryEntry)))
 PATHS: Final = Answer(engine.EventMatchPaths, paths=_all(_PLAIN))
 LISTENERS: Final = Answer(engine.EventListenerPage, listeners=_all(Answer(engine.EventListener)))
-SYSTEM_ROWS: Final = Answer(engine.SystemRows, rows=_all(Answer(engine.SystemRow)))
+SYSTEM_ROWS: Final = Answer(engine.SystemKeyPage, rows=_all(Answer(engine.SystemKeyRow)))
 SECRET_BYTES: Final = Answer(SecretBytes)

@@ -19,7 +19,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from flo.wire.codec.base import B, Codec
-from flo.wire.codec.payload import Payload
+from flo.wire.codec.payload import DecodedRequestPayload
 from flo.wire.fields import (
     Reader,
     b16,
@@ -56,12 +56,12 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 
-def _read(payload: Payload) -> tuple[bytes, bytes, Reader]:
+def _read(payload: DecodedRequestPayload) -> tuple[bytes, bytes, Reader]:
     check_key(payload.namespace, payload.key)
     return payload.namespace, payload.key, Reader(payload.value)
 
 
-def _decode_register(payload: Payload, _value_bytes_max: int) -> WorkerRegister:
+def _decode_register(payload: DecodedRequestPayload, _value_bytes_max: int) -> WorkerRegister:
     namespace, worker, reader = _read(payload)
     kind, max_concurrency = reader.u8(), reader.u32()
     processes = tuple(WorkerProcess(reader.b16(), reader.u8()) for _ in range(reader.u16()))
@@ -70,23 +70,23 @@ def _decode_register(payload: Payload, _value_bytes_max: int) -> WorkerRegister:
     return WorkerRegister(namespace, worker, kind, max_concurrency, processes, metadata, machine)
 
 
-def _encode_register(request: WorkerRegister) -> Payload:
+def _encode_register(request: WorkerRegister) -> DecodedRequestPayload:
     parts = [u8(request.kind), u32(request.max_concurrency), u16(len(request.processes))]
     for name, kind in request.processes:
         parts += (b16(name), u8(kind))
     parts += (optional_b16(request.metadata), optional_b16(request.machine))
-    return Payload(request.namespace, request.worker, b"".join(parts))
+    return DecodedRequestPayload(request.namespace, request.worker, b"".join(parts))
 
 
-def _decode_heartbeat(payload: Payload, _value_bytes_max: int) -> WorkerHeartbeat:
+def _decode_heartbeat(payload: DecodedRequestPayload, _value_bytes_max: int) -> WorkerHeartbeat:
     namespace, worker, reader = _read(payload)
     load = reader.u32()
     reader.finish()
     return WorkerHeartbeat(namespace, worker, load)
 
 
-def _encode_heartbeat(request: WorkerHeartbeat) -> Payload:
-    return Payload(request.namespace, request.worker, u32(request.load))
+def _encode_heartbeat(request: WorkerHeartbeat) -> DecodedRequestPayload:
+    return DecodedRequestPayload(request.namespace, request.worker, u32(request.load))
 
 
 def _encode_state(state: WorkerState) -> bytes:
@@ -97,23 +97,23 @@ def _decode_state(data: bytes, _request: WorkerHeartbeat) -> WorkerState:
     return WorkerState(Reader(data).u8())
 
 
-def _decode_deregister(payload: Payload, _value_bytes_max: int) -> WorkerDeregister:
+def _decode_deregister(payload: DecodedRequestPayload, _value_bytes_max: int) -> WorkerDeregister:
     namespace, worker, reader = _read(payload)
     reader.finish()
     return WorkerDeregister(namespace, worker)
 
 
-def _decode_drain(payload: Payload, _value_bytes_max: int) -> WorkerDrain:
+def _decode_drain(payload: DecodedRequestPayload, _value_bytes_max: int) -> WorkerDrain:
     namespace, worker, reader = _read(payload)
     reader.finish()
     return WorkerDrain(namespace, worker)
 
 
-def _encode_name(request: WorkerDeregister | WorkerDrain) -> Payload:
-    return Payload(request.namespace, request.worker, b"")
+def _encode_name(request: WorkerDeregister | WorkerDrain) -> DecodedRequestPayload:
+    return DecodedRequestPayload(request.namespace, request.worker, b"")
 
 
-def _list_of(payload: Payload, limit: int | None, cursor: bytes) -> WorkerList:
+def _list_of(payload: DecodedRequestPayload, limit: int | None, cursor: bytes) -> WorkerList:
     check_length("cursor", cursor, V1_CURSOR_BYTES_MAX)
     if limit is None:
         return WorkerList(payload.namespace, cursor=cursor)
@@ -121,25 +121,27 @@ def _list_of(payload: Payload, limit: int | None, cursor: bytes) -> WorkerList:
     return WorkerList(payload.namespace, limit, cursor)
 
 
-def _decode_list_v1(payload: Payload, _value_bytes_max: int) -> WorkerList:
+def _decode_list_v1(payload: DecodedRequestPayload, _value_bytes_max: int) -> WorkerList:
     reader = Reader(payload.value)
     limit = reader.u32() if reader.left else 0
     return _list_of(payload, limit or None, reader.rest())
 
 
-def _encode_list_v1(request: WorkerList) -> Payload:
-    return Payload(request.namespace, b"", u32(request.limit) + request.cursor)
+def _encode_list_v1(request: WorkerList) -> DecodedRequestPayload:
+    return DecodedRequestPayload(request.namespace, b"", u32(request.limit) + request.cursor)
 
 
-def _decode_list_v2(payload: Payload, _value_bytes_max: int) -> WorkerList:
+def _decode_list_v2(payload: DecodedRequestPayload, _value_bytes_max: int) -> WorkerList:
     reader = Reader(payload.value)
     limit, cursor = reader.optional_u32(), reader.b16()
     reader.finish()
     return _list_of(payload, limit, cursor)
 
 
-def _encode_list_v2(request: WorkerList) -> Payload:
-    return Payload(request.namespace, b"", optional_u32(request.limit) + b16(request.cursor))
+def _encode_list_v2(request: WorkerList) -> DecodedRequestPayload:
+    return DecodedRequestPayload(
+        request.namespace, b"", optional_u32(request.limit) + b16(request.cursor)
+    )
 
 
 def _encode_page(revision: int, page: WorkerPage) -> bytes:
@@ -180,7 +182,7 @@ def _decode_done(_data: bytes, _request: object) -> Done:
 
 
 def done_codec(
-    decode: Callable[[Payload, int], B], encode: Callable[[B], Payload]
+    decode: Callable[[DecodedRequestPayload, int], B], encode: Callable[[B], DecodedRequestPayload]
 ) -> Codec[B, Done]:
     """The codec of an operation with an empty response."""
     return Codec(decode, encode, _encode_done, _decode_done)

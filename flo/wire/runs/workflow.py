@@ -26,7 +26,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from flo.wire.codec.base import Codec
-from flo.wire.codec.payload import Payload
+from flo.wire.codec.payload import DecodedRequestPayload
 from flo.wire.errors import refused
 from flo.wire.fields import Reader, b16, b32, flag, i64, optional_b16, optional_i64, u8, u32
 from flo.wire.limits import check_length, check_name, cut_text
@@ -49,8 +49,8 @@ from flo.wire.messages.workflow import (
     WorkflowRun,
     WorkflowSignal,
     WorkflowStart,
-    WorkflowStatus,
-    WorkflowText,
+    WorkflowStatusRequest,
+    WorkflowTextResponse,
 )
 from flo.wire.messages.workflow_terms import SOURCE_BYTES_MAX, WORKFLOW_NAME_BYTES_MAX
 from flo.wire.run_terms import DATA_BYTES_MAX, HISTORY_BYTES_MAX, HISTORY_MAX, ITEMS_MAX
@@ -70,11 +70,11 @@ def _name(field: str, name: bytes) -> bytes:
     return check_name(field, name)
 
 
-def _workflow(payload: Payload) -> bytes:
+def _workflow(payload: DecodedRequestPayload) -> bytes:
     return _name("workflow name", payload.key)
 
 
-def _run(payload: Payload) -> bytes:
+def _run(payload: DecodedRequestPayload) -> bytes:
     return _name("run id", payload.key)
 
 
@@ -87,51 +87,51 @@ def _bounded(field: str, value: bytes, bytes_max: int) -> bytes:
     return value
 
 
-def _encode_text(answer: WorkflowText) -> bytes:
+def _encode_text(answer: WorkflowTextResponse) -> bytes:
     return answer.text
 
 
-def _decode_text(data: bytes, _request: object) -> WorkflowText:
-    return WorkflowText(data)
+def _decode_text(data: bytes, _request: object) -> WorkflowTextResponse:
+    return WorkflowTextResponse(data)
 
 
-def _decode_create(payload: Payload, _value_bytes_max: int) -> WorkflowCreate:
+def _decode_create(payload: DecodedRequestPayload, _value_bytes_max: int) -> WorkflowCreate:
     source = _bounded("definition", payload.value, SOURCE_BYTES_MAX)
     return WorkflowCreate(payload.namespace, _workflow(payload), source)
 
 
-def _encode_create(request: WorkflowCreate) -> Payload:
-    return Payload(request.namespace, request.workflow, request.source)
+def _encode_create(request: WorkflowCreate) -> DecodedRequestPayload:
+    return DecodedRequestPayload(request.namespace, request.workflow, request.source)
 
 
-def _no_version(payload: Payload) -> bytes:
+def _no_version(payload: DecodedRequestPayload) -> bytes:
     if payload.value.strip(b"\x00"):
         message = "a workflow is disabled and enabled with all its versions: omit the version"
         raise refused(Reason.MALFORMED, message)
     return _workflow(payload)
 
 
-def _decode_disable(payload: Payload, _value_bytes_max: int) -> WorkflowDisable:
+def _decode_disable(payload: DecodedRequestPayload, _value_bytes_max: int) -> WorkflowDisable:
     return WorkflowDisable(payload.namespace, _no_version(payload))
 
 
-def _decode_enable(payload: Payload, _value_bytes_max: int) -> WorkflowEnable:
+def _decode_enable(payload: DecodedRequestPayload, _value_bytes_max: int) -> WorkflowEnable:
     return WorkflowEnable(payload.namespace, _no_version(payload))
 
 
-def _encode_switch(request: WorkflowDisable | WorkflowEnable) -> Payload:
-    return Payload(request.namespace, request.workflow, b"")
+def _encode_switch(request: WorkflowDisable | WorkflowEnable) -> DecodedRequestPayload:
+    return DecodedRequestPayload(request.namespace, request.workflow, b"")
 
 
-def _decode_get(payload: Payload, _value_bytes_max: int) -> WorkflowGetDefinition:
+def _decode_get(payload: DecodedRequestPayload, _value_bytes_max: int) -> WorkflowGetDefinition:
     return WorkflowGetDefinition(payload.namespace, _workflow(payload), _version(payload.value))
 
 
-def _encode_get(request: WorkflowGetDefinition) -> Payload:
-    return Payload(request.namespace, request.workflow, request.version)
+def _encode_get(request: WorkflowGetDefinition) -> DecodedRequestPayload:
+    return DecodedRequestPayload(request.namespace, request.workflow, request.version)
 
 
-def _decode_start(payload: Payload, _value_bytes_max: int) -> WorkflowStart:
+def _decode_start(payload: DecodedRequestPayload, _value_bytes_max: int) -> WorkflowStart:
     reader = Reader(payload.value)
     version, key, run = _version(reader.b16()), reader.optional_b16(), reader.optional_b16()
     return WorkflowStart(
@@ -144,40 +144,40 @@ def _decode_start(payload: Payload, _value_bytes_max: int) -> WorkflowStart:
     )
 
 
-def _encode_start(request: WorkflowStart) -> Payload:
+def _encode_start(request: WorkflowStart) -> DecodedRequestPayload:
     head = b16(request.version) + optional_b16(request.idempotency_key) + optional_b16(request.run)
-    return Payload(request.namespace, request.workflow, head + request.input)
+    return DecodedRequestPayload(request.namespace, request.workflow, head + request.input)
 
 
-def _decode_signal(payload: Payload, _value_bytes_max: int) -> WorkflowSignal:
+def _decode_signal(payload: DecodedRequestPayload, _value_bytes_max: int) -> WorkflowSignal:
     reader = Reader(payload.value)
     signal = check_name("signal type", reader.b16())
     data = _bounded("payload", reader.rest(), DATA_BYTES_MAX)
     return WorkflowSignal(payload.namespace, _run(payload), signal, data)
 
 
-def _encode_signal(request: WorkflowSignal) -> Payload:
-    return Payload(request.namespace, request.run, b16(request.signal) + request.data)
+def _encode_signal(request: WorkflowSignal) -> DecodedRequestPayload:
+    return DecodedRequestPayload(request.namespace, request.run, b16(request.signal) + request.data)
 
 
-def _decode_cancel(payload: Payload, _value_bytes_max: int) -> WorkflowCancel:
+def _decode_cancel(payload: DecodedRequestPayload, _value_bytes_max: int) -> WorkflowCancel:
     reason = payload.value
     if len(reason) > HISTORY_BYTES_MAX:
         reason = cut_text(reason, HISTORY_BYTES_MAX)
     return WorkflowCancel(payload.namespace, _run(payload), reason)
 
 
-def _encode_cancel(request: WorkflowCancel) -> Payload:
-    return Payload(request.namespace, request.run, request.reason)
+def _encode_cancel(request: WorkflowCancel) -> DecodedRequestPayload:
+    return DecodedRequestPayload(request.namespace, request.run, request.reason)
 
 
-def _decode_status(payload: Payload, _value_bytes_max: int) -> WorkflowStatus:
+def _decode_status(payload: DecodedRequestPayload, _value_bytes_max: int) -> WorkflowStatusRequest:
     Reader(payload.value).finish()
-    return WorkflowStatus(payload.namespace, _run(payload))
+    return WorkflowStatusRequest(payload.namespace, _run(payload))
 
 
-def _encode_status(request: WorkflowStatus) -> Payload:
-    return Payload(request.namespace, request.run, b"")
+def _encode_status(request: WorkflowStatusRequest) -> DecodedRequestPayload:
+    return DecodedRequestPayload(request.namespace, request.run, b"")
 
 
 def _encode_run(run: WorkflowRun) -> bytes:
@@ -191,7 +191,7 @@ def _encode_run_extended(run: WorkflowRun) -> bytes:
     return _encode_run(run) + b32(run.error) + b32(run.attributes)
 
 
-def _decode_run(data: bytes, _request: WorkflowStatus) -> WorkflowRun:
+def _decode_run(data: bytes, _request: WorkflowStatusRequest) -> WorkflowRun:
     reader = Reader(data)
     run = WorkflowRun(
         reader.b16(),
@@ -225,15 +225,17 @@ def _read_cursor(reader: Reader) -> bytes | None:
     return cursor if more else None
 
 
-def _decode_history(payload: Payload, _value_bytes_max: int) -> WorkflowHistory:
+def _decode_history(payload: DecodedRequestPayload, _value_bytes_max: int) -> WorkflowHistory:
     reader = Reader(payload.value)
     limit = _limit(reader, HISTORY_MAX)
     cursor = _bounded("cursor", reader.rest(), WORKFLOW_NAME_BYTES_MAX)
     return WorkflowHistory(payload.namespace, _run(payload), limit, cursor)
 
 
-def _encode_history(request: WorkflowHistory) -> Payload:
-    return Payload(request.namespace, request.run, u32(request.limit) + request.cursor)
+def _encode_history(request: WorkflowHistory) -> DecodedRequestPayload:
+    return DecodedRequestPayload(
+        request.namespace, request.run, u32(request.limit) + request.cursor
+    )
 
 
 def _encode_events(page: HistoryPage) -> bytes:
@@ -249,7 +251,7 @@ def _decode_events(data: bytes, _request: WorkflowHistory) -> HistoryPage:
     return page
 
 
-def _decode_list_runs(payload: Payload, _value_bytes_max: int) -> WorkflowListRuns:
+def _decode_list_runs(payload: DecodedRequestPayload, _value_bytes_max: int) -> WorkflowListRuns:
     reader = Reader(payload.value)
     limit = _limit(reader)
     status, cursor, search = [reader.b16() if reader.left else b"" for _ in range(3)]
@@ -264,9 +266,9 @@ def _decode_list_runs(payload: Payload, _value_bytes_max: int) -> WorkflowListRu
     return WorkflowListRuns(payload.namespace, workflow, limit, status, cursor, search)
 
 
-def _encode_list_runs(request: WorkflowListRuns) -> Payload:
+def _encode_list_runs(request: WorkflowListRuns) -> DecodedRequestPayload:
     value = u32(request.limit) + b16(request.status) + b16(request.cursor) + b16(request.search)
-    return Payload(request.namespace, request.workflow, value)
+    return DecodedRequestPayload(request.namespace, request.workflow, value)
 
 
 def _encode_runs(page: RunEntries) -> bytes:
@@ -288,15 +290,17 @@ def _decode_runs(data: bytes, _request: object) -> RunEntries:
     return page
 
 
-def _decode_list_definitions(payload: Payload, _value_bytes_max: int) -> WorkflowListDefinitions:
+def _decode_list_definitions(
+    payload: DecodedRequestPayload, _value_bytes_max: int
+) -> WorkflowListDefinitions:
     reader = Reader(payload.value)
     limit = _limit(reader)
     cursor = _bounded("cursor", reader.rest(), WORKFLOW_NAME_BYTES_MAX)
     return WorkflowListDefinitions(payload.namespace, limit, cursor)
 
 
-def _encode_list_definitions(request: WorkflowListDefinitions) -> Payload:
-    return Payload(request.namespace, b"", u32(request.limit) + request.cursor)
+def _encode_list_definitions(request: WorkflowListDefinitions) -> DecodedRequestPayload:
+    return DecodedRequestPayload(request.namespace, b"", u32(request.limit) + request.cursor)
 
 
 def _encode_definitions(page: DefinitionPage) -> bytes:
@@ -320,20 +324,20 @@ def _decode_definitions(data: bytes, _request: WorkflowListDefinitions) -> Defin
     return DefinitionPage(tuple(found), cursor)
 
 
-CREATE: Codec[WorkflowCreate, WorkflowText] = Codec(
+CREATE: Codec[WorkflowCreate, WorkflowTextResponse] = Codec(
     _decode_create, _encode_create, _encode_text, _decode_text
 )
-GET_DEFINITION: Codec[WorkflowGetDefinition, WorkflowText] = Codec(
+GET_DEFINITION: Codec[WorkflowGetDefinition, WorkflowTextResponse] = Codec(
     _decode_get, _encode_get, _encode_text, _decode_text
 )
-START: Codec[WorkflowStart, WorkflowText] = Codec(
+START: Codec[WorkflowStart, WorkflowTextResponse] = Codec(
     _decode_start, _encode_start, _encode_text, _decode_text
 )
 DISABLE: Codec[WorkflowDisable, Done] = done_codec(_decode_disable, _encode_switch)
 ENABLE: Codec[WorkflowEnable, Done] = done_codec(_decode_enable, _encode_switch)
 SIGNAL: Codec[WorkflowSignal, Done] = done_codec(_decode_signal, _encode_signal)
 CANCEL: Codec[WorkflowCancel, Done] = done_codec(_decode_cancel, _encode_cancel)
-STATUS: Codec[WorkflowStatus, WorkflowRun] = Codec(
+STATUS: Codec[WorkflowStatusRequest, WorkflowRun] = Codec(
     _decode_status, _encode_status, _encode_run, _decode_run, encode_extended=_encode_run_extended
 )
 HISTORY: Codec[WorkflowHistory, HistoryPage] = Codec(

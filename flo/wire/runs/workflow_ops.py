@@ -13,7 +13,7 @@ from flo.wire.run_terms import ITEMS_MAX
 from flo.wire.runs import workflow
 from flo.wire.runs.run_ops import SLOT_READ, packed_row
 from flo.wire.runs.run_shapes import ANY_RUN, LIST
-from flo.wire.shapes import Answer, Blob, Int, ListShape, OptionalShape, Record
+from flo.wire.shapes import Answer, Blob, Int, ListShape, NamedTupleShape, OptionalShape
 
 if TYPE_CHECKING:
     from flo.wire.codec.base import Codec
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 SCAN: Final = 0xF078
 
 _NAME, _U64 = Blob(0, WORKFLOW_NAME_BYTES_MAX), Int(0, U64_MAX)
-SCAN_SHAPE: Final[Record] = Record(
+SCAN_SHAPE: Final[NamedTupleShape] = NamedTupleShape(
     wire.WorkflowScan,
     LIST.shapes[0],
     LIST.shapes[1],
@@ -50,18 +50,22 @@ def _row(
 
 
 ROWS: Final[tuple[Op, ...]] = (
-    _row(0x340, "create", _CHANGE, (wire.WorkflowCreate, wire.WorkflowText), workflow.CREATE),
-    _row(0x341, "start", _CHANGE, (wire.WorkflowStart, wire.WorkflowText), workflow.START),
+    _row(
+        0x340, "create", _CHANGE, (wire.WorkflowCreate, wire.WorkflowTextResponse), workflow.CREATE
+    ),
+    _row(0x341, "start", _CHANGE, (wire.WorkflowStart, wire.WorkflowTextResponse), workflow.START),
     _row(0x342, "signal", _RUN_CHANGE, (wire.WorkflowSignal, Done), workflow.SIGNAL),
     _row(0x343, "cancel", _RUN_CHANGE, (wire.WorkflowCancel, Done), workflow.CANCEL),
-    _row(0x344, "status", _RUN_READ, (wire.WorkflowStatus, wire.WorkflowRun), workflow.STATUS),
+    _row(
+        0x344, "status", _RUN_READ, (wire.WorkflowStatusRequest, wire.WorkflowRun), workflow.STATUS
+    ),
     _row(0x345, "history", _RUN_READ, (wire.WorkflowHistory, wire.HistoryPage), workflow.HISTORY),
     _row(0x346, "list_runs", _LIST, (wire.WorkflowListRuns, wire.RunEntries), workflow.LIST_RUNS),
     _row(
         0x347,
         "get_definition",
         _READ,
-        (wire.WorkflowGetDefinition, wire.WorkflowText),
+        (wire.WorkflowGetDefinition, wire.WorkflowTextResponse),
         workflow.GET_DEFINITION,
     ),
     _row(0x348, "disable", _CHANGE, (wire.WorkflowDisable, Done), workflow.DISABLE),

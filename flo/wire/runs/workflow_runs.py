@@ -14,7 +14,7 @@ from flo.wire.messages.engine_terms import NAME_MARK, WORKFLOW, marked
 from flo.wire.messages.labels import json_object
 from flo.wire.messages.run_ids import format_id, parse_id
 from flo.wire.messages.workflow import STATUSES, WorkflowRun
-from flo.wire.messages.workflow_terms import WorkflowMemo, WorkflowVersion
+from flo.wire.messages.workflow_terms import WorkflowRunCheckpoint, WorkflowVersion
 from flo.wire.run_terms import RunState
 from flo.wire.shapes import items_of, unpack
 
@@ -61,13 +61,13 @@ def _text(field: object) -> str:
     return field if isinstance(field, str) else ""
 
 
-def standing_of(memo: bytes) -> WorkflowMemo | None:
+def standing_of(memo: bytes) -> WorkflowRunCheckpoint | None:
     """It leaves out the interpreter's state."""
     fields = _fields(memo)
-    if len(fields) < len(WorkflowMemo._fields):
+    if len(fields) < len(WorkflowRunCheckpoint._fields):
         return None
     version, step, signal, attributes = [_text(fields[at]) for at in (1, 2, 4, 5)]
-    return WorkflowMemo(0, version, step, fields[3] is True, signal, attributes, b"")
+    return WorkflowRunCheckpoint(0, version, step, fields[3] is True, signal, attributes, b"")
 
 
 def _version_of(fields: tuple[object, ...]) -> WorkflowVersion | None:
@@ -89,7 +89,7 @@ def newest_version(about: bytes) -> WorkflowVersion | None:
     return _version_of(tuple([document.get(name) for name in WorkflowVersion._fields]))
 
 
-def status_of(state: int, standing: WorkflowMemo | None) -> int:
+def status_of(state: int, standing: WorkflowRunCheckpoint | None) -> int:
     if state >= _FIRST_END:
         return COMPLETED + state - _FIRST_END
     if standing is None:
@@ -113,7 +113,7 @@ def run_of(details: RunDetails) -> WorkflowRun:
     summary, standing = details.summary, standing_of(details.memo)
     assert summary is not None, "the run's summary is missing from the response"
     status = status_of(summary.state, standing)
-    shown = standing or WorkflowMemo(0, "", "start", False, "", "", b"")
+    shown = standing or WorkflowRunCheckpoint(0, "", "start", False, "", "", b"")
     return WorkflowRun(
         shown_id(summary.run, details.labels),
         cut_text(workflow_of(summary.function)),

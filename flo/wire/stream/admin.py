@@ -17,7 +17,7 @@ from __future__ import annotations
 
 from flo.wire.codec import tlv
 from flo.wire.codec.base import Codec
-from flo.wire.codec.payload import Payload
+from flo.wire.codec.payload import DecodedRequestPayload
 from flo.wire.errors import refused
 from flo.wire.fields import Reader, b16, flag, u32, u64
 from flo.wire.limits import (
@@ -42,7 +42,7 @@ from flo.wire.status import Reason
 from flo.wire.stream.fields import ID, pack, put_retention, read_id, retention_of
 
 
-def _decode_create(payload: Payload, _value_bytes_max: int) -> StreamCreate:
+def _decode_create(payload: DecodedRequestPayload, _value_bytes_max: int) -> StreamCreate:
     namespace, stream, value, options, _ = payload
     check_stream(namespace, stream)
     if len(value) not in (0, 4):
@@ -54,21 +54,21 @@ def _decode_create(payload: Payload, _value_bytes_max: int) -> StreamCreate:
     return StreamCreate(namespace, stream, partitions, retention_of(options))
 
 
-def _encode_create(create: StreamCreate) -> Payload:
+def _encode_create(create: StreamCreate) -> DecodedRequestPayload:
     options: dict[int, bytes] = {}
     put_retention(options, create.retention)
-    return Payload(create.namespace, create.stream, u32(create.partitions), options)
+    return DecodedRequestPayload(create.namespace, create.stream, u32(create.partitions), options)
 
 
-def _decode_alter(payload: Payload, _value_bytes_max: int) -> StreamAlter:
+def _decode_alter(payload: DecodedRequestPayload, _value_bytes_max: int) -> StreamAlter:
     check_stream(payload.namespace, payload.key)
     return StreamAlter(payload.namespace, payload.key, retention_of(payload.options))
 
 
-def _encode_alter(alter: StreamAlter) -> Payload:
+def _encode_alter(alter: StreamAlter) -> DecodedRequestPayload:
     options: dict[int, bytes] = {}
     put_retention(options, alter.retention)
-    return Payload(alter.namespace, alter.stream, b"", options)
+    return DecodedRequestPayload(alter.namespace, alter.stream, b"", options)
 
 
 def _encode_nothing(_result: Done | Deleted) -> bytes:
@@ -79,21 +79,21 @@ def _decode_done(_data: bytes, _request: StreamCreate | StreamAlter) -> Done:
     return Done()
 
 
-def _decode_delete(payload: Payload, _value_bytes_max: int) -> StreamDelete:
+def _decode_delete(payload: DecodedRequestPayload, _value_bytes_max: int) -> StreamDelete:
     check_stream(payload.namespace, payload.key)
     return StreamDelete(payload.namespace, payload.key, tlv.FORCE in payload.options)
 
 
-def _encode_delete(delete: StreamDelete) -> Payload:
+def _encode_delete(delete: StreamDelete) -> DecodedRequestPayload:
     options = {tlv.FORCE: b""} if delete.force else tlv.NO_OPTIONS
-    return Payload(delete.namespace, delete.stream, b"", options)
+    return DecodedRequestPayload(delete.namespace, delete.stream, b"", options)
 
 
 def _decode_deleted(_data: bytes, _delete: StreamDelete) -> Deleted:
     return Deleted(True)
 
 
-def _decode_list(payload: Payload, _value_bytes_max: int) -> StreamList:
+def _decode_list(payload: DecodedRequestPayload, _value_bytes_max: int) -> StreamList:
     namespace, prefix, value, _, _ = payload
     check_prefix(namespace, prefix)
     limit, cursor = 0, b""
@@ -105,8 +105,10 @@ def _decode_list(payload: Payload, _value_bytes_max: int) -> StreamList:
     return StreamList(namespace, prefix, limit or None, cursor)
 
 
-def _encode_list(request: StreamList) -> Payload:
-    return Payload(request.namespace, request.prefix, u32(request.limit or 0) + request.cursor)
+def _encode_list(request: StreamList) -> DecodedRequestPayload:
+    return DecodedRequestPayload(
+        request.namespace, request.prefix, u32(request.limit or 0) + request.cursor
+    )
 
 
 def _encode_listing(listing: StreamListing) -> bytes:

@@ -13,7 +13,7 @@ from typing import TypeVar
 
 from flo.wire.codec import tlv
 from flo.wire.codec.base import Codec
-from flo.wire.codec.payload import Payload
+from flo.wire.codec.payload import DecodedRequestPayload
 from flo.wire.fields import Reader, b16, u32
 from flo.wire.limits import check_stream
 from flo.wire.messages.core import Done
@@ -62,14 +62,16 @@ _SEEN_ALL = StreamId((1 << 64) - 1, (1 << 64) - 1)
 _Member = TypeVar("_Member", GroupJoin, GroupLeave)
 
 
-def read_group(payload: Payload) -> tuple[bytes, bytes, bytes, Reader]:
+def read_group(payload: DecodedRequestPayload) -> tuple[bytes, bytes, bytes, Reader]:
     """Decodes namespace, stream and group; also returns a reader for the rest of the value."""
     check_stream(payload.namespace, payload.key)
     reader = Reader(payload.value)
     return payload.namespace, payload.key, check_name("group name", reader.b16()), reader
 
 
-def read_acked(payload: Payload) -> tuple[bytes, bytes, bytes, bytes, tuple[StreamId, ...]]:
+def read_acked(
+    payload: DecodedRequestPayload,
+) -> tuple[bytes, bytes, bytes, bytes, tuple[StreamId, ...]]:
     """Decodes an ack: namespace, stream, group, consumer, ids."""
     namespace, stream, group, reader = read_group(payload)
     consumer = reader.b16()
@@ -80,20 +82,22 @@ def read_acked(payload: Payload) -> tuple[bytes, bytes, bytes, bytes, tuple[Stre
     return namespace, stream, group, consumer, ids
 
 
-def _read_member(payload: Payload) -> tuple[bytes, bytes, bytes, bytes]:
+def _read_member(payload: DecodedRequestPayload) -> tuple[bytes, bytes, bytes, bytes]:
     namespace, stream, group, reader = read_group(payload)
     consumer = check_name("consumer name", reader.b16())
     reader.finish()
     return namespace, stream, group, consumer
 
 
-def _decode_member(request: type[_Member], payload: Payload, _value_bytes_max: int) -> _Member:
+def _decode_member(
+    request: type[_Member], payload: DecodedRequestPayload, _value_bytes_max: int
+) -> _Member:
     return request(*_read_member(payload))
 
 
-def _encode_member(request: GroupJoin | GroupLeave) -> Payload:
+def _encode_member(request: GroupJoin | GroupLeave) -> DecodedRequestPayload:
     value = b16(request.group) + b16(request.consumer)
-    return Payload(request.namespace, request.stream, value)
+    return DecodedRequestPayload(request.namespace, request.stream, value)
 
 
 def encode_done(_done: Done) -> bytes:
@@ -104,41 +108,47 @@ def decode_done(_data: bytes, _request: GroupBody) -> Done:
     return Done()
 
 
-def _decode_read(integer: Integer, payload: Payload, _value_bytes_max: int) -> GroupRead:
+def _decode_read(
+    integer: Integer, payload: DecodedRequestPayload, _value_bytes_max: int
+) -> GroupRead:
     options = payload.options
     count, wait_ms = limit_option(options, integer), wait_option(options, integer)
     namespace, stream, group, consumer = _read_member(payload)
     return build(GroupRead, (namespace, stream, group, consumer, count, wait_ms))
 
 
-def _encode_read(read: GroupRead) -> Payload:
+def _encode_read(read: GroupRead) -> DecodedRequestPayload:
     options: dict[int, bytes] = {}
     put_limit_and_wait(options, read.limit, read.wait_ms)
-    return Payload(read.namespace, read.stream, b16(read.group) + b16(read.consumer), options)
+    return DecodedRequestPayload(
+        read.namespace, read.stream, b16(read.group) + b16(read.consumer), options
+    )
 
 
-def _decode_ack(payload: Payload, _value_bytes_max: int) -> GroupAck:
+def _decode_ack(payload: DecodedRequestPayload, _value_bytes_max: int) -> GroupAck:
     return build(GroupAck, read_acked(payload))
 
 
-def _encode_ack(ack: GroupAck) -> Payload:
+def _encode_ack(ack: GroupAck) -> DecodedRequestPayload:
     value = b16(ack.group) + b16(ack.consumer) + write_ids(ack.ids)
-    return Payload(ack.namespace, ack.stream, value)
+    return DecodedRequestPayload(ack.namespace, ack.stream, value)
 
 
-def _decode_nack(integer: Integer, payload: Payload, _value_bytes_max: int) -> GroupNack:
+def _decode_nack(
+    integer: Integer, payload: DecodedRequestPayload, _value_bytes_max: int
+) -> GroupNack:
     delay_ms = integer(payload.options, tlv.REDELIVERY_DELAY_MS, 4) or 0
     return GroupNack(*read_acked(payload), delay_ms)
 
 
-def _encode_nack(nack: GroupNack) -> Payload:
+def _encode_nack(nack: GroupNack) -> DecodedRequestPayload:
     value = b16(nack.group) + b16(nack.consumer) + write_ids(nack.ids)
     options: dict[int, bytes] = {}
     put_integer(options, tlv.REDELIVERY_DELAY_MS, U32, nack.delay_ms or None)
-    return Payload(nack.namespace, nack.stream, value, options)
+    return DecodedRequestPayload(nack.namespace, nack.stream, value, options)
 
 
-def _decode_claim(payload: Payload, _value_bytes_max: int) -> GroupClaim:
+def _decode_claim(payload: DecodedRequestPayload, _value_bytes_max: int) -> GroupClaim:
     namespace, stream, group, reader = read_group(payload)
     consumer = check_name("consumer name", reader.b16())
     min_idle_ms, start, count = reader.u32(), read_id(reader), reader.u32()
@@ -146,10 +156,10 @@ def _decode_claim(payload: Payload, _value_bytes_max: int) -> GroupClaim:
     return GroupClaim(namespace, stream, group, consumer, min_idle_ms, start, limit_of(count))
 
 
-def _encode_claim(claim: GroupClaim) -> Payload:
+def _encode_claim(claim: GroupClaim) -> DecodedRequestPayload:
     where = pack(_CLAIM, claim.min_idle_ms, *claim.start, claim.limit)
     value = b16(claim.group) + b16(claim.consumer) + where
-    return Payload(claim.namespace, claim.stream, value)
+    return DecodedRequestPayload(claim.namespace, claim.stream, value)
 
 
 def _encode_read_in_full(records: Records) -> bytes:
@@ -177,7 +187,7 @@ def _decode_claimed(tier_max: int, data: bytes, _claim: GroupClaim) -> Claimed:
     return Claimed(records, None if cursor == _SEEN_ALL else cursor)
 
 
-def _decode_pending(payload: Payload, _value_bytes_max: int) -> GroupPending:
+def _decode_pending(payload: DecodedRequestPayload, _value_bytes_max: int) -> GroupPending:
     namespace, stream, group, reader = read_group(payload)
     consumer = reader.b16() if reader.left else b""
     reader.finish()
@@ -186,9 +196,9 @@ def _decode_pending(payload: Payload, _value_bytes_max: int) -> GroupPending:
     return GroupPending(namespace, stream, group, check_name("consumer name", consumer))
 
 
-def _encode_pending(pending: GroupPending) -> Payload:
+def _encode_pending(pending: GroupPending) -> DecodedRequestPayload:
     consumer = b"" if pending.consumer is None else b16(pending.consumer)
-    return Payload(pending.namespace, pending.stream, b16(pending.group) + consumer)
+    return DecodedRequestPayload(pending.namespace, pending.stream, b16(pending.group) + consumer)
 
 
 def _encode_entries(pending: PendingList) -> bytes:

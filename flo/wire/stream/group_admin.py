@@ -25,7 +25,7 @@ from struct import Struct
 
 from flo.wire.codec import tlv
 from flo.wire.codec.base import Codec
-from flo.wire.codec.payload import Payload
+from flo.wire.codec.payload import DecodedRequestPayload
 from flo.wire.errors import refused
 from flo.wire.fields import Reader, b16, flag, u32, u64
 from flo.wire.limits import check_range
@@ -59,7 +59,7 @@ from flo.wire.stream.group import decode_done, encode_done, read_acked, read_gro
 _INFO = Struct("<BIBHHQQQQ")
 
 
-def _read_name(payload: Payload) -> tuple[bytes, bytes, bytes]:
+def _read_name(payload: DecodedRequestPayload) -> tuple[bytes, bytes, bytes]:
     namespace, stream, group, reader = read_group(payload)
     reader.finish()
     return namespace, stream, group
@@ -86,7 +86,7 @@ def _mode(number: int) -> GroupMode:
     return GroupMode(number)
 
 
-def _decode_create(payload: Payload, _value_bytes_max: int) -> GroupCreate:
+def _decode_create(payload: DecodedRequestPayload, _value_bytes_max: int) -> GroupCreate:
     options = payload.options
     mode = _mode(tlv.exact_option(options, tlv.GROUP_MODE, 1) or 0)
     start, tail = id_option(options, tlv.STREAM_START), tlv.TAIL in options
@@ -96,32 +96,34 @@ def _decode_create(payload: Payload, _value_bytes_max: int) -> GroupCreate:
     return GroupCreate(*_read_name(payload), mode, start, tail, _settings(options))
 
 
-def _encode_create(create: GroupCreate) -> Payload:
+def _encode_create(create: GroupCreate) -> DecodedRequestPayload:
     options: dict[int, bytes] = {}
     _put_settings(options, create.settings)
     put_integer(options, tlv.GROUP_MODE, U8, create.mode or None)
     put_id(options, tlv.STREAM_START, create.start)
     if create.tail:
         options[tlv.TAIL] = b""
-    return Payload(create.namespace, create.stream, b16(create.group), options)
+    return DecodedRequestPayload(create.namespace, create.stream, b16(create.group), options)
 
 
-def _decode_configure(payload: Payload, _value_bytes_max: int) -> GroupConfigure:
+def _decode_configure(payload: DecodedRequestPayload, _value_bytes_max: int) -> GroupConfigure:
     return GroupConfigure(*_read_name(payload), _settings(payload.options))
 
 
-def _encode_configure(configure: GroupConfigure) -> Payload:
+def _encode_configure(configure: GroupConfigure) -> DecodedRequestPayload:
     options: dict[int, bytes] = {}
     _put_settings(options, configure.settings)
-    return Payload(configure.namespace, configure.stream, b16(configure.group), options)
+    return DecodedRequestPayload(
+        configure.namespace, configure.stream, b16(configure.group), options
+    )
 
 
-def _decode_delete(payload: Payload, _value_bytes_max: int) -> GroupDelete:
+def _decode_delete(payload: DecodedRequestPayload, _value_bytes_max: int) -> GroupDelete:
     return GroupDelete(*_read_name(payload))
 
 
-def _encode_name(request: GroupDelete | GroupInfo) -> Payload:
-    return Payload(request.namespace, request.stream, b16(request.group))
+def _encode_name(request: GroupDelete | GroupInfo) -> DecodedRequestPayload:
+    return DecodedRequestPayload(request.namespace, request.stream, b16(request.group))
 
 
 def _encode_deleted(_deleted: Deleted) -> bytes:
@@ -132,19 +134,19 @@ def _decode_deleted(_data: bytes, _delete: GroupDelete) -> Deleted:
     return Deleted(True)
 
 
-def _decode_touch(payload: Payload, _value_bytes_max: int) -> GroupTouch:
+def _decode_touch(payload: DecodedRequestPayload, _value_bytes_max: int) -> GroupTouch:
     extend_ms = tlv.exact_option(payload.options, tlv.EXTEND_ACK_MS, 4)
     return GroupTouch(*read_acked(payload), extend_ms)
 
 
-def _encode_touch(touch: GroupTouch) -> Payload:
+def _encode_touch(touch: GroupTouch) -> DecodedRequestPayload:
     value = b16(touch.group) + b16(touch.consumer) + write_ids(touch.ids)
     options: dict[int, bytes] = {}
     put_integer(options, tlv.EXTEND_ACK_MS, U32, touch.extend_ms)
-    return Payload(touch.namespace, touch.stream, value, options)
+    return DecodedRequestPayload(touch.namespace, touch.stream, value, options)
 
 
-def _decode_info(payload: Payload, _value_bytes_max: int) -> GroupInfo:
+def _decode_info(payload: DecodedRequestPayload, _value_bytes_max: int) -> GroupInfo:
     return GroupInfo(*_read_name(payload))
 
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 from struct import Struct
 
 from flo.wire.codec.base import Codec
-from flo.wire.codec.payload import Payload
+from flo.wire.codec.payload import DecodedRequestPayload
 from flo.wire.errors import refused
 from flo.wire.fields import Reader, b16, flag, u32
 from flo.wire.limits import (
@@ -28,7 +28,7 @@ from flo.wire.stream.fields import pack
 _COUNTS = Struct("<BQQQQ")
 
 
-def _decode_list(payload: Payload, _value_bytes_max: int) -> GroupList:
+def _decode_list(payload: DecodedRequestPayload, _value_bytes_max: int) -> GroupList:
     check_stream(payload.namespace, payload.key)
     reader = Reader(payload.value)
     limit, cursor = reader.u32(), reader.rest()
@@ -39,8 +39,10 @@ def _decode_list(payload: Payload, _value_bytes_max: int) -> GroupList:
     return GroupList(payload.namespace, payload.key, limit or None, cursor)
 
 
-def _encode_list(request: GroupList) -> Payload:
-    return Payload(request.namespace, request.stream, u32(request.limit or 0) + request.cursor)
+def _encode_list(request: GroupList) -> DecodedRequestPayload:
+    return DecodedRequestPayload(
+        request.namespace, request.stream, u32(request.limit or 0) + request.cursor
+    )
 
 
 def _encode_listing(listing: GroupListing) -> bytes:

@@ -19,7 +19,7 @@ from struct import Struct
 from typing import TYPE_CHECKING, Final
 
 from flo.wire.codec.base import Codec
-from flo.wire.codec.payload import Payload
+from flo.wire.codec.payload import DecodedRequestPayload
 from flo.wire.fields import Reader, b16, optional_u32, u32, u64
 from flo.wire.limits import GROUP_IDS_MAX, check_range
 from flo.wire.messages.group import (
@@ -30,7 +30,7 @@ from flo.wire.messages.group import (
     GroupDlqRequeue,
     GroupSetRetries,
     GroupSettle,
-    SettledRecord,
+    RecordOutcomeReport,
 )
 from flo.wire.messages.outcomes import (
     SettleResult,
@@ -40,7 +40,7 @@ from flo.wire.messages.outcomes import (
     read_retries,
     write_retries,
 )
-from flo.wire.messages.queue import Purged
+from flo.wire.messages.queue import QueuePurgeResult
 from flo.wire.messages.stream import StreamId
 from flo.wire.stream.fields import ID, check_name, limit_of, pack, read_id, read_ids, write_ids
 from flo.wire.stream.group import CLAIM_V1, decode_done, encode_done, read_group
@@ -52,7 +52,7 @@ if TYPE_CHECKING:
 _REPORT: Final = Struct("<QQIB")
 
 
-def _decode_settle(payload: Payload, _value_bytes_max: int) -> GroupSettle:
+def _decode_settle(payload: DecodedRequestPayload, _value_bytes_max: int) -> GroupSettle:
     namespace, stream, group, reader = read_group(payload)
     consumer = reader.b16()
     if consumer:
@@ -64,39 +64,39 @@ def _decode_settle(payload: Payload, _value_bytes_max: int) -> GroupSettle:
     return build(GroupSettle, (namespace, stream, group, consumer, items))
 
 
-def _read_item(reader: Reader) -> SettledRecord:
+def _read_item(reader: Reader) -> RecordOutcomeReport:
     timestamp_ms, sequence, token, outcome = reader.integers(_REPORT)
     place = build(StreamId, (timestamp_ms, sequence))
-    return build(SettledRecord, (place, token, check_outcome(outcome), reader.optional_u32()))
+    return build(RecordOutcomeReport, (place, token, check_outcome(outcome), reader.optional_u32()))
 
 
-def _encode_settle(settle: GroupSettle) -> Payload:
+def _encode_settle(settle: GroupSettle) -> DecodedRequestPayload:
     parts = [b16(settle.group), b16(settle.consumer), u32(len(settle.items))]
     for place, token, outcome, ms in settle.items:
         parts += (pack(_REPORT, *place, token, outcome), optional_u32(ms))
-    return Payload(settle.namespace, settle.stream, b"".join(parts))
+    return DecodedRequestPayload(settle.namespace, settle.stream, b"".join(parts))
 
 
-def _decode_set_retries(payload: Payload, _value_bytes_max: int) -> GroupSetRetries:
+def _decode_set_retries(payload: DecodedRequestPayload, _value_bytes_max: int) -> GroupSetRetries:
     namespace, stream, group, reader = read_group(payload)
     return GroupSetRetries(namespace, stream, group, read_retries(reader))
 
 
-def _encode_set_retries(request: GroupSetRetries) -> Payload:
+def _encode_set_retries(request: GroupSetRetries) -> DecodedRequestPayload:
     value = b16(request.group) + write_retries(request.retries)
-    return Payload(request.namespace, request.stream, value)
+    return DecodedRequestPayload(request.namespace, request.stream, value)
 
 
-def _decode_dlq_list(payload: Payload, _value_bytes_max: int) -> GroupDlqList:
+def _decode_dlq_list(payload: DecodedRequestPayload, _value_bytes_max: int) -> GroupDlqList:
     namespace, stream, group, reader = read_group(payload)
     start, limit = read_id(reader), reader.u32()
     reader.finish()
     return GroupDlqList(namespace, stream, group, start, limit_of(limit))
 
 
-def _encode_dlq_list(request: GroupDlqList) -> Payload:
+def _encode_dlq_list(request: GroupDlqList) -> DecodedRequestPayload:
     value = b16(request.group) + pack(ID, *request.start) + u32(request.limit)
-    return Payload(request.namespace, request.stream, value)
+    return DecodedRequestPayload(request.namespace, request.stream, value)
 
 
 def _decode_letters(data: bytes, request: GroupDlqList) -> Claimed:
@@ -105,7 +105,7 @@ def _decode_letters(data: bytes, request: GroupDlqList) -> Claimed:
     return CLAIM_V1.decode_result(data, claim)
 
 
-def _decode_dlq_requeue(payload: Payload, _value_bytes_max: int) -> GroupDlqRequeue:
+def _decode_dlq_requeue(payload: DecodedRequestPayload, _value_bytes_max: int) -> GroupDlqRequeue:
     namespace, stream, group, reader = read_group(payload)
     ids, delay_ms = read_ids(reader), reader.u32()
     reader.finish()
@@ -113,28 +113,28 @@ def _decode_dlq_requeue(payload: Payload, _value_bytes_max: int) -> GroupDlqRequ
     return GroupDlqRequeue(namespace, stream, group, ids, delay_ms)
 
 
-def _encode_dlq_requeue(request: GroupDlqRequeue) -> Payload:
+def _encode_dlq_requeue(request: GroupDlqRequeue) -> DecodedRequestPayload:
     value = b16(request.group) + write_ids(request.ids) + u32(request.delay_ms)
-    return Payload(request.namespace, request.stream, value)
+    return DecodedRequestPayload(request.namespace, request.stream, value)
 
 
-def _decode_dlq_purge(payload: Payload, _value_bytes_max: int) -> GroupDlqPurge:
+def _decode_dlq_purge(payload: DecodedRequestPayload, _value_bytes_max: int) -> GroupDlqPurge:
     namespace, stream, group, reader = read_group(payload)
     reader.finish()
     return GroupDlqPurge(namespace, stream, group)
 
 
-def _encode_dlq_purge(request: GroupDlqPurge) -> Payload:
-    return Payload(request.namespace, request.stream, b16(request.group))
+def _encode_dlq_purge(request: GroupDlqPurge) -> DecodedRequestPayload:
+    return DecodedRequestPayload(request.namespace, request.stream, b16(request.group))
 
 
-def _encode_purged(purged: Purged) -> bytes:
+def _encode_purged(purged: QueuePurgeResult) -> bytes:
     return u64(purged.removed)
 
 
-def _decode_purged(data: bytes, _request: Body) -> Purged:
+def _decode_purged(data: bytes, _request: Body) -> QueuePurgeResult:
     reader = Reader(data)
-    purged = Purged(reader.u64())
+    purged = QueuePurgeResult(reader.u64())
     reader.finish()
     return purged
 
@@ -155,6 +155,6 @@ DLQ_LIST: Codec[GroupDlqList, Claimed] = Codec(
 DLQ_REQUEUE: Codec[GroupDlqRequeue, Done] = Codec(
     _decode_dlq_requeue, _encode_dlq_requeue, encode_done, decode_done
 )
-DLQ_PURGE: Codec[GroupDlqPurge, Purged] = Codec(
+DLQ_PURGE: Codec[GroupDlqPurge, QueuePurgeResult] = Codec(
     _decode_dlq_purge, _encode_dlq_purge, _encode_purged, _decode_purged
 )

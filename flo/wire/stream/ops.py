@@ -32,7 +32,7 @@ from flo.wire.messages.group import (
     PendingList,
 )
 from flo.wire.messages.outcomes import SettleResult
-from flo.wire.messages.queue import Purged
+from flo.wire.messages.queue import QueuePurgeResult
 from flo.wire.messages.stream import (
     Appended,
     Records,
@@ -159,7 +159,7 @@ GROUP_ROWS: tuple[Op, ...] = (
         0xF025,
         "stream.group_dlq_purge",
         _WRITE,
-        messages(GroupDlqPurge, Purged, group_settle.DLQ_PURGE, None),
+        messages(GroupDlqPurge, QueuePurgeResult, group_settle.DLQ_PURGE, None),
     ),
     row(
         0xF039, "stream.group_list", _READ, messages(GroupList, GroupListing, group_list.LIST, None)

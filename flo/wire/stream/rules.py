@@ -16,7 +16,7 @@ from flo.wire.limits import (
     in_range,
     is_flag,
 )
-from flo.wire.messages.outcomes import Outcome
+from flo.wire.messages.outcomes import DeliveryOutcome
 from flo.wire.stream.fields import check_name, check_text
 
 if TYPE_CHECKING:
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
         GroupRead,
         GroupSettle,
         GroupTouch,
-        SettledRecord,
+        RecordOutcomeReport,
     )
     from flo.wire.messages.stream import StreamAppend, StreamId, StreamInfo, StreamRead
 
@@ -136,12 +136,12 @@ def group_settle(settle: GroupSettle, _value_bytes_max: int) -> bool:
     return len(settle.items) <= GROUP_IDS_MAX and all(map(_is_report, settle.items))
 
 
-def _is_report(report: SettledRecord) -> bool:
+def _is_report(report: RecordOutcomeReport) -> bool:
     place, token, outcome, ms = report
     return (
         _is_id(place)
         and in_range(token, 0, U32_MAX)
-        and type(outcome) is Outcome
+        and type(outcome) is DeliveryOutcome
         and (ms is None or in_range(ms, 0, U32_MAX))
     )
 

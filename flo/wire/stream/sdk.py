@@ -11,7 +11,7 @@ from functools import partial
 
 from flo.wire.codec import tlv
 from flo.wire.codec.base import Codec
-from flo.wire.codec.payload import Payload
+from flo.wire.codec.payload import DecodedRequestPayload
 from flo.wire.errors import ProtocolError, refused
 from flo.wire.fields import Reader, i64, u32, u64
 from flo.wire.limits import check_length, check_stream
@@ -55,14 +55,16 @@ from flo.wire.stream.fields import (
 from flo.wire.tuples import build
 
 
-def _append(payload: Payload, records: tuple[StreamItem, ...], integer: Integer) -> StreamAppend:
+def _append(
+    payload: DecodedRequestPayload, records: tuple[StreamItem, ...], integer: Integer
+) -> StreamAppend:
     namespace, stream, _, options, _ = payload
     partition_key = options.get(tlv.PARTITION_KEY)
     partition = integer(options, tlv.PARTITION, 4)
     return build(StreamAppend, (namespace, stream, records, partition, partition_key))
 
 
-def _decode_append_v1(payload: Payload, value_bytes_max: int) -> StreamAppend:
+def _decode_append_v1(payload: DecodedRequestPayload, value_bytes_max: int) -> StreamAppend:
     check_stream(payload.namespace, payload.key)
     check_length("value", payload.value, value_bytes_max)
     if not payload.options:
@@ -75,7 +77,7 @@ def _decode_append_v1(payload: Payload, value_bytes_max: int) -> StreamAppend:
     return _append(payload, records, tlv.integer_option)
 
 
-def _decode_append_v2(payload: Payload, value_bytes_max: int) -> StreamAppend:
+def _decode_append_v2(payload: DecodedRequestPayload, value_bytes_max: int) -> StreamAppend:
     check_stream(payload.namespace, payload.key)
     check_length("value", payload.value, value_bytes_max)
     return _append(payload, read_batch(payload.value), tlv.exact_option)
@@ -98,19 +100,19 @@ def _append_options(append: StreamAppend) -> dict[int, bytes]:
     return options
 
 
-def _encode_append_v1(append: StreamAppend) -> Payload:
+def _encode_append_v1(append: StreamAppend) -> DecodedRequestPayload:
     options = _append_options(append)
     if len(append.records) == 1 and not append.records[0].headers:
         value = append.records[0].payload
     else:
         value = write_batch(append.records)
         options[tlv.BATCH] = b""
-    return Payload(append.namespace, append.stream, value, options)
+    return DecodedRequestPayload(append.namespace, append.stream, value, options)
 
 
-def _encode_append_v2(append: StreamAppend) -> Payload:
+def _encode_append_v2(append: StreamAppend) -> DecodedRequestPayload:
     value = write_batch(append.records)
-    return Payload(append.namespace, append.stream, value, _append_options(append))
+    return DecodedRequestPayload(append.namespace, append.stream, value, _append_options(append))
 
 
 def _encode_appended(appended: Appended) -> bytes:
@@ -123,7 +125,9 @@ def _decode_appended(data: bytes, _append: StreamAppend) -> Appended:
     return Appended(StreamId(reader.i64(), sequence))
 
 
-def _decode_read(integer: Integer, payload: Payload, _value_bytes_max: int) -> StreamRead:
+def _decode_read(
+    integer: Integer, payload: DecodedRequestPayload, _value_bytes_max: int
+) -> StreamRead:
     namespace, stream, _, options, _ = payload
     check_stream(namespace, stream)
     return StreamRead(
@@ -139,7 +143,7 @@ def _decode_read(integer: Integer, payload: Payload, _value_bytes_max: int) -> S
     )
 
 
-def _encode_read(read: StreamRead) -> Payload:
+def _encode_read(read: StreamRead) -> DecodedRequestPayload:
     options: dict[int, bytes] = {}
     if read.tail:
         options[tlv.TAIL] = b""
@@ -149,7 +153,7 @@ def _encode_read(read: StreamRead) -> Payload:
     put_limit_and_wait(options, read.limit, read.wait_ms)
     if read.partition_key is not None:
         options[tlv.PARTITION_KEY] = read.partition_key
-    return Payload(read.namespace, read.stream, b"", options)
+    return DecodedRequestPayload(read.namespace, read.stream, b"", options)
 
 
 def encode_records(tier_max: int, records: Records) -> bytes:
@@ -160,13 +164,13 @@ def decode_records(tier_max: int, data: bytes, _request: object) -> Records:
     return Records(read_records(Reader(data), tier_max))
 
 
-def _decode_info(payload: Payload, _value_bytes_max: int) -> StreamInfo:
+def _decode_info(payload: DecodedRequestPayload, _value_bytes_max: int) -> StreamInfo:
     check_stream(payload.namespace, payload.key)
     return StreamInfo(payload.namespace, payload.key)
 
 
-def _encode_info(info: StreamInfo) -> Payload:
-    return Payload(info.namespace, info.stream, b"")
+def _encode_info(info: StreamInfo) -> DecodedRequestPayload:
+    return DecodedRequestPayload(info.namespace, info.stream, b"")
 
 
 def _encode_info_result(info: StreamInfoResult) -> bytes:
@@ -180,7 +184,9 @@ def _decode_info_result(data: bytes, _info: StreamInfo) -> StreamInfoResult:
     return StreamInfoResult(first, last, reader.u64(), reader.u64(), reader.u32())
 
 
-def _decode_trim(exactly_one: bool, payload: Payload, _value_bytes_max: int) -> StreamTrim:
+def _decode_trim(
+    exactly_one: bool, payload: DecodedRequestPayload, _value_bytes_max: int
+) -> StreamTrim:
     namespace, stream, _, options, _ = payload
     check_stream(namespace, stream)
     before = id_option(options, tlv.STREAM_START)
@@ -211,14 +217,14 @@ def _one_of(bound: int | None, other: int | None) -> int | None:
     return other if bound is None else bound
 
 
-def _encode_trim_v1(trim: StreamTrim) -> Payload:
+def _encode_trim_v1(trim: StreamTrim) -> DecodedRequestPayload:
     options: dict[int, bytes] = {}
     put_id(options, tlv.STREAM_START, trim.before)
     put_retention(options, Retention(trim.max_len, trim.max_age_s, trim.max_bytes))
     return _trim_payload(trim, options)
 
 
-def _encode_trim_v2(trim: StreamTrim) -> Payload:
+def _encode_trim_v2(trim: StreamTrim) -> DecodedRequestPayload:
     options: dict[int, bytes] = {}
     put_id(options, tlv.STREAM_START, trim.before)
     put_integer(options, tlv.LIMIT, U64, trim.max_len)
@@ -227,10 +233,10 @@ def _encode_trim_v2(trim: StreamTrim) -> Payload:
     return _trim_payload(trim, options)
 
 
-def _trim_payload(trim: StreamTrim, options: dict[int, bytes]) -> Payload:
+def _trim_payload(trim: StreamTrim, options: dict[int, bytes]) -> DecodedRequestPayload:
     if trim.dry_run:
         options[tlv.DRY_RUN] = b""
-    return Payload(trim.namespace, trim.stream, b"", options)
+    return DecodedRequestPayload(trim.namespace, trim.stream, b"", options)
 
 
 def _encode_trimmed(trimmed: Trimmed) -> bytes:

@@ -15,7 +15,7 @@ from redis import Redis, ResponseError
 from bench.harness.cluster_view import wait_until_led
 from cluster.testing import HeldPorts
 from flo.cli import main
-from flo.cli.import_redis.copying import STAGING_PREFIX, Copier
+from flo.cli.import_redis.copying import STAGING_PREFIX, RedisKeyCopier
 from flo.cli.import_redis.servers import RedisConnection
 from tests.integration.redis_data import content, fill
 from tests.support.redis_server import redis_server
@@ -210,7 +210,7 @@ def test_databases_and_keys_are_chosen(move):
 
 def test_changes_during_the_copy_are_found(move, monkeypatch):
     move.source.mset({"changed": 1, "deleted": 1, "lost": 1, "same": 1})
-    copy = Copier.copy
+    copy = RedisKeyCopier.copy
 
     def copy_and_change(copier, group):
         yield from copy(copier, group)
@@ -218,20 +218,20 @@ def test_changes_during_the_copy_are_found(move, monkeypatch):
         move.source.delete("deleted")
         move.target.delete("lost")
 
-    monkeypatch.setattr(Copier, "copy", copy_and_change)
+    monkeypatch.setattr(RedisKeyCopier, "copy", copy_and_change)
     assert move() == {"written": 1, "different": 4}
     assert set(move.causes) == {"changed", "deleted", "lost", "new"}
 
 
 def test_the_first_key_of_another_database_is_found(move, monkeypatch):
     move.source.set("old", 1)
-    copy = Copier.copy
+    copy = RedisKeyCopier.copy
 
     def copy_and_create(copier, group):
         yield from copy(copier, group)
         move.source.copy("old", "new", destination_db=5)
 
-    monkeypatch.setattr(Copier, "copy", copy_and_create)
+    monkeypatch.setattr(RedisKeyCopier, "copy", copy_and_create)
     assert move() == {"written": 1, "different": 1}
 
 
@@ -271,7 +271,7 @@ def test_what_flo_lacks_is_named_before_the_copy(move, monkeypatch):
     def interrupt(*_):
         raise KeyboardInterrupt
 
-    monkeypatch.setattr(Copier, "copy", interrupt)
+    monkeypatch.setattr(RedisKeyCopier, "copy", interrupt)
     assert move.run("redis", f"{move.url}/0").stderr.count("flo: warning: ") == len(expected)
 
 

@@ -16,7 +16,7 @@ from flo.functions._search import bulk
 from flo.sync import FloClient
 from flo.wire.messages import run as wire
 from flo.wire.routing import partition_of_slot, slot_of
-from flo.wire.run_terms import BLOCKED, Next
+from flo.wire.run_terms import BLOCKED, NextRunAction
 
 HOSTILE = "a\x1b[2J\nb"
 SHOWN = r"a\x1b[2J\nb"
@@ -77,8 +77,8 @@ async def block(endpoints, namespace, count):
         slot = gateway.home(b"a")
         take = wire.RunTaskPoll(gateway.namespace, slot, (wire.ServedFunction(b"a"),), b"w", count)
         for task in (await gateway.write(take, slot)).tasks:
-            head = gateway.namespace, task.run, task.task, 1, b"w", Next.RELEASE.value
-            await gateway.write(wire.RunReport(*head, b"why", BLOCKED, amount=3_600_000), slot)
+            head = gateway.namespace, task.run, task.task, 1, b"w", NextRunAction.RELEASE.value
+            await gateway.write(wire.RunTaskReport(*head, b"why", BLOCKED, amount=3_600_000), slot)
 
 
 def test_blocked_runs_are_selected_among_the_delayed(live, live_cluster, client, monkeypatch):

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from cluster.engine import handlers
 from cluster.engine.main import MEMORY_BYTES_MAX, main
-from flo.wire.run_terms import Next
+from flo.wire.run_terms import NextRunAction
 from tests.integration.engine.loop_kit import KIND, loader_of
 
 __all__ = ["main"]
@@ -30,7 +30,7 @@ async def obey(work):
         bytes(MEMORY_BYTES_MAX)
     elif order == b"linger":
         await asyncio.sleep(3600 if work.task.attempt == 1 else 0.2)
-    return work.report(Next.COMPLETE)
+    return work.report(NextRunAction.COMPLETE)
 
 
 handlers.LOADERS[KIND] = loader_of(obey)

@@ -4,9 +4,9 @@ from os import urandom
 
 from cluster.engine import handlers
 from flo.wire.messages import run as wire
-from flo.wire.messages.engine import FunctionRule
+from flo.wire.messages.engine import FunctionDefineWithRules
 from flo.wire.messages.run_ids import new_id, slot_of_id
-from flo.wire.messages.run_rules import Rules, Settings
+from flo.wire.messages.run_rules import FunctionRunSettings, RunSchedulingRules
 
 KIND = b"@test/"
 PATIENCE_S = 120
@@ -31,8 +31,12 @@ class Runs:
         self.namespace = self.gateway.namespace
 
     async def start(self, data=b"", *, slot=0, name=KIND + b"f", **settings):
-        rule = FunctionRule(
-            self.namespace, slot, name, settings=Settings(**settings), rules=Rules(engine=True)
+        rule = FunctionDefineWithRules(
+            self.namespace,
+            slot,
+            name,
+            settings=FunctionRunSettings(**settings),
+            rules=RunSchedulingRules(engine=True),
         )
         run = new_id(slot, self.gateway.now_ms(), int.from_bytes(urandom(8)))
         for body in (rule, wire.RunStart(self.namespace, run, name, data)):

@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from cluster.engine import handlers
-from cluster.engine.host.inline import InlineEngine
-from flo.wire.run_terms import Next, RunState
+from cluster.engine.host.inline import InProcessEngine
+from flo.wire.run_terms import NextRunAction, RunState
 from tests.integration.engine.loop_kit import Runs, inject, loader_of
 from tests.integration.monitor.watched import ACTING, Watched
 from tests.integration.nodes_here import PARTITIONS
@@ -34,13 +34,13 @@ async def test_another_engine_stands_in_for_one_that_is_down(tmp_path, monkeypat
     broken = set()
 
     def launch(site):
-        engine = InlineEngine(site)
+        engine = InProcessEngine(site)
         if site.config.node_id in broken:
             engine.kill()
         return engine
 
     async def complete(work):
-        return work.report(Next.COMPLETE)
+        return work.report(NextRunAction.COMPLETE)
 
     def led():
         return {(node, number) for node in nodes.running for number in nodes.leads(node)}
@@ -73,16 +73,16 @@ async def test_a_stop_gives_runs_back_without_counting(tmp_path, monkeypatch):
         begun.append(work.task)
         if len(begun) == 1:
             await asyncio.Event().wait()
-        return work.report(Next.COMPLETE)
+        return work.report(NextRunAction.COMPLETE)
 
     inject(monkeypatch, hang_once)
     async with Watched(tmp_path, 1) as nodes:
-        await nodes.start(1, engine=InlineEngine)
+        await nodes.start(1, engine=InProcessEngine)
         async with nodes.client() as client:
             runs = Runs(client)
             run = await runs.start(attempts=1, lease_ms=1_000_000)
             await until(lambda: begun)
             await nodes.stop(1)
-            await nodes.start(1, engine=InlineEngine)
+            await nodes.start(1, engine=InProcessEngine)
             summary = (await runs.ended(run)).summary
     assert (summary.state, summary.attempt) == (RunState.COMPLETED, 1)

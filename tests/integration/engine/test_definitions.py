@@ -12,11 +12,11 @@ from cluster.engine.workflows.interpreter import Interpreter
 from cluster.testing import ClockedNode
 from flo import App, Context, FloError, NonRetryableError, NotFoundError
 from flo.functions._store import system_keys as _system
-from flo.functions._store.schedules import ScheduleLocation
-from flo.wire.messages.engine import SystemChange
+from flo.functions._store.schedules import FunctionScheduleStore
+from flo.wire.messages.engine import SystemKeyChange
 from flo.wire.messages.engine_terms import system_key
 from flo.wire.messages.run import Task
-from flo.wire.run_terms import Next
+from flo.wire.run_terms import NextRunAction
 from flo.workflow_types import WorkflowStartOptions
 from tests.integration.functions.kit import PATIENCE_S
 
@@ -163,7 +163,7 @@ async def test_a_deployment_keeps_the_switch_and_moves_schedule_and_trigger(node
     await node.clock.advance("1h")
     assert await inputs() == [b"7", b"{}"]
     await deploy(client, "start: {sleep: 0}", version="3")
-    assert (await ScheduleLocation(gateway, b"@workflow/w").read())[0] is None
+    assert (await FunctionScheduleStore(gateway, b"@workflow/w").read())[0] is None
 
 
 async def test_no_record_is_lost_while_a_workflow_is_being_disabled(node):
@@ -191,7 +191,10 @@ async def test_mistakes_are_refused_and_change_nothing(client):
 
 async def test_a_serial_that_is_used_again_has_its_own_text(node):
     client = node.client()
-    gateway, forget = client.runs._gateway, SystemChange(system_key(b"@workflow/w", b"head"), None)
+    gateway, forget = (
+        client.runs._gateway,
+        SystemKeyChange(system_key(b"@workflow/w", b"head"), None),
+    )
     for output in (1, 2):
         await deploy(client, f"start: {{sleep: 0, {DONE}}}\noutput: {output}")
         assert await output_of(client) == output
@@ -202,4 +205,4 @@ async def test_a_run_of_a_later_release_is_left_alone(node):
     memo = msgpack.packb([2])
     task = Task(bytes(16), 1, b"@workflow/w", b"", 1, 1, 0, 0, 0, b"", b"", memo, 0, 0, ())
     report = await Interpreter().serve(TaskContext(node.client().runs._gateway, task, b"engine"))
-    assert (report.next, report.amount, report.memo) == (Next.RELEASE, 5000, None)
+    assert (report.next, report.amount, report.memo) == (NextRunAction.RELEASE, 5000, None)

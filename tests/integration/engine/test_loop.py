@@ -9,7 +9,14 @@ from cluster.engine import handlers
 from cluster.testing import ClockedNode
 from flo.exceptions import UnavailableError
 from flo.wire.messages import run as wire
-from flo.wire.run_terms import DATA_BYTES_MAX, Next, Order, RunState, StepKind, StepStatus
+from flo.wire.run_terms import (
+    DATA_BYTES_MAX,
+    NextRunAction,
+    RunControlAction,
+    RunState,
+    StepKind,
+    StepStatus,
+)
 from tests.integration.engine.loop_kit import Runs, inject, loader_of
 from tests.support.waiting import until
 
@@ -21,7 +28,9 @@ async def node():
 
 
 async def echo(work):
-    return work.report(Next.COMPLETE, output=work.gateway.namespace + b":" + work.task.input)
+    return work.report(
+        NextRunAction.COMPLETE, output=work.gateway.namespace + b":" + work.task.input
+    )
 
 
 async def test_the_engine_starts_when_needed_and_leaves_nothing_behind(monkeypatch):
@@ -77,7 +86,7 @@ async def test_a_function_without_a_handler_fails_alone(node, monkeypatch):
 )
 async def test_a_refused_report_fails_its_run(node, monkeypatch, fields):
     async def report(work):
-        return work.report(Next.COMPLETE, **fields)
+        return work.report(NextRunAction.COMPLETE, **fields)
 
     inject(monkeypatch, report)
     runs = Runs(node.client())
@@ -104,7 +113,7 @@ async def test_a_long_task_keeps_its_lease_until_its_run_is_cancelled(node, monk
         await node.clock.jump("1h")
     summary = (await runs.get(run)).summary
     assert (summary.state, summary.failures, seen) == (RunState.HELD, 0, ["begun"])
-    await runs.gateway.write(wire.RunControl(runs.namespace, run, Order.CANCEL), 0)
+    await runs.gateway.write(wire.RunControl(runs.namespace, run, RunControlAction.CANCEL), 0)
     await until(lambda: seen == ["begun", "interrupted"])
 
 
@@ -131,7 +140,7 @@ async def test_the_moved_clock_waits_for_the_engine(node, monkeypatch):
         times.append(work.gateway.now_ms())
         name = b"%d" % len(times)
         sleep = wire.NewStep(name, name, StepKind.SLEEP, StepStatus.OPEN, ms=86_400_000)
-        return work.report(Next.WAIT, steps=(sleep,))
+        return work.report(NextRunAction.WAIT, steps=(sleep,))
 
     inject(monkeypatch, daily)
     await Runs(node.client()).start()

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from cluster.engine.host.inline import InlineEngine
+from cluster.engine.host.inline import InProcessEngine
 from flo import App, Context
 from flo.functions._store.schedules import Schedule, set_schedule
 from tests.integration.engine.loop_kit import PATIENCE_S
@@ -28,7 +28,7 @@ async def test_runs_and_a_schedule_outlast_the_node_that_had_them(tmp_path) -> N
         return await slots() > count
 
     async with Watched(tmp_path, 1, joining=1) as nodes:
-        await nodes.start(1, engine=InlineEngine, secret="the secret of this cluster")
+        await nodes.start(1, engine=InProcessEngine, secret="the secret of this cluster")
         async with nodes.client() as client:
             await client.secrets.set("A", "sealed by node 1")
             await client.action.register("report")
@@ -38,7 +38,7 @@ async def test_runs_and_a_schedule_outlast_the_node_that_had_them(tmp_path) -> N
                 run = await client.start(waits)
                 await until(lambda: steps, "the run has begun")
 
-                await nodes.start(2, engine=InlineEngine, secret="the secret of this cluster")
+                await nodes.start(2, engine=InProcessEngine, secret="the secret of this cluster")
                 pool = client._link._router.pool
                 await until(lambda: len(pool._nodes) > 1, "the client knows node 2")
                 await nodes.order("cluster", "set", "replication=1")

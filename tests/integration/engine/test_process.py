@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from cluster.engine.host.child import ChildEngine
+from cluster.engine.host.child import SubprocessEngine
 from cluster.primitives.runs.record import read_run
 from cluster.testing import HeldPorts
 from flo import FloClient
@@ -61,7 +61,7 @@ async def doomed(tmp_path, monkeypatch):
         "cluster.engine.host.child.MODULE", "tests.integration.engine.doomed_engine"
     )
     async with Watched(tmp_path, 1) as nodes:
-        await nodes.start(1, engine=ChildEngine)
+        await nodes.start(1, engine=SubprocessEngine)
         async with nodes.client() as client:
             yield Doomed(nodes, client)
     assert not children_of(os.getpid())

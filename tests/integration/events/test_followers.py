@@ -9,16 +9,16 @@ import pytest
 
 from cluster.engine import followers, followers_events
 from cluster.engine.followers import follow
-from cluster.engine.followers_events import EventFollower
-from cluster.engine.followers_streams import StreamFollower
+from cluster.engine.followers_events import EventTriggerConsumer
+from cluster.engine.followers_streams import StreamTriggerConsumer
 from flo import ConflictError, Context, NotFoundError, ValidationError
 from flo.functions._store import system_keys as _system
 from flo.functions._store.events import CURSOR
-from flo.functions._store.followers import FollowerEntry, set_entry
+from flo.functions._store.followers import TriggerRegistryEntry, set_entry
 from flo.functions._store.triggers import StreamTrigger, set_stream_trigger
 from flo.wire.messages.engine_terms import EventWait, encode_listen
-from flo.wire.messages.run import NewStep, RunReport, RunTaskPoll, ServedFunction
-from flo.wire.run_terms import Next, StepKind, StepStatus
+from flo.wire.messages.run import NewStep, RunTaskPoll, RunTaskReport, ServedFunction
+from flo.wire.run_terms import NextRunAction, StepKind, StepStatus
 from tests.integration.functions.kit import PATIENCE_S, in_state
 
 
@@ -70,7 +70,9 @@ async def open_waits(client, app, runs, each):
     take = RunTaskPoll(b"default", slot, (ServedFunction(b"{t}waits"),), b"w")
     for _ in started:
         (task,) = (await gateway.write(take, slot)).tasks
-        report = RunReport(b"default", task.run, task.task, 1, b"w", Next.WAIT.value, steps=steps)
+        report = RunTaskReport(
+            b"default", task.run, task.task, 1, b"w", NextRunAction.WAIT.value, steps=steps
+        )
         await gateway.write(report, slot)
     return started
 
@@ -83,10 +85,10 @@ async def inputs(client, function):
 async def test_a_follower_that_is_late_changes_nothing(node, client, gateway, home, app):
     app.function(name="{t}f", on="go", keep=1)(lambda: None)
     await node.serve(app).announce()
-    late = EventFollower(gateway, home)
+    late = EventTriggerConsumer(gateway, home)
     assert not await late.round()
     run = (await client.emit("go")).runs["{t}f"]
-    await drain(EventFollower(gateway, home))
+    await drain(EventTriggerConsumer(gateway, home))
     await client.runs.get(run).result(PATIENCE_S)
     await node.clock.advance(2)
     with pytest.raises(ConflictError):
@@ -103,7 +105,7 @@ async def test_a_handle_waits_for_a_late_follower(node, client, gateway, home, a
         await run.result(0)
     waiting = asyncio.create_task(run.result(PATIENCE_S))
     await node.clock.advance(0)
-    await drain(EventFollower(gateway, home))
+    await drain(EventTriggerConsumer(gateway, home))
     assert await waiting == 7
 
 
@@ -120,7 +122,7 @@ async def test_a_large_record_is_worked_off_in_pieces(client, app, home, monkeyp
     monkeypatch.setattr(gateway, "write", lambda b, at: posts.append(b.posts) or write(b, at))
     cursors = []
     # Each piece by a new follower, as if the engine died after each.
-    while await EventFollower(gateway, home).round():
+    while await EventTriggerConsumer(gateway, home).round():
         cursors.append((await _system.get(gateway, home, CURSOR)).value)
     assert cursors == sorted(cursors)
     assert len(posts) >= 6
@@ -134,7 +136,7 @@ async def test_a_large_record_is_worked_off_in_pieces(client, app, home, monkeyp
 async def test_one_event_ends_thousands_of_waits(client, gateway, home, app, runs):
     await open_waits(client, app, runs, 1000)
     await client.emit("go")
-    await drain(EventFollower(gateway, home))
+    await drain(EventTriggerConsumer(gateway, home))
     assert [each.waits for each in await client.runs.list()] == [0] * runs
 
 
@@ -143,7 +145,7 @@ async def test_a_batch_ends_before_an_event_that_cancels_one_of_its_runs(client,
     await client.new_worker(app).announce()
     for name, number in (("go", 1), ("go", 2), ("stop", 1), ("stop", 3), ("go", 3)):
         await client.emit(name, {"id": number})
-    follower = EventFollower(client.runs._gateway, home)
+    follower = EventTriggerConsumer(client.runs._gateway, home)
     assert [await follower.round() for _ in range(3)] == [True, True, False]
     assert [each.state for each in await client.runs.list()] == ["ready", "ready", "cancelled"]
 
@@ -152,13 +154,13 @@ async def test_more_names_than_one_request_takes(client, gateway, home, app):
     (run,) = await open_waits(client, app, 1, 1)
     await asyncio.gather(*(client.emit(f"other{number}") for number in range(70)))
     await client.emit("go")
-    await drain(EventFollower(gateway, home))
+    await drain(EventTriggerConsumer(gateway, home))
     assert (await run.status()).waits == 0
 
 
 async def test_events_without_effect_cost_one_commit_at_the_end(client, gateway, home):
     await gateway.events.follow(home)
-    follower = EventFollower(gateway, home)
+    follower = EventTriggerConsumer(gateway, home)
     await client.emit("nobody")
     await drain(follower)
     before = await _system.get(gateway, home, CURSOR)
@@ -211,7 +213,7 @@ async def test_a_trigger_begins_at_the_end_and_keeps_its_place(client, gateway, 
     await client.new_worker(app).announce()
     await client.stream.append("s", b"old")
     await set_stream_trigger(gateway, b"f", StreamTrigger(b"s"))
-    follower = StreamFollower(gateway, b"f")
+    follower = StreamTriggerConsumer(gateway, b"f")
     await client.stream.append_batch("s", [b"1", b"\xff"])
     await set_stream_trigger(gateway, b"f", StreamTrigger(b"s"))
     await drain(follower)
@@ -219,13 +221,13 @@ async def test_a_trigger_begins_at_the_end_and_keeps_its_place(client, gateway, 
     await client.stream.append("s", b"3")
     with pytest.raises(ConflictError):
         await follower.round()
-    await drain(StreamFollower(gateway, b"f"))
+    await drain(StreamTriggerConsumer(gateway, b"f"))
     assert await inputs(client, "f") == [b"1", b"\xff"]
     await set_stream_trigger(gateway, b"f", StreamTrigger(b"s"))
-    await drain(StreamFollower(gateway, b"f"))
+    await drain(StreamTriggerConsumer(gateway, b"f"))
     await set_stream_trigger(gateway, b"f", None)
     await client.stream.append("s", b"4")
-    await drain(StreamFollower(gateway, b"f"))
+    await drain(StreamTriggerConsumer(gateway, b"f"))
     assert await inputs(client, "f") == [b"1", b"\xff", b"3"]
     with pytest.raises(ValidationError, match="batch_size"):
         await set_stream_trigger(gateway, b"f", StreamTrigger(b"s", batch_size=0))
@@ -236,7 +238,7 @@ async def test_a_batch_is_full_or_overdue_or_as_large_as_an_input(node, client, 
     await client.new_worker(app).announce()
     trigger = StreamTrigger(b"s", b"other", batch_size=3, batch_timeout_ms=3_600_000)
     await set_stream_trigger(gateway, b"f", trigger)
-    follower, stream = StreamFollower(gateway, b"f"), node.client("other").stream
+    follower, stream = StreamTriggerConsumer(gateway, b"f"), node.client("other").stream
     await stream.append_batch("s", [b'{"a": 1}', b"text", b"NaN", b"4"])
     await drain(follower)
     assert await inputs(client, "f") == [b'[{"a": 1},"text","NaN"]']
@@ -255,7 +257,7 @@ async def test_a_batch_does_not_wait_for_a_clock_that_went_back(client, gateway,
     trigger = StreamTrigger(b"s", batch_size=3, batch_timeout_ms=3_600_000)
     await set_stream_trigger(gateway, b"f", trigger)
     await client.stream.append("s", b"1")
-    follower, now_ms = StreamFollower(gateway, b"f"), gateway.now_ms()
+    follower, now_ms = StreamTriggerConsumer(gateway, b"f"), gateway.now_ms()
     for hours, expected in ((0, []), (-5, []), (-4, [b"[1]"])):
         monkeypatch.setattr(gateway, "now_ms", lambda hours=hours: now_ms + hours * 3_600_000)
         await drain(follower)
@@ -276,7 +278,7 @@ async def test_the_registry_starts_and_changes_followers(node, client, gateway, 
         await client.stream.append(stream.decode(), b"%d" % len(stream))
         assert await asyncio.wait_for(got.get(), PATIENCE_S) == len(stream)
     elsewhere = (gateway.home(b"take") + 1) % 4
-    await set_entry(gateway, elsewhere, FollowerEntry(b"default", b"take"), b"", 0)
+    await set_entry(gateway, elsewhere, TriggerRegistryEntry(b"default", b"take"), b"", 0)
     assert (
         await followers._entries(lambda n: node.client(n.decode()).runs._gateway, elsewhere)
         == set()

@@ -16,7 +16,7 @@ from flo.functions._store.event_records import encode_event, new_event
 from flo.functions._store.events import KEEP_S
 from flo.functions._store.gateway import Gateway
 from flo.retry import RetryPolicy
-from flo.wire.messages.engine import SystemCommit
+from flo.wire.messages.engine import SystemKeysCommit
 from flo.wire.messages.stream import StreamAppend, StreamItem
 from tests.integration.cli.conftest import Live
 from tests.integration.kit import PATIENCE_S, eventually
@@ -263,7 +263,7 @@ async def test_no_event_is_missed_or_doubled_whatever_becomes_of_a_commit(
     chance, write, late = random.Random(seed), Gateway.write, []
 
     async def unreliable(gateway, body, slot):
-        fate = chance.random() if isinstance(body, SystemCommit) and is_stormy else 1
+        fate = chance.random() if isinstance(body, SystemKeysCommit) and is_stormy else 1
         if fate > 0.3:
             if late and chance.random() < 0.5:
                 with suppress(flo.ConflictError):

@@ -9,8 +9,8 @@ from pathlib import Path
 from examples import durable_order as shop
 from flo import App, FloClient
 from flo.functions._store.gateway import Gateway
-from flo.wire.messages.run import RunReport
-from flo.wire.run_terms import Next
+from flo.wire.messages.run import RunTaskReport
+from flo.wire.run_terms import NextRunAction
 
 poison = App(edition=2)
 
@@ -42,9 +42,11 @@ def doom_the_shop(directory: Path) -> None:
         return do
 
     async def doomed_write(self, body, slot):
-        if not isinstance(body, RunReport) or body.next == Next.GO_ON:
+        if not isinstance(body, RunTaskReport) or body.next == NextRunAction.GO_ON:
             return await write(self, body, slot)
-        point = f"{Next(body.next).name} {body.steps[-1].name.decode() if body.steps else ''}"
+        point = (
+            f"{NextRunAction(body.next).name} {body.steps[-1].name.decode() if body.steps else ''}"
+        )
         reach(f"before {point}")
         answer = await write(self, body, slot)
         reach(f"after {point}")

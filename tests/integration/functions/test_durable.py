@@ -7,7 +7,7 @@ import pytest
 
 from flo import App, Context, RequestTimeoutError, StepError, WaitTimeoutError
 from flo.functions._store.gateway import Gateway
-from flo.wire.messages.run import RunGet, RunReport
+from flo.wire.messages.run import RunGet, RunTaskReport
 from tests.integration.functions.kit import error_of, in_state, seen
 from tests.support.editions import both_editions
 from tests.support.waiting import until
@@ -272,7 +272,7 @@ async def test_large_reports_are_split_and_lost_answers_repeat_nothing(
 
     async def lossy(self, body, slot):
         answer = await write(self, body, slot)
-        if isinstance(body, RunReport) and (body.task, body.number) not in sent:
+        if isinstance(body, RunTaskReport) and (body.task, body.number) not in sent:
             sent.add((body.task, body.number))
             raise RequestTimeoutError("the answer was lost")
         return answer

@@ -13,7 +13,7 @@ from flo import (
     NotFoundError,
     ValidationError,
 )
-from flo.wire.run_terms import DATA_BYTES_MAX, TIMELINE_MAX, Order
+from flo.wire.run_terms import DATA_BYTES_MAX, TIMELINE_MAX, RunControlAction
 from flo.wire.status import Ran, Reason
 from tests.integration.functions.kit import error_of, in_state
 
@@ -142,7 +142,7 @@ async def test_a_cluster_that_knows_no_edits_is_patched(run, monkeypatch, reason
     write = run._gateway.write
 
     async def older(body, slot):
-        if body.order == Order.EDIT:
+        if body.order == RunControlAction.EDIT:
             raise BadRequestError(said, reason=reason, ran=Ran.NO)
         return await write(body, slot)
 

@@ -202,7 +202,7 @@ async def test_a_worker_registers_again_and_stops_when_drained(client, app, monk
 
 
 async def test_a_worker_warns_once_of_each_outage(node, app, caplog, monkeypatch):
-    outage, send = [False, True, True, False, True, True], _presence.WorkerPresence._send
+    outage, send = [False, True, True, False, True, True], _presence.LocalWorkerRegistration._send
 
     async def failing(presence, body):
         if outage and outage.pop():
@@ -210,7 +210,7 @@ async def test_a_worker_warns_once_of_each_outage(node, app, caplog, monkeypatch
         return await send(presence, body)
 
     monkeypatch.setattr(_presence, "HEARTBEAT_S", 0.01)
-    monkeypatch.setattr(_presence.WorkerPresence, "_send", failing)
+    monkeypatch.setattr(_presence.LocalWorkerRegistration, "_send", failing)
     app.function(double)
     node.serve(app)
     await until(lambda: not outage)

@@ -14,7 +14,7 @@ from flo.cli import main
 from flo.functions._runtime import checking, replay
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.step_fingerprints import StepFingerprints
-from flo.wire.messages.run import RunReport
+from flo.wire.messages.run import RunTaskReport
 from tests.integration.functions.edited_orders import app_of, charge, done, fee_and_goods, goods
 from tests.support.deploys import serve_ready
 from tests.support.waiting import until
@@ -263,7 +263,7 @@ async def test_the_reports_of_a_long_run_do_not_grow(begun, monkeypatch):
     sizes, write = [], Gateway.write
 
     def measuring(self, body, slot):
-        if isinstance(body, RunReport):
+        if isinstance(body, RunTaskReport):
             sizes.append(len(body.memo or b"") + sum(len(note.detail) for note in body.notes))
         return write(self, body, slot)
 

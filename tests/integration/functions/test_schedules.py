@@ -13,15 +13,15 @@ from flo import NotFoundError, ValidationError
 from flo.cli import main
 from flo.functions._store import system_keys as _system
 from flo.functions._store.schedules import (
+    FunctionScheduleStore,
     Schedule,
-    ScheduleLocation,
     ScheduleState,
     run_of_slot,
     set_schedule,
 )
 from flo.wire.messages.run import Task
 from flo.wire.messages.run_ids import format_id, slot_of_id
-from flo.wire.run_terms import Next
+from flo.wire.run_terms import NextRunAction
 from tests.integration.functions.kit import seen
 
 HOUR = 3_600_000
@@ -56,7 +56,7 @@ def serve(gateway, run, memo=b""):
 
 
 def own_run(client):
-    return client.runs.get(format_id(ScheduleLocation(client.runs._gateway, b"report").run))
+    return client.runs.get(format_id(FunctionScheduleStore(client.runs._gateway, b"report").run))
 
 
 async def test_each_slot_starts_a_run_and_an_outage_the_last(node, client, gateway, hours):
@@ -143,7 +143,7 @@ async def test_it_sleeps_half_as_long_while_the_partition_is_ahead(node, gateway
     await node.clock.advance(0)
     behind_ms = node.clock.wall_ms() // HOUR * HOUR - HOUR // 2
     monkeypatch.setattr(gateway, "now_ms", lambda: behind_ms)
-    report = await serve(gateway, ScheduleLocation(gateway, b"report").run)
+    report = await serve(gateway, FunctionScheduleStore(gateway, b"report").run)
     assert (report.amount, report.posts) == (HOUR // 4, ())
 
 
@@ -152,11 +152,11 @@ async def test_a_run_with_a_foreign_id_hands_over(node, client, gateway):
     await own_run(client).cancel()
     await node.clock.advance("2s")
     run, memo = (
-        ScheduleLocation(gateway, b"report").run[:2] + bytes(14),
+        FunctionScheduleStore(gateway, b"report").run[:2] + bytes(14),
         ScheduleState(skipped=7).encode(),
     )
     report = await serve(gateway, run, memo)
-    assert report.next == Next.CANCEL
+    assert report.next == NextRunAction.CANCEL
     await _system.commit(gateway, slot_of_id(run), {}, (), report.posts)
     await node.clock.advance(0)
     assert [(it.paused, it.skipped) for it in await client.schedules.list()] == [(False, 7)]

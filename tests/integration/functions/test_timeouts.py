@@ -10,7 +10,7 @@ import pytest
 import flo.sync
 from flo import App, Context, StepError
 from flo.functions._runtime import attempt, timed_out
-from flo.wire.run_terms import Next
+from flo.wire.run_terms import NextRunAction
 from tests.integration.functions.kit import PATIENCE_S, error_of, seen
 from tests.support.waiting import until
 
@@ -21,7 +21,7 @@ ENDS = ("completed", "failed")
 @pytest.fixture
 def app(monkeypatch):
     monkeypatch.setattr(
-        attempt, "_AFTER_TIMED_OUT_CODE", attempt.TaskOutcome(Next.RELEASE, amount=20)
+        attempt, "_AFTER_TIMED_OUT_CODE", attempt.TaskOutcome(NextRunAction.RELEASE, amount=20)
     )
     monkeypatch.setattr(timed_out, "GRACE_S", 0.1)
     return App(edition=2)

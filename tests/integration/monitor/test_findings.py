@@ -18,7 +18,7 @@ import pytest
 from redis.asyncio import Redis, RedisError
 
 from cluster import Node
-from cluster.engine.host.inline import InlineEngine
+from cluster.engine.host.inline import InProcessEngine
 from cluster.findings import TABLE
 from cluster.monitor.work import WorkloadMonitor
 from cluster.services.authorization import without_names
@@ -373,7 +373,7 @@ async def test_engine_failing(one: Watched, monkeypatch: pytest.MonkeyPatch) -> 
     inject(monkeypatch, end_the_engine)
     monkeypatch.setattr("cluster.engine.engine.FINISH_S", 0.1)
     monkeypatch.setattr("cluster.engine.host.supervisor.PAUSE_MAX_S", 0.1)
-    await one.start(1, engine=InlineEngine)
+    await one.start(1, engine=InProcessEngine)
     async with one.client() as client:
         run = format_id(await Runs(client).start(attempts=100, lease_ms=1000))
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from cluster.assembly.data import NodeData
+from cluster.assembly.data import OpenNodeStorage
 from cluster.control.document import MembershipDocument
 from cluster.levels import LEVELS, MEMBERS
 from cluster.membership.registry import MembershipEdit
@@ -34,14 +34,14 @@ async def _is_healthy(nodes: Watched) -> None:
 
 
 def _refuse_replicas(patch: pytest.MonkeyPatch) -> None:
-    create = NodeData.create_replica
+    create = OpenNodeStorage.create_replica
 
-    def create_replica(data: NodeData, partition: int, number: int) -> None:
+    def create_replica(data: OpenNodeStorage, partition: int, number: int) -> None:
         if partition < 1024:
             raise OSError(errno.ENOSPC, "No space left on device")
         create(data, partition, number)
 
-    patch.setattr(NodeData, "create_replica", create_replica)
+    patch.setattr(OpenNodeStorage, "create_replica", create_replica)
 
 
 async def test_a_dead_node_is_replaced_as_advised_and_forgotten(three: Watched, caplog) -> None:

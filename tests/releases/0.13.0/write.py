@@ -8,7 +8,7 @@ from pathlib import Path
 from flo import App, Context, FloClient, NonRetryableError
 from flo.wire.messages import run as wire
 from flo.wire.messages.run_sagas import COMPENSATES, ROLLED_BACK
-from flo.wire.run_terms import BLOCKED, Next, Order, StepKind, StepStatus
+from flo.wire.run_terms import BLOCKED, NextRunAction, RunControlAction, StepKind, StepStatus
 from tests.releases.every_run import HOUR_MS, NS, Driver
 
 _BEFORE = runpy.run_path(str(Path(__file__).parents[1] / "0.12.0" / "write.py"))
@@ -58,15 +58,23 @@ async def _write_runs(driver: Driver, suffix: bytes) -> None:
     )
     for name in (blocked, unblocked):
         await driver.start(name)
-        await driver.work(name, Next.RELEASE, outcome=BLOCKED, output=b"why", amount=HOUR_MS)
-    await driver.ask(wire.RunControl(NS, driver.id_of(unblocked), Order.UNBLOCK))
-    for name, then in ((stopping, Next.GO_ON), (rolling, Next.WAIT), (rolled, Next.WAIT)):
+        await driver.work(
+            name, NextRunAction.RELEASE, outcome=BLOCKED, output=b"why", amount=HOUR_MS
+        )
+    await driver.ask(wire.RunControl(NS, driver.id_of(unblocked), RunControlAction.UNBLOCK))
+    for name, then in (
+        (stopping, NextRunAction.GO_ON),
+        (rolling, NextRunAction.WAIT),
+        (rolled, NextRunAction.WAIT),
+    ):
         run = await driver.start(name)
         await driver.work(name, then, steps=(_BOOKED, _PAYMENT), memo=COMPENSATES)
-        await driver.ask(wire.RunControl(NS, run, Order.CANCEL, None, b"no need"))
-    await driver.work(rolled, Next.FAIL, steps=(_LAST,), output=b"no need")
-    await driver.ask(wire.RunSend(NS, await driver.start(continued), b"unread", b"1"))
-    await driver.work(continued, Next.CONTINUE, steps=(_BOOKED, _PAYMENT), output=b'"next"')
+        await driver.ask(wire.RunControl(NS, run, RunControlAction.CANCEL, None, b"no need"))
+    await driver.work(rolled, NextRunAction.FAIL, steps=(_LAST,), output=b"no need")
+    await driver.ask(wire.RunSendSignal(NS, await driver.start(continued), b"unread", b"1"))
+    await driver.work(
+        continued, NextRunAction.CONTINUE, steps=(_BOOKED, _PAYMENT), output=b'"next"'
+    )
 
 
 async def _serve(client: FloClient) -> None:

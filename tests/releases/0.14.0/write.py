@@ -7,7 +7,7 @@ from pathlib import Path
 from flo import App, FloClient
 from flo.wire.messages import run as wire
 from flo.wire.messages.run_ids import slot_of_id
-from flo.wire.run_terms import Next, Order, StepKind, StepStatus
+from flo.wire.run_terms import NextRunAction, RunControlAction, StepKind, StepStatus
 from tests.releases.every_run import HOUR_MS, NS, Driver
 
 _BEFORE = runpy.run_path(str(Path(__file__).parents[1] / "0.13.0" / "write.py"))
@@ -52,14 +52,14 @@ async def _write_runs(driver: Driver, suffix: bytes) -> None:
         (await driver.define(name + suffix))._replace(**_ORIGIN)
         for name in (b"origin-posted", b"origin-called", b"origin-started")
     ]
-    await driver.ask(wire.Commit(NS, slot_of_id(posted.run) ^ 1, posts=(posted,)))
+    await driver.ask(wire.KvCommitWithOutbox(NS, slot_of_id(posted.run) ^ 1, posts=(posted,)))
     await driver.start(parent, **_ORIGIN)
-    await driver.work(parent, Next.CONTINUE, output=b'"next"')
+    await driver.work(parent, NextRunAction.CONTINUE, output=b'"next"')
     call = wire.NewStep(b"0", b"call", StepKind.CALL, StepStatus.OPEN, child=called.run)
-    await driver.work(parent, Next.WAIT, steps=(call,), posts=(called, started))
+    await driver.work(parent, NextRunAction.WAIT, steps=(call,), posts=(called, started))
     run = await driver.start(retried, **_ORIGIN)
-    await driver.work(retried, Next.FAIL, output=b"boom")
-    await driver.ask(wire.RunControl(NS, run, Order.RETRY))
+    await driver.work(retried, NextRunAction.FAIL, output=b"boom")
+    await driver.ask(wire.RunControl(NS, run, RunControlAction.RETRY))
 
 
 async def _serve(client: FloClient) -> None:

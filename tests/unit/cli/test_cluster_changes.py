@@ -10,7 +10,7 @@ from flo.cli.common import output
 from flo.wire.messages import member as wire
 from tests.unit.cli.served import ServedCluster
 
-STEP = wire.PlanStep(0, (1, 2, 3), (), (4, 1, 2), ())
+STEP = wire.PartitionPlacementChange(0, (1, 2, 3), (), (4, 1, 2), ())
 NODES = tuple(wire.MemberRow(node, "active", "", node != 4, 14) for node in (1, 2, 3, 4))
 REACHED = wire.MembersState(True, NODES, (), (4,), 1, 14, 0, 14, False, "")
 MOVING = REACHED._replace(moving=(STEP,))

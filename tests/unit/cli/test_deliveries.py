@@ -7,7 +7,7 @@ import pytest
 from flo.wire.messages import core as base
 from flo.wire.messages import group as groups
 from flo.wire.messages import queue as queues
-from flo.wire.messages.outcomes import Outcome, RetryBackoff, SettleResult
+from flo.wire.messages.outcomes import DeliveryOutcome, RetryBackoff, SettleResult
 from flo.wire.messages.stream import StreamId, StreamRecord
 from tests.unit.cli.conftest import Run
 from tests.unit.client.fake_node import Action, FakeCluster
@@ -23,9 +23,9 @@ def asked(cluster: FakeCluster) -> list[base.Body]:
     answers: dict[type[base.Body], Action] = {
         queues.QueueEnqueue: queues.Enqueued(7, True),
         queues.QueueSettle: SettleResult(),
-        queues.QueueDlqRequeueAfter: queues.Purged(3),
+        queues.QueueDlqRequeueDelayed: queues.QueuePurgeResult(3),
         groups.GroupDlqList: groups.Claimed((LETTER,), None),
-        groups.GroupDlqPurge: queues.Purged(4),
+        groups.GroupDlqPurge: queues.QueuePurgeResult(4),
     }
     done = (
         queues.QueueConfigure,
@@ -62,7 +62,7 @@ def test_a_repetition_is_told(run: Run, asked: list[base.Body]) -> None:
 
 def test_nack_with_a_delay(run: Run, asked: list[base.Body]) -> None:
     assert run("queue", "nack", "mail", "7", "--delay", "50").exit_code == 0
-    item = queues.SettledMessage(7, 0, Outcome.BACK, 50)
+    item = queues.MessageOutcomeReport(7, 0, DeliveryOutcome.BACK, 50)
     assert asked == [queues.QueueSettle(*MAIL, (item,))]
     assert run("queue", "nack", "mail", "7", "--delay", "50", "--dlq").exit_code == 2
 
@@ -84,7 +84,7 @@ def test_pauses_of_a_queue(run: Run, asked: list[base.Body]) -> None:
 def test_all_dead_letters_of_a_queue(run: Run, asked: list[base.Body]) -> None:
     found = printed(run, "queue", "dlq", "requeue", "mail", "--all", "--delay", "50")
     assert found == {"queue": "mail", "requeued": 3}
-    assert asked == [queues.QueueDlqRequeueAfter(*MAIL, 50, None)]
+    assert asked == [queues.QueueDlqRequeueDelayed(*MAIL, 50, None)]
     assert printed(run, "queue", "dlq", "requeue", "mail", "7") == {"queue": "mail", "asked": [7]}
     assert asked[1:] == [queues.QueueDlqRequeue(*MAIL, (7,))]
     for wrong in ([], ["7", "--all"]):

@@ -2,7 +2,7 @@
 
 from flo.wire.messages import core as base
 from flo.wire.messages import queue as wire
-from flo.wire.messages.outcomes import Outcome, SettleResult
+from flo.wire.messages.outcomes import DeliveryOutcome, SettleResult
 from flo.wire.messages.queue import QueueMessage, QueueMessages
 from tests.unit.client.fake_node import Action, Park
 from tests.unit.client.scripted import Scripted
@@ -17,7 +17,7 @@ class FakeQueue:
         self.ready: list[int] = []
         self.leased: set[int] = set()
         self.tokens: dict[int, int] = {}
-        self.reports: list[wire.SettledMessage] = []
+        self.reports: list[wire.MessageOutcomeReport] = []
         self.requests: list[int] = []
         """The size of each report."""
         self.counts: list[int] = []
@@ -33,11 +33,11 @@ class FakeQueue:
         self.ready += sequences
         self.node.wake()
 
-    def of(self, outcome: Outcome) -> list[int]:
+    def of(self, outcome: DeliveryOutcome) -> list[int]:
         """What was reported with this outcome."""
         return [report.sequence for report in self.reports if report.outcome is outcome]
 
-    async def until(self, outcome: Outcome, count: int) -> list[int]:
+    async def until(self, outcome: DeliveryOutcome, count: int) -> list[int]:
         """What was reported with it, once it is so much."""
         await self.node.until(lambda _: len(self.of(outcome)) >= count)
         return self.of(outcome)
@@ -78,9 +78,9 @@ class FakeQueue:
         for place, (sequence, token, outcome, _) in enumerate(body.items):
             if sequence in self.lost or token != self.tokens[sequence]:
                 lost.append(place)
-            elif outcome is not Outcome.HELD and sequence in self.leased:
+            elif outcome is not DeliveryOutcome.HELD and sequence in self.leased:
                 self.leased.discard(sequence)
-                if outcome is Outcome.UNSEEN:
+                if outcome is DeliveryOutcome.UNSEEN:
                     self.ready.append(sequence)
         return SettleResult(tuple(lost))
 

@@ -28,13 +28,13 @@ from flo.wire.messages.core import (
     Result,
     Value,
 )
-from flo.wire.messages.outcomes import Outcome, SettleResult
+from flo.wire.messages.outcomes import DeliveryOutcome, SettleResult
 from flo.wire.messages.queue import (
+    MessageOutcomeReport,
     QueueDequeue,
     QueueMessage,
     QueueMessages,
     QueueSettle,
-    SettledMessage,
 )
 from flo.wire.status import Ran, Reason, Refusal
 from tests.unit.client.clock import Clock
@@ -315,7 +315,7 @@ async def test_a_connection_that_is_turned_away_is_not_blamed_for_its_manners() 
 DETAILED = CallContext(deadline_ms=1000, detailed=True)
 DEQUEUE = QueueDequeue(b"n", b"mail", 1, 60_000)
 MESSAGE = QueueMessages((QueueMessage(5, b"x", 0, 1, 0, 7),))
-UNSEEN = QueueSettle(b"n", b"mail", (SettledMessage(5, 7, Outcome.UNSEEN),))
+UNSEEN = QueueSettle(b"n", b"mail", (MessageOutcomeReport(5, 7, DeliveryOutcome.UNSEEN),))
 
 
 @pytest.mark.parametrize("wait_ms", [0, 60_000])

@@ -19,7 +19,7 @@ from flo import (
 from flo._worker import consuming as consuming_module
 from flo.wire.messages import core as base
 from flo.wire.messages import queue as wire
-from flo.wire.messages.outcomes import Outcome
+from flo.wire.messages.outcomes import DeliveryOutcome
 from flo.wire.status import Ran, Reason, Refusal
 from tests.unit.client.fake_node import Lose
 from tests.unit.client.fake_queue import FakeQueue
@@ -51,7 +51,7 @@ async def test_it_takes_one_until_it_knows_how_fast_the_body_is(
                 break
     assert seen == list(range(1, 13))
     assert queue.counts == [1, 8, 8]
-    assert queue.of(Outcome.UNSEEN) == [13, 14, 15, 16, 17], "not begun, so they go back"
+    assert queue.of(DeliveryOutcome.UNSEEN) == [13, 14, 15, 16, 17], "not begun, so they go back"
 
 
 async def test_leaving_the_loop_and_the_client_at_once_gives_back(
@@ -63,7 +63,7 @@ async def test_leaving_the_loop_and_the_client_at_once_gives_back(
         async for message in client.queue.consume("mail", 4):
             if message.seq == 2:
                 break
-    assert queue.of(Outcome.UNSEEN) == [3, 4, 5]
+    assert queue.of(DeliveryOutcome.UNSEEN) == [3, 4, 5]
 
 
 async def test_an_error_in_the_body_gives_back(there: Scripted, queue: FakeQueue) -> None:
@@ -76,16 +76,16 @@ async def test_an_error_in_the_body_gives_back(there: Scripted, queue: FakeQueue
 
     with pytest.raises(ZeroDivisionError):
         await work()
-    assert await queue.until(Outcome.UNSEEN, 3) == [3, 4, 5]
+    assert await queue.until(DeliveryOutcome.UNSEEN, 3) == [3, 4, 5]
 
 
 async def test_what_the_body_works_on_stays_leased(there: Scripted, queue: FakeQueue) -> None:
     queue.put(1, 2, 3)
     async with aclosing(there.client.queue.consume("mail", options=SHORT)) as messages:
         await anext(messages)
-        assert await queue.until(Outcome.HELD, 2) == [1, 1]
+        assert await queue.until(DeliveryOutcome.HELD, 2) == [1, 1]
         assert (await anext(messages)).seq == 2
-        held = await queue.until(Outcome.HELD, 5)
+        held = await queue.until(DeliveryOutcome.HELD, 5)
     assert 2 in held
 
 
@@ -95,9 +95,9 @@ async def test_what_the_body_has_given_back_is_not_held(there: Scripted, queue: 
         message = await anext(messages)
         # Another view of the same client.
         await there.client.with_namespace("default").queue.nack("mail", [message.seq])
-        count = len(queue.of(Outcome.HELD))
+        count = len(queue.of(DeliveryOutcome.HELD))
         await asyncio.sleep(0.05)
-        assert len(queue.of(Outcome.HELD)) == count
+        assert len(queue.of(DeliveryOutcome.HELD)) == count
 
 
 async def test_a_slow_body_leaves_the_rest_to_others(
@@ -107,7 +107,7 @@ async def test_a_slow_body_leaves_the_rest_to_others(
     queue.put(1, 2, 3, 4)
     async with aclosing(there.client.queue.consume("mail")) as messages:
         assert [(await anext(messages)).seq for _ in range(2)] == [1, 2]
-        assert await queue.until(Outcome.UNSEEN, 2) == [3, 4]
+        assert await queue.until(DeliveryOutcome.UNSEEN, 2) == [3, 4]
         assert (await anext(messages)).seq == 3, "unless nobody took it"
 
 
@@ -118,7 +118,7 @@ async def test_what_others_have_got_is_not_given_to_the_body(
     async with aclosing(there.client.queue.consume("mail", options=SHORT)) as messages:
         assert [(await anext(messages)).seq for _ in range(2)] == [1, 2]
         queue.lost.add(3)
-        await queue.until(Outcome.HELD, 3)
+        await queue.until(DeliveryOutcome.HELD, 3)
         await there.client.ping()
         assert (await anext(messages)).seq == 4
 
@@ -177,7 +177,7 @@ async def test_sigterm_lets_the_body_finish(there: Scripted, queue: FakeQueue, w
         assert await waiting == 143
     else:
         signal.raise_signal(signal.SIGTERM)
-        assert await queue.until(Outcome.UNSEEN, 2) == [3, 4]
+        assert await queue.until(DeliveryOutcome.UNSEEN, 2) == [3, 4]
         assert await _end_of(messages) == 143
     assert signal.getsignal(signal.SIGTERM) is signal.SIG_DFL
 

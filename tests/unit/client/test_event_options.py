@@ -18,7 +18,7 @@ from flo.functions._store.event_records import (
     new_event,
 )
 from flo.testing import run
-from flo.wire.messages.run_rules import CancelOn, Rules
+from flo.wire.messages.run_rules import CancelOnEventRule, RunSchedulingRules
 
 
 class Customer(TypedDict):
@@ -45,13 +45,13 @@ def test_options_become_rules():
         key="extra.any.thing",
     )(fulfil)
     assert function._input is not None
-    assert function._rules == Rules(
+    assert function._rules == RunSchedulingRules(
         key=b"extra.any.thing",
         concurrency=2,
         debounce_ms=5000,
         debounce_max_ms=60_000,
         throttle_ms=8572,
-        cancel_on=(CancelOn(b"a", b"customer.id"), CancelOn(b"b")),
+        cancel_on=(CancelOnEventRule(b"a", b"customer.id"), CancelOnEventRule(b"b")),
     )
 
 

@@ -9,26 +9,26 @@ from hypothesis import strategies as st
 
 from flo._export.exporter import read_rows
 from flo.wire.admin.export import pack_rows
-from flo.wire.messages.export import ExportPage, ExportRead, Place, Row, RowKind
+from flo.wire.messages.export import ExportPage, ExportRead, ExportRowKind, Place, Row
 
 if TYPE_CHECKING:
-    from flo._rpc.caller import Caller
+    from flo._rpc.caller import RpcCaller
 
 NAMES = st.sampled_from([b"a", b"b", b"c", b"d", b"e"])
 
 
 def rows_of(partition: int, names: list[bytes], sizes: list[int]) -> list[Row]:
     """Keys and queues of one partition: no other has the same names."""
-    rows: list[Row] = [(RowKind.KEY, b"n", b"%s%d" % (name, partition)) for name in names]
+    rows: list[Row] = [(ExportRowKind.KEY, b"n", b"%s%d" % (name, partition)) for name in names]
     for name, size in zip(names, sizes, strict=False):
         queue = b"%s%d" % (name, partition)
-        rows.append((RowKind.QUEUE, b"n", queue))
-        rows += [(RowKind.MESSAGE, b"n", queue, number) for number in range(1, size + 1)]
+        rows.append((ExportRowKind.QUEUE, b"n", queue))
+        rows += [(ExportRowKind.MESSAGE, b"n", queue, number) for number in range(1, size + 1)]
     return rows
 
 
 class Partitions:
-    """A `Caller` to partitions that give a few rows at a time."""
+    """A `RpcCaller` to partitions that give a few rows at a time."""
 
     def __init__(self, partitions: list[list[Row]], pages: list[int]) -> None:
         self.partition_count = len(partitions)
@@ -58,8 +58,10 @@ async def test_pages_of_all_partitions_are_merged(
     given_parts: list[tuple[list[bytes], list[int]]], pages: list[int]
 ) -> None:
     partitions = [rows_of(number, *part) for number, part in enumerate(given_parts)]
-    caller = cast("Caller", Partitions(partitions, pages))
+    caller = cast("RpcCaller", Partitions(partitions, pages))
     found = [row async for row in read_rows(caller, None, b"", ())]
     everything = [row for rows in partitions for row in rows]
-    section = {RowKind.KEY: 0, RowKind.QUEUE: 1, RowKind.MESSAGE: 1}
-    assert found == sorted(everything, key=lambda row: (section[cast("RowKind", row[0])], row[2]))
+    section = {ExportRowKind.KEY: 0, ExportRowKind.QUEUE: 1, ExportRowKind.MESSAGE: 1}
+    assert found == sorted(
+        everything, key=lambda row: (section[cast("ExportRowKind", row[0])], row[2])
+    )

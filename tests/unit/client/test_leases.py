@@ -9,11 +9,11 @@ from flo import FloError, UnauthorizedError, UnavailableError
 from flo._worker.acks import Acknowledger, DeliveryReport, Key
 from flo._worker.leases import DeliveryLeases
 from flo.queue_types import MessageSeq
-from flo.wire.messages.outcomes import Outcome
+from flo.wire.messages.outcomes import DeliveryOutcome
 from tests.support.waiting import until
 
 LEASE_MS = 60
-DONE, HELD = Outcome.DONE, Outcome.HELD
+DONE, HELD = DeliveryOutcome.DONE, DeliveryOutcome.HELD
 
 
 class FakeDesk(Acknowledger):

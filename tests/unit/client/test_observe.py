@@ -18,7 +18,7 @@ from flo import (
     RequestTimeoutError,
     RetryPolicy,
 )
-from flo._rpc.caller import Caller
+from flo._rpc.caller import RpcCaller
 from flo.wire.messages import core as wire
 from flo.wire.status import Ran, Reason, Refusal
 from tests.unit.client.fake_node import FakeCluster, Hold
@@ -135,13 +135,13 @@ class TestCalls:
         self, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         watched: list[object] = []
-        made = Caller.__init__
+        made = RpcCaller.__init__
 
-        def noting(caller: Caller, *args: object, **named: object) -> None:
+        def noting(caller: RpcCaller, *args: object, **named: object) -> None:
             watched.append(named["watch"])
             made(caller, *args, **named)  # type: ignore[arg-type]
 
-        monkeypatch.setattr(Caller, "__init__", noting)
+        monkeypatch.setattr(RpcCaller, "__init__", noting)
         async with FakeCluster() as cluster, FloClient(cluster.endpoints, tracing=False):
             assert watched == [None]
 

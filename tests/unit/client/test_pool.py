@@ -8,7 +8,7 @@ import pytest
 from flo._rpc import pool as _pool
 from flo._rpc.endpoints import Endpoint
 from flo._rpc.observer import ConnectFailed, Disconnected, EventReporter
-from flo._rpc.pool import ASK_AFTER_S, DOUBT_AFTER_S, SILENCE_MAX_S, Pool
+from flo._rpc.pool import ASK_AFTER_S, DOUBT_AFTER_S, SILENCE_MAX_S, NodeConnectionPool
 from flo._rpc.transport import Channel, LostCallback, Reply
 from flo._util.tasks import TaskOwner
 from flo.exceptions import ConnectionFailedError
@@ -93,7 +93,7 @@ class Setup:
         self.tasks = TaskOwner()
         self.changes = 0
         self.witness = Witness()
-        self.pool = Pool(
+        self.pool = NodeConnectionPool(
             endpoints, connector, self.tasks, self._changed, reporter=EventReporter(self.witness)
         )
 
@@ -248,7 +248,7 @@ async def test_a_look_for_a_channel_while_the_client_closes_connects_nowhere() -
     connector = FakeConnector({A})
     tasks = TaskOwner()
     await tasks.start()
-    pool = Pool([A], connector, tasks, lambda: None, reporter=EventReporter())
+    pool = NodeConnectionPool([A], connector, tasks, lambda: None, reporter=EventReporter())
     await tasks.close()
     assert pool.channel_to(A) is None
     assert connector.tried == []
@@ -310,7 +310,7 @@ async def test_a_connection_that_hangs_is_given_up_in_time() -> None:
 
     tasks = TaskOwner()
     await tasks.start()
-    pool = Pool([A], Hanging(), tasks, lambda: None, reporter=EventReporter())
+    pool = NodeConnectionPool([A], Hanging(), tasks, lambda: None, reporter=EventReporter())
     with pytest.raises(ConnectionFailedError, match=r"a:1 \(no connection within 0\.01 s\)"):
         await pool.connect_first(0.01)
     await tasks.close()

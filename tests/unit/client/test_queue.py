@@ -30,7 +30,7 @@ from flo._validation.batches import BATCH_BYTES_MAX, BATCH_ITEMS_MAX
 from flo._validation.payloads import BYTES_MAX
 from flo.wire.messages import core as base
 from flo.wire.messages import queue as wire
-from flo.wire.messages.outcomes import Outcome, RetryBackoff, SettleResult
+from flo.wire.messages.outcomes import DeliveryOutcome, RetryBackoff, SettleResult
 from tests.unit.client.scripted import Scripted, scripted
 
 SPACE, MAIL = b"default", b"mail"
@@ -119,7 +119,7 @@ async def test_looking_on(there: Scripted) -> None:
 
 
 async def test_purging(there: Scripted) -> None:
-    there.answers |= dict.fromkeys((wire.QueuePurge, wire.QueueDlqPurge), wire.Purged(4))
+    there.answers |= dict.fromkeys((wire.QueuePurge, wire.QueueDlqPurge), wire.QueuePurgeResult(4))
     assert await there.client.queue.purge("mail", namespace="other") == 4
     assert there.last() == wire.QueuePurge(b"other", MAIL)
     assert await there.client.queue.dlq_purge("mail") == 4
@@ -202,15 +202,15 @@ class TestTokens:
     ) -> None:
         queue = there.client.queue
         for report, outcome, ms in (
-            (queue.ack("mail", [seq]), Outcome.DONE, None),
-            (queue.nack("mail", [seq]), Outcome.BACK, None),
-            (queue.nack("mail", [seq], delay_ms=50), Outcome.BACK, 50),
-            (queue.nack("mail", [seq], NackOptions(delay_ms=60)), Outcome.BACK, 60),
-            (queue.nack("mail", [seq], NackOptions(to_dlq=True)), Outcome.DEAD, None),
-            (queue.touch("mail", [seq], QueueTouchOptions(extend_ms=70)), Outcome.HELD, 70),
+            (queue.ack("mail", [seq]), DeliveryOutcome.DONE, None),
+            (queue.nack("mail", [seq]), DeliveryOutcome.BACK, None),
+            (queue.nack("mail", [seq], delay_ms=50), DeliveryOutcome.BACK, 50),
+            (queue.nack("mail", [seq], NackOptions(delay_ms=60)), DeliveryOutcome.BACK, 60),
+            (queue.nack("mail", [seq], NackOptions(to_dlq=True)), DeliveryOutcome.DEAD, None),
+            (queue.touch("mail", [seq], QueueTouchOptions(extend_ms=70)), DeliveryOutcome.HELD, 70),
         ):
             await report  # It does not raise, though the delivery is another consumer's by now.
-            item = wire.SettledMessage(7, 3, outcome, ms)
+            item = wire.MessageOutcomeReport(7, 3, outcome, ms)
             assert there.last() == wire.QueueSettle(SPACE, MAIL, (item,))
             assert there.last_is_exactly_once
 
@@ -225,7 +225,7 @@ class TestTokens:
     async def test_a_plain_number_may_be_returned_with_a_delay(self, there: Scripted) -> None:
         there.answers[wire.QueueSettle] = SettleResult()
         await there.client.queue.nack("mail", [7], delay_ms=50)
-        item = wire.SettledMessage(7, 0, Outcome.BACK, 50)
+        item = wire.MessageOutcomeReport(7, 0, DeliveryOutcome.BACK, 50)
         assert there.last() == wire.QueueSettle(SPACE, MAIL, (item,))
 
     async def test_the_answer_is_asked_for_tokens(self, there: Scripted, seq: int) -> None:

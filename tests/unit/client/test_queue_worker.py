@@ -18,7 +18,7 @@ from flo import (
 )
 from flo._worker import loop as loop_module
 from flo.wire.messages import queue as wire
-from flo.wire.messages.outcomes import Outcome
+from flo.wire.messages.outcomes import DeliveryOutcome
 from tests.unit.client.fake_node import FakeCluster
 from tests.unit.client.fake_queue import FakeQueue
 from tests.unit.client.scripted import Scripted, scripted
@@ -48,8 +48,8 @@ async def test_each_message_is_handled_and_acknowledged(there: Scripted, queue: 
     worker = there.client.new_queue_worker(queue="mail", handler=handle)
     async with asyncio.TaskGroup() as tasks, worker:
         tasks.create_task(worker.start())
-        assert sorted(await queue.until(Outcome.DONE, 2)) == [1, 3]
-        assert await queue.until(Outcome.FAILED, 1) == [2]
+        assert sorted(await queue.until(DeliveryOutcome.DONE, 2)) == [1, 3]
+        assert await queue.until(DeliveryOutcome.FAILED, 1) == [2]
     first = contexts[0]
     assert (first.namespace, first.queue, first.text(), first.headers) == (
         "default",
@@ -70,7 +70,7 @@ async def test_reports_share_requests(there: Scripted, queue: FakeQueue) -> None
     )
     async with asyncio.TaskGroup() as tasks, worker:
         tasks.create_task(worker.start())
-        await queue.until(Outcome.DONE, 100)
+        await queue.until(DeliveryOutcome.DONE, 100)
     assert len(queue.requests) < 20
 
 
@@ -85,13 +85,13 @@ async def test_it_takes_ahead_what_can_begin_soon(there: Scripted, queue: FakeQu
     worker = there.client.new_queue_worker(queue="mail", handler=handle, concurrency=1)
     async with asyncio.TaskGroup() as tasks, worker:
         tasks.create_task(worker.start())
-        await queue.until(Outcome.DONE, 20)
+        await queue.until(DeliveryOutcome.DONE, 20)
         assert queue.counts[0] == 1
         assert max(queue.counts) == 10
         await there.node.until(lambda _: len(queue.leased) == 11)
         await there.client.ping()
         worker.stop()
-        back = await queue.until(Outcome.UNSEEN, 1)
+        back = await queue.until(DeliveryOutcome.UNSEEN, 1)
         assert 21 not in back
         assert len(queue.leased) == 1, "only what is being handled"
         gate.set()
@@ -112,7 +112,7 @@ async def test_what_cannot_begin_goes_back_to_others(
     worker = there.client.new_queue_worker(queue="mail", handler=handle, concurrency=1)
     async with asyncio.TaskGroup() as tasks, worker:
         tasks.create_task(worker.start())
-        await queue.until(Outcome.UNSEEN, 1)
+        await queue.until(DeliveryOutcome.UNSEEN, 1)
         await there.node.until(lambda _: len(queue.leased) == 1)
         gate.set()
 
@@ -153,7 +153,7 @@ async def test_a_signal_stops_it_in_good_order(
     assert not running.done()
     gate.set()
     await running
-    assert queue.of(Outcome.DONE) == [1]
+    assert queue.of(DeliveryOutcome.DONE) == [1]
 
 
 @pytest.mark.parametrize(
@@ -214,7 +214,7 @@ async def test_a_handler_without_async_ends_the_worker(there: Scripted, queue: F
     with pytest.raises(ValidationError, match=r"handle is not an async function: .*to_thread"):
         await worker.start()
     assert done == [1]
-    assert sorted(await queue.until(Outcome.UNSEEN, 3)) == [1, 2, 3]
+    assert sorted(await queue.until(DeliveryOutcome.UNSEEN, 3)) == [1, 2, 3]
 
 
 def test_what_cannot_be_called_or_looks_like_a_list_is_refused() -> None:

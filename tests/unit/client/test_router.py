@@ -11,7 +11,7 @@ from flo.wire.messages.core import PartitionTable
 from tests.unit.client.clock import Clock
 
 if TYPE_CHECKING:
-    from flo._rpc.pool import Pool
+    from flo._rpc.pool import NodeConnectionPool
 
 
 class NoPool:
@@ -24,7 +24,7 @@ class NoPool:
 async def test_a_client_that_is_not_used_stops_asking(monkeypatch: pytest.MonkeyPatch) -> None:
     clock = Clock(monkeypatch)
     router = Router(lambda: None)
-    router.attach(cast("Pool", NoPool()))
+    router.attach(cast("NodeConnectionPool", NoPool()))
     asked = 0
 
     async def fetch() -> PartitionTable:

@@ -9,7 +9,7 @@ from flo.functions._history.core import History
 from flo.functions._history.edits import edit_in, head_of
 from flo.functions._history.entries import behind, entry_of, marks_of
 from flo.functions._history.past import past_of
-from flo.wire.messages.run import Note, RunDetails, RunSummary, Step
+from flo.wire.messages.run import RunDetails, RunHistoryEntry, RunSummary, Step
 from flo.wire.messages.run_edits import EDITED, HEAD_BYTES_MAX, StepEdit, encode_edited
 from flo.wire.run_terms import RunState, StepKind, StepStatus
 
@@ -60,7 +60,7 @@ def test_a_step_is_dropped_by_the_retry_before_its_repetition():
         step(b"a", 1021, 1022),
     ]
     notes = [
-        Note(kind, b"broken", at_ms)
+        RunHistoryEntry(kind, b"broken", at_ms)
         for failed_ms, retried_ms in ((1004, 1010), (1012, 1020))
         for kind, at_ms in ((b"failed", failed_ms), (b"retried", retried_ms))
     ]
@@ -75,7 +75,7 @@ def test_a_step_is_dropped_by_the_retry_before_its_repetition():
 def test_a_head_fits_whatever_the_reason(reason):
     head = head_of("injected", reason, "\x02" * 300)
     assert len(head) <= HEAD_BYTES_MAX
-    edit = edit_in(Note(EDITED, encode_edited(StepEdit(0, 1, 0, head, b"1"))))
+    edit = edit_in(RunHistoryEntry(EDITED, encode_edited(StepEdit(0, 1, 0, head, b"1"))))
     assert (edit.kind, reason.startswith(edit.reason), bool(edit.reason)) == (
         ("injected", True, bool(reason))
     )
@@ -87,9 +87,11 @@ def random_history(rng):
 
     def note(at_ms):
         if rng.random() < 0.7:
-            return Note(rng.choice(KINDS), rng.choice(TEXTS), at_ms)
+            return RunHistoryEntry(rng.choice(KINDS), rng.choice(TEXTS), at_ms)
         edited = StepEdit(rng.randrange(-1, 8), rng.randrange(3), time(), *rng.sample(HEADS, 2))
-        return Note(EDITED, rng.choice([encode_edited(edited), rng.choice(TEXTS)]), at_ms)
+        return RunHistoryEntry(
+            EDITED, rng.choice([encode_edited(edited), rng.choice(TEXTS)]), at_ms
+        )
 
     kinds = [kind for kind in StepKind if kind != StepKind.EVENT]
     steps = [

@@ -13,8 +13,8 @@ from flo import ValidationError
 from flo.functions._store import cron as _slots
 from flo.functions._store.cron import Cron
 from flo.functions._store.schedules import (
+    FunctionScheduleStore,
     Schedule,
-    ScheduleLocation,
     ScheduleState,
     StoredSchedule,
     changed,
@@ -194,8 +194,10 @@ def test_late_tasks_do_not_move_an_interval():
 
 def test_the_last_slot_of_a_year_is_found_without_walking_through_it(monkeypatch):
     walls = []
-    moments_of = _slots.Rule._moments_of
-    monkeypatch.setattr(_slots.Rule, "_moments_of", lambda *a: walls.append(a) or moments_of(*a))
+    moments_of = _slots.CronExpression._moments_of
+    monkeypatch.setattr(
+        _slots.CronExpression, "_moments_of", lambda *a: walls.append(a) or moments_of(*a)
+    )
     assert Served(timezone="Europe/Berlin").minutes(1, 525_600, 525_600) == [1, 525_600]
     assert len(walls) < 20
 
@@ -212,10 +214,10 @@ async def test_a_clock_that_is_set_right_during_a_task_does_not_silence_it(monke
     async def ask(_body, _slot):
         return SimpleNamespace(summary=SimpleNamespace(taken_ms=NOON))
 
-    monkeypatch.setattr(ScheduleLocation, "read", read)
+    monkeypatch.setattr(FunctionScheduleStore, "read", read)
     now_ms = iter([NOON + 60 * MINUTE, NOON]).__next__
     gateway = SimpleNamespace(namespace=b"default", home=lambda _: 0, ask=ask, now_ms=now_ms)
-    run = ScheduleLocation(gateway, b"tick").run
+    run = FunctionScheduleStore(gateway, b"tick").run
     task = SimpleNamespace(
         function=b"@schedule/tick", run=run, task=1, memo=b"", input=b"null", failures=0
     )

@@ -22,8 +22,8 @@ from flo import (
 )
 from flo.wire.messages import core as base
 from flo.wire.messages import group as wire
-from flo.wire.messages.outcomes import Outcome, RetryBackoff, SettleResult
-from flo.wire.messages.queue import Purged
+from flo.wire.messages.outcomes import DeliveryOutcome, RetryBackoff, SettleResult
+from flo.wire.messages.queue import QueuePurgeResult
 from flo.wire.messages.stream import Records, StreamId, StreamRecord
 from tests.unit.client.scripted import Scripted, scripted
 
@@ -160,14 +160,18 @@ class TestTokens:
     ) -> None:
         stream, where = there.client.stream, ("events", "billing", [place])
         for report, outcome, ms in (
-            (stream.group_ack(*where), Outcome.DONE, None),
-            (stream.group_nack(*where), Outcome.BACK, None),
-            (stream.group_nack(*where, delay_ms=50), Outcome.BACK, 50),
-            (stream.group_nack(*where, StreamGroupNackOptions(delay_ms=60)), Outcome.BACK, 60),
-            (stream.group_touch(*where), Outcome.HELD, None),
+            (stream.group_ack(*where), DeliveryOutcome.DONE, None),
+            (stream.group_nack(*where), DeliveryOutcome.BACK, None),
+            (stream.group_nack(*where, delay_ms=50), DeliveryOutcome.BACK, 50),
+            (
+                stream.group_nack(*where, StreamGroupNackOptions(delay_ms=60)),
+                DeliveryOutcome.BACK,
+                60,
+            ),
+            (stream.group_touch(*where), DeliveryOutcome.HELD, None),
         ):
             await report  # It does not raise, though the delivery is another consumer's by now.
-            item = wire.SettledRecord(WIRE_ID, 4, outcome, ms)
+            item = wire.RecordOutcomeReport(WIRE_ID, 4, outcome, ms)
             assert there.last() == wire.GroupSettle(*WHERE, b"", (item,))
 
     async def test_the_answer_is_asked_for_tokens(self, there: Scripted, place: StreamID) -> None:
@@ -198,7 +202,7 @@ async def test_dead_letters(there: Scripted) -> None:
     ]
     there.answers[wire.GroupDlqList] = lambda _: pages.pop(0)
     there.answers[wire.GroupDlqRequeue] = base.Done()
-    there.answers[wire.GroupDlqPurge] = Purged(4)
+    there.answers[wire.GroupDlqPurge] = QueuePurgeResult(4)
     assert await stream.group_dlq_requeue("events", "billing", delay_ms=50) == 2
     assert there.bodies(wire.GroupDlqRequeue) == [
         wire.GroupDlqRequeue(*WHERE, (WIRE_ID,), 50),

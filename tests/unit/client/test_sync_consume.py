@@ -8,7 +8,7 @@ import pytest
 
 from flo import DequeueOptions
 from flo.sync import FloClient
-from flo.wire.messages.outcomes import Outcome
+from flo.wire.messages.outcomes import DeliveryOutcome
 from tests.support.waiting import until_sync
 from tests.unit.cli.served import ServedCluster
 from tests.unit.client.fake_queue import FakeQueue
@@ -33,7 +33,7 @@ def test_a_body_that_blocks_keeps_its_message(served: ServedCluster, queue: Fake
     with FloClient(served.cluster.endpoints) as client:
         for message in client.queue.consume("mail", options=DequeueOptions(visibility_ms=60)):
             assert message.seq == 1
-            until_sync(lambda: len(queue.of(Outcome.HELD)) > 2)
+            until_sync(lambda: len(queue.of(DeliveryOutcome.HELD)) > 2)
             break
 
 
@@ -43,7 +43,7 @@ def test_leaving_the_loop_gives_back(served: ServedCluster, queue: FakeQueue) ->
         for message in client.queue.consume("mail", 4):
             if message.seq == 2:
                 break
-        assert queue.of(Outcome.UNSEEN) == [3, 4, 5]
+        assert queue.of(DeliveryOutcome.UNSEEN) == [3, 4, 5]
 
 
 def test_sigterm_ends_the_program_after_its_message(
@@ -58,12 +58,12 @@ def test_sigterm_ends_the_program_after_its_message(
                 seen.append(message.seq)
                 if message.seq == 2:
                     signal.raise_signal(signal.SIGTERM)
-                    until_sync(lambda: queue.of(Outcome.UNSEEN))
+                    until_sync(lambda: queue.of(DeliveryOutcome.UNSEEN))
                     seen.append(-1)
 
     with pytest.raises(SystemExit) as ended:
         program()
     assert ended.value.code == 143
     assert seen == [1, 2, -1]
-    assert queue.of(Outcome.UNSEEN) == [3, 4, 5]
+    assert queue.of(DeliveryOutcome.UNSEEN) == [3, 4, 5]
     assert signal.getsignal(signal.SIGTERM) is signal.SIG_DFL

@@ -16,14 +16,14 @@ from flo._rpc.call import Call, CancellationScope
 from flo.wire.messages import core as base
 from flo.wire.messages.core import CancelWait
 from flo.wire.messages.group import GroupRead
-from flo.wire.messages.outcomes import Outcome, SettleResult
+from flo.wire.messages.outcomes import DeliveryOutcome, SettleResult
 from flo.wire.messages.queue import (
+    MessageOutcomeReport,
     QueueDequeue,
     QueueList,
     QueueMessage,
     QueueMessages,
     QueueSettle,
-    SettledMessage,
 )
 from flo.wire.messages.stream import Records, StreamRead
 from tests.unit.client.fake_node import Action, Hold, Lose
@@ -163,7 +163,7 @@ async def test_what_comes_in_the_moment_of_the_end_goes_back(there: Scripted) ->
     # The node holds what comes after a response that it holds.
     await there.node.until(lambda node: bool(node.of_type(QueueSettle)))
     (settle,) = there.bodies(QueueSettle)
-    item = SettledMessage(7, 3, Outcome.UNSEEN)
+    item = MessageOutcomeReport(7, 3, DeliveryOutcome.UNSEEN)
     assert settle == QueueSettle(b"default", b"mail", (item,))
 
 

@@ -14,7 +14,7 @@ from flo.wire.messages.kv_watch import KvChange, KvChanges, KvWatch, KvWatchCurs
 from flo.wire.status import Ran, Reason
 
 if TYPE_CHECKING:
-    from flo._rpc.caller import Caller
+    from flo._rpc.caller import RpcCaller
 
 V9 = KvWatchCursor(9, 9, 0, None)
 
@@ -49,7 +49,7 @@ class Scripted:
 
 def watch(scripted: Scripted, partitions: int = 1, *, mark: bool = False) -> KeyWatcher:
     requests = [KvWatch(each, b"default", b"", False, START) for each in range(partitions)]
-    started = KeyWatcher(lambda: cast("Caller", scripted), requests, mark_current=mark)
+    started = KeyWatcher(lambda: cast("RpcCaller", scripted), requests, mark_current=mark)
     started.begin()
     return started
 

@@ -16,16 +16,16 @@ from flo import (
 )
 from flo._worker import inflight as line_module
 from flo.wire.messages import group as wire
-from flo.wire.messages.outcomes import Outcome
+from flo.wire.messages.outcomes import DeliveryOutcome
 from tests.unit.client.witness import Witness
 from tests.unit.client.worker_kit import Handler, Setup, group_setup
 
 DONE, BACK, FAILED, DEAD, UNSEEN = (
-    Outcome.DONE,
-    Outcome.BACK,
-    Outcome.FAILED,
-    Outcome.DEAD,
-    Outcome.UNSEEN,
+    DeliveryOutcome.DONE,
+    DeliveryOutcome.BACK,
+    DeliveryOutcome.FAILED,
+    DeliveryOutcome.DEAD,
+    DeliveryOutcome.UNSEEN,
 )
 
 
@@ -41,7 +41,7 @@ async def setup(witness: Witness) -> AsyncIterator[Setup]:
         yield setup
 
 
-def outcomes(setup: Setup) -> dict[int, Outcome]:
+def outcomes(setup: Setup) -> dict[int, DeliveryOutcome]:
     """The last outcome of each record."""
     return dict(each for reports in setup.group.reports for each in reports)
 
@@ -73,7 +73,9 @@ async def test_a_record_is_leased_for_as_long_as_other_work(setup: Setup) -> Non
         handler.gate.set()
     assert isinstance(request.body, wire.GroupSettle)
     assert request.body.consumer == b"me"
-    assert [(each.outcome, each.ms) for each in request.body.items] == [(Outcome.HELD, 30_000)] * 2
+    assert [(each.outcome, each.ms) for each in request.body.items] == [
+        (DeliveryOutcome.HELD, 30_000)
+    ] * 2
 
 
 async def test_a_stopped_worker_gives_back_what_it_has_not_begun(setup: Setup) -> None:

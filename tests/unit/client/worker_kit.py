@@ -9,7 +9,7 @@ import pytest
 from flo import FloClient, StreamContext, StreamID, StreamRecordHandler, StreamWorker
 from flo.wire.messages import core as base
 from flo.wire.messages import group as wire
-from flo.wire.messages.outcomes import Outcome, SettleResult
+from flo.wire.messages.outcomes import DeliveryOutcome, SettleResult
 from flo.wire.messages.stream import Records, StreamId, StreamRecord
 from tests.unit.client.fake_node import Action, FakeCluster, FakeNode, Park
 from tests.unit.client.scripted import Scripted
@@ -52,7 +52,7 @@ class Group:
         self.tokens: dict[int, int] | None = None
         """How often each was delivered, if it hands out tokens."""
         self.lane: int | None = None
-        self.reports: list[list[tuple[int, Outcome]]] = []
+        self.reports: list[list[tuple[int, DeliveryOutcome]]] = []
         """What was settled, by request, without the renewals of leases."""
         self.held: list[int] = []
         self.lost: set[int] = set()
@@ -123,17 +123,17 @@ class Group:
     def _settle(self, body: wire.GroupSettle) -> SettleResult:
         assert self.tokens is not None
         lost: list[int] = []
-        reports: list[tuple[int, Outcome]] = []
+        reports: list[tuple[int, DeliveryOutcome]] = []
         for place, ((time, _), token, outcome, _) in enumerate(body.items):
-            if outcome is Outcome.HELD:
+            if outcome is DeliveryOutcome.HELD:
                 self.held.append(time)
             else:
                 reports.append((time, outcome))
             if time in self.lost or token not in (0, self.tokens.get(time)):
                 lost.append(place)
-            elif outcome is not Outcome.HELD:
+            elif outcome is not DeliveryOutcome.HELD:
                 self.pending.pop(time, None)
-                (self.acked if outcome is Outcome.DONE else self.nacked).append(time)
+                (self.acked if outcome is DeliveryOutcome.DONE else self.nacked).append(time)
         if reports:
             self.reports.append(reports)
         return SettleResult(tuple(lost))

@@ -5,7 +5,7 @@ import pytest
 from bench.chaos.histories.deliveries import (
     NEVER_ANSWERED,
     Added,
-    CheckCoverage,
+    DeliveryCheckCounts,
     DeliveryLog,
     Returned,
     Taken,
@@ -50,7 +50,7 @@ class Script:
         where = ((place_of(payload),),)
         self.history.returned.append(Returned(at, end_of(at, outcome), outcome, where, done))
 
-    def check(self) -> CheckCoverage:
+    def check(self) -> DeliveryCheckCounts:
         return judge_deliveries(self.history)
 
     def refuse(self, match: str) -> None:

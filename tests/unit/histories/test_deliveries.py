@@ -5,7 +5,7 @@ import pytest
 from bench.chaos.histories.deliveries import (
     NEVER_ANSWERED,
     Added,
-    CheckCoverage,
+    DeliveryCheckCounts,
     StoredRecord,
     Taken,
     judge_deliveries,
@@ -43,7 +43,7 @@ class TestGood:
         for payload in "bc":
             handled.take(4, payload)
             handled.ack(6, payload)
-        assert handled.check() == CheckCoverage(delivered=3, again=0, certain=3, sure=3)
+        assert handled.check() == DeliveryCheckCounts(delivered=3, again=0, certain=3, sure=3)
 
     def test_given_back(self, script: Script) -> None:
         script.add(0, "a")
@@ -51,14 +51,14 @@ class TestGood:
         script.ack(4, "a", done=False)
         script.take(5.5, "a", 2)
         script.ack(7, "a")
-        assert script.check() == CheckCoverage(delivered=1, again=1, certain=1, sure=2)
+        assert script.check() == DeliveryCheckCounts(delivered=1, again=1, certain=1, sure=2)
 
     def test_a_lease_ended(self, script: Script) -> None:
         script.add(0, "a")
         script.take(2, "a")
         script.take(11.5, "a", 2)
         script.ack(13, "a")
-        assert script.check() == CheckCoverage(delivered=1, again=1, certain=1, sure=2)
+        assert script.check() == DeliveryCheckCounts(delivered=1, again=1, certain=1, sure=2)
 
     def test_an_acknowledgement_that_came_too_late(self, script: Script) -> None:
         script.add(0, "a")
@@ -66,7 +66,7 @@ class TestGood:
         script.ack(11.5, "a")
         script.take(13, "a", 2)
         script.ack(15, "a")
-        assert script.check() == CheckCoverage(delivered=1, again=1, certain=1, sure=2)
+        assert script.check() == DeliveryCheckCounts(delivered=1, again=1, certain=1, sure=2)
 
     def test_unknown_outcomes(self, script: Script) -> None:
         """Of an enqueue: there or not. Of an acknowledgement: it may come at any time."""
@@ -77,7 +77,7 @@ class TestGood:
         script.ack(4, "a", UNKNOWN)
         script.take(11.5, "a", 2)
         script.ack(13, "a")
-        assert script.check() == CheckCoverage(delivered=1, again=1, certain=1, sure=1)
+        assert script.check() == DeliveryCheckCounts(delivered=1, again=1, certain=1, sure=1)
 
     def test_two_calls_at_once_whose_order_nobody_knows(self, script: Script) -> None:
         """The one that was answered first was executed last."""
@@ -93,7 +93,7 @@ class TestGood:
         script.late(2, 15, "a", 1)
         script.take(12.5, "a", 2)
         script.ack(16, "a")
-        assert script.check() == CheckCoverage(delivered=1, again=1, certain=1, sure=1)
+        assert script.check() == DeliveryCheckCounts(delivered=1, again=1, certain=1, sure=1)
 
 
 class TestBad:

@@ -4,13 +4,13 @@ from dataclasses import replace
 from typing import TypeVar
 
 from flo.wire.messages.action import (
-    ActionAwait,
-    ActionAwaitResult,
     ActionInvoke,
     ActionInvoked,
     ActionRegister,
     ActionRun,
-    ActionStatus,
+    ActionStatusRequest,
+    ActionTaskPoll,
+    ActionTaskPollResult,
     AssignedTask,
 )
 from flo.wire.messages.core import Body, Done
@@ -52,14 +52,14 @@ class Actions(SmallCluster):
         return self.ask(ActionInvoke(NS, action, b"in", labels), ActionInvoked).run
 
     def take(self, worker: bytes = b"w", wait_ms: int = 0) -> AssignedTask | None:
-        return self.ask(ActionAwait(NS, worker, HOMES, wait_ms), ActionAwaitResult).assignment
+        return self.ask(ActionTaskPoll(NS, worker, HOMES, wait_ms), ActionTaskPollResult).assignment
 
     def taken(self, worker: bytes = b"w") -> bytes | None:
         task = self.take(worker)
         return None if task is None else task.run
 
     def status(self, run: bytes) -> ActionRun:
-        return self.ask(ActionStatus(NS, run), ActionRun)
+        return self.ask(ActionStatusRequest(NS, run), ActionRun)
 
     def workers(self) -> tuple[WorkerEntry, ...]:
         return self.ask(WorkerList(NS), WorkerPage).workers

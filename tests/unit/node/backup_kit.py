@@ -6,7 +6,7 @@ from random import Random
 
 from cluster import NodeConfig
 from cluster.assembly.core import NodeAssembly
-from cluster.assembly.data import NodeData
+from cluster.assembly.data import OpenNodeStorage
 from cluster.control.devices import NodeEnvironment
 from cluster.control.topology import Topology
 from cluster.gate.request import ClientRequest, ProtocolLimits
@@ -103,7 +103,7 @@ class Alone(Stepped):
 
     def __init__(self, directory):
         config = NodeConfig(directory, partition_count=1)
-        self.clock, self.data, self._callbacks = _SlowClock(), NodeData(config), deque()
+        self.clock, self.data, self._callbacks = _SlowClock(), OpenNodeStorage(config), deque()
         executor, soon = InlineExecutor(), self._callbacks.append
         devices = NodeEnvironment(self.clock, Random(0), self, executor, executor, soon, soon)
         topology = Topology(config, self.data.directory.founding)

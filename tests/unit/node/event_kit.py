@@ -18,5 +18,5 @@ def event(name, *listen, ms=None):
 
 def listeners(runs, *matches, limit=100):
     return runs.ask(
-        engine.EventListeners(NS, 1, tuple(map(engine.EventPathValue._make, matches)), limit)
+        engine.EventListenersRequest(NS, 1, tuple(map(engine.EventPathValue._make, matches)), limit)
     )

@@ -7,7 +7,7 @@ from cluster.config.node import Limits, NodeConfig
 from cluster.control.bootstrap_config import BootstrapConfig
 from cluster.control.topology import Topology
 from cluster.gate.admission import AdmissionControl
-from cluster.partition.reads import CallWaiter, Waiter
+from cluster.partition.reads import CancellableResultWaiter, Waiter
 from cluster.partition.waiting import BlockedCalls
 from cluster.peers.packing import array_header, pack_message, unpack_messages
 from cluster.raft.membership import Membership
@@ -74,7 +74,7 @@ class FakeNetwork:
 
 
 class FakeGroup:
-    """Implements `LocalGroup`."""
+    """Implements `LocalRaftGroup`."""
 
     def __init__(self, node_id: NodeId, replicas: tuple[NodeId, ...]) -> None:
         self.node_id = node_id
@@ -185,7 +185,11 @@ class FakePartition:
         return found
 
     def transact(
-        self, code: int, triple: tuple[int, int, int], args: Sequence[object], waiter: CallWaiter
+        self,
+        code: int,
+        triple: tuple[int, int, int],
+        args: Sequence[object],
+        waiter: CancellableResultWaiter,
     ) -> None:
         self.writes.append(Asked((code, *triple, *args), waiter))
 

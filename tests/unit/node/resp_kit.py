@@ -14,7 +14,7 @@ from tests.unit.state.redis_bench import words_of
 
 
 class Connection:
-    """Implements `Link`."""
+    """Implements `FramedPeerConnection`."""
 
     def __init__(self, cluster, node=1):
         self.cluster, self.router = cluster, cluster.nodes[node].router

@@ -5,11 +5,11 @@ from itertools import count
 from bench.chaos.loads.run_audit import audit
 from cluster.storage.wal_config import WalConfig
 from flo.wire.messages import run as wire
-from flo.wire.messages.engine import FunctionRule
+from flo.wire.messages.engine import FunctionDefineWithRules
 from flo.wire.messages.run_ids import new_id
-from flo.wire.messages.run_rules import Rules
+from flo.wire.messages.run_rules import RunSchedulingRules
 from flo.wire.rules import checked
-from flo.wire.run_terms import Next, StepKind, StepStatus
+from flo.wire.run_terms import NextRunAction, StepKind, StepStatus
 from tests.unit.node.small_cluster import SmallCluster
 
 NS = b"shop"
@@ -55,11 +55,21 @@ class Runs:
 
     def define(self, name=b"f", **settings):
         for slot in range(4):
-            self.ask(wire.FunctionDefine(NS, slot, name, settings=wire.Settings(**settings)))
+            self.ask(
+                wire.FunctionDefine(NS, slot, name, settings=wire.FunctionRunSettings(**settings))
+            )
 
     def rule(self, name=b"f", settings=None, **rules):
         for slot in range(4):
-            body = FunctionRule(NS, slot, name, 0, settings or wire.Settings(), b"", Rules(**rules))
+            body = FunctionDefineWithRules(
+                NS,
+                slot,
+                name,
+                0,
+                settings or wire.FunctionRunSettings(),
+                b"",
+                RunSchedulingRules(**rules),
+            )
             answer = self.ask(body)
         return answer
 
@@ -81,14 +91,14 @@ class Runs:
         self.start(name, slot)
         return self.take(name, slot)[0]
 
-    def report(self, task, what=Next.WAIT, number=1, **fields):
-        return self.ask(wire.RunReport(NS, task.run, task.task, number, b"w", what, **fields))
+    def report(self, task, what=NextRunAction.WAIT, number=1, **fields):
+        return self.ask(wire.RunTaskReport(NS, task.run, task.task, number, b"w", what, **fields))
 
     def order(self, run, *args):
         return self.ask(wire.RunControl(NS, run, *args))
 
     def send(self, run, name, data):
-        return self.ask(wire.RunSend(NS, run, name, data))
+        return self.ask(wire.RunSendSignal(NS, run, name, data))
 
     def get(self, run):
         return self.ask(wire.RunGet(NS, run, 0, whole=True))

@@ -13,7 +13,7 @@ from tests.support.builds import interpreted_only
 from tests.unit.node.acceptance_kit import DONE, connect, connected, isolate, leader_among, put, run
 
 if TYPE_CHECKING:
-    from cluster.storage.records import Entry
+    from cluster.storage.records import RaftLogEntry
 
 
 class Reader:
@@ -72,7 +72,7 @@ def test_confirmed_read_waits_until_its_index_is_applied() -> None:
     assert value_of(reader) == b"new"
 
 
-def nothing_to_apply(_: int) -> list["Entry"]:
+def nothing_to_apply(_: int) -> list["RaftLogEntry"]:
     """Instead of `RaftGroup.take_committed`."""
     return []
 

@@ -9,17 +9,17 @@ from cluster.config.node import ConfigError, Limits, NodeConfig
 from cluster.protocols.flo_handler import FloHandler
 from cluster.protocols.handler import ReceivedRequest
 from flo.wire import OP_OF_REQUEST, Body, CallContext, ClientConnection, Status, encode_request
-from flo.wire.codec.payload import Payload, join_payload
+from flo.wire.codec.payload import DecodedRequestPayload, join_payload
 from flo.wire.fields import Reader, b16, u32
 from flo.wire.frames import HEADER_BYTES, RESPONSE_HEADER, request_frame
 from flo.wire.messages.action import (
-    ActionAwait,
-    ActionAwaitResult,
     ActionComplete,
     ActionInvoke,
     ActionInvoked,
     ActionRun,
-    ActionStatus,
+    ActionStatusRequest,
+    ActionTaskPoll,
+    ActionTaskPollResult,
 )
 from flo.wire.messages.run import RunTaskPoll, ServedFunction
 from flo.wire.runs.action_tasks import AWAIT_V1
@@ -28,7 +28,7 @@ from tests.unit.node.gateway_kit import until
 from tests.unit.node.small_gateway import small_client
 from tests.unit.wire.vector_files import VECTORS
 
-AWAIT = ActionAwait(NS, b"w", HOMES)
+AWAIT = ActionTaskPoll(NS, b"w", HOMES)
 
 
 def frame_of(body: Body, revision: int = 1, context: CallContext | None = None) -> bytes:
@@ -46,7 +46,7 @@ def exchange(node: Actions, frame: bytes, handler: FloHandler | None = None) -> 
 def test_the_recorded_go_worker_gets_the_same_answers() -> None:
     """Ids and times are the node's. Invocations stand for the recorded workflows."""
     node = Actions()
-    requests: dict[tuple[int, int], tuple[int, Payload]] = {}
+    requests: dict[tuple[int, int], tuple[int, DecodedRequestPayload]] = {}
     ids: dict[bytes, bytes] = {}
     for row in map(json.loads, (VECTORS / "go_action_worker.jsonl").read_text().splitlines()):
         place = (row["connection"], row["id"])
@@ -55,7 +55,9 @@ def test_the_recorded_go_worker_gets_the_same_answers() -> None:
             for recorded, ours in ids.items():
                 value = value.replace(b16(recorded), b16(ours))
             options = {int(tag, 16): u32(number) for tag, number in row["options"].items()}
-            payload = Payload(row["namespace"].encode(), row["key"].encode(), value, options)
+            payload = DecodedRequestPayload(
+                row["namespace"].encode(), row["key"].encode(), value, options
+            )
             requests[place] = (int(row["op"], 16), payload)
             continue
         expected = bytes.fromhex(row["data"])
@@ -64,11 +66,13 @@ def test_the_recorded_go_worker_gets_the_same_answers() -> None:
                 ActionInvoke(b"example", task.action, task.input), ActionInvoked
             ).run
             task = task._replace(run=ids[task.run], created_ms=node.clock.wall_ms(), caller=b"")
-            expected = AWAIT_V1.encode_result(ActionAwaitResult(task))
+            expected = AWAIT_V1.encode_result(ActionTaskPollResult(task))
         code, payload = requests[place]
         frame = request_frame(1, row["id"], code, join_payload(payload))
         assert exchange(node, frame) == (row["status"], expected)
-    ends = [node.ask(ActionStatus(b"example", run), ActionRun).status for run in ids.values()]
+    ends = [
+        node.ask(ActionStatusRequest(b"example", run), ActionRun).status for run in ids.values()
+    ]
     assert ends == [2] * 6
 
 
@@ -104,7 +108,7 @@ def test_the_setting_has_two_values() -> None:
 @pytest.mark.parametrize("data", [b"", b'{"n":1}'])
 def test_flo_js_is_known_by_its_invocation(data: bytes) -> None:
     node, handler = Actions(), FloHandler(Limits())
-    payload = join_payload(Payload(NS, A, b"\x0a" + bytes(10) + data))
+    payload = join_payload(DecodedRequestPayload(NS, A, b"\x0a" + bytes(10) + data))
     _, run = exchange(node, request_frame(1, 1, 0x301, payload), handler)
     assert after_the_attempt(exchange(node, frame_of(AWAIT), handler)[1]) == data
     assert node.status(run).worker == b"w"
@@ -113,7 +117,7 @@ def test_flo_js_is_known_by_its_invocation(data: bytes) -> None:
 def test_the_whole_answer_of_an_invocation_serves_as_the_id() -> None:
     node = Actions()
     _, whole = exchange(node, frame_of(ActionInvoke(NS, A, b"")))
-    assert exchange(node, frame_of(ActionStatus(NS, whole)))[0] == Status.OK
+    assert exchange(node, frame_of(ActionStatusRequest(NS, whole)))[0] == Status.OK
 
 
 def test_a_stale_report_is_not_found_for_official_v1_clients() -> None:
@@ -130,7 +134,7 @@ def test_results_longer_than_their_length_field_or_a_frame() -> None:
     assert [node.taken(), node.taken()] == [long, too_long]
     assert exchange(node, frame_of(ActionComplete(NS, b"w", A, long, bytes(70_000)))) == (0, b"")
     assert node.status(long).output == bytes(70_000)
-    assert b"output of 70000 bytes" in exchange(node, frame_of(ActionStatus(NS, long), 2))[1]
+    assert b"output of 70000 bytes" in exchange(node, frame_of(ActionStatusRequest(NS, long), 2))[1]
     status, text = exchange(node, frame_of(ActionComplete(NS, b"w", A, too_long, bytes(3_000_000))))
     assert (status, text[:23]) == (Status.BAD_REQUEST, b"result of 3000000 bytes")
     assert node.status(too_long).status == 3
@@ -161,4 +165,4 @@ async def test_a_report_does_not_wait_behind_an_await_of_its_connection() -> Non
         for body in (AWAIT, ActionComplete(NS, b"w", A, run, b"")):
             client.send(codec.request(body)[1])
         data = await client.read(lambda reader: reader.readexactly(2 * HEADER_BYTES))
-    assert [answer.result for answer in codec.receive(data)] == [ActionAwaitResult(), ()]
+    assert [answer.result for answer in codec.receive(data)] == [ActionTaskPollResult(), ()]

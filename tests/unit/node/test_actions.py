@@ -3,8 +3,6 @@
 import pytest
 
 from flo.wire.messages.action import (
-    ActionAwait,
-    ActionAwaitResult,
     ActionComplete,
     ActionDelete,
     ActionEntry,
@@ -16,10 +14,12 @@ from flo.wire.messages.action import (
     ActionPage,
     ActionRegister,
     ActionRuns,
-    ActionStatus,
+    ActionStatusRequest,
+    ActionTaskPoll,
+    ActionTaskPollResult,
     ActionTouch,
 )
-from flo.wire.messages.run import RunAwait, RunEnd
+from flo.wire.messages.run import RunAwait, RunAwaitResult
 from flo.wire.messages.worker import WorkerRegister
 from flo.wire.run_terms import DATA_BYTES_MAX
 from flo.wire.runs.action_runs import id_of
@@ -49,9 +49,9 @@ def test_a_run_is_pending_running_and_completed(node: Actions) -> None:
     ended = node.status(run)
     assert (ended.status, ended.output, ended.attempt) == (COMPLETED, b"out", 1)
     assert ended.ended_ms is not None
-    assert node.ask(RunAwait(NS, id_of(run)), RunEnd).outcome == b"failure"
+    assert node.ask(RunAwait(NS, id_of(run)), RunAwaitResult).outcome == b"failure"
     node.wait(25 * 3600)
-    assert node.refused(ActionStatus(NS, run)) is Reason.NOT_FOUND
+    assert node.refused(ActionStatusRequest(NS, run)) is Reason.NOT_FOUND
 
 
 def test_only_the_holder_reports_and_may_repeat_its_result(node: Actions) -> None:
@@ -180,11 +180,11 @@ def test_a_result_over_the_limit_fails_the_run(node: Actions) -> None:
 
 @pytest.mark.parametrize("action", HOMES)
 def test_an_await_is_woken_in_any_partition(node: Actions, action: bytes) -> None:
-    waiting = node.start(ActionAwait(NS, b"w", HOMES))
+    waiting = node.start(ActionTaskPoll(NS, b"w", HOMES))
     node.wait(2)
     assert not waiting.given
     run = node.invoke(action)
-    assert isinstance(waiting.answer, ActionAwaitResult)
+    assert isinstance(waiting.answer, ActionTaskPollResult)
     assert waiting.answer.assignment is not None
     assert waiting.answer.assignment.run == run
     assert node.nodes[1].router.admission.calls == 0
@@ -193,9 +193,9 @@ def test_an_await_is_woken_in_any_partition(node: Actions, action: bytes) -> Non
 def test_idle_awaits_write_nothing(node: Actions) -> None:
     applied: list[list[int]] = []
     for _ in range(2):
-        waiting = node.start(ActionAwait(NS, b"w", HOMES, 1000))
+        waiting = node.start(ActionTaskPoll(NS, b"w", HOMES, 1000))
         node.wait(1.5)
-        assert waiting.answer == ActionAwaitResult()
+        assert waiting.answer == ActionTaskPollResult()
         partitions = [each for one in node.nodes.values() for each in one.partitions.values()]
         applied.append([each.replica.applied_index for each in partitions])
     assert applied[0] == applied[1]
@@ -221,7 +221,7 @@ def test_partitions_take_turns_and_nothing_is_hoarded(
 @pytest.mark.parametrize("steps", range(0, 40, 3))
 def test_a_cancelled_await_keeps_nothing(node: Actions, steps: int) -> None:
     runs = [node.invoke(action) for action in HOMES]
-    waiting = node.start(ActionAwait(NS, b"w", HOMES))
+    waiting = node.start(ActionTaskPoll(NS, b"w", HOMES))
     for _ in range(steps):
         node.step()
     assert waiting.call is not None
@@ -233,7 +233,7 @@ def test_a_cancelled_await_keeps_nothing(node: Actions, steps: int) -> None:
 def test_a_partition_without_a_leader_holds_up_no_other(node: Actions) -> None:
     del node.nodes[2]
     run = node.invoke(HOMES[0])
-    waiting = node.start(ActionAwait(NS, b"w", HOMES))
+    waiting = node.start(ActionTaskPoll(NS, b"w", HOMES))
     node.wait(1)
     assert waiting.given
     assert node.status(run).status == RUNNING
@@ -248,7 +248,7 @@ def test_runs_that_died_with_a_worker_have_their_last_attempt_apart(node: Action
     assert first in runs
     fresh = node.invoke()
     assert node.taken() == fresh
-    waiting = node.start(ActionAwait(NS, b"w", HOMES))
+    waiting = node.start(ActionTaskPoll(NS, b"w", HOMES))
     node.wait(1)
     assert not waiting.given
     node.run(ActionComplete(NS, b"w", A, first, b""), node=2)

@@ -3,7 +3,14 @@
 import pytest
 
 from flo.wire.messages import run as wire
-from flo.wire.run_terms import BLOCKED, BLOCKED_MS_MAX, OF_BLOCKED, Next, Order, RunState
+from flo.wire.run_terms import (
+    BLOCKED,
+    BLOCKED_MS_MAX,
+    OF_BLOCKED,
+    NextRunAction,
+    RunControlAction,
+    RunState,
+)
 from tests.unit.node.export_kit import copy_of
 from tests.unit.node.run_kit import NS, Runs, done
 
@@ -17,7 +24,7 @@ def runs():
 
 
 def block(runs, task, reason=b"why", **fields):
-    runs.report(task, Next.RELEASE, output=reason, outcome=BLOCKED, amount=1000, **fields)
+    runs.report(task, NextRunAction.RELEASE, output=reason, outcome=BLOCKED, amount=1000, **fields)
     return task.run
 
 
@@ -34,7 +41,9 @@ def test_a_blocked_run_keeps_its_attempts_and_is_tried_ever_more_rarely(runs):
         assert not runs.take()
         pauses.append(summary.due_ms - summary.taken_ms)
         runs.advance(pauses[-1] / 1000 + 0.01)
-        block(runs, runs.take()[0], b"try %d" % number, notes=(wire.Note(BLOCKED, b"own"),))
+        block(
+            runs, runs.take()[0], b"try %d" % number, notes=(wire.RunHistoryEntry(BLOCKED, b"own"),)
+        )
     assert pauses == sorted(pauses)
     assert pauses[0] < 2000
     assert pauses[-1] == pytest.approx(BLOCKED_MS_MAX, abs=1000)
@@ -53,7 +62,7 @@ def test_a_block_after_another_step_begins_with_the_shortest_pause(runs):
 
 def test_a_run_that_was_held_while_a_worker_passed_comes_again_in_the_line(runs):
     first, second = block(runs, runs.held()), block(runs, runs.held())
-    assert runs.order(first, Order.UNBLOCK, None, b"w").changed
+    assert runs.order(first, RunControlAction.UNBLOCK, None, b"w").changed
     (task,) = runs.take()
     found, cursor = line(runs)
     assert found == [second]
@@ -64,8 +73,8 @@ def test_a_run_that_was_held_while_a_worker_passed_comes_again_in_the_line(runs)
 
 def test_an_unblocked_run_waits_a_while_for_the_worker_that_asked(runs):
     run = block(runs, runs.held())
-    assert runs.order(run, Order.UNBLOCK, None, b"other").changed
-    assert not runs.order(run, Order.UNBLOCK, None, b"w").changed
+    assert runs.order(run, RunControlAction.UNBLOCK, None, b"other").changed
+    assert not runs.order(run, RunControlAction.UNBLOCK, None, b"w").changed
     assert not runs.take()
     runs.audit()
     runs.advance(4)
@@ -75,9 +84,9 @@ def test_an_unblocked_run_waits_a_while_for_the_worker_that_asked(runs):
 @pytest.mark.parametrize(
     ("order", "state"),
     [
-        ((Order.RESUME,), RunState.READY),
-        ((Order.PATCH, 0, b"7"), RunState.READY),
-        ((Order.CANCEL,), RunState.CANCELLED),
+        ((RunControlAction.RESUME,), RunState.READY),
+        ((RunControlAction.PATCH, 0, b"7"), RunState.READY),
+        ((RunControlAction.CANCEL,), RunState.CANCELLED),
     ],
 )
 def test_orders_end_a_block(runs, order, state):
@@ -88,16 +97,16 @@ def test_orders_end_a_block(runs, order, state):
 
 def test_no_worker_unblocks_a_paused_run(runs):
     run = block(runs, runs.held())
-    runs.order(run, Order.PAUSE)
-    assert not runs.order(run, Order.UNBLOCK, None, b"w").changed
+    runs.order(run, RunControlAction.PAUSE)
+    assert not runs.order(run, RunControlAction.UNBLOCK, None, b"w").changed
     assert runs.get(run).summary.blocked == b"why"
-    assert runs.order(run, Order.RESUME) == (True, RunState.READY)
+    assert runs.order(run, RunControlAction.RESUME) == (True, RunState.READY)
 
 
 async def test_a_block_survives_an_export(runs):
     run, later = block(runs, runs.held()), block(runs, runs.held())
-    runs.order(later, Order.RESUME)
-    runs.report(runs.take()[0], Next.AGAIN, amount=60_000)
+    runs.order(later, RunControlAction.RESUME)
+    runs.report(runs.take()[0], NextRunAction.AGAIN, amount=60_000)
     other = await copy_of(runs)
     other.audit()
     assert line(other)[0] == [run]

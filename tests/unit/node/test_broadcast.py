@@ -16,7 +16,7 @@ from cluster.routing.broadcast import (
     QUESTION,
     WINDOW_BYTES,
     WORK_PER_PASS,
-    Broadcast,
+    QueryBroadcaster,
 )
 from cluster.state.packing import pack
 from tests.unit.node.kit import ManualClock, packed_and_back
@@ -27,7 +27,7 @@ class Node:
 
     def __init__(self, clock):
         self.timing = LatencyTracker()
-        self.broadcast = Broadcast(clock, self.timing)
+        self.broadcast = QueryBroadcaster(clock, self.timing)
         self.sent, self.callbacks, self.served, self.is_full = deque(), deque(), [], False
         later = self.callbacks.append
         self.broadcast.devices = NodeEnvironment(clock, Random(0), self, None, None, later, later)

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from cluster.assembly.data import NodeData
+from cluster.assembly.data import OpenNodeStorage
 from cluster.state.checksum import seal
 from cluster.storage.crash_file import CrashFile
 from cluster.storage.start_check import NODE_BUDGET
@@ -45,7 +45,7 @@ def end_by(folder, number):
 @pytest.mark.extended
 def test_a_crash_has_a_state_rebuilt_that_is_too_large_for_a_quick_check(tmp_path, caplog):
     settings = config(tmp_path, partition_count=PARTITIONS)
-    data = NodeData(settings)
+    data = OpenNodeStorage(settings)
     store = next(iter(data.replicas.values())).backing
     keys = [b"%07d" % number for number in range(NODE_BUDGET // len(data.replicas))]
     with store.write() as txn:
@@ -56,7 +56,7 @@ def test_a_crash_has_a_state_rebuilt_that_is_too_large_for_a_quick_check(tmp_pat
         file.write(bytes(PAGE))
     for number, is_found in ((signal.SIGKILL, False), (signal.SIGSEGV, True)):
         end_by(tmp_path, number)
-        NodeData(settings).close()
+        OpenNodeStorage(settings).close()
         assert ("table ELEMENTS: page" in caplog.text) == is_found
         assert ("Segmentation fault" in caplog.text) == is_found
     assert keys[0] not in (store.path / "data.mdb").read_bytes()

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from cluster.assembly.data import NodeData
+from cluster.assembly.data import OpenNodeStorage
 from cluster.errors import StartError
 from cluster.levels import NEWEST
 from cluster.storage.records import NOOP_KIND
@@ -14,17 +14,17 @@ from tests.unit.state.helpers import START_MS, commands_entry, level_entry, put
 
 
 def test_a_node_has_a_replica_of_its_partitions(tmp_path: Path) -> None:
-    data = NodeData(config(tmp_path))
+    data = OpenNodeStorage(config(tmp_path))
     replicas = data.directory.founding.replicas
     assert set(data.replicas) == {number for number, nodes in enumerate(replicas) if 1 in nodes}
     assert 0 < len(data.replicas) < len(replicas)
     data.close()
-    NodeData(config(tmp_path)).close()
+    OpenNodeStorage(config(tmp_path)).close()
 
 
 @pytest.mark.extended
 def test_unstored_changes_of_all_partitions_are_limited(tmp_path: Path) -> None:
-    data = NodeData(config(tmp_path, partition_count=256))
+    data = OpenNodeStorage(config(tmp_path, partition_count=256))
     replica = next(iter(data.replicas.values()))
     value = bytes(100_000)
     for index in range(1, 9):
@@ -35,20 +35,20 @@ def test_unstored_changes_of_all_partitions_are_limited(tmp_path: Path) -> None:
 
 
 def test_a_level_that_this_program_does_not_know_is_never_stored(tmp_path):
-    data = NodeData(config(tmp_path))
+    data = OpenNodeStorage(config(tmp_path))
     assert data.can_note_level(NEWEST)
     assert not data.can_note_level(NEWEST + 1)
     data.close()
-    NodeData(config(tmp_path)).close()
+    OpenNodeStorage(config(tmp_path)).close()
 
 
 def test_a_cluster_is_new_until_a_partition_had_a_leader(tmp_path):
     """Nodes are often restarted before all of them have met."""
     for _ in range(2):
-        data = NodeData(config(tmp_path))
+        data = OpenNodeStorage(config(tmp_path))
         assert data.is_new
         data.close()
-    data = NodeData(config(tmp_path))
+    data = OpenNodeStorage(config(tmp_path))
     log = data.wal.group(next(iter(data.replicas)))
     log.append(1, 0, bytes((NOOP_KIND,)))
     assert data.is_new, "every log begins like this"
@@ -57,37 +57,37 @@ def test_a_cluster_is_new_until_a_partition_had_a_leader(tmp_path):
     data.wal.write_and_sync(ticket)
     data.wal.complete(ticket)
     data.close()
-    data = NodeData(config(tmp_path))
+    data = OpenNodeStorage(config(tmp_path))
     assert not data.is_new
     data.close()
 
 
 def test_a_directory_that_replaces_a_lost_one_is_not_of_a_new_cluster(tmp_path):
-    data = NodeData(config(tmp_path, repair=True))
+    data = OpenNodeStorage(config(tmp_path, repair=True))
     assert data.is_new, "the option has no effect"
     data.directory.succeed()
     data.close()
-    data = NodeData(config(tmp_path))
+    data = OpenNodeStorage(config(tmp_path))
     assert not data.is_new
     data.close()
 
 
 def test_a_founding_file_from_an_old_backup_names_the_level_again(tmp_path):
-    data = NodeData(config(tmp_path))
+    data = OpenNodeStorage(config(tmp_path))
     old = (tmp_path / "founding.json").read_bytes()
     data.note_level(NEWEST)
     replica = next(iter(data.replicas.values()))
     replica.apply([level_entry(1, NEWEST)], 1)
     data.close()
     (tmp_path / "founding.json").write_bytes(old)
-    data = NodeData(config(tmp_path))
+    data = OpenNodeStorage(config(tmp_path))
     assert data.directory.level == NEWEST
     data.close()
 
 
 @pytest.mark.parametrize("loss", ["folder", "segments"])
 def test_missing_log_is_detected(tmp_path: Path, loss: str) -> None:
-    data = NodeData(config(tmp_path))
+    data = OpenNodeStorage(config(tmp_path))
     data.mark_initialized()
     data.mark_initialized()
     data.close()
@@ -97,17 +97,17 @@ def test_missing_log_is_detected(tmp_path: Path, loss: str) -> None:
         for path in (tmp_path / "wal").glob("*.segment"):
             path.unlink()
     with pytest.raises(StartError, match=r"the log is missing: .*wal.*would forget"):
-        NodeData(config(tmp_path))
+        OpenNodeStorage(config(tmp_path))
 
 
 def test_interrupted_first_start_does_not_require_a_log(tmp_path: Path) -> None:
-    NodeData(config(tmp_path)).close()
+    OpenNodeStorage(config(tmp_path)).close()
     shutil.rmtree(tmp_path / "wal")
-    NodeData(config(tmp_path)).close()
+    OpenNodeStorage(config(tmp_path)).close()
 
 
 def test_a_marker_that_cannot_be_written_stops_the_start(tmp_path: Path) -> None:
-    data = NodeData(config(tmp_path))
+    data = OpenNodeStorage(config(tmp_path))
     (tmp_path / "initialized").symlink_to(tmp_path / "missing" / "file")
     with pytest.raises(StartError, match=r"cannot write .*initialized"):
         data.mark_initialized()
@@ -115,24 +115,24 @@ def test_a_marker_that_cannot_be_written_stops_the_start(tmp_path: Path) -> None
 
 
 def test_a_refused_start_leaves_the_directory_to_others(tmp_path: Path) -> None:
-    NodeData(config(tmp_path)).close()
+    OpenNodeStorage(config(tmp_path)).close()
     damaged = next((tmp_path / "wal").glob("*.segment"))
     damaged.rename(damaged.with_name("wal-0000000000000009.segment"))
     other = damaged.with_name("wal-0000000000000007.segment")
     other.write_bytes(b"")
     for _ in range(2):
         with pytest.raises(StartError, match="missing"):
-            NodeData(config(tmp_path))
+            OpenNodeStorage(config(tmp_path))
 
 
 def test_two_nodes_cannot_share_a_directory(tmp_path: Path) -> None:
-    data = NodeData(config(tmp_path))
+    data = OpenNodeStorage(config(tmp_path))
     with pytest.raises(StartError, match="in use by another process"):
-        NodeData(config(tmp_path))
+        OpenNodeStorage(config(tmp_path))
     data.close()
 
 
 def test_a_directory_of_another_cluster_is_refused(tmp_path: Path) -> None:
-    NodeData(config(tmp_path)).close()
+    OpenNodeStorage(config(tmp_path)).close()
     with pytest.raises(StartError, match="node ids differs"):
-        NodeData(config(tmp_path, members="1=a:1,2=b:1,4=c:1"))
+        OpenNodeStorage(config(tmp_path, members="1=a:1,2=b:1,4=c:1"))

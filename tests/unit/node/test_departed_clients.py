@@ -17,15 +17,15 @@ from cluster.protocols.liveness import SILENCE_MAX_S
 from cluster.routing.calls import Call
 from flo.wire.connection import encode_request
 from flo.wire.messages.core import Body, CallContext, Ping, Pong
-from flo.wire.messages.group import Claimed, GroupClaim, GroupRead, GroupSettle, SettledRecord
-from flo.wire.messages.outcomes import Outcome, SettleResult
+from flo.wire.messages.group import Claimed, GroupClaim, GroupRead, GroupSettle, RecordOutcomeReport
+from flo.wire.messages.outcomes import DeliveryOutcome, SettleResult
 from flo.wire.messages.queue import (
+    MessageOutcomeReport,
     QueueAck,
     QueueDequeue,
     QueueMessage,
     QueueMessages,
     QueueSettle,
-    SettledMessage,
 )
 from flo.wire.messages.stream import Records, StreamId, StreamRecord
 from flo.wire.registry import OP_OF_REQUEST
@@ -45,13 +45,13 @@ def message(sequence: int = 5, token: int = 2, *, payload: bytes = b"x") -> Queu
     return QueueMessages((QueueMessage(sequence, payload, 0, token, 0, token),))
 
 
-def settle(outcome: Outcome, *tokens: tuple[int, int]) -> QueueSettle:
-    return QueueSettle(NS, b"mail", tuple(SettledMessage(*each, outcome) for each in tokens))
+def settle(outcome: DeliveryOutcome, *tokens: tuple[int, int]) -> QueueSettle:
+    return QueueSettle(NS, b"mail", tuple(MessageOutcomeReport(*each, outcome) for each in tokens))
 
 
 RECORD = StreamRecord(StreamId(7, 1), b"x", token=3)
 UNSEEN_RECORD = GroupSettle(
-    NS, b"s", b"g", b"", (SettledRecord(StreamId(7, 1), 3, Outcome.UNSEEN),)
+    NS, b"s", b"g", b"", (RecordOutcomeReport(StreamId(7, 1), 3, DeliveryOutcome.UNSEEN),)
 )
 """Without the consumer, whose lease on an exclusive group must not be renewed."""
 
@@ -218,8 +218,8 @@ class Client:
 @pytest.mark.parametrize(
     ("request_", "answer", "back"),
     [
-        (WAITING, message(), settle(Outcome.UNSEEN, (5, 2))),
-        (QueueDequeue(NS, b"mail"), message(), settle(Outcome.UNSEEN, (5, 2))),
+        (WAITING, message(), settle(DeliveryOutcome.UNSEEN, (5, 2))),
+        (QueueDequeue(NS, b"mail"), message(), settle(DeliveryOutcome.UNSEEN, (5, 2))),
         (READING, Records((RECORD,)), UNSEEN_RECORD),
         (GroupClaim(NS, b"s", b"g", b"c", 1), Claimed((RECORD,), None), UNSEEN_RECORD),
     ],
@@ -257,7 +257,7 @@ def test_an_answer_that_could_not_be_written_goes_back() -> None:
     client.send(WAITING)
     client.answer(message())
     client.lose()
-    assert client.settled == [settle(Outcome.UNSEEN, (5, 2))]
+    assert client.settled == [settle(DeliveryOutcome.UNSEEN, (5, 2))]
 
 
 @pytest.mark.parametrize("context", [PLAIN, PINGS])
@@ -305,7 +305,7 @@ def test_an_answer_behind_another_that_never_came_goes_back() -> None:
     client.router.asked.pop()(message())
     client.loop.run_soon()
     client.lose()
-    assert client.settled == [settle(Outcome.UNSEEN, (5, 2))]
+    assert client.settled == [settle(DeliveryOutcome.UNSEEN, (5, 2))]
 
 
 def test_nothing_is_delivered_to_a_client_that_has_ended_its_side() -> None:
@@ -313,7 +313,7 @@ def test_nothing_is_delivered_to_a_client_that_has_ended_its_side() -> None:
     client.send(WAITING)
     client.connection.eof_received()
     client.answer(message())
-    assert client.settled == [settle(Outcome.UNSEEN, (5, 2))]
+    assert client.settled == [settle(DeliveryOutcome.UNSEEN, (5, 2))]
 
 
 def test_deliveries_without_tokens_wait_for_the_end_of_their_leases() -> None:
@@ -364,7 +364,7 @@ class TestSilence:
         client.loop.advance(6)
         assert client.transport.aborted
         client.lose()
-        assert client.settled == [settle(Outcome.UNSEEN, (5, 2))]
+        assert client.settled == [settle(DeliveryOutcome.UNSEEN, (5, 2))]
 
     def test_a_client_that_has_confirmed_an_answer_may_work_in_silence(self) -> None:
         client = Client()
@@ -397,18 +397,18 @@ class TestReturns:
             client.send(WAITING, RETURNS)
             client.answer(message(sequence))
         client.send(QueueAck(NS, b"mail", (5,)))
-        client.send(settle(Outcome.FAILED, (6, 2)))
-        client.send(settle(Outcome.HELD, (7, 2)))
+        client.send(settle(DeliveryOutcome.FAILED, (6, 2)))
+        client.send(settle(DeliveryOutcome.HELD, (7, 2)))
         client.settled.clear()
         client.lose()
-        assert client.settled == [settle(Outcome.BACK, (7, 2), (8, 2))]
+        assert client.settled == [settle(DeliveryOutcome.BACK, (7, 2), (8, 2))]
 
     def test_records_of_groups_too(self) -> None:
         client = Client()
         client.send(READING, RETURNS)
         client.answer(Records((RECORD,)))
         client.lose()
-        back = (SettledRecord(StreamId(7, 1), 3, Outcome.BACK),)
+        back = (RecordOutcomeReport(StreamId(7, 1), 3, DeliveryOutcome.BACK),)
         assert client.settled == [GroupSettle(NS, b"s", b"g", b"", back)]
 
     def test_what_it_never_got_does_not_count_as_delivered(self) -> None:
@@ -417,7 +417,7 @@ class TestReturns:
         client.send(WAITING, RETURNS)
         client.answer(message())
         client.lose()
-        assert client.settled == [settle(Outcome.UNSEEN, (5, 2))]
+        assert client.settled == [settle(DeliveryOutcome.UNSEEN, (5, 2))]
 
     def test_a_worker_may_die_before_it_renews_a_lease(self) -> None:
         """The records would wait for the group's ack timeout of 330 s."""
@@ -425,11 +425,11 @@ class TestReturns:
         renewed = RECORD._replace(id=StreamId(8, 1))
         client.send(READING, EXPIRES)
         client.answer(Records((RECORD, renewed)))
-        renewal = SettledRecord(StreamId(8, 1), 3, Outcome.HELD, 30_000)
+        renewal = RecordOutcomeReport(StreamId(8, 1), 3, DeliveryOutcome.HELD, 30_000)
         client.send(GroupSettle(NS, b"s", b"g", b"c", (renewal,)))
         client.settled.clear()
         client.lose()
-        soon = (SettledRecord(StreamId(7, 1), 3, Outcome.HELD, 30_000),)
+        soon = (RecordOutcomeReport(StreamId(7, 1), 3, DeliveryOutcome.HELD, 30_000),)
         assert client.settled == [GroupSettle(NS, b"s", b"g", b"", soon)]
 
     async def test_a_worker_goes_on_when_the_node_stops(self) -> None:

@@ -8,7 +8,7 @@ from cluster.config.node import NodeConfig
 from cluster.control.bootstrap_config import BootstrapParameters, found_cluster
 from cluster.control.topology import Topology
 from cluster.upkeep.clocks import ClockSkewMonitor, PeerClocks
-from cluster.upkeep.reports import PeerReports
+from cluster.upkeep.reports import PeerStatusReports
 from cluster.util.addresses import parse_members
 from flo.wire.messages.core import PartitionRow
 from tests.unit.node.kit import Calls
@@ -32,7 +32,7 @@ class Described:
             dispatcher=self.calls.dispatcher,
             network=self.calls.network,
             takes_part=lambda partition: partition == 0,
-            reports=PeerReports(self.calls.clock),
+            reports=PeerStatusReports(self.calls.clock),
             clocks=ClockSkewMonitor(1, {}, self.calls.clock, PeerClocks(self.calls.clock)),
             version="1.2.3",
             pending_upgrade=lambda: None,

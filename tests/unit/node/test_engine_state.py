@@ -14,9 +14,9 @@ from flo.wire.messages import engine
 from flo.wire.messages import run as wire
 from flo.wire.messages.engine_terms import AFTER_MARK, ENGINE, NAME_MARK, mark, name_key, value_at
 from flo.wire.messages.run_ids import near_engine_id, new_id
-from flo.wire.messages.run_rules import CancelOn, Rules
+from flo.wire.messages.run_rules import CancelOnEventRule, RunSchedulingRules
 from flo.wire.routing import partition_of
-from flo.wire.run_terms import PATHS_MAX, Define, Next, RunState, StepStatus
+from flo.wire.run_terms import PATHS_MAX, FunctionDefineMode, NextRunAction, RunState, StepStatus
 from flo.wire.runs.run_ops import COMMIT
 from flo.wire.status import Reason
 from tests.unit.node.event_kit import event, listeners, take
@@ -39,7 +39,7 @@ def test_only_the_engine_takes_its_runs_and_sees_their_last_step(runs):
         2,
         [b"yes"],
     )
-    runs.report(task, Next.TIME_OUT, output=b"late")
+    runs.report(task, NextRunAction.TIME_OUT, output=b"late")
     details = runs.get(run)
     assert (details.summary.state, details.error, details.memo) == (
         RunState.TIMED_OUT,
@@ -70,7 +70,7 @@ def test_a_call_and_its_answer_share_their_entries_with_waiting_takes(runs, slot
         child = wire.RunStart(NS, make_id(slot, number, 2**63), b"f", b"")
         before = entries()
         runs.report(task, steps=(call(child.run),), posts=(child,))
-        runs.report(worker.answer.tasks[0], Next.COMPLETE)
+        runs.report(worker.answer.tasks[0], NextRunAction.COMPLETE)
         ((_, task),) = waiting.answer.tasks
     assert task.step_count == 2
     assert entries() == [each + 2 for each in before]
@@ -78,7 +78,7 @@ def test_a_call_and_its_answer_share_their_entries_with_waiting_takes(runs, slot
 
 def test_a_function_stays_with_its_server_and_a_disabled_one_starts_nothing(runs):
     assert runs.rule(engine=True).reason == Reason.CONDITION_FAILED
-    assert runs.rule(disabled=True).functions[0].rules == Rules(disabled=True)
+    assert runs.rule(disabled=True).functions[0].rules == RunSchedulingRules(disabled=True)
     assert "disabled" in runs.ask(runs.starting()).message
 
 
@@ -87,39 +87,44 @@ def test_the_history_of_a_run_is_read_from_its_beginning(runs):
     run = runs.start(b"w")
     ((_, task),) = take(runs)
     for number in (1, 2):
-        runs.report(task, Next.GO_ON, number, notes=(wire.Note(b"n%d" % number, b""),) * 100)
-    page = runs.ask(engine.RunNotes(NS, run, 99, 2))
+        runs.report(
+            task,
+            NextRunAction.GO_ON,
+            number,
+            notes=(wire.RunHistoryEntry(b"n%d" % number, b""),) * 100,
+        )
+    page = runs.ask(engine.RunHistoryRead(NS, run, 99, 2))
     assert (page.first, [note.kind for note in page.notes], page.more) == (99, [b"n1", b"n2"], True)
     assert {note.kind for note in runs.get(run).notes} == {b"n2"}
 
 
 def test_a_name_goes_with_its_run(runs):
-    runs.rule(b"w", wire.Settings(keep_ms=1000), engine=True)
+    runs.rule(b"w", wire.FunctionRunSettings(keep_ms=1000), engine=True)
     start = runs.starting(b"w", labels=(mark(NAME_MARK, "order-7"),))
     key, home = name_key(b'"order-7"'), partition_of(NS, b'"order-7"', 4)
-    absent, write = (wire.ExpectedVersion(key, 0),), (engine.SystemChange(key, start.run),)
-    commit = engine.SystemCommit(NS, home, absent, write, (start,))
+    absent, write = (wire.ExpectedVersion(key, 0),), (engine.SystemKeyChange(key, start.run),)
+    commit = engine.SystemKeysCommit(NS, home, absent, write, (start,))
     runs.ask(commit)
     assert runs.ask(commit).reason == Reason.CAS_MISMATCH
-    runs.report(take(runs)[0].task, Next.COMPLETE)
-    assert runs.ask(engine.SystemRead(NS, home, key)).rows[0].value == start.run
+    runs.report(take(runs)[0].task, NextRunAction.COMPLETE)
+    assert runs.ask(engine.SystemKeysRead(NS, home, key)).rows[0].value == start.run
     runs.advance(2)
-    assert runs.ask(engine.SystemRead(NS, home, key)).rows == ()
+    assert runs.ask(engine.SystemKeysRead(NS, home, key)).rows == ()
 
 
 @pytest.mark.parametrize("prefix", [b"\x01dir/", b"\x01dir/key"])
 def test_a_read_of_system_keys_waits_for_a_change(runs, prefix):
-    seen = runs.ask(engine.SystemRead(NS, 1, prefix)).digest
-    waiting = runs.cluster.start(engine.SystemRead(NS, 1, prefix, seen=seen, wait_ms=5000))
+    seen = runs.ask(engine.SystemKeysRead(NS, 1, prefix)).digest
+    waiting = runs.cluster.start(engine.SystemKeysRead(NS, 1, prefix, seen=seen, wait_ms=5000))
     assert not waiting.given
-    runs.ask(engine.SystemCommit(NS, 1, writes=(engine.SystemChange(b"\x01dir/key", b"v"),)))
+    runs.ask(engine.SystemKeysCommit(NS, 1, writes=(engine.SystemKeyChange(b"\x01dir/key", b"v"),)))
     assert [row.value for row in waiting.answer.rows] == [b"v"]
 
 
 def test_a_wait_hears_only_a_later_record_with_its_value_and_only_once(runs):
     task = runs.held()
     runs.report(task, steps=(event(b"paid", b"05", b"id", b"7"), event(b"paid", b"05", ms=1000)))
-    assert set(runs.ask(engine.EventPaths(NS, 1, (b"paid",))).paths[0]) == {b"", b"id"}
+    assert set(runs.ask(engine.EventMatchPathsRequest(NS, 1, (b"paid",))).paths[0]) == {b"", b"id"}
     matches = [
         (b"paid", b"id", value, at)
         for value, at in ((b"7", b"05"), (b"8", b"06"), (b"7", b"07"), (b"7", b"08"))
@@ -131,11 +136,11 @@ def test_a_wait_hears_only_a_later_record_with_its_value_and_only_once(runs):
     runs.advance(1)
     ends = [(step.status, step.output) for step in runs.take()[0].steps]
     assert ends == [(StepStatus.DONE, b"first"), (StepStatus.ELAPSED, b"")]
-    assert runs.ask(engine.EventPaths(NS, 1, (b"paid",))).paths == ((),)
+    assert runs.ask(engine.EventMatchPathsRequest(NS, 1, (b"paid",))).paths == ((),)
 
 
 def test_an_event_cancels_the_runs_with_its_value(runs):
-    runs.rule(cancel_on=(CancelOn(b"stop", b"id"),))
+    runs.rule(cancel_on=(CancelOnEventRule(b"stop", b"id"),))
     run = runs.start(data=b'{"id": "a"}', labels=(mark(AFTER_MARK, "05"),))
     runs.start(data=b'{"id": "b"}'), runs.start(data=b"no JSON")
     assert len(runs.take(limit=3)) == 3, "a mark asks nothing of workers"
@@ -149,7 +154,7 @@ def test_an_event_cancels_the_runs_with_its_value(runs):
 
 def test_a_page_of_listeners_ends_when_their_cancels_have_many_waits_to_cut(runs, monkeypatch):
     monkeypatch.setattr(event_listeners, "CUTS_MAX", 5)
-    runs.rule(cancel_on=(CancelOn(b"stop"),))
+    runs.rule(cancel_on=(CancelOnEventRule(b"stop"),))
     for _ in range(3):
         runs.report(runs.held(), steps=(receive(b"m"),) * 3)
     page = listeners(runs, (b"stop", b"", b"", b"06"))
@@ -177,11 +182,11 @@ def test_a_mark_needs_the_level_that_knows_it(runs):
 
 
 def test_cancels_that_an_entry_has_no_room_for_come_by_post(runs, monkeypatch):
-    runs.rule(cancel_on=(CancelOn(b"stop"),))
+    runs.rule(cancel_on=(CancelOnEventRule(b"stop"),))
     started = [runs.start() for _ in range(8)]
     monkeypatch.setattr(posts, "ENTRY_ROOM", 4096)
     cancels = tuple(engine.RunDeliverEvent(NS, run, None, b"01", b"why") for run in started)
-    runs.ask(engine.SystemCommit(NS, 1, posts=cancels))
+    runs.ask(engine.SystemKeysCommit(NS, 1, posts=cancels))
     runs.advance(1)
     assert runs.partition(1).look(lambda txn: txn.get(Table.META, b"in\x00\x01")), "no delivery"
     assert {runs.state(run) for run in started} == {RunState.CANCELLED}
@@ -190,5 +195,6 @@ def test_cancels_that_an_entry_has_no_room_for_come_by_post(runs, monkeypatch):
 def test_an_action_cannot_delete_a_function_of_the_engine(runs):
     runs.rule(b"w", engine=True)
     assert (
-        runs.ask(wire.FunctionDefine(NS, 1, b"w", Define.DELETE)).reason == Reason.CONDITION_FAILED
+        runs.ask(wire.FunctionDefine(NS, 1, b"w", FunctionDefineMode.DELETE)).reason
+        == Reason.CONDITION_FAILED
     )

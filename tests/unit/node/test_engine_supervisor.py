@@ -19,7 +19,7 @@ from flo import ConnectionFailedError
 from flo.wire.messages import engine
 from flo.wire.messages.deliveries import report
 from flo.wire.messages.engine_terms import ENGINE
-from flo.wire.messages.outcomes import Outcome
+from flo.wire.messages.outcomes import DeliveryOutcome
 from flo.wire.messages.run import Lease, RunTouch
 from flo.wire.run_terms import CrashedRunFilter, RunState
 from flo.wire.status import Reason
@@ -119,7 +119,7 @@ async def test_a_child_that_cannot_be_started_has_ended(monkeypatch, tmp_path):
     monkeypatch.setattr(sys, "executable", str(tmp_path / "gone"))
     access = SimpleNamespace(gate=AccessGate(), holds=[])
     site = SimpleNamespace(config=NodeConfig("data"), access=access, worker="w", folder=tmp_path)
-    life = child.ChildEngine(site)
+    life = child.SubprocessEngine(site)
     life.assign(PartitionAssignment((1,)))
     await life.stop()
     assert life.ending().startswith("could not be started: [Errno 2]")
@@ -129,7 +129,7 @@ def test_what_a_take_brought_for_an_engine_that_is_gone_goes_back(runs):
     runs.rule(b"w", engine=True)
     run, job = runs.start(b"w"), runs.held()
     take = engine.EngineTaskPoll(ENGINE, 1, b"w")
-    assert runs.ask(report(take, runs.ask(take), Outcome.UNSEEN)).reasons == (0,)
+    assert runs.ask(report(take, runs.ask(take), DeliveryOutcome.UNSEEN)).reasons == (0,)
     assert (runs.state(run), runs.get(run).summary.attempt) == (RunState.READY, 0)
     touch = RunTouch(ENGINE, 1, b"w", (Lease(job.run, job.task),))
     assert runs.ask(touch).reasons == (Reason.NOT_FOUND,)

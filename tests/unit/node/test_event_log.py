@@ -15,7 +15,7 @@ from cluster.levels import NEWEST, release_of
 from cluster.monitor.event_log import EventLogger, ReplicaSample
 from cluster.raft.configuration import Configuration, ReplicaId
 from cluster.raft.messages import MalformedMessageError
-from cluster.upkeep.reports import REPORT, PeerReports
+from cluster.upkeep.reports import REPORT, PeerStatusReports
 from cluster.util.addresses import parse_members
 from tests.unit.node.kit import ManualClock
 
@@ -30,7 +30,7 @@ class Observed:
         caplog.set_level(logging.INFO, "flo.node")
         self.caplog = caplog
         self.clock = ManualClock()
-        self.reports = PeerReports(self.clock)
+        self.reports = PeerStatusReports(self.clock)
         self.links: set[int] = set()
         self.looks = [ReplicaSample(number, 0, 0) for number in range(4)]
         self.findings: list[Finding] = []
@@ -269,7 +269,7 @@ def test_reports_go_to_those_who_understand_them(caplog) -> None:
 def test_a_malformed_report_is_refused(at: int) -> None:
     good = report("0.4.0")
     bad = [*good[:at], *([] if at == 0 else [object()]), *good[at + 1 :]]
-    reports = PeerReports(ManualClock())
+    reports = PeerStatusReports(ManualClock())
     with pytest.raises(MalformedMessageError):
         reports.receive(2, bad)
     reports.receive(2, good)

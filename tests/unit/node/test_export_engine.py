@@ -4,25 +4,25 @@ import pytest
 
 from flo import FloError
 from flo.functions._store.events import CURSOR
-from flo.functions._store.followers import FollowerEntry
+from flo.functions._store.followers import TriggerRegistryEntry
 from flo.wire.messages import engine
 from flo.wire.messages import run as wire
 from flo.wire.messages.engine_terms import ENGINE, system_key
-from flo.wire.messages.export import KNOWS_ENGINE, ExportRead, ImportRows, RowKind
-from flo.wire.messages.run_rules import CancelOn
+from flo.wire.messages.export import KNOWS_ENGINE, ExportRead, ExportRowKind, ImportRows
+from flo.wire.messages.run_rules import CancelOnEventRule
 from flo.wire.routing import partition_of
-from flo.wire.run_terms import Next, Order, RunState
+from flo.wire.run_terms import NextRunAction, RunControlAction, RunState
 from tests.unit.node.event_kit import event, listeners, take
 from tests.unit.node.export_kit import copy_of, exported
 from tests.unit.node.run_kit import NS
 
 
 def put(runs, slot, key, value):
-    runs.ask(engine.SystemCommit(NS, slot, writes=(engine.SystemChange(key, value),)))
+    runs.ask(engine.SystemKeysCommit(NS, slot, writes=(engine.SystemKeyChange(key, value),)))
 
 
 async def test_lanes_and_listeners_go_on(runs):
-    runs.rule(concurrency=1, cancel_on=(CancelOn(b"stop"),))
+    runs.rule(concurrency=1, cancel_on=(CancelOnEventRule(b"stop"),))
     inside, queued = runs.held(), runs.start()
     runs.report(inside, steps=(event(b"paid", b"05", b"id", b"7"),))
     other = await copy_of(runs)
@@ -30,7 +30,7 @@ async def test_lanes_and_listeners_go_on(runs):
     assert other.state(queued) == RunState.DELAYED
     assert listeners(other, (b"paid", b"id", b"7", b"06")).listeners == ((0, inside.run, 0),)
     assert len(listeners(other, (b"stop", b"", b"", b"06")).listeners) == 2
-    other.order(inside.run, Order.CANCEL)
+    other.order(inside.run, RunControlAction.CANCEL)
     assert [task.run for task in other.take()] == [queued]
 
 
@@ -39,9 +39,14 @@ async def test_a_run_of_the_engine_keeps_its_whole_history(runs):
     run = runs.start(b"w")
     ((_, task),) = take(runs)
     for number in (1, 2):
-        runs.report(task, Next.GO_ON, number, notes=(wire.Note(b"n%d" % number, b""),) * 100)
+        runs.report(
+            task,
+            NextRunAction.GO_ON,
+            number,
+            notes=(wire.RunHistoryEntry(b"n%d" % number, b""),) * 100,
+        )
     other = await copy_of(runs)
-    assert len(other.ask(engine.RunNotes(NS, run, 0, 1000)).notes) == 200
+    assert len(other.ask(engine.RunHistoryRead(NS, run, 0, 1000)).notes) == 200
     assert [each.task.run for each in take(other)] == [run]
 
 
@@ -58,11 +63,13 @@ async def test_keys_follow_their_homes_and_every_partition_gets_the_slowest_curs
         return body
 
     other = await copy_of(runs, before)
-    assert other.ask(engine.SystemRead(NS, home, own)).rows[0].value == b"definition"
-    cursors = [other.ask(engine.SystemRead(NS, slot, cursor)).rows[0].value for slot in range(4)]
+    assert other.ask(engine.SystemKeysRead(NS, home, own)).rows[0].value == b"definition"
+    cursors = [
+        other.ask(engine.SystemKeysRead(NS, slot, cursor)).rows[0].value for slot in range(4)
+    ]
     assert cursors == [b"04"] * 4
-    assert order[-8:] == [(RowKind.SYSTEM, NS)] * 4 + [(RowKind.SYSTEM, ENGINE)] * 4
-    assert other.ask(engine.SystemRead(ENGINE, 3, FollowerEntry(NS).key)).rows
+    assert order[-8:] == [(ExportRowKind.SYSTEM, NS)] * 4 + [(ExportRowKind.SYSTEM, ENGINE)] * 4
+    assert other.ask(engine.SystemKeysRead(ENGINE, 3, TriggerRegistryEntry(NS).key)).rows
 
 
 async def test_an_export_goes_on_after_any_line(runs):

@@ -13,9 +13,9 @@ from flo._export.documents import to_rows
 from flo.wire import KvIncr, Refusal
 from flo.wire.errors import ProtocolError
 from flo.wire.messages import run as wire
-from flo.wire.messages.export import IMPORT_FINISH, ExportRead, ImportRows, RowKind
+from flo.wire.messages.export import IMPORT_FINISH, ExportRead, ExportRowKind, ImportRows
 from flo.wire.messages.run_ids import format_id
-from flo.wire.run_terms import Next, Order, RunState, StepStatus
+from flo.wire.run_terms import NextRunAction, RunControlAction, RunState, StepStatus
 from tests.releases.every_run import write_runs
 from tests.unit.node.export_kit import Client, exported, restore
 from tests.unit.node.run_kit import NS, Runs, call, done, receive
@@ -65,7 +65,7 @@ async def test_runs_keep_their_place_in_line_and_old_tasks_are_stale(runs, other
     taken = other.take(limit=256)
     assert [each.run for each in taken] == [task.run, *ids]
     assert (taken[0].attempt, taken[0].failures) == (2, 0)
-    assert isinstance(other.report(task, Next.COMPLETE), Refusal)
+    assert isinstance(other.report(task, NextRunAction.COMPLETE), Refusal)
 
 
 @pytest.mark.parametrize("child_is", ["running", "ended", "missing", "left"])
@@ -74,17 +74,17 @@ async def test_no_caller_waits_for_ever(runs, other, child_is):
     runs.report(parent, steps=(call(child.run),), posts=(child,))
     objects = [each for each in await exported(runs) if not each.get("parent")]
     if child_is == "ended":
-        runs.report(runs.take(slot=2)[0], Next.COMPLETE, output=b"42")
+        runs.report(runs.take(slot=2)[0], NextRunAction.COMPLETE, output=b"42")
     if child_is != "missing":
         objects += [each for each in await exported(runs) if each.get("parent")]
     await restore(other, objects)
     if child_is == "left":
-        other.order(parent.run, Order.CANCEL)
+        other.order(parent.run, RunControlAction.CANCEL)
         assert other.state(child.run) == RunState.CANCELLED
         return
     if child_is == "running":
         assert other.state(parent.run) == RunState.WAITING
-        other.report(other.take(slot=2)[0], Next.COMPLETE, output=b"42")
+        other.report(other.take(slot=2)[0], NextRunAction.COMPLETE, output=b"42")
     (step,) = other.take()[0].steps
     end = (StepStatus.DROPPED, b"") if child_is == "missing" else (StepStatus.DONE, b"42")
     assert (step.status, step.output) == end
@@ -96,7 +96,7 @@ async def test_an_export_has_the_effects_of_undelivered_posts_or_fails(runs, mon
         stuck.setattr(runs.cluster.nodes[2], "send", lambda *_: True)
         stuck.setattr(runs.cluster.nodes[2], "send_packed", lambda *_: True)
         posts = tuple(KvIncr(NS, b"%d" % number) for number in range(20))
-        runs.cluster.run(wire.Commit(NS, 1, posts=posts), node=2)
+        runs.cluster.run(wire.KvCommitWithOutbox(NS, 1, posts=posts), node=2)
         stuck.setattr(runs, "ask", lambda body: runs.cluster.run(body, node=1 + body.partition % 2))
         with pytest.raises(UnavailableError, match="partition 1 has not delivered"):
             await exported(runs)
@@ -119,7 +119,7 @@ async def test_the_refusal_of_one_old_node_does_not_hide_runs(runs, reason):
 def large_run(runs):
     task = runs.held()
     for number in range(1, 4):
-        runs.report(task, Next.GO_ON, number, steps=(done(b"large", bytes(1 << 20)),))
+        runs.report(task, NextRunAction.GO_ON, number, steps=(done(b"large", bytes(1 << 20)),))
     runs.report(task, number=4, steps=(receive(b"go"), receive(b"never")))
     return task.run
 
@@ -129,11 +129,11 @@ async def test_a_large_run_may_change_between_its_pages(runs, other, is_removed)
     run, changed = large_run(runs), []
 
     def change(body):
-        if body.after[:1] == (RowKind.RUN,) and not changed:
+        if body.after[:1] == (ExportRowKind.RUN,) and not changed:
             changed.append(runs.send(run, b"go", b"now"))
             runs.report(runs.take()[0], steps=(done(b"later"),))
             if is_removed:
-                runs.order(run, Order.CANCEL)
+                runs.order(run, RunControlAction.CANCEL)
                 runs.advance(100_000)
         return body
 
@@ -148,10 +148,10 @@ async def test_a_large_run_may_change_between_its_pages(runs, other, is_removed)
 def next_round(runs, run, data):
     """Continues a `large_run` as new, with other large steps."""
     runs.send(run, b"go", b"")
-    runs.report(runs.take()[0], Next.CONTINUE, output=data)
+    runs.report(runs.take()[0], NextRunAction.CONTINUE, output=data)
     (task,) = runs.take()
     for number in range(1, 4):
-        runs.report(task, Next.GO_ON, number, steps=(done(data, bytes(1 << 20)),))
+        runs.report(task, NextRunAction.GO_ON, number, steps=(done(data, bytes(1 << 20)),))
     runs.report(task, number=4, steps=(receive(b"go"),))
 
 
@@ -159,7 +159,7 @@ async def test_a_large_run_that_continues_between_its_pages_is_read_again(runs):
     run, changed = large_run(runs), []
 
     def change(body):
-        if body.after[:1] == (RowKind.RUN,) and not changed:
+        if body.after[:1] == (ExportRowKind.RUN,) and not changed:
             changed.append(next_round(runs, run, b"second"))
         return body
 
@@ -173,7 +173,7 @@ async def test_an_export_names_a_run_that_continues_during_every_reading(runs, m
     run = large_run(runs)
 
     def change(body):
-        if body.after[:1] == (RowKind.RUN,):
+        if body.after[:1] == (ExportRowKind.RUN,):
             next_round(runs, run, b"again")
         return body
 
@@ -195,7 +195,7 @@ async def test_an_interrupted_import_shows_no_half_run_and_repeats_none(runs, ot
     with pytest.raises(FloError, match="interrupted"):
         await restore(other, objects, interrupt)
     assert [run.id for run in other.audit()] == [first]
-    other.report(other.take()[0], Next.COMPLETE)
+    other.report(other.take()[0], NextRunAction.COMPLETE)
     other.advance(1)
     result = await restore(other, objects)
     assert (result.written, result.there) == (1, 2)
@@ -238,7 +238,7 @@ async def test_a_mistake_is_named(runs, change, words):
 
 def use_all(runs):
     """Takes every run through orders and its times, which must find all that they rely on."""
-    for order in (Order.RESUME, Order.RETRY, Order.CANCEL):
+    for order in (RunControlAction.RESUME, RunControlAction.RETRY, RunControlAction.CANCEL):
         for run in runs.audit():
             runs.ask(wire.RunControl(run.namespace, run.id, order, 0))
         runs.advance(4000)
@@ -284,7 +284,7 @@ async def test_no_row_or_place_harms_a_replica(runs, other):
         if number % 5 == 0:
             chance.shuffle(parts)
         other.ask(ImportRows(partition, 1, 0, tuple(enumerate(parts))))
-        place = (int(RowKind.RUN), *part[1:5], chance.choice([b"\x0f\xff", *odd]))
+        place = (int(ExportRowKind.RUN), *part[1:5], chance.choice([b"\x0f\xff", *odd]))
         with suppress(ProtocolError):
             other.ask(ExportRead(partition, 1, after=place))
     for partition in range(4):

@@ -13,9 +13,9 @@ from cluster.control import document
 from cluster.control.progress import needed_zones
 from cluster.findings import TABLE, find, listed, moves
 from cluster.findings.cluster_view import (
-    AffectedObject,
     BusyPartition,
     ClusterView,
+    FindingSubject,
     Node,
     NodeHealth,
     PartitionView,
@@ -44,7 +44,7 @@ def _nodes(**changes: object) -> ClusterView:
     return WELL._replace(nodes=(*NODES[:2], Node(3)._replace(**changes)))
 
 
-def _affected(*by_node: list[AffectedObject]) -> ClusterView:
+def _affected(*by_node: list[FindingSubject]) -> ClusterView:
     told = [vitals_of(NodeHealth(affected=tuple(each)).document()) for each in by_node]
     return WELL._replace(nodes=[Node(n, vitals=each) for n, each in enumerate(told, 1)])
 
@@ -313,7 +313,7 @@ CASES = [
     (_nodes(vitals=NodeHealth(set_aside_bytes=2048)), "state_set_aside", "node 3 keeps 2.0 KiB"),
     (
         _nodes(
-            vitals=NodeHealth(affected=(AffectedObject("largest_data", "a", "q", "", 9, "queue"),))
+            vitals=NodeHealth(affected=(FindingSubject("largest_data", "a", "q", "", 9, "queue"),))
         ),
         "largest_data",
         "queue q in namespace a",
@@ -375,33 +375,33 @@ CASES = [
         "node 3 has high latency to nodes 1 and 2: a round trip takes up to 150 ms",
     ),
     (
-        _affected(*[[AffectedObject("function_failing", "shop", "charge", amount=100)]] * 3),
+        _affected(*[[FindingSubject("function_failing", "shop", "charge", amount=100)]] * 3),
         "function_failing",
         "function charge in namespace shop has 300 failed or timed-out runs",
     ),
     (
-        _affected([AffectedObject("runs_unserved", "shop", "charge", amount=1, detail="why")]),
+        _affected([FindingSubject("runs_unserved", "shop", "charge", amount=1, detail="why")]),
         "runs_unserved",
         "no worker can take 1 ready run of function charge in namespace shop: why",
     ),
     (
-        _affected([AffectedObject("partition_held_up", "redis0", "EXEC", "", 7, "10.0.0.1:5", 1)]),
+        _affected([FindingSubject("partition_held_up", "redis0", "EXEC", "", 7, "10.0.0.1:5", 1)]),
         "partition_held_up",
         "partition 1: EXEC of Redis client 10.0.0.1:5 in namespace redis0 has blocked the"
         " partition",
     ),
     (
-        _affected([AffectedObject("queue_dead_letters", "shop", "mail", amount=2)]),
+        _affected([FindingSubject("queue_dead_letters", "shop", "mail", amount=2)]),
         "queue_dead_letters",
         "queue mail in namespace shop has 2 dead letters",
     ),
     (
-        _affected([AffectedObject("group_dead_letters", "shop", "orders", "audit", 1)]),
+        _affected([FindingSubject("group_dead_letters", "shop", "orders", "audit", 1)]),
         "group_dead_letters",
         "group audit of stream orders in namespace shop has 1 dead letter",
     ),
     (
-        _affected([AffectedObject("projection_stopped", "shop", "spent", amount=1, detail="why")]),
+        _affected([FindingSubject("projection_stopped", "shop", "spent", amount=1, detail="why")]),
         "projection_stopped",
         "projection spent in namespace shop has stopped: why",
     ),
@@ -453,7 +453,7 @@ def test_every_row_has_a_case() -> None:
 
 
 def test_the_ten_worst_cases_have_a_finding_each_and_the_others_share_one() -> None:
-    cases = [AffectedObject("function_failing", "shop", f"job-{n}", amount=n) for n in range(1, 16)]
+    cases = [FindingSubject("function_failing", "shop", f"job-{n}", amount=n) for n in range(1, 16)]
     worst = [f"job-{n}" for n in range(15, 5, -1)]
     found = [each.document() for each in find(_affected(cases[::2], cases[1::2]))]
     assert [each.get("function") for each in found] == [*worst, None]
@@ -461,7 +461,7 @@ def test_the_ten_worst_cases_have_a_finding_each_and_the_others_share_one() -> N
 
 
 def test_advice_quotes_names_for_the_shell() -> None:
-    (found,) = find(_affected([AffectedObject("group_dead_letters", "a b", "GROUP", "$(x)", 1)]))
+    (found,) = find(_affected([FindingSubject("group_dead_letters", "a b", "GROUP", "$(x)", 1)]))
     assert found.advice.startswith("`flo stream group dlq list GROUP '$(x)' -n 'a b'`")
 
 

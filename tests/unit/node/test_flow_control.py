@@ -6,7 +6,7 @@ import pytest
 
 from flo.wire.limits import TTL_MS_MAX
 from flo.wire.messages import run as wire
-from flo.wire.run_terms import Next, Order, RunState
+from flo.wire.run_terms import NextRunAction, RunControlAction, RunState
 from tests.unit.node.run_kit import NS, sleep
 
 
@@ -30,9 +30,9 @@ def test_each_value_has_its_own_limit_and_a_sleeping_run_keeps_its_place(runs):
     assert [task.run for task in tasks] == [first, other]
     runs.report(tasks[0], steps=(sleep(9000),))
     assert taken(runs) == []
-    runs.order(first, Order.CANCEL)
+    runs.order(first, RunControlAction.CANCEL)
     assert taken(runs) == [urgent]
-    runs.order(urgent, Order.CANCEL)
+    runs.order(urgent, RunControlAction.CANCEL)
     assert taken(runs) == [second]
 
 
@@ -47,10 +47,10 @@ def test_a_raised_limit_lets_runs_in(runs, limit):
 def test_a_retried_run_queues_again(runs):
     runs.rule(concurrency=1)
     failed, waiting = runs.held(), runs.start()
-    runs.report(failed, Next.FAIL)
-    runs.order(failed.run, Order.RETRY)
+    runs.report(failed, NextRunAction.FAIL)
+    runs.order(failed.run, RunControlAction.RETRY)
     assert taken(runs) == [waiting]
-    runs.order(waiting, Order.CANCEL)
+    runs.order(waiting, RunControlAction.CANCEL)
     assert taken(runs) == [failed.run]
 
 
@@ -80,7 +80,7 @@ def test_a_throttle_spaces_runs_and_drops_none(runs):
     for run in [runs.start() for _ in range(3)]:
         (task,) = runs.take(limit=100)
         assert task.run == run
-        runs.report(task, Next.COMPLETE)
+        runs.report(task, NextRunAction.COMPLETE)
         runs.advance(1)
 
 
@@ -97,7 +97,7 @@ def test_a_throttle_gives_no_time_beyond_the_longest_delay(runs):
 def test_the_limit_holds_and_every_run_ends_whatever_happens(runs, seed):
     rng, started = Random(seed), []
     timing = {"debounce_ms": rng.choice((0, 700)), "throttle_ms": rng.choice((0, 300))}
-    settings = wire.Settings(lease_ms=5000, run_ms=rng.choice((0, 4000)))
+    settings = wire.FunctionRunSettings(lease_ms=5000, run_ms=rng.choice((0, 4000)))
     runs.rule(settings=settings, key=b"who.id", concurrency=2, **timing)
     for _ in range(80):
         what = rng.randrange(6)
@@ -105,18 +105,28 @@ def test_the_limit_holds_and_every_run_ends_whatever_happens(runs, seed):
             started.append(runs.start(data=of(b"%d" % what), delay_ms=rng.choice((0, 0, 500))))
         elif what == 3:
             for task in runs.take(limit=2):
-                runs.report(task, rng.choice((Next.COMPLETE, Next.FAIL, Next.AGAIN)))
+                runs.report(
+                    task,
+                    rng.choice((NextRunAction.COMPLETE, NextRunAction.FAIL, NextRunAction.AGAIN)),
+                )
         elif what == 4 and started:
-            order = rng.choice((Order.CANCEL, Order.RETRY, Order.PAUSE, Order.RESUME))
+            order = rng.choice(
+                (
+                    RunControlAction.CANCEL,
+                    RunControlAction.RETRY,
+                    RunControlAction.PAUSE,
+                    RunControlAction.RESUME,
+                )
+            )
             runs.ask(wire.RunControl(NS, rng.choice(started), order))
         else:
             runs.advance(0.4)
         going = [run.lane for run in runs.audit() if run.state < RunState.DELAYED]
         assert all(going.count(lane) <= 2 for lane in going)
     for run in started:
-        runs.order(run, Order.RESUME)
+        runs.order(run, RunControlAction.RESUME)
     for _ in range(len(started)):
         runs.advance(5)
         for task in runs.take(limit=100):
-            runs.report(task, Next.COMPLETE)
+            runs.report(task, NextRunAction.COMPLETE)
     assert all(run.has_ended for run in runs.audit())

@@ -7,7 +7,7 @@ import pytest
 from cluster.partition.replica import Replica
 from cluster.primitives.table import new_machine
 from cluster.upkeep.compaction import INSTALLING
-from flo.wire.messages.backup import RestorePointCreate, RestorePointDigest, SnapshotTake
+from flo.wire.messages.backup import RestorePointCreate, RestorePointDigestRequest, SnapshotTake
 from flo.wire.messages.core import KvDelete, KvPut
 from flo.wire.status import Reason
 from tests.support.memory_store import MemoryStore
@@ -33,7 +33,7 @@ def freeze(node):
     node.settle()
     expected = node.partition.replica.digest().encode()
     (mark,) = node.answer(answers).marks
-    request = RestorePointDigest(1, 0, mark.entry)
+    request = RestorePointDigestRequest(1, 0, mark.entry)
     assert node.ask(request).digest == b""
     node.fill(KEYS, b"x" + VALUE)
     assert old_readers(node) == 1
@@ -78,7 +78,7 @@ def test_entries_behind_the_cut_in_the_same_turn_are_not_in_it(node):
     replayed = Replica(MemoryStore(), new_machine())
     for entry in node.data.wal.group(0).entries(1, mark.entry + 1):
         replayed.apply([entry], entry.index)
-    request = RestorePointDigest(1, 0, mark.entry)
+    request = RestorePointDigestRequest(1, 0, mark.entry)
     node.until(lambda: node.ask(request).digest)
     assert node.ask(request).digest.decode() == replayed.digest()
 

@@ -7,7 +7,7 @@ import pytest
 
 from cluster.control.document import CONTROL, MembershipDocument, Placement
 from cluster.levels import MEMBERS, NEWEST
-from cluster.membership.registry import ChangeResult, MembershipEdit
+from cluster.membership.registry import MembershipChangeResult, MembershipEdit
 from cluster.raft.types import NodeId
 from cluster.upkeep.compaction import INSTALLING
 from tests.simulation.devices import SimStorage
@@ -65,7 +65,7 @@ class Four:
         assert registry is not None
         registry.change(MembershipEdit(edit, "plan"), outcomes.append)
         self.until(lambda: outcomes)
-        assert isinstance(outcomes[0], ChangeResult)
+        assert isinstance(outcomes[0], MembershipChangeResult)
 
     def arrive(self, *nodes: NodeId) -> None:
         self.until(

@@ -14,7 +14,7 @@ from cluster.state.packing import pack
 from cluster.storage.wal_config import WalConfig
 from flo.wire.connection import encode_request
 from flo.wire.messages.core import KvGet, KvMget, KvPut, KvScan
-from flo.wire.messages.export import ImportRows, RowKind
+from flo.wire.messages.export import ExportRowKind, ImportRows
 from flo.wire.messages.redis import DATABASES, TAG, TAGGED, RedisWrite
 from flo.wire.registry import OP_OF_REQUEST
 from flo.wire.routing import partition_of
@@ -193,7 +193,7 @@ def test_a_client_of_version_2_gets_an_error_for_a_value_that_would_end_its_conn
 def test_a_large_import_is_not_buffered_for_a_client_without_rights(is_allowed):
     handler = FloHandler(Limits())
     handler.allow_large_imports(Limits(), lambda: is_allowed)
-    row = (int(RowKind.SET_MEMBER), b"ns", b"k", 0, bytes(4 * MIB))
+    row = (int(ExportRowKind.SET_MEMBER), b"ns", b"k", 0, bytes(4 * MIB))
     frame = encode_request(1, 1, OP_OF_REQUEST[ImportRows], ImportRows(0, 1, 0, ((0, row),)))
     assert handler.receive(frame[:-1]) == []
     assert (handler.buffered_bytes > MIB) == is_allowed

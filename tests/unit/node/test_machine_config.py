@@ -4,13 +4,13 @@ import socket
 
 import pytest
 
-from cluster.assembly.machine import MemberNumbers, check_free, roster_of
+from cluster.assembly.machine import LocalMemberIndexes, check_free, roster_of
 from cluster.config.access import TlsConfig
 from cluster.config.machine import check_machine, member_config, socket_folder
 from cluster.config.node import ConfigError, NodeConfig
 from cluster.errors import StartError
 from cluster.testing import HeldPorts
-from cluster.upkeep.damage import PeerCopies, RepairAdvice
+from cluster.upkeep.damage import PeerReplicaAvailability, RepairAdvice
 
 THREE = "1=a:9500@east,2=b:9500@west,3=c:9500@north"
 SECRET = "s" * 32
@@ -92,19 +92,21 @@ def test_only_members_with_data_outlast_a_smaller_number(tmp_path):
         (tmp_path / "members" / name).mkdir(parents=True)
     assert roster_of(tmp_path, 1).is_single
     (tmp_path / "members" / "3" / "founding.json").write_text("its member says what is wrong")
-    assert roster_of(tmp_path, 1) == MemberNumbers([0, 3], [])
-    assert roster_of(tmp_path, 3) == MemberNumbers([0, 3], [1, 2])
+    assert roster_of(tmp_path, 1) == LocalMemberIndexes([0, 3], [])
+    assert roster_of(tmp_path, 3) == LocalMemberIndexes([0, 3], [1, 2])
 
 
 def test_a_machine_without_member_0_says_why_it_starts_no_new_one(tmp_path, monkeypatch, caplog):
     (tmp_path / "members" / "1").mkdir(parents=True)
     (tmp_path / "members" / "1" / "founding.json").touch()
     monkeypatch.setattr("cluster.assembly.machine.is_removed", lambda path: path == tmp_path)
-    assert roster_of(tmp_path, 3) == MemberNumbers([1], [])
+    assert roster_of(tmp_path, 3) == LocalMemberIndexes([1], [])
     assert "member 0 was removed from the cluster" in caplog.text
 
 
 def test_a_damaged_member_is_repaired_with_the_command_of_its_machine():
     command = "flo node --processes 2"
-    advice = RepairAdvice(member_config(machine(), 1, 2), command, lambda _: PeerCopies(True, True))
+    advice = RepairAdvice(
+        member_config(machine(), 1, 2), command, lambda _: PeerReplicaAvailability(True, True)
+    )
     assert f"mv data/members/1 data/members/1.damaged\n  {command}\n" in advice.how_to_repair()

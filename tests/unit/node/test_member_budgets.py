@@ -5,7 +5,7 @@ from contextlib import closing
 
 import pytest
 
-from cluster.assembly.data import NodeData
+from cluster.assembly.data import OpenNodeStorage
 from cluster.config.node import NodeConfig
 from cluster.util import read_ahead
 
@@ -14,7 +14,7 @@ from cluster.util import read_ahead
 def test_unstored_bytes_are_shared_by_members_and_their_replicas(tmp_path, member_count, share):
     place = {"node_id": 1, "members": "a:1,b:1", "replication": 1, "partition_count": 64}
     config = NodeConfig(tmp_path, machine="m", member_count=member_count, **place)
-    with closing(NodeData(config)) as data:
+    with closing(OpenNodeStorage(config)) as data:
         assert len(data.replicas) == 32
         assert {each._bytes_max for each in data._paces.values()} == {share}
         assert {each.read_ahead.member_count for each in data._stores.values()} == {member_count}

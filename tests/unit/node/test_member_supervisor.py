@@ -4,9 +4,9 @@ import signal
 
 import pytest
 
-from cluster.assembly.machine import MemberNumbers
+from cluster.assembly.machine import LocalMemberIndexes
 from cluster.config.node import NodeConfig
-from flo.cli.machine import Supervisor
+from flo.cli.machine import NodeProcessSupervisor
 
 
 class Ended:
@@ -22,7 +22,7 @@ class Ended:
 @pytest.mark.parametrize(("ending", "code"), [(-signal.SIGTERM, 0), (-signal.SIGKILL, 3), (3, 3)])
 async def test_its_own_signal_to_a_member_that_is_exiting_is_no_failure(tmp_path, ending, code):
     config = NodeConfig(tmp_path, listen="127.0.0.1:9")
-    supervisor = Supervisor(config, MemberNumbers([0], []), [], lambda _: None)
+    supervisor = NodeProcessSupervisor(config, LocalMemberIndexes([0], []), [], lambda _: None)
     supervisor._members[0] = Ended(ending)
 
     async def run_until_stopped(*_):

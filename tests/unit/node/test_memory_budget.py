@@ -9,9 +9,9 @@ import pytest
 from cluster.config.limits import Limits
 from cluster.engine.ironflow.calls import ApiError
 from cluster.engine.ironflow.http.bodies import BodyMemoryBudget, RequestBody
-from cluster.engine.ironflow.large_replies import ReplyPermit, reply_grows_to
+from cluster.engine.ironflow.large_replies import LargeReplyPermit, reply_grows_to
 from cluster.errors import ConfigError
-from cluster.gate.large_redis import RedisLimitsSwitch
+from cluster.gate.large_redis import LargeRedisLimitsToggle
 from cluster.gate.refusals import SCANS_FULL
 from cluster.partition.long_reads import MEMORY_WAIT_S
 from cluster.partition.reads import DAMAGED_ROW
@@ -248,7 +248,7 @@ async def test_large_replies_of_the_engine_are_built_in_turn():
     permits, steps = asyncio.Semaphore(1), []
 
     async def call(name, nbytes):
-        permit = ReplyPermit(permits)
+        permit = LargeReplyPermit(permits)
         for _ in range(2):
             await reply_grows_to(nbytes)
             steps.append(name)
@@ -286,7 +286,7 @@ def test_the_engine_counts_bodies_with_their_values():
     [(1024 * MIB, 20, 576), (256 * MIB, 20, 384), (1024 * MIB, 19, 0), (2048 * MIB - 2, 20, 0)],
 )
 def test_the_memory_limit_of_writes_follows_budget_and_level(nbytes, level, expected):
-    large = RedisLimitsSwitch()
+    large = LargeRedisLimitsToggle()
     large.memory_bytes, large.level = nbytes, lambda: level
     assert large.write_mib_max() == expected
 

@@ -12,7 +12,7 @@ from cluster.monitor.labels import text_of
 from cluster.monitor.rates import RequestRateHistory, traffic_of
 from cluster.monitor.replicas import SnapshotLoopMonitor
 from cluster.peers.packing import array_header, unpack_messages
-from cluster.upkeep.reports import REPORT, PeerReports
+from cluster.upkeep.reports import REPORT, PeerStatusReports
 from flo.wire.messages.core import Done
 from flo.wire.status import Ran, Reason, Refusal
 from tests.support.builds import interpreted_only
@@ -98,7 +98,7 @@ def test_rates_add_up_nodes_whenever_their_reports_arrive() -> None:
 
 
 def test_a_report_needs_no_vitals_and_no_traffic() -> None:
-    reports = PeerReports(ManualClock())
+    reports = PeerStatusReports(ManualClock())
     for later in ([], [None, ["x"]], [{}, [], "more"]):
         reports.receive(2, [REPORT, "0.6.0", "compiled", None, [], *later])
         assert reports.of(2) == (

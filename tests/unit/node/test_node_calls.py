@@ -13,7 +13,7 @@ from cluster.monitor.exposition import merged
 from cluster.monitor.machine import MachineMonitor
 from cluster.monitor.monitor import NodeMonitor
 from cluster.raft.messages import MalformedMessageError
-from cluster.routing.node_calls import ANSWER_BYTES_MAX, CALL, CURSOR, NodeCalls
+from cluster.routing.node_calls import ANSWER_BYTES_MAX, CALL, CURSOR, NodeToNodeRpc
 from tests.support.builds import interpreted_only
 
 
@@ -21,7 +21,7 @@ class Side:
     def __init__(self, node, other):
         self.node, self.sent = node, []
         clock = SimpleNamespace(monotonic=lambda: 0.0)
-        self.calls = NodeCalls(clock)
+        self.calls = NodeToNodeRpc(clock)
         network = SimpleNamespace(has_capacity=lambda _: True, send=self._send, flush=None)
         self.calls.devices = NodeEnvironment(clock, Random(0), network, None, None, id, id)
         self.calls.connected(other, MACHINES)

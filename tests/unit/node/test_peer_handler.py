@@ -10,7 +10,7 @@ from cluster.control.data_directory import DataDirectory
 from cluster.control.upgrade import UpgradeCoordinator
 from cluster.levels import NEWEST
 from cluster.membership.peer_handler import NodePeerHandler
-from cluster.peers.identity import Identity
+from cluster.peers.identity import PeerIdentity
 from cluster.raft.messages import APPEND
 from cluster.raft.types import NodeId
 from cluster.routing.messages import FORWARD, FORWARD_REPLY, READ, ROUTES
@@ -50,7 +50,7 @@ class Handled:
 
     def connect(self, node_id: NodeId) -> None:
         cluster_id = self.directory.founding.cluster_id
-        identity = Identity(cluster_id, f"{node_id:032x}", node_id, NEWEST, f"n{node_id}:9000")
+        identity = PeerIdentity(cluster_id, f"{node_id:032x}", node_id, NEWEST, f"n{node_id}:9000")
         assert self.handler.verify(identity) is None
         self.handler.on_connected(node_id, f"n{node_id}:9000")
 

@@ -9,7 +9,7 @@ from flo.wire.messages.kv import TxnBegin
 from flo.wire.messages.queue import QueueEnqueue, QueuePeek
 from flo.wire.messages.stream import StreamAppend, StreamItem, StreamRead
 from flo.wire.routing import partition_of
-from flo.wire.run_terms import Next, Order, RunState
+from flo.wire.run_terms import NextRunAction, RunControlAction, RunState
 from flo.wire.status import Reason
 from tests.unit.node.run_kit import NS
 
@@ -23,8 +23,8 @@ def count_of(runs, key):
 def test_a_repeated_report_posts_once(runs):
     task, increments = runs.held(), tuple(KvIncr(NS, key) for key in KEYS.values())
     for number in (1, 1, 2, 1):
-        assert runs.report(task, Next.GO_ON, number, posts=increments) == (RunState.HELD,)
-    assert runs.report(task, Next.GO_ON, 4, posts=increments).reason == Reason.STALE_REPORT
+        assert runs.report(task, NextRunAction.GO_ON, number, posts=increments) == (RunState.HELD,)
+    assert runs.report(task, NextRunAction.GO_ON, 4, posts=increments).reason == Reason.STALE_REPORT
     assert [count_of(runs, key) for key in KEYS.values()] == [2] * 4
     runs.advance(1)
     assert runs.partition(1).look(posts.read_targets) == []
@@ -43,10 +43,10 @@ def test_posts_wait_for_their_target_and_hold_back_only_new_work(runs, monkeypat
     monkeypatch.setattr(posts, "ROWS_MAX", 2)
     task, post = runs.held(), KvIncr(NS, KEYS[0])
     runs.partition(0).log_too_long = True
-    runs.report(task, Next.GO_ON, posts=(post, post))
+    runs.report(task, NextRunAction.GO_ON, posts=(post, post))
     assert runs.ask(runs.starting()).reason == Reason.SHARD_BUSY
-    assert runs.ask(wire.Commit(NS, 1, posts=(post,))).reason == Reason.SHARD_BUSY
-    assert runs.report(task, Next.COMPLETE, 2, posts=(post,)) == (RunState.COMPLETED,)
+    assert runs.ask(wire.KvCommitWithOutbox(NS, 1, posts=(post,))).reason == Reason.SHARD_BUSY
+    assert runs.report(task, NextRunAction.COMPLETE, 2, posts=(post,)) == (RunState.COMPLETED,)
     runs.partition(0).log_too_long = False
     runs.advance(1)
     runs.advance(1)
@@ -68,20 +68,23 @@ def test_a_refused_post_stops_no_other(runs):
 )
 def test_posts_are_checked_before_the_log(runs, post, words):
     assert words in runs.report(runs.held(), posts=(post,)).message
-    assert words in runs.ask(wire.Commit(NS, 1, posts=(post,))).message
-    assert words in runs.ask(wire.TxnCommitPosts(NS, 1, (post,))).message
+    assert words in runs.ask(wire.KvCommitWithOutbox(NS, 1, posts=(post,))).message
+    assert words in runs.ask(wire.TxnCommitWithOutbox(NS, 1, (post,))).message
 
 
 def test_few_orders_can_be_posted_together(runs):
-    order = wire.RunControl(NS, runs.start(), Order.CANCEL)
-    assert "writes: 9, at most 8" in runs.ask(wire.Commit(NS, 0, posts=(order,) * 9)).message
-    runs.ask(wire.Commit(NS, 0, posts=(order,) * 8))
+    order = wire.RunControl(NS, runs.start(), RunControlAction.CANCEL)
+    assert (
+        "writes: 9, at most 8"
+        in runs.ask(wire.KvCommitWithOutbox(NS, 0, posts=(order,) * 9)).message
+    )
+    runs.ask(wire.KvCommitWithOutbox(NS, 0, posts=(order,) * 8))
     assert runs.state(order.run) == RunState.CANCELLED
 
 
 def test_a_commit_makes_changes_and_posts_or_nothing(runs):
     key = KEYS[1]
-    commit = wire.Commit(
+    commit = wire.KvCommitWithOutbox(
         NS, 1, (wire.ExpectedVersion(key, 0),), (KvIncr(NS, key),), (KvIncr(NS, KEYS[2]),)
     )
     assert runs.ask(commit._replace(slot=2)).reason == Reason.WRONG_ROUTING_KEY
@@ -97,7 +100,7 @@ def test_a_transaction_enqueues_appends_and_starts_once(runs, partition):
     txn, start = runs.ask(TxnBegin(NS, KEYS[partition])).txn, runs.starting()
     runs.ask(KvIncr(NS, KEYS[partition], txn=txn))
     made = (QueueEnqueue(NS, b"q", b"m"), StreamAppend(NS, b"s", (StreamItem(b"r"),)), start)
-    commit = wire.TxnCommitPosts(NS, txn, made)
+    commit = wire.TxnCommitWithOutbox(NS, txn, made)
     assert runs.ask(commit) == runs.ask(commit)
     assert count_of(runs, KEYS[partition]) == len(runs.ask(QueuePeek(NS, b"q", 5)).messages) == 1
     assert [each.payload for each in runs.ask(StreamRead(NS, b"s")).records] == [b"r"]

@@ -13,12 +13,12 @@ from flo.wire.codec.answers import encode_answer
 from flo.wire.frames import HEADER_BYTES
 from flo.wire.limits import V2_ANSWER_BYTES_MAX, VALUE_BYTES_MAX_DEFAULT
 from flo.wire.messages.core import CallContext, Done, OpenSession, SessionOpened
-from flo.wire.messages.outcomes import Outcome, RetryBackoff, SettleResult
+from flo.wire.messages.outcomes import DeliveryOutcome, RetryBackoff, SettleResult
 from flo.wire.messages.queue import (
     DELIVERY_CONSUME,
     Enqueued,
     EnqueuedBatch,
-    Purged,
+    MessageOutcomeReport,
     QueueAck,
     QueueBody,
     QueueConfigure,
@@ -26,7 +26,7 @@ from flo.wire.messages.queue import (
     QueueDlqList,
     QueueDlqPurge,
     QueueDlqRequeue,
-    QueueDlqRequeueAfter,
+    QueueDlqRequeueDelayed,
     QueueEnqueue,
     QueueEnqueueBatch,
     QueueItem,
@@ -37,12 +37,12 @@ from flo.wire.messages.queue import (
     QueueNack,
     QueuePeek,
     QueuePurge,
+    QueuePurgeResult,
     QueueSetRetries,
     QueueSettle,
     QueueStats,
     QueueSummary,
     QueueTouch,
-    SettledMessage,
 )
 from flo.wire.registry import OP_OF_REQUEST
 from flo.wire.routing import partition_of
@@ -91,8 +91,8 @@ def test_the_life_of_messages(cluster: SmallCluster, node: int) -> None:
     assert taken(cluster.run(QueueDlqList(NS, Q), node=node)) == [b"a"]
     assert cluster.run(QueueDlqRequeue(NS, Q, (1,)), node=node) == Done()
     assert taken(cluster.run(QueuePeek(NS, Q, 10), node=node)) == [b"c", b"a"]
-    assert cluster.run(QueuePurge(NS, Q), node=node) == Purged(2)
-    assert cluster.run(QueueDlqPurge(NS, Q), node=node) == Purged(0)
+    assert cluster.run(QueuePurge(NS, Q), node=node) == QueuePurgeResult(2)
+    assert cluster.run(QueueDlqPurge(NS, Q), node=node) == QueuePurgeResult(0)
     assert stats(cluster) == (0, 0, 0, 0)
 
 
@@ -103,15 +103,15 @@ def test_outcomes_of_deliveries(cluster: SmallCluster, node: int) -> None:
     enqueue(cluster, b"a", b"b", b"c")
     cluster.run(QueueDequeue(NS, Q, 3), node=node)
     reports = (
-        SettledMessage(1, 1, Outcome.DONE),
-        SettledMessage(2, 1, Outcome.FAILED),
-        SettledMessage(3, 7, Outcome.BACK, 5),
-        SettledMessage(3, 1, Outcome.DEAD),
+        MessageOutcomeReport(1, 1, DeliveryOutcome.DONE),
+        MessageOutcomeReport(2, 1, DeliveryOutcome.FAILED),
+        MessageOutcomeReport(3, 7, DeliveryOutcome.BACK, 5),
+        MessageOutcomeReport(3, 1, DeliveryOutcome.DEAD),
     )
     assert cluster.run(QueueSettle(NS, Q, reports), node=node) == SettleResult((2,))
     assert stats(cluster) == (0, 1, 0, 1)
-    assert cluster.run(QueueDlqRequeueAfter(NS, Q, 9), node=node) == Purged(1)
-    assert cluster.run(QueueDlqRequeueAfter(NS, Q, 9, (3,)), node=node) == Purged(0)
+    assert cluster.run(QueueDlqRequeueDelayed(NS, Q, 9), node=node) == QueuePurgeResult(1)
+    assert cluster.run(QueueDlqRequeueDelayed(NS, Q, 9, (3,)), node=node) == QueuePurgeResult(0)
     assert stats(cluster) == (0, 2, 0, 0)
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from cluster.partition.replica import Replica
-from cluster.partition.store_throttle import StoreCooldown, StoreThrottle
+from cluster.partition.store_throttle import StateFlushCooldown, StateFlushThrottle
 from cluster.primitives.table import new_machine
 from cluster.state.store import Table
 from cluster.storage.lmdb_store import LmdbStore
@@ -45,7 +45,9 @@ def test_it_depends_on_all_states_and_the_size_of_rows(
             txn.put(Table.KV, b"key", bytes(value_bytes))
         store.read_ahead.note_replay(is_on=is_replay)
         replica = Replica(
-            store, new_machine(), pace=StoreThrottle(1 << 20, ManualClock(), StoreCooldown())
+            store,
+            new_machine(),
+            pace=StateFlushThrottle(1 << 20, ManualClock(), StateFlushCooldown()),
         )
         with closing(replica), replica.view() as (txn, _):
             for _ in range(20):

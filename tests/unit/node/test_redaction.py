@@ -5,9 +5,9 @@ import json
 import pytest
 
 from cluster.findings.cluster_view import (
-    AffectedObject,
     BusyPartition,
     ClusterView,
+    FindingSubject,
     Node,
     NodeHealth,
     PartitionView,
@@ -26,7 +26,7 @@ def test_no_finding_shows_a_name(is_reworded):
         unserved=1,
         contested=1,
         blocked=1,
-        affected=tuple(AffectedObject(row.code, NAME, NAME, NAME, 1) for row in TABLE),
+        affected=tuple(FindingSubject(row.code, NAME, NAME, NAME, 1) for row in TABLE),
         **{field: NAME for field in NodeHealth._fields if field.endswith("_names")},
     )
     partitions = [PartitionView(0, 1, (ReplicaView(1, broken=f"CorruptState: key {NAME}"),))]

@@ -4,7 +4,7 @@ import pytest
 
 from cluster.levels import RUNS
 from cluster.state.store import Table
-from flo.wire.messages.action import ActionAwait, ActionComplete, ActionFail, ActionRegister
+from flo.wire.messages.action import ActionComplete, ActionFail, ActionRegister, ActionTaskPoll
 from flo.wire.messages.core import Body, Done, KvScan
 from flo.wire.messages.export import ExportRead
 from flo.wire.messages.kv import NamespaceList
@@ -29,7 +29,7 @@ from tests.unit.node.small_cluster import SmallCluster
 
 REGISTER = WorkerRegister(NS, b"w", 0, 4, (WorkerProcess(A, 0),), b"{}", b"box")
 BEAT = WorkerHeartbeat(NS, b"w", 2)
-AWAIT = ActionAwait(NS, b"w", HOMES)
+AWAIT = ActionTaskPoll(NS, b"w", HOMES)
 
 
 @pytest.fixture

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from cluster.control.topology import CONTROL
-from flo.wire.messages.backup import LogRead, RestorePointDigest, SnapshotRead, SnapshotTake
+from flo.wire.messages.backup import LogRead, RestorePointDigestRequest, SnapshotRead, SnapshotTake
 from flo.wire.status import Reason, Refusal
 from tests.support.systems import linux_only
 from tests.unit.node.backup_kit import Alone, Calm, put
@@ -104,7 +104,7 @@ def test_what_a_node_does_not_have_is_refused_in_words(asked):
         ),
         (SnapshotRead(2, 0, bytes(16), 0), Reason.NOT_FOUND, "node 2 has replaced it"),
         (
-            RestorePointDigest(2, 0, 3),
+            RestorePointDigestRequest(2, 0, 3),
             Reason.NOT_FOUND,
             "has cancelled the computation of this state digest",
         ),

@@ -31,7 +31,8 @@ FULL = Refusal(Reason.WRITES_STOPPED, Ran.NO, "the disk is full")
 
 
 class Connection:
-    """Implements `Link`. `instead` has answers for the next requests; None lets one run."""
+    """Implements `FramedPeerConnection`. `instead` has answers for the next requests; None lets one
+    run."""
 
     def __init__(self):
         self.cluster = SmallCluster(wal_config=WalConfig(segment_bytes=8 << 20))

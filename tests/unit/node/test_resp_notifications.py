@@ -23,7 +23,8 @@ GET, SET = "CONFIG GET notify-keyspace-events", "CONFIG SET notify-keyspace-even
 
 
 class Node:
-    """It has all partitions and a client, and is the `Link` of a subscriber of all channels."""
+    """It has all partitions and a client, and is the `FramedPeerConnection` of a subscriber of all
+    channels."""
 
     def __init__(self):
         self.cluster = SmallCluster(

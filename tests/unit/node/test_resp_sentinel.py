@@ -30,7 +30,7 @@ def view(leader, *, down=(), leaving=(), count=3, voters=(3, 2, 1)):
 
 
 class Connection:
-    """To node 1. Implements `Link`."""
+    """To node 1. Implements `FramedPeerConnection`."""
 
     def __init__(self, dialled="127.0.0.1:9000", **settings):
         cluster = SmallCluster()

@@ -2,13 +2,13 @@
 
 from cluster.findings.cluster_view import ClusterView, Node, NodeHealth, vitals_of
 from cluster.findings.table import find
-from cluster.monitor.round_trips import LASTING_S, RoundTripWatch
+from cluster.monitor.round_trips import LASTING_S, PeerLatencyMonitor
 from cluster.raft.timing import LatencyTracker
 
 
 def test_a_node_is_distant_after_a_minute_and_until_it_is_near_again():
     timing = LatencyTracker()
-    watch = RoundTripWatch(timing)
+    watch = PeerLatencyMonitor(timing)
     timing.hear(2, 1, [0, 0, [[1, 0]]], 0.001)
     timing.hear(3, 1, [0, 0, [[1, 0]]], 0.150)
     assert watch.look(1.0, NodeHealth()) == NodeHealth()

@@ -85,7 +85,7 @@ from flo.wire.messages.queue import (
     QueueDlqList,
     QueueDlqPurge,
     QueueDlqRequeue,
-    QueueDlqRequeueAfter,
+    QueueDlqRequeueDelayed,
     QueueEnqueue,
     QueueEnqueueBatch,
     QueueItem,
@@ -100,7 +100,7 @@ from flo.wire.messages.queue import (
 )
 from flo.wire.messages.redis import RedisBlockingPop, RedisBlockingRead, RedisRead, RedisWrite
 from flo.wire.messages.run_ids import derived_id, format_id, slot_of_id
-from flo.wire.messages.secret import SecretOpen, SecretSeal
+from flo.wire.messages.secret import SecretDecrypt, SecretEncrypt
 from flo.wire.messages.stream import (
     StreamAlter,
     StreamAppend,
@@ -113,7 +113,12 @@ from flo.wire.messages.stream import (
     StreamRead,
     StreamTrim,
 )
-from flo.wire.messages.usage import NamespaceLimit, NamespaceUsageRead, QueueLimit, QueueUsageRead
+from flo.wire.messages.usage import (
+    NamespaceSetLimit,
+    NamespaceUsageRead,
+    QueueSetLimits,
+    QueueUsageRead,
+)
 from flo.wire.messages.worker import (
     WorkerDeregister,
     WorkerDrain,
@@ -164,9 +169,9 @@ BODIES: dict[int, Body] = {
     0xF00F: ClusterIdentityRequest(),
     0xF030: NamespaceList(0, 10),
     0xF031: NamespaceSet(0, NS, 0),
-    0xF0E0: QueueLimit(NS, b"q", 1, None),
+    0xF0E0: QueueSetLimits(NS, b"q", 1, None),
     0xF0E1: QueueUsageRead(NS, b"q"),
-    0xF0E2: NamespaceLimit(NS, 0, 0),
+    0xF0E2: NamespaceSetLimit(NS, 0, 0),
     0xF0E3: NamespaceUsageRead(0, NS, 0),
     0xF034: KvTtl(NS, b"k"),
     0xF035: KvDeletePrefix(0, NS, b"k"),
@@ -212,7 +217,7 @@ BODIES: dict[int, Body] = {
     0xF011: QueueConfigure(NS, b"q"),
     0xF012: QueueSettle(NS, b"q", ()),
     0xF013: QueueSetRetries(NS, b"q", RetryBackoff()),
-    0xF014: QueueDlqRequeueAfter(NS, b"q"),
+    0xF014: QueueDlqRequeueDelayed(NS, b"q"),
     0xF038: QueueDelete(NS, b"q"),
     0xF039: GroupList(NS, b"s"),
     0x320: WorkerRegister(NS, b"w", 0, 1),
@@ -222,11 +227,11 @@ BODIES: dict[int, Body] = {
     0x325: WorkerDrain(NS, b"w"),
     0x300: action.ActionRegister(NS, b"f"),
     0x301: action.ActionInvoke(NS, b"f", b""),
-    0x302: action.ActionStatus(NS, TASK[3]),
+    0x302: action.ActionStatusRequest(NS, TASK[3]),
     0x303: action.ActionList(NS),
     0x304: action.ActionListRuns(NS, b"f"),
     0x305: action.ActionDelete(NS, b"f"),
-    0x306: action.ActionAwait(NS, b"w", (b"f",), 0),
+    0x306: action.ActionTaskPoll(NS, b"w", (b"f",), 0),
     0x307: action.ActionComplete(*TASK, b""),
     0x308: action.ActionFail(*TASK, b""),
     0x309: action.ActionTouch(*TASK),
@@ -235,26 +240,26 @@ BODIES: dict[int, Body] = {
     0xF041: run.FunctionList(NS, SLOT),
     0xF042: run.RunStart(NS, RUN, b"f", b""),
     0xF043: run.RunTaskPoll(NS, SLOT, (run.ServedFunction(b"f"),), b"w"),
-    0xF044: run.RunReport(NS, RUN, 0, 0, b"w", 4),
+    0xF044: run.RunTaskReport(NS, RUN, 0, 0, b"w", 4),
     0xF045: run.RunTouch(NS, SLOT, b"w", (run.Lease(RUN, 0),)),
-    0xF046: run.RunSend(NS, RUN, b"m", b""),
+    0xF046: run.RunSendSignal(NS, RUN, b"m", b""),
     0xF047: run.RunControl(NS, RUN, 0),
     0xF048: run.RunGet(NS, RUN),
     0xF049: run.RunAwait(NS, RUN),
     0xF04A: run.RunList(NS, SLOT, b"f"),
-    0xF04B: run.Commit(NS, SLOT, changes=(KvPut(NS, b"f", b"v"),)),
-    0xF04C: run.TxnCommitPosts(NS, 0, ()),
-    0xF070: engine.FunctionRule(NS, SLOT, b"f"),
+    0xF04B: run.KvCommitWithOutbox(NS, SLOT, changes=(KvPut(NS, b"f", b"v"),)),
+    0xF04C: run.TxnCommitWithOutbox(NS, 0, ()),
+    0xF070: engine.FunctionDefineWithRules(NS, SLOT, b"f"),
     0xF071: engine.EngineTaskPoll(NS, SLOT, b"w"),
-    0xF072: engine.RunNotes(NS, RUN),
-    0xF073: engine.EventPaths(NS, SLOT, (b"e",)),
-    0xF074: engine.EventListeners(NS, SLOT, ()),
+    0xF072: engine.RunHistoryRead(NS, RUN),
+    0xF073: engine.EventMatchPathsRequest(NS, SLOT, (b"e",)),
+    0xF074: engine.EventListenersRequest(NS, SLOT, ()),
     0xF075: engine.RunDeliverEvent(NS, RUN, None, b"", b""),
-    0xF076: engine.SystemRead(NS, SLOT, b""),
-    0xF077: engine.SystemCommit(NS, SLOT),
+    0xF076: engine.SystemKeysRead(NS, SLOT, b""),
+    0xF077: engine.SystemKeysCommit(NS, SLOT),
     0x003: Auth(b"key"),
-    0xF080: SecretSeal(NS, b"s", b"v"),
-    0xF081: SecretOpen(NS, b"s", b""),
+    0xF080: SecretEncrypt(NS, b"s", b"v"),
+    0xF081: SecretDecrypt(NS, b"s", b""),
 }
 WORKFLOWS = range(0x340, 0x34B)
 """These need an engine, which `test_workflows` plays."""
@@ -296,11 +301,11 @@ def test_operations_of_the_registry_are_served(cluster: SmallCluster, code: int)
     cluster.run(GroupJoin(NS, b"s", b"g", b"c"))
     for before in (0x320, 0xF040, 0xF042, 0xF043):  # A registered worker holds a run.
         cluster.run(BODIES[before])
-    if isinstance(body, TxnCommit | TxnRollback | run.TxnCommitPosts):
+    if isinstance(body, TxnCommit | TxnRollback | run.TxnCommitWithOutbox):
         begun = cluster.run(TxnBegin(NS, b"k"))
         assert isinstance(begun, TxnBegun)
         body = body._replace(txn=begun.txn)
-    if isinstance(body, SecretOpen):
+    if isinstance(body, SecretDecrypt):
         body = body._replace(sealed=cluster.run(BODIES[0xF080]).data)
     answer = cluster.run(body)
     assert type(answer) is op.result

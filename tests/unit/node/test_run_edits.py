@@ -8,12 +8,12 @@ from cluster.primitives.runs.layouts import DELIVER
 from cluster.primitives.table import REQUESTS, SINCE, level_of
 from flo.wire import run_terms as terms
 from flo.wire.messages import run as wire
-from flo.wire.messages.engine import FunctionRule, RunNotes, SystemCommit
+from flo.wire.messages.engine import FunctionDefineWithRules, RunHistoryRead, SystemKeysCommit
 from flo.wire.messages.engine_terms import EVENTS, KEPT_S
 from flo.wire.messages.run_edits import HEAD_BYTES_MAX, StepEdit, decode_edited, encode_edit
-from flo.wire.messages.run_rules import Rules
+from flo.wire.messages.run_rules import RunSchedulingRules
 from flo.wire.messages.stream import Retention, StreamCreate
-from flo.wire.run_terms import Next, Order, RunState, StepStatus
+from flo.wire.run_terms import NextRunAction, RunControlAction, RunState, StepStatus
 from flo.wire.status import Reason
 from tests.unit.node.export_kit import copy_of
 from tests.unit.node.run_kit import NS, done, receive
@@ -28,14 +28,14 @@ def waiting(runs, output=b"old"):
 
 
 def edit(runs, run, step, output):
-    return runs.order(run, Order.EDIT, step, encode_edit(HEAD, output))
+    return runs.order(run, RunControlAction.EDIT, step, encode_edit(HEAD, output))
 
 
 def notes_of(runs, run):
-    notes, page = [], runs.ask(RunNotes(NS, run, 0, 1000))
+    notes, page = [], runs.ask(RunHistoryRead(NS, run, 0, 1000))
     while page.more:
         notes += page.notes
-        page = runs.ask(RunNotes(NS, run, page.first + len(page.notes), 1000))
+        page = runs.ask(RunHistoryRead(NS, run, page.first + len(page.notes), 1000))
     return [*notes, *page.notes]
 
 
@@ -58,10 +58,12 @@ async def test_an_edit_keeps_the_whole_former_output(runs):
 def test_wrong_edits_change_nothing(runs):
     run, held = waiting(runs), runs.held()
     for data in (b"no line", b"x" * (HEAD_BYTES_MAX + 1) + b"\n"):
-        assert "must begin with a line" in runs.order(run, Order.EDIT, 0, data).message
+        assert "must begin with a line" in runs.order(run, RunControlAction.EDIT, 0, data).message
     assert edit(runs, run, 2, b"").reason == Reason.OUT_OF_RANGE
     assert edit(runs, held.run, 0, b"").reason == Reason.CONDITION_FAILED
-    assert runs.report(held, notes=(wire.Note(b"edited", b""),)).reason == Reason.MALFORMED
+    assert (
+        runs.report(held, notes=(wire.RunHistoryEntry(b"edited", b""),)).reason == Reason.MALFORMED
+    )
     runs.rule(b"w", engine=True)
     assert "workflow" in edit(runs, runs.start(b"w"), 0, b"").message
     assert not notes_of(runs, run)
@@ -84,8 +86,8 @@ async def test_later_notes_push_out_all_but_edits(runs):
     edit(runs, run, 0, b"new")
     (task,) = runs.take()
     for number in range(1, 12):
-        notes = (wire.Note(b"n%d" % number, b"x" * 2000),) * 100
-        runs.report(task, Next.GO_ON, number, notes=notes)
+        notes = (wire.RunHistoryEntry(b"n%d" % number, b"x" * 2000),) * 100
+        runs.report(task, NextRunAction.GO_ON, number, notes=notes)
     for each in (runs, await copy_of(runs)):
         edited, *others = notes_of(each, run)
         assert decode_edited(edited.detail).output == b"old"
@@ -98,10 +100,12 @@ async def test_later_notes_push_out_all_but_edits(runs):
 def test_only_an_ended_run_is_deleted(runs, keep_ms):
     runs.define(keep_ms=keep_ms)
     run = waiting(runs)
-    assert "cancel it first" in runs.order(run, Order.DELETE).message
-    runs.order(run, Order.CANCEL)
-    assert runs.order(run, Order.DELETE) == wire.RunControlResult(True, RunState.CANCELLED)
-    assert runs.order(run, Order.DELETE).reason == Reason.NOT_FOUND
+    assert "cancel it first" in runs.order(run, RunControlAction.DELETE).message
+    runs.order(run, RunControlAction.CANCEL)
+    assert runs.order(run, RunControlAction.DELETE) == wire.RunControlResult(
+        True, RunState.CANCELLED
+    )
+    assert runs.order(run, RunControlAction.DELETE).reason == Reason.NOT_FOUND
     runs.advance(10)
     assert runs.audit() == []
 
@@ -113,12 +117,20 @@ def level_needed(body):
 
 
 def test_what_is_new_needs_level_11_wherever_it_stands():
-    order, rule = wire.RunControl(NS, bytes(16), Order.PATCH), FunctionRule(NS, 0, b"f")
-    new = [order._replace(order=each) for each in (Order.EDIT, Order.DELETE)]
-    new += [rule._replace(rules=each) for each in (Rules(release_paused=True), Rules(sticky_ms=1))]
+    order, rule = (
+        wire.RunControl(NS, bytes(16), RunControlAction.PATCH),
+        FunctionDefineWithRules(NS, 0, b"f"),
+    )
+    new = [order._replace(order=each) for each in (RunControlAction.EDIT, RunControlAction.DELETE)]
+    new += [
+        rule._replace(rules=each)
+        for each in (RunSchedulingRules(release_paused=True), RunSchedulingRules(sticky_ms=1))
+    ]
     for body in (order, rule, *new):
-        report = wire.RunReport(NS, bytes(16), 1, 1, b"w", Next.CANCEL, posts=(body,))
-        needed = {level_needed(each) for each in (body, report, SystemCommit(NS, 0, posts=(body,)))}
+        report = wire.RunTaskReport(NS, bytes(16), 1, 1, b"w", NextRunAction.CANCEL, posts=(body,))
+        needed = {
+            level_needed(each) for each in (body, report, SystemKeysCommit(NS, 0, posts=(body,)))
+        }
         needed.add(level_of((DELIVER, 0, 0, 0, 0, (1,), to_posts((body,)))))
         assert (needed == {levels.HISTORY}) if body in new else (max(needed) == levels.ENGINE)
     kept = StreamCreate(NS, EVENTS, 1, Retention(max_age_s=KEPT_S))

@@ -11,10 +11,10 @@ from flo.wire import run_terms as terms
 from flo.wire.errors import ProtocolError
 from flo.wire.messages import run as wire
 from flo.wire.messages.action import ActionInvoke
-from flo.wire.messages.engine import SystemCommit
+from flo.wire.messages.engine import SystemKeysCommit
 from flo.wire.messages.run_ids import parse_id
 from flo.wire.routing import partition_of
-from flo.wire.run_terms import BLOCKED, OF_BLOCKED, Next, Order, RunState
+from flo.wire.run_terms import BLOCKED, OF_BLOCKED, NextRunAction, RunControlAction, RunState
 from tests.support.builds import interpreted_only
 from tests.unit.node import small_cluster
 from tests.unit.node.run_kit import NS, Runs, call
@@ -53,22 +53,22 @@ def directly(runs, start):
 
 
 def by_commit(runs, start):
-    runs.ask(wire.Commit(NS, 3, posts=(start,)))
+    runs.ask(wire.KvCommitWithOutbox(NS, 3, posts=(start,)))
 
 
 def by_transaction(runs, start):
     key = next(key for key in (b"%d" % n for n in count()) if partition_of(NS, key, 4) == 3)
     txn = runs.ask(TxnBegin(NS, key)).txn
     runs.ask(KvIncr(NS, key, txn=txn))
-    assert runs.ask(wire.TxnCommitPosts(NS, txn, (start,))).operations == 1
+    assert runs.ask(wire.TxnCommitWithOutbox(NS, txn, (start,))).operations == 1
 
 
 def by_engine(runs, start):
-    runs.ask(SystemCommit(NS, 1, posts=(start,)))
+    runs.ask(SystemKeysCommit(NS, 1, posts=(start,)))
 
 
 def by_report(runs, start):
-    runs.report(runs.held(b"parent"), Next.COMPLETE, posts=(start,))
+    runs.report(runs.held(b"parent"), NextRunAction.COMPLETE, posts=(start,))
 
 
 def as_child(runs, start):
@@ -118,9 +118,9 @@ def test_a_delayed_run_is_scheduled_for_the_end_of_its_delay(runs):
 
 def test_the_origin_outlasts_a_continuation_and_a_retry(runs):
     run = runs.start(**ORIGIN)
-    runs.report(runs.take()[0], Next.CONTINUE, output=b"next")
-    runs.report(runs.take()[0], Next.FAIL)
-    runs.order(run, Order.RETRY)
+    runs.report(runs.take()[0], NextRunAction.CONTINUE, output=b"next")
+    runs.report(runs.take()[0], NextRunAction.FAIL)
+    runs.order(run, RunControlAction.RETRY)
     [task] = runs.take()
     assert (task.input, task.key, task.headers, task.scheduled_ms) == (b"next", *KEPT)
 
@@ -172,17 +172,17 @@ def test_a_listing_filters_by_labels_and_time(runs):
     assert pages(runs, labels=(b"a=1",)) == [[ids[1], ids[0]]]
     assert pages(runs, labels=(b"b=2", b"a=1")) == [[ids[1]]]
     assert pages(runs, since_ms=second, until_ms=fourth, limit=1) == [[ids[2]], [ids[1]], []]
-    runs.order(ids[2], Order.CANCEL)
+    runs.order(ids[2], RunControlAction.CANCEL)
     assert pages(runs, labels=(b"b=2",), states=1 << RunState.READY) == [[ids[1]]]
 
 
 def test_a_detailed_listing_has_keys_and_short_errors(runs):
     runs.start(idempotency_key=b"failed")
-    runs.report(runs.take()[0], Next.FAIL, output=b"a" + "ä".encode() * 1000)
+    runs.report(runs.take()[0], NextRunAction.FAIL, output=b"a" + "ä".encode() * 1000)
     runs.start(idempotency_key=b"completed")
-    runs.report(runs.take()[0], Next.COMPLETE, output=b"result")
+    runs.report(runs.take()[0], NextRunAction.COMPLETE, output=b"result")
     runs.start()
-    runs.report(runs.take()[0], Next.RELEASE, outcome=BLOCKED, output=b"why", amount=9000)
+    runs.report(runs.take()[0], NextRunAction.RELEASE, outcome=BLOCKED, output=b"why", amount=9000)
     body = wire.RunList(NS, 1, b"f", detailed=True)
     assert [(each.key, each.error, each.blocked) for each in runs.ask(body).runs] == [
         (b"", b"", b"why"),
@@ -203,7 +203,7 @@ def test_a_page_reads_a_bounded_number_of_bytes(runs):
 def test_a_page_reads_a_bounded_number_of_runs(runs):
     oldest = runs.start(labels=(b"a=1",))
     for _ in range(listing._LOOKED_AT_MAX // 1000):
-        runs.ask(wire.Commit(NS, 1, posts=tuple(runs.starting() for _ in range(1000))))
+        runs.ask(wire.KvCommitWithOutbox(NS, 1, posts=tuple(runs.starting() for _ in range(1000))))
     assert pages(runs, labels=(b"a=1",)) == [[], [oldest]]
 
 
@@ -218,8 +218,8 @@ def test_a_deferred_leave_spares_the_call_of_the_next_round(monkeypatch, level, 
     child = runs.starting()
     calling = {"steps": (call(child.run),), "posts": (child,)}
     first = runs.held(b"parent")
-    runs.report(first, Next.GO_ON, **calling)
-    runs.report(first, Next.CONTINUE, 2)
+    runs.report(first, NextRunAction.GO_ON, **calling)
+    runs.report(first, NextRunAction.CONTINUE, 2)
     runs.report(runs.take(b"parent")[0], **calling)
     assert runs.partition(1).look(posts.read_count) == 1
     runs.cluster.nodes[2].outbox_relay.look_at(1)

@@ -8,7 +8,7 @@ from cluster import levels
 from cluster.primitives.table import REQUESTS, level_of
 from flo.wire.messages import run as wire
 from flo.wire.messages.run_sagas import COMPENSATES, ROLLBACK, ROLLED_BACK
-from flo.wire.run_terms import Next, Order, RunState, StepStatus
+from flo.wire.run_terms import NextRunAction, RunControlAction, RunState, StepStatus
 from tests.unit.node import small_cluster
 from tests.unit.node.export_kit import copy_of
 from tests.unit.node.run_kit import NS, Runs, call, done, receive
@@ -28,7 +28,7 @@ def roll_back(runs):
     (task,) = runs.take()
     assert task.steps[-1].id == ROLLBACK
     error = task.steps[-1].output
-    return runs.report(task, Next.FAIL, output=error, steps=(done(ROLLED_BACK),)).state
+    return runs.report(task, NextRunAction.FAIL, output=error, steps=(done(ROLLED_BACK),)).state
 
 
 def lose_lease(runs):
@@ -38,7 +38,7 @@ def lose_lease(runs):
 
 def define(runs, about, **settings):
     body = wire.FunctionDefine(
-        NS, 1, b"f", 0, wire.Settings(**settings), json.dumps(about).encode()
+        NS, 1, b"f", 0, wire.FunctionRunSettings(**settings), json.dumps(about).encode()
     )
     runs.ask(body)
 
@@ -49,8 +49,8 @@ async def test_a_cancelled_saga_ends_after_its_rollback(runs, is_paused):
     runs.rule(concurrency=1, release_paused=True)
     run = saga(runs)
     if is_paused:
-        runs.order(run, Order.PAUSE)
-    assert runs.order(run, Order.CANCEL, None, b"why") == wire.RunControlResult(
+        runs.order(run, RunControlAction.PAUSE)
+    assert runs.order(run, RunControlAction.CANCEL, None, b"why") == wire.RunControlResult(
         True, RunState.READY
     )
     for each in (await copy_of(runs), runs):
@@ -64,18 +64,20 @@ def test_a_second_cancel_ends_the_rollback_and_a_retry_can_be_cancelled_again(ru
     runs.define()
     run = saga(runs)
     for _ in range(2):
-        assert runs.order(run, Order.CANCEL).state == RunState.READY
-        assert runs.order(run, Order.CANCEL).state == RunState.CANCELLED
-        runs.order(run, Order.RETRY)
+        assert runs.order(run, RunControlAction.CANCEL).state == RunState.READY
+        assert runs.order(run, RunControlAction.CANCEL).state == RunState.CANCELLED
+        runs.order(run, RunControlAction.RETRY)
 
 
-@pytest.mark.parametrize("end", [Next.COMPLETE, Next.WAIT, Next.CONTINUE, "lost", "released"])
+@pytest.mark.parametrize(
+    "end", [NextRunAction.COMPLETE, NextRunAction.WAIT, NextRunAction.CONTINUE, "lost", "released"]
+)
 def test_a_task_that_is_cancelled_keeps_its_steps(runs, end):
     runs.define()
     task = runs.held()
-    runs.report(task, Next.GO_ON, memo=COMPENSATES)
-    assert runs.order(task.run, Order.CANCEL).state == RunState.HELD
-    told = runs.report(task, Next.GO_ON, 2, steps=(done(b"book"),), memo=b"")
+    runs.report(task, NextRunAction.GO_ON, memo=COMPENSATES)
+    assert runs.order(task.run, RunControlAction.CANCEL).state == RunState.HELD
+    told = runs.report(task, NextRunAction.GO_ON, 2, steps=(done(b"book"),), memo=b"")
     assert (told.state, runs.state(task.run)) == (RunState.CANCELLED, RunState.HELD)
     if end == "lost":
         lose_lease(runs)
@@ -90,9 +92,12 @@ def test_a_task_that_is_cancelled_keeps_its_steps(runs, end):
 def test_a_cancel_during_the_last_undo_begins_no_second_rollback(runs):
     runs.define()
     task = runs.held()
-    runs.report(task, Next.GO_ON, steps=(done(ROLLBACK),), memo=COMPENSATES)
-    runs.order(task.run, Order.CANCEL)
-    assert runs.report(task, Next.FAIL, 2, steps=(done(ROLLED_BACK),)).state == RunState.CANCELLED
+    runs.report(task, NextRunAction.GO_ON, steps=(done(ROLLBACK),), memo=COMPENSATES)
+    runs.order(task.run, RunControlAction.CANCEL)
+    assert (
+        runs.report(task, NextRunAction.FAIL, 2, steps=(done(ROLLED_BACK),)).state
+        == RunState.CANCELLED
+    )
 
 
 def test_the_deadline_does_not_cut_the_rollback(runs):
@@ -107,7 +112,7 @@ def test_the_deadline_does_not_cut_the_rollback(runs):
 def test_the_last_lost_lease_begins_a_rollback_that_has_attempts_of_its_own(runs):
     runs.define(attempts=1)
     task = runs.held()
-    runs.report(task, Next.GO_ON, memo=COMPENSATES)
+    runs.report(task, NextRunAction.GO_ON, memo=COMPENSATES)
     lose_lease(runs)
     assert runs.take()[0].steps[-1].id == ROLLBACK
     lose_lease(runs)
@@ -119,8 +124,8 @@ def test_a_caller_that_leaves_does_not_end_a_rollback(runs):
     parent, child = runs.held(), runs.starting()
     runs.report(parent, steps=(call(child.run),), posts=(child,))
     runs.report(runs.take()[0], steps=(receive(b"paid"),), memo=COMPENSATES)
-    runs.order(child.run, Order.CANCEL)
-    runs.order(parent.run, Order.CANCEL)
+    runs.order(child.run, RunControlAction.CANCEL)
+    runs.order(parent.run, RunControlAction.CANCEL)
     assert roll_back(runs) == RunState.CANCELLED
 
 
@@ -128,12 +133,12 @@ def test_below_level_15_memo_and_about_have_no_effect(monkeypatch):
     monkeypatch.setattr(small_cluster, "NEWEST", levels.DEPLOYS - 1)
     runs = Runs()
     define(runs, {"keep_failed_ms": 60_000}, keep_ms=1000)
-    assert runs.order(saga(runs), Order.CANCEL).state == RunState.CANCELLED
-    runs.report(runs.held(), Next.FAIL)
+    assert runs.order(saga(runs), RunControlAction.CANCEL).state == RunState.CANCELLED
+    runs.report(runs.held(), NextRunAction.FAIL)
     runs.advance(2)
     assert not runs.audit()
-    report = wire.RunReport(NS, bytes(16), 1, 1, b"w", Next.CONTINUE)
-    operation = REQUESTS[wire.RunReport]
+    report = wire.RunTaskReport(NS, bytes(16), 1, 1, b"w", NextRunAction.CONTINUE)
+    operation = REQUESTS[wire.RunTaskReport]
     assert level_of((operation.code, 0, 0, 0, *operation.arguments(report))) == levels.DEPLOYS
 
 
@@ -142,7 +147,12 @@ def test_below_level_15_memo_and_about_have_no_effect(monkeypatch):
 )
 def test_failed_runs_are_kept_longer(runs, given, kept):
     define(runs, {"keep_failed_ms": given}, keep_ms=1000)
-    for end in (Next.COMPLETE, Next.FAIL, Next.CANCEL, Next.TIME_OUT):
+    for end in (
+        NextRunAction.COMPLETE,
+        NextRunAction.FAIL,
+        NextRunAction.CANCEL,
+        NextRunAction.TIME_OUT,
+    ):
         runs.report(runs.held(), end)
     runs.advance(2)
     assert sorted(run.state for run in runs.audit()) == kept
@@ -158,7 +168,7 @@ def test_a_run_that_kills_its_workers_does_not_use_all_attempts(runs):
         if is_lost:
             lose_lease(runs)
         else:
-            runs.report(task, Next.AGAIN, amount=0)
+            runs.report(task, NextRunAction.AGAIN, amount=0)
     assert runs.state(run) == RunState.TIMED_OUT
 
 
@@ -167,16 +177,18 @@ async def test_a_run_continues_with_its_callers_and_messages_and_without_its_ste
     parent, child, grandchild = runs.held(), runs.starting(), runs.starting(delay_ms=10_000)
     runs.report(parent, steps=(call(child.run),), posts=(child,))
     (task,) = runs.take()
-    runs.report(task, Next.GO_ON, steps=(done(b"a"), call(grandchild.run)), posts=(grandchild,))
+    runs.report(
+        task, NextRunAction.GO_ON, steps=(done(b"a"), call(grandchild.run)), posts=(grandchild,)
+    )
     runs.send(task.run, b"m", b"unread")
     for _ in range(2):  # A repeated report does nothing.
-        assert runs.report(task, Next.CONTINUE, 2, output=b"next").state == RunState.READY
+        assert runs.report(task, NextRunAction.CONTINUE, 2, output=b"next").state == RunState.READY
     assert runs.state(grandchild.run) == RunState.CANCELLED
     for each in (await copy_of(runs), runs):
         (again,) = each.take()
         assert (again.run, again.input, again.steps, again.attempt) == (task.run, b"next", (), 1)
         assert again.created_ms > task.created_ms
-        each.report(again, Next.COMPLETE, steps=(receive(b"m"),), output=b"end")
+        each.report(again, NextRunAction.COMPLETE, steps=(receive(b"m"),), output=b"end")
         assert each.get(task.run).steps[0].output == b"unread"
         assert each.get(parent.run).steps[0].output == b"end"
         each.audit()
@@ -186,6 +198,6 @@ def test_a_run_that_continues_moves_to_the_lane_of_its_new_input(runs):
     runs.rule(key=b"k", concurrency=1)
     first, _, queued = [runs.start(data=b'{"k": %d}' % key) for key in (1, 2, 1)]
     task, _ = runs.take(limit=2)
-    runs.report(task, Next.CONTINUE, output=b'{"k": 2}')
+    runs.report(task, NextRunAction.CONTINUE, output=b'{"k": 2}')
     assert (runs.state(first), runs.state(queued)) == (RunState.DELAYED, RunState.READY)
     runs.audit()

@@ -5,12 +5,12 @@ import pytest
 from cluster.primitives.runs import posts
 from flo.functions._store.event_records import decode_event
 from flo.wire.messages import run as wire
-from flo.wire.messages.engine import SystemChange, SystemCommit
+from flo.wire.messages.engine import SystemKeyChange, SystemKeysCommit
 from flo.wire.messages.engine_terms import ANNOUNCE, DEPLOY, SCHEDULE, TOPICS
 from flo.wire.messages.run_ids import format_id
 from flo.wire.messages.stream import StreamRead
 from flo.wire.routing import partition_of
-from flo.wire.run_terms import Next, Order, StepKind, StepStatus
+from flo.wire.run_terms import NextRunAction, RunControlAction, StepKind, StepStatus
 from flo.wire.status import Refusal
 from tests.support.builds import interpreted_only
 from tests.unit.node.export_kit import exported, restore
@@ -22,7 +22,9 @@ ELSEWHERE = (HERE + 1) % 4
 
 def listen(runs, ttl_ms=60_000, namespace=NS):
     for slot in range(4):
-        runs.ask(SystemCommit(namespace, slot, writes=(SystemChange(ANNOUNCE, b"", ttl_ms),)))
+        runs.ask(
+            SystemKeysCommit(namespace, slot, writes=(SystemKeyChange(ANNOUNCE, b"", ttl_ms),))
+        )
 
 
 def heard(runs):
@@ -43,10 +45,14 @@ def test_the_life_of_a_run_is_told_in_order(runs, slot):
     task = runs.held(slot=slot)
     failed = wire.NewStep(b"b", b"b", StepKind.STEP, StepStatus.FAILED, b"oh")
     runs.report(task, steps=(done(b"a.b *\xff>", b"[1]"), failed, receive(b"m", 1000)))
-    runs.order(task.run, Order.PAUSE), runs.advance(2), runs.order(task.run, Order.RESUME)
-    runs.report(runs.take(slot=slot)[0], Next.FAIL, output=b"bad \xff")
-    runs.order(task.run, Order.RETRY), runs.order(task.run, Order.CANCEL)
-    runs.order(task.run, Order.DELETE)
+    (
+        runs.order(task.run, RunControlAction.PAUSE),
+        runs.advance(2),
+        runs.order(task.run, RunControlAction.RESUME),
+    )
+    runs.report(runs.take(slot=slot)[0], NextRunAction.FAIL, output=b"bad \xff")
+    runs.order(task.run, RunControlAction.RETRY), runs.order(task.run, RunControlAction.CANCEL)
+    runs.order(task.run, RunControlAction.DELETE)
     told = heard(runs)
     assert [(what, data["status"]) for what, data in told] == [
         ("created", "waiting"),
@@ -73,7 +79,7 @@ def test_no_output_breaks_its_record(runs):
     omitted = [b"\xff", b"text", b'1,"id":2', b"NaN", b"1e999", b'"\\ud800"', b"9" * 5000]
     omitted += [b"[" * 200 + b"]" * 200, b'"%b"' % (b"x" * 20_000), b"\xef\xbb\xbf1"]
     for output in (*omitted, b"", b'{"a":\n"\\ud83d\\ude00"}'):
-        runs.report(runs.held(), Next.COMPLETE, output=output)
+        runs.report(runs.held(), NextRunAction.COMPLETE, output=output)
     ends = [data for what, data in heard(runs) if what == "completed"]
     assert [(each["output"], each.get("outputOmitted")) for each in ends] == [
         *[(None, True)] * len(omitted),

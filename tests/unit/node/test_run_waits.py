@@ -4,7 +4,7 @@ import pytest
 
 from cluster.primitives.runs import posts
 from flo.wire.messages import run as wire
-from flo.wire.run_terms import Next, Order, RunState, StepStatus
+from flo.wire.run_terms import NextRunAction, RunControlAction, RunState, StepStatus
 from tests.unit.node.run_kit import NS, call, receive, sleep
 
 
@@ -20,7 +20,7 @@ def test_a_wait_ends_once_and_a_late_message_goes_to_the_next(runs):
 
 def test_what_ends_during_a_task_wakes_the_run(runs):
     task = runs.held()
-    runs.report(task, Next.GO_ON, steps=(receive(b"m"), sleep(9000)))
+    runs.report(task, NextRunAction.GO_ON, steps=(receive(b"m"), sleep(9000)))
     runs.send(task.run, b"m", b"")
     assert runs.report(task, number=2) == (RunState.READY,)
     assert runs.report(runs.take()[0]) == (RunState.WAITING,)
@@ -37,11 +37,11 @@ def test_abandoned_waits_hand_their_messages_on_in_order(runs):
 
 def test_a_message_too_many_is_refused_or_ends_the_run(runs):
     sender, run = runs.held(), runs.start()
-    message = wire.RunSend(NS, run, b"m", b"")
-    runs.report(sender, Next.GO_ON, posts=(message,) * 1000)
+    message = wire.RunSendSignal(NS, run, b"m", b"")
+    runs.report(sender, NextRunAction.GO_ON, posts=(message,) * 1000)
     assert "1001 unread messages" in runs.ask(message).message
     assert runs.state(run) == RunState.READY
-    runs.report(sender, Next.GO_ON, 2, posts=(message,))
+    runs.report(sender, NextRunAction.GO_ON, 2, posts=(message,))
     assert runs.state(run) == RunState.FAILED
 
 
@@ -52,18 +52,18 @@ def test_pooled_calls_wake_their_parent_together(runs, slot):
     runs.report(parent, amount=2, steps=steps, posts=starts)
     first, second, third = runs.take(slot=slot, limit=3)
     assert (first.parent, first.parent_function) == (parent.run, b"f")
-    runs.report(second, Next.COMPLETE, output=b"2")
+    runs.report(second, NextRunAction.COMPLETE, output=b"2")
     assert runs.take() == ()
-    runs.report(first, Next.COMPLETE, output=b"1")
+    runs.report(first, NextRunAction.COMPLETE, output=b"1")
     (parent,) = runs.take()
     assert [(step.output, step.order) for step in parent.steps] == [(b"1", 2), (b"2", 1), (b"", 0)]
-    runs.report(parent, Next.COMPLETE)
+    runs.report(parent, NextRunAction.COMPLETE)
     assert runs.state(third.run) == RunState.CANCELLED
 
 
 def test_a_caller_always_hears(runs):
     ended, parent = runs.held(slot=2), runs.held()
-    runs.report(ended, Next.FAIL, output=b"boom")
+    runs.report(ended, NextRunAction.FAIL, output=b"boom")
     undefined = runs.starting(b"nothing", 2)
     children = (ended.run, undefined.run, runs.starting().run, parent.run)
     runs.report(parent, steps=tuple(map(call, children)), posts=(undefined,))
@@ -81,7 +81,7 @@ def test_a_shared_child_ends_with_its_last_caller_unless_a_client_started_it(run
         runs.ask(child)
     for parent in parents:
         assert runs.state(child.run) == RunState.READY
-        runs.order(parent.run, Order.CANCEL)
+        runs.order(parent.run, RunControlAction.CANCEL)
     assert runs.state(child.run) == (RunState.READY if is_wanted else RunState.CANCELLED)
 
 
@@ -92,7 +92,7 @@ def test_a_chain_of_cancellations_is_spread_over_entries(runs, monkeypatch):
         child = runs.starting()
         runs.report(runs.take()[0], steps=(call(child.run),), posts=(child,))
     before = runs.partition(1).replica.applied_index
-    runs.order(root, Order.CANCEL)
+    runs.order(root, RunControlAction.CANCEL)
     assert {run.state for run in runs.audit()} == {RunState.CANCELLED}
     assert runs.partition(1).replica.applied_index > before + 5
 
@@ -109,7 +109,7 @@ def test_runs_with_many_waits_end_over_several_entries(runs, monkeypatch, by_dea
     if by_deadline:
         runs.advance(1)
     else:
-        runs.order(parent.run, Order.CANCEL)
+        runs.order(parent.run, RunControlAction.CANCEL)
     assert all(run.has_ended for run in runs.audit())
     assert runs.partition(1).replica.applied_index >= before + 6
 
@@ -119,7 +119,7 @@ def test_a_large_result_reaches_many_callers_over_several_entries(runs):
     for parent in [runs.held() for _ in range(10)]:
         runs.report(parent, steps=(call(child.run),))
     before = runs.partition(1).replica.applied_index
-    runs.report(child, Next.COMPLETE, output=bytes(1 << 20))
+    runs.report(child, NextRunAction.COMPLETE, output=bytes(1 << 20))
     assert runs.partition(1).replica.applied_index == before + 3
     assert sum(run.state == RunState.READY for run in runs.audit()) == 10
     assert len(runs.take(limit=10)) == 1

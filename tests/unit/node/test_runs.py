@@ -3,9 +3,16 @@
 import pytest
 
 from flo.wire.messages import run as wire
-from flo.wire.messages.engine import SystemCommit
+from flo.wire.messages.engine import SystemKeysCommit
 from flo.wire.messages.engine_terms import AFTER_MARK, mark
-from flo.wire.run_terms import CrashedRunFilter, Define, Next, Order, RunState, StepStatus
+from flo.wire.run_terms import (
+    CrashedRunFilter,
+    FunctionDefineMode,
+    NextRunAction,
+    RunControlAction,
+    RunState,
+    StepStatus,
+)
 from flo.wire.status import Reason
 from tests.unit.node.run_kit import NS, call, done, sleep
 
@@ -15,7 +22,7 @@ def test_a_job_is_taken_completed_and_removed(runs):
     waiting = runs.cluster.start(wire.RunAwait(NS, task.run, 5000))
     assert runs.take() == ()
     assert (task.input, task.attempt, waiting.given) == (b"in", 1, [])
-    runs.report(task, Next.COMPLETE, output=b"out")
+    runs.report(task, NextRunAction.COMPLETE, output=b"out")
     assert waiting.answer == (RunState.COMPLETED, b"out", b"success")
     assert runs.ask(wire.RunStart(NS, task.run, b"f", b"")).existed
     assert runs.ask(wire.RunAwait(b"other", task.run)).reason == Reason.NOT_FOUND
@@ -37,7 +44,7 @@ def test_runs_go_by_priority_and_age_to_workers_with_their_labels_and_version(ru
 def test_a_function_has_256_sets_of_labels(runs):
     started = [runs.start(labels=(b"n=%d" % number,)) for number in range(256)]
     assert "256 different sets" in runs.ask(runs.starting()).message
-    runs.order(started[0], Order.CANCEL)
+    runs.order(started[0], RunControlAction.CANCEL)
     runs.start()
 
 
@@ -61,11 +68,11 @@ def test_the_start_of_an_event_shares_its_entry_with_a_waiting_take(runs):
     runs.held()  # This opens the session.
     waiting = runs.cluster.start(runs.taking(wait_ms=5000))
     start = runs.starting(labels=(mark(AFTER_MARK, "0"),))
-    refused = SystemCommit(NS, 1, (wire.ExpectedVersion(b"cursor", 7),), posts=(start,))
+    refused = SystemKeysCommit(NS, 1, (wire.ExpectedVersion(b"cursor", 7),), posts=(start,))
     assert runs.ask(refused).reason == Reason.CAS_MISMATCH
     assert not waiting.given
     index = runs.partition(1).replica.applied_index
-    runs.ask(SystemCommit(NS, 1, posts=(start,)))
+    runs.ask(SystemKeysCommit(NS, 1, posts=(start,)))
     assert waiting.answer.tasks[0].run == start.run
     assert runs.partition(1).replica.applied_index == index + 1
 
@@ -82,7 +89,7 @@ def test_a_lease_ends_in_two_steps(runs):
     runs.advance(0.5)
     assert runs.take()[0].failures == 1
     assert runs.ask(touch).reasons == (Reason.STALE_REPORT,)
-    assert runs.report(task, Next.COMPLETE).reason == Reason.STALE_REPORT
+    assert runs.report(task, NextRunAction.COMPLETE).reason == Reason.STALE_REPORT
 
 
 @pytest.mark.parametrize(("trusted", "suspected"), [(1, 1), (2, 1), (2, 3)])
@@ -104,7 +111,7 @@ def test_a_suspect_can_be_blocked(runs):
     runs.advance(30)
     runs.advance(30)
     [task] = runs.take(suspects=CrashedRunFilter.ONLY)
-    runs.report(task, Next.RELEASE, outcome=b"blocked", output=b"why", amount=1000)
+    runs.report(task, NextRunAction.RELEASE, outcome=b"blocked", output=b"why", amount=1000)
     assert runs.get(task.run).summary.blocked == b"why"
     runs.advance(2)
     assert runs.take(suspects=CrashedRunFilter.NONE)
@@ -126,14 +133,14 @@ def test_failures_are_counted_since_the_last_new_step(runs, counts_all, tasks):
     run = runs.start()
     for number in range(tasks):
         steps = (done(b"a"),) if number == 1 else ()
-        runs.report(runs.take()[0], Next.AGAIN, output=b"boom", steps=steps)
+        runs.report(runs.take()[0], NextRunAction.AGAIN, output=b"boom", steps=steps)
         assert runs.take() == ()
         runs.advance(2)
     assert (runs.state(run), runs.get(run).error) == (RunState.FAILED, b"boom")
 
 
 def test_without_numbers_the_holder_may_repeat_its_result(runs):
-    report = wire.RunReport(NS, runs.held().run, 0, 0, b"w", Next.COMPLETE, b"out")
+    report = wire.RunTaskReport(NS, runs.held().run, 0, 0, b"w", NextRunAction.COMPLETE, b"out")
     assert runs.ask(report._replace(worker=b"other")).reason == Reason.STALE_REPORT
     assert runs.ask(report) == runs.ask(report) == (RunState.COMPLETED,)
     assert runs.ask(report._replace(output=b"else")).reason == Reason.STALE_REPORT
@@ -141,30 +148,32 @@ def test_without_numbers_the_holder_may_repeat_its_result(runs):
 
 def test_a_pause_ends_the_task_with_its_next_report(runs):
     task = runs.held()
-    assert runs.order(task.run, Order.PAUSE) == (True, RunState.HELD)
-    assert runs.order(task.run, Order.PATCH, 0).reason == Reason.CONDITION_FAILED
-    assert runs.report(task, Next.GO_ON, steps=(done(b"a"),), memo=b"m") == (RunState.READY,)
+    assert runs.order(task.run, RunControlAction.PAUSE) == (True, RunState.HELD)
+    assert runs.order(task.run, RunControlAction.PATCH, 0).reason == Reason.CONDITION_FAILED
+    assert runs.report(task, NextRunAction.GO_ON, steps=(done(b"a"),), memo=b"m") == (
+        RunState.READY,
+    )
     assert runs.take() == ()
-    runs.order(task.run, Order.PATCH, 0, b"patched")
-    runs.order(task.run, Order.RESUME)
+    runs.order(task.run, RunControlAction.PATCH, 0, b"patched")
+    runs.order(task.run, RunControlAction.RESUME)
     (task,) = runs.take()
     assert (task.steps[0].output, task.memo) == (b"patched", b"m")
 
 
 def test_a_retry_keeps_the_steps_that_succeeded(runs):
     task = runs.held()
-    assert "cancel it first" in runs.order(task.run, Order.RETRY).message
+    assert "cancel it first" in runs.order(task.run, RunControlAction.RETRY).message
     failed = done(b"b")._replace(status=StepStatus.FAILED)
-    runs.report(task, Next.FAIL, steps=(done(b"a"), failed, sleep(9)))
-    runs.order(task.run, Order.RETRY)
+    runs.report(task, NextRunAction.FAIL, steps=(done(b"a"), failed, sleep(9)))
+    runs.order(task.run, RunControlAction.RETRY)
     (task,) = runs.take()
     assert [step.status for step in task.steps] == [StepStatus.DONE, *[StepStatus.DROPPED] * 2]
 
 
 def test_a_retry_keeps_a_failure_after_which_the_run_went_on(runs):
     task, caught = runs.held(), done(b"pay")._replace(status=StepStatus.FAILED)
-    runs.report(task, Next.FAIL, steps=(caught, done(b"mark")))
-    runs.order(task.run, Order.RETRY)
+    runs.report(task, NextRunAction.FAIL, steps=(caught, done(b"mark")))
+    runs.order(task.run, RunControlAction.RETRY)
     assert [step.status for step in runs.take()[0].steps] == [StepStatus.FAILED, StepStatus.DONE]
 
 
@@ -172,27 +181,29 @@ def test_a_retry_keeps_a_failed_call_that_was_caught_in_the_same_millisecond(run
     parent, child = runs.held(), runs.held()
     runs.report(parent, steps=(call(child.run),))
     runs.advance(1)
-    runs.report(child, Next.FAIL)
-    runs.report(runs.take()[0], Next.FAIL, steps=(done(b"fallback"),))
-    runs.order(parent.run, Order.RETRY)
+    runs.report(child, NextRunAction.FAIL)
+    runs.report(runs.take()[0], NextRunAction.FAIL, steps=(done(b"fallback"),))
+    runs.order(parent.run, RunControlAction.RETRY)
     assert [step.status for step in runs.take()[0].steps] == [StepStatus.FAILED, StepStatus.DONE]
 
 
 def test_a_retry_repeats_only_the_failed_one_of_parallel_calls(runs):
     parent, starts = runs.held(), (runs.starting(slot=2), runs.starting(slot=2))
     runs.report(parent, steps=tuple(call(each.run) for each in starts), posts=starts)
-    for child, what in zip(runs.take(slot=2, limit=2), (Next.FAIL, Next.COMPLETE), strict=True):
+    for child, what in zip(
+        runs.take(slot=2, limit=2), (NextRunAction.FAIL, NextRunAction.COMPLETE), strict=True
+    ):
         runs.advance(1)
         runs.report(child, what)
-    runs.report(runs.take()[0], Next.FAIL)
-    runs.order(parent.run, Order.RETRY)
+    runs.report(runs.take()[0], NextRunAction.FAIL)
+    runs.order(parent.run, RunControlAction.RETRY)
     assert [step.status for step in runs.take()[0].steps] == [StepStatus.DROPPED, StepStatus.DONE]
 
 
 def test_the_waits_of_failing_tasks_are_no_progress(runs):
     run = runs.start()
     for _ in range(3):
-        runs.report(runs.take()[0], Next.AGAIN, amount=0, steps=(sleep(None),))
+        runs.report(runs.take()[0], NextRunAction.AGAIN, amount=0, steps=(sleep(None),))
     assert runs.state(run) == RunState.FAILED
 
 
@@ -207,16 +218,16 @@ def test_a_start_wakes_one_of_many_different_workers(runs):
 
 def test_a_deleted_function_goes_with_its_last_run(runs):
     runs.start()
-    runs.ask(wire.FunctionDefine(NS, 1, b"f", Define.DELETE))
+    runs.ask(wire.FunctionDefine(NS, 1, b"f", FunctionDefineMode.DELETE))
     assert "'f' is not defined" in runs.ask(runs.starting()).message
-    runs.report(runs.take()[0], Next.COMPLETE, steps=(done(b"a"),))
+    runs.report(runs.take()[0], NextRunAction.COMPLETE, steps=(done(b"a"),))
     runs.advance(86_400)
     assert runs.ask(wire.FunctionList(NS, 1)).functions == ()
 
 
 def test_listings_come_in_pages_newest_first(runs):
     started = [runs.start() for _ in range(4)]
-    runs.order(started.pop(1), Order.CANCEL)
+    runs.order(started.pop(1), RunControlAction.CANCEL)
     listing = wire.RunList(NS, 1, b"f", 1 << RunState.READY, limit=2)
     first = runs.ask(listing)
     last = runs.ask(listing._replace(cursor=first.cursor))
@@ -235,7 +246,7 @@ def test_listings_come_in_pages_newest_first(runs):
 def test_a_report_over_a_limit_ends_the_run(runs, steps, reports, words):
     task = runs.held()
     for number in range(1, reports):
-        assert runs.report(task, Next.GO_ON, number, steps=steps) == (RunState.HELD,)
-    assert words in runs.report(task, Next.GO_ON, reports, steps=steps).message
+        assert runs.report(task, NextRunAction.GO_ON, number, steps=steps) == (RunState.HELD,)
+    assert words in runs.report(task, NextRunAction.GO_ON, reports, steps=steps).message
     assert runs.state(task.run) == RunState.FAILED
     assert words.encode() in runs.get(task.run).error

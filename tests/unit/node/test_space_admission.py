@@ -9,7 +9,7 @@ from cluster.primitives.growth import DATA, NONE, WORK
 from cluster.primitives.kv.layouts import INCR
 from cluster.state.commands import OPEN_SESSION
 from cluster.storage.wal_config import WalConfig
-from cluster.upkeep.watermarks import Watermarks, fitted
+from cluster.upkeep.watermarks import DiskSpaceWatermarks, fitted
 from flo.wire.status import Reason
 from tests.unit.node.resp_kit import Connection
 from tests.unit.node.small_cluster import SmallCluster
@@ -226,5 +226,5 @@ def test_a_majority_with_space_admits_everything(space, full, linked, expected):
 )
 def test_watermarks_fit_small_volumes_and_shared_disks(volume, free, data, expected):
     segment = fitted(WalConfig(), volume).segment_bytes
-    marks = Watermarks(free, data, 2 * segment, segment, 256 * MIB)
+    marks = DiskSpaceWatermarks(free, data, 2 * segment, segment, 256 * MIB)
     assert marks.pressure(was_full=False) == expected

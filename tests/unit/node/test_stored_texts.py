@@ -7,7 +7,7 @@ from cluster.levels import encode_level
 from cluster.primitives import stored_texts
 from cluster.state.commands import QUEUE_FULL
 from flo.wire.messages.run_ids import format_id
-from flo.wire.run_terms import Order
+from flo.wire.run_terms import RunControlAction
 from tests.unit.node import small_cluster
 from tests.unit.node.run_kit import Runs, call
 
@@ -50,7 +50,7 @@ def test_the_child_of_a_cancelled_run(runs, text):
     runs.define()
     parent, child = runs.held(), runs.starting()
     runs.report(parent, steps=(call(child.run),), posts=(child,))
-    runs.order(parent.run, Order.CANCEL)
+    runs.order(parent.run, RunControlAction.CANCEL)
     runs.advance(1)
     assert runs.get(child.run).error == text
 

@@ -4,7 +4,7 @@ from itertools import pairwise
 
 import pytest
 
-from cluster.partition.storing import STORE_EVERY_S, StoreScheduler
+from cluster.partition.storing import STORE_EVERY_S, StateFlushScheduler
 from cluster.state.errors import CorruptState
 from flo.wire.messages.core import KvPut
 from tests.unit.node.kit import ManualClock
@@ -33,7 +33,7 @@ class Many:
     def __init__(self, count: int, *, takes_s: float = 0.0) -> None:
         self.clock = ManualClock()
         self.partitions = {number: Asked(self.clock, takes_s) for number in range(count)}
-        self.storing = StoreScheduler(self.partitions, self.clock)
+        self.storing = StateFlushScheduler(self.partitions, self.clock)
         self.most = 0
         """That were asked in one tick."""
 
@@ -78,7 +78,7 @@ def test_replica_in_the_place_of_another_has_its_turn() -> None:
 
 
 def test_node_without_a_partition_has_nothing_to_store() -> None:
-    StoreScheduler({}, ManualClock()).tick()
+    StateFlushScheduler({}, ManualClock()).tick()
 
 
 def test_applied_changes_are_stored_within_the_interval() -> None:

@@ -8,7 +8,7 @@ from cluster.config.node import Limits
 from cluster.gate.admission import AdmissionControl
 from cluster.gate.gate import AccessGate
 from cluster.gate.request import ProtocolLimits
-from cluster.protocols.client_responses import ClientResponses
+from cluster.protocols.client_responses import ClientResponseQueue
 from cluster.protocols.handler import ReceivedRequest
 from cluster.util.byte_budget import ByteBudget
 from flo.wire import OPS, Refusal, Status
@@ -68,7 +68,7 @@ def test_reads_are_refused_and_writes_run_when_too_much_is_unread(op):
     if answer is None:
         return
     hooks = {"on_flush": list, "on_stall": list, "on_silence": list}
-    answers = ClientResponses(FullNode(), Transport(), AccessGate().own_caller("flo"), **hooks)
+    answers = ClientResponseQueue(FullNode(), Transport(), AccessGate().own_caller("flo"), **hooks)
     assert answers.has_capacity(16 << 10), "a client with nothing unread gets short answers"
     answers.reply(bytes(16 << 10))
     # Compiled code checks the types of the names that it needs to give a task back.
@@ -106,7 +106,7 @@ def test_a_long_answer_counts_until_its_end_and_an_excess_one_is_in_a_file(tmp_p
     hooks = {"on_flush": list, "on_stall": list, "on_silence": list}
     for kind in (bytes, memoryview):
         transport = SlowTransport()
-        answers = ClientResponses(node, transport, AccessGate().own_caller("flo"), **hooks)
+        answers = ClientResponseQueue(node, transport, AccessGate().own_caller("flo"), **hooks)
         answers.reply(answer)
         answers.flush()
         assert (type(transport.data), bytes(transport.data)) == (kind, answer)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from cluster.config.node import Limits
-from cluster.partition.waiting_commands import WaitingCommands
+from cluster.partition.waiting_commands import UnansweredCommands
 from cluster.primitives.kv.layouts import JSON_DELETE, JSON_SET, PUT
 from cluster.primitives.queue.layouts import ACK, DEQUEUE, ENQUEUE_BATCH
 from cluster.primitives.sizes import bytes_of
@@ -81,7 +81,7 @@ def test_large_transactions_do_not_share_an_entry() -> None:
 
 
 def test_commands_about_many_rows_do_not_share_an_entry() -> None:
-    commands = WaitingCommands(Limits(), ManualClock(), ByteBudget(1 << 30))
+    commands = UnansweredCommands(Limits(), ManualClock(), ByteBudget(1 << 30))
     for _ in range(2):
         assert commands.add(ACK_MANY, bytes_of(ACK_MANY), NobodyWaits())
     assert work_of(ACK_MANY) > Limits().batch_bytes_max
@@ -89,7 +89,7 @@ def test_commands_about_many_rows_do_not_share_an_entry() -> None:
 
 
 def test_dequeues_of_many_are_cut_as_well() -> None:
-    commands = WaitingCommands(Limits(), ManualClock(), ByteBudget(1 << 30))
+    commands = UnansweredCommands(Limits(), ManualClock(), ByteBudget(1 << 30))
     dequeue: Command = (DEQUEUE, 0, 0, 0, NS, JOBS, 100, None, 1)
     for _ in range(300):
         assert commands.add(dequeue, bytes_of(dequeue), NobodyWaits())
@@ -105,7 +105,7 @@ def test_dequeues_of_many_are_cut_as_well() -> None:
 )
 def test_few_changes_of_documents_share_an_entry(change: Command) -> None:
     """Each of them may have to scan a document of maximum size."""
-    commands = WaitingCommands(Limits(), ManualClock(), ByteBudget(1 << 30))
+    commands = UnansweredCommands(Limits(), ManualClock(), ByteBudget(1 << 30))
     for _ in range(20):
         assert commands.add(change, bytes_of(change), NobodyWaits())
     assert [len(commands.next_batch().commands) for _ in range(3)] == [7, 7, 6]

@@ -11,17 +11,17 @@ from flo.wire.messages import workflow as wire
 from flo.wire.messages.engine import (
     EngineTaskPoll,
     EngineTasks,
-    FunctionRule,
-    SystemChange,
-    SystemCommit,
+    FunctionDefineWithRules,
+    SystemKeyChange,
+    SystemKeysCommit,
 )
 from flo.wire.messages.engine_terms import DEPLOY, name_key
-from flo.wire.messages.run import NewStep, Note, RunReport, RunReportResult, RunStart
+from flo.wire.messages.run import NewStep, RunHistoryEntry, RunReportResult, RunStart, RunTaskReport
 from flo.wire.messages.run_ids import format_id, new_id
-from flo.wire.messages.run_rules import Rules, Settings
+from flo.wire.messages.run_rules import FunctionRunSettings, RunSchedulingRules
 from flo.wire.messages.workflow_terms import (
     REFUSED,
-    WorkflowMemo,
+    WorkflowRunCheckpoint,
     WorkflowVersion,
     function_name,
     serial_key,
@@ -29,7 +29,7 @@ from flo.wire.messages.workflow_terms import (
     version_key,
 )
 from flo.wire.routing import slot_of
-from flo.wire.run_terms import Next, StepKind, StepStatus
+from flo.wire.run_terms import NextRunAction, StepKind, StepStatus
 from flo.wire.runs.workflow_runs import id_in, name_value
 from flo.wire.shapes import pack, unpack
 from flo.wire.status import Ran, Reason, Refusal, Status
@@ -47,34 +47,44 @@ class Workflows(Actions):
         version = WorkflowVersion(serial, f"v{serial}", idempotency, 77)
         function, about = function_name(name), json.dumps(version._asdict()).encode()
         writes = (
-            SystemChange(version_key(name, version.version.encode()), pack(version)),
-            SystemChange(serial_key(name, serial), pack(version)),
-            SystemChange(source_key(name, serial), b"text %d" % serial),
+            SystemKeyChange(version_key(name, version.version.encode()), pack(version)),
+            SystemKeyChange(serial_key(name, serial), pack(version)),
+            SystemKeyChange(source_key(name, serial), b"text %d" % serial),
         )
-        rules, settings = Rules(True, serial, disabled), Settings(keep_ms=keep_ms)
-        rule = FunctionRule(NS, home(function), function, 0, settings, about, rules)
-        assert not isinstance(self.run(SystemCommit(NS, rule.slot, (), writes, (rule,))), Refusal)
+        rules, settings = (
+            RunSchedulingRules(True, serial, disabled),
+            FunctionRunSettings(keep_ms=keep_ms),
+        )
+        rule = FunctionDefineWithRules(NS, home(function), function, 0, settings, about, rules)
+        assert not isinstance(
+            self.run(SystemKeysCommit(NS, rule.slot, (), writes, (rule,))), Refusal
+        )
 
     def begin(self, name=W, **fields):
-        return self.ask(wire.WorkflowStart(NS, name, **fields), wire.WorkflowText).text
+        return self.ask(wire.WorkflowStart(NS, name, **fields), wire.WorkflowTextResponse).text
 
     def refusal(self, **fields):
         return self.ask(wire.WorkflowStart(NS, W, **fields), Refusal)
 
     def show(self, run):
-        return self.ask(wire.WorkflowStatus(NS, run), wire.WorkflowRun)
+        return self.ask(wire.WorkflowStatusRequest(NS, run), wire.WorkflowRun)
 
     def serve(self, then, function=b"@workflow/order", **fields):
         (taken,) = self.ask(EngineTaskPoll(NS, home(function), b"e"), EngineTasks).tasks
         task = taken.task
-        self.ask(RunReport(NS, task.run, task.task, 1, b"e", int(then), **fields), RunReportResult)
+        self.ask(
+            RunTaskReport(NS, task.run, task.task, 1, b"e", int(then), **fields), RunReportResult
+        )
         return task
 
     def wait_for_signal(self):
-        memo = pack(WorkflowMemo(1, "v1", "approve", True, "ok", '{"who": "Zoë"}', b""))
+        memo = pack(WorkflowRunCheckpoint(1, "v1", "approve", True, "ok", '{"who": "Zoë"}', b""))
         step = NewStep(b"1", b"ok", int(StepKind.RECEIVE), int(StepStatus.OPEN))
         return self.serve(
-            Next.WAIT, steps=(step,), memo=memo, notes=(Note(b"workflow_started", W),)
+            NextRunAction.WAIT,
+            steps=(step,),
+            memo=memo,
+            notes=(RunHistoryEntry(b"workflow_started", W),),
         )
 
     def events(self, run, limit=100):
@@ -105,9 +115,9 @@ def node():
 @pytest.mark.parametrize(
     ("then", "outcome", "status"),
     [
-        (Next.COMPLETE, b"", None),
-        (Next.COMPLETE, REFUSED, Status.BAD_REQUEST),
-        (Next.FAIL, b"", Status.GENERIC_ERROR),
+        (NextRunAction.COMPLETE, b"", None),
+        (NextRunAction.COMPLETE, REFUSED, Status.BAD_REQUEST),
+        (NextRunAction.FAIL, b"", Status.GENERIC_ERROR),
     ],
 )
 def test_a_create_answers_with_the_end_of_its_deployment(node, then, outcome, status):
@@ -118,7 +128,7 @@ def test_a_create_answers_with_the_end_of_its_deployment(node, then, outcome, st
     assert unpack(task.input) == (0, b"new", b"text")
     node.wait(0.2)
     if status is None:
-        assert answers == [wire.WorkflowText(b"new")]
+        assert answers == [wire.WorkflowTextResponse(b"new")]
     else:
         assert answers[0].status is status
         assert "line 3: wrong" in answers[0].message
@@ -138,7 +148,7 @@ def test_versions(node):
         assert node.run(wire.WorkflowGetDefinition(NS, W, asked)) == (b"text %d" % serial,)
         run = node.show(node.begin(version=asked))
         assert run[2:6] == (b"v%d" % serial, 0, b"start", b"{}")
-        assert node.serve(Next.COMPLETE).version == serial
+        assert node.serve(NextRunAction.COMPLETE).version == serial
     assert node.refusal(version=b"v").reason is Reason.NOT_FOUND
     assert node.refused(wire.WorkflowGetDefinition(NS, b"orde")) is Reason.NOT_FOUND
 
@@ -173,7 +183,7 @@ def test_a_name_is_in_use_while_its_run_is_kept(node):
     assert node.listed() == [name]
     node.do(wire.WorkflowCancel(NS, name))
     node.wait(3)
-    assert node.refused(wire.WorkflowStatus(NS, name)) is Reason.NOT_FOUND
+    assert node.refused(wire.WorkflowStatusRequest(NS, name)) is Reason.NOT_FOUND
     assert node.show(node.begin(b"other", run=name))[:2] == (name, b"other")
 
 
@@ -186,14 +196,14 @@ def test_names_that_are_refused(node, name):
 def test_a_name_whose_start_was_refused_is_free_after_a_while(node, claimed_for):
     function, value, now_ms = function_name(claimed_for), name_value(b"n"), node.clock.wall_ms()
     run = new_id(home(function), now_ms, 1)
-    claim = SystemChange(name_key(value), run + now_ms.to_bytes(8, "big") + function)
-    node.run(SystemCommit(NS, home(value), (), (claim,)))
+    claim = SystemKeyChange(name_key(value), run + now_ms.to_bytes(8, "big") + function)
+    node.run(SystemKeysCommit(NS, home(value), (), (claim,)))
     assert node.refusal(run=b"n").status is Status.CONFLICT
-    assert node.refused(wire.WorkflowStatus(NS, b"n")) is Reason.NOT_FOUND
+    assert node.refused(wire.WorkflowStatusRequest(NS, b"n")) is Reason.NOT_FOUND
     node.wait(CLAIM_MS / 1000 + 1)
     assert node.begin(run=b"n") == b"n"
     # A START that is still on its way then finds its run.
-    assert (node.serve(Next.COMPLETE).run == run) == (claimed_for == W)
+    assert (node.serve(NextRunAction.COMPLETE).run == run) == (claimed_for == W)
 
 
 def test_status_and_history_through_a_signal(node):
@@ -204,8 +214,10 @@ def test_status_and_history_through_a_signal(node):
     assert (*shown[:6], shown.signal) == (run, W, b"v1", 2, b"approve", b"[1]", b"ok")
     node.do(wire.WorkflowSignal(NS, run, b"ok", b"7"))
     assert (node.show(run).status, node.show(run).signal) == (1, None)
-    assert node.serve(Next.AGAIN, amount=0).steps[0].output == b"7"
-    node.serve(Next.COMPLETE, output=b"8", notes=(Note(b"workflow_completed", b""),))
+    assert node.serve(NextRunAction.AGAIN, amount=0).steps[0].output == b"7"
+    node.serve(
+        NextRunAction.COMPLETE, output=b"8", notes=(RunHistoryEntry(b"workflow_completed", b""),)
+    )
     node.do(wire.WorkflowCancel(NS, run))
     assert (node.show(run).status, node.show(run).output) == (3, b"8")
     assert node.ask(wire.WorkflowSignal(NS, run, b"ok"), Refusal).status is Status.BAD_REQUEST
@@ -223,21 +235,23 @@ def test_every_end_is_in_the_history(node, limit):
     node.do(wire.WorkflowCancel(NS, cancelled))
     assert node.events(cancelled, limit) == [(b"workflow_cancelled", b"cancelled by user")]
     failed = node.begin()
-    node.serve(Next.FAIL, output=b"too large", notes=(Note(b"step_started", b"a"),))
+    node.serve(
+        NextRunAction.FAIL, output=b"too large", notes=(RunHistoryEntry(b"step_started", b"a"),)
+    )
     assert node.events(failed, limit)[1:] == [(b"workflow_failed", b"too large")]
     assert (node.show(failed).status, node.show(failed).error) == (4, b"too large")
 
 
 def test_a_memo_that_is_nested_deeply_breaks_no_read(node):
     run = node.begin()
-    node.serve(Next.WAIT, memo=b"\x97\x01" + b"\x91" * 1000 + b"\x00\xa0\xc2\xa0\xa0\xa0")
+    node.serve(NextRunAction.WAIT, memo=b"\x97\x01" + b"\x91" * 1000 + b"\x00\xa0\xc2\xa0\xa0\xa0")
     assert node.listed() == [run]
     assert node.show(run).version == b"v1"
 
 
 def test_runs_of_actions_are_not_those_of_workflows(node):
     run = node.invoke()
-    for kind in (wire.WorkflowStatus, wire.WorkflowCancel, wire.WorkflowHistory):
+    for kind in (wire.WorkflowStatusRequest, wire.WorkflowCancel, wire.WorkflowHistory):
         assert node.refused(kind(NS, run)) is Reason.NOT_FOUND
     assert node.status(run).status == 0
 
@@ -249,7 +263,7 @@ def test_workflows_are_no_actions(node):
         assert node.refused(kind(NS, function_name(W))) is Reason.CONDITION_FAILED
     run = node.begin()
     child = RunStart(NS, new_id(home(HOMES[0]), 1, 1), HOMES[0], b"")
-    node.serve(Next.COMPLETE, posts=(child,))
+    node.serve(NextRunAction.COMPLETE, posts=(child,))
     node.wait(1)
     task = node.take()
     assert (task.caller, task.caller_function) == (run, W)
@@ -259,7 +273,7 @@ def test_filters(node):
     waiting = node.begin(input=b'{"city": "Oslo"}')
     node.wait_for_signal()
     done = node.begin(run=b"Second")
-    node.serve(Next.COMPLETE, memo=b"\xc1 no msgpack")
+    node.serve(NextRunAction.COMPLETE, memo=b"\xc1 no msgpack")
     pending = node.begin()
     by_status = {b"waiting": [waiting], b"completed": [done], b"pending": [pending], b"running": []}
     assert {status: node.listed(status=status) for status in by_status} == by_status
@@ -296,12 +310,14 @@ def test_a_read_is_bounded_and_a_listing_goes_on_behind_it(node):
     slot, ids = home(b"{x}"), []
     posts = []
     for name in names:
-        node.run(FunctionRule(NS, slot, function_name(name), rules=Rules(True)))
+        node.run(
+            FunctionDefineWithRules(NS, slot, function_name(name), rules=RunSchedulingRules(True))
+        )
     for number in range(600):
         ids.append(new_id(slot, 1, number))
         data = b"needle" if number % 290 == 0 else b""
         posts.append(RunStart(NS, ids[-1], function_name(names[number % len(names)]), data))
-    node.run(SystemCommit(NS, slot, (), (), tuple(posts)))
+    node.run(SystemKeysCommit(NS, slot, (), (), tuple(posts)))
     scanned = node.ask(wire.WorkflowScan(NS, slot, search=b"absent"), wire.ScannedRuns)
     assert [each.status for each in scanned.runs] == [None]
     assert scanned.last

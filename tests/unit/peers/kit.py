@@ -11,7 +11,7 @@ from cluster.levels import FIRST
 from cluster.peers.config import PeerConfig
 from cluster.peers.frames import FrameDecoder
 from cluster.peers.handshake import NONCE_BYTES, Handshake, HandshakeError, HandshakeRole, Verify
-from cluster.peers.identity import Identity, PeerRefusal
+from cluster.peers.identity import PeerIdentity, PeerRefusal
 from cluster.peers.network import PeerNetwork
 from cluster.peers.packing import Message
 from cluster.peers.timers import Timers
@@ -28,8 +28,8 @@ PATIENCE_S = 60.0
 """After which a wait has failed; no test that passes waits so long."""
 
 
-def identity(node_id: int, *, cluster_id: str = "c0" * 16, address: str = "") -> Identity:
-    return Identity(
+def identity(node_id: int, *, cluster_id: str = "c0" * 16, address: str = "") -> PeerIdentity:
+    return PeerIdentity(
         cluster_id=cluster_id,
         incarnation=f"{node_id:032x}",
         node_id=node_id,
@@ -38,7 +38,7 @@ def identity(node_id: int, *, cluster_id: str = "c0" * 16, address: str = "") ->
     )
 
 
-def accept_all(_: Identity) -> PeerRefusal | None:
+def accept_all(_: PeerIdentity) -> PeerRefusal | None:
     return None
 
 
@@ -90,7 +90,7 @@ class Recorder:
         self._verify = verify
         self._changed = asyncio.Event()
 
-    def verify(self, identity: Identity) -> PeerRefusal | None:
+    def verify(self, identity: PeerIdentity) -> PeerRefusal | None:
         return self._verify(identity)
 
     def on_connected(self, node_id: int, client_address: str) -> None:

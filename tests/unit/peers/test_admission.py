@@ -12,7 +12,7 @@ from cluster.control.bootstrap_config import BootstrapParameters
 from cluster.control.data_directory import DataDirectory
 from cluster.levels import NEWEST
 from cluster.peers.config import PeerConfig
-from cluster.peers.identity import Identity, PeerRefusal, RefusalCode
+from cluster.peers.identity import PeerIdentity, PeerRefusal, RefusalCode
 from cluster.peers.network import PeerNetwork
 from cluster.util.addresses import parse_members
 from tests.unit.peers.kit import ANY_PORT, NOWHERE, SECRET, Recorder, until
@@ -118,7 +118,7 @@ def test_a_node_is_admitted_again_with_the_same_directory(tmp_path: Path) -> Non
     two.close()
 
 
-TWO = Identity("", "ab" * 16, 2, NEWEST, "h:1")
+TWO = PeerIdentity("", "ab" * 16, 2, NEWEST, "h:1")
 
 
 @pytest.mark.parametrize(
@@ -136,7 +136,7 @@ TWO = Identity("", "ab" * 16, 2, NEWEST, "h:1")
     ],
 )
 def test_whoever_does_not_belong_is_refused_and_not_remembered(
-    tmp_path: Path, identity: Identity, code: RefusalCode, complaint: str
+    tmp_path: Path, identity: PeerIdentity, code: RefusalCode, complaint: str
 ) -> None:
     one = opened(tmp_path, 1)
     if not identity.cluster_id:

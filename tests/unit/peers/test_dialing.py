@@ -8,9 +8,9 @@ import pytest
 
 from cluster.peers.config import PeerConfig
 from cluster.peers.dialing import Backoff, keep_dialing
-from cluster.peers.link import Link, LinkLimits
+from cluster.peers.link import FramedPeerConnection, PeerConnectionLimits
 from cluster.peers.network import is_loopback
-from cluster.peers.problem_log import ProblemLog
+from cluster.peers.problem_log import DedupingProblemLogger
 from cluster.peers.timers import LoopTimers, ManualTimers, Timer, sleep
 from cluster.util.addresses import Address
 from tests.unit.peers.kit import ANY_PORT, NOWHERE, Recorder, dialer, identity, network, until
@@ -33,7 +33,7 @@ async def test_dialing_goes_on_after_each_pause() -> None:
     timers = ManualTimers()
     dialed: list[int] = []
 
-    async def dial() -> Link | None:
+    async def dial() -> FramedPeerConnection | None:
         dialed.append(len(dialed))
         return None
 
@@ -61,7 +61,7 @@ async def test_a_link_that_was_established_resets_the_pause() -> None:
             pauses.append(delay_s)
             return timers.call_later(delay_s, callback)
 
-    async def dial() -> Link | None:
+    async def dial() -> FramedPeerConnection | None:
         link = ended_link()
         link.established = len(pauses) == 2
         return link
@@ -76,10 +76,12 @@ async def test_a_link_that_was_established_resets_the_pause() -> None:
     assert pauses[:4] == [0.1, 0.2, 0.1, 0.2]
 
 
-def ended_link() -> Link:
+def ended_link() -> FramedPeerConnection:
     recorder = Recorder()
     owner = network(2, recorder, {1: NOWHERE}, timers=ManualTimers())
-    link = Link(dialer(), owner, recorder.on_messages, LinkLimits(9, 9, 9), expected_id=1)
+    link = FramedPeerConnection(
+        dialer(), owner, recorder.on_messages, PeerConnectionLimits(9, 9, 9), expected_id=1
+    )
     link.closed.set()
     return link
 
@@ -110,7 +112,7 @@ async def test_loop_timers_call_back() -> None:
 
 def test_a_repeated_trouble_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.WARNING, "flo.peers")
-    log = ProblemLog()
+    log = DedupingProblemLogger()
     assert log.report("node 2", "unreachable")
     assert not log.report("node 2", "unreachable")
     assert log.report("node 3", "unreachable")
@@ -122,7 +124,7 @@ def test_a_repeated_trouble_is_logged_once(caplog: pytest.LogCaptureFixture) -> 
 
 
 def test_the_log_of_troubles_is_bounded() -> None:
-    log = ProblemLog()
+    log = DedupingProblemLogger()
     for source in range(257):
         assert log.report(str(source), "x")
     assert log.report("0", "x")

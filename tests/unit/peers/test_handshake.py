@@ -9,8 +9,8 @@ from cluster.peers.handshake import Handshake, HandshakeError, HandshakeRole
 from cluster.peers.identity import (
     IDENTITY_BYTES,
     VERDICT_BYTES,
-    Identity,
     IdentityError,
+    PeerIdentity,
     PeerRefusal,
     RefusalCode,
     decode_identity,
@@ -31,7 +31,7 @@ PROOF_BYTES = IDENTITY_BYTES + 32
 REFUSAL = PeerRefusal(RefusalCode.UNKNOWN_NODE, "never heard of it")
 
 
-def refuse(_: Identity) -> PeerRefusal:
+def refuse(_: PeerIdentity) -> PeerRefusal:
     return REFUSAL
 
 
@@ -177,9 +177,9 @@ def test_a_stranger_is_told_apart_from_another_version() -> None:
 
 
 def test_the_identity_is_judged_only_after_the_proof() -> None:
-    judged: list[Identity] = []
+    judged: list[PeerIdentity] = []
 
-    def verify(peer: Identity) -> None:
+    def verify(peer: PeerIdentity) -> None:
         judged.append(peer)
 
     one, other = dialer(secret=b"x" * 32), acceptor(verify=verify)
@@ -254,7 +254,7 @@ def test_an_identity_survives() -> None:
         (identity(1, address="hö:1"), "printable ASCII"),
     ],
 )
-def test_an_identity_that_does_not_fit_is_refused(bad: Identity, complaint: str) -> None:
+def test_an_identity_that_does_not_fit_is_refused(bad: PeerIdentity, complaint: str) -> None:
     with pytest.raises(IdentityError, match=complaint):
         encode_identity(bad)
 

@@ -5,11 +5,11 @@ import asyncio
 import pytest
 
 from cluster.peers.frames import PING, encode_frame
-from cluster.peers.link import Link, LinkLimits
+from cluster.peers.link import FramedPeerConnection, PeerConnectionLimits
 from cluster.peers.packing import ITEMS_MAX, Message, pack_message
 from tests.unit.peers.kit import FakeTransport, acceptor, dialer
 
-LIMITS = LinkLimits(frame_bytes_max=103, unsent_bytes_max=400, silent_ticks_max=4)
+LIMITS = PeerConnectionLimits(frame_bytes_max=103, unsent_bytes_max=400, silent_ticks_max=4)
 SMALL = pack_message([1])
 
 
@@ -21,14 +21,14 @@ class Owner:
         self.received: list[list[Message]] = []
         self._objection = objection
 
-    def link_opened(self, link: Link) -> str | None:
+    def link_opened(self, link: FramedPeerConnection) -> str | None:
         self.events.append(f"opened {link.host}")
         return self._objection
 
-    def link_established(self, link: Link) -> None:
+    def link_established(self, link: FramedPeerConnection) -> None:
         self.events.append(f"established {link.node_id} {link.client_address}")
 
-    def link_closed(self, link: Link) -> None:
+    def link_closed(self, link: FramedPeerConnection) -> None:
         self.events.append(f"closed: {link.reason}")
 
     def on_messages(self, node_id: int, messages: list[Message]) -> None:
@@ -36,14 +36,16 @@ class Owner:
         self.received.append(messages)
 
 
-def opened(owner: Owner) -> tuple[Link, FakeTransport]:
+def opened(owner: Owner) -> tuple[FramedPeerConnection, FakeTransport]:
     transport = FakeTransport()
-    link = Link(acceptor(), owner, owner.on_messages, LIMITS, expected_id=0)
+    link = FramedPeerConnection(acceptor(), owner, owner.on_messages, LIMITS, expected_id=0)
     link.connection_made(transport)
     return link, transport
 
 
-def established(owner: Owner, *, followed_by: bytes = b"") -> tuple[Link, FakeTransport]:
+def established(
+    owner: Owner, *, followed_by: bytes = b""
+) -> tuple[FramedPeerConnection, FakeTransport]:
     link, transport = opened(owner)
     peer = dialer()
     link.data_received(peer.start())
@@ -110,10 +112,10 @@ def test_a_turn_above_the_frame_limit_takes_several_frames() -> None:
 
 
 def test_a_turn_of_very_many_messages_takes_several_frames() -> None:
-    limits = LinkLimits(1 << 20, 1 << 20, 4)
+    limits = PeerConnectionLimits(1 << 20, 1 << 20, 4)
     transport = FakeTransport()
     owner = Owner()
-    link = Link(acceptor(), owner, owner.on_messages, limits, expected_id=0)
+    link = FramedPeerConnection(acceptor(), owner, owner.on_messages, limits, expected_id=0)
     link.connection_made(transport)
     for _ in range(ITEMS_MAX + 1):
         assert link.enqueue(SMALL)
@@ -220,10 +222,10 @@ def test_pings_go_out_on_an_idle_link_only() -> None:
 
 
 def test_two_idle_links_keep_each_other_alive() -> None:
-    links: list[tuple[Link, FakeTransport]] = []
+    links: list[tuple[FramedPeerConnection, FakeTransport]] = []
     for side, expected_id in ((dialer(), 1), (acceptor(), 0)):
         owner, transport = Owner(), FakeTransport()
-        link = Link(side, owner, owner.on_messages, LIMITS, expected_id=expected_id)
+        link = FramedPeerConnection(side, owner, owner.on_messages, LIMITS, expected_id=expected_id)
         link.connection_made(transport)
         links.append((link, transport))
     (one, sent_by_one), (other, sent_by_other) = links

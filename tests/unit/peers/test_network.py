@@ -9,8 +9,8 @@ import pytest
 
 from cluster.peers.frames import PING, encode_frame
 from cluster.peers.handshake import HandshakeRole
-from cluster.peers.identity import Identity, PeerRefusal, RefusalCode
-from cluster.peers.link import Link, LinkLimits
+from cluster.peers.identity import PeerIdentity, PeerRefusal, RefusalCode
+from cluster.peers.link import FramedPeerConnection, PeerConnectionLimits
 from cluster.peers.network import ListenError, MessageTooLargeError, PeerNetwork
 from cluster.peers.packing import pack_message
 from cluster.peers.timers import ManualTimers
@@ -75,7 +75,7 @@ async def authenticated(address: Address, *, seed: int = 0) -> AsyncGenerator[Ra
         yield peer
 
 
-def refuse(_: Identity) -> PeerRefusal:
+def refuse(_: PeerIdentity) -> PeerRefusal:
     return REFUSAL
 
 
@@ -375,7 +375,7 @@ async def test_the_dialer_refuses_and_both_know_why(caplog: pytest.LogCaptureFix
 async def test_a_refusal_is_told_again_when_its_reason_changes() -> None:
     reasons = [REFUSAL, REFUSAL, REFUSAL, PeerRefusal(RefusalCode.INCARNATION, "came back empty")]
 
-    def verify(_: Identity) -> PeerRefusal:
+    def verify(_: PeerIdentity) -> PeerRefusal:
         return reasons.pop(0) if len(reasons) > 1 else reasons[0]
 
     two = Recorder()
@@ -388,7 +388,7 @@ async def test_a_refusal_is_told_again_when_its_reason_changes() -> None:
 async def test_a_refused_node_is_let_in_once_the_reason_is_gone() -> None:
     refusals = 0
 
-    def verify(_: Identity) -> PeerRefusal | None:
+    def verify(_: PeerIdentity) -> PeerRefusal | None:
         nonlocal refusals
         refusals += 1
         return REFUSAL if refusals < 4 else None
@@ -519,8 +519,8 @@ def test_without_a_secret_nobody_else_is_let_in(caplog: pytest.LogCaptureFixture
         (SECRET, "10.0.0.7", True),
     ):
         owner = network(1, recorder, {2: NOWHERE}, timers=ManualTimers(), secret=secret)
-        limits = LinkLimits(1000, 1000, 4)
-        link = Link(acceptor(), owner, recorder.on_messages, limits, expected_id=0)
+        limits = PeerConnectionLimits(1000, 1000, 4)
+        link = FramedPeerConnection(acceptor(), owner, recorder.on_messages, limits, expected_id=0)
         transport = FakeTransport(host)
         link.connection_made(transport)
         link.data_received(dialer().start())

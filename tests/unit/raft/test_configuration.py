@@ -19,7 +19,7 @@ from cluster.raft.messages import MalformedMessageError
 from cluster.state.errors import CorruptState
 from cluster.state.machine import CONFIGURATION_KEY
 from cluster.state.store import Table
-from cluster.storage.records import CONFIGURATION_KIND, Entry
+from cluster.storage.records import CONFIGURATION_KIND, RaftLogEntry
 from tests.support.memory_store import MemoryStore
 from tests.unit.node.kit import Calls
 
@@ -64,7 +64,7 @@ def test_state_keeps_the_last_one_and_is_not_opened_if_that_is_damaged() -> None
     store = MemoryStore()
     replica = Replica(store, new_machine())
     assert replica.configuration is None
-    replica.apply([Entry(1, 1, bytes([CONFIGURATION_KIND]) + encode_configuration(ONE))], 1)
+    replica.apply([RaftLogEntry(1, 1, bytes([CONFIGURATION_KIND]) + encode_configuration(ONE))], 1)
     replica.store()
     replica.abandon()
     again = Replica(store, new_machine())

@@ -5,7 +5,7 @@ import logging
 import pytest
 
 from cluster.raft import messages
-from cluster.raft.election_log import ElectionLog
+from cluster.raft.election_log import ElectionEventLogger
 from cluster.storage.snapshots import SnapshotInfo
 from cluster.upkeep.compaction import restore_point
 from tests.simulation.lasting import Conditions, Lasting
@@ -119,7 +119,7 @@ def test_writes_and_heartbeats_log_nothing(cluster, caplog):
 def test_equal_events_share_one_line_a_second(caplog):
     caplog.set_level(logging.INFO, "flo.raft")
     clock = ManualClock()
-    log = ElectionLog(clock)
+    log = ElectionEventLogger(clock)
     for _ in range(8):
         for partition in range(64):
             log.add(partition, 2 + partition % 2, "voted")

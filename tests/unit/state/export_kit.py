@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, cast
 from cluster.primitives.transfer.export import ExportScope, export_rows
 from cluster.primitives.transfer.layouts import import_code
 from cluster.primitives.transfer.run_layouts import IMPORT_RUNS
-from flo.wire.messages.export import SECTIONS, RowKind
+from flo.wire.messages.export import SECTIONS, ExportRowKind
 from tests.unit.state.helpers import NO_SESSION
 
 if TYPE_CHECKING:
@@ -59,46 +59,76 @@ def outcomes(result: Result) -> list[int]:
 def without_versions(rows: list[Row]) -> list[Row]:
     """Keys get new versions, and everything else stays."""
     return [
-        (*row[:3], 0, *row[4:]) if row[0] in (RowKind.VERSION, RowKind.KEY) else row for row in rows
+        (*row[:3], 0, *row[4:]) if row[0] in (ExportRowKind.VERSION, ExportRowKind.KEY) else row
+        for row in rows
     ]
 
 
 NAMES = (b"default", b"name")
 LAST_ID = (2**62, 2**64 - 1)
 EVERY_ROW: list[Row] = [
-    (RowKind.VERSION, *NAMES, 1, 2, b"old"),
-    (RowKind.KEY, *NAMES, 2**62, 2**62, 2**44, b"value"),
-    (RowKind.QUEUE, *NAMES, 1, 2**32 - 1, 2**16 - 1, 2**62),
-    (RowKind.MESSAGE, *NAMES, 1, 3, 0, 1, 2**31, 255, 2**62, b"payload"),
-    (RowKind.DEDUP, *NAMES, bytes(16), 1, 2),
-    (RowKind.STREAM, *NAMES, 1024, 2**64 - 1, 2**62, 2**64 - 1, LAST_ID),
-    (RowKind.RECORD, *NAMES, (1, 2), 3, 2**32 - 1, ((b"name", b"text"),), b"payload"),
-    (RowKind.GROUP, *NAMES, b"g", 2, 2**32 - 1, 255, 2**16 - 1, 64, (1, 2), 3, b"c"),
-    (RowKind.CONSUMER, *NAMES, b"g", b"c", 1),
-    (RowKind.PENDING, *NAMES, b"g", (1, 2), 3, None, 1, 2, b"c"),
+    (ExportRowKind.VERSION, *NAMES, 1, 2, b"old"),
+    (ExportRowKind.KEY, *NAMES, 2**62, 2**62, 2**44, b"value"),
+    (ExportRowKind.QUEUE, *NAMES, 1, 2**32 - 1, 2**16 - 1, 2**62),
+    (ExportRowKind.MESSAGE, *NAMES, 1, 3, 0, 1, 2**31, 255, 2**62, b"payload"),
+    (ExportRowKind.DEDUP, *NAMES, bytes(16), 1, 2),
+    (ExportRowKind.STREAM, *NAMES, 1024, 2**64 - 1, 2**62, 2**64 - 1, LAST_ID),
+    (ExportRowKind.RECORD, *NAMES, (1, 2), 3, 2**32 - 1, ((b"name", b"text"),), b"payload"),
+    (ExportRowKind.GROUP, *NAMES, b"g", 2, 2**32 - 1, 255, 2**16 - 1, 64, (1, 2), 3, b"c"),
+    (ExportRowKind.CONSUMER, *NAMES, b"g", b"c", 1),
+    (ExportRowKind.PENDING, *NAMES, b"g", (1, 2), 3, None, 1, 2, b"c"),
 ]
 EVERY_LONG_ROW: list[Row] = [
-    (RowKind.QUEUE, *NAMES, 1, 2**32 - 1, 2**16 - 1, 2**62, 0, 2**32 - 1),
-    (RowKind.MESSAGE, *NAMES, 1, 3, 0, 1, 2**31, 255, 2**62, b"payload", 2**31, bytes(16)),
-    (RowKind.DEDUP, *NAMES, bytes(16), 1, 2, 1),
-    (RowKind.GROUP, *NAMES, b"g", 2, 2**32 - 1, 255, 2**16 - 1, 64, (1, 2), 3, b"c", 0, 2**32 - 1),
-    (RowKind.PENDING, *NAMES, b"g", (1, 2), 3, None, 1, 2, b"c", 1, 1, 1),
+    (ExportRowKind.QUEUE, *NAMES, 1, 2**32 - 1, 2**16 - 1, 2**62, 0, 2**32 - 1),
+    (ExportRowKind.MESSAGE, *NAMES, 1, 3, 0, 1, 2**31, 255, 2**62, b"payload", 2**31, bytes(16)),
+    (ExportRowKind.DEDUP, *NAMES, bytes(16), 1, 2, 1),
+    (
+        ExportRowKind.GROUP,
+        *NAMES,
+        b"g",
+        2,
+        2**32 - 1,
+        255,
+        2**16 - 1,
+        64,
+        (1, 2),
+        3,
+        b"c",
+        0,
+        2**32 - 1,
+    ),
+    (ExportRowKind.PENDING, *NAMES, b"g", (1, 2), 3, None, 1, 2, b"c", 1, 1, 1),
 ]
 """With the fields that only level 5 knows."""
 EVERY_COUNTER: list[Row] = [
-    (RowKind.VERSION, *NAMES, 1, 2, bytes(8), 1),
-    (RowKind.KEY, *NAMES, 2**62, 2**62, 2**44, bytes(8), 1),
+    (ExportRowKind.VERSION, *NAMES, 1, 2, bytes(8), 1),
+    (ExportRowKind.KEY, *NAMES, 2**62, 2**62, 2**44, bytes(8), 1),
 ]
 """With those that only level 6 knows."""
-EVERY_MEMBER: list[Row] = [(RowKind.MEMBER, *NAMES, 2**44, bytes(8), b"member")]
+EVERY_MEMBER: list[Row] = [(ExportRowKind.MEMBER, *NAMES, 2**44, bytes(8), b"member")]
 EVERY_TYPE: list[Row] = [
-    (RowKind.FIELD, *NAMES, 2**44, b"field", b"value"),
-    (RowKind.SET_MEMBER, *NAMES, 2**44, b"member"),
-    (RowKind.ELEMENT, *NAMES, 2**44, -(2**63), b"value"),
+    (ExportRowKind.FIELD, *NAMES, 2**44, b"field", b"value"),
+    (ExportRowKind.SET_MEMBER, *NAMES, 2**44, b"member"),
+    (ExportRowKind.ELEMENT, *NAMES, 2**44, -(2**63), b"value"),
 ]
 EVERY_COMMAND = [
     bring_back(numbered(rows), source=2**64 - 1, flags=3)
     for rows in (EVERY_ROW, EVERY_LONG_ROW, EVERY_COUNTER, EVERY_MEMBER, EVERY_TYPE)
 ]
-_FUNCTION = (int(RowKind.FUNCTION), *NAMES, 1, 1, 2**31, 2**32 - 1, 1, 2, 3, 4, 5, 6, 1, b"{}")
+_FUNCTION = (
+    int(ExportRowKind.FUNCTION),
+    *NAMES,
+    1,
+    1,
+    2**31,
+    2**32 - 1,
+    1,
+    2,
+    3,
+    4,
+    5,
+    6,
+    1,
+    b"{}",
+)
 EVERY_COMMAND.append((IMPORT_RUNS, *NO_SESSION, 2**64 - 1, 1, ((0, _FUNCTION),)))

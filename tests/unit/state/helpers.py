@@ -14,7 +14,7 @@ from cluster.primitives.kv.namespaces import NAMESPACE_SET
 from cluster.primitives.table import new_machine
 from cluster.state import commands
 from cluster.state.commands import encode_entry
-from cluster.storage.records import COMMANDS_KIND, LEVEL_KIND, NOOP_KIND, Entry
+from cluster.storage.records import COMMANDS_KIND, LEVEL_KIND, NOOP_KIND, RaftLogEntry
 from tests.support.memory_store import MemoryStore
 
 if TYPE_CHECKING:
@@ -83,16 +83,18 @@ def within(triple: Triple, command: Command) -> Command:
     return (command[0], *triple, *command[4:])
 
 
-def commands_entry(index: int, stamp_ms: int, *batch: Command, deferred: int = 0) -> Entry:
-    return Entry(index, 1, bytes([COMMANDS_KIND]) + encode_entry(stamp_ms, batch, deferred))
+def commands_entry(index: int, stamp_ms: int, *batch: Command, deferred: int = 0) -> RaftLogEntry:
+    return RaftLogEntry(index, 1, bytes([COMMANDS_KIND]) + encode_entry(stamp_ms, batch, deferred))
 
 
-def noop_entry(index: int) -> Entry:
-    return Entry(index, 1, bytes([NOOP_KIND]))
+def noop_entry(index: int) -> RaftLogEntry:
+    return RaftLogEntry(index, 1, bytes([NOOP_KIND]))
 
 
-def level_entry(index: int, level: int, release: str = "9.9.9", *, founds: bool = False) -> Entry:
-    return Entry(index, 1, bytes([LEVEL_KIND]) + encode_level(level, release, founds=founds))
+def level_entry(
+    index: int, level: int, release: str = "9.9.9", *, founds: bool = False
+) -> RaftLogEntry:
+    return RaftLogEntry(index, 1, bytes([LEVEL_KIND]) + encode_level(level, release, founds=founds))
 
 
 class Bench:
@@ -101,7 +103,7 @@ class Bench:
     def __init__(self, store: Store | None = None) -> None:
         self.store: Store = MemoryStore() if store is None else store
         self.replica = Replica(self.store, new_machine())
-        self.log: list[Entry] = []
+        self.log: list[RaftLogEntry] = []
         self.results: list[list[Result]] = []
         """Of each entry of the log."""
 

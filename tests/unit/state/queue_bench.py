@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, NamedTuple, cast
 from cluster.primitives.queue import layouts as codes
 from cluster.primitives.queue.reads import Answered, expand, list_dead, list_queues, peek, stats
 from cluster.state.store import Table
-from flo.wire.messages.outcomes import Outcome, RetryBackoff
+from flo.wire.messages.outcomes import DeliveryOutcome, RetryBackoff
 from tests.unit.state.helpers import NAMESPACE, NO_SESSION, Bench
 
 if TYPE_CHECKING:
@@ -75,7 +75,7 @@ def requeue_after(delay_ms: int, *sequences: int, queue: bytes = QUEUE) -> Comma
     return _command(codes.DLQ_REQUEUE_AFTER, queue, delay_ms, int(not sequences), sequences)
 
 
-def settle(*reports: tuple[int, int, Outcome, int | None], queue: bytes = QUEUE) -> Command:
+def settle(*reports: tuple[int, int, DeliveryOutcome, int | None], queue: bytes = QUEUE) -> Command:
     """Reports are sequence, token, outcome, ms."""
     plain = tuple((sequence, token, int(what), ms) for sequence, token, what, ms in reports)
     return _command(codes.SETTLE, queue, plain)
@@ -119,7 +119,9 @@ EVERY_COMMAND: list[Command] = [
     dlq_purge(),
     delete(force=True),
     configure(1, 1, 2**16 - 1),
-    settle((1, 2**32 - 1, Outcome.HELD, 2**32 - 1), (2**64 - 1, 0, Outcome.DONE, None)),
+    settle(
+        (1, 2**32 - 1, DeliveryOutcome.HELD, 2**32 - 1), (2**64 - 1, 0, DeliveryOutcome.DONE, None)
+    ),
     set_retries(0, 2**32 - 1),
     requeue_after(2**44),
     requeue_after(0, 1, 2**64 - 1),

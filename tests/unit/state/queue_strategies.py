@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from hypothesis import strategies as st
 
 from cluster.primitives.queue.dedup import DEDUP_MS
-from flo.wire.messages.outcomes import Outcome
+from flo.wire.messages.outcomes import DeliveryOutcome
 from flo.wire.messages.queue import DELIVERY_CONSUME, DELIVERY_LEASE
 from tests.unit.state import queue_bench as commands
 from tests.unit.state.helpers import Triple, open_session, within
@@ -50,7 +50,7 @@ def _requeue(many: list[int], queue: bytes) -> Command:
     return commands.requeue(*many, queue=queue)
 
 
-def _settle(reports: list[tuple[int, int, Outcome, int | None]], queue: bytes) -> Command:
+def _settle(reports: list[tuple[int, int, DeliveryOutcome, int | None]], queue: bytes) -> Command:
     return commands.settle(*reports, queue=queue)
 
 
@@ -101,7 +101,10 @@ plain_queue_commands: st.SearchStrategy[Command] = st.one_of(
 )
 triples = st.builds(Triple, st.integers(1, 2), st.integers(1, 9), st.integers(0, 3))
 _reports = st.tuples(
-    st.integers(1, 9), st.integers(0, 4), st.sampled_from(Outcome), st.sampled_from([None, 0, 20])
+    st.integers(1, 9),
+    st.integers(0, 4),
+    st.sampled_from(DeliveryOutcome),
+    st.sampled_from([None, 0, 20]),
 )
 _settles = st.builds(_settle, st.lists(_reports, min_size=1, max_size=9), queues)
 settling_commands: st.SearchStrategy[Command] = st.one_of(

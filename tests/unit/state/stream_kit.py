@@ -13,7 +13,7 @@ from cluster.primitives.stream import reads as stream_reads
 from cluster.primitives.stream.reads import ReadRange
 from cluster.primitives.stream.rows import FIRST_ID, GROUP_KIND, LAST_ID, Id, records_prefix
 from cluster.state.store import Table
-from flo.wire.messages.outcomes import Outcome
+from flo.wire.messages.outcomes import DeliveryOutcome
 from tests.unit.state.helpers import NAMESPACE, NO_SESSION, Bench
 
 if TYPE_CHECKING:
@@ -187,7 +187,7 @@ def claim(
 
 
 def report(
-    of: Id, token: int, outcome: Outcome, ms: int | None = None
+    of: Id, token: int, outcome: DeliveryOutcome, ms: int | None = None
 ) -> tuple[int, int, int, int, int | None]:
     return *of, token, int(outcome), ms
 
@@ -233,7 +233,9 @@ EVERY_COMMAND: list[Command] = [
     nack((1, 2), delay_ms=2**32 - 1),
     touch((1, 2), extend_ms=5),
     claim(b"c", 2**32 - 1, start=(1, 2), limit=1),
-    settle(report((1, 2), 2**32 - 1, Outcome.HELD, 5), report((1, 3), 0, Outcome.DONE)),
+    settle(
+        report((1, 2), 2**32 - 1, DeliveryOutcome.HELD, 5), report((1, 3), 0, DeliveryOutcome.DONE)
+    ),
     set_retries(0, 2**32 - 1),
     requeue((1, 2), delay_ms=5),
     purge(),
@@ -275,7 +277,7 @@ class StreamBench(Bench):
     def settle(
         self,
         delivered: Delivered,
-        outcome: Outcome,
+        outcome: DeliveryOutcome,
         ms: int | None = None,
         *,
         at_ms: int = 0,

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from hypothesis import strategies as st
 
-from flo.wire.messages.outcomes import Outcome
+from flo.wire.messages.outcomes import DeliveryOutcome
 from tests.unit.state import stream_kit as kit
 from tests.unit.state.helpers import START_MS, within
 from tests.unit.state.strategies import triples
@@ -79,7 +79,7 @@ reports = st.builds(
     kit.report,
     ids,
     st.integers(0, 2),
-    st.sampled_from(Outcome),
+    st.sampled_from(DeliveryOutcome),
     st.sampled_from([None, None, 0, 5]),
 )
 _appends = st.builds(_append, streams, st.sampled_from([1, 2, 30]), payloads, keys)

@@ -18,10 +18,10 @@ from flo.wire.messages.export import (
     MESSAGE_DELAYED,
     MESSAGE_LEASED,
     MESSAGE_READY,
-    RowKind,
+    ExportRowKind,
 )
 from flo.wire.messages.group import GroupMode
-from flo.wire.messages.outcomes import Outcome
+from flo.wire.messages.outcomes import DeliveryOutcome
 from tests.unit.state import helpers as kv
 from tests.unit.state import queue_bench as queue
 from tests.unit.state import stream_kit as stream
@@ -39,8 +39,8 @@ def test_a_key_comes_after_its_earlier_versions() -> None:
     bench.one(kv.put(b"k", b"one"))
     bench.one(kv.put(b"k", b"two", ttl_ms=500), at_ms=5)
     assert rows_of(bench) == [
-        (RowKind.VERSION, NS, b"k", 1, START_MS, b"one"),
-        (RowKind.KEY, NS, b"k", 2, START_MS + 5, START_MS + 505, b"two"),
+        (ExportRowKind.VERSION, NS, b"k", 1, START_MS, b"one"),
+        (ExportRowKind.KEY, NS, b"k", 2, START_MS + 5, START_MS + 505, b"two"),
     ]
 
 
@@ -66,7 +66,7 @@ def test_names_of_any_length_are_in_byte_order() -> None:
     for name in reversed(names):
         bench.run(kv.put(name, b""), queue.enqueue(queue=name), stream.append(b"", stream=name))
     rows = rows_of(bench)
-    for kind in (RowKind.KEY, RowKind.QUEUE, RowKind.STREAM):
+    for kind in (ExportRowKind.KEY, ExportRowKind.QUEUE, ExportRowKind.STREAM):
         assert [row[2] for row in rows if row[0] == kind] == names
 
 
@@ -83,19 +83,19 @@ def test_messages_in_each_state() -> None:
     bench.run(queue.nack(2, to_dead_letter=True), at_ms=11)
     found = rows_of(bench)
     assert found[:-1] == [
-        (RowKind.QUEUE, NS, b"jobs", 0, 20_000, 3, 4),
+        (ExportRowKind.QUEUE, NS, b"jobs", 0, 20_000, 3, 4),
         (
-            *(RowKind.MESSAGE, NS, b"jobs", 1, MESSAGE_LEASED, START_MS + 20_010, 0),
+            *(ExportRowKind.MESSAGE, NS, b"jobs", 1, MESSAGE_LEASED, START_MS + 20_010, 0),
             *(1, 0, START_MS, b"leased"),
         ),
-        (RowKind.MESSAGE, NS, b"jobs", 2, MESSAGE_DEAD, 0, 1, 1, 0, START_MS, b"dead"),
+        (ExportRowKind.MESSAGE, NS, b"jobs", 2, MESSAGE_DEAD, 0, 1, 1, 0, START_MS, b"dead"),
         (
-            *(RowKind.MESSAGE, NS, b"jobs", 3, MESSAGE_DELAYED, START_MS + 70, 0),
+            *(ExportRowKind.MESSAGE, NS, b"jobs", 3, MESSAGE_DELAYED, START_MS + 70, 0),
             *(0, 0, START_MS, b"delayed"),
         ),
-        (RowKind.MESSAGE, NS, b"jobs", 4, MESSAGE_READY, 0, 0, 0, 9, START_MS, b"ready"),
+        (ExportRowKind.MESSAGE, NS, b"jobs", 4, MESSAGE_READY, 0, 0, 0, 9, START_MS, b"ready"),
     ]
-    assert found[-1][0] == RowKind.DEDUP
+    assert found[-1][0] == ExportRowKind.DEDUP
     assert found[-1][4:] == (4, START_MS + 300_000)
 
 
@@ -108,20 +108,20 @@ def test_messages_with_what_level_5_knows() -> None:
         queue.enqueue(b"late", delay_ms=400_000, dedup=b"k"),
         queue.enqueue(b"purged", dedup=b"n"),
         queue.dequeue(),
-        queue.settle((1, 1, Outcome.UNSEEN, None)),
+        queue.settle((1, 1, DeliveryOutcome.UNSEEN, None)),
     )
     found = rows_of(bench)
     digest = blake2b(b"k", digest_size=16).digest()
-    assert found[0] == (RowKind.QUEUE, NS, b"jobs", 0, 30_000, 5, 3, 5, 60)
+    assert found[0] == (ExportRowKind.QUEUE, NS, b"jobs", 0, 30_000, 5, 3, 5, 60)
     assert found[1][4:] == (MESSAGE_READY, 0, 0, 1, 0, START_MS, b"unseen", 1, b"")
     assert found[2][7:] == (0, 0, START_MS, b"late", 0, digest)
-    assert (RowKind.DEDUP, NS, b"jobs", digest, 2, START_MS + 300_000, 1) in found
+    assert (ExportRowKind.DEDUP, NS, b"jobs", digest, 2, START_MS + 300_000, 1) in found
     copy = Bench()
     copy.rise()
     copy.one(bring_back(numbered(found)))
     assert rows_of(copy) == found
     bench.one(queue.purge())
-    assert [row[0] for row in rows_of(bench)] == [RowKind.QUEUE], "no key is left"
+    assert [row[0] for row in rows_of(bench)] == [ExportRowKind.QUEUE], "no key is left"
 
 
 def test_a_purged_queue_has_no_messages(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -131,7 +131,7 @@ def test_a_purged_queue_has_no_messages(monkeypatch: pytest.MonkeyPatch) -> None
         bench.one(queue.batch(*[(b"", 0, 0, None)] * 100))
     bench.one(queue.purge())
     bench.one(queue.enqueue(b"new"))
-    assert [row[0] for row in rows_of(bench)] == [RowKind.QUEUE, RowKind.MESSAGE]
+    assert [row[0] for row in rows_of(bench)] == [ExportRowKind.QUEUE, ExportRowKind.MESSAGE]
 
 
 def test_a_stream_with_its_records() -> None:
@@ -142,9 +142,9 @@ def test_a_stream_with_its_records() -> None:
     bench.one(stream.append(b"c", partition=1, key=b"key"), at_ms=7)
     bench.one(stream.trim((START_MS, 0)), at_ms=7)
     assert rows_of(bench) == [
-        (RowKind.STREAM, NS, b"s", 4, 10, 60_000, 1000, (START_MS + 7, 0)),
-        (RowKind.RECORD, NS, b"s", (START_MS, 1), 3, 0, headers, b"b"),
-        (RowKind.RECORD, NS, b"s", (START_MS + 7, 0), 1, key_hash_of(b"key"), (), b"c"),
+        (ExportRowKind.STREAM, NS, b"s", 4, 10, 60_000, 1000, (START_MS + 7, 0)),
+        (ExportRowKind.RECORD, NS, b"s", (START_MS, 1), 3, 0, headers, b"b"),
+        (ExportRowKind.RECORD, NS, b"s", (START_MS + 7, 0), 1, key_hash_of(b"key"), (), b"c"),
     ]
 
 
@@ -158,11 +158,11 @@ def test_a_group_with_its_pending_entries() -> None:
     bench.one(stream.nack((START_MS, 2)), at_ms=2)
     names, first, delivered = (NS, b"s", b"g"), START_MS + 1, (START_MS + 1, b"worker")
     assert rows_of(bench)[5:] == [
-        (RowKind.GROUP, *names, GroupMode.SHARED, 1000, 5, 7, 9, (START_MS, 2), 0, b""),
-        (RowKind.CONSUMER, *names, b"worker", 0),
-        (RowKind.PENDING, *names, (START_MS, 0), ENTRY_LEASED, first + 1000, 1, *delivered),
-        (RowKind.PENDING, *names, (START_MS, 1), ENTRY_DELAYED, START_MS + 52, 1, *delivered),
-        (RowKind.PENDING, *names, (START_MS, 2), ENTRY_DUE, None, 1, *delivered),
+        (ExportRowKind.GROUP, *names, GroupMode.SHARED, 1000, 5, 7, 9, (START_MS, 2), 0, b""),
+        (ExportRowKind.CONSUMER, *names, b"worker", 0),
+        (ExportRowKind.PENDING, *names, (START_MS, 0), ENTRY_LEASED, first + 1000, 1, *delivered),
+        (ExportRowKind.PENDING, *names, (START_MS, 1), ENTRY_DELAYED, START_MS + 52, 1, *delivered),
+        (ExportRowKind.PENDING, *names, (START_MS, 2), ENTRY_DUE, None, 1, *delivered),
     ]
 
 
@@ -172,11 +172,11 @@ def test_what_only_level_5_knows_of_a_group_comes_back() -> None:
     bench.one(stream.group_create(mode=GroupMode.EXCLUSIVE))
     bench.one(stream.set_retries(5, 6))
     dead, paused, excused, _ = bench.deliver(b"c")
-    bench.settle(dead, Outcome.DEAD)
-    bench.settle(excused, Outcome.UNSEEN)
-    bench.settle(paused, Outcome.FAILED, 50)
+    bench.settle(dead, DeliveryOutcome.DEAD)
+    bench.settle(excused, DeliveryOutcome.UNSEEN)
+    bench.settle(paused, DeliveryOutcome.FAILED, 50)
     rows = rows_of(bench)
-    assert [row[10:] for row in rows if row[0] == RowKind.PENDING] == [
+    assert [row[10:] for row in rows if row[0] == ExportRowKind.PENDING] == [
         (0, 0, 1),
         (0, 1, 0),
         (1, 0, 0),
@@ -199,7 +199,7 @@ def test_parked_record_is_exported_as_pending() -> None:
     bench.one(stream.group_create(mode=GroupMode.KEY_SHARED, settings=stream.Settings(0)))
     bench.one(stream.read(b"one", 1))
     bench.one(stream.read(b"two"))
-    states = [row[5:7] for row in rows_of(bench) if row[0] == RowKind.PENDING]
+    states = [row[5:7] for row in rows_of(bench) if row[0] == ExportRowKind.PENDING]
     assert states == [(ENTRY_LEASED, None), (ENTRY_PARKED, None), (ENTRY_LEASED, None)]
 
 
@@ -210,8 +210,10 @@ def test_the_holder_of_an_exclusive_group() -> None:
     bench.one(stream.read(b"one"))
     bench.one(stream.join(b"two"))
     rows = rows_of(bench)
-    assert [row[-2:] for row in rows if row[0] == RowKind.GROUP] == [(START_MS + 30_000, b"one")]
-    assert [row[4] for row in rows if row[0] == RowKind.CONSUMER] == [b"one", b"two"]
+    assert [row[-2:] for row in rows if row[0] == ExportRowKind.GROUP] == [
+        (START_MS + 30_000, b"one")
+    ]
+    assert [row[4] for row in rows if row[0] == ExportRowKind.CONSUMER] == [b"one", b"two"]
 
 
 def test_one_namespace_or_a_prefix() -> None:

@@ -10,7 +10,7 @@ from cluster.levels import NEWEST
 from cluster.primitives.group import dead_letters
 from cluster.primitives.group.members import GONE_MS
 from cluster.state.store import Table
-from flo.wire.messages.outcomes import Outcome
+from flo.wire.messages.outcomes import DeliveryOutcome
 from flo.wire.status import Reason
 from tests.unit.state import stream_kit as kit
 from tests.unit.state.stream_kit import Settings, StreamBench
@@ -28,7 +28,7 @@ def bury(bench: StreamBench, count: int) -> list[tuple[int, int]]:
     """Appends records and makes dead letters of them."""
     ids = bench.append(*[b"x"] * count)
     for delivery in bench.deliver(b"c", count):
-        bench.settle(delivery, Outcome.DEAD)
+        bench.settle(delivery, DeliveryOutcome.DEAD)
     return ids
 
 
@@ -47,9 +47,9 @@ class TestLetters:
         (again,) = bench.deliver(b"d")
         assert (again.id, again.token) == (ids[0], 2)
         assert bench.pending() == [(ids[0], 1, b"d")]
-        bench.settle(again, Outcome.BACK)
+        bench.settle(again, DeliveryOutcome.BACK)
         (last,) = bench.deliver(b"d")
-        bench.settle(last, Outcome.BACK)
+        bench.settle(last, DeliveryOutcome.BACK)
         assert bench.letters() == ids, "after as many deliveries as at first"
         assert len(bench.payloads(DLQ)) == 3
 

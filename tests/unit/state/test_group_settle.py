@@ -7,7 +7,7 @@ import pytest
 from cluster.levels import NEWEST
 from cluster.primitives.group.lease import LEASE_MS
 from cluster.state.store import Table
-from flo.wire.messages.outcomes import Outcome, RetryBackoff
+from flo.wire.messages.outcomes import DeliveryOutcome, RetryBackoff
 from flo.wire.status import Reason
 from tests.unit.state import stream_kit as kit
 from tests.unit.state.stream_kit import Bounds, Settings, StreamBench
@@ -15,7 +15,13 @@ from tests.unit.state.stream_kit import Bounds, Settings, StreamBench
 SHARED, EXCLUSIVE, KEY_SHARED = 0, 1, 2
 TIMEOUT_MS = 100
 DLQ = b"s.dlq"
-GIVES_BACK = [Outcome.BACK, Outcome.FAILED, Outcome.UNSEEN, Outcome.DEAD, Outcome.HELD]
+GIVES_BACK = [
+    DeliveryOutcome.BACK,
+    DeliveryOutcome.FAILED,
+    DeliveryOutcome.UNSEEN,
+    DeliveryOutcome.DEAD,
+    DeliveryOutcome.HELD,
+]
 
 
 def make(mode: int = SHARED, *, max_deliver: int = 10) -> StreamBench:
@@ -66,7 +72,7 @@ class TestDone:
         bench.append(b"a")
         (first,) = bench.deliver(b"one")
         bench.run(at_ms=TIMEOUT_MS)
-        assert bench.settle(first, Outcome.DONE, at_ms=TIMEOUT_MS)
+        assert bench.settle(first, DeliveryOutcome.DONE, at_ms=TIMEOUT_MS)
         assert bench.deliver(b"two", at_ms=TIMEOUT_MS) == []
         assert bench.rows(Table.GROUP_PENDING, Table.GROUP_DUE, Table.TIMERS) == 0
 
@@ -74,10 +80,10 @@ class TestDone:
         ids = bench.append(b"a")
         (first,) = bench.deliver(b"one")
         (second,) = bench.deliver(b"two", at_ms=TIMEOUT_MS)
-        assert not bench.settle(first, Outcome.DONE, at_ms=TIMEOUT_MS)
+        assert not bench.settle(first, DeliveryOutcome.DONE, at_ms=TIMEOUT_MS)
         assert bench.pending() == [(ids[0], 2, b"two")]
-        assert bench.settle(second, Outcome.DONE, at_ms=TIMEOUT_MS)
-        assert bench.settle(first, Outcome.DONE, at_ms=TIMEOUT_MS), "it was done, not lost"
+        assert bench.settle(second, DeliveryOutcome.DONE, at_ms=TIMEOUT_MS)
+        assert bench.settle(first, DeliveryOutcome.DONE, at_ms=TIMEOUT_MS), "it was done, not lost"
 
     def test_done_of_an_earlier_delivery_counts_while_nobody_has_it(
         self, bench: StreamBench
@@ -85,8 +91,8 @@ class TestDone:
         bench.append(b"a")
         (first,) = bench.deliver(b"one")
         (second,) = bench.deliver(b"two", at_ms=TIMEOUT_MS)
-        bench.settle(second, Outcome.FAILED, at_ms=TIMEOUT_MS)
-        assert bench.settle(first, Outcome.DONE, at_ms=TIMEOUT_MS)
+        bench.settle(second, DeliveryOutcome.FAILED, at_ms=TIMEOUT_MS)
+        assert bench.settle(first, DeliveryOutcome.DONE, at_ms=TIMEOUT_MS)
         assert bench.pending() == []
 
     def test_late_success_is_no_dead_letter(self) -> None:
@@ -95,14 +101,14 @@ class TestDone:
         (first,) = bench.deliver(b"one")
         bench.run(at_ms=TIMEOUT_MS)
         assert len(bench.letters()) == 1
-        assert bench.settle(first, Outcome.DONE, at_ms=TIMEOUT_MS)
+        assert bench.settle(first, DeliveryOutcome.DONE, at_ms=TIMEOUT_MS)
         assert bench.letters() == []
 
 
 class TestLost:
     @pytest.mark.parametrize("outcome", GIVES_BACK)
     def test_report_of_a_former_consumer_changes_nothing(
-        self, bench: StreamBench, outcome: Outcome
+        self, bench: StreamBench, outcome: DeliveryOutcome
     ) -> None:
         ids = bench.append(b"a")
         (first,) = bench.deliver(b"one")
@@ -116,7 +122,7 @@ class TestLost:
 
     @pytest.mark.parametrize("outcome", GIVES_BACK)
     def test_unknown_and_trimmed_records_are_not_lost(
-        self, bench: StreamBench, outcome: Outcome
+        self, bench: StreamBench, outcome: DeliveryOutcome
     ) -> None:
         bench.append(b"a", b"b")
         first, _ = bench.deliver(b"one")
@@ -129,7 +135,7 @@ class TestLost:
         bench.append(b"a", b"b", b"c")
         deliveries = bench.deliver(b"one")
         bench.deliver(b"two", 2, at_ms=TIMEOUT_MS)
-        reports = [kit.report(each.id, each.token, Outcome.BACK) for each in deliveries]
+        reports = [kit.report(each.id, each.token, DeliveryOutcome.BACK) for each in deliveries]
         assert bench.one(kit.settle(*reports), at_ms=TIMEOUT_MS) == (0, (0, 1))
 
     def test_unknown_group_is_refused(self, bench: StreamBench) -> None:
@@ -144,25 +150,27 @@ class TestToken0:
         ids = bench.append(b"a")
         bench.deliver(b"one")
         bench.deliver(b"two", at_ms=TIMEOUT_MS)
-        assert bench.one(kit.settle(kit.report(ids[0], 0, Outcome.BACK)), at_ms=TIMEOUT_MS) == (
+        assert bench.one(
+            kit.settle(kit.report(ids[0], 0, DeliveryOutcome.BACK)), at_ms=TIMEOUT_MS
+        ) == (
             0,
             (),
         )
         assert [each.token for each in bench.deliver(b"one", at_ms=TIMEOUT_MS)] == [3]
-        assert bench.one(kit.settle(kit.report(ids[0], 0, Outcome.DONE)), at_ms=TIMEOUT_MS)
+        assert bench.one(kit.settle(kit.report(ids[0], 0, DeliveryOutcome.DONE)), at_ms=TIMEOUT_MS)
         assert bench.pending() == []
 
     def test_it_does_not_touch_what_another_named_consumer_has(self, bench: StreamBench) -> None:
         ids = bench.append(b"a")
         bench.deliver(b"one")
-        command = kit.settle(kit.report(ids[0], 0, Outcome.BACK), consumer=b"two")
+        command = kit.settle(kit.report(ids[0], 0, DeliveryOutcome.BACK), consumer=b"two")
         assert bench.one(command) == (0, (0,))
         assert bench.pending() == [(ids[0], 1, b"one")]
 
     def test_it_ignores_what_is_not_leased(self, bench: StreamBench) -> None:
         ids = bench.append(b"a")
         bench.one(kit.nack(*[each.id for each in bench.deliver(b"one")]))
-        command = kit.settle(kit.report(ids[0], 0, Outcome.HELD, 10_000))
+        command = kit.settle(kit.report(ids[0], 0, DeliveryOutcome.HELD, 10_000))
         assert bench.one(command) == (0, ())
         assert len(bench.deliver(b"two")) == 1
 
@@ -171,11 +179,11 @@ class TestOutcomes:
     def test_back_counts_as_a_delivery(self, bench: StreamBench) -> None:
         ids = bench.append(b"a")
         (first,) = bench.deliver(b"one")
-        bench.settle(first, Outcome.BACK, 50)
+        bench.settle(first, DeliveryOutcome.BACK, 50)
         assert bench.deliver(b"one", at_ms=49) == []
         (second,) = bench.deliver(b"one", at_ms=50)
         assert bench.pending() == [(ids[0], 2, b"one")]
-        bench.settle(second, Outcome.BACK, at_ms=50)
+        bench.settle(second, DeliveryOutcome.BACK, at_ms=50)
         assert len(bench.deliver(b"one", at_ms=50)) == 1
 
     def test_back_at_once_does_not_end_a_pause(self) -> None:
@@ -183,9 +191,9 @@ class TestOutcomes:
         bench = make(EXCLUSIVE)
         bench.append(b"a", b"b")
         first, second = bench.deliver(b"one")
-        bench.settle(first, Outcome.FAILED, 50)
-        bench.settle(second, Outcome.UNSEEN)
-        assert bench.settle(first, Outcome.BACK)
+        bench.settle(first, DeliveryOutcome.FAILED, 50)
+        bench.settle(second, DeliveryOutcome.UNSEEN)
+        assert bench.settle(first, DeliveryOutcome.BACK)
         assert bench.deliver(b"one", at_ms=49) == []
         assert len(bench.deliver(b"one", at_ms=50)) == 2
 
@@ -196,15 +204,15 @@ class TestOutcomes:
             (delivery,) = bench.deliver(b"one")
             assert delivery.token == token
             assert bench.pending() == [(ids[0], 1, b"one")]
-            assert bench.settle(delivery, Outcome.UNSEEN)
+            assert bench.settle(delivery, DeliveryOutcome.UNSEEN)
             bench.restart()
         assert bench.letters() == []
 
     def test_unseen_twice_counts_no_delivery_twice(self, bench: StreamBench) -> None:
         ids = bench.append(b"a")
         (first,) = bench.deliver(b"one")
-        bench.settle(first, Outcome.UNSEEN)
-        bench.settle(first, Outcome.UNSEEN)
+        bench.settle(first, DeliveryOutcome.UNSEEN)
+        bench.settle(first, DeliveryOutcome.UNSEEN)
         bench.deliver(b"one")
         assert bench.pending() == [(ids[0], 1, b"one")]
 
@@ -212,14 +220,14 @@ class TestOutcomes:
         bench = make(max_deliver=0)
         ids = bench.append(b"a", b"b")
         first, _ = bench.deliver(b"one")
-        assert bench.settle(first, Outcome.DEAD)
+        assert bench.settle(first, DeliveryOutcome.DEAD)
         assert bench.payloads(DLQ) == [b"a"]
         assert bench.letters() == ids[:1]
         assert len(bench.pending()) == 1
 
     def test_many_dead_letters_take_several_log_entries(self, bench: StreamBench) -> None:
         ids = bench.append(*[b"x"] * 100)
-        reports = [kit.report(each.id, 1, Outcome.DEAD) for each in bench.deliver(b"one")]
+        reports = [kit.report(each.id, 1, DeliveryOutcome.DEAD) for each in bench.deliver(b"one")]
         bench.one(kit.settle(*reports))
         assert 0 < len(bench.letters()) < len(ids)
         assert bench.deliver(b"two") == []
@@ -231,9 +239,9 @@ class TestOutcomes:
     def test_held_moves_the_end_of_the_lease(self, bench: StreamBench) -> None:
         bench.append(b"a")
         (first,) = bench.deliver(b"one")
-        assert bench.settle(first, Outcome.HELD, 1_000, at_ms=50)
+        assert bench.settle(first, DeliveryOutcome.HELD, 1_000, at_ms=50)
         assert bench.deliver(b"two", at_ms=1_049) == []
-        assert bench.settle(first, Outcome.HELD, at_ms=1_049)
+        assert bench.settle(first, DeliveryOutcome.HELD, at_ms=1_049)
         assert bench.deliver(b"two", at_ms=1_148) == []
         assert len(bench.deliver(b"two", at_ms=1_149)) == 1
 
@@ -241,7 +249,7 @@ class TestOutcomes:
         ids = bench.append(b"a")
         (first,) = bench.deliver(b"one")
         bench.run(at_ms=TIMEOUT_MS)
-        assert bench.settle(first, Outcome.HELD, at_ms=TIMEOUT_MS)
+        assert bench.settle(first, DeliveryOutcome.HELD, at_ms=TIMEOUT_MS)
         assert bench.deliver(b"two", at_ms=TIMEOUT_MS) == []
         assert bench.pending() == [(ids[0], 1, b"one")]
 
@@ -251,20 +259,20 @@ class TestOutcomes:
         _, second = bench.deliver(b"one")
         bench.run(at_ms=TIMEOUT_MS)
         assert len(bench.deliver(b"two", 1, at_ms=TIMEOUT_MS)) == 1
-        assert not bench.settle(second, Outcome.HELD, at_ms=TIMEOUT_MS)
+        assert not bench.settle(second, DeliveryOutcome.HELD, at_ms=TIMEOUT_MS)
 
     def test_held_gets_no_record_of_a_group_that_another_consumer_holds(self) -> None:
         bench = make(EXCLUSIVE)
         bench.append(b"1", b"2")
         _, second = bench.deliver(b"one")
         assert len(bench.deliver(b"two", 1, at_ms=LEASE_MS)) == 1
-        assert not bench.settle(second, Outcome.HELD, at_ms=LEASE_MS)
+        assert not bench.settle(second, DeliveryOutcome.HELD, at_ms=LEASE_MS)
 
     def test_report_of_the_holder_renews_its_lease(self) -> None:
         bench = make(EXCLUSIVE)
         bench.append(b"1", b"2")
         (first,) = bench.deliver(b"one", 1)
-        bench.settle(first, Outcome.DONE, at_ms=20_000, consumer=b"one")
+        bench.settle(first, DeliveryOutcome.DONE, at_ms=20_000, consumer=b"one")
         assert bench.deliver(b"two", at_ms=20_000 + LEASE_MS - 1) == []
         assert len(bench.deliver(b"two", at_ms=20_000 + LEASE_MS)) == 1
 
@@ -276,7 +284,7 @@ class TestPauses:
         while not bench.letters():
             (delivery,) = bench.deliver(b"one", at_ms=at_ms)
             begun_ms = at_ms
-            assert bench.settle(delivery, Outcome.FAILED, at_ms=at_ms)
+            assert bench.settle(delivery, DeliveryOutcome.FAILED, at_ms=at_ms)
             if bench.letters():
                 break
             while not bench.rows(Table.GROUP_DUE):
@@ -293,13 +301,13 @@ class TestPauses:
     ) -> None:
         bench.append(b"a", b"b")
         (first,) = bench.deliver(b"one", 1)
-        bench.settle(first, Outcome.FAILED)
+        bench.settle(first, DeliveryOutcome.FAILED)
         assert len(bench.deliver(b"one")) == 1
 
     def test_own_pause_of_a_report(self, bench: StreamBench) -> None:
         bench.append(b"a")
         (first,) = bench.deliver(b"one")
-        bench.settle(first, Outcome.FAILED, 7)
+        bench.settle(first, DeliveryOutcome.FAILED, 7)
         assert bench.deliver(b"one", at_ms=6) == []
         assert len(bench.deliver(b"one", at_ms=7)) == 1
 
@@ -310,7 +318,7 @@ class TestPauses:
         assert bench.group_info()[9] == RetryBackoff(10, 20)
         bench.append(b"a")
         (first,) = bench.deliver(b"one")
-        bench.settle(first, Outcome.FAILED)
+        bench.settle(first, DeliveryOutcome.FAILED)
         assert len(bench.deliver(b"one", at_ms=10)) == 1
         bench.one(kit.set_retries(*RetryBackoff()))
         assert len(bench.group_record().encode()) == size, "defaults take no space"
@@ -329,8 +337,8 @@ class TestOrder:
         ids = bench.append(b"1", b"2", b"3")
         first, second = bench.deliver(b"one", 2)
         reports = (
-            kit.report(first.id, 1, Outcome.FAILED, 500),
-            kit.report(second.id, 1, Outcome.UNSEEN),
+            kit.report(first.id, 1, DeliveryOutcome.FAILED, 500),
+            kit.report(second.id, 1, DeliveryOutcome.UNSEEN),
         )
         assert bench.one(kit.settle(*reports)) == (0, ())
         bench.restart()
@@ -342,10 +350,10 @@ class TestOrder:
         for key in (b"k1", b"k2", b"k1"):
             bench.one(kit.append(b"a", key=key))
         (first,) = bench.deliver(b"one", 1)
-        bench.settle(first, Outcome.FAILED, 500)
+        bench.settle(first, DeliveryOutcome.FAILED, 500)
         (other,) = bench.deliver(b"one")
         assert other.lane != first.lane
-        bench.settle(other, Outcome.DONE)
+        bench.settle(other, DeliveryOutcome.DONE)
         bench.restart()
         assert bench.deliver(b"two", at_ms=499) == []
         assert [each.lane for each in bench.deliver(b"two", at_ms=500)] == [first.lane] * 2
@@ -354,7 +362,7 @@ class TestOrder:
         bench = make(KEY_SHARED)
         bench.one(kit.append(b"bad", key=b"k1"))
         (first,) = bench.deliver(b"one")
-        bench.settle(first, Outcome.FAILED, 10_000)
+        bench.settle(first, DeliveryOutcome.FAILED, 10_000)
         for _ in range(3):
             bench.one(kit.append(*[b"waits"] * 1_000, key=b"k1"))
         bench.one(kit.append(b"good", key=b"k2"))
@@ -371,10 +379,10 @@ class TestOrder:
         bench = make(mode)
         bench.one(kit.append(b"1", b"2", key=b"k"))
         (first,) = bench.deliver(b"one", 1)
-        bench.settle(first, Outcome.FAILED, 10_000)
+        bench.settle(first, DeliveryOutcome.FAILED, 10_000)
         assert bench.deliver(b"one") == []
         bench.replica.take_touched()
-        bench.settle(first, Outcome.DONE)
+        bench.settle(first, DeliveryOutcome.DONE)
         assert bench.replica.take_touched(), "a blocked read continues"
         assert len(bench.deliver(b"one")) == 1
 
@@ -383,7 +391,7 @@ class TestOrder:
         bench = make(mode)
         bench.one(kit.append(b"1", b"2", key=b"k"))
         (first,) = bench.deliver(b"one", 1)
-        bench.settle(first, Outcome.FAILED, 10_000)
+        bench.settle(first, DeliveryOutcome.FAILED, 10_000)
         bench.one(kit.trim(first.id))
         assert len(bench.deliver(b"one")) == 1
 
@@ -392,7 +400,7 @@ class TestOrder:
         bench = make(mode)
         bench.one(kit.append(b"1", b"2", key=b"k"))
         first, _ = bench.deliver(b"one")
-        bench.settle(first, Outcome.FAILED, 10_000)
+        bench.settle(first, DeliveryOutcome.FAILED, 10_000)
         assert bench.expand(bench.one(kit.claim(b"one")))[2] == ()
 
 

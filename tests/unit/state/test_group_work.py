@@ -10,7 +10,7 @@ from cluster.primitives.group.take import DELIVERY
 from cluster.primitives.stream.read_ahead import HEADS_MAX
 from cluster.state.overlay import Overlay
 from cluster.state.store import Table
-from flo.wire.messages.outcomes import Outcome
+from flo.wire.messages.outcomes import DeliveryOutcome
 from tests.support.builds import interpreted_only
 from tests.unit.state import stream_kit as kit
 from tests.unit.state.helpers import START_MS, Bench
@@ -71,7 +71,9 @@ def test_a_record_that_is_done_at_once_never_gets_a_row(monkeypatch):
     bench = filled(2)
     inserts = count_calls(monkeypatch, Overlay, "insert")
     assert taken(bench, 2) == [0, 1]
-    bench.run(kit.ack((START_MS, 0)), kit.settle(kit.report((START_MS, 1), 1, Outcome.DONE)))
+    bench.run(
+        kit.ack((START_MS, 0)), kit.settle(kit.report((START_MS, 1), 1, DeliveryOutcome.DONE))
+    )
     bench.replica.store()
     assert not inserts
 
@@ -160,7 +162,7 @@ def test_a_lease_that_is_renewed_at_once_needs_no_row(monkeypatch):
     bench = filled(2)
     inserts = count_calls(monkeypatch, Overlay, "insert")
     ids = [(START_MS, sequence) for sequence in taken(bench, 2)]
-    bench.run(kit.settle(*[kit.report(of, 1, Outcome.HELD, 70) for of in ids]))
+    bench.run(kit.settle(*[kit.report(of, 1, DeliveryOutcome.HELD, 70) for of in ids]))
     bench.run(kit.ack(ids[0]))
     assert not inserts
     bench.run(at_ms=70)

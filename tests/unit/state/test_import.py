@@ -21,7 +21,7 @@ from flo.wire.messages.export import (
     REFUSED,
     THERE,
     WRITTEN,
-    RowKind,
+    ExportRowKind,
 )
 from flo.wire.messages.group import GroupMode
 from tests.unit.state import helpers as kv
@@ -41,28 +41,28 @@ SECOND = (START_MS - 9, 1)
 
 
 def key(value: bytes, version: int = 7, expires_at_ms: int = 0) -> Row:
-    return (RowKind.KEY, NS, b"k", version, START_MS - 9, expires_at_ms, value)
+    return (ExportRowKind.KEY, NS, b"k", version, START_MS - 9, expires_at_ms, value)
 
 
 def message(sequence: int, state: int = MESSAGE_READY, death: int = 0) -> Row:
     tail = (0, 0, START_MS - 9, b"m%d" % sequence)
-    return (RowKind.MESSAGE, NS, b"jobs", sequence, state, 0, death, *tail)
+    return (ExportRowKind.MESSAGE, NS, b"jobs", sequence, state, 0, death, *tail)
 
 
-JOBS: Row = (RowKind.QUEUE, NS, b"jobs", 0, 30_000, 5, 3)
-EVENTS: Row = (RowKind.STREAM, NS, b"s", 1, 0, 0, 0, SECOND)
+JOBS: Row = (ExportRowKind.QUEUE, NS, b"jobs", 0, 30_000, 5, 3)
+EVENTS: Row = (ExportRowKind.STREAM, NS, b"s", 1, 0, 0, 0, SECOND)
 RECORDS: list[Row] = [
-    (RowKind.RECORD, NS, b"s", FIRST, 0, 5, (), b"one"),
-    (RowKind.RECORD, NS, b"s", SECOND, 0, 5, (), b"two"),
+    (ExportRowKind.RECORD, NS, b"s", FIRST, 0, 5, (), b"one"),
+    (ExportRowKind.RECORD, NS, b"s", SECOND, 0, 5, (), b"two"),
 ]
 
 
 def group(mode: int = 0) -> Row:
-    return (RowKind.GROUP, NS, b"s", b"g", mode, 1000, 5, 9, 64, SECOND, 0, b"")
+    return (ExportRowKind.GROUP, NS, b"s", b"g", mode, 1000, 5, 9, 64, SECOND, 0, b"")
 
 
 def pending(of: tuple[int, int], state: int, consumer: bytes = b"c") -> Row:
-    return (RowKind.PENDING, NS, b"s", b"g", of, state, None, 1, START_MS, consumer)
+    return (ExportRowKind.PENDING, NS, b"s", b"g", of, state, None, 1, START_MS, consumer)
 
 
 def brought(bench: Bench, *rows: Row, flags: int = 0, at_ms: int = 0) -> list[int]:
@@ -100,7 +100,7 @@ def test_expired_key_is_not_imported() -> None:
 
 def test_earlier_versions_are_invisible_before_their_key() -> None:
     bench = Bench()
-    earlier: Row = (RowKind.VERSION, NS, b"k", 3, START_MS - 20, b"old")
+    earlier: Row = (ExportRowKind.VERSION, NS, b"k", 3, START_MS - 20, b"old")
     assert brought(bench, earlier) == [WRITTEN]
     assert bench.history(b"k") == []
     # It is somebody's own key then.
@@ -219,7 +219,7 @@ def test_contradictory_pending_records_are_refused() -> None:
         pending(SECOND, ENTRY_LEASED, b"other"),
     )
     assert brought(bench, *rows) == [*[WRITTEN] * 5, *[REFUSED] * 3, WRITTEN]
-    states = [row[5] for row in rows_of(bench) if row[0] == RowKind.PENDING]
+    states = [row[5] for row in rows_of(bench) if row[0] == ExportRowKind.PENDING]
     assert states == [ENTRY_LEASED, ENTRY_DUE]
     assert bench.take(b"other") == []
     assert len(bench.take(b"c")) == 1

@@ -17,7 +17,7 @@ from flo.wire.messages.export import (
     IMPORT_REPLACE,
     THERE,
     WRITTEN,
-    RowKind,
+    ExportRowKind,
 )
 from tests.unit.state.export_kit import numbered, rows_of
 from tests.unit.state.import_kit import NAMES, bring, holding, send
@@ -99,7 +99,7 @@ def test_an_element_that_was_popped_meanwhile_does_not_return():
 def test_a_field_that_comes_twice_keeps_its_first_value():
     bench, rows = (
         holding(),
-        [(RowKind.FIELD, *NAMES, 0, b"a", value) for value in (b"1", b"1", b"2")],
+        [(ExportRowKind.FIELD, *NAMES, 0, b"a", value) for value in (b"1", b"1", b"2")],
     )
     assert bring(bench, numbered(rows)) == [WRITTEN, THERE, EXISTS]
     assert send(bench, "HLEN z", "HGET z a") == (b":1\r\n", b"$1\r\n1\r\n")

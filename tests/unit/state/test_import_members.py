@@ -18,7 +18,7 @@ from flo.wire.messages.export import (
     SCORE,
     THERE,
     WRITTEN,
-    RowKind,
+    ExportRowKind,
 )
 from tests.unit.state.export_kit import numbered, rows_of, without_versions
 from tests.unit.state.helpers import START_MS
@@ -84,7 +84,7 @@ def test_an_existing_key_stays(before):
 
 
 def test_an_empty_string_is_not_taken_for_a_set_of_the_same_age():
-    bench, rows = holding(ZADD), [(0, (RowKind.KEY, *NAMES, 1, START_MS, 0, b""))]
+    bench, rows = holding(ZADD), [(0, (ExportRowKind.KEY, *NAMES, 1, START_MS, 0, b""))]
     assert bring(bench, rows) + bring(bench, rows, IMPORT_REPLACE) == [EXISTS, WRITTEN]
     assert send(bench, "TYPE z", "DBSIZE") == (b"+string\r\n", b":1\r\n")
 
@@ -102,7 +102,7 @@ def test_flushed_keys_are_neither_exported_nor_in_the_way():
 @pytest.mark.parametrize("score", [b"", SCORE.pack(float("nan"))])
 def test_a_row_without_a_score_replaces_nothing(score):
     bench = holding("SET z 1")
-    assert bring(bench, [(0, (RowKind.MEMBER, *NAMES, 0, score, b"a"))], IMPORT_REPLACE) == [
+    assert bring(bench, [(0, (ExportRowKind.MEMBER, *NAMES, 0, score, b"a"))], IMPORT_REPLACE) == [
         REFUSED
     ]
     assert send(bench, "GET z") == (b"$1\r\n1\r\n",)

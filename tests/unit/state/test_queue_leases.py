@@ -12,7 +12,7 @@ from cluster.primitives.queue.messages import LEASED
 from cluster.primitives.table import new_machine
 from cluster.state.overlay import Overlay, delete_known
 from cluster.state.store import Table
-from flo.wire.messages.outcomes import Outcome
+from flo.wire.messages.outcomes import DeliveryOutcome
 from tests.support.memory_store import MemoryStore
 from tests.unit.state.queue_bench import Counts, QueueBench, ack, batch, dequeue, purge, settle
 
@@ -43,7 +43,7 @@ def bytes_of_writing(bench: QueueBench) -> int:
         return bench.replica.unstored_bytes - before
 
 
-@pytest.mark.parametrize("end", [ack(1), settle((1, 1, Outcome.DONE, None))])
+@pytest.mark.parametrize("end", [ack(1), settle((1, 1, DeliveryOutcome.DONE, None))])
 def test_the_end_of_one_lease_writes_no_other(end: Command) -> None:
     bench = with_messages(2)
     assert bench.take(2) == [1, 2]

@@ -8,7 +8,7 @@ from cluster.levels import QUOTAS
 from cluster.primitives.queue import moves as queue_moves
 from cluster.primitives.queue.commands import LARGE_MAX
 from cluster.state.store import Table
-from flo.wire.messages.outcomes import Outcome
+from flo.wire.messages.outcomes import DeliveryOutcome
 from flo.wire.messages.queue import DELIVERY_CONSUME
 from flo.wire.status import Reason
 from tests.unit.state.queue_bench import (
@@ -28,8 +28,8 @@ from tests.unit.state.queue_bench import (
 )
 
 LEASE_MS = 30_000
-DONE, BACK, FAILED = Outcome.DONE, Outcome.BACK, Outcome.FAILED
-DEAD, UNSEEN, HELD = Outcome.DEAD, Outcome.UNSEEN, Outcome.HELD
+DONE, BACK, FAILED = DeliveryOutcome.DONE, DeliveryOutcome.BACK, DeliveryOutcome.FAILED
+DEAD, UNSEEN, HELD = DeliveryOutcome.DEAD, DeliveryOutcome.UNSEEN, DeliveryOutcome.HELD
 COUNTS, LOST = (0, ()), (0, (0,))
 
 
@@ -121,7 +121,7 @@ class TestLatestDelivery:
 
     @pytest.mark.parametrize("outcome", [BACK, FAILED])
     def test_the_last_allowed_delivery_makes_a_dead_letter(
-        self, bench: QueueBench, outcome: Outcome
+        self, bench: QueueBench, outcome: DeliveryOutcome
     ) -> None:
         delivered(bench, 2, last=2)
         assert bench.one(settle((1, 2, outcome, 5))) == COUNTS
@@ -182,9 +182,9 @@ class TestLatestDelivery:
 class TestOlderDelivery:
     """Another consumer has got the message since."""
 
-    @pytest.mark.parametrize("outcome", Outcome)
+    @pytest.mark.parametrize("outcome", DeliveryOutcome)
     def test_nothing_changes_while_another_one_has_it(
-        self, bench: QueueBench, outcome: Outcome
+        self, bench: QueueBench, outcome: DeliveryOutcome
     ) -> None:
         delivered(bench, 2)
         before = bench.counts(), bench.rows(Table.TIMERS)
@@ -193,10 +193,10 @@ class TestOlderDelivery:
         assert (bench.counts(), bench.rows(Table.TIMERS)) == before
         assert bench.one(settle((1, 2, DONE, None))) == COUNTS
 
-    @pytest.mark.parametrize("outcome", Outcome)
+    @pytest.mark.parametrize("outcome", DeliveryOutcome)
     @pytest.mark.parametrize("last", [2, 3])
     def test_only_done_counts_when_nobody_has_it(
-        self, bench: QueueBench, outcome: Outcome, last: int
+        self, bench: QueueBench, outcome: DeliveryOutcome, last: int
     ) -> None:
         delivered(bench, 2, last=last)
         bench.run(at_ms=LEASE_MS)
@@ -210,8 +210,10 @@ class TestOlderDelivery:
 class TestAnyDelivery:
     """Token 0, as from `ack`, `nack` and `touch`."""
 
-    @pytest.mark.parametrize("outcome", Outcome)
-    def test_it_counts_for_what_is_leased_alone(self, bench: QueueBench, outcome: Outcome) -> None:
+    @pytest.mark.parametrize("outcome", DeliveryOutcome)
+    def test_it_counts_for_what_is_leased_alone(
+        self, bench: QueueBench, outcome: DeliveryOutcome
+    ) -> None:
         bench.run(enqueue(), enqueue(), enqueue(delay_ms=5), enqueue())
         bench.take(2)
         bench.one(nack(2, to_dead_letter=True))

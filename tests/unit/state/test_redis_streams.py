@@ -19,7 +19,7 @@ from flo.wire.messages.export import (
     LEFT,
     REFUSED,
     WRITTEN,
-    RowKind,
+    ExportRowKind,
 )
 from flo.wire.messages.redis import SCRIPTED, TAGGED
 from flo.wire.resp import ReplyError
@@ -121,7 +121,7 @@ def _flo_command(rng, name, of):
 
 def _any_command(rng, bench):
     key = rng.choice("sst")
-    records = [row[3] for row in rows_of(bench) if row[0] == RowKind.RECORD]
+    records = [row[3] for row in rows_of(bench) if row[0] == ExportRowKind.RECORD]
     of = rng.choice([*records, LAST_ID])
     draw = rng.random()
     if draw < 0.4:
@@ -149,12 +149,12 @@ def test_any_mix_keeps_the_rows_consistent(seeds):
 
 
 def _check_import(bench, at_ms):
-    rows, other = [row for row in rows_of(bench) if row[0] != RowKind.KEY], StreamsBench()
+    rows, other = [row for row in rows_of(bench) if row[0] != ExportRowKind.KEY], StreamsBench()
     read_back = [to_row(to_document(row)) for row in rows]
     assert set(outcomes(other.one(bring_back(numbered(read_back)), at_ms=at_ms))) <= {WRITTEN}
     with other.read() as txn:
         audit_streams(txn)
-    due = {row[:5] for row in rows if row[0] == RowKind.PENDING and row[6] is not None}
+    due = {row[:5] for row in rows if row[0] == ExportRowKind.PENDING and row[6] is not None}
     assert [row for row in rows_of(other) if row[:5] not in due] == [
         row for row in rows if row[:5] not in due
     ]
@@ -211,7 +211,7 @@ def test_a_key_that_is_gone_hides_its_stream_and_takes_no_append_along(bench, re
     assert bench("XLEN s", at_ms=5) == 0
     assert any(key.endswith(b"{.}s") for key, _ in bench.rows(kit.Table.KV))
     assert bench.natively(at_ms=5) == []
-    assert RowKind.STREAM not in [row[0] for row in rows_of(bench)]
+    assert ExportRowKind.STREAM not in [row[0] for row in rows_of(bench)]
     bench.one(native(kit.append(b"kept")), at_ms=5)
     bench.audit()
     assert [each.payload for each in bench.natively(at_ms=5)] == [b"kept"]

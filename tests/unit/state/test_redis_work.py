@@ -7,7 +7,7 @@ import pytest
 
 from cluster.primitives.kv import keyspace
 from cluster.primitives.kv.history_rows import digest_of
-from cluster.primitives.kv.traces import DeletionTraces
+from cluster.primitives.kv.traces import DeletedKeyMarkerBuffer
 from cluster.primitives.redis import waits
 from cluster.primitives.table import READS
 from cluster.primitives.view import ReadView
@@ -100,7 +100,12 @@ def test_traces_do_not_depend_on_when_they_are_written():
     crowded = [key for key in keys if digest_of(key)[-1] == 0 and digest_of(key)[-2] & 3 < 2]
     assert len(crowded) > 18, "rows must overflow"
     with bench.read() as txn:
-        once, often, held, single = Overlay(txn), Overlay(txn), DeletionTraces(), DeletionTraces()
+        once, often, held, single = (
+            Overlay(txn),
+            Overlay(txn),
+            DeletedKeyMarkerBuffer(),
+            DeletedKeyMarkerBuffer(),
+        )
         for version in range(1, 500):
             key = rng.choice(crowded[: rng.choice((1, 99))])
             held.leave(key, version)

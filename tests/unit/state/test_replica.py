@@ -14,7 +14,7 @@ from cluster.state.errors import CorruptState, StoreFull, UnknownCommand
 from cluster.state.overlay import Overlay
 from cluster.state.packing import pack
 from cluster.state.store import Table
-from cluster.storage.records import Entry
+from cluster.storage.records import RaftLogEntry
 from flo.wire.messages.queue import DELIVERY_CONSUME
 from tests.support.memory_store import MemoryStore
 from tests.unit.state.helpers import (
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 LONG_KEY = b"k" * (PIECE_BYTES + 5)
 
 
-def story() -> list[Entry]:
+def story() -> list[RaftLogEntry]:
     """A log that touches every table."""
     return [
         noop_entry(1),
@@ -302,7 +302,9 @@ class TestUnknown:
         replica.store()
         before = replica.digest()
         with pytest.raises(UnknownCommand):
-            replica.apply([commands_entry(8, START_MS, put(b"a", b"1")), Entry(9, 1, data)], 9)
+            replica.apply(
+                [commands_entry(8, START_MS, put(b"a", b"1")), RaftLogEntry(9, 1, data)], 9
+            )
         with pytest.raises(AssertionError, match="stopped"):
             replica.apply([noop_entry(8)], 8)
         with pytest.raises(AssertionError, match="stopped"), replica.view():

@@ -8,7 +8,7 @@ from cluster.state.packing import pack
 from cluster.state.store import Table
 from flo.wire.messages import run as wire
 from flo.wire.messages.run_ids import new_id
-from flo.wire.run_terms import Next, RunState
+from flo.wire.run_terms import NextRunAction, RunState
 from tests.support.builds import interpreted_only
 from tests.support.memory_store import MemoryStore
 from tests.unit.node.run_kit import NS, call
@@ -44,8 +44,11 @@ def test_a_call_packs_each_record_once_and_scans_for_no_caller(monkeypatch):
     apply(bench, wire.FunctionDefine(NS, 0, b"f"))
     apply(bench, wire.RunStart(NS, PARENT, b"f", b""))
     waits = {"steps": (call(CHILD),), "posts": (wire.RunStart(NS, CHILD, b"f", b""),)}
-    apply(bench, wire.RunReport(NS, PARENT, take(bench), 1, b"w", int(Next.WAIT), **waits))
-    apply(bench, wire.RunReport(NS, CHILD, take(bench), 1, b"w", int(Next.COMPLETE)))
+    apply(
+        bench,
+        wire.RunTaskReport(NS, PARENT, take(bench), 1, b"w", int(NextRunAction.WAIT), **waits),
+    )
+    apply(bench, wire.RunTaskReport(NS, CHILD, take(bench), 1, b"w", int(NextRunAction.COMPLETE)))
     bench.replica.store()
     assert (len(packed), unpacked, scans) == (2, [], [])
     with bench.store.read() as txn:

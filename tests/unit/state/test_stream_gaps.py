@@ -8,8 +8,8 @@ from cluster.levels import LARGE_REDIS
 from cluster.monitor.records import dead_letters_of
 from cluster.primitives.group import take
 from cluster.state.store import Table
-from flo.wire.messages.export import WRITTEN, RowKind
-from flo.wire.messages.outcomes import Outcome
+from flo.wire.messages.export import WRITTEN, ExportRowKind
+from flo.wire.messages.outcomes import DeliveryOutcome
 from flo.wire.resp import decode_reply
 from tests.support.builds import interpreted_only
 from tests.unit.state import stream_kit as kit
@@ -117,10 +117,10 @@ class Model:
 
     def settle(self):
         for group, consumer, each in self.held[-6:]:
-            outcome = self.rng.choice([*Outcome])
+            outcome = self.rng.choice([*DeliveryOutcome])
             report = kit.report(each.id, each.token, outcome, self.rng.choice((None, 0, 20)))
             _, lost = self.bench.one(kit.settle(report, consumer=consumer, group=group))
-            if outcome == Outcome.DONE and not lost:
+            if outcome == DeliveryOutcome.DONE and not lost:
                 self.finished[group].add(each.id)
         del self.held[-4:]
 
@@ -157,7 +157,7 @@ class Model:
         dead = {
             (row[3], row[4])
             for row in rows_of(bench)
-            if row[0] == RowKind.PENDING and row[12:] == (1,)
+            if row[0] == ExportRowKind.PENDING and row[12:] == (1,)
         }
         for group, finished in self.finished.items():
             while rows := self.receive(group, b"z", kit.read(b"z", 1000, group=group)):
@@ -176,7 +176,7 @@ def check_import(bench, at_ms):
     for at in range(0, len(rows), 500):
         result = other.one(bring_back(in_order[at : at + 500]), at_ms=at_ms)
         assert set(outcomes(result)) == {WRITTEN}
-    kept = (RowKind.STREAM, RowKind.RECORD)
+    kept = (ExportRowKind.STREAM, ExportRowKind.RECORD)
     assert [row for row in rows_of(other) if row[0] in kept] == [r for r in rows if r[0] in kept]
     assert other.info() == bench.info()
 
@@ -205,7 +205,7 @@ def check_without_caches(bench):
     assert other.replica.digest() == bench.replica.digest()
 
 
-@pytest.mark.parametrize("outcome", Outcome)
+@pytest.mark.parametrize("outcome", DeliveryOutcome)
 def test_replicas_agree_on_a_report_about_a_record_that_was_just_deleted(outcome):
     bench = GapsBench()
     ids = bench.append(b"a", b"b", b"c")

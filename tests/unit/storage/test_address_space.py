@@ -19,11 +19,11 @@ import asyncio, contextlib, resource, sys
 from pathlib import Path
 resource.setrlimit(resource.RLIMIT_AS, (6 << 30, 6 << 30))
 import cluster
-from cluster.restore.states import PartitionStates
+from cluster.restore.states import ScratchPartitionStores
 from cluster.storage.lmdb_store import read_copy
 
 async def main(folder):
-    with read_copy(folder / "copy"), PartitionStates(folder / "restored", 64) as states:
+    with read_copy(folder / "copy"), ScratchPartitionStores(folder / "restored", 64) as states:
         for number in range(64):
             states.add(number, folder / "copy")
     async with contextlib.AsyncExitStack() as stack:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from cluster.storage.group_entries import ENTRY_OVERHEAD_BYTES
-from cluster.storage.records import Entry
+from cluster.storage.records import RaftLogEntry
 from cluster.storage.wal import Wal
 from cluster.storage.wal_config import WalConfig
 from cluster.storage.wal_errors import WalDamaged
@@ -23,11 +23,11 @@ NO_TAIL = replace(SMALL, tail_bytes=0)
 HALF_TAIL = replace(SMALL, tail_bytes=40 * (ENTRY_OVERHEAD_BYTES + 20))
 
 
-def _mixed_history(wal: Wal, seed: int) -> list[Entry]:
+def _mixed_history(wal: Wal, seed: int) -> list[RaftLogEntry]:
     """Append, truncate and sync at random in group 1, beside group 2; return what is in the log."""
     random = Random(seed)
     group, other = wal.group(1), wal.group(2)
-    kept: list[Entry] = []
+    kept: list[RaftLogEntry] = []
     term = 1
     for _ in range(400):
         action = random.random()
@@ -44,13 +44,13 @@ def _mixed_history(wal: Wal, seed: int) -> list[Entry]:
             term += random.random() < 0.1
             data = random.randbytes(random.randrange(60))
             group.append(group.last_index + 1, term, data)
-            kept.append(Entry(len(kept) + 1, term, data))
+            kept.append(RaftLogEntry(len(kept) + 1, term, data))
     sync(wal)
     assert len(kept) > 20
     return kept
 
 
-def _all(group: GroupLog) -> list[Entry]:
+def _all(group: GroupLog) -> list[RaftLogEntry]:
     return group.entries(1, group.last_index + 1)
 
 

@@ -11,7 +11,7 @@ from cluster.partition.replica import Replica
 from cluster.primitives.checking import checked_rows
 from cluster.primitives.table import new_machine
 from cluster.restore.salvage.partitions import SalvageSource, salvage
-from cluster.restore.states import PartitionStates
+from cluster.restore.states import ScratchPartitionStores
 from cluster.state.errors import StoreMerging
 from cluster.state.store import Table
 from cluster.state.yield_points import NO_YIELD_POINTS
@@ -75,7 +75,7 @@ def test_it_has_no_snapshot_but_can_be_restored_and_salvaged(merging, tmp_path):
     with store.read() as txn:
         rows = sum(1 for table in Table if table for _ in txn.scan(table, b""))
     data = store.path / "data.mdb"
-    with PartitionStates(tmp_path / "restored", 1) as states:
+    with ScratchPartitionStores(tmp_path / "restored", 1) as states:
         assert states.add(0, data, check=True).digest() == digest
         assert not states.stores[0].is_merging
         salvaged = salvage(

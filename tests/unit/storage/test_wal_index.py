@@ -7,7 +7,7 @@ from zlib import crc32
 
 import pytest
 
-from cluster.storage.wal_index import EntryExtent, EntryIndex, TermRuns, WalLocation
+from cluster.storage.wal_index import EntryExtent, EntryIndex, RaftTermRanges, WalLocation
 
 
 @pytest.mark.parametrize("seed", range(20))
@@ -51,7 +51,7 @@ def test_the_index_agrees_with_a_plain_table(seed):
 
 
 def test_the_first_run_of_terms_begins_with_the_base() -> None:
-    runs = TermRuns()
+    runs = RaftTermRanges()
     for index, term in ((1, 1), (2, 1), (3, 4), (4, 4), (5, 6)):
         runs.append(index, term)
     runs.forget_until(2, 1)

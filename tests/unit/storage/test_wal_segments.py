@@ -8,7 +8,7 @@ from random import Random
 
 import pytest
 
-from cluster.storage.records import GroupHead, HardState, decode_records
+from cluster.storage.records import HardState, RaftGroupHeader, decode_records
 from cluster.storage.wal import Wal
 from cluster.storage.wal_config import WalConfig
 from cluster.storage.wal_errors import WalDamaged, WalFailed, WalFull
@@ -31,18 +31,20 @@ from tests.unit.storage.wal_kit import (
 )
 
 
-def _heads(segment: bytes) -> dict[int, GroupHead]:
+def _heads(segment: bytes) -> dict[int, RaftGroupHeader]:
     first = layout(segment)[0]
     payload = memoryview(segment)[first.start + BATCH_HEADER.size : first.end]
     records = decode_records(payload)
-    return {record.group_id: record for record in records if isinstance(record, GroupHead)}
+    return {record.group_id: record for record in records if isinstance(record, RaftGroupHeader)}
 
 
-def _head(wal: Wal, group_id: int) -> GroupHead:
+def _head(wal: Wal, group_id: int) -> RaftGroupHeader:
     group = wal.group(group_id)
     term, voted_for, commit = group.hard_state
     base = group.base_index, group.base_term
-    return GroupHead(group_id, term, voted_for, commit, *base, group.last_index, group.last_term)
+    return RaftGroupHeader(
+        group_id, term, voted_for, commit, *base, group.last_index, group.last_term
+    )
 
 
 def _fill_segment(wal: Wal, storage: MemoryStorage, nbytes: int = 300) -> None:
@@ -90,7 +92,7 @@ def test_each_segment_begins_with_the_state_of_every_group() -> None:
     sync(wal)
     wal.group(3).note_commit(2)
     random = Random(1)
-    expected: dict[str, dict[int, GroupHead]] = {}
+    expected: dict[str, dict[int, RaftGroupHeader]] = {}
     while len(expected) < 5:
         used = _used(storage)
         before = {group_id: _head(wal, group_id) for group_id in (1, 2, 3)}
@@ -105,7 +107,7 @@ def test_each_segment_begins_with_the_state_of_every_group() -> None:
     for name, heads in expected.items():
         assert _heads(files[name]) == heads
     assert expected[TWO][3].commit >= 2
-    assert expected[TWO][2] == GroupHead(2, 7, 3, 0, 0, 0, 0, 0)
+    assert expected[TWO][2] == RaftGroupHeader(2, 7, 3, 0, 0, 0, 0, 0)
 
 
 def test_hard_states_survive_without_the_older_segments() -> None:

@@ -19,12 +19,12 @@ from tests.support.memory_files import MemoryStorage
 if TYPE_CHECKING:
     from cluster.storage.files import Storage
     from cluster.storage.group_log import GroupLog
-    from cluster.storage.records import Entry
+    from cluster.storage.records import RaftLogEntry
 
 SMALL = WalConfig(segment_bytes=2048, batch_bytes_max=1024, groups_max=4)
 
 Image = dict[str, bytes]
-State = dict[int, tuple[list["Entry"], HardState]]
+State = dict[int, tuple[list["RaftLogEntry"], HardState]]
 
 ONE = segment_name(1)
 TWO = segment_name(2)

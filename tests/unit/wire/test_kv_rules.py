@@ -34,7 +34,7 @@ from flo.wire import (
     encode_answer,
     encode_request,
 )
-from flo.wire.codec.payload import Payload, join_payload, join_table_payload
+from flo.wire.codec.payload import DecodedRequestPayload, join_payload, join_table_payload
 from flo.wire.frames import HEADER_BYTES, RESPONSE_HEADER, request_frame, response_frame
 
 NS = b"default"
@@ -46,11 +46,13 @@ FRAME_BYTES_MAX = 262_144
 def v1(
     code: int, key: bytes = b"k", value: bytes = b"", options: dict[int, bytes] | None = None
 ) -> bytes:
-    return request_frame(1, 5, code, join_payload(Payload(NS, key, value, options or {})))
+    return request_frame(
+        1, 5, code, join_payload(DecodedRequestPayload(NS, key, value, options or {}))
+    )
 
 
 def v2(code: int, body: bytes, key: bytes = b"k") -> bytes:
-    return request_frame(2, 5, code, join_table_payload(Payload(NS, key, body)))
+    return request_frame(2, 5, code, join_table_payload(DecodedRequestPayload(NS, key, body)))
 
 
 def request(body: Body, revision: int = 1) -> bytes:

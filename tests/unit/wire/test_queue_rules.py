@@ -24,12 +24,13 @@ from flo.wire import (
     encode_request,
     partition_of,
 )
-from flo.wire.codec.payload import Payload, join_payload
+from flo.wire.codec.payload import DecodedRequestPayload, join_payload
 from flo.wire.frames import HEADER_BYTES, request_frame, response_frame
-from flo.wire.messages.outcomes import Outcome, RetryBackoff
+from flo.wire.messages.outcomes import DeliveryOutcome, RetryBackoff
 from flo.wire.messages.queue import (
     Enqueued,
     EnqueuedBatch,
+    MessageOutcomeReport,
     QueueAck,
     QueueConfigure,
     QueueDelete,
@@ -37,7 +38,7 @@ from flo.wire.messages.queue import (
     QueueDlqList,
     QueueDlqPurge,
     QueueDlqRequeue,
-    QueueDlqRequeueAfter,
+    QueueDlqRequeueDelayed,
     QueueEnqueue,
     QueueEnqueueBatch,
     QueueItem,
@@ -52,7 +53,6 @@ from flo.wire.messages.queue import (
     QueueSettle,
     QueueStats,
     QueueTouch,
-    SettledMessage,
 )
 
 NS, Q = b"default", b"tasks"
@@ -61,7 +61,7 @@ BATCH, CONFIGURE, SETTLE = 0xF002, 0xF011, 0xF012
 LIMIT, PRIORITY, DELAY, VISIBILITY, DEDUP = 0x05, 0x10, 0x11, 0x12, 0x13
 COUNT, TO_DLQ, BLOCK = 0x15, 0x16, 0x17
 OURS = CallContext(deadline_ms=1000)
-REPORT = SettledMessage(1, 1, Outcome.DONE)
+REPORT = MessageOutcomeReport(1, 1, DeliveryOutcome.DONE)
 MESSAGE = QueueMessage(1, b"m", 1_700_000_000_000, 2, 3)
 BOTH = pytest.mark.parametrize("revision", [1, 2])
 
@@ -69,7 +69,9 @@ BOTH = pytest.mark.parametrize("revision", [1, 2])
 def frame(
     code: int, revision: int = 1, options: dict[int, bytes] | None = None, value: bytes = b""
 ) -> bytes:
-    return request_frame(revision, 5, code, join_payload(Payload(NS, Q, value, options or {})))
+    return request_frame(
+        revision, 5, code, join_payload(DecodedRequestPayload(NS, Q, value, options or {}))
+    )
 
 
 def request(body: Body, revision: int = 1) -> bytes:
@@ -182,7 +184,7 @@ REFUSED: list[tuple[Body, Reason, str]] = [
         Reason.OUT_OF_RANGE,
         "initial retry delay in milliseconds of 2",
     ),
-    (QueueDlqRequeueAfter(NS, Q, 1 << 63), Reason.OUT_OF_RANGE, "delay in milliseconds"),
+    (QueueDlqRequeueDelayed(NS, Q, 1 << 63), Reason.OUT_OF_RANGE, "delay in milliseconds"),
     (QueueList(NS, b"", 1001), Reason.OUT_OF_RANGE, "limit of 1001"),
     (QueueList(NS, b"", None, bytes(4097)), Reason.FIELD_TOO_LONG, "cursor of 4097"),
     (QueueList(NS, b"a\x00"), Reason.MALFORMED, "NUL"),
@@ -228,7 +230,7 @@ def named(queue: bytes) -> list[Body]:
         QueueConfigure(NS, queue),
         QueueSettle(NS, queue, (REPORT,)),
         QueueSetRetries(NS, queue, RetryBackoff()),
-        QueueDlqRequeueAfter(NS, queue),
+        QueueDlqRequeueDelayed(NS, queue),
     ]
 
 

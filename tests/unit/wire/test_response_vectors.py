@@ -27,7 +27,7 @@ from flo.wire import (
     Values,
     encode_answer,
 )
-from flo.wire.codec.answers import Call, decode_answer
+from flo.wire.codec.answers import UnansweredRequest, decode_answer
 from flo.wire.frames import HEADER_BYTES, RESPONSE_HEADER
 from tests.support.cases import for_each
 from tests.unit.wire.vectors import (
@@ -70,7 +70,7 @@ def extended(vector: Vector) -> bool:
 def decoded(vector: Vector) -> Result | Refusal:
     codec = vector.op.v1 if vector.revision == 1 else vector.op.v2
     assert codec is not None
-    call = Call(vector.revision, codec, request_of(vector), extended(vector))
+    call = UnansweredRequest(vector.revision, codec, request_of(vector), extended(vector))
     status = RESPONSE_HEADER.unpack_from(vector.frame)[5]
     return decode_answer(call, status, vector.frame[HEADER_BYTES:])
 
@@ -166,13 +166,15 @@ def test_a_refusal_with_unknown_parts(body: str) -> None:
     codec = OPS[0x101].v2
     assert codec is not None
     with pytest.raises(ProtocolError):
-        decode_answer(Call(2, codec, GET, False), Status.BAD_REQUEST, bytes.fromhex(body))
+        decode_answer(
+            UnansweredRequest(2, codec, GET, False), Status.BAD_REQUEST, bytes.fromhex(body)
+        )
 
 
 def test_an_empty_v1_put_answer_is_a_put_without_a_version() -> None:
     codec = OPS[0x100].v1
     assert codec is not None
-    call = Call(1, codec, KvPut(b"default", b"k", b"v"), False)
+    call = UnansweredRequest(1, codec, KvPut(b"default", b"k", b"v"), False)
     assert decode_answer(call, Status.OK, b"") == Stored(None)
 
 

@@ -46,7 +46,7 @@ from flo.wire import (
     encode_answer,
     encode_request,
 )
-from flo.wire.codec.payload import Payload, join_payload
+from flo.wire.codec.payload import DecodedRequestPayload, join_payload
 from flo.wire.frames import HEADER_BYTES, request_frame, response_frame
 from flo.wire.messages.group import GroupDlqList, GroupInfoResult, GroupSettings
 from flo.wire.messages.outcomes import RetryBackoff
@@ -69,7 +69,9 @@ BOTH = pytest.mark.parametrize("revision", [1, 2])
 def frame(
     code: int, value: bytes = b"", options: dict[int, bytes] | None = None, revision: int = 1
 ) -> bytes:
-    return request_frame(revision, 5, code, join_payload(Payload(NS, S, value, options or {})))
+    return request_frame(
+        revision, 5, code, join_payload(DecodedRequestPayload(NS, S, value, options or {}))
+    )
 
 
 def request(body: Body, revision: int = 1) -> bytes:

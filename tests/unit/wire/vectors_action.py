@@ -6,8 +6,6 @@ import json
 from typing import TYPE_CHECKING
 
 from flo.wire.messages.action import (
-    ActionAwait,
-    ActionAwaitResult,
     ActionComplete,
     ActionDelete,
     ActionFail,
@@ -16,7 +14,9 @@ from flo.wire.messages.action import (
     ActionList,
     ActionRegister,
     ActionRun,
-    ActionStatus,
+    ActionStatusRequest,
+    ActionTaskPoll,
+    ActionTaskPollResult,
     ActionTouch,
     AssignedTask,
 )
@@ -72,9 +72,9 @@ def _invoke(vector: Vector) -> Body:
 
 def _await(vector: Vector) -> Body:
     if "from" in vector.args:
-        return ActionAwait(NS, b"w1", (b"resize",), 1000)
+        return ActionTaskPoll(NS, b"w1", (b"resize",), 1000)
     actions = tuple(map(as_bytes, as_list(vector.args["task_types"])))
-    return ActionAwait(NS, b"w1", actions, _number(vector.args, "block_ms", 30_000))
+    return ActionTaskPoll(NS, b"w1", actions, _number(vector.args, "block_ms", 30_000))
 
 
 def _report(vector: Vector) -> Body:
@@ -108,9 +108,9 @@ def _run(_vector: Vector, ok: Json) -> Result:
 def _awaited(_vector: Vector, ok: Json) -> Result:
     found = as_dict(ok).get("task", ok)
     if found is None:
-        return ActionAwaitResult()
+        return ActionTaskPollResult()
     task = as_dict(found)
-    return ActionAwaitResult(
+    return ActionTaskPollResult(
         AssignedTask(
             _text(task, "task_id"),
             _text(task, "task_type", "action"),
@@ -126,7 +126,7 @@ def _awaited(_vector: Vector, ok: Json) -> Result:
 REQUESTS: dict[str, Callable[[Vector], Body]] = {
     "action.register": _register,
     "action.invoke": _invoke,
-    "action.status": lambda v: ActionStatus(NS, _text(v.args, "run_id")),
+    "action.status": lambda v: ActionStatusRequest(NS, _text(v.args, "run_id")),
     "action.list": lambda v: ActionList(NS, _text(v.args, "prefix"), _number(v.args, "limit", 100)),
     "action.delete": lambda v: ActionDelete(NS, _text(v.args, "name")),
     "action.await": _await,

@@ -38,10 +38,10 @@ from flo.wire.messages.group import (
     GroupSetRetries,
     GroupSettle,
     GroupSummary,
-    SettledRecord,
+    RecordOutcomeReport,
 )
-from flo.wire.messages.outcomes import Outcome, RetryBackoff, SettleResult
-from flo.wire.messages.queue import Purged
+from flo.wire.messages.outcomes import DeliveryOutcome, RetryBackoff, SettleResult
+from flo.wire.messages.queue import QueuePurgeResult
 from tests.unit.wire.vector_files import (
     Args,
     Json,
@@ -154,11 +154,11 @@ def _group_claim(vector: Vector) -> Body:
 
 
 def _group_settle(vector: Vector) -> Body:
-    reports: list[SettledRecord] = []
+    reports: list[RecordOutcomeReport] = []
     for row in map(as_dict, as_list(vector.args["reports"])):
-        outcome = Outcome[str(row["outcome"])]
+        outcome = DeliveryOutcome[str(row["outcome"])]
         token, ms = number(row, "token"), as_integer(row, "ms")
-        reports.append(SettledRecord(known_id(row["id"]), token, outcome, ms))
+        reports.append(RecordOutcomeReport(known_id(row["id"]), token, outcome, ms))
     return GroupSettle(*_member(vector), tuple(reports))
 
 
@@ -211,7 +211,7 @@ def _settled(_vector: Vector, ok: Json) -> Result:
 
 
 def _purged(_vector: Vector, ok: Json) -> Result:
-    return Purged(number(as_dict(ok), "removed"))
+    return QueuePurgeResult(number(as_dict(ok), "removed"))
 
 
 def _group_pending(vector: Vector) -> Body:

@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from flo.wire import Body, Deleted, Done, Refusal, Result
-from flo.wire.messages.outcomes import Outcome, RetryBackoff, SettleResult
+from flo.wire.messages.outcomes import DeliveryOutcome, RetryBackoff, SettleResult
 from flo.wire.messages.queue import (
     Enqueued,
     EnqueuedBatch,
-    Purged,
+    MessageOutcomeReport,
     QueueAck,
     QueueConfigure,
     QueueDelete,
@@ -17,7 +17,7 @@ from flo.wire.messages.queue import (
     QueueDlqList,
     QueueDlqPurge,
     QueueDlqRequeue,
-    QueueDlqRequeueAfter,
+    QueueDlqRequeueDelayed,
     QueueEnqueue,
     QueueEnqueueBatch,
     QueueItem,
@@ -28,12 +28,12 @@ from flo.wire.messages.queue import (
     QueueNack,
     QueuePeek,
     QueuePurge,
+    QueuePurgeResult,
     QueueSetRetries,
     QueueSettle,
     QueueStats,
     QueueSummary,
     QueueTouch,
-    SettledMessage,
 )
 from tests.unit.wire.vector_files import (
     Args,
@@ -145,9 +145,9 @@ def _configure(vector: Vector) -> Body:
     return QueueConfigure(*_names(vector), *(as_integer(vector.args, name) for name in settings))
 
 
-def _report(args: Args) -> SettledMessage:
-    outcome = Outcome(_number(args, "outcome"))
-    return SettledMessage(
+def _report(args: Args) -> MessageOutcomeReport:
+    outcome = DeliveryOutcome(_number(args, "outcome"))
+    return MessageOutcomeReport(
         _number(args, "seq"), _number(args, "token"), outcome, as_integer(args, "ms")
     )
 
@@ -164,7 +164,7 @@ def _set_retries(vector: Vector) -> Body:
 
 def _requeue_after(vector: Vector) -> Body:
     sequences = _sequences(vector.args["seqs"]) if "seqs" in vector.args else None
-    return QueueDlqRequeueAfter(*_names(vector), _number(vector.args, "delay_ms"), sequences)
+    return QueueDlqRequeueDelayed(*_names(vector), _number(vector.args, "delay_ms"), sequences)
 
 
 def _settled(_vector: Vector, ok: Json) -> Result:
@@ -206,7 +206,7 @@ def _deleted(_vector: Vector, ok: Json) -> Result:
 
 
 def _purged(_vector: Vector, ok: Json) -> Result:
-    return Purged(_number(as_dict(ok), "removed"))
+    return QueuePurgeResult(_number(as_dict(ok), "removed"))
 
 
 def _summary(fields: Args) -> QueueSummary:

@@ -10,8 +10,8 @@ from flo.wire.messages.redis import (
     RedisReplies,
     RedisWrite,
 )
-from flo.wire.messages.run_rules import CancelOn, Rules
-from flo.wire.messages.secret import SecretBytes, SecretOpen, SecretSeal
+from flo.wire.messages.run_rules import CancelOnEventRule, RunSchedulingRules
+from flo.wire.messages.secret import SecretBytes, SecretDecrypt, SecretEncrypt
 from flo.wire.messages.worker import (
     WorkerDeregister,
     WorkerDrain,
@@ -22,13 +22,13 @@ from flo.wire.messages.worker import (
 
 NS = b"default"
 RUN, CHILD = bytes(range(16)), bytes(range(16, 32))
-SETTINGS = run.Settings(5, 6000, 100, 900, 7, 8, 9, True)
-RULES = Rules(True, 2, True, b"a.b", 3, 4, 5, 6, (CancelOn(b"stop", b"id"),))
+SETTINGS = run.FunctionRunSettings(5, 6000, 100, 900, 7, 8, 9, True)
+RULES = RunSchedulingRules(True, 2, True, b"a.b", 3, 4, 5, 6, (CancelOnEventRule(b"stop", b"id"),))
 HEAR = engine.RunDeliverEvent(NS, RUN, 3, b"0f", b"{}")
 PUT = KvPut(NS, b"k", b"v")
 START = run.RunStart(NS, CHILD, b"f", b"{}", 250, 11, (b"gpu=true",), 2)
 NEW_STEP = run.NewStep(b"0/f/1", b"f", 3, 0, b"", 5000, CHILD, True)
-NOTE = run.Note(b"failed", b"boom", 17)
+NOTE = run.RunHistoryEntry(b"failed", b"boom", 17)
 _STEP = run.Step(b"0/f/1", b"f", 3, 1, b"7", CHILD, b"success", 2, 100, 200)
 _TASK = run.Task(RUN, 4, b"f", b"{}", 2, 3, 1, 6000, 99, CHILD, b"g", b"memo", 5, 6, (_STEP,))
 _SUMMARY = run.RunSummary(RUN, b"f", 4, False, 9, 2, 11, 3, 1, b"w", 99, 100, 200, 0, 5, 6, 7, 8)
@@ -54,7 +54,7 @@ RUNS: dict[str, tuple[Body, Result]] = {
         run.LeasedTasks((_TASK,)),
     ),
     "run.report": (
-        run.RunReport(
+        run.RunTaskReport(
             NS, RUN, 4, 2, b"w", 1, b"o", b"ok", 3, (NEW_STEP,), (5,), b"m", (NOTE,), (START, PUT)
         ),
         run.RunReportResult(2),
@@ -63,7 +63,7 @@ RUNS: dict[str, tuple[Body, Result]] = {
         run.RunTouch(NS, 1, b"w", (run.Lease(RUN, 4),), 500, True),
         run.RunTouchResult((26,)),
     ),
-    "run.send": (run.RunSend(NS, RUN, b"approval", b"true"), run.RunReportResult(0)),
+    "run.send": (run.RunSendSignal(NS, RUN, b"approval", b"true"), run.RunReportResult(0)),
     "run.order": (run.RunControl(NS, RUN, 4, 2, b"7"), run.RunControlResult(True, 2)),
     "run.get": (
         run.RunGet(NS, RUN, 0, True, 8, 50),
@@ -71,37 +71,49 @@ RUNS: dict[str, tuple[Body, Result]] = {
             _SUMMARY, (_STEP,), b"7", b"ok", b"boom", b"{}", (b"a=1",), CHILD, (NOTE,), b"m"
         ),
     ),
-    "run.result": (run.RunAwait(NS, RUN, 50), run.RunEnd(4, b"7", b"ok")),
+    "run.result": (run.RunAwait(NS, RUN, 50), run.RunAwaitResult(4, b"7", b"ok")),
     "run.list": (run.RunList(NS, 3, b"f", 48, 77, 10), run.RunPage((_SUMMARY,), 66)),
     "kv.commit": (
-        run.Commit(NS, 3, (run.ExpectedVersion(b"k", 7),), (PUT,), (START,)),
+        run.KvCommitWithOutbox(NS, 3, (run.ExpectedVersion(b"k", 7),), (PUT,), (START,)),
         TxnCommitted(8, 1),
     ),
-    "kv.txn_commit_posts": (run.TxnCommitPosts(NS, 7, (START,)), TxnCommitted(8, 2)),
-    "function.rule": (engine.FunctionRule(NS, 300, b"f", 1, SETTINGS, b"{}", RULES), _FUNCTIONS),
+    "kv.txn_commit_posts": (run.TxnCommitWithOutbox(NS, 7, (START,)), TxnCommitted(8, 2)),
+    "function.rule": (
+        engine.FunctionDefineWithRules(NS, 300, b"f", 1, SETTINGS, b"{}", RULES),
+        _FUNCTIONS,
+    ),
     "engine.take": (
         engine.EngineTaskPoll(NS, 3, b"w", 8, 1, 50),
         engine.EngineTasks((engine.EngineTask(b"shop", _TASK),)),
     ),
-    "run.notes": (engine.RunNotes(NS, RUN, 5, 10), engine.NotePage(6, (NOTE,), True)),
-    "event.paths": (engine.EventPaths(NS, 3, (b"paid",)), engine.EventMatchPaths(((b"", b"id"),))),
+    "run.notes": (engine.RunHistoryRead(NS, RUN, 5, 10), engine.RunHistoryPage(6, (NOTE,), True)),
+    "event.paths": (
+        engine.EventMatchPathsRequest(NS, 3, (b"paid",)),
+        engine.EventMatchPaths(((b"", b"id"),)),
+    ),
     "event.listeners": (
-        engine.EventListeners(NS, 3, (engine.EventPathValue(b"paid", b"id", b"7", b"0f"),), 10),
+        engine.EventListenersRequest(
+            NS, 3, (engine.EventPathValue(b"paid", b"id", b"7", b"0f"),), 10
+        ),
         engine.EventListenerPage((engine.EventListener(0, RUN, None),), True),
     ),
     "run.hear": (HEAR, run.RunControlResult(True, 0)),
     "engine.read": (
-        engine.SystemRead(NS, 3, b"k", b"j", 10, 77, 50),
-        engine.SystemRows(78, (engine.SystemRow(b"k", b"v", 7),), True),
+        engine.SystemKeysRead(NS, 3, b"k", b"j", 10, 77, 50),
+        engine.SystemKeyPage(78, (engine.SystemKeyRow(b"k", b"v", 7),), True),
     ),
     "engine.commit": (
-        engine.SystemCommit(
-            NS, 3, (run.ExpectedVersion(b"k", 7),), (engine.SystemChange(b"k", b"v", 500),), (HEAR,)
+        engine.SystemKeysCommit(
+            NS,
+            3,
+            (run.ExpectedVersion(b"k", 7),),
+            (engine.SystemKeyChange(b"k", b"v", 500),),
+            (HEAR,),
         ),
         TxnCommitted(8, 1),
     ),
-    "secret.seal": (SecretSeal(NS, b"s", b"v"), SecretBytes(b"sealed")),
-    "secret.open": (SecretOpen(NS, b"s", b"sealed"), SecretBytes(b"v")),
+    "secret.seal": (SecretEncrypt(NS, b"s", b"v"), SecretBytes(b"sealed")),
+    "secret.open": (SecretDecrypt(NS, b"s", b"sealed"), SecretBytes(b"v")),
     "redis.read": (
         RedisRead(NS, 3, 1, b"\x91\x92\xc4\x03GET\xc4\x01k"),
         RedisReplies((b"$-1\r\n",)),
@@ -133,7 +145,7 @@ WITH_LATER_FIELDS: dict[str, tuple[Body, Result]] = {
         run.RunList(NS, 3, b"f", 48, 77, 10, (b"a=1",), 99, 200, True),
         run.RunPage((_KEYED._replace(error=b"boom"),), 66, True),
     ),
-    "kv.commit later": (run.Commit(NS, 3, posts=(_LATER_START,)), TxnCommitted(8, 1)),
+    "kv.commit later": (run.KvCommitWithOutbox(NS, 3, posts=(_LATER_START,)), TxnCommitted(8, 1)),
     "engine.take later": (
         RUNS["engine.take"][0],
         engine.EngineTasks((engine.EngineTask(b"shop", _LATER_TASK),)),

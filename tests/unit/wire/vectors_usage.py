@@ -3,11 +3,11 @@
 from flo.wire.messages import usage
 
 EXAMPLES = {
-    "queue.limit": (usage.QueueLimit(b"shop", b"mail", 9, None), usage.LimitsSet(9, 0)),
-    "queue.usage": (usage.QueueUsageRead(b"shop", b"mail"), usage.QueueUsed(2, 70, 9, 0)),
-    "namespace.limit": (usage.NamespaceLimit(b"shop", 1, 4096), usage.LimitsSet(0, 4096)),
+    "queue.limit": (usage.QueueSetLimits(b"shop", b"mail", 9, None), usage.SetLimitsResult(9, 0)),
+    "queue.usage": (usage.QueueUsageRead(b"shop", b"mail"), usage.QueueUsageResult(2, 70, 9, 0)),
+    "namespace.limit": (usage.NamespaceSetLimit(b"shop", 1, 4096), usage.SetLimitsResult(0, 4096)),
     "namespace.usage": (
         usage.NamespaceUsageRead(1, b"", 7),
-        usage.PartitionUsage(8, 7, 1000, (usage.NamespaceUsed(b"shop", 4096, 1, 2, 3, 4),)),
+        usage.PartitionUsage(8, 7, 1000, (usage.NamespaceUsageEntry(b"shop", 4096, 1, 2, 3, 4),)),
     ),
 }

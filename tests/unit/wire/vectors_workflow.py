@@ -33,7 +33,11 @@ def _text(vector, ok):
     if "yaml" in vector.args:
         # The last response of a sync: to a create, or the definition that made one needless.
         ok = vector.args["yaml"] if vector.args["server has"] else "hello"
-    return Refusal(Reason.NOT_FOUND, Ran.NO, "") if ok is None else wire.WorkflowText(as_bytes(ok))
+    return (
+        Refusal(Reason.NOT_FOUND, Ran.NO, "")
+        if ok is None
+        else wire.WorkflowTextResponse(as_bytes(ok))
+    )
 
 
 def _run(_vector, ok):
@@ -58,7 +62,7 @@ REQUESTS = {
     "workflow.create": _create,
     "workflow.get_definition": _plain(wire.WorkflowGetDefinition, "name", "version"),
     "workflow.start": _start,
-    "workflow.status": _plain(wire.WorkflowStatus, "run_id"),
+    "workflow.status": _plain(wire.WorkflowStatusRequest, "run_id"),
     "workflow.signal": _plain(wire.WorkflowSignal, "run_id", "signal", "data"),
     "workflow.cancel": _plain(wire.WorkflowCancel, "run_id", "reason"),
     "workflow.history": _plain(wire.WorkflowHistory, "run_id"),
@@ -90,7 +94,7 @@ EXAMPLES = {
     "workflow.disable": (wire.WorkflowDisable(NS, b"w"), Done()),
     "workflow.enable": (wire.WorkflowEnable(NS, b"w"), Done()),
     "workflow.status": (
-        wire.WorkflowStatus(NS, b"r"),
+        wire.WorkflowStatusRequest(NS, b"r"),
         wire.WorkflowRun(b"r", b"w", b"1", 4, b"pay", b"{}", 5, 5, 6, None, None, b"boom", b"{}"),
     ),
     "workflow.history": (

@@ -9,9 +9,9 @@ from cluster.engine.workflows.definition import parse
 from cluster.engine.workflows.program import unpack_program
 from cluster.engine.workflows.state import decode_memo, encode_memo
 from cluster.engine.workflows.task import WorkflowTask
-from flo.wire.messages.run import RunReport, Step, Task
-from flo.wire.messages.workflow_terms import WorkflowMemo
-from flo.wire.run_terms import REPORT_BYTES_MAX, WAITS_MAX, Next, StepKind, StepStatus
+from flo.wire.messages.run import RunTaskReport, Step, Task
+from flo.wire.messages.workflow_terms import WorkflowRunCheckpoint
+from flo.wire.run_terms import REPORT_BYTES_MAX, WAITS_MAX, NextRunAction, StepKind, StepStatus
 from flo.wire.runs import run_shapes
 from flo.wire.shapes import pack, unpack
 
@@ -79,8 +79,8 @@ class Run:
 
     def serve(self):
         """Runs tasks until the run waits or ends."""
-        self.next = Next.RELEASE
-        while self.next == Next.RELEASE:
+        self.next = NextRunAction.RELEASE
+        while self.next == NextRunAction.RELEASE:
             head = (self._id, 1, b"@workflow/w", self.input, 1, 1, 0, 0, 0, b"", self._parent)
             task = Task(*head, self.memo, self.order, len(self.all), tuple(self.all[-1:]))
             workflow, state = self.workflow, decode_memo(self.memo)
@@ -93,7 +93,7 @@ class Run:
     def _store(self, turn):
         head = (self.namespace, self._id, 1, 1, b"w", int(turn.next), turn.output, b"", turn.least)
         packed = pack(
-            RunReport(*head, turn.steps, turn.abandoned, self.memo, turn.notes, turn.posts)
+            RunTaskReport(*head, turn.steps, turn.abandoned, self.memo, turn.notes, turn.posts)
         )
         assert len(packed) <= REPORT_BYTES_MAX
         run_shapes.REPORT.read(unpack(packed), "the report")
@@ -112,7 +112,7 @@ class Run:
             order = self.order * (new.status != StepStatus.OPEN)
             self.all.append(Step(*new[:5], new.child, b"", order, self.now_ms(), 0))
         assert len(self.open) <= WAITS_MAX
-        assert self.open or turn.next != Next.WAIT
+        assert self.open or turn.next != NextRunAction.WAIT
 
     def _close(self, number, status, output=b"", detail=b""):
         self.order += 1
@@ -158,7 +158,7 @@ class Run:
 
     @property
     def standing(self):
-        return WorkflowMemo(*unpack(self.memo))
+        return WorkflowRunCheckpoint(*unpack(self.memo))
 
     @property
     def kinds(self):

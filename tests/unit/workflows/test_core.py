@@ -8,7 +8,7 @@ import pytest
 
 from cluster.engine.workflows.state import LaterFormatError, decode_memo
 from flo.wire.messages.engine_terms import NAME_MARK, mark
-from flo.wire.run_terms import DATA_BYTES_MAX, STEPS_MAX, Next, StepKind, StepStatus
+from flo.wire.run_terms import DATA_BYTES_MAX, STEPS_MAX, NextRunAction, StepKind, StepStatus
 from tests.unit.workflows.kit import DONE, Workflow, start
 
 MISSING = (b"the function 'a' is not defined: start a worker that has it", b"refused")
@@ -28,7 +28,7 @@ def test_a_run_goes_from_step_to_step_and_tells_its_history():
     assert (run.standing.step, run.standing.is_waiting) == ("start", False)
     assert run.complete({"id": 7}).call.input == b'{"id":7}'
     run.complete(b"done")
-    assert (run.next, run.output, run.standing.step) == (Next.COMPLETE, b"done", "second")
+    assert (run.next, run.output, run.standing.step) == (NextRunAction.COMPLETE, b"done", "second")
     assert (run.tasks, run.rows_read) == (3, 0)
     assert run.notes[:6] == [
         ("workflow_started", '{"n":1}'),
@@ -65,13 +65,17 @@ def test_outcomes_of_the_engine_fall_back(end, outcomes, taken):
 
 def test_an_outcome_without_a_transition_fails_the_run():
     run = start(TWO % "1").complete(outcome="declined")
-    assert (run.next, run.kinds[-1]) == (Next.FAIL, "workflow_failed")
+    assert (run.next, run.kinds[-1]) == (NextRunAction.FAIL, "workflow_failed")
     assert b"'declined', for which it has no transition" in run.output
 
 
 @pytest.mark.parametrize(
     ("status", "then"),
-    [("failed", Next.FAIL), ("cancelled", Next.CANCEL), ("timed_out", Next.TIME_OUT)],
+    [
+        ("failed", NextRunAction.FAIL),
+        ("cancelled", NextRunAction.CANCEL),
+        ("timed_out", NextRunAction.TIME_OUT),
+    ],
 )
 def test_a_terminal_has_its_status_and_tells_the_cause(status, then):
     text = "start: {run: '@actions/a', transitions: {failure: End}}\noutput: {a: 1}\n"
@@ -97,7 +101,7 @@ def test_retries_pause_and_end(rule, pauses):
     for ms in pauses:
         assert run.fail().standing.is_waiting
         assert run.elapse() == ms
-    assert run.complete(outcome="failure").next == Next.FAIL
+    assert run.complete(outcome="failure").next == NextRunAction.FAIL
     assert (run.kinds.count("step_retry"), run.kinds.count("step_started")) == (len(pauses), 1)
 
 
@@ -114,10 +118,10 @@ def test_a_poll_calls_again_until_its_attempts_are_over():
     text = f"start: {{run: '@actions/a', {poll}, {ways}}}"
     run = start(text)
     assert [run.complete(outcome="pending").elapse() for _ in range(3)] == [5, 10, 20]
-    assert run.complete(outcome="pending").next == Next.TIME_OUT
+    assert run.complete(outcome="pending").next == NextRunAction.TIME_OUT
     run = start(text)
     run.complete(outcome="pending").elapse()
-    assert run.complete().next == Next.COMPLETE
+    assert run.complete().next == NextRunAction.COMPLETE
 
 
 def test_a_signal_is_the_output_of_its_step():
@@ -139,13 +143,13 @@ def test_a_loop_of_sleeps_fails_at_the_limit_of_a_run():
     run.all[:0] = run.all[:1] * (STEPS_MAX - 2)
     run.open = {STEPS_MAX - 1: run.wait}
     run.elapse()
-    assert (run.next, run.kinds[-1]) == (Next.FAIL, "workflow_failed")
+    assert (run.next, run.kinds[-1]) == (NextRunAction.FAIL, "workflow_failed")
 
 
 def test_steps_that_never_wait_end():
     step = "{run: '@actions/a', for_each: $.input, transitions: {success: start}}"
     run = start(f"start: {step}", [])
-    assert (run.next, run.kinds.count("step_started")) == (Next.FAIL, 256)
+    assert (run.next, run.kinds.count("step_started")) == (NextRunAction.FAIL, 256)
 
 
 @pytest.mark.parametrize(
@@ -179,7 +183,7 @@ def test_whole_data_passes_unchanged(data):
 
 def test_a_mapping_that_is_too_large_fails_its_step():
     run = start(TWO % f"[{'$.input, ' * 5000}]", "x" * 600_000).complete()
-    assert run.next == Next.FAIL
+    assert run.next == NextRunAction.FAIL
     assert b"'execution_failure': the result of a mapping has more than" in run.output
 
 
@@ -219,7 +223,7 @@ def test_child_workflows_have_versions_and_a_depth():
     assert b"'target_not_found'" in start(text % ":3").output
     assert b"'failure'" in start(text % "").fail(b"late", b"timed_out").output
     run, depth = start(text % ""), 1
-    while run.next == Next.WAIT:
+    while run.next == NextRunAction.WAIT:
         run, depth = start(text % "", labels=run.call.labels, parent=b"@workflow/w"), depth + 1
     assert (depth, b"nested at most 64 deep" in run.output) == (65, True)
 
@@ -276,7 +280,7 @@ def test_any_order_of_ends_and_retries_gives_valid_reports(seed):
     workflow.chance = chance = Random(seed)
     run = workflow.start(list(range(5)))
     for _ in range(1000):
-        if run.next != Next.WAIT or chance.random() < 0.02:
+        if run.next != NextRunAction.WAIT or chance.random() < 0.02:
             first = min([*run.open, len(run.all) - chance.randint(0, 3)])
             run.drop(max(0, first))
         elif chance.random() < 0.05:

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from flo.wire.run_terms import Next, StepStatus
+from flo.wire.run_terms import NextRunAction, StepStatus
 from tests.unit.workflows.kit import DONE, start
 
 
@@ -32,7 +32,7 @@ def test_a_slow_item_makes_no_task_read_the_calls_behind_it():
     run = fanned(list(range(2000)), output="")
     while run.open:
         echo(run, sorted(run.open)[:2][-1])
-    assert run.next == Next.COMPLETE
+    assert run.next == NextRunAction.COMPLETE
     assert run.rows_read < 3 * 2000
 
 
@@ -56,7 +56,7 @@ def test_large_inputs_are_spread_over_reports():
 
 def test_an_item_whose_mapping_fails_starts_nothing():
     run = fanned([1, "x" * 600_000], "input: [$.item, $.item]")
-    assert (run.next, run.starts) == (Next.FAIL, {})
+    assert (run.next, run.starts) == (NextRunAction.FAIL, {})
 
 
 @pytest.mark.parametrize(
@@ -64,13 +64,13 @@ def test_an_item_whose_mapping_fails_starts_nothing():
 )
 def test_a_list_is_checked_first(items, words):
     run = fanned(items)
-    assert (run.next, run.starts, words in run.output) == (Next.FAIL, {}, True)
+    assert (run.next, run.starts, words in run.output) == (NextRunAction.FAIL, {}, True)
 
 
 def test_results_are_limited_only_if_a_path_needs_them():
     large = b"1" + b" " * 9 + b"x" * 600_000
     assert b"the list of results" in fanned([1, 2]).complete(large).complete(large).output
-    assert fanned([1, 2], output="").complete(large).complete(large).next == Next.COMPLETE
+    assert fanned([1, 2], output="").complete(large).complete(large).next == NextRunAction.COMPLETE
 
 
 def test_a_full_window_fits_behind_a_result_that_was_kept_as_a_step():

@@ -3,7 +3,7 @@
 import pytest
 
 from cluster.engine.workflows.cache import LruCache
-from flo.wire.run_terms import Next
+from flo.wire.run_terms import NextRunAction
 from tests.unit.workflows.kit import Workflow
 
 
@@ -27,7 +27,7 @@ def test_executors_are_tried_by_priority_with_their_retries():
         *("start a", "retry a", "start a", "exhausted a", "start b", "success b")
     ]
     assert planned().start().fail().fail(b"last").output.endswith(b"'failure': last")
-    assert planned().start().complete(outcome="pending").next == Next.CANCEL
+    assert planned().start().complete(outcome="pending").next == NextRunAction.CANCEL
 
 
 def test_a_timeout_moves_on():
@@ -41,7 +41,7 @@ def test_errors_decide_about_retries():
     assert workflow.start().fail(b"ValueError: fraud").call.function == b"b"
     assert workflow.start().complete(outcome="fraud").call.function == b"b"
     assert workflow.start().complete(outcome="busy").kinds[-1] == "plan_executor_retry"
-    assert workflow.start().complete(b"no fraud").next == Next.COMPLETE
+    assert workflow.start().complete(b"no fraud").next == NextRunAction.COMPLETE
 
 
 @pytest.mark.parametrize(("condition", "failures"), [("exhausted", 2), ("any_error", 1)])
@@ -49,7 +49,7 @@ def test_a_fallback_is_a_success(condition, failures):
     run = planned(fallback={"value": '{"price": "$.5"}', "condition": condition}).start()
     for _ in range(failures):
         run.fail()
-    assert (run.next, run.output) == (Next.COMPLETE, b'{"price":"$.5"}')
+    assert (run.next, run.output) == (NextRunAction.COMPLETE, b'{"price":"$.5"}')
 
 
 def test_round_robin_and_random_spread_the_calls():
@@ -106,19 +106,19 @@ def test_a_cache_keeps_successes_until_its_time_or_an_event():
     workflow.start({}).complete(b"nobody's")
     workflow.events.append("other")
     assert workflow.start({"id": 1, "more": 2}).output == b"one"
-    assert workflow.start({"id": 2}).next == workflow.start({}).next == Next.WAIT
+    assert workflow.start({"id": 2}).next == workflow.start({}).next == NextRunAction.WAIT
     workflow.events.append("gone")
     workflow.start({"id": 1}).complete(b"new")
     assert workflow.start({"id": 1}).output == b"new"
     workflow.now_ms += 100
-    assert workflow.start({"id": 1}).next == Next.WAIT
+    assert workflow.start({"id": 1}).next == NextRunAction.WAIT
 
 
 def test_the_notes_of_the_largest_plan_fit_a_report():
     executors = [{"name": f"e{n}", "run": "@workflow/x:0"} for n in range(32)]
     step = {"run": "@plan/p", "transitions": {"failure": "start"}}
     run = Workflow(f"plans: {{p: {{executors: {executors}}}}}\nstart: {step}").start()
-    assert (run.next, run.kinds.count("step_started")) == (Next.FAIL, 256)
+    assert (run.next, run.kinds.count("step_started")) == (NextRunAction.FAIL, 256)
 
 
 def test_memory_is_bounded():

@@ -4,9 +4,15 @@ import pytest
 from playwright.async_api import expect
 
 from flo import FloClient, RunFailedError
-from flo.wire.messages.run import FunctionDefine, NewStep, RunReport, RunTaskPoll, ServedFunction
+from flo.wire.messages.run import (
+    FunctionDefine,
+    NewStep,
+    RunTaskPoll,
+    RunTaskReport,
+    ServedFunction,
+)
 from flo.wire.messages.run_ids import slot_of_id
-from flo.wire.run_terms import ITEMS_MAX, STEPS_MAX, Next, StepKind, StepStatus
+from flo.wire.run_terms import ITEMS_MAX, STEPS_MAX, NextRunAction, StepKind, StepStatus
 from tests.web.console.console import HOSTILE, Console
 from tests.web.console.looks import looks_right
 from tests.web.console.shop import Shop
@@ -73,8 +79,8 @@ async def longest_run(client: FloClient) -> str:
     for number, first in enumerate(range(0, STEPS_MAX, ITEMS_MAX), 1):
         names = [b"item %d" % each for each in range(first, first + ITEMS_MAX)]
         steps = [NewStep(it, it, StepKind.STEP.value, StepStatus.DONE.value, b"1") for it in names]
-        then = Next.GO_ON if first + ITEMS_MAX < STEPS_MAX else Next.COMPLETE
-        report = RunReport(gateway.namespace, task.run, task.task, number, b"w", then.value)
+        then = NextRunAction.GO_ON if first + ITEMS_MAX < STEPS_MAX else NextRunAction.COMPLETE
+        report = RunTaskReport(gateway.namespace, task.run, task.task, number, b"w", then.value)
         await gateway.write(report._replace(steps=tuple(steps)), slot_of_id(task.run))
     return run.id
 

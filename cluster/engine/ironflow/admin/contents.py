@@ -4,7 +4,7 @@ import asyncio
 
 from flo.functions._store.gateway import Gateway
 from flo.wire.limits import NAMESPACE_BYTES_MAX, NAMESPACES_MAX
-from flo.wire.messages.engine import SystemRead
+from flo.wire.messages.engine import SystemKeysRead
 from flo.wire.messages.kv import NamespaceList
 from flo.wire.messages.run import FunctionList
 
@@ -47,7 +47,7 @@ async def _has(gateway: Gateway, partition: int) -> tuple[bool, bool, bool]:
     listed, defined, system = await asyncio.gather(
         gateway.ask(NamespaceList(partition, 1, before), partition),
         gateway.ask(FunctionList(name, partition, b"", limit=1), partition),
-        gateway.ask(SystemRead(name, partition, b""), partition),
+        gateway.ask(SystemKeysRead(name, partition, b""), partition),
     )
     is_listed = any(entry.name == name for entry in listed.entries)
     return is_listed, bool(defined.functions), bool(system.rows)

@@ -1,6 +1,6 @@
 """Environments: namespaces, which work with or without a record. Functions raise ApiError."""
 
-from cluster.engine.auth import KeyRequest
+from cluster.engine.auth import ApiKeyAdminRequest
 from cluster.engine.ironflow.admin import contents
 from cluster.engine.ironflow.admin import key_requests as orders
 from cluster.engine.ironflow.admin.fields import environment_of, text_of
@@ -107,7 +107,7 @@ async def rotate_key(call: Call, name: str) -> str:
     entry = await orders.find(call, key_name)
     if entry is None:
         # It must not close a cluster: it could not manage that afterwards.
-        order = KeyRequest("create", key_name, right=WRITE, namespace=name, keeps_open=True)
+        order = ApiKeyAdminRequest("create", key_name, right=WRITE, namespace=name, keeps_open=True)
         return (await orders.issue(call, order))[0]
     if entry.namespace != name:
         message = (

@@ -1,6 +1,6 @@
 """The REST routes of API keys. These are the cluster's own keys, and the id of one is its name."""
 
-from cluster.engine.auth import KeyEntry, KeyReport, KeyRequest
+from cluster.engine.auth import ApiKeyAdminRequest, ApiKeyAdminResponse, ApiKeyListEntry
 from cluster.engine.ironflow import catalog
 from cluster.engine.ironflow.admin import key_requests as orders
 from cluster.engine.ironflow.admin.fields import environment_of, fields_of
@@ -24,7 +24,7 @@ ROLES = {"role_viewer": READ, "role_developer": WRITE, "role_admin": ADMIN}
 _FIELDS = ("name", "env_id", "role_ids", "expires_in", "keep_open", "platform", "tool_scopes")
 
 
-def _shown(entry: KeyEntry) -> Message:
+def _shown(entry: ApiKeyListEntry) -> Message:
     rare = {
         "environment_id": entry.namespace and f"env_{entry.namespace}",
         "expires_at": entry.expires_ms and time_text(entry.expires_ms),
@@ -40,7 +40,7 @@ def _shown(entry: KeyEntry) -> Message:
     }
 
 
-def _issued(key: str, report: KeyReport, expected: KeyEntry) -> Message:
+def _issued(key: str, report: ApiKeyAdminResponse, expected: ApiKeyListEntry) -> Message:
     return {
         **_shown(report.keys[0] if report.keys else expected),
         "key": key,
@@ -49,7 +49,7 @@ def _issued(key: str, report: KeyReport, expected: KeyEntry) -> Message:
     }
 
 
-def _reach(report: KeyReport) -> Message:
+def _reach(report: ApiKeyAdminResponse) -> Message:
     return {"auth_required": report.is_required, "unconfirmed_nodes": report.unconfirmed}
 
 
@@ -63,7 +63,7 @@ def _right_of(roles: list[object]) -> int:
     return max(rights, default=WRITE)
 
 
-def _order_of(body: Message) -> KeyRequest:
+def _order_of(body: Message) -> ApiKeyAdminRequest:
     if "envId" in body and "env_id" not in body:  # As the page of the JavaScript SDK has it.
         body = {"env_id" if name == "envId" else name: value for name, value in body.items()}
     # A misspelt field would make a key that reaches further, or lasts longer, than was meant.
@@ -76,7 +76,7 @@ def _order_of(body: Message) -> KeyRequest:
     if field(body, "tool_scopes", []):
         raise ApiError("unimplemented", "Flo does not support agent tools: omit tool_scopes")
     expires_in = field(body, "expires_in", "")
-    return KeyRequest(
+    return ApiKeyAdminRequest(
         "create",
         orders.checked_name(field(body, "name", "")),
         right=_right_of(field(body, "role_ids", [])),
@@ -90,7 +90,7 @@ async def _create(call: Call) -> RestReply:
     order, now_ms = _order_of(fields_of(call)), call.gateway.now_ms()
     key, report = await orders.issue(call, order)
     expires_ms = order.ttl_ms and now_ms + order.ttl_ms
-    expected = KeyEntry(order.name, order.right, order.namespace, now_ms, expires_ms)
+    expected = ApiKeyListEntry(order.name, order.right, order.namespace, now_ms, expires_ms)
     return RestReply(_issued(key, report, expected), 201)
 
 

@@ -17,7 +17,7 @@ from cluster.engine.ironflow.calls import ApiContext, ApiError
 from cluster.engine.ironflow.values import dump
 from flo.exceptions import ConflictError
 from flo.functions._store import system_keys as system
-from flo.wire.messages.engine import SystemChange
+from flo.wire.messages.engine import SystemKeyChange
 from flo.wire.messages.engine_terms import system_key
 
 NAMESPACE = b"@ironflow"
@@ -97,7 +97,7 @@ class ProjectRegistry:
                     created_ms = record.created_ms or now_ms
                     record = record._replace(created_ms=created_ms, updated_ms=now_ms)
                 value = None if deletes else dump(record._asdict())
-                writes = SystemChange(_key_of(record), value), SystemChange(_HEAD, b"")
+                writes = SystemKeyChange(_key_of(record), value), SystemKeyChange(_HEAD, b"")
                 try:
                     await system.commit(
                         gateway, gateway.home(_HOME), {_HEAD: records.version}, writes

@@ -12,7 +12,7 @@ from flo.functions._store.values import text_of
 from flo.wire.limits import U64_MAX
 from flo.wire.messages.run import RunControl, RunList, RunPage, RunSummary
 from flo.wire.messages.run_ids import slot_of_id
-from flo.wire.run_terms import ITEMS_MAX, Order, RunState
+from flo.wire.run_terms import ITEMS_MAX, RunControlAction, RunState
 
 DELETED_MAX = 10_000
 """By one call."""
@@ -21,7 +21,7 @@ _AT_ONCE = 64
 
 async def delete(call: Call, request: Message) -> Message:
     run = runs.summary_of(await runs.read(call.gateway, request.get("id", "")))
-    await runs.give(call.gateway, run, Order.DELETE)
+    await runs.give(call.gateway, run, RunControlAction.DELETE)
     return {}
 
 
@@ -68,7 +68,9 @@ async def _pages(
 
 async def _deleted(gateway: Gateway, run: bytes) -> bool:
     try:
-        await gateway.write(RunControl(gateway.namespace, run, Order.DELETE.value), slot_of_id(run))
+        await gateway.write(
+            RunControl(gateway.namespace, run, RunControlAction.DELETE.value), slot_of_id(run)
+        )
     except (ConflictError, NotFoundError):  # It was retried, or another call was first.
         return False
     return True

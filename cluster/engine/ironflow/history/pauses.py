@@ -9,12 +9,12 @@ from flo.functions._history.edits import head_of
 from flo.functions._store.values import text_of
 from flo.wire.messages.run import RunSummary
 from flo.wire.messages.run_ids import format_id
-from flo.wire.run_terms import Order, RunState, StepStatus
+from flo.wire.run_terms import RunControlAction, RunState, StepStatus
 
 
 async def pause(call: Call, request: Message) -> Message:
     run = runs.summary_of(await runs.read(call.gateway, request.get("run_id", "")))
-    state = RunState((await runs.give(call.gateway, run, Order.PAUSE)).state)
+    state = RunState((await runs.give(call.gateway, run, RunControlAction.PAUSE)).state)
     if state in runs.ENDS:
         raise runs.not_now(
             f"the run's status is {runs.ENDS[state]}: only an unfinished run can be paused"

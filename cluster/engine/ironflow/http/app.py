@@ -19,9 +19,9 @@ from cluster.engine.ironflow.calls import (
     Part,
     RestRoute,
     Route,
-    SocketRoute,
     UnaryRpc,
     WatchRoute,
+    WebSocketRoute,
 )
 from cluster.engine.ironflow.catalog import WEBSOCKET, call_of
 from cluster.engine.ironflow.http.auth import CallAuthorization, audited
@@ -31,10 +31,10 @@ from cluster.engine.ironflow.http.bodies import (
     Receive,
     RequestBody,
 )
-from cluster.engine.ironflow.http.exchange import Exchange, Headers, Send
+from cluster.engine.ironflow.http.exchange import Headers, HttpExchange, Send
 from cluster.engine.ironflow.http.probes import CallCounters
 from cluster.engine.ironflow.http.routing import Router, query_of
-from cluster.engine.ironflow.large_replies import LARGE_REPLIES_MAX, ReplyPermit
+from cluster.engine.ironflow.large_replies import LARGE_REPLIES_MAX, LargeReplyPermit
 from flo.functions._store.gateway import Gateway
 from flo.web._guard import OriginGuard
 
@@ -120,8 +120,8 @@ class Api:
 
     async def __call__(self, scope: Mapping[str, Any], receive: Receive, send: Send) -> None:
         began, counts = perf_counter(), self._counts
-        exchange = Exchange(scope, receive, send, RequestBody(self._budget))
-        permit = ReplyPermit(self._permits)
+        exchange = HttpExchange(scope, receive, send, RequestBody(self._budget))
+        permit = LargeReplyPermit(self._permits)
         on_start = scope.get("state", {}).get(ON_START)
         admission = CallAuthorization(self.authenticator, scope)
         self._admissions.add(admission)
@@ -148,7 +148,7 @@ class Api:
             counts.note(exchange.name, exchange.status, perf_counter() - began)
 
     async def _serve(
-        self, scope: Mapping[str, Any], exchange: Exchange, admission: CallAuthorization
+        self, scope: Mapping[str, Any], exchange: HttpExchange, admission: CallAuthorization
     ) -> None:
         headers, verb = exchange.headers, scope.get("method", WEBSOCKET)
         self._admit(exchange)
@@ -171,7 +171,7 @@ class Api:
         )
         if isinstance(route, WatchRoute):
             await exchange.watch(route, call)
-        elif isinstance(route, SocketRoute):
+        elif isinstance(route, WebSocketRoute):
             await exchange.socket(route, call)
         elif isinstance(route, BidiStream):
             await exchange.duplex(route, call)
@@ -182,7 +182,7 @@ class Api:
         else:
             await exchange.stream(route, call, await exchange.read())
 
-    def _admit(self, exchange: Exchange) -> None:
+    def _admit(self, exchange: HttpExchange) -> None:
         host, origin = _raw(exchange.headers.get("host")), _raw(exchange.headers.get("origin"))
         exchange.common = self._common
         if origin is not None and self._guard.is_listed(origin):

@@ -32,7 +32,7 @@ _logger = logging.getLogger("flo.engine.http")
 _logger.setLevel(logging.ERROR)  # Below that, uvicorn logs what clients do.
 
 
-class WholeResponse:
+class SingleWriteTransport:
     """The transport of one response, which writes a head together with its body.
 
     uvicorn writes them apart. If the engine dies in between, the Python SDK takes the missing body
@@ -185,7 +185,7 @@ class HttpConnection(HttpToolsProtocol):
             self._earlier.clear()
         super().on_headers_complete()
         if getattr(self.cycle, "transport", None) is self.transport:  # A WebSocket has no cycle.
-            self.cycle.transport = cast(asyncio.Transport, WholeResponse(self.transport))
+            self.cycle.transport = cast(asyncio.Transport, SingleWriteTransport(self.transport))
         self._part, self._looks = "body", 0
         # uvicorn appends trailers to its list, where they would count as headers.
         self.scope["headers"] = list(self.headers)

@@ -14,10 +14,10 @@ from cluster.engine.ironflow.calls import (
     Message,
     RestRoute,
     ServerStream,
-    SocketRoute,
     StreamBatch,
     UnaryRpc,
     WatchRoute,
+    WebSocketRoute,
 )
 from cluster.engine.ironflow.http import added_fields, connect
 from cluster.engine.ironflow.http.bodies import (
@@ -44,7 +44,7 @@ _CHALLENGE = (b"www-authenticate", b"Bearer")
 _GOING_AWAY, _FORBIDDEN, _FAILED = 1001, 1008, 1011
 
 
-class Exchange:
+class HttpExchange:
     """`common` are the headers of every response."""
 
     __slots__ = (
@@ -222,7 +222,7 @@ class Exchange:
         finally:
             listening.cancel()
 
-    async def socket(self, route: SocketRoute, call: Call) -> None:
+    async def socket(self, route: WebSocketRoute, call: Call) -> None:
         async def frames() -> AsyncIterator[bytes]:
             while (frame := await self._receive())["type"] != "websocket.disconnect":
                 if frame["type"] == "websocket.receive":
@@ -257,11 +257,11 @@ class Exchange:
     async def _say_all(self, batch: StreamBatch) -> None:
         """ASGI sends one frame a call. So the first goes that way, which waits for a slow client
         and notices a closed connection, and the others go straight to uvicorn's transport."""
-        if SocketRoute not in batch.encoded:
+        if WebSocketRoute not in batch.encoded:
             first, *others = map(values.dump, batch.items)
             frames = [Frame(Opcode.TEXT, each).serialize(mask=False) for each in others]
-            batch.encoded[SocketRoute] = first.decode(), b"".join(frames)
-        text, rest = batch.encoded[SocketRoute]
+            batch.encoded[WebSocketRoute] = first.decode(), b"".join(frames)
+        text, rest = batch.encoded[WebSocketRoute]
         await self._say({"type": "websocket.send", "text": text})
         transport = cast(Any, self._send).__self__.transport
         if rest and not transport.is_closing():

@@ -35,7 +35,7 @@ _EXPECTED = {
 }
 
 
-class SdkDeviations(NamedTuple):
+class JsSdkJsonQuirks(NamedTuple):
     """What JavaScript's SDK expects of a reply beside the standard."""
 
     short_enums: bool = False
@@ -48,12 +48,12 @@ class SdkDeviations(NamedTuple):
     """Also those of 64 bits are numbers."""
 
 
-_STANDARD = SdkDeviations()
+_STANDARD = JsSdkJsonQuirks()
 _SKEWS = {
-    "IronflowService/TriggerSync": SdkDeviations(short_enums=True),
-    "IronflowService/GetPausedState": SdkDeviations(json_as_text=True),
-    "IronflowService/InjectStepOutput": SdkDeviations(json_as_text=True),
-    "WebhookService": SdkDeviations(snake_case=True),
+    "IronflowService/TriggerSync": JsSdkJsonQuirks(short_enums=True),
+    "IronflowService/GetPausedState": JsSdkJsonQuirks(json_as_text=True),
+    "IronflowService/InjectStepOutput": JsSdkJsonQuirks(json_as_text=True),
+    "WebhookService": JsSdkJsonQuirks(snake_case=True),
 }
 _READ_IN_BOTH_CASES = ("AuditService", "WebhookService")
 _READ_UNPARSED = "ProjectionService/PollProjectionEvents"
@@ -61,7 +61,7 @@ _READ_UNPARSED = "ProjectionService/PollProjectionEvents"
 
 
 @cache
-def skew_of(method: str, dialect: Dialect) -> SdkDeviations:
+def skew_of(method: str, dialect: Dialect) -> JsSdkJsonQuirks:
     service = method.partition("/")[0]
     return (_SKEWS.get(method) or _SKEWS.get(service, _STANDARD))._replace(
         plain_payloads=not dialect.reads_twins,
@@ -76,7 +76,7 @@ def decode(shape: str, body: bytes) -> Message:
 
 
 def encode(
-    shape: str, message: Message, skew: SdkDeviations = _STANDARD, added: Message | None = None
+    shape: str, message: Message, skew: JsSdkJsonQuirks = _STANDARD, added: Message | None = None
 ) -> bytes:
     """`added` are further fields, as JSON has them."""
     written = _written(shape, message, skew)
@@ -192,7 +192,7 @@ def _wrong(field: Field, expected: str, given: object) -> ApiError:
     return invalid(f"{field.name} must be {expected}, not {given!r:.80}")
 
 
-def _written(shape: str, message: Message, skew: SdkDeviations) -> dict[str, object]:
+def _written(shape: str, message: Message, skew: JsSdkJsonQuirks) -> dict[str, object]:
     written: dict[str, object] = {}
     fields, spelled = fields_of(shape), str if skew.snake_case else camel
     for name, value in message.items():
@@ -212,7 +212,7 @@ def _written(shape: str, message: Message, skew: SdkDeviations) -> dict[str, obj
     return written
 
 
-def _text(kind: str, value: Any, skew: SdkDeviations) -> object:  # noqa: ANN401
+def _text(kind: str, value: Any, skew: JsSdkJsonQuirks) -> object:  # noqa: ANN401
     if kind == "str":
         return value
     if kind in INTEGERS:

@@ -21,7 +21,7 @@ class RouteMatch(NamedTuple):
     name: str
     """The call, as the catalog writes it."""
     route: Route | None
-    area: catalog.ApiArea | None = None
+    area: catalog.ApiEndpointGroup | None = None
     """Of a call without a handler."""
 
     def unimplemented(self) -> ApiError:

@@ -22,14 +22,14 @@ from cluster.engine.ironflow.kv import rows
 from cluster.engine.ironflow.kv import sweep as kv_sweep
 from cluster.engine.ironflow.kv.rows import BucketEntry, BucketSettings
 from cluster.engine.ironflow.kv.store import BucketStore, condition_of, key_of, no_bucket
-from cluster.engine.ironflow.kv.watch import Watcher, refusal
+from cluster.engine.ironflow.kv.watch import BucketWatcher, refusal
 from cluster.engine.ironflow.large_replies import reply_grows_to
 from cluster.engine.ironflow.values import field, load_object, time_text
 from flo.exceptions import ConflictError
-from flo.functions._sourcing.wildcards import Pattern
+from flo.functions._sourcing.wildcards import WildcardPattern
 from flo.functions._store import system_keys as system
 from flo.wire.limits import I64_MAX
-from flo.wire.messages.engine import SystemChange, SystemRow
+from flo.wire.messages.engine import SystemKeyChange, SystemKeyRow
 from flo.wire.messages.engine_terms import system_key
 
 _NAME_MAX = 128
@@ -60,7 +60,7 @@ async def create_bucket(call: Call) -> RestReply:
     )
     kv_sweep.resume(call)
     key = system_key(home, rows.SETTINGS)
-    write = SystemChange(key, rows.encode(settings))
+    write = SystemKeyChange(key, rows.encode(settings))
     try:
         await system.commit(gateway, gateway.home(home), {key: 0}, (write,))
     except ConflictError:
@@ -90,7 +90,7 @@ async def delete_bucket(call: Call) -> RestReply:
 
 
 async def list_keys(call: Call) -> RestReply:
-    pattern, keys, size = Pattern(call.query.get("filter") or ">"), [], 0
+    pattern, keys, size = WildcardPattern(call.query.get("filter") or ">"), [], 0
     async for key, head in (await _store(call)).heads(pattern.prefix):
         if head.is_live and pattern.fits(key):
             keys.append(key)
@@ -127,8 +127,8 @@ async def delete_key(call: Call) -> RestReply:
 
 async def watch_bucket(call: Call) -> AsyncIterator[object]:
     try:
-        pattern = Pattern(call.query.get("key") or ">")
-        watcher = Watcher(await _store(call), pattern.prefix, pattern.fits)
+        pattern = WildcardPattern(call.query.get("key") or ">")
+        watcher = BucketWatcher(await _store(call), pattern.prefix, pattern.fits)
         return await watcher.open(partial(_frame, call.path["bucket"]))
     except ApiError as error:
         return refusal(error)
@@ -171,7 +171,7 @@ async def _store(call: Call) -> BucketStore:
     return BucketStore(call, home, row)
 
 
-async def _settings(call: Call, home: bytes) -> SystemRow | None:
+async def _settings(call: Call, home: bytes) -> SystemKeyRow | None:
     kv_sweep.resume(call)
     return await system.get(call.gateway, call.gateway.home(home), system_key(home, rows.SETTINGS))
 

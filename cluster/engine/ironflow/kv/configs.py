@@ -13,7 +13,7 @@ from cluster.engine.ironflow.calls import (
 )
 from cluster.engine.ironflow.kv.rows import CONFIG, PUT, BucketEntry
 from cluster.engine.ironflow.kv.store import READS_MAX, BucketStore, condition_of, key_of
-from cluster.engine.ironflow.kv.watch import Watcher
+from cluster.engine.ironflow.kv.watch import BucketWatcher
 from cluster.engine.ironflow.large_replies import reply_grows_to
 from cluster.engine.ironflow.values import dump, load_object, stored, time_text
 
@@ -64,7 +64,7 @@ async def delete_config(call: Call) -> RestReply:
 
 async def watch_config(call: Call) -> AsyncIterator[object]:
     name = _name(call)
-    watcher = Watcher(BucketStore(call, CONFIG), name, name.__eq__)
+    watcher = BucketWatcher(BucketStore(call, CONFIG), name, name.__eq__)
     return await watcher.open(lambda entry: {"type": "config_update", **_shown(entry)})
 
 

@@ -5,7 +5,7 @@ A *store* is a bucket, or all config documents of an environment. Its home, `@bu
 
     bucket                      the settings and the *life*: a random name, new for each creation
     deleted                     says that the feed of a deleted bucket is still to be removed
-    in/<life>/h/<key>           the key's `StoreHeader`, small so that listings read no values
+    in/<life>/h/<key>           the key's `KeyHistoryHeader`, small so that listings read no values
     in/<life>/v/<place>/<key>   a ring of `history` entries; the version of each is its revision
     in/<life>/used              the `BucketUsage`, if the bytes have a limit
     mark/<mark>                 empty; its version is the revision of a record of the feed
@@ -20,7 +20,7 @@ from collections.abc import AsyncIterator
 from typing import NamedTuple
 
 from flo.functions._store.gateway import Gateway
-from flo.wire.messages.engine import SystemRead, SystemRow, SystemRows
+from flo.wire.messages.engine import SystemKeyPage, SystemKeyRow, SystemKeysRead
 from flo.wire.run_terms import ITEMS_MAX
 
 BUCKETS = b"@bucket/"
@@ -47,7 +47,7 @@ class BucketSettings(NamedTuple):
     history: int = 1
 
 
-class StoreHeader(NamedTuple):
+class KeyHistoryHeader(NamedTuple):
     is_live: bool = False
     newest: int = -1
     """The number of the newest entry. Its place in the ring is that modulo `history`."""
@@ -81,19 +81,19 @@ class ChangeRecord(NamedTuple):
     entry: BucketEntry
 
 
-def encode(fields: BucketSettings | StoreHeader | BucketUsage) -> bytes:
+def encode(fields: BucketSettings | KeyHistoryHeader | BucketUsage) -> bytes:
     return json.dumps(fields._asdict(), separators=(",", ":")).encode()
 
 
-def settings_of(row: SystemRow) -> BucketSettings:
+def settings_of(row: SystemKeyRow) -> BucketSettings:
     return BucketSettings(**json.loads(row.value))
 
 
-def head_of(row: SystemRow | None) -> StoreHeader:
-    return StoreHeader() if row is None else StoreHeader(**json.loads(row.value))
+def head_of(row: SystemKeyRow | None) -> KeyHistoryHeader:
+    return KeyHistoryHeader() if row is None else KeyHistoryHeader(**json.loads(row.value))
 
 
-def usage_of(row: SystemRow | None) -> BucketUsage:
+def usage_of(row: SystemKeyRow | None) -> BucketUsage:
     return BucketUsage() if row is None else BucketUsage(**json.loads(row.value))
 
 
@@ -101,7 +101,7 @@ def encode_entry(entry: BucketEntry) -> bytes:
     return b"%b %d %d\n%b" % (entry.operation.encode(), entry.time_ms, entry.number, entry.value)
 
 
-def entry_of(key: str, row: SystemRow) -> BucketEntry:
+def entry_of(key: str, row: SystemKeyRow) -> BucketEntry:
     line, _, value = row.value.partition(b"\n")
     operation, time_ms, number = line.split()
     return BucketEntry(key, operation.decode(), int(time_ms), value, row.version, int(number))
@@ -128,18 +128,18 @@ def change_of(payload: bytes) -> ChangeRecord | None:
 
 async def read_page(
     gateway: Gateway, slot: int, prefix: bytes, after: bytes = b"", limit: int = ITEMS_MAX
-) -> SystemRows:
+) -> SystemKeyPage:
     """It is empty only at the end."""
     while True:
-        body = SystemRead(gateway.namespace, slot, prefix, after, limit)
-        page: SystemRows = await gateway.ask(body, slot)
+        body = SystemKeysRead(gateway.namespace, slot, prefix, after, limit)
+        page: SystemKeyPage = await gateway.ask(body, slot)
         if page.rows or not page.more:
             return page
         # Thousands of expired keys are in the way, and the partition is removing them.
         await asyncio.sleep(_PURGE_PAUSE_S)
 
 
-async def read_all(gateway: Gateway, slot: int, prefix: bytes) -> AsyncIterator[SystemRow]:
+async def read_all(gateway: Gateway, slot: int, prefix: bytes) -> AsyncIterator[SystemKeyRow]:
     after = b""
     while True:
         page = await read_page(gateway, slot, prefix, after)

@@ -20,14 +20,14 @@ from cluster.engine.ironflow.kv.rows import (
     BucketSettings,
     BucketUsage,
     ChangeRecord,
-    StoreHeader,
+    KeyHistoryHeader,
 )
-from cluster.engine.ironflow.shared_state import SharedState
+from cluster.engine.ironflow.shared_state import SharedReadsAndLocks
 from flo.exceptions import ConflictError
 from flo.functions._store import system_keys as system
 from flo.wire.limits import U64_MAX
 from flo.wire.messages.core import KvPut
-from flo.wire.messages.engine import SystemChange, SystemRow
+from flo.wire.messages.engine import SystemKeyChange, SystemKeyRow
 from flo.wire.messages.engine_terms import system_key
 from flo.wire.messages.stream import Retention, StreamAppend, StreamCreate, StreamItem
 
@@ -107,23 +107,23 @@ class _PendingWrite(NamedTuple):
 class BucketStore:
     """One life of a bucket, with the row of its settings; or the config documents, without one."""
 
-    def __init__(self, call: Call, home: bytes, row: SystemRow | None = None) -> None:
+    def __init__(self, call: Call, home: bytes, row: SystemKeyRow | None = None) -> None:
         self.gateway = call.gateway
-        self.sharing = call.site.part(SharedState)
+        self.sharing = call.site.part(SharedReadsAndLocks)
         self.home = home
         self.slot = call.gateway.home(home)
         self.settings = BucketSettings() if row is None else rows.settings_of(row)
         self._alive = {} if row is None else {row.key: row.version}
         self._inside = system_key(home, b"%b%b/" % (rows.LIVES, self.settings.life.encode()))
 
-    async def get(self, key: str, head: StoreHeader | None = None) -> BucketEntry | None:
+    async def get(self, key: str, head: KeyHistoryHeader | None = None) -> BucketEntry | None:
         """The newest entry, which may be a tombstone. It may be newer than `head`."""
         if self.settings.history == 1:
             return await self._entry(key, 0)
         newest = (head or rows.head_of(await self._row(self._head_key(key)))).newest
         return None if newest < 0 else await self._entry(key, newest)
 
-    async def get_all(self, heads: Sequence[tuple[str, StoreHeader]]) -> list[BucketEntry]:
+    async def get_all(self, heads: Sequence[tuple[str, KeyHistoryHeader]]) -> list[BucketEntry]:
         found = await asyncio.gather(*[self.get(*each) for each in heads])
         return [entry for entry in found if entry]
 
@@ -136,11 +136,13 @@ class BucketStore:
             entry = older if older and older.number == entry.number - 1 else None
         return found[::-1]
 
-    async def heads(self, prefix: str = "") -> AsyncIterator[tuple[str, StoreHeader]]:
+    async def heads(self, prefix: str = "") -> AsyncIterator[tuple[str, KeyHistoryHeader]]:
         async for row in rows.read_all(self.gateway, self.slot, self._head_key(prefix)):
             yield self._named(row)
 
-    async def page(self, prefix: str, after: str) -> tuple[list[tuple[str, StoreHeader]], bool]:
+    async def page(
+        self, prefix: str, after: str
+    ) -> tuple[list[tuple[str, KeyHistoryHeader]], bool]:
         """Some of `heads`, and whether more follow."""
         ends = self._head_key(prefix), self._head_key(after) if after else b""
         page = await rows.read_page(self.gateway, self.slot, *ends)
@@ -171,8 +173,8 @@ class BucketStore:
     async def end(self) -> None:
         """Deletes the bucket, and leaves its rows to `kv_sweep`."""
         writes = (
-            SystemChange(system_key(self.home, rows.SETTINGS), None),
-            SystemChange(system_key(self.home, rows.DELETED), b""),
+            SystemKeyChange(system_key(self.home, rows.SETTINGS), None),
+            SystemKeyChange(system_key(self.home, rows.DELETED), b""),
         )
         await self._commit({}, writes, BucketEntry("", rows.END, self.gateway.now_ms()))
 
@@ -184,7 +186,7 @@ class BucketStore:
         )
         if is_blind and isinstance(value, bytes):
             entry = self._new_entry(key, value)
-            return await self._commit({}, self._rows_of(entry, StoreHeader())[1], entry)
+            return await self._commit({}, self._rows_of(entry, KeyHistoryHeader())[1], entry)
         turn = self.gateway.namespace, self._inside, "" if settings.max_bytes else key
         async with self.sharing.lock(turn):
             while True:
@@ -205,7 +207,10 @@ class BucketStore:
         entry, expected = self._new_entry(key, value), {self._head_key(key): version}
         if purges:
             ring = [self._entry_key(key, place) for place in range(len(old.sizes) or 1)]
-            new, writes = StoreHeader(), [SystemChange(each, None) for each in (*expected, *ring)]
+            new, writes = (
+                KeyHistoryHeader(),
+                [SystemKeyChange(each, None) for each in (*expected, *ring)],
+            )
         else:
             new, writes = self._rows_of(entry, old)
         if self.settings.max_bytes and (growth := sum(new.sizes) - sum(old.sizes)):
@@ -224,8 +229,8 @@ class BucketStore:
         )
 
     def _rows_of(
-        self, entry: BucketEntry, old: StoreHeader
-    ) -> tuple[StoreHeader, list[SystemChange]]:
+        self, entry: BucketEntry, old: KeyHistoryHeader
+    ) -> tuple[KeyHistoryHeader, list[SystemKeyChange]]:
         history, ttl_ms = self.settings.history, 1000 * self.settings.ttl_seconds
         entry = entry._replace(number=old.newest + 1 if history > 1 else 0)
         is_live, place = _is_live(entry), entry.number % history
@@ -233,13 +238,13 @@ class BucketStore:
             ttl_ms = _TOMBSTONE_KEEP_MS
         size = len(entry.key.encode()) + len(entry.value) if is_live else 0
         sizes = (*old.sizes[:place], size, *old.sizes[place + 1 :])
-        head = StoreHeader(is_live, entry.number, sizes)
+        head = KeyHistoryHeader(is_live, entry.number, sizes)
         return head, [
-            SystemChange(self._head_key(entry.key), rows.encode(head), ttl_ms),
-            SystemChange(self._entry_key(entry.key, place), rows.encode_entry(entry), ttl_ms),
+            SystemKeyChange(self._head_key(entry.key), rows.encode(head), ttl_ms),
+            SystemKeyChange(self._entry_key(entry.key, place), rows.encode_entry(entry), ttl_ms),
         ]
 
-    async def _use(self, growth: int) -> tuple[SystemChange, int]:
+    async def _use(self, growth: int) -> tuple[SystemKeyChange, int]:
         """The changed usage, and the version that it replaces. Raises ApiError if the bucket is
         full, and ConflictError when the write must begin again."""
         key, most, now_ms = self._inside + b"used", self.settings.max_bytes, self.gateway.now_ms()
@@ -247,14 +252,16 @@ class BucketStore:
         usage, version = rows.usage_of(row), row.version if row else 0
         if growth > 0 and usage.used + growth > most and self._may_have_expired(usage, now_ms):
             usage = BucketUsage((await self.count())[1], self.gateway.now_ms())
-            version = await self._commit({key: version}, (SystemChange(key, rows.encode(usage)),))
+            version = await self._commit(
+                {key: version}, (SystemKeyChange(key, rows.encode(usage)),)
+            )
         if growth > 0 and usage.used + growth > most:
             message = (
                 f"the bucket has {usage.used} of at most {most} bytes, and this write needs"
                 f" {growth} more: purge keys, or use a bucket with a higher max_bytes"
             )
             raise ApiError("resource_exhausted", message, status=413)
-        return SystemChange(key, rows.encode(usage._replace(used=usage.used + growth))), version
+        return SystemKeyChange(key, rows.encode(usage._replace(used=usage.used + growth))), version
 
     def _may_have_expired(self, usage: BucketUsage, now_ms: int) -> bool:
         return self.settings.ttl_seconds > 0 and abs(now_ms - usage.counted_ms) >= _RECOUNT_MS
@@ -262,7 +269,7 @@ class BucketStore:
     async def _commit(
         self,
         expected: dict[bytes, int],
-        writes: Sequence[SystemChange],
+        writes: Sequence[SystemKeyChange],
         entry: BucketEntry | None = None,
     ) -> int:
         """Raises ConflictError because of `expected`, and ApiError if the bucket is gone."""
@@ -274,7 +281,7 @@ class BucketStore:
             mark = f"{entry.time_ms:011x}{urandom(8).hex()}"
             record = StreamItem(rows.encode_change(ChangeRecord(self.settings.life, mark, entry)))
             posts = (StreamAppend(gateway.namespace, self.home, (record,)),)
-            writes = (*writes, SystemChange(self.mark_key(mark), b"", 1000 * rows.FEED_KEEP_S))
+            writes = (*writes, SystemKeyChange(self.mark_key(mark), b"", 1000 * rows.FEED_KEEP_S))
         try:
             return await system.commit(
                 gateway, self.slot, expected | self._alive, tuple(writes), posts
@@ -305,7 +312,7 @@ class BucketStore:
     def _head_key(self, key: str) -> bytes:
         return b"%bh/%b" % (self._inside, key.encode())
 
-    def _named(self, head: SystemRow) -> tuple[str, StoreHeader]:
+    def _named(self, head: SystemKeyRow) -> tuple[str, KeyHistoryHeader]:
         return head.key[len(self._head_key("")) :].decode(), rows.head_of(head)
 
     def _entry_key(self, key: str, place: int) -> bytes:
@@ -316,5 +323,5 @@ class BucketStore:
         row = await self._row(self._entry_key(key, number % self.settings.history))
         return None if row is None else rows.entry_of(key, row)
 
-    async def _row(self, key: bytes) -> SystemRow | None:
+    async def _row(self, key: bytes) -> SystemKeyRow | None:
         return await system.get(self.gateway, self.slot, key)

@@ -10,12 +10,12 @@ from contextlib import suppress
 
 from cluster.engine.ironflow.calls import Call
 from cluster.engine.ironflow.kv import rows
-from cluster.engine.ironflow.shared_state import SharedState
+from cluster.engine.ironflow.shared_state import SharedReadsAndLocks
 from flo.exceptions import ConflictError, FloError
 from flo.functions._store import system_keys as system
 from flo.functions._store.gateway import Gateway
 from flo.wire.messages.core import KvDelete
-from flo.wire.messages.engine import SystemChange, SystemRow
+from flo.wire.messages.engine import SystemKeyChange, SystemKeyRow
 from flo.wire.messages.engine_terms import home_of, system_key
 from flo.wire.messages.stream import StreamDelete
 
@@ -28,7 +28,7 @@ _BEHIND = b"\xff"
 _logger = logging.getLogger("flo")
 
 
-async def homes(gateway: Gateway) -> AsyncIterator[tuple[bytes, SystemRow | None]]:
+async def homes(gateway: Gateway) -> AsyncIterator[tuple[bytes, SystemKeyRow | None]]:
     """The homes that have rows, with their settings unless they are deleted."""
     for partition in range(gateway.partition_count):
         after = b""
@@ -40,7 +40,7 @@ async def homes(gateway: Gateway) -> AsyncIterator[tuple[bytes, SystemRow | None
 
 def resume(call: Call) -> None:
     """Sweeps the environment now and then, for what a stopped engine has left."""
-    sharing, now_ms = call.site.part(SharedState), call.gateway.now_ms()
+    sharing, now_ms = call.site.part(SharedReadsAndLocks), call.gateway.now_ms()
     chore = call.gateway.namespace, rows.BUCKETS
     if sharing.is_due(chore, now_ms, _PERIOD_MS):
         sharing.done(chore, now_ms)
@@ -70,7 +70,7 @@ async def _remove_lives(gateway: Gateway, home: bytes) -> None:
         row = await system.get(gateway, slot, system_key(home, rows.SETTINGS))
         if row is None or rows.settings_of(row).life.encode() != life:
             while found := (await rows.read_page(gateway, slot, inside, limit=ROWS_MAX)).rows:
-                writes = tuple([SystemChange(each.key, None) for each in found])
+                writes = tuple([SystemKeyChange(each.key, None) for each in found])
                 await system.commit(gateway, slot, {}, writes)
         after = inside + _BEHIND
 
@@ -84,4 +84,4 @@ async def _remove_feed(gateway: Gateway, home: bytes) -> None:
     with suppress(ConflictError):
         await gateway.write(StreamDelete(gateway.namespace, home), slot)
         expected, anchor = {note.key: note.version, settings: 0}, KvDelete(gateway.namespace, home)
-        await system.commit(gateway, slot, expected, (SystemChange(note.key, None),), (anchor,))
+        await system.commit(gateway, slot, expected, (SystemKeyChange(note.key, None),), (anchor,))

@@ -29,7 +29,7 @@ class _ChangePage(NamedTuple):
     """From after the read."""
 
 
-class Watcher:
+class BucketWatcher:
     """`fits` chooses among the keys that begin with `prefix`."""
 
     def __init__(self, store: BucketStore, prefix: str, fits: Callable[[str], bool]) -> None:

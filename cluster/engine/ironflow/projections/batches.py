@@ -23,12 +23,12 @@ from flo.functions._sourcing.projection_rows import (
     BATCH,
     GLOBAL,
     MANAGED,
-    StateRecord,
+    ProjectionStateRow,
     StoredProjection,
     state_change,
 )
-from flo.functions._sourcing.projections import Projections
-from flo.wire.messages.engine import SystemChange
+from flo.functions._sourcing.projections import ProjectionRepository
+from flo.wire.messages.engine import SystemKeyChange
 from flo.wire.messages.stream import StreamId, StreamRecord
 
 HOLD_S = 45.0
@@ -126,7 +126,7 @@ def _is_out(stored: StoredProjection, now_ms: int) -> bool:
 
 
 async def _next(
-    call: Call, core: Projections, stored: StoredProjection, limit: int, may_wait: bool
+    call: Call, core: ProjectionRepository, stored: StoredProjection, limit: int, may_wait: bool
 ) -> Message | None:
     """The next batch, or None after passing over the events of others. Raises ConflictError."""
     loop, progress = asyncio.get_running_loop(), stored.progress
@@ -174,7 +174,10 @@ def _batch_of(
 
 
 async def _hand_out(
-    core: Projections, stored: StoredProjection, out: DeliveredBatch, items: list[FeedEvent]
+    core: ProjectionRepository,
+    stored: StoredProjection,
+    out: DeliveredBatch,
+    items: list[FeedEvent],
 ) -> Message:
     progress, is_managed = stored.progress, stored.definition.mode == MANAGED
     key, event = items[0].key, items[0].event
@@ -198,7 +201,7 @@ async def _hand_out(
 
 
 async def _reply(
-    core: Projections, stored: StoredProjection, key: str, items: list[FeedEvent]
+    core: ProjectionRepository, stored: StoredProjection, key: str, items: list[FeedEvent]
 ) -> Message:
     events, state = list(map(running.event_message, items)), None
     if stored.definition.mode == MANAGED:
@@ -214,7 +217,11 @@ async def _reply(
 
 
 async def _answer(
-    call: Call, core: Projections, request: Message, position: StreamId, state: StateRecord | None
+    call: Call,
+    core: ProjectionRepository,
+    request: Message,
+    position: StreamId,
+    state: ProjectionStateRow | None,
 ) -> Message:
     """A pause does not refuse it, since the effects of an external batch have happened."""
     while True:
@@ -237,7 +244,9 @@ async def _answer(
             return {"ok": True}
 
 
-async def _complain(core: Projections, request: Message, position: StreamId, error: str) -> None:
+async def _complain(
+    core: ProjectionRepository, request: Message, position: StreamId, error: str
+) -> None:
     stored = await running.held(core, request)
     out = _handout_of(stored)
     if out.life == stored.progress.life and position in out.ends:
@@ -261,6 +270,6 @@ def _handout_of(stored: StoredProjection) -> DeliveredBatch:
     return out._replace(ends=ends, singly_to=StreamId(*out.singly_to))
 
 
-def _change(stored: StoredProjection, out: DeliveredBatch) -> SystemChange:
+def _change(stored: StoredProjection, out: DeliveredBatch) -> SystemKeyChange:
     """It expires, and so may outlast its projection, as a save may."""
-    return SystemChange(stored.key(BATCH), json.dumps(out).encode(), _KEEP_MS)
+    return SystemKeyChange(stored.key(BATCH), json.dumps(out).encode(), _KEEP_MS)

@@ -25,15 +25,15 @@ from flo.functions._sourcing.projection_rows import (
     MANAGED,
     SQL,
     STATE_BYTES_MAX,
-    Definition,
-    Progress,
-    StateRecord,
+    ProjectionDefinition,
+    ProjectionProgress,
+    ProjectionStateRow,
     StoredProjection,
     state_change,
 )
-from flo.functions._sourcing.projections import Projections
+from flo.functions._sourcing.projections import ProjectionRepository
 from flo.wire.limits import READ_LIMIT_MAX
-from flo.wire.messages.engine import SystemChange
+from flo.wire.messages.engine import SystemKeyChange
 from flo.wire.messages.stream import StreamId
 
 LOOK_S = 0.5
@@ -58,7 +58,9 @@ async def register(call: Call, request: Message) -> Message:
     version = within("version", request.get("version") or 1, 1, 2**31 - 1)
     events = tuple(sorted(set(request.get("events", ()))))
     core = core_of(call)
-    stored = await core.define(Definition(request.get("name", ""), events, mode, path, version))
+    stored = await core.define(
+        ProjectionDefinition(request.get("name", ""), events, mode, path, version)
+    )
     sweep(call, core)
     return {"status": "active", "last_event_seq": sequence_of(stored.progress.position)}
 
@@ -149,7 +151,7 @@ async def save(call: Call, request: Message) -> Message:
     return await _advance(call, core, request, position, (key, state_in(call, request, position)))
 
 
-def state_in(call: Call, request: Message, position: StreamId) -> StateRecord:
+def state_in(call: Call, request: Message, position: StreamId) -> ProjectionStateRow:
     data, event_id = dump(request.get("state", {})), request.get("last_event_id", "")
     if len(data) > STATE_BYTES_MAX:
         raise invalid(
@@ -157,7 +159,7 @@ def state_in(call: Call, request: Message, position: StreamId) -> StateRecord:
             " partition key"
         )
     within("the length of last_event_id", len(event_id), 0, _EVENT_ID_MAX)
-    return StateRecord(
+    return ProjectionStateRow(
         data, position, event_id, request.get("last_event_time", 0), call.gateway.now_ms()
     )
 
@@ -169,10 +171,10 @@ async def ack(call: Call, request: Message) -> Message:
 
 async def _advance(
     call: Call,
-    core: Projections,
+    core: ProjectionRepository,
     request: Message,
     position: StreamId,
-    saved: tuple[str, StateRecord] | None,
+    saved: tuple[str, ProjectionStateRow] | None,
 ) -> Message:
     stored = first = await held(core, request)
     while True:
@@ -194,7 +196,7 @@ async def _advance(
 
 
 async def _is_newer(
-    core: Projections, stored: StoredProjection, key: str, state: StateRecord
+    core: ProjectionRepository, stored: StoredProjection, key: str, state: ProjectionStateRow
 ) -> bool:
     """A runner without a lease may save the partitions of a batch in any order."""
     known = await core.state(stored, key)
@@ -208,17 +210,17 @@ async def _is_newer(
 
 async def commit(
     call: Call,
-    core: Projections,
+    core: ProjectionRepository,
     stored: StoredProjection,
-    progress: Progress,
-    *writes: SystemChange,
+    progress: ProjectionProgress,
+    *writes: SystemKeyChange,
 ) -> None:
     now = await core.commit(stored, progress, writes)
     if stored.progress.is_rebuilding and not now.progress.is_rebuilding:
         sweep(call, core)
 
 
-async def _open(core: Projections, request: Message) -> StoredProjection:
+async def _open(core: ProjectionRepository, request: Message) -> StoredProjection:
     while True:
         stored = await held(core, request)
         progress = stored.progress
@@ -233,7 +235,7 @@ async def _open(core: Projections, request: Message) -> StoredProjection:
             return stored
 
 
-async def held(core: Projections, request: Message) -> StoredProjection:
+async def held(core: ProjectionRepository, request: Message) -> StoredProjection:
     """The projection, if the caller may run it. One without a lease may while nobody has it."""
     name, token = request.get("name", ""), token_of(request)
     while True:
@@ -246,7 +248,7 @@ async def held(core: Projections, request: Message) -> StoredProjection:
             await core.commit(stored, stored.progress.fenced())
 
 
-async def position_of(core: Projections, request: Message) -> StreamId:
+async def position_of(core: ProjectionRepository, request: Message) -> StreamId:
     sequence = within("last_event_seq", request.get("last_event_seq", 0), 0, 2**62)
     position = id_of(sequence)
     # Events up to a position in the future would be passed over.

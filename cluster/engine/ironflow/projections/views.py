@@ -3,9 +3,9 @@
 from contextlib import suppress
 
 from cluster.engine.ironflow.calls import ApiError, Call, Message, not_found
-from cluster.engine.ironflow.shared_state import SharedState
+from cluster.engine.ironflow.shared_state import SharedReadsAndLocks
 from cluster.engine.ironflow.sql.stores import SqlStoreManager
-from cluster.engine.ironflow.topic_log import SharedLog
+from cluster.engine.ironflow.topic_log import TopicEventLog
 from cluster.engine.ironflow.values import stored as decoded
 from flo._validation.checks import within
 from flo.exceptions import FloError
@@ -15,11 +15,11 @@ from flo.functions._sourcing.projection_feed import key_of
 from flo.functions._sourcing.projection_rows import (
     MANAGED,
     SQL,
-    RebuildRecord,
+    ProjectionRebuildInfo,
     StoredProjection,
     status_of,
 )
-from flo.functions._sourcing.projections import PROJECTIONS_MAX, Projections
+from flo.functions._sourcing.projections import PROJECTIONS_MAX, ProjectionRepository
 from flo.wire.messages.engine_terms import EVENTS
 from flo.wire.messages.stream import StreamId
 
@@ -27,20 +27,24 @@ PARTITIONS_MAX = 10_000
 _SEARCHED_MAX = 100_000
 
 
-def core_of(call: Call) -> Projections:
-    return Projections(call.gateway, SharedLog(call, EVENTS))
+def core_of(call: Call) -> ProjectionRepository:
+    return ProjectionRepository(call.gateway, TopicEventLog(call, EVENTS))
 
 
-def sweep(call: Call, core: Projections) -> None:
+def sweep(call: Call, core: ProjectionRepository) -> None:
     async def work() -> None:
-        async with call.site.part(SharedState).lock((core.gateway.namespace, "former states")):
+        async with call.site.part(SharedReadsAndLocks).lock(
+            (core.gateway.namespace, "former states")
+        ):
             with suppress(FloError):  # The next sweep continues.
                 await core.sweep()
 
     call.site.spawn(work())
 
 
-async def here(call: Call, core: Projections, stored: StoredProjection) -> StoredProjection:
+async def here(
+    call: Call, core: ProjectionRepository, stored: StoredProjection
+) -> StoredProjection:
     """The projection; a SQL projection with the position and the error of this node's store."""
     if stored.definition.mode != SQL:
         return stored
@@ -52,7 +56,7 @@ async def here(call: Call, core: Projections, stored: StoredProjection) -> Store
     return stored._replace(progress=stored.progress._replace(position=position, error=error))
 
 
-async def position_of_event(core: Projections, event_id: str) -> StreamId:
+async def position_of_event(core: ProjectionRepository, event_id: str) -> StreamId:
     record = await find_event(core.log, event_id)
     if record is None:
         raise not_found(f"event not found: the environment has no event {event_id!r:.80}")
@@ -206,7 +210,7 @@ def _info(call: Call, stored: StoredProjection) -> Message:
     return info
 
 
-async def _job(core: Projections, stored: StoredProjection) -> Message:
+async def _job(core: ProjectionRepository, stored: StoredProjection) -> Message:
     name, job = stored.definition.name, stored.progress.rebuild
     if job is None:
         raise not_found(f"the projection {name!r} was never rebuilt")
@@ -225,5 +229,5 @@ async def _job(core: Projections, stored: StoredProjection) -> Message:
     }
 
 
-def _remaining_ms(job: RebuildRecord, done: int, now_ms: int) -> int | None:
+def _remaining_ms(job: ProjectionRebuildInfo, done: int, now_ms: int) -> int | None:
     return max(0, now_ms - job.started_ms) * (job.total - done) // done if done else None

@@ -24,16 +24,16 @@ from flo.functions._sourcing.log import EventLogReader, before
 from flo.functions._store import system_keys as system
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.topics import TOPICS
-from flo.wire.messages.engine import SystemChange
+from flo.wire.messages.engine import SystemKeyChange
 from flo.wire.messages.engine_terms import system_key
 from flo.wire.messages.group import (
     GroupPending,
     GroupSettle,
     PendingEntry,
     PendingList,
-    SettledRecord,
+    RecordOutcomeReport,
 )
-from flo.wire.messages.outcomes import Outcome
+from flo.wire.messages.outcomes import DeliveryOutcome
 from flo.wire.messages.stream import StreamId
 from flo.wire.run_terms import NAME_BYTES_MAX
 
@@ -66,10 +66,10 @@ class Ack(NamedTuple):
             )
         return self
 
-    def report(self, record: StreamId, token: int) -> SettledRecord:
+    def report(self, record: StreamId, token: int) -> RecordOutcomeReport:
         if self.kind == "nak":
-            return SettledRecord(record, token, Outcome.BACK, self.delay_ms)
-        return SettledRecord(record, token, Outcome.DONE)
+            return RecordOutcomeReport(record, token, DeliveryOutcome.BACK, self.delay_ms)
+        return RecordOutcomeReport(record, token, DeliveryOutcome.DONE)
 
 
 def ack_of(request: Message) -> Ack:
@@ -139,7 +139,7 @@ class AckingSubscriber:
             for first in range(0, len(rows), system.WRITES_MAX):
                 read = {row.key: row.version for row in rows[first : first + system.WRITES_MAX]}
                 await system.commit(
-                    gateway, slot, read, tuple([SystemChange(key, None) for key in read])
+                    gateway, slot, read, tuple([SystemKeyChange(key, None) for key in read])
                 )
 
 
@@ -148,9 +148,11 @@ class AckingSubscribers:
 
     def __init__(self, _site: ApiContext) -> None:
         self.by_id: dict[tuple[bytes, str], AckingSubscriber] = {}
-        self._known: OrderedDict[tuple[groups.GroupAddress, StreamId], str] = OrderedDict()
+        self._known: OrderedDict[tuple[groups.ConsumerGroupRef, StreamId], str] = OrderedDict()
 
-    async def event_id(self, gateway: Gateway, where: groups.GroupAddress, record: StreamId) -> str:
+    async def event_id(
+        self, gateway: Gateway, where: groups.ConsumerGroupRef, record: StreamId
+    ) -> str:
         """Remembers it, since each acknowledgement searches the same pending records."""
         if (known := self._known.get((where, record))) is not None:
             return known
@@ -181,13 +183,13 @@ async def ack_event(call: Call, request: Message) -> Message:
         with suppress(NotFoundError):
             await gateway.write(settle, gateway.home(where.stream))
     if holder is None:
-        note = SystemChange(_note_key(subscriber, ack.event_id), dump([*ack, attempt]), _NOTE_MS)
+        note = SystemKeyChange(_note_key(subscriber, ack.event_id), dump([*ack, attempt]), _NOTE_MS)
         await system.commit(gateway, gateway.home(TOPICS), {}, (note,))
     return {}
 
 
 async def _pending(
-    call: Call, where: groups.GroupAddress, member: str, event_id: str
+    call: Call, where: groups.ConsumerGroupRef, member: str, event_id: str
 ) -> PendingEntry | None:
     gateway, holders = call.gateway, call.site.part(AckingSubscribers)
     found: PendingList = await gateway.ask(

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from cluster.engine import expressions
 from cluster.engine.ironflow.calls import ApiContext, Message, StreamBatch
 from cluster.engine.ironflow.pubsub.field_filters import field_filter_of
-from cluster.engine.ironflow.shared_state import SharedState
+from cluster.engine.ironflow.shared_state import SharedReadsAndLocks
 from cluster.engine.ironflow.values import stored, time_text
 from flo.functions._sourcing.log import EventLogReader, sequence_of
 from flo.functions._sourcing.subscribing import APPENDED, ENTITY, TopicFilter
@@ -166,7 +166,7 @@ class RecordPageCache:
     they stay together. One that falls further behind reads by itself."""
 
     def __init__(self, site: ApiContext) -> None:
-        self._sharing = site.part(SharedState)
+        self._sharing = site.part(SharedReadsAndLocks)
         self._recent: dict[Hashable, RecordPage] = {}
         self._bytes = 0
         self._followers: Counter[tuple[bytes, bytes]] = Counter()

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 from cluster.engine.ironflow.calls import ApiError, Call, Message, invalid, not_found
 from cluster.engine.ironflow.pubsub.deliveries import TopicSelector
-from cluster.engine.ironflow.topic_log import SharedLog
+from cluster.engine.ironflow.topic_log import TopicEventLog
 from cluster.engine.ironflow.values import dump
 from flo.exceptions import ConflictError, NotFoundError
 from flo.functions._sourcing.subscribing import BEGIN_S, TopicFilter, announce, keep, start_of
@@ -22,7 +22,7 @@ from flo.functions._store import system_keys as system
 from flo.functions._store.followers import id_after, position_of
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.topics import TOPICS
-from flo.wire.messages.engine import SystemChange
+from flo.wire.messages.engine import SystemKeyChange
 from flo.wire.messages.engine_terms import EVENTS, system_key
 from flo.wire.messages.group import GroupCreate, GroupDelete, GroupInfo, GroupSettings
 from flo.wire.messages.stream import StreamId
@@ -74,7 +74,7 @@ class ConsumerGroup(NamedTuple):
 _MUTABLE = tuple(ConsumerGroup._field_defaults)
 
 
-class GroupAddress(NamedTuple):
+class ConsumerGroupRef(NamedTuple):
     """Flo's own group: the first fields of its requests."""
 
     namespace: bytes
@@ -82,13 +82,15 @@ class GroupAddress(NamedTuple):
     group: bytes
 
 
-def place_of(gateway: Gateway, group_id: str) -> GroupAddress | None:
+def place_of(gateway: Gateway, group_id: str) -> ConsumerGroupRef | None:
     stream = _STREAMS.get(group_id[:3])
-    return None if stream is None else GroupAddress(gateway.namespace, stream, group_id.encode())
+    return (
+        None if stream is None else ConsumerGroupRef(gateway.namespace, stream, group_id.encode())
+    )
 
 
-def place(gateway: Gateway, group: ConsumerGroup) -> GroupAddress:
-    return GroupAddress(gateway.namespace, _STREAMS[group.id[:3]], group.id.encode())
+def place(gateway: Gateway, group: ConsumerGroup) -> ConsumerGroupRef:
+    return ConsumerGroupRef(gateway.namespace, _STREAMS[group.id[:3]], group.id.encode())
 
 
 def key_of(request: Message) -> bytes:
@@ -138,7 +140,7 @@ async def create(call: Call, request: Message, replay: int = 0) -> ConsumerGroup
         "", request.get("namespace") or "default", request["name"], now_ms, now_ms
     )
     group, selection = _changed(blank, request, _MUTABLE)
-    log = SharedLog(call, selection.choice.stream)
+    log = TopicEventLog(call, selection.choice.stream)
     group = group._replace(id=("cgt" if log.stream == TOPICS else "cge") + urandom(8).hex())
     others = await _all(gateway)
     if any(each.key == key for each in others):
@@ -256,7 +258,7 @@ def _changed(
 
 
 async def _store(gateway: Gateway, key: bytes, group: ConsumerGroup | None, version: int) -> bool:
-    change = SystemChange(key, None if group is None else dump(group._asdict()))
+    change = SystemKeyChange(key, None if group is None else dump(group._asdict()))
     try:
         await system.commit(gateway, gateway.home(TOPICS), {key: version}, (change,))
     except ConflictError:

@@ -22,7 +22,7 @@ from flo.wire.limits import READ_LIMIT_MAX
 from flo.wire.messages import group as wire
 from flo.wire.messages.access import WRITE
 from flo.wire.messages.core import Body
-from flo.wire.messages.outcomes import Outcome
+from flo.wire.messages.outcomes import DeliveryOutcome
 from flo.wire.messages.stream import StreamRecord
 
 LOOK_S = 0.5
@@ -119,13 +119,13 @@ class Member(AckingSubscriber):
         ).records
         await self._look()
         if self.group.status != "active":
-            await self._settle(records, Outcome.UNSEEN)
+            await self._settle(records, DeliveryOutcome.UNSEEN)
             records = ()
         chosen = await RecordPage(records).select(self._selection)
         wanted = {each.record.id for each in chosen}
         await self._finish([each for each in records if each.id not in wanted])
         count = min(room, self.group.max_inflight)
-        await self._settle([each.record for each in chosen[count:]], Outcome.UNSEEN)
+        await self._settle([each.record for each in chosen[count:]], DeliveryOutcome.UNSEEN)
         found = await self._counted(chosen[:count])
         due = monotonic() + self.group.redeliver_delay_ms / 1000
         self.held |= {each.event_id: UnackedEvent(each, due) for each in found}
@@ -170,9 +170,9 @@ class Member(AckingSubscriber):
         again = [each.record for each in held if not 0 < most <= each.attempt]
         spared = [each.record for each in held if 0 < most <= each.attempt]
         with suppress(FloError):
-            await self._settle(self._done, Outcome.DONE)
-            await self._settle([*spared, *self._taken], Outcome.UNSEEN, has_token=False)
-            await self._settle(again, Outcome.BACK, has_token=False)
+            await self._settle(self._done, DeliveryOutcome.DONE)
+            await self._settle([*spared, *self._taken], DeliveryOutcome.UNSEEN, has_token=False)
+            await self._settle(again, DeliveryOutcome.BACK, has_token=False)
             await self._write(wire.GroupLeave(*self._me))
             group, _ = await groups.read(gateway, self.group.key)
             if group is None or group.id != self.group.id:
@@ -180,14 +180,16 @@ class Member(AckingSubscriber):
 
     async def _finish(self, records: Sequence[StreamRecord]) -> None:
         self._done = records
-        await self._settle(records, Outcome.DONE)
+        await self._settle(records, DeliveryOutcome.DONE)
         self._done = ()
 
     async def _settle(
-        self, records: Sequence[StreamRecord], outcome: Outcome, *, has_token: bool = True
+        self, records: Sequence[StreamRecord], outcome: DeliveryOutcome, *, has_token: bool = True
     ) -> None:
         """Without a token, a report is only about what is still leased to this member."""
-        reports = [wire.SettledRecord(each.id, each.token * has_token, outcome) for each in records]
+        reports = [
+            wire.RecordOutcomeReport(each.id, each.token * has_token, outcome) for each in records
+        ]
         if reports:
             with suppress(NotFoundError):
                 await self._write(wire.GroupSettle(*self._me, tuple(reports)))

@@ -1,6 +1,6 @@
 """The routes of subscriptions and consumer groups."""
 
-from cluster.engine.ironflow.calls import BidiStream, Route, ServerStream, SocketRoute, UnaryRpc
+from cluster.engine.ironflow.calls import BidiStream, Route, ServerStream, UnaryRpc, WebSocketRoute
 from cluster.engine.ironflow.pubsub import acks, groups, sockets, streams
 
 ROUTES: tuple[Route, ...] = (
@@ -13,5 +13,5 @@ ROUTES: tuple[Route, ...] = (
     UnaryRpc("PubSubService/ListConsumerGroups", groups.list_groups),
     UnaryRpc("PubSubService/UpdateConsumerGroup", groups.update_group),
     UnaryRpc("PubSubService/DeleteConsumerGroup", groups.delete_group),
-    SocketRoute("/ws", sockets.serve),
+    WebSocketRoute("/ws", sockets.serve),
 )

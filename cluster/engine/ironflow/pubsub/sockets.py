@@ -24,7 +24,7 @@ _NAME = "WebSocket /ws"
 _STORE_S = 30
 
 
-class _SocketCount:
+class _WebSocketSubscriptionCount:
     """A part of the site."""
 
     def __init__(self, _site: ApiContext) -> None:
@@ -39,7 +39,7 @@ def serve(call: Call, frames: AsyncIterator[bytes]) -> AsyncIterator[Message | S
 class _Connection:
     def __init__(self, call: Call) -> None:
         self._call = call
-        self._count = call.site.part(_SocketCount)
+        self._count = call.site.part(_WebSocketSubscriptionCount)
         self._running: dict[str, tuple[Subscription, asyncio.Task[None], asyncio.Event]] = {}
         self.outbox = Outbox()
 

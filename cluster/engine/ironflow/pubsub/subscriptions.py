@@ -22,7 +22,7 @@ from cluster.engine.ironflow.pubsub.deliveries import (
 )
 from cluster.engine.ironflow.pubsub.members import Member, check_right
 from cluster.engine.ironflow.topic_counts import Subscriber, present
-from cluster.engine.ironflow.topic_log import SharedLog
+from cluster.engine.ironflow.topic_log import TopicEventLog
 from cluster.engine.ironflow.values import dump
 from flo.functions._sourcing.log import EventLogReader, id_of
 from flo.functions._sourcing.subscribing import REPLAY_MAX, RunTopicKeepalive, start_of
@@ -146,7 +146,7 @@ class Subscription:
     async def _begin(self, log: EventLogReader) -> Subscriber:
         options, selection = self._options, self._selection
         if log.stream == TOPICS:
-            await SharedLog(self._call).keep()
+            await TopicEventLog(self._call).keep()
         if options.start_after_sequence is not None:
             return Subscriber(selection.choice.rest, id_of(options.start_after_sequence))
         return Subscriber(

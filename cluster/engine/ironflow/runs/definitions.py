@@ -18,14 +18,14 @@ from cluster.engine.ironflow.values import dump
 from flo._validation.checks import within
 from flo._validation.cron_lines import plain_rules, split_seconds
 from flo.functions._store.arguments import name_of
-from flo.functions._store.endpoints import Endpoint, check_url
+from flo.functions._store.endpoints import HttpEndpointConfig, check_url
 from flo.functions._store.event_records import event_name
 from flo.functions._store.events import Trigger
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.schedules import Schedule, check_name, check_schedule, cron_schedule
 from flo.wire.limits import TTL_MS_MAX, U32_MAX
 from flo.wire.messages.run import FunctionInfo, FunctionList
-from flo.wire.messages.run_rules import CancelOn, Rules, Settings
+from flo.wire.messages.run_rules import CancelOnEventRule, FunctionRunSettings, RunSchedulingRules
 from flo.wire.run_terms import CANCEL_ON_MAX, TEXT_BYTES_MAX
 
 TAKE_LEASE_MS = 10_000
@@ -180,10 +180,10 @@ def timeout_ms_of(definition: Message) -> int:
     return int(definition.get("timeout_ms", TIMEOUT_MS))
 
 
-def settings_of(definition: Message) -> Settings:
+def settings_of(definition: Message) -> FunctionRunSettings:
     """The API server counts attempts and computes pauses itself, so the state machine's only end a
     run that kills its workers."""
-    return Settings(
+    return FunctionRunSettings(
         attempts=definition["retry"]["max_attempts"] + LOSSES_MAX,
         lease_ms=TAKE_LEASE_MS,
         task_ms=timeout_ms_of(definition),
@@ -191,7 +191,7 @@ def settings_of(definition: Message) -> Settings:
     )
 
 
-def rules_of(definition: Message) -> Rules:
+def rules_of(definition: Message) -> RunSchedulingRules:
     lanes: dict[str, Message] = {
         name: definition[name]
         for name in ("concurrency", "debounce", "throttle")
@@ -212,7 +212,7 @@ def rules_of(definition: Message) -> Rules:
         period_ms = within("the period of throttle", throttle.get("period_ms", 0), 1, TTL_MS_MAX)
         count = within("the limit of throttle", throttle.get("limit", 0), 1, period_ms)
         throttle_ms = -(-period_ms // count)
-    return Rules(
+    return RunSchedulingRules(
         key=next(iter(keys), None) or b"",
         concurrency=1 if "actor_key" in lanes else limit,
         debounce_ms=within("the period of debounce", debounce.get("period_ms", 0), 0, TTL_MS_MAX),
@@ -226,11 +226,11 @@ def rules_of(definition: Message) -> Rules:
     )
 
 
-def _cancellers(definition: Message) -> tuple[CancelOn, ...]:
+def _cancellers(definition: Message) -> tuple[CancelOnEventRule, ...]:
     given = definition.get("cancel_on", ())
     within("the number of cancel_on", len(given), 0, CANCEL_ON_MAX)
     found = [
-        CancelOn(
+        CancelOnEventRule(
             event_name(each.get("event", "")).encode(),
             path_into("match", each["match"]) if "match" in each else b"",
         )
@@ -263,10 +263,12 @@ def schedule_of(definition: Message) -> Schedule | None:
     return Schedule(rules, timezone=zone, input=input_of(head, {}), seconds=seconds)
 
 
-def endpoint_of(definition: Message) -> Endpoint | None:
+def endpoint_of(definition: Message) -> HttpEndpointConfig | None:
     if definition.get("preferred_mode") != "push":
         return None
-    return Endpoint(definition["endpoint_url"], timeout_ms=definition.get("timeout_ms", 0))
+    return HttpEndpointConfig(
+        definition["endpoint_url"], timeout_ms=definition.get("timeout_ms", 0)
+    )
 
 
 def about_of(definition: Message) -> bytes:

@@ -16,7 +16,7 @@ from cluster.engine.ironflow.calls import (
     not_found,
 )
 from cluster.engine.ironflow.runs import definitions
-from cluster.engine.ironflow.topic_log import SharedLog
+from cluster.engine.ironflow.topic_log import TopicEventLog
 from cluster.engine.ironflow.values import time_text
 from flo.exceptions import ConflictError, FloError
 from flo.functions._store import system_keys as system
@@ -26,10 +26,10 @@ from flo.functions._store.endpoints import set_endpoint
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.schedules import set_schedule
 from flo.functions._store.topics import announcement
-from flo.wire.messages.engine import FunctionRule, SystemChange
+from flo.wire.messages.engine import FunctionDefineWithRules, SystemKeyChange
 from flo.wire.messages.engine_terms import system_key
 from flo.wire.messages.run import FunctionInfo
-from flo.wire.run_terms import Define
+from flo.wire.run_terms import FunctionDefineMode
 from flo.wire.status import Reason
 
 PAGE_MAX = 1000
@@ -64,7 +64,9 @@ class _FunctionUpdate:
         if rules.cancel_on:
             await gateway.events.follow(self._home)
         said = definitions.settings_of(definition), definitions.about_of(definition), rules
-        rule = FunctionRule(gateway.namespace, self._home, self._name, Define.REPLACE.value, *said)
+        rule = FunctionDefineWithRules(
+            gateway.namespace, self._home, self._name, FunctionDefineMode.REPLACE.value, *said
+        )
         try:
             return await self._commit(rule, definition, action)
         except FloError as error:
@@ -75,17 +77,21 @@ class _FunctionUpdate:
         return await self._commit(plain, definition, action)
 
     async def delete(self, definition: Message) -> bool:
-        rule = FunctionRule(self._gateway.namespace, self._home, self._name, Define.DELETE.value)
+        rule = FunctionDefineWithRules(
+            self._gateway.namespace, self._home, self._name, FunctionDefineMode.DELETE.value
+        )
         return await self._commit(rule, definition, "deleted")
 
-    async def _commit(self, rule: FunctionRule, definition: Message, action: str) -> bool:
+    async def _commit(
+        self, rule: FunctionDefineWithRules, definition: Message, action: str
+    ) -> bool:
         gateway = self._gateway
         named = _UNSAFE.sub("_", self._name[:_TOPIC_ID_BYTES].decode(errors="ignore"))
         data = {each: definition.get(each) for each in ("id", "name", "version")}
         data["status"] = definitions.status_of(definition)
         topic = f"system.function.{named}.{action}"
         posts = rule, announcement(gateway.namespace, topic, data, gateway.now_ms())
-        write = SystemChange(self._key, b"", _TURN_MS)
+        write = SystemKeyChange(self._key, b"", _TURN_MS)
         try:
             await system.commit(gateway, self._home, {self._key: self._version}, (write,), posts)
         except ConflictError as error:
@@ -93,11 +99,11 @@ class _FunctionUpdate:
                 raise
             return False
         definitions.forget(self._name)
-        self._call.site.spawn(_keep_topics(SharedLog(self._call)))
+        self._call.site.spawn(_keep_topics(TopicEventLog(self._call)))
         return True
 
 
-async def _keep_topics(log: SharedLog) -> None:
+async def _keep_topics(log: TopicEventLog) -> None:
     """Apart from the call, which shall not depend on the partition of the topics."""
     with suppress(FloError):
         await log.keep()

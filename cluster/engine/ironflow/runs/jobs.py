@@ -11,9 +11,9 @@ from flo.exceptions import ConflictError, FloError, NotFoundError
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.secrets import reveal
 from flo.functions._store.values import text_of
-from flo.wire.messages.run import RunDetails, RunGet, RunReport, Step, Task
+from flo.wire.messages.run import RunDetails, RunGet, RunTaskReport, Step, Task
 from flo.wire.messages.run_ids import format_id, slot_of_id
-from flo.wire.run_terms import TASK_OVER, TEXT_BYTES_MAX, Next, StepStatus
+from flo.wire.run_terms import TASK_OVER, TEXT_BYTES_MAX, NextRunAction, StepStatus
 
 _OUTAGE_PAUSE_MS = 250
 _LEASE_S_MIN = 5
@@ -25,23 +25,27 @@ async def job_of(
     """None if the task needs no worker, or cannot have one now: then it is ended here."""
     memo = memo_of(task.memo)
     memo = JobState(attempt=1 if memo.is_spent else memo.attempt)
-    report = RunReport(gateway.namespace, task.run, task.task, 1, worker, Next.WAIT.value)
+    report = RunTaskReport(
+        gateway.namespace, task.run, task.task, 1, worker, NextRunAction.WAIT.value
+    )
     try:
         stored = await gateway.steps(task.run, task.steps, task.step_count)
         if overdue := await _overdue(gateway, task, stored):
             spent = memo._replace(is_spent=True, code="TIMEOUT").encode()
-            report = report._replace(next=Next.TIME_OUT.value, output=overdue, memo=spent)
+            report = report._replace(next=NextRunAction.TIME_OUT.value, output=overdue, memo=spent)
         elif not dialect.reads_failed_steps and (failed := _failed_invoke(stored)):
             spent = memo._replace(is_spent=True, code="INVOKE_FAILED").encode()
-            report = report._replace(next=Next.FAIL.value, output=failed, memo=spent)
+            report = report._replace(next=NextRunAction.FAIL.value, output=failed, memo=spent)
         elif all(each.status != StepStatus.OPEN for each in stored):
             return await _job(gateway, task, stored, memo.attempt, dialect)
         # Else a patch has woken it, and the SDK would open its wait a second time.
     except FloError as error:
         if error.retryable:
-            report = report._replace(next=Next.RELEASE.value, amount=_OUTAGE_PAUSE_MS)
+            report = report._replace(next=NextRunAction.RELEASE.value, amount=_OUTAGE_PAUSE_MS)
         else:
-            report = report._replace(next=Next.AGAIN.value, output=steps.encoded(str(error)))
+            report = report._replace(
+                next=NextRunAction.AGAIN.value, output=steps.encoded(str(error))
+            )
     with suppress(ConflictError, NotFoundError):
         await gateway.write(report, slot_of_id(task.run))
     return None

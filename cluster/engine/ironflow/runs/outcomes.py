@@ -24,7 +24,7 @@ from flo.wire.messages.run import (
     RunStart,
 )
 from flo.wire.messages.run_ids import format_id, slot_of_id
-from flo.wire.run_terms import NAME_BYTES_MAX, Next, Order, StepKind, StepStatus
+from flo.wire.run_terms import NAME_BYTES_MAX, NextRunAction, RunControlAction, StepKind, StepStatus
 
 _WAIT = "7d"
 _INVOKE_MS = 30_000
@@ -32,7 +32,7 @@ _OPEN = StepStatus.OPEN.value
 
 
 class JobOutcome(NamedTuple):
-    next: Next
+    next: NextRunAction
     memo: JobState
     output: bytes = b""
     amount: int | None = None
@@ -44,7 +44,9 @@ async def ending_of(gateway: Gateway, ticket: JobToken, status: str, body: Messa
     """Raises ApiError and ValidationError."""
     memo = JobState(attempt=ticket.attempt)
     if status == "completed":
-        return JobOutcome(Next.COMPLETE, memo, within_limit("the output", dump(body.get("output"))))
+        return JobOutcome(
+            NextRunAction.COMPLETE, memo, within_limit("the output", dump(body.get("output")))
+        )
     if status == "failed":
         return await _failed(gateway, ticket, field(body, "error", Message()))
     given = field(body, "yield", Message())
@@ -52,7 +54,7 @@ async def ending_of(gateway: Gateway, ticket: JobToken, status: str, body: Messa
     kind = field(given, "type", "")
     if kind in ("invoke_function", "invoke_function_async"):
         step, posts = await _invoke(gateway, step_id, given, waits=kind == "invoke_function")
-        return JobOutcome(Next.WAIT, memo, steps=(step,), posts=posts)
+        return JobOutcome(NextRunAction.WAIT, memo, steps=(step,), posts=posts)
     if kind == "wait_for_event":
         step = await _wait(gateway, ticket, step_id, field(given, "event_filter", Message()))
     elif kind == "sleep":
@@ -60,12 +62,12 @@ async def ending_of(gateway: Gateway, ticket: JobToken, status: str, body: Messa
         step = NewStep(step_id, steps.name_in(step_id), StepKind.SLEEP.value, _OPEN, ms=ms)
     else:
         raise invalid(f"unknown yield type {kind!r:.80} in the worker's report")
-    return JobOutcome(Next.WAIT, memo, steps=(step,))
+    return JobOutcome(NextRunAction.WAIT, memo, steps=(step,))
 
 
 def failure(ticket: JobToken, message: str, code: str, *, retryable: bool = False) -> JobOutcome:
     memo = JobState(attempt=ticket.attempt, is_spent=True, code=code[:100], retryable=retryable)
-    return JobOutcome(Next.FAIL, memo, steps.encoded(message))
+    return JobOutcome(NextRunAction.FAIL, memo, steps.encoded(message))
 
 
 async def _failed(gateway: Gateway, ticket: JobToken, error: Message) -> JobOutcome:
@@ -75,16 +77,18 @@ async def _failed(gateway: Gateway, ticket: JobToken, error: Message) -> JobOutc
     if not retryable or ticket.fate == "fail":
         return ending
     if ticket.fate == "pause":
-        pause = RunControl(gateway.namespace, ticket.run, Order.PAUSE.value)
+        pause = RunControl(gateway.namespace, ticket.run, RunControlAction.PAUSE.value)
         # Only a step resets the state machine's count of failures, which would fail the run.
         mark = NewStep(b"", b"attempts", StepKind.TRY.value, StepStatus.FAILED.value, ending.output)
-        return ending._replace(next=Next.AGAIN, amount=0, steps=(mark,), posts=(pause,))
+        return ending._replace(next=NextRunAction.AGAIN, amount=0, steps=(mark,), posts=(pause,))
     run = await _read(gateway, ticket, whole=False)
     assert run.summary is not None
     retry = (await definitions.recent(gateway, run.summary.function))["retry"]
     asked = error.get("retry_after_ms")
     memo = ending.memo._replace(attempt=ticket.attempt + 1, is_spent=False)
-    return JobOutcome(Next.AGAIN, memo, ending.output, pause_ms(retry, ticket.attempt, asked))
+    return JobOutcome(
+        NextRunAction.AGAIN, memo, ending.output, pause_ms(retry, ticket.attempt, asked)
+    )
 
 
 def pause_ms(retry: Message, attempt: int, asked: object) -> int:

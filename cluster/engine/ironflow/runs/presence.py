@@ -13,7 +13,7 @@ from typing import Any
 
 from cluster.engine.ironflow import dialects
 from cluster.engine.ironflow.calls import ApiContext, Call, Message, invalid
-from cluster.engine.ironflow.topic_log import SharedLog
+from cluster.engine.ironflow.topic_log import TopicEventLog
 from cluster.engine.ironflow.values import dump, field, stored, time_text
 from flo._validation.checks import within
 from flo.exceptions import ConflictError, FloError
@@ -24,7 +24,7 @@ from flo.functions._store.topics import TOPICS, announcement
 from flo.functions._store.values import text_of
 from flo.wire.limits import U32_MAX
 from flo.wire.messages import worker as wire
-from flo.wire.messages.engine import SystemChange
+from flo.wire.messages.engine import SystemKeyChange
 from flo.wire.messages.engine_terms import system_key
 from flo.wire.messages.stream import StreamAppend
 from flo.wire.messages.worker_apps import without_app
@@ -116,7 +116,7 @@ def _parts(metadata: bytes | None) -> tuple[Message, object, str]:
 async def announce(call: Call, who: wire.WorkerRegister, change: str) -> None:
     """It is lost if the partition of the topics is down, which must not stop a worker."""
     try:
-        log = SharedLog(call)
+        log = TopicEventLog(call)
         await log.keep()
         await call.gateway.write(_news(call.gateway, who, change), log.slot)
     except FloError as error:
@@ -171,10 +171,10 @@ async def _look(call: Call, told: set[bytes]) -> bool:
     }
     told.intersection_update(silent)
     for key in silent.keys() - told:
-        log, news = SharedLog(call), _news(gateway, silent[key], "disconnected")
+        log, news = TopicEventLog(call), _news(gateway, silent[key], "disconnected")
         await log.keep()
         with suppress(ConflictError):
-            mark = SystemChange(key, b"", _MARK_MS)
+            mark = SystemKeyChange(key, b"", _MARK_MS)
             await _system.commit(gateway, log.slot, {key: 0}, (mark,), (news,))
         told.add(key)
     return len(ours) > len(silent)

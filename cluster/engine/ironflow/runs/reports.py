@@ -29,9 +29,9 @@ from flo.exceptions import (
     ValidationError,
 )
 from flo.functions._store.gateway import Gateway
-from flo.wire.messages.run import NewStep, RunDetails, RunGet, RunReport, RunStart
+from flo.wire.messages.run import NewStep, RunDetails, RunGet, RunStart, RunTaskReport
 from flo.wire.messages.run_ids import format_id, slot_of_id
-from flo.wire.run_terms import DATA_BYTES_MAX, ITEMS_MAX, STEPS_MAX, Next, RunState
+from flo.wire.run_terms import DATA_BYTES_MAX, ITEMS_MAX, STEPS_MAX, NextRunAction, RunState
 from flo.wire.status import Reason
 
 _STATUSES = ("progress", "completed", "yielded", "failed")
@@ -54,7 +54,7 @@ async def report(gateway: Gateway, worker: bytes, job_id: str, body: Message) ->
         raise invalid(f"invalid status {status!r:.80}: expected one of {', '.join(_STATUSES)}")
     offset = field(body, "step_offset", -1)
     with _answers():
-        await _store(ReportWriter(gateway, worker, ticket, offset), status, body)
+        await _store(StepReportWriter(gateway, worker, ticket, offset), status, body)
 
 
 async def give_up(gateway: Gateway, worker: bytes, job_id: str, why: str) -> None:
@@ -63,7 +63,7 @@ async def give_up(gateway: Gateway, worker: bytes, job_id: str, why: str) -> Non
         ticket = JobToken(*job, attempt=1, base=0, fate="fail")
         ending = failure(ticket, f"the worker's report was refused: {why}", "VALIDATION_ERROR")
         with _answers():
-            await ReportWriter(gateway, worker, ticket, -1).write([], ending)
+            await StepReportWriter(gateway, worker, ticket, -1).write([], ending)
 
 
 @contextmanager
@@ -78,7 +78,7 @@ def _answers() -> Iterator[None]:
         raise
 
 
-async def _store(writer: "ReportWriter", status: str, body: Message) -> None:
+async def _store(writer: "StepReportWriter", status: str, body: Message) -> None:
     run, ending = format_id(writer.ticket.run), None
     new: list[NewStep] = []
     try:
@@ -92,7 +92,7 @@ async def _store(writer: "ReportWriter", status: str, body: Message) -> None:
     await writer.write(new, ending)
 
 
-class ReportWriter:
+class StepReportWriter:
     def __init__(self, gateway: Gateway, worker: bytes, ticket: JobToken, offset: int) -> None:
         """Without an offset, which is -1, the steps follow those that are stored."""
         self.gateway = gateway
@@ -154,8 +154,8 @@ class ReportWriter:
     async def _send(self, after: JobState, piece: list[NewStep], ending: JobOutcome | None) -> bool:
         """Returns whether the task continues."""
         ticket = self.ticket
-        ending = ending or JobOutcome(Next.GO_ON, JobState(attempt=ticket.attempt))
-        body = RunReport(
+        ending = ending or JobOutcome(NextRunAction.GO_ON, JobState(attempt=ticket.attempt))
+        body = RunTaskReport(
             self.gateway.namespace,
             ticket.run,
             ticket.task,

@@ -54,7 +54,7 @@ _WAITING = {"waiting", "paused", "waiting_for_capacity"}
 """These share states, so the counts of a function do not tell them apart."""
 
 
-class _FunctionRunSource(NamedTuple):
+class _FunctionOnPartition(NamedTuple):
     partition: int
     info: wire.FunctionInfo
 
@@ -88,17 +88,17 @@ class _RunListing:
         is_in_time = self._since_ms <= run.created_ms <= self._until_ms
         return is_in_time and runs.status_of(run) in self._statuses
 
-    def at_most(self, source: _FunctionRunSource) -> int:
+    def at_most(self, source: _FunctionOnPartition) -> int:
         return sum([source.info.counts[state] for state in self._states])
 
-    async def count(self, source: _FunctionRunSource) -> int:
+    async def count(self, source: _FunctionOnPartition) -> int:
         is_plain = self._statuses >= _WAITING or not self._statuses & _WAITING
         if is_plain and (self._since_ms, self._until_ms) == (0, U64_MAX):
             return self.at_most(source)
         pages = self._read(source, 0, ITEMS_MAX)
         return sum([sum(map(self.fits, page.runs)) async for page in pages])
 
-    async def newest(self, source: _FunctionRunSource, count: int) -> list[wire.RunSummary]:
+    async def newest(self, source: _FunctionOnPartition, count: int) -> list[wire.RunSummary]:
         """At least so many behind the cursor, and all that are as old as the last of these."""
         found: list[wire.RunSummary] = []
         starts = self._starts[source.key] = []
@@ -121,7 +121,7 @@ class _RunListing:
         return base64.urlsafe_b64encode(text.encode()).decode()
 
     async def _read(
-        self, source: _FunctionRunSource, cursor: int, size: int
+        self, source: _FunctionOnPartition, cursor: int, size: int
     ) -> AsyncIterator[wire.RunPage]:
         gateway, mask = self._gateway, sum([1 << state for state in self._states])
         while True:
@@ -155,7 +155,7 @@ def _decoded(cursor: str) -> tuple[tuple[int, bytes], dict[str, int]]:
 
 
 async def _named(
-    gateway: Gateway, sources: list[_FunctionRunSource], name: str
+    gateway: Gateway, sources: list[_FunctionOnPartition], name: str
 ) -> list[wire.RunSummary]:
     """The run with this id, or those of the event with it: an event determines their ids."""
     named = parse_id("r" + name[1:])
@@ -185,7 +185,7 @@ async def list_runs(call: Call, request: Message) -> Message:
     part = "" if search == named else search.lower()
     sources = [
         source
-        for source in map(_FunctionRunSource._make, await functions.every(gateway))
+        for source in map(_FunctionOnPartition._make, await functions.every(gateway))
         if listing.at_most(source) and function in ("", name := text_of(source.info.name))
         if part in name.lower()
     ]
@@ -211,7 +211,7 @@ async def newest(
     """The first runs of a listing, and what gives the cursor behind one of them."""
     listing, function = _RunListing(gateway, request), request.get("function_id", "")
     found: list[wire.RunSummary] = []
-    for source in map(_FunctionRunSource._make, await functions.every(gateway)):
+    for source in map(_FunctionOnPartition._make, await functions.every(gateway)):
         if listing.at_most(source) and function in ("", text_of(source.info.name)):
             found += await listing.newest(source, count)
             found = sorted(found, key=_rank, reverse=True)[:count]

@@ -35,7 +35,7 @@ from flo.wire.messages.engine_terms import DEPLOY, SCHEDULE, WORKFLOW
 from flo.wire.messages.run_ids import format_id, parse_id, slot_of_id
 from flo.wire.messages.run_memos import split_memo
 from flo.wire.messages.run_sagas import COMPENSATES
-from flo.wire.run_terms import Order, RunState
+from flo.wire.run_terms import RunControlAction, RunState
 
 ENDS = {
     RunState.COMPLETED: "completed",
@@ -176,7 +176,11 @@ async def get_steps(call: Call, request: Message) -> Message:
 
 
 async def give(
-    gateway: Gateway, run: wire.RunSummary, order: Order, step: int | None = None, data: bytes = b""
+    gateway: Gateway,
+    run: wire.RunSummary,
+    order: RunControlAction,
+    step: int | None = None,
+    data: bytes = b"",
 ) -> wire.RunControlResult:
     """Raises ApiError."""
     body = wire.RunControl(gateway.namespace, run.run, order.value, step, data)
@@ -201,7 +205,9 @@ async def cancel(call: Call, request: Message) -> Message:
     run = summary_of(await read(call.gateway, request.get("id", "")))
     if run.state in ENDS and run.state != RunState.CANCELLED:
         raise not_now(f"the run has {status_of(run)}: only an unfinished run can be cancelled")
-    await give(call.gateway, run, Order.CANCEL, data=steps.encoded(request.get("reason", "")))
+    await give(
+        call.gateway, run, RunControlAction.CANCEL, data=steps.encoded(request.get("reason", ""))
+    )
     return await get(call, request)
 
 
@@ -211,7 +217,7 @@ async def resume(call: Call, request: Message) -> Message:
     run, wanted = summary_of(details), request.get("from_step", "")
     first = steps.tries_of(run_id, details.steps, wanted)[0] if wanted else None
     if run.paused and first is None:
-        await give(gateway, run, Order.RESUME)
+        await give(gateway, run, RunControlAction.RESUME)
     elif run.paused:
         if details.parent:
             raise not_now(
@@ -225,14 +231,18 @@ async def resume(call: Call, request: Message) -> Message:
             )
         # Only an ended run can forget steps.
         reason = b"cancelled in order to resume from an earlier step"
-        cancelled = wire.RunControl(gateway.namespace, run.run, Order.CANCEL.value, None, reason)
-        retried = wire.RunControl(gateway.namespace, run.run, Order.RETRY.value, first)
+        cancelled = wire.RunControl(
+            gateway.namespace, run.run, RunControlAction.CANCEL.value, None, reason
+        )
+        retried = wire.RunControl(gateway.namespace, run.run, RunControlAction.RETRY.value, first)
         slot = slot_of_id(run.run)
-        await gateway.write(wire.Commit(gateway.namespace, slot, posts=(cancelled, retried)), slot)
+        await gateway.write(
+            wire.KvCommitWithOutbox(gateway.namespace, slot, posts=(cancelled, retried)), slot
+        )
     elif run.state in ENDS and (first is not None or run.state != RunState.COMPLETED):
         if first is None and details.steps and steps.is_unanswered(details.steps[-1]):
             first = len(details.steps) - 1
-        await give(gateway, run, Order.RETRY, first)
+        await give(gateway, run, RunControlAction.RETRY, first)
     else:
         raise not_now(
             f"the run's status is {status_of(run)}: only a paused, failed or cancelled run can be "

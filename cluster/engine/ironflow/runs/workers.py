@@ -34,7 +34,7 @@ _CONFIRM_S = 2.0
 _OK = RestReply({"status": "ok"})
 
 
-class _WorkerFeedCache:
+class _WorkerTaskFeedCache:
     """The feeds of the workers that have called this engine last."""
 
     def __init__(self, site: ApiContext) -> None:
@@ -46,7 +46,10 @@ def _worker(call: Call) -> bytes:
 
 
 def _feed(call: Call, *, is_new: bool = False) -> WorkerTaskFeed:
-    feeds, key = call.site.part(_WorkerFeedCache).by_worker, (call.gateway.namespace, _worker(call))
+    feeds, key = (
+        call.site.part(_WorkerTaskFeedCache).by_worker,
+        (call.gateway.namespace, _worker(call)),
+    )
     if is_new or key not in feeds:
         feeds[key] = WorkerTaskFeed(call.site, call.gateway, key[1])
     feeds.move_to_end(key)

@@ -13,7 +13,7 @@ from cluster.engine.ironflow.values import dump
 from flo.exceptions import ConflictError
 from flo.functions._store import system_keys as system
 from flo.functions._store.gateway import Gateway
-from flo.wire.messages.engine import SystemChange, SystemRead, SystemRow, SystemRows
+from flo.wire.messages.engine import SystemKeyChange, SystemKeyPage, SystemKeyRow, SystemKeysRead
 from flo.wire.messages.engine_terms import system_key
 from flo.wire.status import Reason
 
@@ -37,7 +37,7 @@ class Schema(NamedTuple):
     schema_json: str
 
     @classmethod
-    def of(cls, row: SystemRow) -> "Schema":
+    def of(cls, row: SystemKeyRow) -> "Schema":
         head, _, document = row.value.partition(b"\n")
         return cls(**json.loads(head), schema_json=document.decode())
 
@@ -51,7 +51,7 @@ async def find(gateway: Gateway, name: str, version: int) -> Schema | None:
     """The version 0 stands for the latest."""
     slot = gateway.home(_HOME)
     prefix = _key(name, version) if version else _prefix(name)
-    page: SystemRows = await gateway.ask(SystemRead(gateway.namespace, slot, prefix), slot)
+    page: SystemKeyPage = await gateway.ask(SystemKeysRead(gateway.namespace, slot, prefix), slot)
     return Schema.of(page.rows[0]) if page.rows else None
 
 
@@ -92,7 +92,9 @@ def _key(name: str, version: int) -> bytes:
     return _prefix(name) + b"%010d" % (VERSION_MAX - version)
 
 
-async def _replace(gateway: Gateway, key: bytes, old: SystemRow | None, new: bytes | None) -> bool:
+async def _replace(
+    gateway: Gateway, key: bytes, old: SystemKeyRow | None, new: bytes | None
+) -> bool:
     """False if another change came between."""
     slot = gateway.home(_HOME)
     usage = await system.get(gateway, slot, _USAGE)
@@ -106,7 +108,7 @@ async def _replace(gateway: Gateway, key: bytes, old: SystemRow | None, new: byt
             f"{SCHEMAS_MAX} schemas or {BYTES_MAX} bytes. Delete old versions",
         )
     expected = {key: old.version if old else 0, _USAGE: usage.version if usage else 0}
-    writes = SystemChange(key, new), SystemChange(_USAGE, dump([count, size]))
+    writes = SystemKeyChange(key, new), SystemKeyChange(_USAGE, dump([count, size]))
     try:
         await system.commit(gateway, slot, expected, writes)
     except ConflictError as error:

@@ -17,7 +17,7 @@ from cluster.engine.ironflow.sql.threads import SqlThreadPool
 from flo.exceptions import FloError
 from flo.functions._sourcing.log import before
 from flo.functions._sourcing.projection_rows import SQL, StoredProjection
-from flo.functions._sourcing.projections import Projections
+from flo.functions._sourcing.projections import ProjectionRepository
 from flo.functions._store.gateway import Gateway
 from flo.retry import RetryPolicy
 from flo.wire.messages.stream import StreamId, StreamRecord
@@ -51,7 +51,7 @@ class ProjectionUpdater:
         self.rests = False
         """It has reached the place of its pause."""
         self.has_ended = False
-        self._projections = Projections(gateway)
+        self._projections = ProjectionRepository(gateway)
         self._name = name
         self._path = path
         self._threads = threads

@@ -8,7 +8,7 @@ from functools import lru_cache
 from cluster.engine.ironflow.sql.functions import NO_CLOCK
 from cluster.engine.ironflow.sql.sandbox import CHANGE, DEFINE, PREFIX, READ, Sandbox
 from cluster.engine.ironflow.sql.statements import SqlError, Statement, statements_of
-from flo.functions._sourcing.projection_rows import Definition
+from flo.functions._sourcing.projection_rows import ProjectionDefinition
 from flo.functions._store.event_records import event_name, fits
 
 HANDLERS_MAX = 256
@@ -44,7 +44,7 @@ def about(what: str) -> Generator[None]:
 class CompiledProjection:
     """Raises SqlError and ValidationError."""
 
-    def __init__(self, definition: Definition) -> None:
+    def __init__(self, definition: ProjectionDefinition) -> None:
         self.table = table_of(definition.name)
         with about("table_sql"):
             self._schema = _statements(definition.table_sql, ("CREATE",))
@@ -93,7 +93,7 @@ class CompiledProjection:
         return []
 
 
-def try_out(definition: Definition, box: Sandbox) -> None:
+def try_out(definition: ProjectionDefinition, box: Sandbox) -> None:
     """Raises SqlError and ValidationError."""
     with closing(box):
         box.open(":memory:")

@@ -4,13 +4,13 @@ from cluster.engine.ironflow.calls import ApiError, Call, Message, Route, UnaryR
 from cluster.engine.ironflow.sql.queries import query_of
 from cluster.engine.ironflow.sql.statements import SqlError
 from cluster.engine.ironflow.sql.stores import SqlStoreManager
-from flo.functions._sourcing.projection_rows import SQL, Definition
-from flo.functions._sourcing.projections import Projections, check
+from flo.functions._sourcing.projection_rows import SQL, ProjectionDefinition
+from flo.functions._sourcing.projections import ProjectionRepository, check
 
 
 async def _create(call: Call, request: Message) -> Message:
     name, handlers = request.get("name", ""), request.get("event_handlers", {})
-    definition = Definition(
+    definition = ProjectionDefinition(
         name,
         tuple(request.get("events") or sorted(handlers)),
         SQL,
@@ -19,7 +19,7 @@ async def _create(call: Call, request: Message) -> Message:
         handlers=handlers,
     )
     check(definition)
-    projections, stores = Projections(call.gateway), call.site.part(SqlStoreManager)
+    projections, stores = ProjectionRepository(call.gateway), call.site.part(SqlStoreManager)
     try:
         await stores.check(definition)
     except SqlError as error:

@@ -16,8 +16,8 @@ from cluster.engine.ironflow.sql.sandbox import Sandbox
 from cluster.engine.ironflow.sql.statements import SqlError
 from cluster.engine.ironflow.sql.threads import SqlThreadPool
 from flo.exceptions import FloError
-from flo.functions._sourcing.projection_rows import SQL, Definition, StoredProjection
-from flo.functions._sourcing.projections import Projections
+from flo.functions._sourcing.projection_rows import SQL, ProjectionDefinition, StoredProjection
+from flo.functions._sourcing.projections import ProjectionRepository
 from flo.functions._store.gateway import Gateway
 from flo.wire.messages.stream import StreamId
 
@@ -33,7 +33,7 @@ _SWEEP_S = 600.0
 
 
 @dataclass
-class _RunningUpdater:
+class _ProjectionUpdaterTask:
     follower: ProjectionUpdater
     task: asyncio.Task[None]
     calls: int = 0
@@ -44,14 +44,14 @@ class SqlStoreManager:
 
     def __init__(self, site: ApiContext) -> None:
         self._site = site
-        self._entries: dict[Path, _RunningUpdater] = {}
+        self._entries: dict[Path, _ProjectionUpdaterTask] = {}
         """The one that was needed last is the last."""
         self._sweeping = asyncio.Lock()
         self._writers, self._readers = SqlThreadPool(), SqlThreadPool()
         if site.folder is not None:
             site.spawn(self._keep())
 
-    async def check(self, definition: Definition) -> None:
+    async def check(self, definition: ProjectionDefinition) -> None:
         """Raises SqlError and ValidationError."""
         box = Sandbox()
         await self._readers.run(partial(try_out, definition, box), box)
@@ -79,7 +79,7 @@ class SqlStoreManager:
     async def query(self, gateway: Gateway, name: str, query: queries.Query) -> Message:
         """The response has every event that the log had at the call. Raises SqlError."""
         deadline = asyncio.get_running_loop().time() + WAIT_S
-        projections = Projections(gateway)
+        projections = ProjectionRepository(gateway)
         while True:
             stored = await projections.get(name)
             if stored.definition.mode != SQL:
@@ -122,7 +122,9 @@ class SqlStoreManager:
                 "unavailable", "other SQL statements have used up this node's SQL memory: try again"
             ) from None
 
-    async def _behind(self, projections: Projections, stored: StoredProjection) -> ApiError:
+    async def _behind(
+        self, projections: ProjectionRepository, stored: StoredProjection
+    ) -> ApiError:
         position, _ = await self.progress(projections.gateway, stored)
         left, total = await projections.log.count(position), await projections.log.info()
         return ApiError(
@@ -141,7 +143,9 @@ class SqlStoreManager:
             await asyncio.sleep(_ROOM_S)
         if (entry := self._entries.pop(path, None)) is None:
             follower = ProjectionUpdater(gateway, name, path, self._writers)
-            entry = _RunningUpdater(follower, asyncio.create_task(follower.run(), name="flo sql"))
+            entry = _ProjectionUpdaterTask(
+                follower, asyncio.create_task(follower.run(), name="flo sql")
+            )
             entry.task.add_done_callback(lambda _: self._entries.pop(path))
         self._entries[path] = entry
         entry.calls += 1
@@ -180,7 +184,7 @@ class SqlStoreManager:
                 mark = await self._writers.run(partial(files.mark_at, path))
             if mark and path == files.path_of(self._folder, mark.namespace.encode(), mark.name):
                 gateway = self._site.gateway_of(mark.namespace.encode())
-                stored = await Projections(gateway).find(mark.name)
+                stored = await ProjectionRepository(gateway).find(mark.name)
                 if stored and mark.is_like(files.first_mark(gateway.namespace, stored)):
                     continue
             await self._discard(path)
@@ -191,14 +195,14 @@ class SqlStoreManager:
                 await self._writers.run(partial(files.remove, path))
 
 
-async def _end(entry: _RunningUpdater) -> None:
+async def _end(entry: _ProjectionUpdaterTask) -> None:
     if not entry.task.cancelling():
         entry.task.cancel()
     await asyncio.wait([entry.task])
 
 
 async def _catch_up(
-    follower: ProjectionUpdater, projections: Projections, stored: StoredProjection
+    follower: ProjectionUpdater, projections: ProjectionRepository, stored: StoredProjection
 ) -> None:
     store = follower.store
     known = None if store is None else store.mark

@@ -39,7 +39,7 @@ class LeasedJob:
         self._gateway = gateway
         self._worker = feed.worker
         self._dialect = feed.dialect
-        self._writer: reports.ReportWriter | None = None
+        self._writer: reports.StepReportWriter | None = None
         self._names: dict[str, str] = {}
         self._steps = list[NewStep]()
         self._ending: JobOutcome | tuple[str, Message] | None = None
@@ -56,7 +56,9 @@ class LeasedJob:
         self.is_accepted = True
         if self.has_ended:
             return
-        self._writer = self._writer or reports.ReportWriter(self._gateway, self._worker, ticket, -1)
+        self._writer = self._writer or reports.StepReportWriter(
+            self._gateway, self._worker, ticket, -1
+        )
         step_id = message.get("step_id", "")
         try:
             if kind in forms.STEPS:
@@ -71,7 +73,9 @@ class LeasedJob:
     def fail(self, message: str, code: str, ticket: JobToken | None = None) -> None:
         """Ends the run, whatever attempts it has left. A heartbeat gives a job without a ticket."""
         ticket = ticket or JobToken(*self.job, attempt=1, base=0, fate="fail")
-        self._writer = self._writer or reports.ReportWriter(self._gateway, self._worker, ticket, -1)
+        self._writer = self._writer or reports.StepReportWriter(
+            self._gateway, self._worker, ticket, -1
+        )
         self._ending = failure(self._writer.ticket, message, code)
         self.has_ended = self._is_final = True
 

@@ -25,9 +25,9 @@ from flo.exceptions import ConflictError, GenericServerError
 from flo.functions._store import system_keys as system
 from flo.functions._store.gateway import Gateway
 from flo.wire.limits import NAMESPACE_BYTES_MAX
-from flo.wire.messages.engine import SystemChange
+from flo.wire.messages.engine import SystemKeyChange
 from flo.wire.messages.engine_terms import ENGINE, system_key
-from flo.wire.messages.secret import SecretBytes, SecretOpen, SecretSeal
+from flo.wire.messages.secret import SecretBytes, SecretDecrypt, SecretEncrypt
 from flo.wire.status import Reason
 
 WEBHOOKS = b"@webhooks"
@@ -107,7 +107,7 @@ async def listing(gateway: Gateway) -> list[WebhookSource]:
 async def add(gateway: Gateway, source: WebhookSource) -> None:
     """Raises ApiError."""
     slot = gateway.home(WEBHOOKS)
-    writes = SystemChange(_CREATIONS, b""), _write(source)
+    writes = SystemKeyChange(_CREATIONS, b""), _write(source)
     while True:
         guard = await system.get(gateway, slot, _CREATIONS)
         if len(await system.scan(gateway, slot, _PREFIX)) >= SOURCES_MAX:
@@ -140,7 +140,7 @@ async def change(
 
 async def remove(gateway: Gateway, source_id: str) -> None:
     """Raises ApiError."""
-    await _commit(gateway, {}, SystemChange(_key(await find(gateway, source_id)), None))
+    await _commit(gateway, {}, SystemKeyChange(_key(await find(gateway, source_id)), None))
 
 
 async def seal(gateway: Gateway, source: WebhookSource, secret: str) -> str:
@@ -150,14 +150,14 @@ async def seal(gateway: Gateway, source: WebhookSource, secret: str) -> str:
             f"verify_secret has {len(secret.encode())} bytes: at most {SECRET_BYTES_MAX} are "
             "allowed"
         )
-    body = SecretSeal(ENGINE, _sealed_name(gateway, source), secret.encode())
+    body = SecretEncrypt(ENGINE, _sealed_name(gateway, source), secret.encode())
     sealed: SecretBytes = await gateway.ask(body, gateway.home(WEBHOOKS))
     return b64encode(sealed.data).decode()
 
 
 async def unseal(gateway: Gateway, source: WebhookSource, sealed: str) -> bytes | None:
     """None if the node lacks the key."""
-    body = SecretOpen(ENGINE, _sealed_name(gateway, source), b64decode(sealed))
+    body = SecretDecrypt(ENGINE, _sealed_name(gateway, source), b64decode(sealed))
     try:
         secret: SecretBytes = await gateway.ask(body, gateway.home(WEBHOOKS))
     except GenericServerError:
@@ -187,8 +187,8 @@ def _key(source: WebhookSource) -> bytes:
     return _PREFIX + source.key.encode()
 
 
-def _write(source: WebhookSource) -> SystemChange:
-    return SystemChange(_key(source), dump(source._asdict()))
+def _write(source: WebhookSource) -> SystemKeyChange:
+    return SystemKeyChange(_key(source), dump(source._asdict()))
 
 
 async def _read(gateway: Gateway, source_id: str) -> tuple[WebhookSource, int]:
@@ -202,7 +202,7 @@ async def _read(gateway: Gateway, source_id: str) -> tuple[WebhookSource, int]:
     raise no_source(source_id)
 
 
-async def _commit(gateway: Gateway, expected: dict[bytes, int], *writes: SystemChange) -> bool:
+async def _commit(gateway: Gateway, expected: dict[bytes, int], *writes: SystemKeyChange) -> bool:
     try:
         await system.commit(gateway, gateway.home(WEBHOOKS), expected, writes)
     except ConflictError as error:

@@ -35,7 +35,7 @@ _PATTERNS: Final = (
 """Below the level `LARGE_REDIS`."""
 
 
-class _Options:
+class _SortOptions:
     __slots__ = ("back", "by", "by_bytes", "gets", "limit", "offset", "sorts", "target")
 
     def __init__(self, db: Database, words: Words) -> None:
@@ -82,7 +82,7 @@ class _Options:
 
 
 def _sort(db: Database, words: Words) -> bytes:
-    options = _Options(db, words)
+    options = _SortOptions(db, words)
     record = db.find(words[1])
     if options.sorts or record is None or record.kind == SET:
         elements = _in_order(db, _read(db, words[1], record, None), options)
@@ -101,7 +101,7 @@ def _sort(db: Database, words: Words) -> bytes:
     return integer(len(elements))
 
 
-def _in_order(db: Database, elements: list[bytes], options: _Options) -> list[bytes]:
+def _in_order(db: Database, elements: list[bytes], options: _SortOptions) -> list[bytes]:
     """Those that LIMIT chooses. Equal numbers are ordered by their elements, equal texts not."""
     by = options.by if options.sorts else None
     # A set has no order that DESC could turn.
@@ -131,7 +131,9 @@ def _values(db: Database, elements: list[bytes], gets: list[KeyPattern]) -> Iter
             yield value
 
 
-def _read(db: Database, key: bytes, record: Record | None, part: _Options | None) -> list[bytes]:
+def _read(
+    db: Database, key: bytes, record: Record | None, part: _SortOptions | None
+) -> list[bytes]:
     """All elements, or a `part` of a list or a sorted set."""
     if record is not None and record.kind == LIST:
         rows = ListRows(db, key, record)

@@ -19,7 +19,7 @@ _THREE: Final = Struct("<qqq")
 _BOUNDS_BYTES: Final = 24
 
 
-class IndexHints:
+class ListPositionHints:
     """The stored runs have the indexes of the time when they were made. By those, the left end is
     now `left`, and only the elements from `low` to before `high` have never been popped."""
 
@@ -58,7 +58,7 @@ def clipped(runs: list[Run], low: int, high: int, shift: int = 0) -> list[Run]:
     return parts
 
 
-def marks_of(runs: list[Run], low: int, high: int) -> IndexHints | None:
+def marks_of(runs: list[Run], low: int, high: int) -> ListPositionHints | None:
     """For the elements from `low` to before `high`, between the even ends. Of too many runs, those
     go whose loss leaves the shortest walks."""
     kept = [(low, 0, 0), *clipped(runs, low, high), (high, 0, 0)]
@@ -68,7 +68,7 @@ def marks_of(runs: list[Run], low: int, high: int) -> IndexHints | None:
     if len(kept) == 2:
         return None
     kept[0] = (0, kept[1][0], kept[-2][0] + kept[-2][2])
-    return IndexHints(b"".join([_THREE.pack(*each) for each in kept[:-1]]))
+    return ListPositionHints(b"".join([_THREE.pack(*each) for each in kept[:-1]]))
 
 
 def nearest(runs: list[Run], index: int, *, is_behind: bool) -> tuple[int, int]:

@@ -21,7 +21,7 @@ from cluster.primitives.redis.lists import search as list_search
 from cluster.primitives.redis.lists.index_hints import (
     GAP,
     RUNS_MAX,
-    IndexHints,
+    ListPositionHints,
     Run,
     clipped,
     marks_of,
@@ -107,7 +107,7 @@ class ListRows(Collection):
         self._ends = [fields[0], fields[1]]
         self._even = [fields[2], fields[3]]
         self._marks = (
-            IndexHints(self.extra[_ENDS_BYTES:]) if len(self.extra) > _ENDS_BYTES else None
+            ListPositionHints(self.extra[_ENDS_BYTES:]) if len(self.extra) > _ENDS_BYTES else None
         )
 
     def save(self) -> None:

@@ -57,7 +57,7 @@ _OF_CONNECTIONS: Final = frozenset(
 """Its other commands."""
 
 
-class ScriptCalls(ScriptHost):
+class RequestScriptHost(ScriptHost):
     """The scripts of one request. `place` counts the earlier requests of its round with effects."""
 
     def __init__(

@@ -16,7 +16,7 @@ from cluster.primitives.redis.database import Database
 from cluster.primitives.redis.growth import DATA, growth_of_all, reply_of
 from cluster.primitives.redis.replies import TooMuchError, error
 from cluster.primitives.redis.running import ENTRY_WORK_MAX, PIPELINE_BYTES_MAX, PIPELINE_WORK_MAX
-from cluster.primitives.redis.scripts.calls import ScriptCalls, draw_of
+from cluster.primitives.redis.scripts.calls import RequestScriptHost, draw_of
 from cluster.primitives.redis.scripts.stopwatch import SECONDS, Stopwatch
 from cluster.state.commands import REPLIES
 from cluster.state.overlay import Overlay
@@ -62,7 +62,7 @@ def apply_effects(context: Context, command: EffectsCommand) -> Result:
     return cast("Result", outcome)
 
 
-class ScriptRound:
+class ScriptBatchExecution:
     """`applied` is the context of the state machine, whose state is `txn`. `rest` is that of
     `Stopwatch`."""
 
@@ -106,7 +106,7 @@ class ScriptRound:
         context.revision += 1
         db = Database(context.txn, namespace, flags, context.stamp_ms, context.stamp_ms)
         db.write_in(context, size_limits)
-        calls = ScriptCalls(
+        calls = RequestScriptHost(
             self._watch, db.limits, self._partition, self._partition_count, self._place
         )
         db.scripting = calls
@@ -125,7 +125,11 @@ class ScriptRound:
         return (*head, namespace, flags & TAGGED, place, effects, result, db.value_bytes_max)
 
     def _run(
-        self, db: Database, calls: ScriptCalls, commands: tuple[Words, ...] | None, watched: Watched
+        self,
+        db: Database,
+        calls: RequestScriptHost,
+        commands: tuple[Words, ...] | None,
+        watched: Watched,
     ) -> Result:
         if commands is None:
             return running.MALFORMED
@@ -148,7 +152,7 @@ class ScriptRound:
         self._context.redis_work += len(commands) + len(watched) + db.take_work()
         return 0, REPLIES, replies
 
-    def _drops_effects(self, calls: ScriptCalls, first: int) -> bool:
+    def _drops_effects(self, calls: RequestScriptHost, first: int) -> bool:
         """Drops the effects from `first` on, if there is no space for them."""
         if self.growth_max == DATA or growth_of_all(calls.effects[first:]) <= self.growth_max:
             return False
@@ -157,7 +161,7 @@ class ScriptRound:
         return True
 
     def _pipeline(
-        self, db: Database, calls: ScriptCalls, commands: tuple[Words, ...]
+        self, db: Database, calls: RequestScriptHost, commands: tuple[Words, ...]
     ) -> tuple[bytes, ...]:
         """Runs the first commands, at least one."""
         replies: list[bytes] = []

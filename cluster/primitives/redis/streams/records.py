@@ -80,7 +80,7 @@ _NOT_OLDEST: Final = (
 )
 
 
-class _Options:
+class _XAddTrimOptions:
     """Of XADD or XTRIM. `end` is the place of the first word after them."""
 
     __slots__ = ("end", "is_rough", "limit", "makes_stream", "max_len", "min_id")
@@ -144,7 +144,7 @@ def _not_negative(text: bytes, option: str) -> int:
 
 
 def xadd(db: Database, words: Words) -> bytes:
-    options = _Options(words, adds=True)
+    options = _XAddTrimOptions(words, adds=True)
     text = words[options.end] if options.end < len(words) else b"*"
     counts_on = text.endswith(b"-*")
     wanted = None if text == b"*" else to_id(text[:-1] + b"0" if counts_on else text)
@@ -203,7 +203,7 @@ def _headers(db: Database, fields: Words) -> bytes:
 
 
 def xtrim(db: Database, words: Words) -> bytes:
-    options = _Options(words, adds=False)
+    options = _XAddTrimOptions(words, adds=False)
     options.check(adds=False)
     named = find_stream(db, words[1])
     removed = 0 if named is None else _trim(named, options)
@@ -269,7 +269,7 @@ def _delete_oldest(named: StreamHandle, ids: list[Id]) -> int:
     return _cut(named, end)
 
 
-def _trim(named: StreamHandle, options: _Options) -> int:
+def _trim(named: StreamHandle, options: _XAddTrimOptions) -> int:
     return _cut(named, _first_kept(named, options))
 
 
@@ -297,7 +297,7 @@ def _cut(named: StreamHandle, end: int) -> int:
     return before - stream.count if has_gaps else span
 
 
-def _first_kept(named: StreamHandle, options: _Options) -> int:
+def _first_kept(named: StreamHandle, options: _XAddTrimOptions) -> int:
     """Its ordinal."""
     txn, stream = named.db.txn, named.stream
     if options.min_id is None:

@@ -10,7 +10,7 @@ from cluster.levels import LARGE_REDIS
 from cluster.primitives.redis.command import Command
 from cluster.primitives.redis.numbers import to_int
 from cluster.primitives.redis.replies import SYNTAX, ZERO, CommandError, array, integer, null
-from cluster.primitives.redis.strings.parts import StringParts
+from cluster.primitives.redis.strings.parts import ChunkedStringEditor
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -63,14 +63,14 @@ class _BitfieldOp(NamedTuple):
         return new if least <= new <= most else None
 
 
-def _bits_at(value: StringParts, offset: int, width: int) -> int:
+def _bits_at(value: ChunkedStringEditor, offset: int, width: int) -> int:
     """Bits beyond the value are 0."""
     start, end = offset >> 3, (offset + width + 7) >> 3
     number = int.from_bytes(value.read(start, end), "big")
     return number >> (-(offset + width) & 7) & (1 << width) - 1
 
 
-def _flip(value: StringParts, offset: int, width: int, bits: int) -> None:
+def _flip(value: ChunkedStringEditor, offset: int, width: int, bits: int) -> None:
     """Inverts those bits of a field that are set in `bits`."""
     start, end = offset >> 3, (offset + width + 7) >> 3
     number = int.from_bytes(value.read(start, end), "big") ^ bits << (-(offset + width) & 7)
@@ -90,14 +90,14 @@ def _value(record: Record | None) -> bytes:
 
 def _getbit(db: Database, words: Words) -> bytes:
     offset = _offset(words[2])
-    return integer(_bits_at(StringParts(db, words[1]), offset, 1))
+    return integer(_bits_at(ChunkedStringEditor(db, words[1]), offset, 1))
 
 
 def _setbit(db: Database, words: Words) -> bytes:
     offset, bit = _offset(words[2]), to_int(words[3], _BAD_BIT)
     if bit not in (0, 1):
         raise CommandError(_BAD_BIT)
-    value = StringParts(db, words[1])
+    value = ChunkedStringEditor(db, words[1])
     old = _bits_at(value, offset, 1)
     if old != bit or offset >> 3 >= value.length:
         _flip(value, offset, 1, old ^ bit)
@@ -113,7 +113,7 @@ def _unit(words: Words) -> int:
     return 8 if unit == b"BYTE" else 1
 
 
-def _span(value: StringParts, first: int, last: int, unit: int) -> tuple[int, int]:
+def _span(value: ChunkedStringEditor, first: int, last: int, unit: int) -> tuple[int, int]:
     """The first bit of a range of indexes, and the one after it."""
     size = value.length * 8 // unit
     first = max(0, first + size) if first < 0 else first
@@ -121,14 +121,14 @@ def _span(value: StringParts, first: int, last: int, unit: int) -> tuple[int, in
     return first * unit, min(last + 1, size) * unit
 
 
-def _block(db: Database, value: StringParts, start: int, end: int) -> int:
+def _block(db: Database, value: ChunkedStringEditor, start: int, end: int) -> int:
     """The bits from `start` on and before `end`, as a number."""
     db.spend(0, (end - start) >> 3)
     return _bits_at(value, start, end - start)
 
 
 def _bitcount(db: Database, words: Words) -> bytes:
-    value = StringParts(db, words[1])
+    value = ChunkedStringEditor(db, words[1])
     if value.record is None:
         return ZERO
     if len(words) not in (2, 4, 5):
@@ -147,7 +147,7 @@ def _bitpos(db: Database, words: Words) -> bytes:
     bit = to_int(words[2])
     if bit not in (0, 1):
         raise CommandError("ERR The bit argument must be 1 or 0.")
-    value = StringParts(db, words[1])
+    value = ChunkedStringEditor(db, words[1])
     if value.record is None:
         return integer(-bit)
     if len(words) > 6:
@@ -224,7 +224,7 @@ def _bitfield(db: Database, words: Words) -> bytes:
     bits = max(ends, default=0)
     if bits and words[0].upper() == b"BITFIELD_RO":
         raise CommandError("ERR BITFIELD_RO only supports the GET subcommand")
-    value = StringParts(db, words[1])
+    value = ChunkedStringEditor(db, words[1])
     if not bits:
         return array([integer(_number_in(value, field)) for field in db.each(fields)])
     is_changed, replies = bits > 8 * value.length, list[bytes]()
@@ -244,7 +244,7 @@ def _bitfield(db: Database, words: Words) -> bytes:
     return array(replies)
 
 
-def _number_in(value: StringParts, field: _BitfieldOp) -> int:
+def _number_in(value: ChunkedStringEditor, field: _BitfieldOp) -> int:
     return field.number_of(_bits_at(value, field.offset, field.width))
 
 

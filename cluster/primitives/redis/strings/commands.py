@@ -28,7 +28,7 @@ from cluster.primitives.redis.replies import (
     null,
     wrong_arity,
 )
-from cluster.primitives.redis.strings.parts import StringParts
+from cluster.primitives.redis.strings.parts import ChunkedStringEditor
 
 if TYPE_CHECKING:
     from cluster.primitives.kv.keyspace import Record
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from cluster.primitives.redis.database import Database
 
 
-class _Options:
+class _SetGetExOptions:
     """Those of SET, or of GETEX."""
 
     __slots__ = ("condition", "expiry", "from_now", "gets", "given_ms", "has_time", "time")
@@ -72,14 +72,14 @@ class _Options:
 
 
 _KNOWN_MAX: Final = 256
-_known: Final[dict[Words, _Options]] = {}
+_known: Final[dict[Words, _SetGetExOptions]] = {}
 """The latest options of SET: a cache or a lock sends the same ones with every key."""
 
 
-def _set_options(words: Words) -> _Options:
+def _set_options(words: Words) -> _SetGetExOptions:
     options = _known.get(words)
     if options is None:
-        options = _Options(words, of_set=True)
+        options = _SetGetExOptions(words, of_set=True)
         if len(words) <= 4 and sum([len(word) for word in words]) <= 40:
             if len(_known) >= _KNOWN_MAX:
                 _known.clear()
@@ -106,12 +106,12 @@ def _mget(db: Database, words: Words) -> bytes:
 
 
 def _strlen(db: Database, words: Words) -> bytes:
-    return integer(StringParts(db, words[1]).length)
+    return integer(ChunkedStringEditor(db, words[1]).length)
 
 
 def _getrange(db: Database, words: Words) -> bytes:
     start, end = to_int(words[2]), to_int(words[3])
-    value = StringParts(db, words[1])
+    value = ChunkedStringEditor(db, words[1])
     if end < start < 0:
         return bulk(b"")
     start = max(0, start + value.length) if start < 0 else start
@@ -157,8 +157,8 @@ def _getdel(db: Database, words: Words) -> bytes:
 
 
 def _getex(db: Database, words: Words) -> bytes:
-    options = _Options(words[2:], of_set=False)
-    record = StringParts(db, words[1]).record
+    options = _SetGetExOptions(words[2:], of_set=False)
+    record = ChunkedStringEditor(db, words[1]).record
     found = None if record is None else db.whole(record)
     if record is not None and options.expiry in UNITS:
         expire_at(db, words[1], record, time_of(db, words[0], options.expiry, options.time))
@@ -182,7 +182,7 @@ def _mset(db: Database, words: Words) -> bytes:
 
 
 def _append(db: Database, words: Words) -> bytes:
-    value = StringParts(db, words[1])
+    value = ChunkedStringEditor(db, words[1])
     value.write(value.length, words[2])
     value.save()
     return integer(value.length)
@@ -192,7 +192,7 @@ def _setrange(db: Database, words: Words) -> bytes:
     offset, part = to_int(words[2]), words[3]
     if offset < 0:
         raise CommandError("ERR offset is out of range")
-    value = StringParts(db, words[1])
+    value = ChunkedStringEditor(db, words[1])
     if part:
         value.write(offset, part)
         value.save()

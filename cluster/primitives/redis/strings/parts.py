@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from cluster.primitives.redis.database import Database
 
 
-class StringParts:
+class ChunkedStringEditor:
     """The string of a key during one command. Changes stay in memory until `save`."""
 
     __slots__ = ("_changed", "_chunks", "_db", "_key", "_read", "_value", "length", "record")
