@@ -301,7 +301,8 @@ def _unknown_header(version: int, flags: int) -> ProtocolError:
     if version == 2 and not flags:
         return refused(
             Reason.TABLE_MISMATCH,
-            f"only the protocol v2 operation table 0x{TABLE_HASH:016x} is supported",
+            "incompatible client version: this server supports only the protocol v2 opcodes with "
+            f"the hash 0x{TABLE_HASH:016x}",
         )
     if flags:
         return refused(

@@ -271,8 +271,8 @@ class FunctionOwnership:
             self._tell_of_other_app(claim, holders, "the other app's definition stays in effect")
         elif self._is_news(claim):
             _logger.info(
-                "function %r keeps the definition of %s while a worker serves it; this worker "
-                "has version %d",
+                "the cluster keeps the settings of function %r from %s while such a worker runs, "
+                "and ignores those of this worker (version %d)",
                 claim.function.name,
                 _words(claim.stored),
                 claim.own.version,

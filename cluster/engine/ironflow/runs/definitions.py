@@ -202,8 +202,8 @@ def rules_of(definition: Message) -> RunSchedulingRules:
     keys = {each.get("key") and path_into(name, each["key"]) for name, each in lanes.items()}
     if len(keys) > 1:
         raise invalid(
-            f"{' and '.join(lanes)} have different keys: these settings of a function must all "
-            "use the same key"
+            f"{' and '.join(lanes)} have different keys: these settings must all group the "
+            "function's runs by the same key expression"
         )
     limit = within("the limit", lanes.get("concurrency", {}).get("limit", 0), 0, U32_MAX)
     debounce, throttle = lanes.get("debounce", {}), lanes.get("throttle")
