@@ -214,7 +214,6 @@ class LmdbStore:
         """Whether the file may have pending changes. It is then neither written nor copied."""
         self._pending: Overlay | None = None
         self._merge_count = 0
-        self._was_merge_last = False
         self._free_bytes_min = 0
         self._trust = IntegrityMarkers(self.path, boot_id)
         self._trust.prepare(source, begin_anew, moves_source=moves_source)
@@ -324,7 +323,6 @@ class LmdbStore:
         assert not self.is_merging, (
             "cannot write directly to the state file while buffered changes are pending"
         )
-        self._was_merge_last = False
         return _WriteTxnContext(self, self._tables)
 
     def write_pending(self, changes: Overlay, yield_points: YieldPoints) -> None:
@@ -367,7 +365,7 @@ class LmdbStore:
     @property
     def merge_needs_checkpoint(self) -> bool:
         """A merge replaces pages without a new applied index."""
-        return self._was_merge_last and not self.checkpoints.is_current
+        return self._merge_count > 0 and not self.checkpoints.is_current
 
     def _merge_part(self) -> None:
         with _WriteTxnContext(self, self._tables) as txn:
@@ -379,7 +377,6 @@ class LmdbStore:
         self._merge_count += 1
         self._pending = pending
         self.is_merging = pending is not None
-        self._was_merge_last = True
         self._free_bytes_min = self._free_bytes() // 2
         self.end_write()
 

@@ -1,8 +1,10 @@
 """A state whose changes are merged in steps is whole at each step, also after a crash."""
 
+import os
 import shutil
 from contextlib import suppress
 from random import Random
+from types import SimpleNamespace
 
 import pytest
 
@@ -12,10 +14,9 @@ from cluster.primitives.checking import checked_rows
 from cluster.primitives.table import new_machine
 from cluster.restore.salvage.partitions import SalvageSource, salvage
 from cluster.restore.states import ScratchPartitionStores
-from cluster.state.errors import StoreMerging
+from cluster.state.errors import StoreFull, StoreMerging
 from cluster.state.store import Table
 from cluster.state.yield_points import NO_YIELD_POINTS
-from cluster.storage import files
 from cluster.storage.lmdb_store import LmdbStore
 from tests.unit.state.helpers import START_MS, commands_entry, delete, level_entry, put
 
@@ -46,7 +47,11 @@ def merging(request, tmp_path):
 
 def test_each_step_and_each_crash_leave_the_same_state(merging, tmp_path, monkeypatch):
     (store, digest), steps, free = merging, 0, []
-    monkeypatch.setattr(files, "free_bytes", lambda _: free.pop() if free else 0)
+
+    def statvfs(_path):
+        return SimpleNamespace(f_bavail=free.pop() if free else 0, f_frsize=1, f_blocks=100)
+
+    monkeypatch.setattr(os, "statvfs", statvfs)
     replica = Replica(store, new_machine())
     while store.is_merging:
         assert replica.merge_needs_checkpoint
@@ -66,6 +71,17 @@ def test_each_step_and_each_crash_leave_the_same_state(merging, tmp_path, monkey
         crashed.discard()
     assert steps > 2
     replica.abandon()
+
+
+def test_the_last_step_gets_its_checkpoint_even_after_a_failed_write(merging):
+    store, _ = merging
+    checkpoint(store)
+    assert store.merge_some()
+    with suppress(StoreFull), store.write():
+        raise StoreFull
+    assert store.merge_needs_checkpoint
+    checkpoint(store)
+    assert not store.merge_needs_checkpoint
 
 
 def test_it_has_no_snapshot_but_can_be_restored_and_salvaged(merging, tmp_path):
