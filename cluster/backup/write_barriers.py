@@ -6,8 +6,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from cluster.backup.node_calls import refused
+from cluster.levels import DEFERRED_WORK
 from cluster.raft.types import LogFullError
-from cluster.state.commands import encode_entry
+from cluster.state.commands import DEFER_CLEANUP, DEFER_TIMERS, encode_entry
 from cluster.storage.records import COMMANDS_KIND
 from cluster.storage.wal_errors import WalFailed
 from flo.wire.crc import crc32
@@ -177,7 +178,9 @@ class WriteBarriers:
 
     def _append_to(self, partition: Partition, order: BarrierRequest) -> RestorePointEntry:
         stamp_ms = partition.stamps.now_ms()
-        payload = encode_entry(stamp_ms, ())
+        # This entry does not pass `DamagedRowFilter`.
+        defers = partition.replica.is_degraded and partition.level >= DEFERRED_WORK
+        payload = encode_entry(stamp_ms, (), DEFER_CLEANUP | DEFER_TIMERS if defers else 0)
         position = partition.group.propose(payload)
         partition.stamps.follow(stamp_ms)
         if order.with_digests:
@@ -211,6 +214,10 @@ def _objection(number: int, partition: Partition | None) -> Result | None:
     if partition.disk_full:
         node = partition.group.config.node_id
         return refused(Reason.WRITES_STOPPED, f"the disk of node {node} is full: free space there")
+    cannot_defer = partition.replica.is_degraded and partition.level < DEFERRED_WORK
+    if cannot_defer and partition.replica.due_ms <= partition.stamps.now_ms():
+        message = f"partition {number} has damaged data: run `flo doctor` for repair steps"
+        return refused(Reason.SHARD_BUSY, message)
     if (
         partition.repeats_scripts
     ):  # Or one that outlasts the time between two restore points would never end.

@@ -170,7 +170,9 @@ class Proposer:
             if staging.is_outdated:
                 self._rounds.has_lost_work = True
                 raise NotLeaderError(0)  # The callers try again.
-            position = staging.advance(self._stamps.now_ms())
+            # At a later time, work may be due that was not checked for damaged rows.
+            stamp_ms = staging.stamp_ms if self._replica.is_degraded else self._stamps.now_ms()
+            position = staging.advance(stamp_ms)
         except (NotLeaderError, LogFullError) as error:
             commands.staging = None
             commands.refused(batch)

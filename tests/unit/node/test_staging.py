@@ -85,6 +85,18 @@ class Slow(Idle):
             self.run(STEP_S)
 
 
+def test_a_degraded_leader_keeps_the_time_at_which_it_has_checked_the_batch():
+    cluster = Slow(bytes_per_s=8 << 20)
+    (leader,) = cluster.leaders()
+    partition = cluster.nodes[leader].partitions[0]
+    partition.replica.is_degraded = True
+    answers = cluster.start(leader, 0, LARGE)
+    cluster.run_until_staged(leader, 1)
+    checked_ms = partition._commands.staging.stamp_ms
+    cluster.wait(answers)
+    assert partition.replica.stamp_ms == checked_ms
+
+
 def test_a_slow_link_costs_no_election_no_timeout_and_others_one_window():
     cluster = Slow(bytes_per_s=1 << 20)
     (leader,), terms = cluster.leaders(), cluster.terms()
