@@ -452,6 +452,15 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: a node keeps a state file that was replaced because it differed from the other replicas"
           description: "Run `flo doctor`. To do: check the node's disk and memory, then delete `state/set-aside-*.mdb` in its directory."
+      - alert: FloDamagedFilesKept
+        expr: max by (job, code) (flo_findings{code="damaged_files_kept"}) > 0
+        for: 5m
+        labels:
+          severity: advisory
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: a node keeps the files that it moved aside after losing log entries"
+          description: "Run `flo doctor`. To do: check the node's disk, and delete its `damaged-N` folders once the cluster is healthy."
       - alert: FloKeyFileComment
         expr: max by (job, code) (flo_findings{code="key_file_comment"}) > 0
         for: 5m
