@@ -118,7 +118,8 @@ LEVELS: tuple[Level, ...] = (
         "0.18.0",
         "Large Redis strings are stored in chunks; queues count their bytes; queues and namespaces"
         " can have limits; nodes exchange log marks; entries can defer timers and cleanup; stored"
-        " messages are reworded.",
+        " messages are reworded; Redis writes carry a memory limit; full disks store large changes"
+        " in steps.",
     ),
 )
 """All levels that this program knows, in order."""

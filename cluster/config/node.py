@@ -62,7 +62,7 @@ class NodeConfig:
             one is created.
         is_open: Declares the network private, which silences the finding that clients need no key.
         trusted_networks: Addresses whose clients of Flo's binary protocol have a permission without
-            a key, as "10.1.0.0/16 write shop".
+            a key: network, permission and namespace, such as "10.1.0.0/16 write shop".
         tls: If set, clients must connect over TLS.
         plain_listen: With `tls`, an extra unencrypted address, only for Flo's binary protocol.
         advertise: Where clients reach this node; by default where it listens, or, when that is
@@ -89,12 +89,13 @@ class NodeConfig:
             directory.
         zone: The node's failure domain, such as a rack. Replicas are placed in different zones.
         dialect_listen: Further addresses like `listen`, each for the upstream SDKs of one dialect,
-            as "flo-js 127.0.0.1:9010". With `tls`, a third word "plain" makes one like
-            `plain_listen`.
+            as "flo-js 127.0.0.1:9010". With `tls`, append "plain" to serve that address
+            without TLS, like `plain_listen`.
         machine: A name that the members of one `flo node --processes` share, and no other node. No
             two replicas of a partition are planned on one machine. Empty: a machine of its own.
-        member: The number of this node on its machine. All but 0 need `join` with another member.
-        member_count: How many members the machine runs. They share the budgets in `limits`.
+        member: This node's number among the node processes of its machine, from 0. The processes
+            after the first need `join`.
+        member_count: The number of those processes. They share the budgets in `limits`.
         public_listen: A second address like `listen`, which the members of a machine share. They
             then share their other ports for clients too.
         redis_master_name: The name by which Sentinel clients ask for a node. The same on all nodes.

@@ -286,10 +286,10 @@ class Partition:
     def tick(self) -> bool:
         """Runs Raft's timers, the timeouts of calls, and work that a follower has postponed; true
         if it needs a turn."""
-        self._apply_due, yield_points = True, False
+        self._apply_due, is_idle = True, False
         if not self.broken:
             try:
-                yield_points = self.group.tick()
+                is_idle = self.group.tick()
             except BROKEN as error:
                 self._break(error)
         if self.disk_full:
@@ -299,13 +299,11 @@ class Partition:
         if self._has_long_work:
             self._commands.long_work_at = self._clock.monotonic()
         is_due = self.look_at_time()
-        yield_points = yield_points and not (
-            is_due or self.unanswered or self.disk_full or self.is_changing
-        )
-        self.is_asleep = yield_points and not len(self.waiting) and not len(self.transactions)
+        is_idle = is_idle and not (is_due or self.unanswered or self.disk_full or self.is_changing)
+        self.is_asleep = is_idle and not len(self.waiting) and not len(self.transactions)
         if self.is_asleep and self.replica.notifier.flags and self.group.is_leader:
             self.is_asleep = self.replica.events_due_ms > self.stamps.now_ms() + _AWAKE_MS
-        return not yield_points
+        return not is_idle
 
     def before_sync(self, *, may_propose: bool = True) -> None:
         """Proposes queued commands and lets the Raft group decide what to send."""

@@ -169,7 +169,9 @@ def _check(request: RestoreRequest) -> bool:
     if len(dict(request.stop_before)) < len(request.stop_before):
         raise RequestError("--stop-before names a partition twice: pass only its earliest entry")
     if not backups and request.at_ms is not None:
-        raise RequestError("--at is for backups: a node's directory is restored up to its end")
+        raise RequestError(
+            "--at is for backups: a data directory is restored to its last log entry"
+        )
     return not backups
 
 
