@@ -214,7 +214,7 @@ async def test_a_worker_warns_once_of_each_outage(node, app, caplog, monkeypatch
     app.function(double)
     node.serve(app)
     await until(lambda: not outage)
-    assert caplog.text.count("heartbeat failed") == 2
+    assert caplog.text.count("could not send a heartbeat") == 2
 
 
 async def test_a_bad_label_is_refused_in_plain_words(client):

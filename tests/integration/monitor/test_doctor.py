@@ -30,9 +30,9 @@ async def test_it_says_that_all_is_well_and_then_what_is_not(three: Watched) -> 
         "critical no_leader\n"
         "  partitions 0 and 1: no leader: nodes 2 and 3 are unreachable,"
         " 2 of 3 replicas are needed\n"
-        "  To do: start node 2 or 3; if they are lost permanently, stop the other nodes and make a"
-        " new cluster with `flo restore DIR --data-dir NEW`, where DIR is a backup, or the data"
-        " directories that are left\n\ncritical no_control_leader\n"
+        "  To do: start node 2 or 3; if they are lost permanently, stop the other nodes and create"
+        " a new cluster with `flo restore DIR --data-dir NEW`, where DIR is a backup, or the"
+        " data directories that are left\n\ncritical no_control_leader\n"
     )
 
     async def is_critical() -> bool:

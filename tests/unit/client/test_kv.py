@@ -228,6 +228,6 @@ async def test_a_stale_get_does_not_wait(client: FloClient) -> None:
 
 async def test_a_condition_that_is_none_is_refused(client: FloClient) -> None:
     wrong = PutOptions(condition="if_absent")  # type: ignore[arg-type]  # what programs may do
-    with pytest.raises(ValidationError, match="invalid condition 'if_absent'"):
+    with pytest.raises(ValidationError, match="condition of 'if_absent'"):
         await client.kv.put("key", b"value", wrong)
     assert await client.kv.get("key") is None

@@ -75,7 +75,7 @@ def test_posts_are_checked_before_the_log(runs, post, words):
 def test_few_orders_can_be_posted_together(runs):
     order = wire.RunControl(NS, runs.start(), RunControlAction.CANCEL)
     assert (
-        "writes: 9, at most 8"
+        "in the outbox: 9, at most 8"
         in runs.ask(wire.KvCommitWithOutbox(NS, 0, posts=(order,) * 9)).message
     )
     runs.ask(wire.KvCommitWithOutbox(NS, 0, posts=(order,) * 8))

@@ -541,7 +541,7 @@ async def test_a_broken_frame_breaks_the_link(caplog: pytest.LogCaptureFixture) 
         peer.writer.write(b"\xff" * 100)
         await one.saw("disconnected", 2)
         await peer.hung_up()
-    assert "node 2: connection lost: frame of 4294967295 bytes" in caplog.text
+    assert "node 2: connection lost: received a frame of 4294967295 bytes" in caplog.text
     assert [call[0] for call in one.calls] == ["connected", "disconnected"]
 
 

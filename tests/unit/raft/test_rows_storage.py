@@ -309,7 +309,7 @@ def test_row_22_gap_in_the_log_breaks_the_replica() -> None:
     log = Wal.open(MemoryStorage(), WAL).group(0)
     journal = JournalAdapter(log, 0, founding_members())
     journal.add(b"\x01", 1, 0)
-    with pytest.raises(InvariantBrokenError, match="entry 3 does not follow 1"):
+    with pytest.raises(InvariantBrokenError, match="entry 3 does not follow the last entry, 1"):
         journal.add(b"\x00", 3, 1)
 
 

@@ -246,7 +246,7 @@ def test_the_log_has_no_gaps_and_its_terms_never_fall() -> None:
         with pytest.raises(AssertionError):
             group.append(index, term, b"")
     for index in (0, 3):
-        with pytest.raises(AssertionError, match="truncation"):
+        with pytest.raises(AssertionError, match="cannot truncate"):
             group.truncate_from(index)
     assert wal.lsn == 2
 

@@ -380,7 +380,7 @@ def test_heads_that_contradict_the_records_before_them_are_refused() -> None:
     without_head = files[TWO][first.start + BATCH_HEADER.size + HEAD.size : first.end]
     previous = BatchHeader(*BATCH_HEADER.unpack_from(files[ONE], last.start)[1:])
     for records, reason in (
-        (bytes(payload), "begins with GroupHead"),
+        (bytes(payload), "begins with the Raft state"),
         (without_head, "begins with 0 Raft hard states, but the log has 1 groups"),
     ):
         forged = _batch(

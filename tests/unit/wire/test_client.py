@@ -194,7 +194,7 @@ def test_a_request_that_cannot_be_written_is_not_outstanding() -> None:
         (KvGet(b"default", b"k", routing_key=b"r" * 256), 1, "at most 255"),
         (KvGet(b"default", b"k", wait_ms=-1), 1, "does not fit"),
         (KvPut(b"default", b"k", b"", if_absent=True, if_present=True), 2, "choose one"),
-        (OpenSession(1), 2, r"no cluster\.open_session: send it as v1"),
+        (OpenSession(1), 2, r"not support cluster\.open_session: send it as v1"),
     ):
         with pytest.raises(LocalProtocolError, match=words):
             client.request(body, revision=revision)
