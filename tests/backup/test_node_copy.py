@@ -211,7 +211,8 @@ def test_what_an_earlier_release_still_repairs_is_no_copy(old, tmp_path):
     write_sealed(founding, {**read_sealed(founding), "generation": 1}, os.fsync, LEVEL_FORMAT)
     write_sealed(old[1] / "repair.json", {"partitions": [1]}, os.fsync)
     said = refusal(old[1], "--data-dir", tmp_path / "new")
-    assert f"partition 1 ({old[1]} is still under repair)" in said
+    reason = f"the node of {old[1]} is still under repair, so its data is incomplete"
+    assert f"partition 1 ({reason})" in said
 
 
 def test_a_damaged_log_is_named_and_another_node_used(old, tmp_path):

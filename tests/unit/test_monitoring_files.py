@@ -83,7 +83,7 @@ def test_nodes_that_cannot_be_scraped(tmp_path: Path) -> None:
     series = {'up{job="flo", instance="a"}': "0x10", 'up{job="other", instance="c"}': "0x10"}
     one = _firing(
         "a cannot be scraped",
-        "start the node, or check the way from Prometheus to its client port",
+        "start the node, or check the network from Prometheus to its client port",
         job="flo",
         instance="a",
         severity="warning",
@@ -91,7 +91,7 @@ def test_nodes_that_cannot_be_scraped(tmp_path: Path) -> None:
     )
     whole = _firing(
         "no node can be scraped",
-        "start the nodes, or check the way from Prometheus to their client ports",
+        "start the nodes, or check the network from Prometheus to their client ports",
         job="flo",
         severity="critical",
         page="true",

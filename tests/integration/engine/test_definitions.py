@@ -181,7 +181,8 @@ async def test_no_record_is_lost_while_a_workflow_is_being_disabled(node):
 async def test_mistakes_are_refused_and_change_nothing(client):
     with pytest.raises(FloError, match=r"line 4, column 9: .*'slep'.* lists all 2 mistakes"):
         await deploy(client, "start: {slep: 0, sleep: x}")
-    with pytest.raises(FloError, match="line 2, column 1: the name 'a' is not 'b'"):
+    differs = "line 2, column 1: the workflow's name 'a' differs from 'b'"
+    with pytest.raises(FloError, match=differs):
         await client.workflow.create("b", "kind: Workflow\nname: a\nversion: 1\nstart: {sleep: 0}")
     with pytest.raises(NotFoundError):
         await client.workflow.disable("w")
