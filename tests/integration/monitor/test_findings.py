@@ -143,7 +143,7 @@ async def test_no_leader(three: Watched, caplog: pytest.LogCaptureFixture) -> No
             "the log has its code",
         )
         assert found["advice"] == (
-            "start node 2 or 3; if they are lost permanently, stop the other nodes and make a new"
+            "start node 2 or 3; if they are lost permanently, stop the other nodes and create a new"
             " cluster with `flo restore DIR --data-dir NEW`, where DIR is a backup, or the data"
             " directories that are left"
         )
