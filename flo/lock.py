@@ -159,7 +159,7 @@ class Lock:
         self._leave_to_parent()
         until_s = monotonic() + self._wait_s
         if not await _entered(self._turn, until_s):
-            self._why = f"{self._owner} holds the lock"
+            self._why = f"{self._owner} has it"
             return False
         is_taken = False
         try:
@@ -170,7 +170,7 @@ class Lock:
                 is_taken = await self._take(until_s)
             else:
                 others = "other tasks in this program are waiting for the lock"
-                self._why = f"{line.owner} holds the lock" if line.owner else others
+                self._why = f"{line.owner} has it" if line.owner else others
         finally:
             if not is_taken:
                 self._leave_line()
@@ -241,7 +241,7 @@ class Lock:
                     continue
                 left_s = until_s - monotonic()
                 if left_s <= 0:
-                    self._why = f"{owner_of(found)} holds the lock"
+                    self._why = f"{owner_of(found)} has it"
                     return False
                 before = found.version
                 found = await news_of(self._kv, self._key, min(news_s, left_s))

@@ -72,7 +72,7 @@ async def test_another_client_is_told_of_a_release(
 async def test_who_does_not_get_it_is_told_who_has_it(client: FloClient) -> None:
     async with client.lock("report", owner="Ada"):
         assert not await client.lock("report", wait=0).acquire()
-        with pytest.raises(LockNotAcquiredError, match=r"lock:report: Ada holds the lock"):
+        with pytest.raises(LockNotAcquiredError, match=r"lock:report: Ada has it"):
             async with client.lock("report", wait="50ms"):
                 pytest.fail("two holders")
     assert await client.lock("report", wait=0).acquire()
@@ -81,7 +81,7 @@ async def test_who_does_not_get_it_is_told_who_has_it(client: FloClient) -> None
 async def test_one_object_is_taken_in_turns(client: FloClient) -> None:
     lock = client.lock("report", wait=0.05)
     async with lock:
-        with pytest.raises(LockNotAcquiredError, match="holds the lock"):
+        with pytest.raises(LockNotAcquiredError, match="has it"):
             await asyncio.create_task(lock.__aenter__())
     async with lock:
         lock.check()

@@ -33,7 +33,7 @@ class ExportScope(NamedTuple):
 
     def __str__(self) -> str:
         of = "all namespaces" if self.namespace is None else f"namespace {self.namespace!r}"
-        return of + (f", names with prefix {self.prefix!r}" if self.prefix else "")
+        return of + (f", names with {self.prefix!r}" if self.prefix else "")
 
 
 def _bytes_of(argument: str) -> bytes:
