@@ -79,7 +79,7 @@ def restoring(old, folder, fault):
     [
         ("resource.setrlimit(resource.RLIMIT_FSIZE, (8192, 8192))", 3, "Free disk space"),
         ("file.write_bytes(file.read_bytes().replace(b'key-', b'kez-'))", 1, "state is unusable"),
-        ("moving.Move.home = lambda *_: 1", 1, "restore with --processes 1"),
+        ("moving.DataRepartitioner.home = lambda *_: 1", 1, "restore with --processes 1"),
         ("os.kill(os.getpid(), 9)", 3, "was killed by signal 9"),
         ("os.killpg(0, signal.SIGINT)", 130, "resumes it"),
         ("os.kill(os.getppid(), 9)", -9, ""),

@@ -252,7 +252,7 @@ async def test_a_machine_that_cannot_start_ends_with_the_reason(tmp_path):
         refused = await flo(*command)
     first, last = map(json.loads, refused.stderr.splitlines())
     assert refused.returncode == 3
-    assert (first["member"], "holds foreign" in first["message"]) == (0, True)
+    assert (first["member"], "contains foreign" in first["message"]) == (0, True)
     assert last["message"] == "member 0 ended with exit code 3"
 
 
