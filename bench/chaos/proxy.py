@@ -60,7 +60,7 @@ class LinkDirection:
         return self._free_at + slow.delay_s + slow.rng.uniform(0, slow.jitter_s)
 
     async def admit(self, count: int) -> None:
-        """Returns when so many bytes may continue."""
+        """Returns when so many bytes may pass."""
         if not self._open.is_set():
             self.held += count
         while not self._open.is_set():
@@ -199,7 +199,7 @@ async def _pass_late(
     writer: asyncio.StreamWriter,
     direction: LinkDirection,
 ) -> None:
-    """Until nothing is in progress. It reads on meanwhile, so that delays do not add up."""
+    """Until nothing is in transit. It reads on meanwhile, so that delays do not add up."""
     now = asyncio.get_running_loop().time
     under_way = deque([(direction.due(len(data), now()), data)])
     count = len(data)

@@ -91,7 +91,7 @@ async def relay(port: int, target_port: int, delay_s: float) -> AsyncGenerator[N
 async def _pass_late(
     reader: asyncio.StreamReader, writer: asyncio.StreamWriter, delay_s: float
 ) -> None:
-    """Reads on while bytes are in progress, so that delays do not add up."""
+    """Reads on while bytes are in transit, so that delays do not add up."""
     under_way: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue()
 
     async def read() -> None:

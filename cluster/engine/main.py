@@ -145,7 +145,7 @@ async def _run(settings: dict[str, Any]) -> None:
 
 
 def _take_keys(keys: ApiKeyReplica, message: IpcMessage) -> None:
-    """The engine must not continue with keys that may be withdrawn."""
+    """The engine must not continue with keys that may be revoked."""
     try:
         keys.receive(message)
     except Exception:

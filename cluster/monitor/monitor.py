@@ -38,7 +38,7 @@ REST_S = 60.0
 """How long a node that has handed over gets no leadership back."""
 _HAND_OVER_S: Final = 2.0
 _ISSUES_GOOD_S: Final = 0.05
-"""However often clients ask, the response is worked out only so often."""
+"""However often clients ask, the result is computed only so often."""
 _STOPPING: Final = "this node is stopping"
 _OF_REPLICA: Final = frozenset(
     (

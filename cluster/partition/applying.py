@@ -93,7 +93,7 @@ class EntryApplier:
 
     @property
     def is_in_entry(self) -> bool:
-        """Whether an entry yields, and not a long store."""
+        """Whether the suspended work is an entry, and not a long store."""
         return self._slices.is_resting and bool(self._entries)
 
     @property

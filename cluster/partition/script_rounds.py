@@ -140,7 +140,7 @@ class ScriptBatchScheduler:
             self._release()
 
     def cause(self) -> tuple[Waiter, int]:
-        """The request at which the round yields, and the position of its running command."""
+        """The request at which the round is suspended, and its running command's position."""
         return sender_of(
             self.commands.scripted[len(self._effects)].waiter
         ), self._yield_points.position

@@ -53,7 +53,7 @@ class RaftGroup:
     `has_capacity` tells whether the connection to a peer can take more entries. `configuration` is
     the last one that it has applied. A follower calls `note_level` before it accepts an entry that
     raises the level; while that returns false, it accepts none. Without `node_heartbeats`,
-    heartbeats never stop. The replicas of a node share an `election_log`.
+    per-group heartbeats never stop. The replicas of a node share an `election_log`.
     """
 
     def __init__(

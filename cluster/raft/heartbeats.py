@@ -1,9 +1,9 @@
 """Node heartbeats: one heartbeat between two nodes for all their groups.
 
 A node heartbeat names the groups that its sender leads, with their terms. While node heartbeats
-vouch for its leader, a follower needs no heartbeats, so an idle group sends nothing. When a node
-falls silent, all its groups notice at once. Node heartbeats only decide when somebody campaigns; no
-safety depends on them.
+vouch for its leader, a follower needs no per-group heartbeats, so an idle group sends nothing. When
+a node falls silent, all its groups notice at once. Node heartbeats only decide when somebody
+campaigns; no safety depends on them.
 """
 
 from typing import Final
@@ -62,7 +62,7 @@ class NodeHeartbeats:
         self.peers: dict[NodeId, _PeerHeartbeatState] = {}
         """Connected peers that expect node heartbeats."""
         self.has_news = False
-        """Set when any response below may have changed; the owner clears it."""
+        """Set when the result of any method below may have changed; the owner clears it."""
         self.is_waiting = False
         """A node heartbeat is overdue, so time should be measured in short ticks."""
 

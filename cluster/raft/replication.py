@@ -217,7 +217,7 @@ class Replication:
         return [follower.node for follower in self._linked if follower.needs_snapshot]
 
     def has_more(self, peer: NodeId) -> bool:
-        """Whether `peer` lacks entries that no message in progress has."""
+        """Whether `peer` lacks entries that no message in transit has."""
         follower = self._followers.get(peer)
         if follower is None:
             return False

@@ -60,7 +60,7 @@ class OfflineRequestExecutor:
         self.now_ms = max(states.at_ms, *stamps)
 
     def settle(self) -> None:
-        """Gives everything its effect that is due or in progress between partitions.
+        """Gives everything its effect that is due or in transit between partitions.
 
         Posts and the cursors of events are numbered by partition, so they mean nothing elsewhere.
         """

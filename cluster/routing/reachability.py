@@ -25,7 +25,7 @@ class Reachability:
         self._guesses = 0
         self._terms: dict[int, int] = {}
         self.silent: set[NodeId] = set()
-        """Nodes whose node heartbeats have stopped, while their links are not yet given up."""
+        """Nodes whose heartbeats have stopped, while their links are not yet given up."""
 
     def newly_led(self, terms: Mapping[int, int]) -> list[int]:
         """The partitions for which a node heartbeat names a later term than all node heartbeats

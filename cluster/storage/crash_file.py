@@ -23,7 +23,7 @@ _log = logging.getLogger(__name__)
 
 NAME: Final = "crash"
 _BYTES: Final = 4096
-"""Written in advance, as zeros, so that a full disk has capacity for a stack."""
+"""Written in advance, as zeros, so that a full disk has space for a stack."""
 _UNWATCHED: Final = b"\x01"
 _UNWATCHED_AGAIN: Final = b"no stack was recorded; the node has ended twice without a clean stop"
 

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from cluster.storage.wal_index import WalLocation
     from cluster.storage.wal_reader import LogReader
 
-# Memory of an `RaftLogEntry` and its fields beside the data.
+# Memory of a `RaftLogEntry` and its fields beside the data.
 ENTRY_OVERHEAD_BYTES: Final = 160
 
 _NO_LIMIT: Final = 1 << 62

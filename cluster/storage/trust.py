@@ -99,7 +99,7 @@ def opening(folder: Path) -> Generator[None]:
     rules.
     """
     mark = folder / (_OPENING_AGAIN if killed_by(folder) else _OPENING)
-    with suppress(OSError):  # A new state has no folder yet, and a full disk no capacity.
+    with suppress(OSError):  # A new state has no folder yet, and a full disk no space.
         mark.touch()
     try:
         yield

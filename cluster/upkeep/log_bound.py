@@ -71,7 +71,7 @@ class LogSizeLimit:
         return self.longer(usual, wanted)
 
     def longer(self, usual: int, wanted: int) -> int:
-        """A limit between these two, as far as the disk has capacity."""
+        """A limit between these two, as far as the disk has space."""
         if wanted <= usual:
             return usual
         room = (self._free_bytes() or 0) // self._member_count + self._wal.bytes_in_use

@@ -38,6 +38,6 @@ def described(error: BaseException) -> str:
 
 
 def entry_in(reason: str) -> int | None:
-    """The entry that a `ApplyFailure.reason` names; 0 for several, and None for any other text."""
+    """The entry that an `ApplyFailure.reason` names; 0 for several, and None for any other text."""
     found = _PLACE.search(reason)
     return None if found is None else int(found[1] or 0)

@@ -2,7 +2,7 @@
 its end: the search of Wing and Gong with Lowe's memory of what was tried.
 
 A configuration is what has been put in order so far. From each the search continues with every call
-that could come next. What keeps the tree small, without losing a response:
+that could come next. What keeps the tree small, without changing the verdict:
 
 - A call that reads what is there and changes nothing is taken at once.
 - Writes that were told their version are taken in the order of their versions.

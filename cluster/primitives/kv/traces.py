@@ -1,7 +1,7 @@
 """Traces of deleted keys, by which WATCH notices that a missing key has come and gone.
 
 A key hashes to one of 1,024 rows. A row has hash and last version of its eight latest keys, and the
-highest version among those that it has dropped. So the response errs only towards "yes", and only
+highest version among those that it has dropped. So the check errs only towards "yes", and only
 after thousands of keys were written and deleted in between.
 """
 

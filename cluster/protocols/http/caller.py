@@ -30,7 +30,7 @@ Denial: TypeAlias = tuple[int, str, str]
 
 _ASKING: Final[ContextVar[Caller | None]] = ContextVar("flo http caller", default=None)
 _OF_CLIENT: Final[frozenset[type]] = frozenset((OpenSession, QueueSettle, GroupSettle))
-"""All requests share the sessions, and what a revoked one has just taken must go back."""
+"""All requests share the sessions, and what one with a revoked key has just taken must go back."""
 _DENIALS: Final = (
     (refusals.NO_KEY, 401, "no_key"),
     (refusals.WRONG_KEY, 401, "wrong_key"),

@@ -1,4 +1,4 @@
-"""The heads of HTTP answers, and the responses that the server gives without the application."""
+"""The heads of HTTP responses, and the responses that the server gives without the application."""
 
 from __future__ import annotations
 

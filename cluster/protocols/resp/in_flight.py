@@ -1,5 +1,5 @@
 """The unanswered requests of a node's Redis clients. Those of clients that have given up are
-revoked, since a client that times out sends its command again on a new connection."""
+withdrawn, since a client that times out sends its command again on a new connection."""
 
 from __future__ import annotations
 

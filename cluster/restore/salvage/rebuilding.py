@@ -107,7 +107,7 @@ def rejoin_callers(states: ScratchPartitionStores) -> None:
 
 
 def _continue(old: Context, txn: ReadTransaction, context: Context) -> None:
-    """Takes over the numbers, the settings, and what is in progress between partitions."""
+    """Takes over the numbers, the settings, and what is in transit between partitions."""
     context.revision, context.last_id = old.revision + 1, old.last_id
     if old.bounds.default is not None:
         context.bounds.found(context.txn, is_empty=old.bounds.all_counted)

@@ -192,7 +192,7 @@ def print_table(
     shorten: bool = True,
 ) -> None:
     """Prints a table with columns as wide as their content. On a terminal, long names in the first
-    column are shortened, so that a line has capacity.
+    column are shortened, so that each line fits.
 
     `colours`: by the text of a cell, its colour on a terminal.
     """

@@ -42,7 +42,7 @@ class SharedMemoryField(IntEnum):
     SIGNALS = 6
     """A bit for each signal that the app handles itself."""
     LEAVES = 7
-    """Why it stops of its own accord: a `ExitCause`."""
+    """Why it stops of its own accord: an `ExitCause`."""
     HAS_FAILED = 8
     """It has printed an error that a restart would not cure."""
     IS_FROZEN = 9

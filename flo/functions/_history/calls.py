@@ -105,7 +105,7 @@ def record_of_mismatch(steps: Sequence[wire.Step], stored: int) -> int:
 
 
 async def edit(gateway: Gateway, run: bytes, step: int, head: bytes, output: bytes) -> None:
-    """Below level 11, and if the output leaves no capacity for the head, it patches. That keeps no
+    """Below level 11, and if the output leaves no space for the head, it patches. That keeps no
     head, and only the beginning of the former output."""
     patch = wire.RunControl(gateway.namespace, run, RunControlAction.PATCH.value, step, output)
     if len(data := encode_edit(head, output)) <= DATA_BYTES_MAX:

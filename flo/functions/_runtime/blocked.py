@@ -1,4 +1,4 @@
-"""The runs that a worker could not replay, and its attempts of those that other workers could
+"""The runs that a worker could not replay, and its attempts at those that other workers could
 not."""
 
 import asyncio

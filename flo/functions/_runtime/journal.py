@@ -518,7 +518,7 @@ class Journal:
     def _next_batch(
         self, triggers: "Triggers | None"
     ) -> tuple[list[wire.NewStep], dict[int, UnsentMessage], int]:
-        """Takes what fits into one report: steps, their letters by index, and the capacity left."""
+        """Takes what fits into one report: steps, their messages by index, and the space left."""
         steps: list[wire.NewStep] = []
         unsent_messages: dict[int, UnsentMessage] = {}
         room, gateway, has_emit = ROOM_BYTES, self._host.gateway, False

@@ -213,7 +213,7 @@ def schedule_of(every: Duration, timezone: str | None = None) -> Schedule:
 
 
 def check_name(function: bytes) -> None:
-    """Raises ValidationError if the name leaves no capacity for that of its schedule."""
+    """Raises ValidationError if the name leaves no space for that of its schedule."""
     if len(function) > FUNCTION_BYTES_MAX:
         raise ValidationError(
             f"function name of {len(function)} bytes: at most {FUNCTION_BYTES_MAX} are allowed "

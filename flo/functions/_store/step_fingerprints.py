@@ -79,7 +79,7 @@ class StepFingerprints:
         return next(found, b"").removeprefix(_PROGRESS)
 
     def set_progress(self, data: bytes) -> None:
-        """Does nothing if the names leave no capacity. `data` has neither a newline nor a NUL."""
+        """Does nothing if the names leave no space. `data` has neither a newline nor a NUL."""
         old, line = self.progress, _PROGRESS + data
         if data == old or self.size_for(STEPS_MAX) + len(line) >= MARKS_BYTES_MAX:
             return

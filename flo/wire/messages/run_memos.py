@@ -11,7 +11,7 @@ from __future__ import annotations
 from typing import Final
 
 MARKS_BYTES_MAX: Final = 48_500
-"""Beside these, the rest has capacity for an error."""
+"""Beside these, the rest has space for an error."""
 _HEAD: Final = b"\xc1"
 
 

@@ -94,7 +94,7 @@ class AuditEventPage:
         """That of the last one."""
 
     def add(self, history: History, marks: Iterable[EntryPosition]) -> bool:
-        """Returns whether all have found capacity."""
+        """Returns whether all of them fit."""
         for mark in marks:
             if len(self.events) == self._limit or self._room < 0:
                 return False

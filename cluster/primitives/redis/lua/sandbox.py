@@ -74,7 +74,7 @@ class CompiledScript(NamedTuple):
 
 
 def sandbox() -> Sandbox:
-    """One of this thread in which no script yields."""
+    """One of this thread in which no script is suspended."""
     boxes: list[Sandbox] = vars(_threads).setdefault("boxes", [])
     if boxes and not (boxes[0].is_busy or boxes[0].is_broken):
         return boxes[0]

@@ -1,6 +1,6 @@
 """Finds a range of members in a sorted set, whose order is that of the scores.
 
-The response is exact where the members rise with the scores. Elsewhere Redis defines none: it walks
+The result is exact where the members rise with the scores. Elsewhere Redis defines none: it walks
 a small set, and searches a large one along random links. Flo also walks and searches, and then
 leaves out the members outside the range, which Redis may return.
 """
