@@ -218,9 +218,8 @@ def _objection(number: int, partition: Partition | None) -> Result | None:
     if cannot_defer and partition.replica.due_ms <= partition.stamps.now_ms():
         message = f"partition {number} has damaged data: run `flo doctor` for repair steps"
         return refused(Reason.SHARD_BUSY, message)
-    if (
-        partition.repeats_scripts
-    ):  # Or one that outlasts the time between two restore points would never end.
+    # Otherwise a script that outlasts the time between two restore points would never end.
+    if partition.repeats_scripts:
         return refused(Reason.SHARD_BUSY, f"partition {number} is running a long script")
     return None
 

@@ -84,7 +84,7 @@ class RaftGroupHeader(NamedTuple):
 
 
 class EntryRecord(NamedTuple):
-    """An `RaftLogEntry` of a group, whose data is still part of the batch that was read."""
+    """A `RaftLogEntry` of a group, whose data is still part of the batch that was read."""
 
     group_id: int
     entry_index: int

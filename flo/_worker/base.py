@@ -132,9 +132,7 @@ class BaseWorker:
 
     async def _work(self) -> None:
         self._worker_loop = self._new_worker_loop()
-        if (
-            self._stopping
-        ):  # Another thread has called `stop` while there was no worker loop to tell.
+        if self._stopping:  # Another thread called `stop` before the worker loop existed.
             return
         with Tracing(is_on=False):
             failure = await self._worker_loop.run()

@@ -271,7 +271,7 @@ class RunSendSignal(NamedTuple):
 
 
 class RunControl(NamedTuple):
-    """Gives an `RunControlAction`; refused with CONDITION_FAILED in a state that does not allow
+    """Applies a `RunControlAction`; refused with CONDITION_FAILED in a state that does not allow
     it."""
 
     namespace: bytes
