@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import Generic, TypeVar
 
-from flo._util.counters import CounterValueMixin
+from flo._util.counters import MayCount
 from flo._util.op_codes import OpCode as OpCode
 from flo.action_types import ActionDeleteOptions as ActionDeleteOptions
 from flo.action_types import ActionInfo as ActionInfo
@@ -364,7 +364,7 @@ class KVJsonOptions:
 
 
 @dataclass
-class GetResult(CounterValueMixin):
+class GetResult(MayCount):
     """A key's `value` and `version`. If `incr` wrote the value, `counter` is its integer."""
 
     value: bytes
@@ -388,7 +388,7 @@ class GetJsonResult(Generic[T]):
 
 
 @dataclass
-class VersionEntry(CounterValueMixin):
+class VersionEntry(MayCount):
     """One version of a key, from `kv.history`.
 
     `at_ms` is the time of the write in Unix milliseconds. If `incr` wrote the value, `counter` is
@@ -416,7 +416,7 @@ class IncrResult:
 
 
 @dataclass
-class MGetEntry(CounterValueMixin):
+class MGetEntry(MayCount):
     """The result of `kv.mget` for one key.
 
     A missing key has `found` False, an empty value and version 0. If `incr` wrote the value,

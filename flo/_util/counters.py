@@ -5,7 +5,7 @@ from typing import TypeVar
 from flo.wire.counters import number_of
 
 
-class CounterValueMixin:
+class MayCount:
     """Base class of read results that adds `counter`, which does not affect equality or `repr`."""
 
     value: bytes
@@ -20,7 +20,7 @@ class CounterValueMixin:
         return number_of(self.value) if self._is_counter else None
 
 
-_C = TypeVar("_C", bound=CounterValueMixin)
+_C = TypeVar("_C", bound=MayCount)
 
 
 def marked(result: _C, *, is_counter: bool) -> _C:

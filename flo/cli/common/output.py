@@ -10,7 +10,7 @@ from typing import Literal, TextIO
 
 import click
 
-from flo._util.counters import CounterValueMixin
+from flo._util.counters import MayCount
 from flo._util.display import escaped, escaped_json
 from flo._util.server_check import check_server
 from flo.cli.common.settings import Format
@@ -172,13 +172,13 @@ def value_fields(value: bytes, name: str = "value") -> dict[str, object]:
         return {f"{name}_base64": base64.b64encode(value).decode()}
 
 
-def read_fields(found: CounterValueMixin) -> dict[str, object]:
+def read_fields(found: MayCount) -> dict[str, object]:
     """The JSON form of a value that was read; of a counter also the number."""
     fields = value_fields(found.value)
     return fields if found.counter is None else {**fields, "counter": found.counter}
 
 
-def read_text(found: CounterValueMixin) -> bytes:
+def read_text(found: MayCount) -> bytes:
     """The text form of a value that was read: the number of a counter, else the value unchanged."""
     return found.value if found.counter is None else b"%d" % found.counter
 

@@ -46,8 +46,8 @@ async def refuse_partition(client: FloClient, wanted: ReadQuery) -> None:
     stream = await find(client, wanted.stream)
     if stream is not None and wanted.partition >= stream.partition_count:
         raise BadRequestError(
-            f"partition {wanted.partition} does not exist: the stream has partitions 0 to "
-            f"{stream.partition_count - 1}",
+            f"the stream has no partition {wanted.partition}: its partition count is "
+            f"{stream.partition_count}, numbered from 0",
             reason=Reason.OUT_OF_RANGE,
             ran=Ran.NO,
         )

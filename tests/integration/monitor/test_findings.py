@@ -218,7 +218,7 @@ async def test_clocks_differ(three: Watched) -> None:
     three.clocks[3].wall_ahead_s = -60
     async with three.finding("clocks_differ", "the clock of node 3 is") as found:
         assert (await three.scrape()).sum("flo_peer_clock_offset_seconds", node="3") < -1
-        assert found["advice"].endswith("synchronize the clock of node 3")
+        assert found["advice"].startswith("synchronize the clock of node 3 with")
         three.clocks[3].wall_ahead_s = 0
 
 
@@ -627,10 +627,11 @@ def _charging(broken: list) -> App:
 
 async def test_function_failing(three: Watched, soon: None) -> None:
     app = _charging(broken := [True])
-    async with three.client(namespace="shop") as client, _serving(client, app):
-        runs = await asyncio.gather(*(client.start(app.functions["charge"]) for _ in range(300)))
+    async with three.client(namespace="shop") as client:
+        # Before the worker, whose failures would delay these calls on the shared event loop.
+        runs = [await client.start(app.functions["charge"]) for _ in range(300)]
         words = "function charge in namespace shop has 300 failed or timed-out runs"
-        async with three.finding("function_failing", words) as found:
+        async with _serving(client, app), three.finding("function_failing", words) as found:
             assert (found["namespace"], found["function"]) == ("shop", "charge")
             assert found["severity"] == "advisory"
 
