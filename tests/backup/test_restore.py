@@ -10,6 +10,7 @@ import pytest
 
 from cluster.config.node import NodeConfig
 from cluster.control.data_directory import read_founding
+from cluster.control.topology import CONTROL
 from cluster.restore.starts import client_addresses
 from cluster.util.addresses import parse_members
 from flo import FloError
@@ -112,6 +113,8 @@ async def test_a_restored_cluster_serves_and_is_backed_up_again(old, tmp_path, c
             assert APART < (await client.kv.get("new-0")).version < APART + 1000
         if count > 1:
             await nodes.start(1)
+        # The election timeout of these nodes is as long as the backup waits for a leader.
+        await until(lambda: nodes.nodes[1]._core._parts.groups[CONTROL].group.leader)
         await back_up(nodes, tmp_path / "backups")
     assert files_of(old.backups) == before
     async with (
