@@ -4,7 +4,6 @@ import os
 import shutil
 from contextlib import suppress
 from random import Random
-from types import SimpleNamespace
 
 import pytest
 
@@ -49,7 +48,8 @@ def test_each_step_and_each_crash_leave_the_same_state(merging, tmp_path, monkey
     (store, digest), steps, free = merging, 0, []
 
     def statvfs(_path):
-        return SimpleNamespace(f_bavail=free.pop() if free else 0, f_frsize=1, f_blocks=100)
+        available = free.pop() if free else 0
+        return os.statvfs_result((1, 1, 100, available, available, 0, 0, 0, 0, 255))
 
     monkeypatch.setattr(os, "statvfs", statvfs)
     replica = Replica(store, new_machine())
