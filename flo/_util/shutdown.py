@@ -57,4 +57,6 @@ class StopSignals:
         # Not `print`: the signal may have interrupted one.
         with suppress(OSError):
             os.write(_STDERR, b"flo node: stopped while it was starting\n")
-        raise SystemExit(0)
+        # Not `SystemExit`: Python discards it if the signal has interrupted a finalizer, such as
+        # the one that ends each import.
+        os._exit(0)

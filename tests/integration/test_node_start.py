@@ -88,6 +88,31 @@ def test_sigterm_ends_a_node_that_is_starting(
         assert errors == "flo node: stopped while it was starting\n"
 
 
+_SIGTERM_IN_A_FINALIZER = """
+import signal
+from flo._util.shutdown import StopSignals
+
+class Garbage:
+    def __del__(self):
+        signal.raise_signal(signal.SIGTERM)
+
+with StopSignals():
+    Garbage()
+    print("the start continued")
+"""
+
+
+def test_sigterm_ends_a_start_also_if_it_interrupts_a_finalizer() -> None:
+    ended = subprocess.run(
+        [sys.executable, "-c", _SIGTERM_IN_A_FINALIZER],
+        capture_output=True,
+        text=True,
+        timeout=_PATIENCE_S,
+    )
+    assert (ended.returncode, ended.stdout) == (0, "")
+    assert ended.stderr == "flo node: stopped while it was starting\n"
+
+
 @linux_only
 def test_a_second_sigterm_does_no_harm(tmp_path: Path) -> None:
     options = ("--data-dir", str(tmp_path), "--listen", "127.0.0.1:0", "--peer-listen")
