@@ -354,6 +354,8 @@ async def test_no_boot_id(one: Watched, fault: pytest.MonkeyPatch, tmp_path: Pat
         await one.start(1)
 
     fault.setattr("flo._util.system._BOOT_ID_PATH", tmp_path / "hidden")
+    # Only a state without a checkpoint needs the boot id.
+    fault.setattr("cluster.upkeep.checkpointing.CheckpointScheduler._go_on", lambda _: None)
     await one.start(1)
     await one.ready()
     assert await one.findings("no_boot_id") == []

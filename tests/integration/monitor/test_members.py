@@ -109,7 +109,7 @@ async def test_a_copy_that_stands_still_holds_up_a_removal(three: Watched, monke
             "cannot create a replica ([Errno 28] No space left on device); the removal of node 3"
         )
         async with three.finding("copy_stalled", words):
-            assert "this node is still receiving its replica" in three.issues(4)[0]
+            await until(lambda: "this node is still receiving its replica" in three.issues(4)[0])
             assert "node 3 is being removed" in (await _doctor(three))["changes"]
             await three.stop(4)
             async with three.finding(
