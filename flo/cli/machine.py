@@ -12,11 +12,11 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from cluster.errors import StartError
+from flo._util.processes import Backoff, describe_exit
 from flo._util.shutdown import StopSignals
 from flo._util.stdio import ignore_write_errors
 from flo.cli.common.node_process import EXIT_WITH_PARENT, READY_LINE, NodeProcess, flo_program
 from flo.cli.common.output import EXIT_FAILED
-from flo.cli.common.processes import Backoff, describe_exit
 from flo.cli.common.terminal import echo
 
 if TYPE_CHECKING:

@@ -21,6 +21,7 @@ from cluster.engine.host.ipc import IpcMessage, IpcReceiver, Outbox
 from cluster.engine.host.key_replica import ApiKeySender, answer_order
 from cluster.protocols.client_connection import ClientConnection
 from cluster.util.log_lines import is_json, log_level
+from flo._util.processes import describe_exit
 
 if TYPE_CHECKING:
     from cluster.engine.host.assignments import PartitionAssignment
@@ -99,7 +100,7 @@ class SubprocessEngine:
         except OSError as error:
             self._ending = f"could not be started: {error}"
         else:
-            self._ending = _ending(self._process.wait())
+            self._ending = describe_exit(self._process.wait())
 
 
 class _ChildSocket:
@@ -205,11 +206,3 @@ def _command(site: "NodeInfo") -> list[str]:
     # With the node's own path, it imports the same packages, wherever they came from.
     program = f"import sys; sys.path[:] = sys.argv[2:]; import {MODULE} as m; m.main(sys.argv[1])"
     return [sys.executable, "-P", "-c", program, json.dumps(settings), *map(str, sys.path)]
-
-
-def _ending(code: int) -> str:
-    if code >= 0:
-        return f"ended with exit code {code}"
-    with suppress(ValueError):
-        return f"was killed by {signal.Signals(-code).name}"
-    return f"was killed by signal {-code}"

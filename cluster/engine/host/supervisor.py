@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from cluster.engine.host.assignments import PartitionAssignment
 from cluster.findings.cluster_view import ENGINE_DOWN, ENGINE_STARTING, ENGINE_UP
+from flo._util.processes import Backoff
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -18,8 +19,6 @@ DOWN_AFTER_S = 3.0
 KILL_AFTER_S = 30.0
 STEADY_S = 60.0
 """An engine that has worked for so long ends a series of failures."""
-PAUSE_FIRST_S = 0.1
-PAUSE_MAX_S = 10.0
 _STEP_MAX_S = 0.5
 """The most that one look adds to a silence: what stalls the node stalls its engine too."""
 
@@ -71,7 +70,8 @@ class Supervisor:
         self.running: RunningEngine | None = None
         self._assignment: PartitionAssignment | None = None
         self._looked_at = 0.0
-        self._start_at = 0.0
+        self._started_at = 0.0
+        self._backoff = Backoff(STEADY_S, clock.monotonic)
         self._silent_s = 0.0
         self._is_stopping = False
 
@@ -87,7 +87,7 @@ class Supervisor:
             return
         if self.running is not None:
             self._watch(self.running, now, min(passed_s, _STEP_MAX_S))
-        elif now >= self._start_at:
+        elif now >= self._backoff.resume_at:
             self._start(now)
         if self.running is not None and assignment != self._assignment:
             self._assignment = assignment
@@ -102,7 +102,7 @@ class Supervisor:
 
     def _start(self, now: float) -> None:
         self.running = self._launch()
-        self._assignment, self._start_at, self._silent_s = None, now, 0.0
+        self._assignment, self._started_at, self._silent_s = None, now, 0.0
         if self.state.state:
             self._become(self.state._replace(restarts=self.state.restarts + 1))
         else:
@@ -113,12 +113,12 @@ class Supervisor:
         if ending is not None:
             if self._silent_s >= KILL_AFTER_S:
                 ending = f"was killed after not responding for {KILL_AFTER_S:g} s"
-            self._ended(ending, now)
+            self._ended(ending)
         elif self._silent_s >= KILL_AFTER_S:
             running.kill()
         elif running.was_heard():
             self._silent_s = 0.0
-            if state.failures and now - self._start_at >= STEADY_S:
+            if state.failures and now - self._started_at >= STEADY_S:
                 self._become(EngineState(ENGINE_UP, state.restarts))
             elif state.state != ENGINE_UP:
                 logger.info("the engine is running")
@@ -130,11 +130,10 @@ class Supervisor:
                     logger.warning("the engine has not responded for %g s", DOWN_AFTER_S)
                 self._become(state._replace(state=ENGINE_DOWN))
 
-    def _ended(self, ending: str, now: float) -> None:
+    def _ended(self, ending: str) -> None:
         failures = self.state.failures
-        pause_s = min(PAUSE_MAX_S, PAUSE_FIRST_S * 2.0 ** min(failures, 16))
-        logger.error("the engine %s; restarting it in %.1f s", ending, pause_s)
-        self.running, self._start_at = None, now + pause_s
+        logger.error("the engine %s; restarting it in %.1f s", ending, self._backoff.note_crash())
+        self.running = None
         self._become(EngineState(ENGINE_DOWN, self.state.restarts, failures + 1, ending))
 
     def _become(self, state: EngineState) -> None:

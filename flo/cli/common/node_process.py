@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Sequence
 from contextlib import suppress
 from typing import IO
 
-from flo.cli.common.processes import module_command
+from flo._util.processes import module_command
 
 STOP_TIMEOUT_S = 15.0
 """A stopping node waits up to 11 s for its engine, its peers and its clients."""

@@ -5,8 +5,8 @@ import subprocess
 from math import inf
 from time import monotonic
 
+from flo._util.processes import module_command
 from flo._util.system import IS_POSIX
-from flo.cli.common.processes import module_command
 from flo.cli.runs import worker_process
 from flo.cli.runs.worker_options import ProcessConfig
 from flo.cli.runs.worker_state import (

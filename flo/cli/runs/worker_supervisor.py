@@ -10,11 +10,11 @@ import signal
 from math import inf
 from time import monotonic
 
+from flo._util.processes import ProcessGroup, describe_exit
 from flo._util.signals import listening, watching
 from flo._util.system import new_event_loop
 from flo.cli.common import output
 from flo.cli.common.connecting import access_hint
-from flo.cli.common.processes import ProcessGroup, describe_exit
 from flo.cli.common.settings import Settings
 from flo.cli.runs.worker_child import ChildProcess
 from flo.cli.runs.worker_cluster import SupervisorClusterClient

@@ -9,8 +9,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from flo._util.processes import describe_exit
 from flo.cli.common.node_process import EXIT_WITH_PARENT, READY_LINE, NodeProcess, flo_program
-from flo.cli.common.processes import describe_exit
 from flo.cli.up.ports import HOST, IRONFLOW_PORT_DISTANCE, PEER_PORT_DISTANCE, is_free
 
 if TYPE_CHECKING:

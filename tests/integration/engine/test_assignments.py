@@ -46,7 +46,7 @@ async def test_another_engine_stands_in_for_one_that_is_down(tmp_path, monkeypat
         return {(node, number) for node in nodes.running for number in nodes.leads(node)}
 
     inject(monkeypatch, complete)
-    monkeypatch.setattr("cluster.engine.host.supervisor.PAUSE_MAX_S", 0.2)
+    monkeypatch.setattr("flo._util.processes._BACKOFF_MAX_S", 0.2)
     async with Watched(tmp_path, 3) as nodes:
         await nodes.start(1, 2, 3, engine=launch)
         async with nodes.client() as client:

@@ -374,7 +374,7 @@ async def test_engine_failing(one: Watched, monkeypatch: pytest.MonkeyPatch) -> 
 
     inject(monkeypatch, end_the_engine)
     monkeypatch.setattr("cluster.engine.engine.FINISH_S", 0.1)
-    monkeypatch.setattr("cluster.engine.host.supervisor.PAUSE_MAX_S", 0.1)
+    monkeypatch.setattr("flo._util.processes._BACKOFF_MAX_S", 0.1)
     await one.start(1, engine=InProcessEngine)
     async with one.client() as client:
         run = format_id(await Runs(client).start(attempts=100, lease_ms=1000))

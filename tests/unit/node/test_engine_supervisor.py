@@ -78,7 +78,7 @@ def test_pauses_grow_until_an_engine_has_worked_for_a_minute():
         ended, watch.lives[-1].end = watch.now, "ended with exit code 1"
         watch.run(11)
         pauses.append(watch.lives[-1].began - ended)
-    assert pauses == pytest.approx([0.1, 0.2, 0.4, 0.8, 1.6, 3.2, 6.4, 10, 10], abs=0.13)
+    assert pauses == pytest.approx([0, 0.5, 1, 2, 4, 8, 10, 10, 10], abs=0.13)
     assert watch.run(50) == EngineState("up", 9, 9, "ended with exit code 1")
     assert watch.run(10) == EngineState("up", 9)
     assert watch.lives[-1].assignments == [watch.assignment]

@@ -9,9 +9,7 @@ from pathlib import Path
 from time import monotonic
 from typing import Generic, Protocol, TypeVar
 
-_SOURCES = Path(__file__).parents[3]
-_STABLE_S = 10.0
-"""A crash so long after the last restart is not part of a crash loop."""
+_SOURCES = Path(__file__).parents[2]
 _BACKOFF_FIRST_S, _BACKOFF_MAX_S = 0.5, 10.0
 
 
@@ -35,16 +33,19 @@ def describe_exit(code: int) -> str:
 
 
 class Backoff:
-    """The pauses before a process that has crashed is started again."""
+    """The pauses before a process that has crashed is started again. A crash `stable_s` after the
+    last restart is not part of a crash loop."""
 
-    def __init__(self) -> None:
+    def __init__(self, stable_s: float = 10.0, clock: Callable[[], float] = monotonic) -> None:
+        self._stable_s = stable_s
+        self._clock = clock
         self._pause_s = 0.0
         self.resume_at = -inf
 
     def note_crash(self) -> float:
         """Returns the pause before the next start. A single crash has none."""
-        now = monotonic()
-        if now - self.resume_at < _STABLE_S:
+        now = self._clock()
+        if now - self.resume_at < self._stable_s:
             self._pause_s = min(max(2 * self._pause_s, _BACKOFF_FIRST_S), _BACKOFF_MAX_S)
         else:
             self._pause_s = 0.0
