@@ -4,8 +4,9 @@ import asyncio
 from contextlib import AsyncExitStack
 from enum import Enum
 from typing import TYPE_CHECKING
+from weakref import WeakSet
 
-from cluster.errors import NodeFailedError
+from cluster.errors import ConfigError, NodeFailedError, StartError
 from cluster.gate import refusals
 from flo._rpc.endpoints import Endpoint
 from flo.client import FloClient
@@ -24,6 +25,8 @@ _NAMESPACE = "default"
 _EVERY_PARTITION = KvScan(b"", b"", limit=1, keys_only=True)
 """A scan that needs an answer from the leader of every partition."""
 _READY_PAUSE_S = 0.02
+
+_running: "WeakSet[Node]" = WeakSet()
 
 
 class _LifecycleState(Enum):
@@ -47,13 +50,23 @@ class Node:
             await node.client().kv.put("greeting", b"hello")
     """
 
-    def __init__(self, config: "NodeConfig", *, clock: "Clock | None" = None) -> None:
+    def __init__(
+        self, config: "NodeConfig", *, clock: "Clock | None" = None, wait_s: float = 60.0
+    ) -> None:
         """Creates a node. Nothing is opened before `start`.
 
         Args:
             config: The node's settings.
             clock: A replacement for the system clock, for tests.
+            wait_s: Seconds that `start` waits for a data directory that a stopping process holds
+                (default 60), as during a graceful reload. For ports it waits at most 3 s.
+
+        Raises:
+            ConfigError: `wait_s` is not a number from 0 up.
         """
+        if not (isinstance(wait_s, int | float) and wait_s >= 0):
+            raise ConfigError(f"wait_s must be a number of seconds, not {wait_s!r}", "wait_s")
+        self._wait_s = wait_s
         self._config = config
         self._clock = clock
         self._state = _LifecycleState.NEW
@@ -87,7 +100,7 @@ class Node:
         """Opens the data directory and starts serving, without waiting for other nodes.
 
         Only a new node with `join` waits until its cluster accepts it. Limit that wait with
-        `asyncio.timeout`.
+        `asyncio.timeout`. A directory or port that is in use is awaited for up to `wait_s`.
 
         Raises:
             StartError: The node cannot start. The message names the cause and a remedy.
@@ -101,19 +114,11 @@ class Node:
         """
         if self._state is not _LifecycleState.NEW:
             raise RuntimeError(f"a Node can be started only once: this one {self._state.value}")
-        # Import late, so that a program loads the server only when it runs one.
-        from cluster.engine.host.inline import InProcessEngine
-        from cluster.node import NodeCore
-
         self._state = _LifecycleState.STARTING
         self._loop = asyncio.get_running_loop()
-        self._core = NodeCore(
-            self._config, clock=self._clock, on_failure=self._fail, engine=InProcessEngine
-        )
         try:
             async with AsyncExitStack() as undo:
-                await self._core.join()
-                await self._start_core()
+                await self._take_over()
                 undo.push_async_callback(self._core.stop)
                 await self._open_client()
                 undo.push_async_callback(self._client.close)
@@ -123,6 +128,7 @@ class Node:
             self._state = _LifecycleState.STOPPED
             raise
         self._state = _LifecycleState.RUNNING
+        _running.add(self)
 
     async def stop(self) -> None:
         """Transfers leadership, lets running calls finish, and closes the client and the data
@@ -223,6 +229,36 @@ class Node:
 
     # --- inside ---
 
+    async def _take_over(self) -> None:
+        # Import late, so that a program loads the server only when it runs one.
+        from cluster.assembly.takeover import wait_until_free
+        from cluster.engine.host.inline import InProcessEngine
+        from cluster.node import NodeCore
+
+        until = self._loop.time() + self._wait_s
+        while True:
+            self._core = NodeCore(
+                self._config, clock=self._clock, on_failure=self._fail, engine=InProcessEngine
+            )
+            try:
+                await self._core.join()
+                await self._start_core()
+            except StartError as error:
+                if any(map(self._collides_with, list(_running))):
+                    raise
+                if not await wait_until_free(self._config, error, until - self._loop.time()):
+                    raise
+            else:
+                return
+
+    def _collides_with(self, other: "Node") -> bool:
+        """A node of this process that is not stopping is a mistake, which no wait would end."""
+        own, theirs = self._config, other._config
+        return own.data_dir.resolve() == theirs.data_dir.resolve() or any(
+            each.port and each in (theirs.listen, theirs.peer_listen)
+            for each in (own.listen, own.peer_listen)
+        )
+
     async def _start_core(self) -> None:
         starting = self._loop.create_task(self._core.start(), name="flo node start")
         try:
@@ -281,6 +317,7 @@ class Node:
 
     def _begin_to_close(self) -> None:
         self._state = _LifecycleState.STOPPING
+        _running.discard(self)
         self._closing = self._loop.create_task(self._close(), name="flo node stop")
 
     async def _close(self) -> None:
