@@ -15,6 +15,7 @@ from cluster.assembly.lost_log import open_data, others_have_majority, prepare_d
 from cluster.assembly.recoverability import others_of
 from cluster.config.certificates import Certificates
 from cluster.config.machine import socket_folder
+from cluster.config.node import NO_ADDRESS
 from cluster.control.address_book import AddressBook
 from cluster.control.admission import own_identity
 from cluster.control.devices import NodeEnvironment
@@ -55,6 +56,7 @@ from cluster.util.clock import Clock, SystemClock
 from flo.wire.dialects import DIALECTS
 
 if TYPE_CHECKING:
+    import socket
     from collections.abc import Callable
 
     from cluster.config.node import NodeConfig
@@ -71,7 +73,8 @@ class NodeCore:
 
     `on_failure` is called once if the node fails; the caller must then stop it. `command` is the
     command line that started the node, for use in messages to operators. `engine` starts an engine
-    when one is needed; without it the node has none.
+    when one is needed; without it the node has none. `owner_socket` creates the listening socket
+    for the openers of the directory; such a node has only the ports that its settings name.
 
     A running node that turns out to have lost entries restarts itself, with a new `router`.
     """
@@ -84,6 +87,7 @@ class NodeCore:
         on_failure: "Callable[[NodeFailedError], None]",
         command: str = "flo node ...",
         engine: "Callable[[NodeInfo], RunningEngine] | None" = None,
+        owner_socket: "Callable[[], socket.socket] | None" = None,
     ) -> None:
         self.config = config
         """After `open`, with what the data directory tells: id, partitions and replication."""
@@ -99,6 +103,7 @@ class NodeCore:
         self._failed = False
         self._has_ended_waits = False
         self._launch_engine = engine
+        self._owner_socket = owner_socket
         self.engine: Supervisor | None = None
         api = Address(config.listen.host, config.ironflow_port)
         self._api = ApiPort(api, self._clock, is_shared=config.public_listen is not None)
@@ -265,12 +270,14 @@ class NodeCore:
             takeover_wait_s=config.limits.takeover_wait_s,
             election_timeout_s=config.election_timeout_s,
         )
-        address, start_id = str(config.client_address), secrets.randbits(62) | 1
+        address = "" if config.listen == NO_ADDRESS else str(config.client_address)
+        accepts_peers = self._owner_socket is None or config.peer_listen.port
+        start_id = secrets.randbits(62) | 1
         identity = partial(own_identity, data.directory, address, start_id=start_id)
         self._network = PeerNetwork(
             PeerConfig(
                 identity=identity(),
-                listen=config.peer_listen,
+                listen=config.peer_listen if accepts_peers else None,
                 peers=topology.peer_addresses(),
                 secret=config.secret,
                 # A closed link starts elections, so it must outlast every allowed pause.
@@ -408,7 +415,8 @@ class NodeCore:
         tls = None if self.certificates is None else self.certificates.context
         taken: OSError | None = None
         try:
-            self._client_port = await self._gateway.listen(listen.host, self._client_port, tls)
+            if listen != NO_ADDRESS:
+                self._client_port = await self._gateway.listen(listen.host, self._client_port, tls)
             if self.config.public_listen is not None:
                 listen = self.config.public_listen
                 await self._gateway.listen_shared(listen.host, listen.port)
@@ -428,10 +436,12 @@ class NodeCore:
                 f"cannot listen for clients on {listen}: {taken.strerror or taken}. Stop the "
                 f"process that listens there, or choose another address with {option}"
             ) from taken
-        failed: ListenError | None = None
+        failed: ListenError | OSError | None = None
         try:
+            if self._owner_socket is not None:
+                await self._gateway.listen_for_owner(self._owner_socket())
             await self._network.start()
-        except ListenError as refused:
+        except (ListenError, OSError) as refused:
             failed = refused
         if failed is not None:
             await self._gateway.close()

@@ -6,7 +6,7 @@ import gc
 import logging
 import sys
 from contextlib import suppress
-from typing import TYPE_CHECKING, TextIO
+from typing import TYPE_CHECKING, Protocol, TextIO
 
 import uvloop
 
@@ -22,6 +22,7 @@ from flo._util.stdio import ignore_write_errors
 from flo._util.system import allow_files
 
 if TYPE_CHECKING:
+    import socket
     from collections.abc import Callable
 
     from cluster.config.node import NodeConfig
@@ -35,11 +36,22 @@ _COLLECT_AFTER_OBJECTS = 20_000
 """With Python's 700, the collector would walk through the requests in progress again and again."""
 
 
+class Embedding(Protocol):
+    """The processes that have opened the node's directory."""
+
+    def listen(self) -> "socket.socket":
+        """A new listening socket for their clients."""
+        ...
+
+    def report_failure(self, error: Exception) -> None: ...
+
+
 def run(
     config: "NodeConfig",
     command: str = "flo node ...",
     signals: StopSignals | None = None,
     notify: "Callable[[str], None] | None" = None,
+    embedding: Embedding | None = None,
 ) -> int:
     """Runs a node until SIGTERM or SIGINT; returns the exit code. Prints one line when it is ready.
 
@@ -48,20 +60,26 @@ def run(
     """
     if signals is None:
         with StopSignals() as own:
-            return run(config, command, own, notify)
+            return run(config, command, own, notify, embedding)
     faulthandler.disable()  # `CrashFile` takes it over.
     ignore_write_errors(sys.stdout)
     ignore_write_errors(sys.stderr)
     log_to_stderr()
     allow_files()
     try:
-        return uvloop.run(_run(config, command, signals, notify or _tell_nobody))
+        return uvloop.run(_run(config, command, signals, notify or _tell_nobody, embedding))
     except StartError as error:
-        say_why_it_ends(error, config)
+        _report(error, config, embedding)
         return EXIT_FAILED
     except NodeRemovedError as removed:
-        say_why_it_ends(_as_member(removed, config), config)
+        _report(_as_member(removed, config), config, embedding)
         return EXIT_REMOVED
+
+
+def _report(error: Exception, config: "NodeConfig", embedding: Embedding | None) -> None:
+    say_why_it_ends(error, config)
+    if embedding is not None:
+        embedding.report_failure(error)
 
 
 def _tell_nobody(_state: str) -> None:
@@ -69,7 +87,11 @@ def _tell_nobody(_state: str) -> None:
 
 
 async def _run(
-    config: "NodeConfig", command: str, signals: StopSignals, notify: "Callable[[str], None]"
+    config: "NodeConfig",
+    command: str,
+    signals: StopSignals,
+    notify: "Callable[[str], None]",
+    embedding: Embedding | None,
 ) -> int:
     loop = asyncio.get_running_loop()
     ended: asyncio.Future[NodeFailedError | None] = loop.create_future()
@@ -78,7 +100,10 @@ async def _run(
         if not ended.done():
             ended.set_result(failure)
 
-    node = NodeCore(config, on_failure=end, command=command, engine=SubprocessEngine)
+    owner_socket = None if embedding is None else embedding.listen
+    node = NodeCore(
+        config, on_failure=end, command=command, engine=SubprocessEngine, owner_socket=owner_socket
+    )
     await node.join()
     node.open()
     signals.tell(lambda: _call_soon(loop, lambda: end(None)))
@@ -90,16 +115,20 @@ async def _run(
     gc.freeze()
     gc.set_threshold(_COLLECT_AFTER_OBJECTS)
     shared = "" if config.public_listen is None else f"{config.public_listen} and "
+    clients, peers = (
+        each if embedding is None or each.port else "none"
+        for each in (config.listen, config.peer_listen)
+    )
     _say(
         sys.stdout,
-        f"flo node ready: id {node.config.node_id}, clients {shared}{config.listen}, peers"
-        f" {config.peer_listen}, data {config.data_dir}, {build()}",
+        f"flo node ready: id {node.config.node_id}, clients {shared}{clients}, peers {peers}, data"
+        f" {config.data_dir}, {build()}",
     )
     notify("READY=1")
     failure = await ended
     notify("STOPPING=1")
     if failure is not None and not isinstance(failure, NodeRemovedError):
-        say_why_it_ends(failure, config)
+        _report(failure, config, embedding)
         return EXIT_FAILED
     logger.info("stopping")
     await node.hand_over()

@@ -7,7 +7,10 @@ import logging
 import os
 import socket
 from collections.abc import AsyncGenerator, Iterable, Mapping, Sequence
+from contextlib import nullcontext
+from dataclasses import replace
 from math import inf
+from os import PathLike
 from time import perf_counter
 from typing import TYPE_CHECKING, Any, cast, overload
 
@@ -16,7 +19,7 @@ from flo._export.importer import import_objects
 from flo._rpc.auth import checked_key, connector_of
 from flo._rpc.caller import RpcCaller, timeout_s
 from flo._rpc.endpoints import asks_for_tls, parse_endpoint, parse_endpoints
-from flo._rpc.environment import client_arguments
+from flo._rpc.environment import DIRECTORY_ARGUMENTS, client_arguments
 from flo._rpc.health import ClientHealth
 from flo._rpc.identity import checked_identity
 from flo._rpc.lifecycle import ClusterConnection, ClusterConnectionSettings
@@ -24,6 +27,7 @@ from flo._rpc.observer import ClientObserver
 from flo._rpc.tls import context_of
 from flo._rpc.transport import Connector
 from flo._util.durations import amount_of, rounded
+from flo._util.system import IS_POSIX, NO_SERVER
 from flo._validation.checks import number_of, whole
 from flo._validation.names import encode_namespace
 from flo.actions import ActionOperations, WorkerOperations
@@ -65,6 +69,7 @@ from flo.workflows import WorkflowOperations
 if TYPE_CHECKING:
     from ssl import SSLContext
 
+    from flo._embedded.connector import DirectoryConnector
 
 IN_FLIGHT_MAX_DEFAULT = 10_000
 _LOCK_TTL_S = (0.1, 86_400)
@@ -146,6 +151,7 @@ class FloClient:
             recovers_takes=is_remote,
         )
         self._link: ClusterConnection | None = None
+        self._directory: DirectoryConnector | None = None
         self._opening = asyncio.Lock()
         self._use_namespace(namespace)
         if debug:
@@ -157,8 +163,9 @@ class FloClient:
 
         These are FLO_HOST (default localhost:9000), FLO_NAMESPACE, FLO_TIMEOUT_MS, FLO_KEY,
         FLO_KEY_FILE, FLO_CLUSTER_IDENTITY, FLO_TLS, FLO_TLS_CA, FLO_CLIENT_CERT and
-        FLO_CLIENT_CERT_KEY. A blocking client created this way connects at its first call, so it
-        can be created at import time.
+        FLO_CLIENT_CERT_KEY. With FLO_EMBEDDED instead of FLO_HOST, it opens that directory. A
+        blocking client created this way connects at its first call, so it can be created at import
+        time.
 
         Args:
             options: Constructor arguments, which override the environment.
@@ -170,7 +177,62 @@ class FloClient:
         Example:
             print(FloClient.from_env(namespace="orders").namespace)  # orders
         """
-        return cls(**cast(dict[str, Any], client_arguments(options)))
+        arguments = cast(dict[str, Any], client_arguments(options))
+        if "directory" in arguments:
+            return cls._of_directory(arguments.pop("directory"), {}, arguments, inherits=True)
+        return cls(**arguments)
+
+    @classmethod
+    def open(cls, directory: str | PathLike[str], **options: Any) -> "FloClient":
+        """Creates a client of the node in a data directory, which needs no running cluster.
+
+        Any number of processes may open the same directory. They share one node in a separate
+        process, which the first one starts, and which ends after the last one has closed it. The
+        client has all permissions. The node starts when an asynchronous client connects, and at
+        once for a blocking client. See docs/operate/embed.md.
+
+        Args:
+            directory: The data directory; created if missing.
+            options: The constructor's arguments, except those for endpoints, keys and TLS, and
+                settings of the node by their names in flo.toml. `listen` opens a port for clients;
+                `cluster`, `id`, `join`, `peer_listen` and `secret_file` connect it to peers.
+                Other tables are dicts, such as `limits={"value_bytes_max": "4MiB"}`. `linger_s`
+                is how many seconds the node stays after the last opener (default 5, or 60 with
+                peers).
+
+        Raises:
+            ValidationError: An option is invalid, or conflicts with that of another opener.
+            ConnectionFailedError: The node cannot start.
+
+        Example:
+            async with FloClient.open("data", linger_s=0) as embedded:
+                await embedded.kv.put("greeting", b"hello")
+        """
+        given = {name: value for name, value in options.items() if value is not None}
+        arguments = {name: given.pop(name) for name in DIRECTORY_ARGUMENTS if name in given}
+        return cls._of_directory(directory, given, arguments, inherits=False)
+
+    @classmethod
+    def _of_directory(
+        cls,
+        directory: object,
+        settings: Mapping[str, object],
+        arguments: Mapping[str, Any],
+        *,
+        inherits: bool,
+    ) -> "FloClient":
+        """Without `settings`, one that `inherits` starts the node as it last ran."""
+        if not IS_POSIX:
+            raise ValidationError(NO_SERVER)
+        from flo._embedded.connector import DirectoryConnector
+
+        connector = DirectoryConnector(directory, settings, inherits=inherits)
+        client = cls("localhost:1", connector=connector, **arguments)
+        client._settings = replace(
+            client._settings, endpoints=(connector.endpoint,), stays=True, recovers_takes=True
+        )
+        client._directory = connector
+        return client
 
     def with_namespace(self, name: str) -> "FloClient":
         """Returns a view with another default namespace, which shares this client's connections.
@@ -252,17 +314,19 @@ class FloClient:
             await client.connect()
             await client.close()
         """
-        if self._origin is not self or self._link is None:
+        if self._origin is not self:
             return
         link = self._link
-        if not link.gone:
+        if link is not None and not link.gone:
             link.caller.home.check()
             if link.connected:
                 await link.caller.kept.give_back()
-        if self._link is link:
+        if link is not None and self._link is link:
             self._drop_link()
             if not link.gone:
                 await link.close()
+        if self._directory is not None and (opener := self._directory.close()):
+            await asyncio.to_thread(opener.wait_closed)
 
     def interrupt(self) -> None:
         """Drops all connections at once. Calls in progress raise UnexpectedEofError.
@@ -879,7 +943,9 @@ class FloClient:
             # Another task may have opened it meanwhile.
             if self._link is None:
                 link = ClusterConnection(self._settings)
-                await link.open(wait_s)
+                holding = nullcontext() if self._directory is None else self._directory.opening()
+                async with holding:
+                    await link.open(wait_s)
                 self._link = link
 
     def _drop_link(self) -> None:

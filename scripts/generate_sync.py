@@ -209,13 +209,14 @@ _MEMBER_INIT = """
         self._runner = {runner}
 """
 
-_FROM_ENV = """
+_FACTORY = """
     @classmethod
 {signature}
 {doc}
         client = cls.__new__(cls)
-        client._wrapped = Async{name}.from_env(**options)
+        client._wrapped = Async{name}.{method}({arguments})
         client._bind(Runner(client=client._wrapped, is_lazy=True))
+        client._runner.open_directory()
         return client"""
 
 Function: TypeAlias = ast.FunctionDef | ast.AsyncFunctionDef
@@ -308,9 +309,14 @@ class _Twin:
         if decorators == ["overload"]:
             self.used.add("overload")
             return f"\n    @overload\n{self._signature(method)} ..."
-        if method.name == "from_env":
-            doc = _doc(self._docstring(method), 2)
-            return _FROM_ENV.format(signature=self._signature(method), doc=doc, name=self.row.name)
+        if decorators == ["classmethod"]:
+            return _FACTORY.format(
+                signature=self._signature(method),
+                doc=_doc(self._docstring(method), 2),
+                name=self.row.name,
+                method=method.name,
+                arguments=_arguments(method.args),
+            )
         if decorators not in ([], ["property"]):
             raise GenerateError(f"{where} is decorated with {decorators}")
         lines = ["", *(f"    @{each}" for each in decorators), self._signature(method)]
@@ -433,7 +439,8 @@ def _items(method: Function) -> ast.expr | None:
 
 def _arguments(arguments: ast.arguments) -> str:
     """The parameters, passed on as they are."""
-    passed = [each.arg for each in arguments.posonlyargs + arguments.args if each.arg != "self"]
+    names = [each.arg for each in arguments.posonlyargs + arguments.args]
+    passed = [name for name in names if name not in ("self", "cls")]
     if arguments.vararg is not None:
         passed.append(f"*{arguments.vararg.arg}")
     passed += [f"{each.arg}={each.arg}" for each in arguments.kwonlyargs]

@@ -7,7 +7,7 @@ from contextlib import closing, suppress
 from dataclasses import replace
 from typing import Final
 
-from cluster.config.node import NodeConfig
+from cluster.config.node import NO_ADDRESS, NodeConfig
 from cluster.control.bootstrap_config import DEFAULT_PARTITION_COUNT, BootstrapParameters
 from cluster.control.data_directory import DataDirectory
 from cluster.control.directory_files import (
@@ -56,7 +56,8 @@ async def join(config: NodeConfig) -> None:
     if not config.join or is_founded(config.data_dir):
         return
     _check_settings(config)
-    await check_address_free(config.listen, "--listen")
+    if config.listen != NO_ADDRESS:
+        await check_address_free(config.listen, "--listen")
     await check_address_free(config.peer_listen, "--peer-listen")
     try:
         with closing(JoiningNodeDirectory(config.data_dir)) as directory:

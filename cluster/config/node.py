@@ -22,6 +22,8 @@ from flo.wire.limits import NAMESPACE_BYTES_MAX
 
 PARTITIONS_MAX = 1024
 """Maximum number of groups in a write-ahead log. Their LMDB maps share the address space."""
+NO_ADDRESS = Address("", 0)
+"""As `listen` of a node whose clients are only the openers of its directory."""
 
 
 class _DefaultInt(int):
@@ -347,6 +349,8 @@ class NodeConfig:
         interface: its clients keep using the address that they connected to."""
         if self.advertise is not None:
             return self.advertise
+        if self.listen == NO_ADDRESS:
+            return None
         if not is_every_interface(self.listen.host):
             return self.listen
         if len(self.members) == 1 and is_every_interface(self.members[0].address.host):

@@ -46,6 +46,7 @@ _HARMLESS: Final = {
     "lost+found",
     MEMBERS_FOLDER,
     SOCKETS_FOLDER,
+    "embedded",  # The sockets, settings and log of a node that `FloClient.open` has started.
     ".DS_Store",
     _LOCK_FILE,
     *_FIRST_FILES,

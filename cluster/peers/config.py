@@ -17,7 +17,8 @@ class PeerConfig:
     """Raises ValueError, naming both settings, when two of them are incompatible."""
 
     identity: PeerIdentity
-    listen: Address
+    listen: Address | None
+    """None for a node that accepts no peers."""
     peers: Mapping[int, Address]
     """Peer addresses of the other nodes at the start."""
     secret: bytes | None = None

@@ -115,12 +115,13 @@ class PeerNetwork:
                 _ = self._certificate.contexts
             except OSError as failed:
                 raise ListenError(no_tls(failed)) from failed
-        try:
-            self._server = await listen(
-                loop, partial(self._new_link, 0), config.listen.host, config.listen.port
-            )
-        except (OSError, UnicodeError) as error:
-            raise _listen_error(config.listen, error) from error
+        if config.listen is not None:
+            try:
+                self._server = await listen(
+                    loop, partial(self._new_link, 0), config.listen.host, config.listen.port
+                )
+            except (OSError, UnicodeError) as error:
+                raise _listen_error(config.listen, error) from error
         await self._listen_locally()
         self._dialers.start()
         self._schedule_tick()

@@ -14,9 +14,10 @@ from cluster.protocols.flo_handler import FloHandler
 from cluster.protocols.handshakes import HANDSHAKES_MAX, TlsHandshake, TlsHandshakePool
 from cluster.protocols.plain_handler import PlaintextPortHandler
 from cluster.protocols.request_scheduler import READ_BYTES, RequestScheduler
-from cluster.util.listening import listen, outer_address, port_of, stop_listening
+from cluster.util.listening import BACKLOG, listen, outer_address, port_of, stop_listening
 
 if TYPE_CHECKING:
+    import socket
     import ssl
     from collections.abc import Callable
 
@@ -108,6 +109,14 @@ class Gateway:
         else:
             await self._listen(handshakes.accept, host, port)
 
+    async def listen_for_owner(self, listener: "socket.socket") -> None:
+        """Accepts clients with all permissions at a Unix socket that only the owner can reach."""
+        self._connections_max = min(self._connections_max, _files_left())
+        server = await self.loop.create_unix_server(
+            self._new_owner_connection, sock=listener, backlog=BACKLOG
+        )
+        self._servers.append(server)
+
     async def leave_shared_ports(self) -> None:
         """The other processes get all further connections there."""
         if self._is_shared:
@@ -145,6 +154,9 @@ class Gateway:
 
     def _new_connection(self) -> ClientConnection:
         return ClientConnection(self)
+
+    def _new_owner_connection(self) -> ClientConnection:
+        return ClientConnection(self, caller=self.router.admission.gate.own_caller("flo"))
 
     def _new_plain_connection(self) -> ClientConnection:
         return ClientConnection(self, only=PlaintextPortHandler(self.new_handler(self.limits)))

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("flo.node")
 
-_BACKLOG = 1024
+BACKLOG = 1024
 """After a failover, all clients of a node connect to the others at once."""
 
 
@@ -34,10 +34,10 @@ async def listen(
     OSError."""
     both = _both_families(port, is_shared) if ":" in host and is_every_interface(host) else None
     if both is not None:
-        server = await loop.create_server(new_protocol, sock=both, backlog=_BACKLOG)
+        server = await loop.create_server(new_protocol, sock=both, backlog=BACKLOG)
     else:
         server = await loop.create_server(
-            new_protocol, host, port, backlog=_BACKLOG, reuse_port=is_shared
+            new_protocol, host, port, backlog=BACKLOG, reuse_port=is_shared
         )
     for descriptor in _descriptors(server):
         keep_from_children(descriptor)
@@ -98,7 +98,7 @@ def _both_families(port: int, is_shared: bool) -> socket.socket | None:
         return socket.create_server(
             ("::", port),
             family=socket.AF_INET6,
-            backlog=_BACKLOG,
+            backlog=BACKLOG,
             reuse_port=is_shared,
             dualstack_ipv6=True,
         )

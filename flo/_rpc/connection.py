@@ -45,6 +45,7 @@ _SENT_SOON_BYTES = 256 << 10
 # After so many requests that each were alone on the connection, the next one is not expected to
 # have others to share a write with.
 ALONE_BEFORE_DIRECT = 8
+_ANSWER_BYTES_MAX = 64 << 20
 _READ_BYTES = 64 << 10
 _CANCEL_MS = 1000
 # A node ends a connection that is silent for 10 s while a request waits that announced pings.
@@ -78,7 +79,7 @@ class TcpConnector:
     def __init__(
         self,
         *,
-        answer_bytes_max: int = 64 << 20,
+        answer_bytes_max: int = _ANSWER_BYTES_MAX,
         tls: "SSLContext | None" = None,
         is_local: bool = False,
     ) -> None:
@@ -110,6 +111,21 @@ class TcpConnector:
             connection.close("the remote address is not on this machine")
             raise OSError(_NOT_OWN)
         return connection
+
+
+async def connect_socket(
+    connected: "socket.socket", endpoint: Endpoint, on_lost: LostCallback
+) -> Channel:
+    """The channel of a connected Unix socket, which it takes over. Raises OSError."""
+    codec = ClientConnection(max_frame_bytes=_ANSWER_BYTES_MAX, max_outstanding=UNANSWERED_MAX + 1)
+    try:
+        _, connection = await asyncio.get_running_loop().create_unix_connection(
+            lambda: Connection(endpoint, codec, on_lost), sock=connected
+        )
+    except BaseException:
+        connected.close()
+        raise
+    return connection
 
 
 class Connection(asyncio.Protocol, asyncio.BufferedProtocol):
@@ -293,7 +309,7 @@ class Connection(asyncio.Protocol, asyncio.BufferedProtocol):
             keep_from_children(self._descriptor)
         self._is_encrypted = transport.get_extra_info("sslcontext") is not None
         address = transport.get_extra_info("peername")
-        if address:  # A socket pair has none.
+        if isinstance(address, tuple):  # Not for a Unix socket.
             self._peer = Endpoint(address[0], address[1])
 
     def get_buffer(self, sizehint: int) -> memoryview:

@@ -9,12 +9,17 @@ _SCHEMES = ("flo", "flos")
 
 
 class Endpoint(NamedTuple):
-    """A node's client address. Its `str()` is used for comparison and display."""
+    """A node's client address. Its `str()` is used for comparison and display.
+
+    With port 0, `host` is a directory that `FloClient.open` has opened.
+    """
 
     host: str
     port: int
 
     def __str__(self) -> str:
+        if not self.port:
+            return self.host
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
 
 

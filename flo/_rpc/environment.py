@@ -21,11 +21,17 @@ _PLAIN: dict[str, tuple[str, Callable[[str], object]]] = {
     "cluster_identity": ("FLO_CLUSTER_IDENTITY", checked_identity),
 }
 """By argument, its variable and its check."""
+DIRECTORY_ARGUMENTS = (
+    *("namespace", "timeout_ms", "debug", "retry", "in_flight_max", "observer", "tracing"),
+    "cluster_identity",
+)
+"""The arguments that apply to the client of a directory."""
 _TLS_FILES = ("FLO_TLS_CA", "FLO_CLIENT_CERT", "FLO_CLIENT_CERT_KEY")
 
 
 def client_arguments(given: Mapping[str, object]) -> dict[str, object]:
-    """`given`, and the variables for the rest. Raises ValidationError, InvalidEndpointError."""
+    """`given`, and the variables for the rest; with FLO_EMBEDDED, `directory` replaces `endpoint`.
+    Raises ValidationError, InvalidEndpointError."""
     variables = {name: value for name, value in os.environ.items() if value}
     found = dict(given)
     for argument, (name, check) in _PLAIN.items():
@@ -35,6 +41,11 @@ def client_arguments(given: Mapping[str, object]) -> dict[str, object]:
             except (InvalidEndpointError, ValidationError) as error:
                 raise type(error)(f"{error} [{name}]") from error
             found[argument] = variables[name]
+    if "endpoint" not in given and "FLO_EMBEDDED" in variables:
+        if "endpoint" in found:
+            raise ValidationError("FLO_HOST and FLO_EMBEDDED are both set: unset one of them")
+        kept = {name: found[name] for name in found if name not in ("key", "tls", "connector")}
+        return {"directory": variables["FLO_EMBEDDED"], **kept}
     if "endpoint" not in found and "FLO_CONFIG" in variables:
         # The default could be another cluster than that of the commands.
         raise ValidationError(

@@ -42,6 +42,7 @@ _SILENCE_CHECK_S = 0.5
 NOT_DIALLED = (
     "was not contacted: without TLS, the cluster's secret is sent to the configured endpoints only"
 )
+_ONLY_OWN_NODE = "was not contacted: the client of a directory uses only that directory's node"
 _RECONNECT = RetryPolicy(initial_backoff_ms=20, max_backoff_ms=2_000)
 
 
@@ -66,7 +67,7 @@ class NodeConnectionPool:
         unconfirmed: Mapping[Endpoint, Channel] | None = None,
     ) -> None:
         self._unconfirmed = {} if unconfirmed is None else unconfirmed
-        self._stays = stays
+        self.stays = stays
         self._reporter = reporter
         self._endpoints = tuple(endpoints)
         self._connector = connector
@@ -138,7 +139,7 @@ class NodeConnectionPool:
     def set_known(self, addresses: Iterable[Endpoint]) -> None:
         """Sets the addresses that nodes have told, and removes old ones that the user did not
         give."""
-        known = {*self._endpoints, *(() if self._stays else addresses)}
+        known = {*self._endpoints, *(() if self.stays else addresses)}
         for endpoint in known - self._nodes.keys():
             self._nodes[endpoint] = PoolNode()
         for endpoint in self._nodes.keys() - known:
@@ -195,8 +196,9 @@ class NodeConnectionPool:
         known = self._by_other_name(endpoint)
         if known is not None:
             return known
-        if self._stays and endpoint not in self._endpoints:
-            raise ConnectionFailedError(f"{endpoint} {NOT_DIALLED}")
+        if self.stays and endpoint not in self._endpoints:
+            why = NOT_DIALLED if self._endpoints[0].port else _ONLY_OWN_NODE
+            raise ConnectionFailedError(f"{endpoint} {why}")
         node, clock = self._nodes.setdefault(endpoint, PoolNode()), asyncio.get_running_loop().time
         if node.channel is None and endpoint in self._unconfirmed:
             return self._unconfirmed[endpoint]

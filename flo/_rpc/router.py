@@ -169,6 +169,8 @@ class Router:
             await asyncio.sleep(REFRESH_PAUSE_S)
 
     def _refresh_interval_s(self) -> float:
+        if self.pool.stays and not self.pool.has_others:
+            return REFRESH_INTERVAL_S  # No table changes its choice.
         complete = all(leader and self.pool.channel_to(leader) for leader in set(self._leaders))
         return REFRESH_INTERVAL_S if complete and not self.silent else REFRESH_INTERVAL_INCOMPLETE_S
 

@@ -9,6 +9,8 @@ from pathlib import Path
 from time import monotonic
 from typing import Generic, Protocol, TypeVar
 
+STOP_TIMEOUT_S = 15.0
+"""For a node, which waits up to 11 s for its engine, its peers and its clients."""
 _SOURCES = Path(__file__).parents[2]
 _BACKOFF_FIRST_S, _BACKOFF_MAX_S = 0.5, 10.0
 

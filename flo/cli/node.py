@@ -4,7 +4,7 @@ import logging
 import shlex
 import sys
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar, cast
@@ -196,8 +196,10 @@ def build_config(
     secret: bytes | None = None,
     encryption_key: bytes | None = None,
     repair: bool = False,
+    addresses: Mapping[str, object] | None = None,
 ) -> "NodeConfig":
-    """Creates the node's configuration. Raises ConfigurationError if it is invalid."""
+    """Creates the node's configuration; `addresses` replace settings of those names. Raises
+    ConfigurationError if it is invalid."""
     from cluster.config.http import HttpConfig
     from cluster.config.node import ConfigError, Limits, NodeConfig
     from cluster.storage.wal_config import WalConfig
@@ -210,7 +212,7 @@ def build_config(
     databases, master_name = settings_of(["redis"])
     try:
         return node(
-            **{"ironflow_port": None, **_parameters(chosen, "node")},
+            **{"ironflow_port": None, **_parameters(chosen, "node"), **(addresses or {})},
             redis_databases=pairs_of(databases, str(chosen[databases.place].value or "")),
             redis_master_name=chosen[master_name.place].value,
             secret=secret,

@@ -1,4 +1,4 @@
-"""Django integration: starts runs when a database transaction commits.
+"""Django integration: the project's client, and runs that start when a transaction commits.
 
 `flo.django.tasks` has a backend for Django's tasks framework. Workers recycle Django's database
 connections automatically, without this module.
@@ -12,13 +12,14 @@ from typing import Any
 from django.db import transaction
 
 from flo.argument_types import Duration
+from flo.django._client import get_client, open_at_startup
 from flo.exceptions import ValidationError
 from flo.functions._store.gateway import is_strict, verify_input
 from flo.functions.app import Function, In
 from flo.sync import FloClient
 from flo.wire.run_terms import DEFAULT_PRIORITY
 
-__all__ = ["start_on_commit"]
+__all__ = ["get_client", "open_at_startup", "start_on_commit"]
 
 
 def start_on_commit(

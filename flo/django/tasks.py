@@ -10,7 +10,6 @@ TASKS = {
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from functools import cache
 from inspect import iscoroutinefunction
 from time import time
 from traceback import format_exception
@@ -22,6 +21,7 @@ from django.utils import timezone
 from django.utils.module_loading import import_string
 
 from flo.django import _results as results
+from flo.django._client import get_client
 from flo.django._framework import backends, base, exceptions, signals
 from flo.exceptions import NonRetryableError, NotFoundError, ValidationError
 from flo.functions._runtime.steps import is_permanent
@@ -38,14 +38,13 @@ _T = TypeVar("_T")
 
 _tasks: dict[str, Any] = {}
 """By their paths. Django makes a backend for each thread, so backends keep nothing."""
-_client_from_env = cache(FloClient.from_env)
 
 
 class FloBackend(backends.BaseTaskBackend):  # type: ignore[misc, name-defined]
     """A backend for Django's tasks framework that executes each task as a Flo run.
 
     In its OPTIONS, `app` is the dotted path of the `flo.App` that `flo worker` serves, and `client`
-    that of a `flo.sync.FloClient` (default: one from the environment). `attempts`, `backoff`,
+    that of a `flo.sync.FloClient` (default: `flo.django.get_client()`). `attempts`, `backoff`,
     `timeout`, `deadline`, `lease`, `keep` and `keep_failed` are passed to `App.function`.
     """
 
@@ -113,7 +112,7 @@ class FloBackend(backends.BaseTaskBackend):  # type: ignore[misc, name-defined]
     def _client(self) -> FloClient:
         if "client" in self.options:
             return self._imported("client", FloClient)
-        return _client_from_env()
+        return get_client()
 
     def _imported(self, option: str, kind: type[_T]) -> _T:
         path = self.options.get(option)

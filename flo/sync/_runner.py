@@ -121,6 +121,16 @@ class Runner:
             return self.run(work)
         return cast(_T, self._open(work))
 
+    def open_directory(self) -> None:
+        """For the client of a directory. Its peers need the node before the first call."""
+        directory = cast(FloClient, self._client)._directory
+        if directory is not None:
+            try:
+                directory.open().opened.result()
+            except BaseException:
+                directory.close()
+                raise
+
     def close(self, work: Work[None]) -> None:
         """Runs what closes the client, then ends the thread. Several threads may ask for it."""
         _refuse_in_loop(work)
@@ -130,6 +140,9 @@ class Runner:
             if thread is None:
                 # A view, or not open.
                 work.close()
+                directory = None if self._client is None else self._client._directory
+                if directory is not None and (opener := directory.close()):
+                    opener.wait_closed()
                 return
             try:
                 thread.run(work)

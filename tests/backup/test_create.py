@@ -91,7 +91,7 @@ async def test_advertised_addresses_may_lead_nowhere_or_to_a_cluster_with_the_sa
 
             async with cluster_of(tmp_path, 3, prepare=misdirect, partition_count=1) as cluster:
                 async with FloClient(cluster.address(1)) as client:
-                    client._open_caller()._router.pool._stays = True
+                    client._open_caller()._router.pool.stays = True
                     client._open_caller()._router.pool.set_known(())
                     for key, value in VALUES.items():
                         await client.kv.put(key, value)

@@ -4,16 +4,12 @@ So the engine needs no key and no certificate. Its client opens one for each nod
 TCP, and each leader keeps the limits of a connection of its own. The node forwards the requests.
 """
 
-import asyncio
 import socket
 
 from cluster.engine.host.ipc import Outbox
-from flo._rpc.connection import UNANSWERED_MAX, Connection
+from flo._rpc.connection import connect_socket
 from flo._rpc.endpoints import Endpoint
 from flo._rpc.transport import Channel, LostCallback
-from flo.wire.client import ClientConnection
-
-_ANSWER_BYTES_MAX = 64 << 20
 
 
 class SocketPairConnector:
@@ -28,16 +24,6 @@ class SocketPairConnector:
                 "the engine process cannot open a connection to its node, which has not read its "
                 "earlier messages yet"
             )
-        codec = ClientConnection(
-            max_frame_bytes=_ANSWER_BYTES_MAX, max_outstanding=UNANSWERED_MAX + 1
-        )
         ours, theirs = socket.socketpair()
         self._outbox.give(theirs)
-        try:
-            _, connection = await asyncio.get_running_loop().create_unix_connection(
-                lambda: Connection(endpoint, codec, on_lost), sock=ours
-            )
-        except BaseException:
-            ours.close()
-            raise
-        return connection
+        return await connect_socket(ours, endpoint, on_lost)

@@ -12,7 +12,6 @@ from flo._backup.manifests import RestorePoint
 from flo._backup.recorder import BackupWriter
 from flo._backup.source import SourceCluster
 from flo._backup.target import TargetDirectory
-from flo._rpc.endpoints import parse_endpoints
 from flo._util.display import escaped, moment, size
 from flo._util.system import on_stop_signals
 from flo.cli.backup.reading import check, list_sets
@@ -200,9 +199,7 @@ def forget(settings: Settings) -> None:
 
 async def _source_of(client: FloClient, settings: Settings) -> SourceCluster:
     """Raises FloError before anything is written, if the key or the release does not suffice."""
-    source = SourceCluster(
-        client._open_caller(), parse_endpoints(settings.host), settings.timeout_ms
-    )
+    source = SourceCluster(client._open_caller(), client._settings.endpoints, settings.timeout_ms)
     await source.refresh()
     return source
 

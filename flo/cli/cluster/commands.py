@@ -89,7 +89,7 @@ def status(settings: Settings, *, check: bool) -> None:
 
     async def work(client: FloClient) -> int:
         timeout_ms = min(NODE_TIMEOUT_MS, settings.timeout_ms)
-        views = await overview.ask_all(client, timeout_ms=timeout_ms, hosts=settings.host)
+        views = await overview.ask_all(client, timeout_ms=timeout_ms, hosts=settings.addresses)
         partitions = overview.partitions(views)
         found = overview.find(views, partitions)
         if settings.output_format == "json":

@@ -65,7 +65,7 @@ def doctor_command(settings: Settings, *, as_json: bool, strict: bool) -> None:
 
     async def work(client: FloClient) -> int:
         timeout_ms = min(NODE_TIMEOUT_MS, settings.timeout_ms)
-        views = await overview.ask_all(client, timeout_ms=timeout_ms, hosts=settings.host)
+        views = await overview.ask_all(client, timeout_ms=timeout_ms, hosts=settings.addresses)
         answered.append(views)
         found = overview.find(views, overview.partitions(views))
         found.sort(key=lambda each: (each.severity != "critical", not each.is_problem))

@@ -2,6 +2,7 @@
 
 import asyncio
 import errno
+import os
 import sys
 from collections.abc import Awaitable, Callable
 from typing import NoReturn
@@ -13,6 +14,7 @@ from flo.cli.common import output
 from flo.cli.common.output import EXIT_FAILED, EXIT_INTERRUPTED
 from flo.cli.common.settings import Settings
 from flo.cli.common.terminal import echo
+from flo.cli.config.errors import ConfigurationError
 from flo.client import FloClient
 from flo.exceptions import ConnectionFailedError, FloError
 from flo.wire.phrases import ALL_NAMESPACES, PERMISSION_NEEDED, TLS_ONLY
@@ -51,6 +53,10 @@ async def run_with_client(
     after_error: Callable[[FloError], None] | None = None,
 ) -> int:
     """Connects, and returns the exit code of `work`, or prints its error."""
+    if settings.embedded is not None and not os.path.isdir(settings.embedded):  # noqa: ASYNC240
+        raise ConfigurationError(
+            f"the directory {settings.embedded} does not exist: correct --embedded, or create it"
+        )
     contact = _FailFastConnector(settings)
     try:
         client = settings.client(contact.observe)
@@ -107,6 +113,7 @@ class _FailFastConnector:
 
     def __init__(self, settings: Settings) -> None:
         self._host = settings.host
+        self._is_embedded = settings.embedded is not None
         self._timeout_ms = settings.timeout_ms
         self._scope: asyncio.Timeout | None = None
         self._somebody_listens = False
@@ -134,7 +141,7 @@ class _FailFastConnector:
 
     async def make(self, client: FloClient) -> None:
         """Connects. Raises FloError."""
-        if len(parse_endpoints(self._host)) > 1:
+        if self._is_embedded or len(parse_endpoints(self._host)) > 1:
             await client.connect()
             return
         limit_ms = min(FIRST_ANSWER_MS, self._timeout_ms)
@@ -154,5 +161,6 @@ class _FailFastConnector:
         """Advice if nothing listens at the address; empty for other errors."""
         if self._somebody_listens or not isinstance(error, ConnectionFailedError):
             return ""
-        here = all(each.host.startswith(_LOOPBACK) for each in parse_endpoints(self._host))
+        endpoints = () if self._is_embedded else parse_endpoints(self._host)
+        here = endpoints and all(each.host.startswith(_LOOPBACK) for each in endpoints)
         return "Start a cluster with `flo up`, or pass another address with --host" if here else ""

@@ -8,10 +8,8 @@ from collections.abc import AsyncIterator, Sequence
 from contextlib import suppress
 from typing import IO
 
-from flo._util.processes import module_command
+from flo._util.processes import STOP_TIMEOUT_S, module_command
 
-STOP_TIMEOUT_S = 15.0
-"""A stopping node waits up to 11 s for its engine, its peers and its clients."""
 READY_LINE = b"flo node ready"
 EXIT_WITH_PARENT = "--exit-with-parent"
 _STDIN = 0

@@ -60,9 +60,24 @@ class Settings:
     """The values of --api-key, --key and --secret-file."""
     credentials: Credentials = field(default_factory=Credentials)
     cluster_identity: str | None = None
+    embedded: str | None = None
+    """The directory to open; `host` then names it too."""
+
+    @property
+    def addresses(self) -> str:
+        """`host`, unless that is a directory."""
+        return self.host if self.embedded is None else ""
 
     def client(self, observer: ClientObserver | None = None) -> FloClient:
         """A client that is not connected yet. Raises FloError, ConfigurationError."""
+        if self.embedded is not None:
+            arguments = {
+                "namespace": self.namespace,
+                "timeout_ms": self.timeout_ms,
+                "observer": observer,
+                "cluster_identity": self.cluster_identity,
+            }
+            return FloClient._of_directory(self.embedded, {}, arguments, inherits=True)
         tls = self.credentials.tls
         return FloClient(
             self.host,
@@ -193,7 +208,27 @@ def _resolve(settings: Settings) -> None:
     settings.output_format = cast(Format, chosen["client.format"].value)
     check_host(chosen)
     settings.cluster_identity = identity_of(chosen)
-    settings.credentials = credentials_of(chosen, settings.key_flags, os.environ)
+    settings.embedded = _directory_of(chosen)
+    if settings.embedded is None:
+        settings.credentials = credentials_of(chosen, settings.key_flags, os.environ)
+    else:
+        settings.host = settings.embedded
+
+
+def _directory_of(chosen: Configuration) -> str | None:
+    """Of a directory and a host, the one from the stronger source counts."""
+    directory, host = chosen["client.embedded"], chosen["client.host"]
+    if directory.value is None:
+        return None
+    own, other = (
+        ({DEFAULT: 0, f"FLO_{name.upper()}": 2, f"--{name}": 3}).get(value.source, 1)
+        for name, value in (("embedded", directory), ("host", host))
+    )
+    if own == other:
+        raise ConfigurationError(
+            f"a directory and a host are both set: remove one [{directory.source}; {host.source}]"
+        )
+    return os.path.abspath(os.path.expanduser(str(directory.value))) if own > other else None
 
 
 def check_host(chosen: Configuration) -> None:

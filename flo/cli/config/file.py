@@ -34,7 +34,7 @@ def read_file(path: str, named_by: str) -> dict[str, ConfigFileValue]:
     found: dict[str, ConfigFileValue] = {}
     for table, content in _parse(path, text).items():
         if not isinstance(content, dict) and table not in TABLES:
-            raise ConfigurationError(f"{where(table)}: {_unknown(table)}")
+            raise ConfigurationError(f"{where(table)}: {unknown_setting(table)}")
         if table not in TABLES:
             near = difflib.get_close_matches(table, TABLES, n=1)
             meant = (
@@ -102,10 +102,10 @@ def _check_names(found: dict[str, ConfigFileValue]) -> None:
     known = {setting.place for setting in SETTINGS}
     for place, given in found.items():
         if place not in known:
-            raise ConfigurationError(f"{given.where}: {_unknown(place)}")
+            raise ConfigurationError(f"{given.where}: {unknown_setting(place)}")
 
 
-def _unknown(place: str) -> str:
+def unknown_setting(place: str) -> str:
     table, _, name = place.rpartition(".")
     same = [each for each in SETTINGS if name in (each.name, each.field)]
     near = same or _like(name, [each for each in SETTINGS if each.table == table])

@@ -557,6 +557,16 @@ _CLIENT = (
     ),
     Setting(
         "client",
+        "embedded",
+        ValueType.TEXT,
+        None,
+        "Data directory to open instead of connecting to a host; its node is started if necessary.",
+        unset="none",
+        flag="--embedded",
+        metavar="DIR",
+    ),
+    Setting(
+        "client",
         "cluster_identity",
         ValueType.TEXT,
         None,

@@ -70,6 +70,11 @@ def import_redis(settings: Settings, url: str, selection: ImportScope) -> int:
         if selection.databases:
             raise click.UsageError("select databases in the URL or with --db, not both")
         selection = selection._replace(databases=(in_url,))
+    if settings.embedded is not None:
+        raise click.UsageError(
+            "this import needs a client port: open the directory with listen, and pass that address"
+            " with --host instead of --embedded"
+        )
     if "@" in settings.host:  # The client's error would quote the password.
         raise click.UsageError(
             "--host must be the Flo address as HOST:PORT, without user and password"

@@ -1,0 +1,101 @@
+"""Creates a directory, and starts the process of its node."""
+
+import fcntl
+import os
+import socket
+import subprocess
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from threading import Event, RLock
+
+from flo._embedded.protocol import FOLDER, LOG_FILE, OPENERS_SOCKET, START_LOCK
+from flo._util.forks import forget, keep_from_children
+from flo._util.processes import module_command
+from flo._util.system import sync_folder
+from flo._util.unix_sockets import bind_private, connect_private
+
+_MODULE = "flo.cli.embedded"
+_LOCK_POLL_S = 0.01
+_LOG_END_BYTES = 4096
+
+_no_fork = RLock()
+"""A forked child must inherit neither the listening socket, which would pass for a running node,
+nor the pipe whose end `Popen` awaits."""
+os.register_at_fork(
+    before=_no_fork.acquire, after_in_parent=_no_fork.release, after_in_child=_no_fork.release
+)
+
+
+def create(directory: Path) -> None:
+    """Raises OSError."""
+    for each in reversed([each for each in (directory, *directory.parents) if not each.exists()]):
+        each.mkdir(0o700 if each == directory else 0o777, exist_ok=True)
+        sync_folder(each.parent)
+    if not (directory / FOLDER).exists():
+        # Other users may write a volume that belongs to root, but root must not leave its files.
+        if os.geteuid() == 0:
+            _check_owner(directory)
+        (directory / FOLDER).mkdir(0o700, exist_ok=True)
+
+
+@contextmanager
+def start_lock(folder: Path, deadline: float, closed: Event) -> Iterator[None]:
+    """Only its holder starts or replaces the node. Raises TimeoutError, and other OSErrors."""
+    descriptor = os.open(folder / START_LOCK, os.O_RDONLY | os.O_CREAT | os.O_NOFOLLOW, 0o644)
+    keep_from_children(descriptor)
+    try:
+        while not _try_lock(descriptor):
+            if closed.wait(_LOCK_POLL_S) or time.monotonic() > deadline:
+                raise TimeoutError
+        try:
+            yield
+        finally:
+            fcntl.flock(descriptor, fcntl.LOCK_UN)
+    finally:
+        forget(descriptor)
+        os.close(descriptor)
+
+
+def connect_or_start(folder: Path) -> tuple[socket.socket, bool]:
+    """A connection to the node, and whether this call has started it. Needs `start_lock`. Raises
+    OSError."""
+    with suppress(FileNotFoundError, ConnectionRefusedError):
+        return connect_private(folder / OPENERS_SOCKET), False
+    _check_owner(folder)
+    with _no_fork, bind_private(folder / OPENERS_SOCKET) as listener:
+        with open(folder / LOG_FILE, "ab") as log:
+            # It forks and exits, so the node is no child: gunicorn would take it for a worker.
+            launcher = subprocess.Popen(
+                (*module_command(_MODULE), str(folder.parent), str(listener.fileno())),
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                pass_fds=[listener.fileno()],
+                start_new_session=True,
+            )
+        connection = connect_private(folder / OPENERS_SOCKET)
+    launcher.wait()
+    return connection, True
+
+
+def last_log_line(folder: Path) -> str:
+    with suppress(OSError, IndexError), open(folder / LOG_FILE, "rb") as log:
+        log.seek(max(0, log.seek(0, os.SEEK_END) - _LOG_END_BYTES))
+        return log.read().decode(errors="replace").splitlines()[-1]
+    return ""
+
+
+def _try_lock(descriptor: int) -> bool:
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return False
+    return True
+
+
+def _check_owner(path: Path) -> None:
+    owner = path.stat().st_uid
+    if owner != os.geteuid():
+        raise PermissionError(f"it belongs to user {owner}, who alone may start its node")

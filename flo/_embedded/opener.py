@@ -1,0 +1,169 @@
+"""Holds a directory open: keeps a connection to its node, and starts one whenever there is none."""
+
+import logging
+import os
+import socket
+import time
+from concurrent.futures import Future
+from contextlib import suppress
+from pathlib import Path
+from threading import Event, Thread
+from typing import Any
+
+from flo._embedded import launch
+from flo._embedded.protocol import FOLDER, LOG_FILE, MessageReader, NodeReport, OpenRequest, encode
+from flo._util.processes import STOP_TIMEOUT_S, Backoff
+from flo._version import __version__
+from flo.exceptions import ConnectionFailedError, FloError, ValidationError
+
+ANSWER_S = STOP_TIMEOUT_S + 10
+"""For the first response, which may have to wait until a former node has stopped."""
+START_WAIT_S = 10.0
+"""A start can take longer, as when a node joins. It then continues, and calls wait for it."""
+_FIRST_ATTEMPTS = 3
+
+_logger = logging.getLogger("flo")
+
+
+class Opener:
+    """Belongs to one process. A thread does its work, from the constructor to `close`."""
+
+    def __init__(
+        self, directory: Path, settings: dict[str, Any], cwd: str, *, inherits: bool
+    ) -> None:
+        self.pid = os.getpid()
+        self.opened: Future[None] = Future()
+        """Done when the node serves, or after `START_WAIT_S`. After an error the thread ends."""
+        self.opened.set_running_or_notify_cancel()  # No waiter can cancel it for the others.
+        self.problem = ""
+        """Why the node does not serve."""
+        self._directory = directory
+        self._folder = directory / FOLDER
+        self._request = OpenRequest(
+            version=__version__,
+            pid=self.pid,
+            cwd=cwd,
+            settings=settings,
+            inherits=inherits,
+            is_reconnect=False,
+        )
+        self._closed = Event()
+        self._connection: socket.socket | None = None
+        self._waits_at_close = False
+        self._thread = Thread(target=self._run, name="flo embedded", daemon=True)
+        self._thread.start()
+
+    @property
+    def has_failed(self) -> bool:
+        return self.opened.done() and self.opened.exception() is not None
+
+    def close(self) -> None:
+        """Does not block. In a forked child it leaves the parent's connection open."""
+        if self.pid != os.getpid():
+            self._disconnect()
+            return
+        self._closed.set()
+        if (connection := self._connection) is not None:
+            with suppress(OSError):
+                connection.shutdown(socket.SHUT_WR)
+
+    def wait_closed(self) -> None:
+        """Until the node has noted it, so that the directory can be opened with other settings."""
+        if self.pid == os.getpid():
+            self._thread.join(ANSWER_S if self._waits_at_close else 1.0)
+
+    def _run(self) -> None:
+        backoff, attempts = Backoff(), 0
+        try:
+            while not self._closed.is_set():
+                attempts += 1
+                try:
+                    self._hold_open(is_last_attempt=attempts >= _FIRST_ATTEMPTS)
+                except FloError as error:
+                    if not self.opened.done():
+                        self.opened.set_exception(error)
+                        return
+                    self.problem = str(error)
+                if self.opened.done() and not self._closed.is_set():
+                    pause_s = backoff.note_crash()
+                    _logger.warning("%s; starting it again in %g s", self.problem, pause_s)
+                    self._closed.wait(pause_s)
+        finally:
+            if not self.opened.done():
+                closed = f"{self._directory} was closed while its node was starting"
+                self.opened.set_exception(ConnectionFailedError(closed))
+
+    def _hold_open(self, *, is_last_attempt: bool) -> None:
+        """Returns when the node has ended. Raises FloError."""
+        log = self._folder / LOG_FILE
+        try:
+            self.problem = f"the node of {self._directory} is still starting; its log is {log}"
+            self._follow(*self._connect())
+        except TimeoutError:
+            raise ConnectionFailedError(
+                f"the node of {self._directory} did not respond within {ANSWER_S:g} s: see {log}"
+            ) from None
+        except OSError as error:
+            raise ConnectionFailedError(
+                f"cannot open {self._directory}: {error}. Use a directory that this user owns"
+            ) from error
+        finally:
+            self._disconnect()
+        self.problem = f"the node of {self._directory} has ended; its log is {log}"
+        if is_last_attempt and not self.opened.done():
+            raise ConnectionFailedError(f"{self.problem}: {launch.last_log_line(self._folder)}")
+
+    def _connect(self) -> tuple[MessageReader, NodeReport | None]:
+        """Returns with the node's first response."""
+        request = self._request
+        request["is_reconnect"] = self.opened.done()
+        if not request["is_reconnect"]:  # A directory that was deleted must not return empty.
+            launch.create(self._directory)
+        deadline = time.monotonic() + ANSWER_S
+        with launch.start_lock(self._folder, deadline, self._closed):
+            while True:
+                connection, is_new = launch.connect_or_start(self._folder)
+                self._connection, reader = connection, MessageReader(connection)
+                connection.settimeout(max(1.0, deadline - time.monotonic()))
+                with suppress(ConnectionError):
+                    connection.sendall(encode(request))
+                if self._closed.is_set():
+                    self.close()
+                report: NodeReport | None = reader.read()
+                if report is None or report["state"] != "stopping" or self._closed.is_set():
+                    return reader, report
+                # With the lock, so that the next node has this opener's release and settings.
+                while reader.read() is not None:
+                    continue
+                if is_new:
+                    return reader, None
+                self._disconnect()
+
+    def _follow(self, reader: MessageReader, report: NodeReport | None) -> None:
+        assert self._connection is not None, "there is no connection to the node"
+        while report is not None:
+            if report["state"] == "refused":
+                raise ValidationError(report["error"])
+            if report["state"] == "failed":
+                raise ConnectionFailedError(
+                    f"the node of {self._directory} has failed: {report['error']}"
+                )
+            self._waits_at_close = report.get("waits_at_close", self._waits_at_close)
+            if report["state"] == "ready":
+                self.problem = f"the node of {self._directory} is restarting"
+                self._note_opened()
+            self._connection.settimeout(None if self.opened.done() else START_WAIT_S)
+            try:
+                report = reader.read()
+            except TimeoutError:
+                _logger.warning("%s", self.problem)
+                self._note_opened()
+
+    def _note_opened(self) -> None:
+        if not self.opened.done():
+            self.opened.set_result(None)
+
+    def _disconnect(self) -> None:
+        connection, self._connection = self._connection, None
+        if connection is not None:
+            connection.close()

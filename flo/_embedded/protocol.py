@@ -1,0 +1,64 @@
+"""The files in a directory's folder `embedded`, and the messages between an opener and its node.
+
+Releases meet here during an upgrade: add fields, but change none. DESIGN.md has the exchange.
+"""
+
+import json
+import socket
+from typing import Any, Literal, NotRequired, TypedDict
+
+FOLDER = "embedded"
+OPENERS_SOCKET = "openers.sock"
+CLIENTS_SOCKET = "clients.sock"
+START_LOCK = "start.lock"
+SETTINGS_FILE = "settings.json"
+LOG_FILE = "node.log"
+PID_FILE = "node.pid"
+
+MESSAGE_BYTES_MAX = 64 << 10
+
+
+class OpenRequest(TypedDict):
+    version: str
+    pid: int
+    cwd: str
+    """Relative paths in the settings begin here."""
+    settings: dict[str, Any]
+    inherits: bool
+    """Without settings, whether it asks for those of the last start instead of the defaults."""
+    is_reconnect: bool
+
+
+class NodeReport(TypedDict):
+    state: Literal["starting", "ready", "stopping", "refused", "failed"]
+    error: NotRequired[str]
+    waits_at_close: NotRequired[bool]
+    """The connection of the last opener ends only with the node."""
+
+
+def encode(message: OpenRequest | NodeReport) -> bytes:
+    return json.dumps(message).encode() + b"\n"
+
+
+class MessageReader:
+    """Reads JSON objects, one on each line."""
+
+    def __init__(self, connection: socket.socket) -> None:
+        self._connection = connection
+        self._buffer = b""
+
+    def read(self) -> Any:  # noqa: ANN401
+        """The next message; None at the end. Raises TimeoutError or BlockingIOError as the socket
+        does, and ValueError."""
+        while b"\n" not in self._buffer:
+            if len(self._buffer) > MESSAGE_BYTES_MAX:
+                raise ValueError(f"a message has more than {MESSAGE_BYTES_MAX} bytes")
+            try:
+                received = self._connection.recv(MESSAGE_BYTES_MAX)
+            except ConnectionError:
+                return None
+            if not received:
+                return None
+            self._buffer += received
+        line, _, self._buffer = self._buffer.partition(b"\n")
+        return json.loads(line)
