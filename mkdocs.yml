@@ -50,6 +50,7 @@ nav:
       - data/client.md
       - data/event-sourcing.md
   - Operate:
+      - operate/embed.md
       - operate/deploy.md
       - operate/load-balancers.md
       - operate/membership.md

@@ -96,7 +96,7 @@ def _as_json(settings: Mapping[str, object]) -> dict[str, Any]:
             found[name] = json.loads(json.dumps(value, default=os.fspath))
         except (TypeError, ValueError):
             raise ValidationError(
-                f"the setting {name} cannot be a {type(value).__name__}: pass text, a number, a"
+                f"the setting {name} has the type {type(value).__name__}: pass text, a number, a"
                 " path, or a list or dict of them"
             ) from None
     if len(json.dumps(found)) > _SETTINGS_BYTES_MAX:

@@ -11,7 +11,15 @@ from threading import Event, Thread
 from typing import Any
 
 from flo._embedded import launch
-from flo._embedded.protocol import FOLDER, LOG_FILE, MessageReader, NodeReport, OpenRequest, encode
+from flo._embedded.protocol import (
+    FOLDER,
+    LOG_FILE,
+    MessageReader,
+    NodeReport,
+    OpenRequest,
+    encode,
+    own_cgroup,
+)
 from flo._util.processes import STOP_TIMEOUT_S, Backoff
 from flo._version import __version__
 from flo.exceptions import ConnectionFailedError, FloError, ValidationError
@@ -42,6 +50,7 @@ class Opener:
         self._request = OpenRequest(
             version=__version__,
             pid=self.pid,
+            cgroup=own_cgroup(),
             cwd=cwd,
             settings=settings,
             inherits=inherits,

@@ -5,6 +5,7 @@ Releases meet here during an upgrade: add fields, but change none. DESIGN.md has
 
 import json
 import socket
+from pathlib import Path
 from typing import Any, Literal, NotRequired, TypedDict
 
 FOLDER = "embedded"
@@ -21,6 +22,7 @@ MESSAGE_BYTES_MAX = 64 << 10
 class OpenRequest(TypedDict):
     version: str
     pid: int
+    cgroup: str
     cwd: str
     """Relative paths in the settings begin here."""
     settings: dict[str, Any]
@@ -34,6 +36,14 @@ class NodeReport(TypedDict):
     error: NotRequired[str]
     waits_at_close: NotRequired[bool]
     """The connection of the last opener ends only with the node."""
+
+
+def own_cgroup() -> str:
+    """It tells the processes of one service from those of another. Empty without cgroups."""
+    try:
+        return Path("/proc/self/cgroup").read_text(errors="replace")
+    except OSError:
+        return ""
 
 
 def encode(message: OpenRequest | NodeReport) -> bytes:

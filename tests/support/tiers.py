@@ -22,7 +22,8 @@ QUICK = {
     "client_port": "dialects http inline reader websocket",
     "docs": "links reference",
     "integration": """action_worker data_plane embedded export_round_trip failover locks
-        resp_connections stored_founding storing sync_client take_sessions unseen_deliveries
+        node_takeover open_directory resp_connections stored_founding storing sync_client
+        take_sessions unseen_deliveries
         worker_contract""",
     "integration/cli": "workflows",
     "integration/engine": "loop",

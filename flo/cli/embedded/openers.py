@@ -40,6 +40,7 @@ class _OpenerConnection:
     pid: int = 0
     """0 until it is admitted."""
     has_settings: bool = False
+    is_same_service: bool = False
 
     def send(self, report: NodeReport) -> None:
         with suppress(OSError):
@@ -141,7 +142,7 @@ class OpenerServer:
         except ConfigurationError as error:
             connection.send(NodeReport(state="refused", error=error.message))
             return
-        except (OSError, LookupError, TypeError, ValueError) as error:
+        except Exception as error:  # It must not end the node for the others.
             logger.warning("invalid request of an opener: %r", error)
         self._selector.unregister(connection.socket)
         self._connections.remove(connection)
@@ -162,6 +163,7 @@ class OpenerServer:
         elif reason := self._why_replace(request, wanted):
             self._stop(f"process {request['pid']} replaces this node: {reason}")
             return self._report
+        connection.is_same_service = request["cgroup"] == protocol.own_cgroup()
         connection.pid = request["pid"]
         connection.has_settings = bool(request["settings"]) and wanted == self.settings.result()
         return self._report
@@ -204,7 +206,9 @@ class OpenerServer:
             self._idle_since = inf
         elif self.settings.done() or not self._connections:
             self._idle_since = min(self._idle_since, now)
-        if self._stop_at < inf and (now >= self._stop_at or not self._openers()):
+        # The openers of another service are not stopping, and would hold up this one's restart.
+        is_awaiting = now < self._stop_at and any(each.is_same_service for each in self._openers())
+        if self._stop_at < inf and not is_awaiting:
             self._stop("the node has received SIGTERM")
         elif now >= self._idle_since + self._linger_s:
             self._stop("no process has the directory open")
