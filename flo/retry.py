@@ -1,8 +1,8 @@
 """The client's retry policy: the number of attempts, and the backoff between them."""
 
 import math
-import random
 from dataclasses import dataclass
+from random import SystemRandom
 from typing import cast
 
 from flo._validation.checks import number_of
@@ -69,7 +69,7 @@ class RetryPolicy:
         )
         ceiling_ms = min(first_ms * (1 << min(retries - 1, _DOUBLINGS_MAX)), most_ms)
         # At least half: callers that failed together should spread, but none should retry too fast.
-        return ceiling_ms * random.uniform(0.5, 1.0) / 1000
+        return ceiling_ms * SystemRandom().uniform(0.5, 1.0) / 1000
 
 
 DEFAULT_RETRY_POLICY = RetryPolicy()

@@ -2,11 +2,11 @@
 
 import asyncio
 import errno
-import random as _random
 import secrets
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
+from random import SystemRandom
 from typing import Final
 
 from cluster.peers.certificate import Certificate, knows_tls, no_tls
@@ -42,6 +42,10 @@ _NEWS_LEVEL: Final = 6
 """The first level whose programs know the kind of message that `news` returns."""
 
 
+def _jitter() -> float:
+    return SystemRandom().random()
+
+
 class ListenError(Exception):
     """The node cannot listen on its peer address; the message names it and gives a remedy."""
 
@@ -62,7 +66,7 @@ class PeerNetwork:
         handler: PeerHandler,
         *,
         timers: Timers | None = None,
-        random: Callable[[], float] = _random.random,
+        random: Callable[[], float] = _jitter,
         addresses_of: Callable[[int], Sequence[Address]] | None = None,
         news: Callable[[], list[object]] | None = None,
         identity: Callable[[], PeerIdentity] | None = None,

@@ -7,12 +7,14 @@ Each override of a private name gives the row of DESIGN.md whose problem it solv
 
 import logging
 from collections.abc import Callable, Mapping
+from importlib.util import find_spec, module_from_spec
 from math import inf
 from threading import local
+from types import ModuleType
 from typing import TYPE_CHECKING, Protocol, cast
 
-from pysyncobj import SyncObj, syncobj
 from pysyncobj.config import SyncObjConf
+from pysyncobj.dns_resolver import DnsCachingResolver
 from pysyncobj.journal import Journal, createJournal
 from pysyncobj.node import Node
 from pysyncobj.transport import Transport
@@ -23,9 +25,29 @@ if TYPE_CHECKING:
     from cluster.raft.journal import JournalAdapter
     from cluster.util.clock import Clock
 
+
+def _private_copy(name: str) -> ModuleType:
+    """Runs a module again, outside of `sys.modules`."""
+    spec = find_spec(name)
+    assert spec is not None
+    assert spec.loader is not None
+    module = module_from_spec(spec)
+    spec.loader.exec_module(module)
+    return module
+
+
+if TYPE_CHECKING:
+    from pysyncobj import SyncObj, syncobj
+else:
+    # Globals of this module are replaced below, and the program may use pysyncobj itself.
+    syncobj = _private_copy("pysyncobj.syncobj")
+    SyncObj = syncobj.SyncObj
+
 # The library logs warnings for its own users ("truncating already-applied log entries"); here the
 # journal asserts the same.
-logging.getLogger("pysyncobj").setLevel(logging.CRITICAL + 1)
+syncobj.logger = logging.Logger("pysyncobj", logging.CRITICAL + 1)
+# Each new object writes its settings into this resolver. Ours resolve no names.
+syncobj.globalDnsResolver = lambda: DnsCachingResolver(0, 0)
 
 _NEVER_COMPACT = 1 << 62
 

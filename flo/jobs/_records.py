@@ -1,11 +1,11 @@
 """Jobs and schedules as they are stored. Times are milliseconds since 1970."""
 
 import json
-import random
 import time
 from collections.abc import Mapping
 from dataclasses import dataclass
 from hashlib import sha256
+from random import SystemRandom
 from typing import Any, Literal, NamedTuple, Self, TypeAlias
 from uuid import uuid4
 
@@ -171,7 +171,7 @@ class JobRecord(Record):
         if jitter := _field(backoff, "jitter", (bool, dict), False):
             least = _field(jitter, "minRatio", _NUMBER, 0.5)
             most = _field(jitter, "maxRatio", _NUMBER, 1)
-            pause = min(pause, longest) * random.uniform(least, most)
+            pause = min(pause, longest) * SystemRandom().uniform(least, most)
         return round(max(0, min(pause, longest)))
 
 

@@ -43,7 +43,7 @@ class RestartRun:
         """Each fault is `stop` or `kill`. Returns the number of deliveries of each flow, or raises
         a group with a Violation."""
         with (
-            patch("flo.retry.random", self._rng),
+            patch("flo.retry.SystemRandom", lambda: self._rng),
             asyncio.Runner(loop_factory=partial(SimLoop, self.world.clock)) as runner,
         ):
             return runner.run(self._run(faults))

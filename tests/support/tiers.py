@@ -21,8 +21,8 @@ QUICK = {
     "chaos": "ironflow_judge sourcing_judge",
     "client_port": "dialects http inline reader websocket",
     "docs": "links reference",
-    "integration": """action_worker data_plane embedded export_round_trip failover locks
-        node_takeover open_directory resp_connections stored_founding storing sync_client
+    "integration": """action_worker data_plane embedded export_round_trip failover host_program
+        locks node_takeover open_directory resp_connections stored_founding storing sync_client
         take_sessions unseen_deliveries
         worker_contract""",
     "integration/cli": "workflows",

@@ -1,10 +1,14 @@
 from collections.abc import Callable, Iterable
+from logging import Logger
 
 from pysyncobj.config import SyncObjConf
+from pysyncobj.dns_resolver import DnsCachingResolver
 from pysyncobj.journal import Journal
 from pysyncobj.node import Node
 from pysyncobj.transport import Transport
 
+logger: Logger
+globalDnsResolver: Callable[[], DnsCachingResolver]
 monotonicTime: Callable[[], float]
 createJournal: Callable[..., Journal]
 

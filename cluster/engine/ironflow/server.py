@@ -58,13 +58,18 @@ async def serve(
     await Server(api, listener).run()
 
 
+class _Config(Config):
+    def configure_logging(self) -> None:
+        """uvicorn would rename a log level of the program that embeds the node."""
+
+
 class Server:
     def __init__(self, api: Api, listener: socket.socket) -> None:
         self._api = api
         self._listener = listener
         self._loop = asyncio.get_running_loop()
         self._state = ServerState()
-        self._config = Config(
+        self._config = _Config(
             api,
             http=HttpConnection,
             ws=WebSocketConnection,

@@ -9,12 +9,11 @@ from collections import defaultdict, deque
 from collections.abc import Callable, Iterable, Mapping
 from typing import Protocol, cast
 
-from pysyncobj import SyncObj
 from pysyncobj.config import SyncObjConf
 from pysyncobj.node import Node
 from pysyncobj.transport import Transport
 
-from cluster.raft.library import use_clock
+from cluster.raft.library import SyncObj, use_clock
 
 Message = Mapping[str, object]
 LogEntry = tuple[bytes, int, int]

@@ -8,11 +8,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING, cast
 
 import pytest
-from pysyncobj import SyncObj, syncobj
 from pysyncobj.journal import Journal
 from pysyncobj.transport import Transport
 
 from cluster.raft import journal, library
+from cluster.raft.library import SyncObj, syncobj
 
 if TYPE_CHECKING:
     from collections.abc import Callable
