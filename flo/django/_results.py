@@ -20,9 +20,22 @@ _STATUS = {
 """Every other state is FAILED."""
 
 
-def input_of(task: Any, result: Any) -> dict[str, Any]:
+def plain_json(value: object) -> Any:
+    """The value as Django's stored tasks get it. `normalize_json` keeps subclasses of str, int and
+    float, and keys that are no strings, and a run refuses what would not come back as it was."""
+    return json.loads(json.dumps(base.normalize_json(value)), object_pairs_hook=_dict_of)
+
+
+def _dict_of(pairs: list[tuple[str, object]]) -> dict[str, object]:
+    found = dict(pairs)
+    if len(found) < len(pairs):
+        raise ValueError("two keys of a dict, such as 1 and '1', are equal in JSON: use one type")
+    return found
+
+
+def input_of(task: Any, result: Any) -> Any:
     """The run's input: the call, and what `Task.using` can change."""
-    return {
+    call = {
         "args": result.args,
         "kwargs": result.kwargs,
         "backend": task.backend,
@@ -30,6 +43,7 @@ def input_of(task: Any, result: Any) -> dict[str, Any]:
         "priority": task.priority,
         "run_after": task.run_after and task.run_after.isoformat(),
     }
+    return plain_json(call)
 
 
 def new_result(task: Any, run: str, args: object, kwargs: object) -> Any:

@@ -173,7 +173,7 @@ def _arguments(result: Any) -> list[object]:
 
 def _returned(result: Any, value: object) -> None:
     try:
-        value = base.normalize_json(value)
+        value = results.plain_json(value)
     except (TypeError, ValueError) as error:
         raise NonRetryableError(f"the task's result is not JSON: {error}") from error
     results.update(result, status="SUCCESSFUL", finished_at=timezone.now(), _return_value=value)

@@ -46,7 +46,7 @@ def test_flo_worker_serves_starts_after_commits_and_django_tasks(place):
     command = [sys.executable, "-m", "flo", "worker", "background:app"]
     with subprocess.Popen(command, **place) as worker:
         try:
-            run(place, SITE / "checks.py", "commits", "tasks", "task_options")
+            run(place, SITE / "checks.py", "commits", "tasks", "task_values", "task_options")
         finally:
             worker.terminate()
     assert worker.returncode == 0

@@ -117,6 +117,18 @@ def tasks():
         add.enqueue(object(), second=1)
 
 
+def task_values():
+    from notes.tasks import RICH, Level, Status, describe
+
+    plain = ["<b>", "paid", 3, {"7": ["x"], "paid": 1, "null": 2}]
+    result = finished(describe.using(priority=Level.GOLD).enqueue(RICH, named=RICH))
+    assert result.return_value == [repr(plain), repr(plain), plain]
+    result = describe.using(queue_name=Status.MAIL).enqueue(1, named=2)
+    assert client.runs.get(result.id).details().labels == ("mail=true",)
+    with pytest.raises(ValueError, match="equal in JSON"):
+        describe.enqueue({1: "a", "1": "b"}, named=None)
+
+
 def task_options():
     from notes.tasks import add, read
 

@@ -1,6 +1,8 @@
 import django
 from background import app, client
+from django.db import models
 from django.dispatch import receiver
+from django.utils.safestring import mark_safe
 
 from notes.models import Note
 
@@ -12,6 +14,18 @@ else:
 
 class RefusedError(Exception):
     pass
+
+
+class Status(models.TextChoices):
+    PAID = "paid"
+    MAIL = "mail"
+
+
+class Level(models.IntegerChoices):
+    GOLD = 3
+
+
+RICH = [mark_safe("<b>"), Status.PAID, Level.GOLD, {7: (b"x",), Status.PAID: 1, None: 2}]
 
 
 @app.function
@@ -29,6 +43,11 @@ async def count(context):
     if context.attempt == 1:
         raise OSError("once")
     return [context.attempt, context.task_result.id, await Note.objects.acount() >= 0]
+
+
+@task
+def describe(value, *, named):
+    return [repr(value), repr(named), RICH]
 
 
 @task
