@@ -14,16 +14,21 @@ Example:
 These names are public; everything else in this package may change at any time.
 """
 
+from typing import TYPE_CHECKING
+
 from cluster import _names  # noqa: F401
 from cluster.config.access import TlsConfig
 from cluster.config.http import HttpConfig
 from cluster.config.node import ConfigError, Limits, NodeConfig
 from cluster.errors import NodeFailedError, StartError
 from cluster.util.addresses import Address, Member
+from flo._lazy import lazy_attributes
 from flo._util import system as _system
 
-if _system.IS_POSIX:
+if TYPE_CHECKING:
     from cluster.embedded import Node
+elif _system.IS_POSIX:
+    __getattr__, __dir__ = lazy_attributes(__name__, {"cluster.embedded": "Node"})
 else:
     # The package itself must load: `flo doctor` and `flo cluster` use its findings.
     def __getattr__(name: str) -> object:

@@ -17,245 +17,333 @@ Example:
 
 __distribution__ = "flo-cluster"
 
-from flo._rpc.health import ClientHealth, NodeHealth
-from flo._rpc.observer import (
-    CallFinished,
-    CallRetried,
-    ClientEvent,
-    ClientObserver,
-    Connected,
-    ConnectFailed,
-    Disconnected,
-    MessageHandled,
-    RecordHandled,
-)
-from flo._version import __version__
-from flo.action_context import ActionContext, ActionHandler, ActionResult, ActionWorkerOptions
-from flo.action_types import (
-    ActionDeleteOptions,
-    ActionInfo,
-    ActionInvokeOptions,
-    ActionInvokeResult,
-    ActionListOptions,
-    ActionListResult,
-    ActionListRunsOptions,
-    ActionListRunsResult,
-    ActionRegisterOptions,
-    ActionRunStatus,
-    ActionStatusOptions,
-    ActionType,
-    RunStatus,
-    TaskAssignment,
-    WorkerAwaitOptions,
-    WorkerAwaitResult,
-    WorkerCompleteOptions,
-    WorkerFailOptions,
-    WorkerInfo,
-    WorkerListOptions,
-    WorkerListResult,
-    WorkerRegisterOptions,
-    WorkerStatus,
-    WorkerTouchOptions,
-    WorkerType,
-)
-from flo.actions import ActionOperations, WorkerOperations
-from flo.argument_types import Duration, Payload
-from flo.client import FloClient
-from flo.election import Election, Leader
-from flo.exceptions import (
-    BadRequestError,
-    BlockTooLongError,
-    ConflictError,
-    ConnectionFailedError,
-    CrossShardError,
-    FloError,
-    GenericServerError,
-    IncompleteResponseError,
-    InternalServerError,
-    InvalidChecksumError,
-    InvalidEndpointError,
-    InvalidMagicError,
-    KeyTooLargeError,
-    LeaseLostError,
-    LockLostError,
-    LockNotAcquiredError,
-    NamespaceTooLargeError,
-    NonRetryableError,
-    NoSuchTransactionError,
-    NotConnectedError,
-    NotFoundError,
-    OverloadedError,
-    PayloadTooLargeError,
-    ProtocolError,
-    RateLimitedError,
-    RequestTimeoutError,
-    RunFailedError,
-    ServerError,
-    StepError,
-    TableMismatchError,
-    TransactionTooLargeError,
-    TxnFinishedError,
-    TxnUnsupportedOpError,
-    UnauthorizedError,
-    UnavailableError,
-    UnexpectedEofError,
-    ValidationError,
-    ValueTooLargeError,
-    WaitTimeoutError,
-    WrongLoopError,
-    is_connection_error,
-)
-from flo.export_types import ImportResult
-from flo.functions._sourcing.subscription import Subscription
-from flo.functions.app import App, Function
-from flo.functions.context import Context
-from flo.functions.current import Call, CurrentRun, Middleware, current_run
-from flo.functions.endpoint import FunctionEndpoint
-from flo.functions.entities import EntityOperations
-from flo.functions.entity_types import Appended, EntityInfo, EntitySnapshot
-from flo.functions.event_types import Event
-from flo.functions.job_types import Failure, Progress
-from flo.functions.outbox import Outbox
-from flo.functions.projection import Projection
-from flo.functions.projection_types import ProjectionInfo
-from flo.functions.projections import ProjectionOperations
-from flo.functions.run import Run
-from flo.functions.run_types import (
-    BulkResult,
-    Emitted,
-    FunctionInfo,
-    RunDetails,
-    RunEntry,
-    RunInfo,
-    RunNote,
-    RunStep,
-)
-from flo.functions.runs import RunOperations
-from flo.functions.schedule_types import ScheduleInfo
-from flo.functions.schedules import ScheduleOperations
-from flo.functions.secret_types import SecretInfo
-from flo.functions.secrets import SecretOperations
-from flo.functions.worker import FunctionWorker
-from flo.key_types import AuditRecord, AuditResult, KeyChange, KeyInfo, KeyListResult, NewKey
-from flo.keys import KeyOperations
-from flo.kv_txn import Transaction
-from flo.lock import Lock
-from flo.namespace_types import (
-    NamespaceConfigureOptions,
-    NamespaceInfo,
-    NamespaceListOptions,
-    NamespaceListResult,
-    NamespaceUsage,
-    NamespaceUsageResult,
-)
-from flo.retry import DEFAULT_RETRY_POLICY, RetryPolicy
-from flo.types import (
-    AckOptions,
-    Condition,
-    DeleteOptions,
-    Delivery,
-    DequeueOptions,
-    DequeueResult,
-    DlqListOptions,
-    DlqRequeueOptions,
-    EnqueueOptions,
-    GetJsonResult,
-    GetOptions,
-    GetResult,
-    GroupInfo,
-    GroupMember,
-    GroupMode,
-    GroupSummary,
-    HistoryOptions,
-    IncrResult,
-    KVBeginResult,
-    KVChange,
-    KVCommitResult,
-    KVExistsOptions,
-    KVExpireOptions,
-    KVIncrOptions,
-    KVJsonOptions,
-    KVMGetOptions,
-    Message,
-    MessageSeq,
-    MGetEntry,
-    NackOptions,
-    OpCode,
-    PeekOptions,
-    PendingEntry,
-    PutOptions,
-    PutResult,
-    QueueConfigureOptions,
-    QueueInfo,
-    QueueItem,
-    QueueListOptions,
-    QueueListResult,
-    QueueTouchOptions,
-    QueueUsage,
-    Ran,
-    Reason,
-    ScanOptions,
-    ScanResult,
-    StatusCode,
-    StorageTier,
-    StreamAlterOptions,
-    StreamAppendOptions,
-    StreamAppendResult,
-    StreamClaimResult,
-    StreamCreateOptions,
-    StreamGroupAckOptions,
-    StreamGroupConfigureOptions,
-    StreamGroupCreateOptions,
-    StreamGroupJoinOptions,
-    StreamGroupNackOptions,
-    StreamGroupReadOptions,
-    StreamGroupTouchOptions,
-    StreamID,
-    StreamInfo,
-    StreamInfoOptions,
-    StreamItem,
-    StreamListOptions,
-    StreamListResult,
-    StreamReadOptions,
-    StreamReadResult,
-    StreamRecord,
-    StreamSummary,
-    StreamTrimOptions,
-    StreamTrimResult,
-    VersionEntry,
-    WaitFor,
-)
-from flo.worker import ActionWorker, QueueWorker, StreamWorker
-from flo.worker_types import (
-    QueueContext,
-    QueueMessageHandler,
-    QueueWorkerOptions,
-    StreamContext,
-    StreamRecordHandler,
-    StreamWorkerOptions,
-)
-from flo.workflow_types import (
-    WorkflowCancelOptions,
-    WorkflowCreateOptions,
-    WorkflowDisableOptions,
-    WorkflowEnableOptions,
-    WorkflowEvent,
-    WorkflowGetDefinitionOptions,
-    WorkflowHistoryOptions,
-    WorkflowHistoryResult,
-    WorkflowInfo,
-    WorkflowListDefinitionsOptions,
-    WorkflowListDefinitionsResult,
-    WorkflowListRunsOptions,
-    WorkflowListRunsResult,
-    WorkflowRunInfo,
-    WorkflowSignalOptions,
-    WorkflowStartOptions,
-    WorkflowStatusOptions,
-    WorkflowSyncOptions,
-    WorkflowSyncResult,
-)
-from flo.workflows import WorkflowOperations
+from typing import TYPE_CHECKING
+
+from flo._lazy import lazy_attributes as _lazy_attributes
+
+# A public name is in this table, in the imports for type checkers, and in `__all__`.
+_EXPORTS = {
+    "flo._rpc.health": "ClientHealth NodeHealth",
+    "flo._rpc.observer": """CallFinished CallRetried ClientEvent ClientObserver Connected
+        ConnectFailed Disconnected MessageHandled RecordHandled""",
+    "flo._version": "__version__",
+    "flo.action_context": "ActionContext ActionHandler ActionResult ActionWorkerOptions",
+    "flo.action_types": """ActionDeleteOptions ActionInfo ActionInvokeOptions ActionInvokeResult
+        ActionListOptions ActionListResult ActionListRunsOptions ActionListRunsResult
+        ActionRegisterOptions ActionRunStatus ActionStatusOptions ActionType RunStatus
+        TaskAssignment WorkerAwaitOptions WorkerAwaitResult WorkerCompleteOptions WorkerFailOptions
+        WorkerInfo WorkerListOptions WorkerListResult WorkerRegisterOptions WorkerStatus
+        WorkerTouchOptions WorkerType""",
+    "flo.actions": "ActionOperations WorkerOperations",
+    "flo.argument_types": "Duration Payload",
+    "flo.client": "FloClient",
+    "flo.election": "Election Leader",
+    "flo.exceptions": """BadRequestError BlockTooLongError ConflictError ConnectionFailedError
+        CrossShardError FloError GenericServerError IncompleteResponseError InternalServerError
+        InvalidChecksumError InvalidEndpointError InvalidMagicError KeyTooLargeError LeaseLostError
+        LockLostError LockNotAcquiredError NamespaceTooLargeError NonRetryableError
+        NoSuchTransactionError NotConnectedError NotFoundError OverloadedError PayloadTooLargeError
+        ProtocolError RateLimitedError RequestTimeoutError RunFailedError ServerError StepError
+        TableMismatchError TransactionTooLargeError TxnFinishedError TxnUnsupportedOpError
+        UnauthorizedError UnavailableError UnexpectedEofError ValidationError ValueTooLargeError
+        WaitTimeoutError WrongLoopError is_connection_error""",
+    "flo.export_types": "ImportResult",
+    "flo.functions._sourcing.subscription": "Subscription",
+    "flo.functions.app": "App Function",
+    "flo.functions.context": "Context",
+    "flo.functions.current": "Call CurrentRun Middleware current_run",
+    "flo.functions.endpoint": "FunctionEndpoint",
+    "flo.functions.entities": "EntityOperations",
+    "flo.functions.entity_types": "Appended EntityInfo EntitySnapshot",
+    "flo.functions.event_types": "Event",
+    "flo.functions.job_types": "Failure Progress",
+    "flo.functions.outbox": "Outbox",
+    "flo.functions.projection": "Projection",
+    "flo.functions.projection_types": "ProjectionInfo",
+    "flo.functions.projections": "ProjectionOperations",
+    "flo.functions.run": "Run",
+    "flo.functions.run_types": """BulkResult Emitted FunctionInfo RunDetails RunEntry RunInfo
+        RunNote RunStep""",
+    "flo.functions.runs": "RunOperations",
+    "flo.functions.schedule_types": "ScheduleInfo",
+    "flo.functions.schedules": "ScheduleOperations",
+    "flo.functions.secret_types": "SecretInfo",
+    "flo.functions.secrets": "SecretOperations",
+    "flo.functions.worker": "FunctionWorker",
+    "flo.key_types": "AuditRecord AuditResult KeyChange KeyInfo KeyListResult NewKey",
+    "flo.keys": "KeyOperations",
+    "flo.kv_txn": "Transaction",
+    "flo.lock": "Lock",
+    "flo.namespace_types": """NamespaceConfigureOptions NamespaceInfo NamespaceListOptions
+        NamespaceListResult NamespaceUsage NamespaceUsageResult""",
+    "flo.retry": "DEFAULT_RETRY_POLICY RetryPolicy",
+    "flo.types": """AckOptions Condition DeleteOptions Delivery DequeueOptions DequeueResult
+        DlqListOptions DlqRequeueOptions EnqueueOptions GetJsonResult GetOptions GetResult GroupInfo
+        GroupMember GroupMode GroupSummary HistoryOptions IncrResult KVBeginResult KVChange
+        KVCommitResult KVExistsOptions KVExpireOptions KVIncrOptions KVJsonOptions KVMGetOptions
+        Message MessageSeq MGetEntry NackOptions OpCode PeekOptions PendingEntry PutOptions
+        PutResult QueueConfigureOptions QueueInfo QueueItem QueueListOptions QueueListResult
+        QueueTouchOptions QueueUsage Ran Reason ScanOptions ScanResult StatusCode StorageTier
+        StreamAlterOptions StreamAppendOptions StreamAppendResult StreamClaimResult
+        StreamCreateOptions StreamGroupAckOptions StreamGroupConfigureOptions
+        StreamGroupCreateOptions StreamGroupJoinOptions StreamGroupNackOptions
+        StreamGroupReadOptions StreamGroupTouchOptions StreamID StreamInfo StreamInfoOptions
+        StreamItem StreamListOptions StreamListResult StreamReadOptions StreamReadResult
+        StreamRecord StreamSummary StreamTrimOptions StreamTrimResult VersionEntry WaitFor""",
+    "flo.worker": "ActionWorker QueueWorker StreamWorker",
+    "flo.worker_types": """QueueContext QueueMessageHandler QueueWorkerOptions StreamContext
+        StreamRecordHandler StreamWorkerOptions""",
+    "flo.workflow_types": """WorkflowCancelOptions WorkflowCreateOptions WorkflowDisableOptions
+        WorkflowEnableOptions WorkflowEvent WorkflowGetDefinitionOptions WorkflowHistoryOptions
+        WorkflowHistoryResult WorkflowInfo WorkflowListDefinitionsOptions
+        WorkflowListDefinitionsResult WorkflowListRunsOptions WorkflowListRunsResult WorkflowRunInfo
+        WorkflowSignalOptions WorkflowStartOptions WorkflowStatusOptions WorkflowSyncOptions
+        WorkflowSyncResult""",
+    "flo.workflows": "WorkflowOperations",
+}
+
+if TYPE_CHECKING:
+    from flo._rpc.health import ClientHealth, NodeHealth
+    from flo._rpc.observer import (
+        CallFinished,
+        CallRetried,
+        ClientEvent,
+        ClientObserver,
+        Connected,
+        ConnectFailed,
+        Disconnected,
+        MessageHandled,
+        RecordHandled,
+    )
+    from flo._version import __version__
+    from flo.action_context import ActionContext, ActionHandler, ActionResult, ActionWorkerOptions
+    from flo.action_types import (
+        ActionDeleteOptions,
+        ActionInfo,
+        ActionInvokeOptions,
+        ActionInvokeResult,
+        ActionListOptions,
+        ActionListResult,
+        ActionListRunsOptions,
+        ActionListRunsResult,
+        ActionRegisterOptions,
+        ActionRunStatus,
+        ActionStatusOptions,
+        ActionType,
+        RunStatus,
+        TaskAssignment,
+        WorkerAwaitOptions,
+        WorkerAwaitResult,
+        WorkerCompleteOptions,
+        WorkerFailOptions,
+        WorkerInfo,
+        WorkerListOptions,
+        WorkerListResult,
+        WorkerRegisterOptions,
+        WorkerStatus,
+        WorkerTouchOptions,
+        WorkerType,
+    )
+    from flo.actions import ActionOperations, WorkerOperations
+    from flo.argument_types import Duration, Payload
+    from flo.client import FloClient
+    from flo.election import Election, Leader
+    from flo.exceptions import (
+        BadRequestError,
+        BlockTooLongError,
+        ConflictError,
+        ConnectionFailedError,
+        CrossShardError,
+        FloError,
+        GenericServerError,
+        IncompleteResponseError,
+        InternalServerError,
+        InvalidChecksumError,
+        InvalidEndpointError,
+        InvalidMagicError,
+        KeyTooLargeError,
+        LeaseLostError,
+        LockLostError,
+        LockNotAcquiredError,
+        NamespaceTooLargeError,
+        NonRetryableError,
+        NoSuchTransactionError,
+        NotConnectedError,
+        NotFoundError,
+        OverloadedError,
+        PayloadTooLargeError,
+        ProtocolError,
+        RateLimitedError,
+        RequestTimeoutError,
+        RunFailedError,
+        ServerError,
+        StepError,
+        TableMismatchError,
+        TransactionTooLargeError,
+        TxnFinishedError,
+        TxnUnsupportedOpError,
+        UnauthorizedError,
+        UnavailableError,
+        UnexpectedEofError,
+        ValidationError,
+        ValueTooLargeError,
+        WaitTimeoutError,
+        WrongLoopError,
+        is_connection_error,
+    )
+    from flo.export_types import ImportResult
+    from flo.functions._sourcing.subscription import Subscription
+    from flo.functions.app import App, Function
+    from flo.functions.context import Context
+    from flo.functions.current import Call, CurrentRun, Middleware, current_run
+    from flo.functions.endpoint import FunctionEndpoint
+    from flo.functions.entities import EntityOperations
+    from flo.functions.entity_types import Appended, EntityInfo, EntitySnapshot
+    from flo.functions.event_types import Event
+    from flo.functions.job_types import Failure, Progress
+    from flo.functions.outbox import Outbox
+    from flo.functions.projection import Projection
+    from flo.functions.projection_types import ProjectionInfo
+    from flo.functions.projections import ProjectionOperations
+    from flo.functions.run import Run
+    from flo.functions.run_types import (
+        BulkResult,
+        Emitted,
+        FunctionInfo,
+        RunDetails,
+        RunEntry,
+        RunInfo,
+        RunNote,
+        RunStep,
+    )
+    from flo.functions.runs import RunOperations
+    from flo.functions.schedule_types import ScheduleInfo
+    from flo.functions.schedules import ScheduleOperations
+    from flo.functions.secret_types import SecretInfo
+    from flo.functions.secrets import SecretOperations
+    from flo.functions.worker import FunctionWorker
+    from flo.key_types import AuditRecord, AuditResult, KeyChange, KeyInfo, KeyListResult, NewKey
+    from flo.keys import KeyOperations
+    from flo.kv_txn import Transaction
+    from flo.lock import Lock
+    from flo.namespace_types import (
+        NamespaceConfigureOptions,
+        NamespaceInfo,
+        NamespaceListOptions,
+        NamespaceListResult,
+        NamespaceUsage,
+        NamespaceUsageResult,
+    )
+    from flo.retry import DEFAULT_RETRY_POLICY, RetryPolicy
+    from flo.types import (
+        AckOptions,
+        Condition,
+        DeleteOptions,
+        Delivery,
+        DequeueOptions,
+        DequeueResult,
+        DlqListOptions,
+        DlqRequeueOptions,
+        EnqueueOptions,
+        GetJsonResult,
+        GetOptions,
+        GetResult,
+        GroupInfo,
+        GroupMember,
+        GroupMode,
+        GroupSummary,
+        HistoryOptions,
+        IncrResult,
+        KVBeginResult,
+        KVChange,
+        KVCommitResult,
+        KVExistsOptions,
+        KVExpireOptions,
+        KVIncrOptions,
+        KVJsonOptions,
+        KVMGetOptions,
+        Message,
+        MessageSeq,
+        MGetEntry,
+        NackOptions,
+        OpCode,
+        PeekOptions,
+        PendingEntry,
+        PutOptions,
+        PutResult,
+        QueueConfigureOptions,
+        QueueInfo,
+        QueueItem,
+        QueueListOptions,
+        QueueListResult,
+        QueueTouchOptions,
+        QueueUsage,
+        Ran,
+        Reason,
+        ScanOptions,
+        ScanResult,
+        StatusCode,
+        StorageTier,
+        StreamAlterOptions,
+        StreamAppendOptions,
+        StreamAppendResult,
+        StreamClaimResult,
+        StreamCreateOptions,
+        StreamGroupAckOptions,
+        StreamGroupConfigureOptions,
+        StreamGroupCreateOptions,
+        StreamGroupJoinOptions,
+        StreamGroupNackOptions,
+        StreamGroupReadOptions,
+        StreamGroupTouchOptions,
+        StreamID,
+        StreamInfo,
+        StreamInfoOptions,
+        StreamItem,
+        StreamListOptions,
+        StreamListResult,
+        StreamReadOptions,
+        StreamReadResult,
+        StreamRecord,
+        StreamSummary,
+        StreamTrimOptions,
+        StreamTrimResult,
+        VersionEntry,
+        WaitFor,
+    )
+    from flo.worker import ActionWorker, QueueWorker, StreamWorker
+    from flo.worker_types import (
+        QueueContext,
+        QueueMessageHandler,
+        QueueWorkerOptions,
+        StreamContext,
+        StreamRecordHandler,
+        StreamWorkerOptions,
+    )
+    from flo.workflow_types import (
+        WorkflowCancelOptions,
+        WorkflowCreateOptions,
+        WorkflowDisableOptions,
+        WorkflowEnableOptions,
+        WorkflowEvent,
+        WorkflowGetDefinitionOptions,
+        WorkflowHistoryOptions,
+        WorkflowHistoryResult,
+        WorkflowInfo,
+        WorkflowListDefinitionsOptions,
+        WorkflowListDefinitionsResult,
+        WorkflowListRunsOptions,
+        WorkflowListRunsResult,
+        WorkflowRunInfo,
+        WorkflowSignalOptions,
+        WorkflowStartOptions,
+        WorkflowStatusOptions,
+        WorkflowSyncOptions,
+        WorkflowSyncResult,
+    )
+    from flo.workflows import WorkflowOperations
+else:
+    __getattr__, __dir__ = _lazy_attributes(__name__, _EXPORTS)
 
 __all__ = [
     "DEFAULT_RETRY_POLICY",

@@ -4,108 +4,139 @@ Converts between bytes and typed requests and responses, in protocol revisions 1
 See DESIGN.md.
 """
 
+from typing import TYPE_CHECKING
+
+from flo._lazy import lazy_attributes
 from flo.wire import _names  # noqa: F401
-from flo.wire.codec.answers import encode_answer
-from flo.wire.codec.op import Op
-from flo.wire.connection import (
-    Answer,
-    ClientConnection,
-    Rejected,
-    Request,
-    ServerConnection,
-    encode_request,
-)
-from flo.wire.errors import LocalProtocolError, ProtocolError
-from flo.wire.messages.core import (
-    Body,
-    CallContext,
-    CancelWait,
-    ClusterStatus,
-    ClusterStatusRequest,
-    Counter,
-    Deleted,
-    Done,
-    Exists,
-    KvDelete,
-    KvExists,
-    KvExpire,
-    KvGet,
-    KvIncr,
-    KvMget,
-    KvPut,
-    KvScan,
-    OpenSession,
-    Page,
-    PageEntry,
-    PartitionRow,
-    PartitionTable,
-    PartitionTableRequest,
-    Ping,
-    Pong,
-    Result,
-    SessionOpened,
-    Stored,
-    Value,
-    ValueEntry,
-    Values,
-)
-from flo.wire.messages.group import (
-    Claimed,
-    ConsumerSummary,
-    GroupAck,
-    GroupClaim,
-    GroupConfigure,
-    GroupCreate,
-    GroupDelete,
-    GroupInfo,
-    GroupInfoResult,
-    GroupJoin,
-    GroupLeave,
-    GroupMode,
-    GroupNack,
-    GroupPending,
-    GroupRead,
-    GroupSettings,
-    GroupTouch,
-    PendingEntry,
-    PendingList,
-)
-from flo.wire.messages.kv import (
-    History,
-    HistoryEntry,
-    KvHistory,
-    KvJsonDelete,
-    KvJsonGet,
-    KvJsonSet,
-    TxnBegin,
-    TxnBegun,
-    TxnCommit,
-    TxnCommitted,
-    TxnRollback,
-)
-from flo.wire.messages.stream import (
-    Appended,
-    Records,
-    Retention,
-    StreamAlter,
-    StreamAppend,
-    StreamCreate,
-    StreamDelete,
-    StreamId,
-    StreamInfo,
-    StreamInfoResult,
-    StreamItem,
-    StreamList,
-    StreamListing,
-    StreamRead,
-    StreamRecord,
-    StreamSummary,
-    StreamTrim,
-    Trimmed,
-)
-from flo.wire.registry import OP_OF_REQUEST, OPS
-from flo.wire.routing import partition_of, routing_part, stream_home
-from flo.wire.status import STATUS_OF_REASON, Ran, Reason, Refusal, Status
+
+# A public name is in this table, in the imports for type checkers, and in `__all__`.
+_EXPORTS = {
+    "flo.wire.codec.answers": "encode_answer",
+    "flo.wire.codec.op": "Op",
+    "flo.wire.connection": """Answer ClientConnection Rejected Request ServerConnection
+        encode_request""",
+    "flo.wire.errors": "LocalProtocolError ProtocolError",
+    "flo.wire.messages.core": """Body CallContext CancelWait ClusterStatus ClusterStatusRequest
+        Counter Deleted Done Exists KvDelete KvExists KvExpire KvGet KvIncr KvMget KvPut KvScan
+        OpenSession Page PageEntry PartitionRow PartitionTable PartitionTableRequest Ping Pong
+        Result SessionOpened Stored Value ValueEntry Values""",
+    "flo.wire.messages.group": """Claimed ConsumerSummary GroupAck GroupClaim GroupConfigure
+        GroupCreate GroupDelete GroupInfo GroupInfoResult GroupJoin GroupLeave GroupMode GroupNack
+        GroupPending GroupRead GroupSettings GroupTouch PendingEntry PendingList""",
+    "flo.wire.messages.kv": """History HistoryEntry KvHistory KvJsonDelete KvJsonGet KvJsonSet
+        TxnBegin TxnBegun TxnCommit TxnCommitted TxnRollback""",
+    "flo.wire.messages.stream": """Appended Records Retention StreamAlter StreamAppend StreamCreate
+        StreamDelete StreamId StreamInfo StreamInfoResult StreamItem StreamList StreamListing
+        StreamRead StreamRecord StreamSummary StreamTrim Trimmed""",
+    "flo.wire.registry": "OP_OF_REQUEST OPS",
+    "flo.wire.routing": "partition_of routing_part stream_home",
+    "flo.wire.status": "STATUS_OF_REASON Ran Reason Refusal Status",
+}
+
+if TYPE_CHECKING:
+    from flo.wire.codec.answers import encode_answer
+    from flo.wire.codec.op import Op
+    from flo.wire.connection import (
+        Answer,
+        ClientConnection,
+        Rejected,
+        Request,
+        ServerConnection,
+        encode_request,
+    )
+    from flo.wire.errors import LocalProtocolError, ProtocolError
+    from flo.wire.messages.core import (
+        Body,
+        CallContext,
+        CancelWait,
+        ClusterStatus,
+        ClusterStatusRequest,
+        Counter,
+        Deleted,
+        Done,
+        Exists,
+        KvDelete,
+        KvExists,
+        KvExpire,
+        KvGet,
+        KvIncr,
+        KvMget,
+        KvPut,
+        KvScan,
+        OpenSession,
+        Page,
+        PageEntry,
+        PartitionRow,
+        PartitionTable,
+        PartitionTableRequest,
+        Ping,
+        Pong,
+        Result,
+        SessionOpened,
+        Stored,
+        Value,
+        ValueEntry,
+        Values,
+    )
+    from flo.wire.messages.group import (
+        Claimed,
+        ConsumerSummary,
+        GroupAck,
+        GroupClaim,
+        GroupConfigure,
+        GroupCreate,
+        GroupDelete,
+        GroupInfo,
+        GroupInfoResult,
+        GroupJoin,
+        GroupLeave,
+        GroupMode,
+        GroupNack,
+        GroupPending,
+        GroupRead,
+        GroupSettings,
+        GroupTouch,
+        PendingEntry,
+        PendingList,
+    )
+    from flo.wire.messages.kv import (
+        History,
+        HistoryEntry,
+        KvHistory,
+        KvJsonDelete,
+        KvJsonGet,
+        KvJsonSet,
+        TxnBegin,
+        TxnBegun,
+        TxnCommit,
+        TxnCommitted,
+        TxnRollback,
+    )
+    from flo.wire.messages.stream import (
+        Appended,
+        Records,
+        Retention,
+        StreamAlter,
+        StreamAppend,
+        StreamCreate,
+        StreamDelete,
+        StreamId,
+        StreamInfo,
+        StreamInfoResult,
+        StreamItem,
+        StreamList,
+        StreamListing,
+        StreamRead,
+        StreamRecord,
+        StreamSummary,
+        StreamTrim,
+        Trimmed,
+    )
+    from flo.wire.registry import OP_OF_REQUEST, OPS
+    from flo.wire.routing import partition_of, routing_part, stream_home
+    from flo.wire.status import STATUS_OF_REASON, Ran, Reason, Refusal, Status
+else:
+    __getattr__, __dir__ = lazy_attributes(__name__, _EXPORTS)
 
 __all__ = [
     "OPS",

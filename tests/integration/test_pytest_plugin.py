@@ -120,12 +120,16 @@ def test_what_former_runs_have_left_is_not_deleted(
     assert sorted(root.iterdir()) == former
 
 
-def test_the_plugin_alone_loads_no_server() -> None:
-    program = "import sys, flo.pytest_plugin; print(*sys.modules)"
+def test_the_plugin_alone_loads_few_modules_and_no_server() -> None:
+    program = (
+        "import sys, pytest; before = set(sys.modules)\n"
+        "import flo.pytest_plugin; print(*sys.modules.keys() - before)"
+    )
     command = [sys.executable, "-c", program]
     loaded = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True).stdout
     names = {name.split(".")[0] for name in loaded.split()}
     assert "flo" in names
+    assert len(loaded.split()) <= 10
     assert not names & {"cluster", "lmdb", "pysyncobj", "uvloop", "click"}
 
 
