@@ -21,6 +21,7 @@ from flo._rpc.router import Router
 from flo._rpc.sessions import PartitionSessions, Session
 from flo._rpc.transport import CallMoved, Channel, ChannelLost, DeadlineExpired, Reply
 from flo._util.concurrency_limit import ConcurrencyLimiter
+from flo._util.durations import TIMEOUT_MS_MAX
 from flo._validation.checks import number_of
 from flo.argument_types import Duration
 from flo.exceptions import (
@@ -45,8 +46,6 @@ from flo.wire.messages.outcomes import DeliveryOutcome
 from flo.wire.messages.releases import RELEASE_MS, lacks_session, release_context
 from flo.wire.status import Ran, Reason, Refusal
 
-# One day, also used for any longer timeout.
-TIMEOUT_MS_MAX = 86_400_000
 # With less time left, another attempt cannot succeed.
 _TRY_MIN_S = 0.02
 _MOVE_MIN_S = 0.1

@@ -5,7 +5,6 @@ A `source` is the option or variable that has named the file. Everything raises 
 
 from typing import TYPE_CHECKING
 
-from flo._rpc.auth import checked_key
 from flo._util.api_keys import looks_like_key
 from flo._util.key_files import FILE_BYTES_MAX, read_lines
 from flo.exceptions import ValidationError
@@ -15,6 +14,9 @@ if TYPE_CHECKING:
 
 
 def key_from(key: str, source: str) -> str | None:
+    # Imported late: `flo --help` needs this module, but not the protocol.
+    from flo._rpc.auth import checked_key
+
     try:
         return checked_key(key)
     except ValidationError as error:

@@ -5,6 +5,8 @@ import re
 from datetime import timedelta
 from operator import index
 
+# One day, also used for any longer timeout.
+TIMEOUT_MS_MAX = 86_400_000
 UNITS_MS = {"ms": 1, "s": 1_000, "m": 60_000, "min": 60_000, "h": 3_600_000, "d": 86_400_000}
 
 _PART = r"([0-9]{1,18}(?:\.[0-9]{1,9})?)\s*(ms|min|[smhd])"

@@ -11,6 +11,8 @@ from flo.cli.common.terminal import echo
 
 __all__ = ["main"]
 
+_NO_UP = "Run a cluster on this machine (not on Windows)."
+
 
 def _main() -> None:
     """Flo: key-value, queues, streams and functions on a replicated cluster.
@@ -184,12 +186,12 @@ def _stream() -> click.Command:
 
 
 def _up() -> click.Command:
-    if not IS_POSIX:  # The real command imports the server, and `flo --help` loads every command.
+    if not IS_POSIX:  # The real command imports the server, and completion loads every command.
         return click.Command(
             "up",
             {"ignore_unknown_options": True, "allow_extra_args": True},
             need_server,
-            help="Run a cluster on this machine (not on Windows).",
+            help=_NO_UP,
         )
     need_server()
     from flo.cli.up.command import up_command
@@ -236,4 +238,34 @@ main.loaders = {
     "up": _up,
     "worker": _worker,
     "workflow": _workflow,
+}
+main.summaries = {
+    "action": "Manage actions: named jobs for workers in any language.",
+    "audit": "Show the audit log, newest first.",
+    "backup": "Back up a running cluster to a directory, and check backups.",
+    "bench": "Benchmark this machine, your cluster, or other systems.",
+    "chaos": "Inject faults into a cluster under load, and verify every response.",
+    "cluster": "Show the state of the cluster, and change its members.",
+    "completion": "Print a script for SHELL that completes commands and options with Tab.",
+    "doctor": "Report problems of the cluster, each with a remedy.",
+    "event": "Emit and list events, which start, wake and cancel runs.",
+    "export": (
+        "Write all keys, queues, streams, functions and runs to FILE or stdout, as JSON lines."
+    ),
+    "function": "List and delete functions.",
+    "import": "Import an export (from a file or stdin), a backup, or the keys of a Redis server.",
+    "key": "Create, list and remove API keys.",
+    "kv": "Read and write keys.",
+    "namespace": "List namespaces, and change their settings.",
+    "node": "Run one node in the foreground until SIGTERM or Ctrl-C.",
+    "projection": "List, read, pause and rebuild projections.",
+    "queue": "Enqueue and dequeue messages, and manage queues.",
+    "restore": "Create a new cluster from a backup, or from the data directories of nodes.",
+    "run": "Start, inspect and control runs of functions and actions.",
+    "schedule": "List, pause and run the schedules of functions and workflows.",
+    "secret": "Set, list and delete the secrets that functions read.",
+    "stream": "Append records to streams, and read them.",
+    "up": "Run a cluster on this machine until Ctrl-C." if IS_POSIX else _NO_UP,
+    "worker": "Serve the functions of an app; check its code; list and drain workers.",
+    "workflow": "Deploy workflows in YAML or JSON, and start, signal and inspect their runs.",
 }

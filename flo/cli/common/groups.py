@@ -82,6 +82,8 @@ class RootCommandGroup(CommandGroup):
 
     loaders: Mapping[str, Callable[[], click.Command]]
     """By name; set once in `flo.cli`."""
+    summaries: Mapping[str, str]
+    """What the help says of each command that it lists, so that it imports none of them."""
 
     def __call__(self, *args: object, **options: object) -> object:
         """Runs as the program of this process."""
@@ -101,6 +103,10 @@ class RootCommandGroup(CommandGroup):
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         load = self.loaders.get(cmd_name)
         return None if load is None else load()
+
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        listed = [click.Command(name, help=text) for name, text in self.summaries.items()]
+        click.Group(commands=listed).format_commands(ctx, formatter)
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         try:

@@ -4,13 +4,11 @@ import os
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import wraps
-from typing import Concatenate, Literal, ParamSpec, TypeAlias, TypeVar, cast
+from typing import TYPE_CHECKING, Concatenate, Literal, ParamSpec, TypeAlias, TypeVar, cast
 
 import click
 
 from flo._rpc.endpoints import parse_endpoints
-from flo._rpc.identity import checked_identity
-from flo._rpc.observer import ClientObserver
 from flo._util.api_keys import looks_like_key
 from flo.cli.common.credentials import (
     API_KEY_FLAG,
@@ -33,8 +31,11 @@ from flo.cli.config.load import (
 )
 from flo.cli.config.setting import Setting, ValueType
 from flo.cli.config.table import CONFIG_ENVIRONMENT, CONFIG_FLAG, KEY_ENVIRONMENT
-from flo.client import FloClient
 from flo.exceptions import InvalidEndpointError, ValidationError
+
+if TYPE_CHECKING:
+    from flo._rpc.observer import ClientObserver
+    from flo.client import FloClient
 
 Format: TypeAlias = Literal["text", "json"]
 
@@ -68,8 +69,11 @@ class Settings:
         """`host`, unless that is a directory."""
         return self.host if self.embedded is None else ""
 
-    def client(self, observer: ClientObserver | None = None) -> FloClient:
+    def client(self, observer: "ClientObserver | None" = None) -> "FloClient":
         """A client that is not connected yet. Raises FloError, ConfigurationError."""
+        # Imported late: `flo --help` needs the options, but no client.
+        from flo.client import FloClient
+
         if self.embedded is not None:
             arguments = {
                 "namespace": self.namespace,
@@ -244,6 +248,8 @@ def check_host(chosen: Configuration) -> None:
 
 def identity_of(chosen: Configuration) -> str | None:
     """The identity of the cluster to expect. Raises ConfigurationError."""
+    from flo._rpc.identity import checked_identity
+
     identity, source = chosen["client.cluster_identity"]
     try:
         return checked_identity(identity)

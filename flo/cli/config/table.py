@@ -4,7 +4,7 @@ This imports nothing of the server, so that client commands start fast. A test c
 with `cluster.config`, and `make generate` writes them into docs/reference/settings.md.
 """
 
-from flo._rpc.caller import TIMEOUT_MS_MAX
+from flo._util.durations import TIMEOUT_MS_MAX
 from flo.cli.config.setting import COUNT_MAX, Setting, ValueType
 
 CONFIG_FLAG, CONFIG_ENVIRONMENT = "--config", "FLO_CONFIG"

@@ -175,9 +175,29 @@ def test_a_client_command_loads_nothing_of_the_server() -> None:
     assert ran.stdout == b"[]\n"
 
 
+def test_the_help_loads_no_command_and_no_client() -> None:
+    program = (
+        "import sys\nfrom flo.cli import main\n"
+        "main(['--help'], standalone_mode=False)\n"
+        "print(*sys.modules, file=sys.stderr)"
+    )
+    ran = subprocess.run([sys.executable, "-c", program], capture_output=True, check=True)
+    heavy = {"cluster", "flo.cli.kv", "flo.client", "flo.wire.messages.core"}
+    assert not heavy & set(ran.stderr.decode().split())
+
+
+def test_the_help_has_the_first_sentence_of_each_command() -> None:
+    commands = {name: load() for name, load in main.loaders.items()}
+    assert main.summaries == {
+        name: each.get_short_help_str(limit=200)
+        for name, each in commands.items()
+        if not each.hidden
+    }
+
+
 def test_the_client_needs_no_other_package():
     root = Path(flo.__file__).parents[1]
-    subprocess.run([sys.executable, "-S", "-c", "import flo"], cwd=root, check=True)
+    subprocess.run([sys.executable, "-S", "-c", "from flo import *"], cwd=root, check=True)
 
 
 @pytest.mark.parametrize("module", ["flo", "flo.cli"])
