@@ -4,7 +4,6 @@ It is computed, not probed: a probe would make the allocations of other threads 
 """
 
 import mmap
-import resource
 from contextlib import suppress
 from functools import cache
 from pathlib import Path
@@ -43,6 +42,8 @@ def map_bytes_for(file_bytes: int, growth: int | None) -> int:
 
 def free_address_bytes(process: Path = Path("/proc/self")) -> int:
     """What the kernel and `RLIMIT_AS` allow, less what is mapped."""
+    import resource  # Windows lacks it, and `flo doctor` imports this module there too.
+
     total = 1 << _address_bits(process)
     limit = resource.getrlimit(resource.RLIMIT_AS)[0]
     if limit != resource.RLIM_INFINITY:
