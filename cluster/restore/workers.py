@@ -16,6 +16,7 @@ from threading import Thread
 from typing import TypeVar
 
 from flo._backup.files import Advance, BackupError
+from flo._util.server_check import server_path
 from flo._util.system import die_with_parent
 
 _T = TypeVar("_T")
@@ -70,7 +71,7 @@ def _start(stack: ExitStack) -> "tuple[Connection, subprocess.Popen[bytes]]":
         stack.enter_context(ours)
         with theirs:
             process = subprocess.Popen(
-                (sys.executable, "-P", "-c", _LAUNCH, __name__, *sys.path),
+                (sys.executable, "-P", "-c", _LAUNCH, __name__, *server_path()),
                 stdin=theirs.fileno(),
                 stdout=subprocess.DEVNULL,
             )

@@ -19,6 +19,7 @@ from threading import Lock
 from cluster.primitives.checking import checked_rows
 from cluster.state.errors import CorruptState
 from cluster.storage.lmdb_store import read_copy
+from flo._util.server_check import server_path
 
 logger = logging.getLogger("flo.snapshot")
 
@@ -105,7 +106,7 @@ class StateFileCopyVerifier:
         with suppress(OSError):
             self._raise_if_closed()
             child = self._child = self._child or subprocess.Popen(
-                (sys.executable, "-P", "-c", _LAUNCH, *sys.path),
+                (sys.executable, "-P", "-c", _LAUNCH, *server_path()),
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 start_new_session=True,  # Ctrl-C is for the node.

@@ -22,15 +22,16 @@ def said(folder: Path, *arguments: str, path: str = "") -> tuple[int, str]:
     return ended.returncode, ended.stderr
 
 
-def test_a_module_of_the_program_hides_the_server(tmp_path: Path) -> None:
-    (tmp_path / "cluster.py").write_text("")
+def test_a_library_hides_the_server(tmp_path: Path) -> None:
+    """Its directory cannot be left out, as it has the dependencies."""
+    libraries = tmp_path / "site-packages"
+    libraries.mkdir()
+    (libraries / "cluster.py").write_text("")
     for command in ("node", "up"):
-        code, errors = said(tmp_path, "-m", "flo.cli", command)
+        code, errors = said(tmp_path, "-m", "flo.cli", command, path=f"{libraries}:{ROOT}")
         assert code == 3
-        assert f"`import cluster` finds {tmp_path / 'cluster.py'}, not the server" in errors
+        assert f"`import cluster` finds {libraries / 'cluster.py'}, not the package" in errors
         assert "Rename that module" in errors
-    code, errors = said(tmp_path, "-m", "flo.cli", "kv", "--help")
-    assert (code, errors) == (0, ""), "the client needs no server"
 
 
 def test_the_server_does_not_find_its_package(tmp_path: Path) -> None:

@@ -22,6 +22,7 @@ from cluster.engine.host.key_replica import ApiKeySender, answer_order
 from cluster.protocols.client_connection import ClientConnection
 from cluster.util.log_lines import is_json, log_level
 from flo._util.processes import describe_exit
+from flo._util.server_check import server_path
 
 if TYPE_CHECKING:
     from cluster.engine.host.assignments import PartitionAssignment
@@ -205,4 +206,4 @@ def _command(site: "NodeInfo") -> list[str]:
     }
     # With the node's own path, it imports the same packages, wherever they came from.
     program = f"import sys; sys.path[:] = sys.argv[2:]; import {MODULE} as m; m.main(sys.argv[1])"
-    return [sys.executable, "-P", "-c", program, json.dumps(settings), *map(str, sys.path)]
+    return [sys.executable, "-P", "-c", program, json.dumps(settings), *server_path()]

@@ -11,8 +11,8 @@ import click
 
 from flo._backup.files import BackupError, DamagedError
 from flo._util.durations import amount_of
-from flo._util.server_check import check_server
 from flo.cli.common import output
+from flo.cli.common.own_packages import claim_server
 from flo.cli.common.progress import Progress
 from flo.cli.common.settings import Settings
 from flo.cli.common.terminal import echo
@@ -125,7 +125,7 @@ def warn(message: str) -> None:
 def has_server() -> bool:
     """Whether states can be read on this machine; warns if not."""
     try:
-        check_server()
+        claim_server()
     except ImportError as error:
         warn(f"only the digests of the files are verified. For a trial restore, {error}")
         return False

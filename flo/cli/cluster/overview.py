@@ -11,6 +11,7 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias, cast
 
 from flo._rpc.endpoints import parse_endpoints
+from flo.cli.common.output import need_package
 from flo.client import FloClient
 from flo.exceptions import FloError, ProtocolError
 
@@ -259,6 +260,7 @@ def best_informed(views: NodeStatuses) -> Object:
 
 def plan(views: NodeStatuses) -> "PlacementProgress":
     """The plan, and how far the cluster is from it."""
+    need_package("cluster")
     from cluster.findings import plan_of
 
     return plan_of(cast("Object | None", best_informed(views).get("plan")))
@@ -266,6 +268,7 @@ def plan(views: NodeStatuses) -> "PlacementProgress":
 
 def changes(views: NodeStatuses) -> list[str]:
     """What is in progress without being wrong, a sentence each: drains, removals and moves."""
+    need_package("cluster")
     from cluster.findings import moves_in_words
 
     states = {"draining": "is drained: it leads no partitions", "leaving": "is being removed"}
@@ -279,6 +282,7 @@ def changes(views: NodeStatuses) -> list[str]:
 
 def find(views: NodeStatuses, all_partitions: Iterable[PartitionSummary]) -> "list[Finding]":
     """What is wrong, by the table that the nodes use for their logs."""
+    need_package("cluster")
     # Imported late: other commands need nothing of the server.
     from cluster import findings
 
@@ -342,6 +346,7 @@ def pending_upgrade(views: NodeStatuses) -> str | None:
 
 def newest_cut(views: NodeStatuses) -> "NodeHealth":
     """The vitals of the node that knows most about the last backup."""
+    need_package("cluster")
     from cluster.findings import cluster_view as knowledge
 
     said = (*views.documents.values(), *views.told.values())

@@ -6,13 +6,14 @@ import shutil
 import sys
 from collections.abc import Iterable, Mapping, Sequence
 from functools import lru_cache
-from typing import Literal, TextIO
+from typing import Literal, NoReturn, TextIO
 
 import click
 
 from flo._util.counters import MayCount
 from flo._util.display import escaped, escaped_json
-from flo._util.server_check import check_server
+from flo._util.server_check import Package
+from flo.cli.common.own_packages import claim_package, claim_server
 from flo.cli.common.settings import Format
 from flo.cli.common.terminal import echo, echo_unescaped
 from flo.exceptions import (
@@ -47,12 +48,24 @@ def exit_code(error: FloError) -> int:
 
 
 def need_server() -> None:
-    """Exits on Windows, and if `import cluster` would find another module than the server."""
+    """Lets `import cluster` find the server. Exits on Windows, and if that is impossible."""
     try:
-        check_server()
+        claim_server()
     except ImportError as clash:
-        echo(f"flo: {clash}", err=True)
-        raise SystemExit(EXIT_FAILED) from clash
+        _exit_with(clash)
+
+
+def need_package(package: Package) -> None:
+    """Lets an import find this package of Flo, on any system. Exits if that is impossible."""
+    try:
+        claim_package(package)
+    except ImportError as clash:
+        _exit_with(clash)
+
+
+def _exit_with(clash: ImportError) -> NoReturn:
+    echo(f"flo: {clash}", err=True)
+    raise SystemExit(EXIT_FAILED) from clash
 
 
 def print_error(error: FloError, output_format: Format, *, hint: str = "") -> None:

@@ -8,9 +8,8 @@ from typing import TYPE_CHECKING
 import click
 
 from flo._util.display import escaped
-from flo._util.server_check import check_server
-from flo._util.system import IS_POSIX
 from flo.cli.common import output
+from flo.cli.common.own_packages import claim_package
 from flo.cli.common.settings import Settings, global_options, pass_settings
 from flo.cli.common.terminal import echo, echo_unescaped
 from flo.wire.messages.workflow_terms import SOURCE_BYTES_MAX
@@ -24,8 +23,7 @@ def load_checker() -> Callable[[bytes], list["Diagnostic"]]:
 
     It also works on Windows. Raises ImportError if another module hides the package `cluster`.
     """
-    if IS_POSIX:
-        check_server()
+    claim_package("cluster")
     from cluster.engine.workflows import definition
 
     return definition.check
