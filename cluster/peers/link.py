@@ -107,6 +107,9 @@ class FramedPeerConnection(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         # Both asyncio and uvloop set TCP_NODELAY on every connection.
         self._transport = cast("asyncio.Transport", transport)
+        # Before 0.23, uvloop holds a write below this limit until the callback returns, so entries
+        # would leave after the leader's own sync. A link ignores the request to pause.
+        self._transport.set_write_buffer_limits(0)
         peer: object = transport.get_extra_info("peername")
         self.host = str(peer[0]) if isinstance(peer, tuple) else ""
         objection = self._events.link_opened(self)

@@ -73,6 +73,10 @@ def test_what_waits_when_the_connection_is_lost_is_not_written() -> None:
     assert transport.written == []
 
 
+def test_the_transport_is_told_to_hold_nothing_back() -> None:
+    assert opened(Owner())[1].high_water == 0
+
+
 def test_frames_behind_the_handshake_are_delivered() -> None:
     owner = Owner()
     established(owner, followed_by=encode_frame([SMALL]) + PING + encode_frame([SMALL])[:-1])

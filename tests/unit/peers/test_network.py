@@ -79,6 +79,14 @@ def refuse(_: PeerIdentity) -> PeerRefusal:
     return REFUSAL
 
 
+async def test_a_flush_sends_before_its_callback_returns() -> None:
+    """A leader syncs its log right after the flush."""
+    async with pair(Recorder(), Recorder()) as (lower, _):
+        assert lower.send(2, [1])
+        lower.flush()
+        assert [link.unsent_bytes for link in lower._open] == [0]
+
+
 async def test_messages_travel_both_ways_in_order() -> None:
     one, two = Recorder(), Recorder()
     async with pair(one, two) as (lower, higher):
