@@ -253,6 +253,12 @@ async def test_what_is_no_request_ends_its_connection(door, data, status):
         assert (await reader.read()).split()[1] == status
 
 
+async def test_spaces_and_capitals_in_headers_do_not_count(door):
+    head = b"GET /do/x HTTP/1.1\r\nx-ironflow-environment: a \r\nconnection: Close\r\n\r\n"
+    async with door.raw(head) as reader:
+        assert b'"in":"env_a"' in await reader.read()
+
+
 async def test_a_client_that_sends_all_before_it_reads_learns_of_the_limit(door):
     client = ironflow.IronflowClient(door.url, timeout=PATIENCE_S)
     with pytest.raises(ironflow.PayloadTooLargeError, match="at most 8388608 bytes"):

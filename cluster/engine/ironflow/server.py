@@ -1,6 +1,6 @@
 """Serves the API on a listening socket that the node lends, in the running event loop.
 
-It uses uvicorn's protocols without its `Server`, which takes the process's signals, wakes ten times
+It uses uvicorn's protocol without its `Server`, which takes the process's signals, wakes ten times
 a second, and closes the socket.
 """
 
@@ -18,14 +18,9 @@ from uvicorn.server import ServerState
 from cluster.engine.auth import Authenticator
 from cluster.engine.ironflow.http.app import Api
 from cluster.engine.ironflow.http.bodies import BodyMemoryBudget
-from cluster.engine.ironflow.http.connections import (
-    HEAD_S,
-    IDLE_S,
-    STALL_S,
-    HttpConnection,
-    WebSocketConnection,
-)
+from cluster.engine.ironflow.http.connections import HEAD_S, IDLE_S, STALL_S, HttpConnection
 from cluster.engine.ironflow.http.http_2 import ALPN, Http2Connection
+from cluster.engine.ironflow.http.websocket import WebSocketConnection
 from cluster.engine.ironflow.routes import ROUTES
 from cluster.engine.ironflow.runs.feeds import TaskFeedRegistry
 from flo.functions._store.gateway import Gateway
@@ -74,7 +69,6 @@ class Server:
             http=HttpConnection,
             ws=WebSocketConnection,
             ws_max_size=_FRAME_BYTES_MAX,
-            ws_per_message_deflate=False,
             interface="asgi3",
             lifespan="off",
             log_config=None,
@@ -143,7 +137,7 @@ class Server:
                 self._stalled[connection] = unsent, looks + 1 if unsent >= earlier else 0
                 if looks >= STALL_S:
                     connection.transport.abort()
-            if isinstance(connection, HttpConnection | Http2Connection):
+            if isinstance(connection, HttpConnection | Http2Connection | WebSocketConnection):
                 connection.look()
 
     async def _stop(self) -> None:

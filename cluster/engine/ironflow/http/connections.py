@@ -1,4 +1,4 @@
-"""uvicorn's protocols, with the limits that they lack and without their logs."""
+"""uvicorn's HTTP/1.1, with the limits that it lacks and without its logs."""
 
 import asyncio
 import logging
@@ -9,7 +9,6 @@ from typing import Any, cast
 from httptools import HttpParserError, HttpParserUpgrade, HttpRequestParser
 from uvicorn.config import Config
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol, RequestResponseCycle
-from uvicorn.protocols.websockets.websockets_sansio_impl import WebSocketsSansIOProtocol
 from uvicorn.server import ServerState
 
 from cluster.engine.ironflow import errors, values
@@ -28,8 +27,8 @@ _FRAMING_BYTES_MAX = 1 << 20
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 """With which a client of HTTP/2 begins."""
 
-_logger = logging.getLogger("flo.engine.http")
-_logger.setLevel(logging.ERROR)  # Below that, uvicorn logs what clients do.
+logger = logging.getLogger("flo.engine.http")
+logger.setLevel(logging.ERROR)  # Below that, uvicorn logs what clients do.
 
 
 class SingleWriteTransport:
@@ -72,7 +71,7 @@ class HttpConnection(HttpToolsProtocol):
         self, config: Config, state: ServerState, http_2: Callable[[], asyncio.Protocol]
     ) -> None:
         super().__init__(config, state, {ON_START: self._started})
-        self.logger, self.access_log = _logger, False
+        self.logger, self.access_log = logger, False
         self._task: asyncio.Task[Any] | None = None
         self._earlier: list[RequestResponseCycle] = []
         """Unanswered requests before the latest, which is the only one that uvicorn tells of a
@@ -173,6 +172,9 @@ class HttpConnection(HttpToolsProtocol):
         super().on_message_begin()
         self._part, self._looks = "head", 0
 
+    def on_header(self, name: bytes, value: bytes) -> None:
+        super().on_header(name, value.rstrip(b" \t"))  # Earlier versions keep these.
+
     def on_headers_complete(self) -> None:
         self._check_head()
         if self._offers_other_protocol():
@@ -186,6 +188,7 @@ class HttpConnection(HttpToolsProtocol):
         super().on_headers_complete()
         if getattr(self.cycle, "transport", None) is self.transport:  # A WebSocket has no cycle.
             self.cycle.transport = cast(asyncio.Transport, SingleWriteTransport(self.transport))
+            self.cycle.keep_alive &= self.parser.should_keep_alive()  # Earlier versions do not ask.
         self._part, self._looks = "body", 0
         # uvicorn appends trailers to its list, where they would count as headers.
         self.scope["headers"] = list(self.headers)
@@ -256,12 +259,6 @@ class HttpConnection(HttpToolsProtocol):
             if self.transport.can_write_eof():
                 self.transport.write_eof()
             self.flow.resume_reading()
-
-
-class WebSocketConnection(WebSocketsSansIOProtocol):
-    def __init__(self, config: Config, server_state: ServerState, app_state: object) -> None:
-        super().__init__(config, server_state, {})
-        self.logger = self.conn.logger = _logger
 
 
 def too_slow(part: str, seconds: int) -> ApiError:

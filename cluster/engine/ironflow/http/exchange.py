@@ -256,7 +256,7 @@ class HttpExchange:
 
     async def _say_all(self, batch: StreamBatch) -> None:
         """ASGI sends one frame a call. So the first goes that way, which waits for a slow client
-        and notices a closed connection, and the others go straight to uvicorn's transport."""
+        and notices a closed connection, and the others go straight to the transport."""
         if WebSocketRoute not in batch.encoded:
             first, *others = map(values.dump, batch.items)
             frames = [Frame(Opcode.TEXT, each).serialize(mask=False) for each in others]
