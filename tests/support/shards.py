@@ -8,7 +8,7 @@ from tests.support.file_tables import has_file
 SHARDS = {
     "packaging": {
         "docs": "links site",
-        "integration": "build gate make type_errors",
+        "integration": "build dependency_ranges gate make type_errors",
         "unit": "constraints release_script test_imports tidy tiers version",
     },
     "unit": {"property": "**", "unit": "**"},
