@@ -5,6 +5,7 @@ from pathlib import Path
 
 import click
 
+from bench import _names  # noqa: F401
 from bench.commands.catalog import COMMANDS, COUNTERS_ELSEWHERE
 from bench.installation import IS_CLONE, ROOT
 from flo.cli.common.groups import CommandGroup

@@ -8,10 +8,10 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
-import bench
 from bench.harness.isolated_env import installed, installed_from_npm
 from bench.harness.servers import ServerProcesses
 from bench.harness.tables import Row
+from bench.installation import ROOT
 from bench.libraries import celery_program, rq_program
 from bench.libraries.program import ProgramArguments, count_of
 from bench.libraries.systems import SentinelServers
@@ -39,7 +39,7 @@ def library_of(name: str) -> JobLibrary:
             Path(__file__).parent / f"{name}_program.cjs",
         )
         return JobLibrary(("env", f"NODE_PATH={modules}", "node", str(script)), takes_one=False)
-    search = f"PYTHONPATH={installed(*_FROM_PYPI)}:{Path(bench.__file__).parents[1]}"
+    search = f"PYTHONPATH={installed(*_FROM_PYPI)}:{ROOT}"
     module = rq_program if name == "rq" else celery_program
     python = (sys.executable, "-S", "-P", "-m", module.__name__)
     return JobLibrary(("env", search, *python), takes_one=name == "rq")

@@ -3,33 +3,21 @@
 import platform
 from collections.abc import Mapping
 from importlib.util import find_spec
-from pathlib import Path
 
 import click
 
 from flo.cli.common.groups import CommandGroup
-from flo.cli.common.output import EXIT_FAILED, EXIT_INTERRUPTED, need_server
+from flo.cli.common.output import EXIT_FAILED, EXIT_INTERRUPTED, need_package, need_server
 from flo.cli.common.terminal import echo
 
 
 def need_benches() -> None:
-    """Exits if `import bench` or `import cluster` would find another module than that of Flo."""
+    """Lets `import bench` and `import cluster` find Flo's packages. Exits if that is impossible."""
     need_server()
-    spec = find_spec("bench")
-    if spec is None:
-        problem = "the package `bench` is missing: install Flo again"
-    elif any(
-        Path(place, "installation.py").exists() for place in spec.submodule_search_locations or ()
-    ):
-        return
-    else:
-        problem = (
-            f"`import bench` finds {spec.origin or 'a directory'} instead of Flo's benchmarks. "
-            "Rename that module, or keep it off Python's path: `flo` and `python -P` do not "
-            "search the current directory"
-        )
-    echo(f"flo: {problem}", err=True)
-    raise SystemExit(EXIT_FAILED)
+    need_package("bench")
+    if find_spec("bench") is None:
+        echo("flo: the package `bench` is missing: install Flo again", err=True)
+        raise SystemExit(EXIT_FAILED)
 
 
 class _LazyBenchGroup(CommandGroup):

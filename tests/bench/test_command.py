@@ -46,14 +46,6 @@ def test_the_help_of_flo_loads_no_bench() -> None:
     assert b"\n  bench " in ran.stdout
 
 
-def test_a_module_of_the_user_is_not_taken_for_the_benches(tmp_path: Path) -> None:
-    (tmp_path / "bench.py").write_text("print('imported')")
-    command = [sys.executable, "-m", "flo", "bench", "run"]
-    ran = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
-    assert (ran.returncode, ran.stdout) == (3, "")
-    assert "instead of Flo's benchmarks. Rename that module" in ran.stderr
-
-
 def test_help_names_the_command_as_it_was_called() -> None:
     assert "Example: flo bench idle " in flo("bench", "idle", "--help").stdout
     shown = CliRunner().invoke(module_main, ["idle", "--help"]).stdout

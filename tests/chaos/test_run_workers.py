@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-import bench
 from bench.chaos.waiting import eventually
+from bench.installation import ROOT
 
 WORKER = """
 import asyncio
@@ -57,7 +57,7 @@ async def test_a_worker_ends_with_a_killed_harness(tmp_path: Path, sent: str, st
     (tmp_path / "modules").mkdir()
     (tmp_path / "modules" / "idle.py").write_text(WORKER)
     (tmp_path / "bench.py").write_text("raise SystemExit('a file of the user was imported')")
-    packages = str(Path(bench.__file__).parents[1])
+    packages = str(ROOT)
     harness = await asyncio.create_subprocess_exec(
         *(sys.executable, "-P", "-c", HARNESS, packages, sent),
         cwd=tmp_path,

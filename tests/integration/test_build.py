@@ -136,6 +136,10 @@ def check_benches(wheel, sources):
     loaded = python("-c", program)
     assert loaded.stdout == f"{site} {home / '.cache' / 'flo'}\nset()\n", loaded.stderr
     assert sorted(home.iterdir()) == own
+    (home / "project" / "bench").mkdir(parents=True)
+    (home / "project" / "bench" / "speed.py").write_text("print('mine')")
+    environment["PYTHONPATH"] = os.pathsep.join((str(home / "project"), path))
+    assert python("-m", "bench.speed").stdout == "mine\n"
 
 
 def test_an_unknown_way_to_build_is_refused(sources):

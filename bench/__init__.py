@@ -1,1 +1,0 @@
-"""Benchmarks: what a cluster does on this machine, with the cost of doing it."""
