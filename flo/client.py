@@ -196,7 +196,7 @@ class FloClient:
             options: The constructor's arguments, except those for endpoints, keys and TLS, and
                 settings of the node by their names in flo.toml. `listen` opens a port for clients;
                 `cluster`, `id`, `join`, `peer_listen` and `secret_file` connect it to peers.
-                Other tables are dicts, such as `limits={"value_bytes_max": "4MiB"}`. `linger_s`
+                Other tables are dicts, such as `limits={"value_bytes_max": "1500KiB"}`. `linger_s`
                 is how many seconds the node stays after the last opener (default 5, or 60 with
                 peers).
 

@@ -4,6 +4,7 @@ import fcntl
 import os
 import socket
 import subprocess
+import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -12,11 +13,11 @@ from threading import Event, RLock
 
 from flo._embedded.protocol import FOLDER, LOG_FILE, OPENERS_SOCKET, START_LOCK
 from flo._util.forks import forget, keep_from_children
-from flo._util.processes import module_command
 from flo._util.system import sync_folder
 from flo._util.unix_sockets import bind_private, connect_private
 
-_MODULE = "flo.cli.embedded"
+_PROGRAM = "import sys; sys.path += sys.argv[3:]; import flo.cli.embedded.main as m; m.main()"
+"""The opener's path comes last: it finds a Flo that is not installed, but hides no module."""
 _LOCK_POLL_S = 0.01
 _LOG_END_BYTES = 4096
 
@@ -64,11 +65,12 @@ def connect_or_start(folder: Path) -> tuple[socket.socket, bool]:
     with suppress(FileNotFoundError, ConnectionRefusedError):
         return connect_private(folder / OPENERS_SOCKET), False
     _check_owner(folder)
+    python, path = _interpreter(), [each for each in map(str, sys.path) if os.path.isabs(each)]
     with _no_fork, bind_private(folder / OPENERS_SOCKET) as listener:
         with open(folder / LOG_FILE, "ab") as log:
             # It forks and exits, so the node is no child: gunicorn would take it for a worker.
             launcher = subprocess.Popen(
-                (*module_command(_MODULE), str(folder.parent), str(listener.fileno())),
+                (python, "-P", "-c", _PROGRAM, str(folder.parent), str(listener.fileno()), *path),
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
@@ -85,6 +87,18 @@ def last_log_line(folder: Path) -> str:
         log.seek(max(0, log.seek(0, os.SEEK_END) - _LOG_END_BYTES))
         return log.read().decode(errors="replace").splitlines()[-1]
     return ""
+
+
+def _interpreter() -> str:
+    """Under uWSGI and mod_wsgi, `sys.executable` may be the web server. Raises OSError."""
+    candidates = [
+        Path(sys.executable or ""),
+        Path(sys.exec_prefix, "bin", f"python{sys.version_info.major}.{sys.version_info.minor}"),
+    ]
+    for each in () if getattr(sys, "frozen", False) else candidates:
+        if each.name.lower().startswith("python") and each.exists():
+            return str(each)
+    raise FileNotFoundError(f"its node needs a Python interpreter, and {sys.executable} is none")
 
 
 def _try_lock(descriptor: int) -> bool:

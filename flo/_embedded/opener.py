@@ -113,8 +113,9 @@ class Opener:
                 f"the node of {self._directory} did not respond within {ANSWER_S:g} s: see {log}"
             ) from None
         except OSError as error:
+            remedy = ". Use a directory that this user owns" * isinstance(error, PermissionError)
             raise ConnectionFailedError(
-                f"cannot open {self._directory}: {error}. Use a directory that this user owns"
+                f"cannot open {self._directory}: {error}{remedy}"
             ) from error
         finally:
             self._disconnect()

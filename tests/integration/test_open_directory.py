@@ -154,6 +154,17 @@ def test_the_node_outlives_its_first_opener_and_is_not_its_child(data, hold):
 
 
 @pytest.mark.extended
+def test_the_node_starts_beside_a_projects_modules_and_under_another_executable(
+    hold, tmp_path, monkeypatch
+):
+    for name in ("cluster", "lmdb"):
+        (tmp_path / f"{name}.py").write_text("raise SystemExit('a module of the project')")
+    monkeypatch.chdir(tmp_path)
+    as_uwsgi = f"import sys; sys.executable = '/bin/false'; sys.path.insert(0, {str(tmp_path)!r})"
+    assert hold(as_uwsgi + HOLDER, linger_s=0).stdout.readline() == "1\n"
+
+
+@pytest.mark.extended
 def test_a_forked_child_uses_the_client_and_leaves_the_parent_its_node(data, hold):
     program = HOLDER.replace(
         "print(",
@@ -367,7 +378,8 @@ def test_a_worker_creates_the_directory_and_the_engine_needs_no_port(data, tmp_p
             with FloClient.open(data, timeout_ms=60_000) as client:
                 until_sync(lambda: client.worker.list().workers)
                 assert client.start("welcome", "Ada").result() == "Welcome, Ada"
-                client.workflow.sync("kind: Workflow\nname: w\nversion: 1.0.0\nstart: {sleep: 0}")
+                start = "{sleep: 0, transitions: {success: flo.Completed}}"
+                client.workflow.sync(f"kind: Workflow\nname: w\nversion: 1.0.0\nstart: {start}")
                 started = client.workflow.start("w")
                 until_sync(lambda: client.workflow.status(started)["status"] == "completed")
         finally:

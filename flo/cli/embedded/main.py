@@ -7,22 +7,34 @@ import socket
 import sys
 import threading
 from pathlib import Path
+from typing import NoReturn
 
 from flo._embedded.protocol import FOLDER
 from flo._util.shutdown import StopSignals
+from flo.cli.common.output import need_server
 from flo.cli.config.errors import ConfigurationError
 from flo.cli.embedded.openers import OpenerServer
 from flo.cli.embedded.settings import node_config
 
 
-def main(directory: Path, listener: socket.socket) -> int:
+def main() -> NoReturn:
+    if os.fork():
+        os._exit(0)
+    # The opener's signal mask and ignored signals are inherited.
+    signal.pthread_sigmask(signal.SIG_SETMASK, ())
+    signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+    os.chdir("/")
+    sys.exit(_run(Path(sys.argv[1]), socket.socket(fileno=int(sys.argv[2]))))
+
+
+def _run(directory: Path, listener: socket.socket) -> int:
     with StopSignals() as signals:
         server = OpenerServer(listener, directory / FOLDER)
         # A service manager sends it to all processes, and the openers may have requests to finish.
         signal.signal(signal.SIGTERM, lambda *_: server.stop_after_openers())
         threading.Thread(target=server.run, name="flo openers", daemon=True).start()
         settings = server.settings.result()
-
+        need_server()
         from cluster.process import run
         from cluster.util.log_lines import log_to_stderr
 
@@ -35,13 +47,3 @@ def main(directory: Path, listener: socket.socket) -> int:
             return 1
         # Not the exit code of `flo node`: as process 1, gunicorn gets it, and halts at a 3.
         return min(1, run(config, signals=signals, notify=server.notify, embedding=server))
-
-
-if __name__ == "__main__":
-    if os.fork():
-        os._exit(0)
-    # The opener's signal mask and ignored signals are inherited.
-    signal.pthread_sigmask(signal.SIG_SETMASK, ())
-    signal.signal(signal.SIGCHLD, signal.SIG_DFL)
-    os.chdir("/")
-    sys.exit(main(Path(sys.argv[1]), socket.socket(fileno=int(sys.argv[2]))))
