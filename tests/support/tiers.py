@@ -66,9 +66,9 @@ NIGHTLY = {
         workflow_kills""",
     "deploy": "balancers containers systemd",
     "docs": "backup_page harness operations_pages site",
-    "integration": """bad_input dependency_ranges example_shops examples export_members export_types
-        large_redis many_tasks other_systems overload processes queue_faults repair thin_disk
-        torn_states type_errors up work_goes_on""",
+    "integration": """bad_input dependency_ranges example_embedded_site example_shops examples
+        export_members export_types large_redis many_tasks other_systems overload processes
+        queue_faults repair thin_disk torn_states type_errors up work_goes_on""",
     "integration/cli": "import_redis values_and_names worker_observability worker_processes",
     "ironflow": "moves",
     "releases": """cluster commented_secret identity level_17_checkpoints level_19_collections
