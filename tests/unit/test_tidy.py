@@ -134,6 +134,8 @@ def test_what_computes_does_not_look_around(folder: str) -> None:
 
 def test_the_consensus_library_has_one_door() -> None:
     for path, tree in trees():
+        if path == ROOT / "bench" / "embedded" / "repl_dict.py":  # It measures the plain library.
+            continue
         knows = any(name.split(".")[0] == "pysyncobj" for name in imported(tree))
         assert not knows or path.is_relative_to(ROOT / "cluster" / "raft"), path
 

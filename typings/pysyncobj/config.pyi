@@ -5,6 +5,7 @@ class SyncObjConf:
         self,
         *,
         autoTick: bool = ...,
+        autoTickPeriod: float = ...,
         appendEntriesUseBatch: bool = ...,
         appendEntriesPeriod: float = ...,
         appendEntriesBatchSizeBytes: int = ...,

@@ -29,8 +29,8 @@ class SyncObj:
     _SyncObj__transferInProgress: bool
     def __init__(
         self,
-        selfNode: Node,
-        otherNodes: Iterable[Node],
+        selfNode: Node | str,
+        otherNodes: Iterable[Node | str],
         conf: SyncObjConf | None = ...,
         consumers: list[object] | None = ...,
         nodeClass: type = ...,
