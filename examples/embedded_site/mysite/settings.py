@@ -20,5 +20,5 @@ LOGGING = {
     "version": 1,
     "disable_existing_loggers": False,
     "handlers": {"stderr": {"class": "logging.StreamHandler"}},
-    "root": {"handlers": ["stderr"]},
+    "loggers": {"django.request": {"handlers": ["stderr"]}},
 }
