@@ -205,6 +205,8 @@ class Ledger:
 
     def kill_job_process(self, instance):
         """Returns when `flo worker` has replaced it."""
+        # It would exit if its first process died before importing the app.
+        instance.jobs.until(lambda: " serves send_mail" in instance.jobs.output())
         pids = instance.jobs.until(lambda: child_pids(instance.jobs.pid))
         self._interrupted_job_processes |= pids
         for pid in pids:

@@ -18,8 +18,8 @@ class Program:
     """Runs `python -m` with `arguments`, in a session of its own."""
 
     def __init__(self, *arguments, cwd, log, **variables):
-        self.log = log
         with log.open("ab") as output:
+            self._log, self._log_start = log, output.tell()
             self._process = subprocess.Popen(
                 [sys.executable, "-m", *map(str, arguments)],
                 cwd=cwd,
@@ -31,8 +31,11 @@ class Program:
             )
         self.pid = self._process.pid
 
+    def output(self):
+        return self._log.read_bytes()[self._log_start :].decode(errors="replace")
+
     def check_running(self):
-        assert self._process.poll() is None, f"it has ended: {self.log.read_text()[-4000:]}"
+        assert self._process.poll() is None, f"it has ended: {self.output()[-4000:]}"
 
     def until(self, condition, what=None):
         """Like `until_sync`, but fails at once if the program ends."""
