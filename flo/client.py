@@ -326,7 +326,7 @@ class FloClient:
             if not link.gone:
                 await link.close()
         if self._directory is not None and (opener := self._directory.close()):
-            await asyncio.to_thread(opener.wait_closed)
+            await opener.await_closed()
 
     def interrupt(self) -> None:
         """Drops all connections at once. Calls in progress raise UnexpectedEofError.

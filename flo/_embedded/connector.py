@@ -33,7 +33,7 @@ class DirectoryConnector:
         self.endpoint = Endpoint(str(self._directory), 0)
         self._settings = _as_json(settings)
         self._inherits = inherits
-        self._cwd = os.getcwd() if settings else ""
+        self._cwd = _working_directory()
         self._opener: Opener | None = None
         self._locks: dict[int, Lock] = {}
         """By process: after a fork, no thread would release the parent's."""
@@ -87,6 +87,13 @@ def _resolved(directory: object) -> Path:
     if not isinstance(path, str) or not path or "\0" in path:
         raise ValidationError(f"invalid directory {directory!r}: expected a path, such as 'data'")
     return Path(os.path.realpath(os.path.expanduser(path)))
+
+
+def _working_directory() -> str:
+    try:
+        return os.getcwd()
+    except FileNotFoundError:  # A deploy has deleted it.
+        return "/"
 
 
 def _as_json(settings: Mapping[str, object]) -> dict[str, Any]:

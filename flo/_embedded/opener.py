@@ -1,5 +1,6 @@
 """Holds a directory open: keeps a connection to its node, and starts one whenever there is none."""
 
+import asyncio
 import logging
 import os
 import socket
@@ -57,6 +58,8 @@ class Opener:
             is_reconnect=False,
         )
         self._closed = Event()
+        self._ended: Future[None] = Future()
+        self._ended.set_running_or_notify_cancel()
         self._connection: socket.socket | None = None
         self._waits_at_close = False
         self._thread = Thread(target=self._run, name="flo embedded", daemon=True)
@@ -79,7 +82,16 @@ class Opener:
     def wait_closed(self) -> None:
         """Until the node has noted it, so that the directory can be opened with other settings."""
         if self.pid == os.getpid():
-            self._thread.join(ANSWER_S if self._waits_at_close else 1.0)
+            self._thread.join(self._close_wait_s())
+
+    async def await_closed(self) -> None:
+        """The same. It uses no executor, which takes no work once the interpreter is exiting."""
+        if self.pid == os.getpid():
+            with suppress(TimeoutError):
+                await asyncio.wait_for(asyncio.wrap_future(self._ended), self._close_wait_s())
+
+    def _close_wait_s(self) -> float:
+        return ANSWER_S if self._waits_at_close else 1.0
 
     def _run(self) -> None:
         backoff, attempts = Backoff(), 0
@@ -101,6 +113,7 @@ class Opener:
             if not self.opened.done():
                 closed = f"{self._directory} was closed while its node was starting"
                 self.opened.set_exception(ConnectionFailedError(closed))
+            self._ended.set_result(None)
 
     def _hold_open(self, *, is_last_attempt: bool) -> None:
         """Returns when the node has ended. Raises FloError."""

@@ -179,6 +179,23 @@ def test_a_forked_child_uses_the_client_and_leaves_the_parent_its_node(data, hol
 
 
 @pytest.mark.extended
+def test_a_client_can_be_closed_at_exit(data, hold, capfd):
+    holder = hold(HOLDER + "import atexit; atexit.register(client.close)", linger_s=0)
+    assert holder.communicate()[0] == "1\n"
+    assert capfd.readouterr().err == ""
+    assert log_of(data).endswith("INFO stopping\n")
+
+
+@pytest.mark.extended
+def test_a_directory_opens_from_a_deleted_working_directory(data, tmp_path, monkeypatch):
+    (tmp_path / "release").mkdir()
+    monkeypatch.chdir(tmp_path / "release")
+    (tmp_path / "release").rmdir()
+    with FloClient.open(data, linger_s=0, **SMALL) as client:
+        assert client.kv.incr("n").value == 1
+
+
+@pytest.mark.extended
 def test_other_settings_are_refused_until_their_holders_have_gone(data):
     port = free_base_port(1)
     with ExitStack() as stack:
