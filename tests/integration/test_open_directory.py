@@ -278,6 +278,7 @@ def test_bad_requests_are_refused_and_leave_the_node_running(data):
             ({"linger_s": -1}, "linger_s must be 0 to 86400"),
             ({"secret": "s" * 32}, "pass secret_file"),
             ({"processes": 2}, "one process"),
+            ({"key": "k"}, "has all permissions"),
             ({"join": "127.0.0.1:1"}, "join needs peer_listen"),
             ({"ironflow_port": 1}, "pass listen too"),
             ({"listen": object()}, "listen has the type object"),
@@ -316,6 +317,15 @@ def test_a_failed_start_names_its_cause(data, tmp_path, monkeypatch):
     monkeypatch.setattr(sys, "executable", str(tmp_path / "python"))
     with pytest.raises(ConnectionFailedError, match=r"has ended.*: no such module"):
         FloClient.open(tmp_path / "other")
+
+
+@pytest.mark.extended
+def test_doctor_suggests_no_hosts_for_a_directory(data):
+    data.mkdir()
+    (data / "notes.txt").touch()
+    told = flo_command("--embedded", data, "doctor").stderr
+    assert "not a data directory" in told
+    assert "--host" not in told
 
 
 def test_root_starts_no_node_in_the_directory_of_another_user(data):

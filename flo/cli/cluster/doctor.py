@@ -78,7 +78,7 @@ def doctor_command(settings: Settings, *, as_json: bool, strict: bool) -> None:
     def advise(error: FloError) -> None:
         is_silence = output.exit_code(error) == EXIT_FAILED and error.code != "UNAUTHORIZED"
         is_silence = is_silence and UntrustedCertificateError not in error._connect_errors
-        if is_silence and not answered and settings.output_format == "text":
+        if is_silence and not answered and settings.addresses and settings.output_format == "text":
             echo_unescaped(_NO_ANSWER.format(host=escaped(settings.host)), err=True)
 
     with_client(settings, work, advise)

@@ -22,7 +22,8 @@ if TYPE_CHECKING:
 Object: TypeAlias = Mapping[str, object]
 
 UNKNOWN_ADDRESS = (
-    "its client address is not known: it has not connected since the other nodes started"
+    "its client address is not known: it has none, or has not connected since the other nodes"
+    " started"
 )
 
 

@@ -28,6 +28,7 @@ _UNAVAILABLE = {
     "node.data_dir": "pass the directory as the first argument",
     "node.processes": "an embedded node is one process; use `flo node` for more",
     "node.secret": "put the secret into a file, and pass secret_file",
+    "node.key": "the client of a directory has all permissions, so omit it",
 }
 _PEER_SETTINGS = ("node.cluster", "node.join", "node.peer_listen")
 _NEED_LISTEN = (

@@ -70,7 +70,10 @@ def test_status_as_text(run: Run, cluster: FakeCluster) -> None:
 def test_status_as_json(run: Run, cluster: FakeCluster) -> None:
     cluster.nodes[0].status = _status(cluster)
     document = json.loads(run("cluster", "status", "--format", "json").stdout)
-    why = "its client address is not known: it has not connected since the other nodes started"
+    why = (
+        "its client address is not known: it has none, or has not connected since the other nodes"
+        " started"
+    )
     learning = "partition 0: node 1 is being repaired, and does not vote yet"
     assert {
         name: document[name] for name in document if name not in ("partitions", "findings")
