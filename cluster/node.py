@@ -272,6 +272,11 @@ class NodeCore:
         )
         address = "" if config.listen == NO_ADDRESS else str(config.client_address)
         accepts_peers = self._owner_socket is None or config.peer_listen.port
+        if not accepts_peers and topology.peer_addresses():
+            raise StartError(
+                f"{config.data_dir} belongs to a cluster of several nodes: pass peer_listen and"
+                " this node's other settings"
+            )
         start_id = secrets.randbits(62) | 1
         identity = partial(own_identity, data.directory, address, start_id=start_id)
         self._network = PeerNetwork(

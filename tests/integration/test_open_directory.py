@@ -439,6 +439,9 @@ def test_a_directory_grows_to_three_nodes_and_survives_the_loss_of_the_first(dat
             done = flo_command("--embedded", directories[2], *command)
             assert done.returncode == 0, done.stdout + done.stderr
         first.close()
+        with pytest.raises(ConnectionFailedError, match="pass peer_listen"):
+            FloClient.open(data, linger_s=0)
+        assert peers[0] in (data / "embedded" / "settings.json").read_text()
         shutil.rmtree(data)
         assert second.kv.get("kept").value == b"from the start"
         third.kv.put("later", b"1")
