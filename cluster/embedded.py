@@ -64,7 +64,7 @@ class Node:
         Raises:
             ConfigError: `wait_s` is not a number from 0 up.
         """
-        if not (isinstance(wait_s, int | float) and wait_s >= 0):
+        if type(wait_s) not in (int, float) or not wait_s >= 0:
             raise ConfigError(f"wait_s must be a number of seconds, not {wait_s!r}", "wait_s")
         self._wait_s = wait_s
         self._config = config

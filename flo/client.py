@@ -14,6 +14,7 @@ from os import PathLike
 from time import perf_counter
 from typing import TYPE_CHECKING, Any, cast, overload
 
+from flo._embedded.protocol import OpenerKind
 from flo._export.exporter import export_objects
 from flo._export.importer import import_objects
 from flo._rpc.auth import checked_key, connector_of
@@ -179,7 +180,9 @@ class FloClient:
         """
         arguments = cast(dict[str, Any], client_arguments(options))
         if "directory" in arguments:
-            return cls._of_directory(arguments.pop("directory"), {}, arguments, inherits=True)
+            return cls._of_directory(
+                arguments.pop("directory"), {}, arguments, OpenerKind.ENVIRONMENT
+            )
         return cls(**arguments)
 
     @classmethod
@@ -210,7 +213,7 @@ class FloClient:
         """
         given = {name: value for name, value in options.items() if value is not None}
         arguments = {name: given.pop(name) for name in DIRECTORY_ARGUMENTS if name in given}
-        return cls._of_directory(directory, given, arguments, inherits=False)
+        return cls._of_directory(directory, given, arguments, OpenerKind.PROGRAM)
 
     @classmethod
     def _of_directory(
@@ -218,15 +221,13 @@ class FloClient:
         directory: object,
         settings: Mapping[str, object],
         arguments: Mapping[str, Any],
-        *,
-        inherits: bool,
+        kind: OpenerKind,
     ) -> "FloClient":
-        """Without `settings`, one that `inherits` starts the node as it last ran."""
         if not IS_POSIX:
             raise ValidationError(NO_SERVER)
         from flo._embedded.connector import DirectoryConnector
 
-        connector = DirectoryConnector(directory, settings, inherits=inherits)
+        connector = DirectoryConnector(directory, settings, kind)
         client = cls("localhost:1", connector=connector, **arguments)
         client._settings = replace(
             client._settings, endpoints=(connector.endpoint,), stays=True, recovers_takes=True

@@ -11,7 +11,7 @@ from threading import Lock
 from typing import Any
 
 from flo._embedded.opener import Opener
-from flo._embedded.protocol import CLIENTS_SOCKET, FOLDER, MESSAGE_BYTES_MAX
+from flo._embedded.protocol import CLIENTS_SOCKET, FOLDER, MESSAGE_BYTES_MAX, OpenerKind
 from flo._rpc.connection import connect_socket
 from flo._rpc.endpoints import Endpoint
 from flo._rpc.pool import CONNECT_TIMEOUT_S
@@ -26,13 +26,11 @@ _SETTINGS_BYTES_MAX = MESSAGE_BYTES_MAX // 2
 class DirectoryConnector:
     """Implements `Connector`, while it holds the directory open. Raises ValidationError."""
 
-    def __init__(
-        self, directory: object, settings: Mapping[str, object], *, inherits: bool
-    ) -> None:
+    def __init__(self, directory: object, settings: Mapping[str, object], kind: OpenerKind) -> None:
         self._directory = _resolved(directory)
         self.endpoint = Endpoint(str(self._directory), 0)
         self._settings = _as_json(settings)
-        self._inherits = inherits
+        self._kind = kind
         self._cwd = _working_directory()
         self._opener: Opener | None = None
         self._locks: dict[int, Lock] = {}
@@ -44,7 +42,7 @@ class DirectoryConnector:
             opener = self._opener
             if opener is None or opener.pid != os.getpid() or opener.has_failed:
                 self.close()
-                opener = Opener(self._directory, self._settings, self._cwd, inherits=self._inherits)
+                opener = Opener(self._directory, self._settings, self._cwd, self._kind)
                 self._opener, self._finalizer = opener, weakref.finalize(self, opener.close)
                 # At an exit the kernel closes the connection, unless a forked child still has it.
                 self._finalizer.atexit = False

@@ -11,13 +11,14 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from threading import Event, RLock
 
-from flo._embedded.protocol import FOLDER, LOG_FILE, OPENERS_SOCKET, START_LOCK
+from flo._embedded.protocol import FOLDER, FOUNDING_FILE, LOG_FILE, OPENERS_SOCKET, START_LOCK
 from flo._util.forks import forget, keep_from_children
 from flo._util.system import sync_folder
 from flo._util.unix_sockets import bind_private, connect_private
 
 _PROGRAM = "import sys; sys.path += sys.argv[3:]; import flo.cli.embedded.main as m; m.main()"
 """The opener's path comes last: it finds a Flo that is not installed, but hides no module."""
+_NO_DATA = "it has no data yet. Check the path, or first open it in a program with FloClient.open"
 _LOCK_POLL_S = 0.01
 _LOG_END_BYTES = 4096
 
@@ -29,8 +30,10 @@ os.register_at_fork(
 )
 
 
-def create(directory: Path) -> None:
+def create(directory: Path, *, may_bootstrap: bool) -> None:
     """Raises OSError."""
+    if not (may_bootstrap or (directory / FOUNDING_FILE).exists() or (directory / FOLDER).exists()):
+        raise FileNotFoundError(_NO_DATA)
     for each in reversed([each for each in (directory, *directory.parents) if not each.exists()]):
         each.mkdir(0o700 if each == directory else 0o777, exist_ok=True)
         sync_folder(each.parent)
@@ -59,11 +62,13 @@ def start_lock(folder: Path, deadline: float, closed: Event) -> Iterator[None]:
         os.close(descriptor)
 
 
-def connect_or_start(folder: Path) -> tuple[socket.socket, bool]:
+def connect_or_start(folder: Path, *, may_bootstrap: bool) -> tuple[socket.socket, bool]:
     """A connection to the node, and whether this call has started it. Needs `start_lock`. Raises
     OSError."""
     with suppress(FileNotFoundError, ConnectionRefusedError):
         return connect_private(folder / OPENERS_SOCKET), False
+    if not (may_bootstrap or (folder.parent / FOUNDING_FILE).exists()):
+        raise FileNotFoundError(_NO_DATA)
     _check_owner(folder)
     python, path = _interpreter(), [each for each in map(str, sys.path) if os.path.isabs(each)]
     with _no_fork, bind_private(folder / OPENERS_SOCKET) as listener:

@@ -17,6 +17,7 @@ from flo._embedded.protocol import (
     LOG_FILE,
     MessageReader,
     NodeReport,
+    OpenerKind,
     OpenRequest,
     encode,
     own_cgroup,
@@ -38,7 +39,7 @@ class Opener:
     """Belongs to one process. A thread does its work, from the constructor to `close`."""
 
     def __init__(
-        self, directory: Path, settings: dict[str, Any], cwd: str, *, inherits: bool
+        self, directory: Path, settings: dict[str, Any], cwd: str, kind: OpenerKind
     ) -> None:
         self.pid = os.getpid()
         self.opened: Future[None] = Future()
@@ -48,13 +49,14 @@ class Opener:
         """Why the node does not serve."""
         self._directory = directory
         self._folder = directory / FOLDER
+        self._may_bootstrap = kind is not OpenerKind.COMMAND
         self._request = OpenRequest(
             version=__version__,
             pid=self.pid,
             cgroup=own_cgroup(),
             cwd=cwd,
             settings=settings,
-            inherits=inherits,
+            inherits=kind is not OpenerKind.PROGRAM,
             is_reconnect=False,
         )
         self._closed = Event()
@@ -141,11 +143,13 @@ class Opener:
         request = self._request
         request["is_reconnect"] = self.opened.done()
         if not request["is_reconnect"]:  # A directory that was deleted must not return empty.
-            launch.create(self._directory)
+            launch.create(self._directory, may_bootstrap=self._may_bootstrap)
         deadline = time.monotonic() + ANSWER_S
         with launch.start_lock(self._folder, deadline, self._closed):
             while True:
-                connection, is_new = launch.connect_or_start(self._folder)
+                connection, is_new = launch.connect_or_start(
+                    self._folder, may_bootstrap=self._may_bootstrap
+                )
                 self._connection, reader = connection, MessageReader(connection)
                 connection.settimeout(max(1.0, deadline - time.monotonic()))
                 with suppress(ConnectionError):

@@ -5,6 +5,7 @@ Releases meet here during an upgrade: add fields, but change none. DESIGN.md has
 
 import json
 import socket
+from enum import Enum, auto
 from pathlib import Path
 from typing import Any, Literal, NotRequired, TypedDict
 
@@ -16,7 +17,19 @@ SETTINGS_FILE = "settings.json"
 LOG_FILE = "node.log"
 PID_FILE = "node.pid"
 
+FOUNDING_FILE = "founding.json"
+"""In the directory itself, once it belongs to a cluster."""
+
 MESSAGE_BYTES_MAX = 64 << 10
+
+
+class OpenerKind(Enum):
+    PROGRAM = auto()
+    """`FloClient.open`, which states the settings."""
+    ENVIRONMENT = auto()
+    """`FloClient.from_env`, which uses those of the last start."""
+    COMMAND = auto()
+    """The same, but it bootstraps no cluster: the program may be about to join one."""
 
 
 class OpenRequest(TypedDict):

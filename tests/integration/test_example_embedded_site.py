@@ -11,6 +11,7 @@ import signal
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from functools import partial
 
 import pytest
 
@@ -34,10 +35,12 @@ def instances(request, tmp_path_factory):
         ]
         for instance in instances:
             stack.callback(instance.kill)
+            instance.start_jobs()
+        for instance in instances:
+            instance.jobs.until(partial(node_pid, instance.directory))
             instance.start_web()
         for instance in instances:
             instance.workers()
-            instance.start_jobs()
         yield instances
 
 
@@ -112,7 +115,6 @@ def test_two_instances_serve_while_the_third_is_killed_and_returns(instances, le
         for _ in range(10):
             ledger.progress()
         assert node_pid(victim.directory) is None
-        # `flo worker` passes no settings, so its node has those of the last start.
         victim.start_jobs()
         restarted = victim.jobs.until(lambda: node_pid(victim.directory))
         victim.start_web()

@@ -339,7 +339,9 @@ def test_root_starts_no_node_in_the_directory_of_another_user(data):
 
 @pytest.mark.extended
 def test_commands_open_the_directory_with_its_last_settings(data, tmp_path, monkeypatch):
-    assert "does not exist" in flo_command("--embedded", data, "kv", "get", "k").stderr
+    data.mkdir()
+    assert "has no data yet" in flo_command("--embedded", data, "kv", "get", "k").stderr
+    assert not list(data.iterdir())
     with FloClient.open(data, limits={"value_bytes_max": "1KiB"}, linger_s=0, **SMALL) as client:
         client.kv.put("k", b"value")
         client.keys.create("closes-the-cluster", allow="admin")
@@ -391,7 +393,7 @@ def test_django_opens_the_directory_of_its_setting_at_startup(hold):
 
 
 @pytest.mark.extended
-def test_a_worker_creates_the_directory_and_the_engine_needs_no_port(data, tmp_path):
+def test_a_worker_waits_for_the_directory_and_the_engine_needs_no_port(data, tmp_path):
     (tmp_path / "jobs.py").write_text(
         "from flo import App\n"
         "app = App(edition=2)\n"
@@ -399,10 +401,11 @@ def test_a_worker_creates_the_directory_and_the_engine_needs_no_port(data, tmp_p
         "def welcome(name: str) -> str: return f'Welcome, {name}'\n"
     )
     command = [sys.executable, "-m", "flo.cli", "worker", "jobs:app", "--embedded", "data"]
-    with subprocess.Popen(command, cwd=tmp_path, env=child_environment()) as worker:
+    options = {"cwd": tmp_path, "env": child_environment(), "stderr": subprocess.PIPE, "text": True}
+    with subprocess.Popen(command, **options) as worker:
         try:
-            until_sync(lambda: pid_of(data))
-            with FloClient.open(data, timeout_ms=60_000) as client:
+            assert "has no data yet" in worker.stderr.readline()
+            with FloClient.open(data, **SMALL) as client:
                 until_sync(lambda: client.worker.list().workers)
                 assert client.start("welcome", "Ada").result() == "Welcome, Ada"
                 start = "{sleep: 0, transitions: {success: flo.Completed}}"
@@ -411,6 +414,7 @@ def test_a_worker_creates_the_directory_and_the_engine_needs_no_port(data, tmp_p
                 until_sync(lambda: client.workflow.status(started)["status"] == "completed")
         finally:
             worker.terminate()
+            worker.communicate()
     assert worker.returncode == 0
 
 
@@ -430,6 +434,11 @@ def test_a_directory_grows_to_three_nodes_and_survives_the_loss_of_the_first(dat
         options = {"peer_listen": peers[at], "join": peers, "secret_file": secret}
         return FloClient.open(directories[at], linger_s=0, timeout_ms=60_000, **options)
 
+    FloClient.open(directories[1], linger_s=0, **SMALL).close()
+    with pytest.raises(ValidationError, match="has a cluster of its own"):
+        open_instance(1)
+    until_sync(lambda: not is_running(pid_of(directories[1])))
+    shutil.rmtree(directories[1])
     with ExitStack() as stack:
         first, second, third = [stack.enter_context(open_instance(at)) for at in range(3)]
         done = flo_command("--embedded", data, "cluster", "wait")

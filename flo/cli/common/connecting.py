@@ -2,7 +2,6 @@
 
 import asyncio
 import errno
-import os
 import sys
 from collections.abc import Awaitable, Callable
 from typing import NoReturn
@@ -14,7 +13,6 @@ from flo.cli.common import output
 from flo.cli.common.output import EXIT_FAILED, EXIT_INTERRUPTED
 from flo.cli.common.settings import Settings
 from flo.cli.common.terminal import echo
-from flo.cli.config.errors import ConfigurationError
 from flo.client import FloClient
 from flo.exceptions import ConnectionFailedError, FloError
 from flo.wire.phrases import ALL_NAMESPACES, PERMISSION_NEEDED, TLS_ONLY
@@ -53,10 +51,6 @@ async def run_with_client(
     after_error: Callable[[FloError], None] | None = None,
 ) -> int:
     """Connects, and returns the exit code of `work`, or prints its error."""
-    if settings.embedded is not None and not os.path.isdir(settings.embedded):  # noqa: ASYNC240
-        raise ConfigurationError(
-            f"the directory {settings.embedded} does not exist: correct --embedded, or create it"
-        )
     contact = _FailFastConnector(settings)
     try:
         client = settings.client(contact.observe)

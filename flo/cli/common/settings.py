@@ -72,6 +72,7 @@ class Settings:
     def client(self, observer: "ClientObserver | None" = None) -> "FloClient":
         """A client that is not connected yet. Raises FloError, ConfigurationError."""
         # Imported late: `flo --help` needs the options, but no client.
+        from flo._embedded.protocol import OpenerKind
         from flo.client import FloClient
 
         if self.embedded is not None:
@@ -81,7 +82,7 @@ class Settings:
                 "observer": observer,
                 "cluster_identity": self.cluster_identity,
             }
-            return FloClient._of_directory(self.embedded, {}, arguments, inherits=True)
+            return FloClient._of_directory(self.embedded, {}, arguments, OpenerKind.COMMAND)
         tls = self.credentials.tls
         return FloClient(
             self.host,

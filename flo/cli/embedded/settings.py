@@ -3,6 +3,7 @@
 import json
 import os
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias
 
@@ -126,7 +127,26 @@ def node_config(directory: Path, settings: NodeSettings) -> "NodeConfig":
         own = build_config(chosen, secret=secret, addresses=addresses).own.address
         everywhere = own._replace(host="::" if ":" in own.host else "0.0.0.0")
         addresses["peer_listen"] = own if is_this_machine(own.host) else everywhere
-    return build_config(chosen, secret=secret, encryption_key=key, addresses=addresses)
+    config = build_config(chosen, secret=secret, encryption_key=key, addresses=addresses)
+    _check_join(config)
+    return config
+
+
+def _check_join(config: "NodeConfig") -> None:
+    """A node with data ignores `join`, so instances that have each run alone would stay apart."""
+    from cluster.control.directory_files import read_standing
+    from cluster.storage.sealed_files import DataDirectoryError
+
+    if not config.join or config.join[0] == config.own.address:
+        return
+    with suppress(DataDirectoryError):  # The start reports or repairs it.
+        found = read_standing(config.data_dir)
+        if found and len(found.document.nodes if found.document else found.founding.zones) == 1:
+            raise ConfigurationError(
+                f"{config.data_dir} has a cluster of its own, so it cannot join {config.join[0]}:"
+                " use an empty directory. If the others are to join this one, list"
+                f" {config.own.address} first in join"
+            )
 
 
 def _read_secret(path: Value | None, what: str) -> bytes | None:

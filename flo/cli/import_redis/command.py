@@ -63,13 +63,8 @@ class ImportScope(NamedTuple):
     replace: bool
 
 
-def import_redis(settings: Settings, url: str, selection: ImportScope) -> int:
-    """Returns the exit code. Raises UsageError."""
-    address, in_url = parse_url(url)
-    if in_url is not None:
-        if selection.databases:
-            raise click.UsageError("select databases in the URL or with --db, not both")
-        selection = selection._replace(databases=(in_url,))
+def _check_target(settings: Settings, source: str) -> None:
+    """Raises UsageError."""
     if settings.embedded is not None:
         raise click.UsageError(
             "this import needs a client port: open the directory with listen, and pass that address"
@@ -79,10 +74,20 @@ def import_redis(settings: Settings, url: str, selection: ImportScope) -> int:
         raise click.UsageError(
             "--host must be the Flo address as HOST:PORT, without user and password"
         )
-    if address in settings.host.split(","):
+    if source in settings.host.split(","):
         raise click.UsageError(
-            f"{address} is both source and target: the URL names Redis, and --host names Flo"
+            f"{source} is both source and target: the URL names Redis, and --host names Flo"
         )
+
+
+def import_redis(settings: Settings, url: str, selection: ImportScope) -> int:
+    """Returns the exit code. Raises UsageError."""
+    address, in_url = parse_url(url)
+    if in_url is not None:
+        if selection.databases:
+            raise click.UsageError("select databases in the URL or with --db, not both")
+        selection = selection._replace(databases=(in_url,))
+    _check_target(settings, address)
     timeout_s, password = settings.timeout_ms / 1000, os.environ.get(PASSWORD_VARIABLE) or None
     try:
         with ExitStack() as stack:

@@ -5,6 +5,7 @@ import sys
 from collections.abc import Callable
 from importlib.util import find_spec
 
+from flo.exceptions import ValidationError
 from flo.functions.app import App, Function
 from flo.functions.projection import Projection
 
@@ -34,6 +35,20 @@ def import_with_django(import_app: Callable[[], object]) -> None:
     if not is_imported:
         import_app()
     autodiscover_modules("tasks")
+
+
+def open_project_directory() -> None:
+    """Starts the node with the project's FLO_EMBEDDED, if it has one. Raises FloError."""
+    conf = sys.modules.get("django.conf")
+    if conf and conf.settings.configured and getattr(conf.settings, "FLO_EMBEDDED", None):
+        from django.core.exceptions import ImproperlyConfigured
+
+        from flo.django import get_client
+
+        try:
+            get_client()
+        except ImproperlyConfigured as error:
+            raise ValidationError(str(error)) from error
 
 
 def _forget_definitions(names: set[str]) -> None:

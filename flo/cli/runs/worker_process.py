@@ -25,6 +25,7 @@ from flo.cli.common import output
 from flo.cli.common.connecting import access_hint
 from flo.cli.common.settings import Settings
 from flo.cli.runs.worker_app import load_app
+from flo.cli.runs.worker_django import open_project_directory
 from flo.cli.runs.worker_log import open_log
 from flo.cli.runs.worker_monitor import ProcessMonitor
 from flo.cli.runs.worker_options import WorkerOptions, take_assignment
@@ -65,6 +66,8 @@ def main() -> int:
     threading.Thread(target=_follow, args=(state, supervisor), daemon=True).start()
     try:
         app = load_app(options.target)
+        if settings.embedded is not None:
+            open_project_directory()
         open_log(settings.output_format, options.log_level)
         with asyncio.Runner(loop_factory=new_event_loop) as runner:
             monitor = runner.run(_serve(settings, app, options, state))
