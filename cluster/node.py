@@ -271,18 +271,12 @@ class NodeCore:
             election_timeout_s=config.election_timeout_s,
         )
         address = "" if config.listen == NO_ADDRESS else str(config.client_address)
-        accepts_peers = self._owner_socket is None or config.peer_listen.port
-        if not accepts_peers and topology.peer_addresses():
-            raise StartError(
-                f"{config.data_dir} belongs to a cluster of several nodes: pass peer_listen and"
-                " this node's other settings"
-            )
         start_id = secrets.randbits(62) | 1
         identity = partial(own_identity, data.directory, address, start_id=start_id)
         self._network = PeerNetwork(
             PeerConfig(
                 identity=identity(),
-                listen=config.peer_listen if accepts_peers else None,
+                listen=self._peer_listen(topology),
                 peers=topology.peer_addresses(),
                 secret=config.secret,
                 # A closed link starts elections, so it must outlast every allowed pause.
@@ -317,6 +311,18 @@ class NodeCore:
         self._network.on_part = self._parts.dispatcher.note_transfer
         self._follow_members(topology, handler)
         self._watch(topology, handler)
+
+    def _peer_listen(self, topology: Topology) -> Address | None:
+        """None for a node that accepts no peers. Raises StartError if it has some."""
+        config = self.config
+        if self._owner_socket is None or config.peer_listen.port:
+            return config.peer_listen
+        if topology.peer_addresses():
+            raise StartError(
+                f"{config.data_dir} belongs to a cluster of several nodes: pass peer_listen and"
+                " this node's other settings"
+            )
+        return None
 
     def _new_devices(self) -> NodeEnvironment:
         self._executors = (

@@ -324,7 +324,7 @@ def test_doctor_suggests_no_hosts_for_a_directory(data):
     data.mkdir()
     (data / "notes.txt").touch()
     told = flo_command("--embedded", data, "doctor").stderr
-    assert "not a data directory" in told
+    assert "has no data yet" in told
     assert "--host" not in told
 
 
