@@ -92,6 +92,7 @@ nav:
           - reference/limits/compatibility.md
       - reference/formats.md
       - reference/redis-commands.md
+      - reference/redis-performance.md
       - reference/workflows.md
       - reference/chaos.md
       - reference/glossary.md

@@ -39,7 +39,7 @@ def test_every_setting_is_printed_with_its_source(tmp_path: Path) -> None:
     unset = {"node.advertise", "node.secret_file", "redis.databases", "http.origins", "http.hosts"}
     unset |= {"node.encryption_key_file", "client.cluster_identity", "node.dialect_listen"}
     unset |= {"node.trusted_networks", "node.plain_listen", "node.join", "node.zone"}
-    unset |= {"tls.certificate", "tls.key", "tls.client_ca"}
+    unset |= {"client.embedded", "tls.certificate", "tls.key", "tls.client_ca"}
     unset |= {"client.key_file", "client.tls_ca", "client.tls_cert", "client.tls_key"}
     assert given == {setting.place for setting in SETTINGS} - unset
     for name, value, source in (
