@@ -52,11 +52,9 @@ NOT_ADDING: Final = TAKES | _names(
     " zremrangebylex zremrangebyrank zremrangebyscore"
 )
 
-_UNACKED: Final = (b"unacked", b"unacked_index")
-"""Celery writes a message there after it has popped it: a refusal would lose the message."""
 _OF_WORKERS: Final = re.compile(
     rb"_kombu\.binding|\.pidbox|celery-task(set)?-meta-|:stalled(-check)?$|^rq:worker"
-    rb"|:__heartbeats__$"
+    rb"|:__heartbeats__$|unacked(_index)?$"
 )
 """Keys that the workers of Celery, BullMQ, RQ and Dramatiq write apart from a take."""
 
@@ -82,13 +80,13 @@ def growth_of(words: Words) -> int:
         return DATA if _has_option(words[2:], (b"store", b"storedist")) else NONE
     if name == "bitfield" and not _has_option(words[2:], (b"set", b"incrby")):
         return NONE
-    if name in ("hset", "zadd") and words[1].endswith(_UNACKED):
-        return NONE
     return WORK if _is_lock(name, words) or _OF_WORKERS.search(words[1]) else DATA
 
 
 def growth_of_all(commands: Sequence[Words]) -> int:
     """Of a transaction, or of the effects of a script."""
+    if _records_unacked(commands):
+        return NONE
     growth = max([NONE, *[growth_of(words) for words in commands]])
     return WORK if growth == DATA and is_consuming(commands) else growth
 
@@ -120,6 +118,16 @@ def named_deletes(commands: Sequence[Words]) -> int:
 
 def has_any(commands: Sequence[Words], names: frozenset[str]) -> bool:
     return any(name_of(words) in names for words in commands)
+
+
+def _records_unacked(commands: Sequence[Words]) -> bool:
+    """Celery records a message this way after it has popped it: a refusal would lose it."""
+    if len(commands) != 2 or len(commands[0]) != 4 or len(commands[1]) != 4:
+        return False
+    index, message = commands[0], commands[1]
+    if name_of(index) != "zadd" or name_of(message) != "hset" or index[3] != message[2]:
+        return False
+    return message[1].endswith(b"unacked") and index[1] == message[1] + b"_index"
 
 
 def _is_lock(name: str, words: Words) -> bool:
