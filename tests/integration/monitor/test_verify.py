@@ -67,13 +67,15 @@ async def test_equal_replicas_under_writes_and_with_a_node_down(three, monkeypat
     monkeypatch.setattr(coordinator, "RANGE_BYTES", 20_000)
     await write(three, 40, keys=40)
     await leader_of(three, CONTROL)
-    numbers = count()
+    numbers, shown = count(), []
     async with (
         three.client() as client,
         repeating(lambda: client.kv.put(f"k{next(numbers) % 3}", "v"), tasks=4),
     ):
-        report = await verify_cluster(client, leader_wait_s=TIMEOUT_S)
+        report = await verify_cluster(client, leader_wait_s=TIMEOUT_S, on_progress=shown.append)
     assert report.status == "intact"
+    assert shown[0].finished < shown[0].partitions == 3
+    assert shown[-1].rows > 0
     assert [each.partition for each in report.partitions] == [0, 1, CONTROL]
     assert sum(each.nbytes for each in report.partitions) > 160_000
     ran = await three.flo("cluster", "verify", "2")
