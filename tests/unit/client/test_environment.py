@@ -52,5 +52,7 @@ NAMES = [each.environment for each in settings_of(["client"]) if each.name != "f
 @pytest.mark.parametrize("name", [*NAMES, "FLO_KEY", "FLO_CONFIG"])
 def test_a_wrong_value_names_its_variable(variables, name):
     variables[name] = "not: this/" * 30 if name == "FLO_NAMESPACE" else "not: this"
+    if name == "FLO_EMBEDDED":  # Any text is a path, but there must be no host too.
+        variables["FLO_HOST"] = "127.0.0.1:1"
     with pytest.raises(FloError, match=name):
         FloClient.from_env()

@@ -17,6 +17,8 @@ if TYPE_CHECKING:
 class NoPool:
     """Connects to nothing."""
 
+    stays = False
+
     def any_channel(self, avoid: object = None) -> None:
         return None
 
