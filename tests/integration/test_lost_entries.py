@@ -8,6 +8,7 @@ from itertools import permutations
 
 import pytest
 
+from cluster.control.topology import CONTROL
 from cluster.errors import StartError
 from cluster.storage.files import SyncFailed
 from cluster.storage.wal_errors import WalDamaged
@@ -44,6 +45,16 @@ def _roll_back(path, copy):
 
 def _cut_log(path, at=1000):
     os.truncate(min(path.glob("wal/*.segment")), at)
+
+
+async def _control_has_entries(nodes):
+    """A restore refuses a control replica that has never heard from a leader."""
+
+    def has_applied(core):
+        control = core._parts.groups.get(CONTROL)
+        return control is not None and control.group.applied_index > 1
+
+    await until(lambda: all(map(has_applied, nodes.running.values())))
 
 
 async def _repaired(nodes, node):
@@ -147,6 +158,7 @@ async def test_damage_found_while_running_waits_for_the_others(tmp_path):
 async def test_three_damaged_nodes_serve_nothing_and_can_be_restored(tmp_path):
     async with nodes_here(tmp_path) as nodes:
         await write(nodes, 6)
+        await _control_has_entries(nodes)
         await all_level(nodes)
         await nodes.stop_all()
         for node in (1, 2, 3):
@@ -169,6 +181,7 @@ async def test_the_advice_for_a_damaged_majority_restores_the_latest_writes(tmp_
     advice = "the `damaged-N` folders of nodes 1 and 2"
     async with nodes_here(tmp_path) as nodes:
         await write(nodes, 6)
+        await _control_has_entries(nodes)
         await all_level(nodes)
         await nodes.stop(3)
         await write(nodes, 6, tag="late")
@@ -192,6 +205,7 @@ async def test_the_advice_for_a_damaged_majority_restores_the_latest_writes(tmp_
 async def test_a_single_node_refuses_to_start_and_is_restored_with_a_warning(tmp_path):
     async with nodes_here(tmp_path, founders=1) as nodes:
         await write(nodes, 6)
+        await _control_has_entries(nodes)
         await write(nodes, 6, tag="late")
         await nodes.stop(1)
         path = nodes.data_dir(1)
@@ -199,7 +213,7 @@ async def test_a_single_node_refuses_to_start_and_is_restored_with_a_warning(tmp
         with pytest.raises(StartError, match="flo restore"):
             await nodes.start(1)
     ran = await asyncio.to_thread(flo, "restore", path, "--data-dir", tmp_path / "new/node-1")
-    assert "is truncated" in ran.stderr
+    assert (ran.exit_code, "is truncated" in ran.stderr) == (0, True), ran.stderr
     async with nodes_here(tmp_path / "new", founders=1) as nodes:
         await check_written(nodes, 6)
 
