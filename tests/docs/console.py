@@ -37,6 +37,7 @@ ELSEWHERE: tuple[tuple[str | None, str, str], ...] = (
     ),
     ("examples/README.md", r"", "tests/integration/test_examples.py"),
     ("examples/django_shop/README.md", r"", "tests/integration/test_example_shops.py"),
+    ("examples/embedded_site/README.md", r"", "tests/integration/test_example_embedded_site.py"),
     ("examples/fastapi_shop/README.md", r"", "tests/integration/test_example_shops.py"),
     ("examples/webapp/README.md", r"", "tests/integration/test_example_webapp.py"),
 )

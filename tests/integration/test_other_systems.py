@@ -88,8 +88,10 @@ def test_windows_imports_the_client_and_refuses_the_server(windows, tmp_path):
 import importlib, pkgutil, pytest
 
 for each in pkgutil.walk_packages(importlib.import_module("flo").__path__, "flo."):
-    if not each.name.startswith("flo.cli.up.") and "__main__" not in each.name:
+    if not each.name.startswith(("flo.cli.up.", "flo._embedded.")) and "__main__" not in each.name:
         importlib.import_module(each.name)
+with pytest.raises(importlib.import_module("flo").ValidationError, match="run it in WSL"):
+    importlib.import_module("flo").FloClient.open("data")
 assert "worker" in flo("--help")
 for line in ("up --nodes 1", "node", "restore . --data-dir restored"):
     assert "run it in WSL" in flo(*line.split(), code=3)
