@@ -6,13 +6,13 @@ from collections.abc import AsyncGenerator, Callable, Sequence
 from functools import partial
 from typing import cast
 
+from flo._kv_reads import KeyReader
 from flo._kv_watch import START, KeyWatcher, places_after
 from flo._rpc.caller import RpcCaller
 from flo._util.counters import marked
 from flo._validation.checks import options_of, whole
 from flo._validation.kv_arguments import cas_of, delta_of, put_with, ttl_of, wait_ms_of
 from flo._validation.names import (
-    decode_key,
     encode_key,
     encode_namespace,
     encode_prefix,
@@ -52,10 +52,10 @@ from flo.types import (
     WaitFor,
 )
 from flo.wire.counters import COUNTER_BYTES, is_text, number_of
+from flo.wire.kv.scan import cursor_at
 from flo.wire.limits import (
     HISTORY_ENTRIES_MAX,
     JSON_PATH_BYTES_MAX,
-    MGET_KEYS_MAX,
     V1_SCAN_LIMIT_MAX,
     V2_SCAN_LIMIT_MAX,
 )
@@ -68,13 +68,10 @@ from flo.wire.messages.core import (
     KvExpire,
     KvGet,
     KvIncr,
-    KvMget,
     KvPut,
     KvScan,
-    Page,
     Stored,
     Value,
-    Values,
 )
 from flo.wire.messages.kv import (
     History,
@@ -250,14 +247,16 @@ class KVOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> list[MGetEntry]:
-        """Reads several keys in one request.
+        """Reads several keys.
 
-        Each value is current, but keys in different partitions are not read as one snapshot.
+        Each value is current. Up to 256 keys and 8 MiB take one request, which reads the keys of a
+        partition at one moment. More are split into several requests, and read at several moments.
 
         Args:
-            keys: Up to 256 keys.
-            options: `stale` (let any replica respond) and `namespace`.
-            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+            keys: Any number of keys.
+            options: `split` (False refuses what one request cannot hold), `stale` (let any replica
+                respond) and `namespace`.
+            timeout_ms: Time limit of each request in milliseconds. Default: the client's.
 
         Returns:
             One `MGetEntry` per key, in the same order. `found` is False for a missing key.
@@ -268,18 +267,11 @@ class KVOperations:
         """
         if not keys:
             return []
-        if len(keys) > MGET_KEYS_MAX:
-            raise ValidationError(f"mget of {len(keys)} keys: at most {MGET_KEYS_MAX} allowed")
-        namespace = self._namespace(options_of(options, KVMGetOptions).namespace)
-        encoded = tuple(encode_key(namespace, key) for key in keys)
-        stale = options is not None and options.stale
-        values = await self._caller().call(
-            KvMget(namespace, encoded), timeout_ms=timeout_ms, stale=stale
-        )
-        return [
-            marked(MGetEntry(decode_key(key), value, version, found), is_counter=is_counter)
-            for key, found, version, value, is_counter in cast(Values, values).entries
-        ]
+        given = options_of(options, KVMGetOptions)
+        namespace = self._namespace(given.namespace)
+        encoded = [encode_key(namespace, key) for key in keys]
+        reader = KeyReader(self._caller(), namespace, timeout_ms, stale=given.stale)
+        return await (reader.read_all(encoded) if given.split else reader.read(encoded))
 
     async def scan(
         self,
@@ -288,18 +280,19 @@ class KVOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> ScanResult:
-        """Lists one page of key names, in byte order.
+        """Lists one page of keys in byte order, optionally with their values.
 
         Any page may hold fewer names than `limit`. Keys written or deleted between pages may or may
         not appear; every other key appears exactly once.
 
         Args:
             prefix: List only keys with this prefix. Default: all keys.
-            options: `limit` (1 to 1,024, default 1,024), `cursor`, `stale` and `namespace`.
+            options: `limit` (1 to 1,024, default 1,024), `cursor`, `values`, `start` (the first
+                key), `stale` and `namespace`.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
 
         Returns:
-            A `ScanResult` with the `names`, and the `cursor` for the next page.
+            A `ScanResult` with `names`, their `entries` if requested, and the next `cursor`.
 
         Example:
             page = await client.kv.scan("user:")
@@ -307,20 +300,23 @@ class KVOperations:
             while page.cursor is not None:
                 page = await client.kv.scan("user:", ScanOptions(cursor=page.cursor))
                 names += page.names
+
+            page = await client.kv.scan("user:", ScanOptions(values=True, start="user:5"))
+            values = {entry.key: entry.value for entry in page.entries}
         """
         given = options_of(options, ScanOptions)
         if not 1 <= given.limit <= V2_SCAN_LIMIT_MAX:
             raise ValidationError(f"scan limit of {given.limit}: must be 1 to {V2_SCAN_LIMIT_MAX}")
         namespace = self._namespace(given.namespace)
+        start = b"" if given.start is None else encode_prefix(namespace, given.start, "start")
         body = KvScan(
             namespace,
             encode_prefix(namespace, prefix),
             min(given.limit, V1_SCAN_LIMIT_MAX),
-            given.cursor or b"",
-            keys_only=True,
+            given.cursor or (cursor_at(start) if start else b""),
+            keys_only=not given.values,
         )
-        page = cast(Page, await self._caller().call(body, timeout_ms=timeout_ms, stale=given.stale))
-        return ScanResult([decode_key(entry.key) for entry in page.entries], page.cursor)
+        return await KeyReader(self._caller(), namespace, timeout_ms, stale=given.stale).scan(body)
 
     async def incr(
         self,

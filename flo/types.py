@@ -265,12 +265,16 @@ class ScanOptions:
         limit: Maximum names per page, 1 to 1,024 (default 1,024).
         stale: Let any replica respond. This is cheaper and needs no leader, but the result may be
             arbitrarily old.
+        values: Also return values and versions, in `ScanResult.entries`.
+        start: Begin at this key, or at the next if it does not exist. A `cursor` takes precedence.
     """
 
     namespace: str | None = None
     cursor: bytes | None = None
     limit: int = 1024
     stale: bool = False
+    values: bool = False
+    start: str | bytes | None = None
 
 
 @dataclass
@@ -328,11 +332,14 @@ class KVMGetOptions:
         routing_key: Accepted for compatibility, and ignored.
         stale: Let any replica respond. This is cheaper and needs no leader, but the result may be
             arbitrarily old.
+        split: Read more than 256 keys or 8 MiB in several requests, and so at several moments.
+            With False, such a call is refused.
     """
 
     namespace: str | None = None
     routing_key: str | None = None
     stale: bool = False
+    split: bool = True
 
 
 @dataclass
@@ -417,7 +424,7 @@ class IncrResult:
 
 @dataclass
 class MGetEntry(MayCount):
-    """The result of `kv.mget` for one key.
+    """The result of `kv.mget` or `kv.scan` for one key.
 
     A missing key has `found` False, an empty value and version 0. If `incr` wrote the value,
     `counter` is its integer.
@@ -431,10 +438,18 @@ class MGetEntry(MayCount):
 
 @dataclass
 class ScanResult:
-    """One page of key names from `kv.scan`. `cursor` is None on the last page."""
+    """One page from `kv.scan`.
+
+    Attributes:
+        names: The keys, in byte order.
+        cursor: Continues the scan; None on the last page.
+        entries: With `ScanOptions.values`, an entry for each name. `found` is False for a Redis
+            collection, as in `kv.mget`.
+    """
 
     names: list[str]
     cursor: bytes | None
+    entries: list[MGetEntry] = field(default_factory=list)
 
     @property
     def has_more(self) -> bool:

@@ -7,9 +7,9 @@ from struct import Struct
 
 from cluster.gate.refusals import malformed
 from cluster.routing.cursor_cache import NODE_BITS, CursorCache, ScanPosition
+from flo.wire.kv.scan import AFTER_KEY
 from flo.wire.status import Refusal
 
-_KEY = b"k"
 _NAME = b"n"
 _NAMED = Struct("<HQ")
 """The issuer, and the rest of a kept cursor."""
@@ -26,8 +26,8 @@ class ScanCursors:
 
     def make(self, namespace: bytes, last_key: bytes, bytes_max: int) -> bytes:
         """A cursor of at most `bytes_max` bytes that continues after `last_key`."""
-        if len(_KEY) + len(last_key) <= bytes_max:
-            return _KEY + last_key
+        if len(AFTER_KEY) + len(last_key) <= bytes_max:
+            return AFTER_KEY + last_key
         cursor = self._kept.make(ScanPosition(namespace, _ALL_PARTITIONS, last_key))
         number, node_id = divmod(cursor, 1 << NODE_BITS)
         return _NAME + _NAMED.pack(node_id, number)
@@ -41,7 +41,7 @@ class ScanCursors:
     ) -> None:
         """Calls one of the two, now or later: `go_on` with the key to continue after, b"" for the
         start."""
-        if not cursor or cursor[:1] == _KEY:
+        if not cursor or cursor[:1] == AFTER_KEY:
             go_on(cursor[1:])
             return
         if cursor[:1] != _NAME or len(cursor) != 1 + _NAMED.size:

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import heapq
 from functools import partial
+from math import ceil, sqrt
 from typing import TYPE_CHECKING, cast
 
 from cluster.primitives.kv.queries import SCAN
 from cluster.routing.gather import ResultGatherer
 from cluster.util.byte_budget import LARGE_BYTES
+from flo.wire.kv.scan import value_entry
 from flo.wire.messages import core as wire
 from flo.wire.status import Refusal
 
@@ -25,6 +27,10 @@ if TYPE_CHECKING:
 
 
 _LIMIT_DEFAULT = 100
+_DEVIATIONS = 2.5
+"""A partition's first share exceeds the mean of hashed keys by so many standard deviations."""
+_MARGIN = 1.25
+_VERSIONS_AT = 3
 
 
 class _LargeValueLimiter:
@@ -59,64 +65,113 @@ class KeyScanService:
         limits: Limits,
         budget: ByteBudget,
     ) -> None:
-        self._dispatcher = dispatcher
-        self._partition_count = partition_count
-        self._cursors = cursors
-        self._bytes_max = limits.scan_page_bytes_max
-        self._budget = budget
+        self.dispatcher = dispatcher
+        self.partition_count = partition_count
+        self.cursors = cursors
+        self.bytes_max = limits.scan_page_bytes_max
+        self.budget = budget
 
     def scan(self, client_request: ClientRequest, done: DoneCallback) -> None:
-        """Answers with one page. While partitions return only expired keys, it asks them again, so
-        only the last page may be empty."""
+        """Answers with one page, which is empty only if it is the last."""
         body = cast(wire.KvScan, client_request.body)
-        self._cursors.resolve(
-            body.namespace,
-            body.cursor,
-            lambda after: self._scan_after(client_request, after, done),
-            done,
-        )
+        page = _PageRead(self, client_request, done)
+        self.cursors.resolve(body.namespace, body.cursor, page.begin_after, done)
 
-    def _scan_after(self, client_request: ClientRequest, after: bytes, done: DoneCallback) -> None:
-        body = cast(wire.KvScan, client_request.body)
-        limit = body.limit or _LIMIT_DEFAULT
-        bytes_max = min(self._bytes_max, client_request.protocol_limits.answer_bytes_max)
-        asking = False
-        empty_up_to: bytes | None = after
 
-        def gathered(results: dict[int, tuple[object, ...]]) -> None:
-            nonlocal empty_up_to
-            entries, end = merge(list(results.values()), limit, bytes_max)
-            if entries or end is None:
-                most = client_request.protocol_limits.cursor_bytes_max
-                cursor = None if end is None else self._cursors.make(body.namespace, end, most)
-                done(wire.Page(entries, cursor))
-                return
-            empty_up_to = end
-            if not asking:
-                ask_on()
+class _PageRead:
+    """Reads one page. Each partition is first asked for its expected share. While the page is
+    short, the partition at which it ends is asked for more. That read replaces its earlier one, so
+    the keys of a partition are from one moment."""
 
-        def ask_on() -> None:
-            # Stale reads are answered synchronously: a loop avoids recursion.
-            nonlocal asking, empty_up_to
-            asking = True
-            while empty_up_to is not None:
-                start, empty_up_to = empty_up_to, None
-                gather = ResultGatherer(self._partition_count, self._budget, gathered, done)
-                self._ask_all(client_request, start, limit, gather)
-            asking = False
-
-        ask_on()
-
-    def _ask_all(
-        self, client_request: ClientRequest, after: bytes, limit: int, gather: ResultGatherer
+    def __init__(
+        self, service: KeyScanService, client_request: ClientRequest, done: DoneCallback
     ) -> None:
-        body = cast(wire.KvScan, client_request.body)
-        args = (body.namespace, body.prefix, after, limit, self._bytes_max, body.keys_only)
+        self._service = service
+        self._request = client_request
+        self._body = cast(wire.KvScan, client_request.body)
+        self._done = done
+        self._limit = self._body.limit or _LIMIT_DEFAULT
+        self._bytes_max = min(service.bytes_max, client_request.protocol_limits.answer_bytes_max)
+        self._after = b""
+        self._shares: list[float] = []
+        """By partition, the fraction of a page that it is asked for."""
+        self._kept: dict[int, tuple[object, ...]] = {}
+        self._is_due = False
+        self._is_asking = False
+
+    def begin_after(self, after: bytes) -> None:
+        count = self._service.partition_count
+        expected = self._limit / count
+        share = (expected + _DEVIATIONS * sqrt(expected)) / self._limit
+        self._after, self._shares = after, [min(1.0, share)] * count
+        self._ask({})
+
+    def _ask(self, kept: dict[int, tuple[object, ...]]) -> None:
+        """Reads the partitions whose results are not `kept`."""
+        self._kept, self._is_due = kept, True
+        if self._is_asking:
+            return  # Stale reads are answered synchronously: the loop avoids recursion.
+        self._is_asking = True
+        while self._is_due:
+            self._is_due = False
+            self._read(self._kept)
+        self._is_asking = False
+
+    def _read(self, kept: dict[int, tuple[object, ...]]) -> None:
+        service, body = self._service, self._body
+        self._kept = {}
+        gather = ResultGatherer(service.partition_count, service.budget, self._gathered, self._done)
         large = _LargeValueLimiter(gather)
-        for partition in range(self._partition_count):
+        for partition, share in enumerate(self._shares):
+            if partition in kept:
+                large.take(partition, kept[partition])
+                continue
+            limit, bytes_max = ceil(self._limit * share), ceil(self._bytes_max * share)
+            args = (body.namespace, body.prefix, self._after, limit, bytes_max, body.keys_only)
             slot = partial(large.take, partition)
-            self._dispatcher.read(partition, SCAN, args, client_request.context, slot)
+            service.dispatcher.read(partition, SCAN, args, self._request.context, slot)
         gather.start()
+
+    def _gathered(self, results: dict[int, tuple[object, ...]]) -> None:
+        entries, end = merge(list(results.values()), self._limit, self._bytes_max)
+        if end is not None and not entries:
+            self.begin_after(end)  # Only expired keys so far.
+            return
+        for partition, result in results.items():
+            if end is not None and result[2] == end and self._widen(partition, entries):
+                self._ask({each: kept for each, kept in results.items() if each != partition})
+                return
+        body, context = self._body, self._request.context
+        most = self._request.protocol_limits.cursor_bytes_max
+        cursor = None if end is None else self._service.cursors.make(body.namespace, end, most)
+        if context is not None and context.detailed and not body.keys_only:
+            self._done(_with_versions(wire.Page(entries, cursor), list(results.values())))
+        else:
+            self._done(wire.Page(entries, cursor))
+
+    def _widen(self, partition: int, entries: tuple[wire.PageEntry, ...]) -> bool:
+        """Raises a partition's share to what will probably fill the page, unless that is full."""
+        by_count = len(entries) / self._limit
+        by_bytes = sum([len(each.key) + len(each.value) for each in entries]) / self._bytes_max
+        share = self._shares[partition]
+        # Values are costly to read again, and the next one may not fit.
+        if share >= 1 or by_count >= 1 or by_bytes >= (1.0 if self._body.keys_only else 0.5):
+            return False
+        self._shares[partition] = min(1.0, share * _MARGIN / max(by_count, by_bytes))
+        return True
+
+
+def _with_versions(page: wire.Page, results: list[tuple[object, ...]]) -> wire.Page:
+    """The page as it is if a node of a release before 0.18.0 has answered, which sends none."""
+    versions: dict[bytes, int] = {}
+    for result in results:
+        entries = cast("Sequence[tuple[bytes, bytes]]", result[1])
+        if entries and len(result) <= _VERSIONS_AT:
+            return page
+        for index, entry in enumerate(entries):
+            versions[entry[0]] = cast("Sequence[int]", result[_VERSIONS_AT])[index]
+    found = [value_entry(each.key, versions[each.key], each.value) for each in page.entries]
+    return wire.Page(tuple(found), page.cursor)
 
 
 def merge(

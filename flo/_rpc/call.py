@@ -7,7 +7,7 @@ from flo._rpc.sessions import Session
 from flo._validation.names import decode_key
 from flo.exceptions import Outcome
 from flo.wire.messages.access import AccessKeyCreate, AccessKeyRemove, SetAuthRequired
-from flo.wire.messages.core import Body, CallContext, KvGet, KvMget, OpenSession
+from flo.wire.messages.core import Body, CallContext, KvGet, KvMget, KvScan, OpenSession
 from flo.wire.messages.group import GroupClaim, GroupInfo, GroupRead
 from flo.wire.messages.kv import KvHistory
 from flo.wire.messages.member import MembersChange
@@ -25,7 +25,7 @@ _NAMES: Final = ("key", "queue", "stream", "action", "workflow", "prefix")
 """Fields of requests that name their subject."""
 
 _DETAILED: Final = frozenset(
-    (GroupClaim, GroupInfo, GroupRead, KvGet, KvHistory, KvMget, QueueDequeue)
+    (GroupClaim, GroupInfo, GroupRead, KvGet, KvHistory, KvMget, KvScan, QueueDequeue)
 )
 """Requests whose responses have fields that earlier clients do not read."""
 _ENQUEUES: Final = frozenset((QueueEnqueue, QueueEnqueueBatch))

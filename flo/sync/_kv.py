@@ -140,14 +140,16 @@ class KVOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> list[MGetEntry]:
-        """Reads several keys in one request.
+        """Reads several keys.
 
-        Each value is current, but keys in different partitions are not read as one snapshot.
+        Each value is current. Up to 256 keys and 8 MiB take one request, which reads the keys of a
+        partition at one moment. More are split into several requests, and read at several moments.
 
         Args:
-            keys: Up to 256 keys.
-            options: `stale` (let any replica respond) and `namespace`.
-            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+            keys: Any number of keys.
+            options: `split` (False refuses what one request cannot hold), `stale` (let any replica
+                respond) and `namespace`.
+            timeout_ms: Time limit of each request in milliseconds. Default: the client's.
 
         Returns:
             One `MGetEntry` per key, in the same order. `found` is False for a missing key.
@@ -165,18 +167,19 @@ class KVOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> ScanResult:
-        """Lists one page of key names, in byte order.
+        """Lists one page of keys in byte order, optionally with their values.
 
         Any page may hold fewer names than `limit`. Keys written or deleted between pages may or may
         not appear; every other key appears exactly once.
 
         Args:
             prefix: List only keys with this prefix. Default: all keys.
-            options: `limit` (1 to 1,024, default 1,024), `cursor`, `stale` and `namespace`.
+            options: `limit` (1 to 1,024, default 1,024), `cursor`, `values`, `start` (the first
+                key), `stale` and `namespace`.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
 
         Returns:
-            A `ScanResult` with the `names`, and the `cursor` for the next page.
+            A `ScanResult` with `names`, their `entries` if requested, and the next `cursor`.
 
         Example:
             page = client.kv.scan("user:")
@@ -184,6 +187,9 @@ class KVOperations:
             while page.cursor is not None:
                 page = client.kv.scan("user:", ScanOptions(cursor=page.cursor))
                 names += page.names
+
+            page = client.kv.scan("user:", ScanOptions(values=True, start="user:5"))
+            values = {entry.key: entry.value for entry in page.entries}
         """
         return self._runner.run(self._wrapped.scan(prefix, options, timeout_ms=timeout_ms))
 

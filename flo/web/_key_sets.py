@@ -1,12 +1,9 @@
 """Routes of several keys, of a key's versions, and of parts of its value."""
 
-from collections.abc import Sequence
 from typing import Any, cast
 
 from flo._validation.kv_arguments import put_with
 from flo._validation.names import encode_key, encode_text
-from flo.client import FloClient
-from flo.exceptions import BadRequestError
 from flo.types import (
     GetResult,
     HistoryOptions,
@@ -48,8 +45,6 @@ from flo.wire.messages.kv import KvJsonGet
 from flo.wire.messages.run import KvCommitWithOutbox
 
 OPERATIONS_MAX = 256
-VALUES_BYTES = 1 << 20
-"""A page with values ends after so many bytes of them."""
 
 _VALUE = {
     **value("value"),
@@ -99,45 +94,24 @@ def _entry(found: MGetEntry) -> Document:
     query=(
         PREFIX,
         Field("values", BoolInput(), "Also returns the keys' values, in `entries`.", False),
+        Field("start", NameInput(), "Begins at this key, or at the next. Ignored with a cursor."),
         *PAGE,
         STALE,
     ),
     answer=record({"entries": array(_ENTRY)}, keys=array(TEXT), cursor=nullable(TEXT)),
 )
 async def list_keys(request: Request) -> Document:
-    args, kv = request.args, request.client.kv
-    options = ScanOptions(cursor=args["cursor"], limit=args["limit"], stale=args["stale"])
-    while True:
-        found = await kv.scan(args["prefix"], options)
-        answer: Document = {"keys": found.names, "cursor": cursor_of(found.cursor)}
-        if not args["values"]:
-            return answer
-        entries = await _first_entries(request.client, found.names, stale=args["stale"])
-        if len(entries) == len(found.names):
-            return {**answer, "entries": list(map(_entry, entries))}
-        # Only a scan can make the cursor of a shorter page.
-        options.limit = len(entries)
-
-
-async def _first_entries(
-    client: FloClient, names: Sequence[str], *, stale: bool
-) -> list[MGetEntry]:
-    """Reads a few at a time, since each value may have the size of a whole response."""
-    entries: list[MGetEntry] = []
-    room, count = VALUES_BYTES, 1
-    while len(entries) < len(names) and room > 0:
-        some = names[len(entries) : len(entries) + count]
-        try:
-            found = await client.kv.mget(some, KVMGetOptions(stale=stale))
-        except BadRequestError:
-            if len(some) == 1:
-                raise
-            count = 1
-            continue
-        entries += found
-        room -= sum(len(each.value) for each in found)
-        count = min(count * 4, MGET_KEYS_MAX)
-    return entries
+    args = request.args
+    options = ScanOptions(
+        cursor=args["cursor"],
+        limit=args["limit"],
+        stale=args["stale"],
+        values=args["values"],
+        start=args["start"],
+    )
+    found = await request.client.kv.scan(args["prefix"], options)
+    answer: Document = {"keys": found.names, "cursor": cursor_of(found.cursor)}
+    return {**answer, "entries": list(map(_entry, found.entries))} if args["values"] else answer
 
 
 @routes.add(
@@ -151,7 +125,8 @@ async def _first_entries(
     right=READ,
 )
 async def get_keys(request: Request) -> Document:
-    options = KVMGetOptions(stale=request.args["stale"])
+    # One request bounds the memory that the response takes in the node.
+    options = KVMGetOptions(stale=request.args["stale"], split=False)
     found = await request.client.kv.mget(request.args["keys"], options)
     return {"entries": list(map(_entry, found))}
 

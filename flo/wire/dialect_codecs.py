@@ -52,7 +52,7 @@ def _decode_touch_ms(payload: DecodedRequestPayload, value_bytes_max: int) -> Kv
 
 
 def _encode_page_cursor_last(page: Page) -> bytes:
-    entries = b"".join([b16(key) + b32(value) for key, value in page.entries])
+    entries = b"".join([b16(each.key) + b32(each.value) for each in page.entries])
     end = flag(page.cursor is not None) + b16(page.cursor or b"")
     return u32(len(page.entries)) + entries + end
 

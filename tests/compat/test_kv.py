@@ -176,6 +176,11 @@ OURS_DIFFERS: dict[str, tuple[str, object]] = {
         "our client refuses them itself, before anything is sent",
         ["ValidationError", "ValidationError", "KeyTooLargeError", "v"],
     ),
+    "arguments_out_of_range_are_not_sent": (
+        "our client splits an mget of more than 256 keys",
+        cast("dict[str, str]", EXPECTED["arguments_out_of_range_are_not_sent"])
+        | {"mget": "no error"},
+    ),
     "a_value_larger_than_a_frame": (
         "values of up to 1 MiB are stored; the SDK has a limit of its own",
         ["no error", "v"],

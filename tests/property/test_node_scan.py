@@ -1,11 +1,26 @@
 """Pages of a scan over several partitions, against a sorted list of all keys."""
 
+from unittest.mock import patch
+
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from cluster.config.node import Limits
+from cluster.primitives.kv import keyspace
+from flo.wire.kv.scan import cursor_at
 from flo.wire.limits import V1_CURSOR_BYTES_MAX, V2_CURSOR_BYTES_MAX
-from flo.wire.messages.core import KvMget, KvPut, KvScan, Page, PageEntry, Values
+from flo.wire.messages.core import (
+    CallContext,
+    KvGet,
+    KvMget,
+    KvPut,
+    KvScan,
+    Page,
+    PageEntry,
+    Values,
+)
+from tests.support.builds import interpreted_only
 from tests.support.cases import examples
 from tests.unit.node.small_cluster import SmallCluster
 
@@ -92,3 +107,45 @@ def test_an_mget_in_portions_answers_each_key(
         assert sum(sizes) <= max_bytes or sum(sizes) == max(sizes)
         answered += [(entry.key, entry.value if entry.found else None) for entry in answer.entries]
     assert answered == [(key, stored.get(key)) for key in wanted]
+
+
+@settings(max_examples=examples(40))
+@given(stored=st.dictionaries(KEYS, VALUES, max_size=30), start=KEYS, limit=st.integers(1, 40))
+def test_a_full_page_begins_at_a_key_and_has_the_versions(stored, start, limit):
+    cluster = SmallCluster()
+    for key, value in stored.items():
+        cluster.run(KvPut(NS, key, value))
+    scan = KvScan(NS, b"", limit, cursor_at(start))
+    page = cluster.run(scan, context=CallContext(detailed=True))
+    wanted = sorted(key for key in stored if key >= start)[:limit]
+    assert [(each.key, each.version, each.value) for each in page.entries] == [
+        (key, *cluster.run(KvGet(NS, key))[:2]) for key in wanted
+    ]
+
+
+@interpreted_only("it counts the calls of a function")
+@pytest.mark.parametrize(
+    ("name", "value_bytes", "most"),
+    [
+        (lambda number: b"%04d" % number, 0, 1.8),
+        (lambda number: b"%04d" % number, 2000, 1.8),
+        (lambda number: b"{one}%04d" % number, 0, 1.3),
+        (lambda number: b"user:%04d:%d" % divmod(number, 20), 0, 3),
+    ],
+    ids=["spread", "full by bytes", "one partition", "clustered"],
+)
+def test_a_scan_reads_little_more_than_it_returns(name, value_bytes, most):
+    cluster = SmallCluster(owners=(1, 2) * 4)
+    keys = sorted(map(name, range(2000)))
+    for number, key in enumerate(keys):
+        cluster.start(KvPut(NS, key, bytes(value_bytes)))
+        if number % 20 == 0:
+            cluster.settle()
+    cluster.settle()
+    found, cursor = [], b""
+    with patch.object(keyspace, "read_record", wraps=keyspace.read_record) as read:
+        while cursor is not None:
+            entries, cursor = cluster.run(KvScan(NS, b"", 200, cursor))
+            found += [each.key for each in entries]
+    assert found == keys
+    assert len(keys) <= read.call_count <= most * len(keys)

@@ -4,7 +4,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from flo import PutOptions
+from flo import PutOptions, ScanOptions
 from tests.support.waiting import until_sync
 from tests.web.support import events, ok, pages, refused, waiting
 
@@ -154,6 +154,32 @@ def test_a_page_with_large_values_is_shorter(api, sdk):
     found = list(pages(api, "/v1/kv", "entries", values=True))
     assert len(found) > 1
     assert [each["key"] for page in found for each in page] == keys
+
+
+def test_a_listing_begins_at_a_key(api, sdk):
+    for key in ("user:1", "user:2", "user:3", "user:4"):
+        sdk.kv.put(key, key)
+    found = list(pages(api, "/v1/kv", "keys", prefix="user:", start="user:2", limit=2))
+    assert found == [["user:2", "user:3"], ["user:4"]]
+
+
+def test_a_scan_with_values_gives_what_mget_gives(sdk):
+    sdk.kv.put("a", "one")
+    sdk.kv.incr("b")
+    sdk.kv.put("c", b"")
+    page = sdk.kv.scan("", ScanOptions(values=True))
+    assert page.entries == sdk.kv.mget(["a", "b", "c"])
+    assert [each.counter for each in page.entries] == [None, 1, None]
+    assert sdk.kv.scan().entries == []
+
+
+def test_only_the_client_splits_an_mget_that_is_too_large(api, sdk):
+    sdk.kv.put("large", bytes(1 << 20))
+    keys = ["large"] * 9 + [f"{number:04000}" for number in range(600)]
+    found = sdk.kv.mget(keys)
+    assert [each.key for each in found] == keys
+    assert [len(each.value) for each in found] == [1 << 20] * 9 + [0] * 600
+    refused(api.post("/v1/mget", json={"keys": keys[:9]}), 413)
 
 
 def test_mget_counters_and_history(api, sdk):

@@ -128,8 +128,8 @@ def read_json(view: ReadView, args: Sequence[object]) -> Result:
 
 
 def scan(view: ReadView, args: Sequence[object]) -> Result:
-    """`(0, entries, end)` with `(key, value)`; `end` is the last key scanned if more may follow,
-    else None."""
+    """`(0, entries, end, versions)` with `(key, value)`; `end` is the last key scanned if more may
+    follow, else None. Versions come with values only; they are `marked`, and 0 for a collection."""
     namespace, prefix, after = (cast(bytes, arg) for arg in args[:3])
     limit, max_bytes = cast(int, args[3]), cast(int, args[4])
     page = kv_scan(
@@ -145,4 +145,8 @@ def scan(view: ReadView, args: Sequence[object]) -> Result:
     for _, record in page.entries:
         view.check_time(record.expires_at_ms)
     entries = [(key, record.value) for key, record in page.entries]
-    return 0, entries, page.end if page.more else None
+    versions = [
+        0 if is_collection(record) else marked(record.version, counter=record.counter)
+        for _, record in ([] if args[5] else page.entries)
+    ]
+    return 0, entries, page.end if page.more else None, versions

@@ -31,6 +31,7 @@ from flo.types import (
     GetOptions,
     GetResult,
     KVExistsOptions,
+    KVMGetOptions,
     PutOptions,
     WaitFor,
 )
@@ -208,7 +209,7 @@ def get_keys(settings: Settings, keys: tuple[str, ...], stale: bool) -> None:
     """
 
     async def work(client: FloClient) -> int:
-        entries = await listing.values(client, keys, stale=stale)
+        entries = await client.kv.mget(keys, KVMGetOptions(stale=stale))
         if settings.output_format == "json":
             output.print_json({"entries": [listing.entry_fields(entry) for entry in entries]})
         else:
@@ -223,10 +224,13 @@ def get_keys(settings: Settings, keys: tuple[str, ...], stale: bool) -> None:
 @prefix_argument
 @limit_option
 @click.option("--keys-only", is_flag=True, help="Print keys without values.")
+@click.option("--start", metavar="KEY", help="Begin at this key, or at the next one.")
 @_stale
 @global_options
 @pass_settings
-def list_keys(settings: Settings, prefix: str, limit: int, *, keys_only: bool, stale: bool) -> None:
+def list_keys(
+    settings: Settings, prefix: str, limit: int, *, keys_only: bool, start: str | None, stale: bool
+) -> None:
     """List the keys that begin with PREFIX, in byte order, with their values.
 
     Prints one line per result: key, tab, value. Keys that are written or deleted meanwhile may or
@@ -239,7 +243,7 @@ def list_keys(settings: Settings, prefix: str, limit: int, *, keys_only: bool, s
     \b
     Example: flo kv list user: --keys-only
     """
-    wanted = listing.ListQuery(prefix, limit, keys_only=keys_only, stale=stale)
+    wanted = listing.ListQuery(prefix, limit, keys_only=keys_only, stale=stale, start=start)
 
     async def work(client: FloClient) -> int:
         if settings.output_format == "json":

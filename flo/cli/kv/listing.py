@@ -1,16 +1,14 @@
 """Lists keys and their values, page by page."""
 
 import time
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable
 from typing import NamedTuple
 
 from flo.cli.common import output
 from flo.cli.common.terminal import clear_line, echo_in_place
 from flo.client import FloClient
-from flo.exceptions import ServerError
-from flo.types import KVMGetOptions, MGetEntry, ScanOptions
-from flo.wire.limits import MGET_KEYS_MAX, V1_SCAN_LIMIT_MAX
-from flo.wire.status import Reason
+from flo.types import MGetEntry, ScanOptions
+from flo.wire.limits import V1_SCAN_LIMIT_MAX
 
 _SILENCE_S = 1.0
 
@@ -22,6 +20,7 @@ class ListQuery(NamedTuple):
     limit: int
     keys_only: bool
     stale: bool = False
+    start: str | None = None
 
 
 class Page(NamedTuple):
@@ -70,41 +69,20 @@ async def pages(client: FloClient, wanted: ListQuery) -> AsyncIterator[Page]:
     left = wanted.limit
     cursor: bytes | None = None
     while True:
-        options = ScanOptions(cursor=cursor, limit=min(left, V1_SCAN_LIMIT_MAX), stale=wanted.stale)
+        options = ScanOptions(
+            cursor=cursor,
+            limit=min(left, V1_SCAN_LIMIT_MAX),
+            stale=wanted.stale,
+            values=not wanted.keys_only,
+            start=wanted.start,
+        )
         found = await client.kv.scan(wanted.prefix, options)
         left -= len(found.names)
         cursor = found.cursor
-        entries = [] if wanted.keys_only else await values(client, found.names, stale=wanted.stale)
-        # A key may be deleted after its name was listed.
-        there = [entry for entry in entries if entry.found]
+        there = [entry for entry in found.entries if entry.found]
         yield Page(found.names, there, more=cursor is not None)
         if cursor is None or left <= 0:
             return
-
-
-async def values(
-    client: FloClient, names: Sequence[str], *, stale: bool = False
-) -> list[MGetEntry]:
-    """Returns the entries of any number of keys, in order."""
-    options = KVMGetOptions(stale=stale)
-    entries: list[MGetEntry] = []
-    for start in range(0, len(names), MGET_KEYS_MAX):
-        entries += await _values(client, names[start : start + MGET_KEYS_MAX], options)
-    return entries
-
-
-async def _values(
-    client: FloClient, names: Sequence[str], options: KVMGetOptions
-) -> list[MGetEntry]:
-    try:
-        return await client.kv.mget(names, options)
-    except ServerError as error:
-        # One response cannot hold all these values.
-        if error.reason is not Reason.FIELD_TOO_LONG or len(names) == 1:
-            raise
-    half = len(names) // 2
-    first = await _values(client, names[:half], options)
-    return [*first, *await _values(client, names[half:], options)]
 
 
 def entry_fields(entry: MGetEntry) -> dict[str, object]:

@@ -13,15 +13,12 @@ from flo.wire.codec.base import Codec
 from flo.wire.codec.payload import DecodedRequestPayload
 from flo.wire.counters import COUNTER_MARK
 from flo.wire.errors import LocalProtocolError, refused
-from flo.wire.fields import Reader, b16, b32, flag, i64, u32, u64
+from flo.wire.fields import Reader, flag, i64, u32, u64
 from flo.wire.kv.mget import MGET as MGET
+from flo.wire.kv.scan import SCAN as SCAN
 from flo.wire.limits import (
-    V1_CURSOR_BYTES_MAX,
-    V1_SCAN_LIMIT_MAX,
     check_key,
     check_length,
-    check_prefix,
-    check_range,
     check_ttl_ms,
     check_wait_ms,
 )
@@ -36,9 +33,6 @@ from flo.wire.messages.core import (
     KvGet,
     KvIncr,
     KvPut,
-    KvScan,
-    Page,
-    PageEntry,
     Stored,
     Value,
 )
@@ -202,41 +196,6 @@ def _decode_deleted(_data: bytes, delete: KvDelete) -> Deleted:
     return Deleted(True if delete.txn is None else None)
 
 
-def _decode_scan(payload: DecodedRequestPayload, _value_bytes_max: int) -> KvScan:
-    namespace, prefix, value, options, _ = payload
-    check_prefix(namespace, prefix)
-    limit, cursor = 0, b""
-    if value:
-        reader = Reader(value)
-        limit, cursor = reader.u32(), reader.rest()
-    check_range("scan limit", limit, least=0, most=V1_SCAN_LIMIT_MAX)
-    check_length("cursor", cursor, V1_CURSOR_BYTES_MAX)
-    tlv.refuse_transaction(options)
-    keys_only = tlv.integer_option(options, tlv.KEYS_ONLY, 1) or 0
-    return KvScan(namespace, prefix, limit or None, cursor, keys_only > 0)
-
-
-def _encode_scan(scan: KvScan) -> DecodedRequestPayload:
-    options = {tlv.KEYS_ONLY: b"\x01"} if scan.keys_only else tlv.NO_OPTIONS
-    return DecodedRequestPayload(
-        scan.namespace, scan.prefix, u32(scan.limit or 0) + scan.cursor, options
-    )
-
-
-def _encode_page(page: Page) -> bytes:
-    parts = [flag(page.cursor is not None), b32(page.cursor or b""), u32(len(page.entries))]
-    for key, value in page.entries:
-        parts += (b16(key), b32(value))
-    return b"".join(parts)
-
-
-def _decode_page(data: bytes, _scan: KvScan) -> Page:
-    reader = Reader(data)
-    has_more, cursor, count = reader.flag(), reader.b32(), reader.u32()
-    entries = tuple(PageEntry(reader.b16(), reader.b32()) for _ in range(count))
-    return Page(entries, cursor if has_more else None)
-
-
 def _decode_incr(payload: DecodedRequestPayload, _value_bytes_max: int) -> KvIncr:
     namespace, key, value, options, _ = payload
     check_key(namespace, key)
@@ -361,7 +320,6 @@ GET: Codec[KvGet, Value] = Codec(
 DELETE: Codec[KvDelete, Deleted] = Codec(
     _decode_delete, _encode_delete, _encode_nothing, _decode_deleted, Deleted(False)
 )
-SCAN: Codec[KvScan, Page] = Codec(_decode_scan, _encode_scan, _encode_page, _decode_page)
 INCR: Codec[KvIncr, Counter] = Codec(_decode_incr, _encode_incr, _encode_counter, _decode_counter)
 TOUCH: Codec[KvExpire, Done] = Codec(_decode_touch, _encode_touch, _encode_nothing, _decode_done)
 PERSIST: Codec[KvExpire, Done] = Codec(

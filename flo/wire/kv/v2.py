@@ -256,7 +256,7 @@ def _encode_scan(scan: KvScan) -> DecodedRequestPayload:
 
 def _encode_page(page: Page) -> bytes:
     parts = [u16(len(page.entries))]
-    parts += [b16(key) for key, _ in page.entries]
+    parts += [b16(each.key) for each in page.entries]
     parts.append(optional_b8(page.cursor))
     return b"".join(parts)
 

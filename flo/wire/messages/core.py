@@ -253,9 +253,12 @@ class PageEntry(NamedTuple):
 
 
 class Page(NamedTuple):
-    """The response to `KvScan`: one page of keys. `cursor` is None only on the last page."""
+    """The response to `KvScan`: one page of keys. `cursor` is None only on the last page.
 
-    entries: tuple[PageEntry, ...]
+    A detailed response with values has a `ValueEntry` for each key, from Flo 0.18.0 on.
+    """
+
+    entries: tuple[PageEntry | ValueEntry, ...]
     cursor: bytes | None
 
 

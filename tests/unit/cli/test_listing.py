@@ -64,7 +64,7 @@ def test_values_too_long_for_one_answer_are_asked_for_in_parts(
     cluster.nodes[0].script = refuse_many
     listed = run("kv", "list", "--limit", "300")
     assert listed.stdout.splitlines() == [f"key:{n:04}\tv" for n in range(300)]
-    assert asked == [256, 128, 64, 64, 128, 64, 64, 44]
+    assert asked == [256, 128, 64, 128, 64, 128, 64, 108, 54, 54]
 
 
 def test_one_value_that_is_refused_is_an_error(run: Run, cluster: FakeCluster) -> None:
