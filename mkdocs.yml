@@ -83,6 +83,9 @@ nav:
       - reference/settings.md
       - reference/metrics.md
       - reference/findings.md
+      - reference/logs.md
+      - reference/recovery.md
+      - reference/storage-performance.md
       - reference/errors.md
       - Limits:
           - reference/limits/functions.md
