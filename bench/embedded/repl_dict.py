@@ -1,8 +1,7 @@
 """A program that is one member of a pysyncobj cluster with a `ReplDict`.
 
 It prints a line when it knows a leader. It answers each line of input, a number of seconds, with
-its puts per second as JSON, or with `null` if it is not the leader. Its process must not import
-Flo's server, which adapts the library.
+its puts per second as JSON, or with `null` if it is not the leader.
 """
 
 import json

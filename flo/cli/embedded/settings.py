@@ -102,8 +102,9 @@ def store_last(folder: Path, settings: NodeSettings) -> None:
     path, content = folder / SETTINGS_FILE, json.dumps(settings, indent=2, sort_keys=True).encode()
     if (path.read_bytes() if path.exists() else b"{}") == content:
         return
-    with open(path.with_suffix(".tmp"), "wb", buffering=0) as file:
+    with open(path.with_suffix(".tmp"), "wb") as file:
         file.write(content)
+        file.flush()
         sync_file(file.fileno())
     os.replace(file.name, path)
     sync_folder(folder)
