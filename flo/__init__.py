@@ -72,6 +72,7 @@ _EXPORTS = {
     "flo.functions.worker": "FunctionWorker",
     "flo.key_types": "AuditRecord AuditResult KeyChange KeyInfo KeyListResult NewKey",
     "flo.keys": "KeyOperations",
+    "flo.kv_serializable": "SerializableTransaction",
     "flo.kv_txn": "Transaction",
     "flo.lock": "Lock",
     "flo.namespace_types": """NamespaceConfigureOptions NamespaceInfo NamespaceListOptions
@@ -224,6 +225,7 @@ if TYPE_CHECKING:
     from flo.functions.worker import FunctionWorker
     from flo.key_types import AuditRecord, AuditResult, KeyChange, KeyInfo, KeyListResult, NewKey
     from flo.keys import KeyOperations
+    from flo.kv_serializable import SerializableTransaction
     from flo.kv_txn import Transaction
     from flo.lock import Lock
     from flo.namespace_types import (
@@ -508,6 +510,7 @@ __all__ = [
     "ScheduleOperations",
     "SecretInfo",
     "SecretOperations",
+    "SerializableTransaction",
     "ServerError",
     "StatusCode",
     "StepError",

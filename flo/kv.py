@@ -2,11 +2,12 @@
 
 import asyncio
 import json
-from collections.abc import AsyncGenerator, Callable, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from functools import partial
-from typing import cast
+from typing import TypeVar, cast
 
 from flo._kv_reads import KeyReader
+from flo._kv_transact import Attempts
 from flo._kv_watch import START, KeyWatcher, places_after
 from flo._rpc.caller import RpcCaller
 from flo._util.counters import marked
@@ -27,6 +28,7 @@ from flo.exceptions import (
     ProtocolError,
     ValidationError,
 )
+from flo.kv_serializable import SerializableTransaction
 from flo.kv_txn import Transaction
 from flo.kv_txn_block import TransactionBlock
 from flo.kv_types import KVChange
@@ -87,6 +89,8 @@ from flo.wire.status import Ran, Reason
 from flo.wire.tuples import build
 
 _DELETES_AT_ONCE = 512
+
+_T = TypeVar("_T")
 
 
 class KVOperations:
@@ -876,6 +880,42 @@ class KVOperations:
         version = cast(Stored, left).version
         return None if version is None else PutResult(version)
 
+    async def transact(
+        self,
+        routing_key: str | bytes,
+        function: Callable[[SerializableTransaction], Awaitable[_T]],
+        *,
+        timeout_ms: Duration | None = None,
+    ) -> _T:
+        """Runs a function as one serializable transaction, and returns its result.
+
+        The writes and the outbox take effect once, at a moment when everything that the function
+        has read still holds. If it no longer does, the function runs again, so it must have no
+        effects except through `txn`. An exception from it changes nothing, and is raised only if
+        the reads were consistent.
+
+        Args:
+            routing_key: Selects the partition, which must hold all keys of the transaction. Use the
+                same `{tag}` in all of them.
+            function: Gets a `SerializableTransaction`.
+            timeout_ms: Time limit of all attempts together in milliseconds. Default: the client's.
+
+        Raises:
+            ConflictError: Others kept changing the keys until the time limit. Nothing was changed.
+            FloError: If `outcome` is "unknown", the commit had no response in time. It takes effect
+                once or not at all.
+
+        Example:
+            async def add_ten(txn) -> int:
+                found = await txn.get("{bank}ada")
+                balance = (int(found.value) if found else 0) + 10
+                await txn.put("{bank}ada", str(balance))
+                return balance
+
+            print(await client.kv.transact("{bank}", add_ten))  # 10
+        """
+        return await self._attempts(routing_key, timeout_ms).run(function)
+
     def transaction(
         self, routing_key: str | bytes, *, timeout_ms: Duration | None = None
     ) -> TransactionBlock:
@@ -883,6 +923,7 @@ class KVOperations:
 
         The transaction begins on entry, commits on exit, and rolls back after an exception. The
         block raises the errors of `begin` and `commit`; after a ConflictError, nothing was changed.
+        Its reads are not validated: use `transact` if a write depends on a read.
 
         Args:
             routing_key: Selects the partition, which must hold all keys of the transaction. Use the
@@ -960,6 +1001,9 @@ class KVOperations:
         return Transaction(
             self._caller, self._default_namespace, partition, opened, is_resumed=True
         )
+
+    def _attempts(self, routing_key: str | bytes, timeout_ms: Duration | None) -> Attempts:
+        return Attempts(self._caller, self._default_namespace, routing_key, timeout_ms)
 
     def _namespace(self, override: str | None) -> bytes:
         return self._default_namespace if override is None else encode_namespace(override)

@@ -31,6 +31,7 @@ class Row:
 CLASSES = (
     Row("flo.client", "FloClient", "flo.sync._client"),
     Row("flo.kv", "KVOperations", "flo.sync._kv"),
+    Row("flo.kv_serializable", "SerializableTransaction", "flo.sync._kv_serializable"),
     Row("flo.kv_txn", "Transaction", "flo.sync._kv_txn"),
     Row("flo.kv_txn_block", "TransactionBlock", "flo.sync._kv_txn_block"),
     Row("flo.lock", "Lock", "flo.sync._lock"),
@@ -61,6 +62,15 @@ RUN_BY = {"connect": "open", "reconnect": "open", "close": "close"}
 
 ITERATE_BY = {"consume": "iterate_work"}
 """Iterators that SIGTERM ends in good order, and what of the runner does that."""
+
+CALLS_BACK = {
+    "KVOperations.transact": (
+        "flo.sync._kv_transact",
+        "lambda: self._wrapped._attempts(routing_key, timeout_ms), function",
+    )
+}
+"""Methods that run a function of the program, which is plain and stays in the caller's thread: the
+module with a function of the method's name, and its arguments after the runner."""
 
 ANY_THREAD = {
     "check",
@@ -321,6 +331,11 @@ class _Twin:
             raise GenerateError(f"{where} is decorated with {decorators}")
         lines = ["", *(f"    @{each}" for each in decorators), self._signature(method)]
         lines.append(_doc(self._docstring(method), 2))
+        if where in CALLS_BACK:
+            lines[1] = re.sub(r"Awaitable\[(\w+)\]", r"\1", lines[1])
+            self.used.discard("Awaitable")
+            lines.append(f"        return {method.name}(self._runner, {CALLS_BACK[where][1]})")
+            return "\n".join(lines)
         given = "" if decorators else f"({_arguments(method.args)})"
         call = f"self._wrapped.{method.name}{given}"
         if _items(method) is not None:
@@ -383,6 +398,9 @@ class _Twin:
             f"from {row.module} import {row.name} as Async{row.name}",
             "from flo.sync._runner import Runner",
         ]
+        for where, (module, _) in CALLS_BACK.items():
+            if where.startswith(f"{row.name}."):
+                lines.append(f"from {module} import {where.partition('.')[2]}")
         if "builtins." in body:
             lines.append("import builtins")
         if "copy(self)" in body:

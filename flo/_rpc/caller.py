@@ -12,6 +12,7 @@ from flo._rpc import errors as failures
 from flo._rpc.call import Call, CancellationScope, CommitRetryState
 from flo._rpc.call_events import CallReporter
 from flo._rpc.connection import Connection
+from flo._rpc.contention import KeyContention
 from flo._rpc.deadlines import DeadlineTimer
 from flo._rpc.endpoints import Endpoint
 from flo._rpc.held_leases import LeaseHolderRegistry
@@ -93,6 +94,7 @@ class RpcCaller:
         self.slots = ConcurrencyLimiter(in_flight_max)
         self.home = EventLoopGuard()
         self.kept = LeaseHolderRegistry()
+        self.contention = KeyContention()
         self.interruptions = 0
         self.wall_ms: Callable[[], int] = lambda: time_ns() // 1_000_000
         """The time that functions see; an embedded node sets its own clock here."""

@@ -20,6 +20,7 @@ from flo.sync._election import Election
 from flo.sync._entities import EntityOperations
 from flo.sync._keys import KeyOperations
 from flo.sync._kv import KVOperations
+from flo.sync._kv_serializable import SerializableTransaction
 from flo.sync._kv_txn import Transaction
 from flo.sync._lock import Lock
 from flo.sync._namespaces import NamespaceOperations
@@ -52,6 +53,7 @@ __all__ = [
     "RunOperations",
     "ScheduleOperations",
     "SecretOperations",
+    "SerializableTransaction",
     "StreamOperations",
     "Subscription",
     "Transaction",

@@ -42,7 +42,7 @@ from flo.wire.limits import HISTORY_ENTRIES_MAX, JSON_PATH_BYTES_MAX, MGET_KEYS_
 from flo.wire.messages.access import READ
 from flo.wire.messages.core import KvDelete, KvIncr, KvPut, Value
 from flo.wire.messages.kv import KvJsonGet
-from flo.wire.messages.run import KvCommitWithOutbox
+from flo.wire.messages.run import ExpectedVersion, KvCommitWithOutbox
 
 OPERATIONS_MAX = 256
 
@@ -74,6 +74,9 @@ _OPERATION = JsonObjectInput(
     Field("delete", JsonObjectInput(KEY, _IF_VERSION), "Deletes a key."),
     Field("incr", JsonObjectInput(KEY, BY), "Adds to a counter."),
     one_of=("put", "delete", "incr"),
+)
+_READ = JsonObjectInput(
+    KEY, Field("version", VERSION, "The version that was read; 0 for a missing key.", REQUIRED)
 )
 
 routes = Routes("Keys", KEY)
@@ -199,7 +202,12 @@ async def delete_json(request: Request) -> Document:
             ListInput(_OPERATION, OPERATIONS_MAX),
             "The operations, applied in order.",
             REQUIRED,
-        )
+        ),
+        Field(
+            "reads",
+            ListInput(_READ, OPERATIONS_MAX, least=0),
+            "Keys that must still have these versions, or nothing is changed.",
+        ),
     ),
     answer=record(operations=INTEGER, version=INTEGER),
     others=FAILED,
@@ -208,18 +216,22 @@ async def commit(request: Request) -> Document:
     gateway = request.client.runs._gateway
     namespace, partition_of = gateway.namespace, request.client._open_caller().partition_of
     changes = tuple(_change(namespace, each) for each in request.args["operations"])
+    reads = tuple(
+        ExpectedVersion(encode_key(namespace, each["key"]), each["version"])
+        for each in request.args["reads"] or ()
+    )
     partition = partition_of(namespace, changes[0].key)
-    for change in changes:
-        if partition_of(namespace, change.key) != partition:
+    for key in [each.key for each in changes] + [each.key for each in reads]:
+        if partition_of(namespace, key) != partition:
             raise ProblemError(
                 400,
                 "wrong_routing_key",
-                f"{shown(changes[0].key)} and {shown(change.key)} are in different partitions: "
+                f"{shown(changes[0].key)} and {shown(key)} are in different partitions: "
                 "use the same hash tag in all keys of a transaction, for example "
                 f"{{order:7}}state and {{order:7}}total",
             )
     version, _ = await gateway.write(
-        KvCommitWithOutbox(namespace, partition, changes=changes), partition
+        KvCommitWithOutbox(namespace, partition, reads, changes), partition
     )
     return {"operations": len(changes), "version": version}
 

@@ -231,6 +231,26 @@ def test_a_transaction_changes_all_or_nothing(api, sdk):
     assert sdk.kv.ttl("{o}new") > 3_000_000
 
 
+def test_a_transaction_commits_only_while_its_reads_hold(api, sdk):
+    version = sdk.kv.put("{o}read", b"x").version
+
+    def commit(*reads):
+        body = {
+            "operations": [{"incr": {"key": "{o}count"}}],
+            "reads": [{"key": key, "version": version} for key, version in reads],
+        }
+        return api.post("/v1/transactions", json=body)
+
+    ok(commit(("{o}read", version), ("{o}missing", 0)))
+    ok(commit())
+    refused(commit(("{o}read", 0)), 412, "cas_mismatch")
+    sdk.kv.put("{o}read", b"x")
+    refused(commit(("{o}missing", 0), ("{o}read", version)), 412, "cas_mismatch")
+    refused(commit(*[(f"k{number}", 0) for number in range(50)]), 400, "wrong_routing_key")
+    refused(commit(*[("{o}missing", 0)] * 257), 400)
+    assert sdk.kv.counter("{o}count") == 2
+
+
 def test_a_transaction_stays_in_one_partition(api, sdk):
     operations = [{"put": {"key": f"k{number}", "value": ""}} for number in range(50)]
     refused(api.post("/v1/transactions", json={"operations": operations}), 400, "wrong_routing_key")

@@ -1,0 +1,188 @@
+"""The attempts of one call of `kv.transact`, for both clients."""
+
+from collections.abc import Awaitable, Callable, Sequence
+from inspect import isawaitable
+from typing import TypeVar
+
+from flo._kv_read_set import Read, ReadSet
+from flo._rpc.caller import RpcCaller, timeout_s
+from flo._validation.names import decode_key, encode_key
+from flo.argument_types import Duration
+from flo.exceptions import ConflictError, FloError, RequestTimeoutError, ValidationError
+from flo.kv_serializable import SerializableTransaction
+from flo.wire.messages.core import Body, Result
+from flo.wire.status import Ran, Reason
+
+_LAST_SHARE = 0.1
+"""Nothing waits for its turn in this last share of the time, where a commit would probably end
+with an unknown outcome."""
+
+_T = TypeVar("_T")
+
+
+def check_function(function: object) -> None:
+    if not callable(function):
+        raise ValidationError(
+            f"transact needs a function that takes the transaction, not {type(function).__name__}"
+        )
+
+
+class Attempts:
+    """Call `begin`, the function and `end` until that returns true; in any case `close`."""
+
+    def __init__(
+        self,
+        caller: Callable[[], RpcCaller],
+        namespace: bytes,
+        routing_key: str | bytes,
+        timeout_ms: Duration | None,
+    ) -> None:
+        self._caller = caller
+        self._namespace = namespace
+        self._routing_key = encode_key(namespace, routing_key, "routing key")
+        opened = caller()
+        self._partition = opened.partition_of(namespace, self._routing_key)
+        self._budget_s = timeout_s(opened.timeout_ms if timeout_ms is None else timeout_ms)
+        self._turn = opened.contention.new_turn(namespace)
+        self._began_at = self._turn.now()
+        """Of the present attempt, without its wait for the turn."""
+        self._deadline = self._began_at + self._budget_s
+        self._conflicts = 0
+        self._refused_commits = 0
+        self._earlier: dict[bytes, Read] = {}
+        self._txn: SerializableTransaction | None = None
+
+    async def run(self, function: Callable[[SerializableTransaction], Awaitable[_T]]) -> _T:
+        check_function(function)
+        try:
+            while True:
+                txn = await self.begin()
+                try:
+                    result = await _awaitable(function(txn))
+                except Exception as error:
+                    failure = error
+                else:
+                    if await self.end(txn, has_failed=False):
+                        return result
+                    continue
+                # Outside the handler, or an error of the validation would carry this one along.
+                if await self.end(txn, has_failed=True):
+                    raise failure
+        finally:
+            self.close()
+
+    async def begin(self) -> SerializableTransaction:
+        reads = ReadSet(self._ask, self._namespace, confirms_missing=self._refused_commits > 1)
+
+        async def fetch(keys: Sequence[bytes]) -> None:
+            self._turn.enter_if_contended(keys)
+            if self._turn.must_wait:
+                await self._wait()
+                txn._check_open()
+            await reads.fetch(keys)
+
+        txn = SerializableTransaction(self._caller, self._namespace, self._partition, reads, fetch)
+        self._txn = txn
+        if self._conflicts:
+            await self._wait()
+            # It will probably read the same keys. If it reads no others and writes nothing, it
+            # needs no validation, so writers cannot starve it.
+            if len(self._earlier) > 1:
+                await reads.prefetch(list(self._earlier))
+        return txn
+
+    async def end(self, txn: SerializableTransaction, *, has_failed: bool) -> bool:
+        """True if the function's result or exception stands, false if it must run again."""
+        txn._ended = True
+        failure = txn._failure
+        if failure is None and not has_failed:
+            try:
+                if await self._commit(txn):
+                    return True
+            except FloError as error:
+                if error.outcome != "not_applied":
+                    raise
+                if isinstance(error, ConflictError) and error.reason is Reason.CAS_MISMATCH:
+                    self._refused_commits += 1
+                    self._note_conflict(txn)
+                    return False
+                failure = error
+        # Other errors, such as an invalid key, may come from what the function has read.
+        if failure is not None and failure.retryable:
+            raise failure
+        if not await txn._reads.is_consistent():
+            self._note_conflict(txn)
+            return False
+        if failure is not None and not has_failed:
+            raise failure
+        return True
+
+    def close(self) -> None:
+        if self._txn is not None:
+            self._txn._ended, self._txn = True, None
+        self._turn.leave()
+
+    async def _commit(self, txn: SerializableTransaction) -> bool:
+        """False if there is nothing to commit. The session repeats the request until the
+        deadline."""
+        request = await txn._commit_request()
+        if request is None:
+            return False
+        await self._caller().call(
+            request, partition=self._partition, is_write=True, timeout_ms=self._left_ms()
+        )
+        updated = txn._reads.used.keys() & txn._changes.keys()
+        self._turn.note_commit(updated, self._turn.now() - self._began_at)
+        return True
+
+    def _note_conflict(self, txn: SerializableTransaction) -> None:
+        """A refusal names no key. Suspects are those that it updates, and those seen to change."""
+        self._conflicts += 1
+        used, earlier = txn._reads.used, self._earlier
+        suspects = {
+            key
+            for key, read in used.items()
+            if key in txn._changes or earlier.get(key, read).version != read.version
+        }
+        self._earlier = used
+        self._turn.note_conflict(suspects, self._turn.now() - self._began_at)
+
+    async def _wait(self) -> None:
+        left_s = self._deadline - self._turn.now() - _LAST_SHARE * self._budget_s
+        if left_s <= 0 or not await self._turn.wait(left_s):
+            raise self._out_of_time(is_contended=True)
+        self._began_at = self._turn.now()
+
+    def _ask(self, body: Body) -> Awaitable[Result]:
+        return self._caller().call(body, partition=self._partition, timeout_ms=self._left_ms())
+
+    def _left_ms(self) -> float:
+        left_ms = (self._deadline - self._turn.now()) * 1000
+        if left_ms < 1:
+            raise self._out_of_time(is_contended=self._conflicts > 0)
+        return left_ms
+
+    def _out_of_time(self, *, is_contended: bool) -> FloError:
+        what = (
+            f"kv.transact of {decode_key(self._routing_key[:64])!r} did not commit within "
+            f"{self._budget_s * 1000:g} ms, and changed nothing"
+        )
+        if not is_contended:
+            message = f"{what}: shorten the function, or raise timeout_ms"
+            return RequestTimeoutError(message, outcome="not_applied")
+        return ConflictError(
+            f"{what}: others kept changing its keys (conflicts: {self._conflicts}). Try again, "
+            "raise timeout_ms, or spread the writes over more keys",
+            reason=Reason.CAS_MISMATCH,
+            ran=Ran.NO,
+            retryable=True,
+        )
+
+
+def _awaitable(returned: Awaitable[_T]) -> Awaitable[_T]:
+    if not isawaitable(returned):
+        raise ValidationError(
+            "the function of transact is not asynchronous: define it with `async def`, or use "
+            "flo.sync.FloClient"
+        )
+    return returned

@@ -1,0 +1,326 @@
+"""The transaction that `client.kv.transact` passes to its function."""
+
+from collections.abc import Awaitable, Callable, Sequence
+from typing import TypeAlias
+
+from flo._kv_read_set import Read, ReadSet
+from flo._rpc.caller import RpcCaller
+from flo._util.counters import marked
+from flo._validation.checks import options_of
+from flo._validation.kv_arguments import delta_of, put_with, ttl_of
+from flo._validation.names import decode_key, encode_key
+from flo._validation.payloads import payload_of
+from flo.argument_types import Duration, Payload
+from flo.exceptions import (
+    BadRequestError,
+    CrossShardError,
+    FloError,
+    TransactionTooLargeError,
+    TxnFinishedError,
+    ValidationError,
+)
+from flo.functions._store.gateway import Gateway
+from flo.functions.outbox import ROOM_BYTES, Outbox, UnsentMessages
+from flo.types import GetResult, MGetEntry, PutOptions
+from flo.wire.counters import COUNTER_BYTES, is_text, number_of
+from flo.wire.messages.core import KvDelete, KvExpire, KvIncr, KvPut
+from flo.wire.messages.run import ExpectedVersion, KvCommitWithOutbox
+from flo.wire.status import Ran, Reason
+
+_Change: TypeAlias = KvPut | KvDelete | KvIncr | KvExpire
+
+_READS_MAX = _CHANGES_MAX = 256
+_FRAMING_BYTES = 48
+_MISSING = Read(0, b"", False, 0)
+
+
+class SerializableTransaction:
+    """One attempt of the function that `client.kv.transact` runs.
+
+    Its reads see its own writes, and each is validated at the commit. Its writes stay in this
+    process until then. A read that fails ends the transaction, even if the function catches the
+    error. All keys must be in the partition of the routing key, or `CrossShardError` is raised.
+
+    Example:
+        async def reserve(txn) -> bool:
+            if await txn.exists("{show:7}seat:12"):
+                return False
+            await txn.put("{show:7}seat:12", "Ada")
+            await txn.incr("{show:7}sold")
+            return True
+
+        print(await client.kv.transact("{show:7}", reserve))  # True
+    """
+
+    def __init__(
+        self,
+        caller: Callable[[], RpcCaller],
+        namespace: bytes,
+        partition: int,
+        reads: ReadSet,
+        fetch: Callable[[Sequence[bytes]], Awaitable[None]],
+    ) -> None:
+        self._caller = caller
+        self._namespace = namespace
+        self._partition = partition
+        self._reads = reads
+        self._fetch = fetch
+        self._changes: dict[bytes, list[_Change]] = {}
+        self._change_count = 0
+        self._unsent_messages: UnsentMessages | None = None
+        self._failure: FloError | None = None
+        self._ended = False
+
+    @property
+    def outbox(self) -> Outbox:
+        """The `Outbox` for writes to any partition and for starting runs. These take effect once,
+        if this attempt commits.
+        """
+        if self._unsent_messages is None:
+            gateway = Gateway(self._caller, self._namespace)
+            self._unsent_messages = UnsentMessages(gateway, self._check_open)
+        return self._unsent_messages.outbox
+
+    async def get(self, key: str | bytes) -> GetResult | None:
+        """Reads a key. The transaction commits only if it is unchanged, or still missing.
+
+        Args:
+            key: A key in the transaction's partition.
+
+        Returns:
+            A `GetResult`, or None if the key does not exist. An uncommitted value has version 0.
+
+        Example:
+            async def name(txn) -> bytes:
+                found = await txn.get("{user:7}name")
+                return found.value if found else b"nobody"
+
+            print(await client.kv.transact("{user:7}", name))  # b'nobody'
+        """
+        (found,) = await self._read([self._key(key)])
+        return found
+
+    async def mget(self, keys: Sequence[str | bytes]) -> list[MGetEntry]:
+        """Reads several keys like `get`, but in one request.
+
+        Args:
+            keys: Keys in the transaction's partition.
+
+        Returns:
+            One `MGetEntry` per key, in the same order. `found` is False for a missing key.
+
+        Example:
+            async def free_seats(txn) -> list[str]:
+                seats = await txn.mget(["{show:8}a", "{show:8}b"])
+                return [seat.key for seat in seats if not seat.found]
+
+            print(await client.kv.transact("{show:8}", free_seats))  # ['{show:8}a', '{show:8}b']
+        """
+        if isinstance(keys, str | bytes):
+            raise ValidationError(f"invalid keys {keys!r}: expected a list of keys")
+        encoded = [self._key(key) for key in keys]
+        return [
+            MGetEntry(decode_key(key), b"", 0, False)
+            if found is None
+            else marked(
+                MGetEntry(decode_key(key), found.value, found.version, True),
+                is_counter=found._is_counter,
+            )
+            for key, found in zip(encoded, await self._read(encoded), strict=True)
+        ]
+
+    async def exists(self, key: str | bytes) -> bool:
+        """Returns whether a key exists. It counts as a `get` of the key.
+
+        Args:
+            key: A key in the transaction's partition.
+
+        Example:
+            print(await client.kv.transact("{a}", lambda txn: txn.exists("{a}9")))  # False
+        """
+        return await self.get(key) is not None
+
+    async def put(
+        self, key: str | bytes, value: Payload, options: PutOptions | None = None
+    ) -> None:
+        """Stores a value when the transaction commits.
+
+        Args:
+            key: A key in the transaction's partition.
+            value: Bytes, text (stored as UTF-8), or a dict or list (stored as JSON).
+            options: `ttl_ms` (default: no expiry).
+
+        Raises:
+            ValidationError: `condition` or `cas_version` is set. Read the key and test it instead.
+
+        Example:
+            await client.kv.transact("{a}", lambda txn: txn.put("{a}1", b"one"))
+        """
+        encoded, value = self._key(key), payload_of(value, "value")
+        if options is None:
+            self._add(KvPut(self._namespace, encoded, value))
+            return
+        namespace = options_of(options, PutOptions).namespace
+        if namespace is not None and namespace.encode() != self._namespace:
+            raise ValidationError(
+                f"namespace {namespace!r} cannot be used: a transaction has one namespace, here "
+                f"{self._namespace.decode()!r}"
+            )
+        put = put_with(self._namespace, encoded, value, options)
+        if put.if_absent or put.if_present or put.cas is not None:
+            raise ValidationError(
+                "a put in transact takes no condition or cas_version: read the key with txn.get "
+                "and test it, since every read is validated at the commit"
+            )
+        self._add(put)
+
+    async def delete(self, key: str | bytes) -> None:
+        """Deletes a key when the transaction commits.
+
+        Args:
+            key: A key in the transaction's partition.
+
+        Example:
+            await client.kv.transact("{a}", lambda txn: txn.delete("{a}1"))
+        """
+        self._add(KvDelete(self._namespace, self._key(key)))
+
+    async def incr(self, key: str | bytes, delta: int = 1) -> None:
+        """Adds to a counter when the transaction commits. It reads nothing, so it cannot conflict.
+
+        If the key holds no counter, or the sum overflows, `transact` raises BadRequestError.
+
+        Args:
+            key: A key in the transaction's partition.
+            delta: The amount to add (default 1, may be negative).
+
+        Example:
+            await client.kv.transact("{a}", lambda txn: txn.incr("{a}visits"))
+        """
+        self._add(KvIncr(self._namespace, self._key(key), delta_of(delta)))
+
+    async def expire(self, key: str | bytes, ttl_ms: Duration) -> None:
+        """Sets or removes a key's time to live when the transaction commits.
+
+        If the key does not exist then, `transact` raises NotFoundError.
+
+        Args:
+            key: A key in the transaction's partition.
+            ttl_ms: Milliseconds from the commit until the key expires; 0 removes the expiry.
+
+        Example:
+            await client.kv.put("{a}1", b"one")
+            await client.kv.transact("{a}", lambda txn: txn.expire("{a}1", 60_000))
+        """
+        self._add(KvExpire(self._namespace, self._key(key), ttl_of(ttl_ms)))
+
+    async def _read(self, keys: list[bytes]) -> list[GetResult | None]:
+        reads = self._reads
+        # Another task of the function may write while this one waits.
+        changes = {key: tuple(self._changes.get(key, ())) for key in keys}
+        stored = [key for key, own in changes.items() if not own or not _replaces(own[0])]
+        self._check_room(stored)
+        if unknown := [key for key in stored if key not in reads.fetched]:
+            try:
+                await self._fetch(unknown)
+            except FloError as error:
+                self._failure = self._failure or error
+                raise
+            self._check_open()
+            self._check_room(stored)
+        for key in stored:
+            reads.used[key] = reads.fetched[key]
+        return [_after(reads.used.get(key, _MISSING), changes[key]) for key in keys]
+
+    def _check_room(self, keys: list[bytes]) -> None:
+        used = self._reads.used
+        if len(used) + len(keys) > _READS_MAX and len(used.keys() | keys) > _READS_MAX:
+            raise _too_large(f"reads more than {_READS_MAX} keys")
+
+    def _add(self, change: _Change) -> None:
+        own = self._changes.get(change.key, [])
+        kept = [] if _replaces(change) else own
+        count = self._change_count - len(own) + len(kept) + 1
+        if count > _CHANGES_MAX:
+            raise _too_large(f"makes more than {_CHANGES_MAX} changes")
+        self._changes[change.key], self._change_count = [*kept, change], count
+
+    async def _commit_request(self) -> KvCommitWithOutbox | None:
+        """None if it has written nothing."""
+        unsent = self._unsent_messages
+        posts = () if unsent is None else await unsent.posts()
+        if not self._changes and not posts:
+            return None
+        changes = tuple([change for own in self._changes.values() for change in own])
+        expected = tuple([ExpectedVersion(k, read.version) for k, read in self._reads.used.items()])
+        size = 0 if unsent is None else unsent._size
+        for change in changes:
+            size += len(change.key) + len(self._namespace) + _FRAMING_BYTES
+            size += len(change.value) if isinstance(change, KvPut) else 0
+        for key in self._reads.used:
+            size += len(key) + _FRAMING_BYTES
+        if size > ROOM_BYTES:
+            raise _too_large(f"has {size} bytes with its outbox, but at most {ROOM_BYTES} fit")
+        return KvCommitWithOutbox(self._namespace, self._partition, expected, changes, posts)
+
+    def _key(self, key: str | bytes) -> bytes:
+        self._check_open()
+        encoded = bytes(encode_key(self._namespace, key))
+        if encoded not in self._reads.used:
+            partition = self._caller().partition_of(self._namespace, encoded)
+            if partition != self._partition:
+                raise CrossShardError(
+                    f"the key {decode_key(encoded[:64])!r} is in partition {partition}, the "
+                    f"transaction in partition {self._partition}: use the same {{tag}} in braces "
+                    "in the routing key and in all keys, or write through txn.outbox",
+                    reason=Reason.WRONG_ROUTING_KEY,
+                    ran=Ran.NO,
+                )
+        return encoded
+
+    def _check_open(self) -> None:
+        if self._ended:
+            raise TxnFinishedError(
+                "this attempt of the transaction has ended: use txn only until its function returns"
+            )
+
+
+def _replaces(change: _Change) -> bool:
+    return isinstance(change, KvPut | KvDelete)
+
+
+def _after(read: Read, changes: Sequence[_Change]) -> GetResult | None:
+    """The key as the commit would leave it."""
+    version, is_counter = read.version, read.is_counter
+    value = read.value if version else None
+    for change in changes:
+        if isinstance(change, KvIncr):
+            version, value, is_counter = 0, _sum(value, is_counter, change), True
+        elif not isinstance(change, KvExpire):
+            version, is_counter = 0, False
+            value = change.value if isinstance(change, KvPut) else None
+    return None if value is None else marked(GetResult(value, version), is_counter=is_counter)
+
+
+def _sum(value: bytes | None, is_counter: bool, incr: KvIncr) -> bytes:
+    name = repr(decode_key(incr.key[:64]))
+    if value is not None and (len(value) != COUNTER_BYTES or (not is_counter and is_text(value))):
+        raise BadRequestError(
+            f"the value of {name} is not a counter: use another key, or delete this one first",
+            reason=Reason.WRONG_TYPE,
+            ran=Ran.NO,
+        )
+    try:
+        return (number_of(value or b"") + incr.delta).to_bytes(COUNTER_BYTES, "little", signed=True)
+    except OverflowError:
+        raise BadRequestError(
+            f"the counter {name} would overflow the signed 64-bit range",
+            reason=Reason.OUT_OF_RANGE,
+            ran=Ran.NO,
+        ) from None
+
+
+def _too_large(what: str) -> TransactionTooLargeError:
+    return TransactionTooLargeError(
+        f"the transaction {what}: split it", reason=Reason.TXN_TOO_LARGE, ran=Ran.NO
+    )

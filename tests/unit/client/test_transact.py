@@ -1,0 +1,101 @@
+"""The requests of `kv.transact`, and what it does when their responses are lost."""
+
+import asyncio
+
+import pytest
+
+from flo import ConflictError, FloError
+from flo.wire.messages import core as wire
+from flo.wire.messages.kv import TxnCommitted
+from flo.wire.messages.run import KvCommitWithOutbox
+from flo.wire.status import Ran, Reason, Refusal
+from tests.unit.client.fake_node import Hold, Lose
+from tests.unit.client.scripted import scripted
+
+DONE = TxnCommitted(9, 1)
+CONFLICT = Refusal(Reason.CAS_MISMATCH, Ran.NO, "version mismatch")
+NO_SESSION = Refusal(Reason.SESSION_UNKNOWN, Ran.NO, "the session is unknown")
+LOST = Lose(executed=False)
+
+
+@pytest.fixture
+async def there():
+    async with scripted() as there:
+        there.runs = 0
+        yield there
+
+
+def update(there, *answers, timeout_ms=60_000):
+    """The last answer is repeated."""
+    left = list(answers)
+    there.answers[KvCommitWithOutbox] = lambda _: left.pop(0) if left[1:] else left[0]
+
+    async def function(txn):
+        there.runs += 1
+        await txn.get("{a}missing")
+        await txn.put("{a}1", str(there.runs))
+        return there.runs
+
+    return there.client.kv.transact("{a}", function, timeout_ms=timeout_ms)
+
+
+async def test_a_lost_response_repeats_the_commit_and_not_the_function(there):
+    assert await update(there, LOST, LOST, DONE) == 1
+    sent = there.node.of_type(KvCommitWithOutbox)
+    assert len(sent) == 3
+    assert len({(each.body, each.context.session, each.context.sequence) for each in sent}) == 1
+    assert sent[0].body.expected == ((b"{a}missing", 0),)
+
+
+async def test_a_refusal_that_the_repetition_finds_runs_the_function_again(there):
+    assert await update(there, LOST, CONFLICT, DONE) == 2
+
+
+async def test_a_session_that_had_expired_before_is_replaced(there):
+    assert await update(there, NO_SESSION, DONE) == 1
+
+
+@pytest.mark.parametrize(
+    ("answers", "timeout_ms"), [((LOST, NO_SESSION, DONE), 60_000), ((Hold(),), 400)]
+)
+async def test_an_unknown_outcome_is_raised(there, answers, timeout_ms):
+    with pytest.raises(FloError) as raised:
+        await update(there, *answers, timeout_ms=timeout_ms)
+    assert (raised.value.outcome, there.runs) == ("unknown", 1)
+
+
+async def test_conflicts_until_the_deadline(there):
+    now = [0.0]
+    turn = there.client._open_caller().contention.new_turn(b"default")
+    turn.now = lambda: now[0] + 20 * there.runs
+    there.client._open_caller().contention.new_turn = lambda _: turn
+    with pytest.raises(ConflictError, match=r"changed nothing.*conflicts: 2") as raised:
+        await update(there, CONFLICT)
+    assert (raised.value.outcome, raised.value.retryable) == ("not_applied", True)
+
+
+async def test_reads_alone_send_no_write(there):
+    kv = there.client.kv
+
+    async def twice(txn):
+        await txn.mget(["{a}1", "{a}2"])
+        await txn.get("{a}1")
+
+    await kv.transact("{a}", twice)
+    assert (len(there.bodies(wire.KvMget)), there.bodies(wire.KvGet)) == (1, [])
+    await kv.transact("{a}", lambda txn: asyncio.gather(txn.get("{a}1"), txn.get("{a}2")))
+    assert (len(there.bodies(wire.KvMget)), len(there.bodies(wire.KvGet))) == (2, 2)
+    assert there.bodies(KvCommitWithOutbox) == there.bodies(wire.OpenSession) == []
+
+
+async def test_an_exception_that_cannot_be_validated_is_withheld(there):
+    there.answers[wire.KvMget] = Refusal(Reason.INTERNAL, Ran.NO, "broken")
+
+    async def fail(txn):
+        await txn.get("{a}1")
+        await txn.get("{a}2")
+        raise KeyError
+
+    with pytest.raises(FloError, match="broken") as raised:
+        await there.client.kv.transact("{a}", fail)
+    assert raised.value.__context__ is None
