@@ -119,7 +119,7 @@ LEVELS: tuple[Level, ...] = (
         "Large Redis strings are stored in chunks; queues count their bytes; queues and namespaces"
         " can have limits; nodes exchange log marks; entries can defer timers and cleanup; stored"
         " messages are reworded; Redis writes carry a memory limit; full disks store large changes"
-        " in steps.",
+        " in steps; key-shared groups order by key, not by slot; appends have deduplication keys.",
     ),
 )
 """All levels that this program knows, in order."""
@@ -190,6 +190,12 @@ WRITE_MEMORY: Final = 20
 
 PENDING_CHANGES: Final = 20
 """From this level on a state's file may have changes that are not merged into its tables yet."""
+
+KEY_ORDER: Final = 20
+"""From this level on each key of a key_shared group has a slot of its own."""
+
+KEYED_APPENDS: Final = 20
+"""From this level on each record of an append can have a partition key and a deduplication key."""
 
 _NUMBER_BYTES = 2
 _FOUNDS = 1 << 15

@@ -995,9 +995,10 @@ class StreamOperations:
         timeout_ms: Duration | None = None,
         returns: bool = False,
         expires: bool = False,
+        free_keys: bool = False,
     ) -> StreamReadResult:
         """As `group_read`; with `returns`, the records come back when the connection ends, with
-        `expires` 30 s later, unless their leases were renewed."""
+        `expires` 30 s later, unless their leases were renewed. For `free_keys` see `GroupRead`."""
         options = options_of(options, StreamGroupReadOptions)
         wait_ms = block_ms_of(options.block_ms)
         stream, group, consumer = place
@@ -1009,6 +1010,7 @@ class StreamOperations:
             group_name(consumer, "consumer"),
             records_limit(options.count),
             wait_ms,
+            free_keys,
         )
         caller = self._caller()
         result = await caller.call(

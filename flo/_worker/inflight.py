@@ -41,13 +41,18 @@ class DeliverySource(Protocol):
     """Whether it takes for `LEASE_MS`; otherwise its leases are renewed at once."""
     takes_ahead: bool
     """Whether what nobody begins can be given back."""
+    has_keys: bool
+    """Whether it is known to order by key, and so understands `free_keys`."""
 
     async def begin(self) -> None:
         """Makes it ready, again after each outage. Raises FloError."""
         ...
 
-    async def take(self, count: int, in_flight: Container[Key]) -> Sequence[FetchedDelivery]:
-        """Waits for the first delivery; may return none. Raises FloError."""
+    async def take(
+        self, count: int, in_flight: Container[Key], free_keys: bool, /
+    ) -> Sequence[FetchedDelivery]:
+        """Waits for the first delivery; may return none. With `free_keys` it takes only what can
+        begin at once: one delivery of each key that nobody holds. Raises FloError."""
         ...
 
     async def leave(self, in_flight: Container[Key]) -> None:
@@ -99,15 +104,21 @@ class InFlightDelivery:
 
 
 class Consumer:
-    """Implements `LeaseHolder`. `begin` is called with each delivery that may be handled now."""
+    """Implements `LeaseHolder`. `begin` is called with each delivery that may be handled now, and
+    `on_room` when it holds fewer."""
 
     def __init__(
-        self, name: str, source: DeliverySource, begin: Callable[[InFlightDelivery], None]
+        self,
+        name: str,
+        source: DeliverySource,
+        begin: Callable[[InFlightDelivery], None],
+        on_room: Callable[[], None],
     ) -> None:
         self.name = name
         self.source = source
         self.deliveries: dict[Key, InFlightDelivery] = {}
         self._begin = begin
+        self._on_room = on_room
         self._leases = DeliveryLeases(source.acknowledger, LEASE_MS, self._on_lost)
         self._ordering_groups: OrderingGroups[InFlightDelivery] = OrderingGroups()
         self._requests = 0
@@ -116,11 +127,17 @@ class Consumer:
     def where(self) -> tuple[bytes, ...]:
         return self.source.acknowledger.where
 
-    async def take(self, count: int) -> None:
+    @property
+    def behind(self) -> int:
+        """How many deliveries wait for an earlier one of their ordering group."""
+        return self._ordering_groups.behind
+
+    async def take(self, count: int, *, free_keys: bool) -> None:
         """Takes up to `count` deliveries. Raises FloError."""
         self._requests += 1
         request = self._requests
-        taken = await self.source.take(count, self.deliveries)
+        taken = await self.source.take(count, self.deliveries, free_keys)
+        self._ordering_groups.forget_failures(request)
         ordering_groups: dict[int, list[Key]] = {}
         for key, _, group in taken:
             if group is not None:
@@ -277,6 +294,7 @@ class Consumer:
     def _forget(self, delivery: InFlightDelivery) -> None:
         if self.deliveries.get(delivery.key) is delivery:
             del self.deliveries[delivery.key]
+            self._on_room()
 
 
 def lease_lost(delivery: InFlightDelivery) -> LeaseLostError:

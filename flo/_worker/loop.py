@@ -52,7 +52,10 @@ class WorkerLoop:
         self._measures = measures
         self._kept = kept
         self._reporter = reporter
-        self._consumers = [Consumer(name, source, self._begin) for name, source in sources.items()]
+        self._news = asyncio.Event()
+        self._consumers = [
+            Consumer(name, source, self._begin, self._news.set) for name, source in sources.items()
+        ]
         self._pollers: list[asyncio.Task[None]] = []
         self._tasks: asyncio.TaskGroup | None = None
         self._owner: asyncio.Task[object] | None = None
@@ -61,7 +64,6 @@ class WorkerLoop:
         self._ready: deque[InFlightDelivery] = deque()
         self._running: dict[InFlightDelivery, float] = {}
         self._durations = DurationEstimator()
-        self._news = asyncio.Event()
         self._failure: FloError | None = None
         self._misuse: ValidationError | None = None
         """The handler cannot be awaited, so that nothing is handled any more."""
@@ -105,7 +107,8 @@ class WorkerLoop:
                 if not has_begun:
                     await consumer.source.begin()
                     has_begun = True
-                await consumer.take(await self._capacity(consumer))
+                count = await self._capacity(consumer)
+                await consumer.take(count, free_keys=self._is_backed_up(consumer))
                 failures = 0
                 continue
             except FloError as error:
@@ -143,10 +146,17 @@ class WorkerLoop:
             ahead = min(self._durations.ahead(concurrency, so_far_s), batch_size)
         ready = sum(not delivery.is_over for delivery in self._ready)
         capacity = concurrency + ahead - len(self._running) - ready
-        # Of an exclusive group, more waits than runs.
+        # Of an ordered group, more waits than runs.
         most = 2 * concurrency + batch_size - len(consumer.deliveries)
+        if self._is_backed_up(consumer):
+            most += consumer.behind
         share = -(-capacity // len(self._consumers))
         return min(share, most)
+
+    def _is_backed_up(self, consumer: Consumer) -> bool:
+        """Whether so much waits behind busy keys that the worker takes only records of others."""
+        concurrency, batch_size, _ = self._measures
+        return consumer.source.has_keys and consumer.behind >= concurrency + batch_size
 
     def _begin(self, delivery: InFlightDelivery) -> None:
         self._ready.append(delivery)

@@ -26,6 +26,8 @@ class OrderingGroups(Generic[_T]):
     def __init__(self) -> None:
         self._ordering_groups: dict[int, deque[_T]] = {}
         self._breaks: dict[int, _OrderingGroupFailure] = {}
+        self.behind = 0
+        """How many pieces wait for another one."""
 
     def accepts(self, group: int, keys: Sequence[Hashable], request: int) -> bool:
         """Whether what a request has delivered of an ordering group, with these keys, comes in
@@ -43,6 +45,7 @@ class OrderingGroups(Generic[_T]):
         """Whether it may begin; else it waits for those before it."""
         waiting = self._ordering_groups.setdefault(group, deque())
         waiting.append(work)
+        self.behind += len(waiting) > 1
         return len(waiting) == 1
 
     def done(self, group: int) -> _T | None:
@@ -50,6 +53,7 @@ class OrderingGroups(Generic[_T]):
         waiting = self._ordering_groups[group]
         waiting.popleft()
         if waiting:
+            self.behind -= 1
             return waiting[0]
         del self._ordering_groups[group]
         return None
@@ -64,6 +68,16 @@ class OrderingGroups(Generic[_T]):
         if self._breaks.get(group) == _OrderingGroupFailure(key):
             self._breaks[group] = _OrderingGroupFailure(key, request)
 
+    def forget_failures(self, request: int) -> None:
+        """Forgets those that the server knew before this request, as their keys may never come
+        again."""
+        if self._breaks:
+            self._breaks = {
+                group: broken
+                for group, broken in self._breaks.items()
+                if broken.request is None or broken.request >= request
+            }
+
     def clear(self) -> list[_T]:
         """Returns everything that waits for another one."""
         return [work for group in self._ordering_groups for work in self._cut(group)]
@@ -71,5 +85,6 @@ class OrderingGroups(Generic[_T]):
     def _cut(self, group: int) -> list[_T]:
         waiting = self._ordering_groups[group]
         behind = list(waiting)[1:]
+        self.behind -= len(behind)
         self._ordering_groups[group] = deque([waiting[0]])
         return behind

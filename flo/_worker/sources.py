@@ -13,6 +13,7 @@ from flo._worker.leases import LEASE_MS
 from flo.queue_types import Delivery, DequeueOptions
 from flo.stream_types import FIRST_ID, StreamGroupReadOptions, StreamID, StreamRecord
 from flo.wire.limits import QUEUE_COUNT_MAX
+from flo.wire.messages.group import KEY_LANES_FROM
 from flo.wire.messages.outcomes import DeliveryOutcome
 from flo.worker_types import QueueContext, QueueWorkerOptions, StreamContext, StreamWorkerOptions
 
@@ -27,6 +28,7 @@ class QueueSource:
     """Implements `DeliverySource` for a queue."""
 
     is_leased = True
+    has_keys = False
 
     def __init__(self, client: "FloClient", config: QueueWorkerOptions) -> None:
         self._client = client
@@ -38,7 +40,9 @@ class QueueSource:
         info = await self._client.queue.info(self._config.queue)
         self.takes_ahead = info.delivery is not Delivery.CONSUME
 
-    async def take(self, count: int, _in_flight: Container[Key]) -> Sequence[FetchedDelivery]:
+    async def take(
+        self, count: int, _in_flight: Container[Key], _free_keys: bool
+    ) -> Sequence[FetchedDelivery]:
         queue, namespace = self._config.queue, self._client.namespace
         options = DequeueOptions(block_ms=self._config.block_ms, visibility_ms=LEASE_MS)
         found = await self._client.queue._take(
@@ -72,6 +76,7 @@ class StreamSource:
         self._config = config
         self._place = (stream, config.group, config.consumer)
         self.acknowledger = client.stream._group_acknowledger(*self._place, None)
+        self.has_keys = False
         self._is_member = False
         self._recovered_at_s = 0.0
         self._missed: deque[list[StreamID]] = deque()
@@ -85,7 +90,9 @@ class StreamSource:
         self._is_member = True
         self._recovered_at_s = 0.0
 
-    async def take(self, count: int, in_flight: Container[Key]) -> Sequence[FetchedDelivery]:
+    async def take(
+        self, count: int, in_flight: Container[Key], free_keys: bool
+    ) -> Sequence[FetchedDelivery]:
         now = asyncio.get_running_loop().time()
         if not self._recovered_at_s or now - self._recovered_at_s > RECOVER_INTERVAL_S:
             if self._config.redeliver_pending_on_reconnect:
@@ -100,7 +107,7 @@ class StreamSource:
         returns = self._config.return_on_disconnect
         # If this worker died before its first renewal, the group's timeout would count.
         found = await self._client.stream._group_take(
-            self._place, options, returns=returns, expires=not returns
+            self._place, options, returns=returns, expires=not returns, free_keys=free_keys
         )
         return self._taken(found.records)
 
@@ -143,6 +150,8 @@ class StreamSource:
 
     def _taken(self, records: list[StreamRecord]) -> list[FetchedDelivery]:
         namespace = self._client.namespace
+        if not self.has_keys:
+            self.has_keys = any((each.lane or 0) >= KEY_LANES_FROM for each in records)
         return [
             FetchedDelivery(each.id, StreamContext(each, namespace, *self._place), each.lane)
             for each in records

@@ -9,7 +9,7 @@ from zlib import crc32
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cluster.levels import FIRST, NEWEST
+from cluster.levels import FIRST, KEY_ORDER, NEWEST
 from cluster.primitives.group import rows as rows
 from cluster.primitives.group.members import find_slot, scan_members
 from cluster.primitives.group.rows import NO_SLOT
@@ -45,7 +45,7 @@ class Run:
     """The group, and what its consumers hold."""
 
     def __init__(self, slots: int, level: int) -> None:
-        self.slots = slots
+        self.slots = slots if level < KEY_ORDER else 2**32
         self.bench = StreamBench(level=level)
         settings = Settings(ack_timeout_ms=100, max_deliver=0, slots=slots)
         self.bench.one(kit.group_create(mode=KEY_SHARED, settings=settings))

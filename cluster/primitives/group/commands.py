@@ -10,7 +10,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.group import dead_letters
+from cluster.primitives.group.conversion import convert
 from cluster.primitives.group.layouts import (
+    WAIT_FOR_FREE_KEYS,
     WAIT_FOR_KEYS,
     WAIT_FOR_LEASE,
     WAIT_FOR_RECORDS,
@@ -29,6 +31,7 @@ from cluster.primitives.group.rows import (
     delete_group_name,
 )
 from cluster.primitives.group.take import DeliverySelection, take_range
+from cluster.primitives.group.take_by_key import KeySelection
 from cluster.primitives.group.work import find_group, open_group
 from cluster.primitives.objects import object_key
 from cluster.primitives.stream.commands import GROUP_TABLES
@@ -148,7 +151,7 @@ def leave(context: Context, command: MemberCommand) -> Result:
 
 def read(context: Context, command: GroupReadCommand) -> Result:
     """Leases records that are due for redelivery, then new ones."""
-    _, _, _, _, namespace, stream, name, consumer, limit, _, max_bytes = command
+    _, _, _, _, namespace, stream, name, consumer, limit, waits, max_bytes = command
     work = open_group(context, namespace, stream, name)
     if not admit(work, consumer):
         _wake_next(work)
@@ -156,15 +159,21 @@ def read(context: Context, command: GroupReadCommand) -> Result:
         return _LOCKED
     work.pass_trimmed()
     holds = hold_lease(work, consumer)
-    is_open = holds and not work.is_closed(NO_SLOT)
+    is_open = holds and convert(work) and not work.is_closed(NO_SLOT)
     ids = take_range(work, consumer, limit, max_bytes) if is_open else b""
     if ids:
         _wake_next(work)
         work.finish()
         return 0, b"delivered", work.stream.stream_id, ids
-    choice = DeliverySelection(work, consumer, limit, max_bytes)
-    if is_open and choice.choose_due():
-        choice.choose_new()
+    choice: DeliverySelection
+    if is_open and work.group.by_key:
+        work.write_slots()
+        choice = by_key = KeySelection(work, consumer, limit, max_bytes)
+        by_key.choose(free_keys=waits == WAIT_FOR_FREE_KEYS)
+    else:
+        choice = DeliverySelection(work, consumer, limit, max_bytes)
+        if is_open and choice.choose_due():
+            choice.choose_new()
     if choice.refused is not None:
         return _refuse(work, choice)
     ids = choice.deliver()
@@ -244,7 +253,9 @@ def claim(context: Context, command: ClaimCommand) -> Result:
     work.pass_trimmed()
     choice = DeliverySelection(work, consumer, limit, max_bytes)
     cursor: Id | None = None
-    if hold_lease(work, consumer):
+    if not convert(work):
+        cursor = (start[0], start[1])
+    elif hold_lease(work, consumer):
         cursor = choice.choose_claimed((start[0], start[1]), min_idle_ms)
     if choice.refused is not None:
         return _refuse(work, choice)
@@ -309,7 +320,7 @@ def _nothing(work: GroupUpdate, command: GroupReadCommand, *, holds: bool) -> Re
     arguments that say what to wait for."""
     waits = WAIT_FOR_RECORDS if holds else WAIT_FOR_LEASE
     if work.group.mode == KEY_SHARED:
-        waits = WAIT_FOR_KEYS
+        waits = max(WAIT_FOR_KEYS, command[9])
     if waits == command[9]:
         return (EMPTY,)
     if waits == WAIT_FOR_LEASE:
@@ -341,7 +352,7 @@ def _set(
 ) -> Result | None:
     group = work.group
     slots = group.slots if slots is None else slots or SLOTS_DEFAULT
-    if slots != group.slots and (group.pending or group.parked):
+    if slots != group.slots and (group.pending or group.parked) and not group.by_key:
         text = b"the number of slots changes only while nothing is pending"
         return int(Reason.CONDITION_FAILED), text
     group.slots = slots

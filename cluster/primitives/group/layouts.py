@@ -29,6 +29,8 @@ WAIT_FOR_LEASE: Final = 1
 WAIT_FOR_KEYS: Final = 2
 """Records in slots that the consumer may take; in a key_shared group each consumer has its own
 topic."""
+WAIT_FOR_FREE_KEYS: Final = 3
+"""Like `WAIT_FOR_KEYS`, for a read that takes only the first record of keys that nobody holds."""
 
 GroupCommand: TypeAlias = tuple[int, int, int, int, bytes, bytes, bytes]
 """Delete, or purge of dead letters: namespace, stream, group"""

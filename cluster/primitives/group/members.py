@@ -5,7 +5,7 @@ from __future__ import annotations
 from struct import Struct
 from typing import TYPE_CHECKING, Final
 
-from cluster.primitives.group.rows import PREFIX_BYTES, delete_row
+from cluster.primitives.group.rows import KEY_SLOTS_FROM, NO_SLOT, PREFIX_BYTES, delete_row
 from cluster.state.checksum import seal, unseal
 from cluster.state.store import Table
 
@@ -22,7 +22,8 @@ _MEMBER: Final = Struct("<BQQQ")
 _pack_member: Final = _MEMBER.pack
 _SLOT: Final = Struct("<QQ")
 _PAUSED: Final = Struct("<Q")
-_SLOT_KEY: Final = Struct(">BI")
+_OF_KEY: Final = Struct("<I16s")
+_pack_slot_key: Final = Struct(">BI").pack
 _MORE_IN_SLOT: Final = 1 << 63
 """Set in the number of entries of a slot if further fields follow."""
 
@@ -90,7 +91,7 @@ def scan_members(
 class KeyHashSlot:
     """Entries whose keys hash to the same slot."""
 
-    __slots__ = ("consumer", "due", "entries", "paused")
+    __slots__ = ("consumer", "due", "entries", "first", "former", "has_moved", "paused")
 
     def __init__(self, entries: int, due: int, consumer: bytes, paused: int) -> None:
         self.entries = entries
@@ -101,6 +102,12 @@ class KeyHashSlot:
         """Empty while nothing is leased: any consumer may take the slot."""
         self.paused = paused
         """Paused entries: while there are any, nobody gets records of the slot."""
+        self.first = b""
+        """Of a single key's slot: the packed id of its first due record."""
+        self.has_moved = False
+        """The record `first` may be due no more. Until the slot is written, it is a lower bound."""
+        self.former = NO_SLOT
+        """The shared slot in which the holder got records of this key; see `conversion.py`."""
 
     @property
     def due_for(self) -> bytes | None:
@@ -116,8 +123,12 @@ class KeyHashSlot:
 FREE_SLOT: Final = KeyHashSlot(0, 0, b"", 0)
 
 
+def slot_key(prefix: bytes, slot: int) -> bytes:
+    return prefix + _pack_slot_key(0, slot)
+
+
 def find_slot(txn: ReadTransaction, prefix: bytes, slot: int) -> KeyHashSlot | None:
-    key = prefix + _SLOT_KEY.pack(0, slot)
+    key = slot_key(prefix, slot)
     row = txn.get(Table.GROUP_MEMBERS, key)
     if row is None:
         return None
@@ -128,19 +139,25 @@ def find_slot(txn: ReadTransaction, prefix: bytes, slot: int) -> KeyHashSlot | N
         entries ^= _MORE_IN_SLOT
         (paused,) = _PAUSED.unpack_from(body, end)
         end += _PAUSED.size
-    return KeyHashSlot(entries, due, body[end:], paused)
+    if slot < KEY_SLOTS_FROM:
+        return KeyHashSlot(entries, due, body[end:], paused)
+    held = KeyHashSlot(entries, due, body[end + _OF_KEY.size :], paused)
+    held.former, held.first = _OF_KEY.unpack_from(body, end)
+    return held
 
 
 def write_slot(
     txn: WriteTransaction, prefix: bytes, slot: int, before: KeyHashSlot, held: KeyHashSlot
 ) -> None:
     """Stores a slot that was `before`."""
-    key = prefix + _SLOT_KEY.pack(0, slot)
+    key = slot_key(prefix, slot)
     if not held.is_used:
         if before.is_used:
             delete_row(txn, Table.GROUP_MEMBERS, key)
         return
     entries, rest = held.entries, held.consumer
+    if slot >= KEY_SLOTS_FROM:
+        rest = _OF_KEY.pack(held.former if entries else NO_SLOT, held.first) + rest
     if held.paused:
         entries |= _MORE_IN_SLOT
         rest = _PAUSED.pack(held.paused) + rest

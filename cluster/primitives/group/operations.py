@@ -5,9 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, TypeAlias, cast
 
 from cluster.gate.refusals import out_of_range
+from cluster.levels import FIRST, KEY_ORDER
 from cluster.primitives.group import commands, layouts
 from cluster.primitives.group.layouts import (
     IDS_MAX,
+    WAIT_FOR_FREE_KEYS,
     WAIT_FOR_KEYS,
     WAIT_FOR_LEASE,
     WAIT_FOR_RECORDS,
@@ -76,7 +78,12 @@ def _configure_arguments(body: wire.GroupConfigure) -> Arguments:
 
 
 def _read_arguments(body: wire.GroupRead) -> Arguments:
-    return body.namespace, body.stream, body.group, body.consumer, body.limit, WAIT_FOR_RECORDS
+    waits = WAIT_FOR_FREE_KEYS if body.free_keys else WAIT_FOR_RECORDS
+    return body.namespace, body.stream, body.group, body.consumer, body.limit, waits
+
+
+def _level_of_read(command: Sequence[object]) -> int:
+    return KEY_ORDER if command[9] == WAIT_FOR_FREE_KEYS else FIRST
 
 
 def _claim_arguments(body: wire.GroupClaim) -> Arguments:
@@ -111,7 +118,7 @@ def _topics(args: Sequence[object]) -> Topics:
     topic = home + b"\x00" + group
     if waits == WAIT_FOR_LEASE:
         return (b"h" + topic,)
-    if waits == WAIT_FOR_KEYS:
+    if waits in (WAIT_FOR_KEYS, WAIT_FOR_FREE_KEYS):
         return b"g" + topic + b"\x00" + consumer, b"g" + topic, b"s" + home
     return b"g" + topic, b"s" + home
 
@@ -225,7 +232,7 @@ GROUP_OPERATIONS = (
     _write(layouts.GROUP_LEAVE, _MEMBER, commands.leave, _fields),
     _write(
         layouts.GROUP_READ,
-        (*_MEMBER, _LIMIT, Number(0, WAIT_FOR_KEYS), U64),
+        (*_MEMBER, _LIMIT, Number(0, WAIT_FOR_FREE_KEYS), U64),
         commands.read,
         _read_arguments,
     )._replace(
@@ -234,6 +241,7 @@ GROUP_OPERATIONS = (
         empty=Records(()),
         wait_ms=_wait_ms,
         waits_for=_topics,
+        needs=_level_of_read,
         rows_at=_IDS_AT,
         expand=expand,
     ),

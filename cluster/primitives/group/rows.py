@@ -11,6 +11,7 @@ stream and group, so that either can be deleted as a range.
     GROUP_MEMBERS   ids -> name of the group, for timers
                     ids, consumer -> joined, entries, due ones reserved for it, seen_ms
                     ids, NUL, slot -> leased entries, due ones, consumer
+                    further rows: see `due_index.py`
 
 Fields that were added later are stored only if they differ from their defaults, which a bit of the
 first field tells.
@@ -25,7 +26,7 @@ from typing import TYPE_CHECKING, Final
 from cluster.state.checksum import corrupt, seal, unseal
 from cluster.state.store import Table
 from cluster.state.timers import NEVER_MS, discard_timer
-from flo.wire.messages.group import GroupMode
+from flo.wire.messages.group import KEY_LANES_FROM, GroupMode
 from flo.wire.messages.outcomes import RetryBackoff
 
 if TYPE_CHECKING:
@@ -55,6 +56,8 @@ FIRST_TOKEN: Final = 1
 """The token of a record's first delivery."""
 
 NO_SLOT: Final = 2**32 - 1
+KEY_SLOTS_FROM: Final[int] = KEY_LANES_FROM
+"""The slot of a single key has at least this number. Up to level 19, keys share lower ones."""
 
 EVERYBODY: Final = 2**32
 """More than the number of calls that can be blocked."""
@@ -71,6 +74,8 @@ _EXCUSED: Final = Struct("<I")
 _MORE_IN_BYTE: Final = 1 << 7
 """Set in the mode of a group or the state of an entry if further fields follow."""
 _MAY_LEAD: Final = 1 << 6
+_BY_KEY: Final = 1 << 5
+_CONVERTING: Final = 1 << 4
 _DUE: Final = Struct("<I")
 _PREFIX: Final = Struct(">QQ")
 _ENTRY_KEY: Final = Struct(">QQQQ")
@@ -89,7 +94,7 @@ class Group:
     began. Entries before `swept` are deleted; later ones may still belong to trimmed records. `due`
     counts the rows of GROUP_DUE, `parked` those without an entry, and `free` those that any
     consumer may take. While an expired lease is cleared, the holder's entries before `given` were
-    returned.
+    returned; while a key_shared group `is_converting`, those before `given` were converted.
 
     `paused` counts the paused entries of an exclusive group, which is closed until there are none.
     `letters` counts its dead letters, whose keys have `letters_id` in place of `group_id`.
@@ -123,6 +128,10 @@ class Group:
     letters: int = 0
     may_lead: bool = False
     """A Redis client has moved the cursor or forced a claim, so entries may lie beyond it."""
+    by_key: bool = False
+    """Each key has a slot of its own, and `slots` has no effect."""
+    is_converting: bool = False
+    """Entries and parked records may still be in shared slots; see `conversion.py`."""
 
     @property
     def cursor(self) -> Id:
@@ -142,6 +151,8 @@ class Group:
 
     def encode(self) -> bytes:
         mode, more = self.mode | _MAY_LEAD if self.may_lead else self.mode, b""
+        if self.by_key:
+            mode |= _BY_KEY | _CONVERTING if self.is_converting else _BY_KEY
         if self.paused or self.letters_id or self.letters or self.retries != RETRIES_DEFAULT:
             mode |= _MORE_IN_BYTE
             more = _GROUP_MORE.pack(*self.retries, self.paused, self.letters_id, self.letters)
@@ -175,6 +186,9 @@ def decode_group(body: bytes) -> Group:
     group = Group(*_GROUP.unpack_from(body))
     end = _GROUP.size
     group.may_lead, group.mode = group.mode & _MAY_LEAD != 0, group.mode & ~_MAY_LEAD
+    if group.mode & _BY_KEY:
+        group.by_key, group.is_converting = True, group.mode & _CONVERTING != 0
+        group.mode &= ~(_BY_KEY | _CONVERTING)
     if group.mode & _MORE_IN_BYTE:
         group.mode ^= _MORE_IN_BYTE
         first_ms, max_ms, *counts = _GROUP_MORE.unpack_from(body, end)

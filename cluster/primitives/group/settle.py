@@ -111,7 +111,7 @@ def _hold(work: GroupUpdate, of: Id, entry: UnackedEntry, ms: int | None) -> boo
             entry.consumer, work.context.stamp_ms
         )
         is_free = work.may_have(entry.slot, entry.consumer) and not work.is_closed(entry.slot)
-        if entry.state != DUE or is_other or not is_free:
+        if entry.state != DUE or is_other or not is_free or group.is_converting:
             return False
     work.hold(of, entry, LEASED, work.timeout_ms if ms is None else ms)
     return True

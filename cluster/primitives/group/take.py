@@ -5,7 +5,8 @@
 it. Records in another consumer's slot are parked, and later delivered to the next holder of the
 slot; when too many are parked, the group waits. Whenever the last lease in a slot ends, the
 slot is free. A claim takes over a slot if all leased entries in it may be claimed; those that the
-claim does not return become due for the claiming consumer.
+claim does not return become due for the claiming consumer. From level 20 on, `take_by_key.py`
+selects for the reads of such a group.
 
 A record that is too large for a response to the client counts as a failure of this consumer, and
 the read continues behind it; only if it finds nothing else, it is refused. In a lane the record
@@ -155,14 +156,8 @@ class DeliverySelection:
                 looked += 1
                 others.add(slot)
                 continue
-            of, entry = rows.id_of_key(key), rows.find_entry(work.context.txn, key)
-            if work.stream.deleted and work.is_gone(of):
-                if not self._forget(of, slot, entry):
-                    return False
-            elif entry is not None and work.is_spent(entry):
-                if not self._dead_letter(of, entry):
-                    return False
-            elif not self._take(get_head(work.context.txn, work.stream.stream_id, of), slot, entry):
+            entry = rows.find_entry(work.context.txn, key)
+            if not self._take_due(rows.id_of_key(key), slot, entry):
                 return False
             left -= 1
             if not left:
@@ -267,8 +262,7 @@ class DeliverySelection:
         token = work.lease(head, self.consumer, slot, before)
         if work.context.level < 5:
             return pack_id(head.id)
-        lane = 0 if work.group.mode == EXCLUSIVE else slot
-        return _pack_delivery(head.id[0], head.id[1], token, lane)
+        return _pack_delivery(head.id[0], head.id[1], token, work.lane_of(slot))
 
     @property
     def refused(self) -> bytes | None:
@@ -322,6 +316,14 @@ class DeliverySelection:
             return False
         self.taken.append(SelectedRecord(head, slot, entry))
         return True
+
+    def _take_due(self, of: Id, slot: int, entry: UnackedEntry | None) -> bool:
+        work = self._work
+        if work.stream.deleted and work.is_gone(of):
+            return self._forget(of, slot, entry)
+        if entry is not None and work.is_spent(entry):
+            return self._dead_letter(of, entry)
+        return self._take(get_head(work.context.txn, work.stream.stream_id, of), slot, entry)
 
     def _may_park(self) -> bool:
         parked, due = len(self._parked), self._work.group.due

@@ -1,8 +1,9 @@
 """A group during one command or timer: moves entries and keeps the counts consistent.
 
-In a key_shared group, a slot belongs to the consumer that has leased entries in it. Due entries of
-the slot are reserved for that consumer; while the slot is free, any consumer may take them. Both
-are counted, so that a read with nothing to find needs no scan.
+In a key_shared group, each key hash has a *slot*; up to level 19, many share one. A slot belongs to
+the consumer that has leased entries in it. Due entries of the slot are reserved for that consumer;
+while the slot is free, any consumer may take them. Both are counted, so that a read with nothing to
+find needs no scan.
 
 Order after a failure: records of one *lane* are delivered in order. An exclusive group is one lane,
 in a key_shared group each slot is one. While a lane has a paused entry, it is closed to everybody.
@@ -12,7 +13,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.primitives.group import dead_letters
+from cluster.primitives.group import dead_letters, due_index
 from cluster.primitives.group import rows as rows
 from cluster.primitives.group.cache import CachedGroup, find_opened, group_key
 from cluster.primitives.group.members import FREE_SLOT, KeyHashSlot, Member, find_slot, write_slot
@@ -26,6 +27,7 @@ from cluster.primitives.group.rows import (
     EXCLUSIVE,
     FIRST_TOKEN,
     KEY_SHARED,
+    KEY_SLOTS_FROM,
     LEASED,
     NO_SLOT,
     PAUSED,
@@ -60,6 +62,8 @@ LOOKED_MAX = 1_000
 """Due rows reserved for other consumers that one read may scan past, up to level 4."""
 LOOKED_LATER_MAX = 10_000
 """The same from level 5 on: a key whose records fail may have that many waiting."""
+PASSED_MAX = 1_000_000
+"""Due rows at which a group that orders by key passes over no more records."""
 DEAD_LETTERS_MAX: Final = 64
 """Dead letters that one command copies to their stream; timers handle the rest."""
 TRIMMED_MAX = 256
@@ -100,9 +104,9 @@ class GroupUpdate:
         self._slots: dict[int, tuple[KeyHashSlot, KeyHashSlot]] | None = None
         """Slots read so far: as stored, and as changed."""
         self._free_due = 0
-        """New due rows that belong to no slot."""
+        """Due rows that any consumer may take now, and could not before."""
         self._comes_in_sight = False
-        """True if a due row may have come within the range that a read scans (`LOOKED_MAX`)."""
+        """True if a due row may have come within the range that a read scans or passes over."""
         self.stream = opened.stream
         self._letters = DEAD_LETTERS_MAX
         self.is_new = False
@@ -211,6 +215,7 @@ class GroupUpdate:
             self._count_due(before.due_for, -before.due)
         if held.due:
             self._count_due(held.due_for, held.due)
+        held.first, held.has_moved, held.former = before.first, before.has_moved, before.former
         self._slots[number] = (stored, held)
 
     # --- lanes ---
@@ -218,6 +223,13 @@ class GroupUpdate:
     def has_lane(self, slot: int) -> bool:
         """Whether entries with this slot must be delivered in order."""
         return slot != NO_SLOT or self.group.mode == EXCLUSIVE
+
+    def lane_of(self, slot: int) -> int:
+        """The lane that a consumer is told for a leased entry."""
+        if slot == NO_SLOT:
+            return 0 if self.group.mode == EXCLUSIVE else NO_SLOT
+        former = self.slot(slot).former
+        return slot if former == NO_SLOT else former
 
     def is_closed(self, slot: int) -> bool:
         """Whether the lane of an entry is closed, as it has a paused one."""
@@ -240,17 +252,34 @@ class GroupUpdate:
     def looked_max(self) -> int:
         return LOOKED_MAX if self.context.level < 5 else LOOKED_LATER_MAX
 
-    def add_due(self, key: bytes, slot: int) -> None:
-        """Adds a row for an entry that is due for delivery."""
+    @property
+    def passed_max(self) -> int:
+        return PASSED_MAX
+
+    def add_due(self, key: bytes, slot: int, *, is_parked: bool = False) -> None:
+        """Adds a row for a record that is due for delivery."""
         rows.put_due(self.context.txn, key, slot)
         self._change_due(slot, 1)
         self._free_due += slot == NO_SLOT
+        if self.group.by_key and slot >= KEY_SLOTS_FROM:
+            due_index.add(self.context.txn, key, slot, is_parked=is_parked)
+            if slot != NO_SLOT:
+                held, record = self.slot(slot), key[rows.PREFIX_BYTES :]
+                if held.due == 1 or record < held.first:
+                    held.first, held.has_moved = record, False
 
     def remove_due(self, key: bytes, slot: int) -> None:
         """Removes the row of an entry that is no longer due."""
         rows.delete_due(self.context.txn, key)
-        self._comes_in_sight |= self.group.due > self.looked_max
+        group = self.group
+        self._comes_in_sight |= (
+            group.due == PASSED_MAX if group.by_key else group.due > self.looked_max
+        )
         self._change_due(slot, -1)
+        if group.by_key and slot >= KEY_SLOTS_FROM:
+            due_index.remove(self.context.txn, key, slot)
+            if slot != NO_SLOT:
+                self.slot(slot).has_moved = True
 
     def _change_due(self, slot: int, more: int) -> None:
         self.group.due += more
@@ -475,8 +504,8 @@ class GroupUpdate:
     # --- records left for another consumer ---
 
     def park(self, of: Id, slot: int) -> None:
-        """Parks a record, since another consumer holds its slot."""
-        self.add_due(rows.entry_key(self.prefix, of), slot)
+        """Parks a record that a read has passed over."""
+        self.add_due(rows.entry_key(self.prefix, of), slot, is_parked=True)
         self.group.parked += 1
 
     def unpark(self, key: bytes, slot: int) -> None:
@@ -488,7 +517,22 @@ class GroupUpdate:
         """The slot of a record's key; `NO_SLOT` unless the group is key_shared."""
         if self.group.mode != KEY_SHARED or not key_hash:
             return NO_SLOT
-        return key_hash % self.group.slots
+        if not self.group.by_key:
+            return key_hash % self.group.slots
+        return key_hash if KEY_SLOTS_FROM <= key_hash < NO_SLOT else key_hash ^ KEY_SLOTS_FROM
+
+    def write_slots(self) -> None:
+        """Writes the changed slots and their index, and wakes their consumers."""
+        if self._slots is None:
+            return
+        txn = self.context.txn
+        for number, (before, held) in self._slots.items():
+            if held is not before:
+                if number >= KEY_SLOTS_FROM and (before.due or held.due):
+                    due_index.update_open(txn, self.prefix, number, before, held)
+                write_slot(txn, self.prefix, number, before, held)
+                self._free_due += self._wake_holder(before, held)
+        self._slots = None
 
     def finish(self) -> None:
         """Writes changed rows, and wakes blocked reads."""
@@ -531,12 +575,8 @@ class GroupUpdate:
 
     def _write_counts(self) -> None:
         """Writes changed rows, and wakes blocked reads that may take due entries."""
+        self.write_slots()
         context, free = self.context, self._free_due
-        if self._slots is not None:
-            for number, (before, held) in self._slots.items():
-                if held is not before:
-                    write_slot(context.txn, self.prefix, number, before, held)
-                    free += self._wake_holder(before, held)
         if self._member is not None and self._member.is_changed:
             self._member.write(context.txn)
         if self._others is not None:

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, cast
 
 from cluster.levels import LARGE_REDIS, SCRIPTS
 from cluster.primitives.group import dead_letters
+from cluster.primitives.group.conversion import convert
 from cluster.primitives.group.lease import restore_lease
 from cluster.primitives.group.retained_settings import take_kept
 from cluster.primitives.group.rows import DELAYED, DUE, LEASED, NO_SLOT, PAUSED, UnackedEntry
@@ -208,6 +209,7 @@ class _StreamImport:
         group.mode, group.ack_timeout_ms, group.max_deliver, group.max_standbys, group.slots = cast(
             "tuple[int, int, int, int, int]", row[4:9]
         )
+        convert(work)
         cursor, lease_until_ms, holder = cast("tuple[Id, int, bytes]", row[9:12])
         if len(row) > 12:
             group.retries = RetryBackoff(*cast("tuple[int, int]", row[12:]))

@@ -74,6 +74,8 @@ DETAILED: Final = 0xE7
 PINGS: Final = 0xE8
 RETURNS: Final = 0xE9
 EXPIRES: Final = 0xEA
+# A flag of a group's read; see `GroupRead`.
+FREE_KEYS: Final = 0xEC
 
 _OWN_FIRST: Final = 0xE0
 _OWN_LAST: Final = 0xEF

@@ -7,10 +7,14 @@ the wire has passed the protocol's limits.
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import NamedTuple, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 from flo.wire.messages.outcomes import DeliveryOutcome, RetryBackoff, SettleResult
 from flo.wire.messages.stream import READ_LIMIT_DEFAULT, StreamId, StreamRecord
+
+KEY_LANES_FROM: Final = 1 << 16
+"""A lane with at least this number is a single key of a key_shared group. Below level 20, keys
+share lanes with lower numbers."""
 
 
 class GroupMode(IntEnum):
@@ -27,7 +31,7 @@ class GroupSettings(NamedTuple):
     current value in `GroupConfigure`.
 
     `ack_timeout_ms` 0 never redelivers automatically; `max_deliver` 0 is unlimited. `max_standbys`
-    is for exclusive groups, `slots` for key_shared ones.
+    is for exclusive groups, `slots` for key_shared ones below level 20.
     """
 
     ack_timeout_ms: int | None = None
@@ -96,7 +100,9 @@ class GroupRead(NamedTuple):
     """A request to read up to `limit` (1 to 1000) records as a group's consumer: redeliveries
     first, then new records.
 
-    Creates group and member if needed. `wait_ms` > 0 waits for the first record.
+    Creates group and member if needed. `wait_ms` > 0 waits for the first record. With `free_keys`,
+    a key_shared group delivers only the first record of each key that nobody holds. That needs
+    level 20, which a lane from `KEY_LANES_FROM` on shows.
     """
 
     namespace: bytes
@@ -105,6 +111,7 @@ class GroupRead(NamedTuple):
     consumer: bytes
     limit: int = READ_LIMIT_DEFAULT
     wait_ms: int = 0
+    free_keys: bool = False
 
 
 class GroupAck(NamedTuple):

@@ -114,12 +114,15 @@ def _decode_read(
     options = payload.options
     count, wait_ms = limit_option(options, integer), wait_option(options, integer)
     namespace, stream, group, consumer = _read_member(payload)
-    return build(GroupRead, (namespace, stream, group, consumer, count, wait_ms))
+    free_keys = tlv.FREE_KEYS in options
+    return build(GroupRead, (namespace, stream, group, consumer, count, wait_ms, free_keys))
 
 
 def _encode_read(read: GroupRead) -> DecodedRequestPayload:
     options: dict[int, bytes] = {}
     put_limit_and_wait(options, read.limit, read.wait_ms)
+    if read.free_keys:
+        options[tlv.FREE_KEYS] = b""
     return DecodedRequestPayload(
         read.namespace, read.stream, b16(read.group) + b16(read.consumer), options
     )

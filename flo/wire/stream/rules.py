@@ -97,6 +97,7 @@ def group_read(read: GroupRead, value_bytes_max: int) -> bool:
         group_member(read, value_bytes_max)
         and in_range(read.limit, 1, READ_LIMIT_MAX)
         and in_range(read.wait_ms, 0, WAIT_MS_MAX)
+        and is_flag(read.free_keys)
     )
 
 

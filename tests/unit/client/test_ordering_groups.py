@@ -39,3 +39,18 @@ def test_after_a_failure_its_record_comes_first() -> None:
     lanes.fail(1, "a")
     assert lanes.accepts(1, ["a", "b"], 7)
     assert lanes.accepts(1, ["c"], 7)
+
+
+def test_it_counts_what_waits_and_forgets_failures_of_keys_that_do_not_return() -> None:
+    lanes: OrderingGroups[str] = OrderingGroups()
+    for lane, work in ((1, "a"), (1, "b"), (1, "c"), (2, "x"), (2, "y")):
+        lanes.add(lane, work)
+    assert lanes.behind == 3
+    lanes.done(2)
+    lanes.fail(1, "a")
+    assert lanes.behind == 0
+    lanes.know(1, "a", 7)
+    lanes.forget_failures(7)
+    assert not lanes.accepts(1, ["d"], 7)
+    lanes.forget_failures(8)
+    assert lanes.accepts(1, ["d"], 7)

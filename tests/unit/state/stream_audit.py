@@ -3,8 +3,8 @@
 from collections import Counter
 from itertools import takewhile
 
-from cluster.primitives.group import dead_letters, rows
-from cluster.primitives.group.members import scan_members
+from cluster.primitives.group import dead_letters, due_index, rows
+from cluster.primitives.group.members import find_slot, scan_members
 from cluster.primitives.kv import keyspace
 from cluster.primitives.kv.retained_versions import STREAM
 from cluster.primitives.objects import name_of_id, object_key, scan_objects
@@ -109,6 +109,38 @@ def _audit_group(txn, stream, group, prefix, expected):
         lambda row: row[0].startswith(prefix + b"\x00"),
         txn.scan(Table.GROUP_MEMBERS, prefix + b"\x00"),
     )
-    expected[Table.GROUP_MEMBERS] += len(list(slots))
+    slot_rows = len(list(slots))
+    expected[Table.GROUP_MEMBERS] += slot_rows
+    if group.by_key and not group.is_converting:
+        assert slot_rows == _audit_keys(txn, prefix, entries)
     expected[Table.TIMERS] += sum(map(rows.has_timer, entries.values()))
     expected[Table.TIMERS] += group.lease_timer_ms > 0
+
+
+def _audit_keys(txn, prefix, entries):
+    """Checks the slots and the index of a group that orders by key; returns their rows."""
+    due, opened, count = {}, {}, 0
+    for key, slot in rows.scan_due(txn, prefix, FIRST_ID):
+        due.setdefault(slot, []).append(rows.id_of_key(key))
+    for of in due.pop(rows.NO_SLOT, []):
+        opened.setdefault(b"", []).append((of, rows.NO_SLOT))
+    for slot in ({each.slot for each in entries.values()} | set(due)) - {rows.NO_SLOT}:
+        assert slot >= rows.KEY_SLOTS_FROM
+        mine, ids = [each for each in entries.values() if each.slot == slot], due.get(slot, [])
+        holders = [each.consumer for each in mine if each.state == rows.LEASED]
+        paused = sum(each.state == rows.PAUSED for each in mine)
+        held = find_slot(txn, prefix, slot)
+        if held is None:
+            assert (holders, paused, ids) == ([], 0, [])
+            continue
+        assert holders == [held.consumer] * held.entries
+        assert (held.paused, held.due) == (paused, len(ids))
+        listed = list(due_index.scan_slot(txn, prefix, slot, FIRST_ID))
+        assert listed == [(of, of not in entries) for of in ids]
+        count += 1 + len(ids)
+        if ids and not paused:
+            opened.setdefault(held.consumer, []).append((ids[0], slot))
+    for holder, slots in opened.items():
+        assert list(due_index.scan_open(txn, prefix, holder)) == sorted(slots)
+        count += len(slots)
+    return count
