@@ -19,6 +19,7 @@ from cluster.primitives.kv.operations import KV_OPERATIONS
 from cluster.primitives.queue import layouts, moves, rows
 from cluster.primitives.queue.messages import LEASED
 from cluster.primitives.table import RULES
+from cluster.primitives.transaction.layouts import CommitCommand
 from cluster.protocols.client_responses import ClientResponseQueue
 from cluster.routing.calls import Call
 from cluster.routing.dispatch import Dispatcher
@@ -35,12 +36,14 @@ from cluster.storage.wal_buffer import WriteBatch
 from cluster.storage.wal_writer import SegmentWriter
 from flo.wire.messages.deliveries import delivers, without_deliveries
 from flo.wire.messages.outcomes import DeliveryOutcome
+from flo.wire.runs.run_ops import COMMIT
 
 if TYPE_CHECKING:
     from cluster.raft.group import RaftGroup
 
 _KEY_READS = frozenset(each.code for each in KV_OPERATIONS if not each.is_write)
 _REPEATS_ACK = b"repeats ack"
+_SKIPS_READS = b"skips reads"
 _LAST_MOMENT_S = 0.1
 _stopping: set[object] = set()
 
@@ -123,15 +126,28 @@ def _repeat_next_ack(context: Context) -> None:
     context.txn.put(Table.META, _REPEATS_ACK, seal(_REPEATS_ACK, b""))
 
 
-def _with_repeated_acks(
-    machine: StateMachine,
-    init: Callable[..., None],
-    rules: OperationHandlers,
-    *args: object,
-    **named: object,
-) -> None:
-    acks = dict.fromkeys((layouts.ACK, layouts.SETTLE), _ack_twice)
-    init(machine, rules._replace(handlers=rules.handlers | acks), *args, **named)
+def _with_handler(handler: Callable[..., Result], *codes: int) -> MethodPatch:
+    def around(
+        machine: StateMachine,
+        init: Callable[..., None],
+        rules: OperationHandlers,
+        *args: object,
+        **named: object,
+    ) -> None:
+        handlers = rules.handlers | dict.fromkeys(codes, handler)
+        init(machine, rules._replace(handlers=handlers), *args, **named)
+
+    return MethodPatch(StateMachine, "__init__", around)
+
+
+def _skip_reads(context: Context) -> None:
+    context.txn.put(Table.META, _SKIPS_READS, seal(_SKIPS_READS, b""))
+
+
+def _commit_unvalidated(context: Context, command: CommitCommand) -> Result:
+    if context.txn.get(Table.META, _SKIPS_READS) is not None:
+        command = (*command[:6], (), command[7])
+    return RULES.handlers[COMMIT](context, command)
 
 
 def _ack_twice(context: Context, command: layouts.SettleCommand) -> Result:
@@ -169,6 +185,7 @@ DEFECTS = {
     "double-ack": "After a change of leader, one acknowledgement also deletes the next message.",
     "skipped-dedup": "A retried request is applied twice.",
     "stranded-delivery": "A stopping node drops its last deliveries, and keeps their leases.",
+    "unvalidated-reads": "After a change of leader, commits ignore what their transactions read.",
 }
 
 PATCHES: dict[str, tuple[MethodPatch, ...]] = {
@@ -182,12 +199,16 @@ PATCHES: dict[str, tuple[MethodPatch, ...]] = {
     "lost-lease": (_with_each_new_leader(_end_leases),),
     "double-ack": (
         _with_each_new_leader(_repeat_next_ack),
-        MethodPatch(StateMachine, "__init__", _with_repeated_acks),
+        _with_handler(_ack_twice, layouts.ACK, layouts.SETTLE),
     ),
     "skipped-dedup": (MethodPatch(SessionTable, "keep", _do_nothing),),
     "stranded-delivery": (
         MethodPatch(NodeCore, "hand_over", _drop_last_deliveries),
         MethodPatch(ClientResponseQueue, "deliver", _deliver_unless_stopping),
+    ),
+    "unvalidated-reads": (
+        _with_each_new_leader(_skip_reads),
+        _with_handler(_commit_unvalidated, COMMIT),
     ),
 }
 

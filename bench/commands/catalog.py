@@ -21,6 +21,7 @@ from bench.commands.run import run
 from bench.commands.runs import find, runs, sleepers
 from bench.commands.scaling import scaling
 from bench.commands.storage import storage
+from bench.commands.transactions import transactions
 from bench.commands.workflows import workflow_costs, workflows
 
 COMMANDS = {
@@ -34,6 +35,7 @@ COMMANDS = {
         memory,
         collections,
         redis_failover,
+        transactions,
     )
 }
 COUNTERS_ELSEWHERE = (

@@ -76,7 +76,7 @@ class GrpcConnection(BenchConnection):
         ended = 0
         for kind, flags, stream, payload in frames:
             if kind == http2.DATA:
-                self._answered[stream] = self._answered.get(stream, 0) + len(payload)
+                self._take_data(stream, payload)
                 self._received += len(payload)
             elif kind != http2.HEADERS:
                 ended += self._take_rare(kind, flags, stream, payload)
@@ -88,6 +88,9 @@ class GrpcConnection(BenchConnection):
             self._received = 0
         if ended:
             self.begin(ended)
+
+    def _take_data(self, stream: int, payload: bytes) -> None:
+        self._answered[stream] = self._answered.get(stream, 0) + len(payload)
 
     def _end(self, stream: int) -> None:
         waited = time.perf_counter() - self._begun.pop(stream)

@@ -12,11 +12,14 @@ from bench.chaos import defects, small_node
 from bench.chaos.catalog import GROUPS, possible
 from bench.chaos.loads.keys import KeyLoad
 from bench.chaos.loads.queues import QueueLoad
+from bench.chaos.loads.transactions import TransactionLoad
 from bench.chaos.result import CheckStatus
 from bench.chaos.rounds import ChaosSettings, schedule
 from cluster.storage.wal import Wal
 from flo.wire.messages.core import KvGet, KvIncr, KvPut, OpenSession
 from flo.wire.messages.queue import QueueAck, QueueDequeue
+from flo.wire.messages.run import ExpectedVersion, KvCommitWithOutbox
+from flo.wire.status import Refusal
 from tests.chaos.kit import run_of
 from tests.simulation.devices import SimStorage
 from tests.support.builds import interpreted_only
@@ -114,6 +117,17 @@ def test_skipped_dedup(plant):
     assert counts == [1, 1 + is_planted]
 
 
+def test_unvalidated_reads(plant):
+    is_planted = plant("unvalidated-reads")
+    cluster = queue_cluster()
+    enqueue(cluster, b"job")
+    reads, changes = (ExpectedVersion(Q, 77),), (KvPut(NS, Q, b"new"),)
+    commit = KvCommitWithOutbox(NS, leader(cluster).partition_id, reads, changes)
+    assert isinstance(cluster.run(commit), Refusal)
+    elect_again(cluster)
+    assert isinstance(cluster.run(commit), Refusal) != is_planted
+
+
 def test_an_unknown_defect_and_a_compiled_build_are_refused(monkeypatch):
     with pytest.raises(ValueError, match="no defect 'typo': choose one of answer-before-sync"):
         defects.plant("typo", monkeypatch.setattr)
@@ -146,6 +160,7 @@ REVEALED = {
     "double-ack": (QueueLoad, "terminate a node", "lost: |partial batch|only partly stored"),
     "skipped-dedup": (QueueLoad, "cut answers of a node", "duplicated message"),
     "stranded-delivery": (QueueLoad, "terminate a node", "stranded"),
+    "unvalidated-reads": (TransactionLoad, "terminate a node", "lost update|skew"),
 }
 """The load, the fault, and what the judge says."""
 

@@ -1,4 +1,5 @@
-"""Transfers between accounts, by Flo's own transactions, with a journal in another partition."""
+"""Transfers between accounts, by Flo's own transactions, with a journal in another partition; and
+serializable transactions on keys of their own."""
 
 import asyncio
 import json
@@ -13,11 +14,13 @@ from typing import TypeVar
 
 from bench.chaos.histories.operations import OpOutcome
 from bench.chaos.histories.rows import row_of
+from bench.chaos.histories.serializable import check_serializable
 from bench.chaos.histories.transfers import AccountState, BalanceRead, Transfer, check_transfers
 from bench.chaos.load import Load, LoadContext
 from bench.chaos.loads.callers import LoadClient, open_callers
 from bench.chaos.loads.pacer import Pacer
 from bench.chaos.loads.tags import tags_of
+from bench.chaos.loads.transact_traffic import KeyGroup
 from bench.chaos.result import CheckResult
 from bench.chaos.rounds import InconclusiveRun
 from bench.chaos.waiting import EXPECTED, eventually
@@ -35,6 +38,9 @@ HISTORY_FILE = "transactions.jsonl"
 _TRANSFERS_PER_S = 24
 """Each takes seven calls."""
 _READS_PER_S = 45
+_TRANSACTS_PER_S = 20
+_GROUPS_MAX = 2
+"""With more, serializable transactions would hardly ever conflict."""
 _ACCOUNTS = 4
 _ROLLED_BACK = 0.1
 _PAGE = 1000
@@ -68,6 +74,10 @@ class TransactionLoad(Load):
         super().__init__(scene)
         tags = tags_of(scene.cluster, "bank")
         self._banks = [Bank(tag, f"{tags[at - 1]}journal") for at, tag in enumerate(tags)]
+        self._groups = [
+            KeyGroup(f"{tag}key", f"{tags[at - 1]}posted", time.monotonic)
+            for at, tag in enumerate(tags[:_GROUPS_MAX])
+        ]
         self._numbers = count(1)
         self._committed = 0
         self._pacer = Pacer(self.rng)
@@ -76,7 +86,11 @@ class TransactionLoad(Load):
 
     async def work(self) -> None:
         async with open_callers(self.scene.cluster, self.scene.meter, self.name) as callers:
-            steps = ((self._transfer_any, _TRANSFERS_PER_S), (self._read, _READS_PER_S))
+            steps = (
+                (self._transfer_any, _TRANSFERS_PER_S),
+                (self._read, _READS_PER_S),
+                (self._transact_twice, _TRANSACTS_PER_S / 2),
+            )
             async with asyncio.TaskGroup() as group:
                 for caller in callers:
                     for step, per_s in steps:
@@ -85,6 +99,8 @@ class TransactionLoad(Load):
             async with asyncio.TaskGroup() as group:
                 for bank in self._banks:
                     group.create_task(self._close(callers[0], bank))
+                for keys in self._groups:
+                    group.create_task(self._close_group(callers[0], keys))
 
     async def more(self) -> None:
         before = self._committed
@@ -100,6 +116,12 @@ class TransactionLoad(Load):
                 for row in (*map(row_of, bank.transfers), *map(row_of, bank.reads)):
                     file.write(json.dumps({"bank": bank.tag, **row}) + "\n")
                 file.write(json.dumps({"bank": bank.tag, "journal": bank.journal}) + "\n")
+            for keys in self._groups:
+                for row in map(row_of, keys.attempts):
+                    file.write(json.dumps({"group": keys.tag, **row}) + "\n")
+                file.write(json.dumps({"group": keys.tag, "posted": keys.posted}) + "\n")
+        for keys in self._groups:
+            check_serializable(keys.tag, keys.attempts, keys.posted)
         applied: set[int] = set()
         for bank in self._banks:
             applied |= check_transfers(bank.tag, bank.transfers, bank.reads, bank.journal)
@@ -121,7 +143,38 @@ class TransactionLoad(Load):
         return [
             CheckResult(self.name, claim, commits),
             CheckResult(self.name, "Balances added up in every read, and none was stale.", seen),
+            self._serializable_check(),
         ]
+
+    def _serializable_check(self) -> CheckResult:
+        ends = Counter(
+            (each.outcome, bool(each.writes)) for keys in self._groups for each in keys.attempts
+        )
+        if ends[OpOutcome.OK, True] <= len(self._groups):
+            raise InconclusiveRun("no call of transact committed before the end of the faults")
+        evidence = (
+            f"{ends[OpOutcome.OK, True]} commits; {ends[OpOutcome.OK, False]} results or "
+            f"exceptions without a write; {sum(keys.repeated for keys in self._groups)} attempts "
+            f"repeated; {ends[OpOutcome.UNKNOWN, True]} without a response"
+        )
+        return CheckResult(self.name, "Calls of transact were strictly serializable.", evidence)
+
+    async def _transact_twice(self, caller: LoadClient, _bank: Bank) -> bool:
+        """Two at once, so that they often conflict."""
+        keys = self.rng.choice(self._groups)
+
+        async def call() -> None:
+            with suppress(*_ERRORS):
+                await self._noted(caller, keys.call_any(caller.client.kv.transact, self.rng))
+
+        await asyncio.gather(call(), call())
+        return True
+
+    async def _close_group(self, caller: LoadClient, keys: KeyGroup) -> None:
+        await caller.insist(lambda client: keys.write_all(client.kv.transact))
+        is_complete = partial(caller.insist, lambda client: keys.read_posted(client.kv.transact))
+        with suppress(AssertionError):  # The judge tells what has not come.
+            await eventually("the outboxes have arrived", is_complete)
 
     async def _call_on(self, step: Callable[[Bank], Awaitable[bool]], pause_s: float) -> None:
         while not self.scene.healed.is_set():
