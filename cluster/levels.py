@@ -119,7 +119,8 @@ LEVELS: tuple[Level, ...] = (
         "Large Redis strings are stored in chunks; queues count their bytes; queues and namespaces"
         " can have limits; nodes exchange log marks; entries can defer timers and cleanup; stored"
         " messages are reworded; Redis writes carry a memory limit; full disks store large changes"
-        " in steps; key-shared groups order by key, not by slot; appends have deduplication keys.",
+        " in steps; key-shared groups order by key, not by slot; appends have deduplication keys;"
+        " the latest deletions are stored for watches; an entry removes more expired keys.",
     ),
 )
 """All levels that this program knows, in order."""
@@ -196,6 +197,12 @@ KEY_ORDER: Final = 20
 
 KEYED_APPENDS: Final = 20
 """From this level on each record of an append can have a partition key and a deduplication key."""
+
+STORED_DELETIONS: Final = 20
+"""From this level on a state has the names of its latest deleted and expired keys."""
+
+FASTER_EXPIRY: Final = 20
+"""From this level on an entry removes more expired keys."""
 
 _NUMBER_BYTES = 2
 _FOUNDS = 1 << 15

@@ -3,18 +3,17 @@
 import asyncio
 from collections import OrderedDict
 from collections.abc import Callable, Sequence
-from functools import partial
+from itertools import pairwise
 from typing import NamedTuple, cast
 
 from flo._rpc.caller import RpcCaller
-from flo._rpc.retry_loop import persist
+from flo._rpc.watch_feeds import Subscription, WatchFeeds
 from flo._validation.names import decode_key
 from flo.exceptions import ValidationError
 from flo.kv_types import KVChange
 from flo.wire.counters import COUNTER_MARK
 from flo.wire.messages.kv_watch import KvChange, KvChanges, KvWatch, KvWatchCursor
 
-WAIT_MS = 30_000
 BUFFER_BYTES_MAX = 16 << 20
 """Changes that the program has not asked for yet. Beyond that, no more are fetched."""
 
@@ -27,30 +26,31 @@ _UNKNOWN = "-"
 
 
 class _VersionWatermark(NamedTuple):
-    """Follows the changes of a response: all changes of the partition up to this version were
+    """Follows the changes of a response: in each partition, all changes up to its version were
     told."""
 
-    partition: int
-    version: int | None
-    is_all: bool
-    """Whether that was all there was."""
+    versions: tuple[int | None, ...]
+    is_current: bool
+    """Whether each partition has once told all there was."""
 
 
 class KeyWatcher:
-    """Asks each partition for changes, and keeps the newest state of each changed key until the
+    """Subscribes to each partition, and keeps the newest state of each changed key until the
     program wants it. So a slow program gets fewer changes, and always the last one."""
 
     def __init__(
         self, caller: Callable[[], RpcCaller], requests: Sequence[KvWatch], *, mark_current: bool
     ) -> None:
         """One request for each partition, with the place to begin at."""
-        self._caller = caller
+        self._feeds = WatchFeeds.of(caller)
         self._requests = list(requests)
         self._mark_current = mark_current
-        self._behind = set(range(len(requests)))
-        """Partitions of which the program has not got everything that was there at the start."""
-        self._told_current = False
-        self._reached: list[int | None] = [_version_of(each.place) for each in requests]
+        self._subscriptions: list[Subscription] = []
+        self._behind: list[Subscription] = []
+        """Those that have not yet told everything that was there at the start."""
+        self._paused: list[Subscription] = []
+        """Those that ask again when the buffer has room."""
+        self._is_current = self._told_current = False
         self._position = ""
         self._compacted = False
         self._pending: OrderedDict[bytes | int, KvChange | _VersionWatermark] = OrderedDict()
@@ -58,24 +58,22 @@ class KeyWatcher:
         self._marks = 0
         self._nbytes = 0
         self._news = asyncio.Event()
-        self._room = asyncio.Event()
         self._error: Exception | None = None
-        self._tasks: list[asyncio.Task[None]] = []
 
     def begin(self, *, compacted: bool = False) -> None:
         """Starts asking. `compacted`: the program must forget what it knows."""
         self._compacted = compacted
-        self._note_position()
+        self._position = _position_of([_version_of(each.place) for each in self._requests])
         if not compacted:
-            self._tasks = [
-                asyncio.create_task(self._follow(number)) for number in range(len(self._requests))
-            ]
+            self._subscriptions = [self._feeds.subscribe(each, self) for each in self._requests]
+            self._behind = list(self._subscriptions)
 
     async def end(self) -> None:
-        """Cancels the calls that wait."""
-        for task in self._tasks:
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        """Closes the subscriptions."""
+        subscriptions, self._subscriptions = self._subscriptions, []
+        tasks = [task for each in subscriptions if (task := each.close()) is not None]
+        if tasks:
+            await asyncio.wait(tasks)
 
     async def next(self) -> KVChange:
         """The next change. Raises FloError when the watch cannot continue."""
@@ -84,14 +82,14 @@ class KeyWatcher:
                 await self._begin_anew()
                 return KVChange("", None, 0, self._position, compacted=True)
             self._pass_marks()
-            if self._mark_current and not (self._behind or self._told_current):
+            if self._mark_current and self._is_current and not self._told_current:
                 self._told_current = True
                 return KVChange("", None, 0, self._position, current=True)
             if self._pending:
                 change = cast(KvChange, self._pending.popitem(last=False)[1])
                 self._nbytes -= _size_of(change)
-                if self._nbytes <= BUFFER_BYTES_MAX:
-                    self._room.set()
+                while self._paused and self._nbytes <= BUFFER_BYTES_MAX:
+                    self._paused.pop().ask()
                 self._pass_marks()
                 key, version, value = change
                 is_counter = version >= COUNTER_MARK
@@ -110,73 +108,67 @@ class KeyWatcher:
     async def _begin_anew(self) -> None:
         await self.end()
         self._pending.clear()
+        self._paused.clear()
         self._nbytes = 0
         self._requests = [each._replace(place=START) for each in self._requests]
-        self._reached = [None] * len(self._requests)
-        self._behind = set(range(len(self._requests)))
-        self._told_current = False
+        self._is_current = self._told_current = False
         self.begin()
 
-    async def _follow(self, number: int) -> None:
-        """Fetches the changes of one partition."""
-        # The first response says at once what is there.
-        wait_ms = 0
-        try:
-            while not self._compacted:
-                while self._nbytes > BUFFER_BYTES_MAX:
-                    self._room.clear()
-                    await self._room.wait()
-                request = self._requests[number]._replace(wait_ms=wait_ms)
-                answer = await persist(self._caller, partial(self._ask, request))
-                wait_ms = WAIT_MS
-                self._take(number, answer)
-                self._news.set()
-        except Exception as error:
-            self._error = error
-            self._news.set()
-
-    async def _ask(self, request: KvWatch) -> KvChanges:
-        result = await self._caller().call(
-            request, partition=request.partition, wait_ms=request.wait_ms
-        )
-        return cast(KvChanges, result)
-
-    def _take(self, number: int, answer: KvChanges) -> None:
-        if answer.lost:
+    def take(self, subscription: Subscription, answer: KvChanges) -> None:
+        if answer.lost or self._compacted:
             # The program cannot know which keys are of this partition, so it begins anew with all.
             self._compacted = True
+            self._news.set()
             return
-        self._requests[number] = self._requests[number]._replace(place=answer.place)
+        # A later change must not move a key behind the `current` item. No key contains a NUL.
+        suffix = b"\x00" if self._mark_current and self._behind else b""
         for change in answer.changes:
-            former = self._pending.pop(change.key, None)
+            former = self._pending.pop(change.key + suffix, None)
             if former is not None:
                 self._nbytes -= _size_of(cast(KvChange, former))
-            self._pending[change.key] = change
+            self._pending[change.key + suffix] = change
             self._nbytes += _size_of(change)
+        is_caught_up = not answer.more and subscription in self._behind
+        if is_caught_up:
+            self._behind.remove(subscription)
+        if answer.changes or (is_caught_up and not self._behind):
+            self._add_mark()
+            self._news.set()
+        if self._nbytes > BUFFER_BYTES_MAX:
+            self._paused.append(subscription)
+        else:
+            subscription.ask()
+
+    def fail(self, error: Exception) -> None:
+        self._error = error
+        self._news.set()
+
+    def _add_mark(self) -> None:
+        pending = self._pending
+        # A slow program would collect marks without end, also of changes that were replaced.
+        if len(pending) > 4 * (self._nbytes // _CHANGE_BYTES + 1):
+            for key, following in pairwise(list(pending)):
+                if isinstance(key, int) and isinstance(following, int):
+                    del pending[key]
         self._marks += 1
-        self._pending[self._marks] = _VersionWatermark(
-            number, _version_of(answer.place), not answer.more
-        )
+        versions = tuple([_version_of(each.reached) for each in self._subscriptions])
+        pending[self._marks] = _VersionWatermark(versions, not self._behind)
 
     def _pass_marks(self) -> None:
         """Notes what was reached with the changes that the program has got."""
-        passed = False
+        passed = None
         while self._pending:
             key, item = next(iter(self._pending.items()))
             if not isinstance(item, _VersionWatermark):
                 break
             del self._pending[key]
-            self._reached[item.partition] = item.version
-            if item.is_all:
-                self._behind.discard(item.partition)
-            passed = True
-        if passed:
-            self._note_position()
+            passed = item
+        if passed is not None:
+            self._position, self._is_current = _position_of(passed.versions), passed.is_current
 
-    def _note_position(self) -> None:
-        self._position = ".".join(
-            _UNKNOWN if version is None else str(version) for version in self._reached
-        )
+
+def _position_of(versions: Sequence[int | None]) -> str:
+    return ".".join([_UNKNOWN if version is None else str(version) for version in versions])
 
 
 def places_after(after: str | int | None, count: int) -> list[KvWatchCursor]:

@@ -81,6 +81,7 @@ class Partition:
     _owes_store = False
     _before_ms = 0
     """The applied time before the entries that are being applied."""
+    _before_revision = 0
     _led_term = 0
     _leader_seen: "NodeId" = 0
 
@@ -296,11 +297,16 @@ class Partition:
             self.store()
         self.waiting.tick(self._clock.monotonic())
         self.transactions.end_idle()
+        watched = self.replica.recent.watched
+        if watched.count and not self.is_changing:
+            watched.sweep(self._clock.monotonic(), self.waiting.has_any)
         if self._has_long_work:
             self._commands.long_work_at = self._clock.monotonic()
         is_due = self.look_at_time()
         is_idle = is_idle and not (is_due or self.unanswered or self.disk_full or self.is_changing)
-        self.is_asleep = is_idle and not len(self.waiting) and not len(self.transactions)
+        self.is_asleep = is_idle and not (
+            len(self.waiting) or len(self.transactions) or watched.count
+        )
         if self.is_asleep and self.replica.notifier.flags and self.group.is_leader:
             self.is_asleep = self.replica.events_due_ms > self.stamps.now_ms() + _AWAKE_MS
         return not is_idle
@@ -453,6 +459,7 @@ class Partition:
             self.replica.listen(listening=bool(len(self.waiting)))
             self.replica.ends.is_counting = group.is_ready
             self._before_ms = self.replica.stamp_ms
+            self._before_revision = self.replica.recent.last
         applied = applying.run()
         if not applied:
             self._apply_due = was_long and not applying.disk_full
@@ -482,21 +489,26 @@ class Partition:
                     waiter.on_result(answers[place])
         # After the responses: an entry may have data for a call that an earlier one left waiting.
         self.waiting.wake(self.replica.take_touched())
-        if self.replica.timers_due_ms <= self.replica.stamp_ms:
-            # One entry runs a limited number of timers: propose the next entry at once.
+        if self._has_backlog():
             self._proposing.time_due = group.accepts_proposals and group.is_ready
         self._apply_due = group.commit_index > group.applied_index
         return self._apply_due or applying.has_long_work
 
+    def _has_backlog(self) -> bool:
+        """One entry runs a limited number of timers, and removes a limited number of expired keys.
+        True if it has left some that calls may wait for: the next entry follows at once."""
+        replica = self.replica
+        if replica.timers_due_ms <= replica.stamp_ms:
+            return True
+        has_advanced = replica.recent.last > self._before_revision
+        return has_advanced and replica.events_due_ms <= replica.stamp_ms
+
     def _send_events(self) -> None:
-        notifier, group = self.replica.notifier, self.group
+        notifier = self.replica.notifier
         batches, lost = notifier.batches, notifier.lost
         if batches or lost:
             notifier.batches, notifier.lost = [], 0
             self.on_events(batches, lost)
-        if self.replica.events_due_ms <= self.replica.stamp_ms:
-            # One entry removes a limited number of expired keys: propose the next entry at once.
-            self._proposing.time_due = group.accepts_proposals and group.is_ready
 
     def store(self) -> None:
         """Stores applied changes on disk, if that is possible now; else after the long work."""

@@ -247,8 +247,9 @@ class Replica:
 
     @property
     def events_due_ms(self) -> int:
-        """The earliest time at which a key expires, if subscribers are told of that."""
-        return self.notifier.due_ms(cast("Context", self._machine.context).expiry.earliest_ms)
+        """The earliest time at which a key expires, if watchers or subscribers are told of that."""
+        earliest_ms = cast("Context", self._machine.context).expiry.earliest_ms
+        return earliest_ms if self.recent.watched.count else self.notifier.due_ms(earliest_ms)
 
     @property
     def recent(self) -> RecentKeyChanges:

@@ -7,8 +7,7 @@ is parked again in its old place. If it ends without taking anything, the next t
 call in line; the ending call never does so itself. A call that was refused temporarily is held, and
 retried with a tick.
 
-A topic that begins with `p` is woken by every topic `k` (a key) that continues it; a NUL at its end
-stands for the end of the key. A Redis pop queues in the line of each key that it waits for.
+A Redis pop queues in the line of each key that it waits for.
 """
 
 from __future__ import annotations
@@ -21,10 +20,8 @@ from typing import TYPE_CHECKING, Final, Protocol
 from cluster.primitives.redis.topics import POPS, STREAM_READS
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable
 
-_KEY: Final = b"k"
-_PREFIX: Final = b"p"
 _ENDS_SLACK: Final = 1024
 _RETRIES_PER_TICK: Final = 256
 """Held calls that one tick retries: if one is refused, most are."""
@@ -99,8 +96,6 @@ class BlockedCalls:
         self._parked: dict[bytes, list[_WaitEntry]] = {}
         self._followers: dict[bytes, set[bytes]] = {}
         """For each wider topic, the topics to wake with it."""
-        self._prefixes: dict[int, int] = {}
-        """The number of prefix topics with parked calls, by length."""
         self._members: dict[BlockingCall, _WaitEntry] = {}
         self._held: dict[_WaitEntry, None] = {}
         """Members that were refused temporarily, and so queue under no topic."""
@@ -129,8 +124,6 @@ class BlockedCalls:
             line = self._parked.get(topic)
             if line is None:
                 self._parked[topic] = [place]
-                if topic.startswith(_PREFIX):
-                    self._prefixes[len(topic)] = self._prefixes.get(len(topic), 0) + 1
             elif line[-1].ticket < place.ticket:
                 line.append(place)
             else:
@@ -157,8 +150,6 @@ class BlockedCalls:
                 watcher()
         if not self._members:
             return
-        if self._prefixes:
-            touched = {**touched, **self._prefixes_of(touched)}
         for topic, served in touched.items():
             line = self._parked.get(topic)
             if line is not None:
@@ -202,7 +193,6 @@ class BlockedCalls:
         """Removes and returns all calls in order of arrival, when leadership ends."""
         places = sorted(self._members.values(), key=_ticket_of)
         self._parked.clear()
-        self._prefixes.clear()
         self._followers.clear()
         self._members.clear()
         self._held.clear()
@@ -284,23 +274,8 @@ class BlockedCalls:
         for place in woken:
             place.call.woken(line)
 
-    def _prefixes_of(self, touched: Iterable[bytes]) -> dict[bytes, int]:
-        """The prefix topics, with parked calls, of the keys that were touched."""
-        found: dict[bytes, int] = {}
-        for topic in touched:
-            if topic.startswith(_KEY):
-                name = _PREFIX + topic[1:] + b"\x00"
-                for length in self._prefixes:
-                    if name[:length] in self._parked:
-                        found[name[:length]] = 1
-        return found
-
     def _forget(self, topic: bytes, wider: tuple[bytes, ...]) -> None:
         del self._parked[topic]
-        if topic.startswith(_PREFIX):
-            self._prefixes[len(topic)] -= 1
-            if not self._prefixes[len(topic)]:
-                del self._prefixes[len(topic)]
         for each in wider:
             followers = self._followers[each]
             followers.discard(topic)

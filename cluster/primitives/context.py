@@ -30,7 +30,6 @@ from cluster.primitives.transaction.outcomes import CommitOutcomeTable
 from cluster.primitives.usage.quotas import Quotas
 from cluster.state.checksum import corrupt
 from cluster.state.context import BaseStateMachineContext
-from cluster.state.recent import MOVED
 from cluster.state.store import Table
 from cluster.state.yield_points import NO_YIELD_POINTS
 
@@ -190,9 +189,7 @@ class Context(BaseStateMachineContext):
             self._clean_up(commands, rows_of)
         else:
             self.tombstones.defer()
-        self.recent.last = self.revision
-        if self.listening and self.recent.have_moved():
-            self.touch(MOVED, 1)
+        self.recent.end_entry(self.revision, self.touched)
         if self.events is not None:
             self.notifier.end_entry(self.txn, self.events)
             self.events = None

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from cluster.gate import refusals
 from cluster.primitives.kv.removal import DELETE_PREFIX, KEYS_PER_COMMAND
 from cluster.primitives.kv.watch import WATCH, place_in
+from cluster.primitives.kv.watch_sets import WATCH_SET
 from cluster.routing.calls import answering
 from cluster.state.commands import EMPTY
 from flo.wire.messages.kv_watch import (
@@ -14,8 +15,10 @@ from flo.wire.messages.kv_watch import (
     KvChanges,
     KvDeletePrefix,
     KvPrefixDeleted,
+    KvSetChanges,
     KvWatch,
     KvWatchCursor,
+    KvWatchSet,
 )
 from flo.wire.status import Refusal
 
@@ -29,6 +32,8 @@ if TYPE_CHECKING:
     from cluster.primitives.view import Result
     from cluster.routing.calls import Call, Outcome
     from cluster.routing.dispatch import Dispatcher
+
+_NO_PLACE = KvWatchCursor(0, 0, 0, None)
 
 
 class KeyPrefixCalls:
@@ -55,16 +60,45 @@ class KeyPrefixCalls:
                 tell(outcome)
 
         tell = answering(_changes, done)
-        place = body.place or KvWatchCursor(0, 0, 0, None)
-        max_bytes = min(
-            self._limits.scan_page_bytes_max, client_request.protocol_limits.answer_bytes_max
-        )
+        place, max_bytes = body.place or _NO_PLACE, self._page_bytes(client_request)
         asked = (body.namespace, body.prefix, body.exact, max_bytes, body.place is None)
         call = self._dispatcher.read(
             *(body.partition, WATCH, (*asked, *place), client_request.context, finished),
             wait_s=body.wait_ms / 1000,
         )
         return call if body.wait_ms else None
+
+    def watch_set(self, client_request: ClientRequest, done: DoneCallback) -> Call | None:
+        """Like `watch`, for all members of a set."""
+        body = cast("KvWatchSet", client_request.body)
+        if body.partition >= self._partition_count:
+            done(refusals.no_such_partition(body.partition, self._partition_count))
+            return None
+
+        def finished(outcome: Outcome) -> None:
+            if isinstance(outcome, Refusal) or outcome[0] != EMPTY:
+                tell(outcome)
+            else:
+                # Once the leader has had the request, its `base` is the request's own number.
+                _, _, base, _, revision = cast("Sequence[int]", outcome[1])[:5]
+                done(KvSetChanges(base, revision, (), ()))
+
+        tell = answering(_set_changes, done)
+        added = tuple(
+            (number, prefix, exact, at_once, place is None, *(place or _NO_PLACE))
+            for number, prefix, exact, at_once, place in body.added
+        )
+        head = (body.namespace, body.set_id, body.base, body.sequence, body.revision)
+        args = (*head, self._page_bytes(client_request), body.removed, added)
+        call = self._dispatcher.read(
+            *(body.partition, WATCH_SET, args, client_request.context, finished),
+            wait_s=body.wait_ms / 1000,
+        )
+        return call if body.wait_ms else None
+
+    def _page_bytes(self, client_request: ClientRequest) -> int:
+        limits = client_request.protocol_limits
+        return min(self._limits.scan_page_bytes_max, limits.answer_bytes_max)
 
     def delete_prefix(self, client_request: ClientRequest, done: DoneCallback) -> None:
         """Deletes a few keys; the response says where to continue."""
@@ -84,6 +118,12 @@ def _changes(result: Result) -> KvChanges:
     return KvChanges(
         lost, more, KvWatchCursor(*place), tuple([KvChange(*each) for each in changes])
     )
+
+
+def _set_changes(result: Result) -> KvSetChanges:
+    sequence, revision, refused, answers = cast("tuple[int, int, Any, Any]", result[1:])
+    changed = tuple([(each[0], _changes(each)) for each in answers])
+    return KvSetChanges(sequence, revision, tuple(refused), changed)
 
 
 def _deleted(result: Result) -> KvPrefixDeleted:

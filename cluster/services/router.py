@@ -51,7 +51,7 @@ from flo.wire.messages.export import (
     ImportRowsResult,
 )
 from flo.wire.messages.kv import NamespaceList, NamespaceSet, TxnBegin, TxnCommit, TxnRollback
-from flo.wire.messages.kv_watch import KvDeletePrefix, KvWatch
+from flo.wire.messages.kv_watch import KvDeletePrefix, KvWatch, KvWatchSet
 from flo.wire.messages.member import ClusterFreeze
 from flo.wire.messages.node import (
     ClusterIdentity,
@@ -193,6 +193,7 @@ class Router:
             ImportRows: self._import,
             KvDeletePrefix: keys.delete_prefix,
             KvWatch: keys.watch,
+            KvWatchSet: keys.watch_set,
         }
 
     def serve(

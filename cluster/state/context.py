@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from cluster.levels import FIRST
+from cluster.levels import FIRST, STORED_DELETIONS
 from cluster.state.freeze import WriteFreeze
 from cluster.state.garbage import GarbageCollector
 from cluster.state.recent import RecentKeyChanges
@@ -61,7 +61,7 @@ class BaseStateMachineContext:
         self.revision = 0
         self.last_id = 0
         self.recent = RecentKeyChanges()
-        """The latest changes of keys. They are not part of the state either."""
+        """The latest changes of keys. Only its log of deletions is part of the state."""
         self.yield_points = YieldPoints()
         """Where long commands count their steps."""
         self.touched: dict[bytes, int] = {}
@@ -86,6 +86,8 @@ class BaseStateMachineContext:
         """Reloads everything from the store. Raises `CorruptState`."""
         self.touched = {}
         self.recent.begin(self.revision)
+        if self.level >= STORED_DELETIONS:
+            self.recent.load_deletions(txn)
         self.sessions.load(txn, last_session)
         self.freeze.load(txn)
         self.timers.load(txn)

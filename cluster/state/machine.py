@@ -9,7 +9,16 @@ from __future__ import annotations
 from struct import Struct
 from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
-from cluster.levels import FIRST, LARGE_REDIS, NEWEST, decode_level, founds, too_new
+from cluster.levels import (
+    BOUNDED,
+    FIRST,
+    LARGE_REDIS,
+    NEWEST,
+    STORED_DELETIONS,
+    decode_level,
+    founds,
+    too_new,
+)
 from cluster.state.checksum import seal, unseal
 from cluster.state.commands import (
     DEFER_CLEANUP,
@@ -19,6 +28,7 @@ from cluster.state.commands import (
     decode_entry,
     deferred_by,
 )
+from cluster.state.deletion_log import DeletionLog
 from cluster.state.errors import UnknownCommand
 from cluster.state.store import Table
 
@@ -85,6 +95,8 @@ def skip_numbers(txn: WriteTransaction, count: int, *, session: int = 0) -> None
     numbers = (revision + count, session or last_session, last_id + count)
     body = _STATE.pack(applied_index, stamp_ms, *numbers, buried)
     txn.put(Table.META, _STATE_KEY, seal(_STATE_KEY, body))
+    if read_level(txn)[0] >= STORED_DELETIONS:
+        DeletionLog().begin(txn, revision + count)  # Watches of the former cluster start over.
 
 
 def _read_state(txn: ReadTransaction) -> tuple[int, int, int, int, int, int]:
@@ -199,8 +211,10 @@ class StateMachine:
         if level > before:
             self._set_level(level, release)
             self._context.rise(txn, before)
-            # Lower levels do not number all changes.
-            self._context.recent.begin(self._context.revision)
+            if before < BOUNDED:  # Lower levels do not number all changes.
+                self._context.recent.begin(self._context.revision)
+            if before < STORED_DELETIONS <= level:
+                self._context.recent.deletions.begin(txn, self._context.revision)
             txn.put(Table.META, LEVEL_KEY, seal(LEVEL_KEY, entry))
             if founds(entry):
                 self._context.found(txn)
@@ -216,6 +230,7 @@ class StateMachine:
         context = self._context
         context.flush(txn)
         context.sessions.finish(txn)
+        context.recent.deletions.flush(txn)
         self._applied_bytes = 0
         body = _STATE.pack(
             self.applied_index,

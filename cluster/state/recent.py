@@ -1,32 +1,42 @@
-"""The latest changes of keys, in memory only: watching calls ask what has changed since.
+"""The latest changes of keys: watching calls ask what has changed since.
 
 Every replica applies the same changes, so a new leader answers as the former one would have. After
-a restart only changes from then on are known.
+a restart, the deletions come from `deletion_log.py`; of writes only those from then on are known.
 """
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections import deque
-from typing import Final
+from typing import TYPE_CHECKING, Final
+
+from cluster.state.deletion_log import LONG_BYTES, DeletionLog
+from cluster.state.watched import WatchedPrefix, WatchedPrefixes
+
+if TYPE_CHECKING:
+    from cluster.state.store import ReadTransaction
 
 MOVED: Final = b"w"
-"""The topic that wakes all watching calls after every few thousand changes: if they did not look,
-they would fall behind what is remembered."""
+"""The topic that wakes all watching calls after every few thousand deletions, to tell their clients
+a newer place. Another replica could not continue from one that is older than what it remembers."""
 CHANGES_MAX: Final = 8192
 """Changes that a `ChangeBuffer` remembers."""
-_LONG_BYTES: Final = 256
-"""A key of so many bytes counts several times, which limits the memory too."""
+_SCANS_PER_SORT: Final = 16
 
 
 class ChangeBuffer:
     """The latest changes of one kind: keys that were written, or keys that are gone."""
 
-    __slots__ = ("_begun", "_changes", "_most", "_seen")
+    __slots__ = ("_begun", "_changes", "_most", "_scanned", "_seen", "_sorted", "_sorted_at")
 
     def __init__(self, most: int = CHANGES_MAX, revision: int = 0) -> None:
         self._most = most
         self._changes: deque[tuple[int, bytes]] = deque(maxlen=most)
         self._begun = self._seen = revision
+        self._sorted: list[tuple[bytes, int]] = []
+        self._sorted_at = 0
+        """The changes up to this revision, by key. After a failover, thousands of watches ask."""
+        self._scanned = 0
 
     @property
     def floor(self) -> int:
@@ -37,8 +47,8 @@ class ChangeBuffer:
     def add(self, revision: int, full: bytes) -> None:
         """Notes a change of a full key. Revisions never decrease."""
         self._changes.append((revision, full))
-        if len(full) >= _LONG_BYTES:
-            for _ in range(len(full) // _LONG_BYTES):
+        if len(full) >= LONG_BYTES:
+            for _ in range(len(full) // LONG_BYTES):
                 self._changes.append((revision, full))
 
     def until(self, revision: int) -> ChangeBuffer:
@@ -48,14 +58,31 @@ class ChangeBuffer:
         copy._seen = min(self._seen, revision)
         return copy
 
+    def after(self, revision: int) -> list[tuple[int, bytes]]:
+        """The changes after `revision`, newest first."""
+        found: list[tuple[int, bytes]] = []
+        for change in reversed(self._changes):
+            if change[0] <= revision:
+                break
+            found.append(change)
+        return found
+
     def since(self, revision: int, prefix: bytes) -> dict[bytes, int]:
         """The keys with this prefix that changed after `revision`, each with its latest change."""
+        if self._scanned > _SCANS_PER_SORT * self._most:
+            self._sorted = sorted([(full, changed) for changed, full in self._changes])
+            self._sorted_at, self._scanned = self._changes[-1][0], 0
         found: dict[bytes, int] = {}
-        for changed, full in reversed(self._changes):
-            if changed <= revision:
-                break
-            if full.startswith(prefix) and full not in found:
-                found[full] = changed
+        if revision < self._sorted_at:
+            ordered = self._sorted
+            at = bisect_left(ordered, (prefix, 0))
+            while at < len(ordered) and ordered[at][0].startswith(prefix):
+                if ordered[at][1] > revision:
+                    found[ordered[at][0]] = ordered[at][1]
+                at += 1
+        unsorted = self.after(max(revision, self._sorted_at))
+        self._scanned += len(unsorted)
+        found.update({full: at for at, full in reversed(unsorted) if full.startswith(prefix)})
         return found
 
     def has_moved(self, revision: int) -> bool:
@@ -70,7 +97,7 @@ class ChangeBuffer:
 class RecentKeyChanges:
     """What a partition remembers of the latest changes of its keys."""
 
-    __slots__ = ("gone", "last", "written")
+    __slots__ = ("deletions", "gone", "last", "moved", "watched", "written")
 
     def __init__(self) -> None:
         self.begin(0)
@@ -79,17 +106,78 @@ class RecentKeyChanges:
         """Forgets everything; changes after `revision` follow."""
         self.written = ChangeBuffer(revision=revision)
         self.gone = ChangeBuffer(revision=revision)
-        """Deleted and expired keys. They are apart, since the state cannot tell them later."""
+        """Deleted and expired keys. They are apart, since the keys cannot tell them later."""
+        self.deletions = DeletionLog()
+        self.watched = WatchedPrefixes()
         self.last = revision
         """The revision of the latest change."""
+        self.moved = 0
+        """The revision at which `MOVED` was last touched."""
+
+    def load_deletions(self, txn: ReadTransaction) -> None:
+        """Raises `CorruptState`."""
+        floor, deletions = self.deletions.load(txn, self.last)
+        self.gone = ChangeBuffer(revision=floor)
+        for revision, full in deletions:
+            self.gone.add(revision, full)
 
     def inherit(self, later: RecentKeyChanges) -> None:
         """Takes the changes up to `last` from a later state of the same partition."""
         self.written = later.written.until(self.last)
-        self.gone = later.gone.until(self.last)
+        if not self.deletions.is_on:
+            self.gone = later.gone.until(self.last)
 
-    def have_moved(self) -> bool:
-        """Whether it is time to touch `MOVED`."""
-        # Both are asked, so that one time serves both.
-        written = self.written.has_moved(self.last)
-        return self.gone.has_moved(self.last) or written
+    def add_gone(self, revision: int, full: bytes) -> None:
+        """Notes that a key was deleted or has expired."""
+        self.gone.add(revision, full)
+        if self.deletions.is_on:
+            self.deletions.add(revision, full)
+
+    def end_entry(self, revision: int, touched: dict[bytes, int]) -> None:
+        """Matches the changes up to `revision` with the watched prefixes."""
+        before, self.last = self.last, revision
+        watched = self.watched
+        if revision == before or not watched.count:
+            return
+        hit: dict[WatchedPrefix, None] = {}
+        self._match(self.written, False, before, hit)
+        if self._match(self.gone, True, before, hit) and self.gone.has_moved(revision):
+            self.moved = revision
+            touched[MOVED] = 1
+        if hit:
+            watched.wake(hit, before, touched)
+
+    def floor(self, name: bytes, is_gone: bool) -> int:
+        """All later deletions, or all later writes, under a `WatchedPrefix.name` are known."""
+        floor = self.gone.floor if is_gone else self.written.floor
+        prefix = self.watched.prefixes.get(name)
+        if prefix is None:
+            return floor
+        changes = prefix.gone if is_gone else prefix.written
+        return min(floor, prefix.begun if changes is None else changes.floor)
+
+    def since(self, revision: int, name: bytes, is_gone: bool) -> dict[bytes, int]:
+        """Those after `revision`, which is not below the `floor`: each key with its latest one.
+        With the name of a single key, longer keys may be among them."""
+        prefix = self.watched.prefixes.get(name)
+        if prefix is not None and revision >= prefix.begun:
+            changes = prefix.gone if is_gone else prefix.written
+            if changes is None:
+                return {}
+            if revision >= changes.floor:
+                return changes.since(revision)
+        buffer = self.gone if is_gone else self.written
+        return buffer.since(revision, name.removesuffix(b"\x00") if name.count(0) > 1 else name)
+
+    def _match(
+        self, buffer: ChangeBuffer, is_gone: bool, before: int, hit: dict[WatchedPrefix, None]
+    ) -> bool:
+        """Whether the buffer has changes after the revision `before`."""
+        changes = buffer.after(before)
+        if not changes:
+            return False
+        if buffer.floor > before:  # One entry has changed more keys than are remembered.
+            self.watched.miss(is_gone, self.last, hit)
+        else:
+            self.watched.match(changes, is_gone, hit)
+        return True

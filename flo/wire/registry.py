@@ -65,9 +65,11 @@ from flo.wire.messages.kv_watch import (
     KvChanges,
     KvDeletePrefix,
     KvPrefixDeleted,
+    KvSetChanges,
     KvTtl,
     KvTtlLeft,
     KvWatch,
+    KvWatchSet,
 )
 from flo.wire.messages.node import (
     ClusterIdentity,
@@ -233,6 +235,12 @@ _ROWS = (
         "kv.watch",
         OpTraits("read", "partition", True),
         messages(KvWatch, KvChanges, kv_watch.WATCH, None),
+    ),
+    row(
+        0xF037,
+        "kv.watch_set",
+        OpTraits("read", "partition", True),
+        messages(KvWatchSet, KvSetChanges, kv_watch.WATCH_SET, None),
     ),
 )
 

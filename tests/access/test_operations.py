@@ -27,6 +27,7 @@ NEEDS = {
     "any key": """ping cluster.partition_table cluster.open_session cluster.status
         cluster.cancel_wait cluster.node_list cluster.identity namespace.list""",
     "read": """kv.get kv.mget kv.scan kv.history kv.json_get kv.exists kv.ttl kv.watch stream.read
+        kv.watch_set
         stream.info stream.list stream.group_pending stream.group_info stream.group_dlq_list
         stream.group_list queue.dlq_list queue.stats queue.peek queue.list function.list run.get
         run.result run.list run.notes event.paths event.listeners engine.read action.status

@@ -31,7 +31,7 @@ from flo.wire.limits import TTL_MS_MAX, check_namespace
 from flo.wire.messages.engine import EventPathValue, SystemKeyChange
 from flo.wire.messages.export import ExportRead, ImportRows
 from flo.wire.messages.group import RecordOutcomeReport
-from flo.wire.messages.kv_watch import KvWatch, KvWatchCursor
+from flo.wire.messages.kv_watch import KvSetMember, KvWatch, KvWatchCursor
 from flo.wire.messages.outcomes import DeliveryOutcome, RetryBackoff
 from flo.wire.messages.queue import (
     MessageOutcomeReport,
@@ -145,6 +145,7 @@ VALUES: dict[object, tuple[object, ...]] = {
         *(KvWatchCursor(1, 1, 0, text) for text in TEXTS),
         None,
     ),
+    tuple[KvSetMember, ...]: some([KvSetMember(1, text, True, False, None) for text in TEXTS], 257),
     tuple[int, ...]: some(NUMBERS, 10_000, 10_001),
     tuple[bytes, ...]: some(TEXTS, 256, 257),
     tuple[StreamId, ...]: some(IDS, 10_001),

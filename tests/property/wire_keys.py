@@ -14,10 +14,13 @@ from flo.wire.messages.kv_watch import (
     KvChanges,
     KvDeletePrefix,
     KvPrefixDeleted,
+    KvSetChanges,
+    KvSetMember,
     KvTtl,
     KvTtlLeft,
     KvWatch,
     KvWatchCursor,
+    KvWatchSet,
 )
 
 if TYPE_CHECKING:
@@ -28,6 +31,11 @@ _U16, _U32, _U64 = (st.integers(0, (1 << bits) - 1) for bits in (16, 32, 64))
 _PLACES = st.builds(KvWatchCursor, _U64, _U64, _U64, st.none() | _NAMES | st.just(b""))
 _CHANGES = st.builds(KvChange, _NAMES, _U64, st.none() | st.binary(max_size=100))
 _WAITS = st.integers(0, WAIT_MS_MAX)
+_ANSWERS = st.builds(
+    KvChanges, st.booleans(), st.booleans(), _PLACES, st.lists(_CHANGES).map(tuple)
+)
+_NUMBERS = st.lists(_U64, max_size=3).map(tuple)
+_MEMBERS = st.builds(KvSetMember, _U64, _NAMES, st.booleans(), st.booleans(), st.none() | _PLACES)
 
 V1_ONLY: st.SearchStrategy[Body] = st.one_of(
     st.builds(KvTtl, _NAMES, _NAMES),
@@ -35,6 +43,11 @@ V1_ONLY: st.SearchStrategy[Body] = st.one_of(
     st.builds(NamespaceSet, _U16, _NAMES, _U64),
     st.builds(KvDeletePrefix, _U16, _NAMES, _NAMES | st.just(b""), _NAMES | st.just(b"")),
     st.builds(KvWatch, _U16, _NAMES, _NAMES, st.booleans(), st.none() | _PLACES, _WAITS),
+    st.builds(
+        KvWatchSet,
+        *(_U16, _NAMES, _U64, _U32, st.integers(1 << 32, 1 << 63), _U64, _NUMBERS),
+        *(st.lists(_MEMBERS, max_size=3).map(tuple), _WAITS),
+    ),
 )
 V1_EXCHANGES: st.SearchStrategy[tuple[Body, Result]] = st.one_of(
     st.tuples(
@@ -52,9 +65,13 @@ V1_EXCHANGES: st.SearchStrategy[tuple[Body, Result]] = st.one_of(
         st.just(KvDeletePrefix(1, b"default", b"k")),
         st.builds(KvPrefixDeleted, _U32, st.none() | _NAMES),
     ),
+    st.tuples(st.just(KvWatch(1, b"default", b"k", False, None)), _ANSWERS),
     st.tuples(
-        st.just(KvWatch(1, b"default", b"k", False, None)),
-        st.builds(KvChanges, st.booleans(), st.booleans(), _PLACES, st.lists(_CHANGES).map(tuple)),
+        st.just(KvWatchSet(1, b"default", 7, 0, 1, 0, (), ())),
+        st.builds(
+            KvSetChanges,
+            *(_U64, _U64, _NUMBERS, st.lists(st.tuples(_U64, _ANSWERS), max_size=3).map(tuple)),
+        ),
     ),
 )
-TRIED_V1 = {KvTtl, KvDeletePrefix, KvWatch, NamespaceList, NamespaceSet}
+TRIED_V1 = {KvTtl, KvDeletePrefix, KvWatch, KvWatchSet, NamespaceList, NamespaceSet}

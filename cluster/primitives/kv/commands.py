@@ -299,6 +299,6 @@ def remove(context: Context, full: bytes, record: Record) -> None:
         history.record_deletion(context, full, record)
     revision = context.next_revision()
     if not context.one_revision:
-        context.recent.gone.add(revision, full)
+        context.recent.add_gone(revision, full)
     if context.listening:
         context.touch(b"k" + full, 1)

@@ -9,6 +9,7 @@ from __future__ import annotations
 from hashlib import blake2b
 from typing import TYPE_CHECKING, Final
 
+from cluster.levels import FASTER_EXPIRY
 from cluster.primitives.kv import history, keyspace
 from cluster.primitives.kv.databases import account
 from cluster.state.checksum import corrupt, seal, unseal
@@ -22,6 +23,8 @@ KEYS_PER_ENTRY = 64
 KEYS_PER_COMMAND = 2
 """Limits on expired keys that one log entry deletes: a base, and so many for each of its commands.
 So the cost of an entry is limited, but keys are deleted faster than commands can add them."""
+BASE_FACTOR: Final = 4
+"""From level `FASTER_EXPIRY` on, the base is so much larger: a backlog takes fewer log syncs."""
 
 _NEVER_MS = 2**64
 _TIME_BYTES: Final = 8
@@ -81,7 +84,8 @@ class ExpiryIndex:
         if context.stamp_ms < self._earliest_ms:
             return
         txn = context.txn
-        most = KEYS_PER_ENTRY + KEYS_PER_COMMAND * commands
+        base = KEYS_PER_ENTRY * (BASE_FACTOR if context.level >= FASTER_EXPIRY else 1)
+        most = base + KEYS_PER_COMMAND * commands
         for key, full in self._collect_due(txn, context.stamp_ms, most):
             record = keyspace.get(txn, full)
             if record is None or record.expires_at_ms != _time_of(key):
@@ -96,7 +100,7 @@ class ExpiryIndex:
             history.record_deletion(context, full, record, expired=True)
             if context.level >= 6:
                 # A change like a deletion, so that calls which watch keys learn of it.
-                context.recent.gone.add(context.next_revision(), full)
+                context.recent.add_gone(context.next_revision(), full)
                 if context.listening:
                     context.touch(b"k" + full, 1)
 

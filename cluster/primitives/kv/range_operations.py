@@ -5,11 +5,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, cast
 
 from cluster.gate.refusals import reserved
-from cluster.primitives.kv import queries, removal, watch
+from cluster.primitives.kv import queries, removal, watch, watch_sets
 from cluster.primitives.operation import Operation
-from cluster.state.fields import ANY_BYTES, FLAG, I64, NAME, U64, Bytes, Number
+from cluster.state.fields import ANY_BYTES, FLAG, I64, NAME, U64, Bytes, ListOf, Number, SequenceOf
 from cluster.state.recent import MOVED
-from flo.wire.messages.kv_watch import KvTtl, KvTtlLeft
+from cluster.state.watched import PREFIX_TOPIC
+from flo.wire.messages.kv_watch import ADDED_MAX, REMOVED_MAX, KvTtl, KvTtlLeft
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -38,9 +39,14 @@ def _ttl_left(result: Result) -> wire.Result:
 
 def _watch_topics(args: Sequence[object]) -> Topics:
     namespace, prefix, exact = cast("tuple[bytes, bytes, bool]", tuple(args[:3]))
-    # No key contains a NUL, so one at the end matches this key alone.
-    return b"p" + namespace + b"\x00" + prefix + b"\x00" * exact, MOVED
+    return PREFIX_TOPIC + watch.name_of(namespace, prefix, exact), MOVED
 
+
+def _set_topics(args: Sequence[object]) -> Topics:
+    return watch_sets.topic_of(args), MOVED
+
+
+_PLACE = (U64, U64, U64, Bytes(1 << 62, optional=True))
 
 RANGE_OPERATIONS = (
     Operation(
@@ -68,9 +74,23 @@ RANGE_OPERATIONS = (
         watch.WATCH,
         "read",
         # namespace, prefix, exact, bytes of the page, from now on; then the place
-        (*(ANY_BYTES, ANY_BYTES, FLAG, I64, FLAG), *(U64, U64, U64, Bytes(1 << 62, optional=True))),
+        (*(ANY_BYTES, ANY_BYTES, FLAG, I64, FLAG), *_PLACE),
         watch.watch,
         requests=(),
         waits_for=_watch_topics,
+    ),
+    Operation(
+        watch_sets.WATCH_SET,
+        "read",
+        (
+            # namespace, set, base, sequence number, known revision, bytes of the page
+            *(ANY_BYTES, U64, U64, U64, U64, I64),
+            SequenceOf(U64, REMOVED_MAX),
+            # number, prefix, exact, answer at once, from now on; then the place
+            ListOf((U64, ANY_BYTES, FLAG, FLAG, FLAG, *_PLACE), ADDED_MAX),
+        ),
+        watch_sets.watch_set,
+        requests=(),
+        waits_for=_set_topics,
     ),
 )

@@ -103,12 +103,12 @@ def keep_history(context: Context, full: bytes, before: keyspace.Record | None) 
     """Keeps the version that was visible before the commit, not those that the commit itself wrote
     and replaced."""
     after = keyspace.get(context.txn, full)
-    recent = context.recent.gone if after is None else context.recent.written
-    recent.add(context.revision, full)
     if after is None:
+        context.recent.add_gone(context.revision, full)
         if before is not None:
             history.record_deletion(context, full, before)
         return
+    context.recent.written.add(context.revision, full)
     if after.kind:
         history.erase(context, full, before)
         return

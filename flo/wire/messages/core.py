@@ -33,9 +33,11 @@ from flo.wire.messages.kv_watch import (
     KvChanges,
     KvDeletePrefix,
     KvPrefixDeleted,
+    KvSetChanges,
     KvTtl,
     KvTtlLeft,
     KvWatch,
+    KvWatchSet,
 )
 from flo.wire.messages.member import MemberBody, MemberResult
 from flo.wire.messages.node import (
@@ -331,6 +333,7 @@ Body: TypeAlias = (
     | KvTtl
     | KvDeletePrefix
     | KvWatch
+    | KvWatchSet
     | TxnBegin
     | TxnCommit
     | TxnRollback
@@ -378,6 +381,7 @@ Result: TypeAlias = (
     | KvTtlLeft
     | KvPrefixDeleted
     | KvChanges
+    | KvSetChanges
     | TxnBegun
     | TxnCommitted
     | NamespacePage

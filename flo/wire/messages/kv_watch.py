@@ -7,6 +7,10 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+ADDED_MAX = 256
+REMOVED_MAX = 4096
+"""Members that one `KvWatchSet` may add, and remove."""
+
 
 class KvTtl(NamedTuple):
     """Returns how long a key still lives."""
@@ -86,3 +90,46 @@ class KvChanges(NamedTuple):
     more: bool
     place: KvWatchCursor
     changes: tuple[KvChange, ...]
+
+
+class KvSetMember(NamedTuple):
+    """A watch in a set, under a number that its client chooses; the fields are as in `KvWatch`.
+    With `at_once` it is answered even if nothing has changed."""
+
+    number: int
+    prefix: bytes
+    exact: bool
+    at_once: bool
+    place: KvWatchCursor | None
+
+
+class KvWatchSet(NamedTuple):
+    """Changes a set of watches at the leader of a partition, and returns what has changed for its
+    members; `cluster/primitives/kv/watch_sets.py` explains it.
+
+    `set_id` is random. `sequence` numbers the requests from 1; `base` and `revision` are from the
+    last response, or 0.
+    """
+
+    partition: int
+    namespace: bytes
+    set_id: int
+    base: int
+    sequence: int
+    revision: int
+    removed: tuple[int, ...]
+    added: tuple[KvSetMember, ...]
+    wait_ms: int = 0
+
+
+class KvSetChanges(NamedTuple):
+    """The changes of some members, by their numbers. The others have none up to `revision`.
+
+    `sequence` is that of the last request that the leader has had; 0 if it does not know the set.
+    `refused` members were not added, because the partition has too many watches.
+    """
+
+    sequence: int
+    revision: int
+    refused: tuple[int, ...]
+    changed: tuple[tuple[int, KvChanges], ...]

@@ -20,9 +20,10 @@ V9 = KvWatchCursor(9, 9, 0, None)
 
 
 class Scripted:
-    """A caller that answers each partition from a list, and then waits."""
+    """A caller that answers each partition from a list, and then waits. Its nodes know no sets."""
 
     interruptions = 0
+    _in_flight_max = 100
 
     def __init__(self, *answers: list[KvChanges | Exception]) -> None:
         self._answers = list(map(deque, answers))
@@ -31,6 +32,8 @@ class Scripted:
         self.has_told_all = asyncio.Event()
 
     async def call(self, request: KvWatch, *, partition: int, wait_ms: int) -> KvChanges:
+        if not isinstance(request, KvWatch):
+            raise BadRequestError("unknown", reason=Reason.UNKNOWN_OP, ran=Ran.NO)
         self.asked.append(request)
         answers = self._answers[partition]
         if not answers:
@@ -93,6 +96,14 @@ async def test_an_item_says_that_everything_was_told() -> None:
     started = watch(scripted, 2, mark=True)
     first, second = await take(started, 2)
     assert (first.key, first.current, second.key, second.current) == ("a", False, "", True)
+    await started.end()
+
+
+async def test_a_key_that_changes_again_still_comes_before_that_item() -> None:
+    scripted = Scripted([told(KvChange(b"a", 1, b"")), told(KvChange(b"a", 10, b""))])
+    started = watch(scripted, mark=True)
+    await scripted.has_told_all.wait()
+    assert [each.version for each in await take(started, 3)] == [1, 0, 10]
     await started.end()
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from cluster.config.node import Limits
 from cluster.primitives.kv.commands import EXPIRED_ROWS_MAX
-from cluster.primitives.kv.expiry import KEYS_PER_ENTRY
+from cluster.primitives.kv.expiry import BASE_FACTOR, KEYS_PER_ENTRY
 from cluster.state.store import Table
 from cluster.storage.wal_config import WalConfig
 from flo.wire.codec.answers import encode_answer
@@ -271,7 +271,7 @@ class TestManyExpiredKeys:
             return sum(1 for _ in txn.scan(Table.KV, b""))
 
     def test_expired_keys_are_deleted_without_requests_in_batches(self) -> None:
-        count = 20 * KEYS_PER_ENTRY
+        count = 5 * BASE_FACTOR * KEYS_PER_ENTRY
         cluster = self.full(count)
         partition = cluster.nodes[1].partitions[0]
         cluster.tick(1.5)
@@ -283,10 +283,10 @@ class TestManyExpiredKeys:
             cluster.tick()
             left.append(self.rows(cluster))
         steps = {earlier - later for earlier, later in pairwise(left)}
-        assert steps == {KEYS_PER_ENTRY}, "each tick, and never more at once"
-        assert partition.group.last_index == before + 20
+        assert steps == {BASE_FACTOR * KEYS_PER_ENTRY}, "each tick, and never more at once"
+        assert partition.group.last_index == before + 5
         cluster.tick(5.0)
-        assert partition.group.last_index == before + 20, "nothing is left to do"
+        assert partition.group.last_index == before + 5, "nothing is left to do"
 
     @pytest.mark.parametrize("stale", [False, True])
     def test_scan_skips_expired_keys_in_batches(

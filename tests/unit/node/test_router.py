@@ -73,7 +73,7 @@ from flo.wire.messages.kv import (
     TxnCommit,
     TxnRollback,
 )
-from flo.wire.messages.kv_watch import KvDeletePrefix, KvTtl, KvWatch
+from flo.wire.messages.kv_watch import KvDeletePrefix, KvTtl, KvWatch, KvWatchSet
 from flo.wire.messages.member import ClusterFreeze
 from flo.wire.messages.node import ClusterIdentityRequest, NodeListRequest
 from flo.wire.messages.outcomes import RetryBackoff
@@ -176,6 +176,7 @@ BODIES: dict[int, Body] = {
     0xF034: KvTtl(NS, b"k"),
     0xF035: KvDeletePrefix(0, NS, b"k"),
     0xF036: KvWatch(0, NS, b"k", False, None),
+    0xF037: KvWatchSet(0, NS, 1, 0, 1, 0, (), ()),
     0x130: StreamAppend(NS, b"s", (StreamItem(b"m"),)),
     0x131: StreamRead(NS, b"s"),
     0x132: StreamTrim(NS, b"s", max_len=1),

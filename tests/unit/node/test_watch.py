@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from cluster.primitives.kv.expiry import BASE_FACTOR, KEYS_PER_ENTRY
 from cluster.primitives.kv.removal import KEYS_PER_COMMAND
 from cluster.state.recent import ChangeBuffer
 from flo.wire.messages.core import CallContext, KvDelete, KvPut, OpenSession, SessionOpened, Stored
@@ -25,6 +26,7 @@ NS = b"default"
 START = KvWatchCursor(0, 0, 0, b"")
 # Key and prefix of a partition that node 1 leads.
 KEY = next(b"a/%d" % n for n in range(100) if partition_of(NS, b"a/%d" % n, 4) == 0)
+OTHER = next(b"b%d" % n for n in range(100) if partition_of(NS, b"b%d" % n, 4) == 0)
 
 
 @pytest.fixture
@@ -81,19 +83,48 @@ class TestWaiting:
         cluster.tick(0.2)
         assert changes(answers).changes == (KvChange(KEY, version + 1, None),)
 
-    def test_the_end_of_the_wait_tells_what_was_reached(
+    def test_other_keys_neither_wake_it_nor_leave_it_behind(
         self, cluster: SmallCluster, node: int, exact: bool
     ) -> None:
-        """Else the client would continue from so far back that changes are forgotten."""
-        recent = cluster.nodes[1].partitions[0].replica.recent
+        partition = cluster.nodes[1].partitions[0]
+        recent = partition.replica.recent
         recent.written = ChangeBuffer(8, recent.last)
-        answers = wait(cluster, node, exact=exact, wait_ms=1000)
-        other = next(b"b%d" % n for n in range(100) if partition_of(NS, b"b%d" % n, 4) == 0)
-        for _ in range(5):
-            version = put(cluster, other, b"v")
+        answers = wait(cluster, node, exact=exact)
+        reads = partition.reads_served
+        for _ in range(20):
+            put(cluster, OTHER, b"v")
+        cluster.tick(25)
+        assert partition.reads_served == reads
+        version = put(cluster, KEY, b"v")
+        place = KvWatchCursor(version, version, 0, None)
+        assert answers.answer == KvChanges(False, False, place, (KvChange(KEY, version, b"v"),))
+
+
+@pytest.mark.parametrize("node", [1, 2])
+def test_many_deletions_of_other_keys_tell_a_newer_place(cluster: SmallCluster, node: int) -> None:
+    """From the former one, another leader could not continue."""
+    recent = cluster.nodes[1].partitions[0].replica.recent
+    recent.gone = ChangeBuffer(8, recent.last)
+    answers = wait(cluster, node)
+    for _ in range(4):
         assert not answers.given
-        cluster.tick(1.1)
-        assert changes(answers).place == KvWatchCursor(version - 1, version - 1, 0, None)
+        version = put(cluster, OTHER, b"v") + 1
+        cluster.run(KvDelete(NS, OTHER))
+    assert answers.answer == KvChanges(False, False, KvWatchCursor(version, version, 0, None), ())
+
+
+def test_an_expiry_behind_many_others_needs_no_further_tick(cluster: SmallCluster) -> None:
+    partition = cluster.nodes[1].partitions[0]
+    tag = next(b"{%d}" % n for n in range(100) if partition_of(NS, b"{%d}" % n, 4) == 0)
+    per_entry = BASE_FACTOR * KEYS_PER_ENTRY
+    for number in range(3 * per_entry):
+        cluster.start(KvPut(NS, b"%s%d" % (tag, number), b"v", 400))
+    put(cluster, KEY, b"v", ttl_ms=500)
+    answers = wait(cluster, 1)
+    before = partition.group.last_index
+    cluster.tick(0.6)
+    assert [(each.key, each.value) for each in changes(answers).changes] == [(KEY, None)]
+    assert partition.group.last_index == before + 4, "other requests can come between the entries"
 
 
 def test_a_longer_key_does_not_wake_the_watcher_of_a_key(cluster: SmallCluster) -> None:

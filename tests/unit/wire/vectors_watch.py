@@ -9,10 +9,13 @@ from flo.wire.messages.kv_watch import (
     KvChanges,
     KvDeletePrefix,
     KvPrefixDeleted,
+    KvSetChanges,
+    KvSetMember,
     KvTtl,
     KvTtlLeft,
     KvWatch,
     KvWatchCursor,
+    KvWatchSet,
 )
 from tests.unit.wire.vector_files import as_bytes, as_dict, as_integer, as_list
 
@@ -67,7 +70,7 @@ def _watch(vector: Vector) -> Body:
     return KvWatch(partition, _SPACE, prefix, exact, place, wait_ms)
 
 
-def _changes(_vector: Vector, ok: Json) -> Result | Refusal:
+def _changes(_vector: Vector, ok: Json) -> KvChanges:
     fields = as_dict(ok)
     changes = tuple(
         KvChange(as_bytes(key), _number(version), _optional(value))
@@ -77,13 +80,40 @@ def _changes(_vector: Vector, ok: Json) -> Result | Refusal:
     return KvChanges(lost, more, _place(fields["place"]), changes)
 
 
+def _watch_set(vector: Vector) -> Body:
+    args = vector.args
+    added = tuple(
+        KvSetMember(
+            *(_number(number), as_bytes(prefix), exact is True, at_once is True),
+            None if place is None else _place(place),
+        )
+        for number, prefix, exact, at_once, place in map(as_list, as_list(args["added"]))
+    )
+    numbers = [_number(args[name]) for name in ("set", "base", "sequence", "revision")]
+    removed = tuple(map(_number, as_list(args["removed"])))
+    partition, wait_ms = _number(args["partition"]), _number(args["wait_ms"])
+    return KvWatchSet(partition, _SPACE, *numbers, removed, added, wait_ms)
+
+
+def _set_changes(vector: Vector, ok: Json) -> Result | Refusal:
+    fields = as_dict(ok)
+    changed = tuple(
+        (_number(number), _changes(vector, changes))
+        for number, changes in map(as_list, as_list(fields["changed"]))
+    )
+    refused = tuple(map(_number, as_list(fields["refused"])))
+    return KvSetChanges(_number(fields["sequence"]), _number(fields["revision"]), refused, changed)
+
+
 REQUESTS: dict[str, Callable[[Vector], Body]] = {
     "kv.ttl": _ttl,
     "kv.delete_prefix": _delete,
     "kv.watch": _watch,
+    "kv.watch_set": _watch_set,
 }
 RESULTS: dict[str, Callable[[Vector, Json], Result | Refusal]] = {
     "kv.ttl": _left,
     "kv.delete_prefix": _deleted,
     "kv.watch": _changes,
+    "kv.watch_set": _set_changes,
 }

@@ -1,0 +1,236 @@
+"""The prefixes that are watched at one replica, each with its own latest changes.
+
+A change is matched once, when it is applied, and costs nothing for the prefixes that it does not
+match. All this is in memory only. What is missing here is found in the buffers of `recent.py`.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right, insort
+from typing import TYPE_CHECKING, Final, TypeAlias
+
+from cluster.state.deletion_log import LONG_BYTES
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+PREFIX_TOPIC: Final = b"p"
+SET_TOPIC: Final = b"w"
+"""These begin the topics of the calls that wait for one prefix, and for a set of watches."""
+WATCHES_MAX = 200_000
+"""Limit on the sum of the prefixes, the sets and their members. A watch in a set mostly has a
+prefix of its own, and so counts twice; a long prefix counts several times."""
+SWEEP_S: Final = 10.0
+"""What no call has used for one such period, or at most two, is dropped."""
+_KEYS_MAX: Final = 128
+"""Changed keys of one kind that a prefix remembers."""
+
+Place: TypeAlias = "tuple[int, int, int, bytes | None]"
+"""See `cluster.primitives.kv.watch`."""
+
+
+class PrefixChanges:
+    """The changes of one kind under one prefix: all of those after the revision `floor`."""
+
+    __slots__ = ("floor", "keys")
+
+    def __init__(self, floor: int) -> None:
+        self.floor = floor
+        self.keys: dict[bytes, int] = {}
+
+    def add(self, revision: int, full: bytes) -> None:
+        if revision > self.keys.get(full, self.floor):
+            self.keys[full] = revision
+            if len(self.keys) > _KEYS_MAX:
+                self.floor, self.keys = max(self.keys.values()), {}
+
+    def since(self, revision: int) -> dict[bytes, int]:
+        """The keys that changed after `revision`. The caller knows the others, so they are
+        dropped."""
+        known = [at for at in self.keys.values() if at <= revision]
+        if known:
+            self.floor = max(self.floor, *known)
+            self.keys = {full: at for full, at in self.keys.items() if at > revision}
+        return dict(self.keys)
+
+
+class WatchedPrefix:
+    """`name` is a prefix of full keys. No key contains a NUL, so with one at its end it matches a
+    single key."""
+
+    __slots__ = ("begun", "gone", "members", "name", "written")
+
+    def __init__(self, name: bytes, begun: int) -> None:
+        self.name = name
+        self.begun = begun
+        self.written: PrefixChanges | None = None
+        self.gone: PrefixChanges | None = None
+        """Both are None while there was no such change after the revision `begun`."""
+        self.members: dict[SetMember, None] = {}
+
+    def changes(self, is_gone: bool) -> PrefixChanges:
+        changes = self.gone if is_gone else self.written
+        if changes is None:
+            changes = PrefixChanges(self.begun)
+            if is_gone:
+                self.gone = changes
+            else:
+                self.written = changes
+        return changes
+
+
+class SetMember:
+    """One watch in a set."""
+
+    __slots__ = ("at_once", "number", "owner", "place", "prefix")
+
+    def __init__(self, owner: WatchSet, number: int, prefix: WatchedPrefix) -> None:
+        self.owner = owner
+        self.number = number
+        self.prefix = prefix
+        self.place: Place | None = None
+        """What its caller knows, while it is `ready`; None: it begins with the next change."""
+        self.at_once = False
+        """Whether it is answered even if nothing has changed."""
+
+
+class WatchSet:
+    """The watches that one client has in one namespace, and waits for with one call."""
+
+    __slots__ = ("is_used", "members", "ready", "sequence", "topic")
+
+    def __init__(self, topic: bytes) -> None:
+        self.topic = topic
+        self.sequence = 0
+        """That of the latest request whose members were added and removed."""
+        self.members: dict[int, SetMember] = {}
+        self.ready: dict[SetMember, None] = {}
+        """Members that may have changes. All others are up to date."""
+        self.is_used = True
+
+
+class WatchedPrefixes:
+    __slots__ = ("_loose", "_names", "_sweep_at", "count", "prefixes", "sets")
+
+    def __init__(self) -> None:
+        self.prefixes: dict[bytes, WatchedPrefix] = {}
+        self._names: list[bytes] = []
+        """Those of `prefixes`, sorted."""
+        self._loose: dict[bytes, bool] = {}
+        """Prefixes that may be in no set, and whether they were used since the last sweep."""
+        self.sets: dict[bytes, WatchSet] = {}
+        """By topic."""
+        self.count = 0
+        """What `WATCHES_MAX` limits."""
+        self._sweep_at = 0.0
+
+    def use(self, name: bytes, revision: int) -> WatchedPrefix | None:
+        """Follows a prefix from `revision` on, unless it is followed already. None at the limit."""
+        prefix = self.prefixes.get(name)
+        if prefix is None:
+            if self.count >= WATCHES_MAX:
+                return None
+            prefix = self.prefixes[name] = WatchedPrefix(name, revision)
+            insort(self._names, name)
+            self.count += 1 + len(name) // LONG_BYTES
+        self._loose[name] = True
+        return prefix
+
+    def open_set(self, topic: bytes) -> WatchSet | None:
+        """None at the limit."""
+        if self.count >= WATCHES_MAX:
+            return None
+        self.count += 1
+        opened = self.sets[topic] = WatchSet(topic)
+        return opened
+
+    def add(self, owner: WatchSet, number: int, name: bytes, revision: int) -> SetMember | None:
+        """Adds or replaces a member, which is then ready. None at the limit."""
+        self.remove(owner, number)
+        prefix = self.use(name, revision) if self.count < WATCHES_MAX else None
+        if prefix is None:
+            return None
+        member = owner.members[number] = SetMember(owner, number, prefix)
+        prefix.members[member] = owner.ready[member] = None
+        self.count += 1
+        return member
+
+    def remove(self, owner: WatchSet, number: int) -> None:
+        member = owner.members.pop(number, None)
+        if member is not None:
+            owner.ready.pop(member, None)
+            del member.prefix.members[member]
+            self._loose[member.prefix.name] = True
+            self.count -= 1
+
+    def match(
+        self, changes: list[tuple[int, bytes]], is_gone: bool, hit: dict[WatchedPrefix, None]
+    ) -> None:
+        """Notes changes under the prefixes that they match, and adds those to `hit`."""
+        for revision, full in changes:
+            for name in prefixes_in(self._names, full + b"\x00"):
+                prefix = self.prefixes[name]
+                prefix.changes(is_gone).add(revision, full)
+                hit[prefix] = None
+
+    def miss(self, is_gone: bool, floor: int, hit: dict[WatchedPrefix, None]) -> None:
+        """Notes that changes up to the revision `floor` were not matched."""
+        for prefix in self.prefixes.values():
+            changes = prefix.changes(is_gone)
+            changes.floor, changes.keys = floor, {}
+            hit[prefix] = None
+
+    def wake(self, hit: dict[WatchedPrefix, None], before: int, touched: dict[bytes, int]) -> None:
+        """Touches the topics of prefixes that have changed since the revision `before`."""
+        for prefix in hit:
+            touched[PREFIX_TOPIC + prefix.name] = 1
+            for member in prefix.members:
+                owner = member.owner
+                if member not in owner.ready:
+                    member.place = (before, before, 0, None)
+                    owner.ready[member] = None
+                    touched[owner.topic] = 1
+
+    def sweep(self, now: float, is_awaited: Callable[[bytes], bool]) -> None:
+        """Drops from time to time what was not used, and has no call that waits for its topic."""
+        if now < self._sweep_at:
+            return
+        self._sweep_at = now + SWEEP_S
+        for owner in list(self.sets.values()):
+            is_used, owner.is_used = owner.is_used, is_awaited(owner.topic)
+            if not (is_used or owner.is_used):
+                for number in list(owner.members):
+                    self.remove(owner, number)
+                del self.sets[owner.topic]
+                self.count -= 1
+        loose, self._loose = self._loose, {}
+        for name, was_used in loose.items():
+            if self.prefixes[name].members:
+                continue
+            has_call = is_awaited(PREFIX_TOPIC + name)
+            if was_used or has_call:
+                self._loose[name] = has_call
+            else:
+                del self.prefixes[name]
+                del self._names[bisect_left(self._names, name)]
+                self.count -= 1 + len(name) // LONG_BYTES
+
+
+def prefixes_in(names: list[bytes], key: bytes) -> list[bytes]:
+    """Those of the sorted `names` with which `key` begins, longest first.
+
+    Every prefix of the key is also one of the last name that does not sort after it. So each step
+    finds a prefix, or shortens the key to what the two have in common.
+    """
+    found: list[bytes] = []
+    end = bisect_right(names, key)
+    while end:
+        name = names[end - 1]
+        if key.startswith(name):
+            found.append(name)
+        else:
+            size = min(len(name), len(key))
+            differing = int.from_bytes(name[:size], "big") ^ int.from_bytes(key[:size], "big")
+            key = key[: size - (differing.bit_length() + 7) // 8]
+        end = bisect_right(names, key, 0, end - 1)
+    return found
