@@ -10,12 +10,11 @@ Prints:
 """
 
 import asyncio
-import random
 import sys
 import time
 from uuid import uuid4
 
-from flo import ConflictError, FloClient, PutOptions
+from flo import FloClient, PutOptions, SerializableTransaction
 
 WINDOW_S = 60
 # Longer than the window, so that clocks that differ a little do not matter.
@@ -39,21 +38,16 @@ async def allow_both(client: FloClient, limits: dict[str, int], now: float) -> b
     The keys need one tag in braces, for they are changed in one transaction.
     """
     keys = {f"{name}:{now // WINDOW_S:.0f}": limit for name, limit in limits.items()}
-    while True:
-        try:
-            async with client.kv.transaction(next(iter(keys))) as txn:
-                for key, limit in keys.items():
-                    found = await txn.get(key)
-                    count = int(found.value) if found else 0
-                    if count >= limit:
-                        await txn.rollback()
-                        return False
-                    version = found.version if found else 0
-                    options = PutOptions(ttl_ms=KEEP_MS, cas_version=version)
-                    await txn.put(key, b"%d" % (count + 1), options)
-            return True
-        except ConflictError:
-            await asyncio.sleep(random.uniform(0, 0.02))  # Somebody was quicker: look again.
+
+    async def count_all(txn: SerializableTransaction) -> bool:
+        counts = {each.key: int(each.value or 0) for each in await txn.mget(list(keys))}
+        if any(counts[key] >= limit for key, limit in keys.items()):
+            return False
+        for key, count in counts.items():
+            await txn.put(key, b"%d" % (count + 1), PutOptions(ttl_ms=KEEP_MS))
+        return True
+
+    return await client.kv.transact(next(iter(keys)), count_all)
 
 
 def words(answers: list[bool]) -> str:

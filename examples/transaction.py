@@ -9,10 +9,9 @@ Prints:
 """
 
 import asyncio
-import random
 import sys
 
-from flo import ConflictError, FloClient, PutOptions
+from flo import FloClient, SerializableTransaction
 
 # Keys with the same tag in braces live together, so that one transaction can change them.
 ADA, BOB = "{bank}ada", "{bank}bob"
@@ -24,22 +23,17 @@ class InsufficientFundsError(Exception):
 
 async def move(client: FloClient, source: str, target: str, amount: int) -> None:
     """Moves an amount, whatever others do at the same time."""
-    while True:
-        try:
-            # Commits at the end of the block; an exception that leaves it changes nothing.
-            async with client.kv.transaction(source) as txn:
-                for key, change in ((source, -amount), (target, amount)):
-                    found = await txn.get(key)
-                    balance = int(found.value) if found else 0
-                    if balance + change < 0:
-                        raise InsufficientFundsError(f"{balance} is less than {amount}")
-                    # The commit is refused if the balance is another one by then.
-                    only_if = PutOptions(cas_version=found.version if found else 0)
-                    await txn.put(key, b"%d" % (balance + change), only_if)
-            return
-        except ConflictError:
-            # Somebody was quicker. Those who met should not meet again.
-            await asyncio.sleep(random.uniform(0, 0.02))
+
+    async def transfer(txn: SerializableTransaction) -> None:
+        # Runs again if a balance has changed before the commit. An exception changes nothing.
+        for key, change in ((source, -amount), (target, amount)):
+            found = await txn.get(key)
+            balance = int(found.value) if found else 0
+            if balance + change < 0:
+                raise InsufficientFundsError(f"{balance} is less than {amount}")
+            await txn.put(key, b"%d" % (balance + change))
+
+    await client.kv.transact(source, transfer)
 
 
 async def show(client: FloClient) -> None:

@@ -3,8 +3,9 @@
 A transaction begins with a routing key, and accepts keys in the same partition: give them the same
 tag in braces, as `{order:7}lines` and `{order:7}total`, or the same first two segments, as
 `order:7:lines` and `order:7:total`. Its changes are invisible to others until the commit, but
-visible to its own reads. Conditions are checked at once, and again at the commit. A transaction is
-lost after an idle minute, or when the leader of its partition changes.
+visible to its own reads. Conditions are checked at once, and again at the commit; reads are not, as
+they are in `client.kv.transact`. A transaction is lost after an idle minute, or when the leader of
+its partition changes.
 """
 
 from collections.abc import Callable
@@ -136,6 +137,8 @@ class Transaction:
 
     async def get(self, key: str | bytes) -> GetResult | None:
         """Reads a key, including this transaction's uncommitted changes.
+
+        The commit does not validate it. If a write depends on it, use `client.kv.transact`.
 
         Args:
             key: A key in the transaction's partition.

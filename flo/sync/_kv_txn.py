@@ -77,6 +77,8 @@ class Transaction:
     def get(self, key: str | bytes) -> GetResult | None:
         """Reads a key, including this transaction's uncommitted changes.
 
+        The commit does not validate it. If a write depends on it, use `client.kv.transact`.
+
         Args:
             key: A key in the transaction's partition.
 
