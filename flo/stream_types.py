@@ -21,11 +21,14 @@ class StreamID:
         token: Identifies a group's delivery, so that an ack, nack or touch does nothing once
             another consumer has received the record. 0 means no particular delivery. Comparisons
             ignore it.
+        repeated: In the result of an append: whether nothing was added, because this earlier
+            record has the same `dedup_key`. Comparisons ignore it.
     """
 
     timestamp_ms: int = 0
     sequence: int = 0
     token: int = field(default=0, compare=False, repr=False)
+    repeated: bool = field(default=False, compare=False, repr=False)
 
     def next(self) -> "StreamID":
         """The smallest id after this one, for use as the next start."""
@@ -110,10 +113,18 @@ class StreamRecord:
 
 @dataclass
 class StreamItem:
-    """One record for `stream.append_batch`, with its own headers."""
+    """One record for `stream.append_batch`, with its own headers and keys.
+
+    Attributes:
+        partition_key: A key whose hash selects the partition, and by which a key-shared group
+            orders. Default: that of the batch.
+        dedup_key: Skip the record if one with this key was appended in the last five minutes.
+    """
 
     payload: Payload
     headers: dict[str, str] | None = None
+    partition_key: str | bytes | None = None
+    dedup_key: str | bytes | None = None
 
 
 @dataclass
@@ -121,6 +132,11 @@ class StreamAppendResult:
     """The result of `stream.append`: the `id` of the new record."""
 
     id: StreamID = FIRST_ID
+
+    @property
+    def repeated(self) -> bool:
+        """Whether nothing was added: `id` is that of an earlier record with this `dedup_key`."""
+        return self.id.repeated
 
 
 @dataclass
@@ -263,13 +279,17 @@ class StreamAppendOptions:
         headers: Text headers to store with the record.
         partition: The stream partition to append to. Default: chosen by `partition_key`, or else
             the first.
-        partition_key: A key whose hash selects the partition.
+        partition_key: A key whose hash selects the partition, and by which a key-shared group
+            orders.
+        dedup_key: For `append`: skip the record if one with this key was appended in the last five
+            minutes.
     """
 
     namespace: str | None = None
     headers: dict[str, str] | None = None
     partition: int | None = None
     partition_key: str | bytes | None = None
+    dedup_key: str | bytes | None = None
 
 
 @dataclass

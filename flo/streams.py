@@ -26,6 +26,8 @@ from flo._validation.names import (
     encode_text,
 )
 from flo._validation.stream_arguments import (
+    appended_ids,
+    appends_of,
     claim_result,
     id_of,
     ids_of,
@@ -36,7 +38,6 @@ from flo._validation.stream_arguments import (
     records_limit,
     retention_of,
     settings_of,
-    steps_of,
     wire_id,
     wire_ids,
 )
@@ -123,11 +124,12 @@ class StreamOperations:
         Args:
             stream: The stream's name.
             payload: Bytes, text (stored as UTF-8), or a dict or list (stored as JSON).
-            options: `headers`, `partition`, `partition_key` and `namespace`.
+            options: `headers`, `partition`, `partition_key`, `dedup_key` and `namespace`.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
 
         Returns:
-            A `StreamAppendResult` with the record's `id`.
+            A `StreamAppendResult` with the record's `id`. If `dedup_key` matches an earlier record,
+            nothing is added: `id` is that record's, and `repeated` is true.
 
         Example:
             options = StreamAppendOptions(headers={"type": "created"})
@@ -135,7 +137,7 @@ class StreamOperations:
             print(appended.id)
         """
         options = options_of(options, StreamAppendOptions)
-        item = StreamItem(payload, options.headers)
+        item = StreamItem(payload, options.headers, None, options.dedup_key)
         (first,) = await self._append(stream, [item], options, timeout_ms)
         return StreamAppendResult(first)
 
@@ -154,17 +156,27 @@ class StreamOperations:
 
         Args:
             stream: The stream's name.
-            items: Payloads, or `StreamItem` objects with their own headers.
+            items: Payloads, or `StreamItem` objects with their own headers, `partition_key` and
+                `dedup_key`.
             options: `partition`, `partition_key`, `namespace`, and the `headers` of plain payloads.
             timeout_ms: Time limit of each request in milliseconds. Default: the client's.
 
         Returns:
-            The ids of the records, in the same order.
+            The ids of the records, in the same order. For one that its `dedup_key` has skipped, it
+            is the id of the earlier record, with `repeated` set.
+
+        Raises:
+            ValidationError: `options` has a `dedup_key`, which would skip all but the first record.
 
         Example:
             await client.stream.append_batch("events", [b"created", b"paid"])
         """
         options = options_of(options, StreamAppendOptions)
+        if options.dedup_key:
+            raise ValidationError(
+                "dedup_key applies to one record: in a batch, pass "
+                "StreamItem(payload, dedup_key=...)"
+            )
         whole = [
             item if isinstance(item, StreamItem) else StreamItem(item, options.headers)
             for item in items_of(items)
@@ -976,15 +988,10 @@ class StreamOperations:
         timeout_ms: Duration | None,
     ) -> builtins.list[StreamID]:
         namespace, name = self._place(stream, options.namespace)
-        key = options.partition_key
-        encoded = encode_text(key, "partition_key") if isinstance(key, str) else key
-        partition = partition_of(options.partition)
+        records = [item_of(item, options.partition_key) for item in items]
         ids: list[StreamID] = []
-        for batch in steps_of([item_of(item) for item in items]):
-            body = wire.StreamAppend(namespace, name, batch, partition, encoded)
-            result = await self._write(body, name, timeout_ms)
-            time, sequence = cast(wire.Appended, result).id
-            ids += (StreamID(time, sequence + place) for place in range(len(batch)))
+        for body in appends_of(namespace, name, records, partition_of(options.partition)):
+            ids += appended_ids(await self._write(body, name, timeout_ms), len(body.records))
         return ids
 
     async def _group_take(

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, cast
 
 from cluster.gate import refusals
 from cluster.primitives.table import is_command
-from cluster.primitives.transfer.layouts import IMPORT_TYPES, first_fields, import_code
+from cluster.primitives.transfer.layouts import IMPORT_STREAM_DEDUP, first_fields, import_code
 from cluster.primitives.transfer.run_layouts import IMPORT_RUNS
 from flo.wire.admin.export import unpack_rows
 from flo.wire.errors import ProtocolError
@@ -22,6 +22,7 @@ from flo.wire.messages.export import (
     KNOWS_ALL,
     KNOWS_ENGINE,
     KNOWS_MEMBERS,
+    KNOWS_STREAM_DEDUP,
     KNOWS_TYPES,
     RUN_KINDS,
     SECTIONS,
@@ -59,7 +60,7 @@ def refuse_import(
     of_redis = limits.redis_value_bytes_max if is_large else limits.value_bytes_max
     if rows and is_command((IMPORT_RUNS, 0, 0, 0, source, flags, rows)):
         return _refuse_runs(request, partition_count)
-    if not is_command((IMPORT_TYPES, 0, 0, 0, source, flags, rows)):
+    if not is_command((IMPORT_STREAM_DEDUP, 0, 0, 0, source, flags, rows)):
         return refusals.malformed(
             "an imported row is malformed, or contains a number that is too large"
         )
@@ -87,6 +88,8 @@ def code_of_import(request: ImportRows) -> int:
 def refuse_page(packed: bytes, flags: int) -> Refusal | None:
     """Refuses a page to a client that cannot read it: a backup must not lack anything silently."""
     for row in () if flags == KNOWS_ALL else unpack_rows(packed):
+        if row[0] == ExportRowKind.STREAM_DEDUP and not flags & KNOWS_STREAM_DEDUP:
+            return _too_old(row, "deduplication keys of streams", "0.18.0")
         if not flags & KNOWS_TYPES and needs_types(row):
             return _too_old(row, "hashes, sets, lists or streams of Redis", "0.10.0")
         if row[0] == ExportRowKind.MEMBER and not flags & KNOWS_MEMBERS:

@@ -77,6 +77,7 @@ _NAMES: dict[ExportRowKind, str] = {
     ExportRowKind.DEDUP: "dedup",
     ExportRowKind.STREAM: "stream",
     ExportRowKind.RECORD: "record",
+    ExportRowKind.STREAM_DEDUP: "stream_dedup",
     ExportRowKind.GROUP: "group",
     ExportRowKind.CONSUMER: "consumer",
     ExportRowKind.PENDING: "pending",
@@ -124,6 +125,10 @@ _FIELDS: dict[ExportRowKind, tuple[Field, ...]] = {
             Number("partition", most=STREAM_PARTITIONS_MAX - 1),
         ),
         *(Number("key_hash", without=0, most=_U32_MAX), HeadersField(), _PAYLOAD),
+    ),
+    ExportRowKind.STREAM_DEDUP: (
+        *(_NAMESPACE, _STREAM, DigestField("key_hash", 16), RecordIdField("id")),
+        Number("until_ms"),
     ),
     ExportRowKind.GROUP: (
         *(_NAMESPACE, _STREAM, _GROUP, EnumField("mode", "shared", "exclusive", "key-shared")),

@@ -1,6 +1,6 @@
 """Converts records, ids and options of streams to the wire format and back."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from flo._validation.batches import batches_of
 from flo._validation.checks import age_s_of, ms_within_if_given, within, within_if_given
@@ -36,23 +36,45 @@ from flo.wire.messages.group import Claimed, GroupSettings
 from flo.wire.messages.stream import StreamId
 
 _COUNT_DEFAULT = 100
+_KEY_BYTES_MAX = 255
+_BINARY = (bytes, bytearray, memoryview)
 
 
-def item_of(item: StreamItem) -> wire.StreamItem:
-    """Checks and converts one record to append."""
+def item_of(item: StreamItem, partition_key: str | bytes | None) -> wire.KeyedItem:
+    """Checks and converts one record to append; `partition_key` counts unless it has its own."""
     headers = item.headers or {}
-    return wire.StreamItem(
+    key = partition_key if item.partition_key is None else item.partition_key
+    return wire.KeyedItem(
         payload_of(item.payload),
         tuple(
             (encode_text(name, "header name"), encode_text(value, "header value"))
             for name, value in headers.items()
         ),
+        _key_of(key, "partition_key"),
+        _key_of(item.dedup_key, "dedup_key") or None,
     )
 
 
-def steps_of(items: Iterable[wire.StreamItem]) -> list[tuple[wire.StreamItem, ...]]:
-    """Groups records into requests."""
-    return batches_of(items, _size_of)
+def appends_of(
+    namespace: bytes, stream: bytes, items: Sequence[wire.KeyedItem], partition: int | None
+) -> list[wire.StreamAppend] | list[wire.StreamAppendKeyed]:
+    """The requests for these records: plain ones, which every node knows, if they can say it."""
+    key = items[0].partition_key if items else None
+    if any(item.dedup_key or item.partition_key != key for item in items):
+        batches = batches_of(items, _keyed_size_of)
+        return [wire.StreamAppendKeyed(namespace, stream, each, partition) for each in batches]
+    plain = batches_of([wire.StreamItem(item.payload, item.headers) for item in items], _size_of)
+    return [wire.StreamAppend(namespace, stream, each, partition, key) for each in plain]
+
+
+def appended_ids(result: Result, count: int) -> list[StreamID]:
+    """Converts the response to an append of so many records."""
+    if isinstance(result, wire.AppendedKeyed):
+        pairs = zip(result.ids, result.repeated, strict=True)
+        return [StreamID(*of, repeated=repeated) for of, repeated in pairs]
+    assert isinstance(result, wire.Appended)
+    time, sequence = result.id
+    return [StreamID(time, sequence + place) for place in range(count)]
 
 
 def records_of(records: Iterable[wire.StreamRecord]) -> list[StreamRecord]:
@@ -170,5 +192,18 @@ def _headers_of(headers: wire.Headers) -> dict[str, str] | None:
     return {name.decode(): value.decode() for name, value in headers}
 
 
-def _size_of(item: wire.StreamItem) -> int:
+def _key_of(key: str | bytes | None, what: str) -> bytes | None:
+    if key is None:
+        return None
+    encoded = bytes(key) if isinstance(key, _BINARY) else encode_text(key, what)
+    if len(encoded) > _KEY_BYTES_MAX:
+        raise ValidationError(f"{what} of {len(encoded)} bytes: at most {_KEY_BYTES_MAX} allowed")
+    return encoded
+
+
+def _keyed_size_of(item: wire.KeyedItem) -> int:
+    return _size_of(item) + len(item.partition_key or b"") + len(item.dedup_key or b"")
+
+
+def _size_of(item: wire.StreamItem | wire.KeyedItem) -> int:
     return len(item.payload) + sum(len(name) + len(value) for name, value in item.headers)

@@ -8,7 +8,7 @@ from flo._validation import queue_items as _queue_items
 from flo._validation import stream_arguments as _stream_forms
 from flo._validation.checks import options_of
 from flo._validation.kv_arguments import delta_of, put_with
-from flo._validation.names import encode_key, encode_namespace, encode_text
+from flo._validation.names import encode_key, encode_namespace
 from flo._validation.payloads import payload_of
 from flo.argument_types import Duration, Payload
 from flo.exceptions import ValidationError, ValueTooLargeError
@@ -31,7 +31,6 @@ from flo.wire.messages.core import KvDelete, KvIncr
 from flo.wire.messages.queue import QueueEnqueue
 from flo.wire.messages.run import Post, RunStart
 from flo.wire.messages.run_ids import format_id
-from flo.wire.messages.stream import StreamAppend
 from flo.wire.run_terms import DATA_BYTES_MAX, ITEMS_MAX, REPORT_BYTES_MAX
 from flo.wire.runs.run_ops import encode_post
 
@@ -215,15 +214,14 @@ class StreamOutbox(_OutboxWriterBase):
         Args:
             stream: The stream's name.
             payload: Bytes, text (stored as UTF-8), or a dict or list (stored as JSON).
-            options: `headers`, `partition`, `partition_key` and `namespace`.
+            options: `headers`, `partition`, `partition_key`, `dedup_key` and `namespace`.
         """
         options = options_of(options, StreamAppendOptions)
-        key = options.partition_key
-        post = StreamAppend(
+        item = StreamItem(payload, options.headers, None, options.dedup_key)
+        (post,) = _stream_forms.appends_of(
             *self._place(stream, "stream", options.namespace),
-            (_stream_forms.item_of(StreamItem(payload, options.headers)),),
+            [_stream_forms.item_of(item, options.partition_key)],
             _stream_forms.partition_of(options.partition),
-            encode_text(key, "partition_key") if isinstance(key, str) else key,
         )
         self._add(unsent_of(f"stream.append {stream}", post).of(payload))
 

@@ -71,11 +71,12 @@ class StreamOperations:
         Args:
             stream: The stream's name.
             payload: Bytes, text (stored as UTF-8), or a dict or list (stored as JSON).
-            options: `headers`, `partition`, `partition_key` and `namespace`.
+            options: `headers`, `partition`, `partition_key`, `dedup_key` and `namespace`.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
 
         Returns:
-            A `StreamAppendResult` with the record's `id`.
+            A `StreamAppendResult` with the record's `id`. If `dedup_key` matches an earlier record,
+            nothing is added: `id` is that record's, and `repeated` is true.
 
         Example:
             options = StreamAppendOptions(headers={"type": "created"})
@@ -101,12 +102,17 @@ class StreamOperations:
 
         Args:
             stream: The stream's name.
-            items: Payloads, or `StreamItem` objects with their own headers.
+            items: Payloads, or `StreamItem` objects with their own headers, `partition_key` and
+                `dedup_key`.
             options: `partition`, `partition_key`, `namespace`, and the `headers` of plain payloads.
             timeout_ms: Time limit of each request in milliseconds. Default: the client's.
 
         Returns:
-            The ids of the records, in the same order.
+            The ids of the records, in the same order. For one that its `dedup_key` has skipped, it
+            is the id of the earlier record, with `repeated` set.
+
+        Raises:
+            ValidationError: `options` has a `dedup_key`, which would skip all but the first record.
 
         Example:
             client.stream.append_batch("events", [b"created", b"paid"])

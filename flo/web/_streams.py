@@ -4,6 +4,7 @@ from codecs import BOM_UTF8
 from collections.abc import Iterable
 from typing import cast
 
+from flo._validation.stream_arguments import appended_ids
 from flo.client import FloClient
 from flo.stream_types import (
     FIRST_ID,
@@ -171,9 +172,22 @@ async def delete_stream(request: Request) -> Document:
 @routes.add(
     "POST /v1/streams/{stream}/records",
     "Appends the request body to a stream. `Flo-Header-NAME` headers become record headers.",
-    query=(Field("key", NameInput(), "Records with the same key go to one partition."), _PARTITION),
+    query=(
+        Field("key", NameInput(), "Records with the same key go to one partition."),
+        _PARTITION,
+        Field(
+            "dedup",
+            NameInput(255),
+            "A deduplication key for one record: further records with this key are skipped for "
+            "five minutes.",
+        ),
+    ),
     body=RawBody(f"The payload. With {LINES}, each line is a record.", (BYTES, LINES)),
-    answer=record(id=told(TEXT, "The id of the first appended record."), ids=array(TEXT)),
+    answer=record(
+        {"repeated": told(FLAG, "With `dedup`: whether the record was skipped as a duplicate.")},
+        id=told(TEXT, "The id of the first appended record, or of the one that it repeats."),
+        ids=array(TEXT),
+    ),
 )
 async def append(request: Request) -> Document:
     kind = request.headers.get(b"content-type", b"").partition(b";")[0].strip().lower()
@@ -190,6 +204,14 @@ async def append(request: Request) -> Document:
         )
     namespace, name = streams._place(request.names[0], None)
     key = request.args["key"] and request.args["key"].encode("utf-8", "surrogateescape")
+    if request.args["dedup"]:
+        if len(payloads) > 1:
+            raise malformed("dedup applies to one record: send each line in its own request")
+        dedup = request.args["dedup"].encode("utf-8", "surrogateescape")
+        keyed = tuple(wire.KeyedItem(each, headers, key, dedup) for each in payloads)
+        once = wire.StreamAppendKeyed(namespace, name, keyed, request.args["partition"])
+        (of,) = appended_ids(await streams._write(once, name, None), 1)
+        return {"id": str(of), "ids": [str(of)], "repeated": of.repeated}
     # Not `append_batch`, which may take several steps: these are appended all or none.
     items = tuple(wire.StreamItem(each, headers) for each in payloads)
     body = wire.StreamAppend(namespace, name, items, request.args["partition"], key)

@@ -13,7 +13,13 @@ from flo.wire.messages.group import RecordOutcomeReport
 from flo.wire.messages.member import REBALANCE
 from flo.wire.messages.outcomes import RetryBackoff
 from flo.wire.messages.queue import MessageOutcomeReport, QueueEnqueue, QueueItem
-from flo.wire.messages.stream import StreamAppend, StreamId, StreamItem
+from flo.wire.messages.stream import (
+    KeyedItem,
+    StreamAppend,
+    StreamAppendKeyed,
+    StreamId,
+    StreamItem,
+)
 from flo.wire.registry import OPS
 from tests.access.kit import running
 from tests.access.wires import is_denied, wire
@@ -36,7 +42,8 @@ NEEDS = {
         redis.await cluster.export queue.usage namespace.usage""",
     "write": """kv.put kv.delete kv.incr kv.json_set kv.json_delete kv.txn_begin kv.txn_commit
         kv.txn_rollback kv.expire kv.persist kv.commit kv.txn_commit_posts kv.delete_prefix
-        stream.append stream.trim stream.create stream.alter stream.group_create stream.group_join
+        stream.append stream.append_keyed
+        stream.trim stream.create stream.alter stream.group_create stream.group_join
         stream.group_leave stream.group_read stream.group_ack stream.group_claim stream.group_nack
         stream.group_touch stream.group_delete stream.group_configure stream.group_settle
         stream.group_set_retries stream.group_dlq_requeue queue.enqueue queue.dequeue queue.ack
@@ -91,6 +98,8 @@ FIELDS = {
     "routing_key": b"x",
 }
 OF_OPERATION = {
+    "kv.watch_set": {"removed": (), "added": ()},
+    "stream.append_keyed": {"records": (KeyedItem(b"x"),)},
     "stream.group_settle": {"items": (RecordOutcomeReport(StreamId(1, 1), 1, 0),)},
     "queue.settle": {"items": (MessageOutcomeReport(1, 1, 0),)},
     "queue.enqueue_batch": {"items": (QueueItem(b"x"),)},
@@ -190,6 +199,7 @@ def posts_in(namespace):
         kv.KvIncr(namespace, b"k"),
         QueueEnqueue(namespace, b"q", b"v"),
         StreamAppend(namespace, b"s", (StreamItem(b"v"),)),
+        StreamAppendKeyed(namespace, b"s", (KeyedItem(b"v"),)),
         run.RunStart(namespace, RUN, b"f", b""),
         run.RunSendSignal(namespace, RUN, b"m", b""),
         run.RunControl(namespace, RUN, 0),

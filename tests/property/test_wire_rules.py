@@ -43,6 +43,7 @@ from flo.wire.messages.queue import (
 )
 from flo.wire.messages.run import ExpectedVersion, FunctionRunSettings, Lease, Post, ServedFunction
 from flo.wire.messages.run_rules import RunSchedulingRules
+from flo.wire.messages.stream import KeyedItem
 from flo.wire.messages.worker import WorkerProcess
 from flo.wire.rules import checked
 from tests.property import (
@@ -156,6 +157,9 @@ VALUES: dict[object, tuple[object, ...]] = {
     tuple[QueueItem, ...]: some(ITEMS, 1000, 1001),
     tuple[MessageOutcomeReport, ...]: some(OUTCOMES, 10_000, 10_001),
     tuple[StreamItem, ...]: some(RECORDS, 33, 34, 1001),
+    tuple[KeyedItem, ...]: some(
+        [KeyedItem(b"e"), *[KeyedItem(b"e", (), text, text) for text in TEXTS]], 1001
+    ),
     tuple[WorkerProcess, ...]: some(
         (*(WorkerProcess(text, 1) for text in TEXTS), *(WorkerProcess(b"w", n) for n in NUMBERS))
     ),

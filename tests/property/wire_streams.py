@@ -60,6 +60,7 @@ from flo.wire.messages.group import (
 )
 from flo.wire.messages.outcomes import DeliveryOutcome, RetryBackoff, SettleResult
 from flo.wire.messages.queue import QueuePurgeResult
+from flo.wire.messages.stream import AppendedKeyed, KeyedItem, StreamAppendKeyed
 
 NS, S, G, C = b"default", b"events", b"g", b"w1"
 
@@ -87,6 +88,17 @@ _RECORD_IDS = st.builds(StreamId, _TIMES, _U64)
 _ACKED = st.lists(_IDS, max_size=40).map(tuple)
 _HEADERS = st.lists(st.tuples(_TEXTS, _TEXTS), max_size=4).map(tuple)
 _ITEMS = st.lists(st.builds(StreamItem, _BLOBS, _HEADERS), min_size=1, max_size=20).map(tuple)
+_KEYED_ITEMS = st.lists(
+    st.builds(
+        KeyedItem,
+        _BLOBS,
+        _HEADERS,
+        _PARTITION_KEYS,
+        st.none() | st.binary(min_size=1, max_size=255),
+    ),
+    min_size=1,
+    max_size=10,
+).map(tuple)
 _WHERE = (_names(63), _names(40) | st.just(b"s" * 4032))
 _GROUP = (*_WHERE, _GROUPS)
 _MEMBER = (*_GROUP, _GROUPS)
@@ -155,6 +167,7 @@ V1_ONLY: st.SearchStrategy[Body] = st.one_of(
     st.builds(GroupDlqList, *_GROUP, _IDS, _LIMITS),
     st.builds(GroupDlqRequeue, *_GROUP, _ACKED, _U32),
     st.builds(GroupDlqPurge, *_GROUP),
+    st.builds(StreamAppendKeyed, *_WHERE, _KEYED_ITEMS, st.none() | _U32),
     st.builds(GroupList, *_WHERE, st.none() | _LIMITS, _GROUPS | st.just(b"")),
 )
 
@@ -223,6 +236,10 @@ V1_EXCHANGES: st.SearchStrategy[tuple[Body, Result]] = st.one_of(
         st.builds(SettleResult, st.lists(_U32, max_size=20).map(tuple)),
     ),
     st.tuples(st.just(GroupDlqList(NS, S, G)), st.builds(Claimed, _RECORDS, _NEXT)),
+    st.tuples(
+        st.just(StreamAppendKeyed(NS, S, (KeyedItem(b"e"),))),
+        st.builds(AppendedKeyed, st.tuples(_IDS), st.tuples(st.booleans())),
+    ),
     st.tuples(st.just(GroupDlqPurge(NS, S, G)), st.builds(QueuePurgeResult, _U64)),
     st.tuples(
         st.just(GroupList(NS, S)),
@@ -284,6 +301,7 @@ TRIED_V1: set[type[Body]] = {
     GroupDlqList,
     GroupDlqRequeue,
     GroupDlqPurge,
+    StreamAppendKeyed,
 }
 
 # For a client that is sent nonsense: what has a response of more than nothing.
@@ -303,4 +321,5 @@ CALLS_V1: tuple[Body, ...] = (
     GroupSettle(NS, S, G, b"", ()),
     GroupDlqList(NS, S, G),
     GroupDlqPurge(NS, S, G),
+    StreamAppendKeyed(NS, S, (KeyedItem(b"e"),)),
 )

@@ -157,3 +157,12 @@ def test_dead_letters_of_a_group(api, sdk):
     assert ok(api.post(f"{GROUP}/requeue", json={"all": True})) == {"asked": 3}
     assert bury() == ids
     assert ok(api.delete(f"{GROUP}/dead")) == {"removed": 3}
+
+
+def test_a_deduplication_key_skips_a_repeat(api, sdk):
+    first, again = [ok(api.post(f"{AT}/records?dedup=k", content=each)) for each in (b"a", b"b")]
+    assert first == {"id": first["id"], "ids": [first["id"]], "repeated": False}
+    assert again == {**first, "repeated": True}
+    for wrong in (b"1\n2", b"\n"):
+        refused(api.post(f"{AT}/records?dedup=j", content=wrong, headers=LINES), 400)
+    assert [each.payload for each in sdk.stream.read("s").records] == [b"a"]

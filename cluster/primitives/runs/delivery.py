@@ -5,13 +5,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from cluster.gate.refusals import malformed, out_of_range
-from cluster.levels import DEPLOYS, ENGINE, HISTORY, ORIGINS, RUNS
+from cluster.levels import DEPLOYS, ENGINE, HISTORY, KEYED_APPENDS, ORIGINS, RUNS
 from cluster.primitives.kv.operations import DELETE, INCR, PUT
 from cluster.primitives.queue.commands import enqueue_posted
 from cluster.primitives.queue.layouts import ENQUEUE
 from cluster.primitives.queue.operations import QUEUE_OPERATIONS
 from cluster.primitives.runs import layouts, messages, orders, refusals, starting, system
-from cluster.primitives.stream.layouts import STREAM_APPEND
+from cluster.primitives.stream.layouts import STREAM_APPEND, STREAM_APPEND_KEYED
 from cluster.primitives.stream.operations import STREAM_OPERATIONS
 from cluster.state.checksum import seal, unseal
 from cluster.state.fields import CommandListField, Number
@@ -43,7 +43,7 @@ _CONDITIONS: Final = ("if_absent", "if_present", "cas", "txn")
 _WRITES: Final = {
     each.code: each
     for each in (PUT, DELETE, INCR, *QUEUE_OPERATIONS, *STREAM_OPERATIONS)
-    if each.code in (PUT.code, DELETE.code, INCR.code, ENQUEUE, STREAM_APPEND)
+    if each.code in (PUT.code, DELETE.code, INCR.code, ENQUEUE, STREAM_APPEND, STREAM_APPEND_KEYED)
 }
 _OF_CLIENTS: Final[dict[object, Layout]] = {
     **{code: each.layout for code, each in _WRITES.items()},
@@ -165,6 +165,8 @@ def level_of_posts(command: Fields) -> int:
     for post in command[-1]:
         if post[0] in (layouts.ORIGIN_START, layouts.ORIGIN_CHILD):
             level = max(level, ORIGINS)
+        elif post[0] == STREAM_APPEND_KEYED:
+            level = max(level, KEYED_APPENDS)
         elif post[0] == run_ops.ORDER:
             level = max(level, _level_of(post[3]))
         elif post[0] == run_ops.RULE:

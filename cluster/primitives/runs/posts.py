@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from cluster.primitives.runs.layouts import FORGET
 from cluster.primitives.sizes import bytes_of
-from cluster.primitives.stream.layouts import STREAM_APPEND
+from cluster.primitives.stream.layouts import STREAM_APPEND, STREAM_APPEND_KEYED
 from cluster.state.checksum import seal, unseal
 from cluster.state.packing import pack, unpack
 from cluster.state.store import Table
@@ -85,7 +85,7 @@ class PartitionOutbox:
             return partition_of_slot(name, self.partition_count)
         if code >= START and code != FORGET:
             return partition_of_slot(slot_of_id(name), self.partition_count)
-        home = stream_home(name) if code == STREAM_APPEND else name
+        home = stream_home(name) if code in (STREAM_APPEND, STREAM_APPEND_KEYED) else name
         return partition_of(namespace, home, self.partition_count)
 
     def add(

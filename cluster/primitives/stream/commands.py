@@ -12,7 +12,9 @@ from cluster.levels import HISTORY
 from cluster.primitives.group.retained_settings import keep_settings
 from cluster.primitives.group.rows import EVERYBODY
 from cluster.primitives.objects import forget_id, name_id, object_key
+from cluster.primitives.queue.dedup import DEDUP_MS, key_of
 from cluster.primitives.stored_texts import NO_STREAM_PARTITION
+from cluster.primitives.stream import dedup
 from cluster.primitives.stream.gaps import count_from, gaps_prefix
 from cluster.primitives.stream.keys import live_stream, remove_key, renew_key
 from cluster.primitives.stream.rows import (
@@ -53,6 +55,7 @@ if TYPE_CHECKING:
     from cluster.primitives.stream.layouts import (
         AlterCommand,
         AppendCommand,
+        AppendKeyedCommand,
         CreateCommand,
         DeleteStreamCommand,
         TrimCommand,
@@ -75,20 +78,55 @@ def append(context: Context, command: AppendCommand) -> Result:
     _, _, _, _, namespace, name, items, partition, key = command
     full = object_key(STREAM_KIND, namespace, name)
     stream = live_stream(context, full)
-    partitions = 1 if stream is None else stream.partition_count
-    if partition is not None and partition >= partitions:
-        text = NO_STREAM_PARTITION.at(context.level, partition=partition, count=partitions)
-        return int(Reason.OUT_OF_RANGE), text
-    if not items:
-        return int(Reason.OUT_OF_RANGE), b"an append without records"
+    refusal = _refuse_append(context, stream, partition, len(items))
+    if refusal is not None:
+        return refusal
     if stream is None:
         stream = open_stream(context, full)
     key_hash = 0 if key is None else key_hash_of(key)
     if partition is None:
-        partition = key_hash % partitions
+        partition = key_hash % stream.partition_count
     packed = [(encode_headers(each) if each else b"", payload) for payload, each in items]
     first = add_records(context, full, stream, packed, partition=partition, key_hash=key_hash)
     return 0, first[0], first[1]
+
+
+def append_keyed(context: Context, command: AppendKeyedCommand) -> Result:
+    """`(0, records)`: appends records with keys of their own. Each is answered with its id in two
+    parts and 0; or, if its deduplication key was used recently, with that record's id and 1."""
+    _, _, _, _, namespace, name, items, partition = command
+    full = object_key(STREAM_KIND, namespace, name)
+    stream = live_stream(context, full)
+    refusal = _refuse_append(context, stream, partition, len(items))
+    if refusal is not None:
+        return refusal
+    if stream is None:
+        stream = open_stream(context, full)
+    added: list[tuple[int, int, int]] = []
+    for payload, headers, key, dedup_name in items:
+        dedup_key = key_of(stream.stream_id, dedup_name) if dedup_name else b""
+        earlier = dedup.holder_of(context, dedup_key) if dedup_key else None
+        if earlier is not None:
+            added.append((earlier[0], earlier[1], 1))
+            continue
+        key_hash = 0 if key is None else key_hash_of(key)
+        part = key_hash % stream.partition_count if partition is None else partition
+        record = (encode_headers(headers) if headers else b"", payload)
+        of = add_records(context, full, stream, [record], partition=part, key_hash=key_hash)
+        if dedup_key:
+            dedup.remember(context, dedup_key, of, context.stamp_ms + DEDUP_MS)
+        added.append((of[0], of[1], 0))
+    return 0, tuple(added)
+
+
+def _refuse_append(
+    context: Context, stream: Stream | None, partition: int | None, count: int
+) -> Result | None:
+    partitions = 1 if stream is None else stream.partition_count
+    if partition is not None and partition >= partitions:
+        text = NO_STREAM_PARTITION.at(context.level, partition=partition, count=partitions)
+        return int(Reason.OUT_OF_RANGE), text
+    return None if count else (int(Reason.OUT_OF_RANGE), b"an append without records")
 
 
 def add_records(

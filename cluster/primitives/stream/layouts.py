@@ -9,6 +9,7 @@ STREAM_TRIM = 0x132
 STREAM_CREATE = 0x13D
 STREAM_ALTER = 0x13F
 STREAM_DELETE = 0x140
+STREAM_APPEND_KEYED = 0xF026
 
 RecordItem: TypeAlias = tuple[bytes, tuple[tuple[bytes, bytes], ...]]
 """payload, headers"""
@@ -16,6 +17,14 @@ AppendCommand: TypeAlias = tuple[
     int, int, int, int, bytes, bytes, tuple[RecordItem, ...], int | None, bytes | None
 ]
 """namespace, stream, records, partition, partition key"""
+KeyedRecordItem: TypeAlias = tuple[
+    bytes, tuple[tuple[bytes, bytes], ...], bytes | None, bytes | None
+]
+"""payload, headers, partition key, deduplication key"""
+AppendKeyedCommand: TypeAlias = tuple[
+    int, int, int, int, bytes, bytes, tuple[KeyedRecordItem, ...], int | None
+]
+"""namespace, stream, records, partition"""
 TrimCommand: TypeAlias = tuple[
     *tuple[int, int, int, int, bytes, bytes],
     *tuple[int | None, int | None, int | None, int | None, int | None],

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, TypeAlias, cast
 
 from cluster.gate.refusals import out_of_range, reserved
-from cluster.levels import FIRST, HISTORY
+from cluster.levels import FIRST, HISTORY, KEYED_APPENDS
 from cluster.primitives.operation import Operation
 from cluster.primitives.stream import commands, layouts, queries
 from cluster.primitives.stream.rows import FIRST_ID, LAST_ID, key_hash_of
@@ -39,6 +39,7 @@ if TYPE_CHECKING:
 
 NamedBody: TypeAlias = (
     wire.StreamAppend
+    | wire.StreamAppendKeyed
     | wire.StreamRead
     | wire.StreamInfo
     | wire.StreamTrim
@@ -62,7 +63,7 @@ def refuse_early(body: NamedBody) -> Refusal | None:
     return reserved(body.stream)
 
 
-def _refuse_append_early(body: wire.StreamAppend) -> Refusal | None:
+def _refuse_append_early(body: wire.StreamAppend | wire.StreamAppendKeyed) -> Refusal | None:
     most = 0
     for item in body.records:
         if item.headers:
@@ -100,6 +101,13 @@ def to_summary(listed: tuple[bytes, int, int, int, int, int]) -> wire.StreamSumm
 def _append_arguments(body: wire.StreamAppend) -> Arguments:
     records = tuple([(item.payload, item.headers) for item in body.records])
     return body.namespace, body.stream, records, body.partition, body.partition_key
+
+
+def _keyed_arguments(body: wire.StreamAppendKeyed) -> Arguments:
+    records = [
+        (item.payload, item.headers, item.partition_key, item.dedup_key) for item in body.records
+    ]
+    return body.namespace, body.stream, tuple(records), body.partition
 
 
 def _read_arguments(body: wire.StreamRead) -> Arguments:
@@ -151,6 +159,12 @@ def _topics(args: Sequence[object]) -> Topics:
 def _appended(result: Result) -> WireResult:
     of = build(wire.StreamId, (result[1], result[2]))
     return build(wire.Appended, (of,))
+
+
+def _appended_keyed(result: Result) -> WireResult:
+    rows = cast("Sequence[Sequence[int]]", result[1])
+    ids = tuple([wire.StreamId(ms, sequence) for ms, sequence, _ in rows])
+    return wire.AppendedKeyed(ids, tuple([bool(row[2]) for row in rows]))
 
 
 def _info(result: Result) -> WireResult:
@@ -215,6 +229,12 @@ STREAM_OPERATIONS = (
         commands.append,
         _append_arguments,
     )._replace(answer=_appended, early=_refuse_append_early, rows_at=6),
+    _write(
+        layouts.STREAM_APPEND_KEYED,
+        (ListOf((VALUE, _HEADERS, _KEY, _KEY), APPEND_RECORDS_MAX), _PARTITION),
+        commands.append_keyed,
+        _keyed_arguments,
+    )._replace(answer=_appended_keyed, early=_refuse_append_early, rows_at=6, level=KEYED_APPENDS),
     _write(
         layouts.STREAM_TRIM,
         (OPTIONAL_U64, OPTIONAL_U64, *_RETENTION, _YES),

@@ -11,6 +11,7 @@ from cluster.primitives.group import rows as groups
 from cluster.primitives.group.members import scan_members
 from cluster.primitives.group.rows import DEAD, DELAYED, DUE, LEASED, PAUSED, Group, decode_group
 from cluster.primitives.objects import object_key, read_object, scan_objects
+from cluster.primitives.stream.dedup import scan_keys
 from cluster.primitives.stream.keys import is_hidden, key_of
 from cluster.primitives.stream.rows import (
     FIRST_ID,
@@ -76,6 +77,12 @@ def scan_stream(
             record = (ExportRowKind.RECORD, namespace, name, row.id)
             headers = decode_headers(row.headers)
             yield record, (*record, row.partition, row.key_hash, headers, row.payload)
+        after = ()
+    if not after or begun == ExportRowKind.STREAM_DEDUP:
+        last = cast(bytes, after[3]) if after else b""
+        for digest, of, until_ms in scan_keys(txn, stream.stream_id, last):
+            place = (ExportRowKind.STREAM_DEDUP, namespace, name, digest)
+            yield place, (*place, of, until_ms) if until_ms > stamp_ms else None
         after = ()
     for group_name, group in _scan_groups(txn, stream, after):
         inside = after if after[3:4] == (group_name,) else ()

@@ -15,6 +15,8 @@ from cluster.primitives.kv import keyspace
 from cluster.primitives.kv.commands import live
 from cluster.primitives.kv.history_rows import digest_of
 from cluster.primitives.objects import object_key
+from cluster.primitives.queue.rows import DIGEST_BYTES
+from cluster.primitives.stream import dedup
 from cluster.primitives.stream.commands import delete, open_stream
 from cluster.primitives.stream.keys import live_stream, put_key
 from cluster.primitives.stream.layouts import STREAM_DELETE
@@ -28,6 +30,7 @@ from cluster.primitives.stream.rows import (
     newest_id,
     next_id,
     put_record,
+    records_prefix,
     scan_records,
     stream_name,
     topic_of,
@@ -144,6 +147,8 @@ class _StreamImport:
                 return self._set(row)
             case ExportRowKind.RECORD:
                 return self._append(row)
+            case ExportRowKind.STREAM_DEDUP:
+                return self._remember(row)
             case ExportRowKind.GROUP:
                 return self._make_group(row)
             case _:
@@ -189,6 +194,17 @@ class _StreamImport:
         stream.appended += 1
         stream.appended_bytes += len(payload)
         self._context.touch(topic_of(self._full), 1)
+        return WRITTEN
+
+    def _remember(self, row: Row) -> int:
+        context = self._context
+        digest, of, until_ms = cast("tuple[bytes, Id, int]", row[3:6])
+        if until_ms <= context.stamp_ms:
+            return EXPIRED
+        key = records_prefix(self._stream.stream_id) + digest
+        if len(digest) != DIGEST_BYTES or dedup.holder_of(context, key) is not None:
+            return REFUSED
+        dedup.remember(context, key, of, until_ms)
         return WRITTEN
 
     # --- groups ---

@@ -46,6 +46,8 @@ IMPORT_MEMBERS = 0xF062
 """The same for rows with members of sorted sets, from level 8 on."""
 IMPORT_TYPES = 0xF06A
 """The same for hashes, sets, lists and Redis streams, from level 12 on."""
+IMPORT_STREAM_DEDUP = 0xF027
+"""The same for deduplication keys of streams, from level 20 on."""
 
 ImportCommand: TypeAlias = "tuple[int, int, int, int, int, int, tuple[Numbered, ...]]"
 """source, flags, rows. The source is a number that identifies the exported file."""
@@ -145,16 +147,23 @@ _TYPE_ROWS: dict[object, Layout] = {
     int(ExportRowKind.RECORD): (*_NAMES, _ID, U16, U32, ListOf((VALUE, VALUE), 1024), VALUE),
 }
 """The rows from level 12 on."""
+_LATEST_ROWS: dict[object, Layout] = {
+    **_TYPE_ROWS,
+    int(ExportRowKind.STREAM_DEDUP): (*_NAMES, Bytes(16), _ID, _NUMBER),
+}
+"""The rows from level 20 on."""
 _TYPE_MORE: dict[object, Layout] = {**_MORE, **_COUNTERS, int(ExportRowKind.STREAM): (_EXPIRES,)}
 
 
 def first_fields(row: Row) -> Row:
     """The fields that rows of this kind have at every level."""
-    return row[: len(_TYPE_ROWS[row[0]])]
+    return row[: len(_LATEST_ROWS[row[0]])]
 
 
 def import_code(rows: tuple[Numbered, ...]) -> int:
     """The command that can import these rows."""
+    if any(row[0] == ExportRowKind.STREAM_DEDUP for _, row in rows):
+        return IMPORT_STREAM_DEDUP
     if any(needs_types(row) for _, row in rows):
         return IMPORT_TYPES
     if any(row[0] == ExportRowKind.MEMBER for _, row in rows):
@@ -181,5 +190,6 @@ IMPORT_MORE_LAYOUT = _import_layout(_ROWS, _MORE)
 IMPORT_COUNTERS_LAYOUT = _import_layout(_ROWS, {**_MORE, **_COUNTERS})
 IMPORT_MEMBERS_LAYOUT = _import_layout(_ALL_ROWS, {**_MORE, **_COUNTERS})
 IMPORT_TYPES_LAYOUT = _import_layout(_TYPE_ROWS, _TYPE_MORE)
+IMPORT_STREAM_DEDUP_LAYOUT = _import_layout(_LATEST_ROWS, _TYPE_MORE)
 """Result: `(0, outcomes, more)`: one byte for each row; `more` is 1 if IMPORT_FINISH must be sent
 again."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from cluster.levels import REDIS, RUNS, SCRIPTS
+from cluster.levels import KEYED_APPENDS, REDIS, RUNS, SCRIPTS
 from cluster.primitives.operation import Operation
 from cluster.primitives.transfer import commands, export_queries
 from cluster.primitives.transfer.export_runs import EXPORT_RUNS, export_runs
@@ -16,6 +16,8 @@ from cluster.primitives.transfer.layouts import (
     IMPORT_MEMBERS_LAYOUT,
     IMPORT_MORE,
     IMPORT_MORE_LAYOUT,
+    IMPORT_STREAM_DEDUP,
+    IMPORT_STREAM_DEDUP_LAYOUT,
     IMPORT_TYPES,
     IMPORT_TYPES_LAYOUT,
 )
@@ -66,6 +68,15 @@ TRANSFER_OPERATIONS = (
         commands.restore,
         requests=(),
         level=SCRIPTS,
+        rows_at=6,
+    ),
+    Operation(
+        IMPORT_STREAM_DEDUP,
+        "write",
+        IMPORT_STREAM_DEDUP_LAYOUT,
+        commands.restore,
+        requests=(),
+        level=KEYED_APPENDS,
         rows_at=6,
     ),
     Operation(

@@ -62,6 +62,7 @@ class _AppendOptions(TypedDict):
     headers: dict[str, str] | None
     partition: int | None
     partition_key: str | None
+    dedup_key: str | None
 
 
 @streams.command("append")
@@ -81,6 +82,11 @@ class _AppendOptions(TypedDict):
 @click.option(
     "--partition-key", metavar="K", help="Records with the same key go to the same partition."
 )
+@click.option(
+    "--dedup-key",
+    metavar="K",
+    help="Skip a record if one with this key was appended in the last five minutes.",
+)
 @global_options
 @pass_settings
 def append(
@@ -92,7 +98,7 @@ def append(
     with a dash: flo stream append events -- -5
 
     \b
-    JSON: {"stream", "ids"}
+    JSON: {"stream", "ids"}; with --dedup-key also "repeated": whether an earlier record has it
 
     \b
     Example: flo stream append events created paid -H source=shop
@@ -100,17 +106,24 @@ def append(
     items = data.values_of(payloads, options["file"])
     if options["partition"] is not None and options["partition_key"] is not None:
         raise click.UsageError("--partition and --partition-key cannot be combined")
+    if options["dedup_key"] is not None and len(items) > 1:
+        raise click.UsageError("--dedup-key applies to one record: pass exactly one DATA argument")
     how = StreamAppendOptions(
         headers=options["headers"],
         partition=options["partition"],
         partition_key=options["partition_key"],
+        dedup_key=options["dedup_key"],
     )
 
     async def work(client: FloClient) -> int:
-        ids = [str(each) for each in await client.stream.append_batch(stream, items, how)]
-        output.print_result(
-            {"stream": stream, "ids": ids}, "\n".join(ids), settings.output_format, keep="\n"
-        )
+        repeated: dict[str, bool] = {}
+        if how.dedup_key is None:
+            ids = [str(each) for each in await client.stream.append_batch(stream, items, how)]
+        else:
+            only = await client.stream.append(stream, items[0], how)
+            ids, repeated = [str(only.id)], {"repeated": only.repeated}
+        document = {"stream": stream, "ids": ids, **repeated}
+        output.print_result(document, "\n".join(ids), settings.output_format, keep="\n")
         return EXIT_OK
 
     with_client(settings, work)

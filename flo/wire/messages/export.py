@@ -23,6 +23,7 @@ which is unique, and after which a read can continue on any node.
     STREAM     namespace, stream | partitions or 0, max_len, max_age_ms, max_bytes, last id
                [expires_at_ms or 0: the stream has a key, as those of Redis clients do]
     RECORD     namespace, stream, id | partition, hash of the partition key or 0, headers, payload
+    STREAM_DEDUP namespace, stream, digest of a deduplication key | id of its record, until_ms
     GROUP      namespace, stream, group | mode, ack_timeout_ms, max_deliver, max_standbys, slots,
                cursor, lease_until_ms, holder
                [first_ms, max_ms of its pauses]
@@ -69,6 +70,7 @@ class ExportRowKind(IntEnum):
     FIELD = 20
     SET_MEMBER = 21
     ELEMENT = 22
+    STREAM_DEDUP = 23
 
 
 RUN_KINDS = frozenset(
@@ -109,6 +111,7 @@ PLACE_FIELDS: dict[int, int] = {
     ExportRowKind.DEDUP: 4,
     ExportRowKind.STREAM: 3,
     ExportRowKind.RECORD: 4,
+    ExportRowKind.STREAM_DEDUP: 4,
     ExportRowKind.GROUP: 4,
     ExportRowKind.CONSUMER: 5,
     ExportRowKind.PENDING: 5,
@@ -128,6 +131,7 @@ SECTIONS: dict[int, int] = {
         (
             ExportRowKind.STREAM,
             ExportRowKind.RECORD,
+            ExportRowKind.STREAM_DEDUP,
             ExportRowKind.GROUP,
             ExportRowKind.CONSUMER,
             ExportRowKind.PENDING,
@@ -152,7 +156,9 @@ KNOWS_ENGINE = 1 << 30
 """The same for nodes before 0.7.0, and the rows of which `export_runs.needs_engine` says so."""
 KNOWS_TYPES = 1 << 29
 """The same for nodes before 0.10.0, and the rows of which `needs_types` says so."""
-KNOWS_ALL = KNOWS_MEMBERS | KNOWS_ENGINE | KNOWS_TYPES
+KNOWS_STREAM_DEDUP = 1 << 28
+"""The same for nodes before 0.18.0, and STREAM_DEDUP."""
+KNOWS_ALL = KNOWS_MEMBERS | KNOWS_ENGINE | KNOWS_TYPES | KNOWS_STREAM_DEDUP
 
 HEADER_BYTES_MAX = 2**16 - 1
 """Of a header's name or value before 0.10.0. The fields of a Redis stream may be longer."""

@@ -15,8 +15,8 @@ from flo.wire.run_terms import DEFAULT_PRIORITY
 
 Post: TypeAlias = tuple[object, ...]
 """A request that is carried out exactly once, without a response: `KvPut`, `KvDelete` and `KvIncr`
-without conditions, `QueueEnqueue`, `StreamAppend`, `RunStart`, `RunSendSignal`, `RunControl`,
-`RunDeliverEvent` or `FunctionDefineWithRules`."""
+without conditions, `QueueEnqueue`, `StreamAppend`, `StreamAppendKeyed`, `RunStart`,
+`RunSendSignal`, `RunControl`, `RunDeliverEvent` or `FunctionDefineWithRules`."""
 
 Headers: TypeAlias = tuple[tuple[bytes, bytes], ...]
 """Names and values, as UTF-8 text, that go from the starter of a run to its workers."""

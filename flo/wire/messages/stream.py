@@ -73,6 +73,27 @@ class StreamAppend(NamedTuple):
     partition_key: bytes | None = None
 
 
+class KeyedItem(NamedTuple):
+    """A record to append, with keys of up to 255 bytes."""
+
+    payload: bytes
+    headers: Headers = ()
+    partition_key: bytes | None = None
+    dedup_key: bytes | None = None
+
+
+class StreamAppendKeyed(NamedTuple):
+    """Like `StreamAppend`, for records with keys of their own; it needs level 20.
+
+    A record is skipped if a recent one has the same `dedup_key`.
+    """
+
+    namespace: bytes
+    stream: bytes
+    records: tuple[KeyedItem, ...]
+    partition: int | None = None
+
+
 class StreamRead(NamedTuple):
     """Reads records from `start` to `end`, both included, oldest first.
 
@@ -156,6 +177,14 @@ class Appended(NamedTuple):
     id: StreamId
 
 
+class AppendedKeyed(NamedTuple):
+    """The response to `StreamAppendKeyed`: the id of each record, and whether that is of an earlier
+    one with its deduplication key."""
+
+    ids: tuple[StreamId, ...]
+    repeated: tuple[bool, ...]
+
+
 class Records(NamedTuple):
     """The response to `StreamRead` (records in id order) or `GroupRead` (in delivery order)."""
 
@@ -202,6 +231,7 @@ class StreamListing(NamedTuple):
 
 StreamBody: TypeAlias = (
     StreamAppend
+    | StreamAppendKeyed
     | StreamRead
     | StreamInfo
     | StreamTrim
@@ -211,4 +241,6 @@ StreamBody: TypeAlias = (
     | StreamList
 )
 
-StreamResult: TypeAlias = Appended | Records | StreamInfoResult | Trimmed | StreamListing
+StreamResult: TypeAlias = (
+    Appended | AppendedKeyed | Records | StreamInfoResult | Trimmed | StreamListing
+)

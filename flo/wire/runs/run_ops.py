@@ -23,13 +23,14 @@ from flo.wire.messages.engine import EngineTasks
 from flo.wire.messages.queue import QueueEnqueue
 from flo.wire.messages.run import FunctionPage, LeasedTasks, RunDetails, RunPage
 from flo.wire.messages.run_rules import RunSchedulingRules, row_of_rules
-from flo.wire.messages.stream import StreamAppend
+from flo.wire.messages.stream import StreamAppend, StreamAppendKeyed
 from flo.wire.queue import sdk as queue
 from flo.wire.run_terms import REPORT_BYTES_MAX
 from flo.wire.runs import run_shapes as shapes
 from flo.wire.shapes import items_of, pack, unpack
 from flo.wire.status import Reason
 from flo.wire.stream import sdk as stream
+from flo.wire.stream.keyed_append import APPEND_KEYED
 from flo.wire.tuples import build
 
 if TYPE_CHECKING:
@@ -173,6 +174,7 @@ _NESTED: Final[dict[object, tuple[int, Any]]] = {
     KvIncr: (0x10B, kv_v1.INCR),
     KvExpire: (0x113, kv_v1.TOUCH),
     StreamAppend: (0x130, stream.APPEND_V1),
+    StreamAppendKeyed: (0xF026, APPEND_KEYED),
     QueueEnqueue: (0x170, queue.ENQUEUE_V1),
     **{op.request: (op.code, op.v1) for op in ROWS if op.code in (START, SEND, ORDER, RULE, HEAR)},
 }

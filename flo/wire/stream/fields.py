@@ -169,16 +169,20 @@ def read_batch(value: bytes) -> tuple[StreamItem, ...]:
     reader = Reader(value)
     count = reader.u32()
     check_range("number of records", count, least=1, most=APPEND_RECORDS_MAX)
-    items = tuple(_read_item(reader) for _ in range(count))
+    items = tuple(read_item(reader) for _ in range(count))
     reader.finish()
     for item in items:
-        for name, text in item.headers:
-            check_text("header name", name)
-            check_text("header value", text)
+        check_headers(item.headers)
     return items
 
 
-def _read_item(reader: Reader) -> StreamItem:
+def check_headers(headers: Headers) -> None:
+    for name, text in headers:
+        check_text("header name", name)
+        check_text("header value", text)
+
+
+def read_item(reader: Reader) -> StreamItem:
     payload = reader.b32()
     headers = tuple((reader.b16(), reader.b16()) for _ in range(reader.u16()))
     return build(StreamItem, (payload, headers))
@@ -187,10 +191,14 @@ def _read_item(reader: Reader) -> StreamItem:
 def write_batch(items: tuple[StreamItem, ...]) -> bytes:
     parts = [u32(len(items))]
     for payload, headers in items:
-        parts += (b32(payload), u16(len(headers)))
-        for name, text in headers:
-            parts += (b16(name), b16(text))
+        write_item(parts, payload, headers)
     return b"".join(parts)
+
+
+def write_item(parts: list[bytes], payload: bytes, headers: Headers) -> None:
+    parts += (b32(payload), u16(len(headers)))
+    for name, text in headers:
+        parts += (b16(name), b16(text))
 
 
 # --- records ---

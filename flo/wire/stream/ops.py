@@ -35,9 +35,11 @@ from flo.wire.messages.outcomes import SettleResult
 from flo.wire.messages.queue import QueuePurgeResult
 from flo.wire.messages.stream import (
     Appended,
+    AppendedKeyed,
     Records,
     StreamAlter,
     StreamAppend,
+    StreamAppendKeyed,
     StreamCreate,
     StreamDelete,
     StreamInfo,
@@ -49,7 +51,7 @@ from flo.wire.messages.stream import (
     Trimmed,
 )
 from flo.wire.stream import admin as stream_admin
-from flo.wire.stream import group, group_admin, group_list, group_settle
+from flo.wire.stream import group, group_admin, group_list, group_settle, keyed_append
 from flo.wire.stream import sdk as stream
 
 _READ = OpTraits("read", "stream", True)
@@ -81,6 +83,12 @@ STREAM_ROWS: tuple[Op, ...] = (
     row(0x13D, "stream.create", _WRITE, messages(StreamCreate, Done, stream_admin.CREATE, None)),
     row(0x13F, "stream.alter", _WRITE, messages(StreamAlter, Done, stream_admin.ALTER, None)),
     row(0x140, "stream.delete", _WRITE, messages(StreamDelete, Deleted, stream_admin.DELETE, None)),
+    row(
+        0xF026,
+        "stream.append_keyed",
+        _WRITE,
+        messages(StreamAppendKeyed, AppendedKeyed, keyed_append.APPEND_KEYED, None),
+    ),
 )
 
 GROUP_ROWS: tuple[Op, ...] = (

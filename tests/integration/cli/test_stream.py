@@ -19,6 +19,13 @@ def test_append_and_read(live: Live) -> None:
     assert live.text("stream", "read", "events") == f"{first}\tcreated\n{second}\tpaid\n"
 
 
+def test_a_dedup_key(live: Live) -> None:
+    first, again = [
+        live.json("stream", "append", "events", each, "--dedup-key", "k") for each in "ab"
+    ]
+    assert (first["repeated"], again) == (False, {**first, "repeated": True})
+
+
 def test_json(live: Live, tmp_path: Path) -> None:
     file = tmp_path / "payload"
     file.write_bytes(b"\xff")
@@ -214,6 +221,7 @@ def interrupted(running: subprocess.Popen[bytes]) -> tuple[int, bytes, bytes]:
     "arguments",
     [
         ("append", "events"),
+        ("append", "events", "a", "b", "--dedup-key", "k"),
         ("append", "events", "a", "-H", "source"),
         ("append", "events", "a", "--partition", "1024"),
         ("append", "events", "a", "--partition", "1", "--partition-key", "k"),

@@ -102,8 +102,10 @@ from flo.wire.messages.redis import RedisBlockingPop, RedisBlockingRead, RedisRe
 from flo.wire.messages.run_ids import derived_id, format_id, slot_of_id
 from flo.wire.messages.secret import SecretDecrypt, SecretEncrypt
 from flo.wire.messages.stream import (
+    KeyedItem,
     StreamAlter,
     StreamAppend,
+    StreamAppendKeyed,
     StreamCreate,
     StreamDelete,
     StreamId,
@@ -201,6 +203,7 @@ BODIES: dict[int, Body] = {
     0xF022: GroupSetRetries(NS, b"s", b"g", RetryBackoff()),
     0xF023: GroupDlqList(NS, b"s", b"g"),
     0xF024: GroupDlqRequeue(NS, b"s", b"g", ()),
+    0xF026: StreamAppendKeyed(NS, b"s", (KeyedItem(b"e"),)),
     0xF025: GroupDlqPurge(NS, b"s", b"g"),
     0x170: QueueEnqueue(NS, b"q", b"m"),
     0x171: QueueDequeue(NS, b"q"),

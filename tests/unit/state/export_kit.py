@@ -111,9 +111,17 @@ EVERY_TYPE: list[Row] = [
     (ExportRowKind.SET_MEMBER, *NAMES, 2**44, b"member"),
     (ExportRowKind.ELEMENT, *NAMES, 2**44, -(2**63), b"value"),
 ]
+EVERY_STREAM_KEY: list[Row] = [(ExportRowKind.STREAM_DEDUP, *NAMES, bytes(16), LAST_ID, 2**62)]
 EVERY_COMMAND = [
     bring_back(numbered(rows), source=2**64 - 1, flags=3)
-    for rows in (EVERY_ROW, EVERY_LONG_ROW, EVERY_COUNTER, EVERY_MEMBER, EVERY_TYPE)
+    for rows in (
+        EVERY_ROW,
+        EVERY_LONG_ROW,
+        EVERY_COUNTER,
+        EVERY_MEMBER,
+        EVERY_TYPE,
+        EVERY_STREAM_KEY,
+    )
 ]
 _FUNCTION = (
     int(ExportRowKind.FUNCTION),

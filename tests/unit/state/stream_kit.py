@@ -76,6 +76,14 @@ def append(
     return (stream_codes.STREAM_APPEND, *NO_SESSION, NAMESPACE, stream, items, partition, key)
 
 
+def append_keyed(
+    *items: tuple[bytes, bytes | None, bytes | None], partition: int | None = None
+) -> Command:
+    """Each item is payload, partition key and deduplication key."""
+    records = tuple((payload, (), key, dedup) for payload, key, dedup in items)
+    return (stream_codes.STREAM_APPEND_KEYED, *NO_SESSION, NAMESPACE, STREAM, records, partition)
+
+
 def trim(
     before: Id | None = None,
     bounds: Bounds = NO_BOUNDS,
@@ -219,6 +227,7 @@ def purge(*, group: bytes = GROUP, stream: bytes = STREAM) -> Command:
 
 EVERY_COMMAND: list[Command] = [
     append(b"", b"payload", headers=((b"name", b"value"),), partition=2**32 - 1, key=b"k"),
+    append_keyed((b"", None, None), (b"payload", b"k", b"once"), partition=2**32 - 1),
     trim((2**64 - 1, 2**64 - 1), Bounds(1, 2, 3), dry_run=True),
     create(1024, Bounds(0, 0, 0)),
     alter(Bounds(max_len=2**64 - 1)),

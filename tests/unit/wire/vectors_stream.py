@@ -32,6 +32,7 @@ from flo.wire import (
     Trimmed,
 )
 from flo.wire.frames import HEADER_BYTES, RESPONSE_HEADER
+from flo.wire.messages.stream import AppendedKeyed, KeyedItem, StreamAppendKeyed
 from tests.unit.wire.vector_files import (
     Args,
     Json,
@@ -194,6 +195,20 @@ def _appended(_vector: Vector, ok: Json) -> Result:
     return Appended(known_id(lower(ok)["id"]))
 
 
+def _append_keyed(vector: Vector) -> Body:
+    records = tuple(
+        KeyedItem(as_bytes(payload), (), *[key and as_bytes(key) for key in keys])
+        for payload, *keys in map(as_list, as_list(vector.args["records"]))
+    )
+    return StreamAppendKeyed(*stream_of(vector), records, as_integer(vector.args, "partition"))
+
+
+def _appended_keyed(_vector: Vector, ok: Json) -> Result:
+    fields = as_dict(ok)
+    ids = tuple(map(known_id, as_list(fields["ids"])))
+    return AppendedKeyed(ids, tuple(each is True for each in as_list(fields["repeated"])))
+
+
 def record_of(value: Json) -> StreamRecord:
     fields = lower(value)
     # The SDKs do not show it: the record with a header is of partition 2.
@@ -253,6 +268,7 @@ def _listing(_vector: Vector, ok: Json) -> Result:
 
 REQUESTS: dict[str, Callable[[Vector], Body]] = {
     "stream.append": _append,
+    "stream.append_keyed": _append_keyed,
     "stream.read": _read,
     "stream.info": _info,
     "stream.trim": _trim,
@@ -264,6 +280,7 @@ REQUESTS: dict[str, Callable[[Vector], Body]] = {
 
 RESULTS: dict[str, Callable[[Vector, Json], Result | Refusal]] = {
     "stream.append": _appended,
+    "stream.append_keyed": _appended_keyed,
     "stream.read": records_of,
     "stream.info": _info_result,
     "stream.trim": _trimmed,
