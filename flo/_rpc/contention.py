@@ -14,8 +14,8 @@ from random import SystemRandom
 from time import monotonic
 
 BACKOFF_MAX_S = 0.1
-_BACKOFF_ATTEMPTS_MAX = 4
-"""A backoff is at most so many times as long as the attempt that failed."""
+_BACKOFF_FIRST, _BACKOFF_LAST = 0.125, 4
+"""The longest backoff, in durations of the attempt that failed. It grows by one with each loss."""
 _PAUSE_MAX_S = 0.5
 _PAUSE_KEPT = 0.75
 SERIES_MAX = 32
@@ -125,7 +125,7 @@ class Turn:
             self._enter(keys)
         for queue in self._queues.values():
             queue.readers = 0
-        longest_s = took_s * min(1 + self._losses, _BACKOFF_ATTEMPTS_MAX)
+        longest_s = took_s * min(_BACKOFF_FIRST + self._losses, _BACKOFF_LAST)
         self._not_before = monotonic() + _uniform(0, min(longest_s, BACKOFF_MAX_S))
         self.must_wait = True
 

@@ -1,4 +1,5 @@
-"""`put_plain` is only a shortcut: a replica without it has the same results and the same bytes."""
+"""`put_plain` and `put_all_plain` are only shortcuts: a replica without them has the same results
+and the same bytes."""
 
 from random import Random
 
@@ -6,7 +7,8 @@ import pytest
 
 from cluster.levels import FIRST, NEWEST
 from cluster.primitives.kv import commands
-from cluster.primitives.kv.plain import put_plain
+from cluster.primitives.transaction import commands as commits
+from cluster.primitives.transaction.layouts import TXN_COMMIT
 from tests.support.builds import interpreted_only
 from tests.unit.state import helpers as kit
 
@@ -30,7 +32,15 @@ def random_command(rng, *, has_bounds):
     return (*command[:4], rng.choice(NAMESPACES), *command[5:])
 
 
-def run(seed):
+def random_commit(rng, *, has_bounds):
+    command = random_command(rng, has_bounds=has_bounds)
+    if rng.random() < 0.3:
+        return command
+    changes = [random_command(rng, has_bounds=False) for _ in range(rng.choice((0, 1, 2, 2, 3)))]
+    return TXN_COMMIT, 0, 0, 0, rng.randint(1, 1 << 40), [(each[0], *each[4:]) for each in changes]
+
+
+def run(seed, make):
     rng, bench = Random(seed), kit.Bench()
     rises_at = (0, 0, 40, None)[seed % 4]
     seen = []
@@ -38,7 +48,7 @@ def run(seed):
         if number == rises_at:
             bench.rise(NEWEST, founds=seed % 8 < 4)
         has_bounds = bench.replica.level > FIRST
-        batch = [random_command(rng, has_bounds=has_bounds) for _ in range(rng.randint(1, 6))]
+        batch = [make(rng, has_bounds=has_bounds) for _ in range(rng.randint(1, 6))]
         bench.replica.listen(listening=number % 3 == 0)
         seen += [bench.run(*batch, at_ms=3 * number), bench.replica.take_touched()]
         if number % 10 == 9:
@@ -48,16 +58,21 @@ def run(seed):
 
 @interpreted_only("it replaces a function")
 @pytest.mark.parametrize("seed", range(16))
-def test_the_shortcut_changes_nothing(seed, monkeypatch):
-    taken = []
+@pytest.mark.parametrize(
+    ("module", "name", "make"),
+    [(commands, "put_plain", random_command), (commits, "put_all_plain", random_commit)],
+    ids=["put", "commit"],
+)
+def test_the_shortcut_changes_nothing(seed, module, name, make, monkeypatch):
+    taken, shortcut = [], getattr(module, name)
 
     def counted(*arguments):
-        taken.append(put_plain(*arguments))
+        taken.append(shortcut(*arguments))
         return taken[-1]
 
-    monkeypatch.setattr(commands, "put_plain", counted)
-    short = run(seed)
+    monkeypatch.setattr(module, name, counted)
+    short = run(seed, make)
     assert any(taken)
     assert not all(taken)
-    monkeypatch.setattr(commands, "put_plain", lambda *_: 0)
-    assert short == run(seed)
+    monkeypatch.setattr(module, name, lambda *_: 0)
+    assert short == run(seed, make)

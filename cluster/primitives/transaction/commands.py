@@ -18,8 +18,9 @@ from cluster.primitives.queue.limits import refuse_enqueues
 from cluster.primitives.runs.delivery import carry_out
 from cluster.primitives.runs.refusals import posts_full
 from cluster.primitives.transaction.outcomes import CommitOutcome, read_outcome
+from cluster.primitives.transaction.plain import put_all_plain
 from cluster.state.overlay import Overlay
-from flo.wire.routing import partition_of
+from flo.wire.routing import partition_of, routing_part
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
@@ -50,11 +51,8 @@ def commit(context: Context, command: CommitCommand) -> Result:
         known = read_outcome(context.txn, txn_id)
         if known is not None:
             return 0, known.revision, known.operations
-    else:  # The keys of a transaction were checked one by one.
-        for namespace, key in [each[1:3] for each in operations] + [e[:2] for e in expected]:
-            here = context.posts.partition
-            if partition_of(namespace, key, context.posts.partition_count) != here:
-                return _ELSEWHERE
+    elif not _are_here(context, operations, expected):  # A transaction checks each as it comes.
+        return _ELSEWHERE
     if posts and context.posts.is_full:
         return posts_full(context.level)
     for namespace, key, version in expected:
@@ -63,7 +61,7 @@ def commit(context: Context, command: CommitCommand) -> Result:
         if found != version:
             return int(Reason.CAS_MISMATCH), found
     refusal = refuse_enqueues(context, posts) if context.quotas.queues else None
-    if refusal is None:
+    if refusal is None and not put_all_plain(context, operations):
         refusal = _change(context, operations)
     if refusal is not None:
         return refusal
@@ -76,6 +74,23 @@ def commit(context: Context, command: CommitCommand) -> Result:
         context.posts.add(context, post)
     carry_out(context)
     return 0, revision, len(operations)
+
+
+def _are_here(context: Context, operations: Operations, expected: Operations) -> bool:
+    """Keys usually share their tag, which is then hashed once."""
+    here, count = context.posts.partition, context.posts.partition_count
+    last_namespace = last_part = b""
+    names = {(each[1], each[2]) for each in operations}
+    names.update([(each[0], each[1]) for each in expected])
+    for name in names:
+        namespace: bytes = name[0]
+        key: bytes = name[1]
+        part = routing_part(key)
+        if not part or part != last_part or namespace != last_namespace:
+            if partition_of(namespace, key, count) != here:
+                return False
+            last_namespace, last_part = namespace, part
+    return True
 
 
 def _change(context: Context, operations: Operations) -> Result | None:
