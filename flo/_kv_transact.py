@@ -10,7 +10,7 @@ from flo._validation.names import decode_key, encode_key
 from flo.argument_types import Duration
 from flo.exceptions import ConflictError, FloError, RequestTimeoutError, ValidationError
 from flo.kv_serializable import SerializableTransaction
-from flo.wire.messages.core import Body, Result
+from flo.wire.messages.core import Body, KvMget, Result
 from flo.wire.status import Ran, Reason
 
 _LAST_SHARE = 0.1
@@ -153,8 +153,13 @@ class Attempts:
             raise self._out_of_time(is_contended=True)
         self._began_at = self._turn.now()
 
-    def _ask(self, body: Body) -> Awaitable[Result]:
-        return self._caller().call(body, partition=self._partition, timeout_ms=self._left_ms())
+    async def _ask(self, body: Body) -> Result:
+        caller, partition = self._caller(), self._partition
+        if isinstance(body, KvMget):
+            values = await caller.merged_reads.read(caller.call, body, partition, self._left_ms())
+            if values is not None:
+                return values
+        return await caller.call(body, partition=partition, timeout_ms=self._left_ms())
 
     def _left_ms(self) -> float:
         left_ms = (self._deadline - self._turn.now()) * 1000

@@ -26,11 +26,13 @@ from flo.wire.counters import COUNTER_BYTES, is_text, number_of
 from flo.wire.messages.core import KvDelete, KvExpire, KvIncr, KvPut
 from flo.wire.messages.run import ExpectedVersion, KvCommitWithOutbox
 from flo.wire.status import Ran, Reason
+from flo.wire.tuples import build
 
 _Change: TypeAlias = KvPut | KvDelete | KvIncr | KvExpire
 
 _READS_MAX = _CHANGES_MAX = 256
 _FRAMING_BYTES = 48
+_NO_OPTIONS = (None, False, False, None, None, None)
 _MISSING = Read(0, b"", False, 0)
 
 
@@ -158,7 +160,7 @@ class SerializableTransaction:
         """
         encoded, value = self._key(key), payload_of(value, "value")
         if options is None:
-            self._add(KvPut(self._namespace, encoded, value))
+            self._add(build(KvPut, (self._namespace, encoded, value, *_NO_OPTIONS)))
             return
         namespace = options_of(options, PutOptions).namespace
         if namespace is not None and namespace.encode() != self._namespace:
@@ -265,6 +267,8 @@ class SerializableTransaction:
 
     def _key(self, key: str | bytes) -> bytes:
         self._check_open()
+        if type(key) is bytes and key in self._reads.used:
+            return key
         encoded = bytes(encode_key(self._namespace, key))
         if encoded not in self._reads.used:
             partition = self._caller().partition_of(self._namespace, encoded)

@@ -17,6 +17,7 @@ from flo._rpc.deadlines import DeadlineTimer
 from flo._rpc.endpoints import Endpoint
 from flo._rpc.held_leases import LeaseHolderRegistry
 from flo._rpc.loop_guard import EventLoopGuard
+from flo._rpc.merged_reads import MergedReads
 from flo._rpc.observer import CallRetried, EventReporter
 from flo._rpc.router import Router
 from flo._rpc.sessions import PartitionSessions, Session
@@ -95,6 +96,7 @@ class RpcCaller:
         self.home = EventLoopGuard()
         self.kept = LeaseHolderRegistry()
         self.contention = KeyContention()
+        self.merged_reads = MergedReads()
         self.interruptions = 0
         self.wall_ms: Callable[[], int] = lambda: time_ns() // 1_000_000
         """The time that functions see; an embedded node sets its own clock here."""

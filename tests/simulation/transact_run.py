@@ -23,7 +23,8 @@ _FAULTS_KEPT = 4
 
 
 class _NoQueue:
-    """Stands for `KeyContention` and its turns, which need an event loop. So all calls collide."""
+    """Stands for `KeyContention`, its turns and `MergedReads`, which need an event loop. So all
+    calls collide."""
 
     must_wait = False
 
@@ -40,6 +41,9 @@ class _NoQueue:
         await self._program.pause(0, 0.05)
         return True
 
+    async def read(self, *_):
+        return None
+
     def enter_if_contended(self, *_):
         pass
 
@@ -51,7 +55,7 @@ class _TransactProgram(Program):
 
     def __init__(self, world, rng, main):
         super().__init__(world, rng, rng.choice(world.node_ids), [main, main])
-        self.contention = _NoQueue(self)
+        self.contention = self.merged_reads = _NoQueue(self)
         self.transact = KVOperations(lambda: self, NAMESPACE).transact
 
     def partition_of(self, namespace, key):

@@ -15,6 +15,7 @@ from tests.unit.client.scripted import scripted
 DONE = TxnCommitted(9, 1)
 CONFLICT = Refusal(Reason.CAS_MISMATCH, Ran.NO, "version mismatch")
 NO_SESSION = Refusal(Reason.SESSION_UNKNOWN, Ran.NO, "the session is unknown")
+TOO_LONG = Refusal(Reason.FIELD_TOO_LONG, Ran.NO, "request fewer keys")
 LOST = Lose(executed=False)
 
 
@@ -99,3 +100,45 @@ async def test_an_exception_that_cannot_be_validated_is_withheld(there):
     with pytest.raises(FloError, match="broken") as raised:
         await there.client.kv.transact("{a}", fail)
     assert raised.value.__context__ is None
+
+
+def read_pairs(there, how_many):
+    async def read(number):
+        keys = [f"{{a}}{number}", f"{{a}}{number + 1}"]
+        found = await there.client.kv.transact("{a}", lambda txn: txn.mget(keys))
+        assert [each.value.decode() for each in found] == keys
+
+    for number in range(how_many + 1):
+        key = b"{a}%d" % number
+        there.node.cluster.store.values[key] = number + 1, key
+    return [asyncio.create_task(read(number)) for number in range(how_many)]
+
+
+async def test_concurrent_reads_share_requests(there):
+    await asyncio.gather(*read_pairs(there, 40))
+    assert [len(each.keys) for each in there.bodies(wire.KvMget)] == [64, 16]
+
+
+async def test_each_reads_alone_if_the_shared_request_is_refused(there):
+    there.answers[wire.KvMget] = lambda body: TOO_LONG if len(body.keys) > 2 else None
+    await asyncio.gather(*read_pairs(there, 3))
+    assert [len(each.keys) for each in there.bodies(wire.KvMget)] == [6, 2, 2, 2]
+
+
+@pytest.mark.parametrize("passes", [1, 2])
+@pytest.mark.parametrize("cancelled", [0, 1])
+async def test_a_cancelled_call_does_not_end_those_that_share_its_read(there, cancelled, passes):
+    calls = read_pairs(there, 3)
+    for _ in range(passes):
+        await asyncio.sleep(0)
+    calls.pop(cancelled).cancel()
+    await asyncio.gather(*calls)
+
+
+async def test_values_that_fit_in_no_response_together_are_read_one_by_one(there):
+    there.answers[wire.KvMget] = TOO_LONG
+    for key in (b"{a}1", b"{a}2"):
+        there.node.cluster.store.values[key] = 1, bytes(20_000)
+    found = await there.client.kv.transact("{a}", lambda txn: txn.mget(["{a}1", "{a}2"]))
+    assert [len(each.value) for each in found] == [20_000] * 2
+    assert len(there.bodies(wire.KvExists)) == 2
