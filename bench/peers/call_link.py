@@ -33,6 +33,9 @@ class _UnsentRequest:
 class GrpcConnection(BenchConnection):
     """`requests` are messages as gRPC frames them."""
 
+    ends_requests = True
+    """False for a streaming call, which stays open."""
+
     def __init__(self, sample: WindowResult, requests: Iterator[bytes], method: GrpcMethod) -> None:
         super().__init__(sample)
         self._requests = requests
@@ -147,7 +150,7 @@ class GrpcConnection(BenchConnection):
                 piece, call.body = call.body[:room], call.body[room:]
                 self._window -= room
                 call.window -= room
-                last = http2.END_STREAM if not call.body else 0
+                last = http2.END_STREAM if self.ends_requests and not call.body else 0
                 parts.append(http2.frame(http2.DATA, last, stream, piece))
             if not call.body:
                 del self._unsent[stream]

@@ -64,6 +64,17 @@ def txn_response(data: bytes) -> "tuple[bool, list[tuple[bytes, int]]]":
     return succeeded, found
 
 
+def watch_request(prefix: bytes) -> bytes:
+    """etcdserverpb.WatchRequest that creates a watch of a prefix, whose last byte is not 0xFF."""
+    return _bytes(1, _bytes(1, prefix) + _bytes(2, prefix[:-1] + bytes([prefix[-1] + 1])))
+
+
+def watch_response(data: bytes) -> "tuple[bool, int]":
+    """Of an etcdserverpb.WatchResponse: whether a watch was created, and the number of events."""
+    numbers = [number for number, _ in _fields(data)]
+    return 3 in numbers, numbers.count(11)
+
+
 def _fields(data: bytes) -> Iterator[tuple[int, Any]]:
     """Of a message that has only varints and bytes."""
     at = 0

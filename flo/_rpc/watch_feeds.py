@@ -139,6 +139,29 @@ class WatchFeeds:
 _OF_CALLER: WeakValueDictionary[RpcCaller, WatchFeeds] = WeakValueDictionary()
 
 
+class _AskQueue:
+    """Subscriptions that have asked, in their order. New ones take turns with the others, so that
+    opening thousands of watches does not delay those that run."""
+
+    def __init__(self) -> None:
+        self._lines: list[OrderedDict[Subscription, None]] = [OrderedDict(), OrderedDict()]
+        """By `at_once`."""
+        self._turn = False
+
+    def __bool__(self) -> bool:
+        return any(self._lines)
+
+    def add(self, member: Subscription) -> None:
+        self._lines[member.at_once][member] = None
+
+    def discard(self, member: Subscription) -> None:
+        self._lines[member.at_once].pop(member, None)
+
+    def pop(self) -> Subscription:
+        self._turn = not self._turn
+        return (self._lines[self._turn] or self._lines[not self._turn]).popitem(last=False)[0]
+
+
 class _Feed:
     """The subscriptions of one namespace and partition; it ends with the last one."""
 
@@ -147,8 +170,7 @@ class _Feed:
         self._namespace = namespace
         self.partition = partition
         self.members: dict[int, Subscription] = {}
-        self._unsent: OrderedDict[int, Subscription] = OrderedDict()
-        """Those that have asked, and are in no request yet."""
+        self._unsent = _AskQueue()
         self._added: dict[int, Subscription] = {}
         self._removed: set[int] = set()
         """Both are in each request until the leader has confirmed one."""
@@ -166,7 +188,7 @@ class _Feed:
     def ask(self, member: Subscription) -> None:
         if member.number not in self.members:
             return
-        self._unsent[member.number] = member
+        self._unsent.add(member)
         waiting, self._waiting = self._waiting, None
         if waiting is not None:
             waiting.reschedule(0)
@@ -176,7 +198,7 @@ class _Feed:
         if self.members.pop(number, None) is None:
             return None
         self._client.subscriptions -= 1
-        self._unsent.pop(number, None)
+        self._unsent.discard(member)
         if self._added.pop(number, None) or member.in_set_since:
             self._closed.append(number)
         task = self._single_calls.get(number)
@@ -245,7 +267,7 @@ class _Feed:
         for member in self.members.values():
             if member.in_set_since or member.number in self._added:
                 member.place, member.in_set_since = member.reached, 0
-                self._unsent[member.number] = member
+                self._unsent.add(member)
         self._added, self._removed, self._closed = {}, set(), []
         self._set_id = secrets.randbits(64)
         self._base = self._sequence = self.revision = self.revision_since = 0
@@ -254,8 +276,8 @@ class _Feed:
         added, removed = self._added, self._removed
         room = _ADDED_BYTES_MAX - sum(map(_bytes_of, added.values()))
         while self._unsent and len(added) < ADDED_MAX and room > 0:
-            number, member = self._unsent.popitem(last=False)
-            added[number] = member
+            member = self._unsent.pop()
+            added[member.number] = member
             room -= _bytes_of(member)
         while self._closed and len(removed) < REMOVED_MAX:
             removed.add(self._closed.pop())
@@ -329,13 +351,13 @@ class _Feed:
         if not self._unsent:
             self._client.slots.release()
             return
-        number, member = self._unsent.popitem(last=False)
+        member = self._unsent.pop()
         wait_ms = 0 if member.at_once else self._client.wait_ms
         request = KvWatch(
             self.partition, self._namespace, member.prefix, member.exact, member.place, wait_ms
         )
         call = asyncio.create_task(self._call_single(member, request))
-        self._single_calls[number] = call
+        self._single_calls[member.number] = call
         call.add_done_callback(partial(self._end_single_call, member))
 
     async def _call_single(self, member: Subscription, request: KvWatch) -> None:

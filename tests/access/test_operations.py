@@ -103,6 +103,7 @@ OF_OPERATION = {
     "stream.group_settle": {"items": (RecordOutcomeReport(StreamId(1, 1), 1, 0),)},
     "queue.settle": {"items": (MessageOutcomeReport(1, 1, 0),)},
     "queue.enqueue_batch": {"items": (QueueItem(b"x"),)},
+    "kv.watch_set": {"base": 0, "removed": (), "added": ()},
     "namespace.usage": {"name": B},
     "stream.trim": {"max_len": 1},
     "cluster.export": {"namespace": B},

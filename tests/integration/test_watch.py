@@ -10,6 +10,7 @@ from cluster.state.recent import ChangeBuffer
 from flo import FloClient, KVChange, PutOptions
 from tests.integration.kit import EXPECTED, eventually
 from tests.integration.nodes_here import NodesHere, all_level, nodes_here
+from tests.support.waiting import until
 
 _KEYS = [f"{group}/{number}" for group in ("a", "b") for number in range(30)]
 _CHANGES_REMEMBERED = 16
@@ -141,3 +142,34 @@ async def test_whoever_comes_back_late_is_told_that_changes_are_lost(tmp_path: P
         async with aclosing(client.kv.watch(prefix="a/", after=position)) as changes:
             assert (await anext(changes)).compacted
             assert (await anext(changes)).key == "a/left"
+
+
+async def test_many_watches_go_through_a_rolling_restart_without_starting_over(
+    tmp_path: Path,
+) -> None:
+    told: list[KVChange] = []
+
+    async def follow(user: int) -> None:
+        async for change in client.kv.watch(prefix=f"user/{user}/", mark_current=True):
+            told.append(change)  # noqa: PERF401 - the loop never ends
+
+    async with (
+        nodes_here(tmp_path) as nodes,
+        FloClient(nodes.endpoints, in_flight_max=16) as client,
+    ):
+        await client.kv.put("user/7/name", b"Ada")
+        following = [asyncio.create_task(follow(user)) for user in range(300)]
+        await until(lambda: len(told) == 301, "all watches are current")
+        told.clear()
+        for node in (1, 2, 3):
+            await client.kv.put(f"other/{node}", b"")
+            await client.kv.delete(f"other/{node}")
+            await nodes.stop(node)
+            await nodes.start(node)
+            await all_level(nodes)
+        await client.kv.delete("user/7/name")
+        await until(lambda: bool(told), "the deletion is told")
+        assert [(each.key, each.value) for each in told] == [("user/7/name", None)]
+        for task in following:
+            task.cancel()
+        await asyncio.wait(following)
