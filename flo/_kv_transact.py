@@ -78,7 +78,6 @@ class Attempts:
             self._turn.enter_if_contended(keys)
             if self._turn.must_wait:
                 await self._wait()
-                txn._check_open()
             await reads.fetch(keys)
 
         txn = SerializableTransaction(self._caller, self._namespace, self._partition, reads, fetch)

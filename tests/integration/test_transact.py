@@ -5,8 +5,10 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from itertools import count
 from random import Random
+from uuid import uuid4
 
 import pytest
+import redis.asyncio
 
 from flo import (
     App,
@@ -256,6 +258,27 @@ async def test_mistakes_are_named(client, flo_namespace):
     assert (await client.kv.scan()).names == [A]
     await client.kv.transact(A, lambda txn: txn.mget(many[:256]))
     await client.kv.transact(A, lambda txn: put_many(txn, 256, bytes(4096)))
+
+
+async def test_a_redis_collection_is_an_error_and_no_endless_conflict(flo_cluster):
+    host, port = flo_cluster.endpoints.split(",")[0].rsplit(":", 1)
+    name = uuid4().hex
+    key = "{.}" + name
+    async with redis.asyncio.Redis(host=host, port=int(port)) as other:
+        await other.rpush(name, "element")
+
+    async def both(txn):
+        await txn.mget([key, f"{key}other"])
+        await txn.put(f"{key}other", "never")
+
+    async with FloClient(
+        flo_cluster.endpoints, namespace="redis0", timeout_ms=PATIENT_MS
+    ) as client:
+        for function in (both, lambda txn: txn.get(key)):
+            with pytest.raises(BadRequestError, match="collection"):
+                await client.kv.transact(key, function)
+        await client.kv.transact(key, lambda txn: txn.delete(key))
+        assert not await client.kv.exists(key)
 
 
 async def test_the_time_limit_covers_all_attempts(client):

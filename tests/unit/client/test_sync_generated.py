@@ -42,6 +42,7 @@ def signature_of(method: object) -> str:
     text = str(inspect.signature(method))
     for row in CLASSES + WRITTEN:
         text = text.replace(f"{row.twin}.{row.name}", f"{row.module}.{row.name}")
+    text = re.sub(r"collections\.abc\.Awaitable\[(~\w+)\]", r"\1", text)  # A function's result.
     return re.sub(r"AsyncGenerator\[(.*), None\]", r"Iterator[\1]", text)
 
 
