@@ -98,7 +98,6 @@ FIELDS = {
     "routing_key": b"x",
 }
 OF_OPERATION = {
-    "kv.watch_set": {"removed": (), "added": ()},
     "stream.append_keyed": {"records": (KeyedItem(b"x"),)},
     "stream.group_settle": {"items": (RecordOutcomeReport(StreamId(1, 1), 1, 0),)},
     "queue.settle": {"items": (MessageOutcomeReport(1, 1, 0),)},
