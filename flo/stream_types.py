@@ -28,7 +28,7 @@ class StreamID:
     timestamp_ms: int = 0
     sequence: int = 0
     token: int = field(default=0, compare=False, repr=False)
-    repeated: bool = field(default=False, compare=False, repr=False, kw_only=True)
+    repeated: bool = field(default=False, compare=False, repr=False)
 
     def next(self) -> "StreamID":
         """The smallest id after this one, for use as the next start."""

@@ -254,7 +254,7 @@ class StreamTarget:
         ]
 
     async def give(self, client: FloClient, places: Sequence[Place], *, done: bool) -> None:
-        ids = [StreamID(*place) for place in places]
+        ids = [StreamID(place[0], place[1]) for place in places]
         stream = client.stream
         await (stream.group_ack if done else stream.group_nack)(self.name, GROUP, ids)
 
@@ -267,7 +267,7 @@ class StreamTarget:
     ) -> list[StoredRecord]:
         """All records, page by page; the first of them may be `known`."""
         found = list(known)
-        start = StreamID(*found[-1].place).next() if found else StreamID()
+        start = StreamID(found[-1].place[0], found[-1].place[1]).next() if found else StreamID()
         while True:
             options = StreamReadOptions(start=start, count=1_000)
             page = (await client.stream.read(self.name, options)).records
