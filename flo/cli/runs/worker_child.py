@@ -38,8 +38,10 @@ class ChildProcess:
         self.profile: AppRegistrationInfo | None = None
         self.blocked_s = 0.0
         """Counted in looks, so that a freeze of the supervisor adds nothing."""
+        self.stuck_s = 0.0
+        """The part of that time since its last step has ended, or its last task has begun."""
         self.kill_reason: str | None = None
-        self._heartbeat = 0
+        self._heartbeat = self._progress = 0
         self._done_s = 0.0
         inherited = [state.address] if isinstance(state.address, int) else []
         self.process = subprocess.Popen(
@@ -67,7 +69,10 @@ class ChildProcess:
             self.process.send_signal(signal.SIGCONT)
         is_silent = self.is_loaded and fields[SharedMemoryField.HEARTBEAT] == self._heartbeat
         self.blocked_s = self.blocked_s + TICK_S if is_silent else 0.0
+        is_stuck = is_silent and fields[SharedMemoryField.PROGRESS] == self._progress
+        self.stuck_s = self.stuck_s + TICK_S if is_stuck else 0.0
         self._heartbeat = fields[SharedMemoryField.HEARTBEAT]
+        self._progress = fields[SharedMemoryField.PROGRESS]
         self.profile = self.profile or self.state.profile()
 
     def order(self, order: SupervisorCommand) -> None:
@@ -105,8 +110,8 @@ class ChildProcess:
             self._done_s = 0.0
             return None
         if not late:
-            is_over = self.blocked_s >= patience_s and self.profile is not None
-            return f"its event loop was blocked for {self.blocked_s:.0f} s" if is_over else None
+            is_over = self.stuck_s >= patience_s and self.profile is not None
+            return f"its event loop was blocked for {self.stuck_s:.0f} s" if is_over else None
         self._done_s += TICK_S
         is_over = self.is_blocked or self._done_s >= _EXIT_S
         return _still_runs(late[0]) if self.is_retiring and is_over else None
@@ -114,7 +119,7 @@ class ChildProcess:
     def _is_given_up(self, held: LeaseRow, now: float, patience_s: float) -> bool:
         if held.overdue_at < inf:
             return held.overdue_at <= now
-        return self.blocked_s >= max(patience_s, held.lease_ms / 1000)
+        return self.stuck_s >= max(patience_s, held.lease_ms / 1000)
 
 
 def _still_runs(held: LeaseRow) -> str:

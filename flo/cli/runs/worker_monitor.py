@@ -27,7 +27,7 @@ _logger = logging.getLogger("flo.worker")
 
 
 class ProcessMonitor:
-    """A task costs it two writes to the shared memory, and no message."""
+    """A task costs it three writes to the shared memory, and no message."""
 
     def __init__(
         self, state: WorkerSharedMemory, options: WorkerOptions, app: App, stop: Callable[[], None]
@@ -56,6 +56,7 @@ class ProcessMonitor:
 
     def attach(self, host: WorkerRuntime) -> None:
         self._host = host
+        host.stalls.on_step = self._note_progress
 
     def hold(self, attempt: FunctionRunAttempt) -> None:
         now, scope, overdue_at = monotonic(), b"", inf
@@ -64,6 +65,7 @@ class ProcessMonitor:
         self._rows[attempt] = self._state.add(attempt.task, now, scope, overdue_at), overdue_at
 
     def begin(self, attempt: FunctionRunAttempt) -> None:
+        self._note_progress()
         self._runs_left -= 1
         # A stopping worker begins no step, so a durable function would never advance.
         if self._runs_left <= 0 and not attempt._function._has_context:
@@ -118,6 +120,9 @@ class ProcessMonitor:
             if most and self._has_served and (resident_or_peak_bytes() or 0) > most:
                 self.leave(ExitCause.MEMORY)
             await asyncio.sleep(TICK_S)
+
+    def _note_progress(self) -> None:
+        self._state.fields[SharedMemoryField.PROGRESS] += 1
 
     def _follow_timeouts(self, host: WorkerRuntime) -> None:
         now = monotonic()

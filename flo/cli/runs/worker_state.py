@@ -50,6 +50,8 @@ class SharedMemoryField(IntEnum):
     ROWS = 11
     """The rows of the lease table that were ever used."""
     PROFILE_BYTES = 12
+    PROGRESS = 13
+    """Rises when a step ends or a task begins, also while the event loop is blocked."""
 
 
 class SupervisorCommand(IntEnum):

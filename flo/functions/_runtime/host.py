@@ -11,6 +11,7 @@ from flo._util.concurrency_limit import ConcurrencyLimiter
 from flo.functions._runtime.blocked import BlockedRuns
 from flo.functions._runtime.middleware import with_middleware
 from flo.functions._runtime.scope import NOT_ENTERED
+from flo.functions._runtime.stalls import StallDetector
 from flo.functions._runtime.threads import ThreadPool, ThreadPoolJob
 from flo.functions._runtime.time_limits import current_limit
 from flo.functions._runtime.timed_out import TimedOutCalls
@@ -46,6 +47,7 @@ class WorkerRuntime:
         self.unread_checks = UnreadMessageChecks()
         self.freed = asyncio.Event()
         self.timed_out = TimedOutCalls()
+        self.stalls = StallDetector()
         self._threads = ThreadPool(_THREADS_PER_SLOT * concurrency + _THREADS_SPARE)
 
     async def run_step(self, name: str, work: Callable[[], object]) -> object:

@@ -123,6 +123,7 @@ class Replay:
         "task",
         "tree",
         "undos",
+        "unstored_s",
         "verify_input",
         "withheld",
     )
@@ -146,6 +147,8 @@ class Replay:
         self.tree = BranchTree(self.wake)
         self.running = 0
         """Steps whose code runs."""
+        self.unstored_s = 0.0
+        """When the first step began whose end is not stored yet, by `perf_counter`; or 0."""
         self.cancelled: list[asyncio.Future[Any]] = []
         """The branches that were alive at the end."""
         self.undos: dict[bytes, Compensation] = {}
@@ -260,6 +263,11 @@ class Replay:
             return False
         return self._slot.is_taken and not (self._is_leaving or self.failure)
 
+    def is_checkpoint_overdue(self) -> bool:
+        """Whether ended steps are unstored while code blocks the event loop. The next step may
+        block it too, so it must wait for the checkpoint, which also tells of a cancel."""
+        return bool(self.unstored_s) and self.host.stalls.has_stalled_since(self.unstored_s)
+
     def may_see(self, entry: JournalStepEntry) -> bool:
         """Whether `until` would return at once."""
         return entry.turn > 0 and self.tree.size == 1 and not self.tree.is_closed
@@ -271,12 +279,16 @@ class Replay:
             await asyncio.sleep(pause_s)
         self.check_open()
         if not self.may_begin():
-            parked = _ParkedBranch(self.branch())
-            parked.new_id = new_id
-            self._beginning.append(parked)
-            await self._park(parked)
-            if self._doubts and (reason := self.doubted()):
-                self.block(reason)
+            await self.begin_later(new_id)
+
+    async def begin_later(self, new_id: bytes) -> None:
+        """Like `begin`, but always lets the driver act first."""
+        parked = _ParkedBranch(self.branch())
+        parked.new_id = new_id
+        self._beginning.append(parked)
+        await self._park(parked)
+        if self._doubts and (reason := self.doubted()):
+            self.block(reason)
 
     async def until(self, entries: Sequence[JournalStepEntry], need: int | None = None) -> int:
         """Waits for one entry, or until `need` pooled ones have ended or one of them has failed.
@@ -443,6 +455,8 @@ class Replay:
         elif may_begin and not self._ready and self.journal.needs_guard:
             self._must_ask = True
             await self._sync()
+        elif may_begin and not self._ready and self.is_checkpoint_overdue():
+            await self._sync()
         elif (self._ready or may_begin) and activity is not BranchActivity.THREAD:
             await self._resume()
         elif self._must_sync:
@@ -548,6 +562,8 @@ class Replay:
                 self._heed_stop()
             self.journal.settle_reported()
             self._note_turns()
+        if not self.journal.has_news:
+            self.unstored_s = 0.0
         if not self._waiting:
             return
         change = await self.journal.refresh()

@@ -114,6 +114,8 @@ async def step(
         if entry is None:
             if not replay.may_begin():
                 await replay.begin(place.id)
+            while replay.is_checkpoint_overdue():
+                await replay.begin_later(place.id)
             entry = await _try(replay, place, work, codec, rules, tries=tries)
             is_new = entry.step.kind != _TRY
     if not replay.may_see(entry):
@@ -145,6 +147,7 @@ async def _try(
     name, branch, began_s = place.name.decode(), replay.branch(), perf_counter()
     failure: BaseException | None = None
     replay.running += 1
+    replay.host.stalls.begin_step(began_s)
     replay.tree.hold(branch)
     current.set(None)
     outer = running.get()
@@ -164,9 +167,10 @@ async def _try(
         running.set(outer)
         replay.tree.loose.add(branch)
         replay.running -= 1
+        replay.host.stalls.end_step(took_ms := round((perf_counter() - began_s) * 1000))
         if observation:
             observation.close(failure)
-    took_ms = round((perf_counter() - began_s) * 1000)
+    replay.unstored_s = replay.unstored_s or began_s
     if failure is None:
         try:
             output = refusals.encoded(replay, codec, result, f"the result of step {name}")
