@@ -3,6 +3,7 @@
 import math
 import re
 from datetime import timedelta
+from functools import lru_cache
 from operator import index
 
 # One day, also used for any longer timeout.
@@ -39,6 +40,7 @@ def rounded(amount: float) -> int:
     return max(1, round(amount)) if amount > 0 else round(amount)
 
 
+@lru_cache(maxsize=256)
 def _read(text: str, unit_ms: int) -> float | None:
     for number in (int, float):
         try:

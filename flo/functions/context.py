@@ -603,11 +603,12 @@ class Context:
         return steps.place_of(self._replay, kind, self._rules.name or name, mark)
 
     def _mark(self, *values: object) -> StepFingerprint:
-        return mark_of_values(values, self._replay.secrets)
+        return mark_of_values(values, self._replay.secrets, self._replay.matcher.forms)
 
     def _mark_of(self, code: object, work: "partial[Any]") -> StepFingerprint:
         is_named = self._rules.name is not None or isinstance(code, Function)
-        return mark_of_call(work, self._replay.secrets, is_named=is_named)
+        replay = self._replay
+        return mark_of_call(work, replay.secrets, replay.matcher.forms, is_named=is_named)
 
     def _post(self, unsent: UnsentMessage) -> str:
         place = self._place(StepKind.POST, unsent.name, self._mark(*unsent.given))

@@ -4,6 +4,7 @@ import logging
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
+from flo.functions._runtime.argument_forms import FormCache
 from flo.functions._runtime.fingerprints import is_same_code
 from flo.functions._runtime.journal import Journal, JournalStepEntry
 from flo.functions._store.step_fingerprints import StepFingerprint
@@ -32,7 +33,7 @@ class StepMatcher:
     """Where mismatches block, a replay *is behind* until it has asked for every marked step. So
     long it begins and reports nothing, since any of these steps may turn out to be another one."""
 
-    __slots__ = ("_blocks", "_is_behind", "_journal", "_run", "found")
+    __slots__ = ("_blocks", "_is_behind", "_journal", "_run", "forms", "found")
 
     def __init__(self, run: bytes, journal: Journal, *, blocks: bool) -> None:
         self._run = run
@@ -41,6 +42,7 @@ class StepMatcher:
         self._is_behind = blocks and bool(journal.stored) and journal.rollback is None
         self.found: ReplayMismatch | None = None
         """The first one of this task."""
+        self.forms = FormCache()
 
     @property
     def is_behind(self) -> bool:
