@@ -119,7 +119,8 @@ LEVELS: tuple[Level, ...] = (
         "Large Redis strings are stored in chunks; queues count their bytes; queues and namespaces"
         " can have limits; nodes exchange log marks; entries can defer timers and cleanup; stored"
         " messages are reworded; Redis writes carry a memory limit; full disks store large changes"
-        " in steps.",
+        " in steps; the code of a stopped run can keep its concurrency slot; messages to runs can"
+        " have idempotency keys.",
     ),
 )
 """All levels that this program knows, in order."""
@@ -190,6 +191,12 @@ WRITE_MEMORY: Final = 20
 
 PENDING_CHANGES: Final = 20
 """From this level on a state's file may have changes that are not merged into its tables yet."""
+
+KEPT_PLACES: Final = 20
+"""From this level on the code of a stopped run can keep its place in a lane."""
+
+MESSAGE_KEYS: Final = 20
+"""From this level on a run remembers the idempotency keys of its messages."""
 
 _NUMBER_BYTES = 2
 _FOUNDS = 1 << 15

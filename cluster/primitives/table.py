@@ -22,10 +22,11 @@ from cluster.primitives.queue.operations import QUEUE_OPERATIONS
 from cluster.primitives.queue.rows import DEDUP_TIMER, MESSAGE_TIMER
 from cluster.primitives.redis.operations import REDIS_OPERATIONS
 from cluster.primitives.redis.scripts.rounds import EFFECTS
-from cluster.primitives.runs.flow_control import LANE_TIMER, lane_due
+from cluster.primitives.runs.flow_control import LANE_TIMER
 from cluster.primitives.runs.layouts import DELIVER, DELIVERED
 from cluster.primitives.runs.operations import ENGINE_OPERATIONS, RUN_OPERATIONS, run_due
 from cluster.primitives.runs.record import RUN_TIMER
+from cluster.primitives.runs.stopped_code import lane_or_place_due
 from cluster.primitives.stream.layouts import STREAM_TRIM
 from cluster.primitives.stream.operations import STREAM_OPERATIONS
 from cluster.primitives.stream.trim import AGE_TIMER, age_due
@@ -209,7 +210,7 @@ RULES: Final = OperationHandlers(
         ENTRY_TIMER: entry_due,
         LEASE_TIMER: lease_due,
         RUN_TIMER: run_due,
-        LANE_TIMER: lane_due,
+        LANE_TIMER: lane_or_place_due,
     },
     rows_of=rows_of,
     runs_frozen=_runs_frozen,

@@ -22,6 +22,11 @@ WAITS_MAX: Final = 1000
 """Open waits of a run."""
 MESSAGES_MAX: Final = 1000
 """Messages of a run that no wait has taken."""
+MESSAGE_KEYS_MAX: Final = 1000
+"""A run remembers the idempotency keys of its latest messages."""
+MESSAGE_KEY_DIGEST_BYTES: Final = 16
+STOPPED_LEASE_MS_MAX: Final = 60_000
+"""For the concurrency slot that the code of a stopped run keeps."""
 NOTES_MAX: Final = 100
 """A run keeps its latest notes whole."""
 TIMELINE_MAX: Final = 1000

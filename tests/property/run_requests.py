@@ -57,7 +57,9 @@ class Requests(Random):
         rules = RunSchedulingRules(
             **lane, release_paused=self.rarely(False, True), sticky_ms=self.ms()
         )
-        return FunctionDefineWithRules(*self.define(), rules)
+        function = self.define()
+        about = function.about or b'{"keeps_place": 1}'
+        return FunctionDefineWithRules(*function._replace(about=about), rules)
 
     def announce(self):
         change = SystemKeyChange(ANNOUNCE, self.rarely(None, b""), self.pick(0, 1, 500))

@@ -4,7 +4,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable
 
 from cluster.primitives.objects import scan_objects
-from cluster.primitives.runs import flow_control, rows, steps
+from cluster.primitives.runs import flow_control, rows, steps, stopped_code
 from cluster.primitives.runs.functions import (
     decode_function,
     engine_line,
@@ -87,7 +87,11 @@ def _audit_functions(txn: ReadTransaction, runs: list[Run]) -> None:
 
 
 def _audit_lanes(txn: ReadTransaction, runs: list[Run]) -> None:
-    keys = keys_of(txn, Table.LANES)
+    found = keys_of(txn, Table.LANES)
+    keys = [key for key in found if not key.startswith(stopped_code.PREFIX)]
+    kept = [stopped_code.read_place(txn, key) for key in found[len(keys) :]]
+    places = [place for place in kept if place is not None]
+    assert all(place.lane in keys for place in places)
     stored = {
         key: flow_control.read_lane(txn, key) for key in keys if len(key) == flow_control.LANE_BYTES
     }
@@ -103,6 +107,7 @@ def _audit_lanes(txn: ReadTransaction, runs: list[Run]) -> None:
         assert not (run.state == READY and run.due_ms) or run.favourite
     assert not any(run.gate for run in runs if run.has_ended)
     gates = Counter((run.lane, run.gate) for run in runs)
+    gates.update((place.lane, INSIDE) for place in places)
     pending = {(run.lane, run.key) for run in runs if run.gate == BEFORE}
     for key, lane in stored.items():
         assert (lane.inside, lane.queued) == (gates[key, INSIDE], gates[key, QUEUED])
@@ -112,7 +117,8 @@ def _audit_lanes(txn: ReadTransaction, runs: list[Run]) -> None:
         assert not lane.pending or (key, lane.pending) in pending
         assert bool(lane.at_ms) != bool(lane.inside or lane.queued or lane.pending)
     timers = [key for key in keys_of(txn, Table.TIMERS) if key[8] == flow_control.LANE_TIMER]
-    due = sorted((lane.at_ms, key) for key, lane in stored.items() if lane.at_ms)
+    due = [(lane.at_ms, key) for key, lane in stored.items() if lane.at_ms]
+    due = sorted(due + [(place.at_ms, place.key) for place in places])
     assert [(int.from_bytes(key[:8]), key[9:]) for key in timers] == due
 
 

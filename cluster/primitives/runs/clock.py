@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.primitives.runs import flow_control, options, rows, stopping
+from cluster.primitives.runs import flow_control, options, rows, stopped_code, stopping
 from cluster.primitives.runs.announcing import announce_removal
 from cluster.primitives.runs.ending import answer_callers, count_failure, finish
 from cluster.primitives.runs.functions import function_key
@@ -96,9 +96,12 @@ def _look_at_task(context: Context, run: Run) -> None:
 
 
 def _take_back(context: Context, run: Run) -> None:
+    is_past_deadline = 0 < run.run_end_ms <= context.stamp_ms
+    if is_past_deadline:
+        stopped_code.keep_place(context, run)
     fence(context, run)
     run.favourite = b""
-    if 0 < run.run_end_ms <= context.stamp_ms:
+    if is_past_deadline:
         finish(context, run, TIMED_OUT, _RUN_OVER)
         return
     lost = LEASE_LOST.at(context.level, worker=shown(run.holder).decode(), ms=run.lease_ms)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.primitives.runs import event_listeners, flow_control, options, rows
+from cluster.primitives.runs import event_listeners, flow_control, options, rows, stopped_code
 from cluster.primitives.runs.layouts import ANSWER
 from cluster.primitives.runs.moves import ENDED, fence, function_of, move, note, save
 from cluster.primitives.runs.record import COMPLETED, FAILED, TIMED_OUT, Run
@@ -48,6 +48,7 @@ def finish(context: Context, run: Run, state: int, output: bytes, outcome: bytes
 
 def abort(context: Context, run: Run, state: int, error: bytes) -> None:
     """Ends a run against the will of its holder, and saves it."""
+    stopped_code.keep_place(context, run)
     fence(context, run)
     finish(context, run, state, error)
     save(context, run)

@@ -186,6 +186,11 @@ def leave(context: Context, function: Function, run: Run) -> None:
     elif lane.pending == run.key:
         lane.pending, lane.first_ms = b"", 0
     run.gate = 0
+    fill(context, function, lane)
+
+
+def fill(context: Context, function: Function, lane: FlowControlState) -> None:
+    """Lets the next runs in after a place was freed, and writes the lane."""
     _admit(context, function, lane, _ADMITTED_MAX if context.posts.room > 0 else 1)
 
 

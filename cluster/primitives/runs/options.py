@@ -17,6 +17,8 @@ KEEP_FAILED_MS: Final = b"keep_failed_ms"
 """How long a failed or timed-out run stays, if that is longer than for others."""
 LOST_LEASES_MAX: Final = b"lost_leases_max"
 """A run that has lost so many leases in a row has no attempt left."""
+KEEPS_PLACE: Final = b"keeps_place"
+"""1 if workers tell when the code of a stopped run has ended: see `stopped_code`."""
 
 _DIGITS_MAX: Final = 18
 

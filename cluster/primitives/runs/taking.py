@@ -7,7 +7,7 @@ from itertools import islice, takewhile
 from typing import TYPE_CHECKING, Any, Final
 
 from cluster.primitives.objects import read_object
-from cluster.primitives.runs import flow_control, rows, stopping
+from cluster.primitives.runs import flow_control, rows, stopped_code, stopping
 from cluster.primitives.runs.functions import (
     ENGINE_TOPIC,
     LINE_BYTES,
@@ -193,6 +193,7 @@ def touch(context: Context, command: Fields) -> Result:
         run = run or find_run(context.txn, namespace, run_id)
         if run is None or run.state != HELD or not is_of_task(run, task, worker):
             reasons.append(int(Reason.NOT_FOUND if run is None else Reason.STALE_REPORT))
+            stopped_code.touch(context, namespace, (run_id, task), lease_ms, releases=releases)
             continue
         if releases:
             fence(context, run)

@@ -1,10 +1,13 @@
 """Notices when code blocks a worker's event loop, which then makes no checkpoint by itself."""
 
 import asyncio
-from collections.abc import Callable
 from contextvars import Context
 from math import inf
 from time import perf_counter
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
 
 STALL_S = 0.05
 """An event loop that runs no timer for so long has stalled."""
