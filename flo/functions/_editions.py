@@ -30,6 +30,7 @@ class WorkerPolicy(NamedTuple):
     overlap: bool = True
     coalesce: bool = False
     inherit_priority: bool = False
+    compare_arguments: bool = True
 
 
 class Edition(NamedTuple):

@@ -284,6 +284,7 @@ class _FunctionDecorator(Protocol):
         overlap: bool = ...,
         coalesce: bool = ...,
         inherit_priority: bool = ...,
+        compare_arguments: bool = ...,
         on_failure: Callable[..., object] | None = ...,
     ) -> "_FunctionDecorator": ...
 
@@ -459,6 +460,7 @@ class App:
         overlap: bool = True,
         coalesce: bool = False,
         inherit_priority: bool = False,
+        compare_arguments: bool = True,
         on_failure: Callable[..., object] | None = None,
     ) -> object:
         """A decorator that adds a function to the app, with or without options.
@@ -499,6 +501,8 @@ class App:
             overlap: Start a scheduled run even if the previous one has not ended.
             coalesce: Skip a scheduled time while no worker has started the previous run.
             inherit_priority: Runs that this function starts default to its run's priority.
+            compare_arguments: If False, a replay gets a step's stored result even if it passes
+                other arguments, such as an edited prompt.
             on_failure: Called with a `flo.Failure` when a run has permanently failed or timed out.
                 It runs as the function "<name>.on_failure".
 
@@ -546,6 +550,7 @@ class App:
                 overlap=bool(overlap),
                 coalesce=bool(coalesce),
                 inherit_priority=bool(inherit_priority),
+                compare_arguments=bool(compare_arguments),
             ),
         )
         add = partial(self._add, make, name, on_failure)

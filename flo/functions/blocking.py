@@ -227,6 +227,7 @@ class Context:
         backoff: Duration | tuple[Duration, Duration] | None = None,
         timeout: Duration | None = None,
         name: str | None = None,
+        compare_arguments: bool | None = None,
     ) -> "Context":
         """Returns a context whose operations use different settings. None keeps a setting.
 
@@ -236,13 +237,21 @@ class Context:
             timeout: Time limit in seconds for each attempt of a step, and for the wait of `call`,
                 `receive` and `wait_for`.
             name: The name under which a step is stored. Default: the name of its code.
+            compare_arguments: If False, a replay gets an operation's stored result even if it
+                passes other arguments. Default: the function's setting.
 
         Example:
             def careful(ctx: Context) -> None:
                 ctx.options(attempts=2, timeout="30s").step(print, "hello")
         """
         return Context(
-            self._wrapped.options(attempts=attempts, backoff=backoff, timeout=timeout, name=name)
+            self._wrapped.options(
+                attempts=attempts,
+                backoff=backoff,
+                timeout=timeout,
+                name=name,
+                compare_arguments=compare_arguments,
+            )
         )
 
     @overload

@@ -33,6 +33,8 @@ from flo.wire.run_terms import STEPS_MAX, WAITS_MAX, StepKind
 _P = ParamSpec("_P")
 _T = TypeVar("_T")
 _Later: TypeAlias = Coroutine[Any, Any, _T]
+_STARTED = ("value", "key")
+"""The compared arguments of a call or a start. An outbox write has only the first."""
 
 
 class Context:
@@ -103,6 +105,7 @@ class Context:
         backoff: Duration | tuple[Duration, Duration] | None = None,
         timeout: Duration | None = None,
         name: str | None = None,
+        compare_arguments: bool | None = None,
     ) -> "Context":
         """Returns a context whose operations use different settings. None keeps a setting.
 
@@ -112,6 +115,8 @@ class Context:
             timeout: Time limit in seconds for each attempt of a step, and for the wait of `call`,
                 `receive` and `wait_for`.
             name: The name under which a step is stored. Default: the name of its code.
+            compare_arguments: If False, a replay gets an operation's stored result even if it
+                passes other arguments. Default: the function's setting.
 
         Example:
             async def careful(ctx: Context) -> None:
@@ -123,6 +128,7 @@ class Context:
             old.backoff_ms if backoff is None else backoff_ms(backoff),
             old.timeout_ms if timeout is None else span_ms("timeout", timeout, 1),
             old.name if name is None else name_of("step name", name).decode(),
+            old.compare_arguments if compare_arguments is None else bool(compare_arguments),
         )
         return Context(self._replay, rules)
 
@@ -243,7 +249,8 @@ class Context:
         start = self._replay.host.gateway.new_start(
             function, value, key=key, delay=delay, priority=priority, labels=labels
         )
-        place = self._place(StepKind.CALL, start.function.decode(), self._mark(value, key))
+        mark = self._mark(_STARTED, value, key)
+        place = self._place(StepKind.CALL, start.function.decode(), mark)
         saga.foresee(self._replay)
         ms, inherits = self._rules.timeout_ms, priority is UNSET_PRIORITY
         steps.admit(self._replay, place, verify_input, function, value, start.input)
@@ -385,7 +392,7 @@ class Context:
         """
         self._replay.check_open()
         event = new_event(name, data, self._replay.host.gateway.now_ms())
-        place = self._place(StepKind.POST, f"emit {name}", self._mark(data))
+        place = self._place(StepKind.POST, f"emit {name}", self._mark(("data",), data))
         steps.admit(self._replay, place, UNKNOWN.verify, data, event.data, f"the data of {name!r}")
         return await steps.emit(self._replay, place, event)
 
@@ -535,7 +542,8 @@ class Context:
         """
         codec, listen = codec_of(kind), listen_of(match)
         ms = self._rules.timeout_ms if timeout is None else span_ms("timeout", timeout)
-        place = steps.place_of(self._replay, StepKind.EVENT, event_name(event), self._mark(match))
+        mark = self._mark(("match",), match)
+        place = steps.place_of(self._replay, StepKind.EVENT, event_name(event), mark)
         return steps.wait_for(self._replay, place, codec, listen, ms=ms, default=default)
 
     def first(self, *rivals: Awaitable[_T]) -> _Later[_T]:
@@ -602,16 +610,21 @@ class Context:
     ) -> steps.StepHeader:
         return steps.place_of(self._replay, kind, self._rules.name or name, mark)
 
-    def _mark(self, *values: object) -> StepFingerprint:
-        return mark_of_values(values, self._replay.secrets, self._replay.matcher.forms)
+    def _mark(self, names: tuple[str, ...], *values: object) -> StepFingerprint:
+        mark = mark_of_values(values, self._replay.secrets, self._replay.matcher.forms, names)
+        mark.compares_arguments = self._rules.compare_arguments
+        return mark
 
     def _mark_of(self, code: object, work: "partial[Any]") -> StepFingerprint:
         is_named = self._rules.name is not None or isinstance(code, Function)
         replay = self._replay
-        return mark_of_call(work, replay.secrets, replay.matcher.forms, is_named=is_named)
+        mark = mark_of_call(work, replay.secrets, replay.matcher.forms, is_named=is_named)
+        mark.compares_arguments = self._rules.compare_arguments
+        return mark
 
     def _post(self, unsent: UnsentMessage) -> str:
-        place = self._place(StepKind.POST, unsent.name, self._mark(*unsent.given))
+        names = ("run", "value") if unsent.name.startswith("send ") else _STARTED
+        place = self._place(StepKind.POST, unsent.name, self._mark(names, *unsent.given))
         if unsent.verify is not None:
             steps.admit(self._replay, place, unsent.verify)
         return steps.remember(self._replay, place, unsent.receipt.encode(), unsent).decode()

@@ -3,7 +3,6 @@
 import asyncio
 import math
 from collections.abc import AsyncGenerator, Awaitable, Callable
-from contextlib import suppress
 from datetime import datetime
 from functools import partial
 from time import monotonic
@@ -13,13 +12,19 @@ from flo._validation.checks import within, within_if_given
 from flo._validation.names import encode_text
 from flo.argument_types import Duration
 from flo.exceptions import (
-    ConflictError,
     NotFoundError,
     RequestTimeoutError,
     RunFailedError,
     ValidationError,
 )
-from flo.functions._history.calls import edit, history_of, number_of, record_of_mismatch
+from flo.functions._history.calls import (
+    accept,
+    edit,
+    history_of,
+    number_of,
+    record_of_arguments,
+    record_of_mismatch,
+)
 from flo.functions._history.conversions import details_of, status_of, whole_status_of
 from flo.functions._history.core import History
 from flo.functions._history.edits import head_of
@@ -30,7 +35,6 @@ from flo.functions._search.filters import unix_ms
 from flo.functions._store.arguments import name_of, span_ms
 from flo.functions._store.event_records import is_of_event
 from flo.functions._store.gateway import BLOCK_MS, Gateway
-from flo.functions._store.step_ids import ACCEPTED
 from flo.functions._store.values import UNKNOWN, Codec, text_of
 from flo.functions.app import Out
 from flo.functions.run_types import STATES, RunDetails, RunEntry, RunInfo
@@ -313,16 +317,39 @@ class Run(Generic[Out]):
         """
         await self._accept(step, reason)
 
+    async def accept_arguments(self, reason: str = "", *, dry_run: bool = False) -> bool:
+        """Unblocks a run by accepting changed arguments for all the steps that it has stored.
+
+        The code receives the stored results, and no step is repeated. Other code or a missing step
+        still blocks the run, and later steps are compared as usual.
+
+        Args:
+            reason: Text for the history.
+            dry_run: Return the answer without changing the run.
+
+        Returns:
+            False if changed arguments do not block the run.
+
+        Example:
+            for status in await client.runs.list(states=["blocked"]):
+                await client.runs.get(status.id).accept_arguments("a typo in the prompt")
+        """
+        return await self._accept_arguments(reason, dry_run=dry_run)
+
     async def _accept(self, step: int, reason: str, by: str = "") -> None:
         within("step", step, 0, STEPS_MAX)
         head = head_of("patched", text_of(encode_text(reason, "reason")), by)
         record = record_of_mismatch((await self._history()).steps, step)
-        for pause_s in _ARRIVAL_PAUSES_S:
-            # Workers take a blocked run for a moment, again and again.
-            with suppress(ConflictError):
-                return await edit(self._gateway, self._run, record, head, ACCEPTED)
-            await asyncio.sleep(pause_s)
-        return await edit(self._gateway, self._run, record, head, ACCEPTED)
+        await accept(self._gateway, self._run, record, head)
+
+    async def _accept_arguments(self, reason: str, by: str = "", *, dry_run: bool) -> bool:
+        head = head_of("patched", text_of(encode_text(reason, "reason")), by)
+        body = wire.RunGet(self._gateway.namespace, self._run)
+        run = (await self._found(partial(self._gateway.ask, body, self._slot))).summary
+        record = await record_of_arguments(self._gateway, run)
+        if record is not None and not dry_run:
+            await accept(self._gateway, self._run, record, head)
+        return record is not None
 
     async def _patch(self, step: int | str, value: object, reason: str, by: str = "") -> None:
         if not isinstance(step, str):

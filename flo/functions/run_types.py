@@ -136,12 +136,12 @@ class RunDetails:
 
 @dataclass(frozen=True, slots=True)
 class BulkResult:
-    """The counts from `runs.retry`, `runs.cancel` or `runs.delete`."""
+    """The counts from `runs.retry`, `runs.cancel`, `runs.delete` or `runs.accept_arguments`."""
 
     matched: int
     """The number of runs that match the filter."""
     changed: int
-    """The number of runs retried, cancelled or deleted; 0 in a dry run."""
+    """The number of runs changed; 0 in a dry run."""
     skipped: int
     """The number of matching runs left unchanged, such as those whose state changed meanwhile."""
 

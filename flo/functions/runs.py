@@ -9,12 +9,13 @@ from flo._rpc.caller import RpcCaller
 from flo._validation.checks import within
 from flo._validation.names import encode_text
 from flo.functions._history.conversions import function_of, status_of
-from flo.functions._search.bulk import BulkCancel, BulkDelete, BulkRetry
-from flo.functions._search.filters import filter_of
+from flo.functions._history.edits import head_of
+from flo.functions._search.bulk import BulkAcceptArguments, BulkCancel, BulkDelete, BulkRetry
+from flo.functions._search.filters import RunFilter, filter_of
 from flo.functions._search.listing import functions_by_name, newest
 from flo.functions._store.arguments import id_of
-from flo.functions._store.gateway import Gateway, is_strict, result_codec
-from flo.functions._store.values import UNKNOWN
+from flo.functions._store.gateway import Gateway, is_strict, name_of_target, result_codec
+from flo.functions._store.values import UNKNOWN, text_of
 from flo.functions.app import Function, Out
 from flo.functions.run import Run
 from flo.functions.run_types import BulkResult, FunctionInfo, RunInfo
@@ -205,6 +206,41 @@ class RunOperations:
         )
         bulk = BulkCancel(self._gateway, wanted, dry_run=dry_run)
         bulk.reason = encode_text(reason, "reason")[:TEXT_BYTES_MAX]
+        return await bulk.run(on_progress)
+
+    async def accept_arguments(
+        self,
+        function: Function[Any, Any] | str,
+        *,
+        reason: str = "",
+        dry_run: bool = False,
+        on_progress: Callable[[BulkResult], object] | None = None,
+    ) -> BulkResult:
+        """Accepts changed arguments in all blocked runs of a function, like `Run.accept_arguments`.
+
+        Runs that are blocked for another reason are skipped. A waiting run is blocked only when it
+        wakes. It is safe to interrupt and repeat this call.
+
+        Args:
+            function: The function, or its name.
+            reason: Text for each run's history.
+            dry_run: Count the runs without changing them.
+            on_progress: Called with the counts so far after each page of 500 runs. It must not
+                block.
+
+        Returns:
+            The numbers of blocked runs matched, changed and skipped.
+
+        Raises:
+            NotFoundError: The function is not defined.
+
+        Example:
+            await client.start(greet, "Ada")
+            print((await client.runs.accept_arguments(greet, dry_run=True)).matched)  # 0
+        """
+        wanted = RunFilter(name_of_target(function))
+        bulk = BulkAcceptArguments(self._gateway, wanted, dry_run=dry_run)
+        bulk.head = head_of("patched", text_of(encode_text(reason, "reason")))
         return await bulk.run(on_progress)
 
     async def delete(

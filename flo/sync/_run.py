@@ -223,3 +223,22 @@ class Run(Generic[Out]):
                     run.accept(0, reason="only the format of the address has changed")
         """
         self._runner.run(self._wrapped.accept(step, reason))
+
+    def accept_arguments(self, reason: str = "", *, dry_run: bool = False) -> bool:
+        """Unblocks a run by accepting changed arguments for all the steps that it has stored.
+
+        The code receives the stored results, and no step is repeated. Other code or a missing step
+        still blocks the run, and later steps are compared as usual.
+
+        Args:
+            reason: Text for the history.
+            dry_run: Return the answer without changing the run.
+
+        Returns:
+            False if changed arguments do not block the run.
+
+        Example:
+            for status in client.runs.list(states=["blocked"]):
+                client.runs.get(status.id).accept_arguments("a typo in the prompt")
+        """
+        return self._runner.run(self._wrapped.accept_arguments(reason, dry_run=dry_run))

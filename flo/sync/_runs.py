@@ -163,6 +163,42 @@ class RunOperations:
             )
         )
 
+    def accept_arguments(
+        self,
+        function: Function[Any, Any] | str,
+        *,
+        reason: str = "",
+        dry_run: bool = False,
+        on_progress: Callable[[BulkResult], object] | None = None,
+    ) -> BulkResult:
+        """Accepts changed arguments in all blocked runs of a function, like `Run.accept_arguments`.
+
+        Runs that are blocked for another reason are skipped. A waiting run is blocked only when it
+        wakes. It is safe to interrupt and repeat this call.
+
+        Args:
+            function: The function, or its name.
+            reason: Text for each run's history.
+            dry_run: Count the runs without changing them.
+            on_progress: Called with the counts so far after each page of 500 runs. It must not
+                block.
+
+        Returns:
+            The numbers of blocked runs matched, changed and skipped.
+
+        Raises:
+            NotFoundError: The function is not defined.
+
+        Example:
+            client.start(greet, "Ada")
+            print((client.runs.accept_arguments(greet, dry_run=True)).matched)  # 0
+        """
+        return self._runner.run(
+            self._wrapped.accept_arguments(
+                function, reason=reason, dry_run=dry_run, on_progress=on_progress
+            )
+        )
+
     def delete(
         self,
         function: Function[Any, Any] | str | None = None,

@@ -1,12 +1,14 @@
 """Reads what a run's history is made of, and edits its steps."""
 
+import asyncio
 from collections.abc import Sequence
+from contextlib import suppress
 
 from flo._validation.names import encode_text
-from flo.exceptions import ServerError, ValidationError
+from flo.exceptions import ConflictError, ServerError, ValidationError
 from flo.functions._history.core import History
 from flo.functions._store.gateway import Gateway
-from flo.functions._store.step_ids import ACCEPTED, DIFFERS, UNASKED
+from flo.functions._store.step_ids import ACCEPTED, ARGUMENTS, DIFFERS, UNASKED
 from flo.wire.messages import run as wire
 from flo.wire.messages.engine import RunHistoryPage, RunHistoryRead
 from flo.wire.messages.run_edits import encode_edit
@@ -18,12 +20,14 @@ from flo.wire.run_terms import (
     NOTES_MAX,
     TEXT_BYTES_MAX,
     RunControlAction,
+    RunState,
     StepKind,
     StepStatus,
 )
 from flo.wire.status import Reason
 
 _GONE = (StepStatus.DROPPED, StepStatus.ABANDONED)
+_RETRY_PAUSES_S = (0.005, 0.02, 0.075, 0.2, 0.3, 0.4, 0.5, 0.5)
 
 
 async def history_of(gateway: Gateway, run: wire.RunDetails) -> History:
@@ -102,6 +106,28 @@ def record_of_mismatch(steps: Sequence[wire.Step], stored: int) -> int:
             "and the step number to accept"
         )
     return max(found, key=lambda at: (steps[at].output != ACCEPTED, at))
+
+
+async def record_of_arguments(gateway: Gateway, run: wire.RunSummary) -> int | None:
+    """The step whose edit accepts changed arguments, if the run waits for that."""
+    if not run.step_count or run.state >= RunState.COMPLETED:
+        return None
+    number = run.step_count - 1
+    page = await gateway.ask(wire.RunGet(gateway.namespace, run.run, number), slot_of_id(run.run))
+    for last in page.steps[:1]:
+        if last.id.startswith(ARGUMENTS) and last.status not in _GONE and last.output != ACCEPTED:
+            return number
+    return None
+
+
+async def accept(gateway: Gateway, run: bytes, record: int, head: bytes) -> None:
+    """Edits the step that records a mismatch. Raises ConflictError if a worker keeps the run."""
+    for pause_s in _RETRY_PAUSES_S:
+        # Workers take a blocked run for a moment, again and again.
+        with suppress(ConflictError):
+            return await edit(gateway, run, record, head, ACCEPTED)
+        await asyncio.sleep(pause_s)
+    return await edit(gateway, run, record, head, ACCEPTED)
 
 
 async def edit(gateway: Gateway, run: bytes, step: int, head: bytes, output: bytes) -> None:

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from dataclasses import fields, replace
 
 from flo.functions._history.edits import edit_in
+from flo.functions._store.argument_digests import ARGUMENTS_NOTE
 from flo.functions._store.progress_values import progress_in
 from flo.functions._store.step_fingerprints import PAGE_NOTE
 from flo.functions._store.values import UNKNOWN, text_of
@@ -15,7 +16,7 @@ from flo.wire.run_terms import RunState, StepKind, StepStatus
 
 TRACEBACK = b"traceback"
 """The kind of the note in which a worker tells where the code has failed."""
-HIDDEN_NOTES = (PAGE_NOTE, TRACEBACK)
+HIDDEN_NOTES = (PAGE_NOTE, ARGUMENTS_NOTE, TRACEBACK)
 """Kinds that are no events of a run's history."""
 
 _LISTED = tuple(each.name for each in fields(RunInfo) if each.name != "traceback")

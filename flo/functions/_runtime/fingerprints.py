@@ -15,19 +15,58 @@ from typing import Any
 from zlib import crc32
 
 from flo.functions._runtime.argument_forms import FormCache, form_of
+from flo.functions._store.argument_digests import ARGUMENTS_MAX, changed_positions, digests_of
 from flo.functions._store.step_fingerprints import DIGEST_BYTES, StepFingerprint
 from flo.functions._store.values import cut
 from flo.wire.run_terms import NAME_BYTES_MAX
 from flo.wire.tuples import build
 
+_NAMED_MAX = 5
 _LAMBDA = b"<lambda>"
 _CALLS = frozenset(("CALL", "CALL_KW", "CALL_FUNCTION_EX"))
 
 
+class AskedFingerprint(StepFingerprint):
+    """The mark of a step that the code asks for, with what it was made of."""
+
+    forms: Sequence[str] = ()
+    source: "partial[Any] | Sequence[str]" = ()
+    """The step's call, or the names of its values. Without any, no argument gets its own digest."""
+    argument_digests = b""
+    compares_arguments: bool | None = None
+    """None for the setting of the function."""
+
+    def prepare_to_store(self) -> None:
+        """Also lets go of the arguments, which the mark would keep alive until its report."""
+        if self.source:
+            self.argument_digests = digests_of(self.forms)
+        self.forms = self.source = ()
+
+    def changes(self, stored: bytes) -> str:
+        """Names the arguments that differ from those with these digests; empty if it cannot."""
+        if not stored or not self.source:
+            return ""
+        asked = digests_of(self.forms)
+        known = _names_of(self.source) if isinstance(self.source, partial) else self.source
+        names = [*known, *["a text in the lambda"] * (len(self.forms) - len(known))]
+        if len(names) > ARGUMENTS_MAX:
+            names[ARGUMENTS_MAX - 1] = f"{names[ARGUMENTS_MAX - 1]:.40} or a later one"
+        changed = list(dict.fromkeys(f"{names[at]:.60}" for at in changed_positions(stored, asked)))
+        if len(changed) > _NAMED_MAX:
+            changed[_NAMED_MAX:] = ["and more"]
+        parts = [f"changed: {', '.join(changed)}"] if changed else []
+        if len(stored) != len(asked):
+            parts.append("fewer than before" if len(asked) < len(stored) else "more than before")
+        return "; ".join(parts)
+
+
 def mark_of_values(
-    values: Sequence[object], secrets: Mapping[str, str], cache: FormCache | None = None
-) -> StepFingerprint:
-    return StepFingerprint(b"", _digest([form_of(each, secrets, cache) for each in values]))
+    values: Sequence[object],
+    secrets: Mapping[str, str],
+    cache: FormCache | None = None,
+    names: Sequence[str] = (),
+) -> AskedFingerprint:
+    return _mark(b"", [form_of(each, secrets, cache) for each in values], names)
 
 
 def mark_of_call(
@@ -36,18 +75,17 @@ def mark_of_call(
     cache: FormCache | None = None,
     *,
     is_named: bool,
-) -> StepFingerprint:
+) -> AskedFingerprint:
     """The code of a step that the program has named may be any."""
-    code, args, keywords = work.func, work.args, work.keywords
-    forms = [form_of(each, secrets, cache) for each in args]
+    code, keywords = work.func, work.keywords
+    forms = [form_of(each, secrets, cache) for each in work.args]
     if keywords:
-        following = list(takewhile(keywords.__contains__, _positions_of(code)[len(args) :]))
+        following, others = _keywords_of(work)
         forms += [form_of(keywords[name], secrets, cache) for name in following]
-        others = sorted(keywords.keys() - following)
         forms += [f"{name}={form_of(keywords[name], secrets, cache)}" for name in others]
     if is_named:
-        return StepFingerprint(b"", _digest(forms))
-    if type(code) is not FunctionType:
+        name = b""
+    elif type(code) is not FunctionType:
         named = code if hasattr(code, "__qualname__") else type(code)
         name = _name(getattr(named, "__module__", None), named.__qualname__)
     elif code.__name__ == "<lambda>":
@@ -55,7 +93,31 @@ def mark_of_call(
         forms += texts
     else:
         name = _name(code.__module__, code.__qualname__)
-    return build(StepFingerprint, (name, _digest(forms)))
+    return _mark(name, forms, work)
+
+
+def _mark(
+    code: bytes, forms: Sequence[str], source: "partial[Any] | Sequence[str]"
+) -> AskedFingerprint:
+    digest = crc32(",".join(forms).encode("utf-8", "surrogatepass")).to_bytes(4)[:DIGEST_BYTES]
+    mark = build(AskedFingerprint, (code, digest))
+    mark.forms, mark.source = forms, source
+    return mark
+
+
+def _keywords_of(work: "partial[Any]") -> tuple[list[str], list[str]]:
+    """Those that continue the positional arguments, and the others."""
+    positions = _positions_of(work.func)[len(work.args) :]
+    following = list(takewhile(work.keywords.__contains__, positions))
+    return following, sorted(work.keywords.keys() - following)
+
+
+def _names_of(work: "partial[Any]") -> list[str]:
+    """Those of the arguments, in the order of their forms."""
+    named, count = _positions_of(work.func), len(work.args)
+    unnamed = [f"argument {number + 1}" for number in range(len(named), count)]
+    following, others = _keywords_of(work)
+    return [*named[:count], *unnamed, *following, *others]
 
 
 def is_same_code(stored: bytes, asked: bytes) -> bool:
@@ -109,7 +171,3 @@ def _positions_of(code: Callable[..., object]) -> Sequence[str]:
     except (TypeError, ValueError, NameError):
         return ()
     return [each.name for each in parameters if each.kind <= each.POSITIONAL_OR_KEYWORD]
-
-
-def _digest(forms: Sequence[str]) -> bytes:
-    return crc32(",".join(forms).encode("utf-8", "surrogatepass")).to_bytes(4)[:DIGEST_BYTES]

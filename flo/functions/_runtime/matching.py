@@ -4,11 +4,12 @@ import logging
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
+from flo.functions._editions import WorkerPolicy
 from flo.functions._runtime.argument_forms import FormCache
-from flo.functions._runtime.fingerprints import is_same_code
+from flo.functions._runtime.fingerprints import AskedFingerprint, is_same_code
 from flo.functions._runtime.journal import Journal, JournalStepEntry
 from flo.functions._store.step_fingerprints import StepFingerprint
-from flo.functions._store.step_ids import ACCEPTED, COMPENSATE, DIFFERS, UNASKED
+from flo.functions._store.step_ids import ACCEPTED, ARGUMENTS, COMPENSATE, DIFFERS, UNASKED
 from flo.functions._store.values import cut, text_of
 from flo.wire.messages.run import NewStep, RunHistoryEntry
 from flo.wire.messages.run_ids import format_id
@@ -27,19 +28,23 @@ class ReplayMismatch(NamedTuple):
     text: str
     may_repeat: bool = True
     """False if the code asks for nothing in the stored step's place."""
+    is_of_arguments: bool = False
+    """Only they differ."""
 
 
 class StepMatcher:
     """Where mismatches block, a replay *is behind* until it has asked for every marked step. So
     long it begins and reports nothing, since any of these steps may turn out to be another one."""
 
-    __slots__ = ("_blocks", "_is_behind", "_journal", "_run", "forms", "found")
+    __slots__ = ("_is_behind", "_journal", "_policy", "_run", "forms", "found")
 
-    def __init__(self, run: bytes, journal: Journal, *, blocks: bool) -> None:
+    def __init__(self, run: bytes, journal: Journal, policy: WorkerPolicy) -> None:
         self._run = run
         self._journal = journal
-        self._blocks = blocks
-        self._is_behind = blocks and bool(journal.stored) and journal.rollback is None
+        self._policy = policy
+        self._is_behind = (
+            policy.blocks_mismatch and bool(journal.stored) and journal.rollback is None
+        )
         self.found: ReplayMismatch | None = None
         """The first one of this task."""
         self.forms = FormCache()
@@ -59,20 +64,26 @@ class StepMatcher:
         journal = self._journal
         entry = journal.stored.get(step_id)
         if entry is None or entry.number is None:
+            if isinstance(mark, AskedFingerprint):
+                mark.prepare_to_store()
             journal.new_marks[step_id] = mark
             return None
         stored = journal.marks.get(entry.number)
         if stored is None or stored == mark or self._is_accepted(DIFFERS, entry.number):
             return None
-        if not is_same_code(stored.code, mark.code):
+        is_of_arguments = is_same_code(stored.code, mark.code)
+        if not is_of_arguments:
             asked = f"for {_code(mark)} instead"
-        elif stored.digest != mark.digest:
+        elif stored.digest != mark.digest and self._compares_arguments(entry.number, mark):
             asked = f"for {_code(mark) or text_of(entry.step.name)} with other arguments"
+            digests = journal.marks.argument_digests(entry.number)
+            if isinstance(mark, AskedFingerprint) and (changes := mark.changes(digests)):
+                asked += f" ({changes})"
         else:
             return None
         text = f"the run has stored {self._describe(entry)}, and the code asks {asked}"
-        mismatch = ReplayMismatch(DIFFERS, entry.number, text)
-        if self._blocks:
+        mismatch = ReplayMismatch(DIFFERS, entry.number, text, is_of_arguments=is_of_arguments)
+        if self._policy.blocks_mismatch:
             return mismatch
         self._warn(mismatch)
         return None
@@ -105,12 +116,18 @@ class StepMatcher:
         return None
 
     def record(self, mismatch: ReplayMismatch) -> None:
-        """Stores, once, the step whose edit accepts a mismatch."""
+        """Stores, once, the steps whose edits accept a mismatch."""
         journal, step_id = self._journal, b"%b%d" % mismatch[:2]
         self.found = mismatch
-        if step_id not in journal.mismatches and journal.count < STEPS_MAX:
-            name = b"accept step %d" % mismatch.number
-            journal.add(NewStep(step_id, name, StepKind.VALUE.value, _DONE, b"false"))
+        if step_id not in journal.mismatches:
+            self._add_record(step_id, b"accept step %d" % mismatch.number)
+        is_last = b"%b%d" % (ARGUMENTS, journal.count - 1) in journal.mismatches
+        if mismatch.is_of_arguments and not is_last:
+            self._add_record(b"%b%d" % (ARGUMENTS, journal.count), b"accept arguments")
+
+    def _add_record(self, step_id: bytes, name: bytes) -> None:
+        if self._journal.count < STEPS_MAX:
+            self._journal.add(NewStep(step_id, name, StepKind.VALUE.value, _DONE, b"false"))
 
     def reason(self, mismatch: ReplayMismatch) -> str:
         effect = (
@@ -118,10 +135,12 @@ class StepMatcher:
             if mismatch.family == DIFFERS
             else "lets the code continue"
         )
+        command = f"flo run accept {format_id(self._run)}"
+        for_all = f" accept changed arguments for the whole run with `{command} --arguments`,"
         return (
             f"{mismatch.text}. Deploy matching code, keep the old steps for old runs with"
-            f" ctx.version, or accept the stored step, which {effect}:"
-            f" flo run accept {format_id(self._run)} {mismatch.number}"
+            f" ctx.version,{for_all * mismatch.is_of_arguments} or accept the stored step, which"
+            f" {effect}: {command} {mismatch.number}"
         )
 
     def _warn(self, mismatch: ReplayMismatch) -> None:
@@ -135,6 +154,15 @@ class StepMatcher:
             )
             _logger.warning("run %s: %s", format_id(self._run), text)
             self._journal.notes += (RunHistoryEntry(b"mismatch", cut(text, TEXT_BYTES_MAX)),)
+
+    def _compares_arguments(self, number: int, mark: StepFingerprint) -> bool:
+        chosen = mark.compares_arguments if isinstance(mark, AskedFingerprint) else None
+        if not (self._policy.compare_arguments if chosen is None else chosen):
+            return False
+        return not any(
+            number < at and output == ACCEPTED and step_id.startswith(ARGUMENTS)
+            for step_id, (at, output) in self._journal.mismatches.items()
+        )
 
     def _is_accepted(self, family: bytes, number: int) -> bool:
         record = self._journal.mismatches.get(b"%b%d" % (family, number))

@@ -140,7 +140,7 @@ class Replay:
         self.host = host
         self.task = task
         self.journal = journal
-        self.matcher = StepMatcher(task.run, journal, blocks=policy.blocks_mismatch)
+        self.matcher = StepMatcher(task.run, journal, policy)
         self.secrets = NO_SECRETS
         self.encode_input: Callable[[object], bytes] | None = None
         self.verify_input: Callable[[object, bytes], None] | None = None

@@ -50,6 +50,8 @@ class StepOptions(NamedTuple):
     backoff_ms: tuple[int, int]
     timeout_ms: int | None = None
     name: str | None = None
+    compare_arguments: bool | None = None
+    """None for the setting of the function."""
 
 
 class StepHeader(NamedTuple):

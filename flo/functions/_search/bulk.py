@@ -1,4 +1,4 @@
-"""Retries, cancels or deletes the runs that match a filter, a page at a time.
+"""Retries, cancels, deletes or unblocks the runs that match a filter, a page at a time.
 
 A pass reads the sources in their order, and each from its newest run to its oldest. A run keeps its
 place whatever its state, so a pass meets it once and remembers only its own position.
@@ -12,6 +12,7 @@ from time import monotonic
 from typing import ClassVar, NamedTuple, TypeVar
 
 from flo.exceptions import ConflictError, FloError, NotFoundError, ValidationError
+from flo.functions._history.calls import accept, record_of_arguments
 from flo.functions._search.filters import RunFilter, mask_of, names_of
 from flo.functions._search.listing import FunctionRunSource, for_each, read_page, sources_of
 from flo.functions._store.gateway import Gateway
@@ -127,9 +128,9 @@ class BulkOperation(ABC):
     @abstractmethod
     async def _handle_all(self, runs: Sequence[wire.RunSummary]) -> None: ...
 
-    @abstractmethod
     def _has_taken_effect(self, before: wire.RunSummary, now: wire.RunDetails) -> bool:
         """Whether a run no longer needs the order."""
+        return now.summary is not None and now.summary.change != before.change
 
     def _skip(self) -> None:
         self._matched += 1
@@ -220,9 +221,6 @@ class BulkRetry(BulkOperation):
             first += len(page.steps)
         return children
 
-    def _has_taken_effect(self, before: wire.RunSummary, now: wire.RunDetails) -> bool:
-        return now.summary is not None and now.summary.change != before.change
-
 
 def _has_derived_id(run: wire.RunSummary) -> bool:
     """Recognises over 99 % of the runs with a key, also where it is not stored. Any other id has
@@ -272,6 +270,32 @@ class BulkDelete(BulkOperation):
 
     def _has_taken_effect(self, before: wire.RunSummary, now: wire.RunDetails) -> bool:
         return now.summary is not None and now.summary.created_ms != before.created_ms
+
+
+class BulkAcceptArguments(BulkOperation):
+    _VERB = "accept"
+    _USUAL = _POSSIBLE = mask_of(("blocked", "ready", "running"))
+    """A blocked run is in the other two states while a worker tries it again."""
+
+    head = b""
+    """That of the edits."""
+
+    async def _handle_all(self, runs: Sequence[wire.RunSummary]) -> None:
+        await for_each(runs, self._accept)
+
+    async def _accept(self, run: wire.RunSummary) -> None:
+        try:
+            record = await self._persist(partial(record_of_arguments, self._gateway, run))
+            if record is not None and not self._dry_run:
+                await self._persist(partial(accept, self._gateway, run.run, record, self.head))
+                self._changed += 1
+        except (ConflictError, NotFoundError):
+            self._skip()
+        else:
+            if record is not None:
+                self._matched += 1
+            elif run.blocked:
+                self._skip()
 
 
 def _memo(run: wire.RunDetails) -> bytes:

@@ -9,6 +9,9 @@ MISMATCH = b"@mismatch/"
 """It begins the id of the step that records a mismatch: then `differs/` or `unasked/`, and the
 number of the stored step. The output is `false`, until an edit to `ACCEPTED` accepts that step."""
 DIFFERS, UNASKED = MISMATCH + b"differs/", MISMATCH + b"unasked/"
+ARGUMENTS = MISMATCH + b"arguments/"
+"""With its own number, the id of the last step of a run that other arguments have blocked. Its edit
+accepts other arguments for all steps before it."""
 ACCEPTED = b"true"
 EARLY_EVENTS = b"@early-events"
 """The waits that are stored after this step see the events since the run was created, each once."""

@@ -269,8 +269,8 @@ async def test_the_reports_of_a_long_run_do_not_grow(begun, monkeypatch):
 
     monkeypatch.setattr(Gateway, "write", measuring)
     run = await begun(counting(1000))
-    assert max(sizes) < 1500
-    assert sum(sizes) < 600 * len(sizes)
+    assert max(sizes) < 2100
+    assert sum(sizes) < 1000 * len(sizes)
     assert not (await run.details()).notes
     assert "note" not in [entry.type for entry in await run.history()]
 
@@ -501,7 +501,7 @@ async def test_a_worker_of_0_12_serves_a_marked_run(node, client, begun, play, r
     await play(fee_and_goods)
     await node.clock.jump("2h")
     ran = await asyncio.to_thread(release_0_12.python, "-c", OLD_WORKER, node.endpoint, run.id)
-    names = "charge", "go", "accept step 0", "len"
+    names = "charge", "go", "accept step 0", "accept arguments", "len"
     assert ran.stdout.splitlines() == [str([(each, None) for each in names]), "True"], ran.stderr
     # It has kept the marks.
     await run.retry(3)
