@@ -9,6 +9,8 @@ from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 
 from flo.exceptions import ValidationError
 from flo.functions._runtime.scope import NOT_ENTERED, RunningAttempt, running
+from flo.functions._runtime.threads import current_call
+from flo.functions._runtime.time_limits import current_limit
 from flo.functions._store.progress_values import encode_progress
 from flo.wire.messages.run_ids import format_id
 
@@ -30,11 +32,13 @@ class CurrentRun:
             run.logger.info("attempt %d of %d", run.attempt, run.max_attempts)
     """
 
-    __slots__ = ("_running", "_scope")
+    __slots__ = ("_call", "_limit", "_running", "_scope")
 
     def __init__(self, found: RunningAttempt) -> None:
         self._running = found
         self._scope = found.scope
+        self._call = current_call()
+        self._limit = current_limit.get()
 
     def __repr__(self) -> str:
         return f"<CurrentRun {self.id} of {self.function!r}, attempt {self.attempt}>"
@@ -95,6 +99,31 @@ class CurrentRun:
     def is_replaying(self) -> bool:
         """Whether a durable function is replaying code that has already executed in this run."""
         return self._running.step is None and self._scope.is_replaying
+
+    @property
+    def is_cancelled(self) -> bool:
+        """Whether this code should stop: its run was cancelled, its timeout has expired, or its
+        result is no longer needed.
+
+        Nothing interrupts a thread, so long blocking code should check this now and then, and
+        raise an exception. A worker learns of a cancel within about 2 s. The check is cheap.
+
+        Example:
+            @App(edition=2).function
+            def resize(images: list[str]) -> None:
+                for image in images:
+                    if current_run().is_cancelled:
+                        raise InterruptedError
+                    print(image)
+        """
+        call, limit = self._call or current_call(), self._limit or current_limit.get()
+        if (
+            self._scope.is_cancelled
+            or (call and call.is_cancelled)
+            or (limit and limit.has_expired)
+        ):
+            return True
+        return (replay := self._scope.replay) is not None and replay.journal.is_stopped
 
     @property
     def logger(self) -> "logging.LoggerAdapter[logging.Logger]":

@@ -13,6 +13,7 @@ from flo.exceptions import (
     FloError,
     LeaseLostError,
     NotConnectedError,
+    NotFoundError,
     ServerError,
     StepError,
     ValidationError,
@@ -24,14 +25,16 @@ from flo.functions._runtime.crash_backoff import FAILURES_AT_ONCE, crash_delay_m
 from flo.functions._runtime.failure_handlers import start_handler
 from flo.functions._runtime.host import ConcurrencySlot, WorkerRuntime
 from flo.functions._runtime.journal import GO_ON, Journal, JournalStepEntry, TaskOutcome, blocked
+from flo.functions._runtime.leftovers import Pending
 from flo.functions._runtime.middleware import with_middleware
 from flo.functions._runtime.progress import is_work, without_wind_down
 from flo.functions._runtime.progress_writer import ProgressWriter
 from flo.functions._runtime.replay import Replay
 from flo.functions._runtime.scope import RunningAttempt, TaskScope, running
 from flo.functions._runtime.steps import StepOptions, is_permanent
+from flo.functions._runtime.stopped_code import StoppedCode
 from flo.functions._runtime.telemetry import observe
-from flo.functions._runtime.time_limits import Pending, ThreadCallTimeLimit, limited, overdue
+from flo.functions._runtime.time_limits import ThreadCallTimeLimit, limited, overdue
 from flo.functions._runtime.timed_out import GRACE_S, RETRY_MS
 from flo.functions._store.gateway import Gateway, verify_input
 from flo.functions._store.values import describe, text_of
@@ -76,6 +79,7 @@ class FunctionRunAttempt:
         self.task = task
         self.slot = ConcurrencySlot(host)
         self.is_reporting = False
+        self.stopped: StoppedCode | None = None
         self.error: BaseException | None = None
 
     def __str__(self) -> str:
@@ -162,6 +166,19 @@ class FunctionRunAttempt:
         attempts = self._function._settings.attempts
         running.set(build(RunningAttempt, (self._scope, None, self.task.failures + 1, attempts)))
 
+    def note_stop(self, working: Pending) -> None:
+        """The task has lost its run, and `working`, which serves it, is about to end its code."""
+        self._scope.is_cancelled = True
+        if self.stopped is None and self.timeouts.keeps_place:
+            branches = {} if self._replay is None else self._replay.tree.branches
+            tasks = [working, *(task for task, each in branches.items() if each.uses_context)]
+            self.stopped = StoppedCode(self._scope, self.task, self.timeouts, tasks)
+
+    def _note_refusal(self, error: FloError) -> None:
+        is_lost = isinstance(error, LeaseLostError | NotFoundError)
+        if (is_lost or error.code == Reason.STALE_REPORT.name) and (it := asyncio.current_task()):
+            self.note_stop(it)
+
     def _may_meet_timed_out_code(self, steps: Sequence[Step] | None = None) -> bool:
         has_timeout = bool(self._function._settings.task_ms)
         return self.timeouts.may_be_marked(has_timeout=has_timeout, steps=steps)
@@ -216,6 +233,7 @@ class FunctionRunAttempt:
         _logger.warning("%s: %s", self, error)
         is_over = isinstance(error, LeaseLostError | NotConnectedError)
         if is_over or error.code == Reason.STALE_REPORT.name or error.outcome == "unknown":
+            self._note_refusal(error)
             return
         # Every later task would make the same report.
         self._journal.discard()
@@ -227,6 +245,7 @@ class FunctionRunAttempt:
             await self._report(ending)
         except FloError as second:
             _logger.debug("%s has ended already: %s", self, second)
+            self._note_refusal(second)
 
     async def _call(self) -> TaskOutcome:
         function = self._function

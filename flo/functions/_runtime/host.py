@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextvars import Context
 from functools import partial
 from inspect import CO_COROUTINE, isawaitable, iscoroutinefunction
 from types import FunctionType
@@ -70,6 +71,9 @@ class WorkerRuntime:
         if (limit := current_limit.get()) is not None:
             limit.cover(call)
         return call.future
+
+    def calls_in(self, owns: Callable[[Context], bool]) -> list[asyncio.Future[None]]:
+        return self._threads.calls_in(owns)
 
     def close(self) -> None:
         self._threads.close()

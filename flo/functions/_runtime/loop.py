@@ -146,7 +146,7 @@ class WorkerLoop:
             announcing.append(self._spawn(self._keepers, _define(ownership, partition, defined)))
             self._spawn(self._pollers, self._keep_defined(ownership, partition, announcing[-1]))
             self._leases[partition] = RunLeaseRenewer(
-                gateway, partition, self._host.worker, _logger
+                gateway, partition, self._host.worker, _logger, on_loss=self._note_loss
             )
             self._spawn(self._keepers, self._leases[partition].run())
             lines = BlockedRunQueues(
@@ -225,6 +225,9 @@ class WorkerLoop:
             self._monitor.hold(attempt)
         working.add_done_callback(partial(self._forget, leases, attempt))
         return working
+
+    def _note_loss(self, working: asyncio.Task[None]) -> None:
+        self._working[working].note_stop(working)
 
     def _forget(
         self, leases: RunLeaseRenewer, attempt: FunctionRunAttempt, working: asyncio.Task[None]

@@ -170,7 +170,9 @@ class PushRoute:
         """Keeps the lease too, so that the task outlasts the engine that has posted it."""
         working = asyncio.create_task(_work(attempt), name="flo endpoint")
         working.add_done_callback(lambda _: attempt.slot.leave())
-        renewer = RunLeaseRenewer(self._gateway, slot_of_id(lease.run), pushing.WORKER, _logger)
+        renewer = RunLeaseRenewer(
+            self._gateway, slot_of_id(lease.run), pushing.WORKER, _logger, on_loss=attempt.note_stop
+        )
         renewer.hold(attempt.task, attempt, working)
         keeping = asyncio.create_task(renewer.run(), name="flo endpoint lease")
         try:
@@ -178,10 +180,12 @@ class PushRoute:
         finally:
             keeping.cancel()
             if working.cancel():  # The web server has cancelled the call.
+                attempt.note_stop(working)
                 with suppress(TimeoutError):
                     async with asyncio.timeout(LEAVE_S):
                         await asyncio.wait([working])
-                        await give_back(self._gateway, pushing.WORKER, [lease])
+                        if attempt.stopped is None:
+                            await give_back(self._gateway, pushing.WORKER, [lease])
         if not working.cancelled():
             working.result()
 

@@ -23,6 +23,7 @@ class TaskScope:
         "failed_steps",
         "function",
         "host",
+        "is_cancelled",
         "observation",
         "progress",
         "replay",
@@ -36,6 +37,8 @@ class TaskScope:
         self.run = task.run
         self.created_ms = task.created_ms
         self.scheduled_ms = task.scheduled_ms
+        self.is_cancelled = False
+        """The task has lost its run."""
         self.replay: Replay | None = None
         self.progress: ProgressWriter | None = None
         """None where nothing is stored."""

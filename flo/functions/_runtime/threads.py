@@ -7,32 +7,53 @@ process alive. These are daemon threads, and the exit waits for each call only u
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress
-from contextvars import copy_context
+from contextvars import Context, copy_context
 from functools import partial
 from math import inf
 from queue import SimpleQueue
-from threading import Thread
+from threading import Thread, local
 from time import monotonic, sleep
 
 _EXIT_POLL_S = 0.05
+_of_thread = local()
+
+
+def current_call() -> "ThreadPoolJob | None":
+    """The call that this thread is running."""
+    return getattr(_of_thread, "call", None)
 
 
 class ThreadPoolJob:
     """Blocking code with its context. Cancelling `future` skips it, unless it has begun."""
 
-    __slots__ = ("_loop", "_work", "deadline", "ended", "future")
+    __slots__ = ("_loop", "_work", "context", "deadline", "ended", "future")
 
     def __init__(self, work: Callable[[], object]) -> None:
         self._loop = asyncio.get_running_loop()
-        self._work = partial(copy_context().run, work)
+        self.context = copy_context()
+        self._work = partial(self.context.run, work)
         self.future: asyncio.Future[object] = self._loop.create_future()
         self.deadline = inf
         """On the monotonic clock."""
         self.ended: asyncio.Future[None] | None = None
         """If set, it is resolved when the code has returned, also after a cancellation."""
 
+    @property
+    def is_cancelled(self) -> bool:
+        """Whether it still runs although nobody awaits it."""
+        future: asyncio.Future[object] | None = getattr(self, "future", None)
+        return future is not None and future.cancelled()
+
+    def follow(self) -> asyncio.Future[None]:
+        """Sets `ended`, for a call whose outcome has not reached the event loop."""
+        if self.ended is None:
+            self.ended = self._loop.create_future()
+        return self.ended
+
     def run(self, calls: set["ThreadPoolJob"]) -> None:
+        _of_thread.call = self
         outcome = (None, None) if self.future.cancelled() else _outcome(self._work)
+        _of_thread.call = None
         calls.remove(self)
         with suppress(RuntimeError):  # The loop is closed.
             self._loop.call_soon_threadsafe(self._deliver, *outcome)
@@ -40,7 +61,7 @@ class ThreadPoolJob:
 
     def _deliver(self, result: object, error: BaseException | None) -> None:
         future = self.future
-        del self.future, self._work  # An error's traceback holds the call.
+        del self.future, self._work, self.context  # An error's traceback holds the call.
         if self.ended is not None:
             self.ended.set_result(None)
         if future.cancelled():
@@ -95,6 +116,10 @@ class ThreadPool:
             self._count += 1
         self._calls.add(call)
         self._queue.put(call)
+
+    def calls_in(self, owns: Callable[[Context], bool]) -> list[asyncio.Future[None]]:
+        """The ends of the calls that run or are queued in such a context."""
+        return [call.follow() for call in self._calls.copy() if owns(call.context)]
 
     def close(self) -> None:
         """Returns at once. Each thread ends after its present call."""

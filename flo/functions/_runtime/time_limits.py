@@ -2,15 +2,15 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Iterable
-from contextvars import ContextVar
+from contextvars import Context, ContextVar
 from math import inf
 from time import monotonic
-from typing import Any, Self, TypeAlias, TypeVar
+from typing import Self, TypeAlias, TypeVar
 
+from flo.functions._runtime.leftovers import Pending
 from flo.functions._runtime.threads import ThreadPoolJob
 
-Pending: TypeAlias = asyncio.Future[Any]
-"""Done when a piece of a program's code has returned."""
+OnExpiry: TypeAlias = Callable[[Collection[Pending], Callable[[Context], bool]], None]
 
 _T = TypeVar("_T")
 _TOO_LONG = "it took longer than its timeout of "
@@ -24,7 +24,7 @@ class ThreadCallTimeLimit:
     """Covers the calls in threads that begin inside its `with` block, also after the block is left.
 
     On expiry inside the block, `interrupt` ends the work and returns its asynchronous parts.
-    `on_expiry` gets those and the calls that have not returned.
+    `on_expiry` gets those and the calls that have not returned, and `covers`.
     """
 
     __slots__ = ("_calls", "_deadline", "_interrupt", "_on_expiry", "_outer", "_timer")
@@ -33,7 +33,7 @@ class ThreadCallTimeLimit:
         self,
         ms: int,
         interrupt: Callable[[], Iterable[Pending]],
-        on_expiry: Callable[[Collection[Pending]], None],
+        on_expiry: OnExpiry,
     ) -> None:
         self._outer = outer = current_limit.get()
         self._deadline: float = min(monotonic() + ms / 1000, outer._deadline if outer else inf)
@@ -51,9 +51,20 @@ class ThreadCallTimeLimit:
         self._interrupt = None
         self._end_if_idle()
 
+    @property
+    def has_expired(self) -> bool:
+        """Also while the event loop is blocked."""
+        return monotonic() >= self._deadline
+
+    def covers(self, context: Context) -> bool:
+        limit = context.get(current_limit)
+        while limit is not None and limit is not self:
+            limit = limit._outer
+        return limit is self
+
     def cover(self, call: ThreadPoolJob) -> None:
         call.deadline = self._deadline
-        call.ended = ended = asyncio.get_running_loop().create_future()
+        ended = call.follow()
         limit: ThreadCallTimeLimit | None = self
         while limit is not None:
             limit._calls.add(ended)
@@ -70,23 +81,29 @@ class ThreadCallTimeLimit:
 
     def _expire(self) -> None:
         self._timer.cancel()  # The timer refers to this object until then.
-        self._on_expiry([*self._calls, *(self._interrupt() if self._interrupt else ())])
+        self._on_expiry(
+            [*self._calls, *(self._interrupt() if self._interrupt else ())], self.covers
+        )
 
 
 class TimedOutAwait(asyncio.Future[None]):
     """Stands for timed-out code that a task awaits directly: the task cannot continue without
     it."""
 
+    def __init__(self, *work: object) -> None:
+        super().__init__()
+        self.work = work
+        """The coroutine of that code, and the future that it waits for."""
 
-async def limited(
-    work: Awaitable[_T], ms: int, on_expiry: Callable[[Collection[Pending]], None]
-) -> _T:
+
+async def limited(work: Awaitable[_T], ms: int, on_expiry: OnExpiry) -> _T:
     """Cancels the work after `ms`, and raises TimeoutError when it has given way."""
     timeout, unwinding = asyncio.timeout(None), list[TimedOutAwait]()
+    task = asyncio.current_task()
 
     def interrupt() -> list[TimedOutAwait]:
         timeout.reschedule(0)
-        unwinding.append(TimedOutAwait())
+        unwinding.append(TimedOutAwait(work, getattr(task, "_fut_waiter", None)))
         return unwinding
 
     try:
@@ -99,6 +116,7 @@ async def limited(
         raise
     finally:
         for each in unwinding:
+            each.work = ()
             each.set_result(None)
 
 

@@ -7,11 +7,14 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import suppress
 from contextvars import Context
 from functools import partial
+from time import monotonic
 from typing import TYPE_CHECKING
 
 from flo._rpc.retry_loop import EAGER_PAUSES, insist
 from flo.exceptions import FloError, NotConnectedError
-from flo.functions._runtime.time_limits import TIMEOUT_ERROR, Pending, TimedOutAwait
+from flo.functions._runtime import leftovers
+from flo.functions._runtime.leftovers import Pending
+from flo.functions._runtime.time_limits import TIMEOUT_ERROR, TimedOutAwait
 from flo.functions._store import timeout_markers as markers
 from flo.functions._store.values import text_of
 from flo.wire.messages.run import Step, Task
@@ -36,7 +39,8 @@ _keepers: set[asyncio.Task[None]] = set()
 
 
 class TimedOutCalls:
-    """A worker's calls that still run `GRACE_S` after their timeout. `len` counts them."""
+    """A worker's calls that still run `GRACE_S` after their timeout, or long after a cancel.
+    `len` counts them."""
 
     def __init__(self) -> None:
         self.on_new: Callable[[], object] | None = None
@@ -65,7 +69,7 @@ class TimedOutCalls:
 class TaskTimeouts:
     """The timeouts of one task. `rules` is None if attempts may overlap with timed-out code."""
 
-    __slots__ = ("_calls", "_host", "_marked", "_rules", "_task", "is_hung")
+    __slots__ = ("_calls", "_host", "_marked", "_rules", "_task", "began_at", "is_hung")
 
     def __init__(
         self, host: "WorkerRuntime", task: Task, rules: RunSchedulingRules | None = None
@@ -75,6 +79,7 @@ class TaskTimeouts:
         self._rules = rules if host.uses_markers else None
         self._calls: Sequence[Pending] = ()
         self._marked: Sequence[asyncio.Event] = ()
+        self.began_at = monotonic()
         self.is_hung = False
         """The task awaits code that has ignored its timeout."""
 
@@ -91,6 +96,11 @@ class TaskTimeouts:
     def scope(self) -> bytes:
         """The prefix of its markers; empty if it makes none."""
         return b"" if self._rules is None else markers.scope_of(self._task, self._rules)
+
+    @property
+    def keeps_place(self) -> bool:
+        """Whether its code keeps a concurrency slot in the cluster after a cancel."""
+        return self._rules is not None and self._rules.concurrency > 0
 
     @property
     def forbids_work(self) -> bool:
@@ -120,9 +130,13 @@ class TaskTimeouts:
         for marked in self._marked:
             await marked.wait()
 
-    def expired(self, calls: Collection[Pending]) -> None:
+    def expired(self, calls: Collection[Pending], covers: Callable[[Context], bool]) -> None:
         """Follows the code of a time limit that has just expired."""
         loop = asyncio.get_running_loop()
+        if self._rules is not None:
+            work = [it for each in calls for it in getattr(each, "work", (each,))]
+            programs = leftovers.programs_of(work, monotonic() - self.began_at)
+            calls = [*calls, *programs, *leftovers.threads_of(covers)]
         self._calls = [*(call for call in self._calls if not call.done()), *calls]
         # In an empty context, they keep nothing of the task alive and are no branch of it.
         loop.call_later(GRACE_S, self._count, calls, context=Context())

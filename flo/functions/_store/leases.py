@@ -2,7 +2,7 @@
 
 import asyncio
 import logging
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import compress
@@ -24,6 +24,11 @@ _TOUCH_EVERY_S_MAX = 2.0
 
 def lease_of(task: Task) -> Lease:
     return build(Lease, (task.run, task.task))
+
+
+def renewal_interval_s(task: Task) -> float:
+    # A lease of 0 never ends.
+    return min((task.lease_ms or inf) / 1000 / _TOUCHES_PER_LEASE, _TOUCH_EVERY_S_MAX)
 
 
 async def touch(
@@ -81,7 +86,10 @@ class RunLeaseRenewer:
         logger: logging.Logger,
         *,
         loss_level: int = logging.WARNING,
+        on_loss: Callable[[asyncio.Task[None]], None] | None = None,
     ) -> None:
+        """`on_loss` gets the work that was just cancelled, before that unwinds."""
+        self._on_loss = on_loss
         self._gateway = gateway
         self._slot = slot
         self._worker = worker
@@ -94,8 +102,7 @@ class RunLeaseRenewer:
         self._timer_at = inf
 
     def hold(self, task: Task, holder: RunLeaseHolder, working: asyncio.Task[None]) -> None:
-        # A lease of 0 never ends.
-        every_s = min((task.lease_ms or inf) / 1000 / _TOUCHES_PER_LEASE, _TOUCH_EVERY_S_MAX)
+        every_s = renewal_interval_s(task)
         held = _HeldLease(holder, working, every_s, self._loop.time() + every_s)
         self._held[lease_of(task)] = held
         self._wake_by(held.due_at)
@@ -137,6 +144,8 @@ class RunLeaseRenewer:
             if not (holder.is_reporting or working.cancelling()) and working.cancel():
                 text = "%s is interrupted: it has ended, or lost its lease"
                 self._logger.log(self._loss_level, text, holder)
+                if self._on_loss is not None:
+                    self._on_loss(working)
 
     def _due(self) -> dict[Lease, _HeldLease]:
         """Also those that are half due, so that tasks which began apart share a request."""
