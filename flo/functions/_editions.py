@@ -30,6 +30,7 @@ class WorkerPolicy(NamedTuple):
     overlap: bool = True
     coalesce: bool = False
     inherit_priority: bool = False
+    cached_runs: int = 0
     compare_arguments: bool = True
 
 

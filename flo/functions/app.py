@@ -49,6 +49,7 @@ if TYPE_CHECKING:
     from flo.functions.context import Context
     from flo.functions.current import Middleware
 
+CACHED_RUNS_MAX = 100_000
 _NO_RULES = RunSchedulingRules()
 _FIRST_POLICY = WorkerPolicy()
 
@@ -120,6 +121,11 @@ class Function(Generic[In, Out]):
         if secrets and not self._has_context:
             raise ValidationError(
                 f"{name} declares secrets: add a `ctx: Context` parameter to read them"
+            )
+        if policy.cached_runs and not self._has_context:
+            raise ValidationError(
+                f"{name} is a job, which is never suspended: remove cached_runs, or add a "
+                "`ctx: Context` parameter"
             )
         if spread and rules.has_lanes:
             raise ValidationError(
@@ -286,6 +292,7 @@ class _FunctionDecorator(Protocol):
         inherit_priority: bool = ...,
         compare_arguments: bool = ...,
         on_failure: Callable[..., object] | None = ...,
+        cached_runs: int = ...,
     ) -> "_FunctionDecorator": ...
 
 
@@ -462,6 +469,7 @@ class App:
         inherit_priority: bool = False,
         compare_arguments: bool = True,
         on_failure: Callable[..., object] | None = None,
+        cached_runs: int = 0,
     ) -> object:
         """A decorator that adds a function to the app, with or without options.
 
@@ -505,6 +513,9 @@ class App:
                 other arguments, such as an edited prompt.
             on_failure: Called with a `flo.Failure` when a run has permanently failed or timed out.
                 It runs as the function "<name>.on_failure".
+            cached_runs: How many suspended runs of a durable function each worker process keeps in
+                memory, to continue them without a replay; up to 100,000. The `finally` blocks of
+                such a run execute when it ends or leaves the cache. Default: none.
 
         Returns:
             The `Function`, or a decorator if `code` is omitted.
@@ -550,6 +561,7 @@ class App:
                 overlap=bool(overlap),
                 coalesce=bool(coalesce),
                 inherit_priority=bool(inherit_priority),
+                cached_runs=within("cached_runs", cached_runs, 0, CACHED_RUNS_MAX),
                 compare_arguments=bool(compare_arguments),
             ),
         )

@@ -128,6 +128,10 @@ class BranchTree:
             for each in self.branches.values()
         }
 
+    def awaited(self) -> dict[asyncio.Future[Any], Any]:
+        """The future that each living task waits for, or None."""
+        return {task: getattr(task, "_fut_waiter", None) for task in self.branches}
+
     def _is_foreign(self, branch: Branch) -> bool:
         return self._activity_of(branch) is not BranchActivity.JOINED
 

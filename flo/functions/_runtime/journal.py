@@ -1,5 +1,6 @@
 """The steps of a run as one task knows them, and the reports that store the new ones."""
 
+from bisect import bisect_left
 from collections import deque
 from collections.abc import Iterable, Sequence
 from functools import partial
@@ -33,6 +34,7 @@ from flo.functions._store.values import cut
 from flo.functions.outbox import ROOM_BYTES, UnsentMessage, unsent_of
 from flo.wire.messages import run as wire
 from flo.wire.messages.engine_terms import decode_listen, encode_listen
+from flo.wire.messages.run_cache import CACHED, SUSPENSION_BYTES_MAX, encode_suspension
 from flo.wire.messages.run_ids import slot_of_id
 from flo.wire.messages.run_memos import join_memo, split_memo
 from flo.wire.messages.run_rules import RunSchedulingRules
@@ -52,6 +54,8 @@ if TYPE_CHECKING:
 
 _STEP_BYTES = 96
 """More than a step takes in a report beside its id, name and output, a position included."""
+_NEAR_STEPS = 16
+"""A read for ended waits begins among so many of the latest steps, if that is enough."""
 _ON_THE_WAY_MS = 3_600_000
 """An event that an earlier task has posted before this time is taken to have arrived."""
 
@@ -74,6 +78,8 @@ class TaskOutcome(NamedTuple):
     next: NextRunAction
     output: bytes = b""
     amount: int | None = None
+    cache: bytes = b""
+    """The name of the cache in which the run stays."""
 
     @property
     def blocks(self) -> bool:
@@ -140,6 +146,7 @@ class Journal:
         "marks",
         "memo",
         "mismatches",
+        "nbytes",
         "new_marks",
         "new_progress",
         "notes",
@@ -219,6 +226,8 @@ class Journal:
         self._priority: int | None = None
         self.progress: Progress | None = None
         """None if the run had no steps."""
+        self.nbytes = 0
+        """About the size of the steps that it has reported, and of the ends that it has learned."""
 
     @property
     def early(self) -> EarlyEvents:
@@ -296,6 +305,23 @@ class Journal:
             self.undos[step.id.removeprefix(COMPENSATE)] = step.name
         return step.id in (ROLLBACK, ROLLED_BACK)
 
+    def fits(self, task: wire.Task) -> bool:
+        """Whether a task finds the run as the last report has left it, apart from ended waits."""
+        return task.step_count == self._stored_count and split_memo(task.memo)[1] == self.memo
+
+    def resume(self, task: wire.Task, timeouts: TaskTimeouts) -> None:
+        """Passes to the next task of a cached run."""
+        self._task, self.timeouts = task._replace(memo=self.memo), timeouts
+        self._reports, self.has_advanced = 0, False
+
+    def note_ends(self, ended: Iterable[tuple[int, wire.Step]]) -> None:
+        """Gives turns to steps with these numbers, in the order of the log."""
+        for number, step in sorted(ended, key=lambda each: each[1].order):
+            if entry := self._unsettled.pop(number, None):
+                self.nbytes += len(step.output) - len(entry.step.output)
+                entry.step = step
+                self.give_turn(entry)
+
     def add(self, step: wire.NewStep, unsent: UnsentMessage | None = None) -> JournalStepEntry:
         entry = JournalStepEntry(step, unsent)
         self.has_advanced |= step.status != _OPEN
@@ -360,7 +386,7 @@ class Journal:
         if self.early_from is not None and ending.next in _LEAVES_WAITS and not ending.blocks:
             has_found = await self._search_events()
             if has_found and ending.next is NextRunAction.WAIT:
-                ending = TaskOutcome(NextRunAction.RELEASE)
+                ending = TaskOutcome(NextRunAction.RELEASE, cache=ending.cache)
         await self._report(ending)
 
     async def _search_events(self) -> bool:
@@ -407,7 +433,8 @@ class Journal:
             gateway.events.has_emitted |= emits
             abandoned, self._abandoned = self._abandoned[:ITEMS_MAX], self._abandoned[ITEMS_MAX:]
             steps, unsent_messages, room = self._next_batch(triggers)
-            is_last = not self.has_news and len(ending.output) <= room
+            size = SUSPENSION_BYTES_MAX if ending.cache else len(ending.output)
+            is_last = not self.has_news and size <= room
             end = await self._place_among_events(steps, unsent_messages.values())
             posts: list[wire.Post] = []
             for at, unsent in unsent_messages.items():
@@ -443,24 +470,35 @@ class Journal:
         """Gives turns to what has ended, in the order of the log. Returns the run's `change`."""
         while self.early_from is not None and await self._search_events():
             await self._report(GO_ON)
-        first = next(iter(self._unsettled), None)
+        numbers = list(self._unsettled)
+        # A wait may stay open for thousands of steps, which a page from there on would have.
+        old = bisect_left(numbers, self._stored_count - _NEAR_STEPS)
+        first = numbers[old] if old < len(numbers) else None
         page = await self.read(first)
         summary, first = page.summary, first or 0
         assert summary is not None, "the run's summary is missing from the response"
-        ended: list[tuple[int, int, wire.Step]] = []
-        for number in list(self._unsettled):
-            if number >= first + len(page.steps):
+        if old and self._are_open(numbers[:old], numbers[old:], page):
+            del numbers[:old]
+        ended: list[tuple[int, wire.Step]] = []
+        for number in numbers:
+            if not first <= number < first + len(page.steps):
                 first, page = number, await self.read(number)
             step = page.steps[number - first]
             if step.status > StepStatus.ABANDONED:
                 raise LeaseLostError("the run has ended")
             if 0 < step.order <= summary.order:
-                ended.append((step.order, number, step))
-        for _, number, step in sorted(ended):
-            if entry := self._unsettled.pop(number, None):
-                entry.step = step
-                self.give_turn(entry)
+                ended.append((number, step))
+        self.note_ends(ended)
         return summary.change
+
+    def _are_open(self, old: list[int], near: list[int], page: wire.RunDetails) -> bool:
+        """Whether the run's count of waits proves that none of the old steps has ended. The page
+        begins with the first of the near ones."""
+        if self._abandoned or page.summary is None:
+            return False
+        if near and near[0] + len(page.steps) < page.summary.step_count:
+            return False
+        return page.summary.waits == len(old) + sum(step.status == _OPEN for step in page.steps)
 
     async def read(
         self, first_step: int | None = None, seen: int | None = None, wait_ms: int = 0
@@ -541,6 +579,7 @@ class Journal:
                 break
             self._unsent.popleft()
             room -= size
+            self.nbytes += size
             steps.append(step)
             if unsent is not None:
                 unsent_messages[len(steps) - 1] = unsent
@@ -610,6 +649,9 @@ class Journal:
             self.marks.set_progress(self.new_progress)
         if ending.blocks:
             body = self._blocking(body)
+        elif ending.cache:
+            suspension = encode_suspension(ending.cache, self._unsettled)
+            body = body._replace(output=suspension, outcome=CACHED)
         (body, pages), self.notes = self._with_marks(body), ()
         reported = await insist(partial(gateway.write, body, slot_of_id(task.run)))
         self._reports += 1

@@ -102,6 +102,7 @@ class Replay:
         "_must_sync",
         "_news",
         "_ready",
+        "_resting",
         "_slot",
         "_timer",
         "_waiting",
@@ -112,6 +113,7 @@ class Replay:
         "has_received",
         "has_searched",
         "host",
+        "is_cacheable",
         "is_sealed",
         "journal",
         "matcher",
@@ -165,6 +167,10 @@ class Replay:
         self.refusal: ValidationError | None = None
         """Why a strict run fails without a rollback."""
         self.has_received = False
+        self.is_cacheable = False
+        """If the run can only wait, `drive` leaves its code alive."""
+        self._resting: dict[asyncio.Future[Any], Any] | None = None
+        """While it stays so between two tasks: what each branch awaits."""
         self._slot = slot
         self._loop = asyncio.get_running_loop()
         self._news: asyncio.Future[None] | None = None
@@ -411,9 +417,11 @@ class Replay:
 
     # --- for the worker ---
 
-    async def drive(self, root: Coroutine[Any, Any, None]) -> TaskOutcome:
-        """Runs `root`, which calls `end`, until the task is over. Raises what checkpoints raise."""
-        self.tree.plant(root)
+    async def drive(self, root: Coroutine[Any, Any, None] | None) -> TaskOutcome:
+        """Runs `root`, which calls `end`, until the task is over; after `resume` the code that is
+        there. Raises what checkpoints raise."""
+        if root is not None:
+            self.tree.plant(root)
         if self.journal.is_guarded:
             self._heed_stop()
         try:
@@ -424,12 +432,42 @@ class Replay:
                     await self._act(activity)
             return self._ending
         finally:
-            self.cancelled, self.searched_frame = self.tree.close(), None
+            if self._resting is None:
+                self.close()
             if self._timer is not None:
                 self._timer.cancel()
             if self._alarm is not None:
                 self._alarm.cancel()
             self._end_watch()
+
+    def close(self) -> None:
+        """Cancels the code."""
+        self.cancelled, self.searched_frame, self._resting = self.tree.close(), None, None
+
+    @property
+    def is_resting(self) -> bool:
+        """Whether the code has outlasted its task."""
+        return self._resting is not None
+
+    @property
+    def has_stirred(self) -> bool:
+        """Whether resting code has gone on by itself, as after an `asyncio.timeout`."""
+        awaited = self.tree.awaited()
+        return awaited != self._resting or any(it is None or it.done() for it in awaited.values())
+
+    def resume(self, task: Task, slot: ConcurrencySlot) -> None:
+        """Opens resting code for the next task, once the journal has the ends of its waits."""
+        self.task, self._slot = task, slot
+        self._resting = self._ending = self._timer = self._alarm = None
+        self._must_sync = self.tree.is_closed = False
+        self.unstored_s = 0.0
+        self._note_turns()
+
+    def _suspend(self) -> None:
+        """Resting code is closed like any other, so what it does between tasks has no effect."""
+        self.end(TaskOutcome(NextRunAction.WAIT, amount=self._least()))
+        if self.is_cacheable and not (self._doubts or self.journal.marks.inserted):
+            self._resting = self.tree.awaited()
 
     @property
     def _is_leaving(self) -> bool:
@@ -466,7 +504,7 @@ class Replay:
         elif not is_idle or not (self._waiting or self._beginning):
             await self._listen()
         elif activity is BranchActivity.JOINED and not (self._beginning or self._is_paused):
-            self.end(TaskOutcome(NextRunAction.WAIT, amount=self._least()))
+            self._suspend()
         elif self._is_leaving:
             self.end(TaskOutcome(NextRunAction.RELEASE))
         else:
