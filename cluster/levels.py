@@ -119,7 +119,8 @@ LEVELS: tuple[Level, ...] = (
         "Large Redis strings are stored in chunks; queues count their bytes; queues and namespaces"
         " can have limits; nodes exchange log marks; entries can defer timers and cleanup; stored"
         " messages are reworded; Redis writes carry a memory limit; full disks store large changes"
-        " in steps; the code of a stopped run can keep its concurrency slot; messages to runs can"
+        " in steps; runs may have more bytes and steps; a retry repeats the failed call of a map;"
+        " the code of a stopped run can keep its concurrency slot; messages to runs can"
         " have idempotency keys.",
     ),
 )
@@ -197,6 +198,9 @@ KEPT_PLACES: Final = 20
 
 MESSAGE_KEYS: Final = 20
 """From this level on a run remembers the idempotency keys of its messages."""
+
+LARGE_RUNS: Final = 20
+"""From this level on runs have higher limits, and only workers that know them get a large run."""
 
 _NUMBER_BYTES = 2
 _FOUNDS = 1 << 15

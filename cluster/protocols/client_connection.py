@@ -126,7 +126,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         handler, caller = self._requests.handler, self.caller
         if isinstance(handler, FloHandler):
             large = self._gateway.router.admission.large_redis
-            handler.allow_large_imports(
+            handler.allow_large_requests(
                 self._gateway.limits, lambda: caller.has_rights and large.is_allowed()
             )
         if self._pusher is not None:

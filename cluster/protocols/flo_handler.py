@@ -19,6 +19,7 @@ from flo.wire.limits import (
 )
 from flo.wire.messages.action import ActionInvoke, ActionTaskPoll
 from flo.wire.registry import OPS
+from flo.wire.run_terms import DATA_BYTES_MAX, LARGE_DATA_BYTES_MAX
 from flo.wire.runs.action_ops import PLAIN_AWAIT, PLAIN_INVOKE
 
 if TYPE_CHECKING:
@@ -101,10 +102,13 @@ class FloHandler:
     def buffered_bytes(self) -> int:
         return self._codec.buffered_bytes
 
-    def allow_large_imports(self, limits: Limits, is_allowed: Callable[[], bool]) -> None:
-        """A row of a Redis hash has two values of the size that Redis clients may write."""
-        more = 2 * (limits.redis_value_bytes_max - limits.value_bytes_max)
+    def allow_large_requests(self, limits: Limits, is_allowed: Callable[[], bool]) -> None:
+        """An imported row of a Redis hash has two values of the size that Redis clients may write.
+        A start, a report or an imported part of a run has one of the size that runs may have."""
+        of_runs = LARGE_DATA_BYTES_MAX - DATA_BYTES_MAX
+        more = max(2 * (limits.redis_value_bytes_max - limits.value_bytes_max), of_runs)
         self._codec.large_import_bytes = lambda: more if is_allowed() else 0
+        self._codec.large_run_bytes = lambda: of_runs if is_allowed() else 0
 
     def receive(self, data: bytes) -> list[ReceivedRequest | DirectReply]:
         items: list[ReceivedRequest | DirectReply] = []

@@ -21,7 +21,15 @@ from flo.wire.messages.export_runs import (
 from flo.wire.messages.run import FunctionRunSettings, Headers
 from flo.wire.messages.run_edits import EDITED_BYTES_MAX
 from flo.wire.messages.run_ids import format_id, parse_id
-from flo.wire.run_terms import DATA_BYTES_MAX, NAME_BYTES_MAX, STEPS_MAX, TEXT_BYTES_MAX, RunState
+from flo.wire.run_terms import (
+    DATA_BYTES_MAX,
+    LARGE_DATA_BYTES_MAX,
+    LARGE_STEPS_MAX,
+    NAME_BYTES_MAX,
+    STEPS_MAX,
+    TEXT_BYTES_MAX,
+    RunState,
+)
 from flo.wire.runs.run_shapes import HEADERS
 
 
@@ -211,8 +219,8 @@ _RUN: tuple[Field, ...] = (
     *(*_numbers(COUNT_MAX, "attempt", "failures"), _text("worker")),
     *_numbers(TIME_MS_MAX, "created_ms", "taken_ms", "ended_ms", "until_ms", "deadline_ms"),
     *(*_numbers(STEPS_MAX, "wakes_after"), _text("memo", terms.MEMO_BYTES_MAX)),
-    *(_text("output", DATA_BYTES_MAX), _text("outcome"), _text("error", TEXT_BYTES_MAX)),
-    Text("input", DATA_BYTES_MAX),
+    *(_text("output", LARGE_DATA_BYTES_MAX), _text("outcome"), _text("error", TEXT_BYTES_MAX)),
+    Text("input", LARGE_DATA_BYTES_MAX),
     *(
         _text("idempotency_key", terms.KEY_BYTES_MAX),
         _HeadersField(),
@@ -222,8 +230,8 @@ _RUN: tuple[Field, ...] = (
 _STEP: tuple[Field, ...] = (
     *(_text("id", terms.STEP_ID_BYTES_MAX), _text("name")),
     *(_choice("kind", terms.StepKind), _choice("status", terms.StepStatus)),
-    *(_text("output", DATA_BYTES_MAX), _RunIdField("child", optional=True), _text("detail")),
-    *(*_numbers(STEPS_MAX, "order"), *_numbers(TIME_MS_MAX, "began_ms", "ended_ms")),
+    *(_text("output", LARGE_DATA_BYTES_MAX), _RunIdField("child", optional=True), _text("detail")),
+    *(*_numbers(LARGE_STEPS_MAX, "order"), *_numbers(TIME_MS_MAX, "began_ms", "ended_ms")),
     *_numbers(1, "pooled"),
 )
 _MESSAGE = (_NameField("name"), Text("data", DATA_BYTES_MAX))
@@ -231,7 +239,7 @@ _NOTE = (_NameField("kind"), _text("detail", EDITED_BYTES_MAX), Number("at_ms", 
 _LISTS = {
     int(ExportRowKind.RUN_MESSAGE): _ListField("messages", KEPT_MESSAGES_MAX, *_MESSAGE),
     int(ExportRowKind.RUN_NOTE): _ListField("notes", terms.HISTORY_MAX, *_NOTE),
-    int(ExportRowKind.RUN_STEP): _ListField("steps", STEPS_MAX, *_STEP),
+    int(ExportRowKind.RUN_STEP): _ListField("steps", LARGE_STEPS_MAX, *_STEP),
 }
 _KNOWN = {"type", *_names_of(_RUN), *(each.name for each in _LISTS.values())}
 

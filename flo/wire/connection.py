@@ -51,6 +51,8 @@ REQUEST_BYTES_MAX_DEFAULT: Final = VALUE_BYTES_MAX_DEFAULT + (128 << 10)
 
 _PING: Final = 0x000
 _IMPORT: Final = 0xF006
+_RUN_START: Final = 0xF042
+_RUN_REPORT: Final = 0xF044
 # The oldest header has its version at byte 20. Its flags, always 0, are where later ones have it.
 _VERSION_AT: Final = 22
 _V0_VERSION_AT: Final = 20
@@ -100,8 +102,8 @@ class ServerConnection:
     """The server side of a connection, without I/O: decodes v1 and v2 requests from bytes.
 
     Invalid input yields `Rejected`, never an exception. At most one incomplete frame is buffered,
-    up to `max_frame_bytes` (more for an import) plus one read. A longer frame is skipped and
-    rejected; a much longer one is rejected from its header, and closes the connection.
+    up to `max_frame_bytes` (more for an import or a run) plus one read. A longer frame is skipped
+    and rejected; a much longer one is rejected from its header, and closes the connection.
     """
 
     __slots__ = (
@@ -114,6 +116,7 @@ class ServerConnection:
         "_value_bytes_max",
         "_variants",
         "large_import_bytes",
+        "large_run_bytes",
     )
 
     def __init__(
@@ -138,6 +141,8 @@ class ServerConnection:
         self._value_bytes_max = max_value_bytes
         self.large_import_bytes: Callable[[], int] | None = None
         """Returns by how much an import of this client may be longer than that."""
+        self.large_run_bytes: Callable[[], int] | None = None
+        """Returns by how much a start or a report of this client may exceed `max_frame_bytes`."""
 
     @property
     def closed(self) -> bool:
@@ -170,7 +175,9 @@ class ServerConnection:
             header: _Header = _unpack_header(joined, at)
             magic, length, _, crc, code, version, _, _ = header
             end = at + HEADER_BYTES + length
-            most = self._import_limit() if code == _IMPORT else self._payload_bytes_max
+            most = self._payload_bytes_max
+            if length > most:
+                most = self._limit_of(code)
             if magic != MAGIC or not 1 <= version <= 2 or length > most:
                 if magic == MAGIC and 1 <= version <= 2 and self._may_read_past(length):
                     self._oversized = OversizedRequest(joined[at : at + HEADER_BYTES])
@@ -193,9 +200,12 @@ class ServerConnection:
             self._buffer.keep(joined, at, needed=0)
         return b""
 
-    def _import_limit(self) -> int:
-        more = self.large_import_bytes
-        return self._import_bytes_max + (0 if more is None else more())
+    def _limit_of(self, code: int) -> int:
+        if code == _IMPORT:
+            more = self.large_import_bytes
+            return self._import_bytes_max + (0 if more is None else more())
+        more = self.large_run_bytes if code in (_RUN_START, _RUN_REPORT) else None
+        return self._payload_bytes_max + (0 if more is None else more())
 
     def _may_read_past(self, length: int) -> bool:
         return length <= self._payload_bytes_max + DISCARDED_BYTES_MAX

@@ -18,6 +18,15 @@ REPORT_BYTES_MAX: Final = DATA_BYTES_MAX + (96 << 10)
 RUN_BYTES_MAX: Final = 16 << 20
 """For the input, key, headers, steps and untaken messages of a run together."""
 STEPS_MAX: Final = 10_000
+LARGE_DATA_BYTES_MAX: Final = 8 << 20
+"""From level 20 on, for an input, a result and the output of a step."""
+LARGE_REPORT_BYTES_MAX: Final = REPORT_BYTES_MAX + LARGE_DATA_BYTES_MAX - DATA_BYTES_MAX
+"""For an encoded start or report with such a value."""
+LARGE_RUN_BYTES_MAX: Final = 128 << 20
+LARGE_STEPS_MAX: Final = 250_000
+"""These two apply unless a run's `RunSizeClass` is `STANDARD`."""
+READS_LARGE: Final = b"@flo.large=true"
+"""The label of a take whose worker knows the higher limits."""
 WAITS_MAX: Final = 1000
 """Open waits of a run."""
 MESSAGES_MAX: Final = 1000
@@ -80,6 +89,17 @@ class RunState(IntEnum):
     FAILED = 5
     CANCELLED = 6
     TIMED_OUT = 7
+
+
+class RunSizeClass(IntEnum):
+    """Which limits a run has, and which workers get it. Always `STANDARD` below level 20."""
+
+    STANDARD = 0
+    RAISED = 1
+    """Its latest take had `READS_LARGE`, so it may exceed the standard limits."""
+    LARGE = 2
+    """It has exceeded one, so only a take with `READS_LARGE` gets it. Its task has no steps, and no
+    input above `DATA_BYTES_MAX`: `RunGet` reads them."""
 
 
 class StepKind(IntEnum):

@@ -151,7 +151,7 @@ def _audit_run(txn: ReadTransaction, run: Run) -> None:
     assert run.wake_ms == min((step.ended_ms for step in waits if step.ended_ms), default=0)
     assert (run.messages, run.callers) == (len(messages), len(found(rows.CALLER)))
     birth = rows.need(txn, run, rows.BIRTH)
-    data = len(birth[0]) + bytes_of_origin(birth[rows.ORIGIN_AT :])
+    data = len(rows.input_of(txn, run, birth)) + bytes_of_origin(birth[rows.ORIGIN_AT :])
     data += sum(len(data) for _, data in messages)
     edits = [detail for kind, detail, _ in found(rows.NOTE).values() if kind == EDITED]
     data += sum(map(bytes_of_edited, edits))

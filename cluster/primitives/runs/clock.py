@@ -148,7 +148,7 @@ def remove(context: Context, run: Run) -> None:
         name = marked(rows.need(txn, run, rows.BIRTH)[1], NAME_MARK)
         if name is not None:
             context.posts.add(context, (FORGET, run.namespace, name, run.id))
-    if run.steps or run.notes or run.messages:
+    if run.steps or run.notes or run.messages or run.size_class:
         context.garbage.add(txn, Table.RUN_ROWS, run.number)
     else:
         for place in (rows.BIRTH, rows.MEMO, rows.END):

@@ -5,9 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from cluster.primitives.runs import event_listeners, flow_control, rows, steps
-from cluster.primitives.runs.moves import function_of, move, note
-from cluster.primitives.runs.record import PACED, READY, Run
+from cluster.primitives.runs.moves import enlarge, function_of, move, note
+from cluster.primitives.runs.record import LARGE, PACED, RAISED, READY, Run
 from flo.wire.messages.run import bytes_of_origin
+from flo.wire.run_terms import DATA_BYTES_MAX
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
@@ -20,7 +21,7 @@ def continue_as_new(context: Context, run: Run, data: bytes) -> None:
         steps.end_first_wait(context, run, steps.ABANDONED)
     _forget(context, run)
     birth = rows.need(txn, run, rows.BIRTH)
-    rows.put(txn, run, rows.BIRTH, (data, *birth[1:]))
+    rows.put_birth(txn, run, (data, *birth[1:]))
     run.nbytes = len(data) + bytes_of_origin(birth[rows.ORIGIN_AT :])
     if run.messages:
         run.nbytes += sum([len(row[1]) for _, row in rows.scan(txn, run, rows.MESSAGE)])
@@ -29,6 +30,8 @@ def continue_as_new(context: Context, run: Run, data: bytes) -> None:
     run.attempt = run.failures = run.taken_ms = run.unseen = run.least = 0
     run.suspect = False
     note(context, run, b"continued")
+    if len(data) > DATA_BYTES_MAX:
+        enlarge(context, run)
     if run.listens:
         event_listeners.remove_cancellers(txn, run)
     event_listeners.add_cancellers(txn, run, function.rules, data, birth[1])
@@ -47,7 +50,11 @@ def _forget(context: Context, run: Run) -> None:
         places.append(rows.note_place(0))
     elif run.notes:
         places += [place for place, _ in rows.scan(context.txn, run, rows.NOTE)]
+    if run.size_class == LARGE:
+        places += [rows.INPUT, *[it[0] for it in rows.scan(context.txn, run, rows.UNSUCCESSFUL)]]
+        run.size_class, run.large_from = RAISED, 0
     for place in (*places, rows.MEMO, rows.END):
+        context.yield_points.step()
         rows.delete(context.txn, run, place)
     context.posts.room -= steps.STEP_COST * len(places)
     run.steps = run.order = run.notes = run.memo_bytes = 0

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from cluster.gate.refusals import malformed, out_of_range
-from cluster.levels import DEPLOYS, ENGINE, HISTORY, ORIGINS, RUNS
+from cluster.levels import DEPLOYS, ENGINE, HISTORY, LARGE_RUNS, ORIGINS, RUNS
 from cluster.primitives.kv.operations import DELETE, INCR, PUT
 from cluster.primitives.queue.commands import enqueue_posted
 from cluster.primitives.queue.layouts import ENQUEUE
@@ -21,7 +21,7 @@ from flo.wire.messages.engine_terms import MARK
 from flo.wire.messages.run import RunControl
 from flo.wire.messages.run_rules import FIRST_RULES, row_of_rules
 from flo.wire.registry import OP_OF_REQUEST
-from flo.wire.run_terms import ITEMS_MAX, RunControlAction, StepStatus
+from flo.wire.run_terms import DATA_BYTES_MAX, ITEMS_MAX, STEPS_MAX, RunControlAction, StepStatus
 from flo.wire.runs import run_ops
 from flo.wire.runs import run_shapes as shapes
 from flo.wire.shapes import OptionalShape
@@ -64,10 +64,20 @@ _OF_RUNS: Final[dict[object, Layout]] = {
     layouts.JOIN: (*_TO, shapes.RUN, _STEP),
     layouts.REJOIN: (*_TO, shapes.RUN, _STEP),
     layouts.LEAVE: (*_TO, shapes.RUN, _STEP),
-    layouts.ANSWER: (*_TO, _STEP, shapes.RUN, _ENDED, shapes.DATA, shapes.ANY_NAME),
+    layouts.ANSWER: (*_TO, _STEP, shapes.RUN, _ENDED, shapes.LARGE_DATA, shapes.ANY_NAME),
     layouts.FORGET: (_TO[0], shapes.ANY_NAME, shapes.RUN),
 }
 _STARTS: Final = (run_ops.START, layouts.START_CHILD)
+_DATA_AT: Final[dict[int, int]] = {
+    **dict.fromkeys((*_STARTS, layouts.ORIGIN_START, layouts.ORIGIN_CHILD), 4),
+    layouts.ANSWER: 6,
+}
+_STEP_AT: Final[dict[int, int]] = {
+    **dict.fromkeys((layouts.START_CHILD, layouts.ORIGIN_CHILD), 11),
+    **dict.fromkeys((layouts.JOIN, layouts.REJOIN, layouts.LEAVE, run_ops.ORDER), 4),
+    **dict.fromkeys((layouts.ANSWER, run_ops.HEAR), 3),
+}
+"""Where posts have the fields whose limits level `LARGE_RUNS` has raised."""
 _OF_ENGINE: Final = frozenset((run_ops.RULE, run_ops.HEAR, layouts.FORGET))
 POSTS: Final[CommandListField] = CommandListField(_OF_CLIENTS, ITEMS_MAX)
 """The posts of a report or commit."""
@@ -163,6 +173,8 @@ def level_of_posts(command: Fields) -> int:
     """The level that a command needs whose last field are posts."""
     level = RUNS
     for post in command[-1]:
+        if _is_large(post):
+            return LARGE_RUNS
         if post[0] in (layouts.ORIGIN_START, layouts.ORIGIN_CHILD):
             level = max(level, ORIGINS)
         elif post[0] == run_ops.ORDER:
@@ -174,8 +186,23 @@ def level_of_posts(command: Fields) -> int:
     return level
 
 
+def _is_large(post: Fields) -> bool:
+    code: int = post[0]
+    if code in _DATA_AT and len(post[_DATA_AT[code]]) > DATA_BYTES_MAX:
+        return True
+    return code in _STEP_AT and _is_late(post[_STEP_AT[code]])
+
+
+def _is_late(step: int | None) -> bool:
+    return step is not None and step > STEPS_MAX
+
+
 def level_of_order(command: Fields) -> int:
-    return _level_of(command[6])
+    return LARGE_RUNS if _is_late(command[7]) else _level_of(command[6])
+
+
+def level_of_event(command: Fields) -> int:
+    return LARGE_RUNS if _is_late(command[6]) else ENGINE
 
 
 def _level_of(order: int) -> int:
@@ -189,7 +216,13 @@ def _level_of(order: int) -> int:
 
 
 def level_of_start(command: Fields) -> int:
+    if len(command[7]) > DATA_BYTES_MAX:
+        return LARGE_RUNS
     return ENGINE if _has_marks(command[10]) else RUNS
+
+
+def level_of_origin_start(command: Fields) -> int:
+    return max(ORIGINS, level_of_start(command))
 
 
 def _has_marks(labels: tuple[bytes, ...]) -> bool:

@@ -10,6 +10,7 @@ from cluster.primitives.runs.moves import ENDED, fence, function_of, move, note,
 from cluster.primitives.runs.record import COMPLETED, FAILED, TIMED_OUT, Run
 from cluster.primitives.runs.refusals import state_name
 from cluster.primitives.runs.steps import DONE, end_first_wait
+from flo.wire.messages.run_ids import ID_BYTES
 from flo.wire.run_terms import TEXT_BYTES_MAX, StepStatus
 
 if TYPE_CHECKING:
@@ -93,7 +94,7 @@ def answer_callers(context: Context, run: Run) -> None:
     end = (DONE, output, outcome) if succeeded else (_STEP_FAILED, error, state_name(run.state))
     while run.callers and context.posts.room > 0:
         place = _take_caller(context, run)
-        answer = (ANSWER, run.namespace, place[1:-2], rows.step_of(place), run.id, *end)
+        answer = (ANSWER, run.namespace, place[1 : 1 + ID_BYTES], rows.step_of(place), run.id, *end)
         context.posts.add(context, answer)
 
 

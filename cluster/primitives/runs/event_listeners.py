@@ -1,7 +1,7 @@
 """Who listens to which event. The followers of the engine read these rows, and post what they find.
 
 A row of LISTENS is `event + path + value + position + run + step -> path`. The first three are
-digests, the position is that after which records count, and a step above all real ones cancels.
+digests, the position is that after which records count, and the step 0xFFFF alone cancels.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ from flo.wire.messages.engine_terms import (
     decode_listen,
     marked,
 )
+from flo.wire.messages.run_ids import ID_BYTES
 from flo.wire.run_terms import NAME_BYTES_MAX, PATHS_MAX
 
 if TYPE_CHECKING:
@@ -30,12 +31,14 @@ if TYPE_CHECKING:
     from cluster.state.store import ReadTransaction, WriteTransaction
     from flo.wire.messages.run_rules import RunSchedulingRules
 
-CANCELS: Final = 0xFFFF
+_CANCELS: Final = b"\xff\xff"
 CUTS_MAX = 4000
 """The runs of a page are cancelled in one entry, so it ends when they have so many open waits."""
 _LISTENS: Final = Table.LISTENS
 _PATH_END: Final = 32
 _VALUE_END: Final = 48
+_RUN_AT: Final = _VALUE_END + POSITION_BYTES_MAX
+_STEP_AT: Final = _RUN_AT + ID_BYTES
 
 
 def _digest(data: bytes) -> bytes:
@@ -50,11 +53,14 @@ def _padded(position: bytes) -> bytes:
     return position[:POSITION_BYTES_MAX].rjust(POSITION_BYTES_MAX, b"0")
 
 
-def add(txn: WriteTransaction, run: Run, step: int, event: bytes, listen: EventWait) -> bytes:
-    """Writes a row, and returns its key."""
+def add(
+    txn: WriteTransaction, run: Run, step: int | None, event: bytes, listen: EventWait
+) -> bytes:
+    """Writes a row, and returns its key. Without a step, the event cancels the run."""
     path = listen.path[:NAME_BYTES_MAX]
     head = _event_head(run.namespace, event) + _digest(path) + _digest(listen.value)
-    key = head + _padded(listen.after) + run.id + step.to_bytes(2, "big")
+    key = head + _padded(listen.after) + run.id
+    key += _CANCELS if step is None else rows.encode_step(step)
     txn.put(_LISTENS, key, seal(key, path))
     return key
 
@@ -81,7 +87,7 @@ def add_cancellers(
     for event, path in rules.cancel_on:
         value = value_at(data, path)
         if value is not None:
-            keys.append(add(txn, run, CANCELS, event, EventWait(after, path, value)))
+            keys.append(add(txn, run, None, event, EventWait(after, path, value)))
     if keys:
         run.listens = len(keys)
         rows.put(txn, run, rows.CANCELLERS, tuple(keys))
@@ -138,9 +144,9 @@ def read_listeners(view: ReadView, args: Sequence[Any]) -> Result:
                 break
             if len(found) == limit or cuts >= CUTS_MAX:
                 return 0, found, True
-            run_id, step = key[-18:-2], rows.step_of(key)
-            found.append((number, run_id, None if step == CANCELS else step))
-            run = find_run(view.txn, namespace, run_id) if step == CANCELS else None
+            run_id, step = key[_RUN_AT:_STEP_AT], key[_STEP_AT:]
+            found.append((number, run_id, None if step == _CANCELS else rows.decode_step(step)))
+            run = find_run(view.txn, namespace, run_id) if step == _CANCELS else None
             cuts += 0 if run is None else run.waits
             starts[head] = key + b"\x00"
     return 0, found, False

@@ -1,8 +1,8 @@
 """The record of a function, and the lines in which its ready runs stand.
 
 A *line* holds the runs that the same workers may take. Its key is the function's number, the digest
-of a demand, a version, and whether the runs are suspects. A row of LINES is `line + inverted
-priority + number -> id`, and one of LISTED `function's number + inverted number -> id`.
+of a demand, a version, and whether the runs are suspects or large. A row of LINES is `line +
+inverted priority + number -> id`, and one of LISTED `function's number + inverted number -> id`.
 While runs wait for their favourite worker, the digest of its name is mixed into that of the demand.
 
 The ready runs of all functions of the engine stand in two lines without a function: `engine_line`.
@@ -12,10 +12,11 @@ from __future__ import annotations
 
 from functools import lru_cache
 from hashlib import blake2b
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from cluster.levels import ENGINE
 from cluster.primitives.objects import object_key
+from cluster.primitives.runs.record import LARGE, Run
 from cluster.state.packing import pack, unpack
 from flo.wire.messages.engine_terms import MARK
 from flo.wire.messages.run_rules import (
@@ -24,16 +25,15 @@ from flo.wire.messages.run_rules import (
     RunSchedulingRules,
     row_of_rules,
 )
-from flo.wire.run_terms import LABEL_SETS_MAX, CrashedRunFilter, RunState
-
-if TYPE_CHECKING:
-    from cluster.primitives.runs.record import Run
+from flo.wire.run_terms import LABEL_SETS_MAX, READS_LARGE, CrashedRunFilter, RunState
 
 LINE_BYTES: Final = 21
 _INVERTED: Final = bytes(range(255, -1, -1))
 _ACTION: Final = b"a"
 """The kind of a function that any worker may serve."""
 _BLOCKED: Final = b"\xff" * 8 + bytes(5)
+_SUSPECT: Final = 1
+_LARGE: Final = 2
 _TOO: Final = int(CrashedRunFilter.TOO)
 _ONLY: Final = int(CrashedRunFilter.ONLY)
 _STATES: Final = len(RunState)
@@ -85,7 +85,8 @@ class Function:
 
     def line_of(self, run: Run) -> bytes:
         demand = _mixed(run.demand, run.favourite) if run.due_ms else run.demand
-        return self.number + demand + (run.version << 8 | run.suspect).to_bytes(5, "big")
+        flags = (_LARGE if run.size_class == LARGE else 0) | (_SUSPECT if run.suspect else 0)
+        return self.number + demand + (run.version << 8 | flags).to_bytes(5, "big")
 
     def lines_for(
         self, worker: bytes, labels: set[bytes], version: int | None, suspects: int
@@ -96,7 +97,8 @@ class Function:
             demand = self.demands.get(line[8:16]) or self.demands.get(_mixed(line[8:16], worker))
             if (
                 demand is not None
-                and (suspects == _TOO or bool(line[20]) == (suspects == _ONLY))
+                and (suspects == _TOO or bool(line[20] & _SUSPECT) == (suspects == _ONLY))
+                and (not line[20] & _LARGE or READS_LARGE in labels)
                 and (version is None or version_of(line) <= version)
                 and labels.issuperset(demand[0])
             ):

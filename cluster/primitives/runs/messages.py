@@ -8,10 +8,10 @@ from cluster.levels import ORIGINS
 from cluster.primitives.runs import event_listeners, refusals, rows, steps, stopping
 from cluster.primitives.runs.ending import abort, add_caller, refuse_caller
 from cluster.primitives.runs.layouts import ANSWER
-from cluster.primitives.runs.moves import note, save
+from cluster.primitives.runs.moves import enlarge, note, save
 from cluster.primitives.runs.record import CANCELLED, FAILED, Run, find_run
 from cluster.primitives.stored_texts import NO_CALLER
-from flo.wire.run_terms import StepStatus
+from flo.wire.run_terms import DATA_BYTES_MAX, StepStatus
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
@@ -89,6 +89,12 @@ def answer(context: Context, command: Fields) -> None:
     step = steps.read_step(context.txn, run, number)
     if step.status != steps.OPEN or step.kind != steps.CALL or step.child != child:
         return
+    if len(output) > DATA_BYTES_MAX:
+        if run.by_engine:
+            status, detail = int(StepStatus.FAILED), b"refused"
+            output = refusals.too_large_for_engine(b"result", output)
+        else:
+            enlarge(context, run)
     error = refusals.excess(run, len(output))
     if error:
         abort(context, run, FAILED, error)

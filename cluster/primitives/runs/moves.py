@@ -18,7 +18,7 @@ from cluster.primitives.runs.functions import (
     function_key,
     line_key,
 )
-from cluster.primitives.runs.record import READY, RUN_TIMER, Run, write_run
+from cluster.primitives.runs.record import LARGE, RAISED, READY, RUN_TIMER, STANDARD, Run, write_run
 from cluster.state.checksum import corrupt, seal
 from cluster.state.store import Table
 from cluster.state.timers import SOON, SOON_MS
@@ -27,6 +27,8 @@ from flo.wire.run_terms import (
     HISTORY_BYTES_MAX,
     HISTORY_MAX,
     NOTES_MAX,
+    RUN_BYTES_MAX,
+    STEPS_MAX,
     TEXT_BYTES_MAX,
     TIMELINE_MAX,
 )
@@ -41,6 +43,7 @@ ENDED: Final = b"e"
 _LINES: Final = Table.LINES
 FAVOURED_LINES_MAX: Final = 256
 """Each worker for which runs wait adds a line to the record of their function."""
+_IS_LARGE: Final = b"only Python workers of Flo 0.18.0 or newer get the run, because of its size"
 
 
 def function_of(context: Context, run: Run) -> Function:
@@ -113,6 +116,21 @@ def _shorten(function: Function, line: bytes) -> None:
         del function.lines[line]
 
 
+def is_oversize(run: Run) -> bool:
+    """Whether it exceeds the standard limits of a whole run."""
+    return run.nbytes > RUN_BYTES_MAX or run.steps > STEPS_MAX
+
+
+def enlarge(context: Context, run: Run) -> None:
+    """Keeps a run from the workers that do not know the higher limits."""
+    if run.size_class != LARGE:
+        function = function_of(context, run)
+        withdraw(context, function, run)
+        run.size_class, run.large_from = LARGE, run.steps
+        enlist(context, function, run)
+        note(context, run, b"large", _IS_LARGE)
+
+
 def fence(context: Context, run: Run) -> None:
     """Makes all reports of earlier tasks stale, also those of a removed run with the same id."""
     run.task = context.new_id()
@@ -157,6 +175,11 @@ def _age_notes(context: Context, run: Run) -> None:
 
 def save(context: Context, run: Run, *, is_news: bool = True) -> None:
     """Writes the record, and sets its timer. News wakes those who follow the run."""
+    if run.size_class == RAISED:
+        if is_oversize(run):
+            enlarge(context, run)
+        elif run.has_ended:
+            run.size_class = STANDARD  # Its record stays short while it is kept.
     at_ms = run.next_ms()
     if at_ms != run.at_ms:
         if run.at_ms:

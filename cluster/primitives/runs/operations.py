@@ -6,7 +6,7 @@ from hashlib import blake2b
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from cluster.gate.refusals import malformed
-from cluster.levels import DEPLOYS, ENGINE, ORIGINS, RUNS
+from cluster.levels import DEPLOYS, ENGINE, LARGE_RUNS, ORIGINS, RUNS
 from cluster.primitives.operation import Operation
 from cluster.primitives.runs import (
     clock,
@@ -35,7 +35,7 @@ from flo.wire.messages import run as wire
 from flo.wire.messages.run_edits import EDITED
 from flo.wire.messages.run_ids import slot_of_id
 from flo.wire.registry import OPS
-from flo.wire.run_terms import ITEMS_MAX, NextRunAction
+from flo.wire.run_terms import DATA_BYTES_MAX, ITEMS_MAX, STEPS_MAX, NextRunAction
 from flo.wire.runs import run_ops as ops
 from flo.wire.runs import run_shapes as shapes
 from flo.wire.runs import workflow_ops
@@ -202,7 +202,15 @@ def _report_arguments(body: wire.RunTaskReport) -> Arguments:
     return *fields[:9], *kept, delivery.to_posts(body.posts)
 
 
+def _is_large_report(command: Fields) -> bool:
+    if len(command[10]) > DATA_BYTES_MAX or (command[14] and max(command[14]) > STEPS_MAX):
+        return True
+    return any(len(step[4]) > DATA_BYTES_MAX for step in command[13])
+
+
 def _level_of_report(command: Fields) -> int:
+    if _is_large_report(command):
+        return LARGE_RUNS
     if command[9] == _CONTINUE:
         return max(DEPLOYS, delivery.level_of_posts(command))
     if command[9] > _FAIL or any(step[2] == EVENT for step in command[13]):
@@ -235,7 +243,9 @@ _START = _operation(ops.START, shapes.START, shapes.STARTED, _start)._replace(
 )
 _LIST = _operation(ops.LIST, shapes.LIST, shapes.PAGE, listing.list_runs)
 WITH_LATER_FIELDS: Final[dict[type, Operation]] = {
-    wire.RunStart: _with_later_fields(_START, ORIGIN_START, shapes.START, shapes.STARTED),
+    wire.RunStart: _with_later_fields(_START, ORIGIN_START, shapes.START, shapes.STARTED)._replace(
+        needs=delivery.level_of_origin_start
+    ),
     wire.RunList: _with_later_fields(_LIST, FILTERED_LIST, shapes.LIST, shapes.PAGE),
 }
 """The operations for requests that have set one of their later fields."""
@@ -302,7 +312,9 @@ _OF_ENGINE = (
         rows_at=6,
         expand=taking.expand,
     ),
-    _operation(ops.HEAR, shapes.HEAR, shapes.ORDERED, _hear),
+    _operation(ops.HEAR, shapes.HEAR, shapes.ORDERED, _hear)._replace(
+        needs=delivery.level_of_event
+    ),
     _operation(
         ops.SYSTEM_COMMIT, shapes.SYSTEM_COMMIT, shapes.COMMITTED, delivery.commit_system
     )._replace(

@@ -14,6 +14,7 @@ from cluster.primitives.runs import (
     steps,
     stopping,
 )
+from cluster.primitives.runs.dropping import drop_steps
 from cluster.primitives.runs.moves import (
     enlist,
     fence,
@@ -43,7 +44,7 @@ from flo.wire.messages.run_edits import (
     encode_edited,
 )
 from flo.wire.phrases import STEP_PATCHED
-from flo.wire.run_terms import NAME_BYTES_MAX, RunControlAction, StepKind, StepStatus
+from flo.wire.run_terms import NAME_BYTES_MAX, RunControlAction, StepStatus
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
@@ -126,13 +127,14 @@ def _retry(context: Context, run: Run, first: int | None) -> Result:
     if first and first >= run.steps:
         return refusals.no_step(run)
     txn, function = context.txn, function_of(context, run)
-    data, labels, version = rows.need(txn, run, rows.BIRTH)[:3]
+    birth = rows.need(txn, run, rows.BIRTH)
+    data, labels, version = rows.input_of(txn, run, birth), birth[1], birth[2]
     demand = function.add_demand(labels, version, context.level)
     if not demand:
         return refusals.TOO_MANY_DEMANDS
     run.demand = demand
     stopping.forget(context, run)
-    _drop_steps(context, run, run.steps if first is None else first)
+    drop_steps(context, run, run.steps if first is None else first)
     output, _, error = rows.need(txn, run, rows.END)
     note(context, run, b"retried", error or output)
     rows.delete(txn, run, rows.END)
@@ -148,31 +150,6 @@ def _retry(context: Context, run: Run, first: int | None) -> Result:
         move(context, run, READY)
     save(context, run)
     return 0, True, run.state
-
-
-def _drop_steps(context: Context, run: Run, first: int) -> None:
-    """Drops the steps from `first` on, and the unsuccessful ones at which the run has stopped.
-
-    A failure stays if a step that stays came after it: the code has caught it, and would give that
-    step's result to another one if it took another way now.
-    """
-    context.posts.room -= steps.STEP_COST * run.steps
-    went_on_ms = -1
-    for number in reversed(range(run.steps)):
-        step = steps.read_step(context.txn, run, number)
-        is_call = step.kind == StepKind.CALL
-        if number >= first or step.status == StepStatus.CUT or step.kind == StepKind.TRY:
-            is_dropped = True
-        elif step.status == StepStatus.FAILED or (is_call and step.status == steps.ELAPSED):
-            # A call gets its number when it begins, any other step when it has failed.
-            is_dropped = went_on_ms < (max(step.ended_ms, step.began_ms + 1) if is_call else 0)
-        else:
-            is_dropped = False
-            if step.status in (steps.DONE, steps.ELAPSED):
-                went_on_ms = max(went_on_ms, step.began_ms)
-        if is_dropped:
-            step.status = int(StepStatus.DROPPED)
-            step.write(context.txn, run)
 
 
 def _edit(context: Context, run: Run, number: int | None, data: bytes) -> Result:

@@ -13,7 +13,7 @@ from cluster.primitives.runs.functions import (
     function_key,
     version_of,
 )
-from cluster.primitives.runs.record import COMPLETED, DELAYED, Run, find_run
+from cluster.primitives.runs.record import COMPLETED, DELAYED, LARGE, Run, find_run
 from cluster.primitives.runs.steps import bytes_of_step
 from cluster.state.commands import EMPTY
 from flo.wire.messages.run_rules import row_of_rules
@@ -86,7 +86,9 @@ def get(view: ReadView, args: Sequence[Any]) -> Result:
         return refusals.no_run(run_id)
     if run.change == seen:
         return (EMPTY,)
-    steps = [] if first_step is None else read_steps(txn, run, first_step, PAGE_BYTES)[0]
+    # With the input and the result of a large run, a response has no space for a step.
+    room = 0 if whole and run.size_class == LARGE else PAGE_BYTES
+    steps = [] if first_step is None else read_steps(txn, run, first_step, room)[0]
     if not whole and (first_step is not None or seen is not None):
         return 0, summary_of(run), steps, *rows.NO_END, b"", (), b"", ()
     birth = rows.need(txn, run, rows.BIRTH)
@@ -101,7 +103,8 @@ def get(view: ReadView, args: Sequence[Any]) -> Result:
             notes.append((row[0], row[1][:TEXT_BYTES_MAX], row[2]))
     memo = rows.need(txn, run, rows.MEMO)[0] if run.memo_bytes else b""
     end = rows.get(txn, run, rows.END) or rows.NO_END
-    return 0, summary, steps, *end, birth[0], birth[1], birth[3], notes, memo, headers, scheduled_ms
+    data = rows.input_of(txn, run, birth)
+    return 0, summary, steps, *end, data, birth[1], birth[3], notes, memo, headers, scheduled_ms
 
 
 def get_notes(view: ReadView, args: Sequence[Any]) -> Result:

@@ -10,7 +10,7 @@ from cluster.state.overlay import Overlay
 from cluster.state.packing import pack, unpack
 from cluster.state.store import Table
 from flo.wire.messages.run_ids import ID_BYTES
-from flo.wire.run_terms import RunState
+from flo.wire.run_terms import RunSizeClass, RunState
 
 if TYPE_CHECKING:
     from cluster.state.store import ReadTransaction, WriteTransaction
@@ -25,6 +25,10 @@ COMPLETED: Final = int(RunState.COMPLETED)
 FAILED: Final = int(RunState.FAILED)
 CANCELLED: Final = int(RunState.CANCELLED)
 TIMED_OUT: Final = int(RunState.TIMED_OUT)
+
+STANDARD: Final = int(RunSizeClass.STANDARD)
+RAISED: Final = int(RunSizeClass.RAISED)
+LARGE: Final = int(RunSizeClass.LARGE)
 
 LATE_LEASE: Final = 1
 """Three quarters of the lease are over: a touch or a report saves the task."""
@@ -68,6 +72,7 @@ class Run:
         "id",
         "key",
         "lane",
+        "large_from",
         "late",
         "lease_ms",
         "least",
@@ -85,6 +90,7 @@ class Run:
         "priority",
         "report",
         "run_end_ms",
+        "size_class",
         "state",
         "steps",
         "stored",
@@ -162,6 +168,9 @@ class Run:
         """Why no worker could replay the delayed run."""
         self.position: int = row[42] if len(row) > 41 else 0
         """Its place among the blocked runs of its function."""
+        self.size_class: int = row[43] if len(row) > 43 else STANDARD
+        self.large_from: int = row[44] if len(row) > 43 else 0
+        """How many steps it had when it became `LARGE`."""
 
     def row(self) -> tuple[object, ...]:
         row: tuple[object, ...] = (
@@ -202,6 +211,19 @@ class Run:
             self.memo_bytes,
             self.nbytes,
         )
+        if self.size_class:
+            later: tuple[object, ...] = (
+                self.by_engine,
+                self.lane,
+                self.gate,
+                self.listens,
+                self.favourite,
+                self.blocked,
+                self.position,
+                self.size_class,
+                self.large_from,
+            )
+            return row + later
         if self.by_engine or self.lane or self.listens or self.favourite or self.blocked:
             ruled: tuple[object, ...] = (self.by_engine, self.lane, self.gate, self.listens)
             if self.blocked:

@@ -88,19 +88,29 @@ def no_step(run: Run) -> Result:
     return out_of_range(b"the run has %d steps, numbered from 0: name one of them" % run.steps)
 
 
+def too_large_for_engine(what: bytes, data: bytes) -> bytes:
+    return b"the %b has %d bytes, and a workflow takes at most %d: pass a key to the data" % (
+        what,
+        len(data),
+        terms.DATA_BYTES_MAX,
+    )
+
+
 def excess(run: Run, nbytes: int, *, steps: int = 0, waits: int = 0, messages: int = 0) -> bytes:
     """Why the run cannot grow by so much; empty if it can."""
-    if run.steps + steps > terms.STEPS_MAX:
+    steps_max = terms.LARGE_STEPS_MAX if run.size_class else terms.STEPS_MAX
+    bytes_max = terms.LARGE_RUN_BYTES_MAX if run.size_class else terms.RUN_BYTES_MAX
+    if run.steps + steps > steps_max:
         remedy = b"divide the work among child runs, or start a new run that goes on"
-        return _over(run.steps + steps, b"steps", terms.STEPS_MAX, remedy)
+        return _over(run.steps + steps, b"steps", steps_max, remedy)
     if run.waits + waits > terms.WAITS_MAX:
         return _over(run.waits + waits, b"open waits", terms.WAITS_MAX, b"wait for fewer at a time")
     if messages and run.messages + messages > terms.MESSAGES_MAX:
         remedy = b"send more when it has received some"
         return _over(run.messages + messages, b"unread messages", terms.MESSAGES_MAX, remedy)
-    if nbytes > 0 and run.nbytes + nbytes > terms.RUN_BYTES_MAX:
+    if nbytes > 0 and run.nbytes + nbytes > bytes_max:
         remedy = b"store large data elsewhere, and pass its key"
-        return _over(run.nbytes + nbytes, b"bytes of data", terms.RUN_BYTES_MAX, remedy)
+        return _over(run.nbytes + nbytes, b"bytes of data", bytes_max, remedy)
     return b""
 
 

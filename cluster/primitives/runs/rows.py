@@ -6,15 +6,16 @@ from __future__ import annotations
 from hashlib import blake2b
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
+from cluster.primitives.runs.record import LARGE, Run
 from cluster.state.checksum import corrupt, seal, unseal
 from cluster.state.packing import pack, unpack
 from cluster.state.store import Table
 from cluster.state.timers import NEVER_MS
+from flo.wire.run_terms import DATA_BYTES_MAX
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from cluster.primitives.runs.record import Run
     from cluster.state.store import ReadTransaction, WriteTransaction
 
 BIRTH: Final = b"\x01"
@@ -36,6 +37,10 @@ RECEIVER: Final = b"\x09"
 """+ digest of the name + step, for an open wait for a message: nothing"""
 CANCELLERS: Final = b"\x0a"
 """the keys in LISTENS of the events that cancel it"""
+INPUT: Final = b"\x0b"
+"""an input above `DATA_BYTES_MAX`, which BIRTH leaves empty"""
+UNSUCCESSFUL: Final = b"\x0c"
+"""+ step that a retry may drop, if it has ended while the run was large: nothing"""
 
 Row: TypeAlias = tuple[Any, ...]
 NO_END: Final[Row] = (b"", b"", b"")
@@ -44,10 +49,21 @@ ORIGIN_AT: Final = 5
 """The index of the key in the row BIRTH."""
 
 _ROWS: Final = Table.RUN_ROWS
+_WIDE: Final = 0xFFFF
+_STEP_AT: Final[dict[bytes, int]] = {STEP: 1, WAIT: 9, CALLER: 17, RECEIVER: 17, UNSUCCESSFUL: 1}
+
+
+def encode_step(step: int) -> bytes:
+    """Two bytes, or 0xFFFF and four more. Their order is that of the numbers."""
+    return step.to_bytes(2, "big") if step < _WIDE else b"\xff\xff" + step.to_bytes(4, "big")
+
+
+def decode_step(data: bytes) -> int:
+    return int.from_bytes(data[2:] or data, "big")
 
 
 def step_place(step: int) -> bytes:
-    return STEP + step.to_bytes(2, "big")
+    return STEP + encode_step(step)
 
 
 def note_place(number: int) -> bytes:
@@ -55,7 +71,7 @@ def note_place(number: int) -> bytes:
 
 
 def wait_place(until_ms: int, step: int) -> bytes:
-    return WAIT + (until_ms or NEVER_MS).to_bytes(8, "big") + step.to_bytes(2, "big")
+    return WAIT + (until_ms or NEVER_MS).to_bytes(8, "big") + encode_step(step)
 
 
 def time_of_wait(place: bytes) -> int:
@@ -64,7 +80,7 @@ def time_of_wait(place: bytes) -> int:
 
 
 def caller_place(caller: bytes, step: int) -> bytes:
-    return CALLER + caller + step.to_bytes(2, "big")
+    return CALLER + caller + encode_step(step)
 
 
 def named(kind: bytes, name: bytes) -> bytes:
@@ -74,7 +90,7 @@ def named(kind: bytes, name: bytes) -> bytes:
 
 def step_of(place: bytes) -> int:
     """The number of the step with which a place ends."""
-    return place[-2] << 8 | place[-1]
+    return decode_step(place[_STEP_AT[place[:1]] :])
 
 
 def get(txn: ReadTransaction, run: Run, place: bytes) -> Row | None:
@@ -96,6 +112,19 @@ def need(txn: ReadTransaction, run: Run, place: bytes) -> Row:
 def put(txn: WriteTransaction, run: Run, place: bytes, row: Row) -> None:
     key = run.number + place
     txn.put(_ROWS, key, seal(key, pack(row)))
+
+
+def put_birth(txn: WriteTransaction, run: Run, birth: Row) -> None:
+    """Takes and listings read BIRTH, so a large input gets a row of its own."""
+    if len(birth[0]) > DATA_BYTES_MAX:
+        put(txn, run, INPUT, birth[:1])
+        birth = (b"", *birth[1:])
+    put(txn, run, BIRTH, birth)
+
+
+def input_of(txn: ReadTransaction, run: Run, birth: Row) -> bytes:
+    data: bytes = (get(txn, run, INPUT) or birth)[0] if run.size_class == LARGE else birth[0]
+    return data
 
 
 def insert(txn: WriteTransaction, run: Run, place: bytes, row: Row) -> None:

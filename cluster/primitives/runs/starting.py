@@ -8,7 +8,7 @@ from cluster.levels import ORIGINS
 from cluster.primitives.runs import event_listeners, flow_control, refusals, rows, system
 from cluster.primitives.runs.ending import abort, add_caller, refuse_caller
 from cluster.primitives.runs.functions import NO_RULES, Function, function_key, rules_of
-from cluster.primitives.runs.moves import enlist, move, note, save
+from cluster.primitives.runs.moves import enlarge, enlist, move, note, save
 from cluster.primitives.runs.reads import describe_function
 from cluster.primitives.runs.record import BEFORE, CANCELLED, DELAYED, Run, place_run, read_run
 from cluster.primitives.stored_texts import DEBOUNCED
@@ -18,7 +18,7 @@ from flo.wire.messages.export_runs import TIME_MS_MAX
 from flo.wire.messages.run import bytes_of_origin
 from flo.wire.messages.run_ids import format_id
 from flo.wire.messages.run_rules import FunctionRunSettings, RunSchedulingRules
-from flo.wire.run_terms import FunctionDefineMode
+from flo.wire.run_terms import DATA_BYTES_MAX, FunctionDefineMode
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
@@ -120,6 +120,8 @@ def _start(
             return refusals.no_function(name)
         if function.rules.disabled:
             return refusals.disabled(name)
+        if function.rules.engine and len(data) > DATA_BYTES_MAX:
+            return refusals.out_of_range(refusals.too_large_for_engine(b"input", data))
         version = version or function.rules.version
         labels = tuple(sorted(set(labels))) if labels else ()
         run = Run(key)
@@ -134,7 +136,9 @@ def _start(
         if origin or (delay_ms and context.level >= ORIGINS):
             birth += _origin_of(run, origin or rows.NO_ORIGIN)
             run.nbytes += bytes_of_origin(origin)
-        rows.put(context.txn, run, rows.BIRTH, birth)
+        rows.put_birth(context.txn, run, birth)
+        if len(data) > DATA_BYTES_MAX:
+            enlarge(context, run)
         if function.rules is not NO_RULES:
             event_listeners.add_cancellers(context.txn, run, function.rules, data, labels)
             if function.rules.has_lanes:

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Final
 from cluster.primitives.runs import event_listeners, flow_control, rows
 from cluster.primitives.runs.announcing import announce_step
 from cluster.primitives.runs.layouts import LEAVE
-from cluster.primitives.runs.moves import move
-from cluster.primitives.runs.record import OUTSIDE, READY, WAITING, Run
+from cluster.primitives.runs.moves import enlarge, move
+from cluster.primitives.runs.record import LARGE, OUTSIDE, READY, WAITING, Run
 from flo.wire.messages.engine_terms import decode_listen
-from flo.wire.run_terms import STEPS_MAX, StepKind, StepStatus
+from flo.wire.run_terms import DATA_BYTES_MAX, STEPS_MAX, StepKind, StepStatus
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
@@ -18,6 +18,7 @@ if TYPE_CHECKING:
 
 RECEIVE: Final = int(StepKind.RECEIVE)
 CALL: Final = int(StepKind.CALL)
+TRY: Final = int(StepKind.TRY)
 EVENT: Final = int(StepKind.EVENT)
 OPEN: Final = int(StepStatus.OPEN)
 DONE: Final = int(StepStatus.DONE)
@@ -57,7 +58,7 @@ class Step:
         self.output = output
 
     def receiver_place(self) -> bytes:
-        return rows.named(rows.RECEIVER, self.name) + self.number.to_bytes(2, "big")
+        return rows.named(rows.RECEIVER, self.name) + rows.encode_step(self.number)
 
 
 def read_step(txn: ReadTransaction, run: Run, number: int) -> Step:
@@ -73,6 +74,8 @@ def add_step(context: Context, run: Run, reported: rows.Row) -> None:
     """Appends a step. A wait for a message takes the first one that is there."""
     step_id, name, kind, status, output, ms, child, pooled = reported
     txn, now_ms, number = context.txn, context.stamp_ms, run.steps
+    if len(output) > DATA_BYTES_MAX:
+        enlarge(context, run)
     run.steps += 1
     run.nbytes += bytes_of_step(reported)
     if status != OPEN:
@@ -80,6 +83,8 @@ def add_step(context: Context, run: Run, reported: rows.Row) -> None:
         began_ms = max(0, now_ms - (ms or 0))
         row = (step_id, name, kind, status, output, child, b"", run.order, began_ms, now_ms)
         rows.put(txn, run, rows.step_place(number), row)
+        if run.size_class == LARGE:
+            index_end(txn, run, number, kind, status)
         if run.namespace not in context.quiet:
             announce_step(context, run, row)
         return
@@ -137,8 +142,17 @@ def end_wait(context: Context, run: Run, step: Step, status: int) -> None:
     run.order += 1
     step.status, step.order, step.ended_ms = status, run.order, context.stamp_ms
     step.write(txn, run)
+    if run.size_class == LARGE:
+        index_end(txn, run, step.number, step.kind, status)
     if run.namespace not in context.quiet:
         announce_step(context, run, (step.id, step.name, step.kind, status, step.output))
+
+
+def index_end(txn: WriteTransaction, run: Run, number: int, kind: int, status: int) -> None:
+    """Lists a step of a large run if a retry may drop it."""
+    has_passed = status in (DONE, ABANDONED) or (status == ELAPSED and kind != CALL)
+    if kind == TRY or not has_passed:
+        rows.put(txn, run, rows.UNSUCCESSFUL + rows.encode_step(number), ())
 
 
 def end_first_wait(context: Context, run: Run, status: int) -> None:

@@ -6,6 +6,7 @@ from heapq import merge
 from itertools import islice, takewhile
 from typing import TYPE_CHECKING, Any, Final
 
+from cluster.levels import LARGE_RUNS
 from cluster.primitives.objects import read_object
 from cluster.primitives.runs import flow_control, rows, stopped_code, stopping
 from cluster.primitives.runs.functions import (
@@ -19,8 +20,11 @@ from cluster.primitives.runs.moves import fence, function_of, lease, move, save
 from cluster.primitives.runs.reads import PAGE_BYTES, STEP_BYTES, read_steps
 from cluster.primitives.runs.record import (
     HELD,
+    LARGE,
     LATE_WORK,
+    RAISED,
     READY,
+    STANDARD,
     Run,
     find_engine_run,
     find_run,
@@ -30,7 +34,7 @@ from cluster.state.checksum import corrupt, unseal
 from cluster.state.commands import EMPTY
 from cluster.state.store import Table
 from flo.wire.messages.engine_terms import ENGINE
-from flo.wire.run_terms import CrashedRunFilter
+from flo.wire.run_terms import READS_LARGE, CrashedRunFilter
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
@@ -73,11 +77,14 @@ def take(context: Context, command: Fields) -> Result:
         return (EMPTY,)
     taken: list[tuple[bytes, int]] = []
     room = PAGE_BYTES
+    size_class = RAISED if READS_LARGE in has and context.level >= LARGE_RUNS else STANDARD
     for key, row in list(islice(lines[0] if len(lines) == 1 else merge(*lines, key=_rank), limit)):
         run = _standing(txn, key, row)
         room -= run.nbytes + run.memo_bytes + STEP_BYTES * run.steps
         if taken and room < 0:
             break
+        if run.size_class != LARGE:
+            run.size_class = size_class
         _hold(context, run, worker, versions[run.function])
         lengths[run.function] -= 1
         taken.append((run.key, run.task))
@@ -155,7 +162,10 @@ def expand(txn: ReadTransaction, result: Result) -> Result:
             continue
         birth = rows.need(txn, run, rows.BIRTH)
         memo = rows.need(txn, run, rows.MEMO)[0] if run.memo_bytes else b""
-        steps, room = read_steps(txn, run, max(0, run.steps - 1) if run.by_engine else 0, room)
+        first = run.steps if run.size_class == LARGE else 0
+        if run.by_engine:
+            first = max(0, run.steps - 1)
+        steps, room = read_steps(txn, run, first, room)
         what = (run.id, task, run.function, birth[0], run.version, run.attempt, run.failures)
         whence = (run.lease_ms, run.created_ms, birth[3], birth[4])
         whole: Fields = (
@@ -165,7 +175,8 @@ def expand(txn: ReadTransaction, result: Result) -> Result:
             run.order,
             run.steps,
             steps,
-            *birth[rows.ORIGIN_AT :],
+            *(birth[rows.ORIGIN_AT :] or rows.NO_ORIGIN),
+            run.size_class,
         )
         tasks.append((run.namespace, whole) if run.by_engine else whole)
     return 0, tuple(tasks)

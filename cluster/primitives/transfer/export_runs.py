@@ -174,7 +174,8 @@ def scan_parts(txn: ReadTransaction, run: Run, after: bytes) -> Iterator[tuple[b
         for place, row in rows.scan(txn, run, prefix, start):
             more: Fields = (_pooled(txn, run, place, row),) if prefix == rows.STEP else ()
             yield rank + place + created, kind, row + more
-    yield LAST_PART, int(ExportRowKind.RUN_INPUT), birth[:1] + birth[rows.ORIGIN_AT :]
+    data = rows.input_of(txn, run, birth)
+    yield LAST_PART, int(ExportRowKind.RUN_INPUT), (data, *birth[rows.ORIGIN_AT :])
 
 
 def _pooled(txn: ReadTransaction, run: Run, place: bytes, row: Fields) -> int:

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from cluster.levels import ENGINE, HISTORY, ORIGINS, RUNS
+from cluster.levels import ENGINE, HISTORY, LARGE_RUNS, ORIGINS, RUNS
 from cluster.primitives.kv.commands import kv_get
 from cluster.primitives.kv.system import system_namespace
 from cluster.primitives.runs import flow_control, rows, system
@@ -30,13 +30,16 @@ from cluster.state.store import Table
 from flo.wire.messages.export import EXISTS, EXPIRED, REFUSED, THERE, WRITTEN, ExportRowKind
 from flo.wire.messages.export_runs import (
     BYTES_MAX,
+    LARGE_BYTES_MAX,
     RULES_AT,
     AssembledExportedRun,
     needs_engine,
     needs_history,
+    needs_large_runs,
     needs_origins,
 )
 from flo.wire.messages.run import FunctionRunSettings
+from flo.wire.run_terms import LARGE_STEPS_MAX, STEPS_MAX
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
@@ -51,6 +54,8 @@ _FLAGS: Final = (0, 2, 9)
 
 
 def level_of_rows(command: Fields) -> int:
+    if any(needs_large_runs(row, number) for number, row in command[6]):
+        return LARGE_RUNS
     if any(needs_origins(row) for _, row in command[6]):
         return ORIGINS
     if any(needs_history(row) for _, row in command[6]):
@@ -151,8 +156,10 @@ def _collect(
 ) -> AssembledExportedRun | None:
     """Takes the earlier parts of a run out of META; None if they are not those of a valid run."""
     parts: list[Fields] = []
-    room = BYTES_MAX
+    is_raised = context.level >= LARGE_RUNS
+    room = LARGE_BYTES_MAX if is_raised else BYTES_MAX
     for number in range(count):
+        context.yield_points.step()
         key = _part_key(marks, last[4], number)
         stored = context.txn.get(Table.META, key)
         if stored is None or room < 0:
@@ -163,7 +170,7 @@ def _collect(
     if not parts or parts[0][0] != ExportRowKind.RUN:
         return None
     whole = AssembledExportedRun([*parts, last])
-    return None if whole.flaw() else whole
+    return None if whole.flaw(LARGE_STEPS_MAX if is_raised else STEPS_MAX) else whole
 
 
 def _import_run(context: Context, marks: bytes, whole: AssembledExportedRun) -> int:
@@ -201,7 +208,7 @@ def _marks_of(source: int) -> bytes:
 
 
 def _part_key(marks: bytes, run_id: bytes, number: int) -> bytes:
-    return marks + _PART + run_id + number.to_bytes(2, "big")
+    return marks + _PART + run_id + rows.encode_step(number)
 
 
 def _mark(context: Context, key: bytes, row: Fields) -> None:

@@ -4,16 +4,23 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.levels import DEPLOYS, HISTORY
+from cluster.levels import DEPLOYS, HISTORY, LARGE_RUNS
 from cluster.primitives.runs import blocking, event_listeners, flow_control, rows, steps
 from cluster.primitives.runs.functions import Function, function_key
 from cluster.primitives.runs.moves import enlist, fence, save
-from cluster.primitives.runs.record import DELAYED, HELD, READY, Run
+from cluster.primitives.runs.record import DELAYED, HELD, LARGE, RAISED, READY, Run
 from cluster.state.checksum import seal
 from cluster.state.store import Table
 from flo.wire.messages.run import bytes_of_origin
 from flo.wire.messages.run_edits import EDITED, bytes_of_edited
-from flo.wire.run_terms import HISTORY_MAX, NOTES_MAX, TIMELINE_MAX
+from flo.wire.run_terms import (
+    DATA_BYTES_MAX,
+    HISTORY_MAX,
+    NOTES_MAX,
+    RUN_BYTES_MAX,
+    STEPS_MAX,
+    TIMELINE_MAX,
+)
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
@@ -34,6 +41,8 @@ def rebuild(context: Context, whole: AssembledExportedRun, run_key: bytes) -> bo
     # The demand of an ended run is not counted, but a retry needs it.
     counting = Function(b"", function.settings, b"") if run.has_ended else function
     run.by_engine = function.rules.engine
+    if context.level >= LARGE_RUNS and not run.by_engine:
+        run.size_class = LARGE if _is_large(whole) else RAISED
     run.demand = counting.add_demand(labels, head.asked_version, context.level)
     if not run.demand:
         return False
@@ -45,7 +54,7 @@ def rebuild(context: Context, whole: AssembledExportedRun, run_key: bytes) -> bo
     txn.insert(Table.LISTED, key, seal(key, run.key))
     enlist(context, function, run)
     birth = (whole.input, labels, head.asked_version, head.parent, head.parent_function)
-    rows.put(txn, run, rows.BIRTH, (*birth, *whole.origin))
+    rows.put_birth(txn, run, (*birth, *whole.origin))
     if head.memo:
         rows.put(txn, run, rows.MEMO, (head.memo,))
     if run.has_ended or head.error:
@@ -64,6 +73,11 @@ def rebuild(context: Context, whole: AssembledExportedRun, run_key: bytes) -> bo
     run.stored = run.row()  # An import is not announced.
     save(context, run)
     return True
+
+
+def _is_large(whole: AssembledExportedRun) -> bool:
+    sizes = [len(whole.input), *[len(step.output) for step in whole.steps]]
+    return len(whole.steps) > STEPS_MAX or max(sizes) > DATA_BYTES_MAX or sum(sizes) > RUN_BYTES_MAX
 
 
 def _record_of(whole: AssembledExportedRun, key: bytes) -> Run:
@@ -96,6 +110,7 @@ def _write_notes(context: Context, run: Run, whole: AssembledExportedRun) -> Non
 def _write_steps(context: Context, run: Run, whole: AssembledExportedRun) -> None:
     """The ended steps keep their order, which is numbered anew, without gaps."""
     for _, number in sorted([(each.order, at) for at, each in enumerate(whole.steps)]):
+        context.yield_points.step()
         stored = whole.steps[number]
         step = steps.Step(number, stored)
         run.nbytes += steps.bytes_of_step(stored)
@@ -106,6 +121,8 @@ def _write_steps(context: Context, run: Run, whole: AssembledExportedRun) -> Non
             run.order += 1
             step.order = run.order
             step.write(context.txn, run)
+            if run.size_class == LARGE:
+                steps.index_end(context.txn, run, number, step.kind, step.status)
 
 
 def _write_messages(context: Context, run: Run, whole: AssembledExportedRun) -> None:

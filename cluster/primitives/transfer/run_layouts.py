@@ -9,13 +9,14 @@ from cluster.state.fields import U8, U32, U64, Bytes, Layout, ListOf, Number, Se
 from flo.wire import run_terms as terms
 from flo.wire.limits import IMPORT_ROWS_MAX, NAMESPACE_BYTES_MAX, TTL_MS_MAX
 from flo.wire.messages.export import IMPORT_REPLACE, ExportRowKind
-from flo.wire.messages.export_runs import COUNT_MAX, PARTS_MAX, SEQ_MAX, TIME_MS_MAX
+from flo.wire.messages.export_runs import COUNT_MAX, LARGE_PARTS_MAX, SEQ_MAX, TIME_MS_MAX
 from flo.wire.messages.run_edits import EDITED_BYTES_MAX
 from flo.wire.messages.run_rules import FIRST_RULES
 from flo.wire.runs.run_shapes import (
     ANY_NAME,
     ANY_RUN,
     DATA,
+    LARGE_DATA,
     ORIGIN,
     RULES,
     RUN,
@@ -47,16 +48,16 @@ _ROWS: dict[object, Layout] = {
             ANY_NAME,
         ),
         *(_TIME, _TIME, _TIME, _TIME, _TIME, STEP_NUMBER),
-        *(Bytes(terms.MEMO_BYTES_MAX), DATA, ANY_NAME, _TEXT),
+        *(Bytes(terms.MEMO_BYTES_MAX), LARGE_DATA, ANY_NAME, _TEXT),
     ),
     int(ExportRowKind.RUN_MESSAGE): (*_PART, _NAME, DATA),
     int(ExportRowKind.RUN_NOTE): (*_PART, _NAME, Bytes(EDITED_BYTES_MAX), _TIME),
     int(ExportRowKind.RUN_STEP): (
         *(*_PART, Bytes(terms.STEP_ID_BYTES_MAX), ANY_NAME, Number(0, int(terms.StepKind.EVENT))),
-        *(Number(0, int(terms.StepStatus.DROPPED)), DATA, ANY_RUN, ANY_NAME, STEP_NUMBER),
+        *(Number(0, int(terms.StepStatus.DROPPED)), LARGE_DATA, ANY_RUN, ANY_NAME, STEP_NUMBER),
         *(_TIME, _TIME, _BIT),
     ),
-    int(ExportRowKind.RUN_INPUT): (*_PART, DATA),
+    int(ExportRowKind.RUN_INPUT): (*_PART, LARGE_DATA),
     int(ExportRowKind.SYSTEM): (*_NAMES[:2], SYSTEM_KEY, Number(0, TTL_MS_MAX), DATA),
 }
 _RULES: Layout = (_BIT, U32, _BIT, *RULES.shapes[3:FIRST_RULES])
@@ -69,6 +70,6 @@ _ROW = ImportRowField(
 IMPORT_RUNS_LAYOUT: Layout = (
     U64,
     Number(0, IMPORT_REPLACE),
-    ListOf((Number(0, PARTS_MAX), _ROW), IMPORT_ROWS_MAX),
+    ListOf((Number(0, LARGE_PARTS_MAX), _ROW), IMPORT_ROWS_MAX),
 )
 """Fields and result are those of the other imports. The last part of a run has its outcome."""

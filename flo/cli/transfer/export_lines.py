@@ -8,7 +8,7 @@ from flo._version import __version__
 
 FORMAT = 1
 HEADER, END = "flo-export", "end"
-LINE_BYTES_MAX = 80 << 20
+LINE_BYTES_MAX = 400 << 20
 """Maximum length of a line: every valid one is shorter, whatever a node's settings."""
 
 _encode = json.JSONEncoder(ensure_ascii=False).encode

@@ -44,11 +44,14 @@ COUNT_MAX: Final[int] = 2**31
 KEPT_MESSAGES_MAX: Final[int] = terms.MESSAGES_MAX + terms.STEPS_MAX
 """Abandoned waits give their messages back, whatever the limit."""
 PARTS_MAX: Final[int] = 2 + KEPT_MESSAGES_MAX + terms.HISTORY_MAX + terms.STEPS_MAX
+LARGE_PARTS_MAX: Final[int] = PARTS_MAX + 2 * (terms.LARGE_STEPS_MAX - terms.STEPS_MAX)
 _PARTS_MAX_BEFORE: Final[int] = PARTS_MAX - terms.HISTORY_MAX + terms.NOTES_MAX
 RULES_AT: Final = 15
 """The index of the first rule in the row of a function."""
 BYTES_MAX: Final[int] = 2 * terms.RUN_BYTES_MAX
 """For all parts of a run, which may have been read at different times."""
+LARGE_BYTES_MAX: Final[int] = terms.LARGE_RUN_BYTES_MAX + 4 * terms.RUN_BYTES_MAX
+"""The same from level 20 on."""
 
 
 def needs_engine(row: tuple[Any, ...], number: int = 0) -> bool:
@@ -69,6 +72,19 @@ def needs_history(row: tuple[Any, ...]) -> bool:
 def needs_origins(row: tuple[Any, ...]) -> bool:
     """Whether a row has fields of level 16. The exports of earlier clients leave them out."""
     return bool(row[0] == ExportRowKind.RUN_INPUT and len(row) > 6)
+
+
+def needs_large_runs(row: tuple[Any, ...], number: int) -> bool:
+    """Whether a part exceeds the limits below level 20; `number` is its place in its run."""
+    if row[0] == ExportRowKind.RUN:
+        head = RunHeader(*row[5:])
+        return len(head.output) > terms.DATA_BYTES_MAX or head.wakes_after > terms.STEPS_MAX
+    if row[0] == ExportRowKind.RUN_STEP:
+        step = StoredStep(*row[5:])
+        if len(step.output) > terms.DATA_BYTES_MAX or step.order > terms.STEPS_MAX:
+            return True
+    is_input = row[0] == ExportRowKind.RUN_INPUT
+    return number > PARTS_MAX or bool(is_input and len(row[5]) > terms.DATA_BYTES_MAX)
 
 
 class RunHeader(NamedTuple):
@@ -141,7 +157,7 @@ class AssembledExportedRun:
         self.origin: tuple[Any, ...] = parts[-1][6:9]
         """Key, headers and scheduled time; or nothing."""
 
-    def flaw(self) -> str:
+    def flaw(self, steps_max: int = terms.LARGE_STEPS_MAX) -> str:
         """Why no run can be like this; empty if one can. The state machine relies on it, so another
         rule needs a new level."""
         head = self.head
@@ -153,12 +169,9 @@ class AssembledExportedRun:
             return "a run that has ended cannot be paused or have an open step"
         if head.state == RunState.DELAYED and not head.until_ms:
             return "a delayed run needs 'until_ms'"
-        if len(self.steps) > terms.STEPS_MAX or len(waits) > terms.WAITS_MAX:
+        if len(self.steps) > steps_max or len(waits) > terms.WAITS_MAX:
             found = f"the run has {len(self.steps)} steps, {len(waits)} of them open"
-            return (
-                f"{found}: at most {terms.STEPS_MAX} steps and {terms.WAITS_MAX} open ones are "
-                "allowed"
-            )
+            return f"{found}: at most {steps_max} steps and {terms.WAITS_MAX} open ones are allowed"
         if any(step.kind == StepKind.CALL and not step.child for step in waits):
             return "an open step of kind 'call' needs the field 'child'"
         if any(len(note[1]) > terms.TEXT_BYTES_MAX and note[0] != EDITED for note in self.notes):

@@ -165,6 +165,8 @@ class Task(NamedTuple):
     headers: Headers = ()
     scheduled_ms: int = 0
     """The slot of its schedule, or the end of its delay; 0 if it was started with neither."""
+    size_class: int = 0
+    """A `RunSizeClass`."""
 
 
 class LeasedTasks(NamedTuple):

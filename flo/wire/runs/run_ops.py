@@ -25,7 +25,7 @@ from flo.wire.messages.run import FunctionPage, LeasedTasks, RunDetails, RunPage
 from flo.wire.messages.run_rules import RunSchedulingRules, row_of_rules
 from flo.wire.messages.stream import StreamAppend
 from flo.wire.queue import sdk as queue
-from flo.wire.run_terms import REPORT_BYTES_MAX
+from flo.wire.run_terms import LARGE_REPORT_BYTES_MAX, REPORT_BYTES_MAX
 from flo.wire.runs import run_shapes as shapes
 from flo.wire.shapes import items_of, pack, unpack
 from flo.wire.status import Reason
@@ -69,9 +69,11 @@ class _NamespacedCodec(MsgpackCodec):
         self._nested = [at for at, name in enumerate(request.names) if name in ("changes", "posts")]
         self._has_rules = request.names[-1] == "rules"
         self._later: tuple[object, ...] = request.defaults
+        is_large = request is shapes.START or request is shapes.REPORT
+        self._bytes_max = LARGE_REPORT_BYTES_MAX if is_large else REPORT_BYTES_MAX
 
     def decode_request(self, payload: DecodedRequestPayload, value_bytes_max: int) -> object:
-        check_length("request", payload.value, REPORT_BYTES_MAX)
+        check_length("request", payload.value, self._bytes_max)
         head: tuple[object, ...] = (payload.namespace,)
         fields = head + items_of(unpack(payload.value), "the request")
         if payload.key and self._later:
@@ -110,9 +112,9 @@ class _NamespacedCodec(MsgpackCodec):
                 ([(*it[:-1], row_of_rules(it.rules)) for it in result.functions], result.more)
             )
         if isinstance(result, LeasedTasks):
-            return pack(([_trimmed(task, 3) for task in result.tasks],))
+            return pack(([_trimmed(task, 4) for task in result.tasks],))
         if isinstance(result, EngineTasks):
-            return pack(([(it.namespace, _trimmed(it.task, 3)) for it in result.tasks],))
+            return pack(([(it.namespace, _trimmed(it.task, 4)) for it in result.tasks],))
         if isinstance(result, RunPage):
             runs = [_trimmed(summary, 3) for summary in result.runs]
             return pack(_trimmed((runs, result.cursor, result.is_filtered), 1))

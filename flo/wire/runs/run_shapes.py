@@ -44,8 +44,9 @@ FLAG: Final = Bool()
 RUN: Final = Blob(ID_BYTES, ID_BYTES)
 ANY_RUN: Final = OptionalShape(RUN, b"")
 ANY_NAME: Final = Blob(0, terms.NAME_BYTES_MAX)
-STEP_NUMBER: Final = Int(0, terms.STEPS_MAX)
+STEP_NUMBER: Final = Int(0, terms.LARGE_STEPS_MAX)
 DATA: Final = Blob(0, terms.DATA_BYTES_MAX)
+LARGE_DATA: Final = Blob(0, terms.LARGE_DATA_BYTES_MAX)
 _NAMESPACE = Blob(1, NAMESPACE_BYTES_MAX)
 _NAME = Blob(1, terms.NAME_BYTES_MAX)
 _TEXT = Blob(0, terms.TEXT_BYTES_MAX)
@@ -65,7 +66,7 @@ _NEW_STEP = NamedTupleShape(
     ANY_NAME,
     Int(0, terms.StepKind.EVENT.value),
     Int(0, terms.StepStatus.FAILED.value),
-    DATA,
+    LARGE_DATA,
     OptionalShape(_MS),
     ANY_RUN,
     FLAG,
@@ -85,7 +86,16 @@ FUNCTION_LIST: Final = NamedTupleShape(
     run.FunctionList, _NAMESPACE, _SLOT, ANY_NAME, ANY_NAME, _LIMIT
 )
 _LABELS = ListShape(_NAME, terms.LABELS_MAX)
-PLAIN_START: Final[tuple[Shape, ...]] = (_NAMESPACE, RUN, _NAME, DATA, _MS, _U8, _LABELS, _U32)
+PLAIN_START: Final[tuple[Shape, ...]] = (
+    _NAMESPACE,
+    RUN,
+    _NAME,
+    LARGE_DATA,
+    _MS,
+    _U8,
+    _LABELS,
+    _U32,
+)
 HEADERS: Final = BlobPairs(terms.HEADERS_MAX, terms.HEADERS_BYTES_MAX)
 ORIGIN: Final[tuple[Shape, ...]] = (Blob(0, terms.KEY_BYTES_MAX), HEADERS, Int(0, TIME_MS_MAX))
 START: Final = NamedTupleShape(run.RunStart, *PLAIN_START, *ORIGIN, later=3)
@@ -110,7 +120,7 @@ REPORT: Final = NamedTupleShape(
     _U64,
     ANY_NAME,
     Int(0, max(terms.NextRunAction).value),
-    DATA,
+    LARGE_DATA,
     ANY_NAME,
     OptionalShape(_MS),
     ListShape(_NEW_STEP, terms.ITEMS_MAX),
@@ -212,7 +222,7 @@ _RULES = Answer(RunSchedulingRules, 2, cancel_on=_all(Answer(CancelOnEventRule))
 _FUNCTION = Answer(
     run.FunctionInfo, 1, settings=Answer(run.FunctionRunSettings), counts=_PLAIN, rules=_RULES
 )
-_TASK = Answer(run.Task, 3, steps=_STEPS)
+_TASK = Answer(run.Task, 4, steps=_STEPS)
 
 FUNCTIONS: Final = Answer(run.FunctionPage, functions=_all(_FUNCTION))
 STARTED: Final = Answer(run.RunStarted)

@@ -192,7 +192,7 @@ def test_a_client_of_version_2_gets_an_error_for_a_value_that_would_end_its_conn
 @pytest.mark.parametrize("is_allowed", [False, True])
 def test_a_large_import_is_not_buffered_for_a_client_without_rights(is_allowed):
     handler = FloHandler(Limits())
-    handler.allow_large_imports(Limits(), lambda: is_allowed)
+    handler.allow_large_requests(Limits(), lambda: is_allowed)
     row = (int(ExportRowKind.SET_MEMBER), b"ns", b"k", 0, bytes(4 * MIB))
     frame = encode_request(1, 1, OP_OF_REQUEST[ImportRows], ImportRows(0, 1, 0, ((0, row),)))
     assert handler.receive(frame[:-1]) == []
