@@ -112,7 +112,7 @@ class Function(Generic[In, Out]):
         """The options with other values than their defaults that only a run obeys."""
         about: dict[str, object] = {"app": app, "version": version, "spread": spread}
         causes = {"on": on, "every": schedule and (schedule.cron or schedule.interval_ms / 1000)}
-        about |= _read_by_cluster(policy)
+        about |= _read_by_cluster(policy, rules)
         self._about = json.dumps(about | {k: v for k, v in causes.items() if v}).encode()
         self._has_context, self._parameter = _parameters_of(code, name)
         # Below a decorator, the code that uses the context decides which kind it gets.
@@ -178,8 +178,10 @@ class Function(Generic[In, Out]):
         return () if self._parameter is None else (value,)
 
 
-def _read_by_cluster(policy: WorkerPolicy) -> dict[str, object]:
-    return {"keep_failed_ms": policy.keep_failed_ms} if policy.keep_failed_ms else {}
+def _read_by_cluster(policy: WorkerPolicy, rules: RunSchedulingRules) -> dict[str, int]:
+    keeps_place = int(policy.waits_for_timed_out and rules.concurrency > 0)
+    options = {"keep_failed_ms": policy.keep_failed_ms, "keeps_place": keeps_place}
+    return {name: value for name, value in options.items() if value}
 
 
 def _parameters_of(code: Callable[..., object], name: str) -> tuple[bool, inspect.Parameter | None]:
