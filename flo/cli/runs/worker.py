@@ -130,7 +130,11 @@ def start(settings: Settings, worker_id: str | None, **given: Unpack[_CommandOpt
     # Imported late: the other commands do not need it.
     from flo.cli.runs.worker_supervisor import supervise
 
-    options = WorkerOptions(worker_id=new_worker_id() if worker_id is None else worker_id, **given)
+    options = WorkerOptions(
+        worker_id=new_worker_id() if worker_id is None else worker_id,
+        has_unique_id=worker_id is None,
+        **given,
+    )
     raise SystemExit(supervise(settings, options))
 
 

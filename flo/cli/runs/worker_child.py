@@ -5,6 +5,7 @@ import subprocess
 from math import inf
 from time import monotonic
 
+from flo._util.process_tree import kill_descendants
 from flo._util.processes import module_command
 from flo._util.system import IS_POSIX
 from flo.cli.runs import worker_process
@@ -17,6 +18,7 @@ from flo.cli.runs.worker_state import (
     SharedMemoryField,
     SupervisorCommand,
     WorkerSharedMemory,
+    tag_of,
 )
 from flo.wire.messages.run_ids import format_id
 
@@ -25,7 +27,7 @@ BLOCKED_AFTER_S = 1.0
 BLOCKED_MAX_S = 300.0
 """How long a run without a timeout may stay in a blocked process."""
 BESIDE_OVERDUE_S = 30.0
-"""The same if a timed-out run is there too, which probably is what blocks it."""
+"""The same if a timed-out run is there too, unless another one is known to block it."""
 _EXIT_S = 5.0
 """What a process gets for its clean-up once it has only timed-out code left."""
 
@@ -41,7 +43,8 @@ class ChildProcess:
         self.stuck_s = 0.0
         """The part of that time since its last step has ended, or its last task has begun."""
         self.kill_reason: str | None = None
-        self._heartbeat = self._progress = 0
+        self._heartbeat = self._progress = self._blocker = 0
+        self._was_overdue = False
         self._done_s = 0.0
         inherited = [state.address] if isinstance(state.address, int) else []
         self.process = subprocess.Popen(
@@ -88,8 +91,17 @@ class ChildProcess:
             self.process.send_signal(number)
 
     def kill(self, reason: str) -> None:
-        self.kill_reason = self.kill_reason or reason
+        fields = self.state.fields
+        if self.kill_reason is None:
+            self.kill_reason, self._blocker = reason, fields[SharedMemoryField.BLOCKER]
+            self._was_overdue = any(each.overdue_at <= monotonic() for each in self.state.held())
+            if fields[SharedMemoryField.ENDS_PROGRAMS] and self.process.poll() is None:
+                kill_descendants(self.process.pid)
         self.process.kill()
+
+    def is_bystander(self, held: LeaseRow) -> bool:
+        """Whether it was killed for the sake of another run than this one, which is not overdue."""
+        return self._blocker != tag_of(held.run) if self._blocker else self._was_overdue
 
     def overdue(self) -> str | None:
         """Why it must be replaced, if it is too blocked to notice that timed-out code continues."""
@@ -105,7 +117,9 @@ class ChildProcess:
             return None
         now, held = monotonic(), self.state.held()
         late = [each for each in held if each.overdue_at <= now]
-        patience_s = BESIDE_OVERDUE_S if late else BLOCKED_MAX_S
+        blocker = self.state.fields[SharedMemoryField.BLOCKER]
+        is_suspect = any(blocker in (0, tag_of(each.run)) for each in late)
+        patience_s = BESIDE_OVERDUE_S if is_suspect else BLOCKED_MAX_S
         if not all(self._is_given_up(each, now, patience_s) for each in held):
             self._done_s = 0.0
             return None
@@ -123,4 +137,5 @@ class ChildProcess:
 
 
 def _still_runs(held: LeaseRow) -> str:
-    return f"run {format_id(held.run)} has timed out, and its code has not returned"
+    cause = "was cancelled" if held.is_cancelled else "has timed out"
+    return f"run {format_id(held.run)} {cause}, and its code has not returned"

@@ -1,7 +1,7 @@
 """What the supervisor of `flo worker` tells the cluster for its processes."""
 
 import asyncio
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Coroutine, Iterator, Sequence
 from contextlib import suppress
 from time import monotonic
 
@@ -70,9 +70,22 @@ class SupervisorClusterClient:
     def end(self, held: Sequence[LeaseRow], *, counts: bool) -> None:
         """Lets others take the runs of a process that has ended."""
         if held and self._client.is_connected:
-            ending = asyncio.create_task(self._renewer.end(held, counts=counts))
-            self._endings.add(ending)
-            ending.add_done_callback(self._endings.discard)
+            self._spawn_ending(self._renewer.end(held, counts=counts))
+
+    def release_unread(self, killed: ChildProcess, rows: Sequence[LeaseRow]) -> None:
+        """Gives back the runs that a process got while it was blocked. `rows` were its own."""
+
+        def known() -> set[bytes] | None:
+            return None if self._blocked_s() else {each.run for each in (*rows, *self._held())}
+
+        if (profile := killed.profile) is not None and self._client.is_connected:
+            for partition in profile.partitions:
+                self._spawn_ending(self._renewer.release_unread(partition, profile, known))
+
+    def _spawn_ending(self, work: Coroutine[None, None, None]) -> None:
+        ending = asyncio.create_task(work)
+        self._endings.add(ending)
+        ending.add_done_callback(self._endings.discard)
 
     async def leave(self) -> None:
         self._stop_serving()

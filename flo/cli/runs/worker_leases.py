@@ -16,7 +16,7 @@ from flo.functions._store.leases import touch
 from flo.wire.messages.run import Lease, RunList
 from flo.wire.messages.run_ids import slot_of_id
 from flo.wire.routing import partition_of_slot
-from flo.wire.run_terms import ITEMS_MAX, RunState
+from flo.wire.run_terms import ITEMS_MAX, STOPPED_LEASE_MS_MAX, RunState
 
 _LOOK_EVERY_S = 0.5
 _TOUCHES_PER_LEASE = 4
@@ -48,7 +48,9 @@ class LeaseRenewer:
             due = [
                 each.lease
                 for each in rows
-                if 0 < each.lease_ms <= (now - renewed_at[each.lease]) * 1000 * _TOUCHES_PER_LEASE
+                if 0
+                < min(each.lease_ms, STOPPED_LEASE_MS_MAX)
+                <= (now - renewed_at[each.lease]) * 1000 * _TOUCHES_PER_LEASE
                 and now < each.overdue_at
             ]
             with suppress(FloError):  # The next look tries again, and the process logs outages.
@@ -90,9 +92,27 @@ class LeaseRenewer:
                 continue
             with suppress(FloError):
                 if min(blocked) < _SEARCH_FOR_S:
-                    leases = await self._search(partition, profile)
+                    leases = {Lease(run, 0) for run, _ in await self._search(partition, profile)}
                 living = [each for each in leases if each.run not in self._ended_at]
                 leases -= set(await touch(self._gateway, partition, self._worker, living))
+
+    async def release_unread(
+        self, partition: int, profile: AppRegistrationInfo, known: Callable[[], set[bytes] | None]
+    ) -> None:
+        """Gives back such runs after their process was killed, so that they keep their attempts.
+
+        `known` returns the runs in all tables, or None while a living process may have unread ones.
+        """
+        with suppress(FloError):  # Then their leases expire.
+            if not (before := await self._search(partition, profile)):
+                return
+            # By then a living process has entered its new runs, or counts as blocked.
+            await asyncio.sleep(_SEARCH_EVERY_S)
+            runs = known()
+            lasting = before & await self._search(partition, profile)
+            if runs is not None:
+                unread = [Lease(run, 0) for run, _ in lasting if run not in runs]
+                await touch(self._gateway, partition, self._worker, unread, release=True)
 
     async def end(self, held: Sequence[LeaseRow], *, counts: bool) -> None:
         """Lets others take the runs of a process that has ended. If it `counts`, the leases expire,
@@ -116,16 +136,17 @@ class LeaseRenewer:
             found.setdefault(partition_of_slot(slot_of_id(each.run), count), []).append(each)
         return found
 
-    async def _search(self, partition: int, profile: AppRegistrationInfo) -> set[Lease]:
+    async def _search(self, partition: int, profile: AppRegistrationInfo) -> set[tuple[bytes, int]]:
+        """The runs that the worker holds, with the times of their takes."""
         gateway = self._gateway
-        found: set[Lease] = set()
+        found: set[tuple[bytes, int]] = set()
         for function in await gateway.functions(partition):
             left = function.counts[RunState.HELD] if function.name in profile.functions else 0
             states = 1 << RunState.HELD
             body = RunList(gateway.namespace, partition, function.name, states, limit=ITEMS_MAX)
             for _ in range(_PAGES_MAX if left else 0):
                 page = await gateway.ask(body, partition)
-                found |= {Lease(each.run, 0) for each in page.runs if each.worker == self._worker}
+                found |= {(it.run, it.taken_ms) for it in page.runs if it.worker == self._worker}
                 left, body = left - len(page.runs), body._replace(cursor=page.cursor)
                 if left <= 0 or not page.cursor:
                     break

@@ -2,9 +2,12 @@
 
 import asyncio
 import logging
+import sys
 from collections.abc import Callable
 from math import inf
+from threading import Thread
 from time import monotonic
+from typing import cast
 
 from flo._util.system import resident_or_peak_bytes
 from flo.cli.runs.worker_options import WorkerOptions
@@ -20,10 +23,25 @@ from flo.cli.runs.worker_state import (
 from flo.functions._runtime.attempt import FunctionRunAttempt
 from flo.functions._runtime.host import WorkerRuntime
 from flo.functions._runtime.presence import LocalWorkerRegistration
+from flo.functions._runtime.replay import Replay
+from flo.functions._runtime.stopped_code import StoppedCode
 from flo.functions._runtime.timed_out import GRACE_S, TaskTimeouts
 from flo.functions.app import App
 
 _logger = logging.getLogger("flo.worker")
+
+
+def run_in(thread: Thread) -> bytes | None:
+    """The run whose job or branch another thread is executing; None in a task that a job or a step
+    has made itself."""
+    frame = sys._current_frames().get(thread.ident or 0)
+    while frame is not None:
+        if frame.f_globals.get("__name__", "").startswith("flo.functions."):
+            for value in list(frame.f_locals.values()):
+                if issubclass(type(value), FunctionRunAttempt | Replay):
+                    return cast(bytes, value.task.run)
+        frame = frame.f_back
+    return None
 
 
 class ProcessMonitor:
@@ -39,8 +57,8 @@ class ProcessMonitor:
         self._host: WorkerRuntime | None = None
         self._rows: dict[FunctionRunAttempt, tuple[int, float]] = {}
         """The place in the table, and the end of the timeout."""
-        self._outliving: dict[TaskTimeouts, int] = {}
-        """The rows of timed-out code whose task has ended."""
+        self._outliving: dict[TaskTimeouts | StoppedCode, int] = {}
+        """The rows of timed-out or cancelled code whose task has ended."""
         self._hung_since: dict[object, float] = {}
         self._has_timed_out = False
         self._runs_left = options.max_runs or inf
@@ -54,9 +72,15 @@ class ProcessMonitor:
         """Whether timed-out code may run, also in a thread that the code has started itself."""
         return self._has_timed_out or bool(self._hung_since or self._rows)
 
+    @property
+    def has_running_code(self) -> bool:
+        return bool(self._hung_since or self._rows) or any(it.goes_on for it in self._outliving)
+
     def attach(self, host: WorkerRuntime) -> None:
         self._host = host
         host.stalls.on_step = self._note_progress
+        ends_programs = any(it._policy.waits_for_timed_out for it in self._app.functions.values())
+        self._state.fields[SharedMemoryField.ENDS_PROGRAMS] = ends_programs
 
     def hold(self, attempt: FunctionRunAttempt) -> None:
         now, scope, overdue_at = monotonic(), b"", inf
@@ -78,6 +102,9 @@ class ProcessMonitor:
             self._has_timed_out, now = True, monotonic()
             if timeouts.goes_on:
                 self._outliving[timeouts] = self._state.add(attempt.task, now, timeouts.scope, now)
+        if (stopped := attempt.stopped) is not None and stopped.goes_on:
+            row = attempt.task, monotonic(), b"", stopped.overdue_at
+            self._outliving[stopped] = self._state.add(*row, is_cancelled=True)
         if self._runs_left <= 0:
             self.leave(ExitCause.RUNS)
 
@@ -126,11 +153,13 @@ class ProcessMonitor:
 
     def _follow_timeouts(self, host: WorkerRuntime) -> None:
         now = monotonic()
-        for timeouts in [each for each in self._outliving if not each.goes_on]:
-            self._state.remove(self._outliving.pop(timeouts))
+        for ended in [each for each in self._outliving if not each.goes_on]:
+            self._state.remove(self._outliving.pop(ended))
         self._hung_since = {each: self._hung_since.get(each, now) for each in host.timed_out}
         if now - min(self._hung_since.values(), default=now) >= OVERDUE_AFTER_S - GRACE_S:
-            self.leave(ExitCause.TIMEOUT)
+            stopped = (each for each in self._outliving if isinstance(each, StoppedCode))
+            is_cancelled = any(each.overdue_at <= now for each in stopped)
+            self.leave(ExitCause.CANCEL if is_cancelled else ExitCause.TIMEOUT)
         # A task that is past its timeout only because the cluster is slow does not hang.
         for attempt, (at, overdue_at) in self._rows.items():
             if overdue_at <= now and attempt.is_reporting:

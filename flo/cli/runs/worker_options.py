@@ -26,6 +26,8 @@ class WorkerOptions:
     grace: int | None
     """In milliseconds."""
     reload: bool
+    has_unique_id: bool = False
+    """`worker_id` is random, so no other worker has it."""
 
 
 class ProcessConfig(NamedTuple):

@@ -13,6 +13,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import NoReturn
 
+from flo._util.process_tree import kill_descendants
 from flo._util.stdio import ignore_write_errors
 from flo._util.system import (
     IS_POSIX,
@@ -27,13 +28,14 @@ from flo.cli.common.settings import Settings
 from flo.cli.runs.worker_app import load_app
 from flo.cli.runs.worker_django import open_project_directory
 from flo.cli.runs.worker_log import open_log
-from flo.cli.runs.worker_monitor import ProcessMonitor
+from flo.cli.runs.worker_monitor import ProcessMonitor, run_in
 from flo.cli.runs.worker_options import WorkerOptions, take_assignment
 from flo.cli.runs.worker_state import (
     PASSED_SIGNALS,
     ExitCause,
     SharedMemoryField,
     WorkerSharedMemory,
+    tag_of,
 )
 from flo.client import FloClient
 from flo.exceptions import FloError
@@ -75,7 +77,8 @@ def main() -> int:
             if monitor.is_stopped:
                 _logger.info("stopped")
             if monitor.has_timed_out:
-                _exit_without_threads()
+                ends_programs = bool(state.fields[SharedMemoryField.ENDS_PROGRAMS])
+                _exit_without_threads(ends_programs=ends_programs and monitor.has_running_code)
     except FloError as error:
         state.fields[SharedMemoryField.HAS_FAILED] = True
         output.print_error(error, settings.output_format, hint=access_hint(settings, error))
@@ -87,10 +90,17 @@ def main() -> int:
 
 
 def _follow(state: WorkerSharedMemory, supervisor: int) -> NoReturn:
-    """Ends this process when the supervisor has ended, and freezes it while that is frozen."""
-    fields, seen, silent = state.fields, 0, 0
+    """Ends this process when the supervisor has ended, and freezes it while that is frozen.
+    Also tells it which run blocks the event loop."""
+    fields, seen, silent, own = state.fields, 0, 0, 0
     while True:
         time.sleep(_LOOK_EVERY_S)
+        is_blocked, own = (
+            own == fields[SharedMemoryField.HEARTBEAT],
+            fields[SharedMemoryField.HEARTBEAT],
+        )
+        run = run_in(threading.main_thread()) if is_blocked and own else None
+        fields[SharedMemoryField.BLOCKER] = 0 if run is None else tag_of(run)
         heartbeat = fields[SharedMemoryField.SUPERVISOR_HEARTBEAT]
         seen, silent = heartbeat, (silent + 1 if heartbeat == seen else 0)
         # On Windows a process keeps the id of its parent, which may be a mere launcher.
@@ -102,12 +112,14 @@ def _follow(state: WorkerSharedMemory, supervisor: int) -> NoReturn:
             fields[SharedMemoryField.IS_FROZEN] = silent = 0
 
 
-def _exit_without_threads() -> NoReturn:
+def _exit_without_threads(*, ends_programs: bool) -> NoReturn:
     """Python would wait for the threads of timed-out code."""
     atexit._run_exitfuncs()
     for stream in (sys.stdout, sys.stderr):
         with suppress(OSError, ValueError, AttributeError):
             stream.flush()
+    if ends_programs:
+        kill_descendants(os.getpid())
     os._exit(output.EXIT_OK)
 
 

@@ -13,6 +13,7 @@ from enum import IntEnum
 from math import inf
 from struct import Struct
 from typing import NamedTuple, Self
+from zlib import crc32
 
 import msgpack  # type: ignore[import-untyped]
 
@@ -52,6 +53,10 @@ class SharedMemoryField(IntEnum):
     PROFILE_BYTES = 12
     PROGRESS = 13
     """Rises when a step ends or a task begins, also while the event loop is blocked."""
+    BLOCKER = 14
+    """The `tag_of` the run whose code blocks the event loop; 0 if that is not known."""
+    ENDS_PROGRAMS = 15
+    """The programs that it has started must not outlive it when it is ended with running code."""
 
 
 class SupervisorCommand(IntEnum):
@@ -68,10 +73,11 @@ class ExitCause(IntEnum):
     MEMORY = 3
     ORDER = 4
     TIMEOUT = 5
+    CANCEL = 6
 
 
 class LeaseRow(NamedTuple):
-    """A row of the lease table: a task, or timed-out code that has outlived its task. Times are
+    """A row of the lease table: a task, or stopped code that has outlived its task. Times are
     those of `time.monotonic`, which processes share."""
 
     run: bytes
@@ -79,6 +85,8 @@ class LeaseRow(NamedTuple):
     """0 in a free row."""
     lease_ms: int
     taken_at: float
+    is_cancelled: bool
+    """Its run has ended, and the lease is that of a concurrency slot."""
     scope: bytes
     """The prefix of the markers of its timed-out code; empty if it needs none."""
     overdue_at: float
@@ -89,6 +97,11 @@ class LeaseRow(NamedTuple):
         return Lease(self.run, self.task)
 
 
+def tag_of(run: bytes) -> int:
+    """A run's id in the size of a field; never 0."""
+    return 1 + crc32(run)
+
+
 class AppRegistrationInfo(NamedTuple):
     """What the supervisor, which does not import the app, needs to know of it."""
 
@@ -97,7 +110,7 @@ class AppRegistrationInfo(NamedTuple):
     partitions: tuple[int, ...]
 
 
-_ROW = Struct("16sQQd48pd")
+_ROW = Struct("16sQQd?47pd")
 _FREE = bytes(_ROW.size)
 _NEVER = Struct("d").pack(inf)
 _ROWS_MAX = 1 << 16
@@ -149,7 +162,9 @@ class WorkerSharedMemory:
             with suppress(OSError):
                 os.unlink(self._path)
 
-    def add(self, task: Task, now: float, scope: bytes, overdue_at: float) -> int:
+    def add(
+        self, task: Task, now: float, scope: bytes, overdue_at: float, *, is_cancelled: bool = False
+    ) -> int:
         """Returns the place of the new row, or 0 if the table is full."""
         if self._free:
             at = self._free.pop()
@@ -157,7 +172,7 @@ class WorkerSharedMemory:
             at, self.fields[SharedMemoryField.ROWS] = _TABLE_AT + rows * _ROW.size, rows + 1
         else:
             return 0
-        row = _ROW.pack(task.run, task.task, task.lease_ms, now, scope, overdue_at)
+        row = _ROW.pack(task.run, task.task, task.lease_ms, now, is_cancelled, scope, overdue_at)
         self._memory[at : at + _ROW.size] = row
         return at
 

@@ -36,6 +36,7 @@ _CAUSES = {
     ExitCause.RUNS: "the process reached --max-runs",
     ExitCause.MEMORY: "the process exceeded --max-memory",
     ExitCause.TIMEOUT: "timed-out code has not returned",
+    ExitCause.CANCEL: "cancelled code has not returned",
 }
 
 _logger = logging.getLogger("flo.worker")
@@ -142,11 +143,16 @@ class WorkerProcessSupervisor:
 
     def _ended(self, child: ChildProcess) -> None:
         code, fields, now = child.process.returncode, child.state.fields, monotonic()
-        held = [each for each in child.state.held() if each.overdue_at > now]
+        rows = child.state.held()
+        held = [each for each in rows if each.overdue_at > now and not each.is_cancelled]
         has_failed, is_loaded = fields[SharedMemoryField.HAS_FAILED], child.is_loaded
         has_left = child.is_retiring or fields[SharedMemoryField.LEAVES]
         child.state.close()
-        self._cluster.end(held, counts=now < self._kill_at)
+        spared = {each for each in held if now >= self._kill_at or child.is_bystander(each)}
+        self._cluster.end([each for each in held if each not in spared], counts=True)
+        self._cluster.end([*spared, *(each for each in rows if each.is_cancelled)], counts=False)
+        if child.kill_reason and child.is_blocked and self._options.has_unique_id:
+            self._cluster.release_unread(child, rows)
         if child.kill_reason:
             _logger.warning("%s was killed: %s", child, child.kill_reason)
         elif has_failed and (is_loaded or not self._has_loaded):

@@ -21,7 +21,7 @@ pytestmark = linux_only
 
 PATIENCE_S = 60
 APP = """
-import asyncio, ctypes, multiprocessing, os, pathlib, signal, time
+import asyncio, ctypes, multiprocessing, os, pathlib, signal, subprocess, time
 import flo
 
 app = flo.App("mill", edition=2)
@@ -81,6 +81,52 @@ def hung(how: str):
 async def offloaded():
     await asyncio.to_thread(time.sleep, 600)
 
+def overlaps():
+    # None in the first attempt.
+    if not os.path.exists("program"):
+        return None
+    stat = pathlib.Path(f"/proc/{pathlib.Path('program').read_text().strip()}/stat")
+    return "overlap" if stat.exists() and ") Z" not in stat.read_text() else "alone"
+
+PROGRAM = "sh -c 'echo $$ > program; exec sleep 600'; true"
+
+@app.function(timeout=1, lease="5s", attempts=2, backoff=0.01)
+def program_of_thread():
+    return overlaps() or subprocess.run(PROGRAM, shell=True).returncode
+
+@app.function(timeout=1, lease="5s", attempts=2, backoff=0.01)
+async def program_of_loop():
+    if found := overlaps():
+        return found
+    program = await asyncio.create_subprocess_shell(PROGRAM)
+    await program.wait()
+
+@app.function(timeout=1, lease="5s", attempts=2, backoff=0.01)
+async def program_that_blocks():
+    return overlaps() or subprocess.run(PROGRAM, shell=True).returncode
+
+@app.function(concurrency=1)
+def exclusive():
+    flo.functions._runtime.stopped_code.GRACE_S = 1
+    return overlaps() or subprocess.run(PROGRAM, shell=True).returncode
+
+@app.function(attempts=1, lease="5s", timeout=1)
+async def blocking_too_long():
+    note("blocking_too_long")
+    time.sleep(600)
+
+@app.function(attempts=1, lease="5s")
+async def long_steps(ctx: flo.Context):
+    async def send(number: int) -> None:
+        time.sleep(1)
+
+    for number in range(2):
+        await ctx.step(send, number)
+
+@app.function(attempts=1, lease="5s")
+async def long_job():
+    time.sleep(1)
+
 @app.function
 def grow():
     kept.append(b"x" * (200 << 20))
@@ -99,6 +145,15 @@ def with_children(method: str):
     for child in children:
         child.join()
     return [result, *(child.exitcode for child in children)]
+"""
+
+
+IMPATIENT = """
+import runpy
+from flo.cli.runs import worker_child
+
+worker_child.BLOCKED_MAX_S = worker_child.BESIDE_OVERDUE_S = 2.5
+runpy.run_module("flo", run_name="__main__")
 """
 
 
@@ -155,11 +210,14 @@ def start(host, client, tmp_path):
         with suppress(ProcessLookupError):
             os.killpg(process.pid, signal.SIGKILL)
 
-    def start(*options, waits=True):
-        command = [sys.executable, "-B", "-P", "-m", "flo", "--host", host, "-n", client.namespace]
+    def start(*options, waits=True, is_impatient=False):
+        """An impatient supervisor also gives the worker its random id."""
+        program = ("-c", IMPATIENT) if is_impatient else ("-m", "flo")
+        command = [sys.executable, "-B", "-P", *program, "--host", host, "-n", client.namespace]
+        options = options if is_impatient else ("--id", "w", *options)
         with (tmp_path / "log").open("wb") as log:
             process = subprocess.Popen(
-                [*command, "worker", "mill:app", "--id", "w", *options],
+                [*command, "worker", "mill:app", *options],
                 cwd=tmp_path,
                 stdout=log,
                 stderr=log,
@@ -276,6 +334,46 @@ def test_a_timed_out_call_that_holds_the_gil_is_killed_before_its_retry(client, 
     worker = start("--processes", "2", "--concurrency", "1")
     assert call(client, "hung", "gil") == "alone"
     worker.says("was killed: run")
+
+
+@pytest.mark.parametrize("job", ["program_of_thread", "program_of_loop", "program_that_blocks"])
+def test_the_program_of_a_timed_out_job_is_killed_before_its_retry(client, start, job):
+    start()
+    assert call(client, job) == "alone"
+
+
+def test_cancelled_code_that_holds_its_key_ends_with_its_process(client, start):
+    worker = start()
+    run = client.start("exclusive")
+    worker.pids("program")
+    run.cancel()
+    assert call(client, "exclusive") == "alone"
+    worker.says("is replaced: cancelled code has not returned")
+    assert "ERROR" not in worker.log
+
+
+@pytest.mark.parametrize("blocker", ["blocking", "blocking_too_long"])
+def test_only_the_run_that_blocks_a_process_loses_an_attempt(client, start, tmp_path, blocker):
+    worker = start(is_impatient=True)
+    bystander = client.start("neighbour")
+    (pid,) = worker.pids("neighbour")
+    guilty = client.start(blocker)
+    worker.pids(blocker)
+    unread = client.start("whoami")
+    worker.says("was killed")
+    (tmp_path / "go").touch()
+    assert bystander.result(PATIENCE_S) is None
+    assert unread.result(PATIENCE_S) != pid
+    until_sync(lambda: guilty.status().ended)
+    assert [run.status().failures for run in (bystander, unread, guilty)] == [0, 0, 1]
+
+
+@pytest.mark.parametrize("function", ["long_steps", "long_job"])
+def test_a_process_that_finishes_blocking_work_is_not_killed(client, start, function):
+    worker = start(is_impatient=True)
+    runs = [client.start(function, delay="1s") for _ in range(9)]
+    assert [run.result(PATIENCE_S) for run in runs] == [None] * 9
+    assert "killed" not in worker.log
 
 
 def test_timed_out_code_does_not_delay_the_exit(client, start):
