@@ -3,6 +3,7 @@
 import dataclasses
 import json
 import math
+import os
 import reprlib
 import typing
 from base64 import b64decode, b64encode
@@ -13,12 +14,14 @@ from copy import deepcopy
 from datetime import date, datetime, time, timedelta
 from enum import Enum
 from functools import lru_cache, partial
+from importlib import import_module
 from itertools import repeat
-from types import NoneType, UnionType
-from typing import Any, NamedTuple, TypeAlias, get_args, get_origin, get_type_hints
+from types import GenericAlias, NoneType, UnionType
+from typing import Any, NamedTuple, TypeAlias, get_args, get_origin
 
 from flo.functions._store import restoring
-from flo.functions._store.equality import change_of
+from flo.functions._store.equality import AS_TEXT, change_of
+from flo.functions._store.type_graph import hints_of, is_made_for_pydantic
 
 Convert: TypeAlias = Callable[[Any], Any]
 
@@ -27,8 +30,10 @@ _LISTS: dict[object, type] = {
     **dict.fromkeys((abc.Sequence, abc.MutableSequence, abc.Collection, abc.Iterable), list),
     abc.Set: frozenset,
 }
-_AS_TEXT = {("uuid", "UUID"), ("decimal", "Decimal")}
-"""By name, so that their modules need not be imported."""
+_FILES = (typing.IO, os.PathLike)
+"""Members of a union that are ignored. SDKs offer them beside a text, for uploads."""
+_AS_BASE: dict[type, Convert] = {str: str.__str__, int: int.__int__, float: float.__float__}
+"""These give the plain value of a subclass's instance, whatever that class overrides."""
 
 
 class TypeConverter(NamedTuple):
@@ -54,16 +59,30 @@ class ConverterCache(dict[object, TypeConverter]):
 
     restores: whether a record comes back as it was, and not just as its constructor makes it.
     is_own: only the app's code writes these values, so a constructor's checks may be passed over.
+    untyped: the converter for the places without a type.
     """
 
-    def __init__(self, *, restores: bool = True, is_own: bool = False) -> None:
+    def __init__(
+        self, *, restores: bool = True, is_own: bool = False, untyped: TypeConverter | None = None
+    ) -> None:
         self.restores = restores
         self.is_own = is_own
+        self.untyped = untyped or ANY
 
 
 @lru_cache(maxsize=1024)
 def _shape_of_class(kind: type) -> TypeConverter:
-    return shape_of(kind, ConverterCache())
+    return converter_of(kind, ConverterCache())
+
+
+def converter_of(annotation: object, begun: ConverterCache) -> TypeConverter:
+    """Like `shape_of`, but pydantic converts an annotation that only pydantic understands."""
+    try:
+        return shape_of(annotation, begun)
+    except TypeError:
+        if not is_made_for_pydantic(annotation):
+            raise
+    return _adapted(annotation)
 
 
 def shape_of(annotation: object, begun: ConverterCache) -> TypeConverter:
@@ -71,11 +90,13 @@ def shape_of(annotation: object, begun: ConverterCache) -> TypeConverter:
     kind: Any = NoneType if annotation is None else get_origin(annotation) or annotation
     parts = get_args(annotation)
     if kind in (Any, object, typing.NoReturn, typing.Never) or isinstance(kind, typing.TypeVar):
-        return ANY
+        return begun.untyped
     if kind in (typing.Annotated, typing.Required, typing.NotRequired, typing.Final):
         return shape_of(parts[0], begun)
     if kind in (typing.Union, UnionType):
-        return _union(annotation, [shape_of(each, begun) for each in parts if each is not NoneType])
+        members = [each for each in parts if each is not NoneType]
+        members = [each for each in members if (get_origin(each) or each) not in _FILES] or members
+        return _union(annotation, [shape_of(each, begun) for each in members])
     if kind is typing.Literal:
         return _choice([(each, _plain(each)) for each in parts])
     if kind in _LISTS:
@@ -113,10 +134,25 @@ def _plain(value: object) -> object:
     if kind not in (bytes, set, frozenset, object):
         with suppress(TypeError, NameError):
             return _shape_of_class(kind).dump(value)
+    for base in _AS_BASE:
+        if isinstance(value, base):
+            return _shape_of_class(base).dump(value)
     raise _expected("plain JSON, or a type declared in an annotation", value)
 
 
+def _without_enums(value: object) -> object:
+    if isinstance(value, Enum):
+        raise MismatchError(
+            f"{type(value).__name__} {reprlib.repr(value)} would come back as its value. Name its "
+            "type in an annotation or in a field of a dataclass"
+        )
+    if isinstance(value, dict):
+        return {_without_enums(key): _without_enums(each) for key, each in value.items()}
+    return list(map(_without_enums, value)) if isinstance(value, list) else _plain(value)
+
+
 ANY = TypeConverter(_plain, _same)
+ANY_BUT_ENUMS = TypeConverter(_without_enums, _same)
 
 
 def _checked(kinds: type | tuple[type, ...], name: str, convert: Convert = _same) -> Convert:
@@ -144,7 +180,7 @@ def _finite(number: float) -> float:
 def _scalar(kind: type[Any]) -> TypeConverter | None:
     name = "None" if kind is NoneType else kind.__name__
     if kind in (str, int, bool, NoneType):
-        return TypeConverter(*[_exactly(kind, _checked(kind, name))] * 2)
+        return TypeConverter(*[_exactly(kind, _checked(kind, name, _AS_BASE.get(kind, _same)))] * 2)
     if kind is float:
         return TypeConverter(*[_checked((int, float), "a finite float", _finite)] * 2)
     if kind is bytes:
@@ -156,7 +192,7 @@ def _scalar(kind: type[Any]) -> TypeConverter | None:
     if kind is timedelta:
         load = _checked((int, float), "seconds", lambda data: timedelta(seconds=data))
         return TypeConverter(_checked(kind, name, timedelta.total_seconds), load)
-    if (kind.__module__, name) in _AS_TEXT:
+    if (kind.__module__, name) in AS_TEXT:
         return TypeConverter(_checked(kind, name, str), _checked(str, name, kind))
     if issubclass(kind, Enum):
         return _choice([(each, _plain(each.value)) for each in kind])
@@ -168,6 +204,10 @@ def _choice(pairs: list[tuple[object, object]]) -> TypeConverter:
         for pair in pairs:
             if type(pair[side]) is type(value) and pair[side] == value:
                 return pair[1 - side]
+        for base in (str, int):
+            if isinstance(value, base) and type(value) not in (base, bool):
+                with suppress(MismatchError):
+                    return choose(side, _AS_BASE[base](value))
         raise _expected("one of " + reprlib.repr([pair[side] for pair in pairs]), value)
 
     return TypeConverter(partial(choose, 0), partial(choose, 1))
@@ -177,10 +217,13 @@ def _equal(one: object, other: object) -> bool:
     return type(one) is type(other) and one == other
 
 
-def _loss(value: object, member: TypeConverter, data: object) -> tuple[bool, bool]:
-    """Whether a value comes back with another type, and whether it comes back unequal."""
-    back = member.load(data)
-    return type(back) is not type(value), back != value
+def _loss(value: object, member: TypeConverter, data: object) -> tuple[bool, bool, bool]:
+    """Whether a value cannot be read back, comes back with another type, and comes back unequal."""
+    try:
+        back = member.load(data)
+    except MismatchError:
+        return True, True, True
+    return False, type(back) is not type(value), back != value
 
 
 def _union(annotation: object, members: list[TypeConverter]) -> TypeConverter:
@@ -197,6 +240,8 @@ def _union(annotation: object, members: list[TypeConverter]) -> TypeConverter:
 
     def reading(data: object) -> tuple[TypeConverter, object]:
         found = fitting(1, data)
+        if isinstance(data, dict) and (name := data.get(restoring.CLASS)):
+            found = [each for each in found if type(each[1]).__name__ == name] or found
         # A record ignores unknown fields, so the member that uses all of them is preferred.
         exact = (each for each in found if len(found) > 1 and _equal(each[0].dump(each[1]), data))
         return next(exact, found[0])
@@ -209,6 +254,10 @@ def _union(annotation: object, members: list[TypeConverter]) -> TypeConverter:
         member, data = found[0]
         reader, back = reading(data)
         if reader is not member and back != member.load(data):
+            if isinstance(data, dict) and hasattr(value, "model_validate_json"):
+                marked = data | {restoring.CLASS: type(value).__name__}
+                if type(reading(marked)[1]) is type(value):
+                    return marked
             raise MismatchError(
                 f"a {type(value).__name__} would be read back as a {type(back).__name__} "
                 f"{reprlib.repr(back)}: add a Literal field that distinguishes the members of the "
@@ -226,7 +275,7 @@ def _union(annotation: object, members: list[TypeConverter]) -> TypeConverter:
 
 
 def _list(kind: type, parts: tuple[object, ...], begun: ConverterCache) -> TypeConverter:
-    shapes = [shape_of(each, begun) for each in parts if each is not ...] or [ANY]
+    shapes = [shape_of(each, begun) for each in parts if each is not ...] or [begun.untyped]
     is_fixed = kind is tuple and bool(parts) and parts[-1] is not ...
 
     def convert(side: int, values: Iterable[object]) -> list[object]:
@@ -320,7 +369,7 @@ def _record(kind: type[Any], parts: tuple[object, ...], begun: ConverterCache) -
         begun[kind, parts] = _restored(kind, dump, partial(convert, 1), later, is_own=begun.is_own)
     meant = dict(zip(getattr(kind, "__parameters__", ()), parts, strict=False))
     # Tags come first: else each member of a union converts the whole tree below it in vain.
-    for name in sorted(hints, key=lambda name: get_origin(hints[name]) is not typing.Literal):
+    for name in sorted(hints, key=lambda name: not _is_tag(hints[name])):
         fields[name] = shape_of(_filled(hints[name], meant), begun)
     for name, hint in later_hints.items():
         before = dict(begun)
@@ -330,6 +379,11 @@ def _record(kind: type[Any], parts: tuple[object, ...], begun: ConverterCache) -
             begun.clear()
             begun.update(before)
     return begun[kind, parts]
+
+
+def _is_tag(hint: object) -> bool:
+    kind = get_origin(hint)
+    return _is_tag(get_args(hint)[0]) if kind is typing.Required else kind is typing.Literal
 
 
 def _made(kind: type[Any], arguments: dict[str, object]) -> object:
@@ -343,7 +397,7 @@ def _later_fields(kind: type[Any]) -> dict[str, object]:
     """The annotations of the fields with `init=False`."""
     fields = dataclasses.fields(kind) if dataclasses.is_dataclass(kind) else ()
     names = [each.name for each in fields if not each.init]
-    hints = _hints_of(kind) if names else {}
+    hints = hints_of(kind) if names else {}
     return {name: hints[name] for name in names}
 
 
@@ -412,24 +466,20 @@ def _filled(hint: object, meant: Mapping[object, object]) -> object:
     return typing.cast(Any, hint)[types] if types else hint
 
 
-def _hints_of(kind: type[Any]) -> dict[str, Any]:
-    return get_type_hints(kind, localns={kind.__name__: kind}, include_extras=True)
-
-
 def fields_of(kind: type[Any]) -> tuple[dict[str, object], set[str]]:
     """The annotations of the fields, and the names of those without a default."""
     if hasattr(kind, "__required_keys__"):
-        hints = _hints_of(kind)
+        hints = hints_of(kind)
         # The class does not see these marks in annotations that are text.
         marks = {name: get_origin(hint) for name, hint in hints.items()}
         required = {n for n in kind.__required_keys__ if marks[n] is not typing.NotRequired}
         return hints, required | {name for name in marks if marks[name] is typing.Required}
     if hasattr(kind, "_field_defaults"):
-        hints = dict.fromkeys(kind._fields, Any) | _hints_of(kind)
+        hints = dict.fromkeys(kind._fields, Any) | hints_of(kind)
         return hints, hints.keys() - kind._field_defaults.keys()
     if not dataclasses.is_dataclass(kind):
         raise TypeError(f"JSON cannot hold a {kind.__name__}")
-    hints, none = _hints_of(kind), dataclasses.MISSING
+    hints, none = hints_of(kind), dataclasses.MISSING
     fields = [each for each in dataclasses.fields(kind) if each.init]
     required = {each.name for each in fields if each.default is each.default_factory is none}
     return {each.name: hints[each.name] for each in fields}, required
@@ -462,18 +512,49 @@ def _model(kind: type[Any], *, restores: bool) -> TypeConverter:
             unset = fields.pop(restoring.UNSET)
             restoring.mark_unset(model := load(fields), unset)
             return model
+        if isinstance(data, dict) and restoring.CLASS in data:
+            data = {name: each for name, each in data.items() if name != restoring.CLASS}
         if kind.__base__ is object:
             raise MismatchError(
                 f"cannot decode a value as {kind.__name__}: annotate it with a concrete model class"
             )
-        try:
-            # From text, since a strict model accepts a date as a string only there.
-            return kind.model_validate_json(json.dumps(data))
-        except ValueError as error:
-            first = typing.cast(Any, error).errors()[0]
-            mismatch = MismatchError(first["msg"])
-            for part in reversed(first["loc"]):
-                mismatch.below(part)
-            raise mismatch from None
+        return _validated(kind.model_validate_json, data)
 
     return TypeConverter(dump, load)
+
+
+def _adapted(annotation: object) -> TypeConverter:
+    """Raises TypeError."""
+    pydantic = import_module("pydantic")
+    config = pydantic.ConfigDict(ser_json_bytes="base64", val_json_bytes="base64")
+    try:
+        # In a list, since pydantic takes no config for a dataclass itself.
+        adapter = pydantic.TypeAdapter(GenericAlias(list, (annotation,)), config=config)
+    except pydantic.PydanticUserError as error:
+        raise TypeError(error.message.partition(". ")[0]) from None
+
+    def dump(value: object) -> object:
+        options = {"mode": "json", "by_alias": True, "round_trip": True, "warnings": "error"}
+        try:
+            return adapter.dump_python([value], **options)[0]
+        except ValueError as error:
+            raise MismatchError(f"pydantic cannot serialize it: {error!s:.500}") from None
+
+    return TypeConverter(dump, lambda data: _validated(adapter.validate_json, [data], 1)[0])
+
+
+def _validated(validate: Convert, data: object, depth: int = 0) -> Any:
+    """`depth` is the number of lists that were put around the value."""
+    try:
+        # From text, since a strict model accepts a date as a string only there.
+        return validate(json.dumps(data))
+    except RecursionError:
+        raise
+    except Exception as error:
+        if not hasattr(error, "errors"):  # pydantic passes on most errors of validators.
+            raise MismatchError(f"a validator raised {type(error).__name__}: {error}") from error
+        first = error.errors()[0]
+        mismatch = MismatchError(first["msg"])
+        for part in reversed(first["loc"][depth:]):
+            mismatch.below(part)
+        raise mismatch from None

@@ -3,13 +3,16 @@
 import dataclasses
 import reprlib
 from collections.abc import Iterable, Mapping
-from datetime import datetime
+from datetime import date, datetime, time, timedelta
 from functools import lru_cache
 from types import NoneType
 from typing import Any, NamedTuple
 
 SIMPLE = frozenset((str, int, bool, float, bytes, NoneType))
+AS_TEXT = {("uuid", "UUID"), ("decimal", "Decimal")}
+"""By name, so that their modules need not be imported."""
 _ABSENT = object()
+_SCALARS = frozenset((str, int, float, bytes, date, datetime, time, timedelta))
 
 
 class ValueDifference(NamedTuple):
@@ -25,19 +28,30 @@ def _shown(value: object) -> str:
     return "nothing" if value is _ABSENT else f"{type(value).__name__} {reprlib.repr(value)}"
 
 
-def change_of(before: Any, after: Any) -> ValueDifference | None:
+def is_scalar(value: object) -> bool:
+    """Not for the instance of a subclass."""
+    kind = type(value)
+    return kind in _SCALARS or (kind.__module__, kind.__name__) in AS_TEXT
+
+
+def change_of(before: Any, after: Any, *, widens: bool = False) -> ValueDifference | None:
     """The first place where the two differ in type or value. An int may become an equal float, as
-    it may for a type checker."""
+    it may for a type checker. With `widens`, a scalar's subclass may become that scalar, and a
+    dataclass its own subclass, as validators make it."""
     kind = type(before)
-    if kind is not type(after):
-        is_same = kind is int and type(after) is float and before == after
+    if kind is not type(after) and not (widens and _field_names(kind) and isinstance(after, kind)):
+        if widens and kind is not bool and is_scalar(after):
+            bases = (int, float) if type(after) is float else type(after)
+            is_same = isinstance(before, bases) and after == before
+        else:
+            is_same = kind is int and type(after) is float and before == after
     elif kind in SIMPLE:
         is_same = before == after
     elif (pairs := _pairs(before, after)) is not None:
         for name, one, other in pairs:
             if type(one) is type(other) and type(one) in SIMPLE and one == other:
                 continue
-            if change := change_of(one, other):
+            if change := change_of(one, other, widens=widens):
                 return change._replace(path=(name, *change.path))
         return None
     elif kind is datetime and before.tzinfo and after.tzinfo:

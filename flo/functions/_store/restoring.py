@@ -14,7 +14,9 @@ INITIALIZED = "@flo.initialized"
 """Of a dataclass: its constructor has changed these fields already, and would do so again."""
 UNSET = "@flo.unset"
 """Of a pydantic model: the paths of the fields that nobody has set, also in inner models."""
-MARKS = (INITIALIZED, UNSET)
+CLASS = "@flo.class"
+"""Of a pydantic model in a union: its name, since another member would read its fields too."""
+MARKS = (INITIALIZED, UNSET, CLASS)
 MARK_PREFIX = b'"@flo.'
 
 Path = list[Any]

@@ -4,13 +4,19 @@ import inspect
 import json
 from collections import abc
 from collections.abc import Callable
-from functools import lru_cache, partial
+from enum import Enum
+from functools import cached_property, lru_cache, partial
 from types import FunctionType, NoneType, SimpleNamespace
 from typing import Any, Generic, TypeVar, cast, get_args, get_origin, get_type_hints
 
 from flo._util.annotations import annotations_of
 from flo.exceptions import ValidationError, ValueTooLargeError
-from flo.functions._store.converters import ConverterCache, MismatchError, shape_of
+from flo.functions._store.converters import (
+    ANY_BUT_ENUMS,
+    ConverterCache,
+    MismatchError,
+    converter_of,
+)
 from flo.functions._store.equality import change_of
 from flo.functions._store.restoring import MARK_PREFIX, remove_marks
 from flo.wire.run_terms import DATA_BYTES_MAX, TEXT_BYTES_MAX
@@ -20,7 +26,6 @@ _write = json.JSONEncoder(
     ensure_ascii=False, check_circular=False, allow_nan=False, separators=(",", ":")
 ).encode
 _decoder = json.JSONDecoder()
-_ERRORS = (MismatchError, ValueError, TypeError, RecursionError)
 _UNCHANGING = (str, int, bool, NoneType)
 
 
@@ -39,18 +44,25 @@ class Codec(Generic[_T]):
 
     def __init__(self, annotation: object, *, is_own: bool = False) -> None:
         try:
-            self._dump, self._load = shape_of(annotation, ConverterCache(is_own=is_own))
+            self._dump, self._load = converter_of(annotation, ConverterCache(is_own=is_own))
         except (TypeError, NameError) as error:
             raise ValidationError(
                 f"the annotation {annotation!r} cannot be used: {error}. Use plain JSON, or a"
                 " dataclass, TypedDict or pydantic model at the top level of a module"
             ) from None
         self._is_plain = annotation in (None, Any, *_UNCHANGING)
+        self.annotation = annotation
+        self.may_vary: bool | None = None
+        """What `defaults.may_vary` has found."""
+
+    @cached_property
+    def _dump_without_enums(self) -> Callable[[object], object]:
+        return converter_of(self.annotation, ConverterCache(untyped=ANY_BUT_ENUMS)).dump
 
     def encode(self, value: object, what: str) -> bytes:
         try:
             data = _write(self._dump(value)).encode()
-        except _ERRORS as error:
+        except Exception as error:  # Also those of the program's properties and serializers.
             raise _invalid(what, error) from None
         return within_limit(what, data)
 
@@ -58,7 +70,7 @@ class Codec(Generic[_T]):
         try:
             plain = _read(data.decode()) if data else None
             value: _T = self._load(plain)
-        except _ERRORS as error:
+        except Exception as error:
             raise _invalid(what, error) from None
         if MARK_PREFIX in data:
             remove_marks(plain)  # What has no annotation is a part of it.
@@ -70,8 +82,12 @@ class Codec(Generic[_T]):
             return
         back = self.decode(data, what)
         try:
-            change = change_of(value, back)
-        except RecursionError as error:
+            if (change := change_of(value, back)) is not None:
+                change = change_of(value, back, widens=True)
+                if change is None:
+                    # Code may rely on an enum's identity, unless the annotation says str or int.
+                    self._dump_without_enums(value)
+        except Exception as error:  # Also those of the program's `__eq__`.
             raise _invalid(what, error) from None
         if change is not None:
             mismatch = MismatchError(
@@ -112,9 +128,9 @@ class _UntypedCodec(Codec[object]):
     def verify(self, value: object, data: bytes, what: str) -> None:
         """The reader's annotation is not known, so the value's own class stands for it."""
         if not isinstance(value, bytes):
-            codec_of(Any if isinstance(value, dict | list) else type(value)).verify(
-                value, data, what
-            )
+            is_plain = isinstance(value, dict | list | str | int | float)
+            kind = Any if is_plain and not isinstance(value, Enum) else type(value)
+            codec_of(kind).verify(value, data, what)
 
 
 UNKNOWN: Codec[Any] = _UntypedCodec(Any)
@@ -211,4 +227,6 @@ def _invalid(what: str, error: Exception) -> ValidationError:
         return ValidationError(f"{what}{f' at ${error.path}' if error.path else ''}: {error}")
     if isinstance(error, RecursionError):
         return ValidationError(f"{what} is nested too deeply, or contains itself")
-    return ValidationError(f"{what} is not valid JSON: {error}")
+    if isinstance(error, ValueError | TypeError):
+        return ValidationError(f"{what} is not valid JSON: {error}")
+    return ValidationError(f"{what} cannot be converted: {text_of(describe(error))}")

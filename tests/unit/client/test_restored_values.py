@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import threading
 from collections import Counter, OrderedDict, defaultdict
 from collections.abc import Mapping, Sequence
@@ -10,6 +11,7 @@ from dataclasses import InitVar, dataclass, field, fields, is_dataclass
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from enum import IntEnum, StrEnum
+from functools import partial
 from random import Random
 from typing import Any, NamedTuple, TypedDict
 from uuid import UUID, uuid4
@@ -190,7 +192,7 @@ def test_a_dict_cannot_pass_on_a_mark():
         (Any, {"a": [Decimal(1)]}, r"at \$.a\[0\]: Decimal .* would come back as str '1'"),
         (Payment, Refund(1, "x"), "Refund .* would come back as Payment"),
         (dict[str, int], Counter("a"), "Counter .* would come back as dict"),
-        (set[str], {Size.BIG}, "Size .* would come back as str"),
+        (dict[str, Any], {"a": [Size.BIG]}, "Size .* would come back as its value"),
         (Secret, Secret(word="open"), r"at \$.word: SecretStr"),
     ],
     ids=range(5),
@@ -231,12 +233,15 @@ def _case(rng: Random, depth: int) -> tuple[Any, object]:
     return rng.choice([dict[key_kind, kind], Mapping[key_kind, kind], Any]), make({key: value})
 
 
-def _typed(value: object) -> object:
+def _typed(value: object, *, widens: bool = False) -> object:
     """A form in which `==` compares all types too; only an int may become a float."""
+    if isinstance(value, Size | Level) and widens:
+        return _typed(value.value)
+    part = partial(_typed, widens=widens)
     if isinstance(value, dict):
-        return type(value), [(_typed(key), _typed(each)) for key, each in value.items()]
+        return type(value), [(part(key), part(each)) for key, each in value.items()]
     if isinstance(value, list | tuple):
-        return type(value), list(map(_typed, value))
+        return type(value), list(map(part, value))
     if is_dataclass(value):
         return type(value), [_typed(getattr(value, each.name)) for each in fields(value)]
     if isinstance(value, pydantic.BaseModel):
@@ -261,6 +266,9 @@ def test_any_value_comes_back_equal_with_its_types_or_is_refused(seed):
             is_accepted = False
         else:
             is_accepted = True
-        assert is_accepted == (_typed(found) == _typed(value)), (annotation, value, found)
+        if _typed(found, widens=True) != _typed(value, widens=True):
+            assert not is_accepted, (annotation, value, found)
+        elif _typed(found) == _typed(value) or not re.search("Any|object", str(annotation)):
+            assert is_accepted, (annotation, value, found)
         seen[is_accepted] += 1
     assert min(seen[True], seen[False]) > 100
