@@ -90,7 +90,7 @@ def unsent_of(
         size += _MARK_BYTES if isinstance(post, RunStart) else 0
     except LocalProtocolError as error:
         raise ValidationError(f"{name}: {error}") from None
-    if size > _POST_BYTES_MAX:
+    if size > _POST_BYTES_MAX and not isinstance(post, RunStart):
         raise ValueTooLargeError(
             f"{name} of {size} bytes: an outbox takes values of at most {DATA_BYTES_MAX}. Split it"
         )

@@ -35,12 +35,13 @@ from flo.functions._search.filters import unix_ms
 from flo.functions._store.arguments import name_of, span_ms
 from flo.functions._store.event_records import is_of_event
 from flo.functions._store.gateway import BLOCK_MS, Gateway
+from flo.functions._store.value_limits import within_small_limit
 from flo.functions._store.values import UNKNOWN, Codec, text_of
 from flo.functions.app import Out
 from flo.functions.run_types import STATES, RunDetails, RunEntry, RunInfo
 from flo.wire.messages import run as wire
 from flo.wire.messages.run_ids import format_id, slot_of_id, time_of_id
-from flo.wire.run_terms import STEPS_MAX, TEXT_BYTES_MAX, RunControlAction, RunState
+from flo.wire.run_terms import LARGE_STEPS_MAX, TEXT_BYTES_MAX, RunControlAction, RunState
 
 _YOUNG_MS = 60_000
 _ARRIVAL_PAUSES_S = (0.005, 0.02, 0.075, 0.2, 0.3, 0.4, 0.5, 0.5)
@@ -245,7 +246,7 @@ class Run(Generic[Out]):
             await run.retry()
         """
         return await self._order(
-            RunControlAction.RETRY, within_if_given("from_step", from_step, 0, STEPS_MAX)
+            RunControlAction.RETRY, within_if_given("from_step", from_step, 0, LARGE_STEPS_MAX)
         )
 
     async def pause(self) -> bool:
@@ -337,7 +338,7 @@ class Run(Generic[Out]):
         return await self._accept_arguments(reason, dry_run=dry_run)
 
     async def _accept(self, step: int, reason: str, by: str = "") -> None:
-        within("step", step, 0, STEPS_MAX)
+        within("step", step, 0, LARGE_STEPS_MAX)
         head = head_of("patched", text_of(encode_text(reason, "reason")), by)
         record = record_of_mismatch((await self._history()).steps, step)
         await accept(self._gateway, self._run, record, head)
@@ -353,8 +354,8 @@ class Run(Generic[Out]):
 
     async def _patch(self, step: int | str, value: object, reason: str, by: str = "") -> None:
         if not isinstance(step, str):
-            within("step", step, 0, STEPS_MAX)
-        output = UNKNOWN.encode(value, "the value")
+            within("step", step, 0, LARGE_STEPS_MAX)
+        output = within_small_limit("the value", UNKNOWN.encode(value, "the value"))
         head = head_of("patched", text_of(encode_text(reason, "reason")), by)
         number = number_of((await self._history()).steps, step)
         await edit(self._gateway, self._run, number, head, output)
@@ -396,5 +397,6 @@ class Run(Generic[Out]):
 
 
 def message_of(gateway: Gateway, run: bytes, name: str, value: object) -> wire.RunSendSignal:
-    data = UNKNOWN.encode(value, f"the message {name!r}")
+    what = f"the message {name!r}"
+    data = within_small_limit(what, UNKNOWN.encode(value, what))
     return wire.RunSendSignal(gateway.namespace, run, name_of("message name", name), data)

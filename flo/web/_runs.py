@@ -42,8 +42,8 @@ from flo.wire.messages.run import FunctionInfo, RunAwait
 from flo.wire.messages.run_ids import slot_of_id
 from flo.wire.run_terms import (
     DEFAULT_PRIORITY,
+    LARGE_STEPS_MAX,
     NAME_BYTES_MAX,
-    STEPS_MAX,
     TEXT_BYTES_MAX,
     RunState,
 )
@@ -335,7 +335,9 @@ async def cancel_run(request: Request) -> Document:
     "POST /v1/runs/{run}/retry",
     "Retries a finished run, keeping the results of successful steps.",
     query=(
-        Field("from_step", IntInput(0, STEPS_MAX), "Re-executes this step and all later ones."),
+        Field(
+            "from_step", IntInput(0, LARGE_STEPS_MAX), "Re-executes this step and all later ones."
+        ),
     ),
     answer=_CHANGED,
 )

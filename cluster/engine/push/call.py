@@ -90,6 +90,7 @@ class EndpointCall:
             task.order,
             task.step_count,
             text_of(task.parent_function),
+            task.size_class,
         ).encode()
         headers = {}
         if key := await self._key():

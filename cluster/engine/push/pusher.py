@@ -19,7 +19,7 @@ from flo.functions._store.leases import give_back, lease_of
 from flo.functions._store.push import WORKER
 from flo.wire.messages.run import LeasedTasks, RunTaskPoll, ServedFunction, Task
 from flo.wire.routing import partition_of_slot
-from flo.wire.run_terms import TAKE_MAX
+from flo.wire.run_terms import READS_LARGE, TAKE_MAX
 
 if TYPE_CHECKING:
     from cluster.engine.push.call import EndpointCall
@@ -132,12 +132,13 @@ class PushDispatcher:
         """Sends takes for the functions that have capacity and none in progress."""
         self._is_planned = False
         self._unasked = set(filter(self._is_current, self._unasked))
-        groups: dict[tuple[bytes, int], list[_PushTarget]] = {}
+        groups: dict[tuple[bytes, bool, int], list[_PushTarget]] = {}
         for target in list(filter(self._room, self._unasked)):
             self._unasked.remove(target)
             while target.unasked:
-                groups.setdefault((target.name[0], target.unasked.pop()), []).append(target)
-        for (_, partition), targets in groups.items():
+                group = target.name[0], target.endpoint.reads_large, target.unasked.pop()
+                groups.setdefault(group, []).append(target)
+        for (_, _, partition), targets in groups.items():
             for at in range(0, len(targets), TAKE_MAX):
                 self._spawn(self._take(partition, targets[at : at + TAKE_MAX]))
 
@@ -154,7 +155,8 @@ class PushDispatcher:
         worker = b"%b/push-%d" % (self._worker, next(self._numbers))
         wait_ms = 1 + int(1000 * (_WAIT_S - self._loop.time() % _WAIT_S))
         limit = max(1, min(map(self._room, targets)))
-        body = RunTaskPoll(gateway.namespace, partition, served, worker, limit, wait_ms=wait_ms)
+        labels = (READS_LARGE,) if targets[0].endpoint.reads_large else ()
+        body = RunTaskPoll(gateway.namespace, partition, served, worker, limit, labels, 0, wait_ms)
         try:
             found: LeasedTasks = await gateway.ask(body, partition, wait_ms)
             for task in found.tasks:

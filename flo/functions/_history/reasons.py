@@ -9,6 +9,7 @@ from flo.action_types import WorkerInfo, WorkerListOptions, WorkerStatus, Worker
 from flo.exceptions import FloError
 from flo.functions.run_types import RunDetails, RunInfo, RunStep
 from flo.wire.messages.labels import offered_labels
+from flo.wire.run_terms import STEPS_MAX
 from flo.wire.runs.action_runs import is_of_engine
 
 if TYPE_CHECKING:
@@ -16,6 +17,7 @@ if TYPE_CHECKING:
 
 _WORKERS_MAX = 10_000
 _WAITS_SHOWN = 5
+_NEEDS_NEW_WORKER = "The run is so large that it needs a Python worker of Flo 0.18.0 or newer."
 _GONE = (WorkerStatus.DRAINING, WorkerStatus.UNHEALTHY)
 _SILENT_MS = 10_000
 """Two heartbeats of an app's worker. The cluster calls a worker unhealthy only much later."""
@@ -43,10 +45,16 @@ async def read_reasons(client: "FloClient", run: RunDetails) -> list[str]:
             "The run waits for a node's workflow engine: flo doctor reports if none is running."
         ]
     try:
-        return [why_not_taken(run, await read_workers(client, _WORKERS_MAX))]
+        found = [why_not_taken(run, await read_workers(client, _WORKERS_MAX))]
     except FloError as error:
         # The list may need a partition that is down, which the run does not.
-        return [f"The run waits for a worker. The workers could not be listed: {error}"]
+        found = [f"The run waits for a worker. The workers could not be listed: {error}"]
+    return [*found, _NEEDS_NEW_WORKER] if _is_large(run) else found
+
+
+def _is_large(run: RunDetails) -> bool:
+    """The cluster's note may have been displaced by those of a long run."""
+    return run.status.step_count > STEPS_MAX or any(note.kind == "large" for note in run.notes)
 
 
 def reasons(run: RunDetails) -> list[str]:

@@ -16,6 +16,7 @@ from flo._rpc.tracing import untraced
 from flo.exceptions import ConflictError, FloError, NotFoundError
 from flo.functions._store import system_keys
 from flo.functions._store.gateway import Gateway
+from flo.functions._store.value_limits import within_small_limit
 from flo.functions._store.values import UNKNOWN, text_of
 from flo.functions.app import App, Function
 from flo.functions.job_types import Failure
@@ -56,6 +57,7 @@ async def start_handler(gateway: Gateway, handler: Function[Any, Any], run: byte
     try:
         value = UNKNOWN.decode(found.input or b"null", "the input")
         start = gateway.new_start(handler, replace(failure, input=value), key=key)
+        within_small_limit("the failure", start.input)
     except FloError:  # The input is no JSON, or too large.
         start = gateway.new_start(handler, failure, key=key)
     await gateway.start(handler, start._replace(headers=start.headers or found.headers))

@@ -260,7 +260,9 @@ class FunctionOwnership:
             if self._url is not None and registration.is_home(gateway, each, partition):
                 limits = each._settings.task_ms, each.version, each._spread
                 await set_endpoint(
-                    gateway, each._encoded_name, HttpEndpointConfig(self._url, FLO, *limits)
+                    gateway,
+                    each._encoded_name,
+                    HttpEndpointConfig(self._url, FLO, *limits, reads_large=True),
                 )
 
     def _yield(self, claim: _OwnershipClaim, holders: Sequence[LiveWorker]) -> None:

@@ -143,6 +143,7 @@ class PushRoute:
             run.key,
             found.headers,
             found.scheduled_ms,
+            notice.size_class,
         )
 
     async def _read(self, lease: Lease) -> RunDetails | None:

@@ -36,6 +36,8 @@ class HttpEndpointConfig(NamedTuple):
     """It gets no run of a higher version; None for any."""
     spread: bool = False
     """The function has runs in all partitions."""
+    reads_large: bool = False
+    """It knows the higher limits of runs."""
 
 
 def endpoint_key(function: bytes) -> bytes:

@@ -13,9 +13,10 @@ from flo._rpc.tracing import CallTracer
 from flo._validation.checks import within
 from flo._validation.names import encode_key
 from flo.argument_types import Duration
-from flo.exceptions import NotFoundError, ValidationError
+from flo.exceptions import NotFoundError, ServerError, ValidationError
 from flo.functions._store.arguments import headers_of, labels_of, name_of, span_ms
 from flo.functions._store.events import EventLog
+from flo.functions._store.value_limits import needs_higher_limits
 from flo.functions._store.values import UNKNOWN, Codec
 from flo.wire.limits import U8_MAX, cut_text
 from flo.wire.messages import run as wire
@@ -26,6 +27,7 @@ from flo.wire.messages.run_ids import derived_id, new_id, slot_of_id
 from flo.wire.messages.run_rules import FunctionRunSettings, RunSchedulingRules
 from flo.wire.routing import SLOT_COUNT, partition_of_slot, slot_of
 from flo.wire.run_terms import (
+    DATA_BYTES_MAX,
     DEFAULT_PRIORITY,
     ITEMS_MAX,
     LABELS_MAX,
@@ -38,6 +40,8 @@ from flo.wire.status import Ran, Reason
 BLOCK_MS = 30_000
 """How long one blocking request waits before it is repeated."""
 _READS_AT_ONCE = 16
+_TOO_NEW = (Reason.UNKNOWN_OP, Reason.FIELD_TOO_LONG, Reason.MALFORMED)
+"""How the asked node or the leader refuses a large input below level 20."""
 
 Out = TypeVar("Out")
 
@@ -182,6 +186,11 @@ class Gateway:
         except NotFoundError:
             if isinstance(target, str):
                 raise self.undefined(target) from None
+        except ServerError as error:
+            if len(body.input) > DATA_BYTES_MAX and error.reason in _TOO_NEW:
+                what = f"the input of {body.function.decode()}"
+                raise needs_higher_limits(what, body.input) from None
+            raise
         await self.define(target, FunctionDefineMode.IF_ABSENT, slot)
         return cast(wire.RunStarted, await self.write(body, slot))
 

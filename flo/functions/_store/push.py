@@ -25,6 +25,7 @@ class TaskNotification(NamedTuple):
     order: int
     step_count: int
     parent_function: str
+    size_class: int = 0
 
     def encode(self) -> bytes:
         return json.dumps(self._asdict()).encode()
@@ -33,7 +34,7 @@ class TaskNotification(NamedTuple):
 def notice_of(body: bytes) -> TaskNotification | None:
     """None if the body is no notice. Later versions may add fields."""
     try:
-        fields = json.loads(body)
+        fields = TaskNotification._field_defaults | json.loads(body)
         notice = TaskNotification(*[fields[name] for name in TaskNotification._fields])
     except (ValueError, TypeError, KeyError, RecursionError):
         return None

@@ -326,7 +326,8 @@ async def _unknown_start(ctx):
 
 
 @pytest.mark.extended
-async def test_what_is_over_a_limit_ends_the_run_at_once(node, client, app):
+async def test_what_is_over_a_limit_ends_the_run_at_once(node, client, app, monkeypatch):
+    monkeypatch.setattr("flo.wire.run_terms.LARGE_RUN_BYTES_MAX", 16 << 20)
     cases = {
         app.function(_endless): "10001 steps: at most 10000",
         app.function(_large_step): "2097154 bytes: at most 1048576",
