@@ -121,7 +121,7 @@ LEVELS: tuple[Level, ...] = (
         " messages are reworded; Redis writes carry a memory limit; full disks store large changes"
         " in steps; runs may have more bytes and steps; a retry repeats the failed call of a map;"
         " the code of a stopped run can keep its concurrency slot; messages to runs can"
-        " have idempotency keys.",
+        " have idempotency keys; a suspended run returns to the worker that caches it.",
     ),
 )
 """All levels that this program knows, in order."""
@@ -201,6 +201,9 @@ MESSAGE_KEYS: Final = 20
 
 LARGE_RUNS: Final = 20
 """From this level on runs have higher limits, and only workers that know them get a large run."""
+
+CACHED_RUNS: Final = 20
+"""From this level on a run remembers the worker's cache in which it is suspended."""
 
 _NUMBER_BYTES = 2
 _FOUNDS = 1 << 15

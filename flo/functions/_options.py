@@ -31,6 +31,8 @@ LEASE_MS_MIN = 5000
 """A shorter lease would not outlast the election of a leader."""
 PATTERNS_MAX = 16
 """They stand in the function's `about`, and must fit there."""
+CACHED_RUNS_MAX = 100_000
+_CACHED_THREADS_MAX = 1000
 
 Cancellers: TypeAlias = str | list[str] | Mapping[str, str | None]
 Debounce: TypeAlias = Duration | tuple[Duration, Duration]
@@ -94,6 +96,20 @@ def settings_of(
         run_ms=0 if deadline is None else span_ms("deadline", deadline, 1),
         keep_ms=span_ms("keep", keep, 1000),
     )
+
+
+def check_cache(function: str, cached_runs: int, *, is_job: bool, is_async: bool) -> None:
+    if cached_runs and is_job:
+        raise ValidationError(
+            f"{function} is a job, which is never suspended: remove cached_runs, or add a "
+            "`ctx: Context` parameter"
+        )
+    if cached_runs > _CACHED_THREADS_MAX and not is_async:
+        raise ValidationError(
+            f"cached_runs of {cached_runs}: each cached run of {function} keeps a thread, so at "
+            f"most {_CACHED_THREADS_MAX} are allowed. Lower it, or write the function with "
+            "`async def`"
+        )
 
 
 def patterns_of(on: str | Iterable[str] | None) -> tuple[str, ...]:

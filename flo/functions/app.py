@@ -23,10 +23,11 @@ from flo._validation.checks import within
 from flo.argument_types import Duration
 from flo.exceptions import ValidationError
 from flo.functions._editions import WorkerPolicy, edition_of
-from flo.functions._options import LEASE_MS_MIN as LEASE_MS_MIN
 from flo.functions._options import (
+    CACHED_RUNS_MAX,
     Cancellers,
     Debounce,
+    check_cache,
     check_paths,
     checked_lifespan,
     checked_middleware,
@@ -34,6 +35,7 @@ from flo.functions._options import (
     rules_of,
     settings_of,
 )
+from flo.functions._options import LEASE_MS_MIN as LEASE_MS_MIN
 from flo.functions._store.arguments import name_of, span_ms
 from flo.functions._store.schedules import Schedule, check_name, schedule_of
 from flo.functions._store.secrets import declared
@@ -49,7 +51,6 @@ if TYPE_CHECKING:
     from flo.functions.context import Context
     from flo.functions.current import Middleware
 
-CACHED_RUNS_MAX = 100_000
 _NO_RULES = RunSchedulingRules()
 _FIRST_POLICY = WorkerPolicy()
 
@@ -122,11 +123,7 @@ class Function(Generic[In, Out]):
             raise ValidationError(
                 f"{name} declares secrets: add a `ctx: Context` parameter to read them"
             )
-        if policy.cached_runs and not self._has_context:
-            raise ValidationError(
-                f"{name} is a job, which is never suspended: remove cached_runs, or add a "
-                "`ctx: Context` parameter"
-            )
+        check_cache(name, policy.cached_runs, is_job=not self._has_context, is_async=self._is_async)
         if spread and rules.has_lanes:
             raise ValidationError(
                 f"{name} is spread over partitions, so limits across its runs cannot be enforced: "
@@ -516,8 +513,8 @@ class App:
             on_failure: Called with a `flo.Failure` when a run has permanently failed or timed out.
                 It runs as the function "<name>.on_failure".
             cached_runs: How many suspended runs of a durable function each worker process keeps in
-                memory, to continue them without a replay; up to 100,000. The `finally` blocks of
-                such a run execute when it ends or leaves the cache. Default: none.
+                memory, to continue them without a replay; up to 100,000, or 1,000 for a `def`. The
+                `finally` blocks of such a run execute when it ends or leaves the cache. Default 0.
 
         Returns:
             The `Function`, or a decorator if `code` is omitted.

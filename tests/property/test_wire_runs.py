@@ -119,7 +119,7 @@ LATER_FIELDS = {
     RunPage: 1,
     RunSummary: 3,
     RunSchedulingRules: 2,
-    Task: 3,
+    Task: 5,
 }
 
 

@@ -38,6 +38,7 @@ def finish(context: Context, run: Run, state: int, output: bytes, outcome: bytes
         keep_ms = max(keep_ms, options.option(context, function, options.KEEP_FAILED_MS))
     run.ended_ms, run.due_ms = context.stamp_ms, context.stamp_ms + keep_ms if keep_ms else 0
     run.paused = run.suspect = False
+    run.cached = b""
     if state == COMPLETED:
         rows.put(context.txn, run, rows.END, (output, outcome or _SUCCESS, b""))
     else:

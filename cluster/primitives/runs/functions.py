@@ -89,12 +89,14 @@ class Function:
         return self.number + demand + (run.version << 8 | flags).to_bytes(5, "big")
 
     def lines_for(
-        self, worker: bytes, labels: set[bytes], version: int | None, suspects: int
+        self, worker: bytes, labels: set[bytes], version: int | None, suspects: int, cache: bytes
     ) -> list[bytes]:
-        """The lines with runs for a worker."""
+        """The lines with runs for a worker, or for the cache of its process."""
         found: list[bytes] = []
         for line in self.lines:
             demand = self.demands.get(line[8:16]) or self.demands.get(_mixed(line[8:16], worker))
+            if demand is None and cache:
+                demand = self.demands.get(_mixed(line[8:16], cache))
             if (
                 demand is not None
                 and (suspects == _TOO or bool(line[20] & _SUSPECT) == (suspects == _ONLY))

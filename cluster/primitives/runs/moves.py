@@ -43,6 +43,8 @@ ENDED: Final = b"e"
 _LINES: Final = Table.LINES
 FAVOURED_LINES_MAX: Final = 256
 """Each worker for which runs wait adds a line to the record of their function."""
+_CACHED_MS: Final = 1000
+"""How long a ready run waits for the worker that has it in its cache."""
 _IS_LARGE: Final = b"only Python workers of Flo 0.18.0 or newer get the run, because of its size"
 
 
@@ -63,7 +65,9 @@ def move(context: Context, run: Run, state: int, due_ms: int = 0) -> Function:
     run.state, run.due_ms = state, due_ms
     run.late = run.task_end_ms = run.position = 0
     run.blocked = b""
-    sticky_ms = function.rules.sticky_ms if run.favourite and state == READY else 0
+    sticky_ms = 0
+    if run.favourite and state == READY:
+        sticky_ms = function.rules.sticky_ms or (_CACHED_MS if run.cached else 0)
     if sticky_ms and len(function.lines) < FAVOURED_LINES_MAX:
         run.due_ms = context.stamp_ms + sticky_ms
     enlist(context, function, run)

@@ -9,6 +9,7 @@ from cluster.gate.refusals import malformed
 from cluster.levels import DEPLOYS, ENGINE, LARGE_RUNS, ORIGINS, RUNS
 from cluster.primitives.operation import Operation
 from cluster.primitives.runs import (
+    caching,
     clock,
     delivery,
     event_listeners,
@@ -162,11 +163,15 @@ def _wait_ms(body: Fields) -> int:
 
 def _take_topics(args: Sequence[Any]) -> Topics:
     """Takes that want the same runs form one line, which each of their functions wakes.
-    A run that waits for one worker wakes only that one."""
+    A run that waits for one worker or cache wakes only that one."""
     namespace, served, worker, _, labels, suspects = args
+    cache = caching.cache_of(labels)
+    own: Topics = (WORKER_TOPIC + worker,)
+    if cache:
+        labels, own = [each for each in labels if each != cache], (*own, WORKER_TOPIC + cache)
     want = blake2b(pack((namespace, served, labels, suspects)), digest_size=16).digest()
     functions = sorted({function_key(namespace, each[0]) for each in served})
-    return b"t" + want + worker, WORKER_TOPIC + worker, *functions[:-1], b"l" + want, functions[-1]
+    return b"t" + want + worker + cache, *own, *functions[:-1], b"l" + want, functions[-1]
 
 
 def _change_topics(args: Sequence[Any]) -> Topics:

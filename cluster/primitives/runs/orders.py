@@ -57,6 +57,7 @@ def order(context: Context, command: Fields) -> Result:
     run = find_run(context.txn, namespace, run_id)
     if run is None:
         return refusals.no_run(run_id)
+    run.cached = b""  # Whatever an order changes, a replay sees it.
     if what == RunControlAction.RETRY:
         return _retry(context, run, number)
     if what == RunControlAction.PATCH:

@@ -58,6 +58,7 @@ class Run:
         "attempt",
         "blocked",
         "by_engine",
+        "cached",
         "callers",
         "change",
         "created_ms",
@@ -163,7 +164,7 @@ class Run:
         self.listens: int = ruled[3]
         """How many events would cancel it."""
         self.favourite: bytes = row[40] if len(row) > 40 else b""
-        """After a block, or in a sticky lane: the only worker that gets it before `due_ms`."""
+        """The only worker or cache that gets the ready run before `due_ms`."""
         self.blocked: bytes = row[41] if len(row) > 41 else b""
         """Why no worker could replay the delayed run."""
         self.position: int = row[42] if len(row) > 41 else 0
@@ -171,6 +172,8 @@ class Run:
         self.size_class: int = row[43] if len(row) > 43 else STANDARD
         self.large_from: int = row[44] if len(row) > 43 else 0
         """How many steps it had when it became `LARGE`."""
+        self.cached: bytes = row[45] if len(row) > 45 else b""
+        """Which worker's cache has it; see `caching.py`."""
 
     def row(self) -> tuple[object, ...]:
         row: tuple[object, ...] = (
@@ -211,7 +214,7 @@ class Run:
             self.memo_bytes,
             self.nbytes,
         )
-        if self.size_class:
+        if self.size_class or self.cached:
             later: tuple[object, ...] = (
                 self.by_engine,
                 self.lane,
@@ -223,7 +226,7 @@ class Run:
                 self.size_class,
                 self.large_from,
             )
-            return row + later
+            return (*row, *later, self.cached) if self.cached else row + later
         if self.by_engine or self.lane or self.listens or self.favourite or self.blocked:
             ruled: tuple[object, ...] = (self.by_engine, self.lane, self.gate, self.listens)
             if self.blocked:

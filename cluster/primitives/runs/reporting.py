@@ -8,6 +8,7 @@ from cluster.levels import DEPLOYS
 from cluster.primitives.pauses import pause_ms
 from cluster.primitives.runs import (
     blocking,
+    caching,
     event_listeners,
     flow_control,
     refusals,
@@ -77,7 +78,7 @@ def report(context: Context, command: Fields) -> Result:
     if error:
         abort(context, run, FAILED, error)
         return refusals.out_of_range(error)
-    run.report = number
+    run.report, run.cached = number, b""
     stop = stopping.stop_of(context, run) if run.memo_bytes else None
     _keep(context, run, command)
     if stop is not None and command[15] is not None:
@@ -156,6 +157,7 @@ def _go_on(context: Context, run: Run, command: Fields, failed: int) -> None:
     if what == _COMPLETE:
         finish(context, run, COMPLETED, output, outcome)
     elif what == _WAIT:
+        caching.keep(context, run, outcome, output)
         run.least = min(amount or 1, steps.URGENT)
         move(context, run, READY if steps.has_news(run) else WAITING)
     elif what == _GO_ON:
@@ -163,6 +165,9 @@ def _go_on(context: Context, run: Run, command: Fields, failed: int) -> None:
             move(context, run, READY)
         elif run.late != LATE_WORK:
             lease(context, run, run.lease_ms)
+    elif what == _RELEASE and not amount and caching.keep(context, run, outcome, output):
+        run.attempt -= 1
+        move(context, run, READY)
     elif what == _RELEASE:
         release(context, run)
         if _blocks(context, command) and not run.by_engine:

@@ -87,7 +87,7 @@ def begin(context: Context, run: Run, asked: SagaAbortState) -> None:
         steps.end_first_wait(context, run, _CUT)
     steps.add_step(context, run, first)
     set_memo(context, run, encode_stop(SagaAbortState(asked.state, True, asked.error)))
-    run.failures = 0
+    run.failures, run.cached = 0, b""
     if run.gate == OUTSIDE:
         flow_control.advance(context, run)
     elif run.gate in (0, INSIDE):

@@ -6,9 +6,9 @@ from heapq import merge
 from itertools import islice, takewhile
 from typing import TYPE_CHECKING, Any, Final
 
-from cluster.levels import LARGE_RUNS
+from cluster.levels import CACHED_RUNS, LARGE_RUNS
 from cluster.primitives.objects import read_object
-from cluster.primitives.runs import flow_control, rows, stopped_code, stopping
+from cluster.primitives.runs import caching, flow_control, rows, stopped_code, stopping
 from cluster.primitives.runs.functions import (
     ENGINE_TOPIC,
     LINE_BYTES,
@@ -53,9 +53,10 @@ _LINES: Final = Table.LINES
 def finds(args: Sequence[Any], txn: ReadTransaction) -> bool:
     """Whether a take would get a run."""
     namespace, served, worker, _, labels, suspects = args
+    has, cache = set(labels), caching.cache_of(labels)
     for name, version in served:
         function = read_object(txn, function_key(namespace, name), decode_function)
-        if function is not None and function.lines_for(worker, set(labels), version, suspects):
+        if function is not None and function.lines_for(worker, has, version, suspects, cache):
             return True
     return False
 
@@ -64,13 +65,14 @@ def take(context: Context, command: Fields) -> Result:
     """Leases runs by priority, then by age: as many as fit in a response, and at least one."""
     namespace, served, worker, limit, labels, suspects = command[4:]
     txn, has = context.txn, set(labels)
+    cache = caching.cache_of(labels) if context.level >= CACHED_RUNS else b""
     versions: dict[bytes, int | None] = dict(served)
     lines: list[Iterator[tuple[bytes, bytes]]] = []
     lengths: dict[bytes, int] = {}
     for name, version in versions.items():
         function = context.functions.get(txn, function_key(namespace, name))
         if function is not None:
-            for line in function.lines_for(worker, has, version, suspects):
+            for line in function.lines_for(worker, has, version, suspects, cache):
                 lines.append(islice(txn.scan(_LINES, line), function.lines[line]))
                 lengths[name] = lengths.get(name, 0) + function.lines[line]
     if not lines:
@@ -85,6 +87,8 @@ def take(context: Context, command: Fields) -> Result:
             break
         if run.size_class != LARGE:
             run.size_class = size_class
+        if run.cached and caching.label_of(run) != cache:
+            run.cached = b""
         _hold(context, run, worker, versions[run.function])
         lengths[run.function] -= 1
         taken.append((run.key, run.task))
@@ -162,10 +166,13 @@ def expand(txn: ReadTransaction, result: Result) -> Result:
             continue
         birth = rows.need(txn, run, rows.BIRTH)
         memo = rows.need(txn, run, rows.MEMO)[0] if run.memo_bytes else b""
-        first = run.steps if run.size_class == LARGE else 0
+        first = run.steps if run.size_class == LARGE or run.cached else 0
         if run.by_engine:
             first = max(0, run.steps - 1)
         steps, room = read_steps(txn, run, first, room)
+        resumption: Fields | None = None
+        if run.cached:
+            resumption, room = caching.resumption(txn, run, room)
         what = (run.id, task, run.function, birth[0], run.version, run.attempt, run.failures)
         whence = (run.lease_ms, run.created_ms, birth[3], birth[4])
         whole: Fields = (
@@ -177,6 +184,7 @@ def expand(txn: ReadTransaction, result: Result) -> Result:
             steps,
             *(birth[rows.ORIGIN_AT :] or rows.NO_ORIGIN),
             run.size_class,
+            resumption,
         )
         tasks.append((run.namespace, whole) if run.by_engine else whole)
     return 0, tuple(tasks)

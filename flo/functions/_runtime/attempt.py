@@ -75,6 +75,11 @@ class FunctionRunAttempt:
         """What the run had stored beyond the point at which the code has failed."""
         self._missed: JournalStepEntry | None = None
         """One of those that a wind-down of the saga cannot have begun."""
+        self._origin: FunctionRunAttempt | None = None
+        """The earlier task that has begun the code of a cached run, and still drives it."""
+        self._limit: ThreadCallTimeLimit | None = None
+        self._is_cached = False
+        """The last report has left the run in the cache."""
         self._scope = TaskScope(host, function, task)
         self.task = task
         self.slot = ConcurrencySlot(host)
@@ -95,7 +100,7 @@ class FunctionRunAttempt:
             if self.task.failures > FAILURES_AT_ONCE and await self._delay_after_crash():
                 return
             if self._function._has_context:
-                ending = await self._drive()
+                ending = await (self._drive() if self._origin is None else self._drive_cached())
             elif self._may_meet_timed_out_code() and await self.timeouts.is_marked():
                 ending = _AFTER_TIMED_OUT_CODE
             else:
@@ -106,9 +111,10 @@ class FunctionRunAttempt:
                 await self._keep_traceback(ending)
             if progress.is_used:
                 await progress.drain()
-            await (self._continue if ending.next is NextRunAction.CONTINUE else self._report)(
-                ending
-            )
+            if ending.next is NextRunAction.CONTINUE:
+                await self._continue(ending)
+            else:
+                await (self._suspend if ending.next is NextRunAction.WAIT else self._report)(ending)
             if (handler := self._function._on_failure) is not None and self._is_final(ending):
                 with suppress(FloError):  # A search finds the run later.
                     await start_handler(self._host.gateway, handler, self.task.run)
@@ -119,14 +125,78 @@ class FunctionRunAttempt:
         finally:
             running.set(outer)
             try:
-                if self._replay is not None:
+                if self._replay is not None and not self._is_cached:
                     await self._clean_up(self._replay)
             finally:
-                self._scope.close()
+                self._scope.close(keeps_replay=self._is_cached)
                 if not self._host.keeps_errors:
                     self.error = None
 
+    async def adopt(self, earlier: "FunctionRunAttempt") -> bool:
+        """Takes over the code of a cached run from the task that has suspended it. Returns false if
+        that code might not do what a replay does."""
+        task, journal, replay = self.task, earlier._journal, earlier._replay
+        news = task.resumption
+        if replay is None or not earlier._is_cached or not news or news.task != earlier.task.task:
+            return False
+        if task.failures or not journal.fits(task) or not await self._is_same_outside(replay):
+            return False
+        if replay.has_stirred:
+            return False
+        journal.resume(task, self.timeouts)
+        ended = zip(news.numbers, news.steps, strict=True)
+        journal.note_ends(each for each in ended if each[1].order <= task.order)
+        replay.resume(task, self.slot, must_read=not news.is_whole)
+        self._journal, self._replay, self._scope = journal, replay, earlier._scope
+        self._origin = origin = earlier._origin or earlier
+        origin.task, origin.slot, origin.timeouts = task, self.slot, self.timeouts
+        return True
+
+    async def _is_same_outside(self, replay: Replay) -> bool:
+        """Whether the code has the present secrets, and no timed-out code is in its way."""
+        try:
+            if self._may_meet_timed_out_code(()) and await self.timeouts.is_marked():
+                return False
+            if names := self._function._secrets:
+                values = await insist(partial(self._host.read_secrets, names))
+                return dict(replay.secrets) == dict(Secrets(names, values))
+        except FloError:  # The replay meets it again.
+            return False
+        return True
+
+    async def _drive_cached(self) -> TaskOutcome:
+        origin, replay = self._origin, self._replay
+        assert origin is not None, "the task has not adopted a cached run"
+        assert replay is not None, "the task has not adopted a cached run"
+        try:
+            return await origin._drive_code(replay, is_resumed=True)
+        finally:
+            self.error, origin.error = origin.error, None
+
+    async def _suspend(self, ending: TaskOutcome) -> None:
+        cache, replay = self._host.cache, self._replay
+        if replay is not None and replay.is_resting and cache is not None:
+            if not (self._host.stopping or self.timeouts.has_expired):
+                nbytes = len(self.task.input) + self._journal.nbytes
+                cache.put(self, nbytes, self._function._policy.cached_runs)
+                await self._report(ending._replace(cache=cache.name))
+                self._is_cached = True
+                return
+            replay.close()
+        await self._report(ending)
+
+    async def close_code(self) -> None:
+        """For a run that leaves the cache after its task."""
+        if self._is_cached and self._replay is not None:
+            self._is_cached = False
+            try:
+                await self._clean_up(self._replay)
+            finally:
+                self._scope.close()
+
     async def _clean_up(self, replay: Replay) -> None:
+        if replay.is_resting:
+            replay.close()
         alive = [each for each in replay.cancelled if not each.done()]
         replay.cancelled.clear()
         replay.undos.clear()
@@ -347,13 +417,16 @@ class FunctionRunAttempt:
                 journal.marks.restore(await self._notes())
             read = partial(self._host.gateway.steps, task.run, task.steps, task.step_count)
             journal.load(steps := await insist(read))
+        # Code that stays would keep the number of its attempt.
+        is_cacheable = bool(self._function._policy.cached_runs) and not task.failures
+        if is_cacheable:
+            journal.nbytes = sum(len(step.id) + len(step.output) for step in steps)
         if self._may_meet_timed_out_code(steps) and await self.timeouts.is_marked():
             return _AFTER_TIMED_OUT_CODE
         replay = self._replay = self._scope.replay = Replay(
             self._host, task, self._journal, self.slot, self._function._policy
         )
-        if self._scope.progress is not None:
-            self._scope.progress.replay = replay
+        replay.is_cacheable = is_cacheable and self._host.cache is not None
         replay.encode_input = self._function._encode_input
         if journal.stop is not None and not journal.stop.has_begun and journal.rollback is None:
             saga.begin(journal, journal.stop.error)  # An import has ended the task of this run.
@@ -366,7 +439,13 @@ class FunctionRunAttempt:
         if journal.is_strict:
             replay.verify_input = partial(verify_input, self._function)
             replay.tree.refuse = partial(refusals.reject_soon, replay, asyncio.get_running_loop())
-        ending = await self._replay_code(replay)
+        return await self._drive_code(replay, is_resumed=False)
+
+    async def _drive_code(self, replay: Replay, *, is_resumed: bool) -> TaskOutcome:
+        journal = self._journal
+        if self._scope.progress is not None:
+            self._scope.progress.replay = replay
+        ending = await self._replay_code(replay, is_resumed=is_resumed)
         if replay.refusal is not None:
             self.error = replay.refusal
             self._log_failure(replay.refusal)
@@ -421,11 +500,11 @@ class FunctionRunAttempt:
         finally:
             replay.cancelled += rollback.cancelled
 
-    async def _replay_code(self, replay: Replay) -> TaskOutcome:
+    async def _replay_code(self, replay: Replay, *, is_resumed: bool) -> TaskOutcome:
         limit_ms = self._function._settings.task_ms
         if replay.is_sealed:
             limit_ms = min(limit_ms or _SEALED_MS, _SEALED_MS)
-        if names := self._function._secrets:
+        if (names := self._function._secrets) and not is_resumed:
             try:
                 values = await insist(partial(self._host.read_secrets, names))
             except ServerError as error:
@@ -433,16 +512,25 @@ class FunctionRunAttempt:
                 self._ahead = []
                 return TaskOutcome(NextRunAction.AGAIN, describe(error))
             replay.secrets = Secrets(names, values)
+        root = None if is_resumed else self._play(replay)
         if not limit_ms:
-            return await replay.drive(self._play(replay))
+            return await replay.drive(root)
         late = TaskOutcome(NextRunAction.AGAIN, describe(overdue(limit_ms)))
 
         def interrupt() -> list[Pending]:
             replay.end(late)
             return [task for task, branch in replay.tree.branches.items() if branch.uses_context]
 
-        with ThreadCallTimeLimit(limit_ms, interrupt, self.timeouts.expired):
-            return await replay.drive(self._play(replay))
+        if (limit := self._limit) is None:
+            limit = ThreadCallTimeLimit(limit_ms, interrupt, self.timeouts.expired)
+        else:
+            limit.start(limit_ms, interrupt, self.timeouts.expired)
+        with limit:
+            ending = await replay.drive(root)
+        if replay.is_resting:
+            limit.stop()
+            self._limit = limit
+        return ending
 
     async def _play(self, replay: Replay) -> None:
         try:

@@ -11,6 +11,7 @@ from typing import TypeGuard
 from flo._util.concurrency_limit import ConcurrencyLimiter
 from flo.functions._runtime.blocked import BlockedRuns
 from flo.functions._runtime.middleware import with_middleware
+from flo.functions._runtime.run_cache import RunCache
 from flo.functions._runtime.scope import NOT_ENTERED
 from flo.functions._runtime.stalls import StallDetector
 from flo.functions._runtime.threads import ThreadPool, ThreadPoolJob
@@ -49,7 +50,14 @@ class WorkerRuntime:
         self.freed = asyncio.Event()
         self.timed_out = TimedOutCalls()
         self.stalls = StallDetector()
+        self.cache: RunCache | None = None
         self._threads = ThreadPool(_THREADS_PER_SLOT * concurrency + _THREADS_SPARE)
+
+    def use_cache(self, threads: int) -> RunCache:
+        """Each cached run of a `def` function keeps a thread, up to so many."""
+        self._threads.allow_more(threads)
+        self.cache = RunCache()
+        return self.cache
 
     async def run_step(self, name: str, work: Callable[[], object]) -> object:
         """Tries a step once; `flo.testing` replaces steps by name."""

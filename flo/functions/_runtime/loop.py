@@ -22,7 +22,7 @@ from flo.functions._runtime.projection_runner import Runner
 from flo.functions._store.leases import RunLeaseRenewer, lease_of
 from flo.functions.app import App
 from flo.wire.messages.run import RunTaskPoll, ServedFunction, Task
-from flo.wire.run_terms import TAKE_MAX, CrashedRunFilter
+from flo.wire.run_terms import TAKE_MAX, WORKER_LABELS_MAX, CrashedRunFilter
 
 _PATIENCE_S = 0.25
 """Takes of several partitions may bring more than there are concurrency slots. The rest goes back
@@ -69,6 +69,10 @@ class WorkerLoop:
         self._gateway = host.gateway
         self._labels = labels
         self._functions = {each._encoded_name: each for each in app.functions.values()}
+        cached = [each for each in app.functions.values() if each._policy.cached_runs]
+        if cached and len(labels) < WORKER_LABELS_MAX:
+            threads = sum(each._policy.cached_runs for each in cached if not each._is_async)
+            self._labels = (*labels, host.use_cache(threads).label)
         self._runners = [Runner(host, each) for each in app.projections.values()]
         self._presence = LocalWorkerRegistration(host, app, metadata)
         self._loop = asyncio.get_running_loop()
@@ -253,7 +257,8 @@ class WorkerLoop:
         if attempt.slot.is_taken and not self._host.stopping:
             if self._monitor is not None:
                 self._monitor.begin(attempt)
-            await attempt.run()
+            cache = self._host.cache
+            await (attempt.run() if cache is None else cache.serve(attempt))
         else:
             await _give_back(leases, attempt)
 
@@ -276,5 +281,7 @@ class WorkerLoop:
                         await renewer.release(leases)
                     if self._monitor is None:
                         await self._presence.leave()
+            if self._host.cache is not None:
+                await self._host.cache.clear()
         finally:
             self._host.close()

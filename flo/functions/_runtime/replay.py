@@ -455,11 +455,12 @@ class Replay:
         awaited = self.tree.awaited()
         return awaited != self._resting or any(it is None or it.done() for it in awaited.values())
 
-    def resume(self, task: Task, slot: ConcurrencySlot) -> None:
-        """Opens resting code for the next task, once the journal has the ends of its waits."""
+    def resume(self, task: Task, slot: ConcurrencySlot, *, must_read: bool) -> None:
+        """Opens resting code for the next task. Unless it `must_read` them, the journal has the
+        ends of its waits."""
         self.task, self._slot = task, slot
         self._resting = self._ending = self._timer = self._alarm = None
-        self._must_sync = self.tree.is_closed = False
+        self._must_sync, self.tree.is_closed = must_read, False
         self.unstored_s = 0.0
         self._note_turns()
 

@@ -55,12 +55,15 @@ class TaskScope:
         # Changed code may never ask for some stored steps, so new work also ends a replay.
         return bool(replay.journal.stored) and replay.journal.count <= replay.task.step_count
 
-    def close(self) -> None:
+    def close(self, *, keeps_replay: bool = False) -> None:
+        """The scope of a cached run serves its next task too."""
         if self.progress is not None:
             self.progress.close()
         if self.observation is not None:
             self.observation.close()
-        self.replay = self.progress = self.observation = None
+        self.progress = self.observation = None
+        if not keeps_replay:
+            self.replay = None
         self.failed_steps.clear()
 
 

@@ -108,6 +108,9 @@ class ThreadPool:
         self._queue: SimpleQueue[ThreadPoolJob | None] = SimpleQueue()
         self._is_closed = False
 
+    def allow_more(self, count: int) -> None:
+        self._most += count
+
     def submit(self, call: ThreadPoolJob) -> None:
         if self._is_closed:
             raise RuntimeError("the worker has stopped")

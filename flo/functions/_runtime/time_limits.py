@@ -35,12 +35,23 @@ class ThreadCallTimeLimit:
         interrupt: Callable[[], Iterable[Pending]],
         on_expiry: OnExpiry,
     ) -> None:
-        self._outer = outer = current_limit.get()
+        self._outer = current_limit.get()
+        self._calls: set[Pending] = set()
+        self.start(ms, interrupt, on_expiry)
+
+    def start(
+        self, ms: int, interrupt: Callable[[], Iterable[Pending]], on_expiry: OnExpiry
+    ) -> None:
+        """Again after `stop`, as the contexts of a cached run refer to this object."""
+        outer = self._outer
         self._deadline: float = min(monotonic() + ms / 1000, outer._deadline if outer else inf)
         self._interrupt: Callable[[], Iterable[Pending]] | None = interrupt
         self._on_expiry = on_expiry
-        self._calls: set[Pending] = set()
         self._timer = asyncio.get_running_loop().call_later(ms / 1000, self._expire)
+
+    def stop(self) -> None:
+        self._deadline = inf
+        self._timer.cancel()
 
     def __enter__(self) -> Self:
         current_limit.set(self)

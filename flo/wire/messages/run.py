@@ -139,6 +139,18 @@ class Step(NamedTuple):
     """While it is open: when its time is over."""
 
 
+class Resumption(NamedTuple):
+    """What has happened to a run since the report that left it in a cache; see `run_cache`."""
+
+    task: int
+    """That of this report."""
+    is_whole: bool
+    """False if the ends are too large for a take, and left out."""
+    numbers: tuple[int, ...]
+    steps: tuple[Step, ...]
+    """Those among the report's numbers that have ended."""
+
+
 class Task(NamedTuple):
     """A run that is leased to a worker."""
 
@@ -167,6 +179,8 @@ class Task(NamedTuple):
     """The slot of its schedule, or the end of its delay; 0 if it was started with neither."""
     size_class: int = 0
     """A `RunSizeClass`."""
+    resumption: Resumption | None = None
+    """In place of `steps`, for the cache that has the run."""
 
 
 class LeasedTasks(NamedTuple):

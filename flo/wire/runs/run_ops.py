@@ -112,9 +112,9 @@ class _NamespacedCodec(MsgpackCodec):
                 ([(*it[:-1], row_of_rules(it.rules)) for it in result.functions], result.more)
             )
         if isinstance(result, LeasedTasks):
-            return pack(([_trimmed(task, 4) for task in result.tasks],))
+            return pack(([_trimmed(task, 5) for task in result.tasks],))
         if isinstance(result, EngineTasks):
-            return pack(([(it.namespace, _trimmed(it.task, 4)) for it in result.tasks],))
+            return pack(([(it.namespace, _trimmed(it.task, 5)) for it in result.tasks],))
         if isinstance(result, RunPage):
             runs = [_trimmed(summary, 3) for summary in result.runs]
             return pack(_trimmed((runs, result.cursor, result.is_filtered), 1))

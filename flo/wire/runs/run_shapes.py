@@ -222,7 +222,8 @@ _RULES = Answer(RunSchedulingRules, 2, cancel_on=_all(Answer(CancelOnEventRule))
 _FUNCTION = Answer(
     run.FunctionInfo, 1, settings=Answer(run.FunctionRunSettings), counts=_PLAIN, rules=_RULES
 )
-_TASK = Answer(run.Task, 4, steps=_STEPS)
+_RESUMPTION = Answer(run.Resumption, numbers=_PLAIN, steps=_STEPS)
+_TASK = Answer(run.Task, 5, steps=_STEPS, resumption=OptionalShape(_RESUMPTION))
 
 FUNCTIONS: Final = Answer(run.FunctionPage, functions=_all(_FUNCTION))
 STARTED: Final = Answer(run.RunStarted)

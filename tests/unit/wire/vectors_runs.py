@@ -132,7 +132,7 @@ RUNS: dict[str, tuple[Body, Result]] = {
     ),
 }
 _ORIGIN = (b"order-7", ((b"traceparent", b"00"),), 1234)
-_LATER_START, _LATER_TASK = run.RunStart(*START[:8], *_ORIGIN), run.Task(*_TASK[:-4], *_ORIGIN)
+_LATER_START, _LATER_TASK = run.RunStart(*START[:8], *_ORIGIN), run.Task(*_TASK[:-5], *_ORIGIN)
 _KEYED = _SUMMARY._replace(key=b"order-7")
 WITH_LATER_FIELDS: dict[str, tuple[Body, Result]] = {
     "run.start later": (_LATER_START, run.RunStarted(False)),
