@@ -272,7 +272,7 @@ class Replay:
     def is_checkpoint_overdue(self) -> bool:
         """Whether ended steps are unstored while code blocks the event loop. The next step may
         block it too, so it must wait for the checkpoint, which also tells of a cancel."""
-        return bool(self.unstored_s) and self.host.stalls.has_stalled_since(self.unstored_s)
+        return bool(self.unstored_s) and self.host.stalls.endangers(self.unstored_s)
 
     def may_see(self, entry: JournalStepEntry) -> bool:
         """Whether `until` would return at once."""

@@ -12,6 +12,8 @@ if TYPE_CHECKING:
 STALL_S = 0.05
 """An event loop that runs no timer for so long has stalled."""
 _TICK_S = STALL_S / 2
+_REMEMBERED_S = 60.0
+"""Code that has blocked the loop within this time is expected to do so again."""
 
 
 class StallDetector:
@@ -38,11 +40,13 @@ class StallDetector:
         if took_ms and self.on_step is not None:
             self.on_step()
 
-    def has_stalled_since(self, since_s: float) -> bool:
+    def endangers(self, since_s: float) -> bool:
+        """Whether the work since this time is much to lose, and the loop may stall before it is
+        stored."""
         now_s = perf_counter()
         if now_s - since_s <= STALL_S:
             return False
-        return self._stalled_s > since_s or now_s - self._ticked_s > STALL_S
+        return self._stalled_s > since_s - _REMEMBERED_S or now_s - self._ticked_s > STALL_S
 
     def _set_timer(self, now_s: float) -> None:
         self._ticked_s = now_s
