@@ -13,6 +13,7 @@ from flo.functions._history.conversions import TRACEBACK
 from flo.functions._runtime.early_events import EarlyEvents
 from flo.functions._runtime.host import WorkerRuntime
 from flo.functions._runtime.progress import Progress
+from flo.functions._runtime.stored_defaults import StoredDefaults
 from flo.functions._runtime.timed_out import TaskTimeouts
 from flo.functions._store.step_fingerprints import (
     PAGE_STEPS,
@@ -23,6 +24,7 @@ from flo.functions._store.step_fingerprints import (
 from flo.functions._store.step_ids import (
     ACCEPTED,
     COMPENSATE,
+    DEFAULTS,
     EARLY_EVENTS,
     MISMATCH,
     ROLLBACK,
@@ -38,7 +40,7 @@ from flo.wire.messages.run_cache import CACHED, SUSPENSION_BYTES_MAX, encode_sus
 from flo.wire.messages.run_ids import slot_of_id
 from flo.wire.messages.run_memos import join_memo, split_memo
 from flo.wire.messages.run_rules import RunSchedulingRules
-from flo.wire.messages.run_sagas import COMPENSATES, decode_stop
+from flo.wire.messages.run_sagas import COMPENSATES, HAS_UNDOS, decode_stop
 from flo.wire.run_terms import (
     BLOCKED,
     ITEMS_MAX,
@@ -123,6 +125,7 @@ class Journal:
     __slots__ = (
         "_abandoned",
         "_becomes_strict",
+        "_defaults",
         "_early",
         "_emitted",
         "_had_undos",
@@ -222,6 +225,7 @@ class Journal:
         self.early_from: int | None = None
         """The number of the step `EARLY_EVENTS`."""
         self._early: EarlyEvents | None = None
+        self._defaults: StoredDefaults | None = None
         self._policy = policy
         self._priority: int | None = None
         self.progress: Progress | None = None
@@ -234,6 +238,16 @@ class Journal:
         if self._early is None:
             self._early = EarlyEvents(self._host.gateway, self._task)
         return self._early
+
+    @property
+    def defaults(self) -> StoredDefaults:
+        if self._defaults is None:
+            self._defaults = StoredDefaults()
+        return self._defaults
+
+    @property
+    def compensates_on_cancel(self) -> bool:
+        return self._policy.compensate_on_cancel
 
     @property
     def count(self) -> int:
@@ -250,11 +264,15 @@ class Journal:
 
     @property
     def unsent_ids(self) -> list[bytes]:
-        return [step.id for step, _ in self._unsent]
+        return [step.id for step, _ in self._unsent if step.id != DEFAULTS]
 
     @property
     def needs_guard(self) -> bool:
-        """Whether a report must come before new work, whose undo a cancel would lose."""
+        """Whether a report must come before new work, whose undo a cancel would lose, or which
+        might use a default that a crash would change."""
+        latest = self._defaults and self._defaults.latest
+        if latest and (latest.number is None or latest.number >= self._stored_count):
+            return True
         if self.is_guarded or not self._policy.compensate_on_cancel or self.stop is not None:
             return False
         return self.expects_undo or bool(self.undos)
@@ -287,7 +305,10 @@ class Journal:
         self.progress = Progress(self.stored, self._task.step_count, self.marks, self.given_up)
 
     def _load_mark(self, step: wire.Step) -> bool:
-        """Notes a step of a saga. Returns true if no replay will ask for it."""
+        """Notes a step of a saga, or defaults. Returns true if no replay will ask for it."""
+        if step.id == DEFAULTS:
+            self.defaults.load(step)
+            return True
         is_dropped = step.status == StepStatus.DROPPED
         is_retried = step.id == ROLLED_BACK or (step.id == ROLLBACK and is_dropped)
         self._had_undos |= step.id.startswith(COMPENSATE)
@@ -330,6 +351,21 @@ class Journal:
         self._unsent.append((step, entry))
         return entry
 
+    def rewrite(self, entry: JournalStepEntry, output: bytes) -> bool:
+        """Gives a step another output, unless a report has taken it along."""
+        for back, (step, each) in enumerate(reversed(self._unsent), 1):
+            if each is entry:
+                entry.step = new = step._replace(output=output)
+                self._unsent[-back] = new, entry
+                return True
+        return False
+
+    def number_of(self, entry: JournalStepEntry) -> int:
+        """Also of a step that the next report stores."""
+        if entry.number is not None:
+            return entry.number
+        return self._numbered + [each for _, each in self._unsent].index(entry)
+
     def use_early_events(self) -> None:
         """For all waits that are added from now on."""
         if self.early_from is None:
@@ -344,7 +380,8 @@ class Journal:
     def abandon(self, entry: JournalStepEntry) -> None:
         """Closes a wait whose end the code will not use."""
         kind = entry.step.kind
-        if kind in (StepKind.STEP, StepKind.VALUE) or (entry.turn and kind != StepKind.RECEIVE):
+        is_work = kind in (StepKind.STEP, StepKind.VALUE) and entry.step.status != _OPEN
+        if is_work or (entry.turn and kind != StepKind.RECEIVE):
             return
         if entry.number is None:
             self._unsent = deque(each for each in self._unsent if each[1] is not entry)
@@ -523,6 +560,8 @@ class Journal:
             waits = (each.step.kind for each in self._unsettled.values())
             is_asleep = ending.next is NextRunAction.WAIT and StepKind.CALL not in waits
             wanted = bool(self.undos) or (self.expects_undo and not is_asleep)
+        elif self.undos and self.stop is None:
+            return None if self.memo == HAS_UNDOS else HAS_UNDOS
         if wanted == self.is_guarded or self.stop is not None:
             return None
         # A task that has ended early knows too little to take the guard away.
@@ -612,7 +651,7 @@ class Journal:
         blocks = self._host.blocks
         if blocks.add(body.run, self.count, body.output):
             body = body._replace(notes=(*body.notes, wire.RunHistoryEntry(BLOCKED, body.output)))
-        return body._replace(outcome=BLOCKED, amount=blocks.pause_ms)
+        return body._replace(outcome=BLOCKED, amount=max(body.amount or 0, blocks.pause_ms))
 
     async def _send(
         self,
@@ -659,7 +698,7 @@ class Journal:
             self.marks.confirm(pages)
         self._stored_count += len(body.steps)
         if memo is not None:
-            self.is_guarded = bool(memo)
+            self.is_guarded = memo == COMPENSATES
         if ending is GO_ON and reported.state != RunState.HELD:
             if reported.state not in (RunState.CANCELLED, RunState.TIMED_OUT):
                 raise LeaseLostError("the run was paused, or has ended")

@@ -2,9 +2,14 @@
 
 from flo.wire.messages.run_sagas import ROLLBACK as ROLLBACK
 from flo.wire.messages.run_sagas import ROLLED_BACK as ROLLED_BACK
+from flo.wire.messages.run_sagas import UNDO as UNDO
 
-COMPENSATE, UNDO = b"@compensate/", b"@undo/"
-"""They begin the ids of the step that registers an undo, and of the one that runs it."""
+COMPENSATE = b"@compensate/"
+"""It begins the id of the step that registers an undo."""
+DEFAULTS = b"@defaults"
+"""Such steps have the values that default factories have made."""
+REFUSED = b"@refused"
+"""While it is open, a saga waits for an operator because of a refusal outside its steps."""
 MISMATCH = b"@mismatch/"
 """It begins the id of the step that records a mismatch: then `differs/` or `unasked/`, and the
 number of the stored step. The output is `false`, until an edit to `ACCEPTED` accepts that step."""

@@ -10,10 +10,23 @@ from flo.wire.run_terms import RunState
 ROLLBACK: Final = b"@rollback"
 ROLLED_BACK: Final = b"@rolled-back"
 """The ids of the first and last step of a rollback. The first has the error as its output."""
+UNDO: Final = b"@undo/"
+"""It begins the ids of the steps between them."""
 
 COMPENSATES: Final = b"@compensates"
 """In its memo: the run is rolled back before it ends as cancelled or timed out."""
+HAS_UNDOS: Final = b"@has-undos"
+"""In the memo of a saga without `COMPENSATES`. From level 20 on, a run with either is rolled back
+before a limit makes it fail."""
 
+WIND_DOWN_STEPS: Final = 2000
+WIND_DOWN_BYTES: Final = 16 << 20
+"""By so much such a run may exceed its limits while its running steps end."""
+ROLLBACK_BYTES: Final = 56 << 20
+"""By so much it may exceed its limit in the end."""
+_ROLLBACK_TRIES: Final = 10_000
+
+_FAILED: Final = int(RunState.FAILED)
 _CANCELLED: Final = int(RunState.CANCELLED)
 _TIMED_OUT: Final = int(RunState.TIMED_OUT)
 _HEADS: Final[dict[bytes, tuple[int, bool]]] = {
@@ -21,17 +34,25 @@ _HEADS: Final[dict[bytes, tuple[int, bool]]] = {
     b"@cancelled": (_CANCELLED, True),
     b"@timing-out": (_TIMED_OUT, False),
     b"@timed-out": (_TIMED_OUT, True),
+    b"@failing": (_FAILED, False),
+    b"@failed": (_FAILED, True),
 }
 
 
 class SagaAbortState(NamedTuple):
-    """The memo that takes the place of `COMPENSATES` when the run is cancelled or times out."""
+    """The memo that takes the place of `COMPENSATES` when the run is cancelled, times out, or
+    exceeds a limit."""
 
     state: int
     """In which the run will end."""
     has_begun: bool
     """The run has its `ROLLBACK` step. That waits for the end of a present task."""
     error: bytes
+
+
+def steps_with_rollback(steps_max: int) -> int:
+    """The most steps of a run with this limit: each may register an undo, and undos may fail."""
+    return 2 * (steps_max + 2 * WIND_DOWN_STEPS) + _ROLLBACK_TRIES
 
 
 def encode_stop(stop: SagaAbortState) -> bytes:
