@@ -18,7 +18,7 @@ from bench.commands.processes import processes
 from bench.commands.projections import projections
 from bench.commands.redis import redis, redis_failover
 from bench.commands.run import run
-from bench.commands.runs import find, runs, sleepers
+from bench.commands.runs import find, maps, runs, sleepers
 from bench.commands.scaling import scaling
 from bench.commands.storage import storage
 from bench.commands.workflows import workflow_costs, workflows
@@ -31,6 +31,7 @@ COMMANDS = {
         *(liveness, backup, storage, idle, client_cost, queue_length, scaling, processes),
         damage,
         libraries,
+        maps,
         memory,
         collections,
         redis_failover,

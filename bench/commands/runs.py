@@ -1,4 +1,4 @@
-"""`flo bench runs`, `sleepers` and `find`."""
+"""`flo bench runs`, `sleepers`, `maps` and `find`."""
 
 from pathlib import Path
 from typing import Unpack
@@ -7,9 +7,17 @@ import click
 
 from bench.commands.comparisons import ComparisonOptions, contest_options, hold_contest
 from bench.commands.measurement import measurement
-from bench.commands.options import SecondsParam, cluster_of, cluster_options, keep, seconds_option
+from bench.commands.options import (
+    SecondsParam,
+    cluster_of,
+    cluster_options,
+    keep,
+    numbers,
+    seconds_option,
+)
 from bench.load.window import MeasurementWindow
 from bench.runs.comparison import WORKLOADS
+from bench.runs.maps import run_maps
 from bench.runs.run_search import FAILING_EVERY, run_finding
 from bench.runs.sleepers import run_sleepers
 from bench.runs.systems import SYSTEMS
@@ -68,6 +76,35 @@ def sleepers(
     with cluster_of(nodes, partitions, directory, setting) as cluster:
         row = run_sleepers(cluster, count, idle, due_in)
     keep(json, [row])
+
+
+@measurement("maps", "--counts 1000,10000")
+@click.option(
+    "--counts",
+    default="10000,100000",
+    metavar="N,...",
+    callback=numbers(1, 200_000),
+    help="Numbers of values; each is one map.",
+)
+@click.option("--large", is_flag=True, help="Also map 14 values of 8 MiB, with results as large.")
+@cluster_options
+def maps(
+    *,
+    counts: tuple[int, ...],
+    large: bool,
+    nodes: int,
+    partitions: int,
+    directory: Path | None,
+    setting: tuple[str, ...],
+    json: Path | None,
+) -> None:
+    """Measure long maps of child runs.
+
+    It shows worker CPU and log bytes for each child, memory, and the slowest put to the partition.
+    """
+    with cluster_of(nodes, partitions, directory, setting) as cluster:
+        rows = run_maps(cluster, counts, has_large=large)
+    keep(json, rows)
 
 
 @measurement("find", "--count 10000")

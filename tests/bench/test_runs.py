@@ -27,6 +27,12 @@ def test_sleepers_wake_and_complete(tmp_path: Path) -> None:
     assert 0 <= row["woken_s"] <= row["completed_s"]
 
 
+@pytest.mark.nightly
+def test_maps_return_their_results(tmp_path: Path) -> None:
+    (row,) = rows_of(tmp_path, "maps --counts 200")
+    assert (row["children"], row["log_bytes"] > 100) == (200, True)
+
+
 def test_runs_are_found_and_retried(tmp_path: Path) -> None:
     (row,) = rows_of(tmp_path, "find --count 30 --nodes 1")
     assert (row["runs"], row["retried"]) == (30, 3)

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from cluster.primitives.runs import event_listeners, flow_control, rows, steps
+from cluster.primitives.runs import event_listeners, flow_control, refusals, rows, steps
+from cluster.primitives.runs.ending import finish
 from cluster.primitives.runs.moves import enlarge, function_of, move, note
-from cluster.primitives.runs.record import LARGE, PACED, RAISED, READY, Run
+from cluster.primitives.runs.record import FAILED, LARGE, PACED, RAISED, READY, Run
 from flo.wire.messages.run import bytes_of_origin
 from flo.wire.run_terms import DATA_BYTES_MAX
 
@@ -17,6 +18,9 @@ if TYPE_CHECKING:
 def continue_as_new(context: Context, run: Run, data: bytes) -> None:
     """Makes a held run ready with this input, and without steps, notes and memo."""
     txn, function = context.txn, function_of(context, run)
+    if len(data) > DATA_BYTES_MAX and (error := refusals.of_large_input(function.rules, data)):
+        finish(context, run, FAILED, error)
+        return
     while run.waits:
         steps.end_first_wait(context, run, steps.ABANDONED)
     _forget(context, run)

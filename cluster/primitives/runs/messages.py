@@ -92,7 +92,7 @@ def answer(context: Context, command: Fields) -> None:
     if len(output) > DATA_BYTES_MAX:
         if run.by_engine:
             status, detail = int(StepStatus.FAILED), b"refused"
-            output = refusals.too_large_for_engine(b"result", output)
+            output = refusals.too_large(b"result", output)
         else:
             enlarge(context, run)
     error = refusals.excess(run, len(output))

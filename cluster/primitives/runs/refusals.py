@@ -17,6 +17,7 @@ from flo.wire.status import Reason
 if TYPE_CHECKING:
     from cluster.primitives.runs.record import Run
     from cluster.state.commands import Result
+    from flo.wire.messages.run_rules import RunSchedulingRules
 
 TOO_MANY_DEMANDS: Final[Result] = (
     int(Reason.OUT_OF_RANGE),
@@ -88,12 +89,19 @@ def no_step(run: Run) -> Result:
     return out_of_range(b"the run has %d steps, numbered from 0: name one of them" % run.steps)
 
 
-def too_large_for_engine(what: bytes, data: bytes) -> bytes:
-    return b"the %b has %d bytes, and a workflow takes at most %d: pass a key to the data" % (
-        what,
-        len(data),
-        terms.DATA_BYTES_MAX,
-    )
+def too_large(what: bytes, data: bytes, reader: bytes = b"a workflow") -> bytes:
+    text = b"the %b has %d bytes, and %b takes at most %d: store it elsewhere, and pass its key"
+    return text % (what, len(data), reader, terms.DATA_BYTES_MAX)
+
+
+def of_large_input(rules: RunSchedulingRules, data: bytes) -> bytes:
+    """Why a function takes no input above the standard limit; empty if it does. Finding a field in
+    such an input would hold up the partition."""
+    if rules.engine:
+        return too_large(b"input", data)
+    if rules.key or any(rule[1] for rule in rules.cancel_on):
+        return too_large(b"input", data, b"a function with key= or a field in cancel_on=")
+    return b""
 
 
 def excess(run: Run, nbytes: int, *, steps: int = 0, waits: int = 0, messages: int = 0) -> bytes:

@@ -120,8 +120,8 @@ def _start(
             return refusals.no_function(name)
         if function.rules.disabled:
             return refusals.disabled(name)
-        if function.rules.engine and len(data) > DATA_BYTES_MAX:
-            return refusals.out_of_range(refusals.too_large_for_engine(b"input", data))
+        if len(data) > DATA_BYTES_MAX and (error := refusals.of_large_input(function.rules, data)):
+            return refusals.out_of_range(error)
         version = version or function.rules.version
         labels = tuple(sorted(set(labels))) if labels else ()
         run = Run(key)

@@ -7,6 +7,7 @@ from flo._util.display import moment
 from flo.exceptions import NotFoundError
 from flo.functions._history.conversions import details_of, step_of
 from flo.functions._history.core import History, RunFinalOutcome
+from flo.functions._history.excerpts import OMITTED
 from flo.functions.run_types import RunDetails
 from flo.wire.messages import run as wire
 from flo.wire.messages.run_ids import format_id
@@ -24,7 +25,7 @@ class PastRunState(NamedTuple):
     """By their numbers. One that a worker was running is open."""
 
     def details(self) -> RunDetails:
-        steps = tuple([step_of(*each) for each in self.steps.items()])
+        steps = tuple([step_of(*each) for each in self.steps.items() if each[1] is not OMITTED])
         return replace(details_of(self.run, []), steps=steps)
 
 

@@ -144,10 +144,10 @@ class Gateway:
     ) -> wire.RunStart:
         """Checks the arguments, and gives the run its id."""
         name = name_of_target(target)
-        if isinstance(target, str):
-            data, version, spread = UNKNOWN.encode(value, f"the input of {target}"), 0, False
-        else:
-            data, version, spread = target._encode_input(value), target.version, target._spread
+        data = encode_input(target, value)
+        version, spread = (
+            (0, False) if isinstance(target, str) else (target.version, target._spread)
+        )
         given = b"" if key is None else encode_key(self.namespace, key)
         if key is None:
             chance = int.from_bytes(urandom(8))
@@ -308,6 +308,12 @@ def name_of_target(target: Target) -> bytes:
 def is_strict(target: Target | None) -> bool:
     """Whether values for it are verified. A name does not tell the edition of its app."""
     return target is not None and not isinstance(target, str) and target._is_strict
+
+
+def encode_input(target: Target, value: object) -> bytes:
+    if isinstance(target, str):
+        return UNKNOWN.encode(value, f"the input of {target}")
+    return target._encode_input(value)
 
 
 def verify_input(target: Target, value: object, data: bytes) -> None:

@@ -10,7 +10,7 @@ from types import FunctionType, NoneType, SimpleNamespace
 from typing import Any, Generic, TypeVar, cast, get_args, get_origin, get_type_hints
 
 from flo._util.annotations import annotations_of
-from flo.exceptions import ValidationError, ValueTooLargeError
+from flo.exceptions import ValidationError
 from flo.functions._store.converters import (
     ANY_BUT_ENUMS,
     ConverterCache,
@@ -19,7 +19,8 @@ from flo.functions._store.converters import (
 )
 from flo.functions._store.equality import change_of
 from flo.functions._store.restoring import MARK_PREFIX, remove_marks
-from flo.wire.run_terms import DATA_BYTES_MAX, TEXT_BYTES_MAX
+from flo.functions._store.value_limits import within_limit
+from flo.wire.run_terms import TEXT_BYTES_MAX
 
 _T = TypeVar("_T")
 _write = json.JSONEncoder(
@@ -211,15 +212,6 @@ def cut(text: str, bytes_max: int) -> bytes:
 
 def text_of(data: bytes) -> str:
     return data.decode(errors="replace")
-
-
-def within_limit(what: str, data: bytes) -> bytes:
-    if len(data) > DATA_BYTES_MAX:
-        raise ValueTooLargeError(
-            f"{what} has {len(data)} bytes: at most {DATA_BYTES_MAX} allowed. Store the data "
-            "elsewhere, and pass its key"
-        )
-    return data
 
 
 def _invalid(what: str, error: Exception) -> ValidationError:

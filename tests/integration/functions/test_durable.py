@@ -301,7 +301,7 @@ async def _endless(ctx):
 
 
 async def _large_step(ctx):
-    await asyncio.gather(ctx.step(same, "x" * (2 << 20)), return_exceptions=True)
+    await asyncio.gather(ctx.step(same, "x" * (8 << 20)), return_exceptions=True)
 
 
 async def _large_run(ctx):
@@ -330,7 +330,7 @@ async def test_what_is_over_a_limit_ends_the_run_at_once(node, client, app, monk
     monkeypatch.setattr("flo.wire.run_terms.LARGE_RUN_BYTES_MAX", 16 << 20)
     cases = {
         app.function(_endless): "10001 steps: at most 10000",
-        app.function(_large_step): "2097154 bytes: at most 1048576",
+        app.function(_large_step): "8388610 bytes: at most 8388608",
         app.function(_large_run): "at most 16777216",
         app.function(_many_waits): "1001 open waits",
         app.function(_large_post): "at most 1048576",

@@ -54,7 +54,7 @@ async def test_a_key_is_one_run_however_the_function_is_named(node, client, app)
 async def test_bad_input_is_told_to_the_caller(node, client, app, attempts):
     job = app.function(backoff=0)(double)
     no_json = app.function(name="no_json")(lambda: {"a": [object()]})
-    large = app.function(name="large")(lambda: "x" * (1 << 20))
+    large = app.function(name="large")(lambda: "x" * (8 << 20))
     with pytest.raises(NotFoundError, match="'double' is not defined"):
         await client.start("double")
     with pytest.raises(ValidationError, match=r"input of double at \$.amount: expected int"):
@@ -72,7 +72,7 @@ async def test_bad_input_is_told_to_the_caller(node, client, app, attempts):
     assert "$.amount: this field of Order is missing" in await error_of(run)
     assert (await run.status()).attempt == attempts
     assert "$.a[0]: expected plain JSON" in await error_of(await client.start(no_json))
-    assert "1048578 bytes: at most 1048576" in await error_of(await client.start(large))
+    assert "8388610 bytes: at most 8388608" in await error_of(await client.start(large))
 
 
 @pytest.mark.parametrize(("edition", "default"), [(1, 3), (2, 20)])

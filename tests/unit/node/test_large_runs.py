@@ -63,10 +63,14 @@ def test_the_large_result_of_a_child_makes_its_caller_large(runs, slot):
     assert steps_of(runs, task.run)[0].output == LARGE
 
 
-def test_a_workflow_takes_no_large_input(runs):
-    runs.rule(b"@workflow/w", engine=True)
-    refusal = runs.ask(runs.starting(b"@workflow/w", data=LARGE))
-    assert (refusal.reason, "a workflow takes" in refusal.message) == (Reason.OUT_OF_RANGE, True)
+@pytest.mark.parametrize("rules", [{"engine": True}, {"key": b"id", "concurrency": 1}])
+def test_no_large_input_is_searched_or_given_to_the_engine(runs, rules):
+    runs.rule(b"ruled", **rules)
+    refusal = runs.ask(runs.starting(b"ruled", data=LARGE))
+    assert (refusal.reason, "at most 1048576" in refusal.message) == (Reason.OUT_OF_RANGE, True)
+    if "key" in rules:
+        task = runs.held(b"ruled")
+        assert runs.report(task, NextRunAction.CONTINUE, output=LARGE).state == RunState.FAILED
 
 
 @pytest.mark.parametrize("take", [{}, NEW])

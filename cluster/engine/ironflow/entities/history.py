@@ -10,6 +10,7 @@ from cluster.engine.ironflow.runs import steps
 from cluster.engine.ironflow.runs.runs import status_of
 from flo._validation.checks import within
 from flo.exceptions import NotFoundError
+from flo.functions._history.excerpts import latest_steps
 from flo.functions._sourcing import entities
 from flo.functions._store.event_records import Event, TriggeredRun, decode_event
 from flo.functions._store.gateway import Gateway
@@ -58,7 +59,7 @@ class _HistoryPage:
             details: RunDetails = await gateway.ask(body, slot_of_id(start.run))
             run = details.summary
             assert run is not None, "the response to a request for a run lacks the run's summary"
-            found = await gateway.steps(start.run, details.steps, run.step_count)
+            found = await latest_steps(gateway, details)
         except NotFoundError:
             is_coming = not start.when and gateway.now_ms() - event.time_ms < _ARRIVAL_MS
             return {**named, "status": "waiting"} if is_coming else None

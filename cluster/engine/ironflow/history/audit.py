@@ -23,6 +23,7 @@ from cluster.engine.ironflow.values import number_in
 from flo.exceptions import NotFoundError
 from flo.functions._history.calls import history_of
 from flo.functions._history.core import History
+from flo.functions._history.excerpts import latest_steps
 from flo.functions._store.arguments import id_of, name_of
 from flo.functions._store.gateway import Gateway
 from flo.wire.messages.run import RunGet
@@ -73,7 +74,9 @@ async def _histories(
         behind, history = cursor, None
         with suppress(NotFoundError):  # Its time was over, or it was deleted.
             body = RunGet(gateway.namespace, run, 0, whole=True)
-            history = await history_of(gateway, await gateway.ask(body, slot_of_id(run)))
+            details = await gateway.ask(body, slot_of_id(run))
+            details = details._replace(steps=await latest_steps(gateway, details))
+            history = await history_of(gateway, details)
         if history is not None:
             steps += len(history.steps) + len(history.notes)
             size += len(history.run.input) + len(history.run.output)

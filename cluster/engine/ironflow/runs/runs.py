@@ -26,6 +26,7 @@ from flo.exceptions import ConflictError, NotFoundError
 from flo.functions._history.calls import edit, history_of
 from flo.functions._history.core import History
 from flo.functions._history.edits import head_of
+from flo.functions._history.excerpts import latest_steps
 from flo.functions._store.arguments import id_of
 from flo.functions._store.gateway import BLOCK_MS, Gateway
 from flo.functions._store.values import UNKNOWN, text_of, within_limit
@@ -73,8 +74,9 @@ async def read(gateway: Gateway, run_id: str, *, with_steps: bool = False) -> wi
             found: wire.RunDetails = await _arrived(gateway, body)
             summary = summary_of(found)
             if not summary.function.startswith((WORKFLOW, SCHEDULE, DEPLOY)):
-                count = summary.step_count if with_steps else 0
-                return found._replace(steps=tuple(await gateway.steps(run, found.steps, count)))
+                return found._replace(
+                    steps=await latest_steps(gateway, found) if with_steps else ()
+                )
     raise not_found(
         f"run not found: the environment {gateway.namespace.decode()!r} has no run "
         f"{run_id!r:.80}. Check the id; finished runs are deleted after their function's "
