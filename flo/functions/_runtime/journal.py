@@ -44,7 +44,9 @@ from flo.wire.messages.run_sagas import COMPENSATES, HAS_UNDOS, decode_stop
 from flo.wire.run_terms import (
     BLOCKED,
     ITEMS_MAX,
+    LARGE_STEPS_MAX,
     REASON_BYTES_MAX,
+    STEPS_MAX,
     NextRunAction,
     RunState,
     StepKind,
@@ -153,6 +155,7 @@ class Journal:
         "new_marks",
         "new_progress",
         "notes",
+        "open_maps",
         "outcome",
         "progress",
         "rollback",
@@ -222,6 +225,8 @@ class Journal:
         """The cancel or timeout that came before this task."""
         self.is_stopped = False
         """One has come during this task."""
+        self.open_maps: dict[bytes, int] | None = None
+        """By id, how many calls each has still to make. None until the code asks for a map."""
         self.early_from: int | None = None
         """The number of the step `EARLY_EVENTS`."""
         self._early: EarlyEvents | None = None
@@ -252,6 +257,24 @@ class Journal:
     @property
     def count(self) -> int:
         return self._numbered + len(self._unsent)
+
+    @property
+    def steps_max(self) -> int:
+        """Only maps take a run beyond the standard limit."""
+        has_map = self.open_maps is not None or self._task.step_count > STEPS_MAX
+        return LARGE_STEPS_MAX if has_map and self._task.size_class else STEPS_MAX
+
+    @property
+    def planned_count(self) -> int:
+        """The least that `count` will be when the open maps have made their calls."""
+        return self.count + max(0, sum((self.open_maps or {}).values()) - len(self.stored))
+
+    def open_map(self, step_id: bytes, count: int) -> dict[bytes, int]:
+        """Returns `open_maps`."""
+        if self.open_maps is None:
+            self.open_maps = {}
+        self.open_maps[step_id] = count
+        return self.open_maps
 
     @property
     def has_news(self) -> bool:
@@ -599,7 +622,7 @@ class Journal:
         steps: list[wire.NewStep] = []
         unsent_messages: dict[int, UnsentMessage] = {}
         room, gateway, has_emit = ROOM_BYTES, self._host.gateway, False
-        room -= self.marks.size_for(self._numbered)
+        room -= self.marks.size_for(min(self._numbered, STEPS_MAX))
         while self._unsent and len(steps) < ITEMS_MAX and not self._abandoned:
             step, entry = self._unsent[0]
             size = _STEP_BYTES + len(step.id) + len(step.name) + len(step.output)

@@ -13,7 +13,7 @@ from flo.functions._store.step_ids import ACCEPTED, ARGUMENTS, COMPENSATE, DIFFE
 from flo.functions._store.values import cut, text_of
 from flo.wire.messages.run import NewStep, RunHistoryEntry
 from flo.wire.messages.run_ids import format_id
-from flo.wire.run_terms import STEPS_MAX, TEXT_BYTES_MAX, StepKind, StepStatus
+from flo.wire.run_terms import TEXT_BYTES_MAX, StepKind, StepStatus
 
 _DONE = StepStatus.DONE.value
 
@@ -126,7 +126,7 @@ class StepMatcher:
             self._add_record(b"%b%d" % (ARGUMENTS, journal.count), b"accept arguments")
 
     def _add_record(self, step_id: bytes, name: bytes) -> None:
-        if self._journal.count < STEPS_MAX:
+        if self._journal.count < self._journal.steps_max:
             self._journal.add(NewStep(step_id, name, StepKind.VALUE.value, _DONE, b"false"))
 
     def reason(self, mismatch: ReplayMismatch) -> str:
