@@ -40,6 +40,7 @@ def run(
     version: int | None = None,
     secrets: Mapping[str, str] | None = None,
     state: object = None,
+    replay: bool = True,
 ) -> Any:
     """Executes a function in memory, skipping all waiting time. In an event loop, await it.
 
@@ -57,6 +58,8 @@ def run(
         version: The value of `ctx.version`, to simulate a run that an earlier version began.
         secrets: Secret values by name. Each function receives those that it declares.
         state: The value of `current_run().state`. Default: the app's lifespan is executed.
+        replay: With edition 2, finally replay the code up to its last step with arguments, as after
+            a crash. Arguments that differ between replays cause a `RuntimeWarning`.
 
     Returns:
         The function's result.
@@ -75,7 +78,7 @@ def run(
         print(flo.testing.run(ask, messages={"approval": True}))  # True
     """
     in_memory = _in_memory(steps, calls, events, outbox, secrets)
-    in_memory.state = state
+    in_memory.state, in_memory.replays_again = state, replay
     main = _first_run(in_memory, function, value, messages, version)
 
     async def play() -> object:
@@ -101,6 +104,7 @@ def record(
     version: int | None = None,
     secrets: Mapping[str, str] | None = None,
     state: object = None,
+    replay: bool = True,
 ) -> Any:
     """Executes a function in memory like `run`, and records it. In an event loop, await it.
 
@@ -118,6 +122,8 @@ def record(
         version: The value of `ctx.version`, to simulate a run that an earlier version began.
         secrets: Secret values by name. Each function receives those that it declares.
         state: The value of `current_run().state`. Default: the app's lifespan is executed.
+        replay: With edition 2, finally replay the code up to its last step with arguments, as after
+            a crash. Arguments that differ between replays cause a `RuntimeWarning`.
 
     Returns:
         A `Record` of the outcome and the steps, even if the run failed.
@@ -137,7 +143,7 @@ def record(
         print(record.status, record.compensations)  # failed ['print']
     """
     in_memory = _in_memory(steps, calls, events, outbox, secrets)
-    in_memory.state = state
+    in_memory.state, in_memory.replays_again = state, replay
     main = _first_run(in_memory, function, value, messages, version)
 
     async def play() -> Record:

@@ -14,8 +14,10 @@ RENAME = (
 )
 DEPLOY_OR_CANCEL = (
     "`flo run ls FUNCTION --state blocked` shows the reasons; deploy code that can replay the runs,"
-    " or cancel them"
+    " accept changed arguments with `flo run accept --function FUNCTION --arguments`, or cancel the"
+    " runs"
 )
+HOLDS_UP_SCHEDULE = " (a blocked run holds up its schedule)"
 
 
 def blocked(known: ClusterView) -> list[FindingDetails]:

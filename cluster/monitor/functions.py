@@ -5,18 +5,22 @@ Each look reads a bounded portion, so a pass over many functions takes several.
 
 from collections import Counter
 from functools import partial
+from heapq import nlargest
 from typing import TYPE_CHECKING, Final, TypeAlias
 
-from cluster.findings.functions import UNSERVED_S
+from cluster.findings.functions import HOLDS_UP_SCHEDULE, UNSERVED_S
 from cluster.monitor.labels import text_of
 from cluster.monitor.records import Name
 from cluster.primitives.kv import keyspace
 from cluster.primitives.runs.functions import decode_function, function_key
 from cluster.services.relay import SubrequestRunner
+from flo.functions._store.relayed import RelayedWork
+from flo.functions._store.schedules import is_held_up
 from flo.wire.messages.worker import WorkerEntry, WorkerList, WorkerPage
 from flo.wire.messages.worker_apps import SILENT_MS, is_pushed, owner_in, served_by
 from flo.wire.routing import partition_of
 from flo.wire.run_terms import TAKE_MAX
+from flo.wire.status import Refusal
 
 if TYPE_CHECKING:
     from cluster.findings.cluster_view import NodeHealth
@@ -29,6 +33,8 @@ _RECORDS_MAX: Final = 256
 _NAMESPACES_MAX: Final = 32
 """Both for one look."""
 _NAMES_MAX: Final = 5
+_SCHEDULES_MAX: Final = 64
+"""Of so many functions with blocked runs, one pass reads the schedules."""
 _WORKERS_PAGE: Final = 1000
 _FUNCTIONS: Final = function_key(b"", b"")[:2]
 
@@ -49,7 +55,7 @@ class FunctionMonitor:
         self._after = b""
         self._room = 0
         self._asked = 0
-        """Lists of workers that have not come yet."""
+        """Lists of workers and schedules that have not come yet."""
         self._seen: set[Name] = set()
         self._unserved: dict[Name, float] = {}
         """Since when."""
@@ -59,6 +65,11 @@ class FunctionMonitor:
         """Blocked runs, as of the last complete pass."""
         self._counted: Counter[Name] = Counter()
         """Those of this pass."""
+        self._places: dict[Name, int] = {}
+        """Of functions with blocked runs whose schedules are still to be read: their limit of
+        concurrency, if all runs share it."""
+        self._held_up: set[Name] = set()
+        """Those whose schedules wait for a blocked run."""
 
     def look(self, now: float, vitals: "NodeHealth") -> "NodeHealth":
         if not self._asked:
@@ -68,7 +79,10 @@ class FunctionMonitor:
             f"{_words(name)} (apps {' and '.join(apps[:_NAMES_MAX])})"
             for name, apps in self._contested.items()
         ]
-        blocked = [_words(name) for name, _ in self._blocked.most_common(_NAMES_MAX)]
+        worst = nlargest(
+            _NAMES_MAX, self._blocked, key=lambda name: (name in self._held_up, self._blocked[name])
+        )
+        blocked = [_words(name) + HOLDS_UP_SCHEDULE * (name in self._held_up) for name in worst]
         return vitals._replace(
             blocked=self._blocked.total(),
             blocked_names=", ".join(blocked),
@@ -83,6 +97,9 @@ class FunctionMonitor:
             seen, self._blocked = self._seen, self._counted
             self._unserved = {name: at for name, at in self._unserved.items() if name in seen}
             self._contested = {name: apps for name, apps in self._contested.items() if name in seen}
+            self._held_up &= self._blocked.keys()
+            while self._places:
+                self._read_schedule(*self._places.popitem())
             if now < self._next_pass:
                 return
             self._next_pass, self._left = now + PASS_EVERY_S, list(self._partitions)
@@ -109,6 +126,9 @@ class FunctionMonitor:
             name, function = rest[1:], decode_function(record.value)
             if count := function.lines.get(function.blocked_line()):
                 self._counted[namespace, name] += count
+                if len(self._places) < _SCHEDULES_MAX:
+                    rules = function.rules
+                    self._places[namespace, name] = 0 if rules.key else rules.concurrency
             is_home = partition_of(namespace, name, self._relay.partition_count) == number
             if is_home and not function.deleted and owner_in(function.about) is not None:
                 portion.setdefault(namespace, {})[name] = not is_pushed(function.about)
@@ -116,6 +136,22 @@ class FunctionMonitor:
             if not self._room:
                 return full
         return b""
+
+    def _read_schedule(self, name: Name, places: int) -> None:
+        ask = partial(is_held_up, function=name[1], blocked=self._blocked[name], places=places)
+        work = RelayedWork(ask, name[0], self._relay.partition_count, self._clock.wall_ms)
+
+        def go_on(answer: "Answer | None") -> None:
+            request = work.next_request(answer)
+            if request is None:
+                (self._held_up.add if work.result else self._held_up.discard)(name)
+            elif not isinstance(request, Refusal):
+                self._relay.send(request, None, go_on)
+                return
+            self._asked -= 1
+
+        self._asked += 1
+        go_on(None)
 
     def _list(
         self,

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, cast
 
 from cluster.services.relay import translating, without_session
-from flo.functions._store.deletion import FunctionCleanup
+from flo.functions._store.deletion import withdraw
+from flo.functions._store.relayed import RelayedWork
 from flo.wire.errors import ProtocolError
 from flo.wire.messages.core import Done
 from flo.wire.messages.run import FunctionDefine
@@ -32,8 +34,11 @@ def delete_function(
     except ProtocolError as error:
         done(error.refusal)
         return
-    withdrawal = FunctionCleanup(
-        body.namespace, body.action, relay.partition_count, relay.clock.wall_ms
+    withdrawal = RelayedWork(
+        partial(withdraw, function=body.action),
+        body.namespace,
+        relay.partition_count,
+        relay.clock.wall_ms,
     )
 
     def go_on(answer: Answer | None) -> None:

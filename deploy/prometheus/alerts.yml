@@ -388,7 +388,7 @@ groups:
           page: "false"
         annotations:
           summary: "{{ $labels.job }}: runs are blocked until a worker has code that can replay their history"
-          description: "Run `flo doctor`. To do: `flo run ls FUNCTION --state blocked` shows the reasons; deploy code that can replay the runs, or cancel them."
+          description: "Run `flo doctor`. To do: `flo run ls FUNCTION --state blocked` shows the reasons; deploy code that can replay the runs, accept changed arguments with `flo run accept --function FUNCTION --arguments`, or cancel the runs."
       - alert: FloFunctionUnserved
         expr: max by (job, code) (flo_findings{code="function_unserved"}) > 0
         for: 5m

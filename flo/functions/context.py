@@ -296,9 +296,8 @@ class Context:
                 f"ctx.map received more than {STEPS_MAX} values: group them into batches"
             )
         place = self._place(StepKind.CALL, name_of_target(function).decode())
-        ms = self._rules.timeout_ms
         saga.foresee(self._replay)
-        return steps.call_each(self._replay, place, function, found, limit=limit, ms=ms)
+        return steps.call_each(self._replay, place, function, found, limit=limit, rules=self._rules)
 
     @overload
     async def start(

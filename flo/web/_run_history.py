@@ -25,6 +25,9 @@ _ENTRY = record(
     reason=TEXT,
     by=told(TEXT, "For an edit: the name of the API key that was used."),
 )
+EDIT_REASON = Field(
+    "reason", NameInput(REASON_BYTES_MAX, least=0), "A reason to record in the run's history.", ""
+)
 
 routes = Routes("Runs", RUN, Field("step", IntInput(0, STEPS_MAX), "The step number.", REQUIRED))
 
@@ -69,14 +72,7 @@ def _entry(entry: RunEntry) -> Document:
 @routes.add(
     "POST /v1/runs/{run}/steps/{step}/patch",
     "Marks a step as succeeded, with the request body as its output.",
-    query=(
-        Field(
-            "reason",
-            NameInput(REASON_BYTES_MAX, least=0),
-            "A reason to record in the run's history.",
-            "",
-        ),
-    ),
+    query=(EDIT_REASON,),
     body=RawBody("The output.", (JSON,)),
     answer=record(id=TEXT, patched=told(INTEGER, "The number of the step.")),
 )
@@ -91,14 +87,7 @@ async def patch_step(request: Request) -> Document:
 @routes.add(
     "POST /v1/runs/{run}/steps/{step}/accept",
     "Unblocks a run by accepting a stored step that no longer matches the code.",
-    query=(
-        Field(
-            "reason",
-            NameInput(REASON_BYTES_MAX, least=0),
-            "A reason to record in the run's history.",
-            "",
-        ),
-    ),
+    query=(EDIT_REASON,),
     answer=record(id=TEXT, accepted=told(INTEGER, "The number of the step.")),
 )
 async def accept_step(request: Request) -> Document:
@@ -106,3 +95,16 @@ async def accept_step(request: Request) -> Document:
     by = request.visitor and request.visitor.rights()[0]
     await handle_of(request)._accept(step, request.args["reason"], by or "")
     return {"id": run, "accepted": step}
+
+
+@routes.add(
+    "POST /v1/runs/{run}/accept-arguments",
+    "Unblocks a run by accepting changed arguments for all its stored steps.",
+    query=(EDIT_REASON, Field("dry_run", BoolInput(), "Answers without changing the run.", False)),
+    answer=record(id=TEXT, accepted=told(FLAG, "False if changed arguments do not block the run.")),
+)
+async def accept_run_arguments(request: Request) -> Document:
+    args, by = request.args, request.visitor and request.visitor.rights()[0]
+    run = handle_of(request)
+    accepted = await run._accept_arguments(args["reason"], by or "", dry_run=args["dry_run"])
+    return {"id": request.names[0], "accepted": accepted}

@@ -1,11 +1,19 @@
-"""Routes that list, retry and cancel the runs that match a filter."""
+"""Routes that list, retry, cancel and unblock the runs that match a filter."""
 
 from dataclasses import asdict
 from struct import Struct
 
 from flo._validation.names import encode_text
 from flo.functions._history.conversions import listed_fields, status_of
-from flo.functions._search.bulk import PAGE_RUNS, BulkCancel, BulkCursor, BulkOperation, BulkRetry
+from flo.functions._history.edits import head_of
+from flo.functions._search.bulk import (
+    PAGE_RUNS,
+    BulkAcceptArguments,
+    BulkCancel,
+    BulkCursor,
+    BulkOperation,
+    BulkRetry,
+)
 from flo.functions._search.filters import (
     FILTER_STATES,
     TIME_MS_MAX,
@@ -14,9 +22,11 @@ from flo.functions._search.filters import (
     filter_of,
 )
 from flo.functions._search.listing import FunctionRunSource
+from flo.functions._store.gateway import name_of_target
 from flo.web._answers import Document, cursor_of, malformed
-from flo.web._inputs import BoolInput, ChoiceInput, Field, IntInput, ListInput, NameInput
+from flo.web._inputs import REQUIRED, BoolInput, ChoiceInput, Field, IntInput, ListInput, NameInput
 from flo.web._route import CURSOR, PAGE, Request, Routes
+from flo.web._run_history import EDIT_REASON
 from flo.web._run_pages import page_of_runs
 from flo.web._runs import LISTED_RUN, REASON, LabelsInput
 from flo.web._schemas import INTEGER, TEXT, nullable, page, record, told
@@ -36,8 +46,7 @@ _FILTER = (
     Field("since", _TIME, "Selects runs created at or after this time, in Unix milliseconds."),
     Field("until", _TIME, "Selects runs created before this time, in Unix milliseconds."),
 )
-_BULK = (
-    *_FILTER,
+_PASS = (
     Field("dry_run", BoolInput(), "Counts the matching runs without changing them.", False),
     Field(
         "limit",
@@ -47,6 +56,7 @@ _BULK = (
     ),
     CURSOR,
 )
+_BULK = (*_FILTER, *_PASS)
 _DONE = record(
     matched=told(INTEGER, "The number of runs in this page that match the filter."),
     changed=told(INTEGER, "The number of runs changed; 0 in a dry run."),
@@ -56,7 +66,7 @@ _DONE = record(
     ),
 )
 
-routes = Routes("Runs")
+routes = Routes("Runs", Field("function", NameInput(NAME_BYTES_MAX), "The function.", REQUIRED))
 
 
 def _filter(request: Request) -> RunFilter:
@@ -111,6 +121,21 @@ async def cancel_runs(request: Request) -> Document:
     gateway, args = request.client.runs._gateway, request.args
     bulk = BulkCancel(gateway, _filter(request), dry_run=args["dry_run"], outage_s=0)
     bulk.reason = encode_text(args["reason"], "reason")
+    return await _page(bulk, *_read_cursor(request), args["limit"])
+
+
+@routes.add(
+    "POST /v1/functions/{function}/accept-arguments",
+    "Accepts changed arguments in a page of the function's blocked runs.",
+    query=(*_PASS, EDIT_REASON),
+    answer=_DONE,
+)
+async def accept_function_arguments(request: Request) -> Document:
+    gateway, args = request.client.runs._gateway, request.args
+    wanted = RunFilter(name_of_target(request.names[0]))
+    bulk = BulkAcceptArguments(gateway, wanted, dry_run=args["dry_run"], outage_s=0)
+    by = request.visitor and request.visitor.rights()[0]
+    bulk.head = head_of("patched", args["reason"], by or "")
     return await _page(bulk, *_read_cursor(request), args["limit"])
 
 

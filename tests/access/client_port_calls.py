@@ -90,6 +90,8 @@ def runs(call):
     # Only a blocked run has a step to accept, but this response comes from reading the run.
     refused = call.http.request(*call._target("POST /v1/runs/{run}/steps/{step}/accept"))
     assert "the run is not blocked on step" in refused.text
+    assert not call("POST /v1/runs/{run}/accept-arguments")["accepted"]
+    assert call("POST /v1/functions/{function}/accept-arguments")["matched"] == 0
     call("POST /v1/runs/{run}/retry")
     call("POST /v1/runs/{run}/messages/{message}", {})
     for verb in ("pause", "resume", "cancel"):

@@ -196,6 +196,38 @@ def test_a_stored_step_is_accepted(sdk, api):
     assert "meant so" in [each["reason"] for each in entries]
 
 
+def test_changed_arguments_are_accepted(sdk, api):
+    app, prompts = App(edition=2), ["old"]
+
+    @app.function
+    async def agent(ctx: Context) -> list[int]:
+        said = [await ctx.step(len, prompts[-1]) for _ in range(3)]
+        await ctx.receive("go")
+        return said
+
+    with ThreadPoolExecutor() as threads, sdk.new_worker(app) as worker:
+        threads.submit(worker.start)
+        first, second = runs = [sdk.start(agent) for _ in range(2)]
+        for run in runs:
+            shown(api, run.id, "waiting")
+        prompts.append("newer")
+        for run in runs:
+            run.send("go")
+            until_sync(lambda run=run: run.status().blocked)
+        of_run = f"/v1/runs/{first.id}/accept-arguments"
+        of_function = "/v1/functions/agent/accept-arguments"
+        counts = {"matched": 2, "changed": 0, "skipped": 0, "cursor": None}
+        assert ok(api.post(of_run, params={"dry_run": "true"}))["accepted"]
+        assert ok(api.post(of_function, params={"dry_run": "true"})) == counts
+        assert ok(api.post(of_run)) == {"id": first.id, "accepted": True}
+        assert first.result() == [3, 3, 3]
+        assert ok(api.post(of_function, params={"reason": "a typo"}))["changed"] == 1
+        assert second.result() == [3, 3, 3]
+        assert (second.accept_arguments(), sdk.runs.accept_arguments(agent).matched) == (False, 0)
+    assert "a typo" in [entry.reason for entry in second.history()]
+    refused(api.post("/v1/functions/agnet/accept-arguments"), 404)
+
+
 @pytest.mark.extended
 def test_blocked_runs_are_counted_up_to_a_limit(api, sdk):
     def shipping(address: str) -> App:

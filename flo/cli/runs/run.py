@@ -14,6 +14,7 @@ from flo.cli.common.output import EXIT_NO, EXIT_OK
 from flo.cli.common.parameters import file_option, number_option
 from flo.cli.common.settings import Settings, global_options, pass_settings
 from flo.cli.common.terminal import echo
+from flo.cli.runs.run_accept import accept_in_function, accept_in_run, accept_step
 from flo.cli.runs.run_bulk import change_all, check_selection, dry_run_option
 from flo.cli.runs.run_filters import Filters, filter_options, function_option, is_set
 from flo.cli.runs.run_history import print_history
@@ -197,32 +198,59 @@ def patch(
 
 
 @run_group.command("accept")
-@run_argument
-@click.argument("step", type=click.IntRange(0, STEPS_MAX))
+@click.argument("run_id", metavar="[RUN]", required=False)
+@click.argument("step", type=click.IntRange(0, STEPS_MAX), required=False)
+@click.option(
+    "--arguments", is_flag=True, help="Accept changed arguments for all stored steps, not one STEP."
+)
+@click.option("--function", metavar="NAME", help="Instead of RUN: all its blocked runs.")
+@click.option("--dry-run", is_flag=True, help="With --arguments: only say what would be accepted.")
 @click.option("--reason", default="", help="Reason, stored in the run's history.")
 @global_options
 @pass_settings
-def accept(settings: Settings, run_id: str, step: int, reason: str) -> None:
-    """Unblock a run whose code no longer matches the stored STEP.
+def accept(
+    settings: Settings,
+    run_id: str | None,
+    step: int | None,
+    reason: str,
+    *,
+    arguments: bool,
+    function: str | None,
+    dry_run: bool,
+) -> None:
+    """Unblock runs whose code no longer matches their stored steps.
 
-    flo run show prints the step number. If the code calls the step with different arguments, it
-    gets the stored result. If the code no longer calls it, the run continues without that step and
-    the stored steps after it.
+    flo run show prints the number of the STEP. If the code calls the step with different arguments,
+    it gets the stored result. If the code no longer calls it, the run continues without that step
+    and the stored steps after it.
+
+    With --arguments the code gets the results of all stored steps, whatever it passes to them. The
+    exit code is 1 if changed arguments do not block RUN; --function skips such runs.
 
     \b
-    JSON: {"id", "accepted"}
+    JSON: {"id", "accepted"}; with --arguments {"id", "accepted", "dry_run"};
+      with --function {"matched", "changed", "skipped", "dry_run"}
 
     \b
     Example: flo run accept r0a3g1k7c5m2e8d4q6b9f0h1j2s 0 --reason 'the step was removed'
+    Example: flo run accept --function agent --arguments --dry-run
     """
-
-    async def work(client: FloClient) -> int:
-        await (await find_run(client, run_id)).accept(step, reason)
-        document = {"id": run_id, "accepted": step}
-        output.print_result(document, f"accepted step {step}", settings.output_format)
-        return EXIT_OK
-
-    with_client(settings, work)
+    if (run_id is None) == (function is None):
+        raise click.UsageError("pass either RUN, or --function NAME for all its blocked runs")
+    if arguments == (step is not None):
+        raise click.UsageError(
+            "pass either STEP, or --arguments for all stored steps"
+            if function is None
+            else "--function needs --arguments: other mismatches are accepted with RUN and STEP"
+        )
+    if dry_run and not arguments:
+        raise click.UsageError("--dry-run needs --arguments instead of STEP")
+    if function is not None:
+        accept_in_function(settings, function, reason, dry_run=dry_run)
+    elif run_id is not None and step is not None:
+        accept_step(settings, run_id, step, reason)
+    elif run_id is not None:
+        accept_in_run(settings, run_id, reason, dry_run=dry_run)
 
 
 @run_group.command("send")

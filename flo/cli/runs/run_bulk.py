@@ -1,4 +1,4 @@
-"""Retries, cancels or deletes the runs that match a filter, and prints the progress."""
+"""Changes the runs that match a filter, and prints the progress."""
 
 import time
 from collections.abc import Awaitable, Callable
@@ -19,7 +19,7 @@ from flo.client import FloClient
 from flo.functions.run_types import BulkResult
 
 PROGRESS_S = 1.0
-_DONE = {"retry": "retried", "cancel": "cancelled", "delete": "deleted"}
+_DONE = {"retry": "retried", "cancel": "cancelled", "delete": "deleted", "accept": "accepted"}
 
 Change: TypeAlias = Callable[[FloClient, Callable[[BulkResult], None]], Awaitable[BulkResult]]
 
@@ -56,7 +56,8 @@ def change_all(settings: Settings, verb: str, change: Change, *, dry_run: bool) 
         count = result.matched - result.skipped
         done = f"would {verb}" if dry_run else _DONE[verb]
         skipped = f", skipped {result.skipped:,}" if result.skipped else ""
-        return f"{done} {count:,} run{'s' * (count != 1)}{skipped}"
+        what = " changed arguments in" if verb == "accept" else ""
+        return f"{done}{what} {count:,} run{'s' * (count != 1)}{skipped}"
 
     def on_progress(result: BulkResult) -> None:
         nonlocal latest, told_s

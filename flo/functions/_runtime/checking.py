@@ -37,13 +37,13 @@ for _name in ("flo.worker", "flo.worker.run"):
     logging.getLogger(_name).addFilter(lambda _: not _is_checking.get())
 
 
-class _WouldWriteError(Exception):
+class WouldWriteError(Exception):
     """The replay has come to something new."""
 
 
 class _ReadOnlyGateway(Gateway):
     def write(self, body: Body, slot: int) -> Awaitable[Any]:
-        raise _WouldWriteError
+        raise WouldWriteError
 
 
 class _ReplayOnlyWorkerRuntime(WorkerRuntime):
@@ -56,7 +56,25 @@ class _ReplayOnlyWorkerRuntime(WorkerRuntime):
         self.stopping = True
 
     async def run_step(self, name: str, work: Callable[[], object]) -> NoReturn:
-        raise _WouldWriteError
+        raise WouldWriteError
+
+
+async def replay_only(
+    host: WorkerRuntime, function: Function[Any, Any], task: wire.Task
+) -> tuple[TaskOutcome, ReplayMismatch | None]:
+    """For a host that is stopping, and whose gateway raises WouldWriteError."""
+    _is_checking.set(True)
+    attempt = FunctionRunAttempt(host, function, task)
+    attempt.enter()
+    try:
+        if not attempt.slot.is_taken:
+            await attempt.slot.take()
+        ending = await attempt._drive()
+    except WouldWriteError:
+        ending = TaskOutcome(NextRunAction.GO_ON)
+    finally:
+        attempt.slot.leave()
+    return ending, None if attempt._replay is None else attempt._replay.matcher.found
 
 
 class ReplayCheck:
@@ -165,29 +183,14 @@ class ReplayCheck:
     async def _verdict(
         self, function: Function[Any, Any], task: wire.Task
     ) -> tuple[Verdict, str] | None:
-        ending, mismatch = await self._replay(function, task)
+        ending, mismatch = await replay_only(self._host, function, task)
         if ending.blocks:
             return "blocks", text_of(ending.output)
         if mismatch is None and not function._policy.blocks_mismatch:
             strict = copy(function)
             strict._policy = function._policy._replace(blocks_mismatch=True)
-            _, mismatch = await self._replay(strict, task)
+            _, mismatch = await replay_only(self._host, strict, task)
         return ("repeats", mismatch.text) if mismatch and mismatch.may_repeat else None
-
-    async def _replay(
-        self, function: Function[Any, Any], task: wire.Task
-    ) -> tuple[TaskOutcome, ReplayMismatch | None]:
-        attempt = FunctionRunAttempt(self._host, function, task)
-        attempt.enter()
-        try:
-            if not attempt.slot.is_taken:
-                await attempt.slot.take()
-            ending = await attempt._drive()
-        except _WouldWriteError:
-            ending = TaskOutcome(NextRunAction.GO_ON)
-        finally:
-            attempt.slot.leave()
-        return ending, None if attempt._replay is None else attempt._replay.matcher.found
 
     async def _task(self, run: bytes) -> wire.Task | None:
         """The task that a worker would get now; None if the run has ended."""

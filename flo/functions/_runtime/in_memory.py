@@ -12,7 +12,11 @@ from typing import Any, NoReturn
 from flo.exceptions import NotConnectedError, ValidationError
 from flo.functions._runtime import lifespan
 from flo.functions._runtime.attempt import FunctionRunAttempt
+from flo.functions._runtime.checking import WouldWriteError
 from flo.functions._runtime.host import WorkerRuntime
+from flo.functions._runtime.matching import ReplayMismatch
+from flo.functions._runtime.unstable_arguments import replay_uncompared, warn_of
+from flo.functions._store.argument_digests import ARGUMENTS_NOTE
 from flo.functions._store.event_records import Event, encode_event
 from flo.functions._store.events import EventLog, Triggers
 from flo.functions._store.gateway import Gateway, Target
@@ -43,8 +47,8 @@ class InMemoryRun:
         self.state = RunState.DELAYED
         self.steps: list[wire.Step] = []
         self.open: list[int] = []
-        self.pages: dict[bytes, wire.RunHistoryEntry] = {}
-        """The notes with marks, by page."""
+        self.pages: dict[tuple[bytes, bytes], wire.RunHistoryEntry] = {}
+        """The notes with marks, by kind and place."""
         self.messages: dict[bytes, deque[bytes]] = defaultdict(deque)
         self.order = self.shown = self.failures = self.blocks = 0
         self.output = self.memo = b""
@@ -58,6 +62,29 @@ class InMemoryRun:
         if self.attempt is None or self.state is not RunState.HELD:
             return False
         return self.attempt.slot.is_taken or self.watched != self.order
+
+    def task(self) -> wire.Task:
+        return wire.Task._make([0] * len(wire.Task._fields))._replace(
+            parent=b"",
+            parent_function=b"",
+            run=self.start.run,
+            input=self.start.input,
+            version=self.start.version,
+            created_ms=self.created_ms,
+            failures=self.failures,
+            memo=self.memo,
+            order=self.order,
+            step_count=len(self.steps),
+            steps=tuple(self.steps),
+            key=self.start.idempotency_key,
+            headers=self.start.headers,
+        )
+
+    @property
+    def mismatch(self) -> ReplayMismatch | None:
+        """What its latest task has found."""
+        replay = self.attempt and self.attempt._replay
+        return replay.matcher.found if replay else None
 
     def continue_as_new(self, data: bytes, now_ms: int) -> None:
         self.continuations += 1
@@ -157,6 +184,10 @@ class InMemoryGateway(Gateway):
         """What replaces functions only, also those that a run starts."""
         self.state: object = None
         """What replaces the value of the app's lifespan."""
+        self.replays_again = True
+        """Whether an ended run is replayed for the steps that no replay has compared."""
+        self._noted: dict[Function[Any, Any], ReplayMismatch] = {}
+        """The first mismatch of each function."""
         self._started: list[InMemoryRun] = []
         self._posts = posts
         self._host = _InMemoryWorkerRuntime(self, replaced)
@@ -199,8 +230,23 @@ class InMemoryGateway(Gateway):
                     if run.state < RunState.COMPLETED and split_memo(run.memo)[1] == COMPENSATES:
                         run.cancel(self._now_ms)
                         await self._play(run)
+                await self._warn_of_arguments()
         finally:
             self._host.close()
+
+    async def _warn_of_arguments(self) -> None:
+        self._host.stopping = True
+        for run in self._runs.values():
+            function, policy = run.function, run.function._policy
+            found = self._noted.get(function) or run.mismatch
+            is_checked = self.replays_again and policy.blocks_mismatch and policy.compare_arguments
+            if found is None and is_checked and run.attempt is not None:
+                compared, notes = run.attempt.task.step_count, run.pages.values()
+                found = await replay_uncompared(self._host, function, run.task(), notes, compared)
+            if found is not None:
+                self._noted[function] = found
+        for function, mismatch in self._noted.items():
+            warn_of(function, mismatch)
 
     async def _play(self, main: InMemoryRun) -> None:
         tasks: set[asyncio.Task[None]] = set()
@@ -240,6 +286,8 @@ class InMemoryGateway(Gateway):
         return wire.RunStarted(existed=False)
 
     async def write(self, body: Body, slot: int) -> wire.RunReportResult:
+        if self._host.stopping:
+            raise WouldWriteError
         if not isinstance(body, wire.RunTaskReport):
             _no_cluster()
         run = self._runs[body.run]
@@ -274,7 +322,8 @@ class InMemoryGateway(Gateway):
     def _go_on(self, run: InMemoryRun, report: wire.RunTaskReport) -> None:
         settings = run.function._settings
         run.output = report.output
-        run.pages |= {it.detail.split()[0]: it for it in report.notes if it.kind == PAGE_NOTE}
+        marks = [it for it in report.notes if it.kind in (PAGE_NOTE, ARGUMENTS_NOTE)]
+        run.pages |= {(it.kind, it.detail.split()[0]): it for it in marks}
         if report.memo is not None:
             run.memo = report.memo
         if report.next == NextRunAction.CONTINUE:
@@ -369,21 +418,8 @@ class InMemoryGateway(Gateway):
         if run.blocks >= _BLOCKS_MAX:
             error = None if run.attempt is None else run.attempt.error
             raise ValidationError(f"the run would be blocked: {text_of(run.output)}") from error
+        if (mismatch := run.mismatch) is not None:
+            self._noted.setdefault(run.function, mismatch)
         run.state, run.shown, run.watched = RunState.HELD, run.order, None
-        task = wire.Task._make([0] * len(wire.Task._fields))._replace(
-            parent=b"",
-            parent_function=b"",
-            run=run.start.run,
-            input=run.start.input,
-            version=run.start.version,
-            created_ms=run.created_ms,
-            failures=run.failures,
-            memo=run.memo,
-            order=run.order,
-            step_count=len(run.steps),
-            steps=tuple(run.steps),
-            key=run.start.idempotency_key,
-            headers=run.start.headers,
-        )
-        run.attempt = FunctionRunAttempt(self._host, run.function, task)
+        run.attempt = FunctionRunAttempt(self._host, run.function, run.task())
         return asyncio.create_task(run.attempt.run())

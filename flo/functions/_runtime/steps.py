@@ -352,19 +352,21 @@ async def call_each(
     values: Sequence[object],
     *,
     limit: int,
-    ms: int | None,
+    rules: StepOptions,
 ) -> list[Any]:
     """Fills a window of calls again whenever half of it has ended, as each waking is a replay."""
     codec, stored = result_codec(target), replay.journal.stored
     results: list[Any] = [None] * len(values)
     window: dict[int, JournalStepEntry] = {}
-    begun = 0
+    begun, ms = 0, rules.timeout_ms
     try:
         while begun < len(values) or window:
             numbers = range(begun, min(len(values), begun + limit - len(window)))
             begun = numbers.stop
             for at in numbers:
-                replay.ask(place.part(at).id, mark_of_values((values[at], None), replay.secrets))
+                mark = mark_of_values((values[at], None), replay.secrets)
+                mark.compares_arguments = rules.compare_arguments
+                replay.ask(place.part(at).id, mark)
             # Stored calls may follow one that was abandoned or dropped. While the replay is
             # behind, what it adds is not reported.
             is_new = any(place.part(at).id not in stored for at in numbers)

@@ -299,6 +299,26 @@ def run_of_slot(gateway: "Gateway", function: bytes, slot_ms: int) -> bytes:
     return derived_id(gateway.home(function), gateway.namespace, function, b"\0slot %d" % slot_ms)
 
 
+async def is_held_up(gateway: "Gateway", function: bytes, blocked: int, places: int) -> bool:
+    """Whether blocked runs keep the function's schedule from getting another run done. `blocked`
+    is their number, and `places` a limit of concurrency that all runs share, or 0."""
+    store = FunctionScheduleStore(gateway, function)
+    stored, _ = await store.read()
+    if stored is None or stored.paused or (timer := await store.living_run()) is None:
+        return False
+    schedule = stored.schedule
+    if 0 < places <= blocked:
+        return True
+    if schedule.overlap:
+        return 0 < schedule.max_concurrent <= blocked
+    last = run_of_slot(gateway, function, ScheduleState.decode(timer.memo or timer.input).last_ms)
+    try:
+        found = await gateway.ask(RunGet(gateway.namespace, last), gateway.home(function))
+    except NotFoundError:
+        return False
+    return bool(found.summary.blocked)
+
+
 def restart(namespace: bytes, run: bytes, reason: bytes) -> tuple[Post, ...]:
     """Posts that make a run ready in any state. It keeps its memo, and forgets its failures."""
     return (

@@ -129,6 +129,25 @@ function Accept({ run }) {
   return html`<button class="solid" onClick=${accept}>Accept step ${named}</button>`;
 }
 
+function AcceptArguments({ run }) {
+  const last = run.steps.at(-1);
+  const isOpen = last?.id.startsWith("@mismatch/arguments/") && last.output === "false";
+  if (!run.blocked || !isOpen || last.status !== "done") return null;
+  const accept = () =>
+    ask({
+      title: "Accept changed arguments",
+      text: "The code gets the results of all stored steps, whatever arguments it passes to them.",
+      fields: html`<${Field} label="Reason" name="reason" maxlength="250" required />`,
+      verb: "Accept",
+      run: async ({ reason }) => {
+        const target = path`runs/${run.id}/accept-arguments`;
+        const { accepted } = await write("POST", target, { query: { reason } });
+        return accepted ? "Accepted the arguments." : "Nothing was changed: the run has continued.";
+      },
+    });
+  return html`<button onClick=${accept}>Accept all arguments</button>`;
+}
+
 const Actions = ({ run }) =>
   run.ended_ms
     ? html`<button class="solid" onClick=${() => again(run)}>Run again</button>`
@@ -142,7 +161,7 @@ const Actions = ({ run }) =>
           ${run.paused ? "Resume" : "Pause"}
         <//>
         <button onClick=${() => send(run)}>Send a message</button>
-        <${Emit} run=${run} /><${Accept} run=${run} />`;
+        <${Emit} run=${run} /><${AcceptArguments} run=${run} /><${Accept} run=${run} />`;
 
 function StepActions({ run, step }) {
   if (step.status === "dropped") return null;
