@@ -121,7 +121,8 @@ LEVELS: tuple[Level, ...] = (
         " messages are reworded; Redis writes carry a memory limit; full disks store large changes"
         " in steps; runs may have more bytes and steps; a retry repeats the failed call of a map;"
         " the code of a stopped run can keep its concurrency slot; messages to runs can"
-        " have idempotency keys; a suspended run returns to the worker that caches it.",
+        " have idempotency keys; a suspended run returns to the worker that caches it; a saga"
+        " that exceeds a limit is rolled back; a resume repeats a step without a result.",
     ),
 )
 """All levels that this program knows, in order."""
@@ -189,6 +190,12 @@ REWORDED_TEXTS: Final = 20
 
 WRITE_MEMORY: Final = 20
 """From this level on a Redis write may carry a limit of its memory."""
+
+ROLLBACK_ROOM: Final = 20
+"""From this level on a saga that exceeds a limit is rolled back, and its rollback has room."""
+
+OPERATOR_WAITS: Final = 20
+"""From this level on a resume repeats a step whose result could not be stored."""
 
 PENDING_CHANGES: Final = 20
 """From this level on a state's file may have changes that are not merged into its tables yet."""

@@ -15,6 +15,7 @@ from flo.wire.messages.export_runs import (
     COUNT_MAX,
     KEPT_MESSAGES_MAX,
     SEQ_MAX,
+    STORED_STEPS_MAX,
     TIME_MS_MAX,
     AssembledExportedRun,
 )
@@ -24,7 +25,6 @@ from flo.wire.messages.run_ids import format_id, parse_id
 from flo.wire.run_terms import (
     DATA_BYTES_MAX,
     LARGE_DATA_BYTES_MAX,
-    LARGE_STEPS_MAX,
     NAME_BYTES_MAX,
     STEPS_MAX,
     TEXT_BYTES_MAX,
@@ -231,7 +231,7 @@ _STEP: tuple[Field, ...] = (
     *(_text("id", terms.STEP_ID_BYTES_MAX), _text("name")),
     *(_choice("kind", terms.StepKind), _choice("status", terms.StepStatus)),
     *(_text("output", LARGE_DATA_BYTES_MAX), _RunIdField("child", optional=True), _text("detail")),
-    *(*_numbers(LARGE_STEPS_MAX, "order"), *_numbers(TIME_MS_MAX, "began_ms", "ended_ms")),
+    *(*_numbers(STORED_STEPS_MAX, "order"), *_numbers(TIME_MS_MAX, "began_ms", "ended_ms")),
     *_numbers(1, "pooled"),
 )
 _MESSAGE = (_NameField("name"), Text("data", DATA_BYTES_MAX))
@@ -239,7 +239,7 @@ _NOTE = (_NameField("kind"), _text("detail", EDITED_BYTES_MAX), Number("at_ms", 
 _LISTS = {
     int(ExportRowKind.RUN_MESSAGE): _ListField("messages", KEPT_MESSAGES_MAX, *_MESSAGE),
     int(ExportRowKind.RUN_NOTE): _ListField("notes", terms.HISTORY_MAX, *_NOTE),
-    int(ExportRowKind.RUN_STEP): _ListField("steps", LARGE_STEPS_MAX, *_STEP),
+    int(ExportRowKind.RUN_STEP): _ListField("steps", STORED_STEPS_MAX, *_STEP),
 }
 _KNOWN = {"type", *_names_of(_RUN), *(each.name for each in _LISTS.values())}
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from cluster.levels import OPERATOR_WAITS
 from cluster.primitives.runs import flow_control, rows, steps
 from cluster.primitives.runs.moves import (
     FAVOURED_LINES_MAX,
@@ -17,8 +18,8 @@ from cluster.primitives.runs.moves import (
     note,
     withdraw,
 )
-from cluster.primitives.runs.record import DELAYED, INSIDE, READY, Run
-from flo.wire.run_terms import BLOCKED, BLOCKED_MS_MAX, REASON_BYTES_MAX
+from cluster.primitives.runs.record import DELAYED, HELD, INSIDE, READY, Run
+from flo.wire.run_terms import BLOCKED, BLOCKED_MS_MAX, REASON_BYTES_MAX, StepKind
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -27,6 +28,7 @@ if TYPE_CHECKING:
 
 _FAVOURED_MS: Final = 3000
 """How long an unblocked run waits for the worker that has asked for it."""
+_STEP: Final = int(StepKind.STEP)
 _ENDS_A_BLOCK: Final = (b"failed", b"lost", b"retried")
 
 
@@ -72,6 +74,23 @@ def unblock(context: Context, run: Run, worker: bytes = b"") -> None:
         withdraw(context, function, run)
         run.favourite, run.due_ms = worker, context.stamp_ms + _FAVOURED_MS
         enlist(context, function, run)
+
+
+def repeat_steps(context: Context, run: Run) -> bool:
+    """Abandons the open steps with which a run waits for an operator, so that its next task does
+    their work again. Returns whether it had any."""
+    if not run.waits or run.state == HELD or run.by_engine or context.level < OPERATOR_WAITS:
+        return False
+    txn = context.txn
+    numbers = [rows.step_of(place) for place, _ in rows.scan(txn, run, rows.WAIT)]
+    found = [number for number in numbers if steps.read_step(txn, run, number).kind == _STEP]
+    if found:
+        steps.abandon(context, run, tuple(found))
+        run.unseen += steps.URGENT
+        steps.wake(context, run)
+        if run.blocked:
+            unblock(context, run)
+    return bool(found)
 
 
 def adopt(context: Context, run: Run, notes: Sequence[rows.Row]) -> None:

@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from cluster.levels import ORIGINS
-from cluster.primitives.runs import event_listeners, refusals, rows, steps, stopping
-from cluster.primitives.runs.ending import abort, add_caller, refuse_caller
+from cluster.primitives.runs import event_listeners, overflow, refusals, rows, steps, stopping
+from cluster.primitives.runs.ending import add_caller, refuse_caller
 from cluster.primitives.runs.layouts import ANSWER
 from cluster.primitives.runs.moves import enlarge, note, save
-from cluster.primitives.runs.record import CANCELLED, FAILED, Run, find_run
+from cluster.primitives.runs.record import CANCELLED, Run, find_run
 from cluster.primitives.stored_texts import NO_CALLER
 from flo.wire.run_terms import DATA_BYTES_MAX, StepStatus
 
@@ -31,7 +31,7 @@ def send(context: Context, command: Fields, *, is_posted: bool = False) -> Resul
     error = refusals.excess(run, len(data), messages=1 if receiver is None else 0)
     if error:
         if is_posted:  # Its sender hears no refusal.
-            abort(context, run, FAILED, error)
+            overflow.fail(context, run, error)
         return refusals.out_of_range(error)
     if run.by_engine:
         note(context, run, b"signal_received", name)
@@ -71,7 +71,7 @@ def hear(context: Context, command: Fields) -> Result:
         return 0, False, run.state
     error = refusals.excess(run, len(data))
     if error:
-        abort(context, run, FAILED, error)
+        overflow.fail(context, run, error)
     else:
         step.set_output(run, data)
         steps.end_wait(context, run, step, steps.DONE)
@@ -96,14 +96,16 @@ def answer(context: Context, command: Fields) -> None:
         else:
             enlarge(context, run)
     error = refusals.excess(run, len(output))
+    # The undo of a child may need its result.
+    if not error or (overflow.is_saga(context, run) and overflow.may_wind_down(run, len(output))):
+        step.detail = detail
+        step.set_output(run, output)
+        steps.end_wait(context, run, step, status)
+        steps.wake(context, run)
     if error:
-        abort(context, run, FAILED, error)
-        return
-    step.detail = detail
-    step.set_output(run, output)
-    steps.end_wait(context, run, step, status)
-    steps.wake(context, run)
-    save(context, run)
+        overflow.fail(context, run, error)
+    else:
+        save(context, run)
 
 
 def join(context: Context, command: Fields) -> None:

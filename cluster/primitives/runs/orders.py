@@ -66,6 +66,10 @@ def order(context: Context, command: Fields) -> Result:
         return _edit(context, run, number, data)
     if what == RunControlAction.DELETE:
         return _delete(context, run)
+    if what == RunControlAction.RESUME and not run.paused and blocking.repeat_steps(context, run):
+        note(context, run, b"resumed")
+        save(context, run)
+        return 0, True, run.state
     if what == RunControlAction.UNBLOCK or (
         what == RunControlAction.RESUME and run.blocked and not run.paused
     ):

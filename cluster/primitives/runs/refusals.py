@@ -104,10 +104,17 @@ def of_large_input(rules: RunSchedulingRules, data: bytes) -> bytes:
     return b""
 
 
+def steps_max_of(run: Run) -> int:
+    return terms.LARGE_STEPS_MAX if run.size_class else terms.STEPS_MAX
+
+
+def bytes_max_of(run: Run) -> int:
+    return terms.LARGE_RUN_BYTES_MAX if run.size_class else terms.RUN_BYTES_MAX
+
+
 def excess(run: Run, nbytes: int, *, steps: int = 0, waits: int = 0, messages: int = 0) -> bytes:
     """Why the run cannot grow by so much; empty if it can."""
-    steps_max = terms.LARGE_STEPS_MAX if run.size_class else terms.STEPS_MAX
-    bytes_max = terms.LARGE_RUN_BYTES_MAX if run.size_class else terms.RUN_BYTES_MAX
+    steps_max, bytes_max = steps_max_of(run), bytes_max_of(run)
     if run.steps + steps > steps_max:
         remedy = b"divide the work among child runs, or start a new run that goes on"
         return _over(run.steps + steps, b"steps", steps_max, remedy)

@@ -11,6 +11,7 @@ from cluster.primitives.runs import (
     caching,
     event_listeners,
     flow_control,
+    overflow,
     refusals,
     rows,
     steps,
@@ -76,16 +77,23 @@ def report(context: Context, command: Fields) -> Result:
         steps.abandon(context, run, abandoned)
     error = _excess(context, run, command[13]) if command[13] else b""
     if error:
-        abort(context, run, FAILED, error)
-        return refusals.out_of_range(error)
+        new = overflow.shortened(command[13])
+        if not overflow.is_saga(context, run, command[15]) or not overflow.has_room(run, new):
+            abort(context, run, FAILED, error)
+            return refusals.out_of_range(error)
+        command = (*command[:13], new, *command[14:])
     run.report, run.cached = number, b""
     stop = stopping.stop_of(context, run) if run.memo_bytes else None
     _keep(context, run, command)
     if stop is not None and command[15] is not None:
         stopping.set_memo(context, run, encode_stop(stop))
+    may_go_on = what == _GO_ON
+    if error and not overflow.is_of_rollback(command[13]):
+        stop = stop or stopping.ask(context, run, FAILED, error)
+        may_go_on = may_go_on and overflow.may_wind_down(run)
     if stop is None:
         _go_on(context, run, command, FAILED)
-    elif stop.has_begun or (what == _GO_ON and not run.paused):
+    elif stop.has_begun or (may_go_on and not run.paused):
         _go_on(context, run, command, stop.state)
     else:
         stopping.begin(context, run, stop)
@@ -93,7 +101,8 @@ def report(context: Context, command: Fields) -> Result:
         flow_control.step_aside(context, run)
     save(context, run)
     if stop is not None and not stop.has_begun and run.state == HELD:
-        return 0, stop.state
+        # Workers take any other state for the end of their task.
+        return 0, TIMED_OUT if stop.state == TIMED_OUT else CANCELLED
     return 0, run.state
 
 

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.levels import DEPLOYS
+from cluster.levels import DEPLOYS, ROLLBACK_ROOM
 from cluster.primitives.runs import event_listeners, flow_control, refusals, rows, steps
 from cluster.primitives.runs.ending import abort, finish
 from cluster.primitives.runs.moves import enlist, function_of, move, save, withdraw
-from cluster.primitives.runs.record import HELD, INSIDE, OUTSIDE, READY, Run
+from cluster.primitives.runs.record import FAILED, HELD, INSIDE, OUTSIDE, READY, Run
 from flo.wire.messages.run_memos import MARKS_BYTES_MAX, join_memo, split_memo
 from flo.wire.messages.run_sagas import (
     COMPENSATES,
+    HAS_UNDOS,
     ROLLBACK,
     ROLLED_BACK,
     SagaAbortState,
@@ -27,7 +28,8 @@ _VALUE: Final = int(StepKind.VALUE)
 _CUT: Final = int(StepStatus.CUT)
 
 
-def _memo(context: Context, run: Run) -> bytes:
+def memo_of(context: Context, run: Run) -> bytes:
+    """The part that is not marks."""
     if not run.memo_bytes or run.by_engine or context.level < DEPLOYS:
         return b""
     return split_memo(rows.need(context.txn, run, rows.MEMO)[0])[1]
@@ -43,13 +45,14 @@ def set_memo(context: Context, run: Run, rest: bytes) -> None:
 
 def stop_of(context: Context, run: Run) -> SagaAbortState | None:
     """None unless the run was stopped, and ends after its rollback."""
-    memo = _memo(context, run)
+    memo = memo_of(context, run)
     return decode_stop(memo) if memo else None
 
 
 def ask(context: Context, run: Run, state: int, error: bytes) -> SagaAbortState | None:
     """Marks a run as stopped, if it has compensations and was not stopped before."""
-    if _memo(context, run) != COMPENSATES:
+    memo = memo_of(context, run)
+    if memo != COMPENSATES and (memo != HAS_UNDOS or state != FAILED):
         return None
     asked = SagaAbortState(state, False, error[:TEXT_BYTES_MAX])
     set_memo(context, run, encode_stop(asked))
@@ -80,7 +83,7 @@ def begin(context: Context, run: Run, asked: SagaAbortState) -> None:
     """Makes a stopped run ready for its rollback. It has no task, or its task is over."""
     first = (ROLLBACK, b"rollback", _VALUE, steps.DONE, asked.error, None, b"", False)
     has_no_room = bool(refusals.excess(run, steps.bytes_of_step(first), steps=1))
-    if has_no_room or _is_rolled_back(context, run):
+    if (has_no_room and context.level < ROLLBACK_ROOM) or _is_rolled_back(context, run):
         finish(context, run, asked.state, asked.error)
         return
     while run.waits:
@@ -103,7 +106,7 @@ def begin_if_asked(context: Context, run: Run) -> None:
 
 def forget(context: Context, run: Run) -> None:
     """For a retry, after which the run can be stopped again."""
-    memo = _memo(context, run)
+    memo = memo_of(context, run)
     if memo == COMPENSATES or decode_stop(memo) is not None:
         set_memo(context, run, b"" if _is_rolled_back(context, run) else COMPENSATES)
 

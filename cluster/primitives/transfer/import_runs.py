@@ -32,6 +32,7 @@ from flo.wire.messages.export_runs import (
     BYTES_MAX,
     LARGE_BYTES_MAX,
     RULES_AT,
+    STORED_STEPS_MAX,
     AssembledExportedRun,
     needs_engine,
     needs_history,
@@ -39,7 +40,7 @@ from flo.wire.messages.export_runs import (
     needs_origins,
 )
 from flo.wire.messages.run import FunctionRunSettings
-from flo.wire.run_terms import LARGE_STEPS_MAX, STEPS_MAX
+from flo.wire.run_terms import STEPS_MAX
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
@@ -170,7 +171,7 @@ def _collect(
     if not parts or parts[0][0] != ExportRowKind.RUN:
         return None
     whole = AssembledExportedRun([*parts, last])
-    return None if whole.flaw(LARGE_STEPS_MAX if is_raised else STEPS_MAX) else whole
+    return None if whole.flaw(STORED_STEPS_MAX if is_raised else STEPS_MAX) else whole
 
 
 def _import_run(context: Context, marks: bytes, whole: AssembledExportedRun) -> int:

@@ -20,7 +20,7 @@ from flo.exceptions import (
 )
 from flo.functions import blocking
 from flo.functions._history.calls import read_notes
-from flo.functions._runtime import refusals, saga, tracebacks
+from flo.functions._runtime import operator_waits, refusals, saga, stored_defaults, tracebacks
 from flo.functions._runtime.crash_backoff import FAILURES_AT_ONCE, crash_delay_ms
 from flo.functions._runtime.failure_handlers import start_handler
 from flo.functions._runtime.host import ConcurrencySlot, WorkerRuntime
@@ -36,6 +36,7 @@ from flo.functions._runtime.stopped_code import StoppedCode
 from flo.functions._runtime.telemetry import observe
 from flo.functions._runtime.time_limits import ThreadCallTimeLimit, limited, overdue
 from flo.functions._runtime.timed_out import GRACE_S, RETRY_MS
+from flo.functions._store.defaults import may_vary
 from flo.functions._store.gateway import Gateway, verify_input
 from flo.functions._store.values import describe, text_of
 from flo.functions.app import Function
@@ -321,8 +322,11 @@ class FunctionRunAttempt:
         function = self._function
         arguments = None
         try:
-            of_workflow = self.task.parent_function.startswith(WORKFLOW)
-            arguments = function._arguments(self.task.input, of_workflow=of_workflow)
+            if may_vary(function._input):
+                arguments = await self._settled_arguments()
+            else:
+                of_workflow = self.task.parent_function.startswith(WORKFLOW)
+                arguments = function._arguments(self.task.input, of_workflow=of_workflow)
             result = await self._begin(arguments)
             return TaskOutcome(NextRunAction.COMPLETE, self._encoded(result))
         except FAILURES as error:
@@ -333,6 +337,8 @@ class FunctionRunAttempt:
             self.error = error
             if arguments is None and isinstance(error, ValidationError):
                 return await self._refuse_input(error)
+            if arguments is None and isinstance(error, FloError):
+                raise  # Of a request, and not of the code.
             ending = TaskOutcome(
                 NextRunAction.FAIL if is_permanent(error) else NextRunAction.AGAIN, describe(error)
             )
@@ -342,6 +348,16 @@ class FunctionRunAttempt:
             if self._journal.rollback is None and not self._is_known_as_blocked():
                 self._log_failure(error)
             return ending
+
+    async def _settled_arguments(self) -> tuple[object, ...]:
+        """With the defaults of earlier tasks. A job stores new ones before its code runs."""
+        journal, is_job = self._journal, self._replay is None
+        if is_job and self.task.step_count:
+            await stored_defaults.load_for_job(journal, self._host.gateway, self.task)
+        arguments = stored_defaults.arguments_of(journal, self._function, self.task.input)
+        if is_job and journal.has_news:
+            await journal.report(GO_ON)
+        return arguments
 
     def _is_known_as_blocked(self) -> bool:
         return self._host.blocks.has(self.task.run, self._journal.count)
@@ -388,12 +404,12 @@ class FunctionRunAttempt:
 
     def _encoded(self, result: object) -> bytes:
         codec, what = self._function._result, f"the result of {self._function.name}"
-        if self._replay is not None:
-            return refusals.encoded(self._replay, codec, result, what)
-        data = codec.encode(result, what)
-        if self._journal.is_strict:
-            codec.verify(result, data, what)
-        return data
+        try:
+            return refusals.stored_form(self._journal, codec, result, what)
+        except ValidationError as error:
+            if self._replay is not None and self._journal.is_strict:
+                refusals.reject(self._replay, error)
+            raise
 
     def _begin(self, arguments: tuple[object, ...]) -> Awaitable[object]:
         function, replay = self._function, self._replay
@@ -431,6 +447,8 @@ class FunctionRunAttempt:
         if journal.stop is not None and not journal.stop.has_begun and journal.rollback is None:
             saga.begin(journal, journal.stop.error)  # An import has ended the task of this run.
             return TaskOutcome(NextRunAction.RELEASE)
+        if journal.stored and (waiting := operator_waits.outcome_of_refusal(journal, task.run)):
+            return waiting
         if journal.rollback is not None:
             replay.failure, replay.is_sealed = (
                 TaskOutcome(NextRunAction.FAIL, journal.rollback),

@@ -5,35 +5,62 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from flo.exceptions import ValidationError
+from flo.functions._runtime import operator_waits
 from flo.functions._runtime.branches import current
 from flo.functions._store.values import Codec
 
 if TYPE_CHECKING:
+    from flo.functions._runtime.journal import Journal, JournalStepEntry
     from flo.functions._runtime.replay import Replay
-    from flo.functions._runtime.steps import StepOptions
+    from flo.functions._runtime.steps import StepHeader, StepOptions
     from flo.functions.app import Function
 
 
 def encoded(replay: "Replay", codec: Codec[Any], value: object, what: str) -> bytes:
-    """The result of a step or of a durable function."""
     try:
-        data = codec.encode(value, what)
-        if replay.journal.is_strict:
-            codec.verify(value, data, what)
+        return stored_form(replay.journal, codec, value, what)
     except ValidationError as error:
         if replay.journal.is_strict:
             reject(replay, error)
         raise
+
+
+def stored_form(journal: "Journal", codec: Codec[Any], value: object, what: str) -> bytes:
+    """The result of a step or of a function. Raises ValidationError."""
+    data = codec.encode(value, what)
+    if journal.is_strict:
+        codec.verify(value, data, what)
     return data
 
 
+def without_result(
+    replay: "Replay", place: "StepHeader", error: ValidationError
+) -> "JournalStepEntry":
+    """For a step that has succeeded, and whose result cannot be stored. It never gets another
+    attempt: a strict saga waits for an operator, and any other run fails."""
+    journal = replay.journal
+    if not journal.is_strict:
+        replay.refuse(error)
+    if not (journal.undos or journal.expects_undo):
+        reject(replay, error)
+    entry = replay.add(operator_waits.step_for(error, place.id, place.name))
+    replay.checkpoint_now()
+    return entry
+
+
 def reject(replay: "Replay", error: ValidationError) -> NoReturn:
-    """Fails the run without a rollback, since the code is at fault and not the work."""
+    """Fails the run. The code is at fault and not the work, so a saga is not rolled back: it waits
+    for an operator."""
     if replay.matcher.is_behind:
         replay.block(
             f"the code raised a validation error before it had replayed all stored steps: {error}"
         )
     if not replay.tree.is_closed and replay.failure is None:
+        if replay.journal.undos:
+            entry = replay.journal.add(operator_waits.step_for(error))
+            if waiting := operator_waits.outcome(replay.journal, replay.task.run, [entry]):
+                replay.end(waiting)
+                raise asyncio.CancelledError
         replay.refusal = error
     replay.refuse(error)
 

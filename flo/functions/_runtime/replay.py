@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 from flo.exceptions import ValidationError
 from flo.functions._editions import WorkerPolicy
+from flo.functions._runtime import operator_waits
 from flo.functions._runtime.branches import Branch, BranchActivity, BranchTree, current
 from flo.functions._runtime.host import ConcurrencySlot, WorkerRuntime
 from flo.functions._runtime.journal import GO_ON, Journal, JournalStepEntry, TaskOutcome, blocked
@@ -24,7 +25,8 @@ from flo.functions.outbox import UnsentMessage
 from flo.functions.secret_types import NO_SECRETS
 from flo.wire.messages.run import NewStep, RunDetails, Task
 from flo.wire.messages.run_ids import format_id
-from flo.wire.run_terms import STEPS_MAX, NextRunAction, StepKind, StepStatus
+from flo.wire.messages.run_sagas import WIND_DOWN_STEPS
+from flo.wire.run_terms import LARGE_STEPS_MAX, STEPS_MAX, NextRunAction, StepKind, StepStatus
 
 if TYPE_CHECKING:
     from types import FrameType
@@ -49,6 +51,7 @@ _ASK_S = 1.0
 _WIND_DOWN_S = 300.0
 """How long its running steps may take after that."""
 _STOPPED = TaskOutcome(NextRunAction.RELEASE)
+_NO_ROOM = ValidationError(f"the run has more than {LARGE_STEPS_MAX} steps: start a new run")
 
 _logger = logging.getLogger("flo.worker")
 
@@ -160,6 +163,8 @@ class Replay:
         """The latest one that was searched for it, with its callers."""
         self.failure: TaskOutcome | None = None
         """A saga has failed for good, so its branches begin nothing new."""
+        if task.step_count > LARGE_STEPS_MAX and journal.rollback is None:
+            self.failure = TaskOutcome(NextRunAction.FAIL, describe(_NO_ROOM))
         self.is_sealed = False
         """Its rollback has begun: the code runs only to register the undos, and stores nothing."""
         self.withheld: list[tuple[NewStep, UnsentMessage | None]] = []
@@ -242,9 +247,19 @@ class Replay:
         if self._doubts and (reason := self.doubted()):
             self.block(reason)
         if self.journal.count >= STEPS_MAX:
-            self.refuse(too_many_steps(self.journal.count + 1))
+            self._exceed(STEPS_MAX)
         self._sync_soon()
         return self.journal.add(step, unsent)
+
+    def _exceed(self, steps_max: int) -> None:
+        """Fails the run. A saga first stores what it has begun, and its rollback has room."""
+        journal, error = self.journal, too_many_steps(self.journal.count + 1)
+        if journal.rollback is not None:
+            return
+        is_saga = journal.undos or journal.expects_undo
+        if not is_saga or journal.count >= steps_max + WIND_DOWN_STEPS:
+            self.refuse(error)
+        self.failure = self.failure or TaskOutcome(NextRunAction.FAIL, describe(error))
 
     def finish(self, step: NewStep, *, stored_first: bool = False) -> JournalStepEntry:
         """Adds a step that has ended."""
@@ -504,6 +519,8 @@ class Replay:
             await self._wind_down(self.failure, activity)
         elif not is_idle or not (self._waiting or self._beginning):
             await self._listen()
+        elif self._wait_for_operator():
+            return
         elif activity is BranchActivity.JOINED and not (self._beginning or self._is_paused):
             self._suspend()
         elif self._is_leaving:
@@ -513,6 +530,13 @@ class Replay:
             # slot.
             self._slot.leave()
             await self._listen()
+
+    def _wait_for_operator(self) -> bool:
+        """Blocks the run if one of its branches does so. The others have come to rest."""
+        waits = (each.entries[0] for each in self._waiting if each.entries)
+        if ending := operator_waits.outcome(self.journal, self.task.run, waits):
+            self.end(ending)
+        return ending is not None
 
     async def _catch_up(self, activity: BranchActivity) -> None:
         """Shows the stored ends, and does nothing else."""
@@ -597,7 +621,7 @@ class Replay:
         if self.journal.has_news or self._must_ask:
             self._must_ask = False
             await self.journal.report(GO_ON)
-            if self.journal.is_guarded:
+            if self.journal.is_guarded or self.journal.is_stopped:
                 self._heed_stop()
             self.journal.settle_reported()
             self._note_turns()
@@ -619,7 +643,7 @@ class Replay:
                 heappush(self._ready, (turn, id(parked), parked))
 
     def _heed_stop(self) -> None:
-        """Winds a saga down that was cancelled or has timed out, or asks again later."""
+        """Winds a saga down that the cluster has stopped, or asks again later."""
         if self.is_sealed or self.failure is _STOPPED:
             return
         if self._alarm is not None:

@@ -26,6 +26,7 @@ from flo.wire import run_terms as terms
 from flo.wire.messages.export import ExportRowKind
 from flo.wire.messages.run_edits import EDITED
 from flo.wire.messages.run_rules import FIRST_RULES
+from flo.wire.messages.run_sagas import steps_with_rollback
 from flo.wire.run_terms import RunState, StepKind, StepStatus
 
 if TYPE_CHECKING:
@@ -44,7 +45,8 @@ COUNT_MAX: Final[int] = 2**31
 KEPT_MESSAGES_MAX: Final[int] = terms.MESSAGES_MAX + terms.STEPS_MAX
 """Abandoned waits give their messages back, whatever the limit."""
 PARTS_MAX: Final[int] = 2 + KEPT_MESSAGES_MAX + terms.HISTORY_MAX + terms.STEPS_MAX
-LARGE_PARTS_MAX: Final[int] = PARTS_MAX + 2 * (terms.LARGE_STEPS_MAX - terms.STEPS_MAX)
+STORED_STEPS_MAX: Final[int] = steps_with_rollback(terms.LARGE_STEPS_MAX)
+LARGE_PARTS_MAX: Final[int] = PARTS_MAX + terms.LARGE_STEPS_MAX + STORED_STEPS_MAX
 _PARTS_MAX_BEFORE: Final[int] = PARTS_MAX - terms.HISTORY_MAX + terms.NOTES_MAX
 RULES_AT: Final = 15
 """The index of the first rule in the row of a function."""
@@ -157,7 +159,7 @@ class AssembledExportedRun:
         self.origin: tuple[Any, ...] = parts[-1][6:9]
         """Key, headers and scheduled time; or nothing."""
 
-    def flaw(self, steps_max: int = terms.LARGE_STEPS_MAX) -> str:
+    def flaw(self, steps_max: int = STORED_STEPS_MAX) -> str:
         """Why no run can be like this; empty if one can. The state machine relies on it, so another
         rule needs a new level."""
         head = self.head

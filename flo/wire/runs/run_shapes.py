@@ -21,6 +21,7 @@ from flo.wire.messages.export_runs import TIME_MS_MAX
 from flo.wire.messages.kv import TxnCommitted
 from flo.wire.messages.run_ids import ID_BYTES
 from flo.wire.messages.run_rules import CancelOnEventRule, RunSchedulingRules
+from flo.wire.messages.run_sagas import steps_with_rollback
 from flo.wire.messages.secret import (
     SECRET_BYTES_MAX,
     SECRET_NAME_BYTES_MAX,
@@ -44,7 +45,7 @@ FLAG: Final = Bool()
 RUN: Final = Blob(ID_BYTES, ID_BYTES)
 ANY_RUN: Final = OptionalShape(RUN, b"")
 ANY_NAME: Final = Blob(0, terms.NAME_BYTES_MAX)
-STEP_NUMBER: Final = Int(0, terms.LARGE_STEPS_MAX)
+STEP_NUMBER: Final = Int(0, steps_with_rollback(terms.LARGE_STEPS_MAX))
 DATA: Final = Blob(0, terms.DATA_BYTES_MAX)
 LARGE_DATA: Final = Blob(0, terms.LARGE_DATA_BYTES_MAX)
 _NAMESPACE = Blob(1, NAMESPACE_BYTES_MAX)

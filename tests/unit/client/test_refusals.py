@@ -1,5 +1,6 @@
 """What edition 2 refuses, the types of errors, and unread messages, without a server."""
 
+import re
 from contextlib import suppress
 from dataclasses import dataclass
 from decimal import Decimal
@@ -68,33 +69,44 @@ MISTAKES = {
 }
 
 
-def saga_with(mistake, edition):
-    log = []
+def flow_with(mistake, edition, log, *, is_saga=False):
+    def register(ctx):
+        ctx.compensate(log.append, "undone")
 
     @App(edition=edition).function
-    async def saga(ctx: Context) -> None:
-        ctx.compensate(log.append, "undone")
+    async def flow(ctx: Context) -> None:
+        if is_saga:
+            register(ctx)
         await ctx.sleep(1)
         log.append("tried")
         with suppress(BaseException):
             await mistake(ctx)
         await ctx.step(log.append, "went on")
 
-    return record(saga), log
+    return record(flow)
 
 
 @pytest.mark.parametrize("name", MISTAKES)
 def test_a_refusal_fails_the_run_at_once_and_cannot_be_caught(name):
     mistake, text = MISTAKES[name]
-    ended, log = saga_with(mistake, 2)
+    ended = flow_with(mistake, 2, log := [])
     assert ended.error.startswith("ValidationError: ")
     assert text in ended.error
     assert log == ["tried"]
-    assert saga_with(mistake, 1)[0].status == "completed"
+    assert flow_with(mistake, 1, []).status == "completed"
+
+
+@pytest.mark.parametrize("name", MISTAKES)
+def test_a_refusal_makes_a_saga_wait_for_an_operator(name):
+    mistake, text = MISTAKES[name]
+    log = []
+    with pytest.raises(ValidationError, match=f"{re.escape(text)}.*waits for an operator"):
+        flow_with(mistake, 2, log, is_saga=True)
+    assert set(log) == {"tried"}
 
 
 def test_a_lock_outside_a_step_is_refused():
-    ended, log = saga_with(lambda ctx: FloClient("127.0.0.1:1").lock("account").acquire(), 2)
+    ended = flow_with(lambda ctx: FloClient("127.0.0.1:1").lock("account").acquire(), 2, log := [])
     assert ended.error.startswith(
         "ValidationError: client.lock('account') is acquired outside a step"
     )
@@ -112,8 +124,9 @@ def test_results_and_inputs_are_refused():
         return REFUND
 
     assert "the result of refund: Refund" in record(app.function(refund)).error
-    assert "the result of saga: Refund" in record(saga, Payment(Decimal(0))).error
-    assert "the input of saga: Refund" in record(saga, Payment(Decimal(1))).error
+    for amount, what in enumerate(("result", "input")):
+        with pytest.raises(ValidationError, match=f"blocked: the {what} of saga: Refund"):
+            run(saga, Payment(Decimal(amount)))
     assert not undone
     with pytest.raises(ValidationError, match="the input of saga: Refund"):
         run(saga, REFUND)

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 import flo.sync
-from flo import App, Context, NonRetryableError, RunFailedError, StepError
+from flo import App, Context, NonRetryableError, RunFailedError, StepError, ValidationError
 from flo.functions._runtime import attempt as _attempt
 from flo.testing import record, run
 
@@ -245,7 +245,8 @@ def test_a_result_that_cannot_be_stored_rolls_back_only_in_edition_1(agency, edi
         await agency.reserve(ctx, "flight")
         await ctx.step(object)
 
-    assert "expected plain JSON" in record(trip).error
+    with pytest.raises(RunFailedError if edition == 1 else ValidationError, match="plain JSON"):
+        run(trip)
     assert agency.log == log
 
 
