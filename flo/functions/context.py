@@ -28,7 +28,7 @@ from flo.functions.outbox import Outbox, UnsentMessage, unsent_of
 from flo.functions.run import Run, message_of
 from flo.wire.limits import U32_MAX
 from flo.wire.messages.run_ids import format_id
-from flo.wire.run_terms import STEPS_MAX, WAITS_MAX, StepKind
+from flo.wire.run_terms import LARGE_STEPS_MAX, WAITS_MAX, StepKind
 
 _P = ParamSpec("_P")
 _T = TypeVar("_T")
@@ -278,7 +278,8 @@ class Context:
             The results, in the order of `values`.
 
         Raises:
-            StepError: A child failed. The others are cancelled.
+            StepError: A child failed. The others are cancelled; a retry keeps the completed ones.
+            ValidationError: A value is not a valid input. No child was started.
 
         Example:
             async def welcome(ctx: Context) -> list[str]:
@@ -290,10 +291,10 @@ class Context:
                 "ctx.map cannot take a set, which has a different order on each worker: pass "
                 "sorted(values)"
             )
-        found = list(islice(values, STEPS_MAX + 1))
-        if len(found) > STEPS_MAX:
+        found = list(islice(values, LARGE_STEPS_MAX + 1))
+        if len(found) > LARGE_STEPS_MAX:
             raise ValidationError(
-                f"ctx.map received more than {STEPS_MAX} values: group them into batches"
+                f"ctx.map received more than {LARGE_STEPS_MAX} values: group them into batches"
             )
         place = self._place(StepKind.CALL, name_of_target(function).decode())
         saga.foresee(self._replay)

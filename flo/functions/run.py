@@ -29,6 +29,7 @@ from flo.functions._history.conversions import details_of, status_of, whole_stat
 from flo.functions._history.core import History
 from flo.functions._history.edits import head_of
 from flo.functions._history.entries import entry_of, marks_of
+from flo.functions._history.excerpts import latest_steps
 from flo.functions._history.past import past_of
 from flo.functions._runtime.branches import current
 from flo.functions._search.filters import unix_ms
@@ -77,6 +78,8 @@ class Run(Generic[Out]):
         self._result = result
         self._existed = existed
         self._is_strict = is_strict
+        self._reads_excerpt = False
+        """Of a large run it reads only the latest steps."""
 
     def __repr__(self) -> str:
         return f"<Run {self.id}>"
@@ -363,7 +366,14 @@ class Run(Generic[Out]):
     async def _history(self) -> History:
         body = wire.RunGet(self._gateway.namespace, self._run, 0, whole=True)
         found = await self._found(partial(self._gateway.ask, body, self._slot))
-        return await history_of(self._gateway, found)
+        return await history_of(self._gateway, found._replace(steps=await self._steps(found)))
+
+    async def _steps(self, run: wire.RunDetails) -> tuple[wire.Step, ...]:
+        """Those of a run that was read with its first ones."""
+        assert run.summary is not None, "the run's summary is missing from the response"
+        if self._reads_excerpt:
+            return await latest_steps(self._gateway, run)
+        return tuple(await self._gateway.steps(self._run, run.steps, run.summary.step_count))
 
     async def _order(
         self, order: RunControlAction, step: int | None = None, data: bytes = b""
@@ -377,8 +387,7 @@ class Run(Generic[Out]):
         while True:
             found = await self._found(partial(self._gateway.ask, body, self._slot, wait_ms))
             if found.summary is not None:
-                steps = await self._gateway.steps(self._run, found.steps, found.summary.step_count)
-                return found.summary.change, details_of(found, steps)
+                return found.summary.change, details_of(found, await self._steps(found))
 
     async def _found(self, request: Callable[[], Awaitable[_T]], until: float = math.inf) -> _T:
         pauses = _EVENT_PAUSES_S if is_of_event(self._run) else _ARRIVAL_PAUSES_S

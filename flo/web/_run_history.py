@@ -9,7 +9,7 @@ from flo.web._inputs import REQUIRED, BoolInput, Field, IntInput, NameInput
 from flo.web._route import PAGE, RawBody, Request, Routes
 from flo.web._runs import RUN, handle_of
 from flo.web._schemas import FLAG, INTEGER, TEXT, nullable, page, record, told, value
-from flo.wire.run_terms import STEPS_MAX
+from flo.wire.run_terms import LARGE_STEPS_MAX
 
 PAGE_BYTES = 2 << 20
 """A page ends with the entry whose values exceed this."""
@@ -29,7 +29,9 @@ EDIT_REASON = Field(
     "reason", NameInput(REASON_BYTES_MAX, least=0), "A reason to record in the run's history.", ""
 )
 
-routes = Routes("Runs", RUN, Field("step", IntInput(0, STEPS_MAX), "The step number.", REQUIRED))
+routes = Routes(
+    "Runs", RUN, Field("step", IntInput(0, LARGE_STEPS_MAX), "The step number.", REQUIRED)
+)
 
 
 @routes.add(

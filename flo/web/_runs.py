@@ -183,7 +183,9 @@ routes = Routes(
 
 def handle_of(request: Request) -> Run[Any]:
     # With `existed`, a missing run is told at once.
-    return Run(request.client.runs._gateway, id_of(request.names[0]), UNKNOWN, existed=True)
+    run = Run(request.client.runs._gateway, id_of(request.names[0]), UNKNOWN, existed=True)
+    run._reads_excerpt = True
+    return run
 
 
 @routes.add(

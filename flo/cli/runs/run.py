@@ -30,7 +30,7 @@ from flo.cli.runs.run_reports import (
 )
 from flo.client import FloClient
 from flo.functions.run import Run
-from flo.wire.run_terms import STEPS_MAX
+from flo.wire.run_terms import LARGE_STEPS_MAX
 
 
 @click.group("run", cls=CommandGroup)
@@ -199,7 +199,7 @@ def patch(
 
 @run_group.command("accept")
 @click.argument("run_id", metavar="[RUN]", required=False)
-@click.argument("step", type=click.IntRange(0, STEPS_MAX), required=False)
+@click.argument("step", type=click.IntRange(0, LARGE_STEPS_MAX), required=False)
 @click.option(
     "--arguments", is_flag=True, help="Accept changed arguments for all stored steps, not one STEP."
 )
@@ -360,7 +360,7 @@ def delete(settings: Settings, *, dry_run: bool, **filters: Unpack[Filters]) -> 
 @run_group.command("retry")
 @click.argument("run_id", metavar="[RUN]", required=False)
 @number_option(
-    "--from-step", "N", "Also repeat step N and all later steps.", least=0, most=STEPS_MAX
+    "--from-step", "N", "Also repeat step N and all later steps.", least=0, most=LARGE_STEPS_MAX
 )
 @function_option()
 @filter_options

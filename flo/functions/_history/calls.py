@@ -7,6 +7,7 @@ from contextlib import suppress
 from flo._validation.names import encode_text
 from flo.exceptions import ConflictError, ServerError, ValidationError
 from flo.functions._history.core import History
+from flo.functions._history.excerpts import OMITTED
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.step_ids import ACCEPTED, ARGUMENTS, DIFFERS, UNASKED
 from flo.wire.messages import run as wire
@@ -74,7 +75,7 @@ def number_of(steps: Sequence[wire.Step], wanted: int | str) -> int:
             raise ValidationError(
                 f"the run has no step {wanted}: it has {len(steps)}, numbered from 0"
             )
-        if steps[wanted].kind == StepKind.TRY:
+        if steps[wanted].kind == StepKind.TRY and steps[wanted] is not OMITTED:
             raise ValidationError(
                 f"step {wanted} is a failed attempt, whose output replay ignores: patch the step "
                 "when its last attempt has ended"

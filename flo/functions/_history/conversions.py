@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from dataclasses import fields, replace
 
 from flo.functions._history.edits import edit_in
+from flo.functions._history.excerpts import OMITTED
 from flo.functions._store.argument_digests import ARGUMENTS_NOTE
 from flo.functions._store.progress_values import progress_in
 from flo.functions._store.step_fingerprints import PAGE_NOTE
@@ -100,7 +101,7 @@ def _traceback_in(notes: Sequence[wire.RunHistoryEntry]) -> str | None:
     return None
 
 
-def details_of(run: wire.RunDetails, steps: list[wire.Step]) -> RunDetails:
+def details_of(run: wire.RunDetails, steps: Sequence[wire.Step]) -> RunDetails:
     assert run.summary is not None, "the run's summary is missing from the response"
     state = run.summary.state
     status = whole_status_of(run)
@@ -114,7 +115,7 @@ def details_of(run: wire.RunDetails, steps: list[wire.Step]) -> RunDetails:
         error=_error_of(run),
         labels=tuple(text_of(each) for each in run.labels if not each.startswith(MARK)),
         parent=format_id(run.parent) if run.parent else None,
-        steps=tuple(step_of(*each) for each in enumerate(steps)),
+        steps=tuple(step_of(*each) for each in enumerate(steps) if each[1] is not OMITTED),
         notes=tuple(_note_of(each) for each in run.notes if each.kind not in HIDDEN_NOTES),
         progress=progress_in(run.memo),
     )

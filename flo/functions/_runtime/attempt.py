@@ -24,12 +24,20 @@ from flo.functions._runtime import operator_waits, refusals, saga, stored_defaul
 from flo.functions._runtime.crash_backoff import FAILURES_AT_ONCE, crash_delay_ms
 from flo.functions._runtime.failure_handlers import start_handler
 from flo.functions._runtime.host import ConcurrencySlot, WorkerRuntime
-from flo.functions._runtime.journal import GO_ON, Journal, JournalStepEntry, TaskOutcome, blocked
+from flo.functions._runtime.journal import (
+    GO_ON,
+    LONG_MAP_STEPS,
+    Journal,
+    JournalStepEntry,
+    TaskOutcome,
+    blocked,
+)
 from flo.functions._runtime.leftovers import Pending
 from flo.functions._runtime.middleware import with_middleware
 from flo.functions._runtime.progress import is_work, without_wind_down
 from flo.functions._runtime.progress_writer import ProgressWriter
 from flo.functions._runtime.replay import Replay
+from flo.functions._runtime.run_cache import LONG_MAPS_MAX
 from flo.functions._runtime.scope import RunningAttempt, TaskScope, running
 from flo.functions._runtime.steps import StepOptions, is_permanent
 from flo.functions._runtime.stopped_code import StoppedCode
@@ -38,6 +46,7 @@ from flo.functions._runtime.time_limits import ThreadCallTimeLimit, limited, ove
 from flo.functions._runtime.timed_out import GRACE_S, RETRY_MS
 from flo.functions._store.defaults import may_vary
 from flo.functions._store.gateway import Gateway, verify_input
+from flo.functions._store.value_limits import has_standard_limits
 from flo.functions._store.values import describe, text_of
 from flo.functions.app import Function
 from flo.functions.context import Context
@@ -46,7 +55,7 @@ from flo.wire.messages.engine_terms import WORKFLOW
 from flo.wire.messages.run import FunctionList, RunGet, RunHistoryEntry, Step, Task
 from flo.wire.messages.run_ids import format_id, slot_of_id
 from flo.wire.phrases import ENDPOINT, INPUT_OF
-from flo.wire.run_terms import NextRunAction, RunState, StepKind
+from flo.wire.run_terms import NextRunAction, RunSizeClass, RunState, StepKind
 from flo.wire.status import Reason
 from flo.wire.tuples import build
 
@@ -57,6 +66,7 @@ _SEALED_MS = 30_000
 _NOT_UPGRADED = (Reason.UNKNOWN_OP.name, Reason.MALFORMED.name, Reason.OUT_OF_RANGE.name)
 _CANNOT_CONTINUE = "ctx.continue_as_new needs a cluster at level 15: finish the upgrade to 0.13.0"
 _UPGRADE_LOOK_MS = 5000
+_LARGE = RunSizeClass.LARGE.value
 _FAILURES = (NextRunAction.AGAIN, NextRunAction.FAIL)
 _AFTER_TIMED_OUT_CODE = TaskOutcome(NextRunAction.RELEASE, amount=RETRY_MS)
 
@@ -100,6 +110,8 @@ class FunctionRunAttempt:
             self._scope.observation = observe(self._host.gateway.tracer, self.task.headers)
             if self.task.failures > FAILURES_AT_ONCE and await self._delay_after_crash():
                 return
+            if self.task.size_class == _LARGE and not self.task.input and self._origin is None:
+                await self._fetch_input()
             if self._function._has_context:
                 ending = await (self._drive() if self._origin is None else self._drive_cached())
             elif self._may_meet_timed_out_code() and await self.timeouts.is_marked():
@@ -132,6 +144,14 @@ class FunctionRunAttempt:
                 self._scope.close(keeps_replay=self._is_cached)
                 if not self._host.keeps_errors:
                     self.error = None
+
+    async def _fetch_input(self) -> None:
+        """A take leaves a large one out."""
+        gateway, run = self._host.gateway, self.task.run
+        body = RunGet(gateway.namespace, run, whole=True)
+        found = await insist(partial(gateway.ask, body, slot_of_id(run)))
+        self.task = self.task._replace(input=found.input)
+        self._journal.nbytes += len(found.input)
 
     async def adopt(self, earlier: "FunctionRunAttempt") -> bool:
         """Takes over the code of a cached run from the task that has suspended it. Returns false if
@@ -179,7 +199,7 @@ class FunctionRunAttempt:
         if replay is not None and replay.is_resting and cache is not None:
             if not (self._host.stopping or self.timeouts.has_expired):
                 nbytes = len(self.task.input) + self._journal.nbytes
-                cache.put(self, nbytes, self._function._policy.cached_runs)
+                cache.put(self, nbytes, self._function._policy.cached_runs or LONG_MAPS_MAX)
                 await self._report(ending._replace(cache=cache.name))
                 self._is_cached = True
                 return
@@ -235,6 +255,8 @@ class FunctionRunAttempt:
     def enter(self) -> None:
         """Makes this the current run of the calling task."""
         attempts = self._function._settings.attempts
+        if not self.task.size_class:
+            has_standard_limits.set(True)
         running.set(build(RunningAttempt, (self._scope, None, self.task.failures + 1, attempts)))
 
     def note_stop(self, working: Pending) -> None:
@@ -433,16 +455,15 @@ class FunctionRunAttempt:
                 journal.marks.restore(await self._notes())
             read = partial(self._host.gateway.steps, task.run, task.steps, task.step_count)
             journal.load(steps := await insist(read))
-        # Code that stays would keep the number of its attempt.
-        is_cacheable = bool(self._function._policy.cached_runs) and not task.failures
-        if is_cacheable:
-            journal.nbytes = sum(len(step.id) + len(step.output) for step in steps)
+        if self._function._policy.cached_runs or task.step_count > LONG_MAP_STEPS:
+            journal.nbytes += sum(len(step.id) + len(step.output) for step in steps)
         if self._may_meet_timed_out_code(steps) and await self.timeouts.is_marked():
             return _AFTER_TIMED_OUT_CODE
         replay = self._replay = self._scope.replay = Replay(
             self._host, task, self._journal, self.slot, self._function._policy
         )
-        replay.is_cacheable = is_cacheable and self._host.cache is not None
+        # Code that stays would keep the number of its attempt.
+        replay.is_cacheable = not task.failures and self._host.cache is not None
         replay.encode_input = self._function._encode_input
         if journal.stop is not None and not journal.stop.has_begun and journal.rollback is None:
             saga.begin(journal, journal.stop.error)  # An import has ended the task of this run.

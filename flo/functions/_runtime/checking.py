@@ -24,7 +24,7 @@ from flo.wire.messages.core import Body
 from flo.wire.messages.engine_terms import WORKFLOW
 from flo.wire.messages.run_ids import format_id, slot_of_id
 from flo.wire.messages.run_memos import split_memo
-from flo.wire.run_terms import ITEMS_MAX, NextRunAction, RunState, StepKind
+from flo.wire.run_terms import ITEMS_MAX, NextRunAction, RunSizeClass, RunState, StepKind
 
 REPLAY_S = 30.0
 """How long the replay of one run may take."""
@@ -219,4 +219,5 @@ class ReplayCheck:
             key=summary.key,
             headers=found.headers,
             scheduled_ms=found.scheduled_ms,
+            size_class=RunSizeClass.RAISED,
         )

@@ -28,7 +28,15 @@ from flo.wire.messages.core import Body
 from flo.wire.messages.engine_terms import decode_listen, value_at
 from flo.wire.messages.run_memos import join_memo, split_memo
 from flo.wire.messages.run_sagas import COMPENSATES, ROLLBACK, SagaAbortState, encode_stop
-from flo.wire.run_terms import BLOCKED, WAITS_MAX, NextRunAction, RunState, StepKind, StepStatus
+from flo.wire.run_terms import (
+    BLOCKED,
+    WAITS_MAX,
+    NextRunAction,
+    RunSizeClass,
+    RunState,
+    StepKind,
+    StepStatus,
+)
 
 _LOOK_S = 0.001
 _CONTINUATIONS_MAX = 1000
@@ -78,6 +86,7 @@ class InMemoryRun:
             steps=tuple(self.steps),
             key=self.start.idempotency_key,
             headers=self.start.headers,
+            size_class=RunSizeClass.RAISED,
         )
 
     @property

@@ -58,6 +58,7 @@ if TYPE_CHECKING:
 
 _STEP_BYTES = 96
 """More than a step takes in a report beside its id, name and output, a position included."""
+LONG_MAP_STEPS = 1000
 _NEAR_STEPS = 16
 """A read for ended waits begins among so many of the latest steps, if that is enough."""
 _ON_THE_WAY_MS = 3_600_000
@@ -261,13 +262,21 @@ class Journal:
     @property
     def steps_max(self) -> int:
         """Only maps take a run beyond the standard limit."""
-        has_map = self.open_maps is not None or self._task.step_count > STEPS_MAX
+        has_map = self.open_maps is not None or (
+            self._task.step_count > STEPS_MAX
+            and any(each.step.kind == StepKind.CALL for each in self.stored.values())
+        )
         return LARGE_STEPS_MAX if has_map and self._task.size_class else STEPS_MAX
 
     @property
     def planned_count(self) -> int:
         """The least that `count` will be when the open maps have made their calls."""
         return self.count + max(0, sum((self.open_maps or {}).values()) - len(self.stored))
+
+    @property
+    def has_long_map(self) -> bool:
+        """Whether an open map would wake the run so often that replays cost more than its calls."""
+        return bool(self.open_maps) and self.planned_count > LONG_MAP_STEPS
 
     def open_map(self, step_id: bytes, count: int) -> dict[bytes, int]:
         """Returns `open_maps`."""

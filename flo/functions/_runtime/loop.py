@@ -19,6 +19,7 @@ from flo.functions._runtime.ownership import FunctionOwnership
 from flo.functions._runtime.polling import PollerFairness, TaskBatch, TaskPoller
 from flo.functions._runtime.presence import LocalWorkerRegistration
 from flo.functions._runtime.projection_runner import Runner
+from flo.functions._runtime.run_cache import LONG_MAPS_MAX
 from flo.functions._store.leases import RunLeaseRenewer, lease_of
 from flo.functions.app import App
 from flo.wire.messages.run import RunTaskPoll, ServedFunction, Task
@@ -69,9 +70,10 @@ class WorkerLoop:
         self._gateway = host.gateway
         self._labels = labels
         self._functions = {each._encoded_name: each for each in app.functions.values()}
-        cached = [each for each in app.functions.values() if each._policy.cached_runs]
-        if cached and len(labels) < WORKER_LABELS_MAX:
-            threads = sum(each._policy.cached_runs for each in cached if not each._is_async)
+        durable = [each for each in app.functions.values() if each._has_context]
+        if durable and len(labels) < WORKER_LABELS_MAX:
+            blocking = [each._policy.cached_runs for each in durable if not each._is_async]
+            threads = sum(max(each, LONG_MAPS_MAX) for each in blocking)
             self._labels = (*labels, host.use_cache(threads).label)
         self._runners = [Runner(host, each) for each in app.projections.values()]
         self._presence = LocalWorkerRegistration(host, app, metadata)

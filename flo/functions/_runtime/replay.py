@@ -173,7 +173,7 @@ class Replay:
         """Why a strict run fails without a rollback."""
         self.has_received = False
         self.is_cacheable = False
-        """If the run can only wait, `drive` leaves its code alive."""
+        """If the run can only wait, `drive` may leave its code alive."""
         self._resting: dict[asyncio.Future[Any], Any] | None = None
         """While it stays so between two tasks: what each branch awaits."""
         self._slot = slot
@@ -246,14 +246,14 @@ class Replay:
             raise asyncio.CancelledError
         if self._doubts and (reason := self.doubted()):
             self.block(reason)
-        if self.journal.count >= STEPS_MAX:
-            self._exceed(STEPS_MAX)
+        if (count := self.journal.count) >= STEPS_MAX and count >= self.journal.steps_max:
+            self._exceed(self.journal.steps_max)
         self._sync_soon()
         return self.journal.add(step, unsent)
 
     def _exceed(self, steps_max: int) -> None:
         """Fails the run. A saga first stores what it has begun, and its rollback has room."""
-        journal, error = self.journal, too_many_steps(self.journal.count + 1)
+        journal, error = self.journal, too_many_steps(self.journal.count + 1, steps_max)
         if journal.rollback is not None:
             return
         is_saga = journal.undos or journal.expects_undo
@@ -482,7 +482,8 @@ class Replay:
     def _suspend(self) -> None:
         """Resting code is closed like any other, so what it does between tasks has no effect."""
         self.end(TaskOutcome(NextRunAction.WAIT, amount=self._least()))
-        if self.is_cacheable and not (self._doubts or self.journal.marks.inserted):
+        is_wanted = self.is_cacheable and (self.policy.cached_runs or self.journal.has_long_map)
+        if is_wanted and not (self._doubts or self.journal.marks.inserted):
             self._resting = self.tree.awaited()
 
     @property
@@ -670,8 +671,8 @@ class Replay:
             self._watch = None
 
 
-def too_many_steps(count: int) -> ValidationError:
+def too_many_steps(count: int, most: int) -> ValidationError:
     return ValidationError(
-        f"the run would have {count} steps: at most {STEPS_MAX} allowed. Do more in each step, or "
+        f"the run would have {count} steps: at most {most} allowed. Do more in each step, or "
         "restart with ctx.continue_as_new"
     )

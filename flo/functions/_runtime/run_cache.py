@@ -15,6 +15,8 @@ BYTES_MAX = 256 << 20
 """For the inputs and stored steps of all cached runs together."""
 IDLE_S = 600.0
 """How long a run stays. A worker is not told that it has ended, or that another one has it."""
+LONG_MAPS_MAX = 64
+"""So many runs of a function stay during a long map, also without `cached_runs`."""
 
 
 class _CachedRun(NamedTuple):

@@ -10,7 +10,7 @@ from zlib import crc32
 
 from flo._util.cancellation import FAILURES, is_interruption
 from flo.exceptions import NonRetryableError, StepError, ValidationError, WaitTimeoutError
-from flo.functions._runtime import refusals
+from flo.functions._runtime import map_limits, refusals
 from flo.functions._runtime.branches import current
 from flo.functions._runtime.fingerprints import mark_of_values
 from flo.functions._runtime.journal import JournalStepEntry
@@ -354,11 +354,13 @@ async def call_each(
     limit: int,
     rules: StepOptions,
 ) -> list[Any]:
-    """Fills a window of calls again whenever half of it has ended, as each waking is a replay."""
+    """Fills a window of calls again whenever half of it has ended, as a waking may be a replay."""
     codec, stored = result_codec(target), replay.journal.stored
     results: list[Any] = [None] * len(values)
     window: dict[int, JournalStepEntry] = {}
     begun, ms = 0, rules.timeout_ms
+    open_maps = replay.journal.open_map(place.id, len(values))
+    is_checked = any(place.part(at).id in stored for at in range(min(limit, len(values))))
     try:
         while begun < len(values) or window:
             numbers = range(begun, min(len(values), begun + limit - len(window)))
@@ -373,6 +375,10 @@ async def call_each(
             if is_new and (replay.failure or not replay.matcher.is_behind):
                 await replay.begin(place.id)
             replay.check_open()
+            if not is_checked:
+                is_checked = True
+                map_limits.check_size(replay, len(values), len(place.part(0).id + place.name))
+                await map_limits.check_values(replay, target, values)
             for at in numbers:
                 entry = stored.pop(place.part(at).id, None)
                 if entry is None:
@@ -381,11 +387,13 @@ async def call_each(
                     new = NewStep(*place.part(at), _OPEN, ms=ms, child=start.run, pooled=True)
                     entry = replay.add(new, _call_message(target, start))
                 window[at] = entry
+            open_maps[place.id] = len(values) - begun
             need = len(window) if begun == len(values) else max(1, len(window) // 2)
             turn = await replay.until(list(window.values()), need)
             for at in [at for at, entry in window.items() if 0 < entry.turn <= turn]:
                 results[at] = _outcome(replay, window.pop(at), codec, "result")
     finally:
+        del open_maps[place.id]
         replay.abandon(list(window.values()))
     return results
 

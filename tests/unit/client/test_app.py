@@ -69,7 +69,7 @@ async def test_steps_and_calls_are_replaced():
         (lambda ctx: ctx.step(asyncio.sleep(0)), "a step needs a function"),
         (lambda ctx: ctx.sleep(-1), "sleep of -1"),
         (lambda ctx: ctx.sleep_until(datetime(2030, 1, 1)), "time zone"),
-        (lambda ctx: ctx.map(charge, range(10**9)), "more than 10000 values"),
+        (lambda ctx: ctx.map(charge, range(10**9)), "more than 250000 values"),
         (lambda ctx: ctx.first(), "needs awaitables"),
         (lambda ctx: ctx.receive("never"), "wait forever"),
         (lambda ctx: ctx.call("unknown"), "pass its result"),
