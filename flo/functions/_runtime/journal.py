@@ -237,7 +237,7 @@ class Journal:
         self.progress: Progress | None = None
         """None if the run had no steps."""
         self.nbytes = 0
-        """About the size of the steps that it has reported, and of the ends that it has learned."""
+        """About the size of the steps that it has added, and of the ends that it has learned."""
 
     @property
     def early(self) -> EarlyEvents:
@@ -378,6 +378,7 @@ class Journal:
     def add(self, step: wire.NewStep, unsent: UnsentMessage | None = None) -> JournalStepEntry:
         entry = JournalStepEntry(step, unsent)
         self.has_advanced |= step.status != _OPEN
+        self.nbytes += _STEP_BYTES + len(step.output)
         if self.progress is not None and (step.id[:1] != b"@" or step.id.startswith(COMPENSATE)):
             self.progress.note_step()
         self._unsent.append((step, entry))
@@ -492,6 +493,7 @@ class Journal:
             self.new_marks[entry.step.id] = mark
         entry.step = wire.NewStep(entry.step.id, entry.step.name, _EVENT, _DONE, heard)
         entry.number, self.has_advanced = None, True
+        self.nbytes += len(heard)
         self._unsent.append((entry.step, entry))
 
     async def _report(self, ending: TaskOutcome) -> None:
@@ -650,7 +652,6 @@ class Journal:
                 break
             self._unsent.popleft()
             room -= size
-            self.nbytes += size
             steps.append(step)
             if unsent is not None:
                 unsent_messages[len(steps) - 1] = unsent
