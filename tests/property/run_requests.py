@@ -13,6 +13,7 @@ from flo.wire.messages.engine import FunctionDefineWithRules, SystemKeyChange, S
 from flo.wire.messages.engine_terms import ANNOUNCE
 from flo.wire.messages.export_runs import TIME_MS_MAX
 from flo.wire.messages.queue import QueueEnqueue
+from flo.wire.messages.run_cache import CACHE_MARK, CACHED, encode_suspension
 from flo.wire.messages.run_rules import RunSchedulingRules
 from flo.wire.messages.run_sagas import COMPENSATES
 from flo.wire.messages.stream import StreamAppend, StreamItem
@@ -20,6 +21,7 @@ from flo.wire.run_terms import NextRunAction, RunState, StepKind
 
 _NAMES = (b"f", b"f", b"f\x00", b"\xff" * terms.NAME_BYTES_MAX)
 _LABELS = (b"a=1", b"\xfe" * terms.NAME_BYTES_MAX)
+_CACHES = (bytes(16), b"\xff" * 16)
 _HEADERS = ((), ((b"a", b""), (b"a", b"1")), ((b"\xff", bytes(terms.HEADERS_BYTES_MAX - 1)),))
 _IDS = [bytes([byte]) * 16 for byte in (*range(23), 255)]
 _KEYS = (b"a", b"b", b"c", b"\xff" * 4000)
@@ -81,7 +83,8 @@ class Requests(Random):
 
     def take(self):
         served = tuple(wire.ServedFunction(name, self.pick(None, 1, U32_MAX)) for name in _NAMES)
-        wanted = (self.pick(1, terms.TAKE_MAX), self.rarely((), _LABELS), self.pick(0, 0, 1, 2))
+        labels = (*self.rarely((), _LABELS), *self.pick((), (CACHE_MARK + self.choice(_CACHES),)))
+        wanted = (self.pick(1, terms.TAKE_MAX), labels, self.pick(0, 0, 1, 2))
         return wire.RunTaskPoll(*self.home(), served, self.name(), *wanted)
 
     def report(self):
@@ -100,6 +103,10 @@ class Requests(Random):
         end = (run.holder, then, self.data(), self.pick(b"", *_NAMES), self.pick(None, self.ms()))
         if self.rarely(True, False):
             end = (run.holder, int(NextRunAction.RELEASE), end[2], terms.BLOCKED, end[4])
+        elif then in (NextRunAction.WAIT, NextRunAction.RELEASE) and self.flag():
+            numbers = self.some(lambda: self.pick(0, run.steps, U32_MAX))
+            suspension = encode_suspension(self.choice(_CACHES), numbers)
+            end = (run.holder, then, self.rarely(end[2], suspension), CACHED, end[4])
         if self.rarely(True, False):
             return wire.RunTaskReport(run.namespace, run.id, 0, 0, *end)
         number = self.rarely(self.pick(0, 1, U64_MAX), run.report + 1)

@@ -14,7 +14,8 @@ from flo.wire.messages.run import RunTaskReport
 from flo.wire.messages.run_ids import format_id
 from flo.wire.messages.stream import StreamAppend
 from flo.wire.run_terms import NextRunAction
-from tests.support.deploys import serve, serve_ready, take
+from tests.support.caches import CachingWorkers, cached_runs_of, watch_caches
+from tests.support.deploys import serve_ready, take
 
 KINDS = ("charge", "charge", "ship", "call", "map", "start", "emit", "compensate", "wait", "wait")
 EDITS = ("insert", "insert", "delete", "reorder", "type", "argument")
@@ -59,7 +60,7 @@ class Editor:
 
 
 class World:
-    def __init__(self, seeds, *, is_checked):
+    def __init__(self, seeds, *, is_checked, cache):
         self.effects = Counter()
         self.mistakes = []
         self.blocks = 0
@@ -73,7 +74,9 @@ class World:
         self.job = self.jobs.function(name="job", lease="1d")(self.ship)
         self.versions = [self.version(number) for number in range(VERSIONS)]
         for each in self.versions:
-            each._policy = each._policy._replace(blocks_mismatch=is_checked)
+            each._policy = each._policy._replace(
+                blocks_mismatch=is_checked, cached_runs=cached_runs_of(cache)
+            )
         self.work = defaultdict(list)
         """By run: the steps and posts of its present task."""
 
@@ -147,10 +150,10 @@ class World:
             self.work.pop(run, None)
 
 
-async def deploy(turn, *, is_checked):
+async def deploy(turn, *, is_checked, cache="off"):
     """Returns the world after deploys and rollbacks, and the runs that have not completed."""
     seeds, rng = range(RUNS * turn, RUNS * (turn + 1)), Random(turn)
-    world = World(seeds, is_checked=is_checked)
+    world = World(seeds, is_checked=is_checked, cache=cache)
     async with ClockedNode() as node:
         client = node.client()
         gateway = client.runs._gateway
@@ -164,11 +167,11 @@ async def deploy(turn, *, is_checked):
         gateway.write = listening
         await client.new_worker(world.jobs).announce()
         runs = await asyncio.gather(*(client.start(world.versions[0], seed) for seed in seeds))
-        chosen, counts = Counter(), {}
+        chosen, counts, workers = Counter(), {}, CachingWorkers(client, world.versions)
 
         async def round_of(choose):
-            tasks = await take(client, "flow")
-            await asyncio.gather(*(serve(client, choose(task), task) for task in tasks))
+            tasks = await take(client, "flow", workers.labels)
+            await asyncio.gather(*(workers.serve(choose(task), task) for task in tasks))
             await serve_ready(client, world.job)
             states = await asyncio.gather(*(run.status() for run in runs))
             waiting = [run for run, it in zip(runs, states, strict=True) if it.state == "waiting"]
@@ -188,6 +191,7 @@ async def deploy(turn, *, is_checked):
         for _ in range(60):
             if not await round_of(in_turn) or world.mistakes:
                 break
+        await workers.close()
         details = await asyncio.gather(*(run.details() for run in runs))
     world.mistakes += [f"ran again: {label}" for label, n in world.effects.items() if n > 1]
     return world, [each for each in details if each.status.state != "completed"]
@@ -206,6 +210,21 @@ async def test_no_edit_repeats_or_undoes_work(turn):
     assert world.mistakes == []
     assert unfinished == []
     assert world.blocks, "no edit has met a stored step"
+
+
+@pytest.mark.parametrize(
+    "turn", [0, *(pytest.param(each, marks=pytest.mark.long) for each in range(1, 40))]
+)
+@pytest.mark.extended
+async def test_a_cache_changes_no_result(turn, monkeypatch):
+    plain, _ = await deploy(turn, is_checked=True)
+    for cache in ("on", "evicting"):
+        adopted = watch_caches(monkeypatch, cache, turn)
+        world, unfinished = await deploy(turn, is_checked=True, cache=cache)
+        assert (world.mistakes, unfinished) == ([], [])
+        assert (world.effects, world.blocks) == (plain.effects, plain.blocks)
+        assert set(adopted) == {False, True}
+        monkeypatch.undo()
 
 
 async def test_the_edits_do_harm_without_the_comparison():

@@ -8,11 +8,12 @@ from flo.wire.messages.run import RunTaskPoll, ServedFunction
 from flo.wire.run_terms import TAKE_MAX
 
 
-async def take(client, name):
+async def take(client, name, labels=()):
     """The tasks of all ready runs of a function."""
     gateway, encoded = client.runs._gateway, name.encode()
     slot = gateway.home(encoded)
-    body = RunTaskPoll(gateway.namespace, slot, (ServedFunction(encoded),), b"test", TAKE_MAX)
+    served = (ServedFunction(encoded),)
+    body = RunTaskPoll(gateway.namespace, slot, served, b"test", TAKE_MAX, labels)
     return (await gateway.write(body, slot)).tasks
 
 

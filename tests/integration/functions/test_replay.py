@@ -9,6 +9,7 @@ import pytest
 
 import flo.testing
 from flo import App, Context, StepError
+from tests.support.caches import cached_runs_of, watch_caches
 
 LEAVES = (
     "step",
@@ -36,9 +37,9 @@ def program_of(rng: Random, depth: int, label: str = "p") -> tuple:
 class Programs:
     """Steps give another result each time, and all have the same name."""
 
-    def __init__(self, seed: int, edition: int) -> None:
+    def __init__(self, seed: int, edition: int, cached_runs: int = 0) -> None:
         self.app = App(edition=edition)
-        self.flow = self.app.function(attempts=1, lease="10m")(self.play)
+        self.flow = self.app.function(attempts=1, lease="10m", cached_runs=cached_runs)(self.play)
         self.job = self.app.function(lease="10m")(self.child)
         self.rng = Random(seed)
         self.numbers = count()
@@ -133,9 +134,13 @@ def _no_tracebacks(caplog):
 
 @pytest.mark.parametrize("edition", [2, pytest.param(1, marks=pytest.mark.long)])
 @pytest.mark.parametrize("turn", ROUNDS)
+@pytest.mark.parametrize(
+    "cache", ["off", "evicting", pytest.param("on", marks=pytest.mark.nightly)]
+)
 @pytest.mark.extended
-async def test_on_a_node(node, client, turn, edition):
-    programs, seeds = Programs(turn, edition), range(40 * turn, 40 * turn + 40)
+async def test_on_a_node(client, node, turn, edition, cache, *, monkeypatch):
+    programs = Programs(turn, edition, cached_runs_of(cache))
+    seeds, adopted = range(40 * turn, 40 * turn + 40), watch_caches(monkeypatch, cache, turn)
     runs = [await client.start(programs.flow, seed) for seed in seeds]
     await asyncio.gather(*(run.send("message", at) for run in runs for at in range(2)))
     for _ in range(15):
@@ -143,11 +148,13 @@ async def test_on_a_node(node, client, turn, edition):
         await asyncio.sleep(programs.rng.random() * 0.15)
         working.cancel()
         await asyncio.wait([working])
-    node.serve(programs.app, concurrency=40)
+    for _ in range(1 if cache == "off" else 2):
+        node.serve(programs.app, concurrency=40)
     traces = [await run.result(60) for run in runs]
     await node.clock.advance(0)
     for seed, trace in zip(seeds, traces, strict=True):
         programs.check(seed, trace, await client.kv.counter(f"posts {seed}") or 0)
+    assert any(adopted) == (cache != "off")
 
 
 @pytest.mark.parametrize("edition", [1, 2])
