@@ -18,7 +18,7 @@ from bench.commands.processes import processes
 from bench.commands.projections import projections
 from bench.commands.redis import redis, redis_failover
 from bench.commands.run import run
-from bench.commands.runs import find, maps, runs, sleepers
+from bench.commands.runs import agent, find, maps, runs, sleepers
 from bench.commands.scaling import scaling
 from bench.commands.storage import storage
 from bench.commands.workflows import workflow_costs, workflows
@@ -29,6 +29,7 @@ COMMANDS = {
         *(run, compare, plot, peers, redis, http, access, runs, sleepers, find, workflows),
         *(workflow_costs, ironflow, projections, failover, endurance, recovery, members, rolling),
         *(liveness, backup, storage, idle, client_cost, queue_length, scaling, processes),
+        agent,
         damage,
         libraries,
         maps,

@@ -1,4 +1,4 @@
-"""`flo bench runs`, `sleepers`, `maps` and `find`."""
+"""`flo bench runs`, `sleepers`, `agent`, `maps` and `find`."""
 
 from pathlib import Path
 from typing import Unpack
@@ -9,18 +9,22 @@ from bench.commands.comparisons import ComparisonOptions, contest_options, hold_
 from bench.commands.measurement import measurement
 from bench.commands.options import (
     SecondsParam,
+    chosen,
     cluster_of,
     cluster_options,
     keep,
     numbers,
     seconds_option,
+    told_in_a_sentence,
 )
+from bench.harness.isolated_env import NotInstalledError
 from bench.load.window import MeasurementWindow
+from bench.runs.agents import AGENT_SYSTEMS, run_agents
 from bench.runs.comparison import WORKLOADS
 from bench.runs.maps import run_maps
 from bench.runs.run_search import FAILING_EVERY, run_finding
 from bench.runs.sleepers import run_sleepers
-from bench.runs.systems import SYSTEMS
+from bench.runs.systems import SYSTEMS, ServerSetup
 
 
 @measurement("runs", "--systems flo,celery --workloads job")
@@ -104,6 +108,46 @@ def maps(
     """
     with cluster_of(nodes, partitions, directory, setting) as cluster:
         rows = run_maps(cluster, counts, has_large=large)
+    keep(json, rows)
+
+
+@measurement("agent", "--systems flo,temporal")
+@click.option(
+    "--systems",
+    default="flo",
+    callback=chosen(AGENT_SYSTEMS),
+    metavar="NAMES",
+    help="Some of flo, flo-replay and temporal, with commas between them; or all.",
+)
+@click.option(
+    "--turns",
+    default="100,1000",
+    callback=numbers(1, 4000),
+    metavar="N,...",
+    help="Number of turns of each measured run.",
+)
+@cluster_options
+def agent(
+    *,
+    systems: tuple[str, ...],
+    turns: tuple[int, ...],
+    nodes: int,
+    partitions: int,
+    directory: Path | None,
+    setting: tuple[str, ...],
+    json: Path | None,
+) -> None:
+    """Measure the cost of each turn of an agent that waits.
+
+    It shows the worker's CPU time and memory, and the bytes in the log. flo sets cached_runs, and
+    flo-replay does not. The first run of temporal installs its SDK from PyPI, and its server from
+    conda-forge with micromamba.
+    """
+    try:
+        with told_in_a_sentence():
+            rows = run_agents(systems, turns, ServerSetup(directory, nodes, partitions, setting))
+    except NotInstalledError as error:
+        raise click.ClickException(str(error)) from error
     keep(json, rows)
 
 

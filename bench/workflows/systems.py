@@ -33,7 +33,7 @@ tokio-console-bind-address = "127.0.0.1:{4}"
 
 
 @contextmanager
-def _temporal(place: ServerSetup) -> Generator[BackendServers]:
+def temporal_server(place: ServerSetup, *settings: str) -> Generator[BackendServers]:
     program = installed_from_conda(f"temporalio-cli={_TEMPORAL_CLI}") / "temporal"
     with ServerProcesses("temporal", place.directory) as servers:
         port = free_ports(1)[0]
@@ -42,7 +42,7 @@ def _temporal(place: ServerSetup) -> Generator[BackendServers]:
             *("env", "TEMPORAL_VERSION_CHECK_DISABLED=1", str(program), "server", "start-dev"),
             *("--headless", "--ip", "127.0.0.1", "--port", str(port), "--db-filename", "data"),
             *("--sqlite-pragma", "journal_mode=WAL", "--sqlite-pragma", "synchronous=FULL"),
-            *(f"--dynamic-config-value={each}" for each in _TEMPORAL_SETTINGS),
+            *(f"--dynamic-config-value={each}" for each in (*_TEMPORAL_SETTINGS, *settings)),
         )
         servers.wait_for_text("temporal", f":{port}")
         about = f"development server of Temporal CLI {_TEMPORAL_CLI}, ONE node, SQLite, synced WAL"
@@ -92,7 +92,7 @@ SYSTEMS = {
     "temporal": ComparedSystem(
         temporal_program.__name__,
         ("temporalio==1.35.0", _UVLOOP),
-        _temporal,
+        temporal_server,
         {"workers": (1, 1), "pollers": (5, 16)},
         ((), ("pollers=5", "workers=2")),
         ("steps", "event"),

@@ -33,6 +33,12 @@ def test_maps_return_their_results(tmp_path: Path) -> None:
     assert (row["children"], row["log_bytes"] > 100) == (200, True)
 
 
+def test_a_turn_of_an_agent_adds_no_more_to_the_log_in_a_long_run(tmp_path: Path) -> None:
+    short, long = rows_of(tmp_path, "agent --turns 100,1000 --nodes 1")
+    assert 0 < long["log_bytes"] < 2 * short["log_bytes"]
+    assert short["cpu_ms"] > 0
+
+
 def test_runs_are_found_and_retried(tmp_path: Path) -> None:
     (row,) = rows_of(tmp_path, "find --count 30 --nodes 1")
     assert (row["runs"], row["retried"]) == (30, 3)
