@@ -84,8 +84,11 @@ class Proposer:
         commands, rounds = self._commands, self._rounds
         staging = commands.staging
         if staging is not None:
+            advances = staging.has_capacity
             # The queue follows a round, and a round follows any other batch: neither starves.
             if not self._stage(staging) or not staging.is_round:
+                if advances and staging.may_be_overtaken and not self._replica.is_degraded:
+                    self._overtake()
                 return
             rounds.has_lost_work = False
         elif self._applying.disk_full:
@@ -103,6 +106,12 @@ class Proposer:
             if not self._propose(commands.next_batch(), self._stamps.now_ms(), False):
                 return
 
+    def _overtake(self) -> None:
+        """Proposes one entry of small commands for each advance of a large one."""
+        batch = self._commands.next_small_batch()
+        if batch.commands or self._reads.need_entry or self.time_due:
+            self._propose(batch, self._stamps.now_ms(), False)
+
     def _propose(self, batch: CommandBatch, stamp_ms: int, is_old: bool) -> bool:
         """False if no further entry can be proposed now. A time that `is_old` serves no read."""
         commands, reads = self._commands, self._reads
@@ -115,7 +124,8 @@ class Proposer:
                 commands.refused(batch)
                 return False
             payload = encode_entry(stamp_ms, batch.commands, deferred)
-            if len(payload) > WHOLE_BYTES_MAX and self._replica.level >= LARGE_REDIS:
+            is_long = len(payload) > WHOLE_BYTES_MAX and commands.staging is None
+            if is_long and self._replica.level >= LARGE_REDIS:
                 commands.staging = StagedBatch(self._group, batch, payload, stamp_ms)
                 return False
             position = self._group.propose(payload)
@@ -161,8 +171,8 @@ class Proposer:
                 logger.error("partition %d: %s: run `flo doctor` for repair steps", number, effect)
 
     def _stage(self, staging: StagedBatch) -> bool:
-        """True once all of it is in the log. Other commands wait meanwhile, as a round must not be
-        overtaken."""
+        """True once all of it is in the log. Unless it `may_be_overtaken`, other commands wait
+        meanwhile."""
         commands, batch = self._commands, staging.batch
         try:
             if self._applying.disk_full:

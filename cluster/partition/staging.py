@@ -9,9 +9,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.redis.scripts.rounds import EFFECTS
+from cluster.primitives.runs.layouts import DELIVER, ORIGIN_START
 from cluster.state.commands import deferred_by, entry_head
 from cluster.state.parts import numbered
 from cluster.storage.records import JOIN_KIND, PART_KIND
+from flo.wire.runs.run_ops import REPORT, START
 
 if TYPE_CHECKING:
     from cluster.partition.waiting_commands import CommandBatch
@@ -21,6 +23,9 @@ if TYPE_CHECKING:
 PART_BYTES = 256 << 10
 _WINDOW: Final = 4
 """Entries that are not committed."""
+OVERTAKEN: Final[frozenset[object]] = frozenset((START, ORIGIN_START, REPORT, DELIVER))
+"""Later commands may pass a large one of these. Its sender waits for the response before it sends
+anything that depends on it."""
 
 
 class StagedBatch:
@@ -33,6 +38,7 @@ class StagedBatch:
         self.stamp_ms = stamp_ms
         self.is_round = batch.commands[0][0] == EFFECTS
         """Effects must find the time and the state of their round."""
+        self.may_be_overtaken = len(batch.commands) == 1 and batch.commands[0][0] in OVERTAKEN
         self._group = group
         self._payload = payload
         self._at = len(entry_head(stamp_ms))

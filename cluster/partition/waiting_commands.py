@@ -8,6 +8,7 @@ from cluster.partition.expansions import EXPANSIONS
 from cluster.partition.load import PartitionLoadStats
 from cluster.partition.queue_limit import AdaptiveQueueLimit
 from cluster.partition.reads import Waiter
+from cluster.partition.staging import OVERTAKEN, StagedBatch
 from cluster.primitives.table import announced_by, is_scripted, work_of
 from cluster.raft.pending import PendingProposals
 from cluster.raft.types import NotLeaderError
@@ -17,7 +18,6 @@ from flo.wire.status import Reason
 
 if TYPE_CHECKING:
     from cluster.config.node import Limits
-    from cluster.partition.staging import StagedBatch
     from cluster.primitives.operation import Expansion
     from cluster.primitives.view import Result
     from cluster.raft.types import LogPosition, NodeId
@@ -264,6 +264,30 @@ class UnansweredCommands:
             return self._cut_batch()
         self._queue, self._waiters, self._sizes, self._queue_bytes = [], [], [], 0
         return CommandBatch(commands, waiters, nbytes)
+
+    def next_small_batch(self) -> CommandBatch:
+        """Like `next_batch`, but needs no staging: it passes large commands that allow it, and ends
+        before any other."""
+        limits, batch = self._limits, CommandBatch([], [], 0)
+        room = min(limits.batch_bytes_max, LARGE_BYTES // 2)
+        passed: list[int] = []
+        for place, size in enumerate(self._sizes):
+            if isinstance(self._waiters[place], _LargeCommandWaiter):
+                if self._queue[place][0] not in OVERTAKEN:
+                    break
+                passed.append(place)
+            elif batch.nbytes + size > room or len(batch.commands) == limits.batch_commands_max:
+                break
+            else:
+                batch.commands.append(self._queue[place])
+                batch.waiters.append(self._waiters[place])
+                batch.nbytes += size
+        end = len(passed) + len(batch.commands)
+        self._queue[:end] = [self._queue[place] for place in passed]
+        self._waiters[:end] = [self._waiters[place] for place in passed]
+        self._sizes[:end] = [self._sizes[place] for place in passed]
+        self._queue_bytes -= batch.nbytes
+        return batch
 
     def has_capacity_for(self, count: int, nbytes: int) -> bool:
         """Whether so many effects, of so many bytes, may get another one, whose size is unknown."""

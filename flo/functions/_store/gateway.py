@@ -40,6 +40,8 @@ from flo.wire.status import Ran, Reason
 BLOCK_MS = 30_000
 """How long one blocking request waits before it is repeated."""
 _READS_AT_ONCE = 16
+_LARGE_WRITE_MS = 45_000
+"""A timeout would send the value again, and so make a slow link slower."""
 _TOO_NEW = (Reason.UNKNOWN_OP, Reason.FIELD_TOO_LONG, Reason.MALFORMED)
 """How the asked node or the leader refuses a large input below level 20."""
 
@@ -118,7 +120,8 @@ class Gateway:
     def write(self, body: Body, slot: int) -> Awaitable[Any]:
         caller = self._caller()
         partition = partition_of_slot(slot, caller.partition_count)
-        return caller.call(body, partition=partition, is_write=True)
+        timeout_ms = max(_LARGE_WRITE_MS, caller.timeout_ms) if _has_large_value(body) else None
+        return caller.call(body, partition=partition, is_write=True, timeout_ms=timeout_ms)
 
     def persist(self, call: Callable[[], Awaitable[Out]], until: float = inf) -> Awaitable[Out]:
         return persist(self._caller, call, until)
@@ -287,6 +290,17 @@ def listening(start: wire.RunStart, after: bytes) -> wire.RunStart:
     if len(start.labels) == LABELS_MAX:
         return start
     return start._replace(labels=(*start.labels, mark(AFTER_MARK, after.decode())))
+
+
+def _has_large_value(body: object) -> bool:
+    """Such a value has a report of its own."""
+    if type(body) is wire.RunStart:
+        return len(body.input) > DATA_BYTES_MAX
+    if type(body) is not wire.RunTaskReport:
+        return False
+    if len(body.steps) != 1:
+        return len(body.output) > DATA_BYTES_MAX
+    return len(body.steps[0].output) > DATA_BYTES_MAX or any(map(_has_large_value, body.posts))
 
 
 def _has_cancel_on(target: Target) -> bool:

@@ -3,12 +3,15 @@
 import asyncio
 from collections import Counter
 
+import httpx
 import pytest
 
-from cluster.primitives.runs import delivery, taking
+from cluster.levels import LARGE_RUNS
+from cluster.primitives.runs import taking
 from cluster.testing import ClockedNode
 from flo import Context, FloClient, NonRetryableError, ValueTooLargeError
 from flo.functions import worker
+from flo.functions._history import excerpts
 from flo.functions._history.reasons import read_reasons
 from flo.wire.run_terms import (
     DATA_BYTES_MAX,
@@ -17,6 +20,7 @@ from flo.wire.run_terms import (
     STEPS_MAX,
 )
 from tests.integration.functions.kit import PATIENCE_S, error_of
+from tests.support.builds import interpreted_only
 from tests.support.deploys import serve_ready
 from tests.support.editions import both_editions
 
@@ -29,12 +33,6 @@ async def echo(data: bytes) -> bytes:
 
 async def double(number: int) -> int:
     return 2 * number
-
-
-@pytest.fixture
-def below_level_20(monkeypatch):
-    for module in (taking, delivery):
-        monkeypatch.setattr(module, "LARGE_RUNS", 99)
 
 
 async def moved_to(other: FloClient, client: FloClient) -> None:
@@ -76,21 +74,25 @@ async def test_an_earlier_worker_leaves_a_large_run_which_says_so(node, client, 
     assert len(await run.result(PATIENCE_S)) == len(LARGE)
 
 
-@pytest.mark.usefixtures("below_level_20")
-async def test_below_level_20_the_error_names_the_upgrade(node, client, app):
+@interpreted_only("it patches the server")
+async def test_below_level_20_the_error_names_the_upgrade(app, monkeypatch):
+    monkeypatch.setattr("cluster.assembly.data.NEWEST", LARGE_RUNS - 1)
     job, child = app.function(name="large")(lambda: LARGE.decode()), app.function(double)
+    with_input = app.function(echo)
 
     @app.function
     async def maps(ctx: Context) -> None:
         await ctx.step(double, 1)
         await ctx.map(child, range(STEPS_MAX))
 
-    node.serve(app)
-    with pytest.raises(ValueTooLargeError, match="need cluster level 20"):
-        await client.start(app.functions["large"].name, LARGE)
-    for function in (job, maps):
-        assert "need cluster level 20" in await error_of(await client.start(function))
-    assert await client.runs.list(child) == []
+    async with ClockedNode() as node:
+        client = node.client()
+        with pytest.raises(ValueTooLargeError, match="need cluster level 20"):
+            await client.start(with_input, LARGE)
+        node.serve(app)
+        for function in (job, maps):
+            assert "need cluster level 20" in await error_of(await client.start(function))
+        assert await client.runs.list(child) == []
 
 
 @both_editions
@@ -143,6 +145,7 @@ async def test_a_long_map_is_replayed_rarely_and_a_retry_keeps_its_children(
 
 
 @pytest.mark.nightly
+@interpreted_only("it patches the server")
 async def test_a_map_that_began_below_level_20_goes_on_after_an_import(
     node, client, app, monkeypatch
 ):
@@ -174,3 +177,24 @@ async def test_a_map_that_began_below_level_20_goes_on_after_an_import(
         gate.set()
         second.serve(app, concurrency=200)
         assert await second.client().runs.get(run.id).result(PATIENCE_S) == sum(range(count))
+
+
+async def test_the_http_api_shows_the_latest_steps_of_a_large_run(node, client, app, monkeypatch):
+    monkeypatch.setattr(excerpts, "_COUNT_MAX", 4)
+    monkeypatch.setattr(excerpts, "_BYTES_MAX", 3)
+
+    @app.function
+    async def steps(ctx: Context) -> None:
+        for _ in range(6):
+            await ctx.step(double, 1)
+
+    node.serve(app)
+    run = await client.start(steps)
+    await run.result(PATIENCE_S)
+    async with httpx.AsyncClient(base_url=f"http://{node.endpoint}/v1/runs/{run.id}") as api:
+        shown = (await api.get(str(api.base_url).rstrip("/"))).json()
+        entries = (await api.get("history")).json()["entries"]
+        assert (await api.post("steps/0/patch", json=7)).is_success
+    assert (shown["step_count"], [step["number"] for step in shown["steps"]]) == (6, [3, 4, 5])
+    assert {entry["step"] for entry in entries} == {None, 3, 4, 5}
+    assert [step.output for step in (await run.details()).steps] == [b"7", *[b"2"] * 5]

@@ -4,9 +4,13 @@ from random import Random
 
 import pytest
 
+from cluster.gate.request import ClientRequest
 from cluster.primitives.runs import dropping, moves, rows, steps
+from cluster.protocols.flo_handler import V1
 from flo.wire import run_terms as terms
 from flo.wire.messages import run as wire
+from flo.wire.messages.core import KvPut
+from flo.wire.routing import partition_of
 from flo.wire.run_terms import (
     NextRunAction,
     RunControlAction,
@@ -16,6 +20,7 @@ from flo.wire.run_terms import (
     StepStatus,
 )
 from flo.wire.status import Reason
+from tests.support.builds import interpreted_only
 from tests.unit.node.run_kit import NS, Runs, call, done, receive
 
 LARGE = b"x" * (terms.DATA_BYTES_MAX + 1)
@@ -74,6 +79,7 @@ def test_no_large_input_is_searched_or_given_to_the_engine(runs, rules):
 
 
 @pytest.mark.parametrize("take", [{}, NEW])
+@interpreted_only("it patches the server")
 def test_the_latest_take_decides_which_limit_a_run_has(runs, monkeypatch, take):
     for module in (terms, moves):
         monkeypatch.setattr(module, "RUN_BYTES_MAX", 100)
@@ -87,6 +93,17 @@ def test_the_latest_take_decides_which_limit_a_run_has(runs, monkeypatch, take):
     assert f"at most {200 if take else 100} are" in sent[bool(take)].message
 
 
+def test_small_commands_pass_large_values_on_their_way_into_the_log(runs):
+    key = next(b"%d" % each for each in range(99) if partition_of(NS, b"%d" % each, 4) == 0)
+    bodies = [runs.starting(slot=0, data=bytes(3 << 20)) for _ in range(2)]
+    answers = []
+    for body in (*bodies, KvPut(NS, key, b"")):
+        runs.cluster.nodes[1].router.run(ClientRequest(body, None, V1), answers.append)
+    runs.cluster.settle()
+    assert [type(each) is wire.RunStarted for each in answers] == [False, True, True]
+    assert [len(runs.get(body.run).input) for body in bodies] == [3 << 20] * 2
+
+
 def test_step_numbers_keep_their_order_beyond_two_bytes():
     numbers = [0, 255, 0xFFFE, 0xFFFF, 0x10000, terms.LARGE_STEPS_MAX]
     for place_of in (rows.step_place, lambda number: rows.wait_place(7, number)):
@@ -94,6 +111,7 @@ def test_step_numbers_keep_their_order_beyond_two_bytes():
         assert (places, list(map(rows.step_of, places))) == (sorted(places), numbers)
 
 
+@interpreted_only("it patches the server")
 def test_waits_end_at_steps_with_wide_numbers(runs, monkeypatch):
     monkeypatch.setattr(rows, "_WIDE", 1)
     task, child = runs.held(), runs.starting(b"child", 2)
@@ -119,6 +137,7 @@ def test_a_retry_repeats_a_failed_call_unless_another_map_has_followed(runs, lat
 
 
 @pytest.mark.parametrize("seed", range(3))
+@interpreted_only("it patches the server")
 def test_a_retry_of_a_large_run_reads_few_steps_and_drops_the_same(runs, monkeypatch, seed):
     random = Random(seed)
     odd = [
