@@ -381,7 +381,8 @@ class Context:
             The results, in the order of `values`.
 
         Raises:
-            StepError: A child failed. The others are cancelled.
+            StepError: A child failed. The others are cancelled; a retry keeps the completed ones.
+            ValidationError: A value is not a valid input. No child was started.
 
         Example:
             def welcome(ctx: Context) -> list[str]:
