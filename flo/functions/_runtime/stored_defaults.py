@@ -13,7 +13,8 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from flo._rpc.retry_loop import insist
 from flo.functions._store import defaults
 from flo.functions._store.step_ids import DEFAULTS
-from flo.functions._store.values import Codec, within_limit
+from flo.functions._store.value_limits import within_limit
+from flo.functions._store.values import Codec
 from flo.wire.messages.run import NewStep, Step, Task
 from flo.wire.phrases import INPUT_OF
 from flo.wire.run_terms import StepKind, StepStatus

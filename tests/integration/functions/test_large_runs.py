@@ -40,8 +40,11 @@ async def moved_to(other: FloClient, client: FloClient) -> None:
     assert not (await other.import_objects(objects, source="test")).problems
 
 
-async def test_the_largest_values_pass_through_steps_children_and_an_export(node, client, app):
-    child, data = app.function(echo), bytes(range(256)) * (LARGE_DATA_BYTES_MAX // 256)
+@pytest.mark.parametrize(
+    "size", [5 << 18, pytest.param(LARGE_DATA_BYTES_MAX, marks=pytest.mark.nightly)]
+)
+async def test_large_values_pass_through_steps_children_and_an_export(node, client, app, size):
+    child, data = app.function(echo), bytes(range(256)) * (size // 256)
 
     @app.function
     async def parent(ctx: Context, given: bytes) -> bytes:
@@ -52,7 +55,7 @@ async def test_the_largest_values_pass_through_steps_children_and_an_export(node
         run = await remote.start(parent, data)
         is_same = await run.result(PATIENCE_S) == data
         with pytest.raises(ValueTooLargeError, match="at most 8388608"):
-            await remote.start(parent, data + b"!")
+            await remote.start(parent, bytes(LARGE_DATA_BYTES_MAX + 1))
         with pytest.raises(ValueTooLargeError, match="at most 1048576"):
             await run.send("message", LARGE)
     async with ClockedNode() as second, FloClient(second.endpoint) as other:

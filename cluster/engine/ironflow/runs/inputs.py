@@ -13,7 +13,7 @@ from typing import Any
 from cluster.engine.ironflow.calls import Message, invalid
 from cluster.engine.ironflow.values import dump, stored, time_text
 from flo.functions._store.event_records import HEAD, headed, path_of
-from flo.functions._store.values import within_limit
+from flo.functions._store.value_limits import within_small_limit
 from flo.wire.messages.run_ids import format_id
 
 INVOKED = {"name": "ironflow/function.invoked", "source": "invoke"}
@@ -25,7 +25,7 @@ _REQUOTED = {"\\'": "'", '"': '\\"'}
 
 def input_of(head: Message, data: object, *, with_head: bool = True) -> bytes:
     """Raises ValueTooLargeError."""
-    return within_limit("the input", dump(headed(head, data) if with_head else data))
+    return within_small_limit("the input", dump(headed(head, data) if with_head else data))
 
 
 def event_of_run(run: bytes, created_ms: int, given: bytes) -> Message:

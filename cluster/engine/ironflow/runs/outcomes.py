@@ -11,7 +11,7 @@ from cluster.engine.ironflow.values import dump, field, stored, time_ms
 from flo._util.durations import amount_of
 from flo.functions._store.event_records import MATCH_BYTES_MAX, event_name
 from flo.functions._store.gateway import Gateway, listening
-from flo.functions._store.values import within_limit
+from flo.functions._store.value_limits import within_small_limit
 from flo.wire.limits import TTL_MS_MAX
 from flo.wire.messages.engine_terms import EventWait, encode_listen, match_value, value_at
 from flo.wire.messages.run import (
@@ -45,7 +45,7 @@ async def ending_of(gateway: Gateway, ticket: JobToken, status: str, body: Messa
     memo = JobState(attempt=ticket.attempt)
     if status == "completed":
         return JobOutcome(
-            NextRunAction.COMPLETE, memo, within_limit("the output", dump(body.get("output")))
+            NextRunAction.COMPLETE, memo, within_small_limit("the output", dump(body.get("output")))
         )
     if status == "failed":
         return await _failed(gateway, ticket, field(body, "error", Message()))

@@ -29,7 +29,8 @@ from flo.functions._history.edits import head_of
 from flo.functions._history.excerpts import latest_steps
 from flo.functions._store.arguments import id_of
 from flo.functions._store.gateway import BLOCK_MS, Gateway
-from flo.functions._store.values import UNKNOWN, text_of, within_limit
+from flo.functions._store.value_limits import within_small_limit
+from flo.functions._store.values import UNKNOWN, text_of
 from flo.functions.run import Run
 from flo.wire.messages import run as wire
 from flo.wire.messages.engine_terms import DEPLOY, SCHEDULE, WORKFLOW
@@ -270,7 +271,7 @@ async def edit_step(
 ) -> History:
     """Returns the history after the edit. Raises ApiError."""
     with _refusals():
-        await edit(gateway, id_of(run_id), number, head, within_limit("the output", output))
+        await edit(gateway, id_of(run_id), number, head, within_small_limit("the output", output))
     return await read_history(gateway, run_id)
 
 

@@ -6,7 +6,8 @@ from cluster.engine.ironflow.calls import ApiError, Message, invalid, not_found
 from cluster.engine.ironflow.runs.inputs import event_of_wait
 from cluster.engine.ironflow.values import dump, field, stored
 from flo.functions._history.core import History, has_succeeded
-from flo.functions._store.values import text_of, within_limit
+from flo.functions._store.value_limits import within_small_limit
+from flo.functions._store.values import text_of
 from flo.wire.limits import TTL_MS_MAX, cut_text
 from flo.wire.messages.run import NewStep, Step
 from flo.wire.messages.run_ids import format_id
@@ -57,7 +58,9 @@ def reported(run: str, step: object) -> NewStep:
         raise invalid("each of the steps must be an object")
     name, status = field(step, "name", ""), field(step, "status", "completed")
     if status == "completed":
-        output = within_limit(f"the output of the step {name!r:.80}", dump(step.get("output")))
+        output = within_small_limit(
+            f"the output of the step {name!r:.80}", dump(step.get("output"))
+        )
     elif status == "failed":
         output = encoded(field(field(step, "error", Message()), "message", ""))
     else:
