@@ -45,7 +45,7 @@ _DATA: Final = (
     *(run_ops.START, runs.ORIGIN_START),
     *_IMPORTS,
 )
-_WORK: Final = (stream.STREAM_CREATE, run_ops.REPORT, run_ops.SEND, run_ops.HEAR)
+_WORK: Final = (stream.STREAM_CREATE, run_ops.REPORT, run_ops.SEND, run_ops.SEND_ONCE, run_ops.HEAR)
 _NONE: Final = (
     *(OPEN_SESSION, FREEZE, NAMESPACE_SET, REDIS_TAKE),
     *(kv.DELETE, kv.EXPIRE, kv.JSON_DELETE, DELETE_PREFIX),

@@ -14,6 +14,7 @@ from flo.wire.messages.export import Field as Value
 from flo.wire.messages.export_runs import (
     COUNT_MAX,
     KEPT_MESSAGES_MAX,
+    MESSAGE_KEYS_BYTES_MAX,
     SEQ_MAX,
     STORED_STEPS_MAX,
     TIME_MS_MAX,
@@ -226,6 +227,7 @@ _RUN: tuple[Field, ...] = (
         _HeadersField(),
         *_numbers(TIME_MS_MAX, "scheduled_ms"),
     ),
+    _text("message_keys", MESSAGE_KEYS_BYTES_MAX),
 )
 _STEP: tuple[Field, ...] = (
     *(_text("id", terms.STEP_ID_BYTES_MAX), _text("name")),
@@ -252,7 +254,7 @@ def run_document(parts: list[Row]) -> Document:
     if head.state == RunState.WAITING and any(step.order > head.order for step in steps):
         head = head._replace(state=int(RunState.READY), wakes_after=0)
     values = (*parts[0][1:5], *head[:-2], whole.input, *(whole.origin or (b"", (), 0)))
-    document = {"type": "run", **_write(_RUN, values)}
+    document = {"type": "run", **_write(_RUN, (*values, whole.message_keys))}
     lists: list[Sequence[Sequence[Any]]] = [whole.messages, whole.notes, steps]
     for kind, items in zip(_LISTS.values(), lists, strict=True):
         kind.write(document, items)
@@ -261,12 +263,12 @@ def run_document(parts: list[Row]) -> Document:
 
 def run_parts(document: Document) -> list[Row]:
     """The parts of a run. Raises Malformed."""
-    *fields, data, key, headers, scheduled_ms = _read(_RUN, document, _KNOWN)
-    origin = (key, headers, scheduled_ms) if key or headers or scheduled_ms else ()
+    *fields, data, key, headers, scheduled_ms, digests = _read(_RUN, document, _KNOWN)
+    later: Row = (key, headers, scheduled_ms, digests) if digests else (key, headers, scheduled_ms)
     of = fields[:4]
     parts: list[Row] = [(int(ExportRowKind.RUN), *fields)]
     parts += [(kind, *of, *item) for kind, items in _LISTS.items() for item in items.read(document)]
-    parts.append((int(ExportRowKind.RUN_INPUT), *of, data, *origin))
+    parts.append((int(ExportRowKind.RUN_INPUT), *of, data, *(later if any(later) else ())))
     flaw = AssembledExportedRun(parts).flaw()
     if flaw:
         raise Malformed(flaw)

@@ -37,6 +37,7 @@ from flo.wire.messages.kv import NamespaceList, TxnBegin, TxnCommit, TxnRollback
 from flo.wire.messages.kv_watch import KvWatch, KvWatchCursor
 from flo.wire.messages.queue import QueueDequeue, QueueEnqueue
 from flo.wire.messages.run_ids import new_id
+from flo.wire.messages.run_messages import RunSendOnce
 from flo.wire.messages.secret import SECRETS, SecretDecrypt, SecretEncrypt
 from flo.wire.messages.stream import StreamAppend, StreamItem
 from flo.wire.messages.workflow_terms import permit_key
@@ -162,6 +163,7 @@ async def test_a_run_is_unknown_in_other_namespaces(a, b):
         run.RunGet(A, theirs.run),
         run.RunAwait(A, theirs.run),
         run.RunSendSignal(A, theirs.run, b"m", b""),
+        RunSendOnce(A, theirs.run, b"m", b"", b"k"),
         run.RunControl(A, theirs.run, RunControlAction.CANCEL.value),
         run.RunTaskReport(A, theirs.run, theirs.task, 1, b"w", NextRunAction.COMPLETE.value),
     ]

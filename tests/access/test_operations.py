@@ -41,7 +41,8 @@ NEEDS = {
         stream.group_set_retries stream.group_dlq_requeue queue.enqueue queue.dequeue queue.ack
         queue.nack queue.dlq_requeue queue.touch queue.enqueue_batch queue.configure queue.settle
         queue.set_retries queue.dlq_requeue_after function.define function.rule run.start run.take
-        run.report run.touch run.send run.order run.hear engine.commit secret.seal secret.open
+        run.report run.touch run.send run.send_once run.order run.hear engine.commit secret.seal
+        secret.open
         action.register action.invoke action.delete action.await action.complete action.fail
         action.touch worker.register worker.heartbeat worker.deregister worker.drain workflow.create
         workflow.start workflow.signal workflow.cancel workflow.disable workflow.enable

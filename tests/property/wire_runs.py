@@ -9,6 +9,7 @@ from flo.wire.limits import TTL_MS_MAX
 from flo.wire.messages import action, engine, run, workflow
 from flo.wire.messages.queue import QueueEnqueue
 from flo.wire.messages.redis import RedisBlockingPop, RedisBlockingRead, RedisRead, RedisWrite
+from flo.wire.messages.run_messages import RunSendOnce
 from flo.wire.messages.run_rules import CancelOnEventRule, RunSchedulingRules
 from flo.wire.messages.secret import SecretDecrypt, SecretEncrypt
 from flo.wire.messages.stream import StreamAppend, StreamItem
@@ -119,6 +120,7 @@ RUN_REQUESTS: dict[type, st.SearchStrategy[Body]] = {
         run.RunTouch, NS, U16, NAME, few(st.builds(run.Lease, RUN, U64)), MS, FLAG
     ),
     run.RunSendSignal: _SEND,
+    RunSendOnce: st.builds(RunSendOnce, NS, RUN, NAME, DATA, NAME),
     run.RunControl: _ORDER,
     run.RunGet: st.builds(run.RunGet, NS, RUN, maybe(STEP), FLAG, maybe(U64), WAIT),
     run.RunAwait: st.builds(run.RunAwait, NS, RUN, WAIT),

@@ -5,7 +5,15 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from cluster.levels import ORIGINS
-from cluster.primitives.runs import event_listeners, overflow, refusals, rows, steps, stopping
+from cluster.primitives.runs import (
+    event_listeners,
+    message_keys,
+    overflow,
+    refusals,
+    rows,
+    steps,
+    stopping,
+)
 from cluster.primitives.runs.ending import add_caller, refuse_caller
 from cluster.primitives.runs.layouts import ANSWER
 from cluster.primitives.runs.moves import enlarge, note, save
@@ -43,6 +51,22 @@ def send(context: Context, command: Fields, *, is_posted: bool = False) -> Resul
         steps.wake(context, run)
     save(context, run)
     return 0, run.state
+
+
+def send_once(context: Context, command: Fields) -> Result:
+    """Sends a message unless the run remembers its key. A refused message leaves no key."""
+    namespace, run_id, name, _, key = command[4:]
+    run = find_run(context.txn, namespace, run_id)
+    if run is None:
+        return refusals.no_run(run_id)
+    digests, digest = message_keys.read(context.txn, run), message_keys.digest_of(name, key)
+    if message_keys.has(digests, digest):
+        return 0, False, run.state
+    result = send(context, command[:-1])
+    if result[0]:
+        return result
+    message_keys.write(context.txn, run, digests + digest)
+    return 0, True, result[1]
 
 
 def send_posted(context: Context, command: Fields) -> Result:

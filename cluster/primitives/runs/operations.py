@@ -6,7 +6,7 @@ from hashlib import blake2b
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from cluster.gate.refusals import malformed
-from cluster.levels import DEPLOYS, ENGINE, LARGE_RUNS, ORIGINS, RUNS
+from cluster.levels import DEPLOYS, ENGINE, LARGE_RUNS, MESSAGE_KEYS, ORIGINS, RUNS
 from cluster.primitives.operation import Operation
 from cluster.primitives.runs import (
     caching,
@@ -277,6 +277,9 @@ RUN_OPERATIONS = (
     ),
     _operation(ops.TOUCH, shapes.TOUCH, shapes.TOUCHED, _touch)._replace(rows_at=6),
     _operation(ops.SEND, shapes.SEND, shapes.REPORTED, messages.send),
+    _operation(ops.SEND_ONCE, shapes.SEND_ONCE, shapes.ORDERED, messages.send_once)._replace(
+        level=MESSAGE_KEYS
+    ),
     _operation(ops.ORDER, shapes.ORDER, shapes.ORDERED, _order)._replace(
         cost_bytes=_ORDER_COST, needs=delivery.level_of_order
     ),

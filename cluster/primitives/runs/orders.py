@@ -143,6 +143,7 @@ def _retry(context: Context, run: Run, first: int | None) -> Result:
     output, _, error = rows.need(txn, run, rows.END)
     note(context, run, b"retried", error or output)
     rows.delete(txn, run, rows.END)
+    rows.delete(txn, run, rows.MESSAGE_KEYS)  # Dropped steps need their messages again.
     run_ms = function.settings.run_ms
     run.run_end_ms = context.stamp_ms + run_ms if run_ms else 0
     run.failures, run.ended_ms, run.only_called = 0, 0, False

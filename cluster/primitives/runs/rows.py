@@ -41,6 +41,8 @@ INPUT: Final = b"\x0b"
 """an input above `DATA_BYTES_MAX`, which BIRTH leaves empty"""
 UNSUCCESSFUL: Final = b"\x0c"
 """+ step that a retry may drop, if it has ended while the run was large: nothing"""
+MESSAGE_KEYS: Final = b"\x0d"
+"""the digests of `message_keys`"""
 
 Row: TypeAlias = tuple[Any, ...]
 NO_END: Final[Row] = (b"", b"", b"")

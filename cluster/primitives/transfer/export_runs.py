@@ -11,7 +11,7 @@ from cluster.levels import RUNS
 from cluster.primitives.kv import keyspace
 from cluster.primitives.kv.commands import live
 from cluster.primitives.kv.system import system_namespace
-from cluster.primitives.runs import rows
+from cluster.primitives.runs import message_keys, rows
 from cluster.primitives.runs.functions import NO_RULES, Function, decode_function
 from cluster.primitives.runs.posts import read_targets
 from cluster.primitives.runs.record import HELD, QUEUED, WAITING, Run, read_run
@@ -175,7 +175,10 @@ def scan_parts(txn: ReadTransaction, run: Run, after: bytes) -> Iterator[tuple[b
             more: Fields = (_pooled(txn, run, place, row),) if prefix == rows.STEP else ()
             yield rank + place + created, kind, row + more
     data = rows.input_of(txn, run, birth)
-    yield LAST_PART, int(ExportRowKind.RUN_INPUT), (data, *birth[rows.ORIGIN_AT :])
+    later: Fields = birth[rows.ORIGIN_AT :]
+    if digests := message_keys.read(txn, run):
+        later = (*(later or rows.NO_ORIGIN), digests)
+    yield LAST_PART, int(ExportRowKind.RUN_INPUT), (data, *later)
 
 
 def _pooled(txn: ReadTransaction, run: Run, place: bytes, row: Fields) -> int:

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from cluster.levels import ENGINE, HISTORY, LARGE_RUNS, ORIGINS, RUNS
+from cluster.levels import ENGINE, HISTORY, LARGE_RUNS, MESSAGE_KEYS, ORIGINS, RUNS
 from cluster.primitives.kv.commands import kv_get
 from cluster.primitives.kv.system import system_namespace
 from cluster.primitives.runs import flow_control, rows, system
@@ -34,6 +34,7 @@ from flo.wire.messages.export_runs import (
     RULES_AT,
     STORED_STEPS_MAX,
     AssembledExportedRun,
+    has_message_keys,
     needs_engine,
     needs_history,
     needs_large_runs,
@@ -55,6 +56,8 @@ _FLAGS: Final = (0, 2, 9)
 
 
 def level_of_rows(command: Fields) -> int:
+    if any(has_message_keys(row) for _, row in command[6]):
+        return MESSAGE_KEYS
     if any(needs_large_runs(row, number) for number, row in command[6]):
         return LARGE_RUNS
     if any(needs_origins(row) for _, row in command[6]):

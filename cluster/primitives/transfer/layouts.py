@@ -66,7 +66,7 @@ class ImportRowField(NamedTuple):
 
     layouts: dict[object, Layout]
     more: dict[object, Layout]
-    latest: Layout = ()
+    latest: dict[object, Layout]
 
     def allows(self, value: object) -> bool:
         if not isinstance(value, (list, tuple)) or not value:
@@ -77,8 +77,8 @@ class ImportRowField(NamedTuple):
         layout = self.layouts.get(fields[0], ())
         if len(fields) > len(layout):
             layout = (*layout, *self.more.get(fields[0], ()))
-        if len(fields) > len(layout) and fields[0] in self.more:
-            layout = (*layout, *self.latest)
+        if len(fields) > len(layout):
+            layout = (*layout, *self.latest.get(fields[0], ()))
         return is_row(fields, layout)
 
 
@@ -172,7 +172,7 @@ def _import_layout(rows: dict[object, Layout], more: dict[object, Layout]) -> La
     return (
         U64,
         Number(0, IMPORT_REPLACE | IMPORT_FINISH),
-        ListOf((_NUMBER, ImportRowField(rows, more)), IMPORT_ROWS_MAX),
+        ListOf((_NUMBER, ImportRowField(rows, more, {})), IMPORT_ROWS_MAX),
     )
 
 

@@ -5,7 +5,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from cluster.levels import DEPLOYS, HISTORY, LARGE_RUNS
-from cluster.primitives.runs import blocking, event_listeners, flow_control, rows, steps
+from cluster.primitives.runs import (
+    blocking,
+    event_listeners,
+    flow_control,
+    message_keys,
+    rows,
+    steps,
+)
 from cluster.primitives.runs.functions import Function, function_key
 from cluster.primitives.runs.moves import enlist, fence, save
 from cluster.primitives.runs.record import DELAYED, HELD, LARGE, RAISED, READY, Run
@@ -67,6 +74,8 @@ def rebuild(context: Context, whole: AssembledExportedRun, run_key: bytes) -> bo
             flow_control.adopt(context, function, run, whole.input)
     _write_steps(context, run, whole)
     _write_messages(context, run, whole)
+    if whole.message_keys and (run.steps or run.notes or run.messages):  # Else it has had none.
+        message_keys.write(txn, run, whole.message_keys)
     steps.wake(context, run)
     if context.level >= DEPLOYS and not run.by_engine:
         blocking.adopt(context, run, whole.notes)

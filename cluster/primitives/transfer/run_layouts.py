@@ -9,7 +9,13 @@ from cluster.state.fields import U8, U32, U64, Bytes, Layout, ListOf, Number, Se
 from flo.wire import run_terms as terms
 from flo.wire.limits import IMPORT_ROWS_MAX, NAMESPACE_BYTES_MAX, TTL_MS_MAX
 from flo.wire.messages.export import IMPORT_REPLACE, ExportRowKind
-from flo.wire.messages.export_runs import COUNT_MAX, LARGE_PARTS_MAX, SEQ_MAX, TIME_MS_MAX
+from flo.wire.messages.export_runs import (
+    COUNT_MAX,
+    LARGE_PARTS_MAX,
+    MESSAGE_KEYS_BYTES_MAX,
+    SEQ_MAX,
+    TIME_MS_MAX,
+)
 from flo.wire.messages.run_edits import EDITED_BYTES_MAX
 from flo.wire.messages.run_rules import FIRST_RULES
 from flo.wire.runs.run_shapes import (
@@ -64,7 +70,10 @@ _RULES: Layout = (_BIT, U32, _BIT, *RULES.shapes[3:FIRST_RULES])
 _ROW = ImportRowField(
     _ROWS,
     {int(ExportRowKind.FUNCTION): _RULES, int(ExportRowKind.RUN_INPUT): ORIGIN},
-    (_BIT, Number(0, TTL_MS_MAX)),
+    {
+        int(ExportRowKind.FUNCTION): (_BIT, Number(0, TTL_MS_MAX)),
+        int(ExportRowKind.RUN_INPUT): (Bytes(MESSAGE_KEYS_BYTES_MAX),),
+    },
 )
 
 IMPORT_RUNS_LAYOUT: Layout = (

@@ -53,6 +53,7 @@ from flo.wire.messages.redis import (
     RedisWrite,
 )
 from flo.wire.messages.run import RunBody, RunResult
+from flo.wire.messages.run_messages import RunSendOnce
 from flo.wire.messages.secret import SecretBytes, SecretDecrypt, SecretEncrypt
 from flo.wire.messages.stream import StreamBody, StreamResult
 from flo.wire.messages.usage import UsageBody, UsageResult
@@ -337,6 +338,7 @@ Body: TypeAlias = (
     | StreamBody
     | GroupBody
     | RunBody
+    | RunSendOnce
     | EngineBody
     | RedisRead
     | RedisWrite

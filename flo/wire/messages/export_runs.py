@@ -11,7 +11,7 @@ the function, a number that orders the function's runs, and the run's id. They c
     RUN_MESSAGE   name, data
     RUN_NOTE      kind, detail, at_ms
     RUN_STEP      the fields of `StoredStep`
-    RUN_INPUT     input [key, headers, scheduled_ms]; it completes the run
+    RUN_INPUT     input [key, headers, scheduled_ms [digests of message keys]]; it completes the run
 
 A run that continues as new between two pages begins again with `RUN`.
 
@@ -47,6 +47,7 @@ KEPT_MESSAGES_MAX: Final[int] = terms.MESSAGES_MAX + terms.STEPS_MAX
 PARTS_MAX: Final[int] = 2 + KEPT_MESSAGES_MAX + terms.HISTORY_MAX + terms.STEPS_MAX
 STORED_STEPS_MAX: Final[int] = steps_with_rollback(terms.LARGE_STEPS_MAX)
 LARGE_PARTS_MAX: Final[int] = PARTS_MAX + terms.LARGE_STEPS_MAX + STORED_STEPS_MAX
+MESSAGE_KEYS_BYTES_MAX: Final[int] = terms.MESSAGE_KEYS_MAX * terms.MESSAGE_KEY_DIGEST_BYTES
 _PARTS_MAX_BEFORE: Final[int] = PARTS_MAX - terms.HISTORY_MAX + terms.NOTES_MAX
 RULES_AT: Final = 15
 """The index of the first rule in the row of a function."""
@@ -74,6 +75,11 @@ def needs_history(row: tuple[Any, ...]) -> bool:
 def needs_origins(row: tuple[Any, ...]) -> bool:
     """Whether a row has fields of level 16. The exports of earlier clients leave them out."""
     return bool(row[0] == ExportRowKind.RUN_INPUT and len(row) > 6)
+
+
+def has_message_keys(row: tuple[Any, ...]) -> bool:
+    """Whether a row has that field of level 20. The exports of earlier clients leave it out."""
+    return bool(row[0] == ExportRowKind.RUN_INPUT and len(row) > 9)
 
 
 def needs_large_runs(row: tuple[Any, ...], number: int) -> bool:
@@ -158,6 +164,9 @@ class AssembledExportedRun:
         self.input: bytes = parts[-1][5]
         self.origin: tuple[Any, ...] = parts[-1][6:9]
         """Key, headers and scheduled time; or nothing."""
+        self.message_keys: bytes = parts[-1][9] if has_message_keys(parts[-1]) else b""
+        if self.message_keys and not any(self.origin):
+            self.origin = ()
 
     def flaw(self, steps_max: int = STORED_STEPS_MAX) -> str:
         """Why no run can be like this; empty if one can. The state machine relies on it, so another
@@ -174,6 +183,8 @@ class AssembledExportedRun:
         if len(self.steps) > steps_max or len(waits) > terms.WAITS_MAX:
             found = f"the run has {len(self.steps)} steps, {len(waits)} of them open"
             return f"{found}: at most {steps_max} steps and {terms.WAITS_MAX} open ones are allowed"
+        if len(self.message_keys) % terms.MESSAGE_KEY_DIGEST_BYTES:
+            return f"'message_keys' must be digests of {terms.MESSAGE_KEY_DIGEST_BYTES} bytes each"
         if any(step.kind == StepKind.CALL and not step.child for step in waits):
             return "an open step of kind 'call' needs the field 'child'"
         if any(len(note[1]) > terms.TEXT_BYTES_MAX and note[0] != EDITED for note in self.notes):

@@ -49,6 +49,7 @@ AWAIT: Final = 0xF049
 LIST: Final = 0xF04A
 COMMIT: Final = 0xF04B
 TXN_COMMIT: Final = 0xF04C
+SEND_ONCE: Final = 0xF04D
 RULE: Final = 0xF070
 ENGINE_TAKE: Final = 0xF071
 NOTES: Final = 0xF072
@@ -149,6 +150,7 @@ ROWS: Final[tuple[Op, ...]] = (
     packed_row(REPORT, "run.report", _RUN_WRITE, shapes.REPORT, shapes.REPORTED),
     packed_row(TOUCH, "run.touch", SLOT_WRITE, shapes.TOUCH, shapes.TOUCHED),
     packed_row(SEND, "run.send", _RUN_WRITE, shapes.SEND, shapes.REPORTED),
+    packed_row(SEND_ONCE, "run.send_once", _RUN_WRITE, shapes.SEND_ONCE, shapes.ORDERED),
     packed_row(ORDER, "run.order", _RUN_WRITE, shapes.ORDER, shapes.ORDERED),
     packed_row(GET, "run.get", _RUN_READ, shapes.GET, shapes.DETAILS),
     packed_row(AWAIT, "run.result", _RUN_READ, shapes.AWAIT, shapes.END),

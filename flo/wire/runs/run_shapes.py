@@ -20,6 +20,7 @@ from flo.wire.messages.engine_terms import POSITION_BYTES_MAX, SYSTEM_KEY_BYTES_
 from flo.wire.messages.export_runs import TIME_MS_MAX
 from flo.wire.messages.kv import TxnCommitted
 from flo.wire.messages.run_ids import ID_BYTES
+from flo.wire.messages.run_messages import RunSendOnce
 from flo.wire.messages.run_rules import CancelOnEventRule, RunSchedulingRules
 from flo.wire.messages.run_sagas import steps_with_rollback
 from flo.wire.messages.secret import (
@@ -133,6 +134,7 @@ REPORT: Final = NamedTupleShape(
 _LEASES = ListShape(NamedTupleShape(run.Lease, RUN, _U64), terms.ITEMS_MAX)
 TOUCH: Final = NamedTupleShape(run.RunTouch, _NAMESPACE, _SLOT, ANY_NAME, _LEASES, _MS, FLAG)
 SEND: Final = NamedTupleShape(run.RunSendSignal, _NAMESPACE, RUN, _NAME, DATA)
+SEND_ONCE: Final = NamedTupleShape(RunSendOnce, *SEND.shapes, Blob(1, terms.KEY_BYTES_MAX))
 ORDER: Final = NamedTupleShape(
     run.RunControl,
     _NAMESPACE,

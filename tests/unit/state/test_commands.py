@@ -46,6 +46,7 @@ OF_RUNS = {
     0xF046: POSTS[1][1:],
     0xF047: (b"n", RUN, 4, 0, b"patch"),
     0xF04B: (0, POSTS[:1], ((b"n", b"k", 0),), POSTS),
+    0xF04D: (*POSTS[1][1:], b"key"),
     0xF070: (b"n", 3, b"f", 0, (3, 9, 1, 2, 0, 0, 5, False), b"{}", RULED),
     0xF071: (b"n", b"w", 256, 0),
     0xF075: (b"n", RUN, None, b"0f", b"why"),

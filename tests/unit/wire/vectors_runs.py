@@ -10,6 +10,7 @@ from flo.wire.messages.redis import (
     RedisReplies,
     RedisWrite,
 )
+from flo.wire.messages.run_messages import RunSendOnce
 from flo.wire.messages.run_rules import CancelOnEventRule, RunSchedulingRules
 from flo.wire.messages.secret import SecretBytes, SecretDecrypt, SecretEncrypt
 from flo.wire.messages.worker import (
@@ -96,6 +97,10 @@ RUNS: dict[str, tuple[Body, Result]] = {
             NS, 3, (engine.EventPathValue(b"paid", b"id", b"7", b"0f"),), 10
         ),
         engine.EventListenerPage((engine.EventListener(0, RUN, None),), True),
+    ),
+    "run.send_once": (
+        RunSendOnce(NS, RUN, b"approval", b"true", b"click-1"),
+        run.RunControlResult(True, 0),
     ),
     "run.hear": (HEAR, run.RunControlResult(True, 0)),
     "engine.read": (
