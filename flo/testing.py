@@ -5,6 +5,7 @@ import asyncio
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, TypeAlias, cast
 
+from flo._validation.names import encode_key
 from flo.client import FloClient
 from flo.exceptions import RunFailedError, ValidationError
 from flo.functions._runtime.checking import ReplayCheck
@@ -25,6 +26,7 @@ from flo.wire.run_terms import RunState, StepKind, StepStatus
 __all__ = ["CheckReport", "CheckedRun", "Record", "RecordedStep", "check", "record", "run"]
 
 _Named: TypeAlias = Mapping[str, object] | Iterable[tuple[str, object]]
+_Messages: TypeAlias = Mapping[str, object] | Iterable[tuple[str, object] | tuple[str, object, str]]
 _UNLISTED = (StepKind.TRY, StepKind.VALUE, StepKind.POST)
 
 
@@ -34,7 +36,7 @@ def run(
     *,
     steps: Mapping[Any, object] | None = None,
     calls: Mapping[Any, object] | None = None,
-    messages: _Named = (),
+    messages: _Messages = (),
     events: _Named = (),
     outbox: list[Any] | None = None,
     version: int | None = None,
@@ -51,8 +53,8 @@ def run(
             is a result, an exception to raise, or a function. Anything without a mock executes.
         calls: Mocks for functions only, including those that the run starts.
         messages: Messages for `ctx.receive`: a dict by name, or (name, value) pairs to repeat a
-            name.
-        events: Event data for `ctx.wait_for`, in the same forms. Each is delivered once.
+            name. A third item is an idempotency key, as in `run.send`.
+        events: Event data for `ctx.wait_for`, as a dict or pairs. Each is delivered once.
         outbox: A list that collects the requests of `ctx.outbox`, `ctx.start`, `ctx.send` and
             `ctx.emit`.
         version: The value of `ctx.version`, to simulate a run that an earlier version began.
@@ -98,7 +100,7 @@ def record(
     *,
     steps: Mapping[Any, object] | None = None,
     calls: Mapping[Any, object] | None = None,
-    messages: _Named = (),
+    messages: _Messages = (),
     events: _Named = (),
     outbox: list[Any] | None = None,
     version: int | None = None,
@@ -115,8 +117,8 @@ def record(
             is a result, an exception to raise, or a function. Anything without a mock executes.
         calls: Mocks for functions only, including those that the run starts.
         messages: Messages for `ctx.receive`: a dict by name, or (name, value) pairs to repeat a
-            name.
-        events: Event data for `ctx.wait_for`, in the same forms. Each is delivered once.
+            name. A third item is an idempotency key, as in `run.send`.
+        events: Event data for `ctx.wait_for`, as a dict or pairs. Each is delivered once.
         outbox: A list that collects the requests of `ctx.outbox`, `ctx.start`, `ctx.send` and
             `ctx.emit`.
         version: The value of `ctx.version`, to simulate a run that an earlier version began.
@@ -203,7 +205,7 @@ def _first_run(
     in_memory: InMemoryGateway,
     function: object,
     value: object,
-    messages: _Named,
+    messages: _Messages,
     version: int | None,
 ) -> InMemoryRun:
     if not isinstance(function, Function):
@@ -212,9 +214,13 @@ def _first_run(
     if function._is_strict:
         verify_input(function, value, start.input)
     main = in_memory.add(function, start._replace(version=version or start.version))
-    for name, data in messages.items() if isinstance(messages, Mapping) else messages:
+    seen: set[tuple[bytes, bytes]] = set()
+    for name, data, *key in messages.items() if isinstance(messages, Mapping) else messages:
         message = message_of(in_memory, start.run, name, data)
-        main.messages[message.name].append(message.data)
+        keyed = {(message.name, encode_key(message.namespace, each)) for each in key}
+        if not keyed & seen:
+            main.messages[message.name].append(message.data)
+        seen |= keyed
     return main
 
 

@@ -14,6 +14,7 @@ from flo.wire.messages.engine_terms import ANNOUNCE
 from flo.wire.messages.export_runs import TIME_MS_MAX
 from flo.wire.messages.queue import QueueEnqueue
 from flo.wire.messages.run_cache import CACHE_MARK, CACHED, encode_suspension
+from flo.wire.messages.run_messages import RunSendOnce
 from flo.wire.messages.run_rules import RunSchedulingRules
 from flo.wire.messages.run_sagas import COMPENSATES
 from flo.wire.messages.stream import StreamAppend, StreamItem
@@ -33,7 +34,7 @@ class Requests(Random):
 
     def request(self):
         common = (self.start, self.take, self.take, self.report, self.report, self.report)
-        others = (self.define, self.touch, self.send, self.order, self.order, self.commit)
+        others = (self.define, self.touch, self.any_send, self.order, self.order, self.commit)
         others += (self.rarely(self.announce, self.rule, 4),)
         return self.pick(*common, *others)()
 
@@ -139,6 +140,12 @@ class Requests(Random):
 
     def send(self):
         return wire.RunSendSignal(*self.target(), self.name(), self.data())
+
+    def any_send(self):
+        message = self.send()
+        return self.pick(
+            message, RunSendOnce(*message, self.pick(b"k", b"\xff" * terms.KEY_BYTES_MAX))
+        )
 
     def order(self):
         order = int(
