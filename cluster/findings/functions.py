@@ -14,8 +14,8 @@ RENAME = (
 )
 DEPLOY_OR_CANCEL = (
     "`flo run ls FUNCTION --state blocked` shows the reasons; deploy code that can replay the runs,"
-    " accept changed arguments with `flo run accept --function FUNCTION --arguments`, or cancel the"
-    " runs"
+    " accept changed arguments with `flo run accept --function FUNCTION --arguments`, patch or"
+    " resume the runs that wait for an operator, or cancel the runs"
 )
 HOLDS_UP_SCHEDULE = " (a blocked run holds up its schedule)"
 

@@ -416,7 +416,8 @@ TABLE: tuple[FindingRule, ...] = (
     FindingRule(
         "runs_blocked",
         "advisory",
-        "runs are blocked until a worker has code that can replay their history",
+        "runs are blocked until a worker has code that can replay their history, or until an"
+        " operator acts on a value that cannot be stored",
         blocked,
         DEPLOY_OR_CANCEL,
     ),

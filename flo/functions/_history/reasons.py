@@ -67,10 +67,11 @@ def reasons(run: RunDetails) -> list[str]:
         found.append(f"Worker {status.worker} took the run {relative(status.taken_ms or 0)}.")
     if blocked := _blocked(run):
         found.append(f"The run is blocked: {blocked}")
-        found.append(
-            "The run uses up no attempts, and resumes when a worker has code that can replay it. "
-            f"To cancel it: flo run cancel {status.id}"
-        )
+        if not any((step.kind, step.status) == ("step", "open") for step in run.steps):
+            found.append(
+                "The run uses up no attempts, and resumes when a worker has code that can replay "
+                f"it. To cancel it: flo run cancel {status.id}"
+            )
     elif status.state == "delayed" and status.due_ms:
         what = "An attempt has failed; the next" if status.failures else "The run is delayed, and"
         found.append(f"{what} is due {relative(status.due_ms)}.")
@@ -106,6 +107,8 @@ def _wait(run: RunInfo, step: RunStep) -> str:
         return f"The run waits for the event {step.name!r}{match}{limit}: {command}"
     if step.kind == "call":
         return f"The run waits for a run of {step.name!r}{limit}: flo run show {step.child}"
+    if step.kind == "step":
+        return f"Step {step.number} ({step.name!r}) waits for an operator to patch or resume it."
     if step.kind == "try":
         return f"The step {step.name!r} has failed; its next attempt is due {end}."
     return f"The run sleeps, and wakes {end}." if end else "It sleeps."
