@@ -427,7 +427,7 @@ class FunctionRunAttempt:
     def _encoded(self, result: object) -> bytes:
         codec, what = self._function._result, f"the result of {self._function.name}"
         try:
-            return refusals.stored_form(self._journal, codec, result, what)
+            return refusals.encoded(self._journal, codec, result, what)
         except ValidationError as error:
             if self._replay is not None and self._journal.is_strict:
                 refusals.reject(self._replay, error)

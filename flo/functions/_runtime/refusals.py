@@ -16,16 +16,7 @@ if TYPE_CHECKING:
     from flo.functions.app import Function
 
 
-def encoded(replay: "Replay", codec: Codec[Any], value: object, what: str) -> bytes:
-    try:
-        return stored_form(replay.journal, codec, value, what)
-    except ValidationError as error:
-        if replay.journal.is_strict:
-            reject(replay, error)
-        raise
-
-
-def stored_form(journal: "Journal", codec: Codec[Any], value: object, what: str) -> bytes:
+def encoded(journal: "Journal", codec: Codec[Any], value: object, what: str) -> bytes:
     """The result of a step or of a function. Raises ValidationError."""
     data = codec.encode(value, what)
     if journal.is_strict:

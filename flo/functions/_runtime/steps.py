@@ -10,7 +10,7 @@ from zlib import crc32
 
 from flo._util.cancellation import FAILURES, is_interruption
 from flo.exceptions import NonRetryableError, StepError, ValidationError, WaitTimeoutError
-from flo.functions._runtime import map_limits, refusals
+from flo.functions._runtime import map_limits, refusals, stored_defaults
 from flo.functions._runtime.branches import current
 from flo.functions._runtime.fingerprints import mark_of_values
 from flo.functions._runtime.journal import JournalStepEntry
@@ -26,7 +26,8 @@ from flo.functions.outbox import UnsentMessage, unsent_of
 from flo.wire.messages.engine_terms import EventWait, encode_listen
 from flo.wire.messages.run import NewStep, RunStart, Step
 from flo.wire.messages.run_ids import format_id
-from flo.wire.run_terms import NAME_BYTES_MAX, StepKind, StepStatus
+from flo.wire.messages.run_sagas import steps_with_rollback
+from flo.wire.run_terms import LARGE_STEPS_MAX, NAME_BYTES_MAX, STEPS_MAX, StepKind, StepStatus
 from flo.wire.tuples import build
 
 NO_DEFAULT: Any = object()
@@ -125,7 +126,8 @@ async def step(
     if entry.step.status != _DONE:
         raise StepError(name, text_of(entry.step.output))
     try:
-        return codec.decode(entry.step.output, f"the stored result of step {name}")
+        source, what = None if is_new else entry.number, f"the stored result of step {name}"
+        return stored_defaults.decode(replay.journal, source, codec, entry.step.output, what)
     except ValidationError as error:
         # A rollback may be for this very result. It blocks by itself if it lacks an undo.
         if is_new or (replay.is_sealed and replay.journal.stop is None):
@@ -175,9 +177,9 @@ async def _try(
     replay.unstored_s = replay.unstored_s or began_s
     if failure is None:
         try:
-            output = refusals.encoded(replay, codec, result, f"the result of step {name}")
+            output = refusals.encoded(replay.journal, codec, result, f"the result of step {name}")
         except ValidationError as error:
-            replay.refuse(error)
+            return refusals.without_result(replay, place, error)
         return replay.finish(build(NewStep, (*place, _DONE, output, took_ms, b"", False)))
     run = replay.task.run
     _logger.warning(
@@ -187,11 +189,18 @@ async def _try(
         _keep_traceback(replay, outer.scope, name, failure)
     text, is_final = describe(failure), tries >= rules.attempts or is_permanent(failure)
     del failure  # Its traceback holds this frame, and the step's local values.
-    if is_final:
+    if is_final or _lacks_room_for_undos(replay):
         return replay.finish(NewStep(*place, _FAILED, text, took_ms))
     place = place.part(tries)._replace(kind=_TRY)
     pause_ms = backoff_ms(*rules.backoff_ms, tries, run + place.id)
     return replay.add(NewStep(*place, _OPEN, text, pause_ms))
+
+
+def _lacks_room_for_undos(replay: Replay) -> bool:
+    """Whether another attempt of an undo would take the room of a later undo."""
+    journal = replay.journal
+    most = steps_with_rollback(LARGE_STEPS_MAX if replay.task.size_class else STEPS_MAX)
+    return journal.rollback is not None and journal.count + len(journal.undos) + 2 > most
 
 
 def _keep_traceback(replay: Replay, scope: TaskScope, name: str, failure: BaseException) -> None:
@@ -317,7 +326,7 @@ def _outcome(replay: Replay, entry: JournalStepEntry, codec: Codec[_T], what: st
         raise failure
     data = data_of(ended.output) if ended.kind == StepKind.EVENT else ended.output
     try:
-        return codec.decode(data, f"the {what}")
+        return stored_defaults.decode(replay.journal, entry.number, codec, data, f"the {what}")
     except ValidationError as error:
         if ended.kind == StepKind.CALL:
             # The child's result has fitted its type, so the child had other code.
