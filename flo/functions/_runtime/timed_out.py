@@ -134,8 +134,8 @@ class TaskTimeouts:
         """Follows the code of a time limit that has just expired."""
         loop = asyncio.get_running_loop()
         if self._rules is not None:
-            work = [it for each in calls for it in getattr(each, "work", (each,))]
-            programs = leftovers.programs_of(work, monotonic() - self.began_at)
+            code = [it for each in calls for it in getattr(each, "work", (each,))]
+            programs = leftovers.programs_of(code, monotonic() - self.began_at)
             calls = [*calls, *programs, *leftovers.threads_of(covers)]
         self._calls = [*(call for call in self._calls if not call.done()), *calls]
         # In an empty context, they keep nothing of the task alive and are no branch of it.

@@ -8,6 +8,7 @@ from flo import App, Context
 from flo.functions._store import leases
 from tests.integration.functions.hotel import Hotel
 from tests.integration.functions.kit import PATIENCE_S, error_of
+from tests.integration.functions.test_stopped_code import Work, define
 from tests.support.shop import reason_of, shop, waiting, waits_for
 from tests.support.waiting import until
 
@@ -116,3 +117,22 @@ async def test_a_run_continues_as_new_with_its_messages(client, deploy, log):
         await run.send("word", word)
     assert await run.result(PATIENCE_S) == ["a", "b"]
     assert log == ["a", "b", "end"]
+
+
+async def test_the_next_run_of_a_key_waits_for_cancelled_code(client, port, monkeypatch):
+    monkeypatch.setattr(leases, "_TOUCH_EVERY_S_MAX", 0.02)
+    app, work = App(edition=2), Work()
+    function = define(app, work, "job", concurrency=1)
+    endpoint = client.new_endpoint(app, url=port.url, unsigned=True)
+    async with port.serving(endpoint), endpoint.lifespan():
+        try:
+            first = await client.start(function)
+            await until(lambda: work.log)
+            await first.cancel()
+            second = await client.start(function)
+            await until(lambda: work.has_seen_cancel)
+            assert (await second.status()).state == "delayed"
+        finally:
+            work.end()
+        await second.result(PATIENCE_S)
+    assert work.log == ["begin", "end", "begin"]
