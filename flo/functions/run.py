@@ -25,6 +25,7 @@ from flo.functions._history.calls import (
     record_of_arguments,
     record_of_mismatch,
 )
+from flo.functions._history.changes import RunChanges, read_whole, wait_for_changes
 from flo.functions._history.conversions import details_of, status_of, whole_status_of
 from flo.functions._history.core import History
 from flo.functions._history.edits import head_of
@@ -161,7 +162,8 @@ class Run(Generic[Out]):
             print((await run.details()).input)  # b'"Ada"'
         """
         if at is None:
-            return (await self._details(None))[1]
+            found = await self._read_whole()
+            return details_of(found.run, found.steps)
         at_ms = unix_ms("at", at)
         return past_of(await self._history(), at_ms).details()
 
@@ -179,16 +181,23 @@ class Run(Generic[Out]):
     async def follow(self) -> AsyncGenerator[RunDetails, None]:
         """Yields the run's details now and after changes, until the run has ended.
 
+        Each has all steps, but only the new and changed ones are fetched.
+
         Example:
             run = await client.start(greet, "Ada")
             async for details in run.follow():
                 print(details.status.state)
         """
-        seen, details = await self._details(None)
+        found = await self._read_whole()
+        details, position = details_of(found.run, found.steps), found.position
         yield details
         while not details.status.ended:
-            seen, details = await self._gateway.persist(partial(self._details, seen))
-            yield details
+            wait = partial(wait_for_changes, self._gateway, self._run, position, BLOCK_MS)
+            if (news := await self._gateway.persist(wait)) is not None:
+                run = news.run if news.is_whole else news.run._replace(input=details.input)
+                details = details_of(run, news.steps, news.first, details.steps[: news.first])
+                position = news.position
+                yield details
 
     async def send(self, name: str, value: object = None) -> None:
         """Sends a message to the run, which buffers it until `ctx.receive` reads it.
@@ -381,13 +390,10 @@ class Run(Generic[Out]):
         body = wire.RunControl(self._gateway.namespace, self._run, order.value, step, data)
         return bool((await self._found(partial(self._gateway.write, body, self._slot))).changed)
 
-    async def _details(self, seen: int | None) -> tuple[int, RunDetails]:
-        wait_ms = 0 if seen is None else BLOCK_MS
-        body = wire.RunGet(self._gateway.namespace, self._run, 0, True, seen, wait_ms)
-        while True:
-            found = await self._found(partial(self._gateway.ask, body, self._slot, wait_ms))
-            if found.summary is not None:
-                return found.summary.change, details_of(found, await self._steps(found))
+    def _read_whole(self) -> Awaitable[RunChanges]:
+        return self._found(
+            partial(read_whole, self._gateway, self._run, is_excerpt=self._reads_excerpt)
+        )
 
     async def _found(self, request: Callable[[], Awaitable[_T]], until: float = math.inf) -> _T:
         pauses = _EVENT_PAUSES_S if is_of_event(self._run) else _ARRIVAL_PAUSES_S

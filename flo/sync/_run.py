@@ -93,6 +93,8 @@ class Run(Generic[Out]):
     def follow(self) -> Iterator[RunDetails]:
         """Yields the run's details now and after changes, until the run has ended.
 
+        Each has all steps, but only the new and changed ones are fetched.
+
         Example:
             run = client.start(greet, "Ada")
             for details in run.follow():

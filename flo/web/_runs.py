@@ -1,10 +1,12 @@
 """Routes of functions, actions, their runs and their workers."""
 
-from dataclasses import asdict
+from dataclasses import asdict, replace
+from struct import Struct
 from typing import Any
 
 from flo.action_types import ActionInvokeOptions, ActionListOptions, WorkerListOptions
-from flo.functions._history.conversions import function_of
+from flo.functions._history.changes import RunPosition, read_changes
+from flo.functions._history.conversions import details_of, function_of
 from flo.functions._history.reasons import read_reasons
 from flo.functions._search.listing import functions_by_name
 from flo.functions._store.arguments import id_of
@@ -12,7 +14,7 @@ from flo.functions._store.values import UNKNOWN, text_of
 from flo.functions.run import Run
 from flo.functions.run_types import STATES, RunDetails, RunStep
 from flo.web import _json
-from flo.web._answers import JSON, Document, cursor_of, value_fields
+from flo.web._answers import JSON, Document, cursor_of, malformed, value_fields
 from flo.web._inputs import (
     REQUIRED,
     DurationInput,
@@ -22,7 +24,7 @@ from flo.web._inputs import (
     NameInput,
     RegexInput,
 )
-from flo.web._route import PAGE, PREFIX, WAIT, RawBody, Request, Routes
+from flo.web._route import CURSOR, PAGE, PREFIX, WAIT, RawBody, Request, Routes
 from flo.web._schemas import (
     FLAG,
     INTEGER,
@@ -82,6 +84,7 @@ _START = (
         "A JSON object of labels that a worker must have to execute the run.",
     ),
 )
+_POSITION = Struct(">QQBQIQB")
 _TIME_MS_MAX = (1 << 53) - 1
 _TIME = nullable(INTEGER)
 LISTED_RUN = {
@@ -257,9 +260,52 @@ async def start_run(request: Request) -> Document:
 async def get_run(request: Request) -> Document:
     at_ms = request.args["at"]
     run = await handle_of(request).details(at_ms)
+    return _details(run, await _reasons(request, run) if at_ms is None else [])
+
+
+@routes.add(
+    "GET /v1/runs/{run}/changes",
+    "Returns a run with only the steps that have changed since an earlier request.",
+    query=(CURSOR,),
+    answer=record(
+        run=told(nullable(_DETAILS), "Null if the run had finished, and has not changed."),
+        whole=told(
+            FLAG,
+            "Whether `run` has its input and all steps. If not, its steps replace or follow "
+            "those with the same numbers, and the earlier input is still valid.",
+        ),
+        cursor=told(TEXT, "Pass this cursor in the next request."),
+    ),
+)
+async def get_run_changes(request: Request) -> Document:
+    gateway, run_id = request.client.runs._gateway, id_of(request.names[0])
+    known = _position_in(request.args["cursor"])
+    if (found := await read_changes(gateway, run_id, known)) is None:
+        return {"run": None, "whole": False, "cursor": cursor_of(request.args["cursor"])}
+    run = details_of(found.run, found.steps, found.first)
+    why = await _reasons(request, run)
+    if known is not None and not found.is_whole:
+        pairs = zip(run.steps, found.steps, strict=True)
+        new = [it for it, step in pairs if it.number >= known.first or step.order > known.order]
+        run = replace(run, steps=tuple(new))
+    cursor = cursor_of(_POSITION.pack(*found.position))
+    return {"run": _details(run, why), "whole": found.is_whole, "cursor": cursor}
+
+
+def _position_in(cursor: bytes | None) -> RunPosition | None:
+    if not cursor:
+        return None
+    if len(cursor) == _POSITION.size:
+        position = RunPosition(*_POSITION.unpack(cursor))
+        if position.first <= LARGE_STEPS_MAX:
+            return position
+    raise malformed("invalid cursor for a run's changes: pass the previous response's cursor")
+
+
+def _details(run: RunDetails, why: list[str]) -> Document:
     return {
         **asdict(run.status),
-        "why": await _reasons(request, run) if at_ms is None else [],
+        "why": why,
         **value_fields(run.input, "input"),
         **_output(run.output),
         "outcome": run.outcome,

@@ -84,7 +84,7 @@ def streams(call):
 def runs(call):
     """Needs `parts` with a function, an action and a failed run with one step."""
     call.parts.update(step=0, message="m", event="e")
-    for end in ("", "/result", "/history"):
+    for end in ("", "/result", "/history", "/changes"):
         call(f"GET /v1/runs/{{run}}{end}")
     call("POST /v1/runs/{run}/steps/{step}/patch", {})
     # Only a blocked run has a step to accept, but this response comes from reading the run.

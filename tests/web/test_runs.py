@@ -263,3 +263,35 @@ def test_blocked_runs_are_counted_up_to_a_limit(api, sdk):
             run.send("packed")
         wanted = [{"function": "ship", "blocked": count, "more": more}]
         serve(shipping("new"), lambda wanted=wanted: counted() == wanted)
+
+
+def test_only_the_changes_of_a_run_are_fetched(sdk, api):
+    app = App(edition=2)
+
+    @app.function
+    async def chat(ctx: Context, prompt: str) -> None:
+        for _ in range(2):
+            for turn in range(20):
+                await ctx.step(str, turn)
+            await ctx.receive("go")
+
+    def changes(before):
+        return ok(api.get(f"/v1/runs/{run.id}/changes", params={"cursor": before["cursor"]}))
+
+    with ThreadPoolExecutor() as threads, sdk.new_worker(app) as worker:
+        threads.submit(worker.start)
+        run = sdk.start(chat, "Be brief.")
+        whole = shown(api, run.id, "waiting")
+        first = ok(api.get(f"/v1/runs/{run.id}/changes"))
+        assert (first["whole"], first["run"]) == (True, whole)
+        same = changes(first)
+        assert (same["whole"], same["run"]["input"]) == (False, "")
+        assert (same["run"]["why"], same["run"]["steps"]) == (whole["why"], whole["steps"][20:])
+        run.send("go")
+        until_sync(lambda: run.status().step_count == 42)
+        assert changes(same)["run"]["steps"] == shown(api, run.id, "waiting")["steps"][20:]
+        run.send("go")
+        whole, last = shown(api, run.id, "completed"), changes(same)
+    assert (last["whole"], last["run"]) == (True, whole)
+    assert changes(last) == {"run": None, "whole": False, "cursor": last["cursor"]}
+    refused(api.get(f"/v1/runs/{run.id}/changes", params={"cursor": "AAAA"}), 400)

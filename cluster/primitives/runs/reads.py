@@ -16,6 +16,8 @@ from cluster.primitives.runs.functions import (
 from cluster.primitives.runs.record import COMPLETED, DELAYED, LARGE, Run, find_run
 from cluster.primitives.runs.steps import bytes_of_step
 from cluster.state.commands import EMPTY
+from flo.wire.messages.run import INPUT_OMITTED
+from flo.wire.messages.run_memos import ARGUMENTS_NOTE, PAGE_NOTE
 from flo.wire.messages.run_rules import row_of_rules
 from flo.wire.run_terms import NOTES_MAX, TEXT_BYTES_MAX
 
@@ -87,23 +89,26 @@ def get(view: ReadView, args: Sequence[Any]) -> Result:
     if run.change == seen:
         return (EMPTY,)
     # With the input and the result of a large run, a response has no space for a step.
-    room = 0 if whole and run.size_class == LARGE else PAGE_BYTES
+    follows = not whole and first_step is not None and seen is not None
+    has_values = whole or (follows and run.has_ended)
+    room = 0 if has_values and run.size_class == LARGE else PAGE_BYTES
     steps = [] if first_step is None else read_steps(txn, run, first_step, room)[0]
-    if not whole and (first_step is not None or seen is not None):
+    if not whole and (first_step is None) != (seen is None):
         return 0, summary_of(run), steps, *rows.NO_END, b"", (), b"", ()
     birth = rows.need(txn, run, rows.BIRTH)
     key, headers, scheduled_ms = birth[rows.ORIGIN_AT :] or rows.NO_ORIGIN
     summary: rows.Row = (*summary_of(run), key)
-    if not whole:
+    if not whole and not follows:
         return 0, summary, steps, *rows.NO_END, b"", (), b"", ()
     latest = rows.note_place(max(0, run.notes - NOTES_MAX))
     notes: list[rows.Row] = []
     if run.notes:
         for _, row in rows.scan(txn, run, rows.NOTE, latest):
-            notes.append((row[0], row[1][:TEXT_BYTES_MAX], row[2]))
+            is_omitted = follows and row[0] in (PAGE_NOTE, ARGUMENTS_NOTE)
+            notes.append((row[0], b"" if is_omitted else row[1][:TEXT_BYTES_MAX], row[2]))
     memo = rows.need(txn, run, rows.MEMO)[0] if run.memo_bytes else b""
     end = rows.get(txn, run, rows.END) or rows.NO_END
-    data = rows.input_of(txn, run, birth)
+    data = INPUT_OMITTED if follows else rows.input_of(txn, run, birth)
     return 0, summary, steps, *end, data, birth[1], birth[3], notes, memo, headers, scheduled_ms
 
 

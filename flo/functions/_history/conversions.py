@@ -101,12 +101,20 @@ def _traceback_in(notes: Sequence[wire.RunHistoryEntry]) -> str | None:
     return None
 
 
-def details_of(run: wire.RunDetails, steps: Sequence[wire.Step]) -> RunDetails:
+def details_of(
+    run: wire.RunDetails, steps: Sequence[wire.Step], first: int = 0, before: Sequence[RunStep] = ()
+) -> RunDetails:
+    """`steps` begin with the number `first`, and follow those `before`."""
     assert run.summary is not None, "the run's summary is missing from the response"
     state = run.summary.state
     status = whole_status_of(run)
-    if any(each.kind == StepKind.TRY and each.status == StepStatus.OPEN for each in steps):
-        status = replace(status, traceback=_traceback_in(run.notes))
+    converted = (
+        *before,
+        *[step_of(*each) for each in enumerate(steps, first) if each[1] is not OMITTED],
+    )
+    traceback = _traceback_in(run.notes)
+    if traceback and any(each.kind == "try" and each.status == "open" for each in converted):
+        status = replace(status, traceback=traceback)
     return RunDetails(
         status=status,
         input=run.input,
@@ -115,7 +123,7 @@ def details_of(run: wire.RunDetails, steps: Sequence[wire.Step]) -> RunDetails:
         error=_error_of(run),
         labels=tuple(text_of(each) for each in run.labels if not each.startswith(MARK)),
         parent=format_id(run.parent) if run.parent else None,
-        steps=tuple(step_of(*each) for each in enumerate(steps) if each[1] is not OMITTED),
+        steps=converted,
         notes=tuple(_note_of(each) for each in run.notes if each.kind not in HIDDEN_NOTES),
         progress=progress_in(run.memo),
     )

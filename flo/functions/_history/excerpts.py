@@ -9,8 +9,8 @@ from flo.wire.run_terms import RUN_BYTES_MAX, STEPS_MAX, StepKind, StepStatus
 
 OMITTED = wire.Step(b"", b"", StepKind.TRY.value, StepStatus.ELAPSED.value, b"", b"", b"", 0, 0, 0)
 """In place of a step, so that the others keep their numbers. A history shows no such try."""
-_COUNT_MAX = STEPS_MAX + STEPS_MAX // 10
-_BYTES_MAX = 2 * RUN_BYTES_MAX
+EXCERPT_STEPS_MAX = STEPS_MAX + STEPS_MAX // 10
+EXCERPT_BYTES_MAX = 2 * RUN_BYTES_MAX
 """A run with the standard limits stays below both."""
 
 
@@ -19,13 +19,13 @@ async def latest_steps(gateway: Gateway, run: wire.RunDetails) -> tuple[wire.Ste
     `OMITTED`."""
     assert run.summary is not None, "the run's summary is missing from the response"
     run_id, count = run.summary.run, run.summary.step_count
-    first = max(0, count - _COUNT_MAX)
+    first = max(0, count - EXCERPT_STEPS_MAX)
     kept: deque[wire.Step] = deque()
     page, nbytes = run.steps[first:count], 0
     while True:
         kept += page
         nbytes += sum([len(step.output) for step in page])
-        while nbytes > _BYTES_MAX:
+        while nbytes > EXCERPT_BYTES_MAX:
             first, nbytes = first + 1, nbytes - len(kept.popleft().output)
         if (number := first + len(kept)) >= count:
             break

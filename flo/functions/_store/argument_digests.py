@@ -11,9 +11,8 @@ from collections.abc import Iterator, Sequence
 from zlib import crc32
 
 from flo.wire.messages.run import RunHistoryEntry
+from flo.wire.messages.run_memos import ARGUMENTS_NOTE as ARGUMENTS_NOTE
 
-ARGUMENTS_NOTE = b"@arguments"
-"""The kind of these notes."""
 ARGUMENTS_MAX = 16
 """The last digest also covers all further arguments."""
 STEPS_WITH_DIGESTS = 10_000

@@ -19,9 +19,10 @@ from base64 import b85decode, b85encode
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from flo.functions._store.argument_digests import ARGUMENTS_NOTE, ArgumentDigests
+from flo.functions._store.argument_digests import ArgumentDigests
 from flo.wire.messages.run import RunHistoryEntry
-from flo.wire.messages.run_memos import MARKS_BYTES_MAX
+from flo.wire.messages.run_memos import ARGUMENTS_NOTE, MARKS_BYTES_MAX
+from flo.wire.messages.run_memos import PAGE_NOTE as PAGE_NOTE
 from flo.wire.run_terms import STEPS_MAX
 from flo.wire.tuples import build
 
@@ -36,8 +37,6 @@ _ARGUMENTS = b"@arguments "
 PAGE_STEPS = 200
 """The note of so many is never cut."""
 _PAGE_BYTES = PAGE_STEPS * _SIZE
-PAGE_NOTE = b"@marks"
-"""The kind of these notes."""
 
 
 class StepFingerprint(NamedTuple):

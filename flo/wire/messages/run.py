@@ -334,8 +334,15 @@ class RunSummary(NamedTuple):
     """The beginning of its latest error; only in a `detailed` listing."""
 
 
+INPUT_OMITTED = b"-"
+
+
 class RunGet(NamedTuple):
-    """Reads a run. With `wait_ms` it waits until `change` differs from `seen`."""
+    """Reads a run. With `wait_ms` it waits until `change` differs from `seen`.
+
+    With `first_step` and `seen`, a node from 0.18 on also sends the fields from `output` on, for a
+    reader that follows the run. The input is then `INPUT_OMITTED`, and notes of marks are empty.
+    """
 
     namespace: bytes
     run: bytes

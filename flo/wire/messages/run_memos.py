@@ -12,6 +12,9 @@ from typing import Final
 
 MARKS_BYTES_MAX: Final = 48_500
 """Beside these, the rest has space for an error."""
+PAGE_NOTE: Final = b"@marks"
+ARGUMENTS_NOTE: Final = b"@arguments"
+"""The kinds of the notes to which the marks of a long run move."""
 _HEAD: Final = b"\xc1"
 
 

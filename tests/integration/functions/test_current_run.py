@@ -126,7 +126,7 @@ async def test_progress_in_a_loop_makes_few_writes(node, client, app, monkeypatc
     node.serve(app)
     run = await client.start(job)
     await run.result(PATIENCE_S)
-    changes, details = await run._details(None)
+    changes, details = (await run._read_whole()).position.change, await run.details()
     assert (changes < 5, str(details.progress)) == (True, "1,000")
 
 

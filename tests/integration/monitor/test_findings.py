@@ -20,9 +20,11 @@ from redis.asyncio import Redis, RedisError
 from cluster import Node
 from cluster.engine.host.inline import InProcessEngine
 from cluster.findings import TABLE
+from cluster.findings.functions import HOLDS_UP_SCHEDULE
 from cluster.monitor.work import WorkloadMonitor
 from cluster.services.authorization import without_names
 from flo import App, Context, FloClient, FloError, NackOptions, StreamGroupReadOptions
+from flo.functions._store.schedules import is_held_up
 from flo.wire.messages.run_ids import format_id
 from tests.access import test_findings as of_access
 from tests.integration.engine.loop_kit import Runs, inject
@@ -574,6 +576,42 @@ async def test_runs_blocked(one: Watched, monkeypatch: pytest.MonkeyPatch) -> No
                 status = one.running[1]._parts.describe.status(None, digest=False)
                 assert b"clean" not in without_names(status)
                 await run.cancel()
+        await working
+
+
+@pytest.mark.parametrize(
+    ("settings", "holds_up"),
+    [({}, True), ({"overlap": True}, False), ({"overlap": True, "concurrency": 1}, True)],
+)
+async def test_a_blocked_run_holds_up_its_schedule(
+    one: Watched, monkeypatch: pytest.MonkeyPatch, settings: dict, holds_up: bool
+) -> None:
+    monkeypatch.setattr("cluster.monitor.functions.PASS_EVERY_S", 0.05)
+    monkeypatch.setattr("flo.functions._runtime.blocked._PAUSE_MS", 3_600_000)
+    app, replays, told = App(edition=2), [], []
+
+    @app.function(every="1s", **settings)
+    async def nightly(ctx: Context) -> None:
+        replays.append(ctx.run_id)
+        assert replays.count(replays[0]) == 1 or ctx.run_id != replays[0]
+        await ctx.sleep(0)
+
+    async def telling(*args: object, **keywords: object) -> bool:
+        told.append(await is_held_up(*args, **keywords))
+        return told[-1]
+
+    monkeypatch.setattr("cluster.monitor.functions.is_held_up", telling)
+    words = "affected: nightly in namespace default" + HOLDS_UP_SCHEDULE * holds_up
+    await one.start(1, engine=InProcessEngine)
+    async with one.client() as client:
+        async with client.new_worker(app) as worker:
+            working = asyncio.create_task(worker.start())
+            async with one.finding("runs_blocked", words):
+                await until(lambda: told)
+                assert told[-1] == holds_up
+                await client.schedules.pause(nightly)
+                await until(lambda: not told[-1])
+                await client.runs.get(replays[0]).cancel()
         await working
 
 

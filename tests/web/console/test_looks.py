@@ -204,7 +204,7 @@ async def test_the_pictures_of_the_documentation(
 
         await page.emulate_media(color_scheme="dark")
         await page.set_viewport_size({"width": 1180, "height": 790})
-        async with await page.route(f"**/v1/runs/{failed_run}?*", as_if_deployed):
+        async with await page.route(f"**/v1/runs/{failed_run}/changes?*", as_if_deployed):
             await console.open("runs", failed_run)
             await console.shows('File "/srv/shop.py"')
             await take("run")

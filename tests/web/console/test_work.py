@@ -187,10 +187,12 @@ async def test_the_overview_leads_to_a_blocked_run_and_to_dead_letters(
         await console.column("Functions", "Blocked").get_by_role("link").click()
         await expect(console.column("Runs", "Error")).to_contain_text("with other arguments")
         await console.link(run.id).click()
+        await expect(console.button("Accept all arguments")).to_be_visible()
         await console.button("Accept step 0").click()
         await console.submit({"Reason": "only the format has changed"})
         assert await run.result() == "old"
-    await expect(console.main.get_by_role("listitem").last).to_contain_text("accepted")
+    mismatch = console.main.get_by_role("listitem").filter(has_text="mismatch").first
+    await expect(mismatch).to_contain_text("accepted")
     await expect(console.button("Accept step 0")).to_have_count(0)
 
 

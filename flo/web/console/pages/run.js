@@ -248,10 +248,26 @@ const Details = ({ route, run, history, at }) => html`
   <${History} key="history" route=${route} history=${history} at=${at} />
 `;
 
+/** The whole run. Only its changes are fetched; `known` keeps the rest. */
+async function readRun(get, id, known) {
+  const before = known.run?.id === id ? known.run : null;
+  const query = { cursor: before && known.cursor };
+  const { run, whole, cursor } = await get(path`runs/${id}/changes`, query);
+  if (!run) return before;
+  if (!whole) {
+    // Of a large run, the node has sent only the latest steps.
+    const [steps, first] = [[...before.steps], before.steps[0]?.number ?? 0];
+    for (const step of run.steps) if (step.number >= first) steps[step.number - first] = step;
+    Object.assign(run, { steps, input: before.input, input_base64: before.input_base64 });
+  }
+  Object.assign(known, { run, cursor });
+  return run;
+}
+
 export function Run({ route, id }) {
   const known = useRef({}).current;
   const read = async (get) => {
-    const run = await get(path`runs/${id}`);
+    const run = await readRun(get, id, known);
     return { run, ...(await readHistory(get, run, route, known)) };
   };
   const live = useLive(

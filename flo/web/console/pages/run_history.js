@@ -24,13 +24,19 @@ const momentOf = ({ query }) => (/^[0-9]{1,15}$/.test(query.at) ? Number(query.a
 /**
  * The page of the history and the moment that the address names. The node derives both from all
  * steps, so they are asked for again only when the run has changed; `known` keeps them until then.
+ * A full page from before the latest task gets no further steps, so only a note can change it.
  */
 export async function readHistory(get, run, route, known) {
   const { state, attempt, step_count: steps, waits, ended_ms: ended, notes } = run;
-  const version = [run.id, state, attempt, steps, waits, ended, notes.length, notes.at(-1)?.at_ms];
+  const version = [run.id, run.created_ms, ended, notes.length, notes.at(-1)?.at_ms];
   const once = async (name, target, query) => {
-    const key = JSON.stringify([version, query]);
-    if (known[name]?.key !== key) known[name] = { key, answer: await get(target, query) };
+    const settled = JSON.stringify([version, query]);
+    const current = JSON.stringify([settled, state, attempt, steps, waits]);
+    if (![settled, current].includes(known[name]?.key)) {
+      const answer = await get(target, query);
+      const isSettled = answer.cursor && answer.entries.at(-1).at_ms < run.taken_ms;
+      known[name] = { key: isSettled ? settled : current, answer };
+    }
     return known[name].answer;
   };
   const moment = momentOf(route);
