@@ -5,7 +5,7 @@ import os
 import signal
 import subprocess
 import sys
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 
 import pytest
 
@@ -49,6 +49,19 @@ async def agent(ctx: flo.Context) -> list[int]:
 """
 
 
+@contextmanager
+def working(cluster, folder, *options):
+    """Yields the process group of a worker, and kills it at the end."""
+    command = (sys.executable, "-m", "flo", "worker", "agents:app", *options)
+    environment = child_environment(FLO_HOST=cluster.endpoints)
+    with subprocess.Popen(command, cwd=folder, env=environment, process_group=0) as worker:
+        try:
+            yield worker.pid
+        finally:
+            with suppress(ProcessLookupError):
+                os.killpg(worker.pid, signal.SIGKILL)
+
+
 def pids_in(path):
     return [int(each) for each in path.read_text().split()] if path.exists() else []
 
@@ -64,7 +77,7 @@ async def ask(runs, question):
     await asyncio.gather(*(run.send("question", question) for run in runs))
 
 
-async def converse(cluster, client, folder, supervisor):
+async def converse(cluster, client, folder, group):
     while not (await client.worker.list()).workers:  # noqa: ASYNC110
         await asyncio.sleep(0.1)
     runs = [await client.start("agent") for _ in range(AGENTS)]
@@ -85,18 +98,16 @@ async def converse(cluster, client, folder, supervisor):
     await ask(runs, 10)
     await answered(runs, 9)
 
-    # A process loses the lease of a run that it has resumed, and others of its runs move.
+    # The worker loses the lease of a run that it has resumed, and another one serves all its runs.
     await ask(runs[:1], -10)
-    while not (stuck := pids_in(folder / "stuck")):  # noqa: ASYNC110
+    while not pids_in(folder / "stuck"):  # noqa: ASYNC110
         await asyncio.sleep(0.05)
     (folder / "thawed").touch()
-    frozen = (stuck[0], supervisor)
-    for pid in frozen:
-        os.kill(pid, signal.SIGSTOP)
-    await ask(runs[1:], 10)
-    await answered(runs, 10)
-    for pid in frozen:
-        os.kill(pid, signal.SIGCONT)
+    os.killpg(group, signal.SIGSTOP)
+    with working(cluster, folder):
+        await ask(runs[1:], 10)
+        await answered(runs, 10)
+    os.killpg(group, signal.SIGCONT)
     await ask(runs, 10)
     await ask(runs, 0)
     return [await run.result(60) for run in runs]
@@ -107,15 +118,9 @@ async def test_agents_outlive_nodes_and_processes(tmp_path):
     (tmp_path / "agents.py").write_text(APP)
     with LocalCluster(nodes=3, partitions=1, parent_dir=tmp_path) as cluster:
         await wait_until_led(cluster)
-        command = (sys.executable, "-m", "flo", "worker", "agents:app", "--processes", "2")
-        environment = child_environment(FLO_HOST=cluster.endpoints)
-        with subprocess.Popen(command, cwd=tmp_path, env=environment, process_group=0) as worker:  # noqa: ASYNC220
-            try:
-                async with FloClient(cluster.endpoints, timeout_ms=30_000) as client:
-                    results = await converse(cluster, client, tmp_path, worker.pid)
-                    answers = await client.kv.counter("answers")
-            finally:
-                with suppress(ProcessLookupError):
-                    os.killpg(worker.pid, signal.SIGKILL)
+        with working(cluster, tmp_path, "--processes", "2") as group:
+            async with FloClient(cluster.endpoints, timeout_ms=30_000) as client:
+                results = await converse(cluster, client, tmp_path, group)
+                answers = await client.kv.counter("answers")
     assert results == [list(range(10, 21))] * AGENTS
     assert answers == 11 * AGENTS
