@@ -9,12 +9,13 @@ from time import monotonic
 from typing import Generic, TypeVar
 
 from flo._validation.checks import within, within_if_given
-from flo._validation.names import encode_text
+from flo._validation.names import encode_key, encode_text
 from flo.argument_types import Duration
 from flo.exceptions import (
     NotFoundError,
     RequestTimeoutError,
     RunFailedError,
+    ServerError,
     ValidationError,
 )
 from flo.functions._history.calls import (
@@ -43,7 +44,9 @@ from flo.functions.app import Out
 from flo.functions.run_types import STATES, RunDetails, RunEntry, RunInfo
 from flo.wire.messages import run as wire
 from flo.wire.messages.run_ids import format_id, slot_of_id, time_of_id
+from flo.wire.messages.run_messages import RunSendOnce
 from flo.wire.run_terms import LARGE_STEPS_MAX, TEXT_BYTES_MAX, RunControlAction, RunState
+from flo.wire.status import Reason
 
 _YOUNG_MS = 60_000
 _ARRIVAL_PAUSES_S = (0.005, 0.02, 0.075, 0.2, 0.3, 0.4, 0.5, 0.5)
@@ -52,6 +55,10 @@ _EVENT_PAUSES_S = (*_ARRIVAL_PAUSES_S, *[0.5] * 120)
 """The start of an event's run also needs an engine, which may have to start first."""
 
 _T = TypeVar("_T")
+_NO_MESSAGE_KEYS = (
+    "a message with a key needs a cluster at level 20: finish the upgrade to 0.18.0, or send it "
+    "without a key"
+)
 
 
 class Run(Generic[Out]):
@@ -199,24 +206,41 @@ class Run(Generic[Out]):
                 position = news.position
                 yield details
 
-    async def send(self, name: str, value: object = None) -> None:
+    async def send(self, name: str, value: object = None, *, key: str | None = None) -> bool:
         """Sends a message to the run, which buffers it until `ctx.receive` reads it.
 
         Args:
             name: The message name that the run passes to `ctx.receive`.
             value: The message's data.
+            key: An idempotency key. A later message with the same name and key is dropped,
+                whatever its value, also after the run has ended. A run remembers its latest 1,000
+                keys, until it is retried.
+
+        Returns:
+            False if the message was dropped for its key, otherwise True.
 
         Raises:
             ConflictError: The run has ended.
+            ServerError: There is a key, and the cluster is below level 20.
 
         Example:
             run = await client.start(greet, "Ada", delay="1h")
-            await run.send("approval", True)
+            await run.send("approval", True, key="order-7")
+            print(await run.send("approval", True, key="order-7"))  # False
         """
         body = message_of(self._gateway, self._run, name, value)
         if self._is_strict:
             UNKNOWN.verify(value, body.data, f"the message {name!r}")
-        await self._found(partial(self._gateway.write, body, self._slot))
+        if key is None:
+            await self._found(partial(self._gateway.write, body, self._slot))
+            return True
+        once = RunSendOnce(*body, encode_key(body.namespace, key))
+        try:
+            return bool((await self._found(partial(self._gateway.write, once, self._slot))).changed)
+        except ServerError as error:
+            if error.reason is Reason.UNKNOWN_OP:
+                error.args = (_NO_MESSAGE_KEYS, *error.args[1:])
+            raise
 
     async def cancel(self, reason: str = "") -> bool:
         """Cancels the run, and the child runs for which no other run waits.

@@ -102,21 +102,29 @@ class Run(Generic[Out]):
         """
         return self._runner.iterate(self._wrapped.follow())
 
-    def send(self, name: str, value: object = None) -> None:
+    def send(self, name: str, value: object = None, *, key: str | None = None) -> bool:
         """Sends a message to the run, which buffers it until `ctx.receive` reads it.
 
         Args:
             name: The message name that the run passes to `ctx.receive`.
             value: The message's data.
+            key: An idempotency key. A later message with the same name and key is dropped,
+                whatever its value, also after the run has ended. A run remembers its latest 1,000
+                keys, until it is retried.
+
+        Returns:
+            False if the message was dropped for its key, otherwise True.
 
         Raises:
             ConflictError: The run has ended.
+            ServerError: There is a key, and the cluster is below level 20.
 
         Example:
             run = client.start(greet, "Ada", delay="1h")
-            run.send("approval", True)
+            run.send("approval", True, key="order-7")
+            print(run.send("approval", True, key="order-7"))  # False
         """
-        self._runner.run(self._wrapped.send(name, value))
+        return self._runner.run(self._wrapped.send(name, value, key=key))
 
     def cancel(self, reason: str = "") -> bool:
         """Cancels the run, and the child runs for which no other run waits.

@@ -358,12 +358,23 @@ async def get_result(request: Request) -> Document:
 @routes.add(
     "POST /v1/runs/{run}/messages/{message}",
     "Sends the request body to a run as a message.",
+    query=(
+        Field(
+            "key", _NAME, "An idempotency key: a later message with this name and key is dropped."
+        ),
+    ),
     body=RawBody("The message's value (optional).", (JSON,)),
-    answer=record(id=TEXT, sent=TEXT),
+    answer=record(
+        {"existed": told(FLAG, "With a key: whether the run had received that message already.")},
+        id=TEXT,
+        sent=TEXT,
+    ),
 )
 async def send_message(request: Request) -> Document:
-    await handle_of(request).send(request.names[1], _json.checked_if_given(request.body))
-    return {"id": request.names[0], "sent": request.names[1]}
+    value, key = _json.checked_if_given(request.body), request.args["key"]
+    is_new = await handle_of(request).send(request.names[1], value, key=key)
+    sent: Document = {"id": request.names[0], "sent": request.names[1]}
+    return sent if key is None else {**sent, "existed": not is_new}
 
 
 @routes.add(

@@ -52,7 +52,8 @@ def test_a_run_from_its_start_to_its_result(api):
     assert steps == [("step", "done", "42"), ("receive", "open", "")]
     assert "waits for the message 'approval'" in found["why"][0]
     assert ok(api.get(f"/v1/runs/{run}/result?wait=1ms"))["state"] is None
-    ok(api.post(f"/v1/runs/{run}/messages/approval", json=True))
+    clicks = [ok(api.post(f"/v1/runs/{run}/messages/approval?key=1", json=True)) for _ in range(2)]
+    assert clicks == [{"id": run, "sent": "approval", "existed": each} for each in (False, True)]
     result = ok(api.get(f"/v1/runs/{run}/result?wait=50s"))
     assert result == {"id": run, "state": "completed", "output": "42", "error": None}
     assert shown(api, run, "completed")["output"] == "42"

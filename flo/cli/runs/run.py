@@ -16,7 +16,13 @@ from flo.cli.common.settings import Settings, global_options, pass_settings
 from flo.cli.common.terminal import echo
 from flo.cli.runs.run_accept import accept_in_function, accept_in_run, accept_step
 from flo.cli.runs.run_bulk import change_all, check_selection, dry_run_option
-from flo.cli.runs.run_filters import Filters, filter_options, function_option, is_set
+from flo.cli.runs.run_filters import (
+    Filters,
+    either_key_option,
+    filter_options,
+    function_option,
+    is_set,
+)
 from flo.cli.runs.run_history import print_history
 from flo.cli.runs.run_inputs import StartOptions, input_of, raw_option, read_moment, start_options
 from flo.cli.runs.run_reports import (
@@ -259,10 +265,18 @@ def accept(
 @click.argument("value", required=False)
 @file_option
 @raw_option
+@either_key_option("Idempotency key: a later message with the same NAME and key is dropped.")
 @global_options
 @pass_settings
 def send(
-    settings: Settings, run_id: str, name: str, value: str | None, *, file: Path | None, raw: bool
+    settings: Settings,
+    run_id: str,
+    name: str,
+    value: str | None,
+    *,
+    file: Path | None,
+    raw: bool,
+    key: str | None,
 ) -> None:
     """Send a run the message NAME; exit code 1 when it has ended.
 
@@ -270,7 +284,7 @@ def send(
     this name.
 
     \b
-    JSON: {"id", "sent"}
+    JSON: {"id", "sent"}; with a key also "existed"
 
     \b
     Example: flo run send r0a3g1k7c5m2e8d4q6b9f0h1j2s approval true
@@ -278,9 +292,12 @@ def send(
     data = input_of(value, file, raw=raw, name="VALUE")
 
     async def work(client: FloClient) -> int:
-        await (await find_run(client, run_id)).send(name, data)
-        text = f"sent {escaped(name)}"
-        output.print_result({"id": run_id, "sent": name}, text, settings.output_format)
+        is_new = await (await find_run(client, run_id)).send(name, data, key=key)
+        text = (
+            f"sent {escaped(name)}" if is_new else f"{escaped(name)} was sent before with this key"
+        )
+        existed = {} if key is None else {"existed": not is_new}
+        output.print_result({"id": run_id, "sent": name, **existed}, text, settings.output_format)
         return EXIT_OK
 
     with_client(settings, work)

@@ -40,21 +40,20 @@ def function_option(name: str = "function") -> Callable[[_C], _C]:
     )
 
 
+def either_key_option(text: str) -> Callable[[_C], _C]:
+    """An idempotency key, for a command after which `--key` has always taken an API key. It belongs
+    above `global_options`."""
+    names = (KEY_FLAG, "--idempotency-key", "key")
+    return own_key_option(
+        click.option(*names, metavar="K", multiple=True, callback=_key, help=text)
+    )
+
+
 def filter_options(command: _C) -> _C:
     """All but `function_option`. It belongs above `global_options`."""
     options: list[Callable[[_C], _C]] = [
         state_option,
-        own_key_option(
-            click.option(
-                KEY_FLAG,
-                "--idempotency-key",
-                "key",
-                metavar="K",
-                multiple=True,
-                callback=_key,
-                help="Only runs that were started with this idempotency key.",
-            )
-        ),
+        either_key_option("Only runs that were started with this idempotency key."),
         label_option("Only runs with this label."),
         click.option(
             "--since",

@@ -116,6 +116,8 @@ def test_a_run_is_followed_paused_and_answered(live: Live, spawn: Spawn) -> None
     follower = spawn("run", "show", run, "--follow")
     follower.says(f"flo run send {run} approval VALUE")
     assert live.text("run", "pause", run) == "paused\n"
+    assert live.json("run", "send", run, "note", "--key", "click")["existed"] is False
+    assert "sent before" in live.text("run", "send", run, "note", "--idempotency-key", "click")
     live.text("run", "send", run, "approval", "-", stdin='"Zoë"\r\n'.encode("utf-16"))
     assert live.json("run", "show", run)["why"] == [f"The run is paused: flo run resume {run}"]
     assert live.text("run", "resume", run) == "resumed\n"
