@@ -32,7 +32,8 @@ class FunctionDefine(NamedTuple):
     mode: int = 0
     settings: FunctionRunSettings = FunctionRunSettings()
     about: bytes = b""
-    """A JSON object. The state machine reads only `keep_failed_ms` and `lost_leases_max`."""
+    """A JSON object. The state machine reads only `keep_failed_ms`, `lost_leases_max` and
+    `keeps_place`."""
 
 
 class FunctionList(NamedTuple):
@@ -261,7 +262,8 @@ class Lease(NamedTuple):
 
 
 class RunTouch(NamedTuple):
-    """Renews leases of one partition, for `ms` or the function's time; or releases their runs."""
+    """Renews leases of one partition, for `ms` or the function's time; or releases their runs.
+    For a task whose run was stopped, this applies to the concurrency slot that its code keeps."""
 
     namespace: bytes
     slot: int
