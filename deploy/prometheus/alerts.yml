@@ -387,8 +387,8 @@ groups:
           severity: advisory
           page: "false"
         annotations:
-          summary: "{{ $labels.job }}: runs are blocked until a worker has code that can replay their history"
-          description: "Run `flo doctor`. To do: `flo run ls FUNCTION --state blocked` shows the reasons; deploy code that can replay the runs, accept changed arguments with `flo run accept --function FUNCTION --arguments`, or cancel the runs."
+          summary: "{{ $labels.job }}: runs are blocked until a worker has code that can replay their history, or until an operator acts on a value that cannot be stored"
+          description: "Run `flo doctor`. To do: `flo run ls FUNCTION --state blocked` shows the reasons; deploy code that can replay the runs, accept changed arguments with `flo run accept --function FUNCTION --arguments`, patch or resume the runs that wait for an operator, or cancel the runs."
       - alert: FloFunctionUnserved
         expr: max by (job, code) (flo_findings{code="function_unserved"}) > 0
         for: 5m

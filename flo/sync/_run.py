@@ -180,6 +180,8 @@ class Run(Generic[Out]):
     def resume(self) -> bool:
         """Resumes a paused run, or retries a blocked run now.
 
+        If the run is blocked because a step's result could not be stored, that step executes again.
+
         Returns:
             False if the run was neither paused nor blocked.
 

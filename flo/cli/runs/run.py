@@ -444,6 +444,8 @@ def pause(settings: Settings, run_id: str) -> None:
 def resume(settings: Settings, run_id: str) -> None:
     """Resume a paused run, or try a blocked run again now.
 
+    If the run is blocked because a step's result could not be stored, that step executes again.
+
     \b
     JSON: {"id", "changed"}
 

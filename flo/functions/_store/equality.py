@@ -38,7 +38,7 @@ def change_of(before: Any, after: Any, *, widens: bool = False) -> ValueDifferen
     """The first place where the two differ in type or value. An int may become an equal float, as
     it may for a type checker. With `widens`, a scalar's subclass may become that scalar, and a
     dataclass its own subclass, as validators make it."""
-    kind = type(before)
+    kind: type = type(before)
     if kind is not type(after) and not (widens and _field_names(kind) and isinstance(after, kind)):
         if widens and kind is not bool and is_scalar(after):
             bases = (int, float) if type(after) is float else type(after)
