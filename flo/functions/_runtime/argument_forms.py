@@ -215,8 +215,9 @@ class _ArgumentSerializer:
         if isinstance(value, (dict, list, tuple, set, frozenset)):
             if self._chunk is not None:
                 self._chunk.watch(value)
-            is_list = isinstance(value, (list, tuple))
-            return self._list(value, depth) if is_list else self._pairs(value, depth)
+            if isinstance(value, (list, tuple)):
+                return self._list(value, depth)
+            return self._pairs(value, depth)
         if isinstance(value, (date, time)):
             return self._text(value.isoformat())
         if isinstance(value, timedelta):
@@ -296,7 +297,8 @@ class _ArgumentSerializer:
     def _fields(self, record: object) -> dict[str, object]:
         """Without those at their default, so that a class can get another field."""
         found, chunk = {}, self._chunk
-        fields, has_plain_defaults = _fields_of(type(record))
+        kind: Any = type(record)
+        fields, has_plain_defaults = _fields_of(kind)
         if not has_plain_defaults:
             self._forbid_caching()
         for name, default, factory in fields:
