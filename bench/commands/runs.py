@@ -19,12 +19,12 @@ from bench.commands.options import (
 )
 from bench.harness.isolated_env import NotInstalledError
 from bench.load.window import MeasurementWindow
-from bench.runs.agents import AGENT_SYSTEMS, run_agents
 from bench.runs.comparison import WORKLOADS
 from bench.runs.maps import run_maps
 from bench.runs.run_search import FAILING_EVERY, run_finding
 from bench.runs.sleepers import run_sleepers
 from bench.runs.systems import SYSTEMS, ServerSetup
+from bench.workflows.agents import AGENT_SYSTEMS, run_agents
 
 
 @measurement("runs", "--systems flo,celery --workloads job")

@@ -11,9 +11,9 @@ import uvloop
 from bench.harness.cluster_view import wait_until_settled
 from bench.harness.measured_cluster import MeasuredCluster
 from bench.harness.servers import ServerProcesses
-from bench.runs import agent_program
 from bench.runs.program import OUTCOME_FILE, ProgramArguments
 from bench.runs.systems import SYSTEMS, ServerSetup
+from bench.workflows import agent_program
 from bench.workflows import systems as workflow_systems
 from cluster.storage.wal_format import (
     BATCH_HEADER,
