@@ -7,7 +7,7 @@ import time
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import uvloop
 
@@ -15,10 +15,15 @@ from bench.harness.cluster_view import wait_until_settled
 from bench.harness.footprint import resident_of
 from bench.harness.measured_cluster import MeasuredCluster
 from bench.harness.servers import ServerProcesses
+from cluster.storage.wal_format import UNFINISHED_SUFFIX
 from flo import App, Context, FloClient, Function
 from flo.wire.run_terms import LARGE_DATA_BYTES_MAX
 
+if TYPE_CHECKING:
+    from os import stat_result
+
 _PROBE_S = 0.02
+_BLOCK = 512
 _LARGE_CHILDREN = 14
 """With its input, their parent has 120 MiB."""
 _COLUMNS = {
@@ -60,19 +65,34 @@ class _LogMeter:
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
-        self._sizes: dict[Path, int] = {}
+        self._seen: dict[Path, stat_result] = {}
+        self._stale: dict[Path, bytes] = {}
+        """What recycled segments had when they got their names."""
+        self.look()
 
     def look(self) -> None:
-        """Remembers the segments, as compaction deletes them."""
+        """Remembers the segments, as compaction deletes or renames them."""
         with suppress(FileNotFoundError):
-            self._sizes |= {each: each.stat().st_size for each in self._folder.iterdir()}
+            for path in set(self._folder.iterdir()) - self._seen.keys():
+                if path.name.endswith(UNFINISHED_SUFFIX):
+                    continue
+                found = path.stat()
+                if any(found.st_ino == each.st_ino for each in self._seen.values()):
+                    self._stale[path] = path.read_bytes()
+                self._seen[path] = found
+            self._seen |= {each: each.stat() for each in self._seen if each.exists()}
 
     def written(self) -> int:
         self.look()
-        return sum(
-            len(path.read_bytes().rstrip(b"\0")) if path.exists() else size
-            for path, size in self._sizes.items()
-        )
+        return sum(map(self._used, self._seen))
+
+    def _used(self, path: Path) -> int:
+        if not path.exists():
+            return self._seen[path].st_size
+        data = path.read_bytes()
+        former = self._stale.get(path, b"").ljust(len(data), b"\0")
+        blocks = range(0, len(data), _BLOCK)
+        return _BLOCK * sum(data[at : at + _BLOCK] != former[at : at + _BLOCK] for at in blocks)
 
 
 def run_maps(

@@ -214,25 +214,28 @@ class Run:
             self.memo_bytes,
             self.nbytes,
         )
-        if self.size_class or self.cached:
-            later: tuple[object, ...] = (
-                self.by_engine,
-                self.lane,
-                self.gate,
-                self.listens,
-                self.favourite,
-                self.blocked,
-                self.position,
-                self.size_class,
-                self.large_from,
-            )
-            return (*row, *later, self.cached) if self.cached else row + later
-        if self.by_engine or self.lane or self.listens or self.favourite or self.blocked:
+        if self.size_class or self.cached or self.blocked:
+            return row + self._later_fields()
+        if self.by_engine or self.lane or self.listens or self.favourite:
             ruled: tuple[object, ...] = (self.by_engine, self.lane, self.gate, self.listens)
-            if self.blocked:
-                return (*row, *ruled, self.favourite, self.blocked, self.position)
             return (*row, *ruled, self.favourite) if self.favourite else row + ruled
         return row
+
+    def _later_fields(self) -> tuple[object, ...]:
+        later: tuple[object, ...] = (
+            self.by_engine,
+            self.lane,
+            self.gate,
+            self.listens,
+            self.favourite,
+            self.blocked,
+            self.position,
+            self.size_class,
+            self.large_from,
+        )
+        if self.cached:
+            return (*later, self.cached)
+        return later if self.size_class else later[:-2]
 
     @property
     def has_ended(self) -> bool:
