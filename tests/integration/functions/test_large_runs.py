@@ -183,8 +183,8 @@ async def test_a_map_that_began_below_level_20_goes_on_after_an_import(
 
 
 async def test_the_http_api_shows_the_latest_steps_of_a_large_run(node, client, app, monkeypatch):
-    monkeypatch.setattr(excerpts, "_COUNT_MAX", 4)
-    monkeypatch.setattr(excerpts, "_BYTES_MAX", 3)
+    monkeypatch.setattr(excerpts, "EXCERPT_STEPS_MAX", 4)
+    monkeypatch.setattr(excerpts, "EXCERPT_BYTES_MAX", 3)
 
     @app.function
     async def steps(ctx: Context) -> None:
