@@ -381,7 +381,7 @@ async def test_a_run_whose_next_round_has_an_unreadable_input_is_blocked(client)
 
 @pytest.mark.parametrize(("edition", "undos"), [(1, ["refund"]), (2, [])])
 async def test_a_result_that_could_never_be_read_ends_a_saga(client, edition, undos):
-    """Edition 2 refuses the result, which starts no rollback."""
+    """Edition 2 refuses the result, and waits for an operator instead."""
     undone = []
 
     async def order(ctx: Context) -> None:
@@ -393,7 +393,8 @@ async def test_a_result_that_could_never_be_read_ends_a_saga(client, edition, un
     while await serve_ready(client, function):
         pass
     status = await run.status()
-    assert (status.state, status.blocked, undone) == ("failed", None, undos)
+    assert (status.state, undone) == ("failed" if edition == 1 else "delayed", undos)
+    assert ("waits for an operator" in (status.blocked or "")) == (edition == 2)
 
 
 @pytest.mark.parametrize("edition", [1, 2])
