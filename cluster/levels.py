@@ -120,7 +120,11 @@ LEVELS: tuple[Level, ...] = (
         " can have limits; nodes exchange log marks; entries can defer timers and cleanup; stored"
         " messages are reworded; Redis writes carry a memory limit; full disks store large changes"
         " in steps; key-shared groups order by key, not by slot; appends have deduplication keys;"
-        " the latest deletions are stored for watches; an entry removes more expired keys.",
+        " the latest deletions are stored for watches; an entry removes more expired keys;"
+        " runs may have more bytes and steps; a retry repeats the failed call of a map;"
+        " the code of a stopped run can keep its concurrency slot; messages to runs can"
+        " have idempotency keys; a suspended run returns to the worker that caches it; a saga"
+        " that exceeds a limit is rolled back; a resume repeats a step without a result.",
     ),
 )
 """All levels that this program knows, in order."""
@@ -189,6 +193,12 @@ REWORDED_TEXTS: Final = 20
 WRITE_MEMORY: Final = 20
 """From this level on a Redis write may carry a limit of its memory."""
 
+ROLLBACK_ROOM: Final = 20
+"""From this level on a saga that exceeds a limit is rolled back, and its rollback has room."""
+
+OPERATOR_WAITS: Final = 20
+"""From this level on a resume repeats a step whose result could not be stored."""
+
 PENDING_CHANGES: Final = 20
 """From this level on a state's file may have changes that are not merged into its tables yet."""
 
@@ -203,6 +213,18 @@ STORED_DELETIONS: Final = 20
 
 FASTER_EXPIRY: Final = 20
 """From this level on an entry removes more expired keys."""
+
+KEPT_PLACES: Final = 20
+"""From this level on the code of a stopped run can keep its place in a lane."""
+
+MESSAGE_KEYS: Final = 20
+"""From this level on a run remembers the idempotency keys of its messages."""
+
+LARGE_RUNS: Final = 20
+"""From this level on runs have higher limits, and only workers that know them get a large run."""
+
+CACHED_RUNS: Final = 20
+"""From this level on a run remembers the worker's cache in which it is suspended."""
 
 _NUMBER_BYTES = 2
 _FOUNDS = 1 << 15

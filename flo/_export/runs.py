@@ -14,14 +14,23 @@ from flo.wire.messages.export import Field as Value
 from flo.wire.messages.export_runs import (
     COUNT_MAX,
     KEPT_MESSAGES_MAX,
+    MESSAGE_KEYS_BYTES_MAX,
     SEQ_MAX,
+    STORED_STEPS_MAX,
     TIME_MS_MAX,
     AssembledExportedRun,
 )
 from flo.wire.messages.run import FunctionRunSettings, Headers
 from flo.wire.messages.run_edits import EDITED_BYTES_MAX
 from flo.wire.messages.run_ids import format_id, parse_id
-from flo.wire.run_terms import DATA_BYTES_MAX, NAME_BYTES_MAX, STEPS_MAX, TEXT_BYTES_MAX, RunState
+from flo.wire.run_terms import (
+    DATA_BYTES_MAX,
+    LARGE_DATA_BYTES_MAX,
+    NAME_BYTES_MAX,
+    STEPS_MAX,
+    TEXT_BYTES_MAX,
+    RunState,
+)
 from flo.wire.runs.run_shapes import HEADERS
 
 
@@ -211,19 +220,20 @@ _RUN: tuple[Field, ...] = (
     *(*_numbers(COUNT_MAX, "attempt", "failures"), _text("worker")),
     *_numbers(TIME_MS_MAX, "created_ms", "taken_ms", "ended_ms", "until_ms", "deadline_ms"),
     *(*_numbers(STEPS_MAX, "wakes_after"), _text("memo", terms.MEMO_BYTES_MAX)),
-    *(_text("output", DATA_BYTES_MAX), _text("outcome"), _text("error", TEXT_BYTES_MAX)),
-    Text("input", DATA_BYTES_MAX),
+    *(_text("output", LARGE_DATA_BYTES_MAX), _text("outcome"), _text("error", TEXT_BYTES_MAX)),
+    Text("input", LARGE_DATA_BYTES_MAX),
     *(
         _text("idempotency_key", terms.KEY_BYTES_MAX),
         _HeadersField(),
         *_numbers(TIME_MS_MAX, "scheduled_ms"),
     ),
+    _text("message_keys", MESSAGE_KEYS_BYTES_MAX),
 )
 _STEP: tuple[Field, ...] = (
     *(_text("id", terms.STEP_ID_BYTES_MAX), _text("name")),
     *(_choice("kind", terms.StepKind), _choice("status", terms.StepStatus)),
-    *(_text("output", DATA_BYTES_MAX), _RunIdField("child", optional=True), _text("detail")),
-    *(*_numbers(STEPS_MAX, "order"), *_numbers(TIME_MS_MAX, "began_ms", "ended_ms")),
+    *(_text("output", LARGE_DATA_BYTES_MAX), _RunIdField("child", optional=True), _text("detail")),
+    *(*_numbers(STORED_STEPS_MAX, "order"), *_numbers(TIME_MS_MAX, "began_ms", "ended_ms")),
     *_numbers(1, "pooled"),
 )
 _MESSAGE = (_NameField("name"), Text("data", DATA_BYTES_MAX))
@@ -231,7 +241,7 @@ _NOTE = (_NameField("kind"), _text("detail", EDITED_BYTES_MAX), Number("at_ms", 
 _LISTS = {
     int(ExportRowKind.RUN_MESSAGE): _ListField("messages", KEPT_MESSAGES_MAX, *_MESSAGE),
     int(ExportRowKind.RUN_NOTE): _ListField("notes", terms.HISTORY_MAX, *_NOTE),
-    int(ExportRowKind.RUN_STEP): _ListField("steps", STEPS_MAX, *_STEP),
+    int(ExportRowKind.RUN_STEP): _ListField("steps", STORED_STEPS_MAX, *_STEP),
 }
 _KNOWN = {"type", *_names_of(_RUN), *(each.name for each in _LISTS.values())}
 
@@ -244,7 +254,7 @@ def run_document(parts: list[Row]) -> Document:
     if head.state == RunState.WAITING and any(step.order > head.order for step in steps):
         head = head._replace(state=int(RunState.READY), wakes_after=0)
     values = (*parts[0][1:5], *head[:-2], whole.input, *(whole.origin or (b"", (), 0)))
-    document = {"type": "run", **_write(_RUN, values)}
+    document = {"type": "run", **_write(_RUN, (*values, whole.message_keys))}
     lists: list[Sequence[Sequence[Any]]] = [whole.messages, whole.notes, steps]
     for kind, items in zip(_LISTS.values(), lists, strict=True):
         kind.write(document, items)
@@ -253,12 +263,12 @@ def run_document(parts: list[Row]) -> Document:
 
 def run_parts(document: Document) -> list[Row]:
     """The parts of a run. Raises Malformed."""
-    *fields, data, key, headers, scheduled_ms = _read(_RUN, document, _KNOWN)
-    origin = (key, headers, scheduled_ms) if key or headers or scheduled_ms else ()
+    *fields, data, key, headers, scheduled_ms, digests = _read(_RUN, document, _KNOWN)
+    later: Row = (key, headers, scheduled_ms, digests) if digests else (key, headers, scheduled_ms)
     of = fields[:4]
     parts: list[Row] = [(int(ExportRowKind.RUN), *fields)]
     parts += [(kind, *of, *item) for kind, items in _LISTS.items() for item in items.read(document)]
-    parts.append((int(ExportRowKind.RUN_INPUT), *of, data, *origin))
+    parts.append((int(ExportRowKind.RUN_INPUT), *of, data, *(later if any(later) else ())))
     flaw = AssembledExportedRun(parts).flaw()
     if flaw:
         raise Malformed(flaw)

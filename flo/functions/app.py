@@ -23,10 +23,11 @@ from flo._validation.checks import within
 from flo.argument_types import Duration
 from flo.exceptions import ValidationError
 from flo.functions._editions import WorkerPolicy, edition_of
-from flo.functions._options import LEASE_MS_MIN as LEASE_MS_MIN
 from flo.functions._options import (
+    CACHED_RUNS_MAX,
     Cancellers,
     Debounce,
+    check_cache,
     check_paths,
     checked_lifespan,
     checked_middleware,
@@ -34,6 +35,7 @@ from flo.functions._options import (
     rules_of,
     settings_of,
 )
+from flo.functions._options import LEASE_MS_MIN as LEASE_MS_MIN
 from flo.functions._store.arguments import name_of, span_ms
 from flo.functions._store.schedules import Schedule, check_name, schedule_of
 from flo.functions._store.secrets import declared
@@ -111,7 +113,7 @@ class Function(Generic[In, Out]):
         """The options with other values than their defaults that only a run obeys."""
         about: dict[str, object] = {"app": app, "version": version, "spread": spread}
         causes = {"on": on, "every": schedule and (schedule.cron or schedule.interval_ms / 1000)}
-        about |= _read_by_cluster(policy)
+        about |= _read_by_cluster(policy, rules)
         self._about = json.dumps(about | {k: v for k, v in causes.items() if v}).encode()
         self._has_context, self._parameter = _parameters_of(code, name)
         # Below a decorator, the code that uses the context decides which kind it gets.
@@ -121,6 +123,7 @@ class Function(Generic[In, Out]):
             raise ValidationError(
                 f"{name} declares secrets: add a `ctx: Context` parameter to read them"
             )
+        check_cache(name, policy.cached_runs, is_job=not self._has_context, is_async=self._is_async)
         if spread and rules.has_lanes:
             raise ValidationError(
                 f"{name} is spread over partitions, so limits across its runs cannot be enforced: "
@@ -172,8 +175,10 @@ class Function(Generic[In, Out]):
         return () if self._parameter is None else (value,)
 
 
-def _read_by_cluster(policy: WorkerPolicy) -> dict[str, object]:
-    return {"keep_failed_ms": policy.keep_failed_ms} if policy.keep_failed_ms else {}
+def _read_by_cluster(policy: WorkerPolicy, rules: RunSchedulingRules) -> dict[str, int]:
+    keeps_place = int(policy.waits_for_timed_out and rules.concurrency > 0)
+    options = {"keep_failed_ms": policy.keep_failed_ms, "keeps_place": keeps_place}
+    return {name: value for name, value in options.items() if value}
 
 
 def _parameters_of(code: Callable[..., object], name: str) -> tuple[bool, inspect.Parameter | None]:
@@ -284,7 +289,9 @@ class _FunctionDecorator(Protocol):
         overlap: bool = ...,
         coalesce: bool = ...,
         inherit_priority: bool = ...,
+        compare_arguments: bool = ...,
         on_failure: Callable[..., object] | None = ...,
+        cached_runs: int = ...,
     ) -> "_FunctionDecorator": ...
 
 
@@ -459,7 +466,9 @@ class App:
         overlap: bool = True,
         coalesce: bool = False,
         inherit_priority: bool = False,
+        compare_arguments: bool = True,
         on_failure: Callable[..., object] | None = None,
+        cached_runs: int = 0,
     ) -> object:
         """A decorator that adds a function to the app, with or without options.
 
@@ -499,8 +508,13 @@ class App:
             overlap: Start a scheduled run even if the previous one has not ended.
             coalesce: Skip a scheduled time while no worker has started the previous run.
             inherit_priority: Runs that this function starts default to its run's priority.
+            compare_arguments: If False, a replay gets a step's stored result even if it passes
+                other arguments, such as an edited prompt.
             on_failure: Called with a `flo.Failure` when a run has permanently failed or timed out.
                 It runs as the function "<name>.on_failure".
+            cached_runs: How many suspended runs of a durable function each worker process keeps in
+                memory, to continue them without a replay; up to 100,000, or 1,000 for a `def`. The
+                `finally` blocks of such a run execute when it ends or leaves the cache. Default 0.
 
         Returns:
             The `Function`, or a decorator if `code` is omitted.
@@ -546,6 +560,8 @@ class App:
                 overlap=bool(overlap),
                 coalesce=bool(coalesce),
                 inherit_priority=bool(inherit_priority),
+                cached_runs=within("cached_runs", cached_runs, 0, CACHED_RUNS_MAX),
+                compare_arguments=bool(compare_arguments),
             ),
         )
         add = partial(self._add, make, name, on_failure)

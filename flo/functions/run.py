@@ -3,40 +3,50 @@
 import asyncio
 import math
 from collections.abc import AsyncGenerator, Awaitable, Callable
-from contextlib import suppress
 from datetime import datetime
 from functools import partial
 from time import monotonic
 from typing import Generic, TypeVar
 
 from flo._validation.checks import within, within_if_given
-from flo._validation.names import encode_text
+from flo._validation.names import encode_key, encode_text
 from flo.argument_types import Duration
 from flo.exceptions import (
-    ConflictError,
     NotFoundError,
     RequestTimeoutError,
     RunFailedError,
+    ServerError,
     ValidationError,
 )
-from flo.functions._history.calls import edit, history_of, number_of, record_of_mismatch
+from flo.functions._history.calls import (
+    accept,
+    edit,
+    history_of,
+    number_of,
+    record_of_arguments,
+    record_of_mismatch,
+)
+from flo.functions._history.changes import RunChanges, read_whole, wait_for_changes
 from flo.functions._history.conversions import details_of, status_of, whole_status_of
 from flo.functions._history.core import History
 from flo.functions._history.edits import head_of
 from flo.functions._history.entries import entry_of, marks_of
+from flo.functions._history.excerpts import latest_steps
 from flo.functions._history.past import past_of
 from flo.functions._runtime.branches import current
 from flo.functions._search.filters import unix_ms
 from flo.functions._store.arguments import name_of, span_ms
 from flo.functions._store.event_records import is_of_event
 from flo.functions._store.gateway import BLOCK_MS, Gateway
-from flo.functions._store.step_ids import ACCEPTED
+from flo.functions._store.value_limits import within_small_limit
 from flo.functions._store.values import UNKNOWN, Codec, text_of
 from flo.functions.app import Out
 from flo.functions.run_types import STATES, RunDetails, RunEntry, RunInfo
 from flo.wire.messages import run as wire
 from flo.wire.messages.run_ids import format_id, slot_of_id, time_of_id
-from flo.wire.run_terms import STEPS_MAX, TEXT_BYTES_MAX, RunControlAction, RunState
+from flo.wire.messages.run_messages import RunSendOnce
+from flo.wire.run_terms import LARGE_STEPS_MAX, TEXT_BYTES_MAX, RunControlAction, RunState
+from flo.wire.status import Reason
 
 _YOUNG_MS = 60_000
 _ARRIVAL_PAUSES_S = (0.005, 0.02, 0.075, 0.2, 0.3, 0.4, 0.5, 0.5)
@@ -45,6 +55,10 @@ _EVENT_PAUSES_S = (*_ARRIVAL_PAUSES_S, *[0.5] * 120)
 """The start of an event's run also needs an engine, which may have to start first."""
 
 _T = TypeVar("_T")
+_NO_MESSAGE_KEYS = (
+    "a message with a key needs a cluster at level 20: finish the upgrade to 0.18.0, or send it "
+    "without a key"
+)
 
 
 class Run(Generic[Out]):
@@ -72,6 +86,8 @@ class Run(Generic[Out]):
         self._result = result
         self._existed = existed
         self._is_strict = is_strict
+        self._reads_excerpt = False
+        """Of a large run it reads only the latest steps."""
 
     def __repr__(self) -> str:
         return f"<Run {self.id}>"
@@ -153,7 +169,8 @@ class Run(Generic[Out]):
             print((await run.details()).input)  # b'"Ada"'
         """
         if at is None:
-            return (await self._details(None))[1]
+            found = await self._read_whole()
+            return details_of(found.run, found.steps)
         at_ms = unix_ms("at", at)
         return past_of(await self._history(), at_ms).details()
 
@@ -171,35 +188,59 @@ class Run(Generic[Out]):
     async def follow(self) -> AsyncGenerator[RunDetails, None]:
         """Yields the run's details now and after changes, until the run has ended.
 
+        Each has all steps, but only the new and changed ones are fetched.
+
         Example:
             run = await client.start(greet, "Ada")
             async for details in run.follow():
                 print(details.status.state)
         """
-        seen, details = await self._details(None)
+        found = await self._read_whole()
+        details, position = details_of(found.run, found.steps), found.position
         yield details
         while not details.status.ended:
-            seen, details = await self._gateway.persist(partial(self._details, seen))
-            yield details
+            wait = partial(wait_for_changes, self._gateway, self._run, position, BLOCK_MS)
+            if (news := await self._gateway.persist(wait)) is not None:
+                run = news.run if news.is_whole else news.run._replace(input=details.input)
+                details = details_of(run, news.steps, news.first, details.steps[: news.first])
+                position = news.position
+                yield details
 
-    async def send(self, name: str, value: object = None) -> None:
+    async def send(self, name: str, value: object = None, *, key: str | None = None) -> bool:
         """Sends a message to the run, which buffers it until `ctx.receive` reads it.
 
         Args:
             name: The message name that the run passes to `ctx.receive`.
             value: The message's data.
+            key: An idempotency key. A later message with the same name and key is dropped,
+                whatever its value, also after the run has ended. A run remembers its latest 1,000
+                keys, until it is retried.
+
+        Returns:
+            False if the message was dropped for its key, otherwise True.
 
         Raises:
             ConflictError: The run has ended.
+            ServerError: There is a key, and the cluster is below level 20.
 
         Example:
             run = await client.start(greet, "Ada", delay="1h")
-            await run.send("approval", True)
+            await run.send("approval", True, key="order-7")
+            print(await run.send("approval", True, key="order-7"))  # False
         """
         body = message_of(self._gateway, self._run, name, value)
         if self._is_strict:
             UNKNOWN.verify(value, body.data, f"the message {name!r}")
-        await self._found(partial(self._gateway.write, body, self._slot))
+        if key is None:
+            await self._found(partial(self._gateway.write, body, self._slot))
+            return True
+        once = RunSendOnce(*body, encode_key(body.namespace, key))
+        try:
+            return bool((await self._found(partial(self._gateway.write, once, self._slot))).changed)
+        except ServerError as error:
+            if error.reason is Reason.UNKNOWN_OP:
+                error.args = (_NO_MESSAGE_KEYS, *error.args[1:])
+            raise
 
     async def cancel(self, reason: str = "") -> bool:
         """Cancels the run, and the child runs for which no other run waits.
@@ -241,7 +282,7 @@ class Run(Generic[Out]):
             await run.retry()
         """
         return await self._order(
-            RunControlAction.RETRY, within_if_given("from_step", from_step, 0, STEPS_MAX)
+            RunControlAction.RETRY, within_if_given("from_step", from_step, 0, LARGE_STEPS_MAX)
         )
 
     async def pause(self) -> bool:
@@ -258,6 +299,8 @@ class Run(Generic[Out]):
 
     async def resume(self) -> bool:
         """Resumes a paused run, or retries a blocked run now.
+
+        If the run is blocked because a step's result could not be stored, that step executes again.
 
         Returns:
             False if the run was neither paused nor blocked.
@@ -313,21 +356,44 @@ class Run(Generic[Out]):
         """
         await self._accept(step, reason)
 
+    async def accept_arguments(self, reason: str = "", *, dry_run: bool = False) -> bool:
+        """Unblocks a run by accepting changed arguments for all the steps that it has stored.
+
+        The code receives the stored results, and no step is repeated. Other code or a missing step
+        still blocks the run, and later steps are compared as usual.
+
+        Args:
+            reason: Text for the history.
+            dry_run: Return the answer without changing the run.
+
+        Returns:
+            False if changed arguments do not block the run.
+
+        Example:
+            for status in await client.runs.list(states=["blocked"]):
+                await client.runs.get(status.id).accept_arguments("a typo in the prompt")
+        """
+        return await self._accept_arguments(reason, dry_run=dry_run)
+
     async def _accept(self, step: int, reason: str, by: str = "") -> None:
-        within("step", step, 0, STEPS_MAX)
+        within("step", step, 0, LARGE_STEPS_MAX)
         head = head_of("patched", text_of(encode_text(reason, "reason")), by)
         record = record_of_mismatch((await self._history()).steps, step)
-        for pause_s in _ARRIVAL_PAUSES_S:
-            # Workers take a blocked run for a moment, again and again.
-            with suppress(ConflictError):
-                return await edit(self._gateway, self._run, record, head, ACCEPTED)
-            await asyncio.sleep(pause_s)
-        return await edit(self._gateway, self._run, record, head, ACCEPTED)
+        await accept(self._gateway, self._run, record, head)
+
+    async def _accept_arguments(self, reason: str, by: str = "", *, dry_run: bool) -> bool:
+        head = head_of("patched", text_of(encode_text(reason, "reason")), by)
+        body = wire.RunGet(self._gateway.namespace, self._run)
+        run = (await self._found(partial(self._gateway.ask, body, self._slot))).summary
+        record = await record_of_arguments(self._gateway, run)
+        if record is not None and not dry_run:
+            await accept(self._gateway, self._run, record, head)
+        return record is not None
 
     async def _patch(self, step: int | str, value: object, reason: str, by: str = "") -> None:
         if not isinstance(step, str):
-            within("step", step, 0, STEPS_MAX)
-        output = UNKNOWN.encode(value, "the value")
+            within("step", step, 0, LARGE_STEPS_MAX)
+        output = within_small_limit("the value", UNKNOWN.encode(value, "the value"))
         head = head_of("patched", text_of(encode_text(reason, "reason")), by)
         number = number_of((await self._history()).steps, step)
         await edit(self._gateway, self._run, number, head, output)
@@ -335,7 +401,14 @@ class Run(Generic[Out]):
     async def _history(self) -> History:
         body = wire.RunGet(self._gateway.namespace, self._run, 0, whole=True)
         found = await self._found(partial(self._gateway.ask, body, self._slot))
-        return await history_of(self._gateway, found)
+        return await history_of(self._gateway, found._replace(steps=await self._steps(found)))
+
+    async def _steps(self, run: wire.RunDetails) -> tuple[wire.Step, ...]:
+        """Those of a run that was read with its first ones."""
+        assert run.summary is not None, "the run's summary is missing from the response"
+        if self._reads_excerpt:
+            return await latest_steps(self._gateway, run)
+        return tuple(await self._gateway.steps(self._run, run.steps, run.summary.step_count))
 
     async def _order(
         self, order: RunControlAction, step: int | None = None, data: bytes = b""
@@ -343,14 +416,10 @@ class Run(Generic[Out]):
         body = wire.RunControl(self._gateway.namespace, self._run, order.value, step, data)
         return bool((await self._found(partial(self._gateway.write, body, self._slot))).changed)
 
-    async def _details(self, seen: int | None) -> tuple[int, RunDetails]:
-        wait_ms = 0 if seen is None else BLOCK_MS
-        body = wire.RunGet(self._gateway.namespace, self._run, 0, True, seen, wait_ms)
-        while True:
-            found = await self._found(partial(self._gateway.ask, body, self._slot, wait_ms))
-            if found.summary is not None:
-                steps = await self._gateway.steps(self._run, found.steps, found.summary.step_count)
-                return found.summary.change, details_of(found, steps)
+    def _read_whole(self) -> Awaitable[RunChanges]:
+        return self._found(
+            partial(read_whole, self._gateway, self._run, is_excerpt=self._reads_excerpt)
+        )
 
     async def _found(self, request: Callable[[], Awaitable[_T]], until: float = math.inf) -> _T:
         pauses = _EVENT_PAUSES_S if is_of_event(self._run) else _ARRIVAL_PAUSES_S
@@ -369,5 +438,6 @@ class Run(Generic[Out]):
 
 
 def message_of(gateway: Gateway, run: bytes, name: str, value: object) -> wire.RunSendSignal:
-    data = UNKNOWN.encode(value, f"the message {name!r}")
+    what = f"the message {name!r}"
+    data = within_small_limit(what, UNKNOWN.encode(value, what))
     return wire.RunSendSignal(gateway.namespace, run, name_of("message name", name), data)

@@ -93,6 +93,8 @@ class Run(Generic[Out]):
     def follow(self) -> Iterator[RunDetails]:
         """Yields the run's details now and after changes, until the run has ended.
 
+        Each has all steps, but only the new and changed ones are fetched.
+
         Example:
             run = client.start(greet, "Ada")
             for details in run.follow():
@@ -100,21 +102,29 @@ class Run(Generic[Out]):
         """
         return self._runner.iterate(self._wrapped.follow())
 
-    def send(self, name: str, value: object = None) -> None:
+    def send(self, name: str, value: object = None, *, key: str | None = None) -> bool:
         """Sends a message to the run, which buffers it until `ctx.receive` reads it.
 
         Args:
             name: The message name that the run passes to `ctx.receive`.
             value: The message's data.
+            key: An idempotency key. A later message with the same name and key is dropped,
+                whatever its value, also after the run has ended. A run remembers its latest 1,000
+                keys, until it is retried.
+
+        Returns:
+            False if the message was dropped for its key, otherwise True.
 
         Raises:
             ConflictError: The run has ended.
+            ServerError: There is a key, and the cluster is below level 20.
 
         Example:
             run = client.start(greet, "Ada", delay="1h")
-            run.send("approval", True)
+            run.send("approval", True, key="order-7")
+            print(run.send("approval", True, key="order-7"))  # False
         """
-        self._runner.run(self._wrapped.send(name, value))
+        return self._runner.run(self._wrapped.send(name, value, key=key))
 
     def cancel(self, reason: str = "") -> bool:
         """Cancels the run, and the child runs for which no other run waits.
@@ -170,6 +180,8 @@ class Run(Generic[Out]):
     def resume(self) -> bool:
         """Resumes a paused run, or retries a blocked run now.
 
+        If the run is blocked because a step's result could not be stored, that step executes again.
+
         Returns:
             False if the run was neither paused nor blocked.
 
@@ -223,3 +235,22 @@ class Run(Generic[Out]):
                     run.accept(0, reason="only the format of the address has changed")
         """
         self._runner.run(self._wrapped.accept(step, reason))
+
+    def accept_arguments(self, reason: str = "", *, dry_run: bool = False) -> bool:
+        """Unblocks a run by accepting changed arguments for all the steps that it has stored.
+
+        The code receives the stored results, and no step is repeated. Other code or a missing step
+        still blocks the run, and later steps are compared as usual.
+
+        Args:
+            reason: Text for the history.
+            dry_run: Return the answer without changing the run.
+
+        Returns:
+            False if changed arguments do not block the run.
+
+        Example:
+            for status in client.runs.list(states=["blocked"]):
+                client.runs.get(status.id).accept_arguments("a typo in the prompt")
+        """
+        return self._runner.run(self._wrapped.accept_arguments(reason, dry_run=dry_run))

@@ -84,12 +84,14 @@ def streams(call):
 def runs(call):
     """Needs `parts` with a function, an action and a failed run with one step."""
     call.parts.update(step=0, message="m", event="e")
-    for end in ("", "/result", "/history"):
+    for end in ("", "/result", "/history", "/changes"):
         call(f"GET /v1/runs/{{run}}{end}")
     call("POST /v1/runs/{run}/steps/{step}/patch", {})
     # Only a blocked run has a step to accept, but this response comes from reading the run.
     refused = call.http.request(*call._target("POST /v1/runs/{run}/steps/{step}/accept"))
     assert "the run is not blocked on step" in refused.text
+    assert not call("POST /v1/runs/{run}/accept-arguments")["accepted"]
+    assert call("POST /v1/functions/{function}/accept-arguments")["matched"] == 0
     call("POST /v1/runs/{run}/retry")
     call("POST /v1/runs/{run}/messages/{message}", {})
     for verb in ("pause", "resume", "cancel"):

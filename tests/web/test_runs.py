@@ -52,7 +52,8 @@ def test_a_run_from_its_start_to_its_result(api):
     assert steps == [("step", "done", "42"), ("receive", "open", "")]
     assert "waits for the message 'approval'" in found["why"][0]
     assert ok(api.get(f"/v1/runs/{run}/result?wait=1ms"))["state"] is None
-    ok(api.post(f"/v1/runs/{run}/messages/approval", json=True))
+    clicks = [ok(api.post(f"/v1/runs/{run}/messages/approval?key=1", json=True)) for _ in range(2)]
+    assert clicks == [{"id": run, "sent": "approval", "existed": each} for each in (False, True)]
     result = ok(api.get(f"/v1/runs/{run}/result?wait=50s"))
     assert result == {"id": run, "state": "completed", "output": "42", "error": None}
     assert shown(api, run, "completed")["output"] == "42"
@@ -196,6 +197,38 @@ def test_a_stored_step_is_accepted(sdk, api):
     assert "meant so" in [each["reason"] for each in entries]
 
 
+def test_changed_arguments_are_accepted(sdk, api):
+    app, prompts = App(edition=2), ["old"]
+
+    @app.function
+    async def agent(ctx: Context) -> list[int]:
+        said = [await ctx.step(len, prompts[-1]) for _ in range(3)]
+        await ctx.receive("go")
+        return said
+
+    with ThreadPoolExecutor() as threads, sdk.new_worker(app) as worker:
+        threads.submit(worker.start)
+        first, second = runs = [sdk.start(agent) for _ in range(2)]
+        for run in runs:
+            shown(api, run.id, "waiting")
+        prompts.append("newer")
+        for run in runs:
+            run.send("go")
+            until_sync(lambda run=run: run.status().blocked)
+        of_run = f"/v1/runs/{first.id}/accept-arguments"
+        of_function = "/v1/functions/agent/accept-arguments"
+        counts = {"matched": 2, "changed": 0, "skipped": 0, "cursor": None}
+        assert ok(api.post(of_run, params={"dry_run": "true"}))["accepted"]
+        assert ok(api.post(of_function, params={"dry_run": "true"})) == counts
+        assert ok(api.post(of_run)) == {"id": first.id, "accepted": True}
+        assert first.result() == [3, 3, 3]
+        assert ok(api.post(of_function, params={"reason": "a typo"}))["changed"] == 1
+        assert second.result() == [3, 3, 3]
+        assert (second.accept_arguments(), sdk.runs.accept_arguments(agent).matched) == (False, 0)
+    assert "a typo" in [entry.reason for entry in second.history()]
+    refused(api.post("/v1/functions/agnet/accept-arguments"), 404)
+
+
 @pytest.mark.extended
 def test_blocked_runs_are_counted_up_to_a_limit(api, sdk):
     def shipping(address: str) -> App:
@@ -231,3 +264,35 @@ def test_blocked_runs_are_counted_up_to_a_limit(api, sdk):
             run.send("packed")
         wanted = [{"function": "ship", "blocked": count, "more": more}]
         serve(shipping("new"), lambda wanted=wanted: counted() == wanted)
+
+
+def test_only_the_changes_of_a_run_are_fetched(sdk, api):
+    app = App(edition=2)
+
+    @app.function
+    async def chat(ctx: Context, prompt: str) -> None:
+        for _ in range(2):
+            for turn in range(20):
+                await ctx.step(str, turn)
+            await ctx.receive("go")
+
+    def changes(before):
+        return ok(api.get(f"/v1/runs/{run.id}/changes", params={"cursor": before["cursor"]}))
+
+    with ThreadPoolExecutor() as threads, sdk.new_worker(app) as worker:
+        threads.submit(worker.start)
+        run = sdk.start(chat, "Be brief.")
+        whole = shown(api, run.id, "waiting")
+        first = ok(api.get(f"/v1/runs/{run.id}/changes"))
+        assert (first["whole"], first["run"]) == (True, whole)
+        same = changes(first)
+        assert (same["whole"], same["run"]["input"]) == (False, "")
+        assert (same["run"]["why"], same["run"]["steps"]) == (whole["why"], whole["steps"][20:])
+        run.send("go")
+        until_sync(lambda: run.status().step_count == 42)
+        assert changes(same)["run"]["steps"] == shown(api, run.id, "waiting")["steps"][20:]
+        run.send("go")
+        whole, last = shown(api, run.id, "completed"), changes(same)
+    assert (last["whole"], last["run"]) == (True, whole)
+    assert changes(last) == {"run": None, "whole": False, "cursor": last["cursor"]}
+    refused(api.get(f"/v1/runs/{run.id}/changes", params={"cursor": "AAAA"}), 400)

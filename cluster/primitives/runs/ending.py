@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.primitives.runs import event_listeners, flow_control, options, rows
+from cluster.primitives.runs import event_listeners, flow_control, options, rows, stopped_code
 from cluster.primitives.runs.layouts import ANSWER
 from cluster.primitives.runs.moves import ENDED, fence, function_of, move, note, save
 from cluster.primitives.runs.record import COMPLETED, FAILED, TIMED_OUT, Run
 from cluster.primitives.runs.refusals import state_name
 from cluster.primitives.runs.steps import DONE, end_first_wait
+from flo.wire.messages.run_ids import ID_BYTES
 from flo.wire.run_terms import TEXT_BYTES_MAX, StepStatus
 
 if TYPE_CHECKING:
@@ -37,6 +38,7 @@ def finish(context: Context, run: Run, state: int, output: bytes, outcome: bytes
         keep_ms = max(keep_ms, options.option(context, function, options.KEEP_FAILED_MS))
     run.ended_ms, run.due_ms = context.stamp_ms, context.stamp_ms + keep_ms if keep_ms else 0
     run.paused = run.suspect = False
+    run.cached = b""
     if state == COMPLETED:
         rows.put(context.txn, run, rows.END, (output, outcome or _SUCCESS, b""))
     else:
@@ -48,6 +50,7 @@ def finish(context: Context, run: Run, state: int, output: bytes, outcome: bytes
 
 def abort(context: Context, run: Run, state: int, error: bytes) -> None:
     """Ends a run against the will of its holder, and saves it."""
+    stopped_code.keep_place(context, run)
     fence(context, run)
     finish(context, run, state, error)
     save(context, run)
@@ -92,7 +95,7 @@ def answer_callers(context: Context, run: Run) -> None:
     end = (DONE, output, outcome) if succeeded else (_STEP_FAILED, error, state_name(run.state))
     while run.callers and context.posts.room > 0:
         place = _take_caller(context, run)
-        answer = (ANSWER, run.namespace, place[1:-2], rows.step_of(place), run.id, *end)
+        answer = (ANSWER, run.namespace, place[1 : 1 + ID_BYTES], rows.step_of(place), run.id, *end)
         context.posts.add(context, answer)
 
 

@@ -5,13 +5,21 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from cluster.levels import ORIGINS
-from cluster.primitives.runs import event_listeners, refusals, rows, steps, stopping
-from cluster.primitives.runs.ending import abort, add_caller, refuse_caller
+from cluster.primitives.runs import (
+    event_listeners,
+    message_keys,
+    overflow,
+    refusals,
+    rows,
+    steps,
+    stopping,
+)
+from cluster.primitives.runs.ending import add_caller, refuse_caller
 from cluster.primitives.runs.layouts import ANSWER
-from cluster.primitives.runs.moves import note, save
-from cluster.primitives.runs.record import CANCELLED, FAILED, Run, find_run
+from cluster.primitives.runs.moves import enlarge, note, save
+from cluster.primitives.runs.record import CANCELLED, Run, find_run
 from cluster.primitives.stored_texts import NO_CALLER
-from flo.wire.run_terms import StepStatus
+from flo.wire.run_terms import DATA_BYTES_MAX, StepStatus
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
@@ -31,7 +39,7 @@ def send(context: Context, command: Fields, *, is_posted: bool = False) -> Resul
     error = refusals.excess(run, len(data), messages=1 if receiver is None else 0)
     if error:
         if is_posted:  # Its sender hears no refusal.
-            abort(context, run, FAILED, error)
+            overflow.fail(context, run, error)
         return refusals.out_of_range(error)
     if run.by_engine:
         note(context, run, b"signal_received", name)
@@ -43,6 +51,22 @@ def send(context: Context, command: Fields, *, is_posted: bool = False) -> Resul
         steps.wake(context, run)
     save(context, run)
     return 0, run.state
+
+
+def send_once(context: Context, command: Fields) -> Result:
+    """Sends a message unless the run remembers its key. A refused message leaves no key."""
+    namespace, run_id, name, _, key = command[4:]
+    run = find_run(context.txn, namespace, run_id)
+    if run is None:
+        return refusals.no_run(run_id)
+    digests, digest = message_keys.read(context.txn, run), message_keys.digest_of(name, key)
+    if message_keys.has(digests, digest):
+        return 0, False, run.state
+    result = send(context, command[:-1])
+    if result[0]:
+        return result
+    message_keys.write(context.txn, run, digests + digest)
+    return 0, True, result[1]
 
 
 def send_posted(context: Context, command: Fields) -> Result:
@@ -71,7 +95,7 @@ def hear(context: Context, command: Fields) -> Result:
         return 0, False, run.state
     error = refusals.excess(run, len(data))
     if error:
-        abort(context, run, FAILED, error)
+        overflow.fail(context, run, error)
     else:
         step.set_output(run, data)
         steps.end_wait(context, run, step, steps.DONE)
@@ -89,15 +113,23 @@ def answer(context: Context, command: Fields) -> None:
     step = steps.read_step(context.txn, run, number)
     if step.status != steps.OPEN or step.kind != steps.CALL or step.child != child:
         return
+    if len(output) > DATA_BYTES_MAX:
+        if run.by_engine:
+            status, detail = int(StepStatus.FAILED), b"refused"
+            output = refusals.too_large(b"result", output)
+        else:
+            enlarge(context, run)
     error = refusals.excess(run, len(output))
+    # The undo of a child may need its result.
+    if not error or (overflow.is_saga(context, run) and overflow.may_wind_down(run, len(output))):
+        step.detail = detail
+        step.set_output(run, output)
+        steps.end_wait(context, run, step, status)
+        steps.wake(context, run)
     if error:
-        abort(context, run, FAILED, error)
-        return
-    step.detail = detail
-    step.set_output(run, output)
-    steps.end_wait(context, run, step, status)
-    steps.wake(context, run)
-    save(context, run)
+        overflow.fail(context, run, error)
+    else:
+        save(context, run)
 
 
 def join(context: Context, command: Fields) -> None:

@@ -10,7 +10,7 @@ from cluster.state.overlay import Overlay
 from cluster.state.packing import pack, unpack
 from cluster.state.store import Table
 from flo.wire.messages.run_ids import ID_BYTES
-from flo.wire.run_terms import RunState
+from flo.wire.run_terms import RunSizeClass, RunState
 
 if TYPE_CHECKING:
     from cluster.state.store import ReadTransaction, WriteTransaction
@@ -25,6 +25,10 @@ COMPLETED: Final = int(RunState.COMPLETED)
 FAILED: Final = int(RunState.FAILED)
 CANCELLED: Final = int(RunState.CANCELLED)
 TIMED_OUT: Final = int(RunState.TIMED_OUT)
+
+STANDARD: Final = int(RunSizeClass.STANDARD)
+RAISED: Final = int(RunSizeClass.RAISED)
+LARGE: Final = int(RunSizeClass.LARGE)
 
 LATE_LEASE: Final = 1
 """Three quarters of the lease are over: a touch or a report saves the task."""
@@ -54,6 +58,7 @@ class Run:
         "attempt",
         "blocked",
         "by_engine",
+        "cached",
         "callers",
         "change",
         "created_ms",
@@ -68,6 +73,7 @@ class Run:
         "id",
         "key",
         "lane",
+        "large_from",
         "late",
         "lease_ms",
         "least",
@@ -85,6 +91,7 @@ class Run:
         "priority",
         "report",
         "run_end_ms",
+        "size_class",
         "state",
         "steps",
         "stored",
@@ -157,11 +164,16 @@ class Run:
         self.listens: int = ruled[3]
         """How many events would cancel it."""
         self.favourite: bytes = row[40] if len(row) > 40 else b""
-        """After a block, or in a sticky lane: the only worker that gets it before `due_ms`."""
+        """The only worker or cache that gets the ready run before `due_ms`."""
         self.blocked: bytes = row[41] if len(row) > 41 else b""
         """Why no worker could replay the delayed run."""
         self.position: int = row[42] if len(row) > 41 else 0
         """Its place among the blocked runs of its function."""
+        self.size_class: int = row[43] if len(row) > 43 else STANDARD
+        self.large_from: int = row[44] if len(row) > 43 else 0
+        """How many steps it had when it became `LARGE`."""
+        self.cached: bytes = row[45] if len(row) > 45 else b""
+        """Which worker's cache has it; see `caching.py`."""
 
     def row(self) -> tuple[object, ...]:
         row: tuple[object, ...] = (
@@ -202,12 +214,28 @@ class Run:
             self.memo_bytes,
             self.nbytes,
         )
-        if self.by_engine or self.lane or self.listens or self.favourite or self.blocked:
+        if self.size_class or self.cached or self.blocked:
+            return row + self._later_fields()
+        if self.by_engine or self.lane or self.listens or self.favourite:
             ruled: tuple[object, ...] = (self.by_engine, self.lane, self.gate, self.listens)
-            if self.blocked:
-                return (*row, *ruled, self.favourite, self.blocked, self.position)
             return (*row, *ruled, self.favourite) if self.favourite else row + ruled
         return row
+
+    def _later_fields(self) -> tuple[object, ...]:
+        later: tuple[object, ...] = (
+            self.by_engine,
+            self.lane,
+            self.gate,
+            self.listens,
+            self.favourite,
+            self.blocked,
+            self.position,
+            self.size_class,
+            self.large_from,
+        )
+        if self.cached:
+            return (*later, self.cached)
+        return later if self.size_class else later[:-2]
 
     @property
     def has_ended(self) -> bool:

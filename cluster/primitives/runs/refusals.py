@@ -17,6 +17,7 @@ from flo.wire.status import Reason
 if TYPE_CHECKING:
     from cluster.primitives.runs.record import Run
     from cluster.state.commands import Result
+    from flo.wire.messages.run_rules import RunSchedulingRules
 
 TOO_MANY_DEMANDS: Final[Result] = (
     int(Reason.OUT_OF_RANGE),
@@ -88,19 +89,43 @@ def no_step(run: Run) -> Result:
     return out_of_range(b"the run has %d steps, numbered from 0: name one of them" % run.steps)
 
 
+def too_large(what: bytes, data: bytes, reader: bytes = b"a workflow") -> bytes:
+    text = b"the %b has %d bytes, and %b takes at most %d: store it elsewhere, and pass its key"
+    return text % (what, len(data), reader, terms.DATA_BYTES_MAX)
+
+
+def of_large_input(rules: RunSchedulingRules, data: bytes) -> bytes:
+    """Why a function takes no input above the standard limit; empty if it does. Finding a field in
+    such an input would hold up the partition."""
+    if rules.engine:
+        return too_large(b"input", data)
+    if rules.key or any(rule[1] for rule in rules.cancel_on):
+        return too_large(b"input", data, b"a function with key= or a field in cancel_on=")
+    return b""
+
+
+def steps_max_of(run: Run) -> int:
+    return terms.LARGE_STEPS_MAX if run.size_class else terms.STEPS_MAX
+
+
+def bytes_max_of(run: Run) -> int:
+    return terms.LARGE_RUN_BYTES_MAX if run.size_class else terms.RUN_BYTES_MAX
+
+
 def excess(run: Run, nbytes: int, *, steps: int = 0, waits: int = 0, messages: int = 0) -> bytes:
     """Why the run cannot grow by so much; empty if it can."""
-    if run.steps + steps > terms.STEPS_MAX:
+    steps_max, bytes_max = steps_max_of(run), bytes_max_of(run)
+    if run.steps + steps > steps_max:
         remedy = b"divide the work among child runs, or start a new run that goes on"
-        return _over(run.steps + steps, b"steps", terms.STEPS_MAX, remedy)
+        return _over(run.steps + steps, b"steps", steps_max, remedy)
     if run.waits + waits > terms.WAITS_MAX:
         return _over(run.waits + waits, b"open waits", terms.WAITS_MAX, b"wait for fewer at a time")
     if messages and run.messages + messages > terms.MESSAGES_MAX:
         remedy = b"send more when it has received some"
         return _over(run.messages + messages, b"unread messages", terms.MESSAGES_MAX, remedy)
-    if nbytes > 0 and run.nbytes + nbytes > terms.RUN_BYTES_MAX:
+    if nbytes > 0 and run.nbytes + nbytes > bytes_max:
         remedy = b"store large data elsewhere, and pass its key"
-        return _over(run.nbytes + nbytes, b"bytes of data", terms.RUN_BYTES_MAX, remedy)
+        return _over(run.nbytes + nbytes, b"bytes of data", bytes_max, remedy)
     return b""
 
 

@@ -8,8 +8,10 @@ from cluster.levels import DEPLOYS
 from cluster.primitives.pauses import pause_ms
 from cluster.primitives.runs import (
     blocking,
+    caching,
     event_listeners,
     flow_control,
+    overflow,
     refusals,
     rows,
     steps,
@@ -75,16 +77,23 @@ def report(context: Context, command: Fields) -> Result:
         steps.abandon(context, run, abandoned)
     error = _excess(context, run, command[13]) if command[13] else b""
     if error:
-        abort(context, run, FAILED, error)
-        return refusals.out_of_range(error)
-    run.report = number
+        new = overflow.shortened(command[13])
+        if not overflow.is_saga(context, run, command[15]) or not overflow.has_room(run, new):
+            abort(context, run, FAILED, error)
+            return refusals.out_of_range(error)
+        command = (*command[:13], new, *command[14:])
+    run.report, run.cached = number, b""
     stop = stopping.stop_of(context, run) if run.memo_bytes else None
     _keep(context, run, command)
     if stop is not None and command[15] is not None:
         stopping.set_memo(context, run, encode_stop(stop))
+    may_go_on = what == _GO_ON
+    if error and not overflow.is_of_rollback(command[13]):
+        stop = stop or stopping.ask(context, run, FAILED, error)
+        may_go_on = may_go_on and overflow.may_wind_down(run)
     if stop is None:
         _go_on(context, run, command, FAILED)
-    elif stop.has_begun or (what == _GO_ON and not run.paused):
+    elif stop.has_begun or (may_go_on and not run.paused):
         _go_on(context, run, command, stop.state)
     else:
         stopping.begin(context, run, stop)
@@ -92,7 +101,8 @@ def report(context: Context, command: Fields) -> Result:
         flow_control.step_aside(context, run)
     save(context, run)
     if stop is not None and not stop.has_begun and run.state == HELD:
-        return 0, stop.state
+        # Workers take any other state for the end of their task.
+        return 0, TIMED_OUT if stop.state == TIMED_OUT else CANCELLED
     return 0, run.state
 
 
@@ -156,6 +166,7 @@ def _go_on(context: Context, run: Run, command: Fields, failed: int) -> None:
     if what == _COMPLETE:
         finish(context, run, COMPLETED, output, outcome)
     elif what == _WAIT:
+        caching.keep(context, run, outcome, output)
         run.least = min(amount or 1, steps.URGENT)
         move(context, run, READY if steps.has_news(run) else WAITING)
     elif what == _GO_ON:
@@ -163,6 +174,9 @@ def _go_on(context: Context, run: Run, command: Fields, failed: int) -> None:
             move(context, run, READY)
         elif run.late != LATE_WORK:
             lease(context, run, run.lease_ms)
+    elif what == _RELEASE and not amount and caching.keep(context, run, outcome, output):
+        run.attempt -= 1
+        move(context, run, READY)
     elif what == _RELEASE:
         release(context, run)
         if _blocks(context, command) and not run.by_engine:

@@ -6,8 +6,9 @@ from heapq import merge
 from itertools import islice, takewhile
 from typing import TYPE_CHECKING, Any, Final
 
+from cluster.levels import CACHED_RUNS, LARGE_RUNS
 from cluster.primitives.objects import read_object
-from cluster.primitives.runs import flow_control, rows, stopping
+from cluster.primitives.runs import caching, flow_control, rows, stopped_code, stopping
 from cluster.primitives.runs.functions import (
     ENGINE_TOPIC,
     LINE_BYTES,
@@ -19,8 +20,11 @@ from cluster.primitives.runs.moves import fence, function_of, lease, move, save
 from cluster.primitives.runs.reads import PAGE_BYTES, STEP_BYTES, read_steps
 from cluster.primitives.runs.record import (
     HELD,
+    LARGE,
     LATE_WORK,
+    RAISED,
     READY,
+    STANDARD,
     Run,
     find_engine_run,
     find_run,
@@ -30,7 +34,7 @@ from cluster.state.checksum import corrupt, unseal
 from cluster.state.commands import EMPTY
 from cluster.state.store import Table
 from flo.wire.messages.engine_terms import ENGINE
-from flo.wire.run_terms import CrashedRunFilter
+from flo.wire.run_terms import READS_LARGE, CrashedRunFilter
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
@@ -49,9 +53,10 @@ _LINES: Final = Table.LINES
 def finds(args: Sequence[Any], txn: ReadTransaction) -> bool:
     """Whether a take would get a run."""
     namespace, served, worker, _, labels, suspects = args
+    has, cache = set(labels), caching.cache_of(labels)
     for name, version in served:
         function = read_object(txn, function_key(namespace, name), decode_function)
-        if function is not None and function.lines_for(worker, set(labels), version, suspects):
+        if function is not None and function.lines_for(worker, has, version, suspects, cache):
             return True
     return False
 
@@ -60,24 +65,30 @@ def take(context: Context, command: Fields) -> Result:
     """Leases runs by priority, then by age: as many as fit in a response, and at least one."""
     namespace, served, worker, limit, labels, suspects = command[4:]
     txn, has = context.txn, set(labels)
+    cache = caching.cache_of(labels) if context.level >= CACHED_RUNS else b""
     versions: dict[bytes, int | None] = dict(served)
     lines: list[Iterator[tuple[bytes, bytes]]] = []
     lengths: dict[bytes, int] = {}
     for name, version in versions.items():
         function = context.functions.get(txn, function_key(namespace, name))
         if function is not None:
-            for line in function.lines_for(worker, has, version, suspects):
+            for line in function.lines_for(worker, has, version, suspects, cache):
                 lines.append(islice(txn.scan(_LINES, line), function.lines[line]))
                 lengths[name] = lengths.get(name, 0) + function.lines[line]
     if not lines:
         return (EMPTY,)
     taken: list[tuple[bytes, int]] = []
     room = PAGE_BYTES
+    size_class = RAISED if READS_LARGE in has and context.level >= LARGE_RUNS else STANDARD
     for key, row in list(islice(lines[0] if len(lines) == 1 else merge(*lines, key=_rank), limit)):
         run = _standing(txn, key, row)
         room -= run.nbytes + run.memo_bytes + STEP_BYTES * run.steps
         if taken and room < 0:
             break
+        if run.size_class != LARGE:
+            run.size_class = size_class
+        if run.cached and caching.label_of(run) != cache:
+            run.cached = b""
         _hold(context, run, worker, versions[run.function])
         lengths[run.function] -= 1
         taken.append((run.key, run.task))
@@ -155,7 +166,13 @@ def expand(txn: ReadTransaction, result: Result) -> Result:
             continue
         birth = rows.need(txn, run, rows.BIRTH)
         memo = rows.need(txn, run, rows.MEMO)[0] if run.memo_bytes else b""
-        steps, room = read_steps(txn, run, max(0, run.steps - 1) if run.by_engine else 0, room)
+        first = run.steps if run.size_class == LARGE or run.cached else 0
+        if run.by_engine:
+            first = max(0, run.steps - 1)
+        steps, room = read_steps(txn, run, first, room)
+        resumption: Fields | None = None
+        if run.cached:
+            resumption, room = caching.resumption(txn, run, room)
         what = (run.id, task, run.function, birth[0], run.version, run.attempt, run.failures)
         whence = (run.lease_ms, run.created_ms, birth[3], birth[4])
         whole: Fields = (
@@ -165,7 +182,9 @@ def expand(txn: ReadTransaction, result: Result) -> Result:
             run.order,
             run.steps,
             steps,
-            *birth[rows.ORIGIN_AT :],
+            *(birth[rows.ORIGIN_AT :] or rows.NO_ORIGIN),
+            run.size_class,
+            resumption,
         )
         tasks.append((run.namespace, whole) if run.by_engine else whole)
     return 0, tuple(tasks)
@@ -193,6 +212,7 @@ def touch(context: Context, command: Fields) -> Result:
         run = run or find_run(context.txn, namespace, run_id)
         if run is None or run.state != HELD or not is_of_task(run, task, worker):
             reasons.append(int(Reason.NOT_FOUND if run is None else Reason.STALE_REPORT))
+            stopped_code.touch(context, namespace, (run_id, task), lease_ms, releases=releases)
             continue
         if releases:
             fence(context, run)

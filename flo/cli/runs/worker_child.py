@@ -5,6 +5,7 @@ import subprocess
 from math import inf
 from time import monotonic
 
+from flo._util.process_tree import kill_descendants
 from flo._util.processes import module_command
 from flo._util.system import IS_POSIX
 from flo.cli.runs import worker_process
@@ -17,6 +18,7 @@ from flo.cli.runs.worker_state import (
     SharedMemoryField,
     SupervisorCommand,
     WorkerSharedMemory,
+    tag_of,
 )
 from flo.wire.messages.run_ids import format_id
 
@@ -25,7 +27,7 @@ BLOCKED_AFTER_S = 1.0
 BLOCKED_MAX_S = 300.0
 """How long a run without a timeout may stay in a blocked process."""
 BESIDE_OVERDUE_S = 30.0
-"""The same if a timed-out run is there too, which probably is what blocks it."""
+"""The same if a timed-out run is there too, unless another one is known to block it."""
 _EXIT_S = 5.0
 """What a process gets for its clean-up once it has only timed-out code left."""
 
@@ -38,8 +40,11 @@ class ChildProcess:
         self.profile: AppRegistrationInfo | None = None
         self.blocked_s = 0.0
         """Counted in looks, so that a freeze of the supervisor adds nothing."""
+        self.stuck_s = 0.0
+        """The part of that time since its last step has ended, or its last task has begun."""
         self.kill_reason: str | None = None
-        self._heartbeat = 0
+        self._heartbeat = self._progress = self._blocker = 0
+        self._was_overdue = False
         self._done_s = 0.0
         inherited = [state.address] if isinstance(state.address, int) else []
         self.process = subprocess.Popen(
@@ -67,7 +72,10 @@ class ChildProcess:
             self.process.send_signal(signal.SIGCONT)
         is_silent = self.is_loaded and fields[SharedMemoryField.HEARTBEAT] == self._heartbeat
         self.blocked_s = self.blocked_s + TICK_S if is_silent else 0.0
+        is_stuck = is_silent and fields[SharedMemoryField.PROGRESS] == self._progress
+        self.stuck_s = self.stuck_s + TICK_S if is_stuck else 0.0
         self._heartbeat = fields[SharedMemoryField.HEARTBEAT]
+        self._progress = fields[SharedMemoryField.PROGRESS]
         self.profile = self.profile or self.state.profile()
 
     def order(self, order: SupervisorCommand) -> None:
@@ -83,8 +91,17 @@ class ChildProcess:
             self.process.send_signal(number)
 
     def kill(self, reason: str) -> None:
-        self.kill_reason = self.kill_reason or reason
+        fields = self.state.fields
+        if self.kill_reason is None:
+            self.kill_reason, self._blocker = reason, fields[SharedMemoryField.BLOCKER]
+            self._was_overdue = any(each.overdue_at <= monotonic() for each in self.state.held())
+            if fields[SharedMemoryField.ENDS_PROGRAMS] and self.process.poll() is None:
+                kill_descendants(self.process.pid)
         self.process.kill()
+
+    def is_bystander(self, held: LeaseRow) -> bool:
+        """Whether it was killed for the sake of another run than this one, which is not overdue."""
+        return self._blocker != tag_of(held.run) if self._blocker else self._was_overdue
 
     def overdue(self) -> str | None:
         """Why it must be replaced, if it is too blocked to notice that timed-out code continues."""
@@ -100,13 +117,15 @@ class ChildProcess:
             return None
         now, held = monotonic(), self.state.held()
         late = [each for each in held if each.overdue_at <= now]
-        patience_s = BESIDE_OVERDUE_S if late else BLOCKED_MAX_S
+        blocker = self.state.fields[SharedMemoryField.BLOCKER]
+        is_suspect = any(blocker in (0, tag_of(each.run)) for each in late)
+        patience_s = BESIDE_OVERDUE_S if is_suspect else BLOCKED_MAX_S
         if not all(self._is_given_up(each, now, patience_s) for each in held):
             self._done_s = 0.0
             return None
         if not late:
-            is_over = self.blocked_s >= patience_s and self.profile is not None
-            return f"its event loop was blocked for {self.blocked_s:.0f} s" if is_over else None
+            is_over = self.stuck_s >= patience_s and self.profile is not None
+            return f"its event loop was blocked for {self.stuck_s:.0f} s" if is_over else None
         self._done_s += TICK_S
         is_over = self.is_blocked or self._done_s >= _EXIT_S
         return _still_runs(late[0]) if self.is_retiring and is_over else None
@@ -114,8 +133,9 @@ class ChildProcess:
     def _is_given_up(self, held: LeaseRow, now: float, patience_s: float) -> bool:
         if held.overdue_at < inf:
             return held.overdue_at <= now
-        return self.blocked_s >= max(patience_s, held.lease_ms / 1000)
+        return self.stuck_s >= max(patience_s, held.lease_ms / 1000)
 
 
 def _still_runs(held: LeaseRow) -> str:
-    return f"run {format_id(held.run)} has timed out, and its code has not returned"
+    cause = "was cancelled" if held.is_cancelled else "has timed out"
+    return f"run {format_id(held.run)} {cause}, and its code has not returned"

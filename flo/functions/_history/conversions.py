@@ -4,6 +4,8 @@ from collections.abc import Sequence
 from dataclasses import fields, replace
 
 from flo.functions._history.edits import edit_in
+from flo.functions._history.excerpts import OMITTED
+from flo.functions._store.argument_digests import ARGUMENTS_NOTE
 from flo.functions._store.progress_values import progress_in
 from flo.functions._store.step_fingerprints import PAGE_NOTE
 from flo.functions._store.values import UNKNOWN, text_of
@@ -15,7 +17,7 @@ from flo.wire.run_terms import RunState, StepKind, StepStatus
 
 TRACEBACK = b"traceback"
 """The kind of the note in which a worker tells where the code has failed."""
-HIDDEN_NOTES = (PAGE_NOTE, TRACEBACK)
+HIDDEN_NOTES = (PAGE_NOTE, ARGUMENTS_NOTE, TRACEBACK)
 """Kinds that are no events of a run's history."""
 
 _LISTED = tuple(each.name for each in fields(RunInfo) if each.name != "traceback")
@@ -99,12 +101,20 @@ def _traceback_in(notes: Sequence[wire.RunHistoryEntry]) -> str | None:
     return None
 
 
-def details_of(run: wire.RunDetails, steps: list[wire.Step]) -> RunDetails:
+def details_of(
+    run: wire.RunDetails, steps: Sequence[wire.Step], first: int = 0, before: Sequence[RunStep] = ()
+) -> RunDetails:
+    """`steps` begin with the number `first`, and follow those `before`."""
     assert run.summary is not None, "the run's summary is missing from the response"
     state = run.summary.state
     status = whole_status_of(run)
-    if any(each.kind == StepKind.TRY and each.status == StepStatus.OPEN for each in steps):
-        status = replace(status, traceback=_traceback_in(run.notes))
+    converted = (
+        *before,
+        *[step_of(*each) for each in enumerate(steps, first) if each[1] is not OMITTED],
+    )
+    traceback = _traceback_in(run.notes)
+    if traceback and any(each.kind == "try" and each.status == "open" for each in converted):
+        status = replace(status, traceback=traceback)
     return RunDetails(
         status=status,
         input=run.input,
@@ -113,7 +123,7 @@ def details_of(run: wire.RunDetails, steps: list[wire.Step]) -> RunDetails:
         error=_error_of(run),
         labels=tuple(text_of(each) for each in run.labels if not each.startswith(MARK)),
         parent=format_id(run.parent) if run.parent else None,
-        steps=tuple(step_of(*each) for each in enumerate(steps)),
+        steps=converted,
         notes=tuple(_note_of(each) for each in run.notes if each.kind not in HIDDEN_NOTES),
         progress=progress_in(run.memo),
     )

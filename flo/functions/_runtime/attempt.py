@@ -13,27 +13,40 @@ from flo.exceptions import (
     FloError,
     LeaseLostError,
     NotConnectedError,
+    NotFoundError,
     ServerError,
     StepError,
     ValidationError,
 )
 from flo.functions import blocking
 from flo.functions._history.calls import read_notes
-from flo.functions._runtime import refusals, saga, tracebacks
+from flo.functions._runtime import operator_waits, refusals, saga, stored_defaults, tracebacks
 from flo.functions._runtime.crash_backoff import FAILURES_AT_ONCE, crash_delay_ms
 from flo.functions._runtime.failure_handlers import start_handler
 from flo.functions._runtime.host import ConcurrencySlot, WorkerRuntime
-from flo.functions._runtime.journal import GO_ON, Journal, JournalStepEntry, TaskOutcome, blocked
+from flo.functions._runtime.journal import (
+    GO_ON,
+    LONG_MAP_STEPS,
+    Journal,
+    JournalStepEntry,
+    TaskOutcome,
+    blocked,
+)
+from flo.functions._runtime.leftovers import Pending
 from flo.functions._runtime.middleware import with_middleware
 from flo.functions._runtime.progress import is_work, without_wind_down
 from flo.functions._runtime.progress_writer import ProgressWriter
 from flo.functions._runtime.replay import Replay
+from flo.functions._runtime.run_cache import LONG_MAPS_MAX
 from flo.functions._runtime.scope import RunningAttempt, TaskScope, running
 from flo.functions._runtime.steps import StepOptions, is_permanent
+from flo.functions._runtime.stopped_code import StoppedCode
 from flo.functions._runtime.telemetry import observe
-from flo.functions._runtime.time_limits import Pending, ThreadCallTimeLimit, limited, overdue
+from flo.functions._runtime.time_limits import ThreadCallTimeLimit, limited, overdue
 from flo.functions._runtime.timed_out import GRACE_S, RETRY_MS
+from flo.functions._store.defaults import may_vary
 from flo.functions._store.gateway import Gateway, verify_input
+from flo.functions._store.value_limits import has_standard_limits
 from flo.functions._store.values import describe, text_of
 from flo.functions.app import Function
 from flo.functions.context import Context
@@ -42,7 +55,7 @@ from flo.wire.messages.engine_terms import WORKFLOW
 from flo.wire.messages.run import FunctionList, RunGet, RunHistoryEntry, Step, Task
 from flo.wire.messages.run_ids import format_id, slot_of_id
 from flo.wire.phrases import ENDPOINT, INPUT_OF
-from flo.wire.run_terms import NextRunAction, RunState, StepKind
+from flo.wire.run_terms import NextRunAction, RunSizeClass, RunState, StepKind
 from flo.wire.status import Reason
 from flo.wire.tuples import build
 
@@ -53,6 +66,7 @@ _SEALED_MS = 30_000
 _NOT_UPGRADED = (Reason.UNKNOWN_OP.name, Reason.MALFORMED.name, Reason.OUT_OF_RANGE.name)
 _CANNOT_CONTINUE = "ctx.continue_as_new needs a cluster at level 15: finish the upgrade to 0.13.0"
 _UPGRADE_LOOK_MS = 5000
+_LARGE = RunSizeClass.LARGE.value
 _FAILURES = (NextRunAction.AGAIN, NextRunAction.FAIL)
 _AFTER_TIMED_OUT_CODE = TaskOutcome(NextRunAction.RELEASE, amount=RETRY_MS)
 
@@ -72,10 +86,16 @@ class FunctionRunAttempt:
         """What the run had stored beyond the point at which the code has failed."""
         self._missed: JournalStepEntry | None = None
         """One of those that a wind-down of the saga cannot have begun."""
+        self._origin: FunctionRunAttempt | None = None
+        """The earlier task that has begun the code of a cached run, and still drives it."""
+        self._limit: ThreadCallTimeLimit | None = None
+        self._is_cached = False
+        """The last report has left the run in the cache."""
         self._scope = TaskScope(host, function, task)
         self.task = task
         self.slot = ConcurrencySlot(host)
         self.is_reporting = False
+        self.stopped: StoppedCode | None = None
         self.error: BaseException | None = None
 
     def __str__(self) -> str:
@@ -90,8 +110,10 @@ class FunctionRunAttempt:
             self._scope.observation = observe(self._host.gateway.tracer, self.task.headers)
             if self.task.failures > FAILURES_AT_ONCE and await self._delay_after_crash():
                 return
+            if self.task.size_class == _LARGE and not self.task.input and self._origin is None:
+                await self._fetch_input()
             if self._function._has_context:
-                ending = await self._drive()
+                ending = await (self._drive() if self._origin is None else self._drive_cached())
             elif self._may_meet_timed_out_code() and await self.timeouts.is_marked():
                 ending = _AFTER_TIMED_OUT_CODE
             else:
@@ -102,9 +124,10 @@ class FunctionRunAttempt:
                 await self._keep_traceback(ending)
             if progress.is_used:
                 await progress.drain()
-            await (self._continue if ending.next is NextRunAction.CONTINUE else self._report)(
-                ending
-            )
+            if ending.next is NextRunAction.CONTINUE:
+                await self._continue(ending)
+            else:
+                await (self._suspend if ending.next is NextRunAction.WAIT else self._report)(ending)
             if (handler := self._function._on_failure) is not None and self._is_final(ending):
                 with suppress(FloError):  # A search finds the run later.
                     await start_handler(self._host.gateway, handler, self.task.run)
@@ -115,14 +138,86 @@ class FunctionRunAttempt:
         finally:
             running.set(outer)
             try:
-                if self._replay is not None:
+                if self._replay is not None and not self._is_cached:
                     await self._clean_up(self._replay)
             finally:
-                self._scope.close()
+                self._scope.close(keeps_replay=self._is_cached)
                 if not self._host.keeps_errors:
                     self.error = None
 
+    async def _fetch_input(self) -> None:
+        """A take leaves a large one out."""
+        gateway, run = self._host.gateway, self.task.run
+        body = RunGet(gateway.namespace, run, whole=True)
+        found = await insist(partial(gateway.ask, body, slot_of_id(run)))
+        self.task = self.task._replace(input=found.input)
+        self._journal.nbytes += len(found.input)
+
+    async def adopt(self, earlier: "FunctionRunAttempt") -> bool:
+        """Takes over the code of a cached run from the task that has suspended it. Returns false if
+        that code might not do what a replay does."""
+        task, journal, replay = self.task, earlier._journal, earlier._replay
+        news = task.resumption
+        if replay is None or not earlier._is_cached or not news or news.task != earlier.task.task:
+            return False
+        if task.failures or not journal.fits(task) or not await self._is_same_outside(replay):
+            return False
+        if replay.has_stirred:
+            return False
+        journal.resume(task, self.timeouts)
+        ended = zip(news.numbers, news.steps, strict=True)
+        journal.note_ends(each for each in ended if each[1].order <= task.order)
+        replay.resume(task, self.slot, must_read=not news.is_whole)
+        self._journal, self._replay, self._scope = journal, replay, earlier._scope
+        self._origin = origin = earlier._origin or earlier
+        origin.task, origin.slot, origin.timeouts = task, self.slot, self.timeouts
+        return True
+
+    async def _is_same_outside(self, replay: Replay) -> bool:
+        """Whether the code has the present secrets, and no timed-out code is in its way."""
+        try:
+            if self._may_meet_timed_out_code(()) and await self.timeouts.is_marked():
+                return False
+            if names := self._function._secrets:
+                values = await insist(partial(self._host.read_secrets, names))
+                return dict(replay.secrets) == dict(Secrets(names, values))
+        except FloError:  # The replay meets it again.
+            return False
+        return True
+
+    async def _drive_cached(self) -> TaskOutcome:
+        origin, replay = self._origin, self._replay
+        assert origin is not None, "the task has not adopted a cached run"
+        assert replay is not None, "the task has not adopted a cached run"
+        try:
+            return await origin._drive_code(replay, is_resumed=True)
+        finally:
+            self.error, origin.error = origin.error, None
+
+    async def _suspend(self, ending: TaskOutcome) -> None:
+        cache, replay = self._host.cache, self._replay
+        if replay is not None and replay.is_resting and cache is not None:
+            if not (self._host.stopping or self.timeouts.has_expired):
+                nbytes = len(self.task.input) + self._journal.nbytes
+                cache.put(self, nbytes, self._function._policy.cached_runs or LONG_MAPS_MAX)
+                await self._report(ending._replace(cache=cache.name))
+                self._is_cached = True
+                return
+            replay.close()
+        await self._report(ending)
+
+    async def close_code(self) -> None:
+        """For a run that leaves the cache after its task."""
+        if self._is_cached and self._replay is not None:
+            self._is_cached = False
+            try:
+                await self._clean_up(self._replay)
+            finally:
+                self._scope.close()
+
     async def _clean_up(self, replay: Replay) -> None:
+        if replay.is_resting:
+            replay.close()
         alive = [each for each in replay.cancelled if not each.done()]
         replay.cancelled.clear()
         replay.undos.clear()
@@ -160,7 +255,22 @@ class FunctionRunAttempt:
     def enter(self) -> None:
         """Makes this the current run of the calling task."""
         attempts = self._function._settings.attempts
+        if not self.task.size_class:
+            has_standard_limits.set(True)
         running.set(build(RunningAttempt, (self._scope, None, self.task.failures + 1, attempts)))
+
+    def note_stop(self, working: Pending) -> None:
+        """The task has lost its run, and `working`, which serves it, is about to end its code."""
+        self._scope.is_cancelled = True
+        if self.stopped is None and self.timeouts.keeps_place:
+            branches = {} if self._replay is None else self._replay.tree.branches
+            tasks = [working, *(task for task, each in branches.items() if each.uses_context)]
+            self.stopped = StoppedCode(self._scope, self.task, self.timeouts, tasks)
+
+    def _note_refusal(self, error: FloError) -> None:
+        is_lost = isinstance(error, LeaseLostError | NotFoundError)
+        if (is_lost or error.code == Reason.STALE_REPORT.name) and (it := asyncio.current_task()):
+            self.note_stop(it)
 
     def _may_meet_timed_out_code(self, steps: Sequence[Step] | None = None) -> bool:
         has_timeout = bool(self._function._settings.task_ms)
@@ -216,6 +326,7 @@ class FunctionRunAttempt:
         _logger.warning("%s: %s", self, error)
         is_over = isinstance(error, LeaseLostError | NotConnectedError)
         if is_over or error.code == Reason.STALE_REPORT.name or error.outcome == "unknown":
+            self._note_refusal(error)
             return
         # Every later task would make the same report.
         self._journal.discard()
@@ -227,13 +338,17 @@ class FunctionRunAttempt:
             await self._report(ending)
         except FloError as second:
             _logger.debug("%s has ended already: %s", self, second)
+            self._note_refusal(second)
 
     async def _call(self) -> TaskOutcome:
         function = self._function
         arguments = None
         try:
-            of_workflow = self.task.parent_function.startswith(WORKFLOW)
-            arguments = function._arguments(self.task.input, of_workflow=of_workflow)
+            if may_vary(function._input):
+                arguments = await self._settled_arguments()
+            else:
+                of_workflow = self.task.parent_function.startswith(WORKFLOW)
+                arguments = function._arguments(self.task.input, of_workflow=of_workflow)
             result = await self._begin(arguments)
             return TaskOutcome(NextRunAction.COMPLETE, self._encoded(result))
         except FAILURES as error:
@@ -244,6 +359,8 @@ class FunctionRunAttempt:
             self.error = error
             if arguments is None and isinstance(error, ValidationError):
                 return await self._refuse_input(error)
+            if arguments is None and isinstance(error, FloError):
+                raise  # Of a request, and not of the code.
             ending = TaskOutcome(
                 NextRunAction.FAIL if is_permanent(error) else NextRunAction.AGAIN, describe(error)
             )
@@ -253,6 +370,16 @@ class FunctionRunAttempt:
             if self._journal.rollback is None and not self._is_known_as_blocked():
                 self._log_failure(error)
             return ending
+
+    async def _settled_arguments(self) -> tuple[object, ...]:
+        """With the defaults of earlier tasks. A job stores new ones before its code runs."""
+        journal, is_job = self._journal, self._replay is None
+        if is_job and self.task.step_count:
+            await stored_defaults.load_for_job(journal, self._host.gateway, self.task)
+        arguments = stored_defaults.arguments_of(journal, self._function, self.task.input)
+        if is_job and journal.has_news:
+            await journal.report(GO_ON)
+        return arguments
 
     def _is_known_as_blocked(self) -> bool:
         return self._host.blocks.has(self.task.run, self._journal.count)
@@ -299,12 +426,12 @@ class FunctionRunAttempt:
 
     def _encoded(self, result: object) -> bytes:
         codec, what = self._function._result, f"the result of {self._function.name}"
-        if self._replay is not None:
-            return refusals.encoded(self._replay, codec, result, what)
-        data = codec.encode(result, what)
-        if self._journal.is_strict:
-            codec.verify(result, data, what)
-        return data
+        try:
+            return refusals.encoded(self._journal, codec, result, what)
+        except ValidationError as error:
+            if self._replay is not None and self._journal.is_strict:
+                refusals.reject(self._replay, error)
+            raise
 
     def _begin(self, arguments: tuple[object, ...]) -> Awaitable[object]:
         function, replay = self._function, self._replay
@@ -328,17 +455,21 @@ class FunctionRunAttempt:
                 journal.marks.restore(await self._notes())
             read = partial(self._host.gateway.steps, task.run, task.steps, task.step_count)
             journal.load(steps := await insist(read))
+        if self._function._policy.cached_runs or task.step_count > LONG_MAP_STEPS:
+            journal.nbytes += sum(len(step.id) + len(step.output) for step in steps)
         if self._may_meet_timed_out_code(steps) and await self.timeouts.is_marked():
             return _AFTER_TIMED_OUT_CODE
         replay = self._replay = self._scope.replay = Replay(
             self._host, task, self._journal, self.slot, self._function._policy
         )
-        if self._scope.progress is not None:
-            self._scope.progress.replay = replay
+        # Code that stays would keep the number of its attempt.
+        replay.is_cacheable = not task.failures and self._host.cache is not None
         replay.encode_input = self._function._encode_input
         if journal.stop is not None and not journal.stop.has_begun and journal.rollback is None:
             saga.begin(journal, journal.stop.error)  # An import has ended the task of this run.
             return TaskOutcome(NextRunAction.RELEASE)
+        if journal.stored and (waiting := operator_waits.outcome_of_refusal(journal, task.run)):
+            return waiting
         if journal.rollback is not None:
             replay.failure, replay.is_sealed = (
                 TaskOutcome(NextRunAction.FAIL, journal.rollback),
@@ -347,7 +478,13 @@ class FunctionRunAttempt:
         if journal.is_strict:
             replay.verify_input = partial(verify_input, self._function)
             replay.tree.refuse = partial(refusals.reject_soon, replay, asyncio.get_running_loop())
-        ending = await self._replay_code(replay)
+        return await self._drive_code(replay, is_resumed=False)
+
+    async def _drive_code(self, replay: Replay, *, is_resumed: bool) -> TaskOutcome:
+        journal = self._journal
+        if self._scope.progress is not None:
+            self._scope.progress.replay = replay
+        ending = await self._replay_code(replay, is_resumed=is_resumed)
         if replay.refusal is not None:
             self.error = replay.refusal
             self._log_failure(replay.refusal)
@@ -402,11 +539,11 @@ class FunctionRunAttempt:
         finally:
             replay.cancelled += rollback.cancelled
 
-    async def _replay_code(self, replay: Replay) -> TaskOutcome:
+    async def _replay_code(self, replay: Replay, *, is_resumed: bool) -> TaskOutcome:
         limit_ms = self._function._settings.task_ms
         if replay.is_sealed:
             limit_ms = min(limit_ms or _SEALED_MS, _SEALED_MS)
-        if names := self._function._secrets:
+        if (names := self._function._secrets) and not is_resumed:
             try:
                 values = await insist(partial(self._host.read_secrets, names))
             except ServerError as error:
@@ -414,16 +551,25 @@ class FunctionRunAttempt:
                 self._ahead = []
                 return TaskOutcome(NextRunAction.AGAIN, describe(error))
             replay.secrets = Secrets(names, values)
+        root = None if is_resumed else self._play(replay)
         if not limit_ms:
-            return await replay.drive(self._play(replay))
+            return await replay.drive(root)
         late = TaskOutcome(NextRunAction.AGAIN, describe(overdue(limit_ms)))
 
         def interrupt() -> list[Pending]:
             replay.end(late)
             return [task for task, branch in replay.tree.branches.items() if branch.uses_context]
 
-        with ThreadCallTimeLimit(limit_ms, interrupt, self.timeouts.expired):
-            return await replay.drive(self._play(replay))
+        if (limit := self._limit) is None:
+            limit = ThreadCallTimeLimit(limit_ms, interrupt, self.timeouts.expired)
+        else:
+            limit.start(limit_ms, interrupt, self.timeouts.expired)
+        with limit:
+            ending = await replay.drive(root)
+        if replay.is_resting:
+            limit.stop()
+            self._limit = limit
+        return ending
 
     async def _play(self, replay: Replay) -> None:
         try:

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextvars import Context
 from functools import partial
 from inspect import CO_COROUTINE, isawaitable, iscoroutinefunction
 from types import FunctionType
@@ -10,7 +11,9 @@ from typing import TypeGuard
 from flo._util.concurrency_limit import ConcurrencyLimiter
 from flo.functions._runtime.blocked import BlockedRuns
 from flo.functions._runtime.middleware import with_middleware
+from flo.functions._runtime.run_cache import RunCache
 from flo.functions._runtime.scope import NOT_ENTERED
+from flo.functions._runtime.stalls import StallDetector
 from flo.functions._runtime.threads import ThreadPool, ThreadPoolJob
 from flo.functions._runtime.time_limits import current_limit
 from flo.functions._runtime.timed_out import TimedOutCalls
@@ -46,7 +49,15 @@ class WorkerRuntime:
         self.unread_checks = UnreadMessageChecks()
         self.freed = asyncio.Event()
         self.timed_out = TimedOutCalls()
+        self.stalls = StallDetector()
+        self.cache: RunCache | None = None
         self._threads = ThreadPool(_THREADS_PER_SLOT * concurrency + _THREADS_SPARE)
+
+    def use_cache(self, threads: int) -> RunCache:
+        """Each cached run of a `def` function keeps a thread, up to so many."""
+        self._threads.allow_more(threads)
+        self.cache = RunCache()
+        return self.cache
 
     async def run_step(self, name: str, work: Callable[[], object]) -> object:
         """Tries a step once; `flo.testing` replaces steps by name."""
@@ -68,6 +79,9 @@ class WorkerRuntime:
         if (limit := current_limit.get()) is not None:
             limit.cover(call)
         return call.future
+
+    def calls_in(self, owns: Callable[[Context], bool]) -> list[asyncio.Future[None]]:
+        return self._threads.calls_in(owns)
 
     def close(self) -> None:
         self._threads.close()

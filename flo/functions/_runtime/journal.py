@@ -1,5 +1,6 @@
 """The steps of a run as one task knows them, and the reports that store the new ones."""
 
+from bisect import bisect_left
 from collections import deque
 from collections.abc import Iterable, Sequence
 from functools import partial
@@ -12,6 +13,7 @@ from flo.functions._history.conversions import TRACEBACK
 from flo.functions._runtime.early_events import EarlyEvents
 from flo.functions._runtime.host import WorkerRuntime
 from flo.functions._runtime.progress import Progress
+from flo.functions._runtime.stored_defaults import StoredDefaults
 from flo.functions._runtime.timed_out import TaskTimeouts
 from flo.functions._store.step_fingerprints import (
     PAGE_STEPS,
@@ -22,6 +24,7 @@ from flo.functions._store.step_fingerprints import (
 from flo.functions._store.step_ids import (
     ACCEPTED,
     COMPENSATE,
+    DEFAULTS,
     EARLY_EVENTS,
     MISMATCH,
     ROLLBACK,
@@ -33,14 +36,17 @@ from flo.functions._store.values import cut
 from flo.functions.outbox import ROOM_BYTES, UnsentMessage, unsent_of
 from flo.wire.messages import run as wire
 from flo.wire.messages.engine_terms import decode_listen, encode_listen
+from flo.wire.messages.run_cache import CACHED, SUSPENSION_BYTES_MAX, encode_suspension
 from flo.wire.messages.run_ids import slot_of_id
 from flo.wire.messages.run_memos import join_memo, split_memo
 from flo.wire.messages.run_rules import RunSchedulingRules
-from flo.wire.messages.run_sagas import COMPENSATES, decode_stop
+from flo.wire.messages.run_sagas import COMPENSATES, HAS_UNDOS, decode_stop
 from flo.wire.run_terms import (
     BLOCKED,
     ITEMS_MAX,
+    LARGE_STEPS_MAX,
     REASON_BYTES_MAX,
+    STEPS_MAX,
     NextRunAction,
     RunState,
     StepKind,
@@ -52,6 +58,9 @@ if TYPE_CHECKING:
 
 _STEP_BYTES = 96
 """More than a step takes in a report beside its id, name and output, a position included."""
+LONG_MAP_STEPS = 1000
+_NEAR_STEPS = 16
+"""A read for ended waits begins among so many of the latest steps, if that is enough."""
 _ON_THE_WAY_MS = 3_600_000
 """An event that an earlier task has posted before this time is taken to have arrived."""
 
@@ -74,6 +83,8 @@ class TaskOutcome(NamedTuple):
     next: NextRunAction
     output: bytes = b""
     amount: int | None = None
+    cache: bytes = b""
+    """The name of the cache in which the run stays."""
 
     @property
     def blocks(self) -> bool:
@@ -117,6 +128,7 @@ class Journal:
     __slots__ = (
         "_abandoned",
         "_becomes_strict",
+        "_defaults",
         "_early",
         "_emitted",
         "_had_undos",
@@ -140,9 +152,11 @@ class Journal:
         "marks",
         "memo",
         "mismatches",
+        "nbytes",
         "new_marks",
         "new_progress",
         "notes",
+        "open_maps",
         "outcome",
         "progress",
         "rollback",
@@ -212,13 +226,18 @@ class Journal:
         """The cancel or timeout that came before this task."""
         self.is_stopped = False
         """One has come during this task."""
+        self.open_maps: dict[bytes, int] | None = None
+        """By id, how many calls each has still to make. None until the code asks for a map."""
         self.early_from: int | None = None
         """The number of the step `EARLY_EVENTS`."""
         self._early: EarlyEvents | None = None
+        self._defaults: StoredDefaults | None = None
         self._policy = policy
         self._priority: int | None = None
         self.progress: Progress | None = None
         """None if the run had no steps."""
+        self.nbytes = 0
+        """About the size of the steps that it has added, and of the ends that it has learned."""
 
     @property
     def early(self) -> EarlyEvents:
@@ -227,8 +246,44 @@ class Journal:
         return self._early
 
     @property
+    def defaults(self) -> StoredDefaults:
+        if self._defaults is None:
+            self._defaults = StoredDefaults()
+        return self._defaults
+
+    @property
+    def compensates_on_cancel(self) -> bool:
+        return self._policy.compensate_on_cancel
+
+    @property
     def count(self) -> int:
         return self._numbered + len(self._unsent)
+
+    @property
+    def steps_max(self) -> int:
+        """Only maps take a run beyond the standard limit."""
+        has_map = self.open_maps is not None or (
+            self._task.step_count > STEPS_MAX
+            and any(each.step.kind == StepKind.CALL for each in self.stored.values())
+        )
+        return LARGE_STEPS_MAX if has_map and self._task.size_class else STEPS_MAX
+
+    @property
+    def planned_count(self) -> int:
+        """The least that `count` will be when the open maps have made their calls."""
+        return self.count + max(0, sum((self.open_maps or {}).values()) - len(self.stored))
+
+    @property
+    def has_long_map(self) -> bool:
+        """Whether an open map would wake the run so often that replays cost more than its calls."""
+        return bool(self.open_maps) and self.planned_count > LONG_MAP_STEPS
+
+    def open_map(self, step_id: bytes, count: int) -> dict[bytes, int]:
+        """Returns `open_maps`."""
+        if self.open_maps is None:
+            self.open_maps = {}
+        self.open_maps[step_id] = count
+        return self.open_maps
 
     @property
     def has_news(self) -> bool:
@@ -241,11 +296,15 @@ class Journal:
 
     @property
     def unsent_ids(self) -> list[bytes]:
-        return [step.id for step, _ in self._unsent]
+        return [step.id for step, _ in self._unsent if step.id != DEFAULTS]
 
     @property
     def needs_guard(self) -> bool:
-        """Whether a report must come before new work, whose undo a cancel would lose."""
+        """Whether a report must come before new work, whose undo a cancel would lose, or which
+        might use a default that a crash would change."""
+        latest = self._defaults and self._defaults.latest
+        if latest and (latest.number is None or latest.number >= self._stored_count):
+            return True
         if self.is_guarded or not self._policy.compensate_on_cancel or self.stop is not None:
             return False
         return self.expects_undo or bool(self.undos)
@@ -278,7 +337,10 @@ class Journal:
         self.progress = Progress(self.stored, self._task.step_count, self.marks, self.given_up)
 
     def _load_mark(self, step: wire.Step) -> bool:
-        """Notes a step of a saga. Returns true if no replay will ask for it."""
+        """Notes a step of a saga, or defaults. Returns true if no replay will ask for it."""
+        if step.id == DEFAULTS:
+            self.defaults.load(step)
+            return True
         is_dropped = step.status == StepStatus.DROPPED
         is_retried = step.id == ROLLED_BACK or (step.id == ROLLBACK and is_dropped)
         self._had_undos |= step.id.startswith(COMPENSATE)
@@ -296,13 +358,46 @@ class Journal:
             self.undos[step.id.removeprefix(COMPENSATE)] = step.name
         return step.id in (ROLLBACK, ROLLED_BACK)
 
+    def fits(self, task: wire.Task) -> bool:
+        """Whether a task finds the run as the last report has left it, apart from ended waits."""
+        return task.step_count == self._stored_count and split_memo(task.memo)[1] == self.memo
+
+    def resume(self, task: wire.Task, timeouts: TaskTimeouts) -> None:
+        """Passes to the next task of a cached run."""
+        self._task, self.timeouts = task._replace(memo=self.memo), timeouts
+        self._reports, self.has_advanced = 0, False
+
+    def note_ends(self, ended: Iterable[tuple[int, wire.Step]]) -> None:
+        """Gives turns to steps with these numbers, in the order of the log."""
+        for number, step in sorted(ended, key=lambda each: each[1].order):
+            if entry := self._unsettled.pop(number, None):
+                self.nbytes += len(step.output) - len(entry.step.output)
+                entry.step = step
+                self.give_turn(entry)
+
     def add(self, step: wire.NewStep, unsent: UnsentMessage | None = None) -> JournalStepEntry:
         entry = JournalStepEntry(step, unsent)
         self.has_advanced |= step.status != _OPEN
+        self.nbytes += _STEP_BYTES + len(step.output)
         if self.progress is not None and (step.id[:1] != b"@" or step.id.startswith(COMPENSATE)):
             self.progress.note_step()
         self._unsent.append((step, entry))
         return entry
+
+    def rewrite(self, entry: JournalStepEntry, output: bytes) -> bool:
+        """Gives a step another output, unless a report has taken it along."""
+        for back, (step, each) in enumerate(reversed(self._unsent), 1):
+            if each is entry:
+                entry.step = new = step._replace(output=output)
+                self._unsent[-back] = new, entry
+                return True
+        return False
+
+    def number_of(self, entry: JournalStepEntry) -> int:
+        """Also of a step that the next report stores."""
+        if entry.number is not None:
+            return entry.number
+        return self._numbered + [each for _, each in self._unsent].index(entry)
 
     def use_early_events(self) -> None:
         """For all waits that are added from now on."""
@@ -318,7 +413,8 @@ class Journal:
     def abandon(self, entry: JournalStepEntry) -> None:
         """Closes a wait whose end the code will not use."""
         kind = entry.step.kind
-        if kind in (StepKind.STEP, StepKind.VALUE) or (entry.turn and kind != StepKind.RECEIVE):
+        is_work = kind in (StepKind.STEP, StepKind.VALUE) and entry.step.status != _OPEN
+        if is_work or (entry.turn and kind != StepKind.RECEIVE):
             return
         if entry.number is None:
             self._unsent = deque(each for each in self._unsent if each[1] is not entry)
@@ -360,7 +456,7 @@ class Journal:
         if self.early_from is not None and ending.next in _LEAVES_WAITS and not ending.blocks:
             has_found = await self._search_events()
             if has_found and ending.next is NextRunAction.WAIT:
-                ending = TaskOutcome(NextRunAction.RELEASE)
+                ending = TaskOutcome(NextRunAction.RELEASE, cache=ending.cache)
         await self._report(ending)
 
     async def _search_events(self) -> bool:
@@ -397,6 +493,7 @@ class Journal:
             self.new_marks[entry.step.id] = mark
         entry.step = wire.NewStep(entry.step.id, entry.step.name, _EVENT, _DONE, heard)
         entry.number, self.has_advanced = None, True
+        self.nbytes += len(heard)
         self._unsent.append((entry.step, entry))
 
     async def _report(self, ending: TaskOutcome) -> None:
@@ -407,7 +504,8 @@ class Journal:
             gateway.events.has_emitted |= emits
             abandoned, self._abandoned = self._abandoned[:ITEMS_MAX], self._abandoned[ITEMS_MAX:]
             steps, unsent_messages, room = self._next_batch(triggers)
-            is_last = not self.has_news and len(ending.output) <= room
+            size = SUSPENSION_BYTES_MAX if ending.cache else len(ending.output)
+            is_last = not self.has_news and size <= room
             end = await self._place_among_events(steps, unsent_messages.values())
             posts: list[wire.Post] = []
             for at, unsent in unsent_messages.items():
@@ -443,24 +541,35 @@ class Journal:
         """Gives turns to what has ended, in the order of the log. Returns the run's `change`."""
         while self.early_from is not None and await self._search_events():
             await self._report(GO_ON)
-        first = next(iter(self._unsettled), None)
+        numbers = list(self._unsettled)
+        # A wait may stay open for thousands of steps, which a page from there on would have.
+        old = bisect_left(numbers, self._stored_count - _NEAR_STEPS)
+        first = numbers[old] if old < len(numbers) else None
         page = await self.read(first)
         summary, first = page.summary, first or 0
         assert summary is not None, "the run's summary is missing from the response"
-        ended: list[tuple[int, int, wire.Step]] = []
-        for number in list(self._unsettled):
-            if number >= first + len(page.steps):
+        if old and self._are_open(numbers[:old], numbers[old:], page):
+            del numbers[:old]
+        ended: list[tuple[int, wire.Step]] = []
+        for number in numbers:
+            if not first <= number < first + len(page.steps):
                 first, page = number, await self.read(number)
             step = page.steps[number - first]
             if step.status > StepStatus.ABANDONED:
                 raise LeaseLostError("the run has ended")
             if 0 < step.order <= summary.order:
-                ended.append((step.order, number, step))
-        for _, number, step in sorted(ended):
-            if entry := self._unsettled.pop(number, None):
-                entry.step = step
-                self.give_turn(entry)
+                ended.append((number, step))
+        self.note_ends(ended)
         return summary.change
+
+    def _are_open(self, old: list[int], near: list[int], page: wire.RunDetails) -> bool:
+        """Whether the run's count of waits proves that none of the old steps has ended. The page
+        begins with the first of the near ones."""
+        if self._abandoned or page.summary is None:
+            return False
+        if near and near[0] + len(page.steps) < page.summary.step_count:
+            return False
+        return page.summary.waits == len(old) + sum(step.status == _OPEN for step in page.steps)
 
     async def read(
         self, first_step: int | None = None, seen: int | None = None, wait_ms: int = 0
@@ -485,6 +594,8 @@ class Journal:
             waits = (each.step.kind for each in self._unsettled.values())
             is_asleep = ending.next is NextRunAction.WAIT and StepKind.CALL not in waits
             wanted = bool(self.undos) or (self.expects_undo and not is_asleep)
+        elif self.undos and self.stop is None:
+            return None if self.memo == HAS_UNDOS else HAS_UNDOS
         if wanted == self.is_guarded or self.stop is not None:
             return None
         # A task that has ended early knows too little to take the guard away.
@@ -522,7 +633,7 @@ class Journal:
         steps: list[wire.NewStep] = []
         unsent_messages: dict[int, UnsentMessage] = {}
         room, gateway, has_emit = ROOM_BYTES, self._host.gateway, False
-        room -= self.marks.size_for(self._numbered)
+        room -= self.marks.size_for(min(self._numbered, STEPS_MAX))
         while self._unsent and len(steps) < ITEMS_MAX and not self._abandoned:
             step, entry = self._unsent[0]
             size = _STEP_BYTES + len(step.id) + len(step.name) + len(step.output)
@@ -573,7 +684,7 @@ class Journal:
         blocks = self._host.blocks
         if blocks.add(body.run, self.count, body.output):
             body = body._replace(notes=(*body.notes, wire.RunHistoryEntry(BLOCKED, body.output)))
-        return body._replace(outcome=BLOCKED, amount=blocks.pause_ms)
+        return body._replace(outcome=BLOCKED, amount=max(body.amount or 0, blocks.pause_ms))
 
     async def _send(
         self,
@@ -610,6 +721,9 @@ class Journal:
             self.marks.set_progress(self.new_progress)
         if ending.blocks:
             body = self._blocking(body)
+        elif ending.cache:
+            suspension = encode_suspension(ending.cache, self._unsettled)
+            body = body._replace(output=suspension, outcome=CACHED)
         (body, pages), self.notes = self._with_marks(body), ()
         reported = await insist(partial(gateway.write, body, slot_of_id(task.run)))
         self._reports += 1
@@ -617,7 +731,7 @@ class Journal:
             self.marks.confirm(pages)
         self._stored_count += len(body.steps)
         if memo is not None:
-            self.is_guarded = bool(memo)
+            self.is_guarded = memo == COMPENSATES
         if ending is GO_ON and reported.state != RunState.HELD:
             if reported.state not in (RunState.CANCELLED, RunState.TIMED_OUT):
                 raise LeaseLostError("the run was paused, or has ended")

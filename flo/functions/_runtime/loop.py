@@ -19,10 +19,11 @@ from flo.functions._runtime.ownership import FunctionOwnership
 from flo.functions._runtime.polling import PollerFairness, TaskBatch, TaskPoller
 from flo.functions._runtime.presence import LocalWorkerRegistration
 from flo.functions._runtime.projection_runner import Runner
+from flo.functions._runtime.run_cache import LONG_MAPS_MAX
 from flo.functions._store.leases import RunLeaseRenewer, lease_of
 from flo.functions.app import App
 from flo.wire.messages.run import RunTaskPoll, ServedFunction, Task
-from flo.wire.run_terms import TAKE_MAX, CrashedRunFilter
+from flo.wire.run_terms import TAKE_MAX, WORKER_LABELS_MAX, CrashedRunFilter
 
 _PATIENCE_S = 0.25
 """Takes of several partitions may bring more than there are concurrency slots. The rest goes back
@@ -69,6 +70,11 @@ class WorkerLoop:
         self._gateway = host.gateway
         self._labels = labels
         self._functions = {each._encoded_name: each for each in app.functions.values()}
+        durable = [each for each in app.functions.values() if each._has_context]
+        if durable and len(labels) < WORKER_LABELS_MAX:
+            blocking = [each._policy.cached_runs for each in durable if not each._is_async]
+            threads = sum(max(each, LONG_MAPS_MAX) for each in blocking)
+            self._labels = (*labels, host.use_cache(threads).label)
         self._runners = [Runner(host, each) for each in app.projections.values()]
         self._presence = LocalWorkerRegistration(host, app, metadata)
         self._loop = asyncio.get_running_loop()
@@ -146,7 +152,7 @@ class WorkerLoop:
             announcing.append(self._spawn(self._keepers, _define(ownership, partition, defined)))
             self._spawn(self._pollers, self._keep_defined(ownership, partition, announcing[-1]))
             self._leases[partition] = RunLeaseRenewer(
-                gateway, partition, self._host.worker, _logger
+                gateway, partition, self._host.worker, _logger, on_loss=self._note_loss
             )
             self._spawn(self._keepers, self._leases[partition].run())
             lines = BlockedRunQueues(
@@ -226,6 +232,9 @@ class WorkerLoop:
         working.add_done_callback(partial(self._forget, leases, attempt))
         return working
 
+    def _note_loss(self, working: asyncio.Task[None]) -> None:
+        self._working[working].note_stop(working)
+
     def _forget(
         self, leases: RunLeaseRenewer, attempt: FunctionRunAttempt, working: asyncio.Task[None]
     ) -> None:
@@ -250,7 +259,8 @@ class WorkerLoop:
         if attempt.slot.is_taken and not self._host.stopping:
             if self._monitor is not None:
                 self._monitor.begin(attempt)
-            await attempt.run()
+            cache = self._host.cache
+            await (attempt.run() if cache is None else cache.serve(attempt))
         else:
             await _give_back(leases, attempt)
 
@@ -273,5 +283,7 @@ class WorkerLoop:
                         await renewer.release(leases)
                     if self._monitor is None:
                         await self._presence.leave()
+            if self._host.cache is not None:
+                await self._host.cache.clear()
         finally:
             self._host.close()

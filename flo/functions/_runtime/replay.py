@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 from flo.exceptions import ValidationError
 from flo.functions._editions import WorkerPolicy
+from flo.functions._runtime import operator_waits
 from flo.functions._runtime.branches import Branch, BranchActivity, BranchTree, current
 from flo.functions._runtime.host import ConcurrencySlot, WorkerRuntime
 from flo.functions._runtime.journal import GO_ON, Journal, JournalStepEntry, TaskOutcome, blocked
@@ -24,7 +25,8 @@ from flo.functions.outbox import UnsentMessage
 from flo.functions.secret_types import NO_SECRETS
 from flo.wire.messages.run import NewStep, RunDetails, Task
 from flo.wire.messages.run_ids import format_id
-from flo.wire.run_terms import STEPS_MAX, NextRunAction, StepKind, StepStatus
+from flo.wire.messages.run_sagas import WIND_DOWN_STEPS
+from flo.wire.run_terms import LARGE_STEPS_MAX, STEPS_MAX, NextRunAction, StepKind, StepStatus
 
 if TYPE_CHECKING:
     from types import FrameType
@@ -49,6 +51,7 @@ _ASK_S = 1.0
 _WIND_DOWN_S = 300.0
 """How long its running steps may take after that."""
 _STOPPED = TaskOutcome(NextRunAction.RELEASE)
+_NO_ROOM = ValidationError(f"the run has more than {LARGE_STEPS_MAX} steps: start a new run")
 
 _logger = logging.getLogger("flo.worker")
 
@@ -102,6 +105,7 @@ class Replay:
         "_must_sync",
         "_news",
         "_ready",
+        "_resting",
         "_slot",
         "_timer",
         "_waiting",
@@ -112,6 +116,7 @@ class Replay:
         "has_received",
         "has_searched",
         "host",
+        "is_cacheable",
         "is_sealed",
         "journal",
         "matcher",
@@ -123,6 +128,7 @@ class Replay:
         "task",
         "tree",
         "undos",
+        "unstored_s",
         "verify_input",
         "withheld",
     )
@@ -139,13 +145,15 @@ class Replay:
         self.host = host
         self.task = task
         self.journal = journal
-        self.matcher = StepMatcher(task.run, journal, blocks=policy.blocks_mismatch)
+        self.matcher = StepMatcher(task.run, journal, policy)
         self.secrets = NO_SECRETS
         self.encode_input: Callable[[object], bytes] | None = None
         self.verify_input: Callable[[object, bytes], None] | None = None
         self.tree = BranchTree(self.wake)
         self.running = 0
         """Steps whose code runs."""
+        self.unstored_s = 0.0
+        """When the first step began whose end is not stored yet, by `perf_counter`; or 0."""
         self.cancelled: list[asyncio.Future[Any]] = []
         """The branches that were alive at the end."""
         self.undos: dict[bytes, Compensation] = {}
@@ -155,6 +163,8 @@ class Replay:
         """The latest one that was searched for it, with its callers."""
         self.failure: TaskOutcome | None = None
         """A saga has failed for good, so its branches begin nothing new."""
+        if task.step_count > LARGE_STEPS_MAX and journal.rollback is None:
+            self.failure = TaskOutcome(NextRunAction.FAIL, describe(_NO_ROOM))
         self.is_sealed = False
         """Its rollback has begun: the code runs only to register the undos, and stores nothing."""
         self.withheld: list[tuple[NewStep, UnsentMessage | None]] = []
@@ -162,6 +172,10 @@ class Replay:
         self.refusal: ValidationError | None = None
         """Why a strict run fails without a rollback."""
         self.has_received = False
+        self.is_cacheable = False
+        """If the run can only wait, `drive` may leave its code alive."""
+        self._resting: dict[asyncio.Future[Any], Any] | None = None
+        """While it stays so between two tasks: what each branch awaits."""
         self._slot = slot
         self._loop = asyncio.get_running_loop()
         self._news: asyncio.Future[None] | None = None
@@ -232,10 +246,20 @@ class Replay:
             raise asyncio.CancelledError
         if self._doubts and (reason := self.doubted()):
             self.block(reason)
-        if self.journal.count >= STEPS_MAX:
-            self.refuse(too_many_steps(self.journal.count + 1))
+        if (count := self.journal.count) >= STEPS_MAX and count >= self.journal.steps_max:
+            self._exceed(self.journal.steps_max)
         self._sync_soon()
         return self.journal.add(step, unsent)
+
+    def _exceed(self, steps_max: int) -> None:
+        """Fails the run. A saga first stores what it has begun, and its rollback has room."""
+        journal, error = self.journal, too_many_steps(self.journal.count + 1, steps_max)
+        if journal.rollback is not None:
+            return
+        is_saga = journal.undos or journal.expects_undo
+        if not is_saga or journal.count >= steps_max + WIND_DOWN_STEPS:
+            self.refuse(error)
+        self.failure = self.failure or TaskOutcome(NextRunAction.FAIL, describe(error))
 
     def finish(self, step: NewStep, *, stored_first: bool = False) -> JournalStepEntry:
         """Adds a step that has ended."""
@@ -260,6 +284,11 @@ class Replay:
             return False
         return self._slot.is_taken and not (self._is_leaving or self.failure)
 
+    def is_checkpoint_overdue(self) -> bool:
+        """Whether ended steps are unstored while code blocks the event loop. The next step may
+        block it too, so it must wait for the checkpoint, which also tells of a cancel."""
+        return bool(self.unstored_s) and self.host.stalls.endangers(self.unstored_s)
+
     def may_see(self, entry: JournalStepEntry) -> bool:
         """Whether `until` would return at once."""
         return entry.turn > 0 and self.tree.size == 1 and not self.tree.is_closed
@@ -271,12 +300,16 @@ class Replay:
             await asyncio.sleep(pause_s)
         self.check_open()
         if not self.may_begin():
-            parked = _ParkedBranch(self.branch())
-            parked.new_id = new_id
-            self._beginning.append(parked)
-            await self._park(parked)
-            if self._doubts and (reason := self.doubted()):
-                self.block(reason)
+            await self.begin_later(new_id)
+
+    async def begin_later(self, new_id: bytes) -> None:
+        """Like `begin`, but always lets the driver act first."""
+        parked = _ParkedBranch(self.branch())
+        parked.new_id = new_id
+        self._beginning.append(parked)
+        await self._park(parked)
+        if self._doubts and (reason := self.doubted()):
+            self.block(reason)
 
     async def until(self, entries: Sequence[JournalStepEntry], need: int | None = None) -> int:
         """Waits for one entry, or until `need` pooled ones have ended or one of them has failed.
@@ -399,9 +432,11 @@ class Replay:
 
     # --- for the worker ---
 
-    async def drive(self, root: Coroutine[Any, Any, None]) -> TaskOutcome:
-        """Runs `root`, which calls `end`, until the task is over. Raises what checkpoints raise."""
-        self.tree.plant(root)
+    async def drive(self, root: Coroutine[Any, Any, None] | None) -> TaskOutcome:
+        """Runs `root`, which calls `end`, until the task is over; after `resume` the code that is
+        there. Raises what checkpoints raise."""
+        if root is not None:
+            self.tree.plant(root)
         if self.journal.is_guarded:
             self._heed_stop()
         try:
@@ -412,12 +447,44 @@ class Replay:
                     await self._act(activity)
             return self._ending
         finally:
-            self.cancelled, self.searched_frame = self.tree.close(), None
+            if self._resting is None:
+                self.close()
             if self._timer is not None:
                 self._timer.cancel()
             if self._alarm is not None:
                 self._alarm.cancel()
             self._end_watch()
+
+    def close(self) -> None:
+        """Cancels the code."""
+        self.cancelled, self.searched_frame, self._resting = self.tree.close(), None, None
+
+    @property
+    def is_resting(self) -> bool:
+        """Whether the code has outlasted its task."""
+        return self._resting is not None
+
+    @property
+    def has_stirred(self) -> bool:
+        """Whether resting code has gone on by itself, as after an `asyncio.timeout`."""
+        awaited = self.tree.awaited()
+        return awaited != self._resting or any(it is None or it.done() for it in awaited.values())
+
+    def resume(self, task: Task, slot: ConcurrencySlot, *, must_read: bool) -> None:
+        """Opens resting code for the next task. Unless it `must_read` them, the journal has the
+        ends of its waits."""
+        self.task, self._slot = task, slot
+        self._resting = self._ending = self._timer = self._alarm = None
+        self._must_sync, self.tree.is_closed = must_read, False
+        self.unstored_s = 0.0
+        self._note_turns()
+
+    def _suspend(self) -> None:
+        """Resting code is closed like any other, so what it does between tasks has no effect."""
+        self.end(TaskOutcome(NextRunAction.WAIT, amount=self._least()))
+        is_wanted = self.is_cacheable and (self.policy.cached_runs or self.journal.has_long_map)
+        if is_wanted and not (self._doubts or self.journal.marks.inserted):
+            self._resting = self.tree.awaited()
 
     @property
     def _is_leaving(self) -> bool:
@@ -443,6 +510,8 @@ class Replay:
         elif may_begin and not self._ready and self.journal.needs_guard:
             self._must_ask = True
             await self._sync()
+        elif may_begin and not self._ready and self.is_checkpoint_overdue():
+            await self._sync()
         elif (self._ready or may_begin) and activity is not BranchActivity.THREAD:
             await self._resume()
         elif self._must_sync:
@@ -451,8 +520,10 @@ class Replay:
             await self._wind_down(self.failure, activity)
         elif not is_idle or not (self._waiting or self._beginning):
             await self._listen()
+        elif self._wait_for_operator():
+            return
         elif activity is BranchActivity.JOINED and not (self._beginning or self._is_paused):
-            self.end(TaskOutcome(NextRunAction.WAIT, amount=self._least()))
+            self._suspend()
         elif self._is_leaving:
             self.end(TaskOutcome(NextRunAction.RELEASE))
         else:
@@ -460,6 +531,13 @@ class Replay:
             # slot.
             self._slot.leave()
             await self._listen()
+
+    def _wait_for_operator(self) -> bool:
+        """Blocks the run if one of its branches does so. The others have come to rest."""
+        waits = (each.entries[0] for each in self._waiting if each.entries)
+        if ending := operator_waits.outcome(self.journal, self.task.run, waits):
+            self.end(ending)
+        return ending is not None
 
     async def _catch_up(self, activity: BranchActivity) -> None:
         """Shows the stored ends, and does nothing else."""
@@ -544,10 +622,12 @@ class Replay:
         if self.journal.has_news or self._must_ask:
             self._must_ask = False
             await self.journal.report(GO_ON)
-            if self.journal.is_guarded:
+            if self.journal.is_guarded or self.journal.is_stopped:
                 self._heed_stop()
             self.journal.settle_reported()
             self._note_turns()
+        if not self.journal.has_news:
+            self.unstored_s = 0.0
         if not self._waiting:
             return
         change = await self.journal.refresh()
@@ -564,7 +644,7 @@ class Replay:
                 heappush(self._ready, (turn, id(parked), parked))
 
     def _heed_stop(self) -> None:
-        """Winds a saga down that was cancelled or has timed out, or asks again later."""
+        """Winds a saga down that the cluster has stopped, or asks again later."""
         if self.is_sealed or self.failure is _STOPPED:
             return
         if self._alarm is not None:
@@ -591,8 +671,8 @@ class Replay:
             self._watch = None
 
 
-def too_many_steps(count: int) -> ValidationError:
+def too_many_steps(count: int, most: int) -> ValidationError:
     return ValidationError(
-        f"the run would have {count} steps: at most {STEPS_MAX} allowed. Do more in each step, or "
+        f"the run would have {count} steps: at most {most} allowed. Do more in each step, or "
         "restart with ctx.continue_as_new"
     )

@@ -10,7 +10,7 @@ from zlib import crc32
 
 from flo._util.cancellation import FAILURES, is_interruption
 from flo.exceptions import NonRetryableError, StepError, ValidationError, WaitTimeoutError
-from flo.functions._runtime import refusals
+from flo.functions._runtime import map_limits, refusals, stored_defaults
 from flo.functions._runtime.branches import current
 from flo.functions._runtime.fingerprints import mark_of_values
 from flo.functions._runtime.journal import JournalStepEntry
@@ -26,7 +26,8 @@ from flo.functions.outbox import UnsentMessage, unsent_of
 from flo.wire.messages.engine_terms import EventWait, encode_listen
 from flo.wire.messages.run import NewStep, RunStart, Step
 from flo.wire.messages.run_ids import format_id
-from flo.wire.run_terms import NAME_BYTES_MAX, StepKind, StepStatus
+from flo.wire.messages.run_sagas import steps_with_rollback
+from flo.wire.run_terms import LARGE_STEPS_MAX, NAME_BYTES_MAX, STEPS_MAX, StepKind, StepStatus
 from flo.wire.tuples import build
 
 NO_DEFAULT: Any = object()
@@ -50,6 +51,8 @@ class StepOptions(NamedTuple):
     backoff_ms: tuple[int, int]
     timeout_ms: int | None = None
     name: str | None = None
+    compare_arguments: bool | None = None
+    """None for the setting of the function."""
 
 
 class StepHeader(NamedTuple):
@@ -114,6 +117,8 @@ async def step(
         if entry is None:
             if not replay.may_begin():
                 await replay.begin(place.id)
+            while replay.is_checkpoint_overdue():
+                await replay.begin_later(place.id)
             entry = await _try(replay, place, work, codec, rules, tries=tries)
             is_new = entry.step.kind != _TRY
     if not replay.may_see(entry):
@@ -121,7 +126,8 @@ async def step(
     if entry.step.status != _DONE:
         raise StepError(name, text_of(entry.step.output))
     try:
-        return codec.decode(entry.step.output, f"the stored result of step {name}")
+        source, what = None if is_new else entry.number, f"the stored result of step {name}"
+        return stored_defaults.decode(replay.journal, source, codec, entry.step.output, what)
     except ValidationError as error:
         # A rollback may be for this very result. It blocks by itself if it lacks an undo.
         if is_new or (replay.is_sealed and replay.journal.stop is None):
@@ -145,6 +151,7 @@ async def _try(
     name, branch, began_s = place.name.decode(), replay.branch(), perf_counter()
     failure: BaseException | None = None
     replay.running += 1
+    replay.host.stalls.begin_step(began_s)
     replay.tree.hold(branch)
     current.set(None)
     outer = running.get()
@@ -164,14 +171,15 @@ async def _try(
         running.set(outer)
         replay.tree.loose.add(branch)
         replay.running -= 1
+        replay.host.stalls.end_step(took_ms := round((perf_counter() - began_s) * 1000))
         if observation:
             observation.close(failure)
-    took_ms = round((perf_counter() - began_s) * 1000)
+    replay.unstored_s = replay.unstored_s or began_s
     if failure is None:
         try:
-            output = refusals.encoded(replay, codec, result, f"the result of step {name}")
+            output = refusals.encoded(replay.journal, codec, result, f"the result of step {name}")
         except ValidationError as error:
-            replay.refuse(error)
+            return refusals.without_result(replay, place, error)
         return replay.finish(build(NewStep, (*place, _DONE, output, took_ms, b"", False)))
     run = replay.task.run
     _logger.warning(
@@ -181,11 +189,18 @@ async def _try(
         _keep_traceback(replay, outer.scope, name, failure)
     text, is_final = describe(failure), tries >= rules.attempts or is_permanent(failure)
     del failure  # Its traceback holds this frame, and the step's local values.
-    if is_final:
+    if is_final or _lacks_room_for_undos(replay):
         return replay.finish(NewStep(*place, _FAILED, text, took_ms))
     place = place.part(tries)._replace(kind=_TRY)
     pause_ms = backoff_ms(*rules.backoff_ms, tries, run + place.id)
     return replay.add(NewStep(*place, _OPEN, text, pause_ms))
+
+
+def _lacks_room_for_undos(replay: Replay) -> bool:
+    """Whether another attempt of an undo would take the room of a later undo."""
+    journal = replay.journal
+    most = steps_with_rollback(LARGE_STEPS_MAX if replay.task.size_class else STEPS_MAX)
+    return journal.rollback is not None and journal.count + len(journal.undos) + 2 > most
 
 
 def _keep_traceback(replay: Replay, scope: TaskScope, name: str, failure: BaseException) -> None:
@@ -311,7 +326,7 @@ def _outcome(replay: Replay, entry: JournalStepEntry, codec: Codec[_T], what: st
         raise failure
     data = data_of(ended.output) if ended.kind == StepKind.EVENT else ended.output
     try:
-        return codec.decode(data, f"the {what}")
+        return stored_defaults.decode(replay.journal, entry.number, codec, data, f"the {what}")
     except ValidationError as error:
         if ended.kind == StepKind.CALL:
             # The child's result has fitted its type, so the child had other code.
@@ -346,25 +361,33 @@ async def call_each(
     values: Sequence[object],
     *,
     limit: int,
-    ms: int | None,
+    rules: StepOptions,
 ) -> list[Any]:
-    """Fills a window of calls again whenever half of it has ended, as each waking is a replay."""
+    """Fills a window of calls again whenever half of it has ended, as a waking may be a replay."""
     codec, stored = result_codec(target), replay.journal.stored
     results: list[Any] = [None] * len(values)
     window: dict[int, JournalStepEntry] = {}
-    begun = 0
+    begun, ms = 0, rules.timeout_ms
+    open_maps = replay.journal.open_map(place.id, len(values))
+    is_checked = any(place.part(at).id in stored for at in range(min(limit, len(values))))
     try:
         while begun < len(values) or window:
             numbers = range(begun, min(len(values), begun + limit - len(window)))
             begun = numbers.stop
             for at in numbers:
-                replay.ask(place.part(at).id, mark_of_values((values[at], None), replay.secrets))
+                mark = mark_of_values((values[at], None), replay.secrets)
+                mark.compares_arguments = rules.compare_arguments
+                replay.ask(place.part(at).id, mark)
             # Stored calls may follow one that was abandoned or dropped. While the replay is
             # behind, what it adds is not reported.
             is_new = any(place.part(at).id not in stored for at in numbers)
             if is_new and (replay.failure or not replay.matcher.is_behind):
                 await replay.begin(place.id)
             replay.check_open()
+            if not is_checked:
+                is_checked = True
+                map_limits.check_size(replay, len(values), len(place.part(0).id + place.name))
+                await map_limits.check_values(replay, target, values)
             for at in numbers:
                 entry = stored.pop(place.part(at).id, None)
                 if entry is None:
@@ -373,11 +396,13 @@ async def call_each(
                     new = NewStep(*place.part(at), _OPEN, ms=ms, child=start.run, pooled=True)
                     entry = replay.add(new, _call_message(target, start))
                 window[at] = entry
+            open_maps[place.id] = len(values) - begun
             need = len(window) if begun == len(values) else max(1, len(window) // 2)
             turn = await replay.until(list(window.values()), need)
             for at in [at for at, entry in window.items() if 0 < entry.turn <= turn]:
                 results[at] = _outcome(replay, window.pop(at), codec, "result")
     finally:
+        del open_maps[place.id]
         replay.abandon(list(window.values()))
     return results
 

@@ -13,9 +13,10 @@ from flo._rpc.tracing import CallTracer
 from flo._validation.checks import within
 from flo._validation.names import encode_key
 from flo.argument_types import Duration
-from flo.exceptions import NotFoundError, ValidationError
+from flo.exceptions import NotFoundError, ServerError, ValidationError
 from flo.functions._store.arguments import headers_of, labels_of, name_of, span_ms
 from flo.functions._store.events import EventLog
+from flo.functions._store.value_limits import needs_higher_limits
 from flo.functions._store.values import UNKNOWN, Codec
 from flo.wire.limits import U8_MAX, cut_text
 from flo.wire.messages import run as wire
@@ -26,6 +27,7 @@ from flo.wire.messages.run_ids import derived_id, new_id, slot_of_id
 from flo.wire.messages.run_rules import FunctionRunSettings, RunSchedulingRules
 from flo.wire.routing import SLOT_COUNT, partition_of_slot, slot_of
 from flo.wire.run_terms import (
+    DATA_BYTES_MAX,
     DEFAULT_PRIORITY,
     ITEMS_MAX,
     LABELS_MAX,
@@ -38,6 +40,10 @@ from flo.wire.status import Ran, Reason
 BLOCK_MS = 30_000
 """How long one blocking request waits before it is repeated."""
 _READS_AT_ONCE = 16
+_LARGE_WRITE_MS = 45_000
+"""A timeout would send the value again, and so make a slow link slower."""
+_TOO_NEW = (Reason.UNKNOWN_OP, Reason.FIELD_TOO_LONG, Reason.MALFORMED)
+"""How the asked node or the leader refuses a large input below level 20."""
 
 Out = TypeVar("Out")
 
@@ -114,7 +120,8 @@ class Gateway:
     def write(self, body: Body, slot: int) -> Awaitable[Any]:
         caller = self._caller()
         partition = partition_of_slot(slot, caller.partition_count)
-        return caller.call(body, partition=partition, is_write=True)
+        timeout_ms = max(_LARGE_WRITE_MS, caller.timeout_ms) if _has_large_value(body) else None
+        return caller.call(body, partition=partition, is_write=True, timeout_ms=timeout_ms)
 
     def persist(self, call: Callable[[], Awaitable[Out]], until: float = inf) -> Awaitable[Out]:
         return persist(self._caller, call, until)
@@ -140,10 +147,10 @@ class Gateway:
     ) -> wire.RunStart:
         """Checks the arguments, and gives the run its id."""
         name = name_of_target(target)
-        if isinstance(target, str):
-            data, version, spread = UNKNOWN.encode(value, f"the input of {target}"), 0, False
-        else:
-            data, version, spread = target._encode_input(value), target.version, target._spread
+        data = encode_input(target, value)
+        version, spread = (
+            (0, False) if isinstance(target, str) else (target.version, target._spread)
+        )
         given = b"" if key is None else encode_key(self.namespace, key)
         if key is None:
             chance = int.from_bytes(urandom(8))
@@ -182,6 +189,11 @@ class Gateway:
         except NotFoundError:
             if isinstance(target, str):
                 raise self.undefined(target) from None
+        except ServerError as error:
+            if len(body.input) > DATA_BYTES_MAX and error.reason in _TOO_NEW:
+                what = f"the input of {body.function.decode()}"
+                raise needs_higher_limits(what, body.input) from None
+            raise
         await self.define(target, FunctionDefineMode.IF_ABSENT, slot)
         return cast(wire.RunStarted, await self.write(body, slot))
 
@@ -280,6 +292,17 @@ def listening(start: wire.RunStart, after: bytes) -> wire.RunStart:
     return start._replace(labels=(*start.labels, mark(AFTER_MARK, after.decode())))
 
 
+def _has_large_value(body: object) -> bool:
+    """Such a value has a report of its own."""
+    if type(body) is wire.RunStart:
+        return len(body.input) > DATA_BYTES_MAX
+    if type(body) is not wire.RunTaskReport:
+        return False
+    if len(body.steps) != 1:
+        return len(body.output) > DATA_BYTES_MAX
+    return len(body.steps[0].output) > DATA_BYTES_MAX or any(map(_has_large_value, body.posts))
+
+
 def _has_cancel_on(target: Target) -> bool:
     return not isinstance(target, str) and bool(target._rules.cancel_on)
 
@@ -299,6 +322,12 @@ def name_of_target(target: Target) -> bytes:
 def is_strict(target: Target | None) -> bool:
     """Whether values for it are verified. A name does not tell the edition of its app."""
     return target is not None and not isinstance(target, str) and target._is_strict
+
+
+def encode_input(target: Target, value: object) -> bytes:
+    if isinstance(target, str):
+        return UNKNOWN.encode(value, f"the input of {target}")
+    return target._encode_input(value)
 
 
 def verify_input(target: Target, value: object, data: bytes) -> None:

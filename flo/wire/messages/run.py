@@ -32,7 +32,8 @@ class FunctionDefine(NamedTuple):
     mode: int = 0
     settings: FunctionRunSettings = FunctionRunSettings()
     about: bytes = b""
-    """A JSON object. The state machine reads only `keep_failed_ms` and `lost_leases_max`."""
+    """A JSON object. The state machine reads only `keep_failed_ms`, `lost_leases_max` and
+    `keeps_place`."""
 
 
 class FunctionList(NamedTuple):
@@ -139,6 +140,18 @@ class Step(NamedTuple):
     """While it is open: when its time is over."""
 
 
+class Resumption(NamedTuple):
+    """What has happened to a run since the report that left it in a cache; see `run_cache`."""
+
+    task: int
+    """That of this report."""
+    is_whole: bool
+    """False if the ends are too large for a take, and left out."""
+    numbers: tuple[int, ...]
+    steps: tuple[Step, ...]
+    """Those among the report's numbers that have ended."""
+
+
 class Task(NamedTuple):
     """A run that is leased to a worker."""
 
@@ -165,6 +178,10 @@ class Task(NamedTuple):
     headers: Headers = ()
     scheduled_ms: int = 0
     """The slot of its schedule, or the end of its delay; 0 if it was started with neither."""
+    size_class: int = 0
+    """A `RunSizeClass`."""
+    resumption: Resumption | None = None
+    """In place of `steps`, for the cache that has the run."""
 
 
 class LeasedTasks(NamedTuple):
@@ -245,7 +262,8 @@ class Lease(NamedTuple):
 
 
 class RunTouch(NamedTuple):
-    """Renews leases of one partition, for `ms` or the function's time; or releases their runs."""
+    """Renews leases of one partition, for `ms` or the function's time; or releases their runs.
+    For a task whose run was stopped, this applies to the concurrency slot that its code keeps."""
 
     namespace: bytes
     slot: int
@@ -318,8 +336,15 @@ class RunSummary(NamedTuple):
     """The beginning of its latest error; only in a `detailed` listing."""
 
 
+INPUT_OMITTED = b"-"
+
+
 class RunGet(NamedTuple):
-    """Reads a run. With `wait_ms` it waits until `change` differs from `seen`."""
+    """Reads a run. With `wait_ms` it waits until `change` differs from `seen`.
+
+    With `first_step` and `seen`, a node from 0.18 on also sends the fields from `output` on, for a
+    reader that follows the run. The input is then `INPUT_OMITTED`, and notes of marks are empty.
+    """
 
     namespace: bytes
     run: bytes

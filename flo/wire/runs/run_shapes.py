@@ -20,7 +20,9 @@ from flo.wire.messages.engine_terms import POSITION_BYTES_MAX, SYSTEM_KEY_BYTES_
 from flo.wire.messages.export_runs import TIME_MS_MAX
 from flo.wire.messages.kv import TxnCommitted
 from flo.wire.messages.run_ids import ID_BYTES
+from flo.wire.messages.run_messages import RunSendOnce
 from flo.wire.messages.run_rules import CancelOnEventRule, RunSchedulingRules
+from flo.wire.messages.run_sagas import steps_with_rollback
 from flo.wire.messages.secret import (
     SECRET_BYTES_MAX,
     SECRET_NAME_BYTES_MAX,
@@ -44,8 +46,9 @@ FLAG: Final = Bool()
 RUN: Final = Blob(ID_BYTES, ID_BYTES)
 ANY_RUN: Final = OptionalShape(RUN, b"")
 ANY_NAME: Final = Blob(0, terms.NAME_BYTES_MAX)
-STEP_NUMBER: Final = Int(0, terms.STEPS_MAX)
+STEP_NUMBER: Final = Int(0, steps_with_rollback(terms.LARGE_STEPS_MAX))
 DATA: Final = Blob(0, terms.DATA_BYTES_MAX)
+LARGE_DATA: Final = Blob(0, terms.LARGE_DATA_BYTES_MAX)
 _NAMESPACE = Blob(1, NAMESPACE_BYTES_MAX)
 _NAME = Blob(1, terms.NAME_BYTES_MAX)
 _TEXT = Blob(0, terms.TEXT_BYTES_MAX)
@@ -65,7 +68,7 @@ _NEW_STEP = NamedTupleShape(
     ANY_NAME,
     Int(0, terms.StepKind.EVENT.value),
     Int(0, terms.StepStatus.FAILED.value),
-    DATA,
+    LARGE_DATA,
     OptionalShape(_MS),
     ANY_RUN,
     FLAG,
@@ -85,7 +88,16 @@ FUNCTION_LIST: Final = NamedTupleShape(
     run.FunctionList, _NAMESPACE, _SLOT, ANY_NAME, ANY_NAME, _LIMIT
 )
 _LABELS = ListShape(_NAME, terms.LABELS_MAX)
-PLAIN_START: Final[tuple[Shape, ...]] = (_NAMESPACE, RUN, _NAME, DATA, _MS, _U8, _LABELS, _U32)
+PLAIN_START: Final[tuple[Shape, ...]] = (
+    _NAMESPACE,
+    RUN,
+    _NAME,
+    LARGE_DATA,
+    _MS,
+    _U8,
+    _LABELS,
+    _U32,
+)
 HEADERS: Final = BlobPairs(terms.HEADERS_MAX, terms.HEADERS_BYTES_MAX)
 ORIGIN: Final[tuple[Shape, ...]] = (Blob(0, terms.KEY_BYTES_MAX), HEADERS, Int(0, TIME_MS_MAX))
 START: Final = NamedTupleShape(run.RunStart, *PLAIN_START, *ORIGIN, later=3)
@@ -110,7 +122,7 @@ REPORT: Final = NamedTupleShape(
     _U64,
     ANY_NAME,
     Int(0, max(terms.NextRunAction).value),
-    DATA,
+    LARGE_DATA,
     ANY_NAME,
     OptionalShape(_MS),
     ListShape(_NEW_STEP, terms.ITEMS_MAX),
@@ -122,6 +134,7 @@ REPORT: Final = NamedTupleShape(
 _LEASES = ListShape(NamedTupleShape(run.Lease, RUN, _U64), terms.ITEMS_MAX)
 TOUCH: Final = NamedTupleShape(run.RunTouch, _NAMESPACE, _SLOT, ANY_NAME, _LEASES, _MS, FLAG)
 SEND: Final = NamedTupleShape(run.RunSendSignal, _NAMESPACE, RUN, _NAME, DATA)
+SEND_ONCE: Final = NamedTupleShape(RunSendOnce, *SEND.shapes, Blob(1, terms.KEY_BYTES_MAX))
 ORDER: Final = NamedTupleShape(
     run.RunControl,
     _NAMESPACE,
@@ -212,7 +225,8 @@ _RULES = Answer(RunSchedulingRules, 2, cancel_on=_all(Answer(CancelOnEventRule))
 _FUNCTION = Answer(
     run.FunctionInfo, 1, settings=Answer(run.FunctionRunSettings), counts=_PLAIN, rules=_RULES
 )
-_TASK = Answer(run.Task, 3, steps=_STEPS)
+_RESUMPTION = Answer(run.Resumption, numbers=_PLAIN, steps=_STEPS)
+_TASK = Answer(run.Task, 5, steps=_STEPS, resumption=OptionalShape(_RESUMPTION))
 
 FUNCTIONS: Final = Answer(run.FunctionPage, functions=_all(_FUNCTION))
 STARTED: Final = Answer(run.RunStarted)

@@ -10,6 +10,7 @@ from flo.wire.messages.redis import (
     RedisReplies,
     RedisWrite,
 )
+from flo.wire.messages.run_messages import RunSendOnce
 from flo.wire.messages.run_rules import CancelOnEventRule, RunSchedulingRules
 from flo.wire.messages.secret import SecretBytes, SecretDecrypt, SecretEncrypt
 from flo.wire.messages.worker import (
@@ -97,6 +98,10 @@ RUNS: dict[str, tuple[Body, Result]] = {
         ),
         engine.EventListenerPage((engine.EventListener(0, RUN, None),), True),
     ),
+    "run.send_once": (
+        RunSendOnce(NS, RUN, b"approval", b"true", b"click-1"),
+        run.RunControlResult(True, 0),
+    ),
     "run.hear": (HEAR, run.RunControlResult(True, 0)),
     "engine.read": (
         engine.SystemKeysRead(NS, 3, b"k", b"j", 10, 77, 50),
@@ -132,7 +137,7 @@ RUNS: dict[str, tuple[Body, Result]] = {
     ),
 }
 _ORIGIN = (b"order-7", ((b"traceparent", b"00"),), 1234)
-_LATER_START, _LATER_TASK = run.RunStart(*START[:8], *_ORIGIN), run.Task(*_TASK[:-3], *_ORIGIN)
+_LATER_START, _LATER_TASK = run.RunStart(*START[:8], *_ORIGIN), run.Task(*_TASK[:-5], *_ORIGIN)
 _KEYED = _SUMMARY._replace(key=b"order-7")
 WITH_LATER_FIELDS: dict[str, tuple[Body, Result]] = {
     "run.start later": (_LATER_START, run.RunStarted(False)),

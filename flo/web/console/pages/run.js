@@ -129,6 +129,25 @@ function Accept({ run }) {
   return html`<button class="solid" onClick=${accept}>Accept step ${named}</button>`;
 }
 
+function AcceptArguments({ run }) {
+  const last = run.steps.at(-1);
+  const isOpen = last?.id.startsWith("@mismatch/arguments/") && last.output === "false";
+  if (!run.blocked || !isOpen || last.status !== "done") return null;
+  const accept = () =>
+    ask({
+      title: "Accept changed arguments",
+      text: "The code gets the results of all stored steps, whatever arguments it passes to them.",
+      fields: html`<${Field} label="Reason" name="reason" maxlength="250" required />`,
+      verb: "Accept",
+      run: async ({ reason }) => {
+        const target = path`runs/${run.id}/accept-arguments`;
+        const { accepted } = await write("POST", target, { query: { reason } });
+        return accepted ? "Accepted the arguments." : "Nothing was changed: the run has continued.";
+      },
+    });
+  return html`<button onClick=${accept}>Accept all arguments</button>`;
+}
+
 const Actions = ({ run }) =>
   run.ended_ms
     ? html`<button class="solid" onClick=${() => again(run)}>Run again</button>`
@@ -142,7 +161,7 @@ const Actions = ({ run }) =>
           ${run.paused ? "Resume" : "Pause"}
         <//>
         <button onClick=${() => send(run)}>Send a message</button>
-        <${Emit} run=${run} /><${Accept} run=${run} />`;
+        <${Emit} run=${run} /><${AcceptArguments} run=${run} /><${Accept} run=${run} />`;
 
 function StepActions({ run, step }) {
   if (step.status === "dropped") return null;
@@ -229,10 +248,26 @@ const Details = ({ route, run, history, at }) => html`
   <${History} key="history" route=${route} history=${history} at=${at} />
 `;
 
+/** The whole run. Only its changes are fetched; `known` keeps the rest. */
+async function readRun(get, id, known) {
+  const before = known.run?.id === id ? known.run : null;
+  const query = { cursor: before && known.cursor };
+  const { run, whole, cursor } = await get(path`runs/${id}/changes`, query);
+  if (!run) return before;
+  if (!whole) {
+    // Of a large run, the node has sent only the latest steps.
+    const [steps, first] = [[...before.steps], before.steps[0]?.number ?? 0];
+    for (const step of run.steps) if (step.number >= first) steps[step.number - first] = step;
+    Object.assign(run, { steps, input: before.input, input_base64: before.input_base64 });
+  }
+  Object.assign(known, { run, cursor });
+  return run;
+}
+
 export function Run({ route, id }) {
   const known = useRef({}).current;
   const read = async (get) => {
-    const run = await get(path`runs/${id}`);
+    const run = await readRun(get, id, known);
     return { run, ...(await readHistory(get, run, route, known)) };
   };
   const live = useLive(
