@@ -258,20 +258,20 @@ SERVER_ERRORS = {
 
 # Fields of ours, after all of the official ones.
 OWN_FIELDS: dict[str, dict[str, object]] = {
-    **{
-        name: {"stale": False}
-        for name in ("GetOptions", "KVExistsOptions", "KVMGetOptions", "ScanOptions")
-    },
+    **{name: {"stale": False} for name in ("GetOptions", "KVExistsOptions")},
+    "KVMGetOptions": {"stale": False, "split": True},
+    "ScanOptions": {"stale": False, "values": False, "start": None},
+    "ScanResult": {"entries": ...},
     "GetJsonResult": {"text": b""},
     "EnqueueOptions": {"delay_ms": 0, "dedup_key": None},
     "DequeueOptions": {"visibility_ms": None},
     "NackOptions": {"to_dlq": False, "delay_ms": 0},
     "DlqListOptions": {"limit": 100},
     "DlqRequeueOptions": {"delay_ms": 0},
-    "StreamID": {"token": 0},
+    "StreamID": {"token": 0, "repeated": False},
     "StreamRecord": {"partition": 0, "lane": None},
     "StreamWorkerOptions": {"streams": (), "return_on_disconnect": False},
-    "StreamAppendOptions": {"partition": None, "partition_key": None},
+    "StreamAppendOptions": {"partition": None, "partition_key": None, "dedup_key": None},
     "StreamTrimOptions": {"max_bytes": None},
     "StreamGroupNackOptions": {"delay_ms": 0},
 }
