@@ -42,7 +42,7 @@ def run(
     version: int | None = None,
     secrets: Mapping[str, str] | None = None,
     state: object = None,
-    replay: bool = True,
+    replay: bool = False,
 ) -> Any:
     """Executes a function in memory, skipping all waiting time. In an event loop, await it.
 
@@ -106,7 +106,7 @@ def record(
     version: int | None = None,
     secrets: Mapping[str, str] | None = None,
     state: object = None,
-    replay: bool = True,
+    replay: bool = False,
 ) -> Any:
     """Executes a function in memory like `run`, and records it. In an event loop, await it.
 

@@ -193,7 +193,7 @@ class InMemoryGateway(Gateway):
         """What replaces functions only, also those that a run starts."""
         self.state: object = None
         """What replaces the value of the app's lifespan."""
-        self.replays_again = True
+        self.replays_again = False
         """Whether an ended run is replayed for the steps that no replay has compared."""
         self._noted: dict[Function[Any, Any], ReplayMismatch] = {}
         """The first mismatch of each function."""

@@ -28,7 +28,7 @@ def checkout_of(*, edition=2, waits=False, fails=False, **settings):
 @pytest.mark.parametrize("how", [{}, {"fails": True}, {"edition": 1, "waits": True}])
 def test_it_warns_once(how):
     with pytest.warns(RuntimeWarning, match=r"checkout passes .*\(changed: request\)") as caught:
-        flo.testing.record(checkout_of(**how))
+        flo.testing.record(checkout_of(**how), replay="waits" not in how)
     assert [each.filename for each in caught] == [__file__]
 
 
@@ -40,7 +40,7 @@ async def test_a_child_is_checked_too():
         await ctx.map(child, [None, None])
 
     with pytest.warns(RuntimeWarning, match="checkout passes") as caught:
-        await flo.testing.run(parent)
+        await flo.testing.run(parent, replay=True)
     assert len(caught) == 1
 
 
@@ -50,9 +50,9 @@ def test_a_blocked_run_names_the_argument():
 
 
 @pytest.mark.filterwarnings("error")
-def test_it_can_be_turned_off():
-    flo.testing.run(checkout_of(), replay=False)
-    flo.testing.run(checkout_of(waits=True, compare_arguments=False))
+def test_only_replays_that_were_asked_for_are_added():
+    flo.testing.run(checkout_of())
+    flo.testing.run(checkout_of(waits=True, compare_arguments=False), replay=True)
 
 
 @pytest.mark.filterwarnings("error")
@@ -66,5 +66,5 @@ def test_the_last_replay_repeats_no_step_no_post_and_no_code_behind_them():
             ctx.step(done.append, (ctx.random.random(), ctx.now()))
         done.append("end")
 
-    flo.testing.run(steady, outbox=outbox)
+    flo.testing.run(steady, outbox=outbox, replay=True)
     assert (len(done), len(outbox)) == (251, 1)
