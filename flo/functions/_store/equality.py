@@ -54,7 +54,7 @@ def change_of(before: Any, after: Any, *, widens: bool = False) -> ValueDifferen
             if change := change_of(one, other, widens=widens):
                 return change._replace(path=(name, *change.path))
         return None
-    elif kind is datetime and before.tzinfo and after.tzinfo:
+    elif type(before) is datetime and type(after) is datetime and before.tzinfo and after.tzinfo:
         # `==` is false for all times in the hour that a change of the clocks repeats.
         is_same = not before - after
     else:
