@@ -211,6 +211,9 @@ KEYED_APPENDS: Final = 20
 STORED_DELETIONS: Final = 20
 """From this level on a state has the names of its latest deleted and expired keys."""
 
+BOUNDED_COMMITS: Final = 20
+"""From this level on a commit without an open transaction has a limit on rewritten values too."""
+
 FASTER_EXPIRY: Final = 20
 """From this level on an entry removes more expired keys."""
 

@@ -21,7 +21,7 @@ from cluster.primitives.kv.layouts import PUT
 from cluster.primitives.kv.queries import EXISTS, GET, find, marked
 from cluster.primitives.runs.delivery import POSTS
 from cluster.primitives.table import is_command
-from cluster.primitives.transaction.commands import WRITES
+from cluster.primitives.transaction.commands import WRITES, WRITTEN_MAX
 from cluster.primitives.transaction.layouts import OPERATIONS_MAX
 from cluster.primitives.transaction.outcomes import read_outcome
 from cluster.state.commands import BELOW_FLOOR, SESSION_UNKNOWN
@@ -49,9 +49,6 @@ TXN_COMMIT_ASKED = 0x10112
 
 BYTES_MAX = 1 << 20
 """Maximum size of keys and values in the operations of one transaction."""
-WRITTEN_MAX = 4 << 20
-"""Maximum size of the values that a transaction writes. Setting a time to live counts, since it
-writes the existing value again."""
 OPEN_MAX = 1024
 """Open transactions of one node."""
 OPEN_BYTES_MAX = 64 << 20

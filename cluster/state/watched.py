@@ -146,8 +146,9 @@ class WatchedPrefixes:
 
     def add(self, owner: WatchSet, number: int, name: bytes, revision: int) -> SetMember | None:
         """Adds or replaces a member, which is then ready. None at the limit."""
+        has_room = number in owner.members or self.count < WATCHES_MAX
         self.remove(owner, number)
-        prefix = self.use(name, revision) if self.count < WATCHES_MAX else None
+        prefix = self.use(name, revision) if has_room else None
         if prefix is None:
             return None
         member = owner.members[number] = SetMember(owner, number, prefix)

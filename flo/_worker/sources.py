@@ -137,6 +137,8 @@ class StreamSource:
         run = self._missed[0]
         some = min(count, len(run))
         claimed = await self._client.stream.group_claim(*self._place, 0, run[0], some)
+        if not (claimed.records or claimed.done) and claimed.next_cursor == run[0]:
+            return []  # The group is being converted to level 20, which each claim advances.
         del run[:some]
         if not run:
             self._missed.popleft()

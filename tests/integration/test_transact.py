@@ -259,6 +259,13 @@ async def test_mistakes_are_named(client, flo_namespace):
     await client.kv.transact(A, lambda txn: txn.mget(many[:256]))
     await client.kv.transact(A, lambda txn: put_many(txn, 256, bytes(4096)))
 
+    async def renew(txn):
+        for _ in range(5):
+            await txn.expire(A, "1h")
+
+    await client.kv.put(A, bytes(1 << 20))
+    await refused(renew, TransactionTooLargeError, "4 MiB")
+
 
 async def test_a_redis_collection_is_an_error_and_no_endless_conflict(flo_cluster):
     host, port = flo_cluster.endpoints.split(",")[0].rsplit(":", 1)

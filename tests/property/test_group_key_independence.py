@@ -247,6 +247,17 @@ def test_the_rise_of_the_level_frees_the_keys_that_shared_a_slot_with_a_failing_
     assert bench.one(kit.configure(Settings(slots=7))) == (0,)
 
 
+def test_the_rise_of_the_level_keeps_a_lease_behind_a_failed_record():
+    bench = new_group(KEY_ORDER - 1)
+    append(bench, 1, 2)
+    first, second = read(bench, b"one", 2)
+    fail(bench, first)
+    bench.rise(KEY_ORDER)
+    assert read(bench, b"two", 10) == []
+    held = kit.report(second.id, second.token, DeliveryOutcome.HELD)
+    assert bench.one(kit.settle(held, consumer=b"one")) == (0, ())
+
+
 def test_a_read_prefers_keys_that_its_consumer_does_not_hold():
     bench = new_group(KEY_ORDER)
     busy, others = append(bench, 1, 12), append(bench, 2) + append(bench, 3)

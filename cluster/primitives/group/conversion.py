@@ -73,8 +73,10 @@ def _convert_entry(work: GroupUpdate, of: Id, entry: UnackedEntry) -> None:
         return
     moved = entry.moved(entry.state, entry.due_ms)
     moved.slot = _key_slot(work, of)
-    work.restore(of, moved)
-    if entry.state == LEASED:
+    # An earlier record of the key may be paused, which does not end this one's lease.
+    keeps_lease = work.slot(moved.slot).consumer in (b"", entry.consumer)
+    work.restore(of, moved, keeps_lease=keeps_lease)
+    if entry.state == LEASED and keeps_lease:
         # `restore` has made the slot a changed copy.
         work.slot(moved.slot).former = entry.slot
 

@@ -334,11 +334,11 @@ class GroupUpdate:
         """How long a lease lasts."""
         return self.group.ack_timeout_ms or NEVER_MS
 
-    def restore(self, of: Id, entry: UnackedEntry) -> None:
-        """Adds an entry that was imported, or a dead letter again. Its lease ends if another
-        consumer holds the slot."""
+    def restore(self, of: Id, entry: UnackedEntry, *, keeps_lease: bool = False) -> None:
+        """Adds an entry that was imported or converted, or a dead letter again. Unless it
+        `keeps_lease`, that ends if the slot is closed or another consumer holds it."""
         context, key = self.context, rows.entry_key(self.prefix, of)
-        if entry.state == LEASED and not self.may_have(entry.slot, entry.consumer):
+        if entry.state == LEASED and not (keeps_lease or self.may_have(entry.slot, entry.consumer)):
             entry = entry.moved(DUE)
         self.group.pending += 1
         self.count_entry(entry.consumer, 1)

@@ -114,7 +114,7 @@ def answer(context: Context, command: Fields) -> None:
     if step.status != steps.OPEN or step.kind != steps.CALL or step.child != child:
         return
     if len(output) > DATA_BYTES_MAX:
-        if run.by_engine:
+        if run.by_engine or not run.size_class:  # Its function may have no worker that reads it.
             status, detail = int(StepStatus.FAILED), b"refused"
             output = refusals.too_large(b"result", output)
         else:

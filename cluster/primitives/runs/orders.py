@@ -44,7 +44,7 @@ from flo.wire.messages.run_edits import (
     encode_edited,
 )
 from flo.wire.phrases import STEP_PATCHED
-from flo.wire.run_terms import NAME_BYTES_MAX, RunControlAction, StepStatus
+from flo.wire.run_terms import DATA_BYTES_MAX, NAME_BYTES_MAX, RunControlAction, StepStatus
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
@@ -180,7 +180,8 @@ def _patch(
         return refusals.out_of_range(b"the run no longer uses step %d: name another one" % number)
     edited, kept = b"", 0
     if head is not None:
-        edited = encode_edited(StepEdit(number, step.status, step.ended_ms, head, step.output))
+        former = step.output[:DATA_BYTES_MAX]  # A longer note could not be imported.
+        edited = encode_edited(StepEdit(number, step.status, step.ended_ms, head, former))
         kept = bytes_of_edited(edited)
     error = refusals.excess(run, kept + len(output) - len(step.output))
     if error:

@@ -10,7 +10,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from cluster.levels import ACCESS
+from cluster.levels import ACCESS, BOUNDED_COMMITS
 from cluster.primitives.kv import history, keyspace
 from cluster.primitives.kv.commands import kv_get
 from cluster.primitives.kv.operations import DELETE, EXPIRE, INCR, PUT
@@ -33,6 +33,14 @@ if TYPE_CHECKING:
 WRITES: dict[int, Operation] = {each.code: each for each in (PUT, DELETE, INCR, EXPIRE)}
 """Operations that a transaction may contain."""
 
+WRITTEN_MAX = 4 << 20
+"""Maximum size of the values that a transaction writes. Setting a time to live counts, since it
+writes the existing value again."""
+
+_REWRITES_TOO_MUCH: Final[Result] = (
+    int(Reason.TXN_TOO_LARGE),
+    b"the transaction sets the time to live of more than 4 MiB of values: use several transactions",
+)
 _ELSEWHERE: Final[Result] = (
     int(Reason.WRONG_ROUTING_KEY),
     b"a key is in another partition than the commit: give all its keys the same {tag} in braces",
@@ -62,6 +70,12 @@ def commit(context: Context, command: CommitCommand) -> Result:
             return int(Reason.CAS_MISMATCH), found
     refusal = refuse_enqueues(context, posts) if context.quotas.queues else None
     if refusal is None and not put_all_plain(context, operations):
+        if (
+            not txn_id
+            and context.level >= BOUNDED_COMMITS
+            and _rewrites_too_much(context, operations)
+        ):
+            return _REWRITES_TOO_MUCH
         refusal = _change(context, operations)
     if refusal is not None:
         return refusal
@@ -91,6 +105,17 @@ def _are_here(context: Context, operations: Operations, expected: Operations) ->
                 return False
             last_namespace, last_part = namespace, part
     return True
+
+
+def _rewrites_too_much(context: Context, operations: Operations) -> bool:
+    written = 0
+    for each in operations:
+        if each[0] == EXPIRE.code:
+            record = keyspace.get(context.txn, each[1] + b"\x00" + each[2])
+            written += 0 if record is None else len(record.value)
+            if written > WRITTEN_MAX:
+                return True
+    return False
 
 
 def _change(context: Context, operations: Operations) -> Result | None:

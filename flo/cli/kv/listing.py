@@ -7,7 +7,7 @@ from typing import NamedTuple
 from flo.cli.common import output
 from flo.cli.common.terminal import clear_line, echo_in_place
 from flo.client import FloClient
-from flo.types import MGetEntry, ScanOptions
+from flo.types import KVMGetOptions, MGetEntry, ScanOptions
 from flo.wire.limits import V1_SCAN_LIMIT_MAX
 
 _SILENCE_S = 1.0
@@ -73,13 +73,16 @@ async def pages(client: FloClient, wanted: ListQuery) -> AsyncIterator[Page]:
             cursor=cursor,
             limit=min(left, V1_SCAN_LIMIT_MAX),
             stale=wanted.stale,
-            values=not wanted.keys_only,
             start=wanted.start,
         )
         found = await client.kv.scan(wanted.prefix, options)
         left -= len(found.names)
         cursor = found.cursor
-        there = [entry for entry in found.entries if entry.found]
+        # A scan with values would fetch a large one from every partition for each page.
+        names = [] if wanted.keys_only else found.names
+        entries = await client.kv.mget(names, KVMGetOptions(stale=wanted.stale))
+        # A key may be deleted after its name was listed.
+        there = [entry for entry in entries if entry.found]
         yield Page(found.names, there, more=cursor is not None)
         if cursor is None or left <= 0:
             return

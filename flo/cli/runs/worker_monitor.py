@@ -38,7 +38,8 @@ def run_in(thread: Thread) -> bytes | None:
     while frame is not None:
         if frame.f_globals.get("__name__", "").startswith("flo.functions."):
             for value in list(frame.f_locals.values()):
-                if issubclass(type(value), FunctionRunAttempt | Replay):
+                # One that is being constructed has no task yet.
+                if issubclass(type(value), FunctionRunAttempt | Replay) and hasattr(value, "task"):
                     return cast(bytes, value.task.run)
         frame = frame.f_back
     return None

@@ -111,7 +111,7 @@ def record_of_mismatch(steps: Sequence[wire.Step], stored: int) -> int:
 
 async def record_of_arguments(gateway: Gateway, run: wire.RunSummary) -> int | None:
     """The step whose edit accepts changed arguments, if the run waits for that."""
-    if not run.step_count or run.state >= RunState.COMPLETED:
+    if not run.step_count or run.state == RunState.WAITING or run.state >= RunState.COMPLETED:
         return None
     number = run.step_count - 1
     page = await gateway.ask(wire.RunGet(gateway.namespace, run.run, number), slot_of_id(run.run))

@@ -26,7 +26,6 @@ from flo.functions._runtime.failure_handlers import start_handler
 from flo.functions._runtime.host import ConcurrencySlot, WorkerRuntime
 from flo.functions._runtime.journal import (
     GO_ON,
-    LONG_MAP_STEPS,
     Journal,
     JournalStepEntry,
     TaskOutcome,
@@ -66,6 +65,8 @@ _SEALED_MS = 30_000
 _NOT_UPGRADED = (Reason.UNKNOWN_OP.name, Reason.MALFORMED.name, Reason.OUT_OF_RANGE.name)
 _CANNOT_CONTINUE = "ctx.continue_as_new needs a cluster at level 15: finish the upgrade to 0.13.0"
 _UPGRADE_LOOK_MS = 5000
+_MEASURED_STEPS = 1000
+"""The size of a longer history is noted in case a map takes its run into the cache."""
 _LARGE = RunSizeClass.LARGE.value
 _FAILURES = (NextRunAction.AGAIN, NextRunAction.FAIL)
 _AFTER_TIMED_OUT_CODE = TaskOutcome(NextRunAction.RELEASE, amount=RETRY_MS)
@@ -455,7 +456,7 @@ class FunctionRunAttempt:
                 journal.marks.restore(await self._notes())
             read = partial(self._host.gateway.steps, task.run, task.steps, task.step_count)
             journal.load(steps := await insist(read))
-        if self._function._policy.cached_runs or task.step_count > LONG_MAP_STEPS:
+        if self._function._policy.cached_runs or task.step_count > _MEASURED_STEPS:
             journal.nbytes += sum(len(step.id) + len(step.output) for step in steps)
         if self._may_meet_timed_out_code(steps) and await self.timeouts.is_marked():
             return _AFTER_TIMED_OUT_CODE
@@ -463,7 +464,8 @@ class FunctionRunAttempt:
             self._host, task, self._journal, self.slot, self._function._policy
         )
         # Code that stays would keep the number of its attempt.
-        replay.is_cacheable = not task.failures and self._host.cache is not None
+        has_cache = self._host.cache is not None and bool(task.size_class)  # From level 20 on.
+        replay.is_cacheable = has_cache and not task.failures
         replay.encode_input = self._function._encode_input
         if journal.stop is not None and not journal.stop.has_begun and journal.rollback is None:
             saga.begin(journal, journal.stop.error)  # An import has ended the task of this run.

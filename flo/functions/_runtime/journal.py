@@ -58,7 +58,8 @@ if TYPE_CHECKING:
 
 _STEP_BYTES = 96
 """More than a step takes in a report beside its id, name and output, a position included."""
-LONG_MAP_STEPS = 1000
+LONG_MAP_STEPS = STEPS_MAX - 1
+"""Shorter maps have always run their `finally` blocks at each suspension."""
 _NEAR_STEPS = 16
 """A read for ended waits begins among so many of the latest steps, if that is enough."""
 _ON_THE_WAY_MS = 3_600_000

@@ -8,8 +8,10 @@ import dataclasses
 import json
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from datetime import date, time
 from functools import lru_cache
 from typing import Any, NamedTuple, TypeAlias, TypeVar, cast
+from uuid import UUID
 
 from flo.exceptions import ValidationError
 from flo.functions._store import restoring
@@ -83,25 +85,43 @@ def json_of_default(codec: Codec[Any], default: object) -> bytes | None:
 
 
 def _read(codec: Codec[_T], data: bytes, what: str, fills: Fills) -> tuple[_T, dict[Path, _Slot]]:
+    placed: list[Path] = []
     if fills:
         with suppress(ValueError, RecursionError):  # The codec says what is wrong.
             plain = json.loads(data)
-            for path, fill in fills.items():
-                _put(plain, path, fill)
+            placed = [path for path, fill in fills.items() if _put(plain, path, fill)]
             data = json.dumps(plain).encode()
     value, slots = codec.decode(data, what), {}
     with suppress(RecursionError):
         slots = dict(_slots(value, json.loads(data or b"null"), ()))
-    for path in fills.keys() & slots.keys():
+    for path in slots.keys() & placed:
         record, field, _ = slots[path]
         getattr(record, "__pydantic_fields_set__", set()).discard(field.name)
+        with suppress(Exception):  # A serializer's.
+            _undo_validators(slots[path], fills[path])
     return value, slots
 
 
-def _put(data: Any, path: Path, fill: object) -> None:
-    """Does nothing if the place is gone or taken, as it may be after a patch."""
-    if isinstance(owner := _at(data, path[:-1]), dict):
-        owner.setdefault(path[-1], fill)
+def _undo_validators(slot: _Slot, fill: object) -> None:
+    """Pydantic does not validate a default, but a fill has passed the validators of its field."""
+    record, name = slot.record, slot.field.name
+    kind, value = type(record), getattr(record, name)
+    declared = getattr(kind, "__pydantic_fields__", None) or getattr(kind, "model_fields", {})
+    if name in declared and type(value) is type(fill) and value != fill:
+        config = getattr(kind, "model_config", None) or getattr(kind, "__pydantic_config__", {})
+        is_validated = declared[name].validate_default or config.get("validate_default")
+        # If a serializer makes the JSON, the validators only reverse it.
+        if not is_validated and _made_for(slot)[1] == value:
+            object.__setattr__(record, name, fill)
+
+
+def _put(data: Any, path: Path, fill: object) -> bool:
+    """False if the place is gone or taken, as it may be after a patch."""
+    owner = _at(data, path[:-1])
+    if not isinstance(owner, dict) or path[-1] in owner:
+        return False
+    owner[path[-1]] = fill
+    return True
 
 
 def _at(data: Any, path: Path) -> Any:
@@ -123,6 +143,8 @@ def _made_for(slot: _Slot) -> tuple[object, object]:
     else:
         dumped = record.model_dump(mode="json", include={name}, by_alias=True, round_trip=True)
         is_excluded = not dumped
+        if is_excluded and not isinstance(value, UUID | date | time):
+            raise ValueError(f"{name} is excluded from JSON, and may be a secret")
         plain = _converter_of_field(kind, name).dump(value) if is_excluded else dumped.popitem()[1]
     return value, json.loads(json.dumps(plain, allow_nan=False))
 

@@ -119,8 +119,10 @@ async def test_a_map_that_cannot_work_starts_no_child(node, client, app):
 
 @pytest.mark.parametrize("count", [1200, pytest.param(STEPS_MAX + 500, marks=pytest.mark.nightly)])
 async def test_a_long_map_is_replayed_rarely_and_a_retry_keeps_its_children(
-    node, client, app, count
+    node, client, app, count, monkeypatch
 ):
+    if count < STEPS_MAX:
+        monkeypatch.setattr("flo.functions._runtime.journal.LONG_MAP_STEPS", 1000)
     calls, replays, failing = Counter(), [], {count - 150}
 
     @app.function

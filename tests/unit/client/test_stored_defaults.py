@@ -158,3 +158,20 @@ def test_a_whole_value_costs_no_step():
 
     steps = record(pay, Order(), messages=[("more", {})]).steps
     assert [each.name for each in steps] == ["more", "print"]
+
+
+def test_a_default_is_not_validated_and_an_excluded_text_is_not_stored():
+    class Payment(pydantic.BaseModel):
+        cents: int = pydantic.Field(default_factory=lambda: 500)
+        key: str = pydantic.Field(default_factory=lambda: "secret", exclude=True)
+
+        @pydantic.field_validator("cents")
+        @classmethod
+        def _from_euros(cls, euros):
+            return 100 * euros
+
+    codec = codec_of(Payment)
+    first, fills = defaults.decode(codec, b"{}", "it", {})
+    assert (first, fills) == (Payment(), {("cents",): 500})
+    assert defaults.decode(codec, b"{}", "it", fills)[0].cents == 500
+    assert defaults.decode(codec, b'{"cents": 7}', "it", fills)[0].cents == 700

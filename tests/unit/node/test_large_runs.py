@@ -10,6 +10,8 @@ from cluster.protocols.flo_handler import V1
 from flo.wire import run_terms as terms
 from flo.wire.messages import run as wire
 from flo.wire.messages.core import KvPut
+from flo.wire.messages.engine import RunHistoryRead
+from flo.wire.messages.run_edits import EDITED, EDITED_BYTES_MAX, encode_edit
 from flo.wire.routing import partition_of
 from flo.wire.run_terms import (
     NextRunAction,
@@ -58,7 +60,8 @@ def test_a_large_input_stays_out_of_the_take_and_away_from_earlier_workers(runs)
 
 @pytest.mark.parametrize("slot", [1, 2])
 def test_the_large_result_of_a_child_makes_its_caller_large(runs, slot):
-    task, child = runs.held(), runs.starting(b"child", slot)
+    runs.start()
+    (task,), child = runs.take(**NEW), runs.starting(b"child", slot)
     runs.report(task, steps=(call(child.run),), posts=(child,))
     runs.advance(1)
     runs.report(runs.take(b"child", slot, **NEW)[0], NextRunAction.COMPLETE, output=LARGE)
@@ -66,6 +69,28 @@ def test_the_large_result_of_a_child_makes_its_caller_large(runs, slot):
     assert (runs.state(task.run), runs.take()) == (RunState.READY, ())
     assert [(each.input, each.steps) for each in runs.take(**NEW)] == [(b"in", ())]
     assert steps_of(runs, task.run)[0].output == LARGE
+
+
+def test_the_note_of_an_edited_large_result_fits_in_an_export(runs):
+    run = runs.start()
+    runs.report(runs.take(**NEW)[0], steps=(done(b"step", 2 * LARGE), receive(b"m")))
+    runs.order(run, RunControlAction.EDIT, 0, encode_edit(b"{}", b"1"))
+    notes = runs.ask(RunHistoryRead(NS, run, 0, 1000)).notes
+    assert [
+        EDITED_BYTES_MAX - 5000 < len(each.detail) <= EDITED_BYTES_MAX
+        for each in notes
+        if each.kind == EDITED
+    ] == [True]
+
+
+def test_a_caller_whose_worker_reads_no_large_result_gets_an_error(runs):
+    task, child = runs.held(), runs.starting(b"child", 1)
+    runs.report(task, steps=(call(child.run),), posts=(child,))
+    runs.advance(1)
+    runs.report(runs.take(b"child", 1, **NEW)[0], NextRunAction.COMPLETE, output=LARGE)
+    runs.advance(1)
+    (step,) = runs.take()[0].steps
+    assert (step.status, b"at most 1048576" in step.output) == (StepStatus.FAILED, True)
 
 
 @pytest.mark.parametrize("rules", [{"engine": True}, {"key": b"id", "concurrency": 1}])
