@@ -38,7 +38,7 @@ from cluster.primitives.runs.taking import is_of_task, release
 from flo.wire.crc import crc32
 from flo.wire.messages.outcomes import RetryBackoff
 from flo.wire.messages.run_sagas import encode_stop
-from flo.wire.run_terms import BLOCKED, NextRunAction
+from flo.wire.run_terms import BLOCKED, DATA_BYTES_MAX, NextRunAction
 from flo.wire.runs.run_ops import START
 
 if TYPE_CHECKING:
@@ -70,6 +70,8 @@ def report(context: Context, command: Fields) -> Result:
         return 0, run.state
     if run.state != HELD or (task and number != run.report + 1):
         return refusals.stale(run)
+    if run.by_engine and (refusal := _refuse_large_value(command)) is not None:
+        return refusal
     abandoned: tuple[int, ...] = command[14]
     if abandoned:
         if max(abandoned) >= run.steps:
@@ -104,6 +106,14 @@ def report(context: Context, command: Fields) -> Result:
         # Workers take any other state for the end of their task.
         return 0, TIMED_OUT if stop.state == TIMED_OUT else CANCELLED
     return 0, run.state
+
+
+def _refuse_large_value(command: Fields) -> Result | None:
+    """The engine reads no large runs."""
+    for value in [command[10], *[step[4] for step in command[13]]]:
+        if len(value) > DATA_BYTES_MAX:
+            return refusals.out_of_range(refusals.too_large(b"result", value))
+    return None
 
 
 def _excess(context: Context, run: Run, new: tuple[rows.Row, ...]) -> bytes:

@@ -10,7 +10,6 @@ from cluster.protocols.flo_handler import V1
 from flo.wire import run_terms as terms
 from flo.wire.messages import run as wire
 from flo.wire.messages.core import KvPut
-from flo.wire.messages.engine import RunHistoryRead
 from flo.wire.messages.run_edits import EDITED, EDITED_BYTES_MAX, encode_edit
 from flo.wire.routing import partition_of
 from flo.wire.run_terms import (
@@ -24,6 +23,7 @@ from flo.wire.run_terms import (
 from flo.wire.status import Reason
 from tests.support.builds import interpreted_only
 from tests.unit.node.run_kit import NS, Runs, call, done, receive
+from tests.unit.node.test_run_edits import notes_of
 
 LARGE = b"x" * (terms.DATA_BYTES_MAX + 1)
 NEW = {"labels": (terms.READS_LARGE,)}
@@ -75,7 +75,7 @@ def test_the_note_of_an_edited_large_result_fits_in_an_export(runs):
     run = runs.start()
     runs.report(runs.take(**NEW)[0], steps=(done(b"step", 2 * LARGE), receive(b"m")))
     runs.order(run, RunControlAction.EDIT, 0, encode_edit(b"{}", b"1"))
-    notes = runs.ask(RunHistoryRead(NS, run, 0, 1000)).notes
+    notes = notes_of(runs, run)
     assert [
         EDITED_BYTES_MAX - 5000 < len(each.detail) <= EDITED_BYTES_MAX
         for each in notes
