@@ -74,6 +74,7 @@ def _candidates(context: Context, run: Run, first: int) -> Iterator[steps.Step]:
         yield step
     if number > 0:
         listed = [rows.step_of(it[0]) for it in rows.scan(txn, run, rows.UNSUCCESSFUL)]
-        earlier = [each for each in listed if run.large_from <= each < number]
-        for each in reversed([*range(min(number, run.large_from)), *earlier]):
+        earlier: list[int] = list(range(min(number, run.large_from)))
+        earlier += [each for each in listed if run.large_from <= each < number]
+        for each in reversed(earlier):
             yield steps.read_step(txn, run, each)
