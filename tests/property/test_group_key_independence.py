@@ -21,11 +21,12 @@ from tests.unit.state import stream_kit as kit
 from tests.unit.state.export_kit import bring_back, numbered, outcomes, rows_of
 from tests.unit.state.stream_audit import audit_streams
 from tests.unit.state.stream_kit import Delivered, Settings, StreamBench
-from tests.unit.state.test_group_modes import TOPIC, touched
 
 LEASE_MS, PAUSE_MS = 10_000, 3_000
 KEYS = 7
 """Key 0 is none."""
+
+TOPIC = b"g" + kit.NAMESPACE + b"\x00s\x00g"
 
 
 def new_group(level, slots=None):
@@ -274,9 +275,9 @@ def test_the_group_waits_at_the_bound_and_wakes_its_readers_below_it(monkeypatch
     read(bench, b"one", 1)
     assert read(bench, b"two", 1) == []
     assert bench.group_record().parked == 5
-    touched(bench)
+    bench.replica.take_touched()
     assert [each.id for each in read(bench, b"one", 1)] == [busy[1]]
-    assert touched(bench)[TOPIC] >= EVERYBODY
+    assert bench.replica.take_touched()[TOPIC] >= EVERYBODY
     assert [each.id for each in read(bench, b"two", 1)] == other
 
 
@@ -287,9 +288,9 @@ def test_a_read_that_only_passes_over_records_wakes_the_next(monkeypatch):
     append(bench, 1, 6)
     other = append(bench, 2)
     read(bench, b"one", 1)
-    touched(bench)
+    bench.replica.take_touched()
     assert read(bench, b"one", 1, free_keys=True) == []
-    assert TOPIC in touched(bench)
+    assert TOPIC in bench.replica.take_touched()
     assert [each.id for each in read(bench, b"one", 1, free_keys=True)] == other
 
 

@@ -13,4 +13,4 @@ class RunSendOnce(NamedTuple):
     run: bytes
     name: bytes
     data: bytes
-    key: bytes
+    idempotency_key: bytes

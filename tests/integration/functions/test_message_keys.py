@@ -8,8 +8,7 @@ import flo.testing
 from flo import ConflictError, Context, ServerError, ValidationError
 from flo.wire.messages.run_messages import RunSendOnce
 from flo.wire.status import Reason
-from tests.integration.functions.kit import PATIENCE_S
-from tests.integration.functions.test_timeouts import serving
+from tests.integration.functions.kit import PATIENCE_S, serving
 
 
 async def approvals(ctx: Context) -> list[str]:

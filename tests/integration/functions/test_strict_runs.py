@@ -1,8 +1,7 @@
 """What edition 2 refuses, and whom it exempts, on a real node."""
 
-import asyncio
 from collections import Counter
-from contextlib import asynccontextmanager, suppress
+from contextlib import suppress
 from dataclasses import dataclass, field
 from decimal import Decimal
 
@@ -11,7 +10,7 @@ import pytest
 
 import flo.sync
 from flo import App, Context, Event, StepError, ValidationError
-from tests.integration.functions.kit import PATIENCE_S, error_of, in_state, seen
+from tests.integration.functions.kit import PATIENCE_S, error_of, in_state, seen, serving
 from tests.support.waiting import until
 
 
@@ -22,17 +21,6 @@ class Cart:
 
 class Item(pydantic.BaseModel):
     price: int = 7
-
-
-@asynccontextmanager
-async def serving(client, app):
-    worker = client.new_worker(app)
-    working = asyncio.create_task(worker.start())
-    try:
-        yield
-    finally:
-        worker.stop()
-        await working
 
 
 def shop(edition):

@@ -3,7 +3,7 @@
 import asyncio
 import sys
 import threading
-from contextlib import asynccontextmanager, suppress
+from contextlib import suppress
 
 import pytest
 
@@ -11,7 +11,7 @@ import flo.sync
 from flo import App, Context, StepError
 from flo.functions._runtime import attempt, timed_out
 from flo.wire.run_terms import NextRunAction
-from tests.integration.functions.kit import PATIENCE_S, error_of, seen
+from tests.integration.functions.kit import PATIENCE_S, error_of, seen, serving
 from tests.support.waiting import until
 
 ENDS = ("completed", "failed")
@@ -64,19 +64,6 @@ def hang(monkeypatch):
     monkeypatch.setattr(timed_out.TaskTimeouts, "is_marked", counted)
     yield hang
     hang.end.set()
-
-
-@asynccontextmanager
-async def serving(client, app):
-    """Yields the worker's host; then stops it, which timed-out code must not delay."""
-    worker = client.new_worker(app)
-    working = asyncio.create_task(worker.start())
-    await until(lambda: worker._worker_loop)
-    try:
-        yield worker._worker_loop._host
-    finally:
-        worker.stop()
-        await asyncio.wait_for(working, PATIENCE_S)
 
 
 def define(app, hang, kind):

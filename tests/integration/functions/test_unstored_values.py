@@ -11,8 +11,7 @@ import flo.sync
 from flo import App, Context, NonRetryableError
 from flo.functions._runtime import journal, replay
 from flo.wire import run_terms
-from tests.integration.functions.kit import PATIENCE_S, error_of, in_state, seen
-from tests.integration.functions.test_strict_runs import serving
+from tests.integration.functions.kit import PATIENCE_S, error_of, in_state, seen, serving
 from tests.support.builds import interpreted_only
 
 NAN = float("nan")

@@ -8,7 +8,7 @@ from flo import App, Context
 from flo.functions._store import leases
 from tests.integration.functions.hotel import Hotel
 from tests.integration.functions.kit import PATIENCE_S, error_of
-from tests.integration.functions.test_stopped_code import Work, define
+from tests.integration.functions.lasting_work import Work, define
 from tests.support.shop import reason_of, shop, waiting, waits_for
 from tests.support.waiting import until
 

@@ -5,7 +5,7 @@ from itertools import count
 from bench.chaos.loads.run_audit import audit
 from cluster.storage.wal_config import WalConfig
 from flo.wire.messages import run as wire
-from flo.wire.messages.engine import FunctionDefineWithRules
+from flo.wire.messages.engine import FunctionDefineWithRules, RunHistoryRead
 from flo.wire.messages.run_ids import new_id
 from flo.wire.messages.run_rules import RunSchedulingRules
 from flo.wire.rules import checked
@@ -105,3 +105,11 @@ class Runs:
 
     def state(self, run):
         return self.get(run).summary.state
+
+
+def notes_of(runs, run):
+    notes, page = [], runs.ask(RunHistoryRead(NS, run, 0, 1000))
+    while page.more:
+        notes += page.notes
+        page = runs.ask(RunHistoryRead(NS, run, page.first + len(page.notes), 1000))
+    return [*notes, *page.notes]

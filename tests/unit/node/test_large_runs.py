@@ -22,8 +22,7 @@ from flo.wire.run_terms import (
 )
 from flo.wire.status import Reason
 from tests.support.builds import interpreted_only
-from tests.unit.node.run_kit import NS, Runs, call, done, receive
-from tests.unit.node.test_run_edits import notes_of
+from tests.unit.node.run_kit import NS, Runs, call, done, notes_of, receive
 
 LARGE = b"x" * (terms.DATA_BYTES_MAX + 1)
 NEW = {"labels": (terms.READS_LARGE,)}

@@ -8,7 +8,7 @@ from cluster.primitives.runs.layouts import DELIVER
 from cluster.primitives.table import REQUESTS, SINCE, level_of
 from flo.wire import run_terms as terms
 from flo.wire.messages import run as wire
-from flo.wire.messages.engine import FunctionDefineWithRules, RunHistoryRead, SystemKeysCommit
+from flo.wire.messages.engine import FunctionDefineWithRules, SystemKeysCommit
 from flo.wire.messages.engine_terms import EVENTS, KEPT_S
 from flo.wire.messages.run_edits import HEAD_BYTES_MAX, StepEdit, decode_edited, encode_edit
 from flo.wire.messages.run_rules import RunSchedulingRules
@@ -16,7 +16,7 @@ from flo.wire.messages.stream import Retention, StreamCreate
 from flo.wire.run_terms import NextRunAction, RunControlAction, RunState, StepStatus
 from flo.wire.status import Reason
 from tests.unit.node.export_kit import copy_of
-from tests.unit.node.run_kit import NS, done, receive
+from tests.unit.node.run_kit import NS, done, notes_of, receive
 
 HEAD = b'{"kind":"injected"}'
 
@@ -29,14 +29,6 @@ def waiting(runs, output=b"old"):
 
 def edit(runs, run, step, output):
     return runs.order(run, RunControlAction.EDIT, step, encode_edit(HEAD, output))
-
-
-def notes_of(runs, run):
-    notes, page = [], runs.ask(RunHistoryRead(NS, run, 0, 1000))
-    while page.more:
-        notes += page.notes
-        page = runs.ask(RunHistoryRead(NS, run, page.first + len(page.notes), 1000))
-    return [*notes, *page.notes]
 
 
 async def test_an_edit_keeps_the_whole_former_output(runs):
