@@ -103,7 +103,13 @@ class Program:
         return self.world.nodes[self._home].clock.wall_ms() + self.ahead_ms * self.has_faults
 
     def call(
-        self, body: Body, *, partition: int, is_write: bool = False, wait_ms: int = 0
+        self,
+        body: Body,
+        *,
+        partition: int,
+        is_write: bool = False,
+        wait_ms: int = 0,
+        timeout_ms: int | None = None,
     ) -> Generator[object, Any, Any]:
         return _suspend(_Request(body, partition, is_write))
 

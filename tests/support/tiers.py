@@ -58,17 +58,19 @@ QUICK = {
 }
 
 NIGHTLY = {
-    "backup": "restore_workers",
+    "backup": """copies freeze members node_copy_releases restore_interrupted restore_workers
+        stop_before""",
     "bench": "* -command -compare -liveness_figures -pairing -peers_codecs",
-    "chaos": "deploys hooks ironflow_accounts lasting report sourcing_accounts",
+    "chaos": "damage deploys hooks ironflow_accounts lasting report sourcing_accounts",
     "client_port": "hostile",
     "compat": """action_kills client_cost faults jobs redis_js_libraries redis_libraries
         workflow_kills""",
     "deploy": "balancers containers systemd",
     "docs": "backup_page harness operations_pages site",
     "integration": """bad_input dependency_ranges example_embedded_site example_shops examples
-        export_members export_types large_redis many_tasks other_systems overload processes
-        queue_faults repair thin_disk torn_states type_errors up work_goes_on""",
+        export_members export_types large_redis lock_faults machines many_tasks other_systems
+        overload processes pytest_plugin queue_faults repair thin_disk torn_states type_errors up
+        work_goes_on""",
     "integration/cli": "import_redis values_and_names worker_observability worker_processes",
     "ironflow": "moves",
     "releases": """cluster commented_secret identity level_17_checkpoints level_19_collections
