@@ -9,6 +9,7 @@ from flo import App, Context, RequestTimeoutError, StepError, WaitTimeoutError
 from flo.functions._store.gateway import Gateway
 from flo.wire.messages.run import RunGet, RunTaskReport
 from tests.integration.functions.kit import error_of, in_state, seen
+from tests.support.builds import IS_COMPILED
 from tests.support.editions import both_editions
 from tests.support.waiting import until
 
@@ -331,12 +332,13 @@ async def test_what_is_over_a_limit_ends_the_run_at_once(node, client, app, monk
     cases = {
         app.function(_endless): "10001 steps: at most 10000",
         app.function(_large_step): "8388610 bytes: at most 8388608",
-        app.function(_large_run): "at most 16777216",
         app.function(_many_waits): "1001 open waits",
         app.function(_large_post): "at most 1048576",
         app.function(_refused_post): "1048577",
         app.function(_unknown_start): "'unknown' is not defined",
     }
+    if not IS_COMPILED:  # A compiled node keeps its limit.
+        cases[app.function(_large_run)] = "at most 16777216"
     node.serve(app)
     for function, text in cases.items():
         run = await client.start(function)

@@ -8,6 +8,7 @@ from cluster.primitives.table import REQUESTS
 from flo.wire.messages.run_messages import RunSendOnce
 from flo.wire.run_terms import NextRunAction, RunControlAction
 from flo.wire.status import Reason
+from tests.support.builds import interpreted_only
 from tests.unit.node.export_kit import copy_of
 from tests.unit.node.run_kit import NS, receive
 
@@ -36,6 +37,7 @@ async def test_a_key_outlasts_a_continuation_an_export_and_the_end_but_no_retry(
         assert not each.audit()
 
 
+@interpreted_only("it patches the server")
 def test_a_run_remembers_its_latest_keys_for_each_name(runs, monkeypatch):
     most, chance, latest, count = 4, Random(1), [], 0
     monkeypatch.setattr(message_keys, "MESSAGE_KEYS_MAX", most)

@@ -9,6 +9,7 @@ from flo.wire.messages.run_cache import CACHE_MARK, CACHED, encode_suspension
 from flo.wire.messages.run_sagas import COMPENSATES
 from flo.wire.rules import checked
 from flo.wire.run_terms import NextRunAction, RunControlAction
+from tests.support.builds import interpreted_only
 from tests.unit.node.run_kit import NS, done, receive
 
 OWN, OTHER = b"a" * 16, b"b" * 16
@@ -102,6 +103,7 @@ def test_a_run_wakes_its_cache_behind_other_takes(runs):
     assert calls[1].answer.tasks[0].resumption.task == first.task
 
 
+@interpreted_only("it patches the server")
 def test_a_lower_level_ignores_the_cache(runs, monkeypatch):
     monkeypatch.setattr(caching, "CACHED_RUNS", CACHED_RUNS + 1000)
     first = suspended(runs)
