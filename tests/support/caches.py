@@ -6,7 +6,7 @@ from random import Random
 from flo.functions._runtime.attempt import FunctionRunAttempt
 from flo.functions._runtime.host import WorkerRuntime
 from flo.functions._runtime.run_cache import RunCache
-from flo.wire.run_terms import TAKE_MAX
+from flo.wire.run_terms import READS_LARGE, TAKE_MAX
 
 
 def cached_runs_of(cache):
@@ -45,7 +45,7 @@ class CachingWorkers:
         first, *others = [host.use_cache(0) for host in self._hosts.values()]
         for each in others:
             each.name = first.name
-        self.labels = (first.label,)
+        self.labels = (READS_LARGE, first.label)
 
     async def serve(self, function, task):
         host = self._hosts[function]
