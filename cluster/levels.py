@@ -121,6 +121,8 @@ LEVELS: tuple[Level, ...] = (
         " messages are reworded; Redis writes carry a memory limit; full disks store large changes"
         " in steps; key-shared groups order by key, not by slot; appends have deduplication keys;"
         " the latest deletions are stored for watches; an entry removes more expired keys;"
+        " a throttle counts the runs that begin; the keys of a function take turns; a waiting run"
+        " can free its concurrency slot; an actor key can differ from the concurrency key;"
         " runs may have more bytes and steps; a retry repeats the failed call of a map;"
         " the code of a stopped run can keep its concurrency slot; messages to runs can"
         " have idempotency keys; a suspended run returns to the worker that caches it; a saga"
@@ -228,6 +230,9 @@ LARGE_RUNS: Final = 20
 
 CACHED_RUNS: Final = 20
 """From this level on a run remembers the worker's cache in which it is suspended."""
+
+FLOW_CONTROL: Final = 20
+"""From this level on a throttle counts takes, and the lanes of a function take turns."""
 
 _NUMBER_BYTES = 2
 _FOUNDS = 1 << 15

@@ -176,12 +176,15 @@ _MORE_FIELDS: dict[ExportRowKind, tuple[Field, ...]] = {
     ),
 }
 """Fields at the end of a row, which it has only if one of them is no default."""
-_LATEST_FIELDS: dict[ExportRowKind, tuple[Field, ...]] = {ExportRowKind.FUNCTION: LATER_RULE_FIELDS}
-"""The same for fields behind these."""
+_LATEST_FIELDS = {ExportRowKind.FUNCTION: LATER_RULE_FIELDS}
+"""The same for each further group of fields behind these."""
 
 _KINDS = {name: kind for kind, name in _NAMES.items()}
 _BY_NUMBER = {
-    int(kind): (_NAMES[kind], (*fields, *_MORE_FIELDS.get(kind, ()), *_LATEST_FIELDS.get(kind, ())))
+    int(kind): (
+        _NAMES[kind],
+        sum(_LATEST_FIELDS.get(kind, ()), fields + _MORE_FIELDS.get(kind, ())),
+    )
     for kind, fields in _FIELDS.items()
 }
 _KNOWN = {
@@ -215,11 +218,10 @@ def to_row(document: Document) -> Row:
         known = ", ".join(sorted(_KNOWN[kind]))
         raise Malformed(f"{min(unknown)!r} is not a field of a {name}, whose fields are: {known}")
     row = (int(kind), *(field.read(document) for field in _FIELDS[kind]))
-    more, latest = _MORE_FIELDS.get(kind, ()), _LATEST_FIELDS.get(kind, ())
-    if any(name in document for field in latest for name in field.names):
-        more += latest
-    if any(name in document for field in more for name in field.names):
-        row = (*row, *(field.read(document) for field in more))
+    groups = [_MORE_FIELDS.get(kind, ()), *_LATEST_FIELDS.get(kind, ())]
+    while groups and not any(name in document for field in groups[-1] for name in field.names):
+        groups.pop()
+    row = (*row, *(field.read(document) for group in groups for field in group))
     most = KEY_WITH_NAMESPACE_BYTES_MAX
     if sum(map(len, cast("tuple[bytes, bytes]", row[1:3]))) > most:
         raise Malformed(f"namespace and name have more than {most} bytes together")

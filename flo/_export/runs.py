@@ -202,9 +202,9 @@ RULE_FIELDS: tuple[Field, ...] = (
     *(_text("lane_key"), *_numbers(U32_MAX, "concurrency")),
     *(*_numbers(TTL_MS_MAX, "debounce_ms", "debounce_max_ms", "throttle_ms"), _CancelOnField()),
 )
-LATER_RULE_FIELDS: tuple[Field, ...] = (
-    *_numbers(1, "release_paused"),
-    *_numbers(TTL_MS_MAX, "sticky_ms"),
+LATER_RULE_FIELDS: tuple[tuple[Field, ...], ...] = (
+    (*_numbers(1, "release_paused"), *_numbers(TTL_MS_MAX, "sticky_ms")),
+    (*_numbers(1, "throttle_retries", "release_waiting"), _text("actor_key")),
 )
 SYSTEM_FIELDS: tuple[Field, ...] = (
     _NAMES[0],

@@ -164,10 +164,14 @@ class BlobPairs(Shape):
 
 
 class NamedTupleShape(Shape):
-    """A named tuple, with a shape for each field. The last `later` fields may all be missing."""
+    """A named tuple, with a shape for each field. The last `later` fields may all be missing,
+    or only the last `latest` of them."""
 
-    def __init__(self, kind: type[tuple[object, ...]], *shapes: Shape, later: int = 0) -> None:
+    def __init__(
+        self, kind: type[tuple[object, ...]], *shapes: Shape, later: int = 0, latest: int = 0
+    ) -> None:
         self.kind = kind
+        self._latest = latest
         self.shapes = shapes
         self.names: tuple[str, ...] = cast("Any", kind)._fields
         assert len(shapes) == len(self.names), f"the fields of {kind} do not match its wire schema"
@@ -177,12 +181,12 @@ class NamedTupleShape(Shape):
 
     def read(self, value: object, field: str) -> object:
         items, shapes, names = items_of(value, field), self.shapes, self.names
-        is_short = len(items) != len(shapes)
-        if is_short and len(items) + len(self.defaults) != len(shapes):
+        missing = len(shapes) - len(items)
+        if missing and missing != len(self.defaults) and missing != self._latest:
             raise _wrong(field, f"a list of {len(shapes)} fields")
         fields = [shapes[at].read(items[at], names[at]) for at in range(len(items))]
-        if is_short:
-            fields += self.defaults
+        if missing:
+            fields += self.defaults[-missing:]
         return build(self.kind, tuple(fields))
 
 

@@ -5,7 +5,16 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from cluster.gate.refusals import malformed, out_of_range
-from cluster.levels import DEPLOYS, ENGINE, HISTORY, KEYED_APPENDS, LARGE_RUNS, ORIGINS, RUNS
+from cluster.levels import (
+    DEPLOYS,
+    ENGINE,
+    FLOW_CONTROL,
+    HISTORY,
+    KEYED_APPENDS,
+    LARGE_RUNS,
+    ORIGINS,
+    RUNS,
+)
 from cluster.primitives.kv.operations import DELETE, INCR, PUT
 from cluster.primitives.queue.commands import enqueue_posted
 from cluster.primitives.queue.layouts import ENQUEUE
@@ -19,7 +28,7 @@ from cluster.state.store import Table
 from flo.wire.messages.engine import FunctionDefineWithRules
 from flo.wire.messages.engine_terms import MARK
 from flo.wire.messages.run import RunControl
-from flo.wire.messages.run_rules import FIRST_RULES, row_of_rules
+from flo.wire.messages.run_rules import FIRST_RULES, LATER_RULES, row_of_rules
 from flo.wire.registry import OP_OF_REQUEST
 from flo.wire.run_terms import DATA_BYTES_MAX, ITEMS_MAX, STEPS_MAX, RunControlAction, StepStatus
 from flo.wire.runs import run_ops
@@ -166,6 +175,8 @@ def rule_arguments(body: FunctionDefineWithRules) -> Fields:
 
 def level_of_rule(command: Fields) -> int:
     """Also of a posted one."""
+    if len(command[-1]) > LATER_RULES:
+        return FLOW_CONTROL
     return HISTORY if len(command[-1]) > FIRST_RULES else ENGINE
 
 

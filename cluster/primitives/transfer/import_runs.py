@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from cluster.levels import ENGINE, HISTORY, LARGE_RUNS, MESSAGE_KEYS, ORIGINS, RUNS
+from cluster.levels import ENGINE, FLOW_CONTROL, HISTORY, LARGE_RUNS, MESSAGE_KEYS, ORIGINS, RUNS
 from cluster.primitives.kv.commands import kv_get
 from cluster.primitives.kv.system import system_namespace
 from cluster.primitives.runs import flow_control, rows, system
@@ -36,6 +36,7 @@ from flo.wire.messages.export_runs import (
     AssembledExportedRun,
     has_message_keys,
     needs_engine,
+    needs_flow_control,
     needs_history,
     needs_large_runs,
     needs_origins,
@@ -51,11 +52,13 @@ if TYPE_CHECKING:
 _PART: Final = b"p"
 _RUN: Final = b"r"
 _FUNCTION: Final = b"f"
-_FLAGS: Final = (0, 2, 9)
+_FLAGS: Final = (0, 2, 9, 11, 12)
 """The rules that are true or false."""
 
 
 def level_of_rows(command: Fields) -> int:
+    if any(needs_flow_control(row) for _, row in command[6]):
+        return FLOW_CONTROL
     if any(has_message_keys(row) for _, row in command[6]):
         return MESSAGE_KEYS
     if any(needs_large_runs(row, number) for number, row in command[6]):

@@ -64,11 +64,11 @@ class _TupleField(NamedTuple):
 
 class ImportRowField(NamedTuple):
     """A row of any kind, validated by its layout. `more` has the layouts of the fields that may
-    follow, and `latest` of those that may follow these."""
+    follow, and each of `latest` those that may follow the ones before it."""
 
     layouts: dict[object, Layout]
     more: dict[object, Layout]
-    latest: dict[object, Layout]
+    latest: dict[object, tuple[Layout, ...]]
 
     def allows(self, value: object) -> bool:
         if not isinstance(value, (list, tuple)) or not value:
@@ -79,8 +79,9 @@ class ImportRowField(NamedTuple):
         layout = self.layouts.get(fields[0], ())
         if len(fields) > len(layout):
             layout = (*layout, *self.more.get(fields[0], ()))
-        if len(fields) > len(layout):
-            layout = (*layout, *self.latest.get(fields[0], ()))
+        for later in self.latest.get(fields[0], ()):
+            if len(fields) > len(layout):
+                layout = (*layout, *later)
         return is_row(fields, layout)
 
 

@@ -71,8 +71,8 @@ _ROW = ImportRowField(
     _ROWS,
     {int(ExportRowKind.FUNCTION): _RULES, int(ExportRowKind.RUN_INPUT): ORIGIN},
     {
-        int(ExportRowKind.FUNCTION): (_BIT, Number(0, TTL_MS_MAX)),
-        int(ExportRowKind.RUN_INPUT): (Bytes(MESSAGE_KEYS_BYTES_MAX),),
+        int(ExportRowKind.FUNCTION): ((_BIT, Number(0, TTL_MS_MAX)), (_BIT, _BIT, ANY_NAME)),
+        int(ExportRowKind.RUN_INPUT): ((Bytes(MESSAGE_KEYS_BYTES_MAX),),),
     },
 )
 

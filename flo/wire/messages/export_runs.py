@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from flo.wire import run_terms as terms
 from flo.wire.messages.export import ExportRowKind
 from flo.wire.messages.run_edits import EDITED
-from flo.wire.messages.run_rules import FIRST_RULES
+from flo.wire.messages.run_rules import FIRST_RULES, LATER_RULES
 from flo.wire.messages.run_sagas import steps_with_rollback
 from flo.wire.run_terms import RunState, StepKind, StepStatus
 
@@ -80,6 +80,11 @@ def needs_origins(row: tuple[Any, ...]) -> bool:
 def has_message_keys(row: tuple[Any, ...]) -> bool:
     """Whether a row has that field of level 20. The exports of earlier clients leave it out."""
     return bool(row[0] == ExportRowKind.RUN_INPUT and len(row) > 9)
+
+
+def needs_flow_control(row: tuple[Any, ...]) -> bool:
+    """Whether a row has rules of level 20. The exports of earlier clients leave them out."""
+    return bool(row[0] == ExportRowKind.FUNCTION and len(row) > RULES_AT + LATER_RULES)
 
 
 def needs_large_runs(row: tuple[Any, ...], number: int) -> bool:

@@ -6,6 +6,8 @@ from typing import Final, NamedTuple
 
 FIRST_RULES: Final = 9
 """The number of fields that `RunSchedulingRules` has below level 11."""
+LATER_RULES: Final = 11
+"""The same below level 20."""
 
 
 class FunctionRunSettings(NamedTuple):
@@ -36,9 +38,10 @@ class CancelOnEventRule(NamedTuple):
 class RunSchedulingRules(NamedTuple):
     """Who serves the runs of a function, and when they may begin. A path is names with dots.
 
-    A new run passes its delay, the debounce, the throttle and the limit of concurrency in this
-    order, and is `DELAYED` meanwhile. The last three count for each *lane*: the runs whose inputs
-    have the same value at `key`.
+    A new run waits for its delay, for the debounce, and then until the throttle and the limit of
+    concurrency allow it to begin. It is `DELAYED` meanwhile. The last three count for each *lane*:
+    the runs whose inputs have the same value at `key`. From level 20 on, the lanes of a function
+    take turns within a priority, also if `key` is the only rule.
     """
 
     engine: bool = False
@@ -55,21 +58,34 @@ class RunSchedulingRules(NamedTuple):
     debounce_max_ms: int = 0
     """How long such a series of runs waits in all; 0 for no limit."""
     throttle_ms: int = 0
-    """The least time between the beginnings of two runs of a lane."""
+    """The least time between two takes that begin a run of a lane. Below level 20 it is the time
+    between the moments at which two runs become ready."""
     cancel_on: tuple[CancelOnEventRule, ...] = ()
     release_paused: bool = False
     """A paused run frees its place in its lane, and asks for another one when it is resumed."""
     sticky_ms: int = 0
     """A ready run waits so long for the last worker of its lane, before any other may take it."""
+    throttle_retries: bool = False
+    """The throttle also counts each take that follows a failed task, a lost lease or an order to
+    retry."""
+    release_waiting: bool = False
+    """A run frees its place in its lane while it waits for a time, a message, an event or a child.
+    When it wakes it asks for another one, ahead of the runs of its lane that have not begun."""
+    actor_key: bytes = b""
+    """A second path, for an actor that differs from `key`. Of the runs with the same value there,
+    one at a time may ask for a place in its lane, and it keeps the actor as long as it would keep
+    that place. `sticky_ms` then refers to the last worker of the actor."""
 
     @property
     def has_lanes(self) -> bool:
-        return bool(self.concurrency or self.debounce_ms or self.throttle_ms)
+        return bool(self.concurrency or self.debounce_ms or self.throttle_ms or self.actor_key)
 
 
 def row_of_rules(rules: RunSchedulingRules) -> tuple[object, ...]:
     """Rules as they are sent and stored: in the form of earlier releases, if that says all."""
     first = (*rules[: FIRST_RULES - 1], tuple([each[:] for each in rules.cancel_on]))
+    if rules.throttle_retries or rules.release_waiting or rules.actor_key:
+        return *first, *rules[FIRST_RULES:]
     if rules.release_paused or rules.sticky_ms:
         return *first, rules.release_paused, rules.sticky_ms
     return first

@@ -172,7 +172,11 @@ RULES: Final = NamedTupleShape(
     _CANCEL_ON,
     FLAG,
     _MS,
-    later=2,
+    FLAG,
+    FLAG,
+    ANY_NAME,
+    later=5,
+    latest=3,
 )
 RULE: Final = NamedTupleShape(engine.FunctionDefineWithRules, *DEFINE.shapes, RULES)
 ENGINE_TAKE: Final = NamedTupleShape(
@@ -221,7 +225,7 @@ def _all(shape: Shape) -> ListShape:
 _PLAIN = _all(Shape())
 _STEPS = _all(Answer(run.Step))
 _SUMMARY = Answer(run.RunSummary, 3)
-_RULES = Answer(RunSchedulingRules, 2, cancel_on=_all(Answer(CancelOnEventRule)))
+_RULES = Answer(RunSchedulingRules, 5, cancel_on=_all(Answer(CancelOnEventRule)))
 _FUNCTION = Answer(
     run.FunctionInfo, 1, settings=Answer(run.FunctionRunSettings), counts=_PLAIN, rules=_RULES
 )
