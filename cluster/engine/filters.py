@@ -1,7 +1,7 @@
 """Decides the starts of an event whose triggers have filters."""
 
-from cluster.engine.expressions import holds
 from flo.functions._store.event_records import Event
+from flo.functions._store.expressions import holds
 
 VARIABLES = ("event", "data")
 

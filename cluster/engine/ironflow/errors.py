@@ -2,9 +2,9 @@
 
 import logging
 
-from cluster.engine.expressions import MissingLibraryError
 from cluster.engine.ironflow.calls import ApiError, Message
 from flo import exceptions
+from flo.functions._store.expressions import MissingLibraryError
 from flo.wire.status import Reason
 
 _STATUSES = {

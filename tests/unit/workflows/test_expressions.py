@@ -5,8 +5,8 @@ import sys
 
 import pytest
 
-from cluster.engine.expressions import DEPTH_MAX, LENGTH_MAX, VALUES_MAX, check, holds
 from flo import ValidationError
+from flo.functions._store.expressions import DEPTH_MAX, LENGTH_MAX, VALUES_MAX, check, holds
 
 DATA = {
     "priority": 6,
@@ -125,5 +125,7 @@ def test_only_what_a_filter_names_counts():
 
 
 def test_the_library_is_loaded_at_first_use():
-    code = "import sys, cluster.engine.expressions; sys.exit('cel_expr_python' in sys.modules)"
+    code = (
+        "import sys, flo.functions._store.expressions; sys.exit('cel_expr_python' in sys.modules)"
+    )
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0

@@ -8,13 +8,13 @@ from functools import partial
 from time import monotonic
 from typing import NamedTuple
 
-from cluster.engine import expressions
 from cluster.engine.ironflow.calls import ApiContext, Message, StreamBatch
 from cluster.engine.ironflow.pubsub.field_filters import field_filter_of
 from cluster.engine.ironflow.shared_state import SharedReadsAndLocks
 from cluster.engine.ironflow.values import stored, time_text
 from flo.functions._sourcing.log import EventLogReader, sequence_of
 from flo.functions._sourcing.subscribing import APPENDED, ENTITY, TopicFilter
+from flo.functions._store import expressions
 from flo.functions._store.topics import PUBLISHED
 from flo.wire.messages.stream import StreamId, StreamRecord
 

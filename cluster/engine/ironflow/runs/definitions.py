@@ -10,13 +10,13 @@ from math import ceil
 from time import monotonic
 from weakref import WeakKeyDictionary
 
-from cluster.engine import expressions
 from cluster.engine.filters import VARIABLES
 from cluster.engine.ironflow.calls import Message, invalid
 from cluster.engine.ironflow.runs.inputs import input_of, path_into
 from cluster.engine.ironflow.values import dump
 from flo._validation.checks import within
 from flo._validation.cron_lines import plain_rules, split_seconds
+from flo.functions._store import expressions
 from flo.functions._store.arguments import name_of
 from flo.functions._store.endpoints import HttpEndpointConfig, check_url
 from flo.functions._store.event_records import event_name

@@ -9,8 +9,8 @@ from collections.abc import Collection, Mapping
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from cluster.engine.expression_costs import TEXT_BYTES, Node, Path, Size, cost_of, tree_of
 from flo.exceptions import FloError, ValidationError
+from flo.functions._store.expression_costs import TEXT_BYTES, Node, Path, Size, cost_of, tree_of
 
 if TYPE_CHECKING:
     from cel_expr_python.cel import Expression
@@ -33,7 +33,7 @@ _UNREADABLE = re.compile("[\0\ud800-\udfff]")
 
 
 class MissingLibraryError(FloError):
-    """This node can neither check nor evaluate a filter."""
+    """This process can neither check nor evaluate a filter."""
 
 
 class _CompiledExpression(NamedTuple):
@@ -105,8 +105,8 @@ def _compiled(expression: str) -> _CompiledExpression:
         from cel_expr_python import cel
     except ImportError:
         raise MissingLibraryError(
-            "filters need a library that this node lacks: pip install 'flo-cluster[cel]' on every"
-            " node"
+            "filters in CEL need a library that is missing: pip install 'flo-cluster[cel]' on every"
+            " node, and for each Python program that uses one"
         ) from None
     bare = cel.NewEnv()
     tree = tree_of(bare.compile(expression, disable_check=True).serialize())
