@@ -45,8 +45,8 @@ _EXPORTS = {
         NoSuchTransactionError NotConnectedError NotFoundError OverloadedError PayloadTooLargeError
         ProtocolError RateLimitedError RequestTimeoutError RunFailedError ServerError StepError
         TableMismatchError TransactionTooLargeError TxnFinishedError TxnUnsupportedOpError
-        UnauthorizedError UnavailableError UnexpectedEofError ValidationError ValueTooLargeError
-        WaitTimeoutError WrongLoopError is_connection_error""",
+        UnauthorizedError UnavailableError UnexpectedEofError UpcastError ValidationError
+        ValueTooLargeError WaitTimeoutError WrongLoopError is_connection_error""",
     "flo.export_types": "ImportResult",
     "flo.functions._sourcing.subscription": "Subscription",
     "flo.functions.app": "App Function",
@@ -69,6 +69,7 @@ _EXPORTS = {
     "flo.functions.schedules": "ScheduleOperations",
     "flo.functions.secret_types": "SecretInfo",
     "flo.functions.secrets": "SecretOperations",
+    "flo.functions.upcasters": "Upcasters",
     "flo.functions.worker": "FunctionWorker",
     "flo.key_types": "AuditRecord AuditResult KeyChange KeyInfo KeyListResult NewKey",
     "flo.keys": "KeyOperations",
@@ -186,6 +187,7 @@ if TYPE_CHECKING:
         UnauthorizedError,
         UnavailableError,
         UnexpectedEofError,
+        UpcastError,
         ValidationError,
         ValueTooLargeError,
         WaitTimeoutError,
@@ -222,6 +224,7 @@ if TYPE_CHECKING:
     from flo.functions.schedules import ScheduleOperations
     from flo.functions.secret_types import SecretInfo
     from flo.functions.secrets import SecretOperations
+    from flo.functions.upcasters import Upcasters
     from flo.functions.worker import FunctionWorker
     from flo.key_types import AuditRecord, AuditResult, KeyChange, KeyInfo, KeyListResult, NewKey
     from flo.keys import KeyOperations
@@ -553,6 +556,8 @@ __all__ = [
     "UnauthorizedError",
     "UnavailableError",
     "UnexpectedEofError",
+    "UpcastError",
+    "Upcasters",
     "ValidationError",
     "ValueTooLargeError",
     "VersionEntry",

@@ -49,6 +49,7 @@ from flo.functions.run_types import Emitted
 from flo.functions.runs import RunOperations
 from flo.functions.schedules import ScheduleOperations
 from flo.functions.secrets import SecretOperations
+from flo.functions.upcasters import Upcasters
 from flo.functions.worker import FunctionWorker
 from flo.keys import KeyOperations
 from flo.kv import KVOperations
@@ -614,7 +615,15 @@ class FloClient:
         )
         return await run.result(timeout)
 
-    async def emit(self, name: str, data: object = None, *, key: str | None = None) -> Emitted:
+    async def emit(
+        self,
+        name: str,
+        data: object = None,
+        *,
+        key: str | None = None,
+        schema_version: int = 1,
+        metadata: Mapping[str, Any] | None = None,
+    ) -> Emitted:
         """Publishes an event, which starts, resumes or cancels the runs that listen for it.
 
         Args:
@@ -622,6 +631,8 @@ class FloClient:
             data: Any value that can be a function's input, up to 512 KiB as JSON.
             key: An idempotency key. For 24 hours, an event with the same name and key is a
                 duplicate, whatever its data.
+            schema_version: The version of the data's schema, from 1 (default). See `Upcasters`.
+            metadata: Additional data, such as a trace id; up to 8 KiB as JSON.
 
         Returns:
             An `Emitted` that identifies the stored event.
@@ -634,9 +645,19 @@ class FloClient:
             print(emitted.id, emitted.runs)
         """
         gateway = self.runs._gateway
-        return await gateway.events.emit(new_event(name, data, gateway.now_ms(), key))
+        event = new_event(
+            name, data, gateway.now_ms(), key, schema_version=schema_version, metadata=metadata
+        )
+        return await gateway.events.emit(event)
 
-    def subscribe(self, pattern: str, *, replay: int = 0, after: int | None = None) -> Subscription:
+    def subscribe(
+        self,
+        pattern: str,
+        *,
+        replay: int = 0,
+        after: int | None = None,
+        upcasters: Upcasters | None = None,
+    ) -> Subscription:
         """Subscribes to the events whose names match a pattern.
 
         Args:
@@ -645,6 +666,8 @@ class FloClient:
                 events.
             replay: First deliver this many of the latest matching events, 0 (default) to 100,000.
             after: Start after the event with this `sequence`; 0 starts with the oldest.
+            upcasters: Convert each event to its latest version. If that fails, the read raises
+                `UpcastError`, and the event remains the next one.
 
         Returns:
             A `Subscription` context manager. It yields events in order, by default those published
@@ -660,7 +683,7 @@ class FloClient:
                     print(event.name)  # order.placed
                     break
         """
-        return Subscription(self.runs._gateway, pattern, replay, after)
+        return Subscription(self.runs._gateway, pattern, replay, after, upcasters=upcasters)
 
     def new_worker(
         self,

@@ -76,6 +76,10 @@ class NonRetryableError(FloError):
     """Raise this in a handler or function to fail without retries. The client never raises it."""
 
 
+class UpcastError(FloError):
+    """An event cannot be converted to its latest version: an upcaster is missing or has failed."""
+
+
 class RunFailedError(FloError):
     """A run has ended without a result: its `state` is "failed", "cancelled" or "timed_out"."""
 

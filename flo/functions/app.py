@@ -42,6 +42,7 @@ from flo.functions._store.secrets import declared
 from flo.functions._store.values import Codec, annotated, annotation_of, codec_of
 from flo.functions.job_types import Failure
 from flo.functions.projection import Projection, State
+from flo.functions.upcasters import Upcasters, checked_upcasters
 from flo.wire.limits import U32_MAX
 from flo.wire.messages.run_rules import FunctionRunSettings, RunSchedulingRules
 from flo.wire.phrases import INPUT_OF
@@ -91,6 +92,7 @@ class Function(Generic[In, Out]):
         run_options: tuple[str, ...] = (),
         middleware: "Sequence[Middleware]" = (),
         lifespan: _Lifespan | None = None,
+        upcasters: Upcasters | None = None,
     ) -> None:
         update_wrapper(self, code, updated=())
         self.name = name
@@ -107,6 +109,7 @@ class Function(Generic[In, Out]):
         self._middleware = middleware
         """The list of its app, which may still grow."""
         self._lifespan = lifespan
+        self._upcasters = checked_upcasters(upcasters)
         self._on_failure: Function[Failure, Any] | None = None
         self._is_strict = policy.is_strict
         self._run_options = run_options
@@ -327,6 +330,7 @@ class App:
         edition: int = 1,
         middleware: "Iterable[Middleware]" = (),
         lifespan: _Lifespan | None = None,
+        upcasters: Upcasters | None = None,
     ) -> None:
         """Creates an empty app.
 
@@ -338,6 +342,7 @@ class App:
             middleware: Middleware for all functions, outermost first; see `add_middleware`.
             lifespan: Returns a context manager, async or blocking, that a worker enters before its
                 first run and exits after its last. Its value is `flo.current_run().state`.
+            upcasters: Convert the events that its functions, waits and projections receive.
 
         Raises:
             ValidationError: An argument is invalid.
@@ -352,6 +357,7 @@ class App:
             raise ValidationError(f"invalid middleware {middleware!r:.80}: expected a list")
         self._middleware = [checked_middleware(each) for each in middleware]
         self._lifespan = checked_lifespan(lifespan)
+        self._upcasters = checked_upcasters(upcasters)
 
     @property
     def functions(self) -> Mapping[str, Function[Any, Any]]:
@@ -425,6 +431,7 @@ class App:
             key=key,
             version=within("version", version, 1, U32_MAX >> 1),
             is_strict=self._edition.policy.is_strict,
+            upcasters=self._upcasters,
         )
 
         def add(code: Callable[..., object]) -> Projection[State]:
@@ -551,6 +558,7 @@ class App:
             secrets=declared(secrets),
             middleware=self._middleware,
             lifespan=self._lifespan,
+            upcasters=self._upcasters,
             policy=self._edition.policy._replace(
                 keep_failed_ms=0
                 if keep_failed is None

@@ -390,12 +390,21 @@ class Context:
         """
         return self._wait(lambda: self._wrapped.map(function, values, limit=limit))
 
-    def emit(self, name: str, data: object = None) -> str:
+    def emit(
+        self,
+        name: str,
+        data: object = None,
+        *,
+        schema_version: int = 1,
+        metadata: Mapping[str, Any] | None = None,
+    ) -> str:
         """Publishes an event, exactly once, when this run next saves its progress.
 
         Args:
             name: The event's name.
             data: The event's data, up to 512 KiB as JSON.
+            schema_version: The version of the data's schema, from 1 (default). See `Upcasters`.
+            metadata: Additional data, such as a trace id; up to 8 KiB as JSON.
 
         Returns:
             The event's id.
@@ -404,7 +413,9 @@ class Context:
             def ship(ctx: Context) -> None:
                 ctx.emit("order.shipped", {"id": 7})
         """
-        return self._wait(lambda: self._wrapped.emit(name, data))
+        return self._wait(
+            lambda: self._wrapped.emit(name, data, schema_version=schema_version, metadata=metadata)
+        )
 
     def sleep(self, duration: Duration) -> None:
         """Suspends the run for a duration, without occupying a worker or a thread.

@@ -376,12 +376,21 @@ class Context:
         verify = partial(UNKNOWN.verify, value, message.data, f"the message {name!r}")
         self._post(unsent_of(f"send {name}", message).of(to, value)._replace(verify=verify))
 
-    async def emit(self, name: str, data: object = None) -> str:
+    async def emit(
+        self,
+        name: str,
+        data: object = None,
+        *,
+        schema_version: int = 1,
+        metadata: Mapping[str, Any] | None = None,
+    ) -> str:
         """Publishes an event, exactly once, when this run next saves its progress.
 
         Args:
             name: The event's name.
             data: The event's data, up to 512 KiB as JSON.
+            schema_version: The version of the data's schema, from 1 (default). See `Upcasters`.
+            metadata: Additional data, such as a trace id; up to 8 KiB as JSON.
 
         Returns:
             The event's id.
@@ -391,7 +400,8 @@ class Context:
                 await ctx.emit("order.shipped", {"id": 7})
         """
         self._replay.check_open()
-        event = new_event(name, data, self._replay.host.gateway.now_ms())
+        now_ms = self._replay.host.gateway.now_ms()
+        event = new_event(name, data, now_ms, schema_version=schema_version, metadata=metadata)
         place = self._place(StepKind.POST, f"emit {name}", self._mark(("data",), data))
         steps.admit(self._replay, place, UNKNOWN.verify, data, event.data, f"the data of {name!r}")
         return await steps.emit(self._replay, place, event)

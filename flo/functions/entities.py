@@ -11,10 +11,11 @@ from flo.functions._sourcing.entity_appends import append
 from flo.functions._sourcing.entity_rows import VERSION_MAX, EntityKeys
 from flo.functions._sourcing.log import public
 from flo.functions._store.arguments import name_of
-from flo.functions._store.event_records import checked_metadata, decode_event, new_event
+from flo.functions._store.event_records import decode_event, new_event
 from flo.functions._store.gateway import Gateway
 from flo.functions.entity_types import Appended, EntityInfo, EntitySnapshot
 from flo.functions.event_types import Event
+from flo.functions.upcasters import Upcasters, checked_upcasters
 
 
 class EntityOperations:
@@ -40,6 +41,7 @@ class EntityOperations:
         expected_version: int | None = None,
         key: str | None = None,
         metadata: Mapping[str, Any] | None = None,
+        schema_version: int = 1,
     ) -> Appended:
         """Appends an event to an entity. Like `emit`, this starts functions and ends waits.
 
@@ -51,6 +53,7 @@ class EntityOperations:
             expected_version: The version that the entity must have; 0 if it must be new.
             key: An idempotency key. Repeating it for this entity returns the first result.
             metadata: Additional data, up to 8 KiB as JSON.
+            schema_version: The version of the data's schema, from 1 (default). See `Upcasters`.
 
         Returns:
             An `Appended` with the event's id and the entity's new version.
@@ -65,9 +68,8 @@ class EntityOperations:
         """
         entity = EntityKeys(self._gateway, entity_id)
         expected = within_if_given("expected_version", expected_version, 0, VERSION_MAX)
-        event = new_event(name, data, self._gateway.now_ms(), key)
-        if metadata is not None:
-            event = event._replace(metadata=checked_metadata(metadata))
+        now_ms = self._gateway.now_ms()
+        event = new_event(name, data, now_ms, key, schema_version=schema_version, metadata=metadata)
         return await append(entity, event, kind=type, expected=expected)
 
     async def read(
@@ -77,6 +79,7 @@ class EntityOperations:
         start: int | None = None,
         limit: int | None = None,
         backwards: bool = False,
+        upcasters: Upcasters | None = None,
     ) -> AsyncGenerator[Event, None]:
         """Yields an entity's existing events, oldest first; none if the entity does not exist.
 
@@ -85,12 +88,17 @@ class EntityOperations:
             start: The version of the first event to yield.
             limit: Maximum number of events. Default: all.
             backwards: Yield the newest first.
+            upcasters: Convert each event to its latest version.
+
+        Raises:
+            UpcastError: An event cannot be converted.
 
         Example:
             await client.entities.append("cart-2", "item.added", {"sku": "tea"})
             async for event in client.entities.read("cart-2"):
                 print(event.entity_version, event.name, event.data)
         """
+        upcast = checked_upcasters(upcasters).apply
         within_if_given("start", start, 1, VERSION_MAX)
         within_if_given("limit", limit, 0, VERSION_MAX)
         entity = EntityKeys(self._gateway, entity_id)
@@ -98,7 +106,7 @@ class EntityOperations:
             versions = _entities.span_of(info, start, limit, backwards=backwards)
             async with aclosing(_entities.records(entity, versions)) as records:
                 async for record in records:
-                    yield public(*decode_event(record))
+                    yield upcast(public(*decode_event(record)))
 
     async def info(self, entity_id: str) -> EntityInfo | None:
         """Returns an entity's type and version; None if it has no events.

@@ -8,6 +8,7 @@ from typing import Any, Generic, TypeVar
 from flo._util.annotations import signature_of
 from flo.exceptions import ValidationError
 from flo.functions._store.values import Codec, annotation_of, codec_of
+from flo.functions.upcasters import Upcasters, checked_upcasters
 
 ENTITY = "@entity"
 
@@ -38,6 +39,7 @@ class Projection(Generic[State]):
         key: str | None,
         version: int,
         is_strict: bool = False,
+        upcasters: Upcasters | None = None,
     ) -> None:
         # Imported late: they need the module of `App`, which needs this one.
         from flo.functions._sourcing.projection_rows import EXTERNAL, MANAGED, ProjectionDefinition
@@ -49,6 +51,7 @@ class Projection(Generic[State]):
         self._code = code
         self._initial = initial
         self._is_strict = is_strict
+        self._upcasters = checked_upcasters(upcasters)
         self._is_async = any(map(inspect.iscoroutinefunction, (code, inspect.unwrap(code))))
         _check_code(code, name, initial, key)
         path = "" if key is None else "entity_id" if key == ENTITY else f"data.{key}"

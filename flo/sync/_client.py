@@ -18,6 +18,7 @@ from flo.client import FloClient as AsyncFloClient
 from flo.export_types import ImportResult
 from flo.functions.app import App, Function, In, Out
 from flo.functions.run_types import Emitted
+from flo.functions.upcasters import Upcasters
 from flo.retry import DEFAULT_RETRY_POLICY, RetryPolicy
 from flo.sync._action_tasks import WorkerOperations
 from flo.sync._actions import ActionOperations
@@ -515,7 +516,15 @@ class FloClient:
             )
         )
 
-    def emit(self, name: str, data: object = None, *, key: str | None = None) -> Emitted:
+    def emit(
+        self,
+        name: str,
+        data: object = None,
+        *,
+        key: str | None = None,
+        schema_version: int = 1,
+        metadata: Mapping[str, Any] | None = None,
+    ) -> Emitted:
         """Publishes an event, which starts, resumes or cancels the runs that listen for it.
 
         Args:
@@ -523,6 +532,8 @@ class FloClient:
             data: Any value that can be a function's input, up to 512 KiB as JSON.
             key: An idempotency key. For 24 hours, an event with the same name and key is a
                 duplicate, whatever its data.
+            schema_version: The version of the data's schema, from 1 (default). See `Upcasters`.
+            metadata: Additional data, such as a trace id; up to 8 KiB as JSON.
 
         Returns:
             An `Emitted` that identifies the stored event.
@@ -534,9 +545,20 @@ class FloClient:
             emitted = client.emit("order.placed", {"id": 7}, key="order-7")
             print(emitted.id, emitted.runs)
         """
-        return self._runner.run(self._wrapped.emit(name, data, key=key))
+        return self._runner.run(
+            self._wrapped.emit(
+                name, data, key=key, schema_version=schema_version, metadata=metadata
+            )
+        )
 
-    def subscribe(self, pattern: str, *, replay: int = 0, after: int | None = None) -> Subscription:
+    def subscribe(
+        self,
+        pattern: str,
+        *,
+        replay: int = 0,
+        after: int | None = None,
+        upcasters: Upcasters | None = None,
+    ) -> Subscription:
         """Subscribes to the events whose names match a pattern.
 
         Args:
@@ -545,6 +567,8 @@ class FloClient:
                 events.
             replay: First deliver this many of the latest matching events, 0 (default) to 100,000.
             after: Start after the event with this `sequence`; 0 starts with the oldest.
+            upcasters: Convert each event to its latest version. If that fails, the read raises
+                `UpcastError`, and the event remains the next one.
 
         Returns:
             A `Subscription` context manager. It yields events in order, by default those published
@@ -561,7 +585,11 @@ class FloClient:
                     break
         """
         return Subscription(
-            self._runner.call(lambda: self._wrapped.subscribe(pattern, replay=replay, after=after)),
+            self._runner.call(
+                lambda: self._wrapped.subscribe(
+                    pattern, replay=replay, after=after, upcasters=upcasters
+                )
+            ),
             self._runner,
         )
 

@@ -10,6 +10,7 @@ from typing import Any
 from flo.functions.entities import EntityOperations as AsyncEntityOperations
 from flo.functions.entity_types import Appended, EntityInfo, EntitySnapshot
 from flo.functions.event_types import Event
+from flo.functions.upcasters import Upcasters
 from flo.sync._runner import Runner
 
 
@@ -37,6 +38,7 @@ class EntityOperations:
         expected_version: int | None = None,
         key: str | None = None,
         metadata: Mapping[str, Any] | None = None,
+        schema_version: int = 1,
     ) -> Appended:
         """Appends an event to an entity. Like `emit`, this starts functions and ends waits.
 
@@ -48,6 +50,7 @@ class EntityOperations:
             expected_version: The version that the entity must have; 0 if it must be new.
             key: An idempotency key. Repeating it for this entity returns the first result.
             metadata: Additional data, up to 8 KiB as JSON.
+            schema_version: The version of the data's schema, from 1 (default). See `Upcasters`.
 
         Returns:
             An `Appended` with the event's id and the entity's new version.
@@ -69,6 +72,7 @@ class EntityOperations:
                 expected_version=expected_version,
                 key=key,
                 metadata=metadata,
+                schema_version=schema_version,
             )
         )
 
@@ -79,6 +83,7 @@ class EntityOperations:
         start: int | None = None,
         limit: int | None = None,
         backwards: bool = False,
+        upcasters: Upcasters | None = None,
     ) -> Iterator[Event]:
         """Yields an entity's existing events, oldest first; none if the entity does not exist.
 
@@ -87,6 +92,10 @@ class EntityOperations:
             start: The version of the first event to yield.
             limit: Maximum number of events. Default: all.
             backwards: Yield the newest first.
+            upcasters: Convert each event to its latest version.
+
+        Raises:
+            UpcastError: An event cannot be converted.
 
         Example:
             client.entities.append("cart-2", "item.added", {"sku": "tea"})
@@ -94,7 +103,9 @@ class EntityOperations:
                 print(event.entity_version, event.name, event.data)
         """
         return self._runner.iterate(
-            self._wrapped.read(entity_id, start=start, limit=limit, backwards=backwards)
+            self._wrapped.read(
+                entity_id, start=start, limit=limit, backwards=backwards, upcasters=upcasters
+            )
         )
 
     def info(self, entity_id: str) -> EntityInfo | None:

@@ -136,10 +136,9 @@ class ProjectionReducer:
         else:
             assert projection._initial is not None
             state = projection._initial()
-        if item.position <= self._reached:
-            return projection._code(state, item.anew())
-        self._reached = item.position
-        return projection._code(state, item.event)
+        is_repeated = item.position <= self._reached
+        self._reached = max(self._reached, item.position)
+        return projection._code(state, item.for_code(is_repeated=is_repeated))
 
     def _encoded(
         self, items: Sequence[FeedEvent], values: dict[str, object]

@@ -119,7 +119,8 @@ class Runner:
 
     async def _follow(self, stored: StoredProjection) -> None:
         """Raises ConflictError if the projection was changed from outside."""
-        feed, log = ProjectionFeed(stored.definition), self._projections.log
+        feed = ProjectionFeed(stored.definition, self._projection._upcasters)
+        log = self._projections.log
         fold = ProjectionReducer(self._host, self._projection, self._projections, stored)
         position, saved_s = stored.progress.position, self._loop.time()
         while True:
@@ -165,9 +166,9 @@ class Runner:
         for done, item in enumerate(items):
             if done and (self._host.stopping or self._loop.time() >= until):
                 return done, {}
-            # The first one may have failed before.
-            call = partial(projection._code, item.event if done else item.anew())
             try:
+                # The first one may have failed before.
+                call = partial(projection._code, item.for_code(is_repeated=not done))
                 work = with_connections(call, is_async=projection._is_async)
                 with Tracing(is_on=True):
                     await (work() if projection._is_async else self._host.run_blocking(work))

@@ -7,12 +7,14 @@ from functools import lru_cache
 from hashlib import blake2b
 from typing import NamedTuple
 
+from flo.exceptions import UpcastError
 from flo.functions._sourcing.log import START, before, event_of, name_in
 from flo.functions._sourcing.projection_rows import GLOBAL, ProjectionDefinition, StoredProjection
 from flo.functions._sourcing.projections import ProjectionRepository
 from flo.functions._store.event_records import fits
 from flo.functions._store.gateway import BLOCK_MS
 from flo.functions.event_types import Event
+from flo.functions.upcasters import Upcasters
 from flo.wire.messages.stream import StreamId, StreamRecord
 
 KEY_BYTES_MAX = 512
@@ -29,18 +31,30 @@ class FeedEvent(NamedTuple):
     event: Event
     key: str
     """That of the state which it changes."""
+    upcasters: Upcasters | None = None
+    failure: UpcastError | None = None
+    """Then the event and its key are as they were stored, and no code may get them."""
 
     @property
     def position(self) -> StreamId:
         return self.record.id
 
-    def anew(self) -> Event:
-        """For code that gets the event again: it may have changed the data, also as a state."""
-        return event_of(self.record) or self.event
+    def for_code(self, *, is_repeated: bool) -> Event:
+        """Code that gets the event again may have changed the data, also as a state. Raises
+        UpcastError."""
+        if self.failure is not None:
+            raise self.failure.with_traceback(None)
+        if not is_repeated:
+            return self.event
+        event = event_of(self.record) or self.event
+        return event if self.upcasters is None else self.upcasters.apply(event)
 
 
 class ProjectionFeed:
-    def __init__(self, definition: ProjectionDefinition) -> None:
+    def __init__(
+        self, definition: ProjectionDefinition, upcasters: Upcasters | None = None
+    ) -> None:
+        self._upcasters = upcasters
         # The subscriptions' `>` is taken too, as users of Ironflow write either.
         patterns = [each[:-1] + "*" if each.endswith(">") else each for each in definition.events]
         self._fits = lru_cache(_NAMES_MAX)(lambda name: any(fits(each, name) for each in patterns))
@@ -58,8 +72,16 @@ class ProjectionFeed:
                     "record %d-%d of @events is not a valid event, and is skipped", *record.id
                 )
             else:
-                found.append(FeedEvent(record, event, self._key_of(event)))
+                found.append(self._item(record, event))
         return found
+
+    def _item(self, record: StreamRecord, event: Event) -> FeedEvent:
+        """The key is a field of the converted data."""
+        try:
+            event = event if self._upcasters is None else self._upcasters.apply(event)
+        except UpcastError as error:
+            return FeedEvent(record, event, self._key_of(event), failure=error)
+        return FeedEvent(record, event, self._key_of(event), self._upcasters)
 
     def _key_of(self, event: Event) -> str:
         if not self._path:

@@ -9,6 +9,7 @@ from flo.functions._sourcing.log import EventLogReader, event_of, id_of
 from flo.functions._sourcing.subscribing import REPLAY_MAX, RunTopicKeepalive, TopicFilter, start_of
 from flo.functions._store.gateway import Gateway
 from flo.functions.event_types import Event
+from flo.functions.upcasters import Upcasters, checked_upcasters
 from flo.wire.messages.stream import StreamId, StreamRecord
 
 
@@ -26,7 +27,16 @@ class Subscription:
                 break
     """
 
-    def __init__(self, gateway: Gateway, pattern: str, replay: int, after: int | None) -> None:
+    def __init__(
+        self,
+        gateway: Gateway,
+        pattern: str,
+        replay: int,
+        after: int | None,
+        *,
+        upcasters: Upcasters | None = None,
+    ) -> None:
+        self._upcasters = checked_upcasters(upcasters)
         self._choice = TopicFilter(pattern)
         self._replay = within("replay", replay, 0, REPLAY_MAX)
         if replay and after is not None:
@@ -60,7 +70,10 @@ class Subscription:
     async def __anext__(self) -> Event:
         while not self._is_closed:
             if self._ready:
-                if event := event_of(self._ready.popleft()):
+                event = event_of(self._ready[0])
+                event = event and self._upcasters.apply(event)
+                self._ready.popleft()
+                if event:
                     return event
                 continue
             log, position = await self._begin()

@@ -6,6 +6,7 @@ from hashlib import blake2b
 from os import urandom
 from typing import Any, NamedTuple
 
+from flo._validation.checks import within
 from flo.exceptions import ValidationError, ValueTooLargeError
 from flo.functions._store.arguments import name_of
 from flo.functions._store.values import codec_of
@@ -108,7 +109,15 @@ def path_of(what: str, path: object) -> bytes:
     return name_of(what, path)
 
 
-def new_event(name: str, data: object, now_ms: int, key: str | None = None) -> Event:
+def new_event(
+    name: str,
+    data: object,
+    now_ms: int,
+    key: str | None = None,
+    *,
+    schema_version: int = 1,
+    metadata: Mapping[str, object] | None = None,
+) -> Event:
     """Checks the arguments, and gives the event its id."""
     encoded = codec_of(Any).encode(data, f"the data of {event_name(name)!r}")
     if len(encoded) > EVENT_BYTES_MAX:
@@ -118,7 +127,15 @@ def new_event(name: str, data: object, now_ms: int, key: str | None = None) -> E
         )
     if key is not None:
         name_of("key", key)
-    return Event(new_event_id(now_ms), name, now_ms, encoded, key=key)
+    return Event(
+        new_event_id(now_ms),
+        name,
+        now_ms,
+        encoded,
+        key=key,
+        version=within("schema_version", schema_version, 1, U32_MAX),
+        metadata=None if metadata is None else checked_metadata(metadata),
+    )
 
 
 def checked_metadata(metadata: object) -> dict[str, object]:
