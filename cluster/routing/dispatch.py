@@ -205,8 +205,10 @@ class Dispatcher(CallOwner):
                 self.leader_changed(partition, node)
 
     def note_silent(self, nodes: set[NodeId]) -> None:
-        """Forwards nothing to these nodes for now. The calls that one has stay there while it leads
-        as far as this node knows: it may only be slow."""
+        """Forwards nothing to these nodes for now, and takes nothing for them. The calls that one
+        has stay there while it leads as far as this node knows: it may only be slow."""
+        for node in sorted(nodes):
+            self._forwarding.peer_silent(node)
         if nodes != self._reach.silent:
             self._reach.silent = nodes
             self._leave_silent()
@@ -232,6 +234,10 @@ class Dispatcher(CallOwner):
             self._unpark(partition, _RETRIES_PER_TICK)
             if self._reach.is_cut_off(partition):
                 self._parked.send_back(partition, now, self._consumes)
+
+    @property
+    def reach(self) -> Reachability:
+        return self._reach
 
     @property
     def has_parked(self) -> bool:

@@ -203,6 +203,14 @@ class CallForwarder:
         for blocked in self._waiting.pop(node, {}).values():
             blocked.wait.cancel()
 
+    def peer_silent(self, node: NodeId) -> None:
+        """Sends back the blocked takes of a silent node, which may never deliver what they get.
+        If it was only slow, it reads the responses and repeats the calls."""
+        self.transit.origin_silent(node)
+        for blocked in list(self._waiting.get(node, {}).values()):
+            if blocked.wait.is_write:
+                blocked.wait.send_back()
+
     def receive(self, node: NodeId, message: list[object]) -> None:
         """Handles a message of one of FORWARD_KINDS. Raises MalformedMessageError."""
         fields: list[Any] = message  # A cast would be a call.

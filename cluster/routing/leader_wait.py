@@ -152,6 +152,16 @@ class LeaderBlockingCall(Waiter):
         elif self.is_write and self._partition.withdraw(self):
             self._pass_on()
 
+    def send_back(self) -> None:
+        """Ends the call so that its sender repeats it, and wakes the next one in its place."""
+        may_have_run = not self._is_parked
+        self.stays()
+        self.cancel()
+        if may_have_run:
+            self._waiter.on_unknown()
+        else:
+            self._waiter.on_not_leader(self._partition.group.leader)
+
     # --- Patient ---
 
     def woken(self, line: bytes) -> None:

@@ -17,6 +17,7 @@ class _RelayedCall(NamedTuple):
     target: NodeId
     partition: int
     is_read: bool
+    blocks: bool
 
 
 class CallRelay:
@@ -40,9 +41,9 @@ class CallRelay:
     def pass_call(self, origin: NodeId, target: NodeId, call: list[object]) -> None:
         """`call` is a well-formed FORWARD message."""
         partition, origin_id, mode = cast(list[int], call[1:4])
-        passed = _RelayedCall(
-            origin, origin_id, target, partition, mode in (messages.READ, messages.STALE)
-        )
+        is_read = mode in (messages.READ, messages.STALE)
+        blocks = mode in (messages.WAIT, messages.WAIT_AGAIN)
+        passed = _RelayedCall(origin, origin_id, target, partition, is_read, blocks)
         token = self._routes.tokens.get(origin)
         if token is not None and target in self._routes.offered and self._has_capacity(target):
             self._last_id -= 1
@@ -79,6 +80,13 @@ class CallRelay:
                 self.pass_end(node, passed.origin_id, messages.FORWARD_CANCEL)
             elif passed.target == node:
                 self.pass_reply(node, call_id, messages.UNKNOWN, 0)
+
+    def origin_silent(self, origin: NodeId) -> None:
+        """Ends its blocked calls: the target hears only this node, and would go on serving them."""
+        for passed in list(self._calls.values()):
+            if passed.origin == origin and passed.blocks:
+                self.pass_end(origin, passed.origin_id, messages.FORWARD_CANCEL)
+                self._reply(passed, messages.UNKNOWN, 0)
 
     def _remove(self, call_id: int) -> _RelayedCall:
         passed = self._calls.pop(call_id)
