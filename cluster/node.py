@@ -42,11 +42,13 @@ from cluster.protocols.gateway import Gateway
 from cluster.protocols.http.server import HttpServer
 from cluster.protocols.resp.batcher import CommandBatcher
 from cluster.protocols.resp.client import RespServerState
+from cluster.protocols.resp.eviction import evict_clients
 from cluster.protocols.resp.handler import RespHandler
 from cluster.protocols.resp.in_flight import InFlightRequests
 from cluster.protocols.resp.sentinel_events import SentinelEvents
 from cluster.raft.types import InvariantBrokenError
 from cluster.routing import draining
+from cluster.routing.isolation import Isolation
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.upkeep.damage import RepairAdvice
 from cluster.upkeep.degrading import DegradedReplicaRestarter
@@ -381,6 +383,8 @@ class NodeCore:
         self._watch_for_damage(topology)
         self._assignments = AssignmentTracker(self._parts, topology, handler.reports, self._api)
         self._in_flight = InFlightRequests(self._parts.dispatcher)
+        reach, now = self._parts.dispatcher.reach, self._clock.monotonic()
+        self._isolation = Isolation(reach, handler.timing, config.election_timeout_s, now)
         self._gateway = self._new_gateway(topology, handler)
         self._parts.turns.on_answered = self._gateway.flush
         self.monitor = self._new_monitor(topology)
@@ -415,6 +419,8 @@ class NodeCore:
         if registry is not None:
             server.level = lambda: registry.level
         server.masters.view_of = partial(view_of, topology, handler, self._parts)
+        server.is_isolated = lambda: self._isolation.is_isolated
+        self._resp_server = server
         self._sentinel_events = SentinelEvents(server)
         resp = partial(RespHandler, server, pool)
         return Gateway(
@@ -500,6 +506,9 @@ class NodeCore:
             self.certificates.tick()
         self.monitor.tick(late_s)
         self._sentinel_events.tick()
+        self._isolation.tick(self._clock.monotonic())
+        if self._isolation.is_isolated:
+            evict_clients(self._resp_server, self._isolation)
         if self.engine is not None and not self._failed:
             self.engine.tick()
             if self.engine.state.state:  # Only a cluster that needs an engine can have secrets.

@@ -67,6 +67,11 @@ class Reachability:
         """Whether a majority of the replicas cannot be reached."""
         return 2 * len(self.missing(partition)) >= len(self._replicas[partition])
 
+    def served_elsewhere(self) -> set[int]:
+        """The partitions that have a majority among the nodes that cannot be reached."""
+        groups = self._replicas
+        return {each for each in groups if 2 * len(self.missing(each)) > len(groups[each])}
+
     def why_unanswered(self, partition: int, leader: NodeId) -> Refusal:
         """The refusal of a call that no leader has taken in time."""
         if leader and self.sees(leader):

@@ -82,6 +82,8 @@ class RespServerState:
         """The fewest voters that a partition has now; a node sets it."""
         self.level: Callable[[], int] = lambda: FIRST
         """One that all nodes know; a node sets it."""
+        self.is_isolated: Callable[[], bool] = lambda: False
+        """See `Isolation`; a node sets it."""
         self.masters = MasterSelector(config)
         self.clock = clock
         self.rng = rng
@@ -171,6 +173,7 @@ class Client:
         self.library = {b"lib-name": b"", b"lib-ver": b""}
         self.is_leaving = False
         self.is_blocked = False
+        self.has_asked_sentinel = False
         self.requests: list[PendingRequest] = []
         """Those in progress, except a blocking one."""
         self.has_closed = False

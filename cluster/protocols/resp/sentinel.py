@@ -53,6 +53,7 @@ class _SentinelView:
 
     def __init__(self, client: Client) -> None:
         partition, masters = max(0, client.space.partition), client.server.masters
+        client.has_asked_sentinel = True
         self.client = client
         self.config = client.server.config
         self.view = masters.view_of(partition)
@@ -203,7 +204,9 @@ def _help(_client: Client, _words: Words) -> bytes:
     return array([status(line.encode()) for line in lines])
 
 
-def _role(_client: Client, _words: Words) -> bytes:
+def _role(client: Client, _words: Words) -> bytes:
+    if client.server.is_isolated():
+        return _NO_MASTER
     return array([bulk(b"master"), integer(0), EMPTY_ARRAY])
 
 
