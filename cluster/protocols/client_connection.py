@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from cluster.gate.callers import Caller
     from cluster.protocols.handler import HandlerConnection, ProtocolHandler, ServerPushHandler
     from cluster.protocols.owner import GatewayForConnections
+    from cluster.protocols.runner import RequestRunner
     from flo.wire.status import Refusal
 
 logger = logging.getLogger("flo.gateway")
@@ -67,6 +68,7 @@ class ClientConnection(asyncio.BufferedProtocol):
         "_scheduler",
         "_transport",
         "_waits",
+        "runner",
     )
 
     def __init__(
@@ -80,6 +82,8 @@ class ClientConnection(asyncio.BufferedProtocol):
         """With `new_handler` or `only` the protocol is settled, else the first bytes select it.
         `flo` replaces the gateway's protocol handler for Flo's protocol."""
         self._gateway, self._own = gateway, caller
+        self.runner: RequestRunner = gateway.router
+        """Runs the requests, unless a serial handler has its own."""
         self._scheduler, self._read_buffer = gateway.scheduler, gateway.read_buffer
         self._requests_max: int = gateway.limits.connection_requests_max
         self._pusher = None if new_handler is None else new_handler(self)
@@ -312,7 +316,7 @@ class ClientConnection(asyncio.BufferedProtocol):
             self._is_starved = False  # Once forgotten, it would never be told to read on.
             if self._scheduler.held_bytes:
                 self._scheduler.forget(self)
-        router = self._gateway.router if serial is None else serial.runner
+        router = self.runner if serial is None else serial.runner
         # No response is written during this loop, so every request that it runs stays unanswered.
         while held and room > 0:
             room -= 1

@@ -102,6 +102,11 @@ class FloHandler:
     def buffered_bytes(self) -> int:
         return self._codec.buffered_bytes
 
+    @property
+    def is_v1_sdk(self) -> bool:
+        """Whether the first request was one to which a dialect applies."""
+        return self._library == "Flo SDK, protocol v1"
+
     def allow_large_requests(self, limits: Limits, is_allowed: Callable[[], bool]) -> None:
         """An imported row of a Redis hash has two values of the size that Redis clients may write.
         A start, a report or an imported part of a run has one of the size that runs may have."""

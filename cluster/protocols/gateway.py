@@ -14,6 +14,7 @@ from cluster.protocols.flo_handler import FloHandler
 from cluster.protocols.handshakes import HANDSHAKES_MAX, TlsHandshake, TlsHandshakePool
 from cluster.protocols.plain_handler import PlaintextPortHandler
 from cluster.protocols.request_scheduler import READ_BYTES, RequestScheduler
+from cluster.protocols.shared_responses import SharedResponseRunner
 from cluster.util.listening import BACKLOG, listen, outer_address, port_of, stop_listening
 
 if TYPE_CHECKING:
@@ -163,9 +164,12 @@ class Gateway:
 
     def _new_dialect_connection(self, dialect: "Dialect", is_plain: bool) -> ClientConnection:
         handler = FloHandler(self.limits, dialect=dialect.tcp)
-        return ClientConnection(
+        connection = ClientConnection(
             self, only=PlaintextPortHandler(handler) if is_plain else None, flo=handler
         )
+        if dialect.shares_responses:
+            connection.runner = SharedResponseRunner(self.router, self.loop, handler)
+        return connection
 
     async def close(self) -> None:
         """Stops accepting, and closes every connection once its running requests are answered and

@@ -1,7 +1,7 @@
 """The dialects of v1: SDKs whose frames have the same header as those of flo-go, but other bodies.
 
-A request does not show its dialect, so the address at which it arrives selects one. Only the codecs
-differ: all dialects decode to the same messages, and so share their data.
+A request does not show its dialect, so the address at which it arrives selects one. All dialects
+decode to the same messages, and so share their data.
 """
 
 from __future__ import annotations
@@ -25,6 +25,8 @@ class Dialect(NamedTuple):
 
     tcp: dict[int, Op]
     websocket: dict[int, Op]
+    shares_responses: bool = False
+    """Whether over TCP the SDK gives a response to all its open calls."""
 
 
 def _ops(codecs: dict[str, Codec[Any, Any]]) -> dict[int, Op]:
@@ -50,7 +52,7 @@ DIALECTS: Final = {
             "workflow.list_definitions": other.ALL_DEFINITIONS,
         },
         browser={"kv.get": other.GET_BARE_VALUE, "kv.scan": other.SCAN_BARE_CURSOR},
-    ),
+    )._replace(shares_responses=True),
     # Later snapshots of flo-js, which have `ttlMs` and still speak v1.
     "flo-js-late": _dialect(
         {
