@@ -43,10 +43,10 @@ _EXPORTS = {
         InvalidChecksumError InvalidEndpointError InvalidMagicError KeyTooLargeError LeaseLostError
         LockLostError LockNotAcquiredError NamespaceTooLargeError NonRetryableError
         NoSuchTransactionError NotConnectedError NotFoundError OverloadedError PayloadTooLargeError
-        ProtocolError RateLimitedError RequestTimeoutError RunFailedError ServerError StepError
-        TableMismatchError TransactionTooLargeError TxnFinishedError TxnUnsupportedOpError
-        UnauthorizedError UnavailableError UnexpectedEofError UpcastError ValidationError
-        ValueTooLargeError WaitTimeoutError WrongLoopError is_connection_error""",
+        ProtocolError RateLimitedError RequestTimeoutError RetryAfterError RunFailedError
+        ServerError StepError TableMismatchError TransactionTooLargeError TxnFinishedError
+        TxnUnsupportedOpError UnauthorizedError UnavailableError UnexpectedEofError UpcastError
+        ValidationError ValueTooLargeError WaitTimeoutError WrongLoopError is_connection_error""",
     "flo.export_types": "ImportResult",
     "flo.functions._sourcing.subscription": "Subscription",
     "flo.functions.app": "App Function",
@@ -177,6 +177,7 @@ if TYPE_CHECKING:
         ProtocolError,
         RateLimitedError,
         RequestTimeoutError,
+        RetryAfterError,
         RunFailedError,
         ServerError,
         StepError,
@@ -497,6 +498,7 @@ __all__ = [
     "Reason",
     "RecordHandled",
     "RequestTimeoutError",
+    "RetryAfterError",
     "RetryPolicy",
     "Run",
     "RunDetails",

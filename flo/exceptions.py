@@ -19,8 +19,12 @@ Example:
 
 import asyncio
 import re
+from datetime import datetime
 from typing import ClassVar, Literal, TypeAlias, TypeVar
 
+from flo._util.durations import amount_of
+from flo._util.retry_after import RETRY_AFTER_MS_MAX, date_of
+from flo.argument_types import Duration
 from flo.types import TABLE_HASH, VERSION, Ran, Reason, StatusCode
 from flo.wire.phrases import STEP_FAILED
 
@@ -78,6 +82,55 @@ class NonRetryableError(FloError):
 
 class UpcastError(FloError):
     """An event cannot be converted to its latest version: an upcaster is missing or has failed."""
+
+
+class RetryAfterError(FloError):
+    """Raise this in a job, step or message handler to say when to retry, in place of the backoff.
+
+    It counts as a failed attempt, like any other exception. The client never raises it.
+
+    Attributes:
+        after: The time as it was given.
+
+    Example:
+        def check(status: int, headers: dict[str, str]) -> None:
+            if status == 429:
+                raise RetryAfterError(headers.get("Retry-After"), "the provider is busy")
+    """
+
+    retryable = True
+
+    def __init__(self, after: Duration | datetime | None, message: str = "") -> None:
+        """Creates the error.
+
+        Args:
+            after: Seconds, a `timedelta`, text such as "5m", a `datetime` with a time zone, or the
+                value of a `Retry-After` header. The wait is at most 31 days. The usual backoff
+                applies to None, to unreadable text, and to a time that is not in the future.
+            message: What has happened, for the run's history.
+
+        Raises:
+            ValidationError: `after` has another type, or no time zone.
+        """
+        self.after = after
+        self._ms = None if isinstance(after, bool) else amount_of(after, 1000)
+        self._date = date_of(after) if isinstance(after, str) and self._ms is None else None
+        if self._ms is not None:
+            self._ms = min(self._ms * 1000, RETRY_AFTER_MS_MAX)
+            when = f"retry after {max(self._ms, 0) / 1000:.10g} s"
+        elif isinstance(after, datetime) and after.utcoffset() is not None:
+            self._date, when = after, f"retry at {after.isoformat()}"
+        elif self._date is not None:
+            when = f"retry at {self._date.isoformat()}"
+        elif after is None or isinstance(after, str):
+            # Another service has written this text, and its mistake must not end the run.
+            when = "retry after the backoff" + (f", as {after!r:.80} is no time" if after else "")
+        else:
+            raise ValidationError(
+                f"invalid RetryAfterError({after!r:.80}): expected seconds, a timedelta, a "
+                "datetime with a time zone, or the text of a Retry-After header"
+            )
+        super().__init__(f"{message} ({when})" if message else when)
 
 
 class RunFailedError(FloError):

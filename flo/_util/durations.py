@@ -32,7 +32,7 @@ def amount_of(given: object, unit_ms: int = 1) -> float | None:
         amount = float(given)
     else:
         return None
-    return None if math.isnan(amount) else amount
+    return None if isinstance(amount, float) and math.isnan(amount) else amount
 
 
 def rounded(amount: float) -> int:
@@ -47,7 +47,7 @@ def _read(text: str, unit_ms: int) -> float | None:
             plain = number(text)
         except ValueError:
             continue
-        return plain if math.isfinite(plain) else None
+        return plain if isinstance(plain, int) or math.isfinite(plain) else None
     return sum_of(text, unit_ms)
 
 

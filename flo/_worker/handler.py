@@ -6,10 +6,13 @@ A CancelledError is a failure like any other, unless the task that runs the code
 import asyncio
 from collections.abc import Callable
 from inspect import isawaitable
+from math import ceil
 from typing import Any, NamedTuple
 
 from flo._rpc.tracing import Tracing
 from flo._util.cancellation import is_interruption
+from flo._util.retry_after import RETRY_AFTER_MS_MAX
+from flo.exceptions import RetryAfterError
 
 
 class NotAsyncError(Exception):
@@ -23,6 +26,16 @@ class HandlerResult(NamedTuple):
     error: Exception | None = None
     is_late: bool = False
     """Whether the error came after the handler was cancelled for its time limit."""
+
+
+def retry_delay_ms(error: BaseException | None, now_ms: int) -> int | None:
+    """The delay that an error asks for, or the longest of a group; None for the backoff."""
+    if isinstance(error, BaseExceptionGroup):
+        return max(retry_delay_ms(each, now_ms) or 0 for each in error.exceptions) or None
+    if not isinstance(error, RetryAfterError):
+        return None
+    ms = error._ms if error._date is None else error._date.timestamp() * 1000 - now_ms
+    return ceil(min(ms, RETRY_AFTER_MS_MAX)) if ms and ms > 0 else None
 
 
 async def run_handler(

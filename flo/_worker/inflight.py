@@ -4,11 +4,12 @@ import asyncio
 import logging
 from collections.abc import Callable, Container, Iterable, Sequence
 from functools import partial
-from time import perf_counter
+from time import perf_counter, time_ns
 from typing import NamedTuple, Protocol
 
 from flo._rpc.observer import ClientEvent
 from flo._worker.acks import Acknowledger, DeliveryReport, Key, token_of
+from flo._worker.handler import retry_delay_ms
 from flo._worker.leases import LEASE_MS, DeliveryLeases, Filed
 from flo._worker.ordering import OrderingGroups
 from flo.exceptions import FloError, LeaseLostError, NonRetryableError
@@ -181,9 +182,12 @@ class Consumer:
             self._forget(delivery)
         elif delivery.outcome is None:
             outcome = DeliveryOutcome.DONE if error is None else DeliveryOutcome.FAILED
+            asked_ms = None
             if isinstance(error, NonRetryableError):
                 outcome = DeliveryOutcome.DEAD
-            self.settle(delivery, outcome)
+            elif error is not None and (asked_ms := retry_delay_ms(error, time_ns() // 10**6)):
+                outcome = DeliveryOutcome.BACK
+            self.settle(delivery, outcome, asked_ms)
         self.skip(delivery)
 
     def skip(self, delivery: InFlightDelivery) -> None:

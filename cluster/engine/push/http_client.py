@@ -8,12 +8,12 @@ import ssl
 import time
 from collections.abc import Mapping
 from contextlib import suppress
-from email.utils import mktime_tz, parsedate_tz
 from math import ceil
 from urllib.parse import urlsplit
 
 import aiohttp
 
+from flo._util.retry_after import date_of
 from flo.exceptions import ValidationError
 from flo.functions._store.endpoints import check_url, is_link_local
 from flo.functions._store.push import SIGNING_KEY
@@ -102,8 +102,8 @@ def retry_after_ms(header: str, now_s: float) -> int | None:
     with suppress(ValueError, OverflowError):
         if header.isdecimal():
             seconds = float(header)
-        elif date := parsedate_tz(header):
-            seconds = mktime_tz(date) - now_s
+        elif date := date_of(header):
+            seconds = date.timestamp() - now_s
     return ceil(1000 * min(seconds, RETRY_AFTER_S_MAX)) if seconds > 0 else None
 
 

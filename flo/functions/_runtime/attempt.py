@@ -9,6 +9,7 @@ from typing import Any, cast
 
 from flo._rpc.retry_loop import insist
 from flo._util.cancellation import FAILURES, is_interruption
+from flo._worker.handler import retry_delay_ms
 from flo.exceptions import (
     FloError,
     LeaseLostError,
@@ -362,15 +363,19 @@ class FunctionRunAttempt:
                 return await self._refuse_input(error)
             if arguments is None and isinstance(error, FloError):
                 raise  # Of a request, and not of the code.
-            ending = TaskOutcome(
-                NextRunAction.FAIL if is_permanent(error) else NextRunAction.AGAIN, describe(error)
-            )
+            ending = self._ending_after(error)
             self._ahead = [] if self._replay is None else self._replay.ahead()
             if self._replay is not None and self._journal.undos and not self._is_final(ending):
                 self._ahead = without_wind_down(self._ahead, self._replay.tree.paths())
             if self._journal.rollback is None and not self._is_known_as_blocked():
                 self._log_failure(error)
             return ending
+
+    def _ending_after(self, error: BaseException) -> TaskOutcome:
+        if is_permanent(error):
+            return TaskOutcome(NextRunAction.FAIL, describe(error))
+        asked_ms = retry_delay_ms(error, self._host.gateway.now_ms())
+        return TaskOutcome(NextRunAction.AGAIN, describe(error), asked_ms)
 
     async def _settled_arguments(self) -> tuple[object, ...]:
         """With the defaults of earlier tasks. A job stores new ones before its code runs."""

@@ -346,7 +346,7 @@ class InMemoryGateway(Gateway):
             run.state, run.due_ms = RunState.DELAYED, self._now_ms
         elif report.next == NextRunAction.AGAIN and run.failures + 1 < settings.attempts:
             pause_ms = min(settings.backoff_first_ms << run.failures, settings.backoff_max_ms)
-            run.state, run.due_ms = RunState.DELAYED, self._now_ms + pause_ms
+            run.state, run.due_ms = RunState.DELAYED, self._now_ms + (report.amount or pause_ms)
             run.failures += 1
         elif report.next != NextRunAction.GO_ON:
             run.state = RunState.FAILED

@@ -9,6 +9,7 @@ from typing import Any, NamedTuple, TypeVar
 from zlib import crc32
 
 from flo._util.cancellation import FAILURES, is_interruption
+from flo._worker.handler import retry_delay_ms
 from flo.exceptions import NonRetryableError, StepError, ValidationError, WaitTimeoutError
 from flo.functions._runtime import map_limits, refusals, stored_defaults
 from flo.functions._runtime.branches import current
@@ -188,11 +189,12 @@ async def _try(
     if outer is not None and replay.journal.rollback is None:
         _keep_traceback(replay, outer.scope, name, failure)
     text, is_final = describe(failure), tries >= rules.attempts or is_permanent(failure)
+    asked_ms = retry_delay_ms(failure, replay.host.gateway.now_ms())
     del failure  # Its traceback holds this frame, and the step's local values.
     if is_final or _lacks_room_for_undos(replay):
         return replay.finish(NewStep(*place, _FAILED, text, took_ms))
     place = place.part(tries)._replace(kind=_TRY)
-    pause_ms = backoff_ms(*rules.backoff_ms, tries, run + place.id)
+    pause_ms = asked_ms or backoff_ms(*rules.backoff_ms, tries, run + place.id)
     return replay.add(NewStep(*place, _OPEN, text, pause_ms))
 
 

@@ -9,7 +9,7 @@ import httpx
 import pytest
 from fastapi import FastAPI
 
-from flo import App, Context, FloClient, current_run
+from flo import App, Context, FloClient, RetryAfterError, current_run
 from flo.functions._store import leases
 from flo.functions._store import push as _pushing
 from flo.functions._store import secrets as _secrets
@@ -53,6 +53,18 @@ async def test_all_of_a_durable_function_works(node, client, app, port):
             await end()
         assert await run.result(PATIENCE_S) == [3, list(range(0, 16, 2)), "yes", 5]
     assert steps == ["first", "last"]
+
+
+async def test_a_job_says_when_to_retry(node, client, app, port):
+    @app.function(backoff="1d")
+    def busy() -> str:
+        if current_run().attempt == 1:
+            raise RetryAfterError("10ms")
+        return "done"
+
+    await set_key(client)
+    async with port.serving(client.new_endpoint(app, url=port.url, signing_key=KEY), lifespan="on"):
+        assert await (await client.start(busy)).result(PATIENCE_S) == "done"
 
 
 async def test_it_is_a_route_of_fastapi_and_opens_and_closes_its_client(node, client, app, port):

@@ -10,6 +10,7 @@ from flo import (
     LeaseLostError,
     NonRetryableError,
     RecordHandled,
+    RetryAfterError,
     StreamContext,
     StreamID,
     StreamRecord,
@@ -60,6 +61,18 @@ async def test_each_end_of_a_handler_has_its_outcome(setup: Setup) -> None:
     async with setup.working(handle, message_timeout=0.05):
         await setup.until_settled(4)
     assert outcomes(setup) == {1: DONE, 2: FAILED, 3: DEAD, 4: FAILED}
+
+
+async def test_a_handler_says_when_to_retry(setup: Setup) -> None:
+    async def handle(ctx: StreamContext) -> None:
+        raise RetryAfterError("90" if ctx.stream_id.timestamp_ms == 1 else None)
+
+    setup.group.new = [1, 2]
+    async with setup.working(handle):
+        await setup.until_settled(2)
+    reports = [item for each in setup.node.of_type(wire.GroupSettle) for item in each.body.items]
+    ends = [(each.outcome, each.ms) for each in reports if each.outcome != DeliveryOutcome.HELD]
+    assert ends == [(BACK, 90_000), (FAILED, None)]
 
 
 async def test_a_record_is_leased_for_as_long_as_other_work(setup: Setup) -> None:
