@@ -112,6 +112,19 @@ def check_cache(function: str, cached_runs: int, *, is_job: bool, is_async: bool
         )
 
 
+def check_rules(function: str, rules: RunSchedulingRules, *, is_job: bool, spread: bool) -> None:
+    if spread and rules.has_lanes:
+        raise ValidationError(
+            f"{function} is spread over partitions, so limits across its runs cannot be enforced: "
+            "remove either spread, or concurrency, debounce and throttle"
+        )
+    if is_job and rules.release_waiting:
+        raise ValidationError(
+            f"{function} is a job, which is never suspended: remove release_waiting, or add a "
+            "`ctx: Context` parameter"
+        )
+
+
 def patterns_of(on: str | Iterable[str] | None) -> tuple[str, ...]:
     if on is None:
         return ()
@@ -127,6 +140,9 @@ def rules_of(
     debounce: Debounce | None,
     throttle: tuple[int, Duration] | None,
     key: str | None,
+    *,
+    throttle_retries: bool = False,
+    release_waiting: bool = False,
 ) -> RunSchedulingRules:
     debounce_ms, debounce_max_ms = (0, 0) if debounce is None else _debounce_ms(debounce)
     rules = RunSchedulingRules(
@@ -136,11 +152,15 @@ def rules_of(
         debounce_max_ms=debounce_max_ms,
         throttle_ms=0 if throttle is None else _throttle_ms(throttle),
         cancel_on=() if cancel_on is None else _cancellers(cancel_on),
+        throttle_retries=bool(throttle_retries),
+        release_waiting=bool(release_waiting),
     )
-    if rules.key and not rules.has_lanes:
+    if rules.throttle_retries and not rules.throttle_ms:
+        raise ValidationError('throttle_retries= needs a rate: add one, as in throttle=(10, "1m")')
+    if rules.release_waiting and not rules.concurrency:
         raise ValidationError(
-            "key= groups runs for concurrency, debounce or throttle: set one of those too. An "
-            "idempotency key is an option of start and emit"
+            "release_waiting= frees a slot of the function's concurrency limit: set concurrency= "
+            "too. A suspended run never occupies a worker"
         )
     return rules
 

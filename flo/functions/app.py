@@ -29,6 +29,7 @@ from flo.functions._options import (
     Debounce,
     check_cache,
     check_paths,
+    check_rules,
     checked_lifespan,
     checked_middleware,
     patterns_of,
@@ -127,11 +128,7 @@ class Function(Generic[In, Out]):
                 f"{name} declares secrets: add a `ctx: Context` parameter to read them"
             )
         check_cache(name, policy.cached_runs, is_job=not self._has_context, is_async=self._is_async)
-        if spread and rules.has_lanes:
-            raise ValidationError(
-                f"{name} is spread over partitions, so limits across its runs cannot be enforced: "
-                "remove either spread, or concurrency, debounce and throttle"
-            )
+        check_rules(name, rules, is_job=not self._has_context, spread=spread)
         if schedule is not None:
             check_name(self._encoded_name)
             if self._needs_input:
@@ -295,6 +292,8 @@ class _FunctionDecorator(Protocol):
         compare_arguments: bool = ...,
         on_failure: Callable[..., object] | None = ...,
         cached_runs: int = ...,
+        throttle_retries: bool = ...,
+        release_waiting: bool = ...,
     ) -> "_FunctionDecorator": ...
 
 
@@ -476,6 +475,8 @@ class App:
         compare_arguments: bool = True,
         on_failure: Callable[..., object] | None = None,
         cached_runs: int = 0,
+        throttle_retries: bool = False,
+        release_waiting: bool = False,
     ) -> object:
         """A decorator that adds a function to the app, with or without options.
 
@@ -505,9 +506,10 @@ class App:
             concurrency: Maximum runs that have started and not ended. Default: no limit.
             debounce: How long a run waits for a later one to replace it; or (that time, maximum
                 wait).
-            throttle: Maximum starts per period, evenly spaced, such as (10, "1m").
+            throttle: Maximum runs that begin per period, evenly spaced, such as (10, "1m").
             key: An input field, such as "customer.id". `concurrency`, `debounce` and `throttle`
-                then apply to each of its values separately.
+                then apply to each of its values separately. Within a priority the values take
+                turns, also without those options.
             secrets: The names of up to 64 secrets to provide in `ctx.secrets`.
             keep_failed: How long a failed or timed-out run is retained, if longer than `keep`.
             compensate_on_cancel: Also run compensations when a run is cancelled or times out.
@@ -522,6 +524,9 @@ class App:
             cached_runs: How many suspended runs of a durable function each worker process keeps in
                 memory, to continue them without a replay; up to 100,000, or 1,000 for a `def`. The
                 `finally` blocks of such a run execute when it ends or leaves the cache. Default 0.
+            throttle_retries: `throttle` also counts and delays each retry.
+            release_waiting: A suspended run does not count towards `concurrency`. When it wakes, it
+                gets the next free slot before runs that have not begun.
 
         Returns:
             The `Function`, or a decorator if `code` is omitted.
@@ -552,7 +557,15 @@ class App:
             app=self.name,
             version=within("version", version, 1, U32_MAX),
             spread=bool(spread),
-            rules=rules_of(cancel_on, concurrency, debounce, throttle, key),
+            rules=rules_of(
+                cancel_on,
+                concurrency,
+                debounce,
+                throttle,
+                key,
+                throttle_retries=throttle_retries,
+                release_waiting=release_waiting,
+            ),
             on=patterns_of(on),
             schedule=_schedule(every, timezone),
             secrets=declared(secrets),

@@ -1,6 +1,6 @@
 """What a client reads about functions and runs. Times are unix milliseconds, or None."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Literal, TypeAlias, get_args
 
 from flo.functions.job_types import Progress
@@ -160,6 +160,9 @@ class FunctionInfo:
     """The number of the function's runs in each state."""
     wanted_version: int
     """The highest version among the function's ready runs."""
+    limits: dict[str, int | str] = field(default_factory=dict)
+    """Those of `key`, `concurrency`, `release_waiting`, `throttle_ms`, `throttle_retries`,
+    `debounce_ms` and `actor_key` that are set. `throttle_ms` is the time between two runs."""
 
 
 @dataclass(frozen=True, slots=True)

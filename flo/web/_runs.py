@@ -151,6 +151,11 @@ _FUNCTION = record(
         "An input field: the function's limits apply separately to each of its values.",
     ),
     **dict.fromkeys(("concurrency", "debounce_ms", "throttle_ms"), nullable(INTEGER)),
+    throttle_retries=told(FLAG, "Whether the throttle also counts retries."),
+    release_waiting=told(FLAG, "Whether a suspended run frees its concurrency slot."),
+    actor_key=told(
+        nullable(TEXT), "A second input field: one run at a time executes for each of its values."
+    ),
 )
 _WORKER = record(
     worker=TEXT,
@@ -220,6 +225,9 @@ def _function(parts: list[FunctionInfo]) -> Document:
         "concurrency": rules.concurrency or None,
         "debounce_ms": rules.debounce_ms or None,
         "throttle_ms": rules.throttle_ms or None,
+        "throttle_retries": bool(rules.throttle_retries),
+        "release_waiting": bool(rules.release_waiting),
+        "actor_key": text_of(rules.actor_key) or None,
     }
 
 

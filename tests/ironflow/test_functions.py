@@ -353,7 +353,11 @@ def test_paths_lead_into_the_input(text, path):
         ({"retry": {"maxAttempts": -1}}, 400, "max_attempts"),
         ({"retry": {"backoffFactor": 0.5}}, 400, "backoff_factor"),
         ({"retry": {"onExhausted": "cry"}}, 400, "fail, pause"),
-        ({"concurrency": {"limit": 1, "key": "a"}, "actorKey": "b"}, 400, "different keys"),
+        (
+            {"concurrency": {"limit": 1, "key": "a"}, "debounce": {"periodMs": 1}},
+            400,
+            "different keys",
+        ),
         ({"concurrency": {"limit": 1, "key": "a + b"}}, 400, "the path of a field"),
         ({"cancelOn": [{"match": "a"}]}, 400, "event name"),
         ({"preferredMode": "push"}, 400, "endpoint_url"),

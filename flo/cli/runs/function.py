@@ -12,7 +12,7 @@ from flo.cli.common.settings import Settings, global_options, pass_settings
 from flo.client import FloClient
 from flo.functions.run_types import FunctionInfo
 
-_HEADER = ("FUNCTION", "APP", "STATE", "READY", "RUNNING", "WAITING", "DELAYED", "FAILED")
+_HEADER = ("FUNCTION", "APP", "STATE", "READY", "RUNNING", "WAITING", "DELAYED", "FAILED", "LIMITS")
 _INTERNAL = "@"
 """The prefix of the functions that implement workflows, schedules and events."""
 
@@ -37,10 +37,11 @@ def ls(settings: Settings, prefix: str, limit: int) -> None:
     """List the functions whose names begin with PREFIX, with their run counts.
 
     Actions are listed too, without an app. A deleted function is listed while it still has runs.
-    DELAYED includes blocked runs, and FAILED includes runs that timed out.
+    DELAYED includes blocked runs, and FAILED includes runs that timed out. LIMITS has the
+    function's key, concurrency, throttle and debounce; throttle_ms is the time between two runs.
 
     \b
-    JSON: {"functions": [{"function", "app", "deleted", "attempts", "counts"}], "more"}
+    JSON: {"functions": [{"function", "app", "deleted", "attempts", "counts", "limits"}], "more"}
 
     \b
     Example: flo function ls
@@ -96,6 +97,7 @@ def _fields(function: FunctionInfo) -> dict[str, object]:
         "deleted": function.deleted,
         "attempts": function.attempts,
         "counts": function.counts,
+        "limits": function.limits,
     }
 
 
@@ -104,4 +106,5 @@ def _row(function: FunctionInfo) -> tuple[object, ...]:
     unfinished = counts["ready"], counts["running"], counts["waiting"], counts["delayed"]
     failed = counts["failed"] + counts["timed_out"]
     state = "deleted" if function.deleted else "active"
-    return function.name, function.app or "-", state, *unfinished, failed
+    limits = [name if it is True else f"{name}={it}" for name, it in function.limits.items()]
+    return function.name, function.app or "-", state, *unfinished, failed, " ".join(limits) or "-"

@@ -135,6 +135,17 @@ def _note_of(note: wire.RunHistoryEntry) -> RunNote:
     return RunNote(text_of(note.kind), text_of(note.detail), note.at_ms)
 
 
+_LIMITS = (
+    "key",
+    "concurrency",
+    "release_waiting",
+    "throttle_ms",
+    "throttle_retries",
+    "debounce_ms",
+    "actor_key",
+)
+
+
 def function_of(parts: list[wire.FunctionInfo]) -> FunctionInfo:
     """Sums up a function over its partitions."""
     about = UNKNOWN.decode(parts[0].about, "about")
@@ -146,4 +157,9 @@ def function_of(parts: list[wire.FunctionInfo]) -> FunctionInfo:
         attempts=parts[0].settings.attempts,
         counts={state: sum(each.counts[at] for each in parts) for at, state in enumerate(STATES)},
         wanted_version=max(each.wanted_version for each in parts),
+        limits={
+            name: text_of(value) if isinstance(value, bytes) else value
+            for name in _LIMITS
+            if (value := getattr(parts[0].rules, name))
+        },
     )

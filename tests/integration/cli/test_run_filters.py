@@ -107,17 +107,21 @@ def test_blocked_runs_are_selected_among_the_delayed(live, live_cluster, client,
 def test_functions_are_listed_and_deleted(live, client):
     app = App("shop", edition=2)
 
-    @app.function(every="0 0 29 2 *")
+    @app.function(every="0 0 29 2 *", throttle=(4, 1), throttle_retries=True)
     async def report() -> None: ...
 
     client.new_worker(app).announce()
     client.start(report)
     rows = [line.split("\t") for line in live.text("function", "ls").splitlines()]
-    assert rows == [["a", "-", "active", *"00000"], ["report", "shop", "active", *"10000"]]
+    assert rows == [
+        ["a", "-", "active", *"00000-"],
+        ["report", "shop", "active", *"10000", "throttle_ms=250 throttle_retries"],
+    ]
     assert live.json("function", "list", "--limit", "1")["more"]
     assert live.json("function", "delete", "report") == {"function": "report", "deleted": True}
     (listed,) = live.json("function", "ls", "r")["functions"]
     assert (listed["function"], listed["deleted"], listed["counts"]["ready"]) == ("report", True, 1)
+    assert listed["limits"] == {"throttle_ms": 250, "throttle_retries": True}
     assert client.schedules.list() == []
     assert live("function", "delete", "missing").exit_code == 1
 

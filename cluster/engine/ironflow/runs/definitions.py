@@ -197,15 +197,17 @@ def rules_of(definition: Message) -> RunSchedulingRules:
         for name in ("concurrency", "debounce", "throttle")
         if name in definition
     }
-    if "actor_key" in definition:
-        lanes["actor_key"] = {"key": definition["actor_key"]}
-    keys = {each.get("key") and path_into(name, each["key"]) for name, each in lanes.items()}
+    keys = {path_into(name, it["key"]) if "key" in it else b"" for name, it in lanes.items()}
     if len(keys) > 1:
         raise invalid(
             f"{' and '.join(lanes)} have different keys: these settings must all group the "
             "function's runs by the same key expression"
         )
     limit = within("the limit", lanes.get("concurrency", {}).get("limit", 0), 0, U32_MAX)
+    actor = path_into("actor_key", definition["actor_key"]) if "actor_key" in definition else b""
+    key = next(iter(keys), actor)
+    # One lane serves both, also below level 20.
+    is_lane_of_actor = bool(actor) and actor == key
     debounce, throttle = lanes.get("debounce", {}), lanes.get("throttle")
     throttle_ms = 0
     if throttle is not None:
@@ -213,16 +215,17 @@ def rules_of(definition: Message) -> RunSchedulingRules:
         count = within("the limit of throttle", throttle.get("limit", 0), 1, period_ms)
         throttle_ms = -(-period_ms // count)
     return RunSchedulingRules(
-        key=next(iter(keys), None) or b"",
-        concurrency=1 if "actor_key" in lanes else limit,
+        key=key,
+        concurrency=1 if is_lane_of_actor else limit,
         debounce_ms=within("the period of debounce", debounce.get("period_ms", 0), 0, TTL_MS_MAX),
         debounce_max_ms=within("max_wait_ms", debounce.get("max_wait_ms", 0), 0, TTL_MS_MAX),
         throttle_ms=throttle_ms,
         cancel_on=_cancellers(definition),
         disabled=not is_active(definition),
-        release_paused=bool(lanes) and definition.get("pause_behavior") == "release",
+        release_paused=bool(lanes or actor) and definition.get("pause_behavior") == "release",
         # An endpoint has no workers that could be told apart.
-        sticky_ms=STICKY_MS if "actor_key" in lanes and not endpoint_of(definition) else 0,
+        sticky_ms=STICKY_MS if actor and not endpoint_of(definition) else 0,
+        actor_key=b"" if is_lane_of_actor else actor,
     )
 
 

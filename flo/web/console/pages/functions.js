@@ -38,10 +38,15 @@ const causes = ({ on, schedule }) => [
 ];
 
 const limits = (row) => [
-  row.concurrency && `${count(row.concurrency)} at once`,
+  row.concurrency &&
+    `${count(row.concurrency)} at once${row.release_waiting ? ", not counting waiting runs" : ""}`,
   row.debounce_ms && `debounce ${span(row.debounce_ms)}`,
-  row.throttle_ms && `one every ${span(row.throttle_ms)}`,
-  row.key && html`for each <code>${shown(row.key)}</code>`,
+  row.throttle_ms &&
+    `one every ${span(row.throttle_ms)}${row.throttle_retries ? ", including retries" : ""}`,
+  row.key &&
+    html`${row.concurrency || row.debounce_ms || row.throttle_ms ? "for each" : "turns by"}${" "}
+      <code>${shown(row.key)}</code>`,
+  row.actor_key && html`one at a time for each <code>${shown(row.actor_key)}</code>`,
   ...row.cancel_on.map(
     ({ event, field }) =>
       html`cancelled by <code>${shown(event)}</code>
