@@ -161,6 +161,6 @@ class FloJsRun(RestartRun):
         await asyncio.sleep(3)  # For leaders and the level.
         link, gateway = Link(), self._gateways[self.world.nodes[1]]
         connection = gateway._new_dialect_connection(dialect, False)
-        connect(link, connection, partial(self.uniform, 0, 0.005))
+        connect(link, connection, partial(self.uniform, 0, 0.04))  # A busy client.
         async with FloClient(address_of(2), connector=self) as client, asyncio.timeout(60):
             return await scenario(self, client, link)

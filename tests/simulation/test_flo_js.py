@@ -8,6 +8,7 @@ import pytest
 from cluster.protocols.shared_responses import HOLD_S
 from flo.wire.dialects import DIALECTS
 from tests.simulation.flo_js import ActionWorker, FloJsRun, StreamWorker
+from tests.support.builds import interpreted_only
 
 JS = DIALECTS["flo-js"]
 KINDS = pytest.mark.parametrize("kind", [ActionWorker, StreamWorker])
@@ -50,6 +51,12 @@ def test_a_fresh_seed(kind, fresh_or_named_seed):
 def test_the_model_drops_deliveries_if_every_call_gets_a_frame(kind):
     plain = JS._replace(shares_responses=False)
     assert FloJsRun(1).play(partial(backlog_then_trickle, kind), plain) != ITEMS
+
+
+@interpreted_only("it replaces a constant")
+def test_the_model_drops_records_if_no_response_is_held(monkeypatch):
+    monkeypatch.setattr("cluster.protocols.shared_responses.HOLD_S", 0)
+    assert FloJsRun(1).play(partial(backlog_then_trickle, StreamWorker), JS) != ITEMS
 
 
 @KINDS
