@@ -83,7 +83,9 @@ nav:
       - reference/settings.md
       - reference/metrics.md
       - reference/findings.md
+      - reference/alerts.md
       - reference/logs.md
+      - reference/tuning.md
       - reference/recovery.md
       - reference/storage-performance.md
       - reference/errors.md
