@@ -12,7 +12,8 @@ from ironflow._gen import pubsub_pb
 from ironflow._gen.pubsub_connect import PubSubServiceClient
 from ironflow.rpc import v1
 
-from cluster.engine.ironflow.pubsub import acks, groups, members, streams
+from cluster.engine.ironflow.pubsub import acks, members, streams
+from flo.functions._sourcing import group_reader, groups
 from tests.access.kit import SECRET
 from tests.ironflow.cluster_kit import leader_of, three  # noqa: F401
 from tests.ironflow.conftest import ENVIRONMENT_HEADER, TIMEOUT_S, running_node
@@ -196,7 +197,7 @@ def test_a_group_passes_what_it_does_not_want_and_keeps_its_position(rpc, endpoi
 
 def test_members_follow_a_pause_a_new_pattern_and_a_deletion(rpc, url, endpoint, env, monkeypatch):
     monkeypatch.setattr(members, "LOOK_S", 0.02)
-    monkeypatch.setattr(members, "_READ_MS", 50)
+    monkeypatch.setattr(group_reader, "_READ_MS", 50)
     fill(rpc, 2)
     with line_to(url, env) as line:
         joined = line.subscribe("topic:a", consumerGroup="g", replay=1)

@@ -7,10 +7,10 @@ import pytest
 
 from cluster.engine.ironflow.admin.keys import _order_of
 from cluster.engine.ironflow.calls import ApiError
-from cluster.engine.ironflow.pubsub.deliveries import TopicSelector
 from cluster.engine.ironflow.runs import definitions
 from cluster.engine.ironflow.runs.inputs import comparison_in
 from flo import FloClient
+from flo.functions._sourcing.selection import TopicSelector
 from flo.functions._store.cron import Cron
 from flo.functions._store.schedules import StoredSchedule, changed, slots_of
 from tests.ironflow.kit import Poller, call

@@ -9,8 +9,9 @@ from itertools import islice
 import pytest
 from websockets.sync.client import connect
 
-from cluster.engine.ironflow.pubsub import groups, sockets
+from cluster.engine.ironflow.pubsub import sockets
 from flo import FloClient, ValidationError, sync
+from flo.functions._sourcing import groups
 from flo.functions._sourcing import subscribing as _subscribing
 from flo.functions._sourcing.wildcards import WildcardPattern
 from flo.functions._store.gateway import Gateway

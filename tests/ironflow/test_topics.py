@@ -169,7 +169,7 @@ def test_bad_messages_are_refused(http):
 
 def test_bad_subscriptions_are_named(rpc):
     for code, text, pattern, options in [
-        ("invalid_argument", "no variable 'event'", "topic:a", {"filter": "event.x > 1"}),
+        ("invalid_argument", "no variable 'run'", "topic:a", {"filter": "run.x > 1"}),
         ("invalid_argument", "without spaces", "topic:a", {"consumer_group": "a b"}),
         (
             "invalid_argument",

@@ -14,11 +14,10 @@ from ironflow.rpc import v1
 from ironflow.serve import Webhook, WebhookEvent, serve
 from ironflow.worker import function
 
-from cluster.engine.ironflow.calls import ApiError
 from cluster.engine.ironflow.webhooks import deliveries, sources
-from cluster.engine.ironflow.webhooks.posts import WebhookRequest
-from cluster.engine.ironflow.webhooks.signatures import SignatureScheme
-from flo import FloClient
+from flo import FloClient, ValidationError
+from flo.functions._sourcing.webhook_posts import WebhookRequest
+from flo.functions._sourcing.webhook_signatures import SignatureScheme
 from tests.integration.kit import eventually
 from tests.ironflow import webhooks_kit as kit
 from tests.ironflow.conftest import ENVIRONMENT_HEADER
@@ -342,7 +341,7 @@ def test_random_headers_and_bodies_never_verify_or_raise():
         config = chance.choice([kit.GITHUB, kit.STRIPE, kit.SLACK, kit.SHOPIFY, kit.STANDARD])
         try:
             scheme = SignatureScheme.checked(config | {chance.choice([*config][:3]): text()})
-        except ApiError:
+        except ValidationError:
             scheme = SignatureScheme.checked(config)
         names = scheme.signature_header, scheme.timestamp_header, "webhook-id"
         post = WebhookRequest.of({name.lower(): text() for name in names} | FORM, text().encode())

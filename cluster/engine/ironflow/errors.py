@@ -4,6 +4,7 @@ import logging
 
 from cluster.engine.ironflow.calls import ApiError, Message
 from flo import exceptions
+from flo.functions._sourcing.groups import GroupStateError
 from flo.functions._store.expressions import MissingLibraryError
 from flo.wire.status import Reason
 
@@ -25,6 +26,7 @@ _STATUSES = {
 _RETRYABLE = (408, 429, 503, 504)
 _TOO_LARGE = (Reason.FIELD_TOO_LONG, Reason.TXN_TOO_LARGE)
 _CODES = (
+    (GroupStateError, "failed_precondition"),
     (exceptions.ValidationError | exceptions.BadRequestError, "invalid_argument"),
     (exceptions.NotFoundError, "not_found"),
     (exceptions.ConflictError | exceptions.LeaseLostError, "aborted"),

@@ -6,12 +6,9 @@ from cluster.engine.ironflow.calls import Call
 from cluster.engine.ironflow.shared_state import SharedReadsAndLocks
 from flo.functions._sourcing.log import EventLogReader
 from flo.functions._sourcing.subscribing import keep
-from flo.functions._store.events import KEEP_S
 from flo.functions._store.gateway import BLOCK_MS
 from flo.functions._store.topics import TOPICS
 from flo.wire.messages.stream import StreamId, StreamRecord
-
-KEEP_MS = 1000 * KEEP_S
 
 _RENEW_MS = 60_000
 

@@ -1,33 +1,18 @@
 """The calls that publish to topics and count their messages."""
 
-import json
-from contextlib import suppress
-
 from cluster.engine.ironflow.calls import Call, Message, Route, UnaryRpc, invalid
 from cluster.engine.ironflow.topic_counts import TopicCountCache, subscribers
-from cluster.engine.ironflow.topic_log import KEEP_MS, TopicEventLog
+from cluster.engine.ironflow.topic_log import TopicEventLog
 from cluster.engine.ironflow.values import dump
-from flo.exceptions import ConflictError
-from flo.functions._sourcing.log import EventLogReader, sequence_of
-from flo.functions._store import system_keys as system
-from flo.functions._store.event_records import EVENT_BYTES_MAX, Event
-from flo.functions._store.topics import PUBLISHED, TOPICS, append_of, new_message
-from flo.wire.messages.engine import SystemKeyChange
-from flo.wire.messages.engine_terms import system_key
-from flo.wire.messages.stream import Appended, StreamId
+from flo.functions._sourcing import publishing
+from flo.functions._sourcing.log import sequence_of
+from flo.functions._store.event_records import EVENT_BYTES_MAX
+from flo.functions._store.topics import PUBLISHED, check_topic, is_word, new_message
 from flo.wire.run_terms import NAME_BYTES_MAX
-
-_TOPIC_BYTES_MAX = 240
-_RESERVED = ("events:", "system.", "entity:", "public.", PUBLISHED)
 
 
 async def publish(call: Call, request: Message) -> Message:
-    topic, key = _topic_of(request), request.get("idempotency_key", "")
-    if key and not _is_word(key, NAME_BYTES_MAX):
-        raise invalid(
-            f"invalid idempotency key {key!r:.80}: expected at most {NAME_BYTES_MAX} bytes "
-            "without spaces or control characters"
-        )
+    topic, key = check_topic(request.get("topic", "")), request.get("idempotency_key") or None
     data = dump(request.get("data", {}))
     if len(data) > EVENT_BYTES_MAX:
         raise invalid(
@@ -35,33 +20,12 @@ async def publish(call: Call, request: Message) -> Message:
             " publish its key"
         )
     run, log = call.headers.get("x-ironflow-run-id", ""), TopicEventLog(call)
-    source = run if _is_word(run, NAME_BYTES_MAX) else ""
+    source = run if is_word(run, NAME_BYTES_MAX) else ""
     message = new_message(PUBLISHED + topic, data, call.gateway.now_ms(), source)
     await log.keep()
-    if key:
-        return await _publish_once(log, message, system_key(TOPICS, f"key/{topic} {key}".encode()))
-    done: Appended = await call.gateway.write(append_of(call.gateway.namespace, message), log.slot)
-    return {"event_id": message.id, "sequence": sequence_of(done.id)}
-
-
-async def _publish_once(log: EventLogReader, message: Event, key: bytes) -> Message:
-    """A commit does not answer with the ids of its records. So the key has the message's id and a
-    position shortly before it, and the first call finds the record as a repetition does."""
-    gateway, after = log.gateway, (await log.info()).last
-    write = SystemKeyChange(key, dump({"id": message.id, "after": after}), KEEP_MS)
-    post = append_of(gateway.namespace, message)
-    while True:
-        with suppress(ConflictError):
-            await system.commit(gateway, log.slot, {key: 0}, (write,), (post,))
-            first = message.id
-            break
-        if row := await system.get(gateway, log.slot, key):
-            known = json.loads(row.value)
-            first, after = known["id"], StreamId(*known["after"])
-            break
-    record = await log.find(first, after)  # Somebody may have trimmed it from the stream.
-    sequence = 0 if record is None else sequence_of(record.id)
-    return {"event_id": first, "sequence": sequence, "duplicate": first != message.id}
+    done = await publishing.publish(log, message, key)
+    reply: Message = {"event_id": done.id, "sequence": done.sequence}
+    return reply if key is None else {**reply, "duplicate": done.existed}
 
 
 async def list_topics(call: Call, _request: Message) -> Message:
@@ -83,7 +47,7 @@ async def list_topics(call: Call, _request: Message) -> Message:
 
 
 async def get_topic_stats(call: Call, request: Message) -> Message:
-    topic, log = _topic_of(request), TopicEventLog(call)
+    topic, log = check_topic(request.get("topic", "")), TopicEventLog(call)
     tally = call.site.part(TopicCountCache).of(call.gateway.namespace)
     positions = [position for pattern, position in await subscribers(log) if pattern.fits(topic)]
     stats: Message = {"name": topic, "consumer_count": len(positions)}
@@ -93,27 +57,6 @@ async def get_topic_stats(call: Call, request: Message) -> Message:
     if positions and (unsent := (await tally.counts(log, min(positions))).get(PUBLISHED + topic)):
         stats["lag"] = unsent.messages
     return stats
-
-
-def _topic_of(request: Message) -> str:
-    topic: str = request.get("topic", "")
-    if not _is_word(topic, _TOPIC_BYTES_MAX) or not all(topic.split(".")):
-        raise invalid(
-            f"invalid topic {topic!r:.80}: expected a name such as order.paid, of at most "
-            f"{_TOPIC_BYTES_MAX} bytes, without spaces or empty segments"
-        )
-    if "*" in topic or ">" in topic:
-        raise invalid(f"invalid topic {topic!r:.80}: wildcards are allowed only in subscriptions")
-    for prefix in _RESERVED:
-        if topic.startswith(prefix):
-            raise invalid(
-                f"the topic {topic!r:.80} has the reserved prefix {prefix!r}: remove the prefix"
-            )
-    return topic
-
-
-def _is_word(text: str, bytes_max: int) -> bool:
-    return text.isprintable() and " " not in text and len(text.encode()) <= bytes_max
 
 
 ROUTES: tuple[Route, ...] = (

@@ -7,11 +7,40 @@ the record's key, so a consumer group can keep the order of each topic.
 
 import json
 
+from flo.exceptions import ValidationError
 from flo.functions._store.event_records import Event, encode_event, new_event_id
 from flo.wire.messages.engine_terms import TOPICS as TOPICS
 from flo.wire.messages.stream import StreamAppend, StreamItem
 
 PUBLISHED = "topic:"
+
+_TOPIC_BYTES_MAX = 240
+_RESERVED = ("events:", "system.", "entity:", "public.", PUBLISHED)
+
+
+def check_topic(topic: str) -> str:
+    """Raises ValidationError."""
+    if not is_word(topic, _TOPIC_BYTES_MAX) or not all(topic.split(".")):
+        raise ValidationError(
+            f"invalid topic {topic!r:.80}: expected a name such as order.paid, of at most "
+            f"{_TOPIC_BYTES_MAX} bytes, without spaces or empty segments"
+        )
+    if "*" in topic or ">" in topic:
+        raise ValidationError(
+            f"invalid topic {topic!r:.80}: wildcards are allowed only in subscriptions"
+        )
+    for prefix in _RESERVED:
+        if topic.startswith(prefix):
+            raise ValidationError(
+                f"the topic {topic!r:.80} has the reserved prefix {prefix!r}: remove the prefix"
+            )
+    return topic
+
+
+def is_word(text: object, bytes_max: int) -> bool:
+    if not isinstance(text, str):
+        return False
+    return text.isprintable() and " " not in text and len(text.encode()) <= bytes_max
 
 
 def new_message(topic: str, data: bytes, now_ms: int, source: str = "") -> Event:

@@ -125,7 +125,5 @@ def test_only_what_a_filter_names_counts():
 
 
 def test_the_library_is_loaded_at_first_use():
-    code = (
-        "import sys, flo.functions._store.expressions; sys.exit('cel_expr_python' in sys.modules)"
-    )
+    code = "import sys, flo.functions._store.expressions; exit('cel_expr_python' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0

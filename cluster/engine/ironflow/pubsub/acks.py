@@ -16,11 +16,11 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from cluster.engine.ironflow.calls import ApiContext, Call, Message, invalid
-from cluster.engine.ironflow.pubsub import groups
-from cluster.engine.ironflow.pubsub.deliveries import Delivery
 from cluster.engine.ironflow.values import dump, stored
 from flo.exceptions import FloError, NotFoundError
+from flo.functions._sourcing import groups
 from flo.functions._sourcing.log import EventLogReader, before
+from flo.functions._sourcing.selection import Delivery
 from flo.functions._store import system_keys as system
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.topics import TOPICS

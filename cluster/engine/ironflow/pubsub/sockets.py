@@ -9,12 +9,13 @@ from time import monotonic
 from cluster.engine.ironflow.calls import ApiContext, ApiError, Call, Message, StreamBatch, invalid
 from cluster.engine.ironflow.errors import refusal_of
 from cluster.engine.ironflow.pubsub.acks import Ack, AckingSubscriber, UnackedEvent
-from cluster.engine.ironflow.pubsub.deliveries import Delivery, DeliveryFormat
+from cluster.engine.ironflow.pubsub.deliveries import DeliveryFormat
 from cluster.engine.ironflow.pubsub.outbox import Outbox
 from cluster.engine.ironflow.pubsub.subscriptions import SubscribeOptions, Subscription
 from cluster.engine.ironflow.values import field, load_object, time_text
 from flo.exceptions import FloError
 from flo.functions._sourcing.log import sequence_of
+from flo.functions._sourcing.selection import Delivery
 
 CONNECTION_MAX = 100
 ENGINE_MAX = 10_000

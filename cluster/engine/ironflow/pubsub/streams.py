@@ -6,13 +6,15 @@ from contextlib import aclosing
 
 from cluster.engine.ironflow.calls import ApiError, Call, Message, StreamBatch, invalid
 from cluster.engine.ironflow.errors import refusal_of
-from cluster.engine.ironflow.pubsub import groups
 from cluster.engine.ironflow.pubsub.acks import Ack, UnackedEvent, ack_of
-from cluster.engine.ironflow.pubsub.deliveries import Delivery, DeliveryFormat, as_message
+from cluster.engine.ironflow.pubsub.deliveries import DeliveryFormat, as_message
+from cluster.engine.ironflow.pubsub.groups import key_of
 from cluster.engine.ironflow.pubsub.members import Member
 from cluster.engine.ironflow.pubsub.outbox import Outbox
 from cluster.engine.ironflow.pubsub.subscriptions import SubscribeOptions, Subscription
 from flo.exceptions import FloError
+from flo.functions._sourcing import groups
+from flo.functions._sourcing.selection import Delivery
 
 HEARTBEAT_S = 15
 
@@ -46,7 +48,7 @@ def converse(call: Call, requests: AsyncIterator[Message]) -> AsyncIterator[Mess
 
 async def _member(call: Call, request: Message) -> Member:
     named = {"name": request.get("group_name", ""), "namespace": request.get("namespace")}
-    return Member(call, (await groups.find(call.gateway, named))[0])
+    return Member(call, (await groups.find(call.gateway, key_of(named)))[0])
 
 
 async def _listen(call: Call, requests: AsyncIterator[Message], outbox: Outbox) -> None:

@@ -10,21 +10,20 @@ from os import urandom
 from time import monotonic
 from typing import NamedTuple
 
-from cluster.engine.ironflow.calls import ApiError, Call, Message, StreamBatch, invalid
-from cluster.engine.ironflow.pubsub import groups
+from cluster.engine.ironflow.calls import Call, Message, StreamBatch, invalid
 from cluster.engine.ironflow.pubsub.acks import Ack, AckingSubscriber, UnackedEvent
 from cluster.engine.ironflow.pubsub.deliveries import (
-    Delivery,
     DeliveryFormat,
     RecordPage,
     RecordPageCache,
-    TopicSelector,
 )
 from cluster.engine.ironflow.pubsub.members import Member, check_right
 from cluster.engine.ironflow.topic_counts import Subscriber, present
 from cluster.engine.ironflow.topic_log import TopicEventLog
 from cluster.engine.ironflow.values import dump
+from flo.functions._sourcing import groups
 from flo.functions._sourcing.log import EventLogReader, id_of
+from flo.functions._sourcing.selection import Delivery, TopicSelector
 from flo.functions._sourcing.subscribing import REPLAY_MAX, RunTopicKeepalive, start_of
 from flo.functions._store.topics import PUBLISHED, TOPICS
 
@@ -90,27 +89,12 @@ class Subscription:
                 yield self._form.batch(found)
 
     async def _group(self) -> groups.ConsumerGroup:
-        """Its first member creates it."""
-        options, choice = self._options, self._selection.choice
-        wanted = {"name": options.consumer_group, "namespace": options.namespace}
-        wanted |= {
-            "pattern": choice.text,
-            "filter_expr": options.filter,
-            "ack_mode": options.ack_mode,
-        }
-        group = None
-        while group is None:
-            group, _ = await groups.read(self._call.gateway, groups.key_of(wanted))
-            group = group or await groups.create(self._call, wanted, options.replay)
-        is_same = TopicSelector(group.pattern).choice.text == choice.text
-        if not is_same or options.filter not in ("", group.filter_expr):
-            raise ApiError(
-                "failed_precondition",
-                f"the consumer group {group.name!r} has the pattern {group.pattern!r} and the "
-                f"filter {group.filter_expr!r:.80}: subscribe with the same values, or update the "
-                "group",
-            )
-        return group
+        call, options = self._call, self._options
+        key = groups.key_of(options.consumer_group, options.namespace or groups.DEFAULT_NAMESPACE)
+        settings = {"pattern": self._selection.choice.text, "filter_expr": options.filter}
+        if options.ack_mode not in ("", "unspecified"):
+            settings["ack_mode"] = options.ack_mode
+        return await groups.for_member(call.gateway, call.site.spawn, key, settings, options.replay)
 
     async def _of_log(self) -> AsyncGenerator[StreamBatch, None]:
         call, selection, pages = self._call, self._selection, self._call.site.part(RecordPageCache)

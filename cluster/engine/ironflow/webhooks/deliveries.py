@@ -16,15 +16,16 @@ from time import monotonic, time_ns
 
 from cluster.engine.ironflow.calls import ApiContext, Message
 from cluster.engine.ironflow.values import dump
-from cluster.engine.ironflow.webhooks.posts import WebhookRequest
-from cluster.engine.ironflow.webhooks.signatures import SignatureScheme
 from cluster.engine.ironflow.webhooks.sources import WEBHOOKS, WebhookSource
 from flo.exceptions import ConflictError, FloError
 from flo.functions._sourcing.log import START, EventLogReader
+from flo.functions._sourcing.webhook_events import ACCEPTED, DEDUPLICATED
+from flo.functions._sourcing.webhook_posts import WebhookRequest
+from flo.functions._sourcing.webhook_signatures import SignatureScheme
 from flo.functions._store.gateway import Gateway
 from flo.wire.messages.stream import Retention, StreamAppend, StreamCreate, StreamItem
 
-ACCEPTED, DEDUPLICATED, REJECTED, FAILED = "accepted", "deduplicated", "rejected", "failed"
+REJECTED, FAILED = "rejected", "failed"
 STATUSES = ACCEPTED, DEDUPLICATED, REJECTED, FAILED
 BODY_BYTES_MAX = 8 << 10
 REJECTIONS_MAX = 50

@@ -4,13 +4,13 @@ from secrets import token_hex
 
 from cluster.engine.ironflow.calls import Message, invalid
 from cluster.engine.ironflow.values import dump
-from cluster.engine.ironflow.webhooks.signatures import TEXT_BYTES_MAX, SignatureScheme
 from cluster.engine.ironflow.webhooks.sources import WebhookSource
 from flo._validation.checks import within
+from flo.functions._sourcing.webhook_events import PREFIX_BYTES_MAX
+from flo.functions._sourcing.webhook_signatures import TEXT_BYTES_MAX, SignatureScheme
 from flo.functions._store.event_records import METADATA_BYTES_MAX, event_name
 from flo.wire.limits import U32_MAX
 
-PREFIX_BYTES_MAX = 128
 GRACE_S_MAX = 7 * 86_400
 
 _GRACE_S = 86_400

@@ -1,28 +1,21 @@
 """Takes the post of a provider: checks its token and signature, and emits its event."""
 
 from functools import partial
-from hashlib import sha256
 
 from cluster.engine.filters import sifted
-from cluster.engine.ironflow.calls import ApiError, Call, Message, RestReply
+from cluster.engine.ironflow.calls import ApiError, Call, RestReply
 from cluster.engine.ironflow.errors import refusal_of
 from cluster.engine.ironflow.webhooks import deliveries, sources
 from cluster.engine.ironflow.webhooks.deliveries import HIDDEN, DeliveryRecorder
-from cluster.engine.ironflow.webhooks.posts import WebhookRequest
-from cluster.engine.ironflow.webhooks.signatures import MISMATCH
 from cluster.engine.ironflow.webhooks.sources import WebhookSource
 from flo.exceptions import FloError
-from flo.functions._store.event_records import new_event
+from flo.functions._sourcing import webhook_events
+from flo.functions._sourcing.webhook_posts import UnsupportedBodyError, WebhookRequest
+from flo.functions._sourcing.webhook_signatures import MISMATCH
 from flo.functions._store.gateway import Gateway
 from flo.functions.run_types import Emitted
 
-BODY_BYTES_MAX = 1 << 20
-
-_ID_BYTES_MAX = 200
 _STRANGER = "invalid ingest token"
-
-_REMEMBERED_MS = 4 * 86_400_000
-"""For the id of a delivery. Providers repeat one for up to three days."""
 
 
 async def ingest(call: Call) -> RestReply:
@@ -41,11 +34,8 @@ async def ingest(call: Call) -> RestReply:
             fields["signature_key"], status = "invalid", deliveries.REJECTED
         await record(status, {**fields, "error": refusal.message})
         raise refusal from None
-    status = deliveries.DEDUPLICATED if emitted.existed else deliveries.ACCEPTED
-    await record(status, {**fields, "event_id": emitted.id})
-    answer: Message = {"status": status, "event_id": emitted.id}
-    if post.text_at("body:type") == "url_verification":  # Slack sends nothing else before this.
-        answer["challenge"] = post.text_at("body:challenge")
+    answer = webhook_events.answer(post, emitted)
+    await record(answer["status"], {**fields, "event_id": emitted.id})
     return RestReply(answer)
 
 
@@ -96,22 +86,11 @@ async def _verify(gateway: Gateway, source: WebhookSource, post: WebhookRequest)
 
 async def _emit(gateway: Gateway, source: WebhookSource, post: WebhookRequest) -> Emitted:
     """Raises ApiError and FloError."""
-    if post.flaw is not None:
-        raise post.flaw
-    scheme = source.scheme
-    name = ".".join(filter(None, (source.event_prefix.removesuffix("."), scheme.type_of(post))))
-    event = new_event(name, post.data, gateway.now_ms(), _key_of(source, scheme.id_of(post)))
-    event = event._replace(
-        source="webhook",
-        version=source.schema_version,
-        metadata={"webhook_source_id": source.id_in(gateway)},
+    if isinstance(post.flaw, UnsupportedBodyError):
+        raise ApiError("invalid_argument", str(post.flaw), status=415)
+    origin = webhook_events.Origin(
+        source.id_in(gateway), source.key, source.event_prefix, source.schema_version
     )
-    return await gateway.events.emit(event, partial(sifted, post.data), _REMEMBERED_MS)
-
-
-def _key_of(source: WebhookSource, delivery_id: str) -> str | None:
-    if not delivery_id:
-        return None
-    if len(delivery_id.encode()) <= _ID_BYTES_MAX and delivery_id.isprintable():
-        return f"{source.key}:{delivery_id}"
-    return f"{source.key}#{sha256(delivery_id.encode()).hexdigest()}"
+    return await webhook_events.emit(
+        gateway, origin, source.scheme, post, partial(sifted, post.data)
+    )

@@ -4,10 +4,10 @@ from functools import partial
 
 from cluster.engine.ironflow.calls import Call, Message, RestRoute, Route, UnaryRpc, invalid
 from cluster.engine.ironflow.webhooks import deliveries, edits, ingest, sources
-from cluster.engine.ironflow.webhooks.posts import WebhookRequest
-from cluster.engine.ironflow.webhooks.signatures import SignatureScheme
 from cluster.engine.ironflow.webhooks.sources import WebhookSource
 from flo._validation.checks import within
+from flo.functions._sourcing.webhook_posts import BODY_BYTES_MAX, WebhookRequest
+from flo.functions._sourcing.webhook_signatures import SignatureScheme
 from flo.wire.limits import U32_MAX
 
 PAGE_MAX = 1000
@@ -106,7 +106,7 @@ async def _try_config(call: Call, request: Message) -> Message:
         raise invalid("verify_config with a signature_header is required")
     headers = {name.lower(): value for name, value in request.get("headers", {}).items()}
     body = request.get("body", "").encode()
-    within("the body's size", len(body), 0, ingest.BODY_BYTES_MAX)
+    within("the body's size", len(body), 0, BODY_BYTES_MAX)
     within("the headers' size", sum(map(len, headers.values())), 0, _TRIAL_HEADERS_BYTES_MAX)
     post, secret = WebhookRequest.of(headers, body), await _secret_to_try(call, request)
     objection = scheme.objection(post, secret, call.gateway.now_ms())
@@ -170,7 +170,7 @@ ROUTES: tuple[Route, ...] = (
         "POST",
         "/api/v1/webhooks/{provider}",
         ingest.ingest,
-        ingest.BODY_BYTES_MAX,
+        BODY_BYTES_MAX,
         ingest.unread,
         ingest.admit,
     ),

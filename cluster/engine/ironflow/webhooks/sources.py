@@ -20,8 +20,8 @@ from typing import NamedTuple
 
 from cluster.engine.ironflow.calls import ApiError, Message, invalid, not_found
 from cluster.engine.ironflow.values import dump, time_text
-from cluster.engine.ironflow.webhooks.signatures import SignatureScheme
 from flo.exceptions import ConflictError, GenericServerError
+from flo.functions._sourcing.webhook_signatures import SignatureScheme
 from flo.functions._store import system_keys as system
 from flo.functions._store.gateway import Gateway
 from flo.wire.limits import NAMESPACE_BYTES_MAX

@@ -6,9 +6,10 @@ from contextlib import suppress
 from typing import NamedTuple
 from urllib.parse import parse_qs
 
-from cluster.engine.ironflow.calls import ApiError, invalid
-from cluster.engine.ironflow.values import load
+from flo.exceptions import ValidationError
+from flo.functions._store.plain_json import load
 
+BODY_BYTES_MAX = 1 << 20
 FORM_FIELDS_MAX = 1000
 HEADER_NAME = r"[A-Za-z0-9!#$%&'*+.^_`|~-]+"
 
@@ -16,12 +17,16 @@ _FORM = "application/x-www-form-urlencoded"
 _PATH = re.compile(rf"header:{HEADER_NAME}|body:[^.]+(\.[^.]+)*")
 
 
+class UnsupportedBodyError(ValidationError):
+    """HTTP answers it with 415."""
+
+
 class WebhookRequest(NamedTuple):
     headers: Mapping[str, str]
     """With names in lower case."""
     body: bytes
     data: object = None
-    flaw: ApiError | None = None
+    flaw: ValidationError | None = None
     """Why the body has no data. A sender hears that only once its signature holds."""
 
     @classmethod
@@ -29,7 +34,7 @@ class WebhookRequest(NamedTuple):
         kind = headers.get("content-type", "").partition(";")[0].strip().lower()
         try:
             return cls(headers, body, _data_of(kind, body))
-        except ApiError as flaw:
+        except ValidationError as flaw:
             return cls(headers, body, None, flaw)
 
     def text_at(self, path: str) -> str:
@@ -48,9 +53,9 @@ class WebhookRequest(NamedTuple):
 
 
 def check_path(what: str, path: str) -> None:
-    """Raises ApiError."""
+    """Raises ValidationError."""
     if path and not _PATH.fullmatch(path):
-        raise invalid(
+        raise ValidationError(
             f'invalid {what} {path!r:.80}: expected a path such as "header:X-Event" or '
             '"body:data.id"'
         )
@@ -65,11 +70,9 @@ def _data_of(kind: str, body: bytes) -> object:
         return load(body)
     if kind == _FORM:
         return _form(body)
-    raise ApiError(
-        "invalid_argument",
+    raise UnsupportedBodyError(
         f"the webhook body is neither JSON nor a form (content type {kind!r:.80}): configure the "
-        f"provider to send application/json or {_FORM}",
-        status=415,
+        f"provider to send application/json or {_FORM}"
     )
 
 
@@ -79,12 +82,14 @@ def _form(body: bytes) -> object:
             body.decode(), keep_blank_values=True, errors="strict", max_num_fields=FORM_FIELDS_MAX
         )
     except UnicodeDecodeError:
-        raise invalid(
+        raise ValidationError(
             "the form data is not valid UTF-8: configure the webhook provider to send UTF-8"
         ) from None
     except ValueError:
-        raise invalid(f"the form has more than {FORM_FIELDS_MAX} fields: send JSON") from None
+        raise ValidationError(
+            f"the form has more than {FORM_FIELDS_MAX} fields: send JSON"
+        ) from None
     if list(fields) == ["payload"] and len(fields["payload"]) == 1:  # As GitHub and Slack send it.
-        with suppress(ApiError):
+        with suppress(ValidationError):
             return load(fields["payload"][0].encode())
     return {name: values if values[1:] else values[0] for name, values in fields.items()}

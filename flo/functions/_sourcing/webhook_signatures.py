@@ -3,11 +3,12 @@
 import hmac
 import re
 from base64 import b64decode, b64encode
+from collections.abc import Mapping
 from contextlib import suppress
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
-from cluster.engine.ironflow.calls import Message, invalid
-from cluster.engine.ironflow.webhooks.posts import HEADER_NAME, WebhookRequest, check_path
+from flo.exceptions import ValidationError
+from flo.functions._sourcing.webhook_posts import HEADER_NAME, WebhookRequest, check_path
 
 TEXT_BYTES_MAX = 255
 MISMATCH = "signature mismatch"
@@ -36,31 +37,31 @@ class SignatureScheme(NamedTuple):
     dedup_id_path: str = ""
 
     @classmethod
-    def checked(cls, config: Message) -> "SignatureScheme":
-        """Raises ApiError."""
+    def checked(cls, config: Mapping[str, Any]) -> "SignatureScheme":
+        """Raises ValidationError."""
         for name, value in config.items():
             if isinstance(value, str) and len(value.encode()) > TEXT_BYTES_MAX:
-                raise invalid(
+                raise ValidationError(
                     f"{name} has {len(value.encode())} bytes: at most {TEXT_BYTES_MAX} are allowed"
                 )
         scheme = cls(**{name: value for name, value in config.items() if value})
         algorithm = "hmac-" + scheme.algorithm.lower().removeprefix("hmac-")
         if algorithm not in _ALGORITHMS:
-            raise invalid(
+            raise ValidationError(
                 f"unsupported signature algorithm {scheme.algorithm!r}: expected "
                 f"{' or '.join(_ALGORITHMS)}"
             )
         if scheme.encoding not in _ENCODINGS:
-            raise invalid(
+            raise ValidationError(
                 f"invalid encoding {scheme.encoding!r}: expected {' or '.join(_ENCODINGS)}"
             )
         for header in (scheme.signature_header, scheme.timestamp_header):
             if header and not re.fullmatch(HEADER_NAME, header):
-                raise invalid(
+                raise ValidationError(
                     f"{header!r} is not a valid header name: expected a name such as X-Signature"
                 )
         if scheme.kv_delimiter and scheme.kv_delimiter == scheme.entry_separator:
-            raise invalid("kv_delimiter must not be the same as entry_separator")
+            raise ValidationError("kv_delimiter must not be the same as entry_separator")
         check_path("event_name_path", scheme.event_name_path)
         check_path("dedup_id_path", scheme.dedup_id_path)
         _check_template(scheme)
@@ -93,11 +94,12 @@ class SignatureScheme(NamedTuple):
         return b"".join(places.get(part, part.encode()) for part in parts)
 
     def computed(self, post: WebhookRequest, secret: bytes) -> list[str]:
-        """The signatures that hold. Standard Webhooks decodes a `whsec_` secret, and others not."""
-        keys = [secret]
-        if self.encoding == "base64" and secret.startswith(b"whsec_"):
+        """The signatures that hold. Standard Webhooks decodes its secret, with or without prefix
+        and padding; others do not."""
+        keys, key = [secret], secret.removeprefix(b"whsec_")
+        if self.encoding == "base64" and (key != secret or "{id}" in self.signing_template):
             with suppress(ValueError):
-                keys.insert(0, b64decode(secret.removeprefix(b"whsec_"), validate=True) or secret)
+                keys.insert(0, b64decode(key + b"=" * (-len(key) % 4), validate=True) or secret)
         text, name = self.signed_text(post), self.algorithm.removeprefix("hmac-")
         digests = [hmac.digest(key, text, name) for key in keys]
         return [e.hex() if self.encoding == "hex" else b64encode(e).decode() for e in digests]
@@ -140,21 +142,23 @@ class SignatureScheme(NamedTuple):
 def _check_template(scheme: SignatureScheme) -> None:
     places = _PLACE.findall(scheme.signing_template)
     if "{body}" not in places or len(set(places) & set(_PLACES)) < len(places):
-        raise invalid(
+        raise ValidationError(
             f"invalid signing_template {scheme.signing_template!r}: it needs {{body}}, and may "
             f"contain {{ts}} and {{id}}, each once"
         )
     if scheme.timestamp_key and not scheme.kv_delimiter:
-        raise invalid('timestamp_key needs a kv_delimiter, such as "="')
+        raise ValidationError('timestamp_key needs a kv_delimiter, such as "="')
     if "{ts}" in places and not (scheme.timestamp_header or scheme.timestamp_key):
-        raise invalid("signing_template contains {ts}: set timestamp_header or timestamp_key")
+        raise ValidationError(
+            "signing_template contains {ts}: set timestamp_header or timestamp_key"
+        )
     if scheme.tolerance_seconds < 0:
-        raise invalid(
+        raise ValidationError(
             f"invalid tolerance_seconds {scheme.tolerance_seconds}: expected a positive number, "
             "or 0 to disable the check"
         )
     if scheme.tolerance_seconds and "{ts}" not in places:
-        raise invalid(
+        raise ValidationError(
             "tolerance_seconds needs {ts} in signing_template, as anybody can change a timestamp"
             " that is not signed"
         )

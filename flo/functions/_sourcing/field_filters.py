@@ -3,8 +3,8 @@
 import re
 from typing import NamedTuple
 
-from cluster.engine.ironflow.values import dump
 from flo.functions._store.expressions import LENGTH_MAX
+from flo.functions._store.plain_json import dump
 
 _FORM = re.compile(r"\s*(?:data\.)?([\w-]+(?:\.[\w-]+)*):\s*(\S+)\s*")
 
