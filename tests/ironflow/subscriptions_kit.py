@@ -54,6 +54,20 @@ def line_to(url, env, query=""):
         yield Line(socket)
 
 
+def frames_of(http, method, request):
+    """The messages of a streaming call in JSON, as JavaScript's SDKs make it."""
+    body, kind = json.dumps(request).encode(), {"content-type": "application/connect+json"}
+    path = f"/ironflow.v1.{method}"
+    with http.stream("POST", path, content=len(body).to_bytes(5) + body, headers=kind) as answer:
+        assert answer.status_code == 200, answer.read()
+        data = b""
+        for part in answer.iter_bytes():
+            data += part
+            while len(data) >= (end := 5 + int.from_bytes(data[1:5])):
+                yield json.loads(data[5:end])
+                data = data[end:]
+
+
 def announced(endpoint, env):
     """The value of the key in each partition."""
 

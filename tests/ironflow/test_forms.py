@@ -22,6 +22,13 @@ EMIT, LIST_RUNS = "TriggerRequest", METHODS["IronflowService/ListRuns"][0]
 REGISTER = METHODS["IronflowService/RegisterFunction"][0]
 DUPLEX = ("WorkerService/Connect", "PubSubService/SubscribeBidirectional")
 SHAPES = sorted({shape for pair in METHODS.values() for shape in pair})
+LATER = {
+    "ProjectionEvent": {"entity_id", "entity_type", "entity_version"},
+    "ProjectionEventKind": {"open"},
+    METHODS["ProjectionService/StreamProjectionEvents"][0]: {"position"},
+    **{shape: {"position"} for shape in METHODS["ProjectionService/PollProjectionEvents"]},
+}
+"""What version 0.55 has added, and so the installed SDK lacks."""
 
 quick = settings(max_examples=40, derandomize=True, database=None)
 payloads = st.recursive(
@@ -35,9 +42,14 @@ payloads = st.recursive(
 )
 
 
+def numbers_of(enum):
+    return {name: n for name, n in ENUMS[enum].numbers.items() if name not in LATER.get(enum, ())}
+
+
 def chosen(shape, choice):
     """The fields that protobuf has; of those that exclude each other, the one with this number."""
     fields = [each for each in fields_of(shape).values() if each.number]
+    fields = [each for each in fields if each.name not in LATER.get(shape, ())]
     is_union = any(shape in METHODS[each] for each in DUPLEX)
     rivals = fields if is_union else fields[4:] if shape == "StepYielded" else []
     return [each for each in fields if each not in rivals or each is rivals[choice % len(rivals)]]
@@ -51,7 +63,7 @@ def sample(shape, payload, choice=0):
         if kind in MESSAGES:
             value = sample(kind, payload, choice // 10)
         elif kind in ENUMS:
-            value = [*ENUMS[kind].numbers][-1]
+            value = [*numbers_of(kind)][-1]
         elif kind in INTEGERS:
             value = INTEGERS[kind].stop - number
         else:
@@ -93,10 +105,20 @@ def test_the_sdk_reads_and_writes_each_field_as_we_do(payload):
 
 
 def test_enums_have_the_numbers_of_the_sdk():
-    for name, enum in ENUMS.items():
+    for name in ENUMS:
         kind = getattr(v1, name, None) or getattr(import_module("ironflow._gen.worker_pb"), name)
         theirs = {each.name.lower(): each.value for each in kind if each.value}
-        assert enum.numbers == theirs
+        assert numbers_of(name) == theirs
+
+
+def test_the_additions_of_a_later_sdk_have_its_numbers():
+    asked, answered = METHODS["ProjectionService/PollProjectionEvents"]
+    opened = METHODS["ProjectionService/StreamProjectionEvents"][0]
+    assert binary_form.decode(asked, b"\x28\0") == {"position": 0}
+    assert binary_form.decode(opened, b"\x30\0") == {"position": 0}
+    assert binary_form.encode(answered, {"position": 0}) == b"\x28\0"
+    event = {"kind": "open", "entity_id": "a", "entity_type": "b", "entity_version": 1}
+    assert binary_form.encode("ProjectionEvent", event) == b"\x40\3\x52\1a\x5a\1b\x60\1"
 
 
 @quick

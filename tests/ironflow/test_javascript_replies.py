@@ -1,5 +1,7 @@
 """Replies as the JavaScript SDKs read them: plain JSON, by the names that their pages show."""
 
+from base64 import b64decode
+
 import pytest
 
 from tests.ironflow.kit import Poller, done
@@ -88,3 +90,44 @@ def test_a_schema_comes_with_its_document(http):
 def test_a_webhook_source_suits_the_older_and_the_newer_sdk(http):
     source = ask(http, "WebhookService/CreateWebhookSource", {"name": "shop", "event_prefix": "p"})
     assert (source["name"], source["eventPrefix"], source["event_prefix"]) == ("shop", "p", "p")
+
+
+def test_each_sdk_finds_the_list_of_projections(http):
+    ask(http, "ProjectionService/RegisterProjection", {"name": "total", "events": ["a"]})
+    (listed,) = http.get("/api/v1/projections", headers=NODE).json()
+    assert http.get("/api/v1/projections", headers=BROWSER).json()["projections"] == [listed]
+
+
+def paused(http):
+    run, worker = started(http, {}), Poller(http, "f")
+    job = worker.job()
+    sleep = {"step_id": f"{run}:z:0", "type": "sleep", "until": "2080-01-01T00:00:00Z"}
+    steps = [done(job, "a", {"n": 1})]
+    worker.put(job, status="yielded", steps=steps, **{"yield": sleep}).raise_for_status()
+    ask(http, "IronflowService/PauseRun", {"run_id": run})
+    return {"run_id": run, "step_id": f"{run}:a:0", "new_output": "2"}
+
+
+def test_the_browser_finds_what_a_paused_run_has(http):
+    request = paused(http)
+    state = ask(http, "IronflowService/GetPausedState", request, BROWSER)
+    assert (state["pause_reason"], state["next_step_hint"]) == ("requested", "z")
+    assert state["steps"][0]["completed_at"]
+    reply = ask(http, "IronflowService/InjectStepOutput", request, BROWSER)
+    assert (reply["step_id"], reply["previous_output"]) == (request["step_id"], '{"n":1}')
+
+
+@pytest.mark.parametrize(
+    "headers",
+    [
+        NODE | {"x-ironflow-sdk": "node/0.55.0"},
+        BROWSER | {"x-user-agent": "ironflow-browser/0.48.0"},
+        GENERATED | {"x-ironflow-sdk": "go/0.55.0"},
+    ],
+)
+def test_an_sdk_that_names_its_version_gets_base64_and_whole_enums(http, headers):
+    reply = ask(http, "IronflowService/InjectStepOutput", paused(http), headers)
+    assert b64decode(reply["previousOutput"]) == b'{"n":1}'
+    request = {"event": "go", "timeout_ms": 1}
+    (result,) = ask(http, "IronflowService/TriggerSync", request, headers)["results"]
+    assert result["status"] == "RUN_STATUS_WAITING"

@@ -8,6 +8,7 @@ from tests.ironflow.kit import Poller, call, done
 from tests.ironflow.streaming_kit import open_stream
 
 OLD, NEW = ({"sdk": sdk, "runtime": "node-v22.0.0"} for sdk in ("0.22.5", "0.29.0"))
+LATER = {"sdk": "0.40.0", "runtime": "node-v22.0.0"}
 PYTHON = {"sdk": "0.53.0", "runtime": "python-3.11.2"}
 both_versions = pytest.mark.parametrize("version", [OLD, NEW], ids=["0.22", "0.29"])
 
@@ -69,6 +70,26 @@ async def test_a_failed_invoke_fails_the_run_and_a_resume_invokes_again(
     assert all(each in error["message"] for each in (child, cause, "push mode"))
     call(http, "ResumeRun", runId=run)
     assert [each["name"] for each in worker.job()["completed_steps"]] == ["a"]
+
+
+async def test_a_later_worker_gets_its_failed_invoke(sdk, http):
+    worker = Poller(http, "f", version=LATER)
+    await sdk.start("go")
+    yields(worker, worker.job(), "invoke_function", function_id="child")
+    other = Poller(http, "child", name="w2")
+    other.put(other.job(), status="failed", error={"message": "declined"}).raise_for_status()
+    (step,) = worker.job()["completed_steps"]
+    assert step["status"] == "failed"
+    assert "declined" in str(step["error"])
+
+
+async def test_a_later_streaming_worker_is_kept_only_from_plain_event_data(sdk, url, env):
+    async with open_stream(url, env, version=LATER) as stream:
+        await sdk.start("go")
+        stream.step(job := await stream.job(), "a", "text")
+        stream.send("jobFailed", job, error={"message": "later", "retryable": True})
+        assert (await stream.job())["completedSteps"][0]["outputValue"] == "text"
+        assert "the event's data" in (await sdk.error(await sdk.start("go", [1])))["message"]
 
 
 @pytest.mark.parametrize("sdk_version", ["0.8.0", "0.23.0"])

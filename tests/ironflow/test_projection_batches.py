@@ -3,11 +3,13 @@
 import json
 import random
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 
 import pytest
 
 from cluster.engine.ironflow.projections import batches, running
 from flo.functions._store.gateway import Gateway
+from tests.ironflow.subscriptions_kit import frames_of
 
 GLOBAL = "__global__"
 REST = "/api/v1/projections/total"
@@ -296,3 +298,37 @@ def test_a_poll_waits_for_an_event_and_for_a_resume(http, monkeypatch):
         http.post(f"{REST}/resume").raise_for_status()
         emit(http, 1)
         assert [each["state"] for each in polled.result()] == [{"seen": [1]}]
+
+
+@pytest.mark.parametrize("more", [{}, {"position": "0"}], ids=["0.47", "0.55"])
+def test_a_runner_with_a_lease_streams_and_is_told_its_position_if_it_sends_one(http, more):
+    call(http, "RegisterProjection", events=["order.*"]).raise_for_status()
+    first, second = emit(http, 1), emit(http, 2)
+    asked = {"name": "total", "lease": call(http, "AcquireProjectionLease").json()["lease"], **more}
+
+    def opened(sequence):
+        frames = frames_of(http, "ProjectionService/StreamProjectionEvents", asked)
+        if more:
+            assert next(frames) == {"kind": "PROJECTION_EVENT_KIND_OPEN", "seq": sequence}
+        return closing(frames)
+
+    with opened("0") as frames:
+        event = next(frames)
+    assert event["id"] == first
+    saved = {"state": {"n": 1}, "lastEventId": first, "lastEventSeq": event["seq"]}
+    call(http, "SaveProjectionState", **saved, lease=asked["lease"]).raise_for_status()
+    polled = call(http, "PollProjectionEvents", **asked).json()
+    assert [each["id"] for each in polled["events"]] == [second]
+    assert polled.get("position") == (int(event["seq"]) if more else None)
+    call(http, "ReleaseProjectionLease", lease=asked["lease"]).raise_for_status()
+    asked["lease"] = call(http, "AcquireProjectionLease").json()["lease"]
+    with opened(event["seq"]) as frames:
+        assert next(frames)["id"] == second
+
+
+def test_an_event_of_an_entity_names_it(http):
+    runner = Runner(http)
+    event = {"entityId": "o1", "entityType": "order", "eventName": "order.placed", "data": {}}
+    http.post("/ironflow.v1.EntityStreamService/AppendEvent", json=event).raise_for_status()
+    (event,) = runner.poll()["events"]
+    assert (event["entityId"], event["entityType"], event["entityVersion"]) == ("o1", "order", 1)

@@ -115,8 +115,9 @@ class UnaryRpc(NamedTuple):
 class ServerStream(NamedTuple):
     method: str
     handle: Callable[[Call, Message], AsyncIterator[Message | StreamBatch]]
-    refusal: Callable[[Call], ApiError | None] | None = None
-    """For an error that the client must see in the HTTP status, which a begun stream has sent."""
+    refusal: Callable[[Call, Callable[[], Message]], ApiError | None] | None = None
+    """For an error that the client must see in the HTTP status, which a begun stream has sent. Its
+    second argument decodes the request."""
 
 
 class BidiStream(NamedTuple):

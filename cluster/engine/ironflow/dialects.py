@@ -1,7 +1,7 @@
 """What differs between Ironflow's clients: a field for each difference, and a row for each client.
 
-A request names its runtime at most, so it gets the row of that client's latest version. Only a
-worker's registration has a version. Every engine reads that in the list of workers.
+A request names its runtime, and from version 0.48 on its SDK. A worker's registration has the
+version, which every engine reads in the list of workers.
 """
 
 import re
@@ -25,14 +25,16 @@ class Dialect:
     streams_steps: bool = True
     """Otherwise a streaming worker sends steps only with a final failure, and silently drops a job
     that sleeps, waits or invokes."""
-    streams_plain_values: bool = True
-    """Otherwise a streaming worker reads only objects as an event's data or a step's output."""
+    streams_plain_data: bool = True
+    """Otherwise a streaming worker reads only an object as an event's data."""
+    streams_plain_outputs: bool = True
+    """The same for a step's output."""
     streams_with_projections: bool = True
     """Otherwise a streaming worker ignores its projections."""
 
     # Projections
     reloads_projections: bool = True
-    """Otherwise a runner takes no lease, and on a stream keeps a state that no response
+    """Otherwise a runner that sends no lease keeps a state on a stream that no response
     corrects."""
 
     # Replies
@@ -40,22 +42,32 @@ class Dialect:
     """Otherwise it looks for a payload that is no object in `x`, and not in `xValue`."""
     gets_added_fields: bool = False
     """Those of `http.added_fields`, and both spellings where the SDK's versions differ."""
+    reads_canonical_json: bool = False
+    """Otherwise a few replies have short enums, and JSON as text in place of base64."""
+    reads_bare_lists: bool = True
+    """Otherwise it looks for the list of projections in a field."""
 
 
 STANDARD = Dialect("ironflow-py, the Go SDK and unknown clients")
-BROWSER = Dialect("@ironflow/browser", reads_twins=False, gets_added_fields=True)
+BROWSER = Dialect(
+    "@ironflow/browser", reads_twins=False, gets_added_fields=True, reads_bare_lists=False
+)
 NODE = Dialect(
     "@ironflow/node",
     reads_twins=False,
     gets_added_fields=True,
     reads_failed_steps=False,
     streams_steps=False,
-    streams_plain_values=False,
+    streams_plain_data=False,
+    streams_plain_outputs=False,
     streams_with_projections=False,
     reloads_projections=False,
 )
 NODE_0_23 = replace(
     NODE, name="@ironflow/node up to 0.23", takes_job_lists=False, sends_tokens=False
+)
+NODE_0_55 = replace(
+    STANDARD, name="workers of @ironflow/node 0.40 to 0.55", streams_plain_data=False
 )
 
 _AGENTS = (
@@ -63,21 +75,30 @@ _AGENTS = (
     (re.compile(r"(node|undici|bun|deno|connect-es)\b", re.IGNORECASE), NODE),
     (re.compile(r"Mozilla/"), BROWSER),
 )
-_NODE_BEFORE = (((0, 24), NODE_0_23),)
-"""Each row with the first version that it does not cover, oldest first."""
+_NAMED = {row: replace(row, reads_canonical_json=True) for row in (STANDARD, BROWSER, NODE)}
+"""For the versions that name their SDK in a header."""
+_NODE_BEFORE = (((0, 24), NODE_0_23), ((0, 40), NODE), ((0, 56), NODE_0_55))
+"""Each row of workers with the first version that it does not cover, oldest first."""
 _VERSION = re.compile(r"v?([0-9]{1,9})\.([0-9]{1,9})")
 
 
 def of_request(headers: Mapping[str, str]) -> Dialect:
     """The names of the headers are in lower case."""
     agent = headers.get("user-agent", "")
-    return next((row for pattern, row in _AGENTS if pattern.match(agent)), STANDARD)
+    row = next((row for pattern, row in _AGENTS if pattern.match(agent)), STANDARD)
+    return _NAMED[row] if _names_sdk(headers) else row
 
 
 def of_reader(headers: Mapping[str, str]) -> Dialect:
     """For the JSON of a reply. A generated client of Connect names the protocol's version, and
     refuses what its messages do not allow, also inside the JavaScript SDK."""
-    return STANDARD if "connect-protocol-version" in headers else of_request(headers)
+    if "connect-protocol-version" not in headers:
+        return of_request(headers)
+    return _NAMED[STANDARD] if _names_sdk(headers) else STANDARD
+
+
+def _names_sdk(headers: Mapping[str, str]) -> bool:
+    return "x-ironflow-sdk" in headers or headers.get("x-user-agent", "").startswith("ironflow-")
 
 
 def of_worker(version: object) -> Dialect:
@@ -88,4 +109,4 @@ def of_worker(version: object) -> Dialect:
     if found is None:
         return NODE
     number = int(found[1]), int(found[2])
-    return next((row for end, row in _NODE_BEFORE if number < end), NODE)
+    return next((row for end, row in _NODE_BEFORE if number < end), STANDARD)

@@ -56,7 +56,7 @@ ENUMS = {
     "FunctionStatus": _enum("FUNCTION_STATUS_", "active paused archived"),
     "JobNackReason": _enum("JOB_NACK_REASON_", "at_capacity draining"),
     "LeaseState": _enum("LEASE_STATE_", "refreshed stale unknown"),
-    "ProjectionEventKind": _enum("PROJECTION_EVENT_KIND_", "event heartbeat"),
+    "ProjectionEventKind": _enum("PROJECTION_EVENT_KIND_", "event heartbeat open"),
     "RunStatus": _enum(
         "RUN_STATUS_", "running completed failed cancelled paused waiting_for_capacity waiting", 2
     ),

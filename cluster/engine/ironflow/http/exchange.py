@@ -148,13 +148,12 @@ class HttpExchange:
     async def stream(self, route: ServerStream, call: Call, data: bytes) -> None:
         codec = connect.codec_of(route.method, self.headers, connect.STREAMING)
 
-        if route.refusal is not None and (error := route.refusal(call)):
+        def request() -> Message:
+            return codec.decode(connect.unframed(data, self.headers, self.body))
+
+        if route.refusal is not None and (error := route.refusal(call, request)):
             raise error
-
-        def begin() -> AsyncIterator[Message | StreamBatch]:
-            return route.handle(call, codec.decode(connect.unframed(data, self.headers, self.body)))
-
-        await self._stream(codec, begin)
+        await self._stream(codec, lambda: route.handle(call, request()))
 
     async def duplex(self, route: BidiStream, call: Call) -> None:
         codec = connect.codec_of(route.method, self.headers, connect.STREAMING)

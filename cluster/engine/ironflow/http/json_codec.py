@@ -49,13 +49,13 @@ class JsSdkJsonQuirks(NamedTuple):
 
 
 _STANDARD = JsSdkJsonQuirks()
+_OF_PAUSED_RUNS = ("IronflowService/GetPausedState", "IronflowService/InjectStepOutput")
 _SKEWS = {
     "IronflowService/TriggerSync": JsSdkJsonQuirks(short_enums=True),
-    "IronflowService/GetPausedState": JsSdkJsonQuirks(json_as_text=True),
-    "IronflowService/InjectStepOutput": JsSdkJsonQuirks(json_as_text=True),
+    **dict.fromkeys(_OF_PAUSED_RUNS, JsSdkJsonQuirks(json_as_text=True)),
     "WebhookService": JsSdkJsonQuirks(snake_case=True),
 }
-_READ_IN_BOTH_CASES = ("AuditService", "WebhookService")
+_READ_IN_BOTH_CASES = {"AuditService", "WebhookService", *_OF_PAUSED_RUNS}
 _READ_UNPARSED = "ProjectionService/PollProjectionEvents"
 """The runner gives a polled event to its handler as it is, and a sequence is below 2^53."""
 
@@ -63,9 +63,13 @@ _READ_UNPARSED = "ProjectionService/PollProjectionEvents"
 @cache
 def skew_of(method: str, dialect: Dialect) -> JsSdkJsonQuirks:
     service = method.partition("/")[0]
-    return (_SKEWS.get(method) or _SKEWS.get(service, _STANDARD))._replace(
+    skew = _SKEWS.get(method) or _SKEWS.get(service, _STANDARD)
+    if dialect.reads_canonical_json:
+        skew = skew._replace(short_enums=False, json_as_text=False)
+    return skew._replace(
         plain_payloads=not dialect.reads_twins,
-        both_cases=dialect.gets_added_fields and service in _READ_IN_BOTH_CASES,
+        both_cases=dialect.gets_added_fields
+        and not _READ_IN_BOTH_CASES.isdisjoint((service, method)),
         plain_integers=not dialect.reads_twins and method == _READ_UNPARSED,
     )
 

@@ -5,6 +5,7 @@ notice a dead one, and send the length of a refusal twice.
 """
 
 import asyncio
+from collections.abc import Sequence
 from contextlib import suppress
 from http import HTTPStatus
 from typing import Any, cast
@@ -16,6 +17,7 @@ from websockets.frames import DATA_OPCODES, CloseCode, Frame, Opcode
 from websockets.http11 import Request, Response
 from websockets.protocol import State
 from websockets.server import ServerProtocol
+from websockets.typing import Subprotocol
 
 from cluster.engine.ironflow.http.connections import logger
 
@@ -23,6 +25,7 @@ PING_S = 20
 """A client that is silent for so long gets a ping, and has as long again to answer."""
 CLOSE_S = 10
 """How long a client may take to confirm a close."""
+_SUBPROTOCOL = Subprotocol("ironflow.v1")
 
 
 class WebSocketConnection(asyncio.Protocol):
@@ -32,7 +35,9 @@ class WebSocketConnection(asyncio.Protocol):
     def __init__(self, config: Config, server_state: ServerState, app_state: object) -> None:
         self._app = config.loaded_app
         self._state = server_state
-        self._protocol = ServerProtocol(max_size=config.ws_max_size, logger=logger)
+        self._protocol = ServerProtocol(
+            select_subprotocol=_subprotocol_of, max_size=config.ws_max_size, logger=logger
+        )
         self._response: Response | None = None
         """To the handshake, which the application has yet to accept or refuse."""
         self._received: asyncio.Queue[dict[str, Any]] = asyncio.Queue()
@@ -197,6 +202,11 @@ class WebSocketConnection(asyncio.Protocol):
             self.transport.write(last)
             self.transport.close()
             self._received.put_nowait({"type": "websocket.disconnect"})
+
+
+def _subprotocol_of(_: ServerProtocol, offered: Sequence[Subprotocol]) -> Subprotocol | None:
+    """A client that offers some drops the connection unless one is chosen."""
+    return _SUBPROTOCOL if _SUBPROTOCOL in offered else None
 
 
 def _raw(text: str) -> bytes:

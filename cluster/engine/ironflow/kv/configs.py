@@ -29,7 +29,7 @@ async def list_configs(call: Call) -> RestReply:
             size += len(entry.value)
             await reply_grows_to(size)
             if entry.operation == PUT:
-                listed.append(_shown(entry) if size <= _LISTED_BYTES_MAX else _summary(entry))
+                listed.append(document_of(entry) if size <= _LISTED_BYTES_MAX else _summary(entry))
     return RestReply({"configs": listed, "count": len(listed)})
 
 
@@ -38,7 +38,7 @@ async def get_config(call: Call) -> RestReply:
     entry = await BucketStore(call, CONFIG).get(name)
     if entry is None or entry.operation != PUT:
         raise not_found(f"config not found: {name!r:.80}. Check the name and environment")
-    return RestReply(_shown(entry), headers=(("etag", f'"{entry.revision}"'),))
+    return RestReply(document_of(entry), headers=(("etag", f'"{entry.revision}"'),))
 
 
 async def set_config(call: Call) -> RestReply:
@@ -65,7 +65,7 @@ async def delete_config(call: Call) -> RestReply:
 async def watch_config(call: Call) -> AsyncIterator[object]:
     name = _name(call)
     watcher = BucketWatcher(BucketStore(call, CONFIG), name, name.__eq__)
-    return await watcher.open(lambda entry: {"type": "config_update", **_shown(entry)})
+    return await watcher.open(lambda entry: {"type": "config_update", **document_of(entry)})
 
 
 def _name(call: Call) -> str:
@@ -76,7 +76,7 @@ def _summary(entry: BucketEntry) -> Message:
     return {"name": entry.key, "revision": entry.revision, "updatedAt": time_text(entry.time_ms)}
 
 
-def _shown(entry: BucketEntry) -> Message:
+def document_of(entry: BucketEntry) -> Message:
     """The data of a deleted document is null."""
     return {**_summary(entry), "data": stored(entry.value)}
 

@@ -4,7 +4,7 @@ The SDKs name no position when they connect again. Since a watch begins with the
 tombstones, they then miss only what was overwritten or purged meanwhile.
 """
 
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from functools import partial
 from time import monotonic
 from typing import NamedTuple
@@ -44,20 +44,28 @@ class BucketWatcher:
 
     async def open(self, frame_of: Callable[[BucketEntry], object]) -> AsyncIterator[object]:
         """Notes where the changes begin, and returns the frames."""
+        await self.begin()
+        return self._frames(frame_of)
+
+    async def begin(self) -> None:
         self._level_at = monotonic()
         self._position = (await _feed_of(self._store)).last
         self._floor = await self._store.revision()
-        return self._frames(frame_of)
+
+    async def entries(self) -> AsyncGenerator[BucketEntry, None]:
+        """Call `begin` first. Raises ApiError."""
+        async for entry in self._present():
+            yield entry
+        while True:
+            for entry in await self._next():
+                if entry.operation == rows.END:
+                    raise no_bucket(self._store.home)
+                yield entry
 
     async def _frames(self, frame_of: Callable[[BucketEntry], object]) -> AsyncIterator[object]:
         try:
-            async for entry in self._present():
+            async for entry in self.entries():
                 yield frame_of(entry)
-            while True:
-                for entry in await self._next():
-                    if entry.operation == rows.END:
-                        raise no_bucket(self._store.home)
-                    yield frame_of(entry)
         except ApiError as error:
             yield _error_frame(error)
 

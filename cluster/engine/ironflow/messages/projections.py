@@ -7,12 +7,12 @@ METHODS = {
     ),
     "ProjectionService/UnregisterProjection": ("name:1:str", ""),
     "ProjectionService/PollProjectionEvents": (
-        "name:1:str batch_size:2:i32 partition:3:str lease:4:ProjectionLease",
-        "events:1:ProjectionEvent* current_state:2+4:payload last_event_seq:3:i64",
+        "name:1:str batch_size:2:i32 partition:3:str lease:4:ProjectionLease position:5:i64",
+        "events:1:ProjectionEvent* current_state:2+4:payload last_event_seq:3:i64 position:5:i64",
     ),
     "ProjectionService/StreamProjectionEvents": (
         "name:1:str batch_size:2:i32 partition:3:str accept_heartbeats:4:bool"
-        " lease:5:ProjectionLease",
+        " lease:5:ProjectionLease position:6:i64",
         "ProjectionEvent",
     ),
     "ProjectionService/SaveProjectionState": (
@@ -84,7 +84,8 @@ METHODS = {
 MESSAGES = {
     "ProjectionEvent": (
         "id:1:str name:2:str data:3+9:payload seq:4:i64 timestamp:5:time source:6:str"
-        " metadata:7:object kind:8:ProjectionEventKind"
+        " metadata:7:object kind:8:ProjectionEventKind entity_id:10:str entity_type:11:str"
+        " entity_version:12:i64"
     ),
     "ProjectionInfo": (
         "name:1:str mode:2:str status:3:str events:4:str* partition_key:5:str version:6:i32"

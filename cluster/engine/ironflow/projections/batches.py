@@ -7,7 +7,7 @@ stored beside the progress, where every engine finds it. DESIGN.md has the rules
 
 import asyncio
 import json
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -62,8 +62,8 @@ class DeliveredBatch(NamedTuple):
         return DeliveredBatch(self.life, singly_to=self.singly_to, late_ms=late_ms)
 
 
-def refuse_stream(call: Call) -> ApiError | None:
-    if dialects.of_request(call.headers).reloads_projections:
+def refuse_stream(call: Call, request: Callable[[], Message]) -> ApiError | None:
+    if dialects.of_request(call.headers).reloads_projections or running.token_of(request()):
         return None
     return ApiError(
         "unimplemented",

@@ -2,6 +2,7 @@
 
 from collections.abc import Awaitable, Callable
 
+from cluster.engine.ironflow import dialects
 from cluster.engine.ironflow.calls import Call, Message, RestReply
 from cluster.engine.ironflow.http import json_codec as json_form
 from cluster.engine.ironflow.projections import views, waits
@@ -40,7 +41,9 @@ async def get(call: Call) -> RestReply:
 async def listing(call: Call) -> RestReply:
     numbers = {name: number_in(call.query, name, 0) for name in ("limit", "offset")}
     found = await views.listing(call, {**call.query, **numbers})
-    return RestReply(list(map(_document, found["projections"])))
+    listed = list(map(_document, found["projections"]))
+    is_bare = dialects.of_request(call.headers).reads_bare_lists
+    return RestReply(listed if is_bare else {"projections": listed, "count": len(listed)})
 
 
 async def status(call: Call) -> RestReply:

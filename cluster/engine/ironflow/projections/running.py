@@ -4,6 +4,9 @@ A runner loads its state and then asks for the events behind the stored position
 save that it has given up on may land between them, or later, so two rules protect it. A lease that
 has saved ends when its stream is opened again, after which the runner loads the state anew. And a
 save does not outlast the next request for events.
+
+From version 0.55 on a runner sends its `position`, and must be told where the events begin. It
+raises that only to what it has saved or was told, so the stored position is never behind it.
 """
 
 import asyncio
@@ -114,6 +117,7 @@ async def poll(call: Call, request: Message) -> Message:
                 "events": list(map(event_message, items)),
                 "current_state": state and decoded(state.data),
                 "last_event_seq": sequence_of(progress.position),
+                "position": _floor_for(request, stored),
             }
 
 
@@ -123,6 +127,8 @@ async def stream(call: Call, request: Message) -> AsyncIterator[Message | Stream
     stored = opened = await _open(core, request)
     feed = ProjectionFeed(stored.definition)
     position = sent = stored.progress.position
+    if (floor := _floor_for(request, stored)) is not None:
+        yield {"kind": "open", "seq": floor}
     looked_s = spoke_s = loop.time()
     while True:
         if stored.progress.is_paused:
@@ -143,6 +149,11 @@ async def stream(call: Call, request: Message) -> AsyncIterator[Message | Stream
         if request.get("accept_heartbeats") and loop.time() - spoke_s >= HEARTBEAT_S:
             spoke_s = loop.time()
             yield {"kind": "heartbeat"}
+
+
+def _floor_for(request: Message, stored: StoredProjection) -> int | None:
+    """None for an earlier runner, which would take a frame about it for an event."""
+    return sequence_of(stored.progress.position) if "position" in request else None
 
 
 async def save(call: Call, request: Message) -> Message:
@@ -281,6 +292,9 @@ def event_message(item: FeedEvent) -> Message:
         "source": event.source,
         "metadata": metadata,
         "kind": "event",
+        "entity_id": event.entity_id or None,
+        "entity_type": event.entity_type or None,
+        "entity_version": event.entity_version or None,
     }
 
 

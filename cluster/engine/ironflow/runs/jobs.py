@@ -71,8 +71,8 @@ def _failed_invoke(stored: list[Step]) -> bytes:
         return b""
     cause = text_of(steps.encoded(steps.error_of(step), TEXT_BYTES_MAX // 2))
     return steps.encoded(
-        f"invoke {text_of(step.name)!r} failed: {cause}. A JavaScript worker cannot catch this or"
-        " run compensations: for that, use push mode (serve), or return the error as a result"
+        f"invoke {text_of(step.name)!r} failed: {cause}. This JavaScript worker cannot catch that"
+        " or run compensations: use @ironflow/node 0.40 or later, or push mode (serve)"
     )
 
 

@@ -33,12 +33,12 @@ def unsent_steps(message: Message, dialect: Dialect) -> list[Message]:
     return [each for each in listed if each.get("type") == "compensate"]
 
 
-def plain_value_in(job: Message) -> str:
-    """Names the first of a job's values that is neither an object nor null."""
-    values = [("the event's data", job["event"]["data"])]
-    values += [
-        (f"the output of {each['name']!r}", each["output"]) for each in job["completed_steps"]
-    ]
+def lost_value_in(job: Message, dialect: Dialect) -> str:
+    """Names the first of a job's values that the worker would lose, as it is no object."""
+    values = [] if dialect.streams_plain_data else [("the event's data", job["event"]["data"])]
+    if not dialect.streams_plain_outputs:
+        done = job["completed_steps"]
+        values += [(f"the output of {each['name']!r}", each["output"]) for each in done]
     return next((what for what, value in values if not isinstance(value, dict | None)), "")
 
 

@@ -40,8 +40,8 @@ class WorkerSession:
         self._who = presence.registration(call.gateway, worker, register, secrets.token_hex(8))
         if not (self._who.processes or presence.dialect_of(self._who).streams_with_projections):
             raise invalid(
-                "this worker has no functions, and createStreamingWorker of @ironflow/node runs no"
-                " projections: use createWorker"
+                "this worker has no functions, and createStreamingWorker of this @ironflow/node"
+                " runs no projections: use createWorker, or version 0.40 or later"
             )
         self._feed = WorkerTaskFeed(call.site, call.gateway, worker)
         self._slots = slots.JobLeases(call, self._feed, self._who.max_concurrency, self._cancel)
@@ -147,7 +147,7 @@ class WorkerSession:
             await self._feed.touch(rest, release=True)
 
     def _give(self, job: Message) -> None:
-        if not self._feed.dialect.streams_plain_values and (what := forms.plain_value_in(job)):
+        if what := forms.lost_value_in(job, self._feed.dialect):
             why = (
                 f"{what} is not a JSON object, so createStreamingWorker of @ironflow/node would "
                 "lose it. Serve the function with createWorker"
