@@ -18,7 +18,7 @@ from bench.commands.processes import processes
 from bench.commands.projections import projections
 from bench.commands.redis import redis, redis_failover
 from bench.commands.run import run
-from bench.commands.runs import agent, find, maps, runs, sleepers
+from bench.commands.runs import agent, find, flow_control, maps, runs, sleepers
 from bench.commands.scaling import scaling
 from bench.commands.storage import storage
 from bench.commands.transactions import transactions
@@ -32,6 +32,7 @@ COMMANDS = {
         *(liveness, backup, storage, idle, client_cost, queue_length, scaling, processes),
         agent,
         damage,
+        flow_control,
         libraries,
         maps,
         memory,

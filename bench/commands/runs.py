@@ -1,4 +1,4 @@
-"""`flo bench runs`, `sleepers`, `agent`, `maps` and `find`."""
+"""`flo bench runs`, `sleepers`, `agent`, `maps`, `flow-control` and `find`."""
 
 from pathlib import Path
 from typing import Unpack
@@ -20,6 +20,7 @@ from bench.commands.options import (
 from bench.harness.isolated_env import NotInstalledError
 from bench.load.window import MeasurementWindow
 from bench.runs.comparison import WORKLOADS
+from bench.runs.flow_control import RUNS_PER_KEY, run_flow_control
 from bench.runs.maps import run_maps
 from bench.runs.run_search import FAILING_EVERY, run_finding
 from bench.runs.sleepers import run_sleepers
@@ -108,6 +109,44 @@ def maps(
     """
     with cluster_of(nodes, partitions, directory, setting) as cluster:
         rows = run_maps(cluster, counts, has_large=large)
+    keep(json, rows)
+
+
+@measurement("flow-control", "--waiting 100,10000")
+@click.option(
+    "--waiting",
+    default="100,100000",
+    metavar="N,...",
+    callback=numbers(RUNS_PER_KEY**2, 10_000_000),
+    help=f"Numbers of waiting runs; each key has {RUNS_PER_KEY}.",
+)
+@click.option(
+    "--rates",
+    default="10,200,1000",
+    metavar="N,...",
+    callback=numbers(1, 1000),
+    help="Throttles, in runs per second.",
+)
+@seconds_option("--seconds", SecondsParam(0.1, 120), 4.0, "Approximate length of each measurement.")
+@cluster_options
+def flow_control(
+    *,
+    waiting: tuple[int, ...],
+    rates: tuple[int, ...],
+    seconds: float,
+    nodes: int,
+    partitions: int,
+    directory: Path | None,
+    setting: tuple[str, ...],
+    json: Path | None,
+) -> None:
+    """Measure throttles, and the cost of a run behind a backlog.
+
+    It shows the rate that each throttle reaches, and the nodes' CPU time for a run of a function
+    with a key, a throttle and a concurrency limit.
+    """
+    with cluster_of(nodes, partitions, directory, setting) as cluster:
+        rows = run_flow_control(cluster, waiting, rates, seconds)
     keep(json, rows)
 
 

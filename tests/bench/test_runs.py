@@ -33,6 +33,12 @@ def test_maps_return_their_results(tmp_path: Path) -> None:
     assert (row["children"], row["log_bytes"] > 100) == (200, True)
 
 
+def test_a_throttle_and_a_backlog_are_measured(tmp_path: Path) -> None:
+    rate, cost = rows_of(tmp_path, "flow-control --rates 20 --waiting 100 --seconds 0.3 --nodes 1")
+    assert 1 <= rate["most"] <= 6
+    assert (cost["keys"], cost["node_us"] > 0) == (10, True)
+
+
 def test_a_turn_of_an_agent_adds_no_more_to_the_log_in_a_long_run(tmp_path: Path) -> None:
     short, long = rows_of(tmp_path, "agent --turns 100,1000 --nodes 1")
     assert 0 < long["log_bytes"] < 2 * short["log_bytes"]
