@@ -26,9 +26,9 @@ _RATES = {"reached": "runs/s", "percent": "% of limit", "most": "most in 1 s"}
 class _Backlog:
     """A function whose runs are spread over keys, and the times at which its code has begun."""
 
-    def __init__(self, client: FloClient, name: str, keys: int, **limits: Any) -> None:
+    def __init__(self, client: FloClient, name: str, keys: int, limits: dict[str, Any]) -> None:
         self._client, self._keys, self._numbers = client, keys, count()
-        self._app = App(edition=2)
+        self._app = App(name, edition=2)
         self._function: Function[dict[str, int], None] = self._app.function(
             name=name, key="tenant", **limits
         )(self._work)
@@ -96,7 +96,7 @@ def run_flow_control(
 
 async def _rate(client: FloClient, rate: int, seconds: float) -> Row:
     runs = max(2, round(rate * seconds))
-    backlog = _Backlog(client, f"rate-{rate}", 1, throttle=(rate, 1))
+    backlog = _Backlog(client, f"rate-{rate}", 1, {"throttle": (rate, 1)})
     await backlog.fill(runs)
     await backlog.serve(runs, _OUTSTANDING)
     begun = backlog.begun
@@ -109,7 +109,7 @@ async def _cost(cluster: MeasuredCluster, client: FloClient, runs: int, seconds:
     """Each run starts another, so the backlog keeps its size. The worker has as many slots as the
     smallest backlog has keys, so that its takes are equally large."""
     keys = runs // RUNS_PER_KEY
-    backlog = _Backlog(client, f"cost-{runs}", keys, concurrency=2, throttle=(1000, 1))
+    backlog = _Backlog(client, f"cost-{runs}", keys, {"concurrency": 2, "throttle": (1000, 1)})
     await backlog.fill(runs)
     backlog.refills, costs = True, []
     for _ in range(_ROUNDS):
