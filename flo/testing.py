@@ -2,20 +2,26 @@
 docs/functions/testing.md."""
 
 import asyncio
+import json
 from collections.abc import Callable, Iterable, Mapping
+from time import time_ns
 from typing import Any, TypeAlias, cast
 
 from flo._validation.names import encode_key
 from flo.client import FloClient
 from flo.exceptions import RunFailedError, ValidationError
 from flo.functions._runtime.checking import ReplayCheck
+from flo.functions._runtime.given_events import recorded, start_by
 from flo.functions._runtime.in_memory import InMemoryGateway, InMemoryRun
-from flo.functions._store.event_records import data_of, new_event
+from flo.functions._sourcing.log import public
+from flo.functions._store import event_records
+from flo.functions._store.event_records import data_of
 from flo.functions._store.gateway import verify_input
 from flo.functions._store.step_ids import UNDO
 from flo.functions._store.values import UNKNOWN, text_of
 from flo.functions.app import App, Function, In
 from flo.functions.check_types import CheckedRun, CheckReport
+from flo.functions.event_types import Event
 from flo.functions.record_types import Record, RecordedStep
 from flo.functions.run import message_of
 from flo.functions.worker import check_app
@@ -23,9 +29,18 @@ from flo.wire.messages.run import Step
 from flo.wire.messages.run_ids import format_id
 from flo.wire.run_terms import RunState, StepKind, StepStatus
 
-__all__ = ["CheckReport", "CheckedRun", "Record", "RecordedStep", "check", "record", "run"]
+__all__ = [
+    "CheckReport",
+    "CheckedRun",
+    "Record",
+    "RecordedStep",
+    "check",
+    "new_event",
+    "record",
+    "run",
+]
 
-_Named: TypeAlias = Mapping[str, object] | Iterable[tuple[str, object]]
+_Events: TypeAlias = Mapping[str, object] | Iterable[tuple[str, object] | Event]
 _Messages: TypeAlias = Mapping[str, object] | Iterable[tuple[str, object] | tuple[str, object, str]]
 _UNLISTED = (StepKind.TRY, StepKind.VALUE, StepKind.POST)
 
@@ -37,7 +52,8 @@ def run(
     steps: Mapping[Any, object] | None = None,
     calls: Mapping[Any, object] | None = None,
     messages: _Messages = (),
-    events: _Named = (),
+    event: Event | None = None,
+    events: _Events = (),
     outbox: list[Any] | None = None,
     version: int | None = None,
     secrets: Mapping[str, str] | None = None,
@@ -54,7 +70,9 @@ def run(
         calls: Mocks for functions only, including those that the run starts.
         messages: Messages for `ctx.receive`: a dict by name, or (name, value) pairs to repeat a
             name. A third item is an idempotency key, as in `run.send`.
-        events: Event data for `ctx.wait_for`, as a dict or pairs. Each is delivered once.
+        event: The event that starts the run, in place of `value`; see `new_event`.
+        events: Events for `ctx.wait_for`: a dict of data by name, or a list of such pairs and of
+            `Event`s. Each is delivered once.
         outbox: A list that collects the requests of `ctx.outbox`, `ctx.start`, `ctx.send` and
             `ctx.emit`.
         version: The value of `ctx.version`, to simulate a run that an earlier version began.
@@ -81,7 +99,7 @@ def run(
     """
     in_memory = _in_memory(steps, calls, events, outbox, secrets)
     in_memory.state, in_memory.replays_again = state, replay
-    main = _first_run(in_memory, function, value, messages, version)
+    main = _first_run(in_memory, function, value, messages, version, event=event)
 
     async def play() -> object:
         await in_memory.play(main)
@@ -101,7 +119,8 @@ def record(
     steps: Mapping[Any, object] | None = None,
     calls: Mapping[Any, object] | None = None,
     messages: _Messages = (),
-    events: _Named = (),
+    event: Event | None = None,
+    events: _Events = (),
     outbox: list[Any] | None = None,
     version: int | None = None,
     secrets: Mapping[str, str] | None = None,
@@ -118,7 +137,9 @@ def record(
         calls: Mocks for functions only, including those that the run starts.
         messages: Messages for `ctx.receive`: a dict by name, or (name, value) pairs to repeat a
             name. A third item is an idempotency key, as in `run.send`.
-        events: Event data for `ctx.wait_for`, as a dict or pairs. Each is delivered once.
+        event: The event that starts the run, in place of `value`; see `new_event`.
+        events: Events for `ctx.wait_for`: a dict of data by name, or a list of such pairs and of
+            `Event`s. Each is delivered once.
         outbox: A list that collects the requests of `ctx.outbox`, `ctx.start`, `ctx.send` and
             `ctx.emit`.
         version: The value of `ctx.version`, to simulate a run that an earlier version began.
@@ -146,7 +167,7 @@ def record(
     """
     in_memory = _in_memory(steps, calls, events, outbox, secrets)
     in_memory.state, in_memory.replays_again = state, replay
-    main = _first_run(in_memory, function, value, messages, version)
+    main = _first_run(in_memory, function, value, messages, version, event=event)
 
     async def play() -> Record:
         await in_memory.play(main)
@@ -157,6 +178,39 @@ def record(
         return Record("completed", output, None, done)
 
     return play() if _is_in_loop() else asyncio.run(play())
+
+
+def new_event(
+    name: str,
+    data: object = None,
+    *,
+    schema_version: int = 1,
+    metadata: Mapping[str, Any] | None = None,
+) -> Event:
+    """Returns an event as `emit` would make it, for `run`, `record` or a projection's code.
+
+    Args:
+        name: The event's name.
+        data: The event's data.
+        schema_version: The version of the data's schema, from 1 (default).
+        metadata: Additional data.
+
+    Raises:
+        ValidationError: An argument is invalid.
+
+    Example:
+        import flo.testing
+
+        @App(edition=2).function(on="order.*")
+        async def audit(ctx: Context, order: dict) -> str:
+            return ctx.event.name
+
+        print(flo.testing.run(audit, event=flo.testing.new_event("order.paid", {})))  # order.paid
+    """
+    made = event_records.new_event(
+        name, data, time_ns() // 1_000_000, schema_version=schema_version, metadata=metadata
+    )
+    return public(made, json.loads(made.data))
 
 
 def check(app: App, client: object, *, progress: Callable[[int, int], object] | None = None) -> Any:
@@ -189,15 +243,19 @@ def check(app: App, client: object, *, progress: Callable[[int, int], object] | 
 def _in_memory(
     steps: Mapping[Any, object] | None,
     calls: Mapping[Any, object] | None,
-    events: _Named,
+    events: _Events,
     outbox: list[Any] | None,
     secrets: Mapping[str, str] | None,
 ) -> InMemoryGateway:
     in_memory = InMemoryGateway(_by_name(steps), [] if outbox is None else outbox)
     in_memory.calls = _by_name(calls)
     in_memory.secrets.update(secrets or {})
-    for name, data in events.items() if isinstance(events, Mapping) else events:
-        in_memory.coming.append(new_event(name, data, in_memory.now_ms()))
+    for each in events.items() if isinstance(events, Mapping) else events:
+        in_memory.coming.append(
+            recorded(each)
+            if isinstance(each, Event)
+            else event_records.new_event(*each, in_memory.now_ms())
+        )
     return in_memory
 
 
@@ -207,12 +265,19 @@ def _first_run(
     value: object,
     messages: _Messages,
     version: int | None,
+    *,
+    event: Event | None,
 ) -> InMemoryRun:
     if not isinstance(function, Function):
         raise ValidationError(f"{function!r} is not a function of an app: use @app.function")
-    start = in_memory.new_start(function, value)
-    if function._is_strict:
-        verify_input(function, value, start.input)
+    if event is None:
+        start = in_memory.new_start(function, value)
+        if function._is_strict:
+            verify_input(function, value, start.input)
+    elif value is None:
+        start = start_by(in_memory, function, event)
+    else:
+        raise ValidationError("pass either value or event=: the event's data is the input")
     main = in_memory.add(function, start._replace(version=version or start.version))
     seen: set[tuple[bytes, bytes]] = set()
     for name, data, *key in messages.items() if isinstance(messages, Mapping) else messages:

@@ -1,6 +1,7 @@
 """The partition table and the status document of a node."""
 
 import json
+from importlib.util import find_spec
 from typing import TYPE_CHECKING, cast
 
 from cluster.control.progress import present_plan
@@ -26,6 +27,8 @@ if TYPE_CHECKING:
     from cluster.upkeep.clocks import ClockSkewMonitor
     from cluster.upkeep.reports import PeerStatusReports
     from cluster.util.addresses import Member
+
+_HAS_FILTERS = find_spec("cel_expr_python") is not None
 
 
 def build() -> str:
@@ -130,6 +133,7 @@ class NodeDescription:
             "node_id": topology.node_id,
             "version": self._version,
             "build": build(),
+            "has_filters": _HAS_FILTERS,
             "upgrade": self._pending_upgrade(),
             "partition_count": topology.partition_count,
             "replication": topology.replication,

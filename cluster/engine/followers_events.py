@@ -4,26 +4,28 @@ A round awaits only requests of the gateway, so that a simulation can drive it.
 """
 
 import logging
+from collections.abc import Iterator
 from typing import NamedTuple
 
-from cluster.engine.filters import sifted
 from flo.functions._store import system_keys as system
+from flo.functions._store.event_headers import header_of
 from flo.functions._store.event_records import (
-    HEAD,
     MATCH_BYTES_MAX,
     Event,
     TriggeredRun,
     decode_event,
     encode_event,
-    headed,
+    fits,
     headed_input,
+    value_in,
 )
 from flo.functions._store.events import CURSOR, WHOLE
 from flo.functions._store.followers import id_after, id_at, position_of
 from flo.functions._store.gateway import Gateway
+from flo.functions._store.trigger_filters import sifted
 from flo.wire.limits import READ_LIMIT_MAX
 from flo.wire.messages import engine as wire
-from flo.wire.messages.engine_terms import AFTER_MARK, EVENTS, mark, value_at
+from flo.wire.messages.engine_terms import AFTER_MARK, EVENTS, mark, pattern_groups
 from flo.wire.messages.run import Post, RunStart
 from flo.wire.messages.run_ids import slot_of_id
 from flo.wire.messages.stream import Records, StreamRead, StreamRecord
@@ -38,7 +40,6 @@ _LAG_MS = 5000
 """How long the stored cursor may stay behind records that have had no effect here."""
 _FILTERS_MAX = 500
 """Of one round, which evaluates them at a stretch."""
-_INTO_HEAD = f"{HEAD}.".encode()
 
 _logger = logging.getLogger("flo.engine")
 
@@ -50,8 +51,8 @@ class OutboxBatch:
         self.taken: list[Post] = []
         self._room = DATA_BYTES_MAX
 
-    def add(self, post: Post, data: bytes) -> bool:
-        self._room -= POST_BYTES + len(data)
+    def add(self, post: Post, data: bytes, more: int = 0) -> bool:
+        self._room -= POST_BYTES + len(data) + more
         if self.taken and (self._room < 0 or len(self.taken) == POSTS_MAX):
             return False
         self.taken.append(post)
@@ -135,12 +136,12 @@ class EventTriggerConsumer:
 
     def _batch(self) -> list[_EventRecord]:
         """Ends before an event to which a run of the batch listens, as that has no row yet."""
-        names: set[str] = set()
+        names: set[bytes] = set()
         heard: set[str] = set()
         filters = 0
         for at, (_, event, _) in enumerate(self._pending):
             if event is not None:
-                names.add(event.name)
+                names.update(_asked_for(event))
                 if event.name in heard or len(names) > PATHS_MAX or at >= POSTS_MAX:
                     return self._pending[:at]
                 if filters >= _FILTERS_MAX:
@@ -156,7 +157,8 @@ class EventTriggerConsumer:
         """The records whose listeners were read, these by position, and whether the last record
         may have more."""
         gateway, slot = self._gateway, self._partition
-        names = tuple(dict.fromkeys([each.event.name.encode() for each in batch if each.event]))
+        events = [each.event for each in batch if each.event]
+        names = tuple(dict.fromkeys([name for each in events for name in _asked_for(each)]))
         paths: wire.EventMatchPaths = await gateway.ask(
             wire.EventMatchPathsRequest(gateway.namespace, slot, names), slot
         )
@@ -219,12 +221,14 @@ class EventTriggerConsumer:
             with_head = headed_input(event.head(), record.data)
         at, _, made = self._cursor.partition(b":")
         labels = (mark(AFTER_MARK, position.decode()),)
+        headers = header_of(event, position).within_limit()
         for number in range(int(made) if at == position else 0, len(event.starts)):
             start = event.starts[number]
             name, namespace = start.function.encode(), self._gateway.namespace
             data = with_head if start.with_head else event.data
             post = RunStart(namespace, start.run, name, data, labels=labels, version=start.version)
-            if not posts.add(post, data):
+            post = post if start.with_head else post._replace(headers=headers)
+            if not posts.add(post, data, len(headers[0][1])):
                 self._cursor = b"%b:%04d" % (position, number)
                 return False
         return True
@@ -237,6 +241,26 @@ class EventTriggerConsumer:
         self._stored = wire.SystemKeyRow(CURSOR, self._cursor, version)
 
 
+def _asked_for(event: Event) -> list[bytes]:
+    """Only a record that no client has made has `*` in its name."""
+    name = event.name.encode()
+    return pattern_groups(name) + ([] if b"*" in name else [name])
+
+
+def _waited_for(
+    event: Event, paths: dict[bytes, tuple[bytes, ...]]
+) -> Iterator[tuple[bytes, bytes]]:
+    """The names and patterns by which runs listen to an event, each with a path."""
+    for name in _asked_for(event):
+        for path in paths[name]:
+            if b"*" not in name:
+                yield name, path
+                continue
+            pattern, _, rest = path.partition(b"\n")
+            if pattern and fits(pattern.decode(errors="replace"), event.name):
+                yield pattern, rest
+
+
 def _matches(
     batch: list[_EventRecord], paths: dict[bytes, tuple[bytes, ...]]
 ) -> tuple[list[_EventRecord], list[wire.EventPathValue]]:
@@ -246,11 +270,9 @@ def _matches(
     for at, (position, event, data) in enumerate(batch):
         if event is None:
             continue
-        name, before = event.name.encode(), len(matches)
-        for path in paths[name]:
-            value = value_at(
-                headed(event.head(), data) if path.startswith(_INTO_HEAD) else data, path
-            )
+        before = len(matches)
+        for name, path in _waited_for(event, paths):
+            value = value_in(event, data, path)
             if value is not None and len(value) <= MATCH_BYTES_MAX:
                 matches.append(wire.EventPathValue(name, path, value, position))
                 room -= POST_BYTES + len(value)

@@ -40,6 +40,7 @@ from flo.functions._options import LEASE_MS_MIN as LEASE_MS_MIN
 from flo.functions._store.arguments import name_of, span_ms
 from flo.functions._store.schedules import Schedule, check_name, schedule_of
 from flo.functions._store.secrets import declared
+from flo.functions._store.trigger_filters import checked_filter
 from flo.functions._store.values import Codec, annotated, annotation_of, codec_of
 from flo.functions.job_types import Failure
 from flo.functions.projection import Projection, State
@@ -87,6 +88,7 @@ class Function(Generic[In, Out]):
         spread: bool,
         rules: RunSchedulingRules = _NO_RULES,
         on: tuple[str, ...] = (),
+        on_filter: str = "",
         schedule: Schedule | None = None,
         secrets: tuple[str, ...] = (),
         policy: WorkerPolicy = _FIRST_POLICY,
@@ -104,6 +106,7 @@ class Function(Generic[In, Out]):
         self._spread = spread
         self._rules = rules
         self._on = on
+        self._filter = on_filter
         self._schedule = schedule and schedule.ruled(policy.overlap, policy.coalesce)
         self._secrets = secrets
         self._policy = policy
@@ -117,6 +120,7 @@ class Function(Generic[In, Out]):
         """The options with other values than their defaults that only a run obeys."""
         about: dict[str, object] = {"app": app, "version": version, "spread": spread}
         causes = {"on": on, "every": schedule and (schedule.cron or schedule.interval_ms / 1000)}
+        causes["filter"] = on_filter
         about |= _read_by_cluster(policy, rules)
         self._about = json.dumps(about | {k: v for k, v in causes.items() if v}).encode()
         self._has_context, self._parameter = _parameters_of(code, name)
@@ -275,6 +279,7 @@ class _FunctionDecorator(Protocol):
         version: int = ...,
         spread: bool = ...,
         on: str | Iterable[str] | None = ...,
+        filter: str | None = ...,
         every: Duration | None = ...,
         timezone: str | None = ...,
         cancel_on: Cancellers | None = ...,
@@ -458,6 +463,7 @@ class App:
         version: int = 1,
         spread: bool = False,
         on: str | Iterable[str] | None = None,
+        filter: str | None = None,
         every: Duration | None = None,
         timezone: str | None = None,
         cancel_on: Cancellers | None = None,
@@ -499,6 +505,8 @@ class App:
                 own.
             spread: Distribute runs without an idempotency key over all partitions.
             on: Event names that each start a run with the event's data. `*` matches any text.
+            filter: A CEL expression over `data` and `event`, such as "data.total > 100". Only the
+                events for which it is true start a run. Nodes and workers need the `cel` extra.
             every: A cron expression, or the interval between scheduled runs.
             timezone: The time zone of the cron expression (default UTC).
             cancel_on: Event names that cancel the runs, or a dict from event name to a field that
@@ -566,7 +574,8 @@ class App:
                 throttle_retries=throttle_retries,
                 release_waiting=release_waiting,
             ),
-            on=patterns_of(on),
+            on=(patterns := patterns_of(on)),
+            on_filter=checked_filter(filter, patterns),
             schedule=_schedule(every, timezone),
             secrets=declared(secrets),
             middleware=self._middleware,

@@ -21,6 +21,7 @@ from flo.functions._runtime.replay import Replay
 from flo.functions._store.gateway import UNSET_PRIORITY
 from flo.functions.app import Function, In, Out
 from flo.functions.context import Context as AsyncContext
+from flo.functions.event_types import Event
 from flo.functions.outbox import Outbox
 
 _P = ParamSpec("_P")
@@ -196,6 +197,14 @@ class Context:
     def version(self) -> int:
         """The version that the function had when the run began."""
         return self._wrapped.version
+
+    @property
+    def event(self) -> Event | None:
+        """The event that has started the run through `on=`; None if something else has.
+
+        After `continue_as_new` its `data` is None.
+        """
+        return self._wrapped.event
 
     @property
     def random(self) -> Random:
@@ -533,7 +542,7 @@ class Context:
         With the function's `early_events` option, all events since the run was created can match.
 
         Args:
-            event: The event's name.
+            event: The event's name. `*` matches any text.
             kind: The type to decode the data as. Default: any.
             match: One field of the data and its required value, such as `{"id": 7}`.
             timeout: Maximum wait in seconds. Default: the one set with `options`, or no limit.
@@ -553,6 +562,63 @@ class Context:
         """
         return self._wait(
             lambda: self._wrapped.wait_for(
+                event, kind, match=match, timeout=timeout, default=default
+            )
+        )
+
+    @overload
+    def wait_for_event(
+        self,
+        event: str,
+        kind: object = ...,
+        *,
+        match: Mapping[str, object] | None = None,
+        timeout: Duration | None = None,
+    ) -> Event: ...
+    @overload
+    def wait_for_event(
+        self,
+        event: str,
+        kind: object = ...,
+        *,
+        match: Mapping[str, object] | None = None,
+        timeout: Duration | None = None,
+        default: Out,
+    ) -> Event | Out: ...
+    def wait_for_event(
+        self,
+        event: str,
+        kind: object = Any,
+        *,
+        match: Mapping[str, object] | None = None,
+        timeout: Duration | None = None,
+        default: object = steps.NO_DEFAULT,
+    ) -> Any:
+        """Like `wait_for`, but returns the whole `Event`, with its name, version and metadata.
+
+        Both store the same step, so code may change from one to the other while runs wait.
+
+        Args:
+            event: The event's name. `*` matches any text.
+            kind: The type to decode the event's `data` as. Default: any.
+            match: One field of the data and its required value, such as `{"id": 7}`.
+            timeout: Maximum wait in seconds. Default: the one set with `options`, or no limit.
+            default: The value to return on timeout.
+
+        Returns:
+            The event, or `default`.
+
+        Raises:
+            WaitTimeoutError: The wait timed out, and there is no `default`.
+            StepError: The data does not match `kind`.
+
+        Example:
+            def decided(ctx: Context, order: int) -> bool:
+                answer = ctx.wait_for_event("review.*", match={"order": order})
+                return answer.name == "review.approved"
+        """
+        return self._wait(
+            lambda: self._wrapped.wait_for_event(
                 event, kind, match=match, timeout=timeout, default=default
             )
         )

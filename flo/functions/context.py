@@ -22,8 +22,10 @@ from flo.functions._store.arguments import backoff_ms, id_of, name_of, span_ms
 from flo.functions._store.event_records import event_name, listen_of, new_event
 from flo.functions._store.gateway import UNSET_PRIORITY, name_of_target, result_codec, verify_input
 from flo.functions._store.step_fingerprints import StepFingerprint
+from flo.functions._store.value_limits import HIGHER_LIMITS
 from flo.functions._store.values import UNKNOWN, annotated, codec_of
 from flo.functions.app import Function, In, Out
+from flo.functions.event_types import Event
 from flo.functions.outbox import Outbox, UnsentMessage, unsent_of
 from flo.functions.run import Run, message_of
 from flo.wire.limits import U32_MAX
@@ -62,6 +64,15 @@ class Context:
     def version(self) -> int:
         """The version that the function had when the run began."""
         return self._replay.task.version
+
+    @property
+    def event(self) -> Event | None:
+        """The event that has started the run through `on=`; None if something else has.
+
+        After `continue_as_new` its `data` is None.
+        """
+        trigger = self._replay.trigger
+        return None if trigger is None else trigger.event
 
     @property
     def random(self) -> Random:
@@ -532,7 +543,7 @@ class Context:
         With the function's `early_events` option, all events since the run was created can match.
 
         Args:
-            event: The event's name.
+            event: The event's name. `*` matches any text.
             kind: The type to decode the data as. Default: any.
             match: One field of the data and its required value, such as `{"id": 7}`.
             timeout: Maximum wait in seconds. Default: the one set with `options`, or no limit.
@@ -550,11 +561,60 @@ class Context:
                 payment = await ctx.wait_for("paid", dict, match={"order": order}, timeout="3d")
                 return payment["amount"]
         """
-        codec, listen = codec_of(kind), listen_of(match)
-        ms = self._rules.timeout_ms if timeout is None else span_ms("timeout", timeout)
-        mark = self._mark(("match",), match)
-        place = steps.place_of(self._replay, StepKind.EVENT, event_name(event), mark)
-        return steps.wait_for(self._replay, place, codec, listen, ms=ms, default=default)
+        return self._wait_for(event, kind, match, timeout, default=default, is_whole=False)
+
+    @overload
+    def wait_for_event(
+        self,
+        event: str,
+        kind: object = ...,
+        *,
+        match: Mapping[str, object] | None = None,
+        timeout: Duration | None = None,
+    ) -> _Later[Event]: ...
+    @overload
+    def wait_for_event(
+        self,
+        event: str,
+        kind: object = ...,
+        *,
+        match: Mapping[str, object] | None = None,
+        timeout: Duration | None = None,
+        default: Out,
+    ) -> _Later[Event | Out]: ...
+    def wait_for_event(
+        self,
+        event: str,
+        kind: object = Any,
+        *,
+        match: Mapping[str, object] | None = None,
+        timeout: Duration | None = None,
+        default: object = steps.NO_DEFAULT,
+    ) -> _Later[Any]:
+        """Like `wait_for`, but returns the whole `Event`, with its name, version and metadata.
+
+        Both store the same step, so code may change from one to the other while runs wait.
+
+        Args:
+            event: The event's name. `*` matches any text.
+            kind: The type to decode the event's `data` as. Default: any.
+            match: One field of the data and its required value, such as `{"id": 7}`.
+            timeout: Maximum wait in seconds. Default: the one set with `options`, or no limit.
+            default: The value to return on timeout.
+
+        Returns:
+            The event, or `default`.
+
+        Raises:
+            WaitTimeoutError: The wait timed out, and there is no `default`.
+            StepError: The data does not match `kind`.
+
+        Example:
+            async def decided(ctx: Context, order: int) -> bool:
+                answer = await ctx.wait_for_event("review.*", match={"order": order})
+                return answer.name == "review.approved"
+        """
+        return self._wait_for(event, kind, match, timeout, default=default, is_whole=True)
 
     def first(self, *rivals: Awaitable[_T]) -> _Later[_T]:
         """Runs several operations concurrently until one finishes, and cancels the others.
@@ -614,6 +674,25 @@ class Context:
                 ctx.set_outcome("approved" if amount < 100 else "rejected")
         """
         self._replay.journal.outcome = name_of("outcome", outcome)
+
+    def _wait_for(
+        self,
+        event: str,
+        kind: object,
+        match: Mapping[str, object] | None,
+        timeout: Duration | None,
+        *,
+        default: object,
+        is_whole: bool,
+    ) -> _Later[Any]:
+        replay, codec, listen = self._replay, codec_of(kind), listen_of(match)
+        ms = self._rules.timeout_ms if timeout is None else span_ms("timeout", timeout)
+        if "*" in event_name(event, is_pattern=True) and not replay.task.size_class:
+            raise ValidationError(f"a wait for the pattern {event!r} needs {HIGHER_LIMITS}")
+        place = steps.place_of(replay, StepKind.EVENT, event, self._mark(("match",), match))
+        return steps.wait_for(
+            replay, place, codec, listen, ms=ms, default=default, is_whole=is_whole
+        )
 
     def _place(
         self, kind: StepKind, name: str, mark: StepFingerprint | None = None

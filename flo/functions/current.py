@@ -12,6 +12,7 @@ from flo.functions._runtime.scope import NOT_ENTERED, RunningAttempt, running
 from flo.functions._runtime.threads import current_call
 from flo.functions._runtime.time_limits import current_limit
 from flo.functions._store.progress_values import encode_progress
+from flo.functions.event_types import Event
 from flo.wire.messages.run_ids import format_id
 
 if TYPE_CHECKING:
@@ -79,6 +80,21 @@ class CurrentRun:
         end of its delay. None if it was started with neither."""
         ms = self._scope.scheduled_ms
         return datetime.fromtimestamp(ms / 1000, UTC) if ms else None
+
+    @property
+    def event(self) -> Event | None:
+        """The event that has started the run through `on=`; None if something else has.
+
+        After `continue_as_new` its `data` is None.
+
+        Example:
+            @App(edition=2).function(on="order.*")
+            async def audit(order: dict) -> None:
+                if event := current_run().event:
+                    print(event.name, event.schema_version, event.metadata)
+        """
+        trigger = self._scope.trigger
+        return None if trigger is None else trigger.event
 
     @property
     def state(self) -> Any:

@@ -1,4 +1,4 @@
-"""An event as projections, entities and subscriptions give it."""
+"""An event as functions, projections, entities and subscriptions get it."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -16,11 +16,12 @@ class Event:
     """The event's time in Unix milliseconds, by the emitter's clock."""
     sequence: int = 0
     """The position in the namespace's event log: increasing, with gaps. 0 if the event was read
-    from an entity.
+    from an entity, or has ended a wait.
     """
     source: str = ""
     """The event's emitter, such as the id of a run."""
     schema_version: int = 1
+    """The version of the data's schema, after any `Upcasters`."""
     metadata: Mapping[str, Any] = field(default_factory=dict)
     entity_id: str | None = None
     entity_type: str | None = None

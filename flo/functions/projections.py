@@ -19,6 +19,7 @@ from flo.functions._store.gateway import Gateway
 from flo.functions._store.values import UNKNOWN
 from flo.functions.projection import Projection, State
 from flo.functions.projection_types import ProjectionInfo
+from flo.functions.upcasters import Upcasters
 
 
 class ProjectionOperations:
@@ -71,7 +72,8 @@ class ProjectionOperations:
         if key is not None and not stored.definition.key:
             raise ValidationError(f"the projection {name!r} has a single state: omit the key")
         if wait_ms := span_ms("wait", wait):
-            stored = await _fresh(core, stored, text, wait_ms)
+            upcasters = projection._upcasters if isinstance(projection, Projection) else None
+            stored = await _fresh(core, stored, text, wait_ms, upcasters)
         state = await core.state(stored, text)
         if isinstance(projection, str):
             return None if state is None else UNKNOWN.decode(state.data, "the state")
@@ -219,9 +221,13 @@ def _managed(stored: StoredProjection) -> StoredProjection:
 
 
 async def _fresh(
-    core: ProjectionRepository, stored: StoredProjection, key: str, wait_ms: int
+    core: ProjectionRepository,
+    stored: StoredProjection,
+    key: str,
+    wait_ms: int,
+    upcasters: Upcasters | None,
 ) -> StoredProjection:
-    chase = CatchUpWaiter(core, stored, (await core.log.info()).last, key)
+    chase = CatchUpWaiter(core, stored, (await core.log.info()).last, key, upcasters)
     with suppress(TimeoutError):
         async with asyncio.timeout(wait_ms / 1000):
             while not await chase.has_arrived():

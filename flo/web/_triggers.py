@@ -1,5 +1,6 @@
 """Routes of what starts runs: schedules and events."""
 
+import json
 from contextlib import aclosing
 from dataclasses import asdict
 from json import JSONEncoder
@@ -9,6 +10,8 @@ from flo.functions._sourcing.event_search import backwards
 from flo.functions._sourcing.log import EventLogReader, before, name_in
 from flo.functions._store.event_records import (
     EVENT_BYTES_MAX,
+    METADATA_BYTES_MAX,
+    checked_metadata,
     decode_event,
     event_name,
     fits,
@@ -16,9 +19,10 @@ from flo.functions._store.event_records import (
 )
 from flo.web import _json
 from flo.web._answers import JSON, Document, ProblemError, cursor_of, malformed
-from flo.web._inputs import REQUIRED, Field, NameInput
+from flo.web._inputs import REQUIRED, Field, IntInput, NameInput
 from flo.web._route import PAGE, RawBody, Request, Routes
 from flo.web._schemas import FLAG, INTEGER, TEXT, array, nullable, page, record, told
+from flo.wire.limits import U32_MAX
 from flo.wire.messages.engine_terms import EVENTS
 from flo.wire.messages.run_ids import format_id
 from flo.wire.messages.stream import StreamId, StreamRecord
@@ -53,6 +57,8 @@ _EVENT = record(
     key=nullable(TEXT),
     runs=_STARTED,
     data=told(TEXT, "JSON."),
+    schema_version=told(INTEGER, "The version of the data's schema."),
+    metadata=told(TEXT, "A JSON object."),
 )
 _POSITION = Struct(">QQ")
 _LOOKED_AT_MAX = 5000
@@ -136,6 +142,8 @@ def _event(stored: StreamRecord) -> Document | None:
         "key": event.key,
         "runs": [{"function": each.function, "id": format_id(each.run)} for each in event.starts],
         "data": event.data.decode(),
+        "schema_version": event.version,
+        "metadata": json.dumps(event.metadata or {}, ensure_ascii=False, separators=(",", ":")),
     }
 
 
@@ -148,6 +156,8 @@ def _event(stored: StreamRecord) -> Document | None:
             _NAME,
             "An idempotency key: events with the same name and key are deduplicated for 24 hours.",
         ),
+        Field("schema_version", IntInput(1, U32_MAX), "The version of the data's schema.", 1),
+        Field("metadata", NameInput(METADATA_BYTES_MAX), "A JSON object with additional data."),
     ),
     body=RawBody("The event's data (optional).", (JSON,)),
     answer=record(
@@ -158,7 +168,18 @@ def _event(stored: StreamRecord) -> Document | None:
 )
 async def emit_event(request: Request) -> Document:
     gateway, data = request.client.runs._gateway, _data_of(request.body)
-    new = new_event(request.names[0], None, gateway.now_ms(), request.args["key"])
+    args, metadata = request.args, None
+    if args["metadata"] is not None:
+        text = args["metadata"].encode(errors="surrogateescape")
+        metadata = checked_metadata(_json.parsed(text, "metadata"))
+    new = new_event(
+        request.names[0],
+        None,
+        gateway.now_ms(),
+        args["key"],
+        schema_version=args["schema_version"],
+        metadata=metadata,
+    )
     event = await gateway.events.emit(new._replace(data=data))
     runs = [{"function": function, "id": run} for function, run in event.runs.items()]
     return {"id": event.id, "runs": runs, "existed": event.existed}

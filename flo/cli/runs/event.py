@@ -17,9 +17,15 @@ from flo.cli.common.settings import Settings, global_options, idempotency_option
 from flo.cli.common.terminal import echo
 from flo.cli.runs.run_inputs import input_of
 from flo.client import FloClient
-from flo.functions._store.event_records import Event, decode_event, event_name, fits
+from flo.functions._store.event_records import (
+    Event,
+    checked_metadata,
+    decode_event,
+    event_name,
+    fits,
+)
 from flo.stream_types import StreamID, StreamReadOptions
-from flo.wire.limits import READ_LIMIT_MAX
+from flo.wire.limits import READ_LIMIT_MAX, U32_MAX
 from flo.wire.messages.engine_terms import EVENTS
 from flo.wire.messages.run_ids import format_id
 
@@ -44,10 +50,26 @@ def event_group() -> None:
 @idempotency_option(
     text="Idempotency key: for 24 hours, the same name and key return the first event."
 )
+@click.option(
+    "--schema-version",
+    metavar="N",
+    type=click.IntRange(1, U32_MAX),
+    default=1,
+    show_default=True,
+    help="The version of the data's schema.",
+)
+@click.option("--metadata", metavar="JSON", help="A JSON object with additional data, up to 8 KiB.")
 @global_options
 @pass_settings
 def emit(
-    settings: Settings, name: str, value: str | None, *, file: Path | None, key: str | None
+    settings: Settings,
+    name: str,
+    value: str | None,
+    *,
+    file: Path | None,
+    key: str | None,
+    schema_version: int,
+    metadata: str | None,
 ) -> None:
     """Emit the event NAME; print its id, and a line for each run that it starts.
 
@@ -60,9 +82,14 @@ def emit(
     Example: flo event emit order.placed '{"id": 7}' --key order-7
     """
     data = json.loads(input_of(value, file, raw=None, name="DATA") or b"null")
+    more = checked_metadata(
+        json.loads(input_of(metadata, None, raw=None, name="--metadata") or b"{}")
+    )
 
     async def work(client: FloClient) -> int:
-        emitted = await client.emit(name, data, key=key)
+        emitted = await client.emit(
+            name, data, key=key, schema_version=schema_version, metadata=more
+        )
         if emitted.existed and settings.output_format == "text":
             echo("flo: an event with this key exists, so no new event was emitted", err=True)
         lines = [emitted.id, *(f"{run}\t{escaped(each)}" for each, run in emitted.runs.items())]
@@ -88,7 +115,8 @@ def ls(settings: Settings, name: str, limit: int) -> None:
     """List the latest events, newest first. A * in NAME stands for any text.
 
     \b
-    JSON: {"events": [{"id", "name", "time_ms", "source", "key", "runs", "data"}], "more"}
+    JSON: {"events": [{"id", "name", "time_ms", "source", "key", "runs", "data",
+           "schema_version", "metadata"}], "more"}
 
     \b
     Example: flo event ls 'order.*'
@@ -145,6 +173,8 @@ def _fields(event: Event) -> dict[str, object]:
         "key": event.key,
         "runs": {each.function: format_id(each.run) for each in event.starts},
         "data": json.loads(event.data),
+        "schema_version": event.version,
+        "metadata": event.metadata or {},
     }
 
 

@@ -17,6 +17,7 @@ from flo.exceptions import (
     NotFoundError,
     ServerError,
     StepError,
+    UpcastError,
     ValidationError,
 )
 from flo.functions import blocking
@@ -36,6 +37,7 @@ from flo.functions._runtime.leftovers import Pending
 from flo.functions._runtime.middleware import with_middleware
 from flo.functions._runtime.progress import is_work, without_wind_down
 from flo.functions._runtime.progress_writer import ProgressWriter
+from flo.functions._runtime.received_events import find_trigger
 from flo.functions._runtime.replay import Replay
 from flo.functions._runtime.run_cache import LONG_MAPS_MAX
 from flo.functions._runtime.scope import RunningAttempt, TaskScope, running
@@ -45,6 +47,7 @@ from flo.functions._runtime.telemetry import observe
 from flo.functions._runtime.time_limits import ThreadCallTimeLimit, limited, overdue
 from flo.functions._runtime.timed_out import GRACE_S, RETRY_MS
 from flo.functions._store.defaults import may_vary
+from flo.functions._store.event_records import is_of_event
 from flo.functions._store.gateway import Gateway, verify_input
 from flo.functions._store.value_limits import has_standard_limits
 from flo.functions._store.values import describe, text_of
@@ -114,6 +117,8 @@ class FunctionRunAttempt:
                 return
             if self.task.size_class == _LARGE and not self.task.input and self._origin is None:
                 await self._fetch_input()
+            if is_of_event(self.task.run) and self._origin is None:
+                await self._find_trigger()
             if self._function._has_context:
                 ending = await (self._drive() if self._origin is None else self._drive_cached())
             elif self._may_meet_timed_out_code() and await self.timeouts.is_marked():
@@ -154,6 +159,9 @@ class FunctionRunAttempt:
         found = await insist(partial(gateway.ask, body, slot_of_id(run)))
         self.task = self.task._replace(input=found.input)
         self._journal.nbytes += len(found.input)
+
+    async def _find_trigger(self) -> None:
+        self._scope.trigger = await find_trigger(self._host.gateway, self._function, self.task)
 
     async def adopt(self, earlier: "FunctionRunAttempt") -> bool:
         """Takes over the code of a cached run from the task that has suspended it. Returns false if
@@ -301,6 +309,8 @@ class FunctionRunAttempt:
     async def _continue(self, ending: TaskOutcome) -> None:
         """A cluster that is not upgraded yet refuses this. So the steps are stored first, and the
         run waits."""
+        if (trigger := self._scope.trigger) and self._function._input.annotation is not bytes:
+            ending = ending._replace(output=trigger.next_input(ending.output))
         if self._journal.has_news:
             await self._journal.report(GO_ON)
         try:
@@ -343,14 +353,15 @@ class FunctionRunAttempt:
             self._note_refusal(second)
 
     async def _call(self) -> TaskOutcome:
-        function = self._function
+        function, trigger = self._function, self._scope.trigger
         arguments = None
         try:
+            data = self.task.input if trigger is None else trigger.input()
             if may_vary(function._input):
-                arguments = await self._settled_arguments()
+                arguments = await self._settled_arguments(data)
             else:
                 of_workflow = self.task.parent_function.startswith(WORKFLOW)
-                arguments = function._arguments(self.task.input, of_workflow=of_workflow)
+                arguments = function._arguments(data, of_workflow=of_workflow)
             result = await self._begin(arguments)
             return TaskOutcome(NextRunAction.COMPLETE, self._encoded(result))
         except FAILURES as error:
@@ -359,6 +370,8 @@ class FunctionRunAttempt:
             elif is_interruption(error):
                 raise
             self.error = error
+            if arguments is None and isinstance(error, UpcastError):
+                return blocked(str(error))
             if arguments is None and isinstance(error, ValidationError):
                 return await self._refuse_input(error)
             if arguments is None and isinstance(error, FloError):
@@ -377,12 +390,12 @@ class FunctionRunAttempt:
         asked_ms = retry_delay_ms(error, self._host.gateway.now_ms())
         return TaskOutcome(NextRunAction.AGAIN, describe(error), asked_ms)
 
-    async def _settled_arguments(self) -> tuple[object, ...]:
+    async def _settled_arguments(self, data: bytes) -> tuple[object, ...]:
         """With the defaults of earlier tasks. A job stores new ones before its code runs."""
         journal, is_job = self._journal, self._replay is None
         if is_job and self.task.step_count:
             await stored_defaults.load_for_job(journal, self._host.gateway, self.task)
-        arguments = stored_defaults.arguments_of(journal, self._function, self.task.input)
+        arguments = stored_defaults.arguments_of(journal, self._function, data)
         if is_job and journal.has_news:
             await journal.report(GO_ON)
         return arguments
@@ -472,6 +485,7 @@ class FunctionRunAttempt:
         has_cache = self._host.cache is not None and bool(task.size_class)  # From level 20 on.
         replay.is_cacheable = has_cache and not task.failures
         replay.encode_input = self._function._encode_input
+        replay.trigger, replay.upcasters = self._scope.trigger, self._function._upcasters
         if journal.stop is not None and not journal.stop.has_begun and journal.rollback is None:
             saga.begin(journal, journal.stop.error)  # An import has ended the task of this run.
             return TaskOutcome(NextRunAction.RELEASE)

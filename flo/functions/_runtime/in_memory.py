@@ -17,7 +17,7 @@ from flo.functions._runtime.host import WorkerRuntime
 from flo.functions._runtime.matching import ReplayMismatch
 from flo.functions._runtime.unstable_arguments import replay_uncompared, warn_of
 from flo.functions._store.argument_digests import ARGUMENTS_NOTE
-from flo.functions._store.event_records import Event, encode_event
+from flo.functions._store.event_records import Event, encode_event, fits, value_in
 from flo.functions._store.events import EventLog, Triggers
 from flo.functions._store.gateway import Gateway, Target
 from flo.functions._store.step_fingerprints import PAGE_NOTE
@@ -25,7 +25,7 @@ from flo.functions._store.values import UNKNOWN, text_of
 from flo.functions.app import App, Function
 from flo.wire.messages import run as wire
 from flo.wire.messages.core import Body
-from flo.wire.messages.engine_terms import decode_listen, value_at
+from flo.wire.messages.engine_terms import decode_listen
 from flo.wire.messages.run_memos import join_memo, split_memo
 from flo.wire.messages.run_sagas import COMPENSATES, ROLLBACK, SagaAbortState, encode_stop
 from flo.wire.run_terms import (
@@ -128,10 +128,10 @@ class InMemoryRun:
 
 
 def _hears(step: wire.Step, event: Event) -> bool:
-    if step.kind != StepKind.EVENT or step.name != event.name.encode():
+    if step.kind != StepKind.EVENT or not fits(step.name.decode(), event.name):
         return False
     _, path, value = decode_listen(step.output)
-    return value_at(json.loads(event.data), path) == value
+    return value_in(event, json.loads(event.data), path) == value
 
 
 def _no_cluster() -> NoReturn:

@@ -115,8 +115,8 @@ class FunctionOwnership:
         await asyncio.gather(*map(tell, self._claims))
 
     async def check_names(self) -> None:
-        """Refuses a name of another live app before anything is changed. A partition that does not
-        answer is left to `define`, unless none answers."""
+        """Refuses a name of another live app, and a filter that cannot be served, before anything
+        is changed. A partition that does not answer is left to `define`, unless none answers."""
         checks = map(self._check_names, self._claims)
         ends = await asyncio.gather(*checks, return_exceptions=True)
         for end in ends:
@@ -217,7 +217,9 @@ class FunctionOwnership:
             claim.is_unsettled = False
 
     async def _check_names(self, partition: int) -> None:
-        if any(each.function._policy.owns_name for each in self._claims[partition]):
+        functions = [each.function for each in self._claims[partition]]
+        await registration.check_filters(self._gateway, functions, partition)
+        if any(each._policy.owns_name for each in functions):
             foreign = list(filter(_needs_name, await self._read(partition)))
             self._refuse_names(await self._holders(foreign, is_patient=True))
 

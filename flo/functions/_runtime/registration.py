@@ -8,6 +8,7 @@ from flo.functions._store.endpoints import set_endpoint
 from flo.functions._store.events import Trigger
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.schedules import set_schedule
+from flo.functions._store.trigger_filters import check_served
 from flo.functions._store.values import UNKNOWN
 from flo.functions.app import Function
 from flo.wire.messages.run import FunctionInfo
@@ -24,12 +25,20 @@ async def define(gateway: Gateway, functions: Sequence[Function[Any, Any]], part
     await asyncio.gather(*[_define(gateway, each, partition) for each in functions])
 
 
+async def check_filters(
+    gateway: Gateway, functions: Sequence[Function[Any, Any]], partition: int
+) -> None:
+    for each in functions:
+        if each._filter and is_home(gateway, each, partition):
+            await check_served(gateway, each.name, each._filter, partition)
+
+
 async def announce(
     gateway: Gateway, functions: Sequence[Function[Any, Any]], partition: int
 ) -> None:
     """Sets triggers and schedules of the functions whose home is this partition."""
     at_home = [each for each in functions if is_home(gateway, each, partition)]
-    await gateway.events.announce({each.name: _trigger_of(each) for each in at_home if each._on})
+    await gateway.events.announce({each.name: trigger_of(each) for each in at_home if each._on})
     for each in at_home:
         if each._schedule is not None:
             await set_schedule(gateway, each._encoded_name, each._schedule)
@@ -77,6 +86,9 @@ def is_home(gateway: Gateway, function: Function[Any, Any], partition: int) -> b
     return partition_of_slot(home, gateway.partition_count) == partition
 
 
-def _trigger_of(function: Function[Any, Any]) -> Trigger:
+def trigger_of(function: Function[Any, Any]) -> Trigger:
     cancel_on = tuple([each.event.decode() for each in function._rules.cancel_on])
+    if function._filter:
+        filtered = tuple([(pattern, function._filter) for pattern in function._on])
+        return Trigger((), function.version, cancel_on, filtered=filtered)
     return Trigger(function._on, function.version, cancel_on)

@@ -23,6 +23,7 @@ from flo.functions._store.step_ids import UNDO
 from flo.functions._store.values import describe
 from flo.functions.outbox import UnsentMessage
 from flo.functions.secret_types import NO_SECRETS
+from flo.functions.upcasters import Upcasters
 from flo.wire.messages.run import NewStep, RunDetails, Task
 from flo.wire.messages.run_ids import format_id
 from flo.wire.messages.run_sagas import WIND_DOWN_STEPS
@@ -31,6 +32,7 @@ from flo.wire.run_terms import LARGE_STEPS_MAX, STEPS_MAX, NextRunAction, StepKi
 if TYPE_CHECKING:
     from types import FrameType
 
+    from flo.functions._runtime.received_events import TriggeringEvent
     from flo.functions._runtime.saga import Compensation
 
 CHECKPOINT_S = 0.05
@@ -50,6 +52,7 @@ _ASK_S = 1.0
 """Between the checkpoints by which a saga learns that it was cancelled or has timed out."""
 _WIND_DOWN_S = 300.0
 """How long its running steps may take after that."""
+_NO_UPCASTERS = Upcasters()
 _STOPPED = TaskOutcome(NextRunAction.RELEASE)
 _NO_ROOM = ValidationError(f"the run has more than {LARGE_STEPS_MAX} steps: start a new run")
 
@@ -127,8 +130,10 @@ class Replay:
         "secrets",
         "task",
         "tree",
+        "trigger",
         "undos",
         "unstored_s",
+        "upcasters",
         "verify_input",
         "withheld",
     )
@@ -149,6 +154,8 @@ class Replay:
         self.secrets = NO_SECRETS
         self.encode_input: Callable[[object], bytes] | None = None
         self.verify_input: Callable[[object, bytes], None] | None = None
+        self.trigger: TriggeringEvent | None = None
+        self.upcasters = _NO_UPCASTERS
         self.tree = BranchTree(self.wake)
         self.running = 0
         """Steps whose code runs."""

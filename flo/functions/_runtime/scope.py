@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 if TYPE_CHECKING:
     from flo.functions._runtime.host import WorkerRuntime
     from flo.functions._runtime.progress_writer import ProgressWriter
+    from flo.functions._runtime.received_events import TriggeringEvent
     from flo.functions._runtime.replay import Replay
     from flo.functions._runtime.telemetry import TelemetryScope
     from flo.functions.app import Function
@@ -29,6 +30,7 @@ class TaskScope:
         "replay",
         "run",
         "scheduled_ms",
+        "trigger",
     )
 
     def __init__(self, host: "WorkerRuntime", function: "Function[Any, Any]", task: "Task") -> None:
@@ -37,6 +39,7 @@ class TaskScope:
         self.run = task.run
         self.created_ms = task.created_ms
         self.scheduled_ms = task.scheduled_ms
+        self.trigger: TriggeringEvent | None = None
         self.is_cancelled = False
         """The task has lost its run."""
         self.replay: Replay | None = None
@@ -63,7 +66,7 @@ class TaskScope:
             self.observation.close()
         self.progress = self.observation = None
         if not keeps_replay:
-            self.replay = None
+            self.replay = self.trigger = None
         self.failed_steps.clear()
 
 

@@ -3,6 +3,7 @@
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import replace
 from functools import lru_cache
 from time import perf_counter
 from typing import Any, NamedTuple, TypeVar
@@ -10,16 +11,23 @@ from zlib import crc32
 
 from flo._util.cancellation import FAILURES, is_interruption
 from flo._worker.handler import retry_delay_ms
-from flo.exceptions import NonRetryableError, StepError, ValidationError, WaitTimeoutError
+from flo.exceptions import (
+    NonRetryableError,
+    StepError,
+    UpcastError,
+    ValidationError,
+    WaitTimeoutError,
+)
 from flo.functions._runtime import map_limits, refusals, stored_defaults
 from flo.functions._runtime.branches import current
 from flo.functions._runtime.fingerprints import mark_of_values
 from flo.functions._runtime.journal import JournalStepEntry
+from flo.functions._runtime.received_events import data_of_wait, event_of_wait
 from flo.functions._runtime.replay import Replay
 from flo.functions._runtime.scope import RunningAttempt, TaskScope, running
 from flo.functions._runtime.time_limits import limited
 from flo.functions._runtime.tracebacks import format_step
-from flo.functions._store.event_records import Event, data_of
+from flo.functions._store.event_records import Event
 from flo.functions._store.gateway import Target, result_codec, verify_input
 from flo.functions._store.step_fingerprints import PAGE_STEPS, StepFingerprint
 from flo.functions._store.values import Codec, cut, describe, text_of
@@ -261,17 +269,24 @@ async def receive(
 async def wait_for(
     replay: Replay,
     place: StepHeader,
-    codec: Codec[_T],
+    codec: Codec[Any],
     listen: EventWait,
     *,
     ms: int | None,
-    default: _T,
-) -> _T:
-    """The report adds the position from which on events count."""
+    default: object,
+    is_whole: bool,
+) -> object:
+    """Returns the data, or with `is_whole` the event. The report adds the position from which on
+    events count."""
     entry = await _next_event(replay, NewStep(*place, _OPEN, encode_listen(listen), ms))
     if entry.step.status == StepStatus.ELAPSED and default is not NO_DEFAULT:
         return default
-    return _outcome(replay, entry, codec, "event")
+    data = _outcome(replay, entry, codec, "event")
+    if not is_whole:
+        return data
+    event = event_of_wait(entry.step)
+    version = max(event.schema_version, replay.upcasters.latest_version(event.name))
+    return replace(event, data=data, schema_version=version)
 
 
 async def _next_event(replay: Replay, new: NewStep) -> JournalStepEntry:
@@ -326,9 +341,13 @@ def _outcome(replay: Replay, entry: JournalStepEntry, codec: Codec[_T], what: st
         if detail not in (b"", b"failed"):
             failure.error_type = None  # The reason for a cancel may be any text.
         raise failure
-    data = data_of(ended.output) if ended.kind == StepKind.EVENT else ended.output
     try:
+        data = (
+            data_of_wait(ended, replay.upcasters) if ended.kind == StepKind.EVENT else ended.output
+        )
         return stored_defaults.decode(replay.journal, entry.number, codec, data, f"the {what}")
+    except UpcastError as error:
+        replay.block(str(error))
     except ValidationError as error:
         if ended.kind == StepKind.CALL:
             # The child's result has fitted its type, so the child had other code.

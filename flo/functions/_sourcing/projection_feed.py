@@ -99,7 +99,12 @@ class CatchUpWaiter:
     state. It has also if none lies between, however far its position is."""
 
     def __init__(
-        self, core: ProjectionRepository, stored: StoredProjection, target: StreamId, key: str = ""
+        self,
+        core: ProjectionRepository,
+        stored: StoredProjection,
+        target: StreamId,
+        key: str = "",
+        upcasters: Upcasters | None = None,
     ) -> None:
         self.core = core
         self.stored = stored
@@ -108,7 +113,8 @@ class CatchUpWaiter:
         """None of the events up to here is missing."""
         self._key = key
         self._of = stored.progress.life, stored.definition
-        self._feed = ProjectionFeed(stored.definition)
+        self._upcasters = upcasters
+        self._feed = ProjectionFeed(stored.definition, upcasters)
         self._next: StreamId | None = None
         """The first missing event."""
         self._seen: int | None = None
@@ -118,14 +124,15 @@ class CatchUpWaiter:
         if self._of != (stored.progress.life, stored.definition):
             self._of, self._feed = (
                 (stored.progress.life, stored.definition),
-                ProjectionFeed(stored.definition),
+                ProjectionFeed(stored.definition, self._upcasters),
             )
             self.position, self._next = START, None
         self.position = max(self.position, stored.progress.position)
         while self.position < self.target and (self._next is None or self._next <= self.position):
             if not (records := await self.core.log.read(self.position, self.target)):
                 return (await self.core.log.info()).last >= self.target and await self._is_clear()
-            items = (each for each in self._feed.items(records) if self._key in ("", each.key))
+            found = self._feed.items(records)
+            items = (each for each in found if self._key in ("", each.key) or each.failure)
             self._next = next((each.position for each in items), None)
             self.position = records[-1].id if self._next is None else before(self._next)
         return self.position >= self.target

@@ -9,10 +9,10 @@ from contextlib import aclosing
 from operator import itemgetter
 from typing import TYPE_CHECKING, TypeAlias
 
-from flo.functions._store.event_records import HEAD, Event, decode_event, headed
+from flo.functions._store.event_records import Event, decode_event, fits, value_in
 from flo.functions._store.followers import id_after, id_at, position_of
 from flo.wire.limits import READ_LIMIT_MAX
-from flo.wire.messages.engine_terms import EVENTS, EventWait, value_at
+from flo.wire.messages.engine_terms import EVENTS, EventWait
 from flo.wire.messages.stream import Records, StreamId, StreamRead, StreamRecord
 
 if TYPE_CHECKING:
@@ -25,14 +25,13 @@ INDEXED_MAX = 100_000
 _SPANS_MAX = 256
 _GAP_MS = 600_000
 """A span that has ended so long before a wait's position is dropped, not extended."""
-_INTO_HEAD = f"{HEAD}.".encode()
 
 _Hit: TypeAlias = tuple[bytes, str, int]
 """The position of an event, its id, and the hash of its value."""
 
 
 class _IndexedRange:
-    """The events of one name behind `low` and up to `high`, by their value at one path."""
+    """The events of a name or pattern behind `low` and up to `high`, by their value at a path."""
 
     def __init__(self) -> None:
         self.lock = asyncio.Lock()
@@ -120,7 +119,8 @@ class EventIndex:
     ) -> AsyncIterator[tuple[list[_Hit], bytes]]:
         """Each comes with the position up to which the log was read."""
         # Other events are passed over without decoding, unless JSON has two ways to write the name.
-        text = name.encode() if name.isascii() and not set(name) & set('"\\/') else b""
+        part = max(name.split("*"), key=len)
+        text = part.encode() if part.isascii() and not set(part) & set('"\\/') else b""
         while after < end:
             records = await self._read(id_after(after), id_at(end))
             after = position_of(records[-1].id) if records else end
@@ -143,10 +143,10 @@ class EventIndex:
 
 
 def _valued(payload: bytes, name: str, path: bytes) -> tuple[Event, bytes] | None:
-    """An event of this name, and its value as the engine's followers take it."""
+    """An event whose name fits, and its value as the engine's followers take it."""
     try:
         event, data = decode_event(payload)
     except ValueError:
         return None
-    value = value_at(headed(event.head(), data) if path.startswith(_INTO_HEAD) else data, path)
-    return (event, value) if event.name == name and value is not None else None
+    value = value_in(event, data, path) if fits(name, event.name) else None
+    return None if value is None else (event, value)

@@ -11,7 +11,7 @@ from flo.exceptions import ValidationError, ValueTooLargeError
 from flo.functions._store.arguments import name_of
 from flo.functions._store.values import codec_of
 from flo.wire.limits import U32_MAX
-from flo.wire.messages.engine_terms import EventWait, match_value
+from flo.wire.messages.engine_terms import EventWait, match_value, value_at
 from flo.wire.messages.run_ids import format_id, new_id, parse_id
 from flo.wire.run_terms import DATA_BYTES_MAX, NAME_BYTES_MAX
 
@@ -24,6 +24,7 @@ HEAD = "@event"
 """The field of an input that has its event, without the data."""
 
 _OF_EVENT = b"ev"
+_INTO_HEAD = f"{HEAD}.".encode()
 _DATA = b',"data":'
 _write = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
 
@@ -96,7 +97,7 @@ def event_name(name: str, *, is_pattern: bool = False) -> str:
         raise ValidationError(f"event name {name!r}: use no spaces or control characters")
     if "*" in name and not is_pattern:
         raise ValidationError(
-            f"event name {name!r}: only on= takes patterns; pass the full event name"
+            f"event name {name!r}: only on= and waits take patterns; pass the full event name"
         )
     return name
 
@@ -164,6 +165,11 @@ def headed(head: Mapping[str, object], data: object) -> dict[str, object]:
 
 def headed_input(head: Mapping[str, object], data: object) -> bytes:
     return _write(headed(head, data)).encode()
+
+
+def value_in(event: Event, data: object, path: bytes) -> bytes | None:
+    """What a wait with this path compares. `data` is decoded."""
+    return value_at(headed(event.head(), data) if path.startswith(_INTO_HEAD) else data, path)
 
 
 def listen_of(match: Mapping[str, object] | None) -> EventWait:

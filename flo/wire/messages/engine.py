@@ -71,11 +71,13 @@ class EventMatchPathsRequest(NamedTuple):
 
 class EventMatchPaths(NamedTuple):
     paths: tuple[tuple[bytes, ...], ...]
-    """For each event. The empty path matches every record; no path means that nobody listens."""
+    """For each event. The empty path matches every record; no path means that nobody listens.
+    For one of `pattern_groups`, each is a pattern, a line feed and a path."""
 
 
 class EventPathValue(NamedTuple):
-    """What the record at `position` has at a path; no value for the empty path."""
+    """What the record at `position` has at a path; no value for the empty path. `event` is the
+    record's name, or a pattern that it fits."""
 
     event: bytes
     path: bytes

@@ -6,6 +6,7 @@ import json
 from typing import Final, NamedTuple
 
 from flo.wire.limits import RETENTION_AGE_S_MAX
+from flo.wire.run_terms import NAME_BYTES_MAX
 
 ENGINE: Final = b"flo.engine"
 """The namespace of requests and system keys that concern all namespaces."""
@@ -104,6 +105,23 @@ def decode_listen(data: bytes) -> EventWait:
     after, _, rest = data.partition(b"\n")
     path, _, value = rest.partition(b"\n")
     return EventWait(after[:POSITION_BYTES_MAX], path, value)
+
+
+PATTERN_DOTS_MAX: Final = 4
+
+
+def pattern_groups(name: bytes) -> list[bytes]:
+    """Waits for patterns are indexed in *groups*, by the whole segments before their first `*`.
+
+    For an event, all groups that may have a pattern for it: `*`, `a.*` and `a.b.*` for `a.b.c`.
+    For a pattern, its own group comes last.
+    """
+    groups, prefix = [b"*"], b""
+    for segment in name.partition(b"*")[0].split(b".", PATTERN_DOTS_MAX)[:-1]:
+        prefix += segment + b"."
+        if len(prefix) < NAME_BYTES_MAX:
+            groups.append(prefix + b"*")
+    return groups
 
 
 def match_value(value: object) -> bytes | None:

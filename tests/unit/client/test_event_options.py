@@ -61,7 +61,7 @@ def test_options_become_rules():
         ({"on": []}, "1 to 16"),
         ({"on": 5}, "expected a str"),
         ({"on": "a b"}, "no spaces"),
-        ({"cancel_on": "order.*"}, "only on= takes patterns"),
+        ({"cancel_on": "order.*"}, "only on= and waits take patterns"),
         ({"cancel_on": ("stop", "id")}, "a dict with the field"),
         ({"cancel_on": list("abcdefghi")}, "up to 8"),
         ({"cancel_on": {"stop": "a..b"}}, "expected a field"),

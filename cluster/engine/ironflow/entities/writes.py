@@ -5,7 +5,6 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
 
-from cluster.engine.filters import sifted
 from cluster.engine.ironflow.calls import ApiError, Call, Message, invalid, not_found
 from cluster.engine.ironflow.runs import events
 from flo._validation.checks import within
@@ -13,6 +12,7 @@ from flo.exceptions import ConflictError
 from flo.functions._sourcing import entities
 from flo.functions._sourcing.entity_appends import append
 from flo.functions._sourcing.entity_rows import VERSION_MAX, EntityDeletedError, EntityKeys
+from flo.functions._store.trigger_filters import sifted
 from flo.functions.entity_types import EntityInfo
 from flo.wire.messages.run_ids import parse_id
 

@@ -10,7 +10,6 @@ from math import ceil
 from time import monotonic
 from weakref import WeakKeyDictionary
 
-from cluster.engine.filters import VARIABLES
 from cluster.engine.ironflow.calls import Message, invalid
 from cluster.engine.ironflow.runs.inputs import input_of, path_into
 from cluster.engine.ironflow.values import dump
@@ -23,6 +22,7 @@ from flo.functions._store.event_records import event_name
 from flo.functions._store.events import Trigger
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.schedules import Schedule, check_name, check_schedule, cron_schedule
+from flo.functions._store.trigger_filters import VARIABLES
 from flo.wire.limits import TTL_MS_MAX, U32_MAX
 from flo.wire.messages.run import FunctionInfo, FunctionList
 from flo.wire.messages.run_rules import CancelOnEventRule, FunctionRunSettings, RunSchedulingRules

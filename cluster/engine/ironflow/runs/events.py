@@ -3,7 +3,6 @@
 import asyncio
 from functools import partial
 
-from cluster.engine.filters import sifted
 from cluster.engine.ironflow.calls import (
     ApiError,
     Call,
@@ -22,6 +21,7 @@ from flo._validation.checks import within
 from flo.exceptions import FloError, ValidationError
 from flo.functions._store.event_records import Event, checked_metadata, new_event
 from flo.functions._store.gateway import Gateway
+from flo.functions._store.trigger_filters import sifted
 from flo.functions.run_types import Emitted
 from flo.wire.limits import U32_MAX
 from flo.wire.messages.run_ids import format_id

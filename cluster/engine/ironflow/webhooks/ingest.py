@@ -2,7 +2,6 @@
 
 from functools import partial
 
-from cluster.engine.filters import sifted
 from cluster.engine.ironflow.calls import ApiError, Call, RestReply
 from cluster.engine.ironflow.errors import refusal_of
 from cluster.engine.ironflow.webhooks import deliveries, sources
@@ -13,6 +12,7 @@ from flo.functions._sourcing import webhook_events
 from flo.functions._sourcing.webhook_posts import UnsupportedBodyError, WebhookRequest
 from flo.functions._sourcing.webhook_signatures import MISMATCH
 from flo.functions._store.gateway import Gateway
+from flo.functions._store.trigger_filters import sifted
 from flo.functions.run_types import Emitted
 
 _STRANGER = "invalid ingest token"
