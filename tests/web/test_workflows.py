@@ -118,6 +118,11 @@ def test_an_event_starts_the_functions_that_listen(api, sdk):
             working.result()
     assert ok(api.post("/v1/events/order.placed?key=7")) == event | {"existed": True}
     refused(api.post("/v1/events/order.*"), 400)
+    ok(api.post("/v1/events/other", params={"schema_version": 2, "metadata": '{"by": "ü"}'}))
+    (other,) = ok(api.get("/v1/events?name=other"))["events"]
+    assert (other["schema_version"], other["metadata"]) == (2, '{"by":"ü"}')
+    for wrong in ("metadata=7", "metadata={", "schema_version=0", 'metadata={"a":1e999}'):
+        refused(api.post(f"/v1/events/other?{wrong}"), 400)
     for unreadable in (b"1e999", rb'"\ud800"'):
         refused(api.post("/v1/events/order.placed", content=unreadable), 400)
     refused(api.post("/v1/events/order.placed", json="x" * 600_000), 413)

@@ -18,7 +18,10 @@ def test_events_are_emitted_and_listed(flo_cluster):
         again = live("event", "emit", "order.placed", "--key", "7")
         assert again.stdout == f"{first.id}\n{first.runs['fulfil']}\tfulfil\n"
         assert "exists" in again.stderr
-    other = live.json("event", "emit", "other", "-", stdin=b'"\\u001b[2J"')
+    about = ("--schema-version", "3", "--metadata", '{"by": "ada"}')
+    other = live.json("event", "emit", "other", "-", *about, stdin=b'"\\u001b[2J"')
+    (found,) = live.json("event", "ls", "other")["events"]
+    assert (found["schema_version"], found["metadata"]) == (3, {"by": "ada"})
     assert (other["runs"], other["existed"]) == ({}, False)
     rows = [line.split("\t") for line in live.text("event", "ls").splitlines()]
     assert [(row[0], *row[2:4]) for row in rows] == [
@@ -34,6 +37,8 @@ def test_events_are_emitted_and_listed(flo_cluster):
         (("a b",), "no spaces"),
         (("a", "{"), "not JSON"),
         (("a", "1e999"), "finite"),
+        (("a", "--metadata", "[]"), "must be an object"),
+        (("a", "--metadata", "{"), "--metadata is not JSON"),
     ):
         refused = live("event", "emit", *wrong)
         assert (refused.exit_code, said in refused.stderr) == (2, True), refused.stderr
