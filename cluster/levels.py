@@ -123,6 +123,7 @@ LEVELS: tuple[Level, ...] = (
         " the latest deletions are stored for watches; an entry removes more expired keys;"
         " a throttle counts the runs that begin; the keys of a function take turns; a waiting run"
         " can free its concurrency slot; an actor key can differ from the concurrency key;"
+        " runs are indexed by their tags; a function can have named schedules;"
         " runs may have more bytes and steps; a retry repeats the failed call of a map;"
         " the code of a stopped run can keep its concurrency slot; messages to runs can"
         " have idempotency keys; a suspended run returns to the worker that caches it; a saga"
@@ -227,6 +228,9 @@ MESSAGE_KEYS: Final = 20
 
 LARGE_RUNS: Final = 20
 """From this level on runs have higher limits, and only workers that know them get a large run."""
+
+TAGS: Final = 20
+"""From this level on new runs are indexed by their tags."""
 
 CACHED_RUNS: Final = 20
 """From this level on a run remembers the worker's cache in which it is suspended."""

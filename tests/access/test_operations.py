@@ -36,6 +36,7 @@ NEEDS = {
         kv.watch_set
         stream.info stream.list stream.group_pending stream.group_info stream.group_dlq_list
         stream.group_list queue.dlq_list queue.stats queue.peek queue.list function.list run.get
+        run.search
         run.result run.list run.notes event.paths event.listeners engine.read action.status
         action.list action.list_runs worker.list workflow.status workflow.history workflow.list_runs
         workflow.get_definition workflow.list_definitions workflow.scan redis.read
@@ -99,6 +100,7 @@ FIELDS = {
     "routing_key": b"x",
 }
 OF_OPERATION = {
+    "run.search": {"labels": (), "detailed": False, "tags": (b"x",)},
     "stream.append_keyed": {"records": (KeyedItem(b"x"),)},
     "stream.group_settle": {"items": (RecordOutcomeReport(StreamId(1, 1), 1, 0),)},
     "queue.settle": {"items": (MessageOutcomeReport(1, 1, 0),)},

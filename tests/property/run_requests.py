@@ -17,13 +17,19 @@ from flo.wire.messages.run_cache import CACHE_MARK, CACHED, encode_suspension
 from flo.wire.messages.run_messages import RunSendOnce
 from flo.wire.messages.run_rules import RunSchedulingRules
 from flo.wire.messages.run_sagas import COMPENSATES
+from flo.wire.messages.run_tags import TAGS_HEADER
 from flo.wire.messages.stream import StreamAppend, StreamItem
 from flo.wire.run_terms import NextRunAction, RunState, StepKind
 
 _NAMES = (b"f", b"f", b"f\x00", b"\xff" * terms.NAME_BYTES_MAX)
 _LABELS = (b"a=1", b"\xfe" * terms.NAME_BYTES_MAX)
 _CACHES = (bytes(16), b"\xff" * 16)
-_HEADERS = ((), ((b"a", b""), (b"a", b"1")), ((b"\xff", bytes(terms.HEADERS_BYTES_MAX - 1)),))
+_TAGS = (TAGS_HEADER, b"a\n\nb\na" + b"\n\xff" * 20)
+_HEADERS = (
+    (),
+    ((b"a", b""), (b"a", b"1"), _TAGS),
+    ((b"\xff", bytes(terms.HEADERS_BYTES_MAX - 1)),),
+)
 _IDS = [bytes([byte]) * 16 for byte in (*range(23), 255)]
 _KEYS = (b"a", b"b", b"c", b"\xff" * 4000)
 

@@ -11,6 +11,7 @@ from flo.wire.messages.queue import QueueEnqueue
 from flo.wire.messages.redis import RedisBlockingPop, RedisBlockingRead, RedisRead, RedisWrite
 from flo.wire.messages.run_messages import RunSendOnce
 from flo.wire.messages.run_rules import CancelOnEventRule, RunSchedulingRules
+from flo.wire.messages.run_tags import RunSearch
 from flo.wire.messages.secret import SecretDecrypt, SecretEncrypt
 from flo.wire.messages.stream import StreamAppend, StreamItem
 from flo.wire.messages.worker import (
@@ -129,6 +130,9 @@ RUN_REQUESTS: dict[type, st.SearchStrategy[Body]] = {
     RedisBlockingPop: st.builds(RedisBlockingPop, NS, U16, upto(15), DATA, WAIT),
     RedisBlockingRead: st.builds(RedisBlockingRead, NS, U16, upto(15), DATA, WAIT),
     run.RunList: st.builds(run.RunList, NS, U16, NAME, U8, U64, LIMIT, few(NAME), U64, U64, FLAG),
+    RunSearch: st.builds(
+        RunSearch, NS, U16, NAME, U8, U64, LIMIT, few(NAME), U64, U64, FLAG, st.just((b"a", b"b"))
+    ),
     run.KvCommitWithOutbox: st.builds(
         run.KvCommitWithOutbox, NS, U16, _EXPECTED, few(_CHANGE), _POSTS
     ),

@@ -4,7 +4,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable
 
 from cluster.primitives.objects import scan_objects
-from cluster.primitives.runs import flow_control, rows, steps, stopped_code
+from cluster.primitives.runs import flow_control, rows, steps, stopped_code, tags
 from cluster.primitives.runs.functions import (
     decode_function,
     engine_line,
@@ -27,6 +27,7 @@ from cluster.primitives.runs.record import (
 from cluster.state.store import ReadTransaction, Table
 from flo.wire.messages.run import bytes_of_origin
 from flo.wire.messages.run_edits import EDITED, bytes_of_edited
+from flo.wire.messages.run_tags import tags_in
 from flo.wire.run_terms import HISTORY_MAX, TIMELINE_MAX
 
 
@@ -63,6 +64,7 @@ def _audit_functions(txn: ReadTransaction, runs: list[Run]) -> None:
     functions = dict(scan_objects(txn, b"\x00f", b"", decode_function))
     lines: list[bytes] = []
     listed: list[bytes] = []
+    tagged: list[bytes] = []
     for full, function in functions.items():
         own = by_function[full]
         ready = [run for run in own if run.state == READY and not run.paused]
@@ -81,9 +83,10 @@ def _audit_functions(txn: ReadTransaction, runs: list[Run]) -> None:
         assert demands == dict(Counter(run.demand for run in own if not run.has_ended))
         lines += [line_key(function.line_of(run), run) for run in ready]
         listed += [function.listed_key(run.number) for run in own]
+        tagged += [key for run in own if run.tags for key in tags.keys_of(function, run)]
     assert len(listed) == len(runs)
     assert keys_of(txn, Table.LINES) == sorted(lines)
-    assert keys_of(txn, Table.LISTED) == sorted(listed)
+    assert keys_of(txn, Table.LISTED) == sorted(listed + tagged)
 
 
 def _audit_lanes(txn: ReadTransaction, runs: list[Run]) -> None:
@@ -152,6 +155,9 @@ def _audit_run(txn: ReadTransaction, run: Run) -> None:
     assert (run.messages, run.callers) == (len(messages), len(found(rows.CALLER)))
     birth = rows.need(txn, run, rows.BIRTH)
     data = len(rows.input_of(txn, run, birth)) + bytes_of_origin(birth[rows.ORIGIN_AT :])
+    if run.tags:
+        digests = map(tags.digest_of, tags_in(birth[rows.ORIGIN_AT + 1]))
+        assert run.tags == bytes((run.state,)) + b"".join(digests)
     data += sum(len(data) for _, data in messages)
     edits = [detail for kind, detail, _ in found(rows.NOTE).values() if kind == EDITED]
     data += sum(map(bytes_of_edited, edits))

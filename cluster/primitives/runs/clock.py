@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.primitives.runs import flow_control, options, rows, stopped_code, stopping
+from cluster.primitives.runs import flow_control, options, rows, stopped_code, stopping, tags
 from cluster.primitives.runs.announcing import announce_removal
 from cluster.primitives.runs.ending import answer_callers, count_failure, finish
 from cluster.primitives.runs.functions import function_key
@@ -144,6 +144,8 @@ def remove(context: Context, run: Run) -> None:
     withdraw(context, function, run)
     txn.delete(Table.RUNS, run.key)
     txn.delete(Table.LISTED, function.listed_key(run.number))
+    if run.tags:
+        tags.unindex(txn, function, run)
     if run.by_engine:
         name = marked(rows.need(txn, run, rows.BIRTH)[1], NAME_MARK)
         if name is not None:

@@ -3,10 +3,12 @@ filter, so it may be empty and still have a cursor."""
 
 from __future__ import annotations
 
+import heapq
 from typing import TYPE_CHECKING, Any, Final
 
+from cluster.levels import TAGS
 from cluster.primitives.objects import read_object
-from cluster.primitives.runs import refusals, rows
+from cluster.primitives.runs import refusals, rows, tags
 from cluster.primitives.runs.functions import Function, decode_function, function_key
 from cluster.primitives.runs.reads import PAGE_BYTES, summary_of
 from cluster.primitives.runs.record import COMPLETED, Run, read_run
@@ -14,7 +16,9 @@ from cluster.state.checksum import corrupt, unseal
 from cluster.state.store import Table
 from flo.wire.limits import cut_text
 from flo.wire.messages.run import bytes_of_origin
+from flo.wire.messages.run_tags import tags_in
 from flo.wire.run_terms import OF_BLOCKED, SHORT_ERROR_BYTES_MAX
+from flo.wire.status import Reason
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -26,6 +30,8 @@ _LOOKED_AT_MAX: Final = 2000
 """Runs that one page may read."""
 _READ_BYTES_MAX: Final = 8 << 20
 """Inputs and errors that it may read for labels, keys and short errors."""
+_PAST_LAST: Final = 1 << 64
+"""The *rank* of a run is its inverted number, so the newest has the lowest. No run has this."""
 _NO_FILTER: Final[rows.Row] = ((), 0, 0, False)
 
 
@@ -58,8 +64,8 @@ class _RunPageBuilder:
             if not self._labels.issubset(birth[1]):
                 return
             if self._detailed:
-                details = (origin[0], self._short_error(run))
-                self._room -= len(details[0]) + len(details[1])
+                details = (origin[0], self._short_error(run), tags_in(origin[1]))
+                self._room -= len(details[0]) + len(details[1]) + sum(map(len, details[2]))
         self.found.append(summary_of(run) + details)
         self._room -= len(run.blocked)
 
@@ -116,3 +122,72 @@ def _add_blocked(page: _RunPageBuilder, function: Function, first: int) -> int:
         page.offer(run)
         cursor = run.position + 1
     return cursor
+
+
+class _TagList:
+    """The runs of a function that have one tag and one state."""
+
+    def __init__(self, txn: ReadTransaction, prefix: bytes) -> None:
+        self._txn = txn
+        self._prefix = prefix
+        self._rank = -1
+        self._row = (b"", b"")
+
+    def seek(self, rank: int) -> int:
+        """Moves on to the first run from this rank on, and returns its rank."""
+        if self._rank < rank:
+            self._rank = _PAST_LAST
+            for key, row in self._txn.scan(Table.LISTED, self._prefix + rank.to_bytes(8, "big")):
+                if key.startswith(self._prefix):
+                    self._rank, self._row = int.from_bytes(key[-8:], "big"), (key, row)
+                break
+        return self._rank
+
+    def run(self) -> Run:
+        run = read_run(self._txn, unseal(Table.LISTED, *self._row))
+        if run is None:
+            raise corrupt(Table.LISTED, self._row[0], "the index of tags refers to a missing run")
+        return run
+
+
+def search_runs(view: ReadView, args: Sequence[Any]) -> Result:
+    if view.level < TAGS:
+        return int(Reason.UNKNOWN_OP), b"a search by tags needs cluster version %d" % TAGS
+    namespace, name, states, first, limit = args[:5]
+    view.check_timers()
+    function = read_object(view.txn, function_key(namespace, name), decode_function)
+    if function is None:
+        return refusals.no_function(name)
+    digests = [tags.digest_of(each) for each in args[9]]
+    lists = {
+        state: [_TagList(view.txn, tags.list_of(function, each, state)) for each in digests]
+        for state, count in enumerate(function.counts)
+        if count and states >> state & 1
+    }
+    page = _RunPageBuilder(view.txn, limit, args[5:9])
+    cursor = _add_tagged(page, lists, first)
+    return 0, page.found, cursor, True
+
+
+def _add_tagged(page: _RunPageBuilder, lists: dict[int, list[_TagList]], first: int) -> int:
+    """Merges the states. Within one, each tag's list skips to the next run of the others, so the
+    rarest tag bounds the work. Returns the cursor: the number from which the search goes on."""
+    start = _PAST_LAST - 1 - first if first else 0
+    heads = [(start, state) for state in lists]
+    looked_at = 0
+    while heads and heads[0][0] < _PAST_LAST:
+        rank, state = heads[0]
+        if page.is_full(looked_at):
+            return _PAST_LAST - 1 - max(rank, start)
+        looked_at += 1
+        following = rank
+        for each in lists[state]:
+            following = each.seek(following)
+            if following == _PAST_LAST:
+                break
+        if following == rank:
+            page.offer(lists[state][0].run())
+            start = rank + 1  # The heads of other states may still stand at this run.
+            following = lists[state][0].seek(start)
+        heapq.heapreplace(heads, (following, state))
+    return 0

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from cluster.levels import HISTORY
-from cluster.primitives.runs import rows
+from cluster.primitives.runs import rows, tags
 from cluster.primitives.runs.announcing import announce_change
 from cluster.primitives.runs.functions import (
     ENGINE_TOPIC,
@@ -184,6 +184,8 @@ def save(context: Context, run: Run, *, is_news: bool = True) -> None:
             enlarge(context, run)
         elif run.has_ended:
             run.size_class = STANDARD  # Its record stays short while it is kept.
+    if run.tags and run.tags[0] != run.state:
+        tags.reindex(context.txn, function_of(context, run), run)
     at_ms = run.next_ms()
     if at_ms != run.at_ms:
         if run.at_ms:

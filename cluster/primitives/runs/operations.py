@@ -304,6 +304,7 @@ RUN_OPERATIONS = (
         empty=wire.RunAwaitResult(None), waits_for=_end_topics
     ),
     _LIST,
+    _operation(ops.SEARCH, shapes.SEARCH, shapes.PAGE, listing.search_runs),
 )
 
 _OF_ENGINE = (

@@ -19,6 +19,7 @@ from cluster.state.commands import EMPTY
 from flo.wire.messages.run import INPUT_OMITTED
 from flo.wire.messages.run_memos import ARGUMENTS_NOTE, PAGE_NOTE
 from flo.wire.messages.run_rules import row_of_rules
+from flo.wire.messages.run_tags import tags_in
 from flo.wire.run_terms import NOTES_MAX, TEXT_BYTES_MAX
 
 if TYPE_CHECKING:
@@ -98,8 +99,10 @@ def get(view: ReadView, args: Sequence[Any]) -> Result:
     birth = rows.need(txn, run, rows.BIRTH)
     key, headers, scheduled_ms = birth[rows.ORIGIN_AT :] or rows.NO_ORIGIN
     summary: rows.Row = (*summary_of(run), key)
+    if headers:
+        summary = (*summary, b"", tags_in(headers))
     if not whole and not follows:
-        return 0, summary, steps, *rows.NO_END, b"", (), b"", ()
+        return 0, summary, steps, *rows.NO_END, b"", birth[1], b"", ()
     latest = rows.note_place(max(0, run.notes - NOTES_MAX))
     notes: list[rows.Row] = []
     if run.notes:

@@ -96,6 +96,7 @@ class Run:
         "steps",
         "stored",
         "suspect",
+        "tags",
         "taken_ms",
         "task",
         "task_end_ms",
@@ -174,6 +175,8 @@ class Run:
         """How many steps it had when it became `LARGE`."""
         self.cached: bytes = row[45] if len(row) > 45 else b""
         """Which worker's cache has it; see `caching.py`."""
+        self.tags: bytes = row[46] if len(row) > 46 else b""
+        """Names its rows in the index of tags; see `tags.py`."""
 
     def row(self) -> tuple[object, ...]:
         row: tuple[object, ...] = (
@@ -214,7 +217,7 @@ class Run:
             self.memo_bytes,
             self.nbytes,
         )
-        if self.size_class or self.cached or self.blocked:
+        if self.size_class or self.cached or self.blocked or self.tags:
             return row + self._later_fields()
         if self.by_engine or self.lane or self.listens or self.favourite:
             ruled: tuple[object, ...] = (self.by_engine, self.lane, self.gate, self.listens)
@@ -233,6 +236,8 @@ class Run:
             self.size_class,
             self.large_from,
         )
+        if self.tags:
+            return (*later, self.cached, self.tags)
         if self.cached:
             return (*later, self.cached)
         return later if self.size_class else later[:-2]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from cluster.levels import ORIGINS
-from cluster.primitives.runs import event_listeners, flow_control, refusals, rows, system
+from cluster.primitives.runs import event_listeners, flow_control, refusals, rows, system, tags
 from cluster.primitives.runs.ending import abort, add_caller, refuse_caller
 from cluster.primitives.runs.functions import NO_RULES, Function, function_key, rules_of
 from cluster.primitives.runs.moves import enlarge, enlist, move, note, save
@@ -136,6 +136,8 @@ def _start(
         if origin or (delay_ms and context.level >= ORIGINS):
             birth += _origin_of(run, origin or rows.NO_ORIGIN)
             run.nbytes += bytes_of_origin(origin)
+            if origin and origin[1]:
+                tags.attach(run, origin[1], context.level)
         rows.put_birth(context.txn, run, birth)
         if len(data) > DATA_BYTES_MAX:
             enlarge(context, run)

@@ -12,6 +12,7 @@ from cluster.primitives.runs import (
     message_keys,
     rows,
     steps,
+    tags,
 )
 from cluster.primitives.runs.functions import Function, function_key
 from cluster.primitives.runs.moves import enlist, fence, save
@@ -62,6 +63,8 @@ def rebuild(context: Context, whole: AssembledExportedRun, run_key: bytes) -> bo
     enlist(context, function, run)
     birth = (whole.input, labels, head.asked_version, head.parent, head.parent_function)
     rows.put_birth(txn, run, (*birth, *whole.origin))
+    if whole.origin:
+        tags.attach(run, whole.origin[1], context.level)
     if head.memo:
         rows.put(txn, run, rows.MEMO, (head.memo,))
     if run.has_ended or head.error:

@@ -13,6 +13,7 @@ from cluster.primitives.kv.history_rows import earlier_of
 from cluster.primitives.kv.retained_versions import STREAM, UNIT_BYTES
 from cluster.primitives.queue.rows import decode_queue
 from cluster.primitives.runs.rows import END
+from cluster.primitives.runs.tags import DIGEST_BYTES
 from cluster.primitives.stream.rows import decode_stream, newest_id, scan_records
 from cluster.state.store import Table
 
@@ -28,7 +29,7 @@ STREAMS: Final = 2
 RUNS: Final = 3
 """Kinds of data."""
 ITEM_BYTES: Final = 64
-"""Added for each key, version, element, message, record and step."""
+"""Added for each key, version, element, message, record, step and tag."""
 RUN_BYTES: Final = 512
 
 _KINDS: Final = {b"y": KEYS, b"q": QUEUES, b"s": STREAMS, b"f": RUNS}
@@ -74,7 +75,8 @@ def weigh(txn: ReadTransaction, full: bytes, record: Record | None, *, all_count
 
 def weigh_run(txn: ReadTransaction, run: Run) -> int:
     end = txn.get(Table.RUN_ROWS, run.number + END) if run.has_ended else None
-    return RUN_BYTES + run.nbytes + run.memo_bytes + ITEM_BYTES * run.steps + len(end or b"")
+    items = run.steps + len(run.tags) // DIGEST_BYTES
+    return RUN_BYTES + run.nbytes + run.memo_bytes + ITEM_BYTES * items + len(end or b"")
 
 
 def _header_bytes(txn: ReadTransaction, stream: Stream) -> int:

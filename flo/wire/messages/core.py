@@ -56,6 +56,7 @@ from flo.wire.messages.redis import (
 )
 from flo.wire.messages.run import RunBody, RunResult
 from flo.wire.messages.run_messages import RunSendOnce
+from flo.wire.messages.run_tags import RunSearch
 from flo.wire.messages.secret import SecretBytes, SecretDecrypt, SecretEncrypt
 from flo.wire.messages.stream import StreamBody, StreamResult
 from flo.wire.messages.usage import UsageBody, UsageResult
@@ -345,6 +346,7 @@ Body: TypeAlias = (
     | GroupBody
     | RunBody
     | RunSendOnce
+    | RunSearch
     | EngineBody
     | RedisRead
     | RedisWrite

@@ -334,6 +334,8 @@ class RunSummary(NamedTuple):
     """Its idempotency key; a listing has it if `detailed`, a read of steps or news if `whole`."""
     error: bytes = b""
     """The beginning of its latest error; only in a `detailed` listing."""
+    tags: tuple[bytes, ...] = ()
+    """Sent wherever `key` is."""
 
 
 INPUT_OMITTED = b"-"
@@ -366,6 +368,7 @@ class RunDetails(NamedTuple):
     """That of the latest failure, also while the run is tried again."""
     input: bytes = b""
     labels: tuple[bytes, ...] = ()
+    """From 0.18 on, also in the response to a read of the summary alone."""
     parent: bytes = b""
     notes: tuple[RunHistoryEntry, ...] = ()
     """The latest ones, with edits cut; `RunHistoryRead` reads all."""

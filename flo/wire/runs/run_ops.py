@@ -51,6 +51,7 @@ LIST: Final = 0xF04A
 COMMIT: Final = 0xF04B
 TXN_COMMIT: Final = 0xF04C
 SEND_ONCE: Final = 0xF04D
+SEARCH: Final = 0xF04F
 RULE: Final = 0xF070
 ENGINE_TAKE: Final = 0xF071
 NOTES: Final = 0xF072
@@ -118,10 +119,10 @@ class _NamespacedCodec(MsgpackCodec):
         if isinstance(result, EngineTasks):
             return pack(([(it.namespace, _trimmed(it.task, 5)) for it in result.tasks],))
         if isinstance(result, RunPage):
-            runs = [_trimmed(summary, 3) for summary in result.runs]
+            runs = [_trimmed(summary, 4) for summary in result.runs]
             return pack(_trimmed((runs, result.cursor, result.is_filtered), 1))
         if isinstance(result, RunDetails):
-            first = None if result.summary is None else _trimmed(result.summary, 3)
+            first = None if result.summary is None else _trimmed(result.summary, 4)
             return pack((first, *_trimmed(result, 2)[1:]))
         return pack(result)
 
@@ -156,6 +157,7 @@ ROWS: Final[tuple[Op, ...]] = (
     packed_row(GET, "run.get", _RUN_READ, shapes.GET, shapes.DETAILS),
     packed_row(AWAIT, "run.result", _RUN_READ, shapes.AWAIT, shapes.END),
     packed_row(LIST, "run.list", SLOT_READ, shapes.LIST, shapes.PAGE),
+    packed_row(SEARCH, "run.search", SLOT_READ, shapes.SEARCH, shapes.PAGE),
     packed_row(COMMIT, "kv.commit", SLOT_WRITE, shapes.COMMIT, shapes.COMMITTED),
     packed_row(TXN_COMMIT, "kv.txn_commit_posts", TXN_END, shapes.TXN_COMMIT, shapes.COMMITTED),
     packed_row(RULE, "function.rule", SLOT_WRITE, shapes.RULE, shapes.FUNCTIONS),

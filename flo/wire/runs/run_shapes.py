@@ -23,6 +23,7 @@ from flo.wire.messages.run_ids import ID_BYTES
 from flo.wire.messages.run_messages import RunSendOnce
 from flo.wire.messages.run_rules import CancelOnEventRule, RunSchedulingRules
 from flo.wire.messages.run_sagas import steps_with_rollback
+from flo.wire.messages.run_tags import TAG_BYTES_MAX, TAGS_MAX, RunSearch
 from flo.wire.messages.secret import (
     SECRET_BYTES_MAX,
     SECRET_NAME_BYTES_MAX,
@@ -150,6 +151,9 @@ AWAIT: Final = NamedTupleShape(run.RunAwait, _NAMESPACE, RUN, _WAIT)
 LIST: Final = NamedTupleShape(
     run.RunList, _NAMESPACE, _SLOT, _NAME, _U8, _U64, _LIMIT, _LABELS, _U64, _U64, FLAG, later=4
 )
+SEARCH: Final = NamedTupleShape(
+    RunSearch, *LIST.shapes, ListShape(Blob(1, TAG_BYTES_MAX), TAGS_MAX, least=1)
+)
 EXPECTED: Final = ListShape(
     NamedTupleShape(run.ExpectedVersion, Blob(1, KEY_WITH_NAMESPACE_BYTES_MAX), _U64), _CHANGES_MAX
 )
@@ -224,7 +228,7 @@ def _all(shape: Shape) -> ListShape:
 
 _PLAIN = _all(Shape())
 _STEPS = _all(Answer(run.Step))
-_SUMMARY = Answer(run.RunSummary, 3)
+_SUMMARY = Answer(run.RunSummary, 4)
 _RULES = Answer(RunSchedulingRules, 5, cancel_on=_all(Answer(CancelOnEventRule)))
 _FUNCTION = Answer(
     run.FunctionInfo, 1, settings=Answer(run.FunctionRunSettings), counts=_PLAIN, rules=_RULES

@@ -12,6 +12,7 @@ from flo.wire.messages.redis import (
 )
 from flo.wire.messages.run_messages import RunSendOnce
 from flo.wire.messages.run_rules import CancelOnEventRule, RunSchedulingRules
+from flo.wire.messages.run_tags import RunSearch
 from flo.wire.messages.secret import SecretBytes, SecretDecrypt, SecretEncrypt
 from flo.wire.messages.worker import (
     WorkerDeregister,
@@ -101,6 +102,10 @@ RUNS: dict[str, tuple[Body, Result]] = {
     "run.send_once": (
         RunSendOnce(NS, RUN, b"approval", b"true", b"click-1"),
         run.RunControlResult(True, 0),
+    ),
+    "run.search": (
+        RunSearch(NS, 3, b"f", 48, 77, 10, (b"a=1",), 99, 200, True, (b"eu", b"tenant=acme")),
+        run.RunPage((_SUMMARY._replace(tags=(b"eu", b"tenant=acme")),), 66, True),
     ),
     "run.hear": (HEAR, run.RunControlResult(True, 0)),
     "engine.read": (
