@@ -19,7 +19,6 @@ from flo.cli.runs.run_inputs import input_of
 from flo.client import FloClient
 from flo.functions._store.event_records import (
     Event,
-    checked_metadata,
     decode_event,
     event_name,
     fits,
@@ -82,9 +81,7 @@ def emit(
     Example: flo event emit order.placed '{"id": 7}' --key order-7
     """
     data = json.loads(input_of(value, file, raw=None, name="DATA") or b"null")
-    more = checked_metadata(
-        json.loads(input_of(metadata, None, raw=None, name="--metadata") or b"{}")
-    )
+    more = json.loads(input_of(metadata, None, raw=None, name="--metadata") or b"{}")
 
     async def work(client: FloClient) -> int:
         emitted = await client.emit(
