@@ -37,7 +37,7 @@ class Line:
 
     def events(self, count):
         frames = [self.next() for _ in range(count)]
-        assert {each["type"] for each in frames} == {"event"}, frames
+        assert {each["type"] for each in frames} <= {"event"}, frames
         return frames
 
     def data(self, count):

@@ -239,7 +239,9 @@ def _checked(group: ConsumerGroup) -> TopicSelector:
         raise ValidationError(
             f"the metadata is too large: at most {_METADATA_BYTES_MAX} bytes as JSON"
         )
-    return TopicSelector(group.pattern, group.filter_expr)
+    selector = TopicSelector(group.pattern, group.filter_expr)
+    selector.choice.check_is_in_log()
+    return selector
 
 
 async def _store(gateway: Gateway, key: bytes, group: ConsumerGroup | None, version: int) -> bool:

@@ -12,7 +12,7 @@ from functools import partial
 from time import monotonic
 
 from flo.exceptions import ConflictError, ValidationError
-from flo.functions._sourcing.log import EventLogReader, before, name_in
+from flo.functions._sourcing.log import START, EventLogReader, before, name_in
 from flo.functions._sourcing.wildcards import WildcardPattern
 from flo.functions._store import system_keys as system
 from flo.functions._store.events import KEEP_S
@@ -24,6 +24,8 @@ from flo.wire.messages.stream import Retention, StreamCreate, StreamId, StreamRe
 from flo.wire.routing import stream_home
 
 EMITTED, ENTITY, APPENDED, SYSTEM = "events:", "entity:", "system.stream.", "system."
+PROJECTION_TOPICS, CONFIG_TOPICS = "system.projection.", "system.config."
+"""No log has these. Ironflow's API makes them for each subscriber from the states."""
 REPLAY_MAX = 100_000
 BEGIN_S = 10
 """How long a subscription to runs waits for a partition that is down."""
@@ -33,6 +35,8 @@ _RENEW_S = 600
 _TRY_S = 60
 _LASTING = b"lasting"
 """The value of `ANNOUNCE` while it has no TTL."""
+_MEANT = {"system.secret.*": "secret.>", "system.run.*": "run.*.*", "system.run.>.>": "run.>"}
+"""Patterns of the SDKs' helpers and examples that would fit nothing."""
 
 Pick = Callable[[Sequence[StreamRecord]], Awaitable[Sequence[StreamRecord]]]
 
@@ -54,8 +58,7 @@ class TopicFilter:
             raise ValidationError(
                 f"invalid pattern {text!r}: expected one such as topic:order.* or events:>"
             )
-        if text == "system.secret.*":
-            self.rest = "secret.>"  # What JavaScript's `patterns.allSecrets()` means.
+        self.rest = _MEANT.get(text, self.rest)
         self.text = self.prefix + self.rest
         self.stream = TOPICS if self.prefix in (PUBLISHED, SYSTEM) else EVENTS
         self._pattern = WildcardPattern(self.rest)
@@ -64,6 +67,14 @@ class TopicFilter:
     def may_fit_runs(self) -> bool:
         start = self._pattern.prefix
         return self.prefix == SYSTEM and (start.startswith("run.") or "run.".startswith(start))
+
+    def check_is_in_log(self) -> None:
+        """Raises ValidationError."""
+        if self.text.startswith((PROJECTION_TOPICS, CONFIG_TOPICS)):
+            raise ValidationError(
+                f"no log has the topics of {self.text!r:.80}: subscribe to them through Ironflow's "
+                "API, without a consumer group"
+            )
 
     def topic_of(self, record: StreamRecord) -> str:
         """The same for all choices of one prefix. Empty if the record has no such topic."""
@@ -90,13 +101,16 @@ class TopicFilter:
         return [record for record in records if self.fits(self.topic_of(record))]
 
 
-async def start_of(log: EventLogReader, pick: Pick, replay: int) -> StreamId:
+async def start_of(
+    log: EventLogReader, pick: Pick, replay: int, floor: StreamId = START
+) -> StreamId:
     """The position before the last `replay` records that are picked. Old and new records then come
-    from the same reads, so none is missed or repeated between them."""
+    from the same reads, so none is missed or repeated between them. None is picked before
+    `floor`."""
     info = await log.info()
     start, end, window_ms = info.last, info.last, 100
     # Streams are read forwards, so this looks back through ever longer windows.
-    while replay and info.record_count and end >= info.first:
+    while replay and info.record_count and end >= max(info.first, floor):
         at = after = before(StreamId(max(0, end.timestamp_ms - window_ms), 0))
         found: list[StreamId] = []
         while at < end and (records := await log.read(at, end)):

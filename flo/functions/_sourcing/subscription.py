@@ -38,6 +38,7 @@ class Subscription:
     ) -> None:
         self._upcasters = checked_upcasters(upcasters)
         self._choice = TopicFilter(pattern)
+        self._choice.check_is_in_log()
         self._replay = within("replay", replay, 0, REPLAY_MAX)
         if replay and after is not None:
             raise ValidationError("pass either replay or after, not both")

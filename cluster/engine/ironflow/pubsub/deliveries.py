@@ -2,7 +2,7 @@
 
 import asyncio
 from collections import Counter
-from collections.abc import Callable, Hashable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Hashable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
 from typing import NamedTuple
@@ -11,6 +11,7 @@ from cluster.engine.ironflow.calls import ApiContext, Message, StreamBatch
 from cluster.engine.ironflow.shared_state import SharedReadsAndLocks
 from flo.functions._sourcing.log import EventLogReader, sequence_of
 from flo.functions._sourcing.selection import DecodedRecords, Delivery, TopicSelector
+from flo.functions._store.event_records import Event, encode_event
 from flo.wire.messages.stream import StreamId, StreamRecord
 
 _KEPT_S = 1
@@ -68,6 +69,18 @@ class RecordPage(DecodedRecords):
         return self._batches[form]
 
 
+ReadPage = Callable[[], Coroutine[None, None, RecordPage]]
+"""Returns a subscription's next page, which may be empty."""
+Source = tuple[bytes, bytes]
+"""A namespace, and the name of what is read there."""
+
+
+def system_record(position: StreamId, event_id: str, topic: str, data: bytes) -> StreamRecord:
+    """A message in the form of `@topics` that is not stored. `data` is JSON."""
+    message = Event(event_id, topic, position.timestamp_ms, data, "system")
+    return StreamRecord(position, encode_event(message))
+
+
 class RecordPageCache:
     """A part of the site. Subscribers at one position get the same page, also a moment later, so
     they stay together. One that falls further behind reads by itself."""
@@ -76,11 +89,10 @@ class RecordPageCache:
         self._sharing = site.part(SharedReadsAndLocks)
         self._recent: dict[Hashable, RecordPage] = {}
         self._bytes = 0
-        self._followers: Counter[tuple[bytes, bytes]] = Counter()
+        self._followers: Counter[Source] = Counter()
 
     @contextmanager
-    def following(self, log: EventLogReader) -> Iterator[None]:
-        place = log.gateway.namespace, log.stream
+    def following(self, place: Source) -> Iterator[None]:
         self._followers[place] += 1
         try:
             yield
@@ -91,17 +103,28 @@ class RecordPageCache:
 
     async def after(self, log: EventLogReader, position: StreamId) -> RecordPage:
         """The next records, through any outage; none if a long wait has brought none."""
-        key = RecordPageCache, log.gateway.namespace, log.stream, position
+
+        async def read() -> RecordPage:
+            return RecordPage(await log.wait(position))
+
+        return await self.shared((log.gateway.namespace, log.stream), position, read)
+
+    async def shared(
+        self, place: Source, position: Hashable, read: Callable[[], Awaitable[RecordPage]]
+    ) -> RecordPage:
+        key = RecordPageCache, place, position
         if page := self._recent.get(key):
             await asyncio.sleep(0)
             return page
-        return await self._sharing.read(key, partial(self._read, log, position, key))
+        return await self._sharing.read(key, partial(self._read, place, key, read))
 
-    async def _read(self, log: EventLogReader, position: StreamId, key: Hashable) -> RecordPage:
+    async def _read(
+        self, place: Source, key: Hashable, read: Callable[[], Awaitable[RecordPage]]
+    ) -> RecordPage:
         # A page costs a write for each subscriber, so under load many wait for a fuller one.
-        followers = self._followers[log.gateway.namespace, log.stream]
+        followers = self._followers[place]
         await asyncio.sleep(min(_LINGER_MAX_S, _LINGER_S * (followers - 1)))
-        page = RecordPage(await log.wait(position))
+        page = await read()
         size = sum([len(record.payload) for record in page.records])
         if page.records and followers > 1 and self._bytes + size <= _KEPT_BYTES_MAX:
             self._recent[key] = page

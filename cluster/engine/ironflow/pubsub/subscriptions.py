@@ -2,7 +2,7 @@
 
 import asyncio
 from collections import deque
-from collections.abc import AsyncGenerator, Callable, Coroutine
+from collections.abc import AsyncGenerator, Callable
 from contextlib import AsyncExitStack, aclosing
 from functools import partial
 from hashlib import blake2b
@@ -11,21 +11,31 @@ from time import monotonic
 from typing import NamedTuple
 
 from cluster.engine.ironflow.calls import Call, Message, StreamBatch, invalid
+from cluster.engine.ironflow.pubsub import config_topics, projection_topics
 from cluster.engine.ironflow.pubsub.acks import Ack, AckingSubscriber, UnackedEvent
 from cluster.engine.ironflow.pubsub.deliveries import (
     DeliveryFormat,
+    ReadPage,
     RecordPage,
     RecordPageCache,
 )
 from cluster.engine.ironflow.pubsub.members import Member, check_right
+from cluster.engine.ironflow.pubsub.run_topics import RunFollower, run_in
 from cluster.engine.ironflow.topic_counts import Subscriber, present
 from cluster.engine.ironflow.topic_log import TopicEventLog
 from cluster.engine.ironflow.values import dump
 from flo.functions._sourcing import groups
-from flo.functions._sourcing.log import EventLogReader, id_of
+from flo.functions._sourcing.log import START, EventLogReader, id_of
 from flo.functions._sourcing.selection import Delivery, TopicSelector
-from flo.functions._sourcing.subscribing import REPLAY_MAX, RunTopicKeepalive, start_of
+from flo.functions._sourcing.subscribing import (
+    CONFIG_TOPICS,
+    PROJECTION_TOPICS,
+    REPLAY_MAX,
+    RunTopicKeepalive,
+    start_of,
+)
 from flo.functions._store.topics import PUBLISHED, TOPICS
+from flo.wire.messages.stream import StreamId
 
 _IDLE_S = 60
 
@@ -72,7 +82,7 @@ class Subscription:
 
     def batches(self) -> AsyncGenerator[StreamBatch, None]:
         """The first is empty, and says that the subscription has begun."""
-        return self._of_group() if self._options.consumer_group else self._of_log()
+        return self._of_group() if self._options.consumer_group else self._of_pages()
 
     def _hold(self, holder: AckingSubscriber) -> None:
         self.holder = holder
@@ -96,46 +106,73 @@ class Subscription:
             settings["ack_mode"] = options.ack_mode
         return await groups.for_member(call.gateway, call.site.spawn, key, settings, options.replay)
 
-    async def _of_log(self) -> AsyncGenerator[StreamBatch, None]:
-        call, selection, pages = self._call, self._selection, self._call.site.part(RecordPageCache)
-        log = EventLogReader(call.gateway, selection.choice.stream)
-        announcer = RunTopicKeepalive(call.gateway, selection.choice)
-        subscriber = await call.gateway.persist(partial(self._begin, log))
-
-        async def read() -> RecordPage:
-            announcer.renew()
-            return await pages.after(log, subscriber.position)
-
+    async def _of_pages(self) -> AsyncGenerator[StreamBatch, None]:
         async with AsyncExitStack() as stack:
-            stack.callback(announcer.close)
-            await announcer.begin()
-            stack.enter_context(pages.following(log))
-            if selection.choice.prefix == PUBLISHED:
-                await stack.enter_async_context(present(call, subscriber))
+            read = await self._reader(stack)
             if self._options.ack_mode == "manual":
-                self._hold(window := _AckWindow(call, gets_notes=not self._is_socket))
+                self._hold(window := _AckWindow(self._call, gets_notes=not self._is_socket))
                 stack.enter_context(window.listed())
                 yield StreamBatch(())
-                found = window.deliveries(read, selection, subscriber)
+                found = window.deliveries(read, self._selection)
                 async for some in await stack.enter_async_context(aclosing(found)):
                     yield self._form.batch(some)
             yield StreamBatch(())
             while True:
-                page = await read()
-                if (batch := await page.batch(selection, self._form)).items:
+                if (batch := await (await read()).batch(self._selection, self._form)).items:
                     yield batch
-                if page.records:
-                    subscriber.position = page.records[-1].id
 
-    async def _begin(self, log: EventLogReader) -> Subscriber:
+    async def _reader(self, stack: AsyncExitStack) -> ReadPage:
+        call, options, choice = self._call, self._options, self._selection.choice
+        if choice.text.startswith(CONFIG_TOPICS):
+            return await config_topics.following(call, choice)
+        if choice.text.startswith(PROJECTION_TOPICS):
+            start = options.replay, options.start_after_sequence
+            return await stack.enter_async_context(
+                projection_topics.following(call, choice.text, *start)
+            )
+        return await self._log_reader(stack)
+
+    async def _log_reader(self, stack: AsyncExitStack) -> ReadPage:
+        call, choice, pages = (
+            self._call,
+            self._selection.choice,
+            self._call.site.part(RecordPageCache),
+        )
+        log, run = EventLogReader(call.gateway, choice.stream), run_in(choice.text)
+        follower = None if run is None else RunFollower(log, run)
+        announcer = RunTopicKeepalive(call.gateway, choice)
+        stack.callback(announcer.close)
+        if follower is not None and self._options.replay:
+            await announcer.begin()
+            floor = await call.gateway.persist(follower.look_back)
+            subscriber = await call.gateway.persist(partial(self._begin, log, floor))
+        else:
+            subscriber = await call.gateway.persist(partial(self._begin, log, START))
+            await announcer.begin()
+        position = subscriber.position
+        stack.enter_context(pages.following((call.gateway.namespace, log.stream)))
+        if choice.prefix == PUBLISHED:
+            await stack.enter_async_context(present(call, subscriber))
+
+        async def read() -> RecordPage:
+            nonlocal position
+            subscriber.position = position  # The page before has been sent.
+            announcer.renew()
+            after = partial(pages.after, log, position)
+            page = await (after() if follower is None else follower.read(after, position))
+            position = page.records[-1].id if page.records else position
+            return page
+
+        return read
+
+    async def _begin(self, log: EventLogReader, floor: StreamId) -> Subscriber:
         options, selection = self._options, self._selection
         if log.stream == TOPICS:
             await TopicEventLog(self._call).keep()
         if options.start_after_sequence is not None:
             return Subscriber(selection.choice.rest, id_of(options.start_after_sequence))
-        return Subscriber(
-            selection.choice.rest, await start_of(log, selection.pick, options.replay)
-        )
+        start = await start_of(log, selection.pick, options.replay, floor)
+        return Subscriber(selection.choice.rest, start)
 
 
 def _check(options: SubscribeOptions) -> None:
@@ -164,10 +201,7 @@ class _AckWindow(AckingSubscriber):
             self.held[ack.event_id] = UnackedEvent(held.delivery, monotonic() + ack.delay_ms / 1000)
 
     async def deliveries(
-        self,
-        read: Callable[[], Coroutine[None, None, RecordPage]],
-        selection: TopicSelector,
-        subscriber: Subscriber,
+        self, read: ReadPage, selection: TopicSelector
     ) -> AsyncGenerator[list[Delivery], None]:
         unsent: deque[Delivery] = deque()
         reading: asyncio.Task[RecordPage] | None = None
@@ -176,9 +210,6 @@ class _AckWindow(AckingSubscriber):
                 if reading is not None and reading.done():
                     page, reading = reading.result(), None
                     unsent += await page.select(selection)
-                    subscriber.position = (
-                        page.records[-1].id if page.records else subscriber.position
-                    )
                 await self.read_notes()
                 if found := self._next(unsent):
                     yield found
