@@ -182,6 +182,45 @@ async def test_keyspace_notifications_name_only_keys_that_the_subscriber_may_rea
         assert await admin(f"{setting} E") == [OK]
 
 
+async def test_a_key_for_one_database_cannot_speak_for_the_server(nodes):
+    script = "EVAL redis.call('publish',ARGV[1],'m');redis.call('publish','news','s') 0"
+    async with (
+        connect(nodes, "all", 4) as admin,
+        connect(nodes, "write", 3) as writer,
+        connect(nodes, "all", 4) as everything,
+    ):
+        await everything("PSUBSCRIBE *")
+        forged = ("+switch-master", "failover-end", "__keyspace@4__:k", "__keyevent@30__:del")
+        for channel in forged:
+            publish = f"PUBLISH {channel} m"
+            assert await writer(publish, f"S{publish}", f"{script} {channel}") == ["NOPERM"] * 3
+            assert await writer("SPUBLISH a 1", publish, "SPUBLISH b 1") == [0, "NOPERM", 0]
+            assert await writer("MULTI", publish, "EXEC") == [OK, "NOPERM", "EXECABORT"]
+            [reply] = (await writer("MULTI", f"{script} {channel}", "EXEC"))[-1]
+            assert reply.message.startswith(f"NOPERM publishing to '{channel}'")
+        assert [each[2] for each in await everything(*["PING"] * 8)] == [b"news"] * 8
+        assert await everything("PING") == [[b"pong", b""]]
+        assert await writer("PUBLISH __keyevent@3__:del k", "PUBLISH +4930 m") == [1, 1]
+        assert await admin("PUBLISH +switch-master m", "PUBLISH __keyspace@3__:k m") == [1, 1]
+
+
+async def test_any_key_may_listen_to_a_sentinel_and_gets_no_message_of_other_databases(nodes):
+    of_lettuce = "+elected-leader +reset-master +role-change failover-end fix-slave-config"
+    for line in ("+switch-master", "+replica-reconf-done", *of_lettuce.split()):
+        async with connect(nodes, "read") as reader:
+            assert await reader(f"SUBSCRIBE {line}") == [[b"subscribe", line.encode(), 1]]
+    async with (
+        connect(nodes, "all", 0) as admin,
+        connect(nodes, "write", 3) as writer,
+        connect(nodes, "read") as reader,
+    ):
+        assert await reader("SUBSCRIBE *", "PSUBSCRIBE a*", "PSUBSCRIBE * a") == ["NOPERM"] * 3
+        assert await reader("PSUBSCRIBE *") == [[b"psubscribe", b"*", 1]]
+        assert await admin("PUBLISH news 0", "PUBLISH +switch-master 0") == [0, 0]
+        assert await writer("PUBLISH news 3") == [1]
+        assert await reader("PING") == [[b"pmessage", b"*", b"news", b"3"]]
+
+
 async def test_a_subscriber_ends_with_its_key_and_a_reader_cannot_publish_by_script(nodes):
     key = await nodes.create_key("listener", "read", "redis3")
     async with connect(nodes, key, 3) as send, connect(nodes, key, 3) as subscriber:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from cluster.protocols.resp.client import SPREAD
-from cluster.protocols.resp.sentinel_events import SENTINEL_CHANNELS
+from cluster.protocols.resp.channels import SENTINEL_CHANNELS
 from cluster.routing.isolation import ALL_PARTITIONS
 
 if TYPE_CHECKING:

@@ -8,7 +8,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.protocols.resp.sentinel_events import SENTINEL_CHANNELS
+from cluster.protocols.resp.channels import (
+    EVERY_CHANNEL,
+    SENTINEL_SUBSCRIPTIONS,
+    refusal_to_publish,
+)
 from flo.wire.messages.access import ADMIN, READ, WRITE
 
 if TYPE_CHECKING:
@@ -44,10 +48,15 @@ def refusal_of(client: Client, row: Command, words: Words) -> Refusal | None:
     if name in _EVERYWHERE:
         return caller.refuse_right(ADMIN, None, name)
     right = WRITE if name == "config|set" else _OF_CHANNELS.get(name.partition("|")[0], 0)
-    if name in ("subscribe", "psubscribe") and _is_of_sentinel(words):
+    if name in ("subscribe", "psubscribe") and _is_of_sentinel(name, words):
         right = 0  # A message that a client publishes there still needs it.
-    return caller.refuse_right(right, client.space.namespace if right else None, name)
+    refusal = caller.refuse_right(right, client.space.namespace if right else None, name)
+    if refusal is None and name in ("publish", "spublish") and len(words) > 1:
+        return refusal_to_publish(client, words[1])
+    return refusal
 
 
-def _is_of_sentinel(words: Words) -> bool:
-    return len(words) > 1 and SENTINEL_CHANNELS.issuperset(words[1:])
+def _is_of_sentinel(name: str, words: Words) -> bool:
+    if name == "psubscribe" and words[1:] == (EVERY_CHANNEL,):
+        return True
+    return len(words) > 1 and SENTINEL_SUBSCRIPTIONS.issuperset(words[1:])

@@ -21,6 +21,8 @@ from cluster.primitives.redis.scripts.publications import (
     check_channel,
     take_publications,
 )
+from cluster.protocols.resp.channels import refusal_to_publish
+from cluster.protocols.resp.errors import refused
 from cluster.protocols.resp.steps import NodeLocalCommand, RefusedError
 from cluster.protocols.resp.subscriptions import (
     CHANNEL,
@@ -142,8 +144,14 @@ def publish_all(client: Client, commands: list[Words]) -> Steps[list[bytes]]:
     refusal = client.burst.standing_refusal()
     if refusal is not None:
         raise RefusedError(refusal)
-    answers = yield from _answers_to(client, _send(client, commands))
-    return [integer(count) for count in _sums(answers, len(commands))]
+    denials = [refusal_to_publish(client, words[1]) for words in commands]
+    allowed = [words for at, words in enumerate(commands) if denials[at] is None]
+    answers = yield from _answers_to(client, _send(client, allowed))
+    counts = iter(_sums(answers, len(allowed)))
+    return [
+        integer(next(counts)) if each is None else refused(each, may_repeat=False)
+        for each in denials
+    ]
 
 
 def publish(client: Client, commands: list[Words]) -> Steps[bytes]:
@@ -156,12 +164,18 @@ def _publish(client: Client, words: Words) -> Steps[bytes]:
     return publish(client, [words])
 
 
-def without_publications(reply: bytes, commands: list[Words]) -> bytes:
-    """Moves what a script has published from its reply to `commands`."""
+def without_publications(client: Client, reply: bytes, commands: list[Words]) -> bytes:
+    """Moves what a script has published from its reply to `commands`. The leader that has run it
+    does not know the key, so a forbidden channel fails it only now."""
     if reply[0] != MARK:
         return reply
     rest, published = take_publications(reply)
-    commands.extend(published)
+    for words in published:
+        refusal = refusal_to_publish(client, words[1])
+        if refusal is None:
+            commands.append(words)
+        else:
+            rest = error(f"NOPERM {refusal.message}; the rest of the script has taken effect")
     return rest
 
 
@@ -170,7 +184,7 @@ def publish_from(client: Client, replies: tuple[bytes, ...]) -> tuple[bytes, ...
     if len(replies) == 1 and replies[0][0] != MARK:
         return replies
     commands: list[Words] = []
-    replies = tuple([without_publications(each, commands) for each in replies])
+    replies = tuple([without_publications(client, each, commands) for each in replies])
     if commands:
         _send(client, commands)
     return replies

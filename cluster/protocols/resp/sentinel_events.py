@@ -8,8 +8,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from cluster.protocols.resp.channels import EVERY_CHANNEL
 from cluster.protocols.resp.sentinel import address_for
 from cluster.protocols.resp.subscriptions import CHANNEL, PATTERN
+from flo.wire.messages.access import READ
 
 if TYPE_CHECKING:
     from cluster.protocols.resp.client import Client, RespServerState
@@ -22,11 +24,6 @@ _SWITCH: Final = b"+switch-master"
 _DOWN: Final = b"+sdown"
 _UP: Final = b"-sdown"
 _PATTERNS: Final = {_SWITCH: [_SWITCH], _DOWN: [_DOWN, b"[-+]sdown"], _UP: [_UP, b"[-+]sdown"]}
-SENTINEL_CHANNELS: Final = frozenset(
-    b"+switch-master +sdown -sdown +odown -odown +slave +sentinel +slave-reconf-done"
-    b" switch-master [-+]sdown [-+]odown".split()
-)
-"""What Sentinel clients subscribe to; node-redis needs the last three."""
 
 
 class SentinelEvents:
@@ -72,12 +69,20 @@ class SentinelEvents:
             found += [
                 (each, [b"pmessage", glob, channel]) for each in tables[PATTERN].get(glob, ())
             ]
-        return found
+        head, wide = [b"pmessage", EVERY_CHANNEL, channel], tables[PATTERN].get(EVERY_CHANNEL, ())
+        return found + [(each, head) for each in wide if _may_be_lettuce(each)]
 
     def _send(self, client: Client, head: list[bytes], node: int, master: int) -> None:
         view = self._view._replace(nodes=self._gone | self._view.nodes)
         message = _message(client, head[-1], view, node, master)
         self._server.subscriptions.announce(client, [*head, message.encode()])
+
+
+def _may_be_lettuce(client: Client) -> bool:
+    """An application that listens to all channels expects only its own messages. Earlier versions
+    of Lettuce do not tell their name."""
+    is_named = b"lettuce" in client.library[b"lib-name"].lower()
+    return client.number == 0 and (is_named or not client.caller.grant.allows(READ, None))
 
 
 def _serving(view: ClusterView) -> set[int]:

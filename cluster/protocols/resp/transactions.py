@@ -238,9 +238,9 @@ def _publish(
     for place, words in ends:
         before = replies[done : done + place - len(items)]
         done += len(before)
-        items.extend(
-            [without_publications(each, commands) for each in before] if has_scripts else before
-        )
+        if has_scripts:
+            before = tuple([without_publications(client, each, commands) for each in before])
+        items.extend(before)
         if is_publication(words):
             places[place] = len(commands)
             commands.append(words)

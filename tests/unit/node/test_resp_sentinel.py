@@ -8,6 +8,7 @@ import pytest
 from cluster.config.node import ConfigError, NodeConfig
 from cluster.gate.callers import ConnectionOrigin
 from cluster.gate.gate import AccessGate
+from cluster.gate.grants import Grant
 from cluster.levels import NEWEST
 from cluster.primitives.redis.replies import bulks
 from cluster.protocols.resp.client import RespServerState
@@ -17,6 +18,7 @@ from cluster.protocols.resp.sentinel_events import SWITCH_DELAY_S, SentinelEvent
 from flo.cli.config.load import SettingSources, load
 from flo.cli.config.table import TABLES
 from flo.cli.node import build_config
+from flo.wire.messages.access import READ
 from flo.wire.resp import decode_reply
 from tests.unit.node.small_cluster import SmallCluster
 
@@ -175,6 +177,22 @@ def test_other_subcommands_name_a_remedy():
     assert "master_name" in send("SENTINEL MONITOR a b 1 1")
     assert send("SENTINEL NOTHING").startswith("ERR unknown subcommand")
     assert b"GET-MASTER-ADDR-BY-NAME name" in send("SENTINEL HELP")
+
+
+@pytest.mark.parametrize("is_named", [True, False], ids=["by its name", "by a limited key"])
+def test_the_wide_pattern_of_lettuce_gets_the_changes(is_named):
+    send = Connection()
+    send.sees(view(3))
+    events = SentinelEvents(send.server)
+    if is_named:
+        send.raw("CLIENT SETINFO lib-name Lettuce")
+    else:
+        send.caller.grant = Grant("shop", 0, {b"redis3": READ})
+    send.raw("PSUBSCRIBE *")
+    events.tick()
+    send.sees(view(3, down=[2]))
+    events.tick()
+    assert send.messages == ["pmessage * +sdown slave n2:9002 n2 9002 @ mymaster n3 9003"]
 
 
 def test_changes_are_told_to_sentinel_clients_alone():
