@@ -37,12 +37,12 @@ from cluster.monitor.sources import MonitoredComponents
 from cluster.peers.config import PeerConfig
 from cluster.peers.network import ListenError, PeerNetwork
 from cluster.protocols.detection import RESP
+from cluster.protocols.eviction import ClientEviction
 from cluster.protocols.flo_handler import FloHandler
 from cluster.protocols.gateway import Gateway
 from cluster.protocols.http.server import HttpServer
 from cluster.protocols.resp.batcher import CommandBatcher
 from cluster.protocols.resp.client import RespServerState
-from cluster.protocols.resp.eviction import evict_clients
 from cluster.protocols.resp.handler import RespHandler
 from cluster.protocols.resp.in_flight import InFlightRequests
 from cluster.protocols.resp.sentinel_events import SentinelEvents
@@ -381,11 +381,14 @@ class NodeCore:
         )
         self._reports = handler.reports
         self._watch_for_damage(topology)
-        self._assignments = AssignmentTracker(self._parts, topology, handler.reports, self._api)
         self._in_flight = InFlightRequests(self._parts.dispatcher)
         reach, now = self._parts.dispatcher.reach, self._clock.monotonic()
         self._isolation = Isolation(reach, handler.timing, config.election_timeout_s, now)
+        self._assignments = AssignmentTracker(
+            self._parts, topology, handler.reports, self._api, self._isolation
+        )
         self._gateway = self._new_gateway(topology, handler)
+        self._eviction = ClientEviction(self._isolation, self._gateway, self._resp_server)
         self._parts.turns.on_answered = self._gateway.flush
         self.monitor = self._new_monitor(topology)
         machine = None
@@ -419,7 +422,7 @@ class NodeCore:
         if registry is not None:
             server.level = lambda: registry.level
         server.masters.view_of = partial(view_of, topology, handler, self._parts)
-        server.is_isolated = lambda: self._isolation.is_isolated
+        server.is_isolated = lambda: self._isolation.outage is not None
         self._resp_server = server
         self._sentinel_events = SentinelEvents(server)
         resp = partial(RespHandler, server, pool)
@@ -506,9 +509,7 @@ class NodeCore:
             self.certificates.tick()
         self.monitor.tick(late_s)
         self._sentinel_events.tick()
-        self._isolation.tick(self._clock.monotonic())
-        if self._isolation.is_isolated:
-            evict_clients(self._resp_server, self._isolation)
+        self._eviction.tick(self._clock.monotonic())
         if self.engine is not None and not self._failed:
             self.engine.tick()
             if self.engine.state.state:  # Only a cluster that needs an engine can have secrets.

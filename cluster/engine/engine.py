@@ -14,6 +14,7 @@ from cluster.engine import handlers
 from cluster.engine.auth import Authenticator
 from cluster.engine.loop import WorkerLoop
 from cluster.engine.push.pusher import PushDispatcher
+from cluster.util.outage import Outage
 from flo._rpc.retry_loop import PAUSES
 from flo.client import FloClient
 from flo.exceptions import FloError
@@ -48,6 +49,7 @@ class Engine:
         self._is_stopping = False
         self._pusher = PushDispatcher(worker)
         self._loading = 0
+        self._outage: Outage | None = None
 
     @property
     def loading(self) -> int:
@@ -71,6 +73,13 @@ class Engine:
         self._suspected = suspected
         if suspected and (self._suspects is None or self._suspects.done()):
             self._suspects = self._spawn(self._serve_suspects())
+
+    def note_outage(self, bound_s: float) -> None:
+        """The node has been without a majority for so long, or longer; 0 if it has one."""
+        if not bound_s:
+            self._outage = None
+        elif self._outage is None:
+            self._outage = Outage(self._loop.time() - bound_s, bound_s)
 
     def serve_api(
         self,
@@ -97,6 +106,7 @@ class Engine:
                 hosts,
                 folder=folder,
                 memory_bytes=memory_bytes,
+                outage=lambda: self._outage,
             )
 
         if not self._is_stopping:

@@ -129,6 +129,7 @@ async def _run(settings: dict[str, Any]) -> None:
                 keys.hear_outcome(received)
             else:
                 engine.assign(*map(tuple, received["duty"]))
+                engine.note_outage(received.get("outage_bound_s", 0.0))
 
         threading.Thread(target=_listen, args=(node, loop, receive, stop), daemon=True).start()
         api.add_done_callback(lambda _: stop())

@@ -441,6 +441,19 @@ class ClientConnection(asyncio.BufferedProtocol):
         if not self._answers.unanswered and not self._requests.are_pending:
             self._close_transport()
 
+    def evict(self, is_lost: "Callable[[int], bool]") -> None:
+        """Redis clients have rules of their own, and Flo's client knows the other nodes."""
+        answers, is_tcp = self._answers, self._pusher is None
+        if self._closing or self._requests.serial is not None:
+            return
+        if answers.needs_other_node(is_lost):
+            if is_tcp and answers.blocked:
+                self.abort()  # An empty response would tell of a timeout that has not passed.
+            else:
+                self.close()
+        elif not is_tcp and answers.unanswered > len(answers.blocked):
+            self.close()
+
     def abort(self) -> None:
         """Disconnects at once."""
         self._transport.abort()

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 from cluster.gate.refusals import ANSWER_UNUSABLE, UNREAD_FULL
 from cluster.protocols.liveness import LivenessMonitor
 from cluster.protocols.sent_deliveries import DeliveryReceiptTracker, give_back, is_repeatable
+from cluster.routing.calls import Call
 from cluster.util.byte_budget import LARGE_BYTES
 from cluster.util.memory_budget import LARGE_ANSWER_BYTES
 from cluster.util.spill import spill
@@ -233,6 +234,16 @@ class ClientResponseQueue:
                 continue
             if received.context is None or not received.context.pings:
                 call.stop_waiting()
+
+    def needs_other_node(self, is_lost: "Callable[[int], bool]") -> bool:
+        """Whether a request waits in vain. Flo's client sends a context, and moves by itself."""
+        for slot in [*self._slots, *self.blocked]:
+            received, call = slot.received, slot.call
+            if slot.frame is not None or received is None or received.context is not None:
+                continue
+            if not isinstance(call, Call) or is_lost(call.partition):
+                return True
+        return False
 
     def note_delivery(self) -> None:
         self.delivered_at = self._gateway.loop.time()

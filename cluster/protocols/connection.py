@@ -58,6 +58,11 @@ class Connection(Protocol):
         """Closes after all running requests are answered, and starts no others."""
         ...
 
+    def evict(self, is_lost: Callable[[int], bool]) -> None:
+        """The node has no majority. Closes if the client waits for what only other nodes can do:
+        `is_lost` tells that of a partition."""
+        ...
+
     def abort(self) -> None:
         """Disconnects at once."""
         ...

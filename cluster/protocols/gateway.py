@@ -31,6 +31,7 @@ if TYPE_CHECKING:
         SerialHandler,
     )
     from cluster.protocols.runner import RequestRunner
+    from cluster.routing.isolation import Isolation
     from flo.wire.dialects import Dialect
     from flo.wire.status import Refusal
 
@@ -219,6 +220,14 @@ class Gateway:
                 connection.abort()
                 return True
         return False
+
+    def evict(self, isolation: "Isolation", now: float) -> None:
+        """See `Connection.evict`."""
+        now_ms = time.time_ns() // 1_000_000
+        for connection, (_, at_ms) in list(self._connections.items()):
+            opened_at = now - (now_ms - at_ms) / 1000
+            if isolation.ends(opened_at):
+                connection.evict(partial(isolation.ends, opened_at))
 
     def admit(self, connection: "Connection") -> "Refusal | None":
         """Counts the connection, or returns why it is refused."""

@@ -9,9 +9,9 @@ from cluster.routing.calls import Call
 
 _NONE: Final[list[Call]] = []
 _LOST_ANSWER_S: Final = 3.0
-"""How long a blocking call waits for a lost response, which only this node can get: its repetition
-by the client is another call. What that answer has leased comes back when the lease ends. What it
-has consumed would not, so such a call waits for all of its time."""
+"""How long a blocking call waits for a lost response. Unless the client has sent a session, only
+this node can get that. What it has leased comes back when the lease ends. What it has consumed
+would not, so such a call waits for all of its time."""
 
 
 class ParkedCalls:
@@ -43,7 +43,7 @@ class ParkedCalls:
                 if now > call.alone_until:
                     call.expire()
             elif call.may_wait_elsewhere and now > call.lost_at + _LOST_ANSWER_S:
-                if consumes(call):
+                if call.node_session is not None and consumes(call):
                     call.lost_at = inf
                 else:
                     call.expire()

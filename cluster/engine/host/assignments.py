@@ -12,6 +12,7 @@ if TYPE_CHECKING:
     from cluster.assembly.core import NodeAssembly
     from cluster.control.topology import Topology
     from cluster.engine.host.api_port import ApiPort
+    from cluster.routing.isolation import Isolation
     from cluster.state.store import ReadTransaction
     from cluster.upkeep.reports import PeerStatusReports
 
@@ -26,6 +27,8 @@ class PartitionAssignment(NamedTuple):
     """Those of them in which suspects may be ready."""
     serves_api: bool = False
     """Whether a client of Ironflow's API has come."""
+    outage_bound_s: float = 0.0
+    """That of the `Outage` while the node is isolated."""
 
 
 class AssignmentTracker:
@@ -37,7 +40,9 @@ class AssignmentTracker:
         topology: "Topology",
         reports: "PeerStatusReports",
         api: "ApiPort",
+        isolation: "Isolation",
     ) -> None:
+        self._isolation = isolation
         self._api = api
         self._parts = parts
         self._topology = topology
@@ -54,7 +59,10 @@ class AssignmentTracker:
         asked = self._adopted(), self._api.was_called()
         if asked != self._asked or not self._parts.idle_detector.spares_tick:
             self._asked, self._assignment = asked, self._work_out(*asked)
-        return self._assignment
+        outage = self._isolation.outage
+        if outage is None or self._assignment is None:
+            return self._assignment
+        return self._assignment._replace(outage_bound_s=outage.bound_s)
 
     def _work_out(self, adopted: list[int], serves_api: bool) -> PartitionAssignment | None:
         self._looks += 1

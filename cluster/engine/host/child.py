@@ -176,7 +176,8 @@ class _ChildSocket:
     def _send(self) -> None:
         """A child that does not read gets only the latest partition assignment afterwards."""
         if self._assignment is not None and self._outbox.is_empty:
-            self._outbox.put({"duty": self._assignment[:2]})
+            bound_s = self._assignment.outage_bound_s
+            self._outbox.put({"duty": self._assignment[:2], "outage_bound_s": bound_s})
             self._assignment = None
         # Not before its first heartbeat: until then it could outlive the node, and keep the port.
         if not (self._needs_listener and self.has_begun):

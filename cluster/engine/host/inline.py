@@ -73,6 +73,7 @@ class InProcessEngine:
             return
         self._requests.has_asked = True  # Its new tasks have yet to make their first requests.
         self._engine.assign(assignment.partitions, assignment.suspected)
+        self._engine.note_outage(assignment.outage_bound_s)
         config, listener = self._site.config, self._site.api.listener
         if assignment.serves_api and not self._serves_api and listener is not None:
             self._serves_api = True

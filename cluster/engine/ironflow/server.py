@@ -23,6 +23,7 @@ from cluster.engine.ironflow.http.http_2 import ALPN, Http2Connection
 from cluster.engine.ironflow.http.websocket import WebSocketConnection
 from cluster.engine.ironflow.routes import ROUTES
 from cluster.engine.ironflow.runs.feeds import TaskFeedRegistry
+from cluster.util.outage import Outage
 from flo.functions._store.gateway import Gateway
 
 CONNECTIONS_MAX = 8_192
@@ -46,11 +47,12 @@ async def serve(
     *,
     folder: Path | None = None,
     memory_bytes: int,
+    outage: Callable[[], Outage | None],
 ) -> None:
     """Runs until it is cancelled. The socket stays open."""
     budget = BodyMemoryBudget(memory_bytes)
     api = Api(ROUTES, gateway_of, authenticator, origins, hosts, folder=folder, budget=budget)
-    await Server(api, listener).run()
+    await Server(api, listener, outage).run()
 
 
 class _Config(Config):
@@ -59,7 +61,12 @@ class _Config(Config):
 
 
 class Server:
-    def __init__(self, api: Api, listener: socket.socket) -> None:
+    def __init__(
+        self, api: Api, listener: socket.socket, outage: Callable[[], Outage | None] = lambda: None
+    ) -> None:
+        self._outage = outage
+        self._seen_at: dict[object, float] = {}
+        """When a look first saw each connection."""
         self._api = api
         self._listener = listener
         self._loop = asyncio.get_running_loop()
@@ -130,6 +137,7 @@ class Server:
 
     def _look(self) -> None:
         self._api.review()
+        self._evict()
         before, self._stalled = self._stalled, {}
         for connection in list(self._state.connections):
             if unsent := connection.transport.get_write_buffer_size():
@@ -139,6 +147,21 @@ class Server:
                     connection.transport.abort()
             if isinstance(connection, HttpConnection | Http2Connection | WebSocketConnection):
                 connection.look()
+
+    def _evict(self) -> None:
+        """Disconnects the clients of an isolated node: a balancer moves only new connections."""
+        now, outage = self._loop.time(), self._outage()
+        connections = list(self._state.connections)
+        self._seen_at = {each: self._seen_at.get(each, now) for each in connections}
+        if outage is None:
+            return
+        clients: set[tuple[object, ...]] = set()
+        for connection in connections:
+            transport = connection.transport
+            if outage.ends(self._seen_at[connection], now) and not transport.is_closing():
+                clients.add(tuple(transport.get_extra_info("peername") or ())[:2])
+                connection.shutdown()
+        self._api.evict(clients)
 
     async def _stop(self) -> None:
         state = self._state

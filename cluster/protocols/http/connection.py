@@ -359,6 +359,11 @@ class HttpConnection(asyncio.BufferedProtocol):
             self._exchange.keeps_alive = False
             self._exchange.leave()
 
+    def evict(self, is_lost: Callable[[int], bool]) -> None:
+        """A running request still gets its response, so nothing fails that the node can answer."""
+        if self._exchange is not None and not self._closing:
+            self.close()
+
     def abort(self) -> None:
         self.transport.abort()
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from cluster.protocols.resp.channels import SENTINEL_SUBSCRIPTIONS
 from cluster.protocols.resp.client import SPREAD
-from cluster.protocols.resp.channels import SENTINEL_CHANNELS
 from cluster.routing.isolation import ALL_PARTITIONS
 
 if TYPE_CHECKING:
@@ -15,9 +15,9 @@ if TYPE_CHECKING:
 _PER_CALL: Final = 512
 
 
-def evict_clients(server: RespServerState, isolation: Isolation) -> int:
-    """Closes without a reply, as a killed node does: every client recovers from that. Returns the
-    number of connections."""
+def evict_clients(server: RespServerState, isolation: Isolation) -> bool:
+    """Closes without a reply, as a killed node does: every client recovers from that. True if
+    more clients are due."""
     due = [each for each in server.clients.values() if _is_due(each, isolation)]
     clients = due[:_PER_CALL]
     for client in clients:
@@ -28,7 +28,7 @@ def evict_clients(server: RespServerState, isolation: Isolation) -> int:
         for request in list(client.requests):
             if request.group is not None and request.group.call is not None:
                 request.group.call.expire()
-    return len(clients)
+    return len(due) > len(clients)
 
 
 def _is_due(client: Client, isolation: Isolation) -> bool:
@@ -37,7 +37,7 @@ def _is_due(client: Client, isolation: Isolation) -> bool:
     # A subscriber misses what is published at any other node.
     needs_all = client.subscribed_bytes > 0 or client.space.partition == SPREAD
     partition = ALL_PARTITIONS if needs_all else client.space.partition
-    return isolation.should_close(client.connected_at, partition)
+    return isolation.ends(client.connected_at, partition)
 
 
 def _is_of_sentinel(client: Client) -> bool:
@@ -45,5 +45,5 @@ def _is_of_sentinel(client: Client) -> bool:
     if client.is_blocked or client.requests:
         return False
     if client.subscribed_bytes:
-        return all(SENTINEL_CHANNELS.issuperset(names) for names in client.names)
+        return all(SENTINEL_SUBSCRIPTIONS.issuperset(names) for names in client.names)
     return client.has_asked_sentinel

@@ -4,7 +4,9 @@ import random
 
 import pytest
 
+from flo.wire.messages.core import CallContext, OpenSession
 from flo.wire.messages.queue import DELIVERY_CONSUME, QueueConfigure, QueueDequeue
+from flo.wire.status import Ran
 from tests.unit.node.relay_kit import NS, Net, Q, payloads
 
 
@@ -50,3 +52,16 @@ def test_every_message_arrives_once_whenever_the_silence_begins_and_ends(seed):
     net.held.clear()
     got = [payload for each in waits for payload in payloads(net.answer(each, 2))]
     assert sorted(got) == [b"%d" % number for number in range(8)]
+
+
+def test_a_client_with_a_session_leaves_an_isolated_node_and_recovers_what_was_consumed():
+    net = consuming()
+    session = net.ask(1, OpenSession(0)).session
+    context = CallContext(session, 1, 1, deadline_ms=35_000, pings=True)
+    answers, _ = net.blocked(3, context)
+    silence(net, 3)
+    net.enqueue()
+    net.close(1, 3)
+    net.close(2, 3)
+    assert net.answer(answers, 4).ran == Ran.UNKNOWN
+    assert payloads(net.ask(2, QueueDequeue(NS, Q), context)) == [b"m"]

@@ -3,13 +3,13 @@
 import asyncio
 import logging
 import re
-from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
+from collections.abc import Callable, Container, Coroutine, Iterable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from time import perf_counter
 from typing import Any, cast
 
-from cluster.engine.auth import Authenticator
+from cluster.engine.auth import AccessDenial, Authenticator
 from cluster.engine.ironflow import errors
 from cluster.engine.ironflow.calls import (
     ApiContext,
@@ -54,6 +54,9 @@ _PREFLIGHT = [
     (b"access-control-allow-methods", b"GET, HEAD, POST, PUT, PATCH, DELETE"),
     (b"access-control-max-age", b"600"),
 ]
+_NO_MAJORITY = AccessDenial(
+    "unavailable", "this node cannot reach a majority of the cluster: try another node"
+)
 _HEADER_NAMES = re.compile(r"[\w, -]+", re.ASCII)
 
 _logger = logging.getLogger("flo.engine")
@@ -100,6 +103,12 @@ class Api:
         """Checks the permissions of the calls in progress again. Call it now and then."""
         for admission in self._admissions:
             admission.review()
+
+    def evict(self, clients: Container[tuple[object, ...]]) -> None:
+        """Ends the calls from these addresses, except probes, since the node has no majority."""
+        for admission in self._admissions:
+            if admission.client in clients:
+                admission.end(_NO_MAJORITY)
 
     def part(self, make: Callable[[ApiContext], Part]) -> Part:
         if make not in self._parts:

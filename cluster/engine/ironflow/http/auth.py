@@ -22,11 +22,12 @@ _WITHDRAWN = AccessDenial(
 class CallAuthorization:
     """Make it in the task of the call, and call `leave` at its end."""
 
-    __slots__ = ("_is_socket", "_need", "_task", "caller_context", "ending")
+    __slots__ = ("_is_socket", "_need", "_task", "caller_context", "client", "ending")
 
     def __init__(self, authenticator: Authenticator, scope: Mapping[str, Any]) -> None:
         self._task = asyncio.current_task()
         self._is_socket = scope["type"] == "websocket"
+        self.client: tuple[object, ...] = tuple(scope["client"] or ())
         self._need: tuple[int, bytes | None, str] | None = None
         self.ending: ApiError | None = None
         """Why it has cancelled the call."""
@@ -64,12 +65,16 @@ class CallAuthorization:
         if self._need is None or self.ending is not None or self.caller_context.changes_keys:
             return
         denial = self.caller_context.refuse(*self._need)
-        if denial is not None and denial.code == "unavailable" and self._need[0] > READ:
+        if denial is not None:
+            self.end(denial)
+
+    def end(self, denial: AccessDenial) -> None:
+        """Clients repeat a call after "unavailable", so one that may write gets another code."""
+        if denial.code == "unavailable" and self._need is not None and self._need[0] > READ:
             denial = AccessDenial(
                 "deadline_exceeded", f"{denial.message}; the call may have taken effect"
             )
-        if denial is not None:
-            self._end(denial)
+        self._end(denial)
 
     def leave(self) -> None:
         self._task = None
