@@ -162,7 +162,7 @@ class ProjectionStore:
         return count
 
     def _handle(self, record: StreamRecord) -> None:
-        for _, event, _ in self._feed.items((record,)):
+        for _, event, *_ in self._feed.items((record,)):
             self.box.time_ms = event.time_ms
             self.box.allow(HANDLER_S)
             for statement in self._program.handler_of(event.name):
