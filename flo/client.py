@@ -493,6 +493,7 @@ class FloClient:
         delay: Duration = 0,
         priority: int = DEFAULT_PRIORITY,
         labels: Mapping[str, object] | None = None,
+        tags: Iterable[str] | None = None,
     ) -> Run[Out]: ...
     @overload
     async def start(
@@ -504,6 +505,7 @@ class FloClient:
         delay: Duration = 0,
         priority: int = DEFAULT_PRIORITY,
         labels: Mapping[str, object] | None = None,
+        tags: Iterable[str] | None = None,
     ) -> Run[Any]: ...
     async def start(
         self,
@@ -514,6 +516,7 @@ class FloClient:
         delay: Duration = 0,
         priority: int = DEFAULT_PRIORITY,
         labels: Mapping[str, object] | None = None,
+        tags: Iterable[str] | None = None,
     ) -> Run[Any]:
         """Starts a run of a function. The run is queued until a worker is available.
 
@@ -525,6 +528,7 @@ class FloClient:
             delay: Time before the run may execute: seconds (default 0), or text such as "10m".
             priority: 0 to 255 (default 10). Higher priorities run first.
             labels: Only a worker with all of these labels receives the run.
+            tags: Up to 16 strings, such as "tenant=acme", by which `runs.list` finds the run.
 
         Returns:
             A `Run` handle, without waiting for the result.
@@ -540,7 +544,7 @@ class FloClient:
         """
         gateway = self.runs._gateway
         body = gateway.new_start(
-            function, value, key=key, delay=delay, priority=priority, labels=labels
+            function, value, key=key, delay=delay, priority=priority, labels=labels, tags=tags
         )
         codec, strict = result_codec(function), is_strict(function)
         if strict:
@@ -558,6 +562,7 @@ class FloClient:
         delay: Duration = 0,
         priority: int = DEFAULT_PRIORITY,
         labels: Mapping[str, object] | None = None,
+        tags: Iterable[str] | None = None,
         timeout: Duration | None = None,
     ) -> Out: ...
     @overload
@@ -570,6 +575,7 @@ class FloClient:
         delay: Duration = 0,
         priority: int = DEFAULT_PRIORITY,
         labels: Mapping[str, object] | None = None,
+        tags: Iterable[str] | None = None,
         timeout: Duration | None = None,
     ) -> Any: ...
     async def call(
@@ -581,6 +587,7 @@ class FloClient:
         delay: Duration = 0,
         priority: int = DEFAULT_PRIORITY,
         labels: Mapping[str, object] | None = None,
+        tags: Iterable[str] | None = None,
         timeout: Duration | None = None,
     ) -> Any:
         """Starts a run and waits for its result: `start`, then `Run.result`.
@@ -593,6 +600,7 @@ class FloClient:
             delay: Time before the run may execute: seconds (default 0), or text such as "10m".
             priority: 0 to 255 (default 10). Higher priorities run first.
             labels: Only a worker with all of these labels receives the run.
+            tags: Up to 16 strings, such as "tenant=acme", by which `runs.list` finds the run.
             timeout: Maximum wait for the result, in seconds. Default: no limit.
 
         Returns:
@@ -611,7 +619,7 @@ class FloClient:
         if timeout is not None:
             span_ms("timeout", timeout)
         run = await self.start(
-            function, value, key=key, delay=delay, priority=priority, labels=labels
+            function, value, key=key, delay=delay, priority=priority, labels=labels, tags=tags
         )
         return await run.result(timeout)
 

@@ -18,6 +18,7 @@ from flo.functions._store import event_records
 from flo.functions._store.event_records import data_of
 from flo.functions._store.gateway import verify_input
 from flo.functions._store.step_ids import UNDO
+from flo.functions._store.tags import tags_of, with_tags
 from flo.functions._store.values import UNKNOWN, text_of
 from flo.functions.app import App, Function, In
 from flo.functions.check_types import CheckedRun, CheckReport
@@ -57,6 +58,7 @@ def run(
     outbox: list[Any] | None = None,
     version: int | None = None,
     secrets: Mapping[str, str] | None = None,
+    tags: Iterable[str] = (),
     state: object = None,
     replay: bool = False,
 ) -> Any:
@@ -77,6 +79,7 @@ def run(
             `ctx.emit`.
         version: The value of `ctx.version`, to simulate a run that an earlier version began.
         secrets: Secret values by name. Each function receives those that it declares.
+        tags: The run's tags, which the runs that it starts inherit.
         state: The value of `current_run().state`. Default: the app's lifespan is executed.
         replay: With edition 2, finally replay the code up to its last step with arguments, as after
             a crash. Arguments that differ between replays cause a `RuntimeWarning`.
@@ -99,7 +102,7 @@ def run(
     """
     in_memory = _in_memory(steps, calls, events, outbox, secrets)
     in_memory.state, in_memory.replays_again = state, replay
-    main = _first_run(in_memory, function, value, messages, version, event=event)
+    main = _first_run(in_memory, function, value, messages, version, event=event, tags=tags)
 
     async def play() -> object:
         await in_memory.play(main)
@@ -124,6 +127,7 @@ def record(
     outbox: list[Any] | None = None,
     version: int | None = None,
     secrets: Mapping[str, str] | None = None,
+    tags: Iterable[str] = (),
     state: object = None,
     replay: bool = False,
 ) -> Any:
@@ -144,6 +148,7 @@ def record(
             `ctx.emit`.
         version: The value of `ctx.version`, to simulate a run that an earlier version began.
         secrets: Secret values by name. Each function receives those that it declares.
+        tags: The run's tags, which the runs that it starts inherit.
         state: The value of `current_run().state`. Default: the app's lifespan is executed.
         replay: With edition 2, finally replay the code up to its last step with arguments, as after
             a crash. Arguments that differ between replays cause a `RuntimeWarning`.
@@ -167,7 +172,7 @@ def record(
     """
     in_memory = _in_memory(steps, calls, events, outbox, secrets)
     in_memory.state, in_memory.replays_again = state, replay
-    main = _first_run(in_memory, function, value, messages, version, event=event)
+    main = _first_run(in_memory, function, value, messages, version, event=event, tags=tags)
 
     async def play() -> Record:
         await in_memory.play(main)
@@ -267,6 +272,7 @@ def _first_run(
     version: int | None,
     *,
     event: Event | None,
+    tags: Iterable[str],
 ) -> InMemoryRun:
     if not isinstance(function, Function):
         raise ValidationError(f"{function!r} is not a function of an app: use @app.function")
@@ -278,6 +284,7 @@ def _first_run(
         start = start_by(in_memory, function, event)
     else:
         raise ValidationError("pass either value or event=: the event's data is the input")
+    start = start._replace(headers=with_tags(start.headers, tags_of(tags)))
     main = in_memory.add(function, start._replace(version=version or start.version))
     seen: set[tuple[bytes, bytes]] = set()
     for name, data, *key in messages.items() if isinstance(messages, Mapping) else messages:

@@ -27,7 +27,8 @@ RETRY_RUNS: Final = (
     " cause, then retry them with `flo run retry --function FUNCTION -n NAMESPACE`"
 )
 START_WORKER: Final = (
-    "start a worker that has the function, with the version and labels that the runs need;"
+    "start a worker that has the function, with the version and labels that the runs need"
+    " (labels choose the worker: to mark runs for search, use tags instead);"
     " `flo worker ls -n NAMESPACE` lists the workers, and"
     " `flo run ls FUNCTION --state ready -n NAMESPACE` the runs"
 )

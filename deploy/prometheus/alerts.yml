@@ -352,7 +352,7 @@ groups:
           page: "false"
         annotations:
           summary: "{{ $labels.job }}: ready runs have waited for a minute, and no live worker has their function, version and labels"
-          description: "Run `flo doctor`. To do: start a worker that has the function, with the version and labels that the runs need; `flo worker ls -n NAMESPACE` lists the workers, and `flo run ls FUNCTION --state ready -n NAMESPACE` the runs."
+          description: "Run `flo doctor`. To do: start a worker that has the function, with the version and labels that the runs need (labels choose the worker: to mark runs for search, use tags instead); `flo worker ls -n NAMESPACE` lists the workers, and `flo run ls FUNCTION --state ready -n NAMESPACE` the runs."
       - alert: FloQueueDeadLetters
         expr: max by (job, code) (flo_findings{code="queue_dead_letters"}) > 0
         for: 5m

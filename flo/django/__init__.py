@@ -4,7 +4,7 @@
 connections automatically, without this module.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from copy import deepcopy
 from functools import partial
 from typing import Any
@@ -15,6 +15,7 @@ from flo.argument_types import Duration
 from flo.django._client import get_client, open_at_startup
 from flo.exceptions import ValidationError
 from flo.functions._store.gateway import is_strict, verify_input
+from flo.functions._store.tags import decode_tags, tags_of
 from flo.functions.app import Function, In
 from flo.sync import FloClient
 from flo.wire.run_terms import DEFAULT_PRIORITY
@@ -31,6 +32,7 @@ def start_on_commit(
     delay: Duration = 0,
     priority: int = DEFAULT_PRIORITY,
     labels: Mapping[str, object] | None = None,
+    tags: Iterable[str] | None = None,
     using: str | None = None,
     robust: bool = False,
 ) -> None:
@@ -46,6 +48,7 @@ def start_on_commit(
         delay: Seconds before the run may execute (default 0).
         priority: 0 to 255 (default 10). Higher priorities run first.
         labels: Only a worker with all of these labels receives the run.
+        tags: Up to 16 strings, such as "tenant=acme", by which `runs.list` finds the run.
         using: The database alias, as for `transaction.on_commit`.
         robust: Log a failed start instead of raising, as `transaction.on_commit` does.
 
@@ -55,6 +58,7 @@ def start_on_commit(
     if not isinstance(client, FloClient):
         raise ValidationError(f"invalid client {client!r:.80}: expected a flo.sync.FloClient")
     options: dict[str, Any] = {"key": key, "delay": delay, "priority": priority, "labels": labels}
+    options["tags"] = decode_tags(tags_of(tags))
     gateway = client._wrapped.runs._gateway
     body = client._runner.call(partial(gateway.new_start, function, value, **options))
     if is_strict(function):

@@ -105,8 +105,12 @@ class Context:
         """The `Outbox` for writes that execute exactly once, when the run next saves its
         progress.
         """
-        gateway = self._wrapped._replay.host.gateway
-        return Outbox(gateway, lambda unsent: self._ask(lambda: self._wrapped._post(unsent)))
+        replay = self._wrapped._replay
+        return Outbox(
+            replay.host.gateway,
+            lambda unsent: self._ask(lambda: self._wrapped._post(unsent)),
+            replay.task.headers,
+        )
 
     def start(
         self,
@@ -117,6 +121,7 @@ class Context:
         delay: Duration = 0,
         priority: int = UNSET_PRIORITY,
         labels: Mapping[str, object] | None = None,
+        tags: Iterable[str] | None = None,
     ) -> str:
         """Starts an independent run, exactly once, when this run next saves its progress.
 
@@ -129,6 +134,7 @@ class Context:
             priority: 0 to 255; higher runs first. Default: 10, or this run's with
                 `inherit_priority`.
             labels: Only a worker with all of these labels receives the new run.
+            tags: Up to 16 strings by which `runs.list` finds the new run. Default: this run's.
 
         Returns:
             The new run's id.
@@ -138,7 +144,7 @@ class Context:
                 return ctx.start(greet, "Ada", delay="1h")
         """
         return self.outbox.start(
-            function, value, key=key, delay=delay, priority=priority, labels=labels
+            function, value, key=key, delay=delay, priority=priority, labels=labels, tags=tags
         )
 
     def send(self, run: str, name: str, value: object = None) -> None:
@@ -319,6 +325,7 @@ class Context:
         delay: Duration = 0,
         priority: int = UNSET_PRIORITY,
         labels: Mapping[str, object] | None = None,
+        tags: Iterable[str] | None = None,
     ) -> Out: ...
     @overload
     def call(
@@ -330,6 +337,7 @@ class Context:
         delay: Duration = 0,
         priority: int = UNSET_PRIORITY,
         labels: Mapping[str, object] | None = None,
+        tags: Iterable[str] | None = None,
     ) -> Any: ...
     def call(
         self,
@@ -340,6 +348,7 @@ class Context:
         delay: Duration = 0,
         priority: int = UNSET_PRIORITY,
         labels: Mapping[str, object] | None = None,
+        tags: Iterable[str] | None = None,
     ) -> Any:
         """Starts a child run, and suspends this run until the child ends.
 
@@ -352,6 +361,7 @@ class Context:
             priority: 0 to 255; higher runs first. Default: 10, or this run's with
                 `inherit_priority`.
             labels: Only a worker with all of these labels receives the new run.
+            tags: Up to 16 strings by which `runs.list` finds the new run. Default: this run's.
 
         Returns:
             The child's result.
@@ -366,7 +376,7 @@ class Context:
         """
         return self._wait(
             lambda: self._wrapped.call(
-                function, value, key=key, delay=delay, priority=priority, labels=labels
+                function, value, key=key, delay=delay, priority=priority, labels=labels, tags=tags
             )
         )
 

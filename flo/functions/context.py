@@ -96,7 +96,7 @@ class Context:
         """The `Outbox` for writes that execute exactly once, when the run next saves its
         progress.
         """
-        return Outbox(self._replay.host.gateway, self._post)
+        return Outbox(self._replay.host.gateway, self._post, self._replay.task.headers)
 
     def now(self) -> datetime:
         """Returns the current time in UTC and stores it, so that replays return the same time.
@@ -212,6 +212,7 @@ class Context:
         delay: Duration = 0,
         priority: int = UNSET_PRIORITY,
         labels: Mapping[str, object] | None = None,
+        tags: Iterable[str] | None = None,
     ) -> _Later[Out]: ...
     @overload
     def call(
@@ -223,6 +224,7 @@ class Context:
         delay: Duration = 0,
         priority: int = UNSET_PRIORITY,
         labels: Mapping[str, object] | None = None,
+        tags: Iterable[str] | None = None,
     ) -> _Later[Any]: ...
     def call(
         self,
@@ -233,6 +235,7 @@ class Context:
         delay: Duration = 0,
         priority: int = UNSET_PRIORITY,
         labels: Mapping[str, object] | None = None,
+        tags: Iterable[str] | None = None,
     ) -> _Later[Any]:
         """Starts a child run, and suspends this run until the child ends.
 
@@ -245,6 +248,7 @@ class Context:
             priority: 0 to 255; higher runs first. Default: 10, or this run's with
                 `inherit_priority`.
             labels: Only a worker with all of these labels receives the new run.
+            tags: Up to 16 strings by which `runs.list` finds the new run. Default: this run's.
 
         Returns:
             The child's result.
@@ -258,7 +262,14 @@ class Context:
                 return await ctx.call(greet, "Ada")
         """
         start = self._replay.host.gateway.new_start(
-            function, value, key=key, delay=delay, priority=priority, labels=labels
+            function,
+            value,
+            key=key,
+            delay=delay,
+            priority=priority,
+            labels=labels,
+            tags=tags,
+            parent=self._replay.task.headers,
         )
         mark = self._mark(_STARTED, value, key)
         place = self._place(StepKind.CALL, start.function.decode(), mark)
@@ -321,6 +332,7 @@ class Context:
         delay: Duration = 0,
         priority: int = UNSET_PRIORITY,
         labels: Mapping[str, object] | None = None,
+        tags: Iterable[str] | None = None,
     ) -> Run[Out]: ...
     @overload
     async def start(
@@ -332,6 +344,7 @@ class Context:
         delay: Duration = 0,
         priority: int = UNSET_PRIORITY,
         labels: Mapping[str, object] | None = None,
+        tags: Iterable[str] | None = None,
     ) -> Run[Any]: ...
     async def start(
         self,
@@ -342,6 +355,7 @@ class Context:
         delay: Duration = 0,
         priority: int = UNSET_PRIORITY,
         labels: Mapping[str, object] | None = None,
+        tags: Iterable[str] | None = None,
     ) -> Run[Any]:
         """Starts an independent run, exactly once, when this run next saves its progress.
 
@@ -354,6 +368,7 @@ class Context:
             priority: 0 to 255; higher runs first. Default: 10, or this run's with
                 `inherit_priority`.
             labels: Only a worker with all of these labels receives the new run.
+            tags: Up to 16 strings by which `runs.list` finds the new run. Default: this run's.
 
         Returns:
             The new run's handle. To wait for a result, use `call` instead.
@@ -364,7 +379,7 @@ class Context:
         """
         self._replay.check_open()
         run_id = self.outbox.start(
-            function, value, key=key, delay=delay, priority=priority, labels=labels
+            function, value, key=key, delay=delay, priority=priority, labels=labels, tags=tags
         )
         return Run(self._replay.host.gateway, id_of(run_id), result_codec(function))
 

@@ -12,8 +12,10 @@ from flo.functions._runtime.scope import NOT_ENTERED, RunningAttempt, running
 from flo.functions._runtime.threads import current_call
 from flo.functions._runtime.time_limits import current_limit
 from flo.functions._store.progress_values import encode_progress
+from flo.functions._store.tags import decode_tags
 from flo.functions.event_types import Event
 from flo.wire.messages.run_ids import format_id
+from flo.wire.messages.run_tags import tags_in
 
 if TYPE_CHECKING:
     _Adapter = logging.LoggerAdapter[logging.Logger]
@@ -95,6 +97,11 @@ class CurrentRun:
         """
         trigger = self._scope.trigger
         return None if trigger is None else trigger.event
+
+    @property
+    def tags(self) -> tuple[str, ...]:
+        """The run's tags, sorted."""
+        return decode_tags(tags_in(self._scope.headers))
 
     @property
     def state(self) -> Any:

@@ -1,6 +1,6 @@
 """Writes that leave together with a commit or a report, and are then carried out exactly once."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import Any, NamedTuple, cast
 
@@ -29,7 +29,7 @@ from flo.types import KVIncrOptions, PutOptions
 from flo.wire.errors import LocalProtocolError
 from flo.wire.messages.core import KvDelete, KvIncr
 from flo.wire.messages.queue import QueueEnqueue
-from flo.wire.messages.run import Post, RunStart
+from flo.wire.messages.run import Headers, Post, RunStart
 from flo.wire.messages.run_ids import format_id
 from flo.wire.run_terms import DATA_BYTES_MAX, ITEMS_MAX, REPORT_BYTES_MAX
 from flo.wire.runs.run_ops import encode_post
@@ -238,8 +238,11 @@ class Outbox(_OutboxWriterBase):
             txn.outbox.queue.enqueue("receipts", {"order": 7})
     """
 
-    def __init__(self, gateway: Gateway, add: Callable[[UnsentMessage], str]) -> None:
+    def __init__(
+        self, gateway: Gateway, add: Callable[[UnsentMessage], str], parent: Headers = ()
+    ) -> None:
         super().__init__(gateway, add)
+        self._parent = parent
         self.kv = KVOutbox(gateway, add)
         self.queue = QueueOutbox(gateway, add)
         self.stream = StreamOutbox(gateway, add)
@@ -253,6 +256,7 @@ class Outbox(_OutboxWriterBase):
         delay: Duration = 0,
         priority: int = UNSET_PRIORITY,
         labels: Mapping[str, object] | None = None,
+        tags: Iterable[str] | None = None,
     ) -> str:
         """Starts a run when the outbox is committed.
 
@@ -265,6 +269,8 @@ class Outbox(_OutboxWriterBase):
             priority: 0 to 255; higher runs first. Default: 10, or the calling run's with
                 `inherit_priority`.
             labels: Only a worker with all of these labels receives the new run.
+            tags: Up to 16 strings by which `runs.list` finds the new run. Default: the calling
+                run's.
 
         Returns:
             The new run's id.
@@ -277,7 +283,14 @@ class Outbox(_OutboxWriterBase):
                 run_id = txn.outbox.start(ship, 7)
         """
         post = self._gateway.new_start(
-            function, value, key=key, delay=delay, priority=priority, labels=labels
+            function,
+            value,
+            key=key,
+            delay=delay,
+            priority=priority,
+            labels=labels,
+            tags=tags,
+            parent=self._parent,
         )
         name = f"start {post.function.decode()}"
         inherits = priority is UNSET_PRIORITY

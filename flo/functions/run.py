@@ -3,6 +3,7 @@
 import asyncio
 import math
 from collections.abc import AsyncGenerator, Awaitable, Callable
+from dataclasses import replace
 from datetime import datetime
 from functools import partial
 from time import monotonic
@@ -40,6 +41,7 @@ from flo.functions._store.event_records import is_of_event
 from flo.functions._store.gateway import BLOCK_MS, Gateway
 from flo.functions._store.value_limits import within_small_limit
 from flo.functions._store.values import UNKNOWN, Codec, text_of
+from flo.functions._store.workers import lack_of_labels
 from flo.functions.app import Out
 from flo.functions.run_types import STATES, RunDetails, RunEntry, RunInfo
 from flo.wire.messages import run as wire
@@ -144,16 +146,24 @@ class Run(Generic[Out]):
     async def status(self) -> RunInfo:
         """Reads the state of the run, and after a failure its error and traceback.
 
+        If the run waits because no worker has its labels, `unserved` says so.
+
         Example:
             run = await client.start(greet, "Ada", delay="1h")
             print((await run.status()).state)  # delayed
         """
         body = wire.RunGet(self._gateway.namespace, self._run)
-        run = (await self._found(partial(self._gateway.ask, body, self._slot))).summary
+        found = await self._found(partial(self._gateway.ask, body, self._slot))
+        run = found.summary
         if run.state == RunState.COMPLETED or (run.state < RunState.COMPLETED and not run.failures):
-            return status_of(run)
-        whole = partial(self._gateway.ask, body._replace(whole=True), self._slot)
-        return whole_status_of(await self._found(whole))
+            status = status_of(run)
+        else:
+            whole = partial(self._gateway.ask, body._replace(whole=True), self._slot)
+            status = whole_status_of(await self._found(whole))
+        if status.state != "ready" or not found.labels:
+            return status
+        lack = await lack_of_labels(self._gateway, run.function, found.labels)
+        return replace(status, unserved=lack)
 
     async def details(self, at: int | datetime | None = None) -> RunDetails:
         """Reads the run with its input, result, steps and latest notes.

@@ -48,6 +48,12 @@ class RunInfo:
     """
     traceback: str | None = None
     """The traceback of `error`. Always None in the results of `runs.list`."""
+    tags: tuple[str, ...] = ()
+    """The run's tags, sorted."""
+    unserved: str | None = None
+    """Why no live worker can take the ready run, if its labels are the cause. Only `Run.status`
+    looks at the workers; elsewhere it is None.
+    """
 
     @property
     def ended(self) -> bool:

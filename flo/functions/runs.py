@@ -71,6 +71,7 @@ class RunOperations:
         *,
         states: Iterable[str] = (),
         key: str | None = None,
+        tags: Iterable[str] = (),
         labels: Mapping[str, object] | None = None,
         since: int | datetime | None = None,
         until: int | datetime | None = None,
@@ -82,6 +83,7 @@ class RunOperations:
             function: Only runs of this function or function name.
             states: Only runs in these states. "blocked" selects the delayed runs that are blocked.
             key: Only runs started with this idempotency key.
+            tags: Only runs with all of these tags.
             labels: Only runs with all of these labels.
             since: Only runs created at or after this time: a datetime or Unix milliseconds.
             until: Only runs created before this time.
@@ -102,6 +104,7 @@ class RunOperations:
             states=states,
             key=key,
             labels=labels,
+            tags=tags,
             since=since,
             until=until,
         )
@@ -113,6 +116,7 @@ class RunOperations:
         *,
         states: Iterable[str] = (),
         key: str | None = None,
+        tags: Iterable[str] = (),
         labels: Mapping[str, object] | None = None,
         since: int | datetime | None = None,
         until: int | datetime | None = None,
@@ -128,6 +132,7 @@ class RunOperations:
             function: Only runs of this function or function name.
             states: Any of failed, timed_out and cancelled. Default: failed and timed_out.
             key: Only runs started with this idempotency key.
+            tags: Only runs with all of these tags.
             labels: Only runs with all of these labels.
             since: Only runs created at or after this time: a datetime or Unix milliseconds.
             until: Only runs created before this time.
@@ -150,6 +155,7 @@ class RunOperations:
             states=states,
             key=key,
             labels=labels,
+            tags=tags,
             since=since,
             until=until,
         )
@@ -161,6 +167,7 @@ class RunOperations:
         *,
         states: Iterable[str] = (),
         key: str | None = None,
+        tags: Iterable[str] = (),
         labels: Mapping[str, object] | None = None,
         since: int | datetime | None = None,
         until: int | datetime | None = None,
@@ -177,6 +184,7 @@ class RunOperations:
             function: Only runs of this function or function name.
             states: Only runs in these states. "blocked" selects the delayed runs that are blocked.
             key: Only runs started with this idempotency key.
+            tags: Only runs with all of these tags.
             labels: Only runs with all of these labels.
             since: Only runs created at or after this time: a datetime or Unix milliseconds.
             until: Only runs created before this time.
@@ -201,6 +209,7 @@ class RunOperations:
             states=states,
             key=key,
             labels=labels,
+            tags=tags,
             since=since,
             until=until,
         )
@@ -249,6 +258,7 @@ class RunOperations:
         *,
         states: Iterable[str] = (),
         key: str | None = None,
+        tags: Iterable[str] = (),
         labels: Mapping[str, object] | None = None,
         since: int | datetime | None = None,
         until: int | datetime | None = None,
@@ -263,6 +273,7 @@ class RunOperations:
             function: Only runs of this function or function name.
             states: Only runs in these states.
             key: Only runs started with this idempotency key.
+            tags: Only runs with all of these tags.
             labels: Only runs with all of these labels.
             since: Only runs created at or after this time: a datetime or Unix milliseconds.
             until: Only runs created before this time.
@@ -287,6 +298,7 @@ class RunOperations:
             states=states,
             key=key,
             labels=labels,
+            tags=tags,
             since=since,
             until=until,
         )

@@ -386,6 +386,7 @@ class FloClient:
         delay: Duration = 0,
         priority: int = DEFAULT_PRIORITY,
         labels: Mapping[str, object] | None = None,
+        tags: Iterable[str] | None = None,
     ) -> Run[Out]: ...
 
     @overload
@@ -398,6 +399,7 @@ class FloClient:
         delay: Duration = 0,
         priority: int = DEFAULT_PRIORITY,
         labels: Mapping[str, object] | None = None,
+        tags: Iterable[str] | None = None,
     ) -> Run[Any]: ...
 
     def start(
@@ -409,6 +411,7 @@ class FloClient:
         delay: Duration = 0,
         priority: int = DEFAULT_PRIORITY,
         labels: Mapping[str, object] | None = None,
+        tags: Iterable[str] | None = None,
     ) -> Run[Any]:
         """Starts a run of a function. The run is queued until a worker is available.
 
@@ -420,6 +423,7 @@ class FloClient:
             delay: Time before the run may execute: seconds (default 0), or text such as "10m".
             priority: 0 to 255 (default 10). Higher priorities run first.
             labels: Only a worker with all of these labels receives the run.
+            tags: Up to 16 strings, such as "tenant=acme", by which `runs.list` finds the run.
 
         Returns:
             A `Run` handle, without waiting for the result.
@@ -436,7 +440,13 @@ class FloClient:
         return Run(
             self._runner.run(
                 self._wrapped.start(
-                    function, value, key=key, delay=delay, priority=priority, labels=labels
+                    function,
+                    value,
+                    key=key,
+                    delay=delay,
+                    priority=priority,
+                    labels=labels,
+                    tags=tags,
                 )
             ),
             self._runner,
@@ -452,6 +462,7 @@ class FloClient:
         delay: Duration = 0,
         priority: int = DEFAULT_PRIORITY,
         labels: Mapping[str, object] | None = None,
+        tags: Iterable[str] | None = None,
         timeout: Duration | None = None,
     ) -> Out: ...
 
@@ -465,6 +476,7 @@ class FloClient:
         delay: Duration = 0,
         priority: int = DEFAULT_PRIORITY,
         labels: Mapping[str, object] | None = None,
+        tags: Iterable[str] | None = None,
         timeout: Duration | None = None,
     ) -> Any: ...
 
@@ -477,6 +489,7 @@ class FloClient:
         delay: Duration = 0,
         priority: int = DEFAULT_PRIORITY,
         labels: Mapping[str, object] | None = None,
+        tags: Iterable[str] | None = None,
         timeout: Duration | None = None,
     ) -> Any:
         """Starts a run and waits for its result: `start`, then `Run.result`.
@@ -489,6 +502,7 @@ class FloClient:
             delay: Time before the run may execute: seconds (default 0), or text such as "10m".
             priority: 0 to 255 (default 10). Higher priorities run first.
             labels: Only a worker with all of these labels receives the run.
+            tags: Up to 16 strings, such as "tenant=acme", by which `runs.list` finds the run.
             timeout: Maximum wait for the result, in seconds. Default: no limit.
 
         Returns:
@@ -512,6 +526,7 @@ class FloClient:
                 delay=delay,
                 priority=priority,
                 labels=labels,
+                tags=tags,
                 timeout=timeout,
             )
         )

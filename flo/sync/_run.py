@@ -59,6 +59,8 @@ class Run(Generic[Out]):
     def status(self) -> RunInfo:
         """Reads the state of the run, and after a failure its error and traceback.
 
+        If the run waits because no worker has its labels, `unserved` says so.
+
         Example:
             run = client.start(greet, "Ada", delay="1h")
             print((run.status()).state)  # delayed

@@ -65,6 +65,7 @@ class RunOperations:
         *,
         states: Iterable[str] = (),
         key: str | None = None,
+        tags: Iterable[str] = (),
         labels: Mapping[str, object] | None = None,
         since: int | datetime | None = None,
         until: int | datetime | None = None,
@@ -80,6 +81,7 @@ class RunOperations:
             function: Only runs of this function or function name.
             states: Any of failed, timed_out and cancelled. Default: failed and timed_out.
             key: Only runs started with this idempotency key.
+            tags: Only runs with all of these tags.
             labels: Only runs with all of these labels.
             since: Only runs created at or after this time: a datetime or Unix milliseconds.
             until: Only runs created before this time.
@@ -101,6 +103,7 @@ class RunOperations:
                 function,
                 states=states,
                 key=key,
+                tags=tags,
                 labels=labels,
                 since=since,
                 until=until,
@@ -115,6 +118,7 @@ class RunOperations:
         *,
         states: Iterable[str] = (),
         key: str | None = None,
+        tags: Iterable[str] = (),
         labels: Mapping[str, object] | None = None,
         since: int | datetime | None = None,
         until: int | datetime | None = None,
@@ -131,6 +135,7 @@ class RunOperations:
             function: Only runs of this function or function name.
             states: Only runs in these states. "blocked" selects the delayed runs that are blocked.
             key: Only runs started with this idempotency key.
+            tags: Only runs with all of these tags.
             labels: Only runs with all of these labels.
             since: Only runs created at or after this time: a datetime or Unix milliseconds.
             until: Only runs created before this time.
@@ -154,6 +159,7 @@ class RunOperations:
                 function,
                 states=states,
                 key=key,
+                tags=tags,
                 labels=labels,
                 since=since,
                 until=until,
@@ -205,6 +211,7 @@ class RunOperations:
         *,
         states: Iterable[str] = (),
         key: str | None = None,
+        tags: Iterable[str] = (),
         labels: Mapping[str, object] | None = None,
         since: int | datetime | None = None,
         until: int | datetime | None = None,
@@ -219,6 +226,7 @@ class RunOperations:
             function: Only runs of this function or function name.
             states: Only runs in these states.
             key: Only runs started with this idempotency key.
+            tags: Only runs with all of these tags.
             labels: Only runs with all of these labels.
             since: Only runs created at or after this time: a datetime or Unix milliseconds.
             until: Only runs created before this time.
@@ -242,6 +250,7 @@ class RunOperations:
                 function,
                 states=states,
                 key=key,
+                tags=tags,
                 labels=labels,
                 since=since,
                 until=until,
@@ -256,6 +265,7 @@ class RunOperations:
         *,
         states: Iterable[str] = (),
         key: str | None = None,
+        tags: Iterable[str] = (),
         labels: Mapping[str, object] | None = None,
         since: int | datetime | None = None,
         until: int | datetime | None = None,
@@ -267,6 +277,7 @@ class RunOperations:
             function: Only runs of this function or function name.
             states: Only runs in these states. "blocked" selects the delayed runs that are blocked.
             key: Only runs started with this idempotency key.
+            tags: Only runs with all of these tags.
             labels: Only runs with all of these labels.
             since: Only runs created at or after this time: a datetime or Unix milliseconds.
             until: Only runs created before this time.
@@ -285,6 +296,7 @@ class RunOperations:
                 function,
                 states=states,
                 key=key,
+                tags=tags,
                 labels=labels,
                 since=since,
                 until=until,

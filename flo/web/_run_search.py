@@ -28,7 +28,7 @@ from flo.web._inputs import REQUIRED, BoolInput, ChoiceInput, Field, IntInput, L
 from flo.web._route import CURSOR, PAGE, Request, Routes
 from flo.web._run_history import EDIT_REASON
 from flo.web._run_pages import page_of_runs
-from flo.web._runs import LISTED_RUN, REASON, LabelsInput
+from flo.web._runs import LISTED_RUN, REASON, TAGS, LabelsInput
 from flo.web._schemas import INTEGER, TEXT, nullable, page, record, told
 from flo.wire.run_terms import NAME_BYTES_MAX
 
@@ -42,6 +42,7 @@ _FILTER = (
     Field("states", _STATES, "Selects runs in these states.", ()),
     Field("state", _STATES, "An alias of `states`.", ()),
     Field("key", NameInput(), "Selects runs started with this idempotency key."),
+    Field("tags", TAGS, "Selects runs that have all of these tags.", ()),
     Field("labels", LabelsInput(), "Selects runs that have all the labels in this JSON object."),
     Field("since", _TIME, "Selects runs created at or after this time, in Unix milliseconds."),
     Field("until", _TIME, "Selects runs created before this time, in Unix milliseconds."),
@@ -77,6 +78,7 @@ def _filter(request: Request) -> RunFilter:
         states=(*args["states"], *args["state"]),
         key=args["key"],
         labels=args["labels"],
+        tags=args["tags"],
         since=args["since"],
         until=args["until"],
     )

@@ -6,7 +6,7 @@ from typing import Any
 
 from flo.action_types import ActionInvokeOptions, ActionListOptions, WorkerListOptions
 from flo.functions._history.changes import RunPosition, read_changes
-from flo.functions._history.conversions import details_of, function_of
+from flo.functions._history.conversions import details_of, function_of, shown_fields
 from flo.functions._history.reasons import read_reasons
 from flo.functions._search.listing import functions_by_name
 from flo.functions._store.arguments import id_of
@@ -21,6 +21,7 @@ from flo.web._inputs import (
     Field,
     InputType,
     IntInput,
+    ListInput,
     NameInput,
     RegexInput,
 )
@@ -42,6 +43,7 @@ from flo.wire.limits import TTL_MS_MAX, U8_MAX
 from flo.wire.messages.labels import json_object, offered_labels
 from flo.wire.messages.run import FunctionInfo, RunAwait
 from flo.wire.messages.run_ids import slot_of_id
+from flo.wire.messages.run_tags import TAG_BYTES_MAX, TAGS_MAX
 from flo.wire.run_terms import (
     DEFAULT_PRIORITY,
     LARGE_STEPS_MAX,
@@ -64,6 +66,7 @@ class LabelsInput(InputType):
         return found
 
 
+TAGS = ListInput(NameInput(TAG_BYTES_MAX), TAGS_MAX)
 _NAME = NameInput(NAME_BYTES_MAX)
 _START = (
     Field(
@@ -102,6 +105,7 @@ LISTED_RUN = {
     ),
     "key": told(nullable(TEXT), "The idempotency key that the run was started with."),
     "error": told(nullable(TEXT), "The run's latest error. Long errors are truncated in listings."),
+    "tags": array(TEXT),
 }
 _STEP = record(
     value("output"),
@@ -234,7 +238,7 @@ def _function(parts: list[FunctionInfo]) -> Document:
 @routes.add(
     "POST /v1/functions/{function}/runs",
     "Starts a run with the body as its input.",
-    query=_START,
+    query=(*_START, Field("tags", TAGS, "Tags by which the run can be found.", ())),
     body=RawBody("The run's input (optional).", (JSON,)),
     answer=record(
         id=TEXT, existed=told(FLAG, "Whether a run with this idempotency key already existed.")
@@ -249,6 +253,7 @@ async def start_run(request: Request) -> Document:
         delay=f"{args['delay']}ms",
         priority=args["priority"],
         labels=args["labels"],
+        tags=args["tags"],
     )
     return {"id": run.id, "existed": run.existed}
 
@@ -312,7 +317,7 @@ def _position_in(cursor: bytes | None) -> RunPosition | None:
 
 def _details(run: RunDetails, why: list[str]) -> Document:
     return {
-        **asdict(run.status),
+        **shown_fields(run.status),
         "why": why,
         **value_fields(run.input, "input"),
         **_output(run.output),

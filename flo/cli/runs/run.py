@@ -24,7 +24,14 @@ from flo.cli.runs.run_filters import (
     is_set,
 )
 from flo.cli.runs.run_history import print_history
-from flo.cli.runs.run_inputs import StartOptions, input_of, raw_option, read_moment, start_options
+from flo.cli.runs.run_inputs import (
+    StartOptions,
+    input_of,
+    raw_option,
+    read_moment,
+    start_options,
+    tag_option,
+)
 from flo.cli.runs.run_reports import (
     find_run,
     follow_option,
@@ -52,10 +59,15 @@ def run_group() -> None:
 @click.argument("function")
 @click.argument("value", metavar="[INPUT]", required=False)
 @start_options
+@tag_option("A tag to find the run by, such as tenant=acme.")
 @global_options
 @pass_settings
 def start(
-    settings: Settings, function: str, value: str | None, **options: Unpack[StartOptions]
+    settings: Settings,
+    function: str,
+    value: str | None,
+    tags: tuple[str, ...],
+    **options: Unpack[StartOptions],
 ) -> None:
     """Start a run of FUNCTION, and print its id.
 
@@ -77,6 +89,7 @@ def start(
             delay=f"{options['delay']}ms",
             priority=options["priority"],
             labels=options["labels"],
+            tags=tags,
         )
         if run.existed and settings.output_format == "text":
             echo("flo: a run with this key exists, so no new run was started", err=True)
@@ -101,7 +114,7 @@ def ls(settings: Settings, name: str | None, limit: int, **filters: Unpack[Filte
     \b
     JSON: {"runs": [{"id", "function", "state", "paused", "version", "priority", "attempt",
       "failures", "worker", "created_ms", "taken_ms", "ended_ms", "due_ms", "step_count", "waits",
-      "messages", "blocked", "key", "error"}], "more"}
+      "messages", "blocked", "key", "error", "tags"}], "more"}
 
     \b
     Example: flo run ls checkout --state failed

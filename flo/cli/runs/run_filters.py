@@ -8,7 +8,7 @@ import click
 from flo._util.api_keys import looks_like_key
 from flo.cli.common.credentials import KEY_FLAG
 from flo.cli.common.settings import Settings, own_key_option
-from flo.cli.runs.run_inputs import label_option, read_moment
+from flo.cli.runs.run_inputs import label_option, read_moment, tag_option
 from flo.functions._search.filters import FILTER_STATES
 
 _C = TypeVar("_C", bound=Callable[..., object])
@@ -20,6 +20,7 @@ class Filters(TypedDict, total=False):
     function: str | None
     states: tuple[str, ...]
     key: str | None
+    tags: tuple[str, ...]
     labels: dict[str, object]
     since: int | None
     until: int | None
@@ -54,6 +55,7 @@ def filter_options(command: _C) -> _C:
     options: list[Callable[[_C], _C]] = [
         state_option,
         either_key_option("Only runs that were started with this idempotency key."),
+        tag_option("Only runs with this tag."),
         label_option("Only runs with this label."),
         click.option(
             "--since",

@@ -48,6 +48,12 @@ def label_option(text: str) -> Callable[[_C], _C]:
     )
 
 
+def tag_option(text: str) -> Callable[[_C], _C]:
+    return click.option(
+        "--tag", "tags", metavar="TAG", multiple=True, help=f"{text} May be repeated."
+    )
+
+
 def start_options(command: _C) -> _C:
     """Adds the options of the commands that start a run."""
     options: list[Callable[[_C], _C]] = [

@@ -9,6 +9,7 @@ from flo._util.display import escaped, moment, relative, span
 from flo.cli.common import output
 from flo.cli.common.terminal import echo, echo_unescaped
 from flo.cli.runs.step_labels import label_of
+from flo.functions._history.conversions import shown_fields
 from flo.functions.run_types import RunDetails, RunInfo, RunStep
 
 COLOURS = {
@@ -32,7 +33,7 @@ def state_of(run: RunInfo) -> str:
 def fields(run: RunDetails, why: Sequence[str]) -> dict[str, object]:
     """The JSON form of a run."""
     return {
-        **asdict(run.status),
+        **shown_fields(run.status),
         "why": why,
         **output.value_fields(run.input, "input"),
         **({"output": None} if run.output is None else output.value_fields(run.output, "output")),
@@ -60,6 +61,7 @@ def print_run(run: RunDetails, why: Sequence[str]) -> None:
     _print_state(run, why)
     print_fact("progress", run.progress and str(run.progress))
     print_fact("input", brief(run.input, _VALUE_CHARACTERS))
+    print_fact("tags", ", ".join(status.tags))
     print_fact("labels", ", ".join(run.labels))
     print_fact("priority", status.priority)
     print_fact("parent", run.parent)

@@ -24,7 +24,18 @@ from flo.functions.runs import LIST_MAX
 _QUIET_S = 2
 """After this time `--wait` tells a terminal what it waits for."""
 _REASON_CHARACTERS = 120
-_HEADER = ("RUN", "FUNCTION", "STATE", "CREATED", "TOOK", "STEPS", "BLOCKED", "KEY", "ERROR")
+_HEADER = (
+    "RUN",
+    "FUNCTION",
+    "STATE",
+    "CREATED",
+    "TOOK",
+    "STEPS",
+    "BLOCKED",
+    "KEY",
+    "ERROR",
+    "TAGS",
+)
 _ALWAYS_SHOWN = _HEADER.index("BLOCKED")
 
 run_argument = click.argument("run_id", metavar="RUN")
@@ -62,7 +73,7 @@ def _row(run: RunInfo) -> tuple[object, ...]:
     always = run.id, run.function, run_print.state_of(run), relative(run.created_ms), took
     blocked = run.blocked and run_print.brief(run.blocked, _REASON_CHARACTERS)
     error = run.error and run_print.brief(run.error, _REASON_CHARACTERS)
-    return *always, run.step_count, blocked, run.key, error
+    return *always, run.step_count, blocked, run.key, error, ",".join(run.tags) or None
 
 
 async def find_run(client: FloClient, run_id: str) -> Run[object]:

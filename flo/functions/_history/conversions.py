@@ -8,6 +8,7 @@ from flo.functions._history.excerpts import OMITTED
 from flo.functions._store.argument_digests import ARGUMENTS_NOTE
 from flo.functions._store.progress_values import progress_in
 from flo.functions._store.step_fingerprints import PAGE_NOTE
+from flo.functions._store.tags import decode_tags
 from flo.functions._store.values import UNKNOWN, text_of
 from flo.functions.run_types import STATES, FunctionInfo, RunDetails, RunInfo, RunNote, RunStep
 from flo.wire.messages import run as wire
@@ -20,7 +21,7 @@ TRACEBACK = b"traceback"
 HIDDEN_NOTES = (PAGE_NOTE, ARGUMENTS_NOTE, TRACEBACK)
 """Kinds that are no events of a run's history."""
 
-_LISTED = tuple(each.name for each in fields(RunInfo) if each.name != "traceback")
+_LISTED = tuple(each.name for each in fields(RunInfo) if each.name not in ("traceback", "unserved"))
 _OTHER_ENDS = (b"retried", b"continued", b"lost", b"cancelled")
 """A traceback before such a note is not that of the run's error."""
 
@@ -28,6 +29,11 @@ _OTHER_ENDS = (b"retried", b"continued", b"lost", b"cancelled")
 def listed_fields(run: RunInfo) -> dict[str, object]:
     """The JSON form of a run in a list."""
     return {name: getattr(run, name) for name in _LISTED}
+
+
+def shown_fields(run: RunInfo) -> dict[str, object]:
+    """The JSON form of the status of one run."""
+    return {**listed_fields(run), "traceback": run.traceback}
 
 
 def status_of(run: wire.RunSummary) -> RunInfo:
@@ -51,6 +57,7 @@ def status_of(run: wire.RunSummary) -> RunInfo:
         blocked=text_of(run.blocked) if run.blocked else None,
         key=text_of(run.key) or None,
         error=text_of(run.error) or None,
+        tags=decode_tags(run.tags),
     )
 
 

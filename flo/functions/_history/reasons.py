@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from flo._util.display import now_ms, relative
 from flo.action_types import WorkerInfo, WorkerListOptions, WorkerStatus, WorkerType
 from flo.exceptions import FloError
+from flo.functions._store.workers import LABELS_ROUTE
 from flo.functions.run_types import RunDetails, RunInfo, RunStep
 from flo.wire.messages.labels import offered_labels
 from flo.wire.run_terms import STEPS_MAX
@@ -131,7 +132,7 @@ def why_not_taken(run: RunDetails, workers: Sequence[WorkerInfo]) -> str:
         return f"No worker serves {name!r} in this namespace: start one.{needs}"
     fitting = [each for each in serving if set(run.labels) <= set(labels_of(each))]
     if not fitting:
-        return f"No worker of {name!r} has the labels {', '.join(run.labels)}: flo worker ls"
+        return f"No worker of {name!r} has the labels {', '.join(run.labels)}. {LABELS_ROUTE}"
     alive = [each for each in fitting if each.status not in _GONE]
     if not alive:
         return "The function's workers are draining or unhealthy: start another."

@@ -16,6 +16,7 @@ from flo._rpc.tracing import untraced
 from flo.exceptions import ConflictError, FloError, NotFoundError
 from flo.functions._store import system_keys
 from flo.functions._store.gateway import Gateway
+from flo.functions._store.tags import with_tags
 from flo.functions._store.value_limits import within_small_limit
 from flo.functions._store.values import UNKNOWN, text_of
 from flo.functions.app import App, Function
@@ -24,6 +25,7 @@ from flo.wire.messages import run as wire
 from flo.wire.messages.engine import SystemKeyChange
 from flo.wire.messages.engine_terms import system_key
 from flo.wire.messages.run_ids import format_id, slot_of_id
+from flo.wire.messages.run_tags import tags_in
 from flo.wire.run_terms import ITEMS_MAX, RunState
 
 LOOK_S = 5.0
@@ -60,7 +62,8 @@ async def start_handler(gateway: Gateway, handler: Function[Any, Any], run: byte
         within_small_limit("the failure", start.input)
     except FloError:  # The input is no JSON, or too large.
         start = gateway.new_start(handler, failure, key=key)
-    await gateway.start(handler, start._replace(headers=start.headers or found.headers))
+    headers = with_tags(start.headers or found.headers, tags_in(found.headers))
+    await gateway.start(handler, start._replace(headers=headers))
 
 
 def _key_of(run: wire.RunSummary) -> str:

@@ -4,7 +4,8 @@ from time import monotonic
 from typing import NamedTuple
 
 from flo.functions._store.gateway import Gateway
-from flo.wire.messages.worker import DRAINING, WorkerEntry, WorkerList, WorkerPage
+from flo.functions._store.workers import read_entries
+from flo.wire.messages.worker import DRAINING
 from flo.wire.messages.worker_apps import SILENT_MS, OwningApp, served_by
 
 SILENT_S = SILENT_MS / 1000
@@ -12,7 +13,6 @@ WATCH_S = 8.0
 """After an outage all heartbeats are old. A living worker sends its next one within this time."""
 _GAP_S = 6.0
 """An outage may lie between two reads that are further apart."""
-_PAGE = 1000
 
 
 class LiveWorker(NamedTuple):
@@ -41,7 +41,7 @@ class LiveWorkers:
 
     async def read(self) -> list[LiveWorker]:
         """Leaves out drained workers, which are about to stop. Raises FloError."""
-        entries = await self._entries()
+        entries = await read_entries(self._gateway)
         now_s, now_ms = monotonic(), self._gateway.now_ms()
         before = self._heard if now_s - self._read_s < _GAP_S else {}
         self._heard, self._read_s = {}, now_s
@@ -59,13 +59,3 @@ class LiveWorkers:
                     LiveWorker(each.worker, each.registered_ms, served_by(each), is_recent)
                 )
         return peers
-
-    async def _entries(self) -> list[WorkerEntry]:
-        gateway = self._gateway
-        found: list[WorkerEntry] = []
-        cursor: bytes | None = b""
-        while cursor is not None:
-            page: WorkerPage = await gateway.ask(WorkerList(gateway.namespace, _PAGE, cursor), 0)
-            found += page.workers
-            cursor = page.cursor
-        return found

@@ -23,6 +23,7 @@ class TaskScope:
         "created_ms",
         "failed_steps",
         "function",
+        "headers",
         "host",
         "is_cancelled",
         "observation",
@@ -37,6 +38,7 @@ class TaskScope:
         self.host = host
         self.function = function
         self.run = task.run
+        self.headers = task.headers
         self.created_ms = task.created_ms
         self.scheduled_ms = task.scheduled_ms
         self.trigger: TriggeringEvent | None = None

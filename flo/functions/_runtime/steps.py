@@ -412,7 +412,9 @@ async def call_each(
             for at in numbers:
                 entry = stored.pop(place.part(at).id, None)
                 if entry is None:
-                    start = replay.host.gateway.new_start(target, values[at])
+                    start = replay.host.gateway.new_start(
+                        target, values[at], parent=replay.task.headers
+                    )
                     admit(replay, place.part(at), verify_input, target, values[at], start.input)
                     new = NewStep(*place.part(at), _OPEN, ms=ms, child=start.run, pooled=True)
                     entry = replay.add(new, _call_message(target, start))

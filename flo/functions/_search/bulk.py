@@ -59,7 +59,7 @@ class BulkOperation(ABC):
         if wanted == RunFilter():
             raise ValidationError(
                 f"no filter says which runs to {self._VERB}: pass a function, states, a key, "
-                f"labels or a time. For all runs, pass the states {names_of(self._USUAL)}"
+                f"tags, labels or a time. For all runs, pass the states {names_of(self._USUAL)}"
             )
         if wrong := wanted.states & ~self._POSSIBLE:
             raise ValidationError(

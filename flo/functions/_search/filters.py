@@ -8,6 +8,7 @@ from flo._validation.names import encode_key
 from flo.exceptions import ValidationError
 from flo.functions._store.arguments import labels_of
 from flo.functions._store.gateway import Target, name_of_target
+from flo.functions._store.tags import tags_of
 from flo.functions.run_types import STATES
 from flo.wire.messages.run import RunSummary
 from flo.wire.run_terms import LABELS_MAX, RunState
@@ -33,6 +34,7 @@ class RunFilter(NamedTuple):
     since_ms: int = 0
     until_ms: int = 0
     """The run was created at `since_ms` or later, and before `until_ms`."""
+    tags: tuple[bytes, ...] = ()
 
     @property
     def stored_states(self) -> int:
@@ -64,6 +66,7 @@ def filter_of(
     states: Iterable[str],
     key: str | None,
     labels: Mapping[str, object] | None,
+    tags: Iterable[str] | None,
     since: int | datetime | None,
     until: int | datetime | None,
 ) -> RunFilter:
@@ -78,6 +81,7 @@ def filter_of(
         labels_of(labels, LABELS_MAX),
         since_ms,
         until_ms,
+        tags_of(tags),
     )
 
 

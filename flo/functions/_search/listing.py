@@ -5,14 +5,16 @@ from collections.abc import Awaitable, Callable, Iterable
 from typing import NamedTuple, TypeVar
 
 from flo.exceptions import NotFoundError
-from flo.functions._search.filters import RunFilter
+from flo.functions._search.filters import TIME_MS_MAX, RunFilter
 from flo.functions._store.gateway import Gateway, short_error
 from flo.wire.messages import run as wire
 from flo.wire.messages.run_ids import derived_id, slot_of_id
+from flo.wire.messages.run_tags import RunSearch, tags_in
 from flo.wire.routing import partition_of_slot
 from flo.wire.run_terms import ITEMS_MAX
 
 REQUESTS_AT_ONCE = 32
+_SHARE_MIN = 8
 
 _T = TypeVar("_T")
 
@@ -86,9 +88,15 @@ async def read_page(
             return wire.RunPage(await _with_key(gateway, wanted, name), 0)
         if wanted.narrows_delayed:
             return await _narrowed_page(gateway, wanted, body)
-        return await gateway.page_of_runs(body)
+        return await _page(gateway, wanted, body)
     except NotFoundError:  # No such run; or a deleted function has gone with its last run.
         return wire.RunPage((), 0)
+
+
+async def _page(gateway: Gateway, wanted: RunFilter, body: wire.RunList) -> wire.RunPage:
+    if wanted.tags:
+        return await gateway.search(RunSearch._make((*body, wanted.tags)))
+    return await gateway.page_of_runs(body)
 
 
 async def _narrowed_page(gateway: Gateway, wanted: RunFilter, body: wire.RunList) -> wire.RunPage:
@@ -99,7 +107,7 @@ async def _narrowed_page(gateway: Gateway, wanted: RunFilter, body: wire.RunList
     """
     size = ITEMS_MAX
     while True:
-        page = await gateway.page_of_runs(body._replace(limit=size))
+        page = await _page(gateway, wanted, body._replace(limit=size))
         matches = [at for at, run in enumerate(page.runs) if wanted.admits(run)]
         if len(matches) <= body.limit:
             return page._replace(runs=tuple(page.runs[at] for at in matches))
@@ -113,12 +121,16 @@ async def _with_key(
     body = wire.RunGet(gateway.namespace, run, whole=True)
     details: wire.RunDetails = await gateway.ask(body, slot_of_id(run))
     summary = details.summary
-    if summary and wanted.admits(summary) and set(wanted.labels) <= set(details.labels):
-        return (summary._replace(key=wanted.key, error=short_error(details)),)
+    tags = tags_in(details.headers)
+    has_all = set(wanted.labels) <= set(details.labels) and set(wanted.tags) <= set(tags)
+    if summary and wanted.admits(summary) and has_all:
+        return (summary._replace(key=wanted.key, error=short_error(details), tags=tags),)
     return ()
 
 
 async def newest(gateway: Gateway, wanted: RunFilter, limit: int) -> list[wire.RunSummary]:
+    if wanted.tags and not wanted.key:
+        return await _newest_tagged(gateway, wanted, limit)
     runs: list[wire.RunSummary] = []
 
     async def add(source: FunctionRunSource) -> None:
@@ -135,6 +147,34 @@ async def newest(gateway: Gateway, wanted: RunFilter, limit: int) -> list[wire.R
     at_once = REQUESTS_AT_ONCE if wanted.key else 1
     await for_each(await sources_of(gateway, wanted), add, at_once)
     return runs
+
+
+async def _newest_tagged(gateway: Gateway, wanted: RunFilter, limit: int) -> list[wire.RunSummary]:
+    """Asks all sources at once for a share of the limit, and reads on in those that may have newer
+    runs than the last one of the result. So a common tag does not cost the limit for each."""
+    runs: list[wire.RunSummary] = []
+    cursors = dict.fromkeys(await sources_of(gateway, wanted), 0)
+    reached_ms: dict[FunctionRunSource, int] = {}
+
+    async def read(source: FunctionRunSource) -> None:
+        page, cursors[source], _ = await read_page(gateway, wanted, source, cursors[source], size)
+        runs.extend(page)
+        if page:
+            reached_ms[source] = page[-1].created_ms
+
+    while cursors:
+        size = min(limit, ITEMS_MAX, max(_SHARE_MIN, 2 * limit // len(cursors)))
+        await for_each(cursors, read)
+        last_ms = -1
+        if len(runs) >= limit:
+            runs[:] = sorted(runs, key=lambda run: -run.created_ms)[:limit]
+            last_ms = runs[-1].created_ms
+        cursors = {
+            source: cursor
+            for source, cursor in cursors.items()
+            if cursor and reached_ms.get(source, TIME_MS_MAX) > last_ms
+        }
+    return sorted(runs, key=lambda run: -run.created_ms)
 
 
 async def for_each(

@@ -1,7 +1,7 @@
 """Sends the requests about the functions and runs of one namespace."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from functools import cached_property, lru_cache
 from math import inf
 from os import urandom
@@ -16,6 +16,7 @@ from flo.argument_types import Duration
 from flo.exceptions import NotFoundError, ServerError, ValidationError
 from flo.functions._store.arguments import headers_of, labels_of, name_of, span_ms
 from flo.functions._store.events import EventLog
+from flo.functions._store.tags import tags_of, with_tags
 from flo.functions._store.value_limits import needs_higher_limits
 from flo.functions._store.values import UNKNOWN, Codec
 from flo.wire.limits import U8_MAX, cut_text
@@ -25,6 +26,7 @@ from flo.wire.messages.engine import FunctionDefineWithRules
 from flo.wire.messages.engine_terms import AFTER_MARK, mark
 from flo.wire.messages.run_ids import derived_id, new_id, slot_of_id
 from flo.wire.messages.run_rules import FunctionRunSettings, RunSchedulingRules
+from flo.wire.messages.run_tags import RunSearch, tags_in
 from flo.wire.routing import SLOT_COUNT, partition_of_slot, slot_of
 from flo.wire.run_terms import (
     DATA_BYTES_MAX,
@@ -144,8 +146,11 @@ class Gateway:
         priority: int = DEFAULT_PRIORITY,
         labels: Mapping[str, object] | None = None,
         headers: Mapping[str, str] | None = None,
+        tags: Iterable[str] | None = None,
+        parent: wire.Headers = (),
     ) -> wire.RunStart:
-        """Checks the arguments, and gives the run its id."""
+        """Checks the arguments, and gives the run its id. Without `tags`, it gets those in
+        `parent`, the headers of the run that starts it."""
         name = name_of_target(target)
         data = encode_input(target, value)
         version, spread = (
@@ -168,7 +173,10 @@ class Gateway:
             labels_of(labels, LABELS_MAX - _has_cancel_on(target)),
             version,
             given,
-            self._trace_headers() if headers is None else headers_of(headers),
+            with_tags(
+                self._trace_headers() if headers is None else headers_of(headers),
+                tags_in(parent) if tags is None else tags_of(tags),
+            ),
         )
 
     def _trace_headers(self) -> wire.Headers:
@@ -253,6 +261,17 @@ class Gateway:
             reads = (self._filtered(body, each) for each in runs[at : at + _READS_AT_ONCE])
             found += filter(None, await asyncio.gather(*reads))
         return page._replace(runs=tuple(found))
+
+    async def search(self, body: RunSearch, what: str = "a search by tags") -> wire.RunPage:
+        """One page, which may be empty before the end. Below level 20 it raises ServerError, which
+        says that `what` needs that level."""
+        try:
+            return cast(wire.RunPage, await self.ask(body, body.slot))
+        except ServerError as error:
+            if error.reason is Reason.UNKNOWN_OP:
+                text = f"{what} needs a cluster at level 20: finish the upgrade to 0.18.0"
+                error.args = (text, *error.args[1:])
+            raise
 
     async def _filtered(self, body: wire.RunList, run: wire.RunSummary) -> wire.RunSummary | None:
         has_error = run.state > RunState.COMPLETED or run.failures > 0

@@ -11,6 +11,7 @@ from typing import Any, NamedTuple, TypeAlias
 
 from flo.wire.messages.run_rules import FunctionRunSettings as FunctionRunSettings
 from flo.wire.messages.run_rules import RunSchedulingRules
+from flo.wire.messages.run_tags import tags_in
 from flo.wire.run_terms import DEFAULT_PRIORITY
 
 Post: TypeAlias = tuple[object, ...]
@@ -88,6 +89,11 @@ class RunStart(NamedTuple):
     headers: Headers = ()
     scheduled_ms: int = 0
     """The time that the run stands for, such as a slot of a schedule; 0: the end of its delay."""
+
+    @property
+    def tags(self) -> tuple[str, ...]:
+        """For tests that look at the outbox of `flo.testing.run`."""
+        return tuple([each.decode(errors="replace") for each in tags_in(self.headers)])
 
 
 def bytes_of_origin(origin: tuple[Any, ...]) -> int:

@@ -40,6 +40,10 @@ const EDITABLE = ["step", "call", "receive", "event"];
 
 export const isRunId = (text) => /^r[0-7][0-9a-v]{25}$/.test(text);
 
+/** Each tag leads to the runs that have it. */
+export const Tags = ({ of: { tags } }) =>
+  tags.map((tag, at) => html`${at > 0 && ", "}<a href=${href(["runs"], { tag })}>${shown(tag)}</a>`);
+
 export const State = ({ run: { state, paused, blocked } }) =>
   html`<span class="badges">
     <${Badge} tone=${STATES[state]}>${state.replace("_", " ")}<//>
@@ -282,6 +286,7 @@ export function Run({ route, id }) {
     html`<span class="mono">${id}</span>
       ${run.key && ` · key ${shown(run.key)}`}
       ${run.worker && ` · worker ${shown(run.worker)}`}
+      ${run.tags.length > 0 && html` · tags <${Tags} of=${run} />`}
       ${run.labels.length > 0 && ` · needs ${shown(run.labels.join(", "))}`}
       ${run.parent && html` · <a href=${href(["runs", run.parent])}>parent run</a>`}
       ${alike && html` · <a href=${href(["runs"], alike)}>failed runs of this function</a>`}

@@ -115,6 +115,7 @@ function Scope({ route: { namespace, query }, states }) {
     Function: query.function || "all",
     State: states.join(", ").replace("_", " "),
     Key: query.key,
+    Tags: query.tag,
     Labels: query.label,
     Started: periodOf(query),
   };

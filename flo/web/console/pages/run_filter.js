@@ -17,10 +17,14 @@ const RECENT = {
 
 /** Changes of the address that remove the filter. */
 export const NO_FILTER = Object.fromEntries(
-  ["function", "state", "key", "label", "since", "until", "id", "cursor"].map((it) => [it, null]),
+  "function state key tag label since until id cursor".split(" ").map((it) => [it, null]),
 );
 
 export const statesOf = ({ state }) => state?.split(",").filter(Boolean) ?? [];
+
+/** The parameter `tags` of the REST API for typed text; null without any. */
+const tagsOf = (text = "") =>
+  text.split(",").map((tag) => tag.trim()).filter(Boolean).join(",") || null;
 
 function labelsOf(text) {
   const pairs = text.split(",").filter((pair) => pair.trim());
@@ -42,6 +46,7 @@ export const filterOf = (query) => ({
   function: query.function,
   states: statesOf(query).join(","),
   key: query.key,
+  tags: tagsOf(query.tag),
   labels: labelsOf(query.label ?? ""),
   since: Object.hasOwn(RECENT, query.since) ? Date.now() - RECENT[query.since][1] : query.since,
   until: query.until,
@@ -108,6 +113,7 @@ export function Filters({ route, functions }) {
     <${Choice} route=${route} name="state" label="State" options=${states} />
     <${Period} query=${route.query} />
     <${Filter} route=${route} name="key" label="Exact key" />
+    <${Filter} route=${route} name="tag" label="Tags" />
     <${Filter} route=${route} name="label" label="Label=value" />
     <${Filter} route=${route} name="id" label="Run id" />
   </div>`;

@@ -20,7 +20,7 @@ import {
 } from "../ui.js";
 import { html, useLayoutEffect, useState } from "../vendor/standalone.module.js";
 import { emit, FunctionTable, isOfUser } from "./functions.js";
-import { isRunId, Run, State, STATES } from "./run.js";
+import { isRunId, Run, State, STATES, Tags } from "./run.js";
 import { BulkActions } from "./run_bulk.js";
 import { filterOf, Filters, NO_FILTER, statesOf } from "./run_filter.js";
 import { workflowOf } from "./schedules.js";
@@ -99,6 +99,11 @@ const columnsOf = (rows, box) => [
         ${key && html`<span class="clipped muted" title=${shown(key)}>key ${shown(key)}</span>`}`,
   },
   { title: "Function", kind: "long", cell: (run) => html`<${Name} of=${run.function} />` },
+  rows.some((run) => run.tags.length > 0) && {
+    title: "Tags",
+    kind: "long",
+    cell: (run) => html`<${Tags} of=${run} />`,
+  },
   { title: "State", cell: (run) => html`<${State} run=${run} />` },
   rows.some((run) => LastError({ run })) && {
     title: "Error",
@@ -169,8 +174,8 @@ function Functions({ route }) {
 }
 
 function List({ route }) {
-  const { function: name, state, key, label, since, until, cursor, id = "" } = route.query;
-  const filter = JSON.stringify([name, state, key, label, since, until]);
+  const { function: name, state, key, tag, label, since, until, cursor, id = "" } = route.query;
+  const filter = JSON.stringify([name, state, key, tag, label, since, until]);
   const live = useLive(
     async (get) => {
       const { functions } = await get("v1/functions");
