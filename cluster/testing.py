@@ -23,6 +23,7 @@ from cluster.held_ports import HOST as HOST
 from cluster.held_ports import PORTS as PORTS
 from cluster.held_ports import HeldPorts as HeldPorts
 from cluster.held_ports import free_ports as free_ports
+from cluster.primitives.runs.lanes import read_lane
 from cluster.primitives.runs.record import Run, read_run
 from cluster.state.store import ReadTransaction, Table
 from cluster.storage.wal_config import WalConfig
@@ -401,8 +402,13 @@ class ClockedNode:
 
 
 def _unfinished(txn: ReadTransaction) -> list[Run]:
-    runs = [read_run(txn, key) for key, _ in txn.scan(Table.RUNS, b"")]
-    return [run for run in runs if run is not None and not run.has_ended]
+    """For a run that waits for its throttle, `at_ms` also covers the timer of its lane."""
+    found = [read_run(txn, key) for key, _ in txn.scan(Table.RUNS, b"")]
+    runs = [run for run in found if run is not None and not run.has_ended]
+    for run in runs:
+        if run.queue and (opens_ms := read_lane(txn, run.lane).at_ms):
+            run.at_ms = min(opens_ms, run.at_ms or opens_ms)
+    return runs
 
 
 def _has_posts(txn: ReadTransaction) -> bool:

@@ -1,10 +1,15 @@
-"""Runs a timer on time that is due before the next tick, such as that of a short sleep."""
+"""Runs a timer on time that is due before the next tick, such as that of a short sleep.
+
+A throttle counts from one take to the next, so every delay lowers its rate. A blocked take is
+therefore proposed in the same entry as the timer that serves it.
+"""
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, TypeAlias
 
-from cluster.state.timers import SOON, SOON_MS
+from cluster.state.timers import OPENING, SOON, SOON_MS
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -26,6 +31,28 @@ class WakeupTimer:
         self._call_later = call_later
         self._is_set = False
         partition.waiting.watchers[SOON] = self._set
+        partition.waiting.watchers[OPENING] = self._set_openings
+
+    def _set_openings(self) -> None:
+        openings = self._partition.replica.openings
+        if self._partition.group.is_leader:
+            for (at_ms, topic), count in openings.items():
+                self._set_opening(at_ms, topic, count)
+        openings.clear()
+
+    def _set_opening(self, at_ms: int, topic: bytes, count: int) -> None:
+        left_ms = max(0, at_ms - self._partition.stamps.now_ms())
+        self._call_later(left_ms / 1000, partial(self._open, at_ms, topic, count))
+
+    def _open(self, at_ms: int, topic: bytes, count: int) -> None:
+        partition = self._partition
+        if not partition.group.is_leader or partition.replica.timers_due_ms > at_ms:
+            return
+        if partition.stamps.now_ms() < at_ms:
+            self._set_opening(at_ms, topic, count)
+        elif partition.look_at_time(is_urgent=True):
+            partition.waiting.wake_early({topic: count})
+            self._turns.request(partition)
 
     def _set(self) -> None:
         # Without blocked calls nobody would notice the delay; only a leader has any.

@@ -520,7 +520,7 @@ class Partition:
         except Exception as error:
             self._break_or_raise(error)
 
-    def look_at_time(self) -> bool:
+    def look_at_time(self, *, is_urgent: bool = False) -> bool:
         """Has an empty entry carry the time if something is due: at once if calls are blocked
         or an event is due, else after `_HOUSEKEEPING_MS`, as any command does it too. True if
         something is due."""
@@ -531,7 +531,7 @@ class Partition:
             return True
         now_ms = self.stamps.now_ms()
         behind_ms = now_ms - self.replica.due_ms
-        is_urgent = len(self.waiting) > 0 or self.replica.events_due_ms <= now_ms
+        is_urgent = is_urgent or len(self.waiting) > 0 or self.replica.events_due_ms <= now_ms
         self._proposing.time_due = behind_ms >= (0 if is_urgent else _HOUSEKEEPING_MS)
         return behind_ms >= 0
 

@@ -241,6 +241,11 @@ class Replica:
         return self._machine.due_ms
 
     @property
+    def openings(self) -> dict[tuple[int, bytes], int]:
+        """See `Timers.openings`."""
+        return self._machine.context.timers.openings
+
+    @property
     def timers_due_ms(self) -> int:
         """The earliest time at which a timer of a message or record runs, unix milliseconds."""
         return self._machine.timers_due_ms

@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final
 
-from cluster.levels import LARGE_REDIS, QUOTAS
+from cluster.levels import FLOW_CONTROL, LARGE_REDIS, QUOTAS
 from cluster.primitives.group.rows import Group, decode_group, drop_entry_timer
 from cluster.primitives.group.unwritten import UnackedEntryWriteBuffer
 from cluster.primitives.kv.bounds import COUNTED_BYTES_MAX, HistoryLimits
@@ -21,6 +21,7 @@ from cluster.primitives.queue.dedup import drop_dedup, drop_pending, drop_ready
 from cluster.primitives.queue.leases import LeaseWriteBuffer
 from cluster.primitives.queue.rows import Queue, decode_queue
 from cluster.primitives.redis.zsets import index_backfill as zset_sweep
+from cluster.primitives.runs import lane_reviews
 from cluster.primitives.runs.end_counts import EndedRunCounts
 from cluster.primitives.runs.functions import Function, decode_function
 from cluster.primitives.runs.posts import PartitionOutbox
@@ -168,6 +169,8 @@ class Context(BaseStateMachineContext):
             self.is_indexing = zset_sweep.begin(txn)
         if before < QUOTAS <= self.level:
             self.is_backfilling = backfill.begin(txn)
+        if before < FLOW_CONTROL <= self.level:
+            lane_reviews.after_rise(self, txn)
 
     def begin_entry(self, txn: WriteTransaction, index: int, stamp_ms: int) -> None:
         super().begin_entry(txn, index, stamp_ms)

@@ -22,7 +22,7 @@ from cluster.primitives.queue.operations import QUEUE_OPERATIONS
 from cluster.primitives.queue.rows import DEDUP_TIMER, MESSAGE_TIMER
 from cluster.primitives.redis.operations import REDIS_OPERATIONS
 from cluster.primitives.redis.scripts.rounds import EFFECTS
-from cluster.primitives.runs.flow_control import LANE_TIMER
+from cluster.primitives.runs.lanes import LANE_TIMER
 from cluster.primitives.runs.layouts import DELIVER, DELIVERED
 from cluster.primitives.runs.operations import ENGINE_OPERATIONS, RUN_OPERATIONS, run_due
 from cluster.primitives.runs.record import RUN_TIMER

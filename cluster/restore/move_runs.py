@@ -4,10 +4,12 @@ from collections.abc import Iterator
 from functools import partial
 from typing import Any
 
+from cluster.levels import FLOW_CONTROL
 from cluster.primitives.context import Context
 from cluster.primitives.objects import object_key, read_object, scan_objects
-from cluster.primitives.runs import flow_control
+from cluster.primitives.runs import flow_control, lanes
 from cluster.primitives.runs.functions import decode_function, function_key
+from cluster.primitives.runs.moves import function_of
 from cluster.primitives.runs.record import (
     BEFORE,
     INSIDE,
@@ -138,8 +140,8 @@ class FunctionRunRepartitioner:
             for key, _ in txn.scan(Table.LANES, function.number) if function else ():
                 if function is None or not key.startswith(function.number):
                     break
-                if len(key) == flow_control.LANE_BYTES:
-                    change = partial(_set_lane, name, flow_control.read_lane(txn, key))
+                if len(key) == lanes.LANE_BYTES:
+                    change = partial(_set_lane, name, lanes.read_lane(txn, key))
                     self._move.add(self._move.home(*name), change)
 
 
@@ -148,22 +150,32 @@ def _put_outside(namespace: bytes, run_id: bytes, gate: int, context: Context) -
     run = find_run(context.txn, namespace, run_id)
     if run is None or not run.lane:
         return
+    if context.level >= FLOW_CONTROL:
+        if run.gate == INSIDE and gate == OUTSIDE:
+            flow_control.leave(context, function_of(context, run), run)
+            run.gate = OUTSIDE
+            write_run(context.txn, run)
+        return
     if run.gate == INSIDE:
-        lane = flow_control.read_lane(context.txn, run.lane)
+        lane = lanes.read_lane(context.txn, run.lane)
         lane.inside -= 1
-        flow_control.write_lane(context, lane)
+        lanes.write_lane(context, lane)
     run.gate = PACED if gate == QUEUED else gate  # A queued one is due, and queues anew.
     write_run(context.txn, run)
 
 
-def _set_lane(name: _Name, old: flow_control.FlowControlState, context: Context) -> None:
+def _set_lane(name: _Name, old: lanes.FlowControlState, context: Context) -> None:
     function = context.functions.get(context.txn, function_key(*name))
     assert function is not None, "the function must be defined in the partition that owns it"
-    lane = flow_control.read_lane(context.txn, function.number + old.key[len(function.number) :])
-    lane.next_ms = max(lane.next_ms, old.next_ms)
+    lane = lanes.read_lane(context.txn, function.number + old.key[len(function.number) :])
+    lane.next_ms, lane.taken_ms = max(lane.next_ms, old.next_ms), max(lane.taken_ms, old.taken_ms)
     if old.forget_ms > lane.forget_ms:
         lane.worker, lane.forget_ms = old.worker, old.forget_ms
     pending = find_run(context.txn, name[0], old.pending[:16]) if old.pending else None
     if pending is not None and pending.lane == lane.key:
         lane.pending, lane.first_ms = pending.key, old.first_ms
-    flow_control.write_lane(context, lane)
+    if context.level >= FLOW_CONTROL:
+        context.functions.changed(function_key(*name), function)
+        flow_control.fill(context, function, lane)
+    else:
+        lanes.write_lane(context, lane)

@@ -29,6 +29,12 @@ SOON: Final = b"a"
 SOON_MS: Final = 20
 """A handler may touch this topic for a timer that is due so soon; see `cluster.partition.alarm`."""
 
+OPENING: Final = b"\x00o"
+"""Touched by `Timers.foretell`."""
+OPENING_MS: Final = 2000
+"""How far ahead that is worth it: a tick comes late by 1% of this at most."""
+_OPENINGS_MAX: Final = 1024
+
 NEVER_MS: Final = 2**64 - 1
 _TIME_BYTES: Final = 8
 _KINDS: Final = [bytes((kind,)) for kind in range(256)]
@@ -38,12 +44,15 @@ class Timers:
     """The TIMERS table, with a lower bound of its earliest time, so that most entries need no
     scan."""
 
-    __slots__ = ("_earliest_ms", "_to_run")
+    __slots__ = ("_earliest_ms", "_to_run", "openings")
 
     def __init__(self) -> None:
         self._earliest_ms = NEVER_MS
         self._to_run: set[bytes] = set()
         """Timers due in this entry that have not run yet; their rows are deleted already."""
+        self.openings: dict[tuple[int, bytes], int] = {}
+        """By time and topic, how many blocked calls a timer will serve. It is not part of the
+        state: `cluster.partition.alarm` takes it away."""
 
     @property
     def earliest_ms(self) -> int:
@@ -79,6 +88,12 @@ class Timers:
         `DeferredRowInserts`."""
         if at_ms < self._earliest_ms:
             self._earliest_ms = at_ms
+
+    def foretell(self, context: BaseStateMachineContext, at_ms: int, topic: bytes) -> None:
+        """Notes that a timer at this time will have something for a call blocked on `topic`."""
+        if at_ms <= context.stamp_ms + OPENING_MS and len(self.openings) < _OPENINGS_MAX:
+            self.openings[at_ms, topic] = self.openings.get((at_ms, topic), 0) + 1
+        context.touch(OPENING, 1)
 
     def remove(self, txn: WriteTransaction, at_ms: int, kind: int, what: bytes) -> None:
         """Deletes a timer. Raises `CorruptState` when it does not exist."""

@@ -1,14 +1,13 @@
 """Switches off protections of events, lanes and schedules; see `ablations`."""
 
 from itertools import count
-from types import SimpleNamespace
 from typing import NamedTuple
 from unittest.mock import AsyncMock
 
 import pytest
 
 from cluster.engine import followers_events, schedules
-from cluster.primitives.runs import event_listeners, flow_control, steps
+from cluster.primitives.runs import event_listeners, lanes, steps
 from flo.functions._runtime.early_events import EarlyEvents
 from flo.functions._store import system_keys as _system
 from flo.functions._store.events import CURSOR, TRIGGERS
@@ -72,12 +71,12 @@ def elapsed_waits_go_on_listening(patch: pytest.MonkeyPatch) -> None:
 
 
 def lanes_have_no_limit(patch: pytest.MonkeyPatch) -> None:
-    real = flow_control.function_of
+    real = lanes.capacity
 
-    def function_of(context, run):
-        return SimpleNamespace(rules=real(context, run).rules._replace(concurrency=0))
+    def capacity(rules, lane, needs):
+        return real(rules._replace(concurrency=0), lane, needs)
 
-    patch.setattr(flow_control, "function_of", function_of)
+    patch.setattr(lanes, "capacity", capacity)
 
 
 def ids_of_slots_are_not_derived(patch: pytest.MonkeyPatch) -> None:

@@ -3,8 +3,9 @@
 from collections import Counter, defaultdict
 from collections.abc import Callable
 
+from bench.chaos.loads.lane_audit import LaneAudit
 from cluster.primitives.objects import scan_objects
-from cluster.primitives.runs import flow_control, rows, steps, stopped_code, tags
+from cluster.primitives.runs import rows, steps, tags
 from cluster.primitives.runs.functions import (
     decode_function,
     engine_line,
@@ -13,11 +14,7 @@ from cluster.primitives.runs.functions import (
 )
 from cluster.primitives.runs.posts import PartitionOutbox
 from cluster.primitives.runs.record import (
-    BEFORE,
     DELAYED,
-    HELD,
-    INSIDE,
-    QUEUED,
     READY,
     RUN_TIMER,
     WAITING,
@@ -48,7 +45,6 @@ def audit(txn: ReadTransaction, is_chosen: Callable[[Run], bool] = lambda _: Tru
     assert owners - garbage == {run.number for run in runs}
     for run in chosen:
         _audit_run(txn, run)
-    _audit_lanes(txn, runs)
     _audit_listens(txn, [run for run in runs if is_chosen(run) or not run.has_ended])
     posts = PartitionOutbox(0, 1)
     posts.load(txn)
@@ -62,12 +58,14 @@ def _audit_functions(txn: ReadTransaction, runs: list[Run]) -> None:
     for run in runs:
         by_function[function_key(run.namespace, run.function)].append(run)
     functions = dict(scan_objects(txn, b"\x00f", b"", decode_function))
-    lines: list[bytes] = []
+    lanes = LaneAudit(txn, runs, list(functions.values()))
+    lanes.check()
+    lines, offered = lanes.offers()
     listed: list[bytes] = []
     tagged: list[bytes] = []
     for full, function in functions.items():
         own = by_function[full]
-        ready = [run for run in own if run.state == READY and not run.paused]
+        ready = [run for run in own if run.state == READY and not run.paused and not run.queue]
         assert all(run.by_engine == function.rules.engine for run in own)
         if function.rules.engine:
             lines += [line_key(engine_line(suspect=run.suspect), run) for run in ready]
@@ -77,7 +75,8 @@ def _audit_functions(txn: ReadTransaction, runs: list[Run]) -> None:
         blocked = [run for run in own if run.blocked]
         assert all(run.state == DELAYED and run.due_ms for run in blocked)
         standing = [*map(function.line_of, ready), *[function.blocked_line()] * len(blocked)]
-        assert function.lines == dict(Counter(standing))
+        of_lanes = {line: count for line, count in offered.items() if line[:8] == function.number}
+        assert function.lines == {**Counter(standing), **of_lanes}
         lines += [function.blocked_key(run.position) for run in blocked]
         demands = {demand: count for demand, (_, count) in function.demands.items()}
         assert demands == dict(Counter(run.demand for run in own if not run.has_ended))
@@ -87,42 +86,6 @@ def _audit_functions(txn: ReadTransaction, runs: list[Run]) -> None:
     assert len(listed) == len(runs)
     assert keys_of(txn, Table.LINES) == sorted(lines)
     assert keys_of(txn, Table.LISTED) == sorted(listed + tagged)
-
-
-def _audit_lanes(txn: ReadTransaction, runs: list[Run]) -> None:
-    found = keys_of(txn, Table.LANES)
-    keys = [key for key in found if not key.startswith(stopped_code.PREFIX)]
-    kept = [stopped_code.read_place(txn, key) for key in found[len(keys) :]]
-    places = [place for place in kept if place is not None]
-    assert all(place.lane in keys for place in places)
-    stored = {
-        key: flow_control.read_lane(txn, key) for key in keys if len(key) == flow_control.LANE_BYTES
-    }
-    queued = [run for run in runs if run.gate == QUEUED]
-    assert sorted(set(keys) - set(stored)) == sorted(line_key(run.lane, run) for run in queued)
-    assert all(run.lane in stored for run in runs if run.gate in (QUEUED, INSIDE))
-    assert all(run.state == DELAYED for run in runs if 0 < run.gate < INSIDE)
-    for run in runs:
-        if run.state in (READY, HELD) and not (run.state == READY and run.paused):
-            assert run.gate in (0, INSIDE), (
-                "a run is available to workers without holding a concurrency slot"
-            )
-        assert not (run.state == READY and run.due_ms) or run.favourite
-    assert not any(run.gate for run in runs if run.has_ended)
-    gates = Counter((run.lane, run.gate) for run in runs)
-    gates.update((place.lane, INSIDE) for place in places)
-    pending = {(run.lane, run.key) for run in runs if run.gate == BEFORE}
-    for key, lane in stored.items():
-        assert (lane.inside, lane.queued) == (gates[key, INSIDE], gates[key, QUEUED])
-        assert lane.inside or not lane.queued, (
-            "a run is queued although its concurrency key has no active run"
-        )
-        assert not lane.pending or (key, lane.pending) in pending
-        assert bool(lane.at_ms) != bool(lane.inside or lane.queued or lane.pending)
-    timers = [key for key in keys_of(txn, Table.TIMERS) if key[8] == flow_control.LANE_TIMER]
-    due = [(lane.at_ms, key) for key, lane in stored.items() if lane.at_ms]
-    due = sorted(due + [(place.at_ms, place.key) for place in places])
-    assert [(int.from_bytes(key[:8]), key[9:]) for key in timers] == due
 
 
 def _audit_listens(txn: ReadTransaction, runs: list[Run]) -> None:

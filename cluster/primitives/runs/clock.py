@@ -61,6 +61,9 @@ def run_due(context: Context, key: bytes) -> None:
         wake(context, run)
         if run.state == HELD:
             _look_at_task(context, run)
+        elif run.queue:
+            if 0 < run.due_ms <= now_ms:
+                _open_to_all(context, run)
         elif run.state == DELAYED and run.due_ms <= now_ms:
             if run.gate in (0, INSIDE):
                 move(context, run, READY)

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from cluster.primitives.runs import event_listeners, flow_control, refusals, rows, steps
+from cluster.levels import FLOW_CONTROL
+from cluster.primitives.runs import event_listeners, flow_control, lanes, refusals, rows, steps
 from cluster.primitives.runs.ending import finish
 from cluster.primitives.runs.moves import enlarge, function_of, move, note
-from cluster.primitives.runs.record import FAILED, LARGE, PACED, RAISED, READY, Run
+from cluster.primitives.runs.record import FAILED, LARGE, PACED, PAID, RAISED, READY, Run
 from flo.wire.messages.run import bytes_of_origin
 from flo.wire.run_terms import DATA_BYTES_MAX
 
@@ -39,8 +40,11 @@ def continue_as_new(context: Context, run: Run, data: bytes) -> None:
     if run.listens:
         event_listeners.remove_cancellers(txn, run)
     event_listeners.add_cancellers(txn, run, function.rules, data, birth[1])
-    lane = flow_control.key_of(function, data) if run.gate else run.lane
-    if lane == run.lane:
+    lane = lanes.key_of(function, data) if run.gate else run.lane
+    actor = flow_control.actor_of(context, function, run) if run.gate else b""
+    if run.gate and context.level >= FLOW_CONTROL:
+        run.owes = PAID  # For the throttle, a run begins once.
+    if lane == run.lane and actor == run.actor:
         move(context, run, READY)
     else:
         flow_control.leave(context, function, run)

@@ -31,6 +31,7 @@ def finish(context: Context, run: Run, state: int, output: bytes, outcome: bytes
     context.ends.add(run.namespace, run.function, state)
     if run.gate:
         flow_control.leave(context, function, run)
+        run.owes = 0
     if run.listens:
         event_listeners.remove_cancellers(context.txn, run)
     keep_ms = function.settings.keep_ms
@@ -59,6 +60,7 @@ def abort(context: Context, run: Run, state: int, error: bytes) -> None:
 def count_failure(context: Context, run: Run, kind: bytes, error: bytes) -> int:
     """Notes a failed task, and returns the attempts that are left."""
     run.failures += 1
+    flow_control.count_retry(context, run)
     note(context, run, kind, error)
     _keep_error(context, run, error)
     return max(0, function_of(context, run).settings.attempts - run.failures)

@@ -1,224 +1,308 @@
-"""Lanes: debounce, throttle and limit of concurrency for the runs with one value at a path.
+"""The way of a run through its lane (`lanes.py`): it asks for a place, gets one, and leaves.
 
-A row of LANES is `function's number + digest of the value -> Lane`; its queued runs follow it, as
-`lane + inverted priority + number -> id`. A lane without runs goes when its throttle has passed,
-and a sticky one not before it has forgotten its worker.
+A take gives the place. Two kinds of runs wait to be *let in* before that, in rows `lane + inverted
+priority + number -> id` of LANES. A run with an actor needs the only place of the actor's lane. A
+run of a sticky lane gets its place in advance, since no other may pass it while it waits for its
+worker. Below level 20 all runs are let in (`early_lanes.py`).
 """
 
 from __future__ import annotations
 
 from hashlib import blake2b
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
+from cluster.levels import FLOW_CONTROL
+from cluster.primitives.runs import early_lanes, lanes, rows
 from cluster.primitives.runs.functions import line_key
 from cluster.primitives.runs.inputs import value_at
+from cluster.primitives.runs.lanes import (
+    FlowControlState,
+    key_of,
+    queued_run,
+    read_lane,
+    write_lane,
+)
 from cluster.primitives.runs.moves import function_of, move, save
 from cluster.primitives.runs.record import (
+    ASKING,
     BEFORE,
     DELAYED,
+    FIRST_TAKE,
     HELD,
     INSIDE,
     OUTSIDE,
-    PACED,
+    PAID,
     QUEUED,
     READY,
-    read_run,
+    RETRY,
+    WAITING,
 )
-from cluster.state.checksum import corrupt, seal, unseal
-from cluster.state.packing import pack, unpack
+from cluster.state.checksum import seal, unseal
 from cluster.state.store import Table
-from flo.wire.limits import TTL_MS_MAX
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
     from cluster.primitives.runs.functions import Function
     from cluster.primitives.runs.record import Run
-    from cluster.state.store import ReadTransaction
+    from flo.wire.messages.run_rules import RunSchedulingRules
 
-LANE_TIMER: Final = 8
-LANE_BYTES: Final = 24
 _LANES: Final = Table.LANES
-_ADMITTED_MAX: Final = 1000
-"""What one command lets in beyond the place that it has freed. Each later end lets in more."""
 _REMEMBERED_MS: Final = 3_600_000
 """How long a sticky lane without runs remembers its worker."""
-_BLANK: Final = (0, 0, b"", 0, 0, 0)
 
 
-class FlowControlState:
-    def __init__(self, key: bytes, row: tuple[Any, ...]) -> None:
-        self.key = key
-        self.inside: int = row[0]
-        self.queued: int = row[1]
-        self.pending: bytes = row[2]
-        """The run that waits for the debounce."""
-        self.first_ms: int = row[3]
-        """When the first of the runs came that `pending` has replaced."""
-        self.next_ms: int = row[4]
-        """The next time that the throttle gives out."""
-        self.at_ms: int = row[5]
-        self.worker: bytes = row[6] if len(row) > 6 else b""
-        """In a sticky lane: who had the run that has left last."""
-        self.forget_ms: int = row[7] if len(row) > 6 else 0
+def has_lanes(context: Context, rules: RunSchedulingRules) -> bool:
+    return rules.has_lanes or (bool(rules.key) and context.level >= FLOW_CONTROL)
 
 
-def key_of(function: Function, data: bytes) -> bytes:
-    """The lane of an input. Inputs without a value at the path share one."""
-    value = value_at(data, function.rules.key) or b""
-    return function.number + blake2b(value, digest_size=16).digest()
+def reserves(rules: RunSchedulingRules) -> bool:
+    """Whether a run gets its place before its take."""
+    return rules.sticky_ms > 0 and not rules.actor_key
 
 
-def read_lane(txn: ReadTransaction, key: bytes) -> FlowControlState:
-    stored = txn.get(_LANES, key)
-    row: Any = _BLANK if stored is None else unpack(unseal(_LANES, key, stored))
-    return FlowControlState(key, row)
+def has_begun(run: Run) -> bool:
+    return bool(run.attempt or run.steps or run.owes & PAID)
 
 
-def write_lane(context: Context, lane: FlowControlState) -> None:
-    txn, key = context.txn, lane.key
-    is_used = bool(lane.inside or lane.queued or lane.pending)
-    until_ms = max(lane.next_ms, lane.forget_ms)
-    at_ms = 0 if is_used or until_ms <= context.stamp_ms else until_ms
-    if at_ms != lane.at_ms:
-        if lane.at_ms:
-            context.timers.remove(txn, lane.at_ms, LANE_TIMER, key)
-        if at_ms:
-            context.timers.insert(txn, at_ms, LANE_TIMER, key)
-    if is_used or at_ms:
-        row = (lane.inside, lane.queued, lane.pending, lane.first_ms, lane.next_ms, at_ms)
-        sticky: tuple[object, ...] = (lane.worker, lane.forget_ms) if lane.worker else ()
-        txn.put(_LANES, key, seal(key, pack((*row, *sticky))))
-    else:
-        txn.delete(_LANES, key)
+def actor_of(context: Context, function: Function, run: Run) -> bytes:
+    """The lane of a run's actor; empty if its function has no `actor_key`."""
+    if not function.rules.actor_key:
+        return b""
+    value = value_at(rows.need(context.txn, run, rows.BIRTH)[0], function.rules.actor_key) or b""
+    return function.number + blake2b(value, digest_size=16, person=b"actor").digest()
 
 
 def lane_due(context: Context, key: bytes) -> None:
     """The handler of a lane's timer."""
-    context.txn.delete(_LANES, key)
+    lane = read_lane(context.txn, key)
+    if not lane.queues:
+        context.txn.delete(_LANES, key)
+        return
+    function = function_of(context, queued_run(context.txn, lane.queues[0].first_run))
+    lane.at_ms = 0
+    settle(context, function, lanes.follow_rate(context, function, lane))
+
+
+def settle(context: Context, function: Function, lane: FlowControlState, spare: int = 0) -> int:
+    """`lanes.settle` for a caller that holds no run of a queue. Returns how many have changed."""
+    changed = lanes.settle(context, function, lane, None, spare)
+    for run in changed:
+        save(context, run)
+    return len(changed)
 
 
 def advance(context: Context, run: Run) -> None:
-    """Takes a run whose time has come as far as its lane allows."""
-    lane, rules = read_lane(context.txn, run.lane), function_of(context, run).rules
-    now_ms = due_ms = context.stamp_ms
+    """Has a run without a place ask for one, as its time has come."""
+    if context.level < FLOW_CONTROL:
+        early_lanes.advance(context, run)
+        return
+    function, lane = function_of(context, run), read_lane(context.txn, run.lane)
     if lane.pending == run.key:
         lane.pending, lane.first_ms = b"", 0
-    if run.gate == BEFORE and rules.throttle_ms:
-        due_ms = min(max(now_ms, lane.next_ms), now_ms + TTL_MS_MAX)
-        lane.next_ms = due_ms + rules.throttle_ms
-    if due_ms > now_ms:
-        run.gate = PACED
-        move(context, run, DELAYED, due_ms)
-    elif run.paused and rules.release_paused:
+        write_lane(context, lane)
+    if lane.queued:
+        admit(context, function, run.lane, 1)
+    _ask(context, function, run)
+
+
+def _ask(context: Context, function: Function, run: Run) -> None:
+    rules = function.rules
+    run.actor = b"" if run.paused else actor_of(context, function, run)
+    if run.paused:
         run.gate = OUTSIDE
         move(context, run, READY)
-    elif 0 < rules.concurrency <= lane.inside:
-        run.gate = QUEUED
-        lane.queued += 1
-        key = line_key(run.lane, run)
-        context.txn.insert(_LANES, key, seal(key, run.key))
-        move(context, run, DELAYED)
+    elif run.actor or reserves(rules):
+        lane = read_lane(context.txn, run.actor or run.lane)
+        if lane.queued or _is_full(rules, lane, run):
+            run.gate = QUEUED
+            move(context, run, DELAYED)
+            lane.queued += 1
+            key = line_key(lane.key, run)
+            context.txn.insert(_LANES, key, seal(key, run.key))
+            write_lane(context, lane)
+        else:
+            _let_in(context, lane, run)
+    elif run.cached and _take_free_place(context, function, run):
+        move(context, run, READY)
     else:
-        lane.inside += 1
-        _let_in(context, lane, run)
-    write_lane(context, lane)
+        move(context, run, DELAYED)
+        run.gate, run.favourite = ASKING, b""  # While it waited for one, others would pass it.
+        move(context, run, READY)
+
+
+def _is_full(rules: RunSchedulingRules, lane: FlowControlState, run: Run) -> bool:
+    return 0 < (1 if run.actor else rules.concurrency) <= lane.inside
 
 
 def _let_in(context: Context, lane: FlowControlState, run: Run) -> None:
-    if lane.worker:
-        move(context, run, DELAYED)  # A ready run must leave its line under its former favourite.
-        run.favourite = lane.worker
-    run.gate = INSIDE
+    lane.inside += 1
+    write_lane(context, lane)
+    move(context, run, DELAYED)  # A ready run must leave its line under its former favourite.
+    run.favourite = lane.worker or run.favourite
+    run.gate, run.is_unsettled = ASKING if run.actor else INSIDE, True
     move(context, run, READY)
 
 
+def admit(context: Context, function: Function, key: bytes, most: int) -> int:
+    """Lets runs in while the lane has places, and returns their number. Those that need not be let
+    in ask for a place instead: a lower level or other rules have left them here."""
+    txn, rules = context.txn, function.rules
+    for count in range(most):
+        lane = read_lane(txn, key)
+        if not lane.queued:
+            return count
+        row_key, row = next(iter(txn.scan(_LANES, key + b"\x00")))
+        run = queued_run(txn, unseal(_LANES, row_key, row))
+        is_let_in = not run.paused and (bool(run.actor) or reserves(rules))
+        if is_let_in and _is_full(rules, lane, run):
+            return count
+        txn.delete(_LANES, row_key)
+        lane.queued -= 1
+        if is_let_in:
+            _let_in(context, lane, run)
+        else:
+            write_lane(context, lane)
+            _ask(context, function, run)
+        save(context, run)
+        context.posts.room -= 1024
+    return most
+
+
+def _take_free_place(context: Context, function: Function, run: Run) -> bool:
+    """Gives a run that has begun a place at once, if no other such run is waiting for it."""
+    lane, limit = read_lane(context.txn, run.lane), function.rules.concurrency
+    ahead = sum(
+        [it.count for it in lane.queues if it.needs & lanes.PLACE and not it.needs & FIRST_TAKE]
+    )
+    actor = actor_of(context, function, run)
+    if 0 < limit <= lane.inside + ahead or (actor and read_lane(context.txn, actor).inside):
+        return False
+    _enter(context, run, actor)
+    return True
+
+
+def _enter(context: Context, run: Run, actor: bytes) -> None:
+    """Gives a run that stands in no queue its place and its actor, whatever the limits."""
+    run.gate, run.is_unsettled = INSIDE, context.level >= FLOW_CONTROL
+    _count_in(context, run.lane)
+    hold_actor(context, run, actor)
+
+
+def hold_actor(context: Context, run: Run, actor: bytes) -> None:
+    """For a run that has a place and no actor."""
+    run.actor = actor
+    if actor:
+        _count_in(context, actor)
+
+
+def _count_in(context: Context, key: bytes) -> None:
+    lane = read_lane(context.txn, key)
+    lane.inside += 1
+    write_lane(context, lane)
+
+
+def count_retry(context: Context, run: Run) -> None:
+    """Notes that the next take of a run repeats something."""
+    if run.gate and context.level >= FLOW_CONTROL:
+        run.owes = RETRY
+        if run.queue or run.state == READY:  # Another wait has woken it.
+            move(context, run, READY)
+
+
 def step_aside(context: Context, run: Run) -> None:
-    """Frees the place of a paused run without a task, if its function says so."""
-    if run.paused and run.state != HELD and run.gate in (INSIDE, QUEUED):
-        function = function_of(context, run)
-        if function.rules.release_paused:
-            if run.gate == QUEUED:
-                move(context, run, READY)
-            leave(context, function, run)
-            run.gate = OUTSIDE
+    """Frees the place of a paused or waiting run without a task, if its function says so. A paused
+    run stops asking for one."""
+    if run.state == HELD or run.gate not in (INSIDE, QUEUED, ASKING):
+        return
+    function = function_of(context, run)
+    rules, is_asking = function.rules, run.gate != INSIDE and context.level >= FLOW_CONTROL
+    if (run.paused and (rules.release_paused or is_asking)) or (
+        run.state == WAITING and rules.release_waiting
+    ):
+        if run.gate == QUEUED:
+            move(context, run, READY)
+        leave(context, function, run)
+        run.gate = OUTSIDE
 
 
 def come_back(context: Context, function: Function, run: Run) -> None:
     """Has a resumed run ask for a place. One that waits, and finds none, asks when it wakes."""
     if run.state == READY:
         advance(context, run)
-        return
-    lane = read_lane(context.txn, run.lane)
-    if not 0 < function.rules.concurrency <= lane.inside:
-        run.gate = INSIDE
-        lane.inside += 1
-        write_lane(context, lane)
+    elif run.state != WAITING or not function.rules.release_waiting:
+        _take_free_place(context, function, run)
 
 
 def adopt(context: Context, function: Function, run: Run, data: bytes) -> None:
-    """Puts an imported run into its lane. One that had begun is inside, whatever the limit,
-    unless a pause may have freed its place."""
-    run.lane = key_of(function, data)
-    run.gate = PACED if run.state == DELAYED and not run.attempt else INSIDE
-    if function.rules.sticky_ms:
-        run.favourite = run.holder
-    if run.gate == INSIDE and function.rules.release_paused:
-        run.gate = OUTSIDE
-        was_queued = run.state == DELAYED and run.due_ms == run.created_ms
-        if not run.paused and not was_queued:
+    """Puts an imported run into its lane. One that had begun is inside, whatever the limit, unless
+    it may have freed its place or was waiting for one."""
+    run.lane, rules = key_of(function, data), function.rules
+    if context.level < FLOW_CONTROL:
+        if early_lanes.adopt(context, function, run):
             come_back(context, function, run)
-    elif run.gate == INSIDE:
-        lane = read_lane(context.txn, run.lane)
-        lane.inside += 1
-        write_lane(context, lane)
+        return
+    state, due_ms = run.state, run.due_ms
+    move(context, run, DELAYED)
+    was_queued = state == DELAYED and due_ms <= run.created_ms
+    if run.failures and state != WAITING:
+        run.owes = RETRY
+    if rules.sticky_ms:
+        run.favourite = run.holder
+    if was_queued and (rules.sticky_ms or rules.actor_key):
+        run.gate = BEFORE  # Its timer asks, when the run that has the place has been imported too.
+        move(context, run, DELAYED, run.created_ms)
+        return
+    if was_queued or (state == READY and not has_begun(run)):
+        advance(context, run)
+        return
+    if not has_begun(run) and state == DELAYED:
+        run.gate = BEFORE
+    elif (rules.release_paused or rules.release_waiting) and (run.paused or state != READY):
+        run.gate = OUTSIDE
+    else:
+        _enter(context, run, actor_of(context, function, run))
+    move(context, run, state, due_ms)
+    if run.gate == OUTSIDE and not run.paused:
+        come_back(context, function, run)
 
 
 def leave(context: Context, function: Function, run: Run) -> None:
-    """Takes a run out of its lane, and lets the next ones in."""
+    """Takes a run that stands in no queue out of its lane, and lets the next ones in."""
+    gate, actor = run.gate, run.actor
     lane = read_lane(context.txn, run.lane)
-    if run.gate == INSIDE:
-        lane.inside -= 1
-        lane.worker = run.favourite if function.rules.sticky_ms else b""
-        lane.forget_ms = context.stamp_ms + _REMEMBERED_MS if lane.worker else 0
-    elif run.gate == QUEUED:
-        lane.queued -= 1
-        context.txn.delete(_LANES, line_key(run.lane, run))
+    if gate == INSIDE:
+        _count_out(context, function, lane, b"" if actor else run.favourite)
+    elif gate == QUEUED and not actor:
+        _unqueue(context, lane, run)
     elif lane.pending == run.key:
         lane.pending, lane.first_ms = b"", 0
-    run.gate = 0
+    run.gate, run.actor, run.is_unsettled = 0, b"", False
     fill(context, function, lane)
+    if actor:
+        lane = read_lane(context.txn, actor)
+        if gate == QUEUED:
+            _unqueue(context, lane, run)
+        else:
+            _count_out(context, function, lane, run.favourite if gate == INSIDE else lane.worker)
+        fill(context, function, lane)
+
+
+def _count_out(context: Context, function: Function, lane: FlowControlState, worker: bytes) -> None:
+    lane.inside -= 1
+    lane.worker = worker if function.rules.sticky_ms else b""
+    lane.forget_ms = context.stamp_ms + _REMEMBERED_MS if lane.worker else 0
+
+
+def _unqueue(context: Context, lane: FlowControlState, run: Run) -> None:
+    lane.queued -= 1
+    context.txn.delete(_LANES, line_key(lane.key, run))
 
 
 def fill(context: Context, function: Function, lane: FlowControlState) -> None:
-    """Lets the next runs in after a place was freed, and writes the lane."""
-    _admit(context, function, lane, _ADMITTED_MAX if context.posts.room > 0 else 1)
-
-
-def widen(context: Context, function: Function) -> None:
-    """Lets runs in after the limit was raised."""
-    start, left = function.number, _ADMITTED_MAX
-    while left > 0:
-        row = next(iter(context.txn.scan(_LANES, start)), None)
-        if row is None or not row[0].startswith(function.number):
-            return
-        left -= 1 + _admit(context, function, read_lane(context.txn, row[0]), left)
-        start = row[0] + b"\xff" * 10
-
-
-def _admit(context: Context, function: Function, lane: FlowControlState, most: int) -> int:
-    """Lets in as many as there is capacity for, writes the lane, and returns their number."""
-    txn, limit = context.txn, function.rules.concurrency
-    count = max(0, min(most, lane.queued, limit - lane.inside if limit else most))
-    for _ in range(count):
-        key, row = next(iter(txn.scan(_LANES, lane.key + b"\x00")))
-        run = read_run(txn, unseal(_LANES, key, row))
-        if run is None:
-            raise corrupt(_LANES, key, "a concurrency queue refers to a missing run")
-        txn.delete(_LANES, key)
-        _let_in(context, lane, run)
-        save(context, run)
-    lane.queued -= count
-    lane.inside += count
-    context.posts.room -= 1024 * count
-    write_lane(context, lane)
-    return count
+    """Writes a lane in which a place may be free now, and offers it to the next runs."""
+    if context.level < FLOW_CONTROL:
+        early_lanes.fill(context, function, lane)
+        return
+    settle(context, function, lanes.follow_rate(context, function, lane))
+    if lane.queued:
+        admit(context, function, lane.key, 1)

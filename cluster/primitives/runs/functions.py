@@ -34,6 +34,8 @@ _ACTION: Final = b"a"
 _BLOCKED: Final = b"\xff" * 8 + bytes(5)
 _SUSPECT: Final = 1
 _LARGE: Final = 2
+OF_LANES: Final = 4
+"""Marks a line whose rows are the first runs of the queues of lanes; see `lanes.py`."""
 _TOO: Final = int(CrashedRunFilter.TOO)
 _ONLY: Final = int(CrashedRunFilter.ONLY)
 _STATES: Final = len(RunState)
@@ -56,11 +58,15 @@ class Function:
         self.demands: dict[bytes, tuple[tuple[bytes, ...], int]] = {}
         """By digest: the labels, and how many unfinished runs ask for them."""
         self.lines: dict[bytes, int] = {}
-        """The lengths of the lines that are not empty."""
+        """The lengths of the lines that are not empty. The row of a lane counts its ready runs."""
+        self.passed = 0
+        """How often takes have passed over the lane whose turn it is; see `turns.py`."""
 
     def encode(self) -> bytes:
         defined = (self.number, self.settings, self.about, self.revision, self.deleted)
         ruled: tuple[object, ...] = () if self.rules is NO_RULES else (row_of_rules(self.rules),)
+        if self.passed:
+            ruled = (*ruled, self.passed)
         return pack((*defined, self.counts, self.demands, self.lines, *ruled))
 
     def add_demand(self, labels: tuple[bytes, ...], version: int, level: int) -> bytes:
@@ -136,6 +142,7 @@ def decode_function(body: bytes) -> Function:
     function.demands, function.lines = row[6], row[7]
     if len(row) > 8:
         function.rules = rules_of(row[8])
+        function.passed = row[9] if len(row) > 9 else 0
     return function
 
 

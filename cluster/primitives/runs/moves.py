@@ -1,14 +1,15 @@
 """Changes of a run's state, with the counts, lines and timer that follow from it.
 
-A handler reads a run, changes it, and calls `save` once. It changes other runs only by posts.
+A handler reads a run, changes it, and calls `save` once. It changes other runs only by posts,
+except those that wait in its lane.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.levels import HISTORY
-from cluster.primitives.runs import rows, tags
+from cluster.levels import FLOW_CONTROL, HISTORY
+from cluster.primitives.runs import lanes, rows, tags
 from cluster.primitives.runs.announcing import announce_change
 from cluster.primitives.runs.functions import (
     ENGINE_TOPIC,
@@ -18,7 +19,17 @@ from cluster.primitives.runs.functions import (
     function_key,
     line_key,
 )
-from cluster.primitives.runs.record import LARGE, RAISED, READY, RUN_TIMER, STANDARD, Run, write_run
+from cluster.primitives.runs.record import (
+    ASKING,
+    INSIDE,
+    LARGE,
+    RAISED,
+    READY,
+    RUN_TIMER,
+    STANDARD,
+    Run,
+    write_run,
+)
 from cluster.state.checksum import corrupt, seal
 from cluster.state.store import Table
 from cluster.state.timers import SOON, SOON_MS
@@ -43,8 +54,6 @@ ENDED: Final = b"e"
 _LINES: Final = Table.LINES
 FAVOURED_LINES_MAX: Final = 256
 """Each worker for which runs wait adds a line to the record of their function."""
-_CACHED_MS: Final = 1000
-"""How long a ready run waits for the worker that has it in its cache."""
 _IS_LARGE: Final = b"only Python workers of Flo 0.18.0 or newer get the run, because of its size"
 
 
@@ -67,7 +76,7 @@ def move(context: Context, run: Run, state: int, due_ms: int = 0) -> Function:
     run.blocked = b""
     sticky_ms = 0
     if run.favourite and state == READY:
-        sticky_ms = function.rules.sticky_ms or (_CACHED_MS if run.cached else 0)
+        sticky_ms = function.rules.sticky_ms or (lanes.CACHED_MS if run.cached else 0)
     if sticky_ms and len(function.lines) < FAVOURED_LINES_MAX:
         run.due_ms = context.stamp_ms + sticky_ms
     enlist(context, function, run)
@@ -75,10 +84,15 @@ def move(context: Context, run: Run, state: int, due_ms: int = 0) -> Function:
 
 
 def enlist(context: Context, function: Function, run: Run) -> None:
-    """Counts a run, and puts a ready one in line. What selects the line must not change before
-    `withdraw`."""
+    """Counts a run, and puts a ready one in line or into a queue of its lane. What selects the line
+    must not change before `withdraw`."""
     function.counts[run.state] += 1
     if run.state == READY and not run.paused:
+        is_in_lane = (
+            bool(run.gate) and run.gate in (INSIDE, ASKING) and context.level >= FLOW_CONTROL
+        )
+        if is_in_lane and lanes.enqueue(context, function, run):
+            return
         if run.by_engine:
             line, topic = engine_line(suspect=run.suspect), ENGINE_TOPIC
         else:
@@ -97,6 +111,10 @@ def enlist(context: Context, function: Function, run: Run) -> None:
 
 def withdraw(context: Context, function: Function, run: Run) -> None:
     """Undoes `enlist`. Raises `CorruptState`."""
+    if run.queue:
+        lanes.dequeue(context, function, run)
+        function.counts[READY] -= 1
+        return
     function.counts[run.state] -= 1
     if run.state == READY and not run.paused:
         line = engine_line(suspect=run.suspect) if run.by_engine else function.line_of(run)
@@ -177,6 +195,13 @@ def _age_notes(context: Context, run: Run) -> None:
             rows.delete(txn, run, place)
 
 
+def settle_lane(context: Context, run: Run) -> None:
+    """Has the lane offer what it may, now that this run has entered or left one of its queues."""
+    function, run.is_unsettled = function_of(context, run), False
+    for other in lanes.settle(context, function, lanes.open_lane(context, function, run.lane), run):
+        save(context, other)
+
+
 def save(context: Context, run: Run, *, is_news: bool = True) -> None:
     """Writes the record, and sets its timer. News wakes those who follow the run."""
     if run.size_class == RAISED:
@@ -184,6 +209,8 @@ def save(context: Context, run: Run, *, is_news: bool = True) -> None:
             enlarge(context, run)
         elif run.has_ended:
             run.size_class = STANDARD  # Its record stays short while it is kept.
+    if run.is_unsettled:
+        settle_lane(context, run)
     if run.tags and run.tags[0] != run.state:
         tags.reindex(context.txn, function_of(context, run), run)
     at_ms = run.next_ms()

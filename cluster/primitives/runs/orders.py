@@ -9,6 +9,7 @@ from cluster.primitives.runs import (
     clock,
     event_listeners,
     flow_control,
+    lanes,
     refusals,
     rows,
     steps,
@@ -149,8 +150,10 @@ def _retry(context: Context, run: Run, first: int | None) -> Result:
     run.failures, run.ended_ms, run.only_called = 0, 0, False
     fence(context, run)
     event_listeners.add_cancellers(txn, run, function.rules, data, labels)
-    if function.rules.has_lanes:
-        run.lane, run.gate = flow_control.key_of(function, data), PACED
+    if flow_control.has_lanes(context, function.rules):
+        run.lane, run.gate = lanes.key_of(function, data), PACED
+        if run.attempt:
+            flow_control.count_retry(context, run)
         flow_control.advance(context, run)
     else:
         move(context, run, READY)

@@ -38,11 +38,20 @@ LATE_WORK: Final = 2
 BEFORE: Final = 1
 """Where a run is in its lane: it waits for its delay or debounce."""
 PACED: Final = 2
-"""The throttle has given it a time."""
+"""Below level 20: the throttle has given it a time."""
 QUEUED: Final = 3
+"""It waits to be let in, to its actor if it has one."""
 INSIDE: Final = 4
 OUTSIDE: Final = 5
-"""A pause has freed its place. It asks for another one before it can be taken again."""
+"""A pause or a wait has freed its place. It asks for another one before it can be taken again."""
+ASKING: Final = 6
+"""It stands in a queue of its lane, and gets its place with its take."""
+
+FIRST_TAKE: Final = 1
+"""What the next take of a run is to the throttle."""
+RETRY: Final = 2
+PAID: Final = 4
+"""That take has happened. If the run is given back, the next one counts again."""
 
 _RUNS: Final = Table.RUNS
 _BLANK: Final[tuple[Any, ...]] = (*[b""] * 5, *[False] * 3, *[0] * 28)
@@ -54,6 +63,7 @@ class Run:
 
     # Without slots, CPython gives each instance of more than 30 attributes a slow dict.
     __slots__ = (
+        "actor",
         "at_ms",
         "attempt",
         "blocked",
@@ -71,6 +81,7 @@ class Run:
         "gate",
         "holder",
         "id",
+        "is_unsettled",
         "key",
         "lane",
         "large_from",
@@ -86,9 +97,11 @@ class Run:
         "number",
         "only_called",
         "order",
+        "owes",
         "paused",
         "position",
         "priority",
+        "queue",
         "report",
         "run_end_ms",
         "size_class",
@@ -177,6 +190,15 @@ class Run:
         """Which worker's cache has it; see `caching.py`."""
         self.tags: bytes = row[46] if len(row) > 46 else b""
         """Names its rows in the index of tags; see `tags.py`."""
+        is_long = len(row) > 47
+        self.owes: int = row[47] if is_long else 0
+        """`FIRST_TAKE`, `RETRY` and `PAID`; 0 until it is ready in a lane at level 20."""
+        self.queue: bytes = row[48] if is_long else b""
+        """The name of the queue of its lane in which it stands; see `lanes.py`."""
+        self.actor: bytes = row[49] if is_long else b""
+        """The lane of the actor that it holds or waits for."""
+        self.is_unsettled = False
+        """Whether `save` must settle its lane. It is not stored."""
 
     def row(self) -> tuple[object, ...]:
         row: tuple[object, ...] = (
@@ -217,7 +239,7 @@ class Run:
             self.memo_bytes,
             self.nbytes,
         )
-        if self.size_class or self.cached or self.blocked or self.tags:
+        if self.size_class or self.cached or self.blocked or self.tags or self.owes or self.actor:
             return row + self._later_fields()
         if self.by_engine or self.lane or self.listens or self.favourite:
             ruled: tuple[object, ...] = (self.by_engine, self.lane, self.gate, self.listens)
@@ -236,6 +258,8 @@ class Run:
             self.size_class,
             self.large_from,
         )
+        if self.owes or self.actor:
+            return (*later, self.cached, self.tags, self.owes, self.queue, self.actor)
         if self.tags:
             return (*later, self.cached, self.tags)
         if self.cached:

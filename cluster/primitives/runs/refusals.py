@@ -99,7 +99,7 @@ def of_large_input(rules: RunSchedulingRules, data: bytes) -> bytes:
     such an input would hold up the partition."""
     if rules.engine:
         return too_large(b"input", data)
-    if rules.key or any(rule[1] for rule in rules.cancel_on):
+    if rules.key or rules.actor_key or any(rule[1] for rule in rules.cancel_on):
         return too_large(b"input", data, b"a function with key= or a field in cancel_on=")
     return b""
 

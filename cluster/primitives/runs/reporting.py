@@ -99,7 +99,7 @@ def report(context: Context, command: Fields) -> Result:
         _go_on(context, run, command, stop.state)
     else:
         stopping.begin(context, run, stop)
-    if run.paused:
+    if run.gate:
         flow_control.step_aside(context, run)
     save(context, run)
     if stop is not None and not stop.has_begun and run.state == HELD:

@@ -4,8 +4,18 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.levels import ORIGINS
-from cluster.primitives.runs import event_listeners, flow_control, refusals, rows, system, tags
+from cluster.levels import FLOW_CONTROL, ORIGINS
+from cluster.primitives.runs import (
+    early_lanes,
+    event_listeners,
+    flow_control,
+    lane_reviews,
+    lanes,
+    refusals,
+    rows,
+    system,
+    tags,
+)
 from cluster.primitives.runs.ending import abort, add_caller, refuse_caller
 from cluster.primitives.runs.functions import NO_RULES, Function, function_key, rules_of
 from cluster.primitives.runs.moves import enlarge, enlist, move, note, save
@@ -34,7 +44,8 @@ def define(context: Context, command: Fields) -> Result:
 
 
 def rule(context: Context, command: Fields) -> Result:
-    """The same with rules. Runs keep the lane, and the events that cancel them, of their start."""
+    """The same with rules. Runs keep the events that cancel them, and a lane in which they have a
+    place."""
     return _define(context, command[4], command[6:10], rules_of(command[10]))
 
 
@@ -67,11 +78,13 @@ def _define(
             about,
             False,
         )
-        limit, function.rules = function.rules.concurrency, rules
+        before, function.rules = function.rules, rules
         function.revision += 1
         context.functions.changed(full, function)
-        if limit and not 0 < rules.concurrency <= limit:
-            flow_control.widen(context, function)
+        if context.level >= FLOW_CONTROL:
+            lane_reviews.after_change(context, full, function, before)
+        elif before.concurrency and not 0 < rules.concurrency <= before.concurrency:
+            early_lanes.widen(context, function)
     return 0, (describe_function(name, function),), False
 
 
@@ -143,7 +156,7 @@ def _start(
             enlarge(context, run)
         if function.rules is not NO_RULES:
             event_listeners.add_cancellers(context.txn, run, function.rules, data, labels)
-            if function.rules.has_lanes:
+            if flow_control.has_lanes(context, function.rules):
                 _join_lane(context, function, run, data)
     elif run.namespace != namespace or run.function != name:
         return refusals.ID_TAKEN
@@ -174,19 +187,19 @@ def _create(context: Context, function: Function, run: Run, delay_ms: int) -> No
 
 def _join_lane(context: Context, function: Function, run: Run, data: bytes) -> None:
     rules, now_ms = function.rules, context.stamp_ms
-    run.lane, run.gate = flow_control.key_of(function, data), BEFORE
+    run.lane, run.gate = lanes.key_of(function, data), BEFORE
     due_ms = run.due_ms
     if rules.debounce_ms:
-        lane = flow_control.read_lane(context.txn, run.lane)
+        lane = lanes.read_lane(context.txn, run.lane)
         first_ms = lane.first_ms or now_ms
         older = read_run(context.txn, lane.pending) if lane.pending else None
         if older is not None:
             reason = DEBOUNCED.at(context.level, run=format_id(run.id))
             note(context, older, b"cancelled", reason)
             abort(context, older, CANCELLED, reason)
-            lane = flow_control.read_lane(context.txn, run.lane)
+            lane = lanes.read_lane(context.txn, run.lane)
         lane.pending, lane.first_ms = run.key, first_ms
-        flow_control.write_lane(context, lane)
+        lanes.write_lane(context, lane)
         quiet_ms = now_ms + rules.debounce_ms
         if rules.debounce_max_ms:
             quiet_ms = min(quiet_ms, first_ms + rules.debounce_max_ms)

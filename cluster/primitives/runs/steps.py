@@ -136,6 +136,8 @@ def end_wait(context: Context, run: Run, step: Step, status: int) -> None:
         run.wake_ms = rows.time_of_wait(rows.first(txn, run, rows.WAIT)) if run.waits else 0
     if step.kind == RECEIVE:
         rows.delete(txn, run, step.receiver_place())
+    elif step.kind == TRY and status == ELAPSED:
+        flow_control.count_retry(context, run)
     elif step.kind == CALL and step.child and not step.detail:
         leave = (LEAVE, run.namespace, step.child, run.id, step.number)
         context.posts.add(context, leave, can_wait=True)

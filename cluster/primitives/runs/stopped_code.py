@@ -10,9 +10,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from cluster.levels import KEPT_PLACES
-from cluster.primitives.runs import flow_control, options
-from cluster.primitives.runs.flow_control import LANE_BYTES, LANE_TIMER
+from cluster.primitives.runs import flow_control, lane_reviews, options
 from cluster.primitives.runs.functions import function_key
+from cluster.primitives.runs.lanes import LANE_BYTES, LANE_TIMER, read_lane, write_lane
 from cluster.primitives.runs.moves import function_of
 from cluster.primitives.runs.record import HELD, INSIDE
 from cluster.state.checksum import corrupt, seal, unseal
@@ -62,9 +62,9 @@ def keep_place(context: Context, run: Run) -> None:
     function = function_of(context, run)
     if not function.rules.concurrency or not options.option(context, function, options.KEEPS_PLACE):
         return
-    lane = flow_control.read_lane(context.txn, run.lane)
+    lane = read_lane(context.txn, run.lane)
     lane.inside += 1
-    flow_control.write_lane(context, lane)
+    write_lane(context, lane)
     lease_ms = min(run.lease_ms or STOPPED_LEASE_MS_MAX, STOPPED_LEASE_MS_MAX)
     row = (run.namespace, run.function, run.lane, lease_ms, 0, False)
     _write(context, KeptPlace(_key_of(run.id, run.task), row), lease_ms - lease_ms // 4)
@@ -92,6 +92,9 @@ def lane_or_place_due(context: Context, key: bytes) -> None:
     if len(key) == LANE_BYTES:
         flow_control.lane_due(context, key)
         return
+    if len(key) <= lane_reviews.KEY_BYTES_MAX:
+        lane_reviews.due(context, key)
+        return
     place = read_place(context.txn, key)
     if place is None:
         raise corrupt(_LANES, key, "a timer refers to a missing concurrency slot")
@@ -111,10 +114,12 @@ def _write(context: Context, place: KeptPlace, for_ms: int) -> None:
 
 def _free(context: Context, place: KeptPlace) -> None:
     context.txn.delete(_LANES, place.key)
-    lane = flow_control.read_lane(context.txn, place.lane)
+    lane = read_lane(context.txn, place.lane)
     lane.inside -= 1
-    function = context.functions.get(context.txn, function_key(place.namespace, place.function))
+    full = function_key(place.namespace, place.function)
+    function = context.functions.get(context.txn, full)
     if function is None:
-        flow_control.write_lane(context, lane)
+        write_lane(context, lane)
     else:
+        context.functions.changed(full, function)
         flow_control.fill(context, function, lane)

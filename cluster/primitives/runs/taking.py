@@ -6,12 +6,14 @@ from heapq import merge
 from itertools import islice, takewhile
 from typing import TYPE_CHECKING, Any, Final
 
-from cluster.levels import CACHED_RUNS, LARGE_RUNS
+from cluster.levels import CACHED_RUNS, FLOW_CONTROL, LARGE_RUNS
 from cluster.primitives.objects import read_object
-from cluster.primitives.runs import caching, flow_control, rows, stopped_code, stopping
+from cluster.primitives.runs import caching, flow_control, rows, stopped_code, stopping, turns
 from cluster.primitives.runs.functions import (
     ENGINE_TOPIC,
     LINE_BYTES,
+    NO_RULES,
+    OF_LANES,
     decode_function,
     engine_line,
     function_key,
@@ -22,15 +24,17 @@ from cluster.primitives.runs.record import (
     HELD,
     LARGE,
     LATE_WORK,
+    PAID,
     RAISED,
     READY,
+    RETRY,
     STANDARD,
     Run,
     find_engine_run,
     find_run,
     read_run,
 )
-from cluster.state.checksum import corrupt, unseal
+from cluster.state.checksum import unseal
 from cluster.state.commands import EMPTY
 from cluster.state.store import Table
 from flo.wire.messages.engine_terms import ENGINE
@@ -62,7 +66,8 @@ def finds(args: Sequence[Any], txn: ReadTransaction) -> bool:
 
 
 def take(context: Context, command: Fields) -> Result:
-    """Leases runs by priority, then by age: as many as fit in a response, and at least one."""
+    """Leases runs by priority, then by age or in turns: as many as fit in a response, and at least
+    one."""
     namespace, served, worker, limit, labels, suspects = command[4:]
     txn, has = context.txn, set(labels)
     cache = caching.cache_of(labels) if context.level >= CACHED_RUNS else b""
@@ -73,22 +78,25 @@ def take(context: Context, command: Fields) -> Result:
         function = context.functions.get(txn, function_key(namespace, name))
         if function is not None:
             for line in function.lines_for(worker, has, version, suspects, cache):
+                if line[20] & OF_LANES or (
+                    function.rules is not NO_RULES
+                    and context.level >= FLOW_CONTROL
+                    and flow_control.has_lanes(context, function.rules)
+                ):
+                    return _take_in_turns(context, command, cache)
                 lines.append(islice(txn.scan(_LINES, line), function.lines[line]))
                 lengths[name] = lengths.get(name, 0) + function.lines[line]
     if not lines:
         return (EMPTY,)
     taken: list[tuple[bytes, int]] = []
     room = PAGE_BYTES
-    size_class = RAISED if READS_LARGE in has and context.level >= LARGE_RUNS else STANDARD
+    size_class = _size_class(context, has)
     for key, row in list(islice(lines[0] if len(lines) == 1 else merge(*lines, key=_rank), limit)):
-        run = _standing(txn, key, row)
+        run = turns.standing(txn, unseal(_LINES, key, row))
         room -= run.nbytes + run.memo_bytes + STEP_BYTES * run.steps
         if taken and room < 0:
             break
-        if run.size_class != LARGE:
-            run.size_class = size_class
-        if run.cached and caching.label_of(run) != cache:
-            run.cached = b""
+        _adapt(run, size_class, cache)
         _hold(context, run, worker, versions[run.function])
         lengths[run.function] -= 1
         taken.append((run.key, run.task))
@@ -96,6 +104,59 @@ def take(context: Context, command: Fields) -> Result:
         if length:  # This take may have been woken for a run that it has left.
             context.touch(function_key(namespace, name), 1)
     return 0, _TAKEN, tuple(taken)
+
+
+def _take_in_turns(context: Context, command: Fields, cache: bytes) -> Result:
+    """Each run that it takes may change what the lane offers, so it looks again after each."""
+    namespace, served, worker, limit, labels, suspects = command[4:]
+    has: set[bytes] = set(labels)
+    versions: dict[bytes, int | None] = {function_key(namespace, it[0]): it[1] for it in served}
+    lines: dict[bytes, list[bytes]] = {}
+    contenders: list[turns.Contender] = []
+    taken: list[tuple[bytes, int]] = []
+    room, corrections, stale = PAGE_BYTES, 0, list(versions)
+    while True:
+        for full in stale:
+            function = context.functions.get(context.txn, full)
+            if function is not None:
+                lines[full] = function.lines_for(worker, has, versions[full], suspects, cache)
+                if len(taken) < limit:
+                    contenders += turns.contenders_of(context.txn, full, function, lines[full])
+        if not contenders or len(taken) == limit or corrections == turns.CORRECTIONS_MAX:
+            break
+        winner = turns.winner_of(contenders)
+        offer = turns.Offer(context, turns.standing(context.txn, winner.run), lines[winner.full])
+        if offer.correct(context):
+            corrections += 1
+        else:
+            run = offer.run
+            room -= run.nbytes + run.memo_bytes + STEP_BYTES * run.steps
+            if taken and room < 0:
+                break
+            turns.count_passes(context, contenders, winner)
+            offer.accept(context)
+            _adapt(run, _size_class(context, has), cache)
+            _hold(context, run, worker, versions[winner.full])
+            offer.follow_up(context)
+            taken.append((run.key, run.task))
+        stale = [winner.full]
+        contenders = [each for each in contenders if each.full != winner.full]
+    for full, left in lines.items():
+        if left:  # This take may have been woken for a run that it has left.
+            context.touch(full, 1)
+    return (0, _TAKEN, tuple(taken)) if taken else (EMPTY,)
+
+
+def _size_class(context: Context, labels: set[bytes]) -> int:
+    return RAISED if READS_LARGE in labels and context.level >= LARGE_RUNS else STANDARD
+
+
+def _adapt(run: Run, size_class: int, cache: bytes) -> None:
+    """Fits a run to what its taker reads and caches."""
+    if run.size_class != LARGE:
+        run.size_class = size_class
+    if run.cached and caching.label_of(run) != cache:
+        run.cached = b""
 
 
 def _engine_rows(txn: ReadTransaction, suspects: int) -> Iterator[tuple[bytes, bytes]]:
@@ -114,24 +175,29 @@ def engine_take(context: Context, command: Fields) -> Result:
     _, worker, limit, suspects = command[4:]
     found = list(islice(_engine_rows(context.txn, suspects), limit + 1))
     taken: list[tuple[bytes, int]] = []
-    room = PAGE_BYTES
-    for key, row in found[:limit]:
-        run = _standing(context.txn, key, row)
-        room -= run.nbytes + run.memo_bytes + STEP_BYTES
-        if taken and room < 0:
-            break
-        _hold(context, run, worker, None)
-        taken.append((run.key, run.task))
-    if len(taken) < len(found):
+    room, corrections, at = PAGE_BYTES, 0, 0
+    while at < len(found) and len(taken) < limit and corrections < turns.CORRECTIONS_MAX:
+        key, row = found[at]
+        run = turns.standing(context.txn, unseal(_LINES, key, row))
+        offer = turns.Offer(context, run, [key[:LINE_BYTES]]) if run.queue else None
+        if offer is not None and offer.correct(context):
+            corrections += 1
+        else:
+            run = run if offer is None else offer.run
+            room -= run.nbytes + run.memo_bytes + STEP_BYTES
+            if taken and room < 0:
+                break
+            if offer is not None:
+                offer.accept(context)
+            _hold(context, run, worker, None)
+            taken.append((run.key, run.task))
+        at += 1
+        if offer is not None:  # Its lane offers other runs now.
+            offer.follow_up(context)
+            found, at = list(islice(_engine_rows(context.txn, suspects), limit + 1)), 0
+    if at < len(found):
         context.touch(ENGINE_TOPIC, 1)
     return (0, _TAKEN, tuple(taken)) if taken else (EMPTY,)
-
-
-def _standing(txn: ReadTransaction, key: bytes, row: bytes) -> Run:
-    run = read_run(txn, unseal(_LINES, key, row))
-    if run is None:
-        raise corrupt(_LINES, key, "the queue of ready runs refers to a missing run")
-    return run
 
 
 def _rank(row: tuple[bytes, bytes]) -> bytes:
@@ -150,6 +216,8 @@ def _hold(context: Context, run: Run, worker: bytes, version: int | None) -> Non
         run.version = version
     run.holder, run.taken_ms, run.unseen = worker, context.stamp_ms, 0
     run.attempt += 1
+    if run.owes:
+        run.owes = PAID if run.owes & PAID else run.owes | PAID
     save(context, run)
 
 
@@ -199,6 +267,8 @@ def release(context: Context, run: Run) -> None:
     """Makes a held run ready, as if it had not been taken."""
     run.attempt -= 1
     run.favourite = b""
+    if run.owes > PAID and (run.owes & RETRY or not run.steps):
+        run.owes -= PAID  # The throttle counts the take that does the work.
     move(context, run, READY)
 
 

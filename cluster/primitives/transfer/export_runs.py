@@ -14,7 +14,7 @@ from cluster.primitives.kv.system import system_namespace
 from cluster.primitives.runs import message_keys, rows
 from cluster.primitives.runs.functions import NO_RULES, Function, decode_function
 from cluster.primitives.runs.posts import read_targets
-from cluster.primitives.runs.record import HELD, QUEUED, WAITING, Run, read_run
+from cluster.primitives.runs.record import ASKING, DELAYED, HELD, QUEUED, WAITING, Run, read_run
 from cluster.primitives.runs.steps import OPEN, Step
 from cluster.primitives.sizes import bytes_of
 from cluster.primitives.transfer.export import ExportScope, scan_names
@@ -191,11 +191,14 @@ def _pooled(txn: ReadTransaction, run: Run, place: bytes, row: Fields) -> int:
 def _head(txn: ReadTransaction, run: Run, birth: Fields) -> Fields:
     """The fields of `flo.wire.messages.export_runs.RunHeader`."""
     _, labels, asked_version, parent, parent_function = birth[: rows.ORIGIN_AT]
+    is_queued = run.gate == QUEUED or bool(run.queue)
+    # An import gives a place to a ready run that has begun.
+    state = DELAYED if run.gate == ASKING and (run.attempt or run.steps) else run.state
     return (
-        *(run.state, int(run.paused), int(run.suspect), int(run.only_called), run.priority),
+        *(state, int(run.paused), int(run.suspect), int(run.only_called), run.priority),
         *(labels, asked_version, run.version, parent, parent_function),
         *(run.attempt, run.failures, run.holder, run.created_ms, run.taken_ms, run.ended_ms),
-        0 if run.state <= HELD else run.created_ms if run.gate == QUEUED else run.due_ms,
+        0 if state <= HELD else run.created_ms if is_queued else run.due_ms,
         run.run_end_ms,
         run.least - run.unseen if run.state == WAITING else 0,
         rows.need(txn, run, rows.MEMO)[0] if run.memo_bytes else b"",

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 from cluster.levels import ENGINE, FLOW_CONTROL, HISTORY, LARGE_RUNS, MESSAGE_KEYS, ORIGINS, RUNS
 from cluster.primitives.kv.commands import kv_get
 from cluster.primitives.kv.system import system_namespace
-from cluster.primitives.runs import flow_control, rows, system
+from cluster.primitives.runs import early_lanes, lane_reviews, rows, system
 from cluster.primitives.runs.delivery import carry_out
 from cluster.primitives.runs.functions import NO_RULES, Function, function_key, rules_of
 from cluster.primitives.runs.layouts import REJOIN
@@ -126,9 +126,13 @@ def _import_function(context: Context, marks: bytes, row: Fields, *, replace: bo
         return THERE
     elif replace or function.deleted:
         function.settings, function.about, function.deleted = settings, about, False
+        before = function.rules
         function.revision, function.rules = max(function.revision + 1, revision), rules
         context.functions.changed(full, function)
-        flow_control.widen(context, function)
+        if context.level >= FLOW_CONTROL:
+            lane_reviews.after_change(context, full, function, before)
+        else:
+            early_lanes.widen(context, function)
     else:
         return EXISTS
     if deleted:

@@ -15,7 +15,7 @@ from cluster.primitives.runs import (
     tags,
 )
 from cluster.primitives.runs.functions import Function, function_key
-from cluster.primitives.runs.moves import enlist, fence, save
+from cluster.primitives.runs.moves import enlist, fence, save, settle_lane
 from cluster.primitives.runs.record import DELAYED, HELD, LARGE, RAISED, READY, Run
 from cluster.state.checksum import seal
 from cluster.state.store import Table
@@ -73,7 +73,7 @@ def rebuild(context: Context, whole: AssembledExportedRun, run_key: bytes) -> bo
     _write_notes(context, run, whole)
     if not run.has_ended:
         event_listeners.add_cancellers(txn, run, function.rules, whole.input, labels)
-        if function.rules.has_lanes:
+        if flow_control.has_lanes(context, function.rules):
             flow_control.adopt(context, function, run, whole.input)
     _write_steps(context, run, whole)
     _write_messages(context, run, whole)
@@ -82,6 +82,8 @@ def rebuild(context: Context, whole: AssembledExportedRun, run_key: bytes) -> bo
     steps.wake(context, run)
     if context.level >= DEPLOYS and not run.by_engine:
         blocking.adopt(context, run, whole.notes)
+    if run.is_unsettled:
+        settle_lane(context, run)
     run.stored = run.row()  # An import is not announced.
     save(context, run)
     return True

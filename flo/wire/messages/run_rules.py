@@ -66,11 +66,12 @@ class RunSchedulingRules(NamedTuple):
     sticky_ms: int = 0
     """A ready run waits so long for the last worker of its lane, before any other may take it."""
     throttle_retries: bool = False
-    """The throttle also counts each take that follows a failed task, a lost lease or an order to
-    retry."""
+    """The throttle also counts each take that follows a failed task, a lost lease, the pause
+    after a failed attempt of a step, or an order to retry."""
     release_waiting: bool = False
     """A run frees its place in its lane while it waits for a time, a message, an event or a child.
-    When it wakes it asks for another one, ahead of the runs of its lane that have not begun."""
+    When it wakes it asks for another one, ahead of the runs of its lane and priority that have not
+    begun."""
     actor_key: bytes = b""
     """A second path, for an actor that differs from `key`. Of the runs with the same value there,
     one at a time may ask for a place in its lane, and it keeps the actor as long as it would keep

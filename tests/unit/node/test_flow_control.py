@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 
-from flo.wire.limits import TTL_MS_MAX
+from cluster.primitives.runs.record import INSIDE
 from flo.wire.messages import run as wire
 from flo.wire.run_terms import NextRunAction, RunControlAction, RunState
 from tests.unit.node.run_kit import NS, sleep
@@ -20,13 +20,9 @@ def taken(runs):
 
 def test_each_value_has_its_own_limit_and_a_sleeping_run_keeps_its_place(runs):
     runs.rule(key=b"who.id", concurrency=1)
-    first, other, second, urgent = (
-        runs.start(data=of(b'"a"')),
-        runs.start(data=of(b"7")),
-        runs.start(data=of(rb'"\u0061"')),
-        runs.start(data=of(b'"a"'), priority=20),
-    )
+    first, other, second = [runs.start(data=of(who)) for who in (b'"a"', b"7", rb'"\u0061"')]
     tasks = runs.take(limit=100)
+    urgent = runs.start(data=of(b'"a"'), priority=20)
     assert [task.run for task in tasks] == [first, other]
     runs.report(tasks[0], steps=(sleep(9000),))
     assert taken(runs) == []
@@ -48,8 +44,9 @@ def test_a_retried_run_queues_again(runs):
     runs.rule(concurrency=1)
     failed, waiting = runs.held(), runs.start()
     runs.report(failed, NextRunAction.FAIL)
-    runs.order(failed.run, RunControlAction.RETRY)
     assert taken(runs) == [waiting]
+    runs.order(failed.run, RunControlAction.RETRY)
+    assert taken(runs) == []
     runs.order(waiting, RunControlAction.CANCEL)
     assert taken(runs) == [failed.run]
 
@@ -84,14 +81,6 @@ def test_a_throttle_spaces_runs_and_drops_none(runs):
         runs.advance(1)
 
 
-def test_a_throttle_gives_no_time_beyond_the_longest_delay(runs):
-    """Such times would add up until no timer can hold them."""
-    runs.rule(throttle_ms=TTL_MS_MAX)
-    for _ in range(5):
-        runs.start()
-    assert max(run.due_ms - run.created_ms for run in runs.audit()) == TTL_MS_MAX
-
-
 @pytest.mark.parametrize("seed", range(8))
 @pytest.mark.extended(after=1)
 def test_the_limit_holds_and_every_run_ends_whatever_happens(runs, seed):
@@ -121,7 +110,7 @@ def test_the_limit_holds_and_every_run_ends_whatever_happens(runs, seed):
             runs.ask(wire.RunControl(NS, rng.choice(started), order))
         else:
             runs.advance(0.4)
-        going = [run.lane for run in runs.audit() if run.state < RunState.DELAYED]
+        going = [run.lane for run in runs.audit() if run.attempt and run.gate == INSIDE]
         assert all(going.count(lane) <= 2 for lane in going)
     for run in started:
         runs.order(run, RunControlAction.RESUME)

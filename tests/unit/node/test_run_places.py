@@ -23,8 +23,9 @@ def ids(tasks):
 @pytest.mark.parametrize("releases", [False, True])
 def test_a_pause_frees_the_place_only_if_the_function_says_so(runs, releases):
     runs.rule(concurrency=1, release_paused=releases)
-    first, second = runs.start(), runs.start()
-    runs.order(first, RunControlAction.PAUSE)
+    begun, second = runs.held(), runs.start()
+    first = begun.run
+    runs.report(begun), runs.order(first, RunControlAction.PAUSE)
     tasks = taken(runs)
     assert ids(tasks) == [second] * releases
     runs.order(first, RunControlAction.RESUME)
@@ -85,6 +86,7 @@ async def test_an_import_keeps_the_rules_and_the_limit(runs):
     runs.report(runs.take()[0], NextRunAction.GO_ON)
     inside = runs.start()
     runs.order(resumed, RunControlAction.PAUSE), runs.advance(30), runs.advance(30)
+    assert ids(taken(runs)) == [inside]
     runs.order(resumed, RunControlAction.RESUME)
     other = await copy_of(runs)
     other.advance(1)
