@@ -69,6 +69,9 @@ _EXPORTS = {
     "flo.functions.schedules": "ScheduleOperations",
     "flo.functions.secret_types": "SecretInfo",
     "flo.functions.secrets": "SecretOperations",
+    "flo.functions.subscription_groups": "SubscriptionGroupOperations",
+    "flo.functions.topic_types": "Published SubscriptionGroupInfo WebhookReply",
+    "flo.functions.webhooks": "Webhook",
     "flo.functions.upcasters": "Upcasters",
     "flo.functions.worker": "FunctionWorker",
     "flo.key_types": "AuditRecord AuditResult KeyChange KeyInfo KeyListResult NewKey",
@@ -225,7 +228,10 @@ if TYPE_CHECKING:
     from flo.functions.schedules import ScheduleOperations
     from flo.functions.secret_types import SecretInfo
     from flo.functions.secrets import SecretOperations
+    from flo.functions.subscription_groups import SubscriptionGroupOperations
+    from flo.functions.topic_types import Published, SubscriptionGroupInfo, WebhookReply
     from flo.functions.upcasters import Upcasters
+    from flo.functions.webhooks import Webhook
     from flo.functions.worker import FunctionWorker
     from flo.key_types import AuditRecord, AuditResult, KeyChange, KeyInfo, KeyListResult, NewKey
     from flo.keys import KeyOperations
@@ -480,6 +486,7 @@ __all__ = [
     "ProjectionInfo",
     "ProjectionOperations",
     "ProtocolError",
+    "Published",
     "PutOptions",
     "PutResult",
     "QueueConfigureOptions",
@@ -549,6 +556,8 @@ __all__ = [
     "StreamWorker",
     "StreamWorkerOptions",
     "Subscription",
+    "SubscriptionGroupInfo",
+    "SubscriptionGroupOperations",
     "TableMismatchError",
     "TaskAssignment",
     "Transaction",
@@ -565,6 +574,8 @@ __all__ = [
     "VersionEntry",
     "WaitFor",
     "WaitTimeoutError",
+    "Webhook",
+    "WebhookReply",
     "WorkerAwaitOptions",
     "WorkerAwaitResult",
     "WorkerCompleteOptions",

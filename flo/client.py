@@ -36,10 +36,13 @@ from flo.argument_types import Duration
 from flo.election import Election
 from flo.exceptions import NotConnectedError, ProtocolError, ValidationError
 from flo.export_types import ImportResult
+from flo.functions._sourcing.log import EventLogReader
+from flo.functions._sourcing.publishing import publish
 from flo.functions._sourcing.subscription import Subscription
 from flo.functions._store.arguments import span_ms
 from flo.functions._store.event_records import new_event
 from flo.functions._store.gateway import is_strict, result_codec, verify_input
+from flo.functions._store.topics import TOPICS, checked_message
 from flo.functions.app import App, Function, In, Out
 from flo.functions.endpoint import FunctionEndpoint
 from flo.functions.entities import EntityOperations
@@ -49,7 +52,10 @@ from flo.functions.run_types import Emitted
 from flo.functions.runs import RunOperations
 from flo.functions.schedules import ScheduleOperations
 from flo.functions.secrets import SecretOperations
+from flo.functions.subscription_groups import SubscriptionGroupOperations
+from flo.functions.topic_types import Published, WebhookReply
 from flo.functions.upcasters import Upcasters
+from flo.functions.webhooks import Webhook
 from flo.functions.worker import FunctionWorker
 from flo.keys import KeyOperations
 from flo.kv import KVOperations
@@ -658,12 +664,75 @@ class FloClient:
         )
         return await gateway.events.emit(event)
 
+    async def publish(
+        self,
+        topic: str,
+        data: object = None,
+        *,
+        key: str | None = None,
+        schema_version: int = 1,
+        metadata: Mapping[str, Any] | None = None,
+    ) -> Published:
+        """Publishes a message for the subscribers of `topic:<topic>`. It starts no function.
+
+        Args:
+            topic: A dotted name of up to 240 bytes, without spaces or wildcards.
+            data: Any value that can be a function's input, up to 512 KiB as JSON.
+            key: An idempotency key without spaces. For 7 days, a message with the same topic and
+                key is a duplicate, whatever its data.
+            schema_version: The version of the data's schema, from 1 (default).
+            metadata: Additional data, such as a trace id; up to 8 KiB as JSON.
+
+        Returns:
+            A `Published` that identifies the stored message.
+
+        Raises:
+            ValidationError: An argument is invalid.
+
+        Example:
+            published = await client.publish("prices.eur", {"rate": 1.1}, key="2026-05-01")
+            print(published.id, published.sequence)
+        """
+        gateway = self.runs._gateway
+        message = checked_message(topic, data, gateway.now_ms(), schema_version, metadata)
+        await gateway.events.keep_topics()
+        return await publish(EventLogReader(gateway, TOPICS), message, key)
+
+    async def receive_webhook(
+        self, webhook: Webhook, body: bytes, headers: Mapping[str, str]
+    ) -> WebhookReply:
+        """Verifies a provider's HTTP request, and emits it as an event unless it is a duplicate.
+
+        Args:
+            webhook: The source.
+            body: The request's body, exactly as received.
+            headers: The request's headers.
+
+        Returns:
+            The response for the provider, also if its request is refused.
+
+        Raises:
+            FloError: The cluster did not confirm the event. Let the request fail, so that the
+                provider repeats it.
+
+        Example:
+            stripe = Webhook("stripe", secret="whsec_example")
+            body = b'{"id": "evt_1", "type": "invoice.paid"}'
+            print((await client.receive_webhook(stripe, body, stripe.sign(body))).status)  # 200
+        """
+        given: object = webhook
+        if not isinstance(given, Webhook):
+            raise ValidationError(f"expected a flo.Webhook, not {type(given).__name__}")
+        return await webhook._receive(self.runs._gateway, body, headers)
+
     def subscribe(
         self,
         pattern: str,
         *,
         replay: int = 0,
         after: int | None = None,
+        filter: str = "",
+        group: str | None = None,
         upcasters: Upcasters | None = None,
     ) -> Subscription:
         """Subscribes to the events whose names match a pattern.
@@ -674,8 +743,13 @@ class FloClient:
                 events.
             replay: First deliver this many of the latest matching events, 0 (default) to 100,000.
             after: Start after the event with this `sequence`; 0 starts with the oldest.
+            filter: Deliver only the events for which this CEL expression holds, such as
+                "data.total > 100"; it needs the extra `cel`. The short form "status:failed"
+                compares one field of the data.
+            group: Share the events with the other members of this group, and `ack` each one. The
+                first member creates the group with its pattern, filter and `replay`.
             upcasters: Convert each event to its latest version. If that fails, the read raises
-                `UpcastError`, and the event remains the next one.
+                `UpcastError`, and the event remains the next one; a group redelivers it.
 
         Returns:
             A `Subscription` context manager. It yields events in order, by default those published
@@ -691,7 +765,10 @@ class FloClient:
                     print(event.name)  # order.placed
                     break
         """
-        return Subscription(self.runs._gateway, pattern, replay, after, upcasters=upcasters)
+        gateway = self.runs._gateway
+        return Subscription(
+            gateway, pattern, replay, after, filter=filter, group=group, upcasters=upcasters
+        )
 
     def new_worker(
         self,
@@ -1008,6 +1085,9 @@ class FloClient:
         self.secrets: SecretOperations = SecretOperations(self._open_caller, namespace)
         self.entities: EntityOperations = EntityOperations(self._open_caller, namespace)
         self.projections: ProjectionOperations = ProjectionOperations(self._open_caller, namespace)
+        self.subscription_groups: SubscriptionGroupOperations = SubscriptionGroupOperations(
+            self._open_caller, namespace
+        )
         self.action: ActionOperations = ActionOperations(self._open_caller, namespace)
         self.worker: WorkerOperations = WorkerOperations(self._open_caller, namespace)
         self.workflow: WorkflowOperations = WorkflowOperations(self._open_caller, namespace)

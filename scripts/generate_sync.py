@@ -49,6 +49,11 @@ CLASSES = (
     Row("flo.functions.secrets", "SecretOperations", "flo.sync._secrets"),
     Row("flo.functions.entities", "EntityOperations", "flo.sync._entities"),
     Row("flo.functions.projections", "ProjectionOperations", "flo.sync._projections"),
+    Row(
+        "flo.functions.subscription_groups",
+        "SubscriptionGroupOperations",
+        "flo.sync._subscription_groups",
+    ),
 )
 
 WRITTEN = (

@@ -436,6 +436,35 @@ class Context:
             lambda: self._wrapped.emit(name, data, schema_version=schema_version, metadata=metadata)
         )
 
+    def publish(
+        self,
+        topic: str,
+        data: object = None,
+        *,
+        schema_version: int = 1,
+        metadata: Mapping[str, Any] | None = None,
+    ) -> str:
+        """Publishes a message to a topic, exactly once, when this run next saves its progress.
+
+        Args:
+            topic: The topic, as in `client.publish`.
+            data: The message's data, up to 512 KiB as JSON.
+            schema_version: The version of the data's schema, from 1 (default).
+            metadata: Additional data, such as a trace id; up to 8 KiB as JSON.
+
+        Returns:
+            The message's id.
+
+        Example:
+            def pack(ctx: Context) -> None:
+                ctx.publish("orders.progress", {"id": 7, "state": "packed"})
+        """
+        return self._wait(
+            lambda: self._wrapped.publish(
+                topic, data, schema_version=schema_version, metadata=metadata
+            )
+        )
+
     def sleep(self, duration: Duration) -> None:
         """Suspends the run for a duration, without occupying a worker or a thread.
 

@@ -18,6 +18,7 @@ from flo.exceptions import ValidationError
 from flo.functions._runtime import refusals, saga, steps
 from flo.functions._runtime.fingerprints import mark_of_call, mark_of_values
 from flo.functions._runtime.replay import Replay
+from flo.functions._store import topics
 from flo.functions._store.arguments import backoff_ms, id_of, name_of, span_ms
 from flo.functions._store.event_records import event_name, listen_of, new_event
 from flo.functions._store.gateway import UNSET_PRIORITY, name_of_target, result_codec, verify_input
@@ -431,6 +432,37 @@ class Context:
         place = self._place(StepKind.POST, f"emit {name}", self._mark(("data",), data))
         steps.admit(self._replay, place, UNKNOWN.verify, data, event.data, f"the data of {name!r}")
         return await steps.emit(self._replay, place, event)
+
+    async def publish(
+        self,
+        topic: str,
+        data: object = None,
+        *,
+        schema_version: int = 1,
+        metadata: Mapping[str, Any] | None = None,
+    ) -> str:
+        """Publishes a message to a topic, exactly once, when this run next saves its progress.
+
+        Args:
+            topic: The topic, as in `client.publish`.
+            data: The message's data, up to 512 KiB as JSON.
+            schema_version: The version of the data's schema, from 1 (default).
+            metadata: Additional data, such as a trace id; up to 8 KiB as JSON.
+
+        Returns:
+            The message's id.
+
+        Example:
+            async def pack(ctx: Context) -> None:
+                await ctx.publish("orders.progress", {"id": 7, "state": "packed"})
+        """
+        self._replay.check_open()
+        gateway = self._replay.host.gateway
+        message = topics.checked_message(topic, data, gateway.now_ms(), schema_version, metadata)
+        place = self._place(StepKind.POST, f"publish {topic}", self._mark(("data",), data))
+        what = f"the data of {topic!r}"
+        steps.admit(self._replay, place, UNKNOWN.verify, data, message.data, what)
+        return steps.publish(self._replay, place, message)
 
     def sleep(self, duration: Duration) -> _Later[None]:
         """Suspends the run for a duration, without occupying a worker or a thread.

@@ -27,3 +27,5 @@ class Event:
     entity_type: str | None = None
     entity_version: int | None = None
     """The entity's version after this event."""
+    attempt: int = field(default=1, compare=False, repr=False)
+    """Counts the deliveries of the event to a subscription group."""

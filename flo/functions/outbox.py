@@ -28,9 +28,11 @@ from flo.stream_types import StreamAppendOptions, StreamItem
 from flo.types import KVIncrOptions, PutOptions
 from flo.wire.errors import LocalProtocolError
 from flo.wire.messages.core import KvDelete, KvIncr
+from flo.wire.messages.engine_terms import TOPICS
 from flo.wire.messages.queue import QueueEnqueue
 from flo.wire.messages.run import Headers, Post, RunStart
 from flo.wire.messages.run_ids import format_id
+from flo.wire.messages.stream import StreamAppend
 from flo.wire.run_terms import DATA_BYTES_MAX, ITEMS_MAX, REPORT_BYTES_MAX
 from flo.wire.runs.run_ops import encode_post
 
@@ -74,6 +76,8 @@ class UnsentMessage(NamedTuple):
     async def prepare(self, gateway: Gateway) -> None:
         if self.target is not None:
             await gateway.ensure(self.target, cast(RunStart, self.post))
+        elif isinstance(self.post, StreamAppend) and self.post.stream == TOPICS:
+            await gateway.events.keep_topics()
 
 
 def unsent_of(

@@ -32,6 +32,7 @@ from flo.sync._schedules import ScheduleOperations
 from flo.sync._secrets import SecretOperations
 from flo.sync._streams import StreamOperations
 from flo.sync._subscription import Subscription
+from flo.sync._subscription_groups import SubscriptionGroupOperations
 from flo.sync._worker import FunctionWorker
 from flo.sync._workflows import WorkflowOperations
 
@@ -56,6 +57,7 @@ __all__ = [
     "SerializableTransaction",
     "StreamOperations",
     "Subscription",
+    "SubscriptionGroupOperations",
     "Transaction",
     "WorkerOperations",
     "WorkflowOperations",

@@ -18,7 +18,9 @@ from flo.client import FloClient as AsyncFloClient
 from flo.export_types import ImportResult
 from flo.functions.app import App, Function, In, Out
 from flo.functions.run_types import Emitted
+from flo.functions.topic_types import Published, WebhookReply
 from flo.functions.upcasters import Upcasters
+from flo.functions.webhooks import Webhook
 from flo.retry import DEFAULT_RETRY_POLICY, RetryPolicy
 from flo.sync._action_tasks import WorkerOperations
 from flo.sync._actions import ActionOperations
@@ -37,6 +39,7 @@ from flo.sync._schedules import ScheduleOperations
 from flo.sync._secrets import SecretOperations
 from flo.sync._streams import StreamOperations
 from flo.sync._subscription import Subscription
+from flo.sync._subscription_groups import SubscriptionGroupOperations
 from flo.sync._worker import FunctionWorker
 from flo.sync._workflows import WorkflowOperations
 from flo.wire.run_terms import DEFAULT_PRIORITY
@@ -566,12 +569,73 @@ class FloClient:
             )
         )
 
+    def publish(
+        self,
+        topic: str,
+        data: object = None,
+        *,
+        key: str | None = None,
+        schema_version: int = 1,
+        metadata: Mapping[str, Any] | None = None,
+    ) -> Published:
+        """Publishes a message for the subscribers of `topic:<topic>`. It starts no function.
+
+        Args:
+            topic: A dotted name of up to 240 bytes, without spaces or wildcards.
+            data: Any value that can be a function's input, up to 512 KiB as JSON.
+            key: An idempotency key without spaces. For 7 days, a message with the same topic and
+                key is a duplicate, whatever its data.
+            schema_version: The version of the data's schema, from 1 (default).
+            metadata: Additional data, such as a trace id; up to 8 KiB as JSON.
+
+        Returns:
+            A `Published` that identifies the stored message.
+
+        Raises:
+            ValidationError: An argument is invalid.
+
+        Example:
+            published = client.publish("prices.eur", {"rate": 1.1}, key="2026-05-01")
+            print(published.id, published.sequence)
+        """
+        return self._runner.run(
+            self._wrapped.publish(
+                topic, data, key=key, schema_version=schema_version, metadata=metadata
+            )
+        )
+
+    def receive_webhook(
+        self, webhook: Webhook, body: bytes, headers: Mapping[str, str]
+    ) -> WebhookReply:
+        """Verifies a provider's HTTP request, and emits it as an event unless it is a duplicate.
+
+        Args:
+            webhook: The source.
+            body: The request's body, exactly as received.
+            headers: The request's headers.
+
+        Returns:
+            The response for the provider, also if its request is refused.
+
+        Raises:
+            FloError: The cluster did not confirm the event. Let the request fail, so that the
+                provider repeats it.
+
+        Example:
+            stripe = Webhook("stripe", secret="whsec_example")
+            body = b'{"id": "evt_1", "type": "invoice.paid"}'
+            print((client.receive_webhook(stripe, body, stripe.sign(body))).status)  # 200
+        """
+        return self._runner.run(self._wrapped.receive_webhook(webhook, body, headers))
+
     def subscribe(
         self,
         pattern: str,
         *,
         replay: int = 0,
         after: int | None = None,
+        filter: str = "",
+        group: str | None = None,
         upcasters: Upcasters | None = None,
     ) -> Subscription:
         """Subscribes to the events whose names match a pattern.
@@ -582,8 +646,13 @@ class FloClient:
                 events.
             replay: First deliver this many of the latest matching events, 0 (default) to 100,000.
             after: Start after the event with this `sequence`; 0 starts with the oldest.
+            filter: Deliver only the events for which this CEL expression holds, such as
+                "data.total > 100"; it needs the extra `cel`. The short form "status:failed"
+                compares one field of the data.
+            group: Share the events with the other members of this group, and `ack` each one. The
+                first member creates the group with its pattern, filter and `replay`.
             upcasters: Convert each event to its latest version. If that fails, the read raises
-                `UpcastError`, and the event remains the next one.
+                `UpcastError`, and the event remains the next one; a group redelivers it.
 
         Returns:
             A `Subscription` context manager. It yields events in order, by default those published
@@ -602,7 +671,12 @@ class FloClient:
         return Subscription(
             self._runner.call(
                 lambda: self._wrapped.subscribe(
-                    pattern, replay=replay, after=after, upcasters=upcasters
+                    pattern,
+                    replay=replay,
+                    after=after,
+                    filter=filter,
+                    group=group,
+                    upcasters=upcasters,
                 )
             ),
             self._runner,
@@ -709,6 +783,9 @@ class FloClient:
         self.entities: EntityOperations = EntityOperations(self._wrapped.entities, runner)
         self.projections: ProjectionOperations = ProjectionOperations(
             self._wrapped.projections, runner
+        )
+        self.subscription_groups: SubscriptionGroupOperations = SubscriptionGroupOperations(
+            self._wrapped.subscription_groups, runner
         )
         self.action: ActionOperations = ActionOperations(self._wrapped.action, runner)
         self.worker: WorkerOperations = WorkerOperations(self._wrapped.worker, runner)

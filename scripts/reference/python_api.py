@@ -28,7 +28,10 @@ _ATTRIBUTES = {
 _PAGES = {
     "errors": ("Errors", r"flo\.(exceptions|wire\.status)"),
     "key-value": ("Key-value", r"flo\.(kv|types|lock|election)"),
-    "event-sourcing": ("Event sourcing", r"flo\.functions\.(entit|projection|upcast|_sourcing)"),
+    "event-sourcing": (
+        "Event sourcing",
+        r"flo\.functions\.(entit|projection|upcast|_sourcing|subscription|topic|webhook)",
+    ),
     "functions": ("Functions", r"flo\.(functions|testing)"),
     "queues-and-streams": (
         "Queues and streams",

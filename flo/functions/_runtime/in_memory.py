@@ -176,6 +176,9 @@ class _NullEventLog(EventLog):
     async def follow(self, slot: int) -> None:
         return
 
+    async def keep_topics(self) -> None:
+        return
+
     async def triggers(self) -> Triggers:
         return Triggers()
 

@@ -27,6 +27,7 @@ from flo.functions._runtime.replay import Replay
 from flo.functions._runtime.scope import RunningAttempt, TaskScope, running
 from flo.functions._runtime.time_limits import limited
 from flo.functions._runtime.tracebacks import format_step
+from flo.functions._store import topics
 from flo.functions._store.event_records import Event
 from flo.functions._store.gateway import Target, result_codec, verify_input
 from flo.functions._store.step_fingerprints import PAGE_STEPS, StepFingerprint
@@ -328,6 +329,15 @@ async def emit(replay: Replay, place: StepHeader, event: Event) -> str:
     event = event._replace(source=format_id(replay.task.run))
     unsent = UnsentMessage(f"emit {event.name}", (), 0, None, event.id, event)
     return remember(replay, place, event.id.encode(), unsent).partition(b" ")[0].decode()
+
+
+def publish(replay: Replay, place: StepHeader, message: Event) -> str:
+    """Returns the id that the message had the first time."""
+    message = message._replace(source=format_id(replay.task.run))
+    post = topics.append_of(replay.host.gateway.namespace, message)
+    # The journal would take an output that begins with the id for that of an emit.
+    output = f"topic {message.id}".encode()
+    return remember(replay, place, output, unsent_of("publish", post)).split()[-1].decode()
 
 
 def _outcome(replay: Replay, entry: JournalStepEntry, codec: Codec[_T], what: str) -> _T:

@@ -22,6 +22,9 @@ from flo.wire.messages.core import Body
 from flo.wire.messages.outcomes import DeliveryOutcome
 from flo.wire.messages.stream import StreamRecord
 
+LOOK_S = 0.5
+"""How often a member that cannot read looks at its group."""
+
 _READ_MS = 5000
 """An idle member learns of a changed or deleted group after so long."""
 
@@ -55,6 +58,9 @@ class GroupReader:
         await self._gateway.persist(partial(groups.configure, self._gateway, self.group))
         await self._write(wire.GroupJoin(*self._me))
         self._announcer.renew()
+
+    def close(self) -> None:
+        self._announcer.close()
 
     async def report(self, report: wire.RecordOutcomeReport) -> None:
         """One attempt."""
@@ -115,7 +121,7 @@ class GroupReader:
     async def leave(self, held: Sequence[Delivery]) -> None:
         """A departure counts as an attempt, but never makes a dead letter."""
         gateway, most = self._gateway, self.group.max_deliver
-        self._announcer.close()
+        self.close()
         again = [each.record for each in held if not 0 < most <= each.attempt]
         spared = [each.record for each in held if 0 < most <= each.attempt]
         with suppress(FloError):

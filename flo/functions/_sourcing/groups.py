@@ -31,6 +31,7 @@ from flo.wire.status import Ran, Reason
 GROUPS_MAX = 1000
 DELAY_MS_MAX = 86_400_000
 INFLIGHT_DEFAULT = 100
+INFLIGHT_MAX = 1000
 WAIT_MS_DEFAULT = 5000
 DEFAULT_NAMESPACE = "default"
 
@@ -42,8 +43,9 @@ _NAME_BYTES_MAX = 128
 _METADATA_BYTES_MAX = 8 << 10
 _STREAMS = {"cge": EVENTS, "cgt": TOPICS}
 """By the beginning of a group's id, with which those of its members begin too."""
+_background: set[asyncio.Task[None]] = set()
 _RANGES = {
-    "max_inflight": (1, 1000),
+    "max_inflight": (1, INFLIGHT_MAX),
     "max_redeliveries": (-1, 254),
     "redeliver_delay_ms": (1, DELAY_MS_MAX),
 }
@@ -86,6 +88,18 @@ class ConsumerGroupRef(NamedTuple):
     namespace: bytes
     stream: bytes
     group: bytes
+
+
+def in_background(work: Coroutine[Any, Any, None]) -> None:
+    """The `Spawn` of a client. The work ends with an error when that closes."""
+
+    def forget(task: asyncio.Task[None]) -> None:
+        _background.discard(task)
+        if not task.cancelled():
+            task.exception()
+
+    _background.add(task := asyncio.create_task(work, name="flo announce"))
+    task.add_done_callback(forget)
 
 
 def place_of(gateway: Gateway, group_id: str) -> ConsumerGroupRef | None:

@@ -11,6 +11,7 @@ from flo.exceptions import ValidationError
 from flo.functions._sourcing.webhook_posts import HEADER_NAME, WebhookRequest, check_path
 
 TEXT_BYTES_MAX = 255
+SECRET_BYTES_MAX = 4096
 MISMATCH = "signature mismatch"
 
 _ALGORITHMS = ("hmac-sha256", "hmac-sha1")
@@ -103,6 +104,17 @@ class SignatureScheme(NamedTuple):
         text, name = self.signed_text(post), self.algorithm.removeprefix("hmac-")
         digests = [hmac.digest(key, text, name) for key in keys]
         return [e.hex() if self.encoding == "hex" else b64encode(e).decode() for e in digests]
+
+    def signed(self, post: WebhookRequest, secret: bytes, now_ms: int) -> dict[str, str]:
+        """The post's headers with a timestamp and a signature, as its provider would send them."""
+        headers, name, stamp = dict(post.headers), self.signature_header.lower(), now_ms // 1000
+        entries = [f"{self.timestamp_key}{self.kv_delimiter}{stamp}"] if self.timestamp_key else []
+        if self.timestamp_header:
+            headers.setdefault(self.timestamp_header.lower(), str(stamp))
+        headers[name] = "".join(entries)
+        signature = self.computed(post._replace(headers=headers), secret)[0]
+        entries.append(f"{self.signature_key}{self.kv_delimiter}{signature}")
+        return headers | {name: self.entry_separator.join(entries)}
 
     def objection(self, post: WebhookRequest, secret: bytes, now_ms: int) -> str | None:
         """Why the post is not signed with this secret, if so."""

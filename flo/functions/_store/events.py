@@ -24,7 +24,7 @@ from flo.functions._store.followers import (
 from flo.functions.run_types import Emitted
 from flo.wire.limits import READ_LIMIT_MAX
 from flo.wire.messages.engine import SystemKeyChange
-from flo.wire.messages.engine_terms import EVENTS, KEPT_S, system_key
+from flo.wire.messages.engine_terms import EVENTS, KEPT_S, TOPICS, system_key
 from flo.wire.messages.run_ids import format_id
 from flo.wire.messages.stream import (
     Records,
@@ -116,6 +116,7 @@ class EventLog:
         self._gateway = gateway
         self._triggers = Triggers()
         self._kept_ms: int | None = None
+        self._kept_topics_ms: int | None = None
         self._kept_all_ms: int | None = None
         self._followed_ms: dict[int, int] = {}
         self.index = EventIndex(gateway)
@@ -225,16 +226,24 @@ class EventLog:
 
     async def triggers(self) -> Triggers:
         """Prepares an emit, and returns the present triggers."""
-        gateway = self._gateway
         if self._is_recent(self._kept_ms):
             return await self._read_triggers()
-        # Now and then, since an append makes a deleted stream anew, without limits.
-        create = StreamCreate(gateway.namespace, EVENTS, 1, Retention(max_age_s=KEEP_S))
-        with suppress(ConflictError):  # Somebody has made it with several partitions.
-            await gateway.write(create, self._slot)
+        await self._limit(EVENTS)
         triggers = await self._read_triggers()
-        self._kept_ms = gateway.now_ms()
+        self._kept_ms = self._gateway.now_ms()
         return triggers
+
+    async def keep_topics(self) -> None:
+        """Prepares a message to a topic."""
+        if not self._is_recent(self._kept_topics_ms):
+            await self._limit(TOPICS)
+            self._kept_topics_ms = self._gateway.now_ms()
+
+    async def _limit(self, stream: bytes) -> None:
+        """Now and then, since an append makes a deleted stream anew, without limits."""
+        create = StreamCreate(self._gateway.namespace, stream, 1, Retention(max_age_s=KEEP_S))
+        with suppress(ConflictError):  # Somebody has made it with several partitions.
+            await self._gateway.write(create, self._gateway.home(stream))
 
     def with_starts(self, event: Event, triggers: Triggers) -> Event:
         home = self._gateway.home

@@ -6,9 +6,10 @@ the record's key, so a consumer group can keep the order of each topic.
 """
 
 import json
+from collections.abc import Mapping
 
 from flo.exceptions import ValidationError
-from flo.functions._store.event_records import Event, encode_event, new_event_id
+from flo.functions._store.event_records import Event, encode_event, new_event, new_event_id
 from flo.wire.messages.engine_terms import TOPICS as TOPICS
 from flo.wire.messages.stream import StreamAppend, StreamItem
 
@@ -46,6 +47,14 @@ def is_word(text: object, bytes_max: int) -> bool:
 def new_message(topic: str, data: bytes, now_ms: int, source: str = "") -> Event:
     """`data` is JSON."""
     return Event(new_event_id(now_ms), topic, now_ms, data, source)
+
+
+def checked_message(
+    topic: str, data: object, now_ms: int, version: int, metadata: Mapping[str, object] | None
+) -> Event:
+    """Of Python values, with the limits of an event. Raises ValidationError."""
+    name = PUBLISHED + check_topic(topic)
+    return new_event(name, data, now_ms, schema_version=version, metadata=metadata)
 
 
 def append_of(namespace: bytes, message: Event) -> StreamAppend:

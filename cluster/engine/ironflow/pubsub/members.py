@@ -7,12 +7,9 @@ from time import monotonic
 from cluster.engine.ironflow.calls import ApiError, Call
 from cluster.engine.ironflow.pubsub.acks import Ack, AckingSubscriber, UnackedEvent
 from flo.functions._sourcing import groups
-from flo.functions._sourcing.group_reader import GroupReader
+from flo.functions._sourcing.group_reader import LOOK_S, GroupReader
 from flo.functions._sourcing.selection import Delivery
 from flo.wire.messages.access import WRITE
-
-LOOK_S = 0.5
-"""How often a member that cannot read looks at its group."""
 
 
 def check_right(call: Call) -> None:

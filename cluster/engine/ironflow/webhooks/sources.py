@@ -21,7 +21,7 @@ from typing import NamedTuple
 from cluster.engine.ironflow.calls import ApiError, Message, invalid, not_found
 from cluster.engine.ironflow.values import dump, time_text
 from flo.exceptions import ConflictError, GenericServerError
-from flo.functions._sourcing.webhook_signatures import SignatureScheme
+from flo.functions._sourcing.webhook_signatures import SECRET_BYTES_MAX, SignatureScheme
 from flo.functions._store import system_keys as system
 from flo.functions._store.gateway import Gateway
 from flo.wire.limits import NAMESPACE_BYTES_MAX
@@ -32,7 +32,6 @@ from flo.wire.status import Reason
 
 WEBHOOKS = b"@webhooks"
 SOURCES_MAX = 256
-SECRET_BYTES_MAX = 4096
 
 _PREFIX = system_key(WEBHOOKS, b"source/")
 _CREATIONS = system_key(WEBHOOKS, b"sources")
