@@ -125,6 +125,7 @@ LEVELS: tuple[Level, ...] = (
         " can free its concurrency slot; an actor key can differ from the concurrency key;"
         " runs are indexed by their tags; a function can have named schedules;"
         " runs may have more bytes and steps; a retry repeats the failed call of a map;"
+        " blocking Redis pops can be kept until they are confirmed;"
         " the code of a stopped run can keep its concurrency slot; messages to runs can"
         " have idempotency keys; a suspended run returns to the worker that caches it; a saga"
         " that exceeds a limit is rolled back; a resume repeats a step without a result.",
@@ -237,6 +238,9 @@ CACHED_RUNS: Final = 20
 
 FLOW_CONTROL: Final = 20
 """From this level on a throttle counts takes, and the lanes of a function take turns."""
+
+CONFIRMED_POPS: Final = 20
+"""From this level on a partition can keep what a Redis pop took until that is confirmed."""
 
 _NUMBER_BYTES = 2
 _FOUNDS = 1 << 15

@@ -43,6 +43,7 @@ from cluster.protocols.gateway import Gateway
 from cluster.protocols.http.server import HttpServer
 from cluster.protocols.resp.batcher import CommandBatcher
 from cluster.protocols.resp.client import RespServerState
+from cluster.protocols.resp.confirmations import PopConfirmer
 from cluster.protocols.resp.handler import RespHandler
 from cluster.protocols.resp.in_flight import InFlightRequests
 from cluster.protocols.resp.sentinel_events import SentinelEvents
@@ -423,6 +424,9 @@ class NodeCore:
             server.level = lambda: registry.level
         server.masters.view_of = partial(view_of, topology, handler, self._parts)
         server.is_isolated = lambda: self._isolation.outage is not None
+        if config.redis_confirm_pops:
+            dispatcher, level = self._parts.dispatcher, self._parts.describe.level
+            server.confirmer = PopConfirmer(dispatcher, level, server.rng, self._loop.call_soon)
         self._resp_server = server
         self._sentinel_events = SentinelEvents(server)
         resp = partial(RespHandler, server, pool)

@@ -101,6 +101,8 @@ class NodeConfig:
         public_listen: A second address like `listen`, which the members of a machine share. They
             then share their other ports for clients too.
         redis_master_name: The name by which Sentinel clients ask for a node. The same on all nodes.
+        redis_confirm_pops: What a Redis client of this node takes with a blocking pop returns if
+            the node fails before the client's next command.
 
     Raises:
         ConfigError: A setting is invalid.
@@ -140,6 +142,7 @@ class NodeConfig:
     member_count: int
     public_listen: Address | None
     redis_master_name: str
+    redis_confirm_pops: bool
     _given: tuple[int | None, int | None] = field(init=False, repr=False, compare=False)
     """`partition_count` and `replication`; None for one that was left out."""
 
@@ -180,6 +183,7 @@ class NodeConfig:
         member_count: int = 1,
         public_listen: Address | str | None = None,
         redis_master_name: str = "mymaster",
+        redis_confirm_pops: bool = False,
     ) -> None:
         listen = address_of("listen", listen)
         place = place_of(node_id, listen, peer_listen, members, join)
@@ -206,6 +210,7 @@ class NodeConfig:
             "v1_assignment": v1_assignment,
             "redis_databases": _databases(redis_databases),
             "redis_master_name": _master_name(redis_master_name),
+            "redis_confirm_pops": _confirm_pops(redis_confirm_pops),
             "repair": repair,
             "limits": limits or Limits(),
             "wal": wal or WalConfig(),
@@ -399,6 +404,14 @@ def _databases(given: object) -> tuple[tuple[int, str], ...]:
             continue
         raise ConfigError(f"redis_databases {problem}", "redis_databases")
     return tuple(sorted(found.items()))
+
+
+def _confirm_pops(given: object) -> bool:
+    if not isinstance(given, bool):
+        raise ConfigError(
+            f"redis_confirm_pops must be True or False, not {given!r}", "redis_confirm_pops"
+        )
+    return given
 
 
 def _master_name(given: object) -> str:

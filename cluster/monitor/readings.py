@@ -95,6 +95,10 @@ def read_partitions(sources: "MonitoredComponents", into: MetricValues) -> None:
             into.add("flo_partition_posts", labels, partition.look_roughly(read_count) or 0)
             for node, (sent, size) in partition.transfer.sent.items():
                 into.add("flo_copy_progress_ratio", (*labels, str(node)), sent / max(size, 1))
+    replicas = [each.replica for each in sources.parts.partitions.values()]
+    for outcome in ("returned", "dropped"):
+        count = sum(each.unconfirmed_ends[outcome] for each in replicas)
+        into.add("flo_redis_unconfirmed_elements_total", (outcome,), count)
 
 
 def read_node(sources: "MonitoredComponents", into: MetricValues) -> None:

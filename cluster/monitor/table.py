@@ -89,6 +89,13 @@ METRICS: tuple[Metric, ...] = (
     Metric(
         "flo_partition_commands_total", "counter", _PARTITION, "Commands that this replica applied"
     ),
+    Metric(
+        "flo_redis_unconfirmed_elements_total",
+        "counter",
+        ("outcome",),
+        "Elements of unconfirmed Redis pops that this node's replicas returned to their keys, or "
+        "dropped because the key was flushed, expired or of another type",
+    ),
     Metric("flo_partition_reads_total", "counter", _PARTITION, "Reads that this replica answered"),
     Metric(
         "flo_partition_wait_seconds",

@@ -269,6 +269,10 @@ class Replica:
     def ends(self) -> EndedRunCounts:
         return cast("Context", self._machine.context).ends
 
+    @property
+    def unconfirmed_ends(self) -> dict[str, int]:
+        return cast("Context", self._machine.context).unconfirmed_ends
+
     def recall(self, session: int, sequence: int) -> Result | None:
         """What a session knows of one of its commands; see `SessionTable.recall`."""
         return self._machine.context.sessions.recall(session, sequence, self.stamp_ms)

@@ -19,6 +19,7 @@ from cluster.primitives.kv.queries import EXISTS
 from cluster.primitives.redis import growth as redis
 from cluster.primitives.redis.running import NOT_YET, decode
 from cluster.primitives.redis.scripts.rounds import EFFECTS
+from cluster.primitives.redis.waits import without_ticket
 from cluster.state.commands import REPLIES
 from cluster.state.packing import pack
 from flo.wire.messages.redis import ATOMIC, REDIS_TAKE, REDIS_WRITE, SCRIPTED
@@ -139,7 +140,8 @@ class DiskSpaceAdmission:
                 if command[7] and redis.is_consuming(decode(command[7]) or ()):
                     self._add_credit(command[4], sum([len(reply) for reply in result[2]]))
             else:
-                for words, reply in zip(decode(command[6]) or (), result[2], strict=False):
+                packed = without_ticket(command[5], command[6])
+                for words, reply in zip(decode(packed) or (), result[2], strict=False):
                     if redis.is_consuming((words,)) and not reply.startswith(_EMPTY_REPLIES):
                         self._add_credit(command[4], len(reply))
 

@@ -78,6 +78,7 @@ class Context(BaseStateMachineContext):
         "redis_work",
         "streams",
         "tombstones",
+        "unconfirmed_ends",
     )
 
     def __init__(self, partition: int = 0, partition_count: int = 1) -> None:
@@ -124,6 +125,8 @@ class Context(BaseStateMachineContext):
         """Whether sorted sets from a lower level may lack their index."""
         self.is_backfilling = False
         """Whether queues from a lower level may lack their count of bytes."""
+        self.unconfirmed_ends = {"returned": 0, "dropped": 0}
+        """Elements of Redis pops that were never confirmed. Not part of the state."""
         self.quotas = Quotas()
         self.notifier = KeyspaceEventCollector()
         self.events: KeyspaceEvents | None = None

@@ -22,6 +22,7 @@ from cluster.primitives.redis.growth import NONE as NONE
 from cluster.primitives.redis.growth import WORK as WORK
 from cluster.primitives.redis.running import decode
 from cluster.primitives.redis.scripts.rounds import EFFECTS
+from cluster.primitives.redis.unconfirmed import SETTLE_POPS
 from cluster.primitives.runs import layouts as runs
 from cluster.primitives.stream import layouts as stream
 from cluster.primitives.transaction.layouts import TXN_COMMIT
@@ -47,7 +48,7 @@ _DATA: Final = (
 )
 _WORK: Final = (stream.STREAM_CREATE, run_ops.REPORT, run_ops.SEND, run_ops.SEND_ONCE, run_ops.HEAR)
 _NONE: Final = (
-    *(OPEN_SESSION, FREEZE, NAMESPACE_SET, REDIS_TAKE),
+    *(OPEN_SESSION, FREEZE, NAMESPACE_SET, REDIS_TAKE, SETTLE_POPS),
     *(kv.DELETE, kv.EXPIRE, kv.JSON_DELETE, DELETE_PREFIX),
     *(queue.DEQUEUE, queue.ACK, queue.NACK, queue.TOUCH, queue.SETTLE, queue.PURGE, queue.DELETE),
     *(queue.DLQ_REQUEUE, queue.DLQ_REQUEUE_AFTER, queue.DLQ_PURGE),

@@ -22,6 +22,8 @@ from cluster.primitives.queue.operations import QUEUE_OPERATIONS
 from cluster.primitives.queue.rows import DEDUP_TIMER, MESSAGE_TIMER
 from cluster.primitives.redis.operations import REDIS_OPERATIONS
 from cluster.primitives.redis.scripts.rounds import EFFECTS
+from cluster.primitives.redis.unconfirmed import SETTLE_POPS, holder_due
+from cluster.primitives.redis.unconfirmed_rows import HOLDER_TIMER
 from cluster.primitives.runs.lanes import LANE_TIMER
 from cluster.primitives.runs.layouts import DELIVER, DELIVERED
 from cluster.primitives.runs.operations import ENGINE_OPERATIONS, RUN_OPERATIONS, run_due
@@ -191,13 +193,13 @@ def work_of(command: tuple[object, ...]) -> int:
 
 
 def _runs_frozen(command: tuple[object, ...]) -> bool:
-    """Posts belong to writes from before the freeze. A script without effects is a read, and so is
-    the dry run of a trim, with which clients count records."""
+    """Posts and confirmations of pops belong to writes from before the freeze. A script without
+    effects is a read, and so is the dry run of a trim, with which clients count records."""
     if command[0] == EFFECTS:
         return not command[7]
     if command[0] == STREAM_TRIM:
         return bool(command[11])
-    return command[0] in (FREEZE, OPEN_SESSION, DELIVER, DELIVERED)
+    return command[0] in (FREEZE, OPEN_SESSION, DELIVER, DELIVERED, SETTLE_POPS)
 
 
 RULES: Final = OperationHandlers(
@@ -211,6 +213,7 @@ RULES: Final = OperationHandlers(
         LEASE_TIMER: lease_due,
         RUN_TIMER: run_due,
         LANE_TIMER: lane_or_place_due,
+        HOLDER_TIMER: holder_due,
     },
     rows_of=rows_of,
     runs_frozen=_runs_frozen,

@@ -12,6 +12,8 @@ from cluster.protocols.connection import (
     enter,
     has_hung_up,
     has_send_queue,
+    receive_queue_bytes,
+    send_queue_bytes,
     tune,
 )
 from cluster.protocols.detection import FIRST_LINE_S, FLO, likely_protocol_of, protocol_of
@@ -183,8 +185,11 @@ class ClientConnection(asyncio.BufferedProtocol):
             return
         requests = self._requests
         serial = requests.serial
-        if serial is not None and not self._answers.unanswered and not requests.are_pending:
-            serial.begin_anew()
+        if serial is not None:
+            if serial.minds_input and data:
+                serial.note_input(len(data))
+            if not self._answers.unanswered and not requests.are_pending:
+                serial.begin_anew()
         self._has_sent = True
         requests.add(data)
         self._go_on()
@@ -232,6 +237,7 @@ class ClientConnection(asyncio.BufferedProtocol):
     def eof_received(self) -> bool:
         """Keeps the connection until everything is answered: the client may only have stopped
         writing."""
+        self._note_orderly_close()
         if not self._answers.unanswered and not self._requests.are_pending:
             return False
         # Or it has disconnected: no request may take anything for it any more.
@@ -239,6 +245,11 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._answers.leave()
         self._note_close()
         return True
+
+    def _note_orderly_close(self) -> None:
+        serial = self._requests.serial
+        if serial is not None and serial.minds_input:
+            serial.note_input(0)
 
     def _note_close(self) -> None:
         serial = self._requests.serial
@@ -416,6 +427,19 @@ class ClientConnection(asyncio.BufferedProtocol):
     def is_gone(self) -> bool:
         return self._answers.is_gone or (self._read_paused and has_hung_up(self._transport))
 
+    def unread_input(self) -> int | None:
+        if self._answers.is_gone or has_hung_up(self._transport):
+            return None
+        return receive_queue_bytes(self._transport)
+
+    def output_bytes(self) -> int:
+        return self._answers.output_bytes
+
+    def acknowledged_bytes(self) -> int:
+        if self._transport.is_closing():
+            return 0
+        return self._answers.sent_bytes - send_queue_bytes(self._transport)
+
     def seen(self) -> ConnectionInfo:
         protocol, library, name = self._requests.handler.introduce()
         return ConnectionInfo(
@@ -497,9 +521,13 @@ class ClientConnection(asyncio.BufferedProtocol):
         if gateway.is_stopping and is_open and not answers.is_gone:
             left_s = answers.delivered_at + gateway.limits.connection_close_s - gateway.loop.time()
             if left_s > 0 and transport.can_write_eof():
-                self._linger(left_s, transport.close)
+                self._linger(left_s, self._close_now)
                 return
-        transport.close()
+        self._close_now()
+
+    def _close_now(self) -> None:
+        self._note_orderly_close()
+        self._transport.close()
 
     def _fell_silent(self) -> None:
         if self._read_paused:

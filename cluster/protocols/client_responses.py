@@ -182,6 +182,15 @@ class ClientResponseQueue:
         """Requests whose responses have not been written."""
         return len(self._slots) + self._out_of_order + len(self._ready)
 
+    @property
+    def output_bytes(self) -> int:
+        return self._written_bytes + self._made_bytes
+
+    @property
+    def sent_bytes(self) -> int:
+        """What the kernel has taken."""
+        return self._written_bytes - self._unsent_bytes()
+
     def run(self, received: "ReceivedRequest", router: "RequestRunner") -> None:
         """Runs the next request and keeps its response."""
         slot = _ResponseSlot(self, received)

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, cast
 
 from cluster.gate.callers import UNKNOWN, origin_of
 from flo._util.keepalive import keep_alive
-from flo._util.system import peer_has_closed, unsent_bytes
+from flo._util.system import peer_has_closed, unread_bytes, unsent_bytes
 
 if TYPE_CHECKING:
     import asyncio
@@ -105,10 +105,18 @@ def tune(transport: asyncio.Transport, stall_s: float) -> None:
         keep_alive(connected, unread_s=_UNREAD_S + stall_s)
 
 
+def send_queue_bytes(transport: asyncio.Transport) -> int:
+    """What the kernel holds that the client has not acknowledged; only Linux tells."""
+    return unsent_bytes(transport.get_extra_info("socket").fileno())
+
+
+def receive_queue_bytes(transport: asyncio.Transport) -> int:
+    return unread_bytes(transport.get_extra_info("socket").fileno())
+
+
 def has_send_queue(transport: asyncio.Transport) -> bool:
-    """Whether the kernel holds data that the client has not taken; only Linux tells."""
-    descriptor: int = transport.get_extra_info("socket").fileno()
-    return unsent_bytes(descriptor) > _QUEUE_BYTES
+    """Whether the kernel holds data that the client has not taken."""
+    return send_queue_bytes(transport) > _QUEUE_BYTES
 
 
 def has_hung_up(transport: asyncio.Transport) -> bool:

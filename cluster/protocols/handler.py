@@ -130,6 +130,19 @@ class HandlerConnection(Protocol):
         """Whether the client sends nothing more, so that nothing may be taken for it."""
         ...
 
+    def unread_input(self) -> int | None:
+        """Bytes that have arrived and are not read yet; None if the client sends nothing more."""
+        ...
+
+    def output_bytes(self) -> int:
+        """The size of all responses so far, written or not."""
+        ...
+
+    def acknowledged_bytes(self) -> int:
+        """How many of those the client's machine has at least. Only Linux knows more than that
+        they have reached the kernel."""
+        ...
+
     def cut_off(self, why: str) -> None:
         """Disconnects, and logs what the client has done."""
         ...
@@ -163,6 +176,8 @@ class SerialHandler(ProtocolHandler):
     """Runs its requests."""
     awaited = 0
     """Its requests without a response; `receive` is called only while there are none."""
+    minds_input = False
+    """Whether it needs `note_input`."""
 
     @property
     @abstractmethod
@@ -172,6 +187,10 @@ class SerialHandler(ProtocolHandler):
     @abstractmethod
     def begin_anew(self) -> None:
         """Called when bytes arrive after everything was answered."""
+
+    @abstractmethod
+    def note_input(self, nbytes: int) -> None:
+        """Called as soon as bytes arrive, and with 0 when either side closes in an orderly way."""
 
     @abstractmethod
     def note_close(self, *, is_lost: bool, has_more: bool) -> None:

@@ -9,6 +9,8 @@ from cluster.primitives.context import Context
 from cluster.primitives.kv import keyspace
 from cluster.primitives.kv.system import system_namespace
 from cluster.primitives.operation import to_answer
+from cluster.primitives.redis.unconfirmed import give_back_all
+from cluster.primitives.redis.unconfirmed_rows import first_holder
 from cluster.primitives.runs.layouts import DELIVER, DELIVERED
 from cluster.primitives.runs.posts import read_batch, read_targets
 from cluster.primitives.table import READS, REQUESTS, RULES
@@ -68,6 +70,11 @@ class OfflineRequestExecutor:
             self.apply(number)
             if self.states.replicas[number].refuses_writes:  # Following events takes writes.
                 self.apply(number, (FREEZE, 0, 0, 0, _LAST_SERIAL, 0))
+            with self.view(number) as view:
+                has_pops = first_holder(view.txn) is not None
+            if has_pops:
+                with self.changing(number) as context:
+                    give_back_all(context)
         self._deliver_all()
         try:
             asyncio.run(self._follow_events())

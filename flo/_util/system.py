@@ -252,6 +252,14 @@ def unsent_bytes(descriptor: int) -> int:
         return 0
 
 
+def unread_bytes(descriptor: int) -> int:
+    """The length of a socket's receive queue."""
+    try:
+        return int.from_bytes(fcntl.ioctl(descriptor, termios.FIONREAD, bytes(4)), sys.byteorder)
+    except (OSError, ValueError):
+        return 0
+
+
 def peer_has_closed(descriptor: int) -> bool:
     """Whether a socket has received its end. Only Linux reports one behind unread bytes."""
     poll = select.poll()

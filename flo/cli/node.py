@@ -209,12 +209,13 @@ def build_config(
     wal = cast("Callable[..., WalConfig]", WalConfig)
     http = cast("Callable[..., HttpConfig]", HttpConfig)
     node = cast("Callable[..., NodeConfig]", NodeConfig)
-    databases, master_name = settings_of(["redis"])
+    databases, master_name, confirm_pops = settings_of(["redis"])
     try:
         return node(
             **{"ironflow_port": None, **_parameters(chosen, "node"), **(addresses or {})},
             redis_databases=pairs_of(databases, str(chosen[databases.place].value or "")),
             redis_master_name=chosen[master_name.place].value,
+            redis_confirm_pops=chosen[confirm_pops.place].value,
             secret=secret,
             encryption_key=encryption_key,
             tls=_tls(chosen),

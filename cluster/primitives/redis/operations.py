@@ -4,20 +4,21 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, cast
 
-from cluster.levels import LARGE_REDIS, REDIS, SCRIPTS
+from cluster.levels import CONFIRMED_POPS, LARGE_REDIS, REDIS, SCRIPTS
 from cluster.primitives.kv import keyspace
 from cluster.primitives.kv.flushes import flushed_at
 from cluster.primitives.operation import Operation
-from cluster.primitives.redis import running, waits
+from cluster.primitives.redis import running, unconfirmed, waits
 from cluster.primitives.redis.database import Database
 from cluster.primitives.redis.replies import TooMuchError
 from cluster.primitives.redis.scripts.calls import RequestScriptHost
 from cluster.primitives.redis.scripts.rounds import EFFECTS, apply_effects
 from cluster.primitives.redis.scripts.stopwatch import SECONDS, Stopwatch
 from cluster.primitives.redis.table import COMMANDS, look_up
+from cluster.primitives.redis.unconfirmed_rows import ID_BYTES
 from cluster.primitives.transaction.commands import keep_history
 from cluster.state.commands import REPLIES
-from cluster.state.fields import NAME, U64, VALUE, ListOf, Number
+from cluster.state.fields import NAME, U64, VALUE, Bytes, ListOf, Number
 from cluster.state.overlay import Overlay
 from cluster.state.yield_points import YieldPoints
 from flo.wire.messages.redis import (
@@ -171,6 +172,7 @@ def _replies(result: ReadResult) -> RedisReplies:
 NOTHING_CAME: Final = RedisReplies((b"",))
 _LAYOUT: Final = (NAME, Number(0, FLAGS_MAX), VALUE)
 _WAITING: Final = (_LAYOUT[0], Number(0, FLAGS_MAX | waits.WAITED), _LAYOUT[2])
+_NUMBERS: Final = Bytes(ID_BYTES * unconfirmed.SETTLED_MAX)
 _READ: Final = Operation(
     REDIS_READ, "read", _LAYOUT, _read, slot=_slot, arguments=_arguments, answer=_replies
 )
@@ -204,7 +206,7 @@ REDIS_OPERATIONS: Final = (
     _AWAIT._replace(
         code=REDIS_TAKE,
         effect="write",
-        layout=(*_WAITING, U64),
+        layout=(NAME, Number(0, FLAGS_MAX | waits.WAITED | waits.KEPT), VALUE, U64),
         run=waits.take,
         grows=True,
         level=SCRIPTS,
@@ -220,5 +222,13 @@ REDIS_OPERATIONS: Final = (
         apply_effects,
         requests=(),
         level=SCRIPTS,
+    ),
+    Operation(
+        unconfirmed.SETTLE_POPS,
+        "write",
+        (Bytes(ID_BYTES), _NUMBERS, _NUMBERS),
+        unconfirmed.settle,
+        requests=(),
+        level=CONFIRMED_POPS,
     ),
 )

@@ -5,16 +5,17 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, cast
 
-from cluster.levels import LARGE_REDIS, SCRIPTS
+from cluster.levels import CONFIRMED_POPS, LARGE_REDIS, SCRIPTS
 from cluster.primitives.kv import keyspace
 from cluster.primitives.kv.retained_versions import LIST, STREAM
-from cluster.primitives.redis import running
+from cluster.primitives.redis import running, unconfirmed
 from cluster.primitives.redis.command import BlockedOnKeys
 from cluster.primitives.redis.database import Database, prefix_of
 from cluster.primitives.redis.limits import SMALL
 from cluster.primitives.redis.replies import WRONG_TYPE, CommandError, error
 from cluster.primitives.redis.table import COMMANDS, look_up
 from cluster.primitives.redis.topics import key_topic, wait_topics
+from cluster.primitives.redis.unconfirmed_rows import ID_BYTES, TICKET_BYTES
 from cluster.state.commands import EMPTY, REPLIES
 from cluster.state.machine import read_level
 from flo.wire.messages.redis import RESP3, TAGGED
@@ -36,6 +37,9 @@ TakeCommand: TypeAlias = tuple[int, int, int, int, bytes, int, bytes, int]
 WAITED: Final = 16
 """Flag beside those of the protocol, which only nodes set, from level 19 on: the command has waited
 before, so it passes over keys of another type."""
+KEPT: Final = 32
+"""Another one, from level 20 on: a ticket precedes the command, and what it pops is kept under that
+until it is confirmed; see `unconfirmed.py`."""
 
 _WRONG_TYPE: Final = error(WRONG_TYPE)
 _NULLS: Final = (b"*-1\r\n", b"$-1\r\n", b"_\r\n")
@@ -77,6 +81,8 @@ class BlockingRequest:
 
 
 def blocking_of(namespace: bytes, flags: int, packed: bytes) -> BlockingRequest:
+    if flags & KEPT:
+        flags, packed = flags & ~KEPT, packed[TICKET_BYTES:]
     if len(packed) > _KNOWN_BYTES_MAX:
         return BlockingRequest(namespace, flags, packed)
     request = (namespace, flags, packed)
@@ -90,6 +96,10 @@ def blocking_of(namespace: bytes, flags: int, packed: bytes) -> BlockingRequest:
     return blocking
 
 
+def without_ticket(flags: int, packed: bytes) -> bytes:
+    return packed[TICKET_BYTES:] if flags & KEPT else packed
+
+
 def take(context: Context, command: TakeCommand) -> Result:
     _, _, _, _, namespace, flags, packed, size_limits = command
     blocking = blocking_of(namespace, flags, packed)
@@ -97,6 +107,7 @@ def take(context: Context, command: TakeCommand) -> Result:
     if not commands:
         return running.MALFORMED
     has_waited = flags & WAITED != 0
+    is_kept = flags & KEPT != 0 and wait.give_back is not None
     flags &= TAGGED | RESP3
     db = Database(context.txn, namespace, flags, context.stamp_ms, context.stamp_ms)
     db.write_in(context, size_limits, packed)
@@ -105,6 +116,9 @@ def take(context: Context, command: TakeCommand) -> Result:
     # If it is put off, the protocol handler calls again: after an empty reply with the flag.
     replies: tuple[bytes, ...] = (b"",) if has_waited else ()
     if context.redis_work < running.ENTRY_WORK_MAX:
+        expiry_ms = (
+            unconfirmed.expiry_of_first(context, blocking.full_keys, wait.kind) if is_kept else 0
+        )
         reply = _run(db, blocking, context.level)
         if has_waited and reply == _WRONG_TYPE:
             reply = _run_narrowed(db, blocking)
@@ -112,6 +126,10 @@ def take(context: Context, command: TakeCommand) -> Result:
         if wait.keys and reply in _NULLS:
             return _NOTHING
         replies = (reply,)
+        if is_kept and reply.startswith(b"*"):
+            number, words = packed[ID_BYTES:TICKET_BYTES], packed[TICKET_BYTES:]
+            pop = (number, namespace, flags, words, reply, expiry_ms)
+            unconfirmed.keep(context, packed[:ID_BYTES], pop)
     if len(wait.keys) > 1 or not db.changes:
         # It may have been woken for data that it has left to the next call.
         for full in blocking.full_keys:
@@ -200,6 +218,8 @@ def after_waiting(args: tuple[object, ...], level: int) -> tuple[object, ...]:
 def level_of_take(command: Sequence[object]) -> int:
     fields: Sequence[Any] = command
     flags: int = fields[5]
+    if flags & KEPT:
+        return CONFIRMED_POPS
     return LARGE_REDIS if flags & WAITED else SCRIPTS
 
 

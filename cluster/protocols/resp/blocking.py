@@ -11,20 +11,22 @@ from cluster.gate.request import ClientRequest
 from cluster.levels import LARGE_REDIS
 from cluster.primitives.redis.operations import NOTHING_CAME
 from cluster.primitives.redis.replies import CommandError, null_array
-from cluster.primitives.redis.waits import WAITED, blocking_of
+from cluster.primitives.redis.waits import KEPT, WAITED, blocking_of
+from cluster.protocols.resp.confirmations import UnconfirmedReplies
 from cluster.protocols.resp.reader import COMMAND_BYTES_MAX
 from cluster.protocols.resp.steps import PROTOCOL_LIMITS, RefusedError, request, values_of
 from cluster.state.packing import pack
 from flo.wire.limits import WAIT_MS_MAX
 from flo.wire.messages.redis import RedisBlockingPop, RedisBlockingRead, RedisReplies
 from flo.wire.resp import ReplyError, decode_reply
-from flo.wire.status import Refusal
+from flo.wire.status import Ran, Refusal
 from flo.wire.tuples import build
 
 if TYPE_CHECKING:
     from cluster.primitives.operation import Answer
     from cluster.primitives.redis.command import BlockedOnKeys, Command, Words
     from cluster.protocols.resp.client import Client
+    from cluster.protocols.resp.confirmations import Pop, PopConfirmer
     from cluster.protocols.resp.steps import Steps
     from cluster.protocols.runner import RequestRunner
 
@@ -50,18 +52,29 @@ def serve(row: Command, client: Client, words: Words) -> Steps[bytes]:
         values = yield from values_of([request(space, home, wait.resolve)])
         packed = pack((values[0],))
     clock = client.server.clock
+    confirmer = None if wait is None or wait.give_back is None else client.server.confirmer
     began, waited_s = clock.monotonic(), 0.0
     while wait is None or not (client.link.is_gone or client.is_leaving):
         wait_ms = 0 if wait is None else _next_wait_ms(wait.timeout_ms, waited_s)
         fields = (space.namespace, home, flags, packed, wait_ms)
+        pop = None if confirmer is None else confirmer.begin(home)
+        if pop is not None:
+            ticket = pop.holder.id + pop.number
+            fields = (space.namespace, home, flags | KEPT, ticket + packed, wait_ms)
         body = build(RedisBlockingPop, fields) if row.is_write else build(RedisBlockingRead, fields)
         client.is_blocked = wait is not None
         outcomes = yield [ClientRequest(body, None, PROTOCOL_LIMITS)]
         client.is_blocked = False
         outcome = outcomes[0]
         if isinstance(outcome, Refusal):
+            if confirmer is not None and pop is not None and outcome.ran != Ran.NO:
+                confirmer.abandon(pop)
             raise RefusedError(outcome)
         reply = outcome.replies[0] if outcome.replies else b""
+        if confirmer is not None and pop is not None and reply.startswith(b"*"):
+            if _await_confirmation(client, confirmer, pop, reply):
+                return reply
+            break
         if reply and not _is_given_back(client, wait, home, reply):
             return reply
         if wait is not None and client.link.is_gone:
@@ -79,6 +92,13 @@ def _next_wait_ms(timeout_ms: int, waited_s: float) -> int:
     if not timeout_ms:
         return WAIT_MS_MAX
     return min(WAIT_MS_MAX, max(1, ceil(timeout_ms - 1000 * waited_s)))
+
+
+def _await_confirmation(client: Client, confirmer: PopConfirmer, pop: Pop, reply: bytes) -> bool:
+    """False if the client is gone, and the pop returns."""
+    if client.unconfirmed is None:
+        client.unconfirmed = UnconfirmedReplies(confirmer, client.link)
+    return client.unconfirmed.add(pop, 0 if client.is_silent or client.skips else len(reply))
 
 
 def _is_given_back(client: Client, wait: BlockedOnKeys | None, home: int, reply: bytes) -> bool:

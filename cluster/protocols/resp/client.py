@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from cluster.gate.counts import OperationStats
     from cluster.primitives.redis.command import Command, Words
     from cluster.protocols.handler import HandlerConnection
+    from cluster.protocols.resp.confirmations import PopConfirmer, UnconfirmedReplies
     from cluster.protocols.resp.in_flight import PendingRequest
     from cluster.protocols.resp.steps import NodeLocalCommand
     from cluster.protocols.runner import RequestRunner
@@ -84,6 +85,8 @@ class RespServerState:
         """One that all nodes know; a node sets it."""
         self.is_isolated: Callable[[], bool] = lambda: False
         """See `Isolation`; a node sets it."""
+        self.confirmer: PopConfirmer | None = None
+        """A node sets it if `redis_confirm_pops` is on."""
         self.masters = MasterSelector(config)
         self.clock = clock
         self.rng = rng
@@ -173,6 +176,7 @@ class Client:
         self.library = {b"lib-name": b"", b"lib-ver": b""}
         self.is_leaving = False
         self.is_blocked = False
+        self.unconfirmed: UnconfirmedReplies | None = None
         self.has_asked_sentinel = False
         self.requests: list[PendingRequest] = []
         """Those in progress, except a blocking one."""

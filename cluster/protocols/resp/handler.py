@@ -69,6 +69,7 @@ class RespHandler(SerialHandler):
     ) -> None:
         self.runner = runner
         self.awaited = 0
+        self.minds_input = server.confirmer is not None
         self._client = Client(server, runner, link, self._wake)
         self._queue: deque[Words | InvalidRequest] = deque()
         limits = server.config.limits
@@ -152,6 +153,12 @@ class RespHandler(SerialHandler):
 
     def note_close(self, *, is_lost: bool, has_more: bool) -> None:
         in_flight.note_close(self._client, is_lost=is_lost, has_more=has_more)
+        if is_lost and self._client.unconfirmed is not None:
+            self._client.unconfirmed.lose()
+
+    def note_input(self, nbytes: int) -> None:
+        if self._client.unconfirmed is not None:
+            self._client.unconfirmed.note_input(nbytes)
 
     def drop(self) -> None:
         self._is_dropped = self._client.is_leaving = True

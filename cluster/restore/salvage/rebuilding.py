@@ -9,6 +9,7 @@ from cluster.levels import encode_level, release_of
 from cluster.primitives.context import Context
 from cluster.primitives.kv import keyspace
 from cluster.primitives.kv.notifier import read_setting, write_setting
+from cluster.primitives.redis import unconfirmed_rows
 from cluster.primitives.runs.record import read_run
 from cluster.primitives.runs.system import call_engine
 from cluster.primitives.transfer.export_runs import scan_parts
@@ -120,3 +121,4 @@ def _continue(old: Context, txn: ReadTransaction, context: Context) -> None:
             context.txn.put(Table.META, key, row)
     for key, row in txn.scan(Table.POSTS, b""):
         context.posts.insert(context.txn, key, row)
+    unconfirmed_rows.copy_all(txn, context)

@@ -433,6 +433,16 @@ _MASTER_NAME = Setting(
     "Master name that Redis Sentinel clients ask for.",
     parameter="redis_master_name",
 )
+_CONFIRM_POPS = Setting(
+    "redis",
+    "confirm_pops",
+    ValueType.SWITCH,
+    False,
+    "Return the element of a blocking pop to its list if the client's node fails before the "
+    "connection's next command. Jobs may then run twice, but are not lost on their way.",
+    parameter="redis_confirm_pops",
+)
+_REDIS = (_DATABASES, _MASTER_NAME, _CONFIRM_POPS)
 
 _ACCESS = (
     Setting(
@@ -649,5 +659,5 @@ _CLIENT = (
     ),
 )
 
-SETTINGS = (*_NODE, *_ACCESS, *_TLS, *_LIMITS, *_WAL, _DATABASES, _MASTER_NAME, *_HTTP, *_CLIENT)
+SETTINGS = (*_NODE, *_ACCESS, *_TLS, *_LIMITS, *_WAL, *_REDIS, *_HTTP, *_CLIENT)
 TABLES = ("node", "tls", "limits", "wal", "redis", "http", "client")

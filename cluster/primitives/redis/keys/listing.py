@@ -19,6 +19,7 @@ from cluster.primitives.redis.replies import (
     integer,
     null,
 )
+from cluster.primitives.redis.unconfirmed_rows import note_flush
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -165,6 +166,7 @@ def _flush(db: Database, words: Words) -> bytes:
         )
     context = db.writing()
     flushes.put_mark(context.txn, db.prefix, context.revision, b"")
+    note_flush(context, db.namespace)
     db.flush_ledger()
     databases.put_counts(context.txn, db.prefix, 0, 0)
     context.revision += 1  # What the same transaction writes next is newer than the mark.
