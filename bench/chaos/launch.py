@@ -1,13 +1,15 @@
 """`python -m bench.chaos.launch PARENT HOST OPTIONS...`: a `small_node` that is tied to the run.
 
 It ends with the process PARENT, and dials its peers at HOST, where its links listen. Nodes pass
-their addresses on, so no list of members could keep all connections within the links.
+their addresses on, so no list of members could keep all connections within the links. If the
+options begin with `node`, it is `flo node` itself.
 """
 
 import asyncio
 import ctypes
 import importlib
 import os
+import runpy
 import signal
 import sys
 from collections.abc import Callable
@@ -40,6 +42,9 @@ def main() -> int:
     _end_with(int(parent))
     _dial_at(host)
     # Not earlier: the server binds the function when it is imported, also in a compiled build.
+    if sys.argv[1] == "node":
+        runpy.run_module("flo.cli", run_name="__main__")
+        return 0
     return int(importlib.import_module("bench.chaos.small_node").main())
 
 

@@ -9,6 +9,7 @@ from bench.commands.faults import endurance, failover, recovery
 from bench.commands.files import compare, plot
 from bench.commands.http import http
 from bench.commands.ironflow import ironflow
+from bench.commands.job_faults import job_faults
 from bench.commands.libraries import libraries
 from bench.commands.liveness import liveness
 from bench.commands.members import members, rolling
@@ -34,6 +35,7 @@ COMMANDS = {
         damage,
         flow_control,
         libraries,
+        job_faults,
         maps,
         memory,
         collections,

@@ -56,8 +56,8 @@ class ServerProcesses:
         finally:
             shutil.rmtree(self.directory, ignore_errors=True)
 
-    def start(self, label: str, *command: str, user: str | None = None) -> None:
-        """Starts a process in our directory, with its output in `LABEL.log`."""
+    def start(self, label: str, *command: str, user: str | None = None) -> int:
+        """Starts a process in our directory, with its output in `LABEL.log`; returns its id."""
         with self._log(label).open("ab") as log:
             process = subprocess.Popen(
                 command,
@@ -69,6 +69,7 @@ class ServerProcesses:
             )
         self._running[label] = process
         self._killed.discard(label)
+        return process.pid
 
     def wait_for_port(self, label: str, port: int) -> None:
         """Waits until the port is open. Raises StartError if the process ends, or after a

@@ -39,10 +39,14 @@ def library_of(name: str) -> JobLibrary:
             Path(__file__).parent / f"{name}_program.cjs",
         )
         return JobLibrary(("env", f"NODE_PATH={modules}", "node", str(script)), takes_one=False)
-    search = f"PYTHONPATH={installed(*_FROM_PYPI)}:{ROOT}"
     module = rq_program if name == "rq" else celery_program
-    python = (sys.executable, "-S", "-P", "-m", module.__name__)
-    return JobLibrary(("env", search, *python), takes_one=name == "rq")
+    return JobLibrary(python_command(module.__name__), takes_one=name == "rq")
+
+
+def python_command(module: str) -> tuple[str, ...]:
+    """Runs a module that sees the libraries. Installs them if needed."""
+    search = f"PYTHONPATH={installed(*_FROM_PYPI)}:{ROOT}"
+    return ("env", search, sys.executable, "-S", "-P", "-m", module)
 
 
 def tally(accepted: list[int], done: list[int]) -> Row:

@@ -28,7 +28,7 @@ def flo(directory: Path | None, settings: tuple[str, ...]) -> Generator[Sentinel
     with MeasuredCluster(3, 8, directory, settings=settings) as cluster:
         asyncio.run(wait_until_settled(cluster))
         nodes = {port: node for node, port in cluster.client_ports.items()}
-        yield SentinelServers(list(nodes), lambda: cluster.kill(nodes[_master_port(min(nodes))]))
+        yield SentinelServers(list(nodes), lambda: cluster.kill(nodes[master_port(min(nodes))]))
 
 
 @contextmanager
@@ -44,25 +44,29 @@ def redis(directory: Path | None) -> Generator[SentinelServers]:
         sentinels = free_ports(3)
         for n, port in enumerate(sentinels):
             file = servers.directory / f"sentinel-{n}.conf"
-            file.write_text(
-                f"port {port}\nbind 127.0.0.1\nsentinel monitor {MASTER} 127.0.0.1 {ports[0]} 2\n"
-                f"sentinel down-after-milliseconds {MASTER} {_DOWN_AFTER_MS}\n"
-                f"sentinel failover-timeout {MASTER} {5 * _DOWN_AFTER_MS}\n"
-            )
+            file.write_text(f"port {port}\nbind 127.0.0.1\n{sentinel_settings(ports[0])}\n")
             servers.start(f"sentinel-{n}", "redis-server", str(file), "--sentinel")
         for n, own in enumerate(sentinels):
             for other in {*sentinels} - {own}:
                 servers.wait_for_text(f"sentinel-{n}", f" 127.0.0.1 {other} @ {MASTER}")
 
         def kill_master() -> None:
-            n = ports.index(_master_port(sentinels[0]))
+            n = ports.index(master_port(sentinels[0]))
             servers.kill(f"server-{n}")
             servers.kill(f"sentinel-{n}")
 
         yield SentinelServers(sentinels, kill_master)
 
 
-def _master_port(sentinel: int) -> int:
+def sentinel_settings(master: int) -> str:
+    return (
+        f"sentinel monitor {MASTER} 127.0.0.1 {master} 2\n"
+        f"sentinel down-after-milliseconds {MASTER} {_DOWN_AFTER_MS}\n"
+        f"sentinel failover-timeout {MASTER} {5 * _DOWN_AFTER_MS}"
+    )
+
+
+def master_port(sentinel: int) -> int:
     with (
         socket.create_connection(("127.0.0.1", sentinel), 30) as link,
         link.makefile("rb") as lines,
