@@ -63,8 +63,8 @@ NIGHTLY = {
     "bench": "* -command -compare -liveness_figures -pairing -peers_codecs",
     "chaos": "damage deploys hooks ironflow_accounts lasting report sourcing_accounts",
     "client_port": "hostile",
-    "compat": """action_kills client_cost faults jobs redis_js_libraries redis_libraries
-        workflow_kills""",
+    "compat": """action_kills client_cost cut_off_node faults jobs redis_js_libraries
+        redis_libraries workflow_kills""",
     "deploy": "balancers containers systemd",
     "docs": "backup_page harness operations_pages site",
     "integration": """bad_input dependency_ranges example_embedded_site example_shops examples
