@@ -4,6 +4,7 @@ import asyncio
 import json
 import re
 import sys
+from base64 import urlsafe_b64encode
 from contextlib import aclosing
 from functools import partial
 from select import select
@@ -30,6 +31,7 @@ from tests.ironflow.keys_kit import (
     name_of,
 )
 from tests.ironflow.kit import Poller, call
+from tests.ironflow.subscriptions_kit import Line
 from tests.support.waiting import until_sync
 
 __all__ = ["closed", "no_discovery"]
@@ -160,6 +162,27 @@ def test_calls_that_wait_end_when_their_key_is_withdrawn(closed):
             with pytest.raises(ConnectionClosed, match="1008"):
                 watch.recv(PATIENCE_S)
             assert json.loads(stays.recv(PATIENCE_S))["data"] == {"a": 1}
+
+
+def test_a_page_offers_its_key_as_a_subprotocol_and_follows_only_its_environment(closed):
+    env, other = fresh(), fresh()
+    key = urlsafe_b64encode(closed.key("read", env).encode()).decode().rstrip("=")
+
+    def opened(name, offered=key):
+        protocols = ["ironflow.v1", f"ironflow.auth.bearer.{offered}"]
+        return closed.watch(f"/ws?env={name}", subprotocols=protocols)
+
+    for name in (other, env):
+        with closed.http(ROOT_KEY, name) as client:
+            client.post("/api/v1/config/c", json={"of": name}).raise_for_status()
+    with opened(env) as socket:
+        assert socket.subprotocol == "ironflow.v1"
+        (line := Line(socket)).subscribe("system.config.c.updated")
+        assert line.data(1)[0]["data"] == {"of": env}
+        line.subscribe("system.projection.p.>")
+    for status, given in (("403", (other,)), ("401", (env, "abcde"))):
+        with pytest.raises(InvalidStatus, match=status), opened(*given):
+            pass
 
 
 def test_a_key_ends_with_its_time(closed):

@@ -92,8 +92,9 @@ class Closed:
         with self.http() as client:
             return int(client.get("/metrics").text.split()[-1]) - 1
 
-    def watch(self, path):
-        return connect(f"ws://{HOST}:{self.port}{path}", proxy=None, open_timeout=PATIENCE_S)
+    def watch(self, path, **options):
+        address = f"ws://{HOST}:{self.port}{path}"
+        return connect(address, proxy=None, open_timeout=PATIENCE_S, **options)
 
 
 def name_of(key):

@@ -1,5 +1,6 @@
 """Replies as the JavaScript SDKs read them: plain JSON, by the names that their pages show."""
 
+import json
 from base64 import b64decode
 
 import pytest
@@ -131,3 +132,16 @@ def test_an_sdk_that_names_its_version_gets_base64_and_whole_enums(http, headers
     request = {"event": "go", "timeout_ms": 1}
     (result,) = ask(http, "IronflowService/TriggerSync", request, headers)["results"]
     assert result["status"] == "RUN_STATUS_WAITING"
+
+
+def test_the_browser_can_decode_a_runs_state_with_atob(http):
+    run = started(http, {"é": "🙂"})
+    asked = {"runId": run, "timestamp": "2080-01-01T00:00:00Z"}
+    state = ask(http, "TimeTravelService/GetRunStateAt", asked, BROWSER)["snapshot"]
+    assert json.loads(b64decode(state["input"]).decode("latin-1")) == {"é": "🙂"}
+
+
+def test_a_wait_that_times_out_has_the_duration_that_the_browser_requires(http):
+    started(http, {})
+    asked = {"event": "go", "timeout_ms": 1}
+    assert ask(http, "IronflowService/TriggerSync", asked, BROWSER)["results"][0]["durationMs"] == 0

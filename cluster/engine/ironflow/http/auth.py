@@ -1,6 +1,8 @@
 """Checks the key of one call, ends the call when that key is revoked, and audits its deeds."""
 
 import asyncio
+import re
+from base64 import urlsafe_b64decode
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any
@@ -13,6 +15,7 @@ from flo.exceptions import NotFoundError, ValidationError
 from flo.wire.messages.access import ADMIN, READ
 
 _KEY_HEADER = "x-ironflow-api-key"
+_KEY_PROTOCOL = re.compile(r"\bironflow\.auth\.bearer\.([\w-]+)", re.ASCII)
 _NAME_MAX = 512
 _WITHDRAWN = AccessDenial(
     "unauthenticated", "the call's API key is missing or no longer valid: see `flo key list`"
@@ -48,7 +51,7 @@ class CallAuthorization:
             return b"default"
         key = _bearer(headers) or headers.get(_KEY_HEADER, "").strip().encode("latin-1")
         if self._is_socket and not key:
-            key = query.get("token", "").encode()
+            key = _offered_key(headers) or query.get("token", "").encode()
         _raise(caller_context.present(key) if key else None)
         _raise(caller_context.refuse(ANY_KEY, None, name))
         namespace = namespace_of(headers, query, caller_context.home)
@@ -118,6 +121,17 @@ def audited(route: Route, name: str) -> Route:
 def _bearer(headers: Mapping[str, str]) -> bytes:
     scheme, _, key = headers.get("authorization", "").strip().partition(" ")
     return key.strip().encode("latin-1") if scheme.lower() == "bearer" else b""
+
+
+def _offered_key(headers: Mapping[str, str]) -> bytes:
+    """A browser can set no header of a WebSocket, so the SDKs put the key into a subprotocol."""
+    found = _KEY_PROTOCOL.search(headers.get("sec-websocket-protocol", ""))
+    if found is None:
+        return b""
+    try:
+        return urlsafe_b64decode(found[1] + "==")
+    except ValueError:
+        return found[1].encode()  # It is refused like any other wrong key.
 
 
 def _raise(denial: AccessDenial | None) -> None:

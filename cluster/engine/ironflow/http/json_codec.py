@@ -1,6 +1,7 @@
 """Messages of Connect as JSON, with the spellings that the SDKs use beside the standard ones."""
 
 import binascii
+import json
 import re
 from base64 import b64decode, b64encode
 from contextlib import suppress
@@ -23,6 +24,7 @@ from cluster.engine.ironflow.schema import (
 
 _WHOLE = re.compile(r"-?[0-9]{1,20}")
 _SPAN = re.compile(r"[0-9]{1,9}(\.[0-9]{1,9})?s")
+_NOT_ASCII = re.compile(r"[^\x00-\x7f]+")
 _EXPECTED = {
     "str": "text",
     "bool": "true or false",
@@ -46,6 +48,8 @@ class JsSdkJsonQuirks(NamedTuple):
     both_cases: bool = False
     plain_integers: bool = False
     """Also those of 64 bits are numbers."""
+    ascii_json: bool = False
+    """JSON in base64 has only ASCII, since the browser SDK decodes it with `atob`."""
 
 
 _STANDARD = JsSdkJsonQuirks()
@@ -71,6 +75,7 @@ def skew_of(method: str, dialect: Dialect) -> JsSdkJsonQuirks:
         both_cases=dialect.gets_added_fields
         and not _READ_IN_BOTH_CASES.isdisjoint((service, method)),
         plain_integers=not dialect.reads_twins and method == _READ_UNPARSED,
+        ascii_json=dialect.gets_added_fields,
     )
 
 
@@ -216,6 +221,11 @@ def _written(shape: str, message: Message, skew: JsSdkJsonQuirks) -> dict[str, o
     return written
 
 
+def _escaped(document: bytes) -> bytes:
+    text = document.decode(errors="replace")
+    return _NOT_ASCII.sub(lambda found: json.dumps(found[0])[1:-1], text).encode()
+
+
 def _text(kind: str, value: Any, skew: JsSdkJsonQuirks) -> object:  # noqa: ANN401
     if kind == "str":
         return value
@@ -227,7 +237,9 @@ def _text(kind: str, value: Any, skew: JsSdkJsonQuirks) -> object:  # noqa: ANN4
     if kind in ENUMS and not skew.short_enums:
         return ENUMS[kind].prefix + value.upper()
     if kind == "json":
-        return (value if skew.json_as_text else b64encode(value)).decode(errors="replace")
+        if skew.json_as_text:
+            return value.decode(errors="replace")
+        return b64encode(_escaped(value) if skew.ascii_json else value).decode()
     if kind == "span":
         return f"{value / 1000:.3f}s"
     if kind == "mask":

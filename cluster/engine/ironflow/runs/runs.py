@@ -140,7 +140,7 @@ async def result_of(gateway: Gateway, function: str, run_id: str, until: float) 
     """The message `RunResult`, at the run's end or at `until` on the loop's clock."""
     run = parse_id(run_id)
     assert run is not None, "the id of the run to wait for is not a valid run id"
-    result: Message = {"run_id": run_id, "function_id": function}
+    result: Message = {"run_id": run_id, "function_id": function, "duration_ms": 0}
     wait = partial(_arrived, gateway, wire.RunAwait(gateway.namespace, run, BLOCK_MS))
     with suppress(TimeoutError):
         async with asyncio.timeout_at(until):
