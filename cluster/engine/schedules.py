@@ -7,8 +7,10 @@ from typing import NamedTuple
 
 from cluster.engine.work import TaskContext
 from flo.exceptions import NotFoundError
+from flo.functions._store.cron import Cron
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.schedules import (
+    RUN_KEY,
     FunctionScheduleStore,
     Schedule,
     ScheduleState,
@@ -17,6 +19,7 @@ from flo.functions._store.schedules import (
     run_of_slot,
     slots_of,
 )
+from flo.functions._store.tags import with_tags
 from flo.wire.messages.engine_terms import SCHEDULE
 from flo.wire.messages.run import FunctionList, Post, RunGet, RunStart, RunTaskReport
 from flo.wire.messages.run_ids import slot_of_id
@@ -69,10 +72,23 @@ def _with_slot(
     return tuple(series)
 
 
+def due_inputs(schedule: Schedule, slot_ms: int, served_ms: int) -> list[tuple[int, bytes]]:
+    """The runs of a due slot, each with its scheduled time. An input whose own latest slot was
+    missed since `served_ms` gets its run too, so a frequent rule never displaces a rare one."""
+    if not schedule.inputs:
+        return [(slot_ms, schedule.input)]
+    latest: dict[str, int] = {}
+    rules = Cron(schedule.cron, schedule.timezone, schedule.seconds).rules
+    for rule, data in zip(rules, schedule.inputs, strict=True):
+        latest[data] = max(latest.get(data, 0), rule.latest(slot_ms) or 0)
+    return [(ms, data.encode()) for data, ms in latest.items() if ms == slot_ms or ms > served_ms]
+
+
 async def serve(work: TaskContext) -> RunTaskReport:
     gateway, task = work.gateway, work.task
     function = task.function.removeprefix(SCHEDULE)
-    place = FunctionScheduleStore(gateway, function)
+    name = task.key.removeprefix(RUN_KEY)
+    place = FunctionScheduleStore(gateway, function, name)
     stored, _ = await place.read()
     if stored is None:
         return work.report(NextRunAction.CANCEL, output=b"the function has no schedule")
@@ -89,13 +105,16 @@ async def serve(work: TaskContext) -> RunTaskReport:
     slot_ms, memo, wake_ms = decide(stored, ScheduleState.decode(task.memo or task.input), now_ms)
     posts: tuple[Post, ...] = ()
     if slot_ms is not None:
-        if await _is_skipped(gateway, function, stored.schedule, memo.last_ms):
+        if await _is_skipped(gateway, function, name, stored.schedule, memo.last_ms):
             memo = memo._replace(skipped=memo.skipped + 1)
-        else:
+        elif due := due_inputs(stored.schedule, slot_ms, max(memo.last_ms, memo.floor_ms)):
             memo = memo._replace(last_ms=slot_ms)
-            run_id = run_of_slot(gateway, function, slot_ms)
-            data = stored.schedule.input
-            posts = (RunStart(gateway.namespace, run_id, function, data, scheduled_ms=slot_ms),)
+            headers = with_tags((), tuple([each.encode() for each in stored.schedule.tags]))
+            for at, (due_ms, data) in enumerate(due):
+                # No name has a NUL, so further runs of a slot have ids of their own.
+                run_id = run_of_slot(gateway, function, slot_ms, name + b"\0" * at)
+                start = RunStart(gateway.namespace, run_id, function, data)
+                posts += (start._replace(headers=headers, scheduled_ms=due_ms),)
     if task.failures > 1:
         # Only a step resets the count, and this run makes none: it would stay a suspect for good.
         posts += restart(
@@ -111,13 +130,15 @@ async def serve(work: TaskContext) -> RunTaskReport:
     return work.report(NextRunAction.RELEASE, amount=amount, memo=memo.encode(), posts=posts)
 
 
-async def _is_skipped(gateway: Gateway, function: bytes, schedule: Schedule, last_ms: int) -> bool:
+async def _is_skipped(
+    gateway: Gateway, function: bytes, name: bytes, schedule: Schedule, last_ms: int
+) -> bool:
     most = schedule.max_concurrent
     if schedule.overlap and most and await _unfinished(gateway, function) >= most:
         return True
     if not last_ms or (schedule.overlap and not schedule.coalesce):
         return False
-    run = run_of_slot(gateway, function, last_ms)
+    run = run_of_slot(gateway, function, last_ms, name)
     try:
         last = (await gateway.ask(RunGet(gateway.namespace, run), slot_of_id(run))).summary
     except NotFoundError:

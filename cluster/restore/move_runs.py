@@ -102,8 +102,9 @@ class FunctionRunRepartitioner:
         move = self._move
         _, namespace, function, _, run = parts[0][:5]
         if not move.keeps_slots:
+            key = parts[-1][6] if len(parts[-1]) > 6 else b""  # A named schedule's run has one.
             former, present = (
-                derived_id(slot_of(namespace, function, count), namespace, function, b"")
+                derived_id(slot_of(namespace, function, count), namespace, function, key)
                 for count in (len(move.old), move.new.partition_count)
             )
             if run != former or not function.startswith(SCHEDULE):

@@ -23,3 +23,7 @@ class ScheduleInfo:
     """The id of the latest run that the schedule started."""
     skipped: int
     """Scheduled times skipped because of `max_concurrent`, `overlap=False` or `coalesce=True`."""
+    name: str | None = None
+    """The name given to `schedules.set`; None if the function or workflow declares the schedule."""
+    tags: tuple[str, ...] = ()
+    """The tags of the runs that it starts."""

@@ -17,10 +17,11 @@ from flo.functions._store.event_records import (
     fits,
     new_event,
 )
+from flo.functions._store.named_schedules import ScheduleQuery, find
 from flo.web import _json
 from flo.web._answers import JSON, Document, ProblemError, cursor_of, malformed
-from flo.web._inputs import REQUIRED, Field, IntInput, NameInput
-from flo.web._route import PAGE, RawBody, Request, Routes
+from flo.web._inputs import REQUIRED, BoolInput, Field, IntInput, NameInput
+from flo.web._route import CURSOR, PAGE, RawBody, Request, Routes
 from flo.web._schemas import FLAG, INTEGER, TEXT, array, nullable, page, record, told
 from flo.wire.limits import U32_MAX
 from flo.wire.messages.engine_terms import EVENTS
@@ -42,6 +43,11 @@ _SCHEDULE = record(
     last_ms=told(nullable(INTEGER), "The scheduled time that last started a run."),
     last_run=nullable(TEXT),
     skipped=told(INTEGER, "Scheduled times skipped because of max_concurrent."),
+    name=told(nullable(TEXT), "The name of a schedule that a program has created at run time."),
+    tags=array(TEXT),
+)
+_NAMED = (
+    Field("name", _NAME, "The schedule's name. Default: the one that the function declares."),
 )
 _CHANGED = record(function=TEXT, changed=told(FLAG, "Whether the request changed anything."))
 _STARTED = told(
@@ -77,30 +83,65 @@ routes = Routes(
 )
 
 
-@routes.add("GET /v1/schedules", "Lists schedules.", answer=record(schedules=array(_SCHEDULE)))
+@routes.add(
+    "GET /v1/schedules",
+    "Lists schedules, sorted by function and name.",
+    query=(
+        Field("named", BoolInput(), "Includes the schedules that were created at run time.", True),
+        Field("contains", _NAME, "Selects schedules whose function or name contains this text."),
+        Field("limit", IntInput(1, 1000), "The maximum number of schedules. Default: all."),
+        CURSOR,
+    ),
+    answer=page("schedules", _SCHEDULE),
+)
 async def list_schedules(request: Request) -> Document:
-    return {"schedules": list(map(asdict, await request.client.schedules.list()))}
+    args, schedules = request.args, request.client.schedules
+    function, end, name = (args["cursor"] or b"\0").partition(b"\0")
+    if not end or max(len(function), len(name)) > NAME_BYTES_MAX:
+        raise malformed("invalid cursor for listing schedules: pass the previous page's cursor")
+    limit = args["limit"]
+    query = ScheduleQuery(
+        b"", args["named"], args["contains"] or "", (function, name), limit and limit + 1
+    )
+    found = await find(schedules._gateway, query)
+    shown = found[:limit]
+    cursor = shown[-1].function + b"\0" + shown[-1].name if len(found) > len(shown) else None
+    return {
+        "schedules": list(map(asdict, await schedules._infos(shown))),
+        "cursor": cursor_of(cursor),
+    }
 
 
-@routes.add("POST /v1/schedules/{function}/pause", "Pauses a schedule.", answer=_CHANGED)
+@routes.add(
+    "POST /v1/schedules/{function}/pause", "Pauses a schedule.", query=_NAMED, answer=_CHANGED
+)
 async def pause_schedule(request: Request) -> Document:
     (function,) = request.names
-    return {"function": function, "changed": await request.client.schedules.pause(function)}
+    return {
+        "function": function,
+        "changed": await request.client.schedules.pause(function, request.args["name"]),
+    }
 
 
-@routes.add("POST /v1/schedules/{function}/resume", "Resumes a schedule.", answer=_CHANGED)
+@routes.add(
+    "POST /v1/schedules/{function}/resume", "Resumes a schedule.", query=_NAMED, answer=_CHANGED
+)
 async def resume_schedule(request: Request) -> Document:
     (function,) = request.names
-    return {"function": function, "changed": await request.client.schedules.resume(function)}
+    return {
+        "function": function,
+        "changed": await request.client.schedules.resume(function, request.args["name"]),
+    }
 
 
 @routes.add(
     "POST /v1/schedules/{function}/run",
     "Starts a run with the schedule's input now.",
+    query=_NAMED,
     answer=record(id=TEXT),
 )
 async def run_schedule(request: Request) -> Document:
-    return {"id": (await request.client.schedules.run(request.names[0])).id}
+    return {"id": (await request.client.schedules.run(request.names[0], request.args["name"])).id}
 
 
 @routes.add(

@@ -101,6 +101,17 @@ def test_a_node_without_the_library_of_filters_says_so(http, monkeypatch):
     assert "flo-cluster[cel]" in refusal["message"]
 
 
+async def test_each_cron_rule_starts_runs_with_its_own_event(http):
+    rules = {"tick": "* * * * * *", "tock": "* * * * * *", "leap": "0 0 29 2 *"}
+    triggers = [{"cron": rule, "event": event} for event, rule in rules.items()]
+    call(http, "RegisterFunction", id="f", triggers=triggers)
+    try:
+        worker = Poller(http, "f")
+        assert {worker.job()["event"]["name"] for _ in range(2)} == {"tick", "tock"}
+    finally:
+        call(http, "DeleteFunction", id="f")
+
+
 async def test_cron_triggers_become_a_schedule(http, endpoint, env):
     triggers = [{"cron": rule, "event": "tick"} for rule in ("0 9 * * *", "30 17 * * 5")]
     call(http, "RegisterFunction", id="f", triggers=triggers)

@@ -83,7 +83,7 @@ def ids_of_slots_are_not_derived(patch: pytest.MonkeyPatch) -> None:
     """The memo masks this, until a schedule is removed and set again, and a clock is behind."""
     numbers = count()
 
-    def run_of_slot(gateway, function, slot_ms):
+    def run_of_slot(gateway, function, slot_ms, _name):
         return new_id(gateway.home(function), slot_ms, next(numbers))
 
     patch.setattr(schedules, "run_of_slot", run_of_slot)

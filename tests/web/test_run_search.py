@@ -42,6 +42,32 @@ def test_runs_are_found_by_key_label_and_time(api, sdk):
     refused(api.get(f"/v1/runs?since={since // 1000}"), 400)
 
 
+def test_runs_are_tagged_found_and_cancelled_by_tags(api, sdk):
+    both = ok(api.post("/v1/functions/a/runs", params={"tags": "eu,tenant=a"}))["id"]
+    others = [sdk.start("b", tags=["eu"]).id for _ in range(3)]
+    assert ok(api.get(f"/v1/runs/{both}"))["tags"] == ["eu", "tenant=a"]
+    assert ids(api, tags="tenant=a,eu") == [both]
+    assert sorted(ids(api, tags="eu", limit=1)) == sorted([both, *others])
+    assert whole_pass(api, "cancel", tags="tenant=a") == (1, 1, 0)
+    refused(api.post("/v1/runs/cancel?tags="), 400)
+
+
+def test_named_schedules_are_listed_in_pages_and_paused(api, sdk):
+    names = [("a", "x"), ("a", "y"), ("b", "x")]
+    for function, name in names:
+        sdk.schedules.set(function, name, every="0 0 29 2 *")
+
+    def listed(**params):
+        found = pages(api, "/v1/schedules", "schedules", **params)
+        return [(each["function"], each["name"]) for page in found for each in page]
+
+    assert listed() == listed(limit=1) == names
+    assert (listed(contains="X"), listed(named="false")) == (names[::2], [])
+    assert ok(api.post("/v1/schedules/a/pause?name=y"))["changed"]
+    assert [each.paused for each in sdk.schedules.list()] == [False, True, False]
+    refused(api.post("/v1/schedules/a/pause"), 404)
+
+
 def test_runs_are_cancelled_and_retried_in_pages(api, sdk):
     for name in "aaaaabb":
         sdk.start(name)

@@ -18,7 +18,7 @@ from flo.client import FloClient
 from flo.functions.schedule_types import ScheduleInfo
 from flo.functions.schedules import ScheduleOperations
 
-_HEADER = ("FUNCTION", "RULE", "ZONE", "STATE", "NEXT", "LAST")
+_HEADER = ("FUNCTION", "RULE", "ZONE", "STATE", "NEXT", "LAST", "NAME")
 _COLOURS = {"active": "green", "paused": "yellow"}
 
 
@@ -27,7 +27,8 @@ def schedule_group() -> None:
     """List, pause and run the schedules of functions and workflows.
 
     A function gets its schedule from every= in its code, a workflow from schedule: in its
-    definition. Here a workflow is named @workflow/NAME.
+    definition. Here a workflow is named @workflow/NAME. Programs create further schedules with
+    client.schedules.set; pass the NAME of such a schedule after its FUNCTION.
 
     \b
     Example: flo schedule ls
@@ -35,27 +36,30 @@ def schedule_group() -> None:
 
 
 @schedule_group.command("ls")
+@click.argument("function", required=False)
 @global_options
 @pass_settings
-def ls(settings: Settings) -> None:
-    """List the schedules, with their next and last scheduled times.
+def ls(settings: Settings, function: str | None) -> None:
+    """List the schedules of FUNCTION, or all, with their next and last scheduled times.
 
     \b
     JSON: {"schedules": [{"function", "cron", "interval_ms", "timezone", "max_concurrent",
-      "paused", "next_ms", "last_ms", "last_run", "skipped"}]}
+      "paused", "next_ms", "last_ms", "last_run", "skipped", "name", "tags"}]}
 
     \b
     Example: flo schedule ls
     """
 
     async def work(client: FloClient) -> int:
-        found = await client.schedules.list()
+        found = await client.schedules.list(function)
         if settings.output_format == "json":
             output.print_json({"schedules": [asdict(each) for each in found]})
         elif found:
-            output.print_rows(_HEADER, map(_row, found), _COLOURS)
+            width = None if any(each.name for each in found) else -1
+            output.print_rows(_HEADER[:width], (_row(each)[:width] for each in found), _COLOURS)
         elif output.is_terminal("stdout"):
-            echo("flo: there are no schedules in this namespace", err=True)
+            whose = "in this namespace" if function is None else f"of {function!r}"
+            echo(f"flo: there are no schedules {whose}", err=True)
         return EXIT_OK
 
     with_client(settings, work)
@@ -68,6 +72,7 @@ def _row(schedule: ScheduleInfo) -> tuple[str, ...]:
         schedule.timezone,
         "paused" if schedule.paused else "active",
         *(moment(at) if at else "-" for at in (schedule.next_ms, schedule.last_ms)),
+        schedule.name or "-",
     )
 
 
@@ -78,9 +83,10 @@ def _exactly(ms: int) -> str:
 
 @schedule_group.command("pause")
 @click.argument("function")
+@click.argument("name", required=False)
 @global_options
 @pass_settings
-def pause(settings: Settings, function: str) -> None:
+def pause(settings: Settings, function: str, name: str | None) -> None:
     """Pause the schedule of FUNCTION; exit code 1 when it is paused already.
 
     Scheduled times are skipped until it is resumed, also across worker restarts and deployments.
@@ -91,14 +97,17 @@ def pause(settings: Settings, function: str) -> None:
     \b
     Example: flo schedule pause report
     """
-    _order(settings, function, ScheduleOperations.pause, "paused", "is paused already")
+    _order(
+        settings, function, name, ScheduleOperations.pause, "paused", why_not="is paused already"
+    )
 
 
 @schedule_group.command("resume")
 @click.argument("function")
+@click.argument("name", required=False)
 @global_options
 @pass_settings
-def resume(settings: Settings, function: str) -> None:
+def resume(settings: Settings, function: str, name: str | None) -> None:
     """Resume the schedule of FUNCTION at its next time; exit code 1 when it is not paused.
 
     \b
@@ -107,15 +116,16 @@ def resume(settings: Settings, function: str) -> None:
     \b
     Example: flo schedule resume report
     """
-    _order(settings, function, ScheduleOperations.resume, "resumed", "is not paused")
+    _order(settings, function, name, ScheduleOperations.resume, "resumed", why_not="is not paused")
 
 
 @schedule_group.command("run")
 @click.argument("function")
+@click.argument("name", required=False)
 @click.option("--wait", is_flag=True, help="Wait for the end of the run, and print its result.")
 @global_options
 @pass_settings
-def run(settings: Settings, function: str, *, wait: bool) -> None:
+def run(settings: Settings, function: str, name: str | None, *, wait: bool) -> None:
     """Start a run of FUNCTION now, with the input of its schedule, and print its id.
 
     The scheduled times do not change. With --wait the exit code is 1 unless the run completes.
@@ -128,7 +138,7 @@ def run(settings: Settings, function: str, *, wait: bool) -> None:
     """
 
     async def work(client: FloClient) -> int:
-        started = await client.schedules.run(function)
+        started = await client.schedules.run(function, name)
         if wait:
             return await print_end(client, settings, started.id)
         output.print_result({"id": started.id}, started.id, settings.output_format)
@@ -139,12 +149,13 @@ def run(settings: Settings, function: str, *, wait: bool) -> None:
 
 @schedule_group.command("delete")
 @click.argument("function")
+@click.argument("name", required=False)
 @global_options
 @pass_settings
-def delete(settings: Settings, function: str) -> None:
-    """Remove the schedule of a FUNCTION whose code is gone.
+def delete(settings: Settings, function: str, name: str | None) -> None:
+    """Remove the schedule NAME of FUNCTION, or that of a FUNCTION whose code is gone.
 
-    A worker that still has the function with every= sets the schedule again when it starts.
+    A worker that still has the function with every= sets that schedule again when it starts.
 
     \b
     JSON: {"function", "deleted"}
@@ -154,7 +165,7 @@ def delete(settings: Settings, function: str) -> None:
     """
 
     async def work(client: FloClient) -> int:
-        await client.schedules.delete(function)
+        await client.schedules.delete(function, name)
         document = {"function": function, "deleted": True}
         output.print_result(document, "deleted", settings.output_format)
         return EXIT_OK
@@ -165,17 +176,20 @@ def delete(settings: Settings, function: str) -> None:
 def _order(
     settings: Settings,
     function: str,
-    give: Callable[[ScheduleOperations, str], Awaitable[bool]],
+    name: str | None,
+    give: Callable[[ScheduleOperations, str, str | None], Awaitable[bool]],
     done: str,
+    *,
     why_not: str,
 ) -> None:
     async def work(client: FloClient) -> int:
-        changed = await give(client.schedules, function)
+        changed = await give(client.schedules, function, name)
         if changed or settings.output_format == "json":
             document = {"function": function, "changed": changed}
             output.print_result(document, done, settings.output_format)
         else:
-            echo(f"flo: the schedule of {function!r} {why_not}", err=True)
+            named = "" if name is None else f" {name!r}"
+            echo(f"flo: the schedule{named} of {function!r} {why_not}", err=True)
         return EXIT_OK if changed else EXIT_NO
 
     with_client(settings, work)

@@ -1,10 +1,11 @@
-"""Removes what belongs to a function that is deleted: trigger, schedule, endpoint and copies."""
+"""Removes what belongs to a function that is deleted: trigger, schedules, endpoint and copies."""
 
 from contextlib import suppress
 
 from flo.exceptions import NotFoundError
 from flo.functions._store.endpoints import set_endpoint
 from flo.functions._store.gateway import Gateway
+from flo.functions._store.named_schedules import remove_named
 from flo.functions._store.schedules import set_schedule
 from flo.wire.messages.labels import json_object
 from flo.wire.messages.run import FunctionDefine, FunctionList, FunctionPage
@@ -26,6 +27,8 @@ async def withdraw(gateway: Gateway, function: bytes) -> None:
         await gateway.events.announce({function.decode(errors="replace"): None})
     if is_of_sdk or about.get("every"):
         await set_schedule(gateway, function, None)
+    if is_of_sdk or about.get("app"):
+        await remove_named(gateway, function)
     if is_of_sdk or about.get("endpoint"):
         await set_endpoint(gateway, function, None)
     if about.get("spread"):

@@ -2,10 +2,12 @@
 
 The schedule of a function is a system key, and one run of the engine's function `@schedule/<name>`.
 Each change of the key restarts that run in the same commit, so no task acts on an older schedule.
+A named schedule is another key, and another run of that function; see `named_schedules`.
 """
 
 import json
 from collections.abc import Callable
+from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
 from flo._util.durations import amount_of
@@ -18,9 +20,10 @@ from flo.functions._store.arguments import span_ms
 from flo.wire.limits import TTL_MS_MAX, U32_MAX
 from flo.wire.messages.engine import FunctionDefineWithRules, SystemKeyChange
 from flo.wire.messages.engine_terms import SCHEDULE, system_key
-from flo.wire.messages.run import Post, RunControl, RunDetails, RunGet, RunStart
+from flo.wire.messages.run import Post, RunControl, RunDetails, RunGet, RunList, RunStart
 from flo.wire.messages.run_ids import derived_id
 from flo.wire.messages.run_rules import FunctionRunSettings, RunSchedulingRules
+from flo.wire.messages.run_tags import RunSearch
 from flo.wire.run_terms import NAME_BYTES_MAX, FunctionDefineMode, RunControlAction, RunState
 
 if TYPE_CHECKING:
@@ -30,13 +33,17 @@ if TYPE_CHECKING:
 INTERVAL_MS_MIN = 100
 INPUT_BYTES_MAX = 256 << 10
 FUNCTION_BYTES_MAX = NAME_BYTES_MAX - len(SCHEDULE)
+NAMED = b"with/"
+"""Precedes the name in the key of a named schedule, which so follows that of the function's own."""
+RUN_KEY = b"schedule "
+"""Precedes the name in the idempotency key of its run."""
 
 _SETTINGS = FunctionRunSettings(
     attempts=U32_MAX, lease_ms=10_000, backoff_max_ms=10_000, keep_ms=1000
 )
 _PRIORITY = 200
 """A slot does not wait behind a backlog of workflow steps."""
-_LATER_FIELDS = ("overlap", "coalesce", "seconds")
+_LATER_FIELDS = ("overlap", "coalesce", "seconds", "tags", "inputs")
 """Stored only if they are set, so a worker of 0.12.0 finds its schedule unchanged."""
 
 
@@ -58,6 +65,10 @@ class Schedule(NamedTuple):
     seconds: str = ""
     """The field of seconds for each rule, with `;` between. It is kept apart, since engines up to
     0.12.0 refuse a rule of six fields. They start a run at second 0 instead."""
+    tags: tuple[str, ...] = ()
+    """Of the runs that it starts."""
+    inputs: tuple[str, ...] = ()
+    """If the rules differ in their inputs: that of each. A slot starts a run for each input."""
 
     @property
     def rules(self) -> str:
@@ -108,7 +119,10 @@ class StoredSchedule(NamedTuple):
         fields = json.loads(head)
         given = Schedule._field_defaults | fields["schedule"]
         schedule = Schedule(*[given[name] for name in Schedule._fields])
-        return cls(schedule._replace(input=data), *[fields[name] for name in cls._fields[1:]])
+        schedule = schedule._replace(
+            input=data, tags=tuple(schedule.tags), inputs=tuple(schedule.inputs)
+        )
+        return cls(schedule, *[fields[name] for name in cls._fields[1:]])
 
 
 class ScheduleState(NamedTuple):
@@ -222,20 +236,28 @@ def check_name(function: bytes) -> None:
 
 
 class FunctionScheduleStore:
-    """Where the schedule of a function is kept."""
+    """Where the schedule of a function is kept: its own, or the one with this name."""
 
-    def __init__(self, gateway: "Gateway", function: bytes) -> None:
+    def __init__(self, gateway: "Gateway", function: bytes, name: bytes = b"") -> None:
         self._gateway = gateway
         self._name = SCHEDULE + function
-        self._key = system_key(self._name, b"schedule")
+        self.key = system_key(self._name, NAMED + name if name else b"schedule")
+        self._run_key = name and RUN_KEY + name
         self._slot = gateway.home(self._name)
-        self.run = derived_id(self._slot, gateway.namespace, self._name, b"")
+        self.run = derived_id(self._slot, gateway.namespace, self._name, self._run_key)
+
+    async def need_level_20(self, what: str) -> None:
+        """Raises ServerError while the cluster may have an earlier engine, which would not serve
+        `what` as it is meant. A search that matches nothing tells the level."""
+        listing = RunList(self._gateway.namespace, self._slot, self._name, states=0)
+        with suppress(NotFoundError):
+            await self._gateway.search(RunSearch._make((*listing, (b"-",))), what)
 
     async def read(self) -> tuple[StoredSchedule | None, int]:
         """The schedule, and the version of its key."""
         if len(self._name) > NAME_BYTES_MAX:
             return None, 0
-        row = await _system.get(self._gateway, self._slot, self._key)
+        row = await _system.get(self._gateway, self._slot, self.key)
         return (None, 0) if row is None else (StoredSchedule.decode(row.value), row.version)
 
     async def living_run(self) -> RunDetails | None:
@@ -262,8 +284,8 @@ class FunctionScheduleStore:
                 new = new._replace(since_ms=self._gateway.now_ms(), owed_ms=0)
             elif new == old:
                 return False
-            write = SystemKeyChange(self._key, None if new is None else new.encode())
-            expected, posts = {self._key: version}, self.posts(exists=new is not None)
+            write = SystemKeyChange(self.key, None if new is None else new.encode())
+            expected, posts = {self.key: version}, self.posts(exists=new is not None)
             try:
                 await _system.commit(self._gateway, self._slot, expected, (write,), posts)
             except ConflictError:
@@ -274,9 +296,28 @@ class FunctionScheduleStore:
         """What makes the run look at the schedule again, or ends it. A new run begins with
         `memo`, which is its input."""
         namespace = self._gateway.namespace
-        mode = FunctionDefineMode.REPLACE if exists else FunctionDefineMode.DELETE
-        rule = FunctionDefineWithRules(
+        rule = self.definition(exists=exists)
+        if not exists:
+            reason = b"the schedule was removed"
+            return RunControl(
+                namespace, self.run, RunControlAction.CANCEL.value, None, reason
+            ), rule
+        # The orders do nothing unless the run exists, and the start nothing if it does.
+        start = RunStart(
             namespace,
+            self.run,
+            self._name,
+            memo or b"null",
+            priority=_PRIORITY,
+            idempotency_key=self._run_key,
+        )
+        return rule, *restart(namespace, self.run, b"the schedule was changed"), start
+
+    def definition(self, *, exists: bool) -> FunctionDefineWithRules:
+        """A deleted function stays while it has runs, so the function's other schedules go on."""
+        mode = FunctionDefineMode.REPLACE if exists else FunctionDefineMode.DELETE
+        return FunctionDefineWithRules(
+            self._gateway.namespace,
             self._slot,
             self._name,
             mode.value,
@@ -284,19 +325,12 @@ class FunctionScheduleStore:
             b"{}",
             RunSchedulingRules(engine=True),
         )
-        if not exists:
-            reason = b"the schedule was removed"
-            return RunControl(
-                namespace, self.run, RunControlAction.CANCEL.value, None, reason
-            ), rule
-        # The orders do nothing unless the run exists, and the start nothing if it does.
-        start = RunStart(namespace, self.run, self._name, memo or b"null", priority=_PRIORITY)
-        return rule, *restart(namespace, self.run, b"the schedule was changed"), start
 
 
-def run_of_slot(gateway: "Gateway", function: bytes, slot_ms: int) -> bytes:
+def run_of_slot(gateway: "Gateway", function: bytes, slot_ms: int, name: bytes = b"") -> bytes:
     # A caller's idempotency key has no NUL, so it never names the run of a slot.
-    return derived_id(gateway.home(function), gateway.namespace, function, b"\0slot %d" % slot_ms)
+    key = b"\0slot %d" % slot_ms + (name and b" " + name)
+    return derived_id(gateway.home(function), gateway.namespace, function, key)
 
 
 async def is_held_up(gateway: "Gateway", function: bytes, blocked: int, places: int) -> bool:
@@ -348,6 +382,7 @@ async def set_schedule(gateway: "Gateway", function: bytes, schedule: Schedule |
         return
     check_name(function)
     check_schedule(schedule)
-    await FunctionScheduleStore(gateway, function).change(
-        lambda old: changed(old, schedule, gateway.now_ms())
-    )
+    store = FunctionScheduleStore(gateway, function)
+    if schedule.inputs:
+        await store.need_level_20("a function whose cron rules have different events")
+    await store.change(lambda old: changed(old, schedule, gateway.now_ms()))

@@ -7,7 +7,7 @@ from zoneinfo import ZoneInfo
 import pytest
 from cronsim import CronSim
 
-from cluster.engine.schedules import STRETCH_MS, decide, serve
+from cluster.engine.schedules import STRETCH_MS, decide, due_inputs, serve
 from cluster.engine.work import TaskContext
 from flo import ValidationError
 from flo.functions._store import cron as _slots
@@ -219,7 +219,7 @@ async def test_a_clock_that_is_set_right_during_a_task_does_not_silence_it(monke
     gateway = SimpleNamespace(namespace=b"default", home=lambda _: 0, ask=ask, now_ms=now_ms)
     run = FunctionScheduleStore(gateway, b"tick").run
     task = SimpleNamespace(
-        function=b"@schedule/tick", run=run, task=1, memo=b"", input=b"null", failures=0
+        function=b"@schedule/tick", run=run, task=1, memo=b"", input=b"null", failures=0, key=b""
     )
     assert (await serve(TaskContext(gateway, task, b"engine"))).amount == MINUTE
 
@@ -299,3 +299,13 @@ def test_several_rules_have_the_slots_of_all_and_a_shared_one_once():
 def test_each_of_several_rules_is_checked(rules, message):
     with pytest.raises(ValidationError, match=message):
         check_schedule(Schedule(cron=rules))
+
+
+def test_each_input_of_a_slot_gets_a_run_and_a_missed_one_follows():
+    schedule = Schedule("* * * * *;0 * * * *;0 12 * * *", inputs=("1", "2", "2"))
+    stored = StoredSchedule(schedule, 1)
+    assert StoredSchedule.decode(stored.encode()).schedule == schedule
+    later = NOON + MINUTE
+    assert due_inputs(schedule, NOON, NOON - MINUTE) == [(NOON, b"1"), (NOON, b"2")]
+    assert due_inputs(schedule, later, NOON) == [(later, b"1")]
+    assert due_inputs(schedule, later, NOON - MINUTE) == [(later, b"1"), (NOON, b"2")]

@@ -113,3 +113,21 @@ async def test_functions_show_their_triggers_and_schedules(
     finally:
         worker.stop()
         await working
+
+
+async def test_a_named_schedule_leads_to_its_tagged_runs(
+    console: Console, client: FloClient
+) -> None:
+    await client.action.register("report")
+    await client.start("report")
+    for name in ("acme", "zeta"):
+        await client.schedules.set("report", name, every="0 0 29 2 *", tags=[f"tenant={name}"])
+    await console.open("schedules", filter="ZETA")
+    await expect(console.column("Schedules", "Function")).to_have_text(
+        [re.compile(r"report\s*zeta")]
+    )
+    await console.button("Pause").click()
+    await expect(console.column("Schedules", "Next time")).to_have_text(["paused"])
+    await console.button("Run now").click()
+    await console.link("tenant=zeta").click()
+    await expect(console.column("Runs", "Tags")).to_have_text(["tenant=zeta"])

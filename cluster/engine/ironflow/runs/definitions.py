@@ -157,11 +157,6 @@ def _check_triggers(definition: Message) -> None:
             if "cron" in each:
                 raise invalid("a cron trigger has no event to filter: omit its expression")
             expressions.check(each["expression"], VARIABLES)
-    if len({each.get("event") for each in triggers if "cron" in each}) > 1:
-        raise invalid(
-            "all cron triggers of a function must use the same event name: define a function for "
-            "each event"
-        )
     _make_plain([each for each in triggers if "cron" in each])
     if schedule := schedule_of(definition):
         check_name(definition["id"].encode())
@@ -260,10 +255,15 @@ def schedule_of(definition: Message) -> Schedule | None:
     given = [each for each in definition.get("triggers", ()) if "cron" in each]
     if not given or not is_active(definition):
         return None
-    head = {"name": given[0].get("event", "ironflow/cron"), "source": "cron"}
+    inputs = [
+        input_of({"name": each.get("event", "ironflow/cron"), "source": "cron"}, {})
+        for each in given
+        for _ in each["cron"].split(";")
+    ]
+    of_rules = tuple([each.decode() for each in inputs]) if len(set(inputs)) > 1 else ()
     rules, zone = plain_rules(";".join([each["cron"] for each in given]))
     rules, seconds = split_seconds(rules)
-    return Schedule(rules, timezone=zone, input=input_of(head, {}), seconds=seconds)
+    return Schedule(rules, timezone=zone, input=inputs[0], seconds=seconds, inputs=of_rules)
 
 
 def endpoint_of(definition: Message) -> HttpEndpointConfig | None:

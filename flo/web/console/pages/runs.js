@@ -150,7 +150,8 @@ const emitButton = html`<button onClick=${() => emit()}>Emit an event</button>`;
 async function schedulesOf(get, functions, name) {
   const isScheduled = (each) =>
     name ? each.function === `@schedule/${name}` : each.function.startsWith("@schedule/");
-  return functions.some(isScheduled) ? (await get("v1/schedules")).schedules : [];
+  if (!functions.some(isScheduled)) return [];
+  return (await get("v1/schedules", { named: false })).schedules;
 }
 
 function Functions({ route }) {

@@ -13,7 +13,7 @@ import {
   Heading,
   Loaded,
   Name,
-  pageOf,
+  PAGE,
   Pager,
   Table,
 } from "../ui.js";
@@ -37,13 +37,16 @@ export const Rule = ({ of: { cron, interval_ms: interval, timezone } }) =>
     ? html`<code>${shown(cron)}</code> <span class="muted">${timezone}</span>`
     : `every ${span(interval)}`;
 
-async function order({ function: name }, verb, done) {
-  const { changed } = await write("POST", path`schedules/${name}/${verb}`);
+async function order({ function: name, name: own }, verb, done) {
+  const { changed } = await write("POST", path`schedules/${name}/${verb}`, {
+    query: { name: own },
+  });
   return changed ? done : "Nothing was changed: the schedule was already in this state.";
 }
 
-async function runNow({ function: name }) {
-  go(runPath(name, (await write("POST", path`schedules/${name}/run`)).id));
+async function runNow({ function: name, name: own }) {
+  const { id } = await write("POST", path`schedules/${name}/run`, { query: { name: own } });
+  go(runPath(name, id));
   return "Started the run.";
 }
 
@@ -51,7 +54,8 @@ const COLUMNS = [
   {
     title: "Function",
     kind: "long",
-    cell: (row) => html`<${Name} of=${row.function} to=${pageOfFunction(row.function)} />`,
+    cell: (row) => html`<${Name} of=${row.function} to=${pageOfFunction(row.function)} />
+      ${row.name && html`<span class="clipped muted" title=${shown(row.name)}>${shown(row.name)}</span>`}`,
   },
   { title: "Rule", kind: "long", cell: (row) => html`<${Rule} of=${row} />` },
   {
@@ -84,16 +88,20 @@ const COLUMNS = [
   },
 ];
 
+const idOf = (row) => JSON.stringify([row.function, row.name]);
+
 export const ScheduleTable = ({ rows }) =>
-  html`<${Table} label="Schedules" columns=${COLUMNS} rows=${rows} id=${(row) => row.function} />`;
+  html`<${Table} label="Schedules" columns=${COLUMNS} rows=${rows} id=${idOf} />`;
 
 export function Schedules({ route }) {
-  const live = useLive((get) => get("v1/schedules"));
-  const all = live.data?.schedules ?? [];
-  const { rows, next } = pageOf(route, all, (row) => row.function);
-  const listed = () => {
+  const { filter, cursor } = route.query;
+  const live = useLive(
+    (get) => get("v1/schedules", { contains: filter, cursor, limit: PAGE }),
+    [filter, cursor],
+  );
+  const listed = ({ schedules: rows }) => {
     if (rows.length) return html`<${ScheduleTable} rows=${rows} />`;
-    if (all.length) return html`<${Empty} title="No schedule matches" />`;
+    if (filter || cursor) return html`<${Empty} title="No schedule matches" />`;
     return html`<${Empty} title="No schedules yet">
       Give a function <code>every="0 9 * * 1-5"</code>, or a workflow the key${" "}
       <code>schedule</code>.
@@ -101,9 +109,9 @@ export function Schedules({ route }) {
   };
   return html`
     <${Heading} title="Schedules" />
-    <${Card} tools=${html`<${Filter} route=${route} name="filter" label="Function" />`}>
+    <${Card} tools=${html`<${Filter} route=${route} name="filter" label="Function or name" />`}>
       <${Loaded} live=${live}>${listed}<//>
-      <${Pager} route=${route} next=${next} />
+      <${Pager} route=${route} next=${live.data?.cursor} />
     <//>
   `;
 }

@@ -186,7 +186,9 @@ function Workflow({ route, name }) {
       ]);
       Object.assign(known, { at: row.deployed_ms, program, source });
     }
-    const all = known.program.schedule ? (await get("v1/schedules")).schedules : [];
+    const all = known.program.schedule
+      ? (await get("v1/schedules", { named: false })).schedules
+      : [];
     return { ...known, row, schedules: all.filter((each) => workflowOf(each.function) === name) };
   });
   const { row, program, source } = live.data ?? {};
