@@ -14,6 +14,7 @@ from flo import (
     ConflictError,
     Context,
     FloClient,
+    NotConnectedError,
     NotFoundError,
     UpcastError,
     Upcasters,
@@ -253,6 +254,19 @@ async def test_members_that_come_and_go_at_random_handle_every_event_once(own):
         task.cancel()
     await asyncio.wait(members)
     assert sorted(acked) == wanted
+
+
+async def test_a_waiting_read_ends_with_its_block_and_fails_with_its_client(own):
+    async with own.subscribe("e", group="g") as events:
+        reading = asyncio.ensure_future(anext(events, "ended"))
+        await until(lambda: events._member._taking)
+    assert await reading == "ended"
+    async with events:
+        reading = asyncio.ensure_future(anext(events))
+        await until(lambda: events._member._taking)
+        await own.close()
+        with pytest.raises(NotConnectedError):
+            await reading
 
 
 def test_the_blocking_client_and_its_close_gives_events_back(endpoint, env):

@@ -7,7 +7,7 @@ from types import TracebackType
 
 from flo._validation.checks import within
 from flo.argument_types import Duration
-from flo.exceptions import ValidationError
+from flo.exceptions import NotConnectedError, ValidationError
 from flo.functions._sourcing import groups
 from flo.functions._sourcing.group_member import GroupMember
 from flo.functions._sourcing.log import EventLogReader, event_of, id_of
@@ -89,9 +89,11 @@ class Subscription:
 
     async def __anext__(self) -> Event:
         if self._group is not None and not self._is_closed:
-            if (taken := await (await self._join(self._group)).next()) is None:
-                raise StopAsyncIteration
-            return self._upcasters.apply(taken)
+            if taken := await (await self._join(self._group)).next():
+                return self._upcasters.apply(taken)
+            if self._member is not None:
+                self._member = None
+                raise NotConnectedError("the client was closed, so its member has left the group")
         while not self._is_closed:
             if self._ready:
                 event = event_of(self._ready[0])
