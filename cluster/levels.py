@@ -236,6 +236,9 @@ TAGS: Final = 20
 CACHED_RUNS: Final = 20
 """From this level on a run remembers the worker's cache in which it is suspended."""
 
+PATTERN_WAITS: Final = 20
+"""From this level on a wait for an event may name a pattern."""
+
 FLOW_CONTROL: Final = 20
 """From this level on a throttle counts takes, and the lanes of a function take turns."""
 

@@ -2,6 +2,8 @@
 
 A row of LISTENS is `event + path + value + position + run + step -> path`. The first three are
 digests, the position is that after which records count, and the step 0xFFFF alone cancels.
+A wait for a pattern has its group (`pattern_groups`) in place of the event, and the pattern before
+its path. So a follower finds the patterns for an event in a few reads, however many runs wait.
 """
 
 from __future__ import annotations
@@ -20,6 +22,7 @@ from flo.wire.messages.engine_terms import (
     EventWait,
     decode_listen,
     marked,
+    pattern_groups,
 )
 from flo.wire.messages.run_ids import ID_BYTES
 from flo.wire.run_terms import NAME_BYTES_MAX, PATHS_MAX
@@ -49,15 +52,30 @@ def _event_head(namespace: bytes, event: bytes) -> bytes:
     return _digest(namespace + b"\x00" + event)
 
 
+def _indexed(event: bytes, path: bytes) -> tuple[bytes, bytes]:
+    """The event and the path of a row, for a name or a pattern."""
+    if b"*" not in event:
+        return event, path
+    return pattern_groups(event)[-1], event + b"\n" + path
+
+
 def _padded(position: bytes) -> bytes:
     return position[:POSITION_BYTES_MAX].rjust(POSITION_BYTES_MAX, b"0")
 
 
 def add(
-    txn: WriteTransaction, run: Run, step: int | None, event: bytes, listen: EventWait
+    txn: WriteTransaction,
+    run: Run,
+    step: int | None,
+    event: bytes,
+    listen: EventWait,
+    *,
+    has_patterns: bool = False,
 ) -> bytes:
     """Writes a row, and returns its key. Without a step, the event cancels the run."""
     path = listen.path[:NAME_BYTES_MAX]
+    if has_patterns:
+        event, path = _indexed(event, path)
     head = _event_head(run.namespace, event) + _digest(path) + _digest(listen.value)
     key = head + _padded(listen.after) + run.id
     key += _CANCELS if step is None else rows.encode_step(step)
@@ -100,14 +118,25 @@ def remove_cancellers(txn: WriteTransaction, run: Run) -> None:
     run.listens = 0
 
 
-def excess(txn: ReadTransaction, namespace: bytes, waits: list[tuple[bytes, bytes]]) -> bytes:
+def excess(
+    txn: ReadTransaction, namespace: bytes, waits: list[tuple[bytes, bytes]], *, has_patterns: bool
+) -> bytes:
     """Why waits, each an event and its `EventWait`, cannot be opened; empty if they can."""
     wanted: dict[bytes, set[bytes]] = {}
     for event, listen in waits:
-        wanted.setdefault(event, set()).add(decode_listen(listen).path)
+        path = decode_listen(listen).path
+        if has_patterns:
+            event, path = _indexed(event, path)
+        wanted.setdefault(event, set()).add(path)
     for event, paths in wanted.items():
         present = _paths(txn, _event_head(namespace, event))
         if not paths.issubset(present) and len(paths.union(present)) > PATHS_MAX:
+            if has_patterns and b"*" in event:
+                return (
+                    b"runs would wait for more than %d different patterns and paths that begin like"
+                    b" %b: keep them the same, and let only the match's value vary"
+                    % (PATHS_MAX, event)
+                )
             return (
                 b"runs would match an event by more than %d different paths: keep the path the"
                 b" same, and let only its value vary" % PATHS_MAX
@@ -138,7 +167,8 @@ def read_listeners(view: ReadView, args: Sequence[Any]) -> Result:
     starts: dict[bytes, bytes] = {}
     cuts = 0
     for number, (event, path, value, position) in enumerate(matches):
-        head = _event_head(namespace, event) + _digest(path) + _digest(value)
+        group, indexed = _indexed(event, path)
+        head = _event_head(namespace, group) + _digest(indexed) + _digest(value)
         for key, _ in view.txn.scan(_LISTENS, starts.get(head, head)):
             if not key.startswith(head) or not counts(key, position):
                 break

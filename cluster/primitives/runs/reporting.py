@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.levels import DEPLOYS
+from cluster.levels import DEPLOYS, PATTERN_WAITS
 from cluster.primitives.pauses import pause_ms
 from cluster.primitives.runs import (
     blocking,
@@ -127,7 +127,9 @@ def _excess(context: Context, run: Run, new: tuple[rows.Row, ...]) -> bytes:
                 events.append((step[1], step[4]))
     error = refusals.excess(run, nbytes, steps=len(new), waits=waits)
     return (
-        event_listeners.excess(context.txn, run.namespace, events)
+        event_listeners.excess(
+            context.txn, run.namespace, events, has_patterns=context.level >= PATTERN_WAITS
+        )
         if events and not error
         else error
     )

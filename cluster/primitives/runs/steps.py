@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from cluster.levels import PATTERN_WAITS
 from cluster.primitives.runs import event_listeners, flow_control, rows
 from cluster.primitives.runs.announcing import announce_step
 from cluster.primitives.runs.layouts import LEAVE
@@ -90,7 +91,7 @@ def add_step(context: Context, run: Run, reported: rows.Row) -> None:
         return
     until_ms = 0 if ms is None else now_ms + ms
     step = Step(number, (step_id, name, kind, OPEN, output, child, b"", 0, now_ms, until_ms))
-    open_wait(txn, run, step, pooled=pooled)
+    open_wait(context, run, step, pooled=pooled)
     if kind == RECEIVE and run.messages:
         place = rows.first(txn, run, rows.named(rows.MESSAGE, name))
         if place:
@@ -102,15 +103,17 @@ def add_step(context: Context, run: Run, reported: rows.Row) -> None:
             end_wait(context, run, step, DONE)
 
 
-def open_wait(txn: WriteTransaction, run: Run, step: Step, *, pooled: bool) -> None:
+def open_wait(context: Context, run: Run, step: Step, *, pooled: bool) -> None:
     """Writes an open step, and the rows by which its end finds it."""
+    txn = context.txn
     step.write(txn, run)
     wait: rows.Row = (pooled,)
     if step.kind == EVENT:
-        wait = (
-            pooled,
-            event_listeners.add(txn, run, step.number, step.name, decode_listen(step.output)),
+        listen, has_patterns = decode_listen(step.output), context.level >= PATTERN_WAITS
+        key = event_listeners.add(
+            txn, run, step.number, step.name, listen, has_patterns=has_patterns
         )
+        wait = (pooled, key)
     rows.insert(txn, run, rows.wait_place(step.ended_ms, step.number), wait)
     if step.kind == RECEIVE:
         rows.insert(txn, run, step.receiver_place(), ())

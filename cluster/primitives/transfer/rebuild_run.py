@@ -130,7 +130,7 @@ def _write_steps(context: Context, run: Run, whole: AssembledExportedRun) -> Non
         run.nbytes += steps.bytes_of_step(stored)
         if step.status == steps.OPEN:
             step.order, step.detail = 0, b""
-            steps.open_wait(context.txn, run, step, pooled=bool(stored.pooled))
+            steps.open_wait(context, run, step, pooled=bool(stored.pooled))
         else:
             run.order += 1
             step.order = run.order

@@ -8,12 +8,14 @@ from cluster.engine.ironflow.runs.functions import find
 from cluster.engine.ironflow.runs.inputs import INVOKED, comparison_in, input_of, path_into
 from cluster.engine.ironflow.runs.job_tokens import JobState, JobToken
 from cluster.engine.ironflow.values import dump, field, stored, time_ms
+from cluster.levels import PATTERN_WAITS
 from flo._util.durations import amount_of
 from flo.functions._store.event_records import MATCH_BYTES_MAX, event_name
 from flo.functions._store.gateway import Gateway, listening
-from flo.functions._store.value_limits import within_small_limit
+from flo.functions._store.value_limits import HIGHER_LIMITS, within_small_limit
 from flo.wire.limits import TTL_MS_MAX
 from flo.wire.messages.engine_terms import EventWait, encode_listen, match_value, value_at
+from flo.wire.messages.member import MembersRead
 from flo.wire.messages.run import (
     FunctionInfo,
     NewStep,
@@ -112,7 +114,15 @@ async def _read(gateway: Gateway, ticket: JobToken, *, whole: bool) -> RunDetail
 
 
 async def _wait(gateway: Gateway, ticket: JobToken, step_id: bytes, wanted: Message) -> NewStep:
-    name, match = event_name(field(wanted, "event", "")), field(wanted, "match", "")
+    name, match = (
+        event_name(field(wanted, "event", ""), is_pattern=True),
+        field(wanted, "match", ""),
+    )
+    if (
+        "*" in name
+        and (await gateway.ask(MembersRead(), slot_of_id(ticket.run))).level < PATTERN_WAITS
+    ):
+        raise invalid(f"a wait for the pattern {name!r} needs {HIGHER_LIMITS}")
     timeout = wanted.get("timeout") or _WAIT
     ms = timeout if type(timeout) is int else amount_of(timeout)
     if ms is None:

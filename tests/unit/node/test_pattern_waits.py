@@ -1,0 +1,61 @@
+"""How partitions index the waits for patterns of events."""
+
+import random
+
+from cluster.engine.followers_events import _asked_for, _waited_for
+from flo.functions._store.event_records import Event, fits
+from flo.wire.messages.engine import EventMatchPathsRequest, RunDeliverEvent
+from flo.wire.messages.engine_terms import pattern_groups
+from flo.wire.run_terms import NAME_BYTES_MAX, PATHS_MAX, RunState
+from tests.unit.node.event_kit import event, listeners
+from tests.unit.node.run_kit import NS
+
+
+def paths_for(runs, name: str) -> list[tuple[bytes, bytes]]:
+    """What a follower looks up for an event."""
+    record = Event("e1", name, 0, b"null")
+    names = tuple(_asked_for(record))
+    paths = runs.ask(EventMatchPathsRequest(NS, 1, names)).paths
+    return list(_waited_for(record, dict(zip(names, paths, strict=True))))
+
+
+def test_an_event_finds_exactly_the_waits_that_it_fits(runs):
+    rng = random.Random(7)
+
+    def name(parts: list[str]) -> str:
+        return ".".join(rng.choices(parts, k=rng.randint(1, 6)))
+
+    patterns = sorted({name(["a", "a", "b", "*", "a*", "*b", ""]) or "*" for _ in range(70)})
+    task = runs.held()
+    runs.report(task, steps=tuple(event(each.encode(), b"05") for each in patterns))
+    heard = 0
+    for text in {name(["a", "a", "b", "ab", ""]) or "a" for _ in range(150)}:
+        matches = [(*each, b"", b"06") for each in paths_for(runs, text)]
+        found = listeners(runs, *matches).listeners if matches else ()
+        expected = [number for number, each in enumerate(patterns) if fits(each, text)]
+        assert sorted(each.step for each in found) == expected, text
+        heard += len(expected)
+    assert heard > 200
+
+
+def test_the_lookups_do_not_grow_with_the_waits_and_end_with_them(runs):
+    task = runs.held()
+    waits = [event(b"order.*", b"05", b"id", b"%d" % number) for number in range(300)]
+    waits += [event(b"order.%d.*" % number, b"05") for number in range(300)]
+    runs.report(task, steps=tuple(waits))
+    assert paths_for(runs, "order.7.paid") == [(b"order.*", b"id"), (b"order.7.*", b"")]
+    assert listeners(runs, (b"order.*", b"id", b"9", b"06")).listeners == ((0, task.run, 9),)
+    assert runs.ask(RunDeliverEvent(NS, task.run, 307, b"06", b"heard")).changed
+    assert paths_for(runs, "order.7.paid") == [(b"order.*", b"id")]
+
+
+def test_too_many_patterns_of_one_group_fail_the_run(runs):
+    task = runs.held()
+    waits = tuple(event(b"order.%d-*" % number, b"05") for number in range(PATHS_MAX + 1))
+    assert "patterns and paths that begin like order.*" in runs.report(task, steps=waits).message
+    assert runs.state(task.run) == RunState.FAILED
+
+
+def test_a_group_is_never_longer_than_a_name():
+    name = b"a" * (NAME_BYTES_MAX - 1) + b"."
+    assert pattern_groups(name) == [b"*"]
