@@ -169,7 +169,7 @@ def _set_lane(name: _Name, old: lanes.FlowControlState, context: Context) -> Non
     function = context.functions.get(context.txn, function_key(*name))
     assert function is not None, "the function must be defined in the partition that owns it"
     lane = lanes.read_lane(context.txn, function.number + old.key[len(function.number) :])
-    lane.next_ms, lane.taken_ms = max(lane.next_ms, old.next_ms), max(lane.taken_ms, old.taken_ms)
+    lane.next_ms, lane.takes = max(lane.next_ms, old.next_ms), sorted(lane.takes + old.takes)
     if old.forget_ms > lane.forget_ms:
         lane.worker, lane.forget_ms = old.worker, old.forget_ms
     pending = find_run(context.txn, name[0], old.pending[:16]) if old.pending else None

@@ -132,7 +132,8 @@ class LaneAudit:
         assert queue.rank[:1] in (b"", queue.first[:1])
         if self._is_reviewed(lane.key):
             rules = self._functions[lane.key[:8]].rules
-            assert lane.next_ms in (0, lane.taken_ms + rules.throttle_ms)
+            span_ms, count = lanes.span_of(rules.throttle_ms)
+            assert not lane.next_ms or lane.next_ms == lane.takes[-count] + span_ms
             most = lanes.capacity(rules, lane, queue.needs)
             assert bool(queue.rank) == (most > 0), "a lane withholds a run, or offers one too many"
             assert queue.ready == min(most, queue.count)

@@ -61,7 +61,7 @@ def reserves(rules: RunSchedulingRules) -> bool:
 
 
 def has_begun(run: Run) -> bool:
-    return bool(run.attempt or run.steps or run.owes & PAID)
+    return bool(run.attempt or run.steps or run.owes & (PAID | RETRY))
 
 
 def actor_of(context: Context, function: Function, run: Run) -> bytes:
@@ -122,8 +122,8 @@ def _ask(context: Context, function: Function, run: Run) -> None:
             write_lane(context, lane)
         else:
             _let_in(context, lane, run)
-    elif run.cached and _take_free_place(context, function, run):
-        move(context, run, READY)
+    elif run.cached and _take_free_place(context, function, run, yields=True):
+        move(context, run, READY)  # So it can wait for the worker that has it in its cache.
     else:
         move(context, run, DELAYED)
         run.gate, run.favourite = ASKING, b""  # While it waited for one, others would pass it.
@@ -168,14 +168,16 @@ def admit(context: Context, function: Function, key: bytes, most: int) -> int:
     return most
 
 
-def _take_free_place(context: Context, function: Function, run: Run) -> bool:
-    """Gives a run that has begun a place at once, if no other such run is waiting for it."""
+def _take_free_place(context: Context, function: Function, run: Run, *, yields: bool) -> bool:
+    """Gives a run that has begun a place at once, if one is free. If it `yields`, one must be left
+    for each other such run that is asking."""
     lane, limit = read_lane(context.txn, run.lane), function.rules.concurrency
-    ahead = sum(
-        [it.count for it in lane.queues if it.needs & lanes.PLACE and not it.needs & FIRST_TAKE]
-    )
+    used = lane.inside
+    for queue in lane.queues:
+        if yields and queue.needs & lanes.PLACE and not queue.needs & FIRST_TAKE:
+            used += queue.count
     actor = actor_of(context, function, run)
-    if 0 < limit <= lane.inside + ahead or (actor and read_lane(context.txn, actor).inside):
+    if 0 < limit <= used or (actor and read_lane(context.txn, actor).inside):
         return False
     _enter(context, run, actor)
     return True
@@ -230,7 +232,7 @@ def come_back(context: Context, function: Function, run: Run) -> None:
     if run.state == READY:
         advance(context, run)
     elif run.state != WAITING or not function.rules.release_waiting:
-        _take_free_place(context, function, run)
+        _take_free_place(context, function, run, yields=False)
 
 
 def adopt(context: Context, function: Function, run: Run, data: bytes) -> None:
@@ -244,8 +246,8 @@ def adopt(context: Context, function: Function, run: Run, data: bytes) -> None:
     state, due_ms = run.state, run.due_ms
     move(context, run, DELAYED)
     was_queued = state == DELAYED and due_ms <= run.created_ms
-    if run.failures and state != WAITING:
-        run.owes = RETRY
+    if has_begun(run) and state != WAITING:
+        run.owes = RETRY  # An export does not tell whether it is one.
     if rules.sticky_ms:
         run.favourite = run.holder
     if was_queued and (rules.sticky_ms or rules.actor_key):
@@ -255,9 +257,12 @@ def adopt(context: Context, function: Function, run: Run, data: bytes) -> None:
     if was_queued or (state == READY and not has_begun(run)):
         advance(context, run)
         return
+    may_be_outside = (rules.release_paused and (run.paused or state != READY)) or (
+        rules.release_waiting and (run.paused or state == WAITING)
+    )
     if not has_begun(run) and state == DELAYED:
         run.gate = BEFORE
-    elif (rules.release_paused or rules.release_waiting) and (run.paused or state != READY):
+    elif may_be_outside:
         run.gate = OUTSIDE
     else:
         _enter(context, run, actor_of(context, function, run))

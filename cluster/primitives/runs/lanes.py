@@ -57,6 +57,8 @@ _LINES: Final = Table.LINES
 _UNLIMITED: Final = 1 << 60
 _CHANGES: Final = 2
 """The states that `settle` may always change in a queue. Only new rules call for more."""
+_GROUPED_MS_MAX: Final = 10
+_SPANS_MS: Final[list[int]] = [20, 25, 40, 50]
 _ORDER_BYTES: Final = 9
 _NAME_BYTES: Final = 14
 _BLANK: Final = (0, 0, b"", 0, 0, 0)
@@ -111,8 +113,8 @@ class FlowControlState:
         self.worker: bytes = row[6] if len(row) > 6 else b""
         """In a sticky lane: who had the run that has left last."""
         self.forget_ms: int = row[7] if len(row) > 6 else 0
-        self.taken_ms: int = row[8] if len(row) > 8 else 0
-        """The latest take that the throttle has counted."""
+        self.takes: list[int] = list(row[8]) if len(row) > 8 else []
+        """The times of the latest takes that the throttle has counted; see `span_of`."""
         self.queues: list[LaneQueue] = []
         if len(row) > 8:
             stored: tuple[tuple[Any, ...], ...] = row[9]
@@ -145,19 +147,34 @@ def follow_rate(context: Context, function: Function, lane: FlowControlState) ->
     """Sets `next_ms` by the present rate, or to 0 if it has passed. Whoever writes the lane then
     must `settle` it."""
     now_ms, gap_ms = context.stamp_ms, function.rules.throttle_ms
-    if gap_ms and lane.next_ms and not lane.taken_ms:
+    if gap_ms and lane.next_ms and not lane.takes:
         # Lower levels have given out times in advance. Only the latest one that has come counts.
         ahead = max(1, -((now_ms - lane.next_ms) // gap_ms))
-        lane.taken_ms = max(1, lane.next_ms - ahead * gap_ms)
-    is_closed = bool(lane.taken_ms) and lane.taken_ms + gap_ms > now_ms
-    lane.next_ms = lane.taken_ms + gap_ms if is_closed else 0
+        lane.takes = [max(0, lane.next_ms - ahead * gap_ms)]
+    span_ms, count = span_of(gap_ms)
+    next_ms = lane.takes[-count] + span_ms if len(lane.takes) >= count else 0
+    lane.next_ms = next_ms if next_ms > now_ms else 0
     return lane
+
+
+def span_of(gap_ms: int) -> tuple[int, int]:
+    """A time, and the takes that a throttle allows within any such time. A short gap would be lost
+    in the round trip of a take, so several share a span that divides a second."""
+    best_ms, count = gap_ms, 1
+    if 0 < gap_ms <= _GROUPED_MS_MAX:
+        count = 0
+        for span_ms in _SPANS_MS:
+            if span_ms // gap_ms * best_ms > count * span_ms:
+                best_ms, count = span_ms, span_ms // gap_ms
+    return best_ms, count
 
 
 def write_lane(context: Context, lane: FlowControlState) -> None:
     txn, key = context.txn, lane.key
     is_used = bool(lane.inside or lane.queued or lane.pending)
-    until_ms = max(lane.next_ms, lane.forget_ms)
+    until_ms = max(
+        lane.next_ms, lane.forget_ms, lane.takes[-1] + _SPANS_MS[-1] if lane.takes else 0
+    )
     at_ms = 0 if is_used or until_ms <= context.stamp_ms else until_ms
     if lane.queues:
         is_used, at_ms = True, lane.next_ms
@@ -173,10 +190,10 @@ def write_lane(context: Context, lane: FlowControlState) -> None:
         txn.delete(_LANES, key)
         return
     row: list[object] = [lane.inside, lane.queued, lane.pending, lane.first_ms, lane.next_ms, at_ms]
-    if lane.worker or lane.taken_ms or lane.queues:
+    if lane.worker or lane.takes or lane.queues:
         row += [lane.worker, lane.forget_ms]
-    if lane.taken_ms or lane.queues:
-        row += [lane.taken_ms, [queue.row() for queue in lane.queues]]
+    if lane.takes or lane.queues:
+        row += [lane.takes, [queue.row() for queue in lane.queues]]
     txn.put(_LANES, key, seal(key, pack(row)))
 
 

@@ -14,7 +14,16 @@ from cluster.primitives.kv.system import system_namespace
 from cluster.primitives.runs import message_keys, rows
 from cluster.primitives.runs.functions import NO_RULES, Function, decode_function
 from cluster.primitives.runs.posts import read_targets
-from cluster.primitives.runs.record import ASKING, DELAYED, HELD, QUEUED, WAITING, Run, read_run
+from cluster.primitives.runs.record import (
+    ASKING,
+    DELAYED,
+    HELD,
+    QUEUED,
+    READY,
+    WAITING,
+    Run,
+    read_run,
+)
 from cluster.primitives.runs.steps import OPEN, Step
 from cluster.primitives.sizes import bytes_of
 from cluster.primitives.transfer.export import ExportScope, scan_names
@@ -192,8 +201,9 @@ def _head(txn: ReadTransaction, run: Run, birth: Fields) -> Fields:
     """The fields of `flo.wire.messages.export_runs.RunHeader`."""
     _, labels, asked_version, parent, parent_function = birth[: rows.ORIGIN_AT]
     is_queued = run.gate == QUEUED or bool(run.queue)
-    # An import gives a place to a ready run that has begun.
-    state = DELAYED if run.gate == ASKING and (run.attempt or run.steps) else run.state
+    state = run.state
+    if run.queue and (run.gate != ASKING or run.attempt or run.steps):
+        state = DELAYED if run.gate == ASKING else READY  # This tells an import who has a place.
     return (
         *(state, int(run.paused), int(run.suspect), int(run.only_called), run.priority),
         *(labels, asked_version, run.version, parent, parent_function),

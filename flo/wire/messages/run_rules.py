@@ -59,7 +59,8 @@ class RunSchedulingRules(NamedTuple):
     """How long such a series of runs waits in all; 0 for no limit."""
     throttle_ms: int = 0
     """The least time between two takes that begin a run of a lane. Below level 20 it is the time
-    between the moments at which two runs become ready."""
+    between the moments at which two runs become ready. Up to 10 ms it is their mean distance within
+    at most 50 ms."""
     cancel_on: tuple[CancelOnEventRule, ...] = ()
     release_paused: bool = False
     """A paused run frees its place in its lane, and asks for another one when it is resumed."""

@@ -345,14 +345,26 @@ def test_the_rows_agree_while_the_level_rises(monkeypatch, seed):
 
 
 def test_a_parked_take_is_in_the_entry_that_opens_the_lane(runs):
-    runs.rule(throttle_ms=5)
+    runs.rule(throttle_ms=15)
     _, second = runs.held(), runs.start()
     call = runs.cluster.start(checked(runs.taking(wait_ms=60_000), 1 << 20))
     runs.cluster.settle()
     before, alarms = runs.partition(1).group.applied_index, runs.cluster.nodes[2].alarms
-    runs.cluster.clock.advance(0.006)
+    runs.cluster.clock.advance(0.016)
     for _, ring in alarms[:]:
         ring()
     runs.cluster.settle()
     assert [task.run for task in call.answer.tasks] == [second]
     assert runs.partition(1).group.applied_index == before + 1
+
+
+@pytest.mark.parametrize("gap_ms", [5, 7, 9])
+def test_short_gaps_share_a_span_and_keep_the_rate(runs, gap_ms):
+    runs.rule(throttle_ms=gap_ms)
+    times = []
+    for now_ms in range(0, 300, 4):
+        runs.start(), runs.start()
+        times += [now_ms] * len(taken(runs))
+        runs.cluster.clock.advance(0.004)
+    fullest = max(sum(first <= at < first + 200 for at in times) for first in times)
+    assert 0.85 * 200 / gap_ms <= fullest <= 200 / gap_ms
