@@ -19,7 +19,7 @@ from bench.commands.processes import processes
 from bench.commands.projections import projections
 from bench.commands.redis import redis, redis_failover
 from bench.commands.run import run
-from bench.commands.runs import agent, find, flow_control, maps, runs, sleepers
+from bench.commands.runs import agent, find, flow_control, maps, runs, schedules, sleepers, tags
 from bench.commands.scaling import scaling
 from bench.commands.storage import storage
 from bench.commands.transactions import transactions
@@ -34,6 +34,8 @@ COMMANDS = {
         agent,
         damage,
         flow_control,
+        tags,
+        schedules,
         libraries,
         job_faults,
         maps,

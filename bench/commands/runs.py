@@ -1,4 +1,4 @@
-"""`flo bench runs`, `sleepers`, `agent`, `maps`, `flow-control` and `find`."""
+"""`flo bench runs`, and the other commands that measure jobs and functions."""
 
 from pathlib import Path
 from typing import Unpack
@@ -22,9 +22,11 @@ from bench.load.window import MeasurementWindow
 from bench.runs.comparison import WORKLOADS
 from bench.runs.flow_control import RUNS_PER_KEY, run_flow_control
 from bench.runs.maps import run_maps
+from bench.runs.named_schedules import run_named_schedules
 from bench.runs.run_search import FAILING_EVERY, run_finding
 from bench.runs.sleepers import run_sleepers
 from bench.runs.systems import SYSTEMS, ServerSetup
+from bench.runs.tag_search import run_tag_search
 from bench.workflows.agents import AGENT_SYSTEMS, run_agents
 
 
@@ -215,4 +217,52 @@ def find(
     """
     with cluster_of(nodes, partitions, directory, setting) as cluster:
         row = run_finding(cluster, count)
+    keep(json, [row])
+
+
+@measurement("tags", "--count 10000")
+@click.option(
+    "--count",
+    type=click.IntRange(200, 10_000_000),
+    default=100_000,
+    metavar="N",
+    help="Number of runs to create.",
+)
+@cluster_options
+def tags(
+    *,
+    count: int,
+    nodes: int,
+    partitions: int,
+    directory: Path | None,
+    setting: tuple[str, ...],
+    json: Path | None,
+) -> None:
+    """Measure searches by rare and common tags among many runs."""
+    with cluster_of(nodes, partitions, directory, setting) as cluster:
+        rows = run_tag_search(cluster, count)
+    keep(json, rows)
+
+
+@measurement("schedules", "--count 1000")
+@click.option(
+    "--count",
+    type=click.IntRange(1, 100_000),
+    default=10_000,
+    metavar="N",
+    help="Number of schedules to create.",
+)
+@cluster_options
+def schedules(
+    *,
+    count: int,
+    nodes: int,
+    partitions: int,
+    directory: Path | None,
+    setting: tuple[str, ...],
+    json: Path | None,
+) -> None:
+    """Measure many schedules that are created at run time, and are all due at once."""
+    with cluster_of(nodes, partitions, directory, setting) as cluster:
+        row = run_named_schedules(cluster, count)
     keep(json, [row])

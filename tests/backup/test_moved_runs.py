@@ -2,6 +2,8 @@
 
 import asyncio
 
+import pytest
+
 from flo import App, Context, NonRetryableError
 from flo.wire.messages import run as wire
 from flo.wire.messages.engine import FunctionDefineWithRules
@@ -72,3 +74,24 @@ async def test_a_lane_keeps_its_worker_and_a_freed_place(tmp_path):
         await client.runs.get(paused.id).resume()
         assert not await take(gateway, b"v")
         assert [format_id(each.run) for each in await take(gateway, b"w")] == [later.id]
+
+
+@pytest.mark.parametrize("options", [(4,), (3, "--drop-runs")])
+async def test_named_schedules_and_tags_go_on(tmp_path, options):
+    async with running(tmp_path / "old") as nodes, client_of(nodes) as client:
+        await client.action.register("f")
+        tagged = await client.start("f", tags=["once"])
+        for name in "abc":
+            await client.schedules.set("f", name, every="1s", tags=[name])
+        await client.schedules.delete("f", "c")
+        await back_up(nodes, tmp_path / "backups")
+    arguments = (tmp_path / "backups", "--partitions", *options)
+    async with restored(arguments, tmp_path / "new") as nodes, client_of(nodes) as client:
+        found = [each.id for each in await client.runs.list(tags=["once"])]
+        assert found == ([] if "--drop-runs" in options else [tagged.id])
+        listed = await client.schedules.list()
+        assert [(each.name, each.paused) for each in listed] == [("a", False), ("b", False)]
+        before = len(await client.runs.list(tags=["b"]))
+        async with asyncio.timeout(PATIENCE_S):
+            while len(await client.runs.list(tags=["b"])) == before:  # noqa: ASYNC110
+                await asyncio.sleep(0.05)

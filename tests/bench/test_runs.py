@@ -52,6 +52,12 @@ def test_runs_are_found_and_retried(tmp_path: Path) -> None:
     assert row["retry_mib"] > 0
 
 
+def test_runs_are_found_by_tags(tmp_path: Path) -> None:
+    rows = rows_of(tmp_path, "tags --count 200 --nodes 1")
+    assert [row["found"] for row in rows[::2]] == [1, 2, 100, 2, 1, 1, 0]
+    assert all(0 < row["p50_ms"] <= row["max_ms"] for row in rows)
+
+
 def test_a_unit_on_the_edge_of_a_window_counts_in_part() -> None:
     looks = [CpuSample(10, 0, 0, 0, 0), CpuSample(12, 0.5, 1, 1.5, 4)]
     (found,) = figures.windows(looks, [(1, 9), (9, 11), (10, 11), (11, 13), (13, 20)])
