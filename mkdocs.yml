@@ -67,6 +67,7 @@ nav:
       - compatibility/ironflow.md
       - compatibility/flo-sdks.md
       - compatibility/flowli.md
+      - compatibility/sdk-map.md
   - Reference:
       - Python API:
           - Overview: reference/python.md

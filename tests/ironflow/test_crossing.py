@@ -11,6 +11,8 @@ from pathlib import Path
 
 import pytest
 
+from cluster.engine.ironflow.runs import outcomes
+from cluster.levels import NEWEST
 from flo import App, FloClient, current_run
 from tests.integration.functions.kit import PATIENCE_S, serving
 from tests.integration.kit import eventually
@@ -57,6 +59,15 @@ async def test_the_calls_of_a_polling_worker(http, endpoint, env):
         sent = call(http, "Trigger", event="answer.sent", data={}, version=4, metadata={"a": 1})
         event = await asyncio.wait_for(events.get(), PATIENCE_S)
     assert (event.id, event.schema_version, event.metadata) == (sent["eventId"], 4, {"a": 1})
+
+
+async def test_a_wait_for_a_pattern_needs_its_level(sdk, http, monkeypatch):
+    monkeypatch.setattr(outcomes, "PATTERN_WAITS", NEWEST + 1)
+    call(http, "RegisterFunction", id="f", triggers=[{"event": "go"}])
+    worker, run = Poller(http, "f"), await sdk.start("go")
+    wait = {"step_id": f"{run}:w:0", "type": "wait_for_event", "event_filter": {"event": "a.*"}}
+    worker.put(worker.job(), status="yielded", **{"yield": wait})
+    assert "the pattern 'a.*' needs cluster level 20" in (await sdk.error(run))["message"]
 
 
 @pytest.mark.skipif(not MODULES, reason="FLO_TEST_IRONFLOW_NODE is not set")

@@ -73,8 +73,8 @@ NIGHTLY = {
         work_goes_on""",
     "integration/cli": "import_redis values_and_names worker_observability worker_processes",
     "ironflow": "moves",
-    "releases": """cluster commented_secret identity level_17_checkpoints level_19_collections
-        rolling rolling_engines tables""",
+    "releases": """cluster commented_secret event_heads identity level_17_checkpoints
+        level_19_collections rolling rolling_engines tables""",
     "simulation": "cut_links machines",
     "web": "schemathesis",
     "web/console": "data frame looks workflows",

@@ -73,6 +73,23 @@ async def test_jobs_and_blocking_functions_get_the_event_that_started_them(node,
     assert got[4:] == [None, None]
 
 
+async def test_a_cached_run_keeps_its_event_and_a_failure_handler_has_none(node, client, app):
+    got = asyncio.Queue()
+
+    async def handle(failure: flo.Failure) -> None:
+        got.put_nowait(current_run().event)
+
+    @app.function(on="go", cached_runs=1, on_failure=handle)
+    async def cached(ctx: Context) -> None:
+        await ctx.sleep(0.001)
+        got.put_nowait([ctx.event.name, current_run().event.name])
+        raise flo.NonRetryableError
+
+    await node.serve(app).announce()
+    await client.emit("go")
+    assert [await asyncio.wait_for(got.get(), PATIENCE_S) for _ in range(2)] == [["go"] * 2, None]
+
+
 async def test_the_event_outlasts_debounce_replays_continuations_and_an_import(node, client):
     app, got = App(edition=2, upcasters=to_cents()), []
 

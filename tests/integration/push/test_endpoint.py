@@ -39,7 +39,7 @@ async def test_all_of_a_durable_function_works(node, client, app, port):
         said = await ctx.receive("word", str)
         paid = await ctx.wait_for("order.paid")
         await ctx.step(steps.append, "last")
-        return [ctx.version, doubled, said, paid]
+        return [ctx.version, doubled, said, paid, ctx.event.name]
 
     await set_key(client)
     async with port.serving(client.new_endpoint(app, url=port.url, signing_key=KEY), lifespan="on"):
@@ -51,7 +51,7 @@ async def test_all_of_a_durable_function_works(node, client, app, port):
         ]:
             await seen(run, lambda found: kind in [step.kind for step in found.steps])  # noqa: B023
             await end()
-        assert await run.result(PATIENCE_S) == [3, list(range(0, 16, 2)), "yes", 5]
+        assert await run.result(PATIENCE_S) == [3, list(range(0, 16, 2)), "yes", 5, "order.placed"]
     assert steps == ["first", "last"]
 
 

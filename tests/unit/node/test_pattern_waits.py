@@ -3,12 +3,14 @@
 import random
 
 from cluster.engine.followers_events import _asked_for, _waited_for
+from cluster.levels import PATTERN_WAITS, encode_level
 from flo.functions._store.event_records import Event, fits
 from flo.wire.messages.engine import EventMatchPathsRequest, RunDeliverEvent
 from flo.wire.messages.engine_terms import pattern_groups
 from flo.wire.run_terms import NAME_BYTES_MAX, PATHS_MAX, RunState
+from tests.unit.node import small_cluster
 from tests.unit.node.event_kit import event, listeners
-from tests.unit.node.run_kit import NS
+from tests.unit.node.run_kit import NS, Runs
 
 
 def paths_for(runs, name: str) -> list[tuple[bytes, bytes]]:
@@ -54,6 +56,16 @@ def test_too_many_patterns_of_one_group_fail_the_run(runs):
     waits = tuple(event(b"order.%d-*" % number, b"05") for number in range(PATHS_MAX + 1))
     assert "patterns and paths that begin like order.*" in runs.report(task, steps=waits).message
     assert runs.state(task.run) == RunState.FAILED
+
+
+def test_below_its_level_a_star_is_a_part_of_the_name(monkeypatch):
+    earlier = encode_level(PATTERN_WAITS - 1, "")
+    monkeypatch.setattr(small_cluster, "encode_level", lambda *_: earlier)
+    runs = Runs()
+    runs.define()
+    runs.report(runs.held(), steps=(event(b"order.*.paid", b"05", b"id", b"7"),))
+    asked = EventMatchPathsRequest(NS, 1, (b"order.*.paid", b"order.*"))
+    assert runs.ask(asked).paths == ((b"id",), ())
 
 
 def test_a_group_is_never_longer_than_a_name():
