@@ -67,10 +67,11 @@ def serve(row: Command, client: Client, words: Words) -> Steps[bytes]:
         client.is_blocked = False
         outcome = outcomes[0]
         if isinstance(outcome, Refusal):
-            if confirmer is not None and pop is not None and outcome.ran != Ran.NO:
-                confirmer.abandon(pop)
-            raise RefusedError(outcome)
-        reply = outcome.replies[0] if outcome.replies else b""
+            if confirmer is None or pop is None or outcome.ran == Ran.NO:
+                raise RefusedError(outcome)
+            confirmer.abandon(pop)  # What it took returns, so for the client nothing came.
+        replies = NOTHING_CAME.replies if isinstance(outcome, Refusal) else outcome.replies
+        reply = replies[0] if replies else b""
         if confirmer is not None and pop is not None and reply.startswith(b"*"):
             if _await_confirmation(client, confirmer, pop, reply):
                 return reply
@@ -80,9 +81,10 @@ def serve(row: Command, client: Client, words: Words) -> Steps[bytes]:
         if wait is not None and client.link.is_gone:
             break  # Its attempt may have been dropped behind long work, after the timeout.
         waited_s = clock.monotonic() - began
-        if outcome == NOTHING_CAME and (wait is None or 0 < wait.timeout_ms <= 1000 * waited_s):
+        is_empty = replies == NOTHING_CAME.replies
+        if is_empty and (wait is None or 0 < wait.timeout_ms <= 1000 * waited_s):
             return null_array(client.resp3)
-        if outcome == NOTHING_CAME and client.server.level() >= LARGE_REDIS:
+        if is_empty and client.server.level() >= LARGE_REDIS:
             flags |= WAITED
     client.is_leaving = True
     return b""

@@ -162,9 +162,10 @@ def test_a_pop_that_runs_after_its_node_gave_it_up_returns_although_the_node_is_
     cluster.cut()
     worker("BLPOP q 0.1")
     late, cluster.held = cluster.held[:1], None
+    cluster.clock.advance(0.2)
     worker.call.expire()
     cluster.settle()
-    assert "outcome unknown" in worker.replies[-1].message
+    assert worker.replies[-1] is None
     cluster.on_wire.extend(late)
     other("BLPOP other 0")
     assert cluster.left() == [b"b"]
