@@ -329,12 +329,10 @@ async def _check_what_exports_lack(client, source):
 
 
 async def _check_lanes(client):
-    """A debounce still replaces its run, and a throttle knows the times that it has given out."""
+    """A debounce still replaces its run, and a throttle still holds one back."""
     (waiting,) = await client.runs.list("debounced", states=("delayed",))
     await client.start("debounced")
     (later,) = await client.runs.list("debounced", states=("delayed",))
     assert later.id != waiting.id
-    await client.start("throttled")
     runs = [each async for each in client.export("engine", prefix="throttled")][1:]
-    assert [each["state"] for each in runs] == ["ready", "delayed", "delayed"]
-    assert runs[2]["until_ms"] - runs[1]["until_ms"] == 3650 * 86_400_000
+    assert [each["state"] for each in runs] == ["ready", "delayed"]

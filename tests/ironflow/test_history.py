@@ -152,8 +152,10 @@ async def test_a_run_without_attempts_goes_on_with_an_output_for_its_failed_step
 )
 async def test_a_paused_run_holds_its_slot_or_releases_it(sdk, http, behavior, status):
     rules = {"concurrency": {"limit": 1}, "pauseBehavior": behavior}
-    call(http, "RegisterFunction", id="f", triggers=GO, **rules)
-    await sdk.until(first := await sdk.start("go"), "waiting")
+    call(http, "RegisterFunction", id="f", triggers=GO, preferredMode="pull", **rules)
+    first, poller = await sdk.start("go"), Poller(http, "f")
+    sleep = {"step_id": f"{first}:z:0", "type": "sleep", "until": "2080-01-01T00:00:00Z"}
+    poller.put(poller.job(), status="yielded", **{"yield": sleep}).raise_for_status()
     await sdk.until(second := await sdk.start("go"), "waiting_for_capacity")
     assert call(http, "PauseRun", run_id=first) == {"status": "paused"}
     assert (await sdk.run(second))["status"] == status

@@ -1,5 +1,7 @@
 """Compares stored data with what its release saw."""
 
+import json
+
 from flo import FloClient
 from tests.releases.export import export_of
 from tests.releases.kept import Kept
@@ -38,8 +40,18 @@ def lasting_of_run(run):
     return run
 
 
-async def check_seen(client: FloClient, kept: Kept) -> None:
+def without_throttle_time(document):
+    """Level 20 drops the time that a throttle has given to a run."""
+    is_throttled = document.get("function") == "throttled"
+    return {name: it for name, it in document.items() if not is_throttled or name != "until_ms"}
+
+
+async def check_seen(client: FloClient, kept: Kept, *, is_raised: bool = False) -> None:
     """What the release read, and the whole export."""
-    differing = lacking(kept.seen, await seen(client, kept.told["namespaces"], kept.told["groups"]))
+    expected, exports = dict(kept.seen), [await export_of(client), kept.export()]
+    if is_raised and "engine export" in expected:
+        expected["engine export"] = [*map(without_throttle_time, expected["engine export"])]
+        exports = [[without_throttle_time(json.loads(it)) for it in each] for each in exports]
+    differing = lacking(expected, await seen(client, kept.told["namespaces"], kept.told["groups"]))
     assert not differing, differing
-    assert await export_of(client) == kept.export()
+    assert exports[0] == exports[1]

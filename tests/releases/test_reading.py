@@ -37,7 +37,7 @@ async def test_a_raised_level_changes_nothing_that_is_there(kept: Kept) -> None:
             return all(partition.replica.level == NEWEST for partition in partitions)
 
         await eventually("all partitions have the newest level", are_raised)
-        await check_seen(client, kept)
+        await check_seen(client, kept, is_raised=True)
 
 
 async def check_outcomes(client: FloClient, told: dict) -> None:

@@ -133,7 +133,8 @@ class LaneAudit:
         if self._is_reviewed(lane.key):
             rules = self._functions[lane.key[:8]].rules
             span_ms, count = lanes.span_of(rules.throttle_ms)
-            assert not lane.next_ms or lane.next_ms == lane.takes[-count] + span_ms
+            if lane.next_ms and lane.takes:
+                assert lane.next_ms == lane.takes[-count] + span_ms
             most = lanes.capacity(rules, lane, queue.needs)
             assert bool(queue.rank) == (most > 0), "a lane withholds a run, or offers one too many"
             assert queue.ready == min(most, queue.count)

@@ -147,14 +147,21 @@ def follow_rate(context: Context, function: Function, lane: FlowControlState) ->
     """Sets `next_ms` by the present rate, or to 0 if it has passed. Whoever writes the lane then
     must `settle` it."""
     now_ms, gap_ms = context.stamp_ms, function.rules.throttle_ms
-    if gap_ms and lane.next_ms and not lane.takes:
-        # Lower levels have given out times in advance. Only the latest one that has come counts.
-        ahead = max(1, -((now_ms - lane.next_ms) // gap_ms))
-        lane.takes = [max(0, lane.next_ms - ahead * gap_ms)]
     span_ms, count = span_of(gap_ms)
     next_ms = lane.takes[-count] + span_ms if len(lane.takes) >= count else 0
+    if gap_ms and lane.next_ms > now_ms and not lane.takes:
+        # A lower level has given out times in advance. Only the next of them counts.
+        next_ms = now_ms + 1 + (lane.next_ms - now_ms - 1) % gap_ms
     lane.next_ms = next_ms if next_ms > now_ms else 0
     return lane
+
+
+def return_time(context: Context, key: bytes) -> None:
+    """For a run that has passed the throttle of a lower level and not begun: its time is unused."""
+    lane = read_lane(context.txn, key)
+    if lane.next_ms and not lane.takes:
+        lane.next_ms = 0
+        write_lane(context, lane)
 
 
 def span_of(gap_ms: int) -> tuple[int, int]:

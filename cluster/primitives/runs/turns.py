@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 from cluster.primitives.runs import flow_control, lanes, rows
 from cluster.primitives.runs.functions import LINE_BYTES, OF_LANES
 from cluster.primitives.runs.moves import function_of, move, save
-from cluster.primitives.runs.record import BEFORE, FIRST_TAKE, INSIDE, READY, read_run
+from cluster.primitives.runs.record import BEFORE, DELAYED, FIRST_TAKE, INSIDE, READY, read_run
 from cluster.state.checksum import corrupt, unseal
 from cluster.state.store import Table
 
@@ -154,7 +154,13 @@ def join_late(context: Context, function: Function, run: Run) -> bool:
     if run.owes or flow_control.has_begun(run):
         return False
     if run.gate == INSIDE and run.state == READY and not run.paused:
-        move(context, run, READY)
+        lanes.return_time(context, run.lane)
+        if flow_control.reserves(function.rules):
+            move(context, run, READY)
+        else:
+            move(context, run, DELAYED)
+            flow_control.leave(context, function, run)
+            flow_control.advance(context, run)
         return True
     if run.gate or not flow_control.has_lanes(context, function.rules):
         return False

@@ -317,7 +317,7 @@ async def test_the_rise_converts_a_backlog_and_keeps_each_delay(monkeypatch):
         runs.advance(0.03)
     assert len(converted) > 2, "it takes several steps"
     for run in (*started[:5], *started[-2:]):
-        runs.advance(1)
+        runs.advance(0 if run == started[0] else 1)
         (task,) = runs.take(limit=100)
         assert task.run == run
         runs.report(task, NextRunAction.COMPLETE)
