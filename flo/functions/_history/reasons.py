@@ -78,8 +78,8 @@ def reasons(run: RunDetails) -> list[str]:
         found.append(f"{what} is due {relative(status.due_ms)}.")
     elif status.state == "delayed":
         found.append(
-            "The run waits for another run to end, because its function is at its concurrency "
-            "limit."
+            "The run waits for its function's throttle or concurrency limit, which flo function ls "
+            "shows."
         )
     waits = [step for step in run.steps if step.status == "open"]
     found += [_wait(status, step) for step in waits[:_WAITS_SHOWN]]
