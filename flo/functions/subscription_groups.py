@@ -11,7 +11,7 @@ from flo.exceptions import ConflictError, NotFoundError, ValidationError
 from flo.functions._sourcing import groups
 from flo.functions._sourcing.group_member import ACK_WAIT_MS_MIN
 from flo.functions._sourcing.groups import ConsumerGroup, in_background, key_of
-from flo.functions._sourcing.subscribing import REPLAY_MAX
+from flo.functions._sourcing.subscribing import REPLAY_MAX, TopicFilter
 from flo.functions._store.arguments import span_ms
 from flo.functions._store.event_records import checked_metadata
 from flo.functions._store.gateway import Gateway
@@ -47,6 +47,8 @@ class SubscriptionGroupOperations:
     ) -> SubscriptionGroupInfo:
         """Creates a group, which keeps the matching events from now on for its members.
 
+        If the group exists with these settings, it is returned unchanged.
+
         Args:
             name: Up to 128 bytes without spaces.
             pattern: As in `client.subscribe`.
@@ -60,7 +62,7 @@ class SubscriptionGroupOperations:
             metadata: Your own notes about the group; up to 8 KiB as JSON.
 
         Raises:
-            ConflictError: A group has this name.
+            ConflictError: The group exists with other settings.
             ValidationError: An argument is invalid, or the namespace has 1,000 groups.
 
         Example:
@@ -70,10 +72,14 @@ class SubscriptionGroupOperations:
         settings = {"pattern": pattern, "filter_expr": filter}
         settings |= _settings_of(attempts, ack_wait, max_pending, metadata)
         replay = within("replay", replay, 0, REPLAY_MAX)
-        group = await groups.create(self._gateway, in_background, key_of(name), settings, replay)
-        if group is None:
+        gateway, key = self._gateway, key_of(name)
+        group = await groups.create(gateway, in_background, key, settings, replay)
+        group = group or (await groups.find(gateway, key))[0]
+        is_same = TopicFilter(pattern).text == TopicFilter(group.pattern).text
+        if not is_same or group._replace(**settings | {"pattern": group.pattern}) != group:
             raise ConflictError(
-                f"the subscription group {name!r} already exists: join, update or delete it",
+                f"the subscription group {name!r} already exists with other settings: update or "
+                "delete it",
                 reason=Reason.CONDITION_FAILED,
                 ran=Ran.NO,
             )

@@ -42,6 +42,8 @@ class SubscriptionGroupOperations:
     ) -> SubscriptionGroupInfo:
         """Creates a group, which keeps the matching events from now on for its members.
 
+        If the group exists with these settings, it is returned unchanged.
+
         Args:
             name: Up to 128 bytes without spaces.
             pattern: As in `client.subscribe`.
@@ -55,7 +57,7 @@ class SubscriptionGroupOperations:
             metadata: Your own notes about the group; up to 8 KiB as JSON.
 
         Raises:
-            ConflictError: A group has this name.
+            ConflictError: The group exists with other settings.
             ValidationError: An argument is invalid, or the namespace has 1,000 groups.
 
         Example:

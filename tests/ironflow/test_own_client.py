@@ -123,7 +123,7 @@ async def test_mistakes_are_named_at_once(own):
         with pytest.raises(ValidationError, match=text):
             own.subscribe("e", **options)
     groups = own.subscription_groups
-    await groups.create("g", "e")
+    assert await groups.create("g", "e") == await groups.create("g", "events:e")
     for text, call in [
         ("wildcards", own.publish("a.*")),
         ("reserved prefix", own.publish("topic:a")),
@@ -140,7 +140,7 @@ async def test_mistakes_are_named_at_once(own):
         with pytest.raises(ValidationError, match=text):
             await call
     with pytest.raises(ConflictError, match="already exists"):
-        await groups.create("g", "e")
+        await groups.create("g", "e", attempts=9)
     assert [each.name for each in await groups.list()] == ["g"]
 
 

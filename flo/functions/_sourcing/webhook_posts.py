@@ -41,7 +41,8 @@ class WebhookRequest(NamedTuple):
         """Empty unless there is text or a whole number."""
         place, _, names = path.partition(":")
         if place == "header":
-            return self.headers.get(names.lower(), "").strip()
+            text = self.headers.get(names.lower(), "").strip()
+            return text.encode(errors="backslashreplace").decode()
         value = self.data
         for name in names.split("."):
             if isinstance(value, list) and name.isascii() and name.isdigit():

@@ -36,6 +36,7 @@ def test_only_a_fresh_post_with_one_of_the_secrets_is_valid(scheme, provider, na
     assert hook.verify(body, hook.sign(body)).data == event.data
     for other, given, told, text in [
         (hook, body + b" ", headers, "mismatch"),
+        (hook, body, dict.fromkeys(headers, "t=\udcff,v1=\udcff"), "signature|timestamp"),
         (hook, body, {}, "no signature"),
         (Webhook("p", scheme=scheme, secret="newer"), body, headers, "mismatch"),
         *[(hook, body, provider(BODY, now + off), "is 300 s") for off in (-900, 900) if has_time],
