@@ -17,7 +17,7 @@ from bench.libraries import celery_recipe_program, machines, recipes
 from bench.libraries.machines import Machines
 from bench.libraries.program import count_of
 from bench.libraries.scenario import python_command
-from bench.libraries.systems import master_port
+from bench.libraries.systems import is_tilted, master_port
 
 NAMES = ("celery", "sidekiq")
 SYSTEMS = {"flo": recipes.FLO, "flo-default": "", "redis": None}
@@ -110,13 +110,14 @@ class Campaign:
         await self._wait(lambda: False, 2)
 
     async def _master(self) -> int:
-        """Waits until all sentinels name the same one."""
+        """Waits until all sentinels name the same one, and could replace it."""
         deadline = time.monotonic() + _STALL_S
         while time.monotonic() < deadline:
             with suppress(OSError, RuntimeError):
                 sentinels = self._system.sentinels
                 ports = {await asyncio.to_thread(master_port, each) for each in sentinels}
-                if len(ports) == 1:
+                tilted = [await asyncio.to_thread(is_tilted, each) for each in sentinels]
+                if len(ports) == 1 and not any(tilted):
                     return self._system.machine_at(ports.pop())
             await asyncio.sleep(0.2)
         raise RuntimeError(f"the sentinels did not agree on a master within {_STALL_S} s")

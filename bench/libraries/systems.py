@@ -75,3 +75,15 @@ def master_port(sentinel: int) -> int:
         if (first := lines.readline()) != b"*2\r\n":
             raise RuntimeError(f"Sentinel did not return a master address: {first!r}")
         return int([lines.readline() for _ in range(4)][-1])
+
+
+def is_tilted(sentinel: int) -> bool:
+    """After a freeze, Redis's Sentinel takes no part in failovers for 30 s."""
+    with (
+        socket.create_connection(("127.0.0.1", sentinel), 30) as link,
+        link.makefile("rb") as lines,
+    ):
+        link.sendall(encode(b"INFO", b"sentinel"))
+        if not (first := lines.readline()).startswith(b"$"):
+            raise RuntimeError(f"Sentinel did not describe itself: {first!r}")
+        return b"sentinel_tilt:1" in lines.read(int(first[1:]))
