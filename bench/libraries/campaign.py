@@ -1,6 +1,7 @@
 """One library, configured as in the manual, on one system whose master fails again and again."""
 
 import asyncio
+import os
 import shutil
 import signal
 import time
@@ -79,8 +80,9 @@ class Campaign:
         self._restarts = 0
 
     async def run(self, jobs: int, faults: int, patience_s: float) -> Row:
-        """Each fault comes when a third of its share of the jobs is done."""
-        for name in (*_RECORDS, "allowed"):
+        """The sizes of the files `allowed` and `released` tell how many jobs may be added and may
+        run. Faults need a backlog: otherwise a pop fails with its push, which is sent again."""
+        for name in (*_RECORDS, "allowed", "released"):
             (self._folder / name).touch()
         recipe = recipes.with_ports(self._library.recipe, self._system.sentinels)
         (self._folder / self._library.file_name).write_text(recipe)
@@ -100,10 +102,11 @@ class Campaign:
 
     async def _round(self, end: int, kind: str, seconds: float) -> None:
         machine = await self._master()
-        third = (end - self._count("accepted")) // 3
-        accepted, due = self._count("accepted") + third, self._count("done") + third
-        (self._folder / "allowed").write_bytes(bytes(end))
+        quarter = (end - self._count("accepted")) // 4
+        accepted, due = self._count("accepted") + 2 * quarter, self._count("done") + quarter
+        os.truncate(self._folder / "allowed", end)
         await self._require("add", lambda: self._count("accepted") >= accepted)
+        os.truncate(self._folder / "released", end)
         await self._wait(lambda: self._count("done") >= due, _LOST_S)
         await self._hurt(machine, kind, seconds)
         await self._require("add", lambda: self._count("accepted") == end)

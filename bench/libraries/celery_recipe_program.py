@@ -26,6 +26,8 @@ _SOONER = {
 
 
 def _run(job: int) -> None:
+    while job >= Path("released").stat().st_size:
+        time.sleep(_JOB_S)
     time.sleep(_JOB_S)
     program.record("done", job)
 

@@ -16,6 +16,7 @@ class NumberedJob
   include Sidekiq::Worker
 
   def perform(job)
+    sleep 0.005 while job >= File.size("released")
     sleep 0.005
     record("done", job)
   end
