@@ -256,11 +256,11 @@ def _in_memory(
     in_memory.calls = _by_name(calls)
     in_memory.secrets.update(secrets or {})
     for each in events.items() if isinstance(events, Mapping) else events:
-        in_memory.coming.append(
-            recorded(each)
-            if isinstance(each, Event)
-            else event_records.new_event(*each, in_memory.now_ms())
-        )
+        if isinstance(each, Event):
+            in_memory.coming.append(recorded(each))
+        else:
+            name, data = each
+            in_memory.coming.append(event_records.new_event(name, data, in_memory.now_ms()))
     return in_memory
 
 
