@@ -119,9 +119,13 @@ def _take_in_turns(context: Context, command: Fields, cache: bytes) -> Result:
         for full in stale:
             function = context.functions.get(context.txn, full)
             if function is not None:
-                lines[full] = function.lines_for(worker, has, versions[full], suspects, cache)
+                # A take adds no line, except by what it corrects or brings in from a lower level.
+                own = [line for line in lines.get(full, []) if line in function.lines]
+                if corrections or not own:
+                    own = function.lines_for(worker, has, versions[full], suspects, cache)
+                lines[full] = own
                 if len(taken) < limit:
-                    contenders += turns.contenders_of(context.txn, full, function, lines[full])
+                    contenders += turns.contenders_of(context.txn, full, function, own)
         if not contenders or len(taken) == limit or corrections == turns.CORRECTIONS_MAX:
             break
         winner = turns.winner_of(contenders)
