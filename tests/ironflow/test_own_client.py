@@ -208,6 +208,35 @@ async def test_the_current_event_stays_leased_and_an_earlier_one_comes_again(own
         again = await anext(events)
         assert (again.id, again.attempt) == (first.id, 2)
         assert not await events.nack(first)
+        renewed.clear()
+        await until(renewed.total)
+
+
+async def test_a_dropped_subscription_leaves_its_group(own):
+    await own.subscription_groups.create("g", "e", attempts=1, ack_wait=LONG)
+    await own.emit("e", 1)
+    with pytest.raises(ZeroDivisionError):
+        [event.data / 0 async for event in own.subscribe("e", group="g")]
+    await group_has(own, members=0)
+    async with own.subscribe("e", group="g") as events:
+        await own.emit("e", 2)
+        await events.ack(await anext(events))
+        await group_has(own, dead=1, pending=0)
+
+
+async def test_no_event_is_taken_ahead_in_its_last_attempt(own, monkeypatch):
+    monkeypatch.setattr(group_member.DurationEstimator, "ahead", lambda *_: 9)
+    await own.subscription_groups.create("g", "e", attempts=2, ack_wait=LONG)
+    for n in range(4):
+        await own.emit("e", n)
+    async with own.subscribe("e", group="g") as events:
+        await anext(events)
+        await group_has(own, pending=4)
+        await data_of(events, 3)
+    async with own.subscribe("e", group="g") as one, own.subscribe("e", group="g") as other:
+        for n, events in enumerate([one, other, one, other]):
+            event = await anext(events)
+            assert (event.data, event.attempt, events._member._ahead) == (n, 2, {})
 
 
 async def test_members_follow_a_pause_and_a_deletion(own, monkeypatch):
@@ -225,6 +254,7 @@ async def test_members_follow_a_pause_and_a_deletion(own, monkeypatch):
         event = await anext(events)
         assert (event.data, event.attempt) == ({"n": 2}, 1)
         assert [await groups.delete("g"), await groups.delete("g")] == [True, False]
+        assert not await events.ack(event)
         with pytest.raises(NotFoundError, match="was deleted"):
             await anext(events)
 
@@ -273,7 +303,8 @@ def test_the_blocking_client_and_its_close_gives_events_back(endpoint, env):
     with flo.sync.FloClient(endpoint, namespace=env) as client:
         client.subscription_groups.create("g", "topic:a", ack_wait=LONG)
         published = client.publish("a", 1)
-        assert next(client.subscribe("topic:a", group="g")).id == published.id
+        unclosed = client.subscribe("topic:a", group="g")
+        assert next(unclosed).id == published.id
     with (
         flo.sync.FloClient(endpoint, namespace=env) as client,
         client.subscribe("topic:a", group="g") as events,

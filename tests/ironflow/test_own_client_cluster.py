@@ -20,7 +20,8 @@ import sys
 from flo.sync import FloClient
 
 with FloClient(sys.argv[1]) as client:
-    print(next(client.subscribe("topic:a", group="g")).data, flush=True)
+    events = client.subscribe("topic:a", group="g")
+    print(next(events).data, flush=True)
     sys.stdin.read()
 """
 

@@ -12,7 +12,7 @@ from flo._worker.acks import DeliveryReport, GroupAcknowledger, Key
 from flo._worker.consuming import PATIENCE_S
 from flo._worker.leases import DeliveryLeases
 from flo._worker.prefetch import DurationEstimator
-from flo.exceptions import FloError
+from flo.exceptions import FloError, NotFoundError
 from flo.functions._sourcing.group_reader import LOOK_S, GroupReader
 from flo.functions._sourcing.groups import ConsumerGroup
 from flo.functions._sourcing.log import event_of
@@ -55,7 +55,10 @@ class GroupMember:
         self._has_room = asyncio.Event()
         self._taking: asyncio.Task[None] | None = None
         self._timer: asyncio.TimerHandle | None = None
-        self._has_left = False
+        self._leaving: asyncio.Task[None] | None = None
+        self._is_wary = False
+        """The latest take had an event in its last attempt."""
+        self._loop = asyncio.get_running_loop()
         self._kept = gateway._caller().kept
 
     async def join(self) -> None:
@@ -65,7 +68,7 @@ class GroupMember:
     async def next(self) -> Event | None:
         """None once it has left."""
         self._put_down()
-        while not self._has_left:
+        while self._leaving is None:
             if self._ahead:
                 delivery = self._ahead.pop(next(iter(self._ahead)))
                 if event := event_of(delivery.record):
@@ -90,10 +93,20 @@ class GroupMember:
 
     async def give_back(self, *, has_failed: bool = False) -> None:
         """Leaves the group. What does not arrive soon comes again after the ack wait."""
-        if self._has_left:
-            return
-        self._has_left = True
-        self._kept.discard(self)
+        await asyncio.shield(self._begin_leaving(has_failed))
+
+    def abandon(self) -> None:
+        """Nobody can read or answer any more, perhaps after an exception. For any thread."""
+        with suppress(RuntimeError):  # The loop is closed.
+            self._loop.call_soon_threadsafe(self._begin_leaving, True)
+
+    def _begin_leaving(self, has_failed: bool) -> asyncio.Task[None]:
+        if self._leaving is None:
+            self._leaving = asyncio.create_task(self._leave(has_failed), name="flo subscription")
+            self._leaving.add_done_callback(lambda _: self._kept.discard(self))
+        return self._leaving
+
+    async def _leave(self, has_failed: bool) -> None:
         taking, self._taking = self._taking, None
         if taking is not None:
             taking.cancel()
@@ -114,8 +127,12 @@ class GroupMember:
         if (delivery := self._unacked.get(ticket)) is None:
             return False
         report = DeliveryReport(_key_of(delivery), outcome, ms)
-        self._leases.release([report.key])
-        lost = await self._gateway.persist(partial(self._acknowledger.report, [report]))
+        if ticket == self._current:  # Any other lease of this key is that of a later delivery.
+            self._leases.release([report.key])
+        try:
+            lost = await self._gateway.persist(partial(self._acknowledger.report, [report]))
+        except NotFoundError:  # The next read says that the group was deleted.
+            return False
         self._unacked.pop(ticket, None)
         self._due.pop(ticket, None)
         self._has_room.set()
@@ -138,13 +155,24 @@ class GroupMember:
                 self._due[ticket] = monotonic() + self._lease_ms / 1000
 
     async def _take(self) -> None:
-        found = await self._reader.take(min(await self._room(), 1 + self._durations.ahead(1)))
+        """No event waits here in its last attempt. Or one that kills the process would make dead
+        letters of all that are redelivered with it."""
+        wanted = 1 if self._is_wary else 1 + self._durations.ahead(1)
+        found = await self._reader.take(min(await self._room(), wanted))
+        most = self._reader.group.max_deliver
+        if found:
+            self._is_wary = any(0 < most <= each.attempt for each in found)
         if self._lease_ms != max(self._reader.group.redeliver_delay_ms, ACK_WAIT_MS_MIN):
             self._leases = self._new_leases()
         for delivery in found:
             self._ahead[key := _key_of(delivery)] = delivery
             self._leases.hold(key)
         self._restart_timer()
+        if self._is_wary and (rest := list(map(_key_of, found[1:]))):
+            for key in rest:
+                del self._ahead[key]
+            unseen = [DeliveryReport(key, DeliveryOutcome.UNSEEN) for key in rest]
+            await asyncio.shield(self._leases.post(unseen))
 
     async def _room(self) -> int:
         """Waits until it may take events, and returns how many."""
@@ -169,8 +197,7 @@ class GroupMember:
     def _restart_timer(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
-        loop = asyncio.get_running_loop()
-        self._timer = loop.call_later(PATIENCE_S, self._return_ahead) if self._ahead else None
+        self._timer = self._loop.call_later(PATIENCE_S, self._return_ahead) if self._ahead else None
 
     def _return_ahead(self) -> None:
         ahead, self._ahead = self._ahead, {}

@@ -35,6 +35,8 @@ class Subscription:
                 break
     """
 
+    _member: GroupMember | None = None
+
     def __init__(
         self,
         gateway: Gateway,
@@ -52,7 +54,6 @@ class Subscription:
         self._group = None if group is None else groups.key_of(group)
         if group is not None and after is not None:
             raise ValidationError("a group keeps its own position: omit after")
-        self._member: GroupMember | None = None
         self._joining = asyncio.Lock()
         self._choice.check_is_in_log()
         self._replay = within("replay", replay, 0, REPLAY_MAX)
@@ -83,6 +84,10 @@ class Subscription:
         member, self._member = self._member, None
         if member is not None:
             await member.give_back(has_failed=isinstance(error, Exception))
+
+    def __del__(self) -> None:
+        if self._member is not None:  # It was read without a block, and would renew for ever.
+            self._member.abandon()
 
     def __aiter__(self) -> "Subscription":
         return self
