@@ -76,7 +76,8 @@ async def test_a_lane_keeps_its_worker_and_a_freed_place(tmp_path):
         assert [format_id(each.run) for each in await take(gateway, b"w")] == [later.id]
 
 
-@pytest.mark.parametrize("options", [(4,), (3, "--drop-runs")])
+@pytest.mark.nightly(after=1)
+@pytest.mark.parametrize("options", [(3, "--drop-runs"), (4,)])
 async def test_named_schedules_and_tags_go_on(tmp_path, options):
     async with running(tmp_path / "old") as nodes, client_of(nodes) as client:
         await client.action.register("f")
