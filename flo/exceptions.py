@@ -113,7 +113,8 @@ class RetryAfterError(FloError):
             ValidationError: `after` has another type, or no time zone.
         """
         self.after = after
-        self._ms = None if isinstance(after, bool) else amount_of(after, 1000)
+        given: object = after
+        self._ms = None if isinstance(given, bool) else amount_of(given, 1000)
         self._date = date_of(after) if isinstance(after, str) and self._ms is None else None
         if self._ms is not None:
             self._ms = min(self._ms * 1000, RETRY_AFTER_MS_MAX)

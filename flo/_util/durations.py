@@ -32,7 +32,7 @@ def amount_of(given: object, unit_ms: int = 1) -> float | None:
         amount = float(given)
     else:
         return None
-    return None if isinstance(amount, float) and math.isnan(amount) else amount
+    return None if not isinstance(amount, int) and math.isnan(amount) else amount
 
 
 def rounded(amount: float) -> int:

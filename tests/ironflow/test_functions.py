@@ -245,6 +245,26 @@ async def test_runs_wait_for_capacity(sdk, http, rule, admitted):
     assert poller.job()["run_id"] == held_back
 
 
+@pytest.mark.parametrize(
+    ("concurrency", "admitted", "then"),
+    [({"limit": 2, "key": "event.data.shop"}, [0, 2, 4], 3), ({"limit": 2}, [0, 2], 3)],
+)
+async def test_concurrency_and_actor_have_different_keys(sdk, http, concurrency, admitted, then):
+    rules = {"concurrency": concurrency, "actorKey": "event.data.who"}
+    call(http, "RegisterFunction", id="f", triggers=GO, **rules)
+    runs = [await sdk.start("go", {"shop": s, "who": w}) for s, w in ("1a", "1a", "1b", "1c", "2d")]
+    await sdk.until(runs[3], "waiting_for_capacity")
+    poller = Poller(http, "f")
+    jobs = {job["run_id"]: job for job in [poller.job() for _ in admitted]}
+    assert set(jobs) == {runs[at] for at in admitted}
+    for held_back in set(runs) - set(jobs):
+        await sdk.until(held_back, "waiting_for_capacity")
+    # This frees a slot of the shop, but not the actor for which the older run waits.
+    poller.put(jobs[runs[2]], status="completed")
+    assert poller.job()["run_id"] == runs[then]
+    assert (await sdk.run(runs[1]))["status"] == "waiting_for_capacity"
+
+
 async def test_a_debounce_keeps_the_last_event(sdk, http):
     debounce = {"periodMs": 3_600_000, "key": "who"}
     call(http, "RegisterFunction", id="f", triggers=GO, debounce=debounce)
