@@ -150,7 +150,7 @@ class EventCrowd:
 
 
 def _may_rest(run: Run) -> bool:
-    if run.state == RunState.READY:
+    if run.state == RunState.READY or run.queue:  # Only a take moves the queue of a lane.
         return run.function not in names.SERVED and not run.by_engine
     return run.has_ended or (run.state == RunState.WAITING and not run.wake_ms)
 
