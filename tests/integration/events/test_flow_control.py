@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from flo import Context
+from flo import Context, RetryAfterError
 from flo.functions._history.reasons import reasons
 
 
@@ -56,3 +56,33 @@ async def test_throttle_spaces_runs_evenly(node, client, app):
     assert done == [0, 1]
     await node.clock.advance("2h")
     assert done == [0, 1, 2, 3]
+
+
+async def test_runs_that_await_approval_can_free_their_slots(node, client, app):
+    @app.function(concurrency=1, release_waiting=True)
+    async def approve(ctx: Context) -> str:
+        return await ctx.receive("approval", str)
+
+    node.serve(app)
+    runs = [await client.start(approve) for _ in range(3)]
+    await node.clock.advance("1m")
+    assert [(await run.status()).state for run in runs] == ["waiting"] * 3
+    await runs[2].send("approval", "yes")
+    assert await runs[2].result(30) == "yes"
+
+
+async def test_a_throttle_can_count_the_retries_of_a_step(node, client, app):
+    tries = []
+
+    def ask() -> None:
+        tries.append(len(tries))
+        raise RetryAfterError("1s")
+
+    @app.function(throttle=(1, "1h"), throttle_retries=True)
+    async def work(ctx: Context) -> None:
+        await ctx.step(ask)
+
+    node.serve(app)
+    await client.start(work)
+    await node.clock.advance("150m")
+    assert tries == [0, 1, 2]
