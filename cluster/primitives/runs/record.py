@@ -55,7 +55,6 @@ PAID: Final = 4
 
 _RUNS: Final = Table.RUNS
 _BLANK: Final[tuple[Any, ...]] = (*[b""] * 5, *[False] * 3, *[0] * 28)
-_NO_RULES: Final[tuple[Any, ...]] = (False, b"", 0, 0)
 
 
 class Run:
@@ -171,11 +170,10 @@ class Run:
         self.memo_bytes: int = row[34]
         self.nbytes: int = row[35]
         """The size of input, key, headers, steps, messages and edits."""
-        ruled: tuple[Any, ...] = row[36:] if len(row) > 36 else _NO_RULES
-        self.by_engine: bool = ruled[0]
-        self.lane: bytes = ruled[1]
-        self.gate: int = ruled[2]
-        self.listens: int = ruled[3]
+        self.by_engine: bool = row[36] if len(row) > 36 else False
+        self.lane: bytes = row[37] if len(row) > 36 else b""
+        self.gate: int = row[38] if len(row) > 36 else 0
+        self.listens: int = row[39] if len(row) > 36 else 0
         """How many events would cancel it."""
         self.favourite: bytes = row[40] if len(row) > 40 else b""
         """The only worker or cache that gets the ready run before `due_ms`."""
@@ -190,12 +188,11 @@ class Run:
         """Which worker's cache has it; see `caching.py`."""
         self.tags: bytes = row[46] if len(row) > 46 else b""
         """Names its rows in the index of tags; see `tags.py`."""
-        is_long = len(row) > 47
-        self.owes: int = row[47] if is_long else 0
+        self.owes: int = row[47] if len(row) > 47 else 0
         """`FIRST_TAKE`, `RETRY` and `PAID`; 0 until it is ready in a lane at level 20."""
-        self.queue: bytes = row[48] if is_long else b""
+        self.queue: bytes = row[48] if len(row) > 47 else b""
         """The name of the queue of its lane in which it stands; see `lanes.py`."""
-        self.actor: bytes = row[49] if is_long else b""
+        self.actor: bytes = row[49] if len(row) > 47 else b""
         """The lane of the actor that it holds or waits for."""
         self.is_unsettled = False
         """Whether `save` must settle its lane. It is not stored."""
