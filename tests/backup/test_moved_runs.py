@@ -96,3 +96,26 @@ async def test_named_schedules_and_tags_go_on(tmp_path, options):
         async with asyncio.timeout(PATIENCE_S):
             while len(await client.runs.list(tags=["b"])) == before:  # noqa: ASYNC110
                 await asyncio.sleep(0.05)
+
+
+async def test_a_throttle_remembers_its_latest_take(tmp_path):
+    async def take(client):
+        gateway = client.runs._gateway
+        slot = gateway.home(b"f")
+        body = wire.RunTaskPoll(b"default", slot, (wire.ServedFunction(b"f"),), b"w", 9)
+        return (await gateway.write(body, slot)).tasks
+
+    async with running(tmp_path / "old") as nodes, client_of(nodes) as client:
+        gateway, rules = client.runs._gateway, RunSchedulingRules(throttle_ms=3_600_000)
+        slot = gateway.home(b"f")
+        await gateway.write(FunctionDefineWithRules(b"default", slot, b"f", rules=rules), slot)
+        _, second = [await client.start("f") for _ in range(2)]
+        (task,) = await take(client)
+        await gateway.write(
+            wire.RunTaskReport(b"default", *task[:2], 1, b"w", NextRunAction.COMPLETE), slot
+        )
+        await back_up(nodes, tmp_path / "backups")
+    arguments = (tmp_path / "backups", "--partitions", 4)
+    async with restored(arguments, tmp_path / "new") as nodes, client_of(nodes) as client:
+        assert not await take(client)
+        assert (await client.runs.get(second.id).status()).state == "delayed"
