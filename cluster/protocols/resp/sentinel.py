@@ -205,7 +205,9 @@ def _help(_client: Client, _words: Words) -> bytes:
 
 
 def _role(client: Client, _words: Words) -> bytes:
-    if client.server.is_isolated():
+    """Clients check the node that a sentinel has named, so the two must agree."""
+    server, partition = client.server, max(0, client.space.partition)
+    if server.is_isolated() and not server.masters.view_of(partition).has_majority:
         return _NO_MASTER
     return array([bulk(b"master"), integer(0), EMPTY_ARRAY])
 

@@ -80,9 +80,10 @@ class SentinelEvents:
 
 def _may_be_lettuce(client: Client) -> bool:
     """An application that listens to all channels expects only its own messages. Earlier versions
-    of Lettuce do not tell their name."""
+    of Lettuce do not tell their name, but a key that cannot read the database is no listener's."""
     is_named = b"lettuce" in client.library[b"lib-name"].lower()
-    return client.number == 0 and (is_named or not client.caller.grant.allows(READ, None))
+    may_read = client.caller.grant.allows(READ, client.space.namespace)
+    return client.number == 0 and (is_named or not may_read)
 
 
 def _serving(view: ClusterView) -> set[int]:

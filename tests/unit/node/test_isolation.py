@@ -1,7 +1,6 @@
 """When a node without a majority disconnects its clients."""
 
 from itertools import pairwise
-from unittest.mock import Mock
 
 import pytest
 
@@ -9,6 +8,7 @@ from cluster.control.topology import CONTROL
 from cluster.raft.timing import LatencyTracker
 from cluster.routing.isolation import START_S, Isolation
 from cluster.routing.reachability import Reachability
+from cluster.routing.routes import RelayRoutes
 from cluster.util.outage import LIFETIME_MAX_S
 
 TICK_S = 0.08
@@ -19,7 +19,7 @@ class Node:
 
     def __init__(self, nodes=(1, 2, 3), first=(1, 2, 3), *, gone=()):
         self.gone, self.now, self.timing = set(gone), 0.0, LatencyTracker()
-        self.routes = Mock(relays={})
+        self.routes = RelayRoutes(1, lambda *_: True)
         groups = {CONTROL: nodes, 0: first, 1: nodes}
         reach = Reachability(1, groups, lambda node: node not in self.gone, self.routes)
         self.isolation = Isolation(reach, self.timing, 0.5, self.now)

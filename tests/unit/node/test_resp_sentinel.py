@@ -195,6 +195,27 @@ def test_the_wide_pattern_of_lettuce_gets_the_changes(is_named):
     assert send.messages == ["pmessage * +sdown slave n2:9002 n2 9002 @ mymaster n3 9003"]
 
 
+def test_an_application_with_a_key_for_its_database_gets_no_changes_on_the_wide_pattern():
+    send = Connection()
+    send.sees(view(3))
+    events = SentinelEvents(send.server)
+    send.caller.grant = Grant("shop", 0, {b"redis0": READ})
+    send.raw("PSUBSCRIBE *")
+    events.tick()
+    send.sees(view(3, down=[2]))
+    events.tick()
+    assert send.messages == []
+
+
+def test_an_isolated_node_is_a_master_while_it_reaches_the_majority_of_the_database():
+    send = Connection()
+    send.server.is_isolated = lambda: True
+    send.sees(view(1, down=[3, 4, 5], count=5))
+    assert (send(ASK), send("ROLE")[0]) == ([b"n1", b"9001"], b"master")
+    send.sees(view(1, down=[2, 3, 4], count=5))
+    assert send("ROLE").startswith("MASTERDOWN")
+
+
 def test_changes_are_told_to_sentinel_clients_alone():
     send = Connection()
     send.sees(view(3))

@@ -4,8 +4,14 @@ import random
 
 import pytest
 
-from flo.wire.messages.core import CallContext, OpenSession
+from cluster.state.packing import pack
+from flo.wire.messages.core import CallContext, KvGet, KvPut, OpenSession
+from flo.wire.messages.group import GroupRead
 from flo.wire.messages.queue import DELIVERY_CONSUME, QueueConfigure, QueueDequeue
+from flo.wire.messages.redis import RedisBlockingPop, RedisWrite
+from flo.wire.messages.run import FunctionDefine, RunStart, RunTaskPoll, ServedFunction
+from flo.wire.messages.run_ids import new_id
+from flo.wire.messages.stream import StreamAppend, StreamItem
 from flo.wire.status import Ran
 from tests.unit.node.relay_kit import NS, Net, Q, payloads
 
@@ -35,6 +41,74 @@ def test_the_next_in_line_gets_the_message_and_the_silent_one_a_later_one(is_rel
     net.enqueue(b"b")
     net.held.clear()
     assert payloads(net.answer(first, 1.5)) == [b"b"]
+
+
+def packed(line):
+    return pack((tuple(line.split()),))
+
+
+def writing(line):
+    return RedisWrite(NS, 0, 0, packed(line))
+
+
+def popping(line):
+    return RedisBlockingPop(NS, 0, 0, packed(line), 30_000)
+
+
+TAKES = {
+    "group read": (
+        [],
+        lambda worker: GroupRead(NS, b"s", b"g", worker, 1, 30_000),
+        lambda item: StreamAppend(NS, b"s", (StreamItem(item),)),
+    ),
+    "run": (
+        [FunctionDefine(NS, 0, b"f")],
+        lambda worker: RunTaskPoll(NS, 0, (ServedFunction(b"f"),), worker, wait_ms=30_000),
+        lambda item: RunStart(NS, new_id(0, 0, item[-1]), b"f", item),
+    ),
+    "XREADGROUP": (
+        [writing(b"XGROUP CREATE s g $ MKSTREAM")],
+        lambda worker: popping(b"XREADGROUP GROUP g %b COUNT 1 BLOCK 0 STREAMS s >" % worker),
+        lambda item: writing(b"XADD s * field %b" % item),
+    ),
+    "BLMOVE": (
+        [],
+        lambda worker: popping(b"BLMOVE jobs %b RIGHT LEFT 0" % worker),
+        lambda item: writing(b"LPUSH jobs %b" % item),
+    ),
+}
+"""What must come first, a worker's take, and the request that adds an item."""
+
+
+@pytest.mark.parametrize("kind", TAKES)
+def test_the_same_holds_for_every_kind_of_take(kind):
+    net, (preparations, take, add) = Net(), TAKES[kind]
+    for each in preparations:
+        net.ask(1, each)
+    first, _ = net.start(3, take(b"silent"))
+    net.run(0.2)
+    second, _ = net.start(2, take(b"other"))
+    net.run(0.2)
+    assert net.waiting == 2
+    silence(net, 3)
+    net.run(0.5)
+    net.ask(1, add(b"item-a"))
+    assert "item-a" in repr(net.answer(second, 0.04))
+    net.ask(1, add(b"item-b"))
+    net.held.clear()
+    assert "item-b" in repr(net.answer(first, 1.5))
+
+
+def test_the_read_with_which_a_lock_is_awaited_takes_nothing_and_stays():
+    net = Net()
+    answers, _ = net.start(3, KvGet(NS, b"lock", wait_ms=30_000))
+    net.run(0.2)
+    silence(net, 3)
+    net.run(0.5)
+    assert net.waiting == 1
+    net.ask(1, KvPut(NS, b"lock", b"changed"))
+    net.held.clear()
+    assert net.answer(answers, 1.5).value == b"changed"
 
 
 @pytest.mark.parametrize("seed", range(4))
