@@ -10,6 +10,7 @@ from cluster.levels import NEWEST
 from cluster.primitives.redis.unconfirmed_rows import first_holder, newest_id
 from cluster.storage.wal_config import WalConfig
 from cluster.testing import HOST
+from tests.access.tls_kit import on_both_loops, served
 from tests.access.wires import resp
 from tests.support.nodes import EmbeddedNodes
 from tests.support.waiting import until
@@ -26,12 +27,13 @@ async def pair(tmp_path):
         yield nodes.running[1], nodes.running[2]
 
 
-def is_kept(leader):
-    def look(txn):
-        holder = first_holder(txn)
-        return holder is not None and newest_id(txn, holder) is not None
+def has_pop(txn):
+    holder = first_holder(txn)
+    return holder is not None and newest_id(txn, holder) is not None
 
-    return leader._core.partitions[0].look(look)
+
+def is_kept(leader):
+    return leader._core.partitions[0].look(has_pop)
 
 
 async def popping(node, leader, *, reads):
@@ -70,3 +72,31 @@ async def test_a_command_a_close_and_a_stop_confirm_and_a_reset_returns(pair):
             await node.stop()
             assert not await is_returned()
         assert leader._core.partitions[0].replica.unconfirmed_ends["returned"] == 2
+
+
+@on_both_loops
+async def test_the_same_holds_with_tls(tmp_path, new_loop):
+    async with served(tmp_path, redis_confirm_pops=True) as node:
+        partitions = node.core.partitions.values()
+        await until(lambda: all(each.level == NEWEST for each in partitions))
+
+        def keeps():
+            return any(each.look(has_pop) for each in partitions)
+
+        for ending, left in (("command", 0), ("close", 0), ("reset", 1)):
+            async with node.connect() as (reader, writer):
+                writer.write(b"LPUSH q job\r\nBRPOP q 0\r\nPING\r\n")
+                await reader.readuntil(b"job\r\n+PONG\r\n")
+                assert keeps()
+                if ending == "command":
+                    writer.write(b"PING\r\n")
+                elif ending == "close":
+                    writer.close()
+                else:
+                    linger = (socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+                    writer.get_extra_info("socket").setsockopt(*linger)
+                    writer.transport.abort()
+                await until(lambda: not keeps(), "the pop is settled")
+            async with node.connect() as (reader, writer):
+                writer.write(b"DEL q\r\n")
+                assert await reader.readline() == b":%d\r\n" % left
