@@ -97,7 +97,7 @@ async def test_the_page_stays_current_through_a_restart_of_its_node(three, site,
             await shows(page, coffee="0", question="Now?")
 
         await asyncio.to_thread(nodes.start_node, 1)
-        await shows(page, tea="1", coffee="1", question="Later?")
+        await shows(page, tea="1", coffee="1", question="Later?", problem="")
         await page.click("[value=tea]")
         await shows(page, tea="2", connection="connected", problem="")
         listed = await with_sdk(page, "(sdk) => sdk.listProjections()")

@@ -3,11 +3,14 @@
 import asyncio
 import random
 from contextlib import ExitStack
+from threading import Event
 
 import pytest
 
 from cluster.engine.ironflow.pubsub import projection_topics
-from flo import App, FloClient, ValidationError
+from flo import App, FloClient
+from flo.functions._sourcing.projections import ProjectionRepository
+from tests.ironflow.conftest import TIMEOUT_S
 from tests.ironflow.kit import Poller, call, done
 from tests.ironflow.stores_kit import with_flo
 from tests.ironflow.subscriptions_kit import announced, line_to
@@ -154,6 +157,43 @@ def test_what_a_page_shows_ends_as_the_states_do(http, line, monkeypatch, seed, 
     assert shown == {each: count for each in keys if (count := total.count_of(each))}
 
 
+@pytest.mark.parametrize("bobs_event", [1, 2], ids=["own position", "position of the batch"])
+def test_no_state_of_a_batch_is_missed_if_a_later_one_is_saved_first(
+    http, line, monkeypatch, bobs_event
+):
+    monkeypatch.setattr(projection_topics, "_NEXT_SAVE_MS", 20_000)
+    total, has_read, state = Counts(http, key="$.data.who"), Event(), ProjectionRepository.state
+
+    async def noted(core, stored, key):
+        found = await state(core, stored, key)
+        if key == "bob":
+            has_read.set()
+        return found
+
+    line.subscribe("system.projection.total.>")
+    for who in ("ada", "bob", "ada"):
+        call(http, "Trigger", event="order.placed", data={"who": who})
+    events = total.ask("PollProjectionEvents", batchSize=3)["events"]
+    monkeypatch.setattr(ProjectionRepository, "state", noted)
+    for key, count, event in (("ada", 2, events[2]), ("bob", 1, events[bobs_event])):
+        place = {"lastEventId": event["id"], "lastEventSeq": event["seq"]}
+        total.ask("SaveProjectionState", partitionKey=key, state={"n": count}, **place)
+        assert has_read.wait(TIMEOUT_S)
+    assert counts(line, 2) == [("bob", 1), ("ada", 2)]
+
+
+def test_a_state_that_is_never_saved_holds_up_no_other(http, line, monkeypatch):
+    monkeypatch.setattr(projection_topics, "_NEXT_SAVE_MS", 20)
+    total = Counts(http, key="$.data.who")
+    line.subscribe("system.projection.total.>")
+    for who in ("bob", "ada"):
+        call(http, "Trigger", event="order.placed", data={"who": who})
+    _, event = total.ask("PollProjectionEvents", batchSize=2)["events"]
+    place = {"lastEventId": event["id"], "lastEventSeq": event["seq"]}
+    total.ask("SaveProjectionState", partitionKey="ada", state={"n": 1}, **place)
+    assert counts(line, 1) == [("ada", 1)]
+
+
 def test_subscribers_share_the_reads_of_a_state(http, url, env, monkeypatch):
     total, reads, find = Counts(http), [], projection_topics._record
     monkeypatch.setattr(
@@ -182,14 +222,15 @@ def test_a_config_is_followed_from_its_present_value_to_its_deletion(http, line)
 
 
 @pytest.mark.parametrize("pattern", ["system.config.a.updated", "system.projection.a.>"])
-def test_readers_of_a_log_are_told_that_it_lacks_these_topics(line, endpoint, env, pattern):
-    assert "without a consumer group" in line.ask(pattern, consumerGroup="g")["message"]
+def test_readers_of_a_log_accept_these_topics_with_a_warning(line, endpoint, env, pattern, caplog):
+    line.subscribe(pattern, consumerGroup="g")
 
     async def subscribe(flo):
         flo.subscribe(pattern)
 
-    with pytest.raises(ValidationError, match="Ironflow's API"):
-        with_flo(endpoint, env, subscribe)
+    caplog.clear()
+    with_flo(endpoint, env, subscribe)
+    assert f"nothing will arrive for {pattern!r}" in caplog.text
 
 
 def started(http):

@@ -254,7 +254,7 @@ def _checked(group: ConsumerGroup) -> TopicSelector:
             f"the metadata is too large: at most {_METADATA_BYTES_MAX} bytes as JSON"
         )
     selector = TopicSelector(group.pattern, group.filter_expr)
-    selector.choice.check_is_in_log()
+    selector.choice.warn_unless_in_log()
     return selector
 
 

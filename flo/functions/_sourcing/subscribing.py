@@ -6,6 +6,7 @@ stored: they are other names for the records of `@events` that have an entity.
 
 import asyncio
 import json
+import logging
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from functools import partial
@@ -38,6 +39,8 @@ _LASTING = b"lasting"
 _MEANT = {"system.secret.*": "secret.>", "system.run.*": "run.*.*", "system.run.>.>": "run.>"}
 """Patterns of the SDKs' helpers and examples that would fit nothing."""
 
+_logger = logging.getLogger("flo")
+
 Pick = Callable[[Sequence[StreamRecord]], Awaitable[Sequence[StreamRecord]]]
 
 
@@ -68,12 +71,12 @@ class TopicFilter:
         start = self._pattern.prefix
         return self.prefix == SYSTEM and (start.startswith("run.") or "run.".startswith(start))
 
-    def check_is_in_log(self) -> None:
-        """Raises ValidationError."""
+    def warn_unless_in_log(self) -> None:
         if self.text.startswith((PROJECTION_TOPICS, CONFIG_TOPICS)):
-            raise ValidationError(
-                f"no log has the topics of {self.text!r:.80}: subscribe to them through Ironflow's "
-                "API, without a consumer group"
+            _logger.warning(
+                "nothing will arrive for %.80r, as no log has these topics: subscribe to them "
+                "through Ironflow's API, without a consumer group",
+                self.text,
             )
 
     def topic_of(self, record: StreamRecord) -> str:

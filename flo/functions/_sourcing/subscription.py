@@ -55,7 +55,7 @@ class Subscription:
         if group is not None and after is not None:
             raise ValidationError("a group keeps its own position: omit after")
         self._joining = asyncio.Lock()
-        self._choice.check_is_in_log()
+        self._choice.warn_unless_in_log()
         self._replay = within("replay", replay, 0, REPLAY_MAX)
         if replay and after is not None:
             raise ValidationError("pass either replay or after, not both")

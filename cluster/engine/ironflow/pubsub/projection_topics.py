@@ -8,6 +8,7 @@ import asyncio
 from collections.abc import AsyncIterator, Sequence
 from contextlib import ExitStack, asynccontextmanager
 from functools import partial
+from time import monotonic
 from typing import NamedTuple, cast
 
 from cluster.engine.ironflow.calls import ApiError, Call
@@ -38,6 +39,9 @@ LOOK_S = 1.0
 """How often a pattern that may fit further projections looks for them."""
 PAGE_BYTES = 2 << 20
 _READS_MAX = 16
+_NEXT_SAVE_MS = 2000
+_SAVES_S = 10
+"""How long a follower waits for a runner's next save of a batch, and for all of a page."""
 
 
 class _Cursor(NamedTuple):
@@ -45,8 +49,8 @@ class _Cursor(NamedTuple):
 
     life: str = ""
     position: StreamId = START
-    ahead: frozenset[StreamId] = frozenset()
-    """The positions of the states that it was sent although they are beyond `position`."""
+    ahead: frozenset[tuple[str, StreamId]] = frozenset()
+    """The states that it was sent although they are beyond `position`, by key and position."""
 
 
 class _StatePage(RecordPage):
@@ -178,8 +182,38 @@ class _Subscriber:
         ):
             return _StatePage((), cursor)
         record = await core.gateway.persist(partial(_record, core, stored, key, state))
-        ahead = frozenset([state.position] if state.position > cursor.position else [])
+        ahead = frozenset([(key, state.position)] if state.position > cursor.position else [])
         return _StatePage((record,), cursor._replace(ahead=ahead))
+
+
+class _StateReader:
+    """An SDK's runner saves the keys of a batch one by one and in any order, so the projection's
+    position may pass an event before that event's state is saved."""
+
+    def __init__(self, core: ProjectionRepository, stored: StoredProjection) -> None:
+        self._core = core
+        self._stored = stored
+        progress = stored.progress
+        self._skipped_to = progress.rebuild.start if progress.rebuild else START
+        self._until = monotonic() + _SAVES_S if progress.has_saved else 0.0
+
+    async def read(self, key: str, position: StreamId) -> ProjectionStateRow | None:
+        """Waits for the state with the event at `position`, while the runner goes on saving."""
+        core, stored, seen = self._core, self._stored, None
+        while True:
+            may_come = position > self._skipped_to and monotonic() < self._until
+            state = await core.state(stored, key)
+            if not may_come or (state is not None and state.position >= position):
+                return state
+            last, seen = seen, await core.changed(stored.definition.name, seen, _NEXT_SAVE_MS)
+            now = await core.find(stored.definition.name)
+            if seen == last or now is None or _turn_of(now) != _turn_of(stored):
+                self._until = 0.0
+
+
+def _turn_of(stored: StoredProjection) -> tuple[str, int, int]:
+    """A runner's saves land before this changes, or not at all."""
+    return stored.progress.life, stored.progress.epoch, stored.progress.feeds
 
 
 async def _moved(core: ProjectionRepository, name: str, cursor: _Cursor) -> StoredProjection:
@@ -200,12 +234,13 @@ async def _next(core: ProjectionRepository, name: str, cursor: _Cursor) -> Recor
         cursor = _Cursor(stored.progress.life)
     end, touched = await _touched(core, stored, cursor.position)
     records, sent, size = list[StreamRecord](), set(cursor.ahead), 0
+    states = _StateReader(core, stored)
 
     async def changed(key: str, event: StreamRecord | None) -> StreamRecord | None:
-        state = await core.state(stored, key)
-        if state is None or state.position <= cursor.position or state.position in sent:
+        state = await states.read(key, START if event is None else event.id)
+        if state is None or state.position <= cursor.position or (key, state.position) in sent:
             return None
-        sent.add(state.position)
+        sent.add((key, state.position))
         return await _record(core, stored, key, state, event)
 
     for at in range(0, len(touched), _READS_MAX):
@@ -216,7 +251,7 @@ async def _next(core: ProjectionRepository, name: str, cursor: _Cursor) -> Recor
         if size > PAGE_BYTES and (last := some[-1][1]):
             end = last.id
             break
-    ahead = frozenset([each for each in sent if each > end])
+    ahead = frozenset([each for each in sent if each[1] > end])
     return _StatePage(records, _Cursor(cursor.life, end, ahead))
 
 
