@@ -126,6 +126,7 @@ LEVELS: tuple[Level, ...] = (
         " runs are indexed by their tags; a function can have named schedules;"
         " runs may have more bytes and steps; a retry repeats the failed call of a map;"
         " blocking Redis pops can be kept until they are confirmed;"
+        " a wait of Ironflow's API can give null at its timeout;"
         " the code of a stopped run can keep its concurrency slot; messages to runs can"
         " have idempotency keys; a suspended run returns to the worker that caches it; a saga"
         " that exceeds a limit is rolled back; a resume repeats a step without a result.",
@@ -238,6 +239,9 @@ CACHED_RUNS: Final = 20
 
 PATTERN_WAITS: Final = 20
 """From this level on a wait for an event may name a pattern."""
+
+NULL_TIMEOUTS: Final = 20
+"""From this level on every engine replays a wait of Ironflow's API whose timeout gives null."""
 
 FLOW_CONTROL: Final = 20
 """From this level on a throttle counts takes, and the lanes of a function take turns."""

@@ -15,7 +15,15 @@ from protobuf.wkt import Struct, Value
 from cluster.engine.ironflow.calls import ApiError
 from cluster.engine.ironflow.http import json_codec as json_form
 from cluster.engine.ironflow.http import protobuf_codec as binary_form
-from cluster.engine.ironflow.schema import ENUMS, INTEGERS, ITEMS_MAX, MESSAGES, METHODS, fields_of
+from cluster.engine.ironflow.schema import (
+    ENUMS,
+    INTEGERS,
+    ITEMS_MAX,
+    MESSAGES,
+    METHODS,
+    NULL,
+    fields_of,
+)
 
 FORMS = [json_form, binary_form]
 EMIT, LIST_RUNS = "TriggerRequest", METHODS["IronflowService/ListRuns"][0]
@@ -25,6 +33,7 @@ SHAPES = sorted({shape for pair in METHODS.values() for shape in pair})
 LATER = {
     "ProjectionEvent": {"entity_id", "entity_type", "entity_version"},
     "ProjectionEventKind": {"open"},
+    "WaitEventYield": {"on_timeout"},
     METHODS["ProjectionService/StreamProjectionEvents"][0]: {"position"},
     **{shape: {"position"} for shape in METHODS["ProjectionService/PollProjectionEvents"]},
 }
@@ -119,6 +128,8 @@ def test_the_additions_of_a_later_sdk_have_its_numbers():
     assert binary_form.encode(answered, {"position": 0}) == b"\x28\0"
     event = {"kind": "open", "entity_id": "a", "entity_type": "b", "entity_version": 1}
     assert binary_form.encode("ProjectionEvent", event) == b"\x40\3\x52\1a\x5a\1b\x60\1"
+    assert binary_form.decode("WaitEventYield", b"\x32\4fail") == {"on_timeout": "fail"}
+    assert binary_form.encode("CompletedStep", {"output": NULL}) == b"\x22\2\x08\0"
 
 
 @quick

@@ -1,7 +1,7 @@
 """Replies as the JavaScript SDKs read them: plain JSON, by the names that their pages show."""
 
 import json
-from base64 import b64decode
+from base64 import b64decode, b64encode
 
 import pytest
 
@@ -116,6 +116,13 @@ def test_the_browser_finds_what_a_paused_run_has(http):
     assert state["steps"][0]["completed_at"]
     reply = ask(http, "IronflowService/InjectStepOutput", request, BROWSER)
     assert (reply["step_id"], reply["previous_output"]) == (request["step_id"], '{"n":1}')
+
+
+def test_an_sdk_that_injects_base64_gets_the_previous_output_in_base64(http):
+    request = paused(http) | {"new_output": b64encode(b'{"n":2}').decode()}
+    reply = ask(http, "IronflowService/InjectStepOutput", request)
+    assert b64decode(reply["previousOutput"]) == b'{"n":1}'
+    assert ask(http, "IronflowService/InjectStepOutput", request, {})["previousOutput"] == '{"n":2}'
 
 
 @pytest.mark.parametrize(

@@ -216,3 +216,39 @@ async def test_a_streaming_worker_gets_no_job_with_a_value_that_it_would_lose(sd
         assert "the output of 'a' is not a JSON object" in (await sdk.error(replayed))["message"]
         assert "createWorker" in (await sdk.error(await sdk.start("go", [1])))["message"]
         assert stream.inbox.empty()
+
+
+async def test_a_wait_may_give_null_at_its_timeout(sdk, http):
+    worker, run = Poller(http, "f"), await sdk.start("go")
+    wanted = {"event": "paid", "timeout": "1ms", "on_timeout": "return-null"}
+    yields(worker, worker.job(), "wait_for_event", event_filter=wanted)
+    step = {"step_id": f"{run}:wait_for_event:0", "name": "paid", "status": "completed"}
+    job = worker.job()
+    assert job["completed_steps"] == [step | {"output": None}]
+    worker.put(job, status="failed", error={"retryable": True}).raise_for_status()
+    job = worker.job()
+    assert job["completed_steps"] == [step | {"output": None}]
+    worker.put(job, status="completed", output="went on").raise_for_status()
+    assert await sdk.output(run) == "went on"
+    assert [each["status"] for each in await sdk.steps(run)] == ["completed"]
+
+
+async def test_an_unknown_on_timeout_fails_the_run(sdk, http):
+    worker, run = Poller(http, "f"), await sdk.start("go")
+    wanted = {"event": "paid", "on_timeout": "skip"}
+    given = {"step_id": f"{run}:w:0", "type": "wait_for_event", "event_filter": wanted}
+    assert worker.put(worker.job(), status="yielded", **{"yield": given}).status_code == 400
+    assert "invalid on_timeout 'skip'" in (await sdk.error(run))["message"]
+
+
+async def test_a_streamed_wait_may_give_null_too(sdk, url, env):
+    async with open_stream(url, env, version=LATER) as stream:
+        run, job = await sdk.start("go"), await stream.job()
+        wait = {"eventName": "paid", "timeout": "2020-01-01T00:00:00Z", "onTimeout": "return-null"}
+        stream.send("stepYielded", job, stepId=f"{run}:w:0", waitEvent=wait)
+        (step,) = (await stream.job())["completedSteps"]
+    assert (step["stepId"], step["status"], step["outputValue"]) == (
+        f"{run}:w:0",
+        "completed",
+        None,
+    )

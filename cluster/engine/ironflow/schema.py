@@ -67,6 +67,9 @@ ENUMS = {
     "WaitStreamFrameKind": _enum("WAIT_STREAM_FRAME_KIND_", "progress heartbeat done"),
 }
 
+NULL = object()
+"""A payload that is sent as null. One that is None is left out."""
+
 
 class Field(NamedTuple):
     name: str

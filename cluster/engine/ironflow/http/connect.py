@@ -1,6 +1,7 @@
 """The Connect protocol: content types, deadlines and the frames of streams."""
 
 from collections.abc import AsyncIterator, Mapping
+from dataclasses import replace
 from typing import NamedTuple
 
 from cluster.engine.ironflow import dialects, values
@@ -17,6 +18,7 @@ STREAMING = ("application/connect+json", "application/connect+proto")
 
 _COMPRESSED, _END = 1, 2
 _HEAD_BYTES = 5
+_INJECT = "IronflowService/InjectStepOutput"
 
 
 class Codec(NamedTuple):
@@ -29,6 +31,16 @@ class Codec(NamedTuple):
         form = json_form if self.content_type.endswith("json") else binary_form
         request: Message = form.decode(METHODS[self.method][0], body)
         return request
+
+    def answering(self, body: bytes) -> "Codec":
+        """For the reply to a request that `decode` has taken. A JavaScript SDK that injects an
+        output in base64 reads the previous one so, also if it does not name its version."""
+        is_json = self.content_type.endswith("json")
+        if self.method == _INJECT and is_json and self.dialect.gets_added_fields:
+            given = values.load_object(body).get("new_output")
+            if isinstance(given, str) and json_form.json_in_base64(given.encode(errors="replace")):
+                return self._replace(dialect=replace(self.dialect, reads_canonical_json=True))
+        return self
 
     def encode(self, reply: Message) -> bytes:
         shape = METHODS[self.method][1]

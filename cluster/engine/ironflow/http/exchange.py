@@ -139,6 +139,7 @@ class HttpExchange:
     async def unary(self, route: UnaryRpc, call: Call, data: bytes) -> None:
         codec = connect.codec_of(route.method, self.headers, connect.UNARY)
         reply = await self._in_time(route.handle, call, codec.decode(data))
+        codec = codec.answering(data)
         # A long list takes seconds to encode, in which no other call and no heartbeat would
         # continue.
         is_long = any(type(each) is list and len(each) > _ITEMS_INLINE for each in reply.values())

@@ -16,6 +16,7 @@ from cluster.engine.ironflow.schema import (
     INTEGERS,
     ITEMS_MAX,
     MESSAGES,
+    NULL,
     Enum,
     Field,
     clamped,
@@ -169,11 +170,15 @@ def _rare_value(field: Field, given: object) -> object:
 
 def _json_in(text: bytes) -> bytes:
     """JavaScript's SDK sends the JSON itself where base64 belongs."""
+    return json_in_base64(text) or text
+
+
+def json_in_base64(text: bytes) -> bytes | None:
     with suppress(binascii.Error, ApiError):
         decoded = b64decode(text, validate=True)
         values.load(decoded)
         return decoded
-    return text
+    return None
 
 
 def _integer(field: Field, given: object) -> int:
@@ -211,8 +216,8 @@ def _written(shape: str, message: Message, skew: JsSdkJsonQuirks) -> dict[str, o
         if field.is_list:
             written[spelled(name)] = [_text(field.kind, each, skew) for each in value]
         elif field.twin and not isinstance(value, dict):
-            written[spelled(f"{name}_value")] = value
-            if skew.plain_payloads:
+            written[spelled(f"{name}_value")] = None if value is NULL else value
+            if skew.plain_payloads and value is not NULL:
                 written[spelled(name)] = value
         else:
             written[spelled(name)] = _text(field.kind, value, skew)

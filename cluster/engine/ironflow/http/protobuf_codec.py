@@ -21,6 +21,7 @@ from cluster.engine.ironflow.schema import (
     ITEMS_MAX,
     MESSAGES,
     METHODS,
+    NULL,
     Field,
     clamped,
     fields_of,
@@ -210,7 +211,7 @@ def _fill(target: Any, shape: str, message: Message) -> None:
             for each in value:
                 _fill_part(getattr(target, name).add(), kind, each)
         elif field.twin and not isinstance(value, dict):
-            _fill_value(getattr(target, f"{name}_value"), value)
+            _fill_value(getattr(target, f"{name}_value"), None if value is NULL else value)
         else:
             _fill_part(getattr(target, name), kind, value)
 

@@ -73,7 +73,7 @@ MESSAGES = {
     ),
     "WaitEventYield": (
         "event_name:1:str match_expression:2:str match_value:3:str timeout:4:time"
-        " payload_json:5:json"
+        " payload_json:5:json on_timeout:6:str"
     ),
     "WorkerHeartbeat": (
         "worker_id:1:str active_jobs:2:i32 jobs:3:ActiveJob* metrics:4:WorkerMetrics"

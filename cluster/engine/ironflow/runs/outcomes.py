@@ -8,7 +8,7 @@ from cluster.engine.ironflow.runs.functions import find
 from cluster.engine.ironflow.runs.inputs import INVOKED, comparison_in, input_of, path_into
 from cluster.engine.ironflow.runs.job_tokens import JobState, JobToken
 from cluster.engine.ironflow.values import dump, field, stored, time_ms
-from cluster.levels import PATTERN_WAITS
+from cluster.levels import NULL_TIMEOUTS, PATTERN_WAITS
 from flo._util.durations import amount_of
 from flo.functions._store.event_records import MATCH_BYTES_MAX, event_name
 from flo.functions._store.gateway import Gateway, listening
@@ -113,16 +113,25 @@ async def _read(gateway: Gateway, ticket: JobToken, *, whole: bool) -> RunDetail
     return run
 
 
+async def _need_level(gateway: Gateway, ticket: JobToken, level: int, what: str) -> None:
+    if (await gateway.ask(MembersRead(), slot_of_id(ticket.run))).level < level:
+        raise invalid(f"{what} needs {HIGHER_LIMITS}")
+
+
 async def _wait(gateway: Gateway, ticket: JobToken, step_id: bytes, wanted: Message) -> NewStep:
     name, match = (
         event_name(field(wanted, "event", ""), is_pattern=True),
         field(wanted, "match", ""),
     )
-    if (
-        "*" in name
-        and (await gateway.ask(MembersRead(), slot_of_id(ticket.run))).level < PATTERN_WAITS
-    ):
-        raise invalid(f"a wait for the pattern {name!r} needs {HIGHER_LIMITS}")
+    if "*" in name:
+        await _need_level(gateway, ticket, PATTERN_WAITS, f"a wait for the pattern {name!r}")
+    on_timeout = field(wanted, "on_timeout", "")
+    if on_timeout == "return-null":
+        await _need_level(gateway, ticket, NULL_TIMEOUTS, 'a wait with onTimeout "return-null"')
+        run = format_id(ticket.run)
+        step_id = steps.stored_id(run, f"{run}:{step_id.decode()}{steps.OR_NULL}")
+    elif on_timeout not in ("", "fail"):
+        raise invalid(f'invalid on_timeout {on_timeout!r:.80}: expected "fail" or "return-null"')
     timeout = wanted.get("timeout") or _WAIT
     ms = timeout if type(timeout) is int else amount_of(timeout)
     if ms is None:

@@ -20,6 +20,8 @@ from flo.wire.run_terms import (
 )
 
 COMPENSATE = "compensate:"
+OR_NULL = " or null"
+"""Ends the stored id of a wait whose timeout gives null. An SDK's id ends with a number."""
 _GONE = (StepStatus.DROPPED, StepStatus.ABANDONED)
 _TYPES = {
     StepKind.SLEEP: "sleep",
@@ -79,7 +81,7 @@ def reported(run: str, step: object) -> NewStep:
 def replayed(run: str, step: Step) -> Message | None:
     """A step as a job has it; None for one that is to run again."""
     known = {"step_id": id_of(run, step), "name": text_of(step.name)}
-    if has_succeeded(step):
+    if has_succeeded(step) or _gives_null(step):
         return {**known, "status": "completed", "output": output_of(step)}
     if not is_failed_invoke(step):
         return None
@@ -94,12 +96,20 @@ def is_failed_invoke(step: Step) -> bool:
 
 
 def is_unanswered(step: Step) -> bool:
-    """Whether this is a wait for an event that has not come in time."""
+    """Whether this is a wait whose event has not come in time, and which fails the run for it."""
+    return _has_timed_out(step) and not _gives_null(step)
+
+
+def _has_timed_out(step: Step) -> bool:
     return step.kind == StepKind.EVENT and step.status == StepStatus.ELAPSED
 
 
+def _gives_null(step: Step) -> bool:
+    return _has_timed_out(step) and step.id.endswith(OR_NULL.encode())
+
+
 def output_of(step: Step) -> object:
-    if step.kind == StepKind.EVENT:
+    if step.kind == StepKind.EVENT and not _gives_null(step):
         return event_of_wait(step.name, step.ended_ms, step.output)
     return stored(step.output)
 
@@ -140,7 +150,8 @@ def no_step(wanted: str) -> ApiError:
 
 
 def id_of(run: str, step: Step) -> str:
-    return f"{run}:{text_of(step.id)}"
+    own = text_of(step.id)
+    return f"{run}:{own.removesuffix(OR_NULL) if step.kind == StepKind.EVENT else own}"
 
 
 def with_edits(history: History, tries: list[int]) -> Message:
@@ -177,7 +188,7 @@ def described(run: str, step: Step, tries: list[int]) -> Message:
     ms = step.ended_ms - step.began_ms
     fields.update(ended_at=step.ended_ms, updated_at=step.ended_ms)
     fields.update(duration_ms=min(ms, (1 << 31) - 1), duration_ms_full=ms)
-    if has_succeeded(step):
+    if has_succeeded(step) or _gives_null(step):
         return {**fields, "status": "completed", "output": output_of(step)}
     status = "timed_out" if step.status == StepStatus.ELAPSED else "failed"
     return {**fields, "status": status, "error": {"message": error_of(step)}}

@@ -3,6 +3,7 @@
 from cluster.engine.ironflow.calls import Message, invalid
 from cluster.engine.ironflow.dialects import Dialect
 from cluster.engine.ironflow.runs import steps
+from cluster.engine.ironflow.schema import NULL
 from cluster.engine.ironflow.values import dump, load, time_ms, time_text
 
 STEPS = {"step_completed": "completed", "step_failed": "failed"}
@@ -12,11 +13,15 @@ ENDINGS = {"job_completed": "completed", "job_failed": "failed", "step_yielded":
 
 def assignment(job: Message) -> Message:
     event = {**job["event"], "timestamp": time_ms("timestamp", job["event"]["timestamp"])}
-    done = [
-        {**each, "error_json": dump(each["error"])} if "error" in each else each
-        for each in job["completed_steps"]
-    ]
+    done = list(map(_completed, job["completed_steps"]))
     return {**job, "event": event, "completed_steps": done}
+
+
+def _completed(step: Message) -> Message:
+    """JavaScript's worker takes a missing output for undefined, and would then wait again."""
+    if "error" in step:
+        return {**step, "error_json": dump(step["error"])}
+    return {**step, "output": NULL} if step["output"] is None else step
 
 
 def step_of(kind: str, message: Message, name: str | None) -> Message:
@@ -58,6 +63,7 @@ def _yield(message: Message, now_ms: int) -> Message:
             "match": wait.get("match_expression"),
             "match_value": wait.get("match_value"),
             "timeout": max(1, wait["timeout"] - now_ms) if "timeout" in wait else None,
+            "on_timeout": wait.get("on_timeout"),
         }
         return {"type": "wait_for_event", "event_filter": wanted}
     for kind in ("invoke_function", "invoke_function_async"):
