@@ -556,6 +556,8 @@ class FloClient:
         if strict:
             verify_input(function, value, body.input)
         started = await gateway.start(function, body)
+        if body.headers:
+            await gateway.warn_of_unindexed_tags(body)
         return Run(gateway, body.run, codec, existed=started.existed, is_strict=strict)
 
     @overload

@@ -103,7 +103,7 @@ class ScheduleOperations:
         schedule = schedule._replace(input=start.input, tags=decode_tags(tags_of(tags)))
         check_name(start.function)
         check_schedule(schedule)
-        await gateway.ensure(function, start)
+        await gateway.need_function(function, gateway.home(start.function))
         return await set_named(gateway, start.function, encoded, schedule)
 
     async def get(

@@ -21,10 +21,13 @@ async def check_below(client):
     return run
 
 
-async def test_starts_succeed_at_each_stage_and_the_rest_needs_the_level(release_0_17, tmp_path):
+async def test_starts_succeed_at_each_stage_and_the_rest_needs_the_level(
+    release_0_17, tmp_path, caplog
+):
     with Upgraded(dict.fromkeys((1, 2), release_0_17), tmp_path, nodes=2, partitions=2) as cluster:
         async with FloClient(cluster.endpoints, timeout_ms=30_000) as client:
             old = await check_below(client)
+            assert caplog.text.count("no search by tags will find") == 1
             cluster.level_wait_s = 0
             await cluster.restart(1, PRESENT)
             for number in range(4):

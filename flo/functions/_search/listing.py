@@ -8,6 +8,7 @@ from flo.exceptions import NotFoundError
 from flo.functions._search.filters import TIME_MS_MAX, RunFilter
 from flo.functions._store.gateway import Gateway, short_error
 from flo.wire.messages import run as wire
+from flo.wire.messages.engine_terms import SCHEDULE
 from flo.wire.messages.run_ids import derived_id, slot_of_id
 from flo.wire.messages.run_tags import RunSearch, tags_in
 from flo.wire.routing import partition_of_slot
@@ -54,8 +55,17 @@ async def sources_of(gateway: Gateway, wanted: RunFilter) -> list[FunctionRunSou
         source
         for source, counts in found
         if any(count and wanted.has_state(state) for state, count in enumerate(counts))
-        and (not wanted.key or _is_home(gateway, source))
+        and (
+            not (wanted.key or _is_only_declared(wanted, source.function))
+            or _is_home(gateway, source)
+        )
     )
+
+
+def _is_only_declared(wanted: RunFilter, function: bytes) -> bool:
+    """The timers of named schedules would crowd out all other runs, so only a filter that names
+    their function finds them. That of the declared schedule has the id of the empty key."""
+    return not wanted.function and function.startswith(SCHEDULE)
 
 
 def _is_home(gateway: Gateway, source: FunctionRunSource) -> bool:
@@ -84,7 +94,7 @@ async def read_page(
         *(wanted.labels, wanted.since_ms, wanted.until_ms, detailed),
     )
     try:
-        if wanted.key:
+        if wanted.key or _is_only_declared(wanted, name):
             return wire.RunPage(await _with_key(gateway, wanted, name), 0)
         if wanted.narrows_delayed:
             return await _narrowed_page(gateway, wanted, body)

@@ -1,6 +1,7 @@
 """Sends the requests about the functions and runs of one namespace."""
 
 import asyncio
+import logging
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from functools import cached_property, lru_cache
 from math import inf
@@ -13,7 +14,7 @@ from flo._rpc.tracing import CallTracer
 from flo._validation.checks import within
 from flo._validation.names import encode_key
 from flo.argument_types import Duration
-from flo.exceptions import NotFoundError, ServerError, ValidationError
+from flo.exceptions import FloError, NotFoundError, ServerError, ValidationError
 from flo.functions._store.arguments import headers_of, labels_of, name_of, span_ms
 from flo.functions._store.events import EventLog
 from flo.functions._store.tags import tags_of, with_tags
@@ -48,6 +49,8 @@ _TOO_NEW = (Reason.UNKNOWN_OP, Reason.FIELD_TOO_LONG, Reason.MALFORMED)
 """How the asked node or the leader refuses a large input below level 20."""
 
 Out = TypeVar("Out")
+
+_logger = logging.getLogger("flo")
 
 
 class _SentinelInt(int):
@@ -97,6 +100,7 @@ class Gateway:
         self._caller = caller
         self.namespace = namespace
         self._defined: set[tuple[bytes, int]] = set()
+        self._has_checked_tags = False
 
     @property
     def partition_count(self) -> int:
@@ -205,6 +209,21 @@ class Gateway:
         await self.define(target, FunctionDefineMode.IF_ABSENT, slot)
         return cast(wire.RunStarted, await self.write(body, slot))
 
+    async def warn_of_unindexed_tags(self, started: wire.RunStart) -> None:
+        """Asks after the first start with tags. The run exists, so no error is raised."""
+        if self._has_checked_tags or not tags_in(started.headers):
+            return
+        self._has_checked_tags = True
+        listing = wire.RunList(self.namespace, slot_of_id(started.run), started.function, states=0)
+        try:
+            await self.ask(RunSearch._make((*listing, (b"-",))), listing.slot)
+        except FloError as error:
+            if isinstance(error, ServerError) and error.reason is Reason.UNKNOWN_OP:
+                _logger.warning(
+                    "the cluster is below level 20, so no search by tags will find the runs that "
+                    "are started now: finish the upgrade to 0.18.0"
+                )
+
     def may_listen(self, target: Target | None) -> bool:
         """Whether a start should say where the events end. A name does not tell whether it has
         `cancel_on`, so there only a client that emits pays for the request."""
@@ -232,12 +251,17 @@ class Gateway:
         place = name, partition_of_slot(slot, self.partition_count)
         if place in self._defined:
             return
+        await self.need_function(target, slot)
+        self._defined.add(place)
+
+    async def need_function(self, target: Target, slot: int) -> None:
+        """Defines it if it is absent. Raises NotFoundError if only its name is known then."""
+        name = name_of_target(target)
         page = await self.ask(wire.FunctionList(self.namespace, slot, name, limit=1), slot)
         if not any(each.name == name and not each.deleted for each in page.functions):
             if isinstance(target, str):
                 raise self.undefined(target)
             await self.define(target, FunctionDefineMode.IF_ABSENT, slot)
-        self._defined.add(place)
 
     async def functions(self, partition: int, prefix: bytes = b"") -> list[wire.FunctionInfo]:
         found: list[wire.FunctionInfo] = []

@@ -21,7 +21,7 @@ from flo.functions._store.values import text_of
 from flo.wire.messages.engine import SystemKeyChange, SystemKeyPage, SystemKeysRead
 from flo.wire.messages.engine_terms import SCHEDULE, system_key
 from flo.wire.messages.run import FunctionList
-from flo.wire.run_terms import ITEMS_MAX, NAME_BYTES_MAX, RunState
+from flo.wire.run_terms import ITEMS_MAX, RunState
 
 SCHEDULES_MAX = 100_000
 """Of one function. Clients check it, so those that create at the same time may exceed it."""
@@ -72,8 +72,6 @@ async def _check_count(gateway: Gateway, function: bytes) -> None:
 
 async def remove_named(gateway: Gateway, function: bytes) -> None:
     """Removes the keys of all. The run of each ends when it next wakes, and starts nothing."""
-    if len(SCHEDULE + function) > NAME_BYTES_MAX:
-        return
     slot, prefix = gateway.home(SCHEDULE + function), system_key(SCHEDULE + function, NAMED)
     body = SystemKeysRead(gateway.namespace, slot, prefix, limit=_system.WRITES_MAX)
     deletion = FunctionScheduleStore(gateway, function).definition(exists=False)

@@ -6,6 +6,7 @@ import json
 import pytest
 from click.testing import CliRunner
 
+from cluster.testing import ClockedNode
 from flo import App, NotFoundError, ServerError, ValidationError, current_run
 from flo.cli import main
 from flo.functions._runtime import registration
@@ -85,6 +86,47 @@ async def test_deploys_leave_them_and_deleting_the_function_removes_them(node, c
     assert await names(client) == []
     await node.clock.advance("61m")
     assert [each.name for each in await client.runs.functions()] == ["report"]
+
+
+async def test_deleting_an_action_removes_them(client):
+    await client.action.register("mail")
+    await client.schedules.set("mail", "a", every="1h")
+    await client.action.delete("mail")
+    assert await names(client) == []
+    with pytest.raises(NotFoundError, match="not defined"):
+        await client.schedules.set("mail", "a", every="1h")
+
+
+async def test_their_timers_are_listed_only_by_their_function(node, client, app):
+    @app.function(every="1d")
+    async def report() -> None: ...
+
+    await node.serve(app).announce()
+    run = await client.start(report, delay="1h")
+    for name in "abc":
+        await client.schedules.set(report, name, every="1d")
+    listed = {each.id: each.function for each in await client.runs.list(limit=3)}
+    assert (listed.pop(run.id), *listed.values()) == ("report", "@schedule/report")
+    assert len(await client.runs.list("@schedule/report")) == 4
+
+
+async def test_imported_ones_go_on(node, client, app, report, reports, *, monkeypatch):
+    longest = "n" * 255
+    for name in ("a", "paused", "deleted", longest):
+        await client.schedules.set(report, name, name[0], every="1h", tags=[name[0]])
+    await client.schedules.pause(report, "paused")
+    await client.schedules.delete(report, "deleted")
+    await node.clock.advance(0)
+    objects = [each async for each in client.export()]
+    monkeypatch.setattr("cluster.testing._PARTITIONS", 8)
+    async with ClockedNode() as second:
+        copy = second.client()
+        assert not (await copy.import_objects(objects, source="copy")).problems
+        second.serve(app)
+        await second.clock.advance("1h")
+        assert {each[:2] for each in reports} == {("a", ("a",)), ("n", ("n",))}
+        listed = [(each.name, each.paused) for each in await copy.schedules.list()]
+        assert listed == [("a", False), (longest, False), ("paused", True)]
 
 
 async def test_a_page_costs_the_same_however_many_there_are(client, report, monkeypatch):

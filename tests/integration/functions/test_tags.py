@@ -119,8 +119,10 @@ def test_large_baggage_gives_way_to_tags():
     assert with_tags((parent, baggage), (b"t" * 100,)) == (parent, (TAGS_HEADER, b"t" * 100))
 
 
-async def test_a_search_names_the_upgrade_that_it_needs(client, own_tags, monkeypatch):
-    await client.start(own_tags, tags=["a"])
+async def test_starts_and_searches_name_the_upgrade_that_they_need(
+    node, client, own_tags, monkeypatch, caplog
+):
+    await node.client("upgraded").start(own_tags, tags=["a"])
     ask = Gateway.ask
 
     def ask_earlier_node(gateway, body, *args):
@@ -129,6 +131,11 @@ async def test_a_search_names_the_upgrade_that_it_needs(client, own_tags, monkey
         return ask(gateway, body, *args)
 
     monkeypatch.setattr(Gateway, "ask", ask_earlier_node)
+    await client.start(own_tags)
+    assert "no search by tags" not in caplog.text
+    for _ in range(2):
+        await client.start(own_tags, tags=["a"])
+    assert caplog.text.count("no search by tags will find") == 1
     with pytest.raises(ServerError, match="finish the upgrade"):
         await client.runs.list(tags=["a"])
 

@@ -719,6 +719,7 @@ async def test_runs_unserved(one: Watched, soon: None) -> None:
 
         async with one.finding("runs_unserved", "no live worker has the function") as found:
             assert (found["namespace"], found["function"]) == ("default", "render")
+            assert "use tags instead" in str(found)
             assert "render" in await _follow(one, found, "run")
             async with _serving(client, old, labels={"gpu": True}):
                 await says("no live worker has version 2 or later")
