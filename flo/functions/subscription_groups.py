@@ -69,14 +69,14 @@ class SubscriptionGroupOperations:
             group = await client.subscription_groups.create("mailers", "topic:mail.*")
             print(group.attempts, group.pending)  # 4 0
         """
-        settings = {"pattern": pattern, "filter_expr": filter}
+        settings: dict[str, Any] = {"pattern": pattern, "filter_expr": filter}
         settings |= _settings_of(attempts, ack_wait, max_pending, metadata)
         replay = within("replay", replay, 0, REPLAY_MAX)
         gateway, key = self._gateway, key_of(name)
         group = await groups.create(gateway, in_background, key, settings, replay)
         group = group or (await groups.find(gateway, key))[0]
         is_same = TopicFilter(pattern).text == TopicFilter(group.pattern).text
-        if not is_same or group._replace(**settings | {"pattern": group.pattern}) != group:
+        if not is_same or group._replace(**settings)._replace(pattern=group.pattern) != group:
             raise ConflictError(
                 f"the subscription group {name!r} already exists with other settings: update or "
                 "delete it",
