@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 from flo._rpc.tracing import untraced
 from flo.exceptions import ConflictError, FloError, NotFoundError
 from flo.functions._store import system_keys
+from flo.functions._store.event_headers import without_event
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.tags import with_tags
 from flo.functions._store.value_limits import within_small_limit
@@ -62,7 +63,7 @@ async def start_handler(gateway: Gateway, handler: Function[Any, Any], run: byte
         within_small_limit("the failure", start.input)
     except FloError:  # The input is no JSON, or too large.
         start = gateway.new_start(handler, failure, key=key)
-    headers = with_tags(start.headers or found.headers, tags_in(found.headers))
+    headers = with_tags(start.headers or without_event(found.headers), tags_in(found.headers))
     await gateway.start(handler, start._replace(headers=headers))
 
 

@@ -51,7 +51,10 @@ class TriggeringEvent:
 
     def next_input(self, data: bytes) -> bytes:
         """For a continuation, whose input must not be taken for the event's data and be upcast."""
-        return data + b" " if self._is_data(data) else data
+        if not self._is_data(data):
+            return data
+        # Workers of all releases know only these two forms of a missing input.
+        return b"" if data == b"null" else data + b" "
 
     def _is_data(self, given: bytes) -> bool:
         return digest_of(given) == self._header.digest

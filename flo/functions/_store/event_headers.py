@@ -46,6 +46,10 @@ def header_of(event: Event, position: bytes) -> EventHeader:
     )
 
 
+def without_event(headers: Headers) -> Headers:
+    return tuple([each for each in headers if each[0] != _NAME])
+
+
 def header_in(headers: Headers) -> EventHeader | None:
     """None also for one that cannot be read, as any starter may set headers."""
     try:
