@@ -127,7 +127,7 @@ class QueueAcknowledger(Acknowledger):
             return queue_messages.QueueAck(*self._where, sequences)
         if outcome is DeliveryOutcome.HELD:
             return queue_messages.QueueTouch(*self._where, sequences, ms)
-        if outcome is DeliveryOutcome.BACK and ms:
+        if outcome in (DeliveryOutcome.BACK, DeliveryOutcome.FAILED) and ms:
             return None
         return queue_messages.QueueNack(*self._where, sequences, outcome is DeliveryOutcome.DEAD)
 

@@ -185,8 +185,8 @@ class Consumer:
             asked_ms = None
             if isinstance(error, NonRetryableError):
                 outcome = DeliveryOutcome.DEAD
-            elif error is not None and (asked_ms := retry_delay_ms(error, time_ns() // 10**6)):
-                outcome = DeliveryOutcome.BACK
+            elif error is not None:
+                asked_ms = retry_delay_ms(error, time_ns() // 10**6)
             self.settle(delivery, outcome, asked_ms)
         self.skip(delivery)
 

@@ -5,7 +5,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from flo import GroupMode, StreamAppendOptions, StreamGroupCreateOptions
+from flo import GroupMode, RetryAfterError, StreamAppendOptions, StreamGroupCreateOptions
 from tests.support.waiting import until
 
 
@@ -56,3 +56,17 @@ async def test_other_keys_pass_a_stalled_key_and_a_failing_one(client):
         resume.set()
         await until(lambda: len(done.get("stalled", ())) == 1_100)
     assert done["stalled"] == list(range(1_100))
+
+
+async def test_no_record_overtakes_one_that_has_asked_for_a_later_retry(client):
+    begun = []
+
+    async def handle(ctx):
+        begun.append(ctx.json()[1])
+        if len(begun) == 1:
+            raise RetryAfterError("200ms")
+
+    await append(client, "limited", 3)
+    async with working(client, handle):
+        await until(lambda: len(begun) == 4)
+    assert begun == [0, 0, 1, 2]

@@ -72,7 +72,7 @@ async def test_a_handler_says_when_to_retry(setup: Setup) -> None:
         await setup.until_settled(2)
     reports = [item for each in setup.node.of_type(wire.GroupSettle) for item in each.body.items]
     ends = [(each.outcome, each.ms) for each in reports if each.outcome != DeliveryOutcome.HELD]
-    assert ends == [(BACK, 90_000), (FAILED, None)]
+    assert ends == [(FAILED, 90_000), (FAILED, None)]
 
 
 async def test_a_record_is_leased_for_as_long_as_other_work(setup: Setup) -> None:
