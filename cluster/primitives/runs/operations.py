@@ -6,7 +6,7 @@ from hashlib import blake2b
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from cluster.gate.refusals import malformed
-from cluster.levels import DEPLOYS, ENGINE, LARGE_RUNS, MESSAGE_KEYS, ORIGINS, RUNS
+from cluster.levels import DEPLOYS, ENGINE, LARGE_RUNS, MESSAGE_KEYS, ORIGINS, PATTERN_WAITS, RUNS
 from cluster.primitives.operation import Operation
 from cluster.primitives.runs import (
     caching,
@@ -216,6 +216,8 @@ def _is_large_report(command: Fields) -> bool:
 def _level_of_report(command: Fields) -> int:
     if _is_large_report(command):
         return LARGE_RUNS
+    if command[13] and any(step[2] == EVENT and b"*" in step[1] for step in command[13]):
+        return PATTERN_WAITS
     if command[9] == _CONTINUE:
         return max(DEPLOYS, delivery.level_of_posts(command))
     if command[9] > _FAIL or any(step[2] == EVENT for step in command[13]):

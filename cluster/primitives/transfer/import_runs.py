@@ -11,7 +11,16 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from cluster.levels import ENGINE, FLOW_CONTROL, HISTORY, LARGE_RUNS, MESSAGE_KEYS, ORIGINS, RUNS
+from cluster.levels import (
+    ENGINE,
+    FLOW_CONTROL,
+    HISTORY,
+    LARGE_RUNS,
+    MESSAGE_KEYS,
+    ORIGINS,
+    PATTERN_WAITS,
+    RUNS,
+)
 from cluster.primitives.kv.commands import kv_get
 from cluster.primitives.kv.system import system_namespace
 from cluster.primitives.runs import early_lanes, lane_reviews, rows, system
@@ -40,6 +49,7 @@ from flo.wire.messages.export_runs import (
     needs_history,
     needs_large_runs,
     needs_origins,
+    needs_pattern_waits,
 )
 from flo.wire.messages.run import FunctionRunSettings
 from flo.wire.run_terms import STEPS_MAX
@@ -59,6 +69,8 @@ _FLAGS: Final = (0, 2, 9, 11, 12)
 def level_of_rows(command: Fields) -> int:
     if any(needs_flow_control(row) for _, row in command[6]):
         return FLOW_CONTROL
+    if any(needs_pattern_waits(row) for _, row in command[6]):
+        return PATTERN_WAITS
     if any(has_message_keys(row) for _, row in command[6]):
         return MESSAGE_KEYS
     if any(needs_large_runs(row, number) for number, row in command[6]):

@@ -87,6 +87,11 @@ def needs_flow_control(row: tuple[Any, ...]) -> bool:
     return bool(row[0] == ExportRowKind.FUNCTION and len(row) > RULES_AT + LATER_RULES)
 
 
+def needs_pattern_waits(row: tuple[Any, ...]) -> bool:
+    """Whether a row is a wait for a pattern, which no event would end below level 20."""
+    return bool(row[0] == ExportRowKind.RUN_STEP and row[7] == StepKind.EVENT and b"*" in row[6])
+
+
 def needs_large_runs(row: tuple[Any, ...], number: int) -> bool:
     """Whether a part exceeds the limits below level 20; `number` is its place in its run."""
     if row[0] == ExportRowKind.RUN:

@@ -4,10 +4,13 @@ import random
 
 from cluster.engine.followers_events import _asked_for, _waited_for
 from cluster.levels import PATTERN_WAITS, encode_level
+from cluster.primitives.transfer.import_runs import level_of_rows
 from flo.functions._store.event_records import Event, fits
+from flo.types import Reason
 from flo.wire.messages.engine import EventMatchPathsRequest, RunDeliverEvent
 from flo.wire.messages.engine_terms import pattern_groups
-from flo.wire.run_terms import NAME_BYTES_MAX, PATHS_MAX, RunState
+from flo.wire.messages.export import ExportRowKind
+from flo.wire.run_terms import NAME_BYTES_MAX, PATHS_MAX, RunState, StepKind, StepStatus
 from tests.unit.node import small_cluster
 from tests.unit.node.event_kit import event, listeners
 from tests.unit.node.run_kit import NS, Runs
@@ -58,14 +61,26 @@ def test_too_many_patterns_of_one_group_fail_the_run(runs):
     assert runs.state(task.run) == RunState.FAILED
 
 
-def test_below_its_level_a_star_is_a_part_of_the_name(monkeypatch):
+def test_below_its_level_a_partition_stores_no_wait_for_a_pattern(monkeypatch):
     earlier = encode_level(PATTERN_WAITS - 1, "")
     monkeypatch.setattr(small_cluster, "encode_level", lambda *_: earlier)
     runs = Runs()
     runs.define()
-    runs.report(runs.held(), steps=(event(b"order.*.paid", b"05", b"id", b"7"),))
-    asked = EventMatchPathsRequest(NS, 1, (b"order.*.paid", b"order.*"))
-    assert runs.ask(asked).paths == ((b"id",), ())
+    task = runs.held()
+    refusal = runs.report(task, steps=(event(b"order.*.paid", b"05", b"id", b"7"),))
+    assert refusal.reason == Reason.UNKNOWN_OP
+    assert not runs.get(task.run).steps
+    runs.report(task, steps=(event(b"order.paid", b"05", b"id", b"7"),))
+    assert paths_for(runs, "order.paid") == [(b"order.paid", b"id")]
+
+
+def test_the_import_of_a_wait_for_a_pattern_needs_its_level():
+    def level(name: bytes) -> int:
+        step = (name, name, int(StepKind.EVENT), int(StepStatus.OPEN), b"", b"", b"", 0, 1, 0, 0)
+        row = (int(ExportRowKind.RUN_STEP), NS, b"f", 1, bytes(16), *step)
+        return level_of_rows((0, 0, 0, 0, 1, 0, [(1, row)]))
+
+    assert level(b"order.paid") < level(b"order.*") == PATTERN_WAITS
 
 
 def test_a_group_is_never_longer_than_a_name():
