@@ -1,7 +1,6 @@
 """The partition table and the status document of a node."""
 
 import json
-from importlib.util import find_spec
 from typing import TYPE_CHECKING, cast
 
 from cluster.control.progress import present_plan
@@ -13,6 +12,7 @@ from cluster.levels import NEWEST
 from cluster.primitives.runs.posts import read_count
 from cluster.state import machine
 from cluster.upkeep.reports import COLUMNS
+from cluster.util import libraries
 from flo.wire.messages.core import PartitionRow, PartitionTable
 from flo.wire.messages.node import NodeList, NodeRow
 
@@ -27,8 +27,6 @@ if TYPE_CHECKING:
     from cluster.upkeep.clocks import ClockSkewMonitor
     from cluster.upkeep.reports import PeerStatusReports
     from cluster.util.addresses import Member
-
-_HAS_FILTERS = find_spec("cel_expr_python") is not None
 
 
 def build() -> str:
@@ -133,7 +131,7 @@ class NodeDescription:
             "node_id": topology.node_id,
             "version": self._version,
             "build": build(),
-            "has_filters": _HAS_FILTERS,
+            "has_filters": libraries.HAS_FILTERS,
             "upgrade": self._pending_upgrade(),
             "partition_count": topology.partition_count,
             "replication": topology.replication,

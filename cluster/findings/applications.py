@@ -16,6 +16,7 @@ UNSERVED_RUNS: Final = "runs_unserved"
 DEAD_MESSAGES: Final = "queue_dead_letters"
 DEAD_RECORDS: Final = "group_dead_letters"
 STOPPED_PROJECTION: Final = "projection_stopped"
+UNSERVED_FILTER: Final = "filter_unserved"
 
 FAILING_HOURS: Final = 24
 """For how long after its latest failure a function counts as failing."""
@@ -46,6 +47,10 @@ RUN_PROJECTION: Final = (
     "`flo projection ls -n NAMESPACE` shows why the projection stopped; start a worker whose "
     "code can apply its next event, or remove it with `flo projection delete PROJECTION -n "
     "NAMESPACE`"
+)
+INSTALL_CEL: Final = (
+    "run `pip install 'flo-cluster[cel]'` on every node that lacks it, and restart those nodes one"
+    " after the other; the held events then continue"
 )
 _PLACEHOLDER: Final = re.compile(r"\b(NAMESPACE|FUNCTION|QUEUE|STREAM|GROUP|PROJECTION)\b")
 
@@ -97,6 +102,19 @@ def stopped_projections(known: ClusterView) -> list[FindingDetails]:
 
 def _stopped(each: FindingSubject) -> str:
     return f"projection {each.name} in namespace {each.namespace} has stopped: {each.detail}"
+
+
+def unserved_filters(known: ClusterView) -> list[FindingDetails]:
+    others = "more functions have a filter that their partition's leader cannot evaluate"
+    return _named(known, UNSERVED_FILTER, _unfiltered, INSTALL_CEL, others)
+
+
+def _unfiltered(each: FindingSubject) -> str:
+    return (
+        f"function {each.name} in namespace {each.namespace} has a filter, but the leader of"
+        f" partition {each.detail} lacks the library for it: an event for this function holds up"
+        " the namespace's later events in that partition"
+    )
 
 
 def _named(

@@ -414,6 +414,14 @@ TABLE: tuple[FindingRule, ...] = (
         is_logged=False,
     ),
     FindingRule(
+        applications.UNSERVED_FILTER,
+        "advisory",
+        "a function's trigger has a filter, and the node that leads its partition lacks the"
+        " library for filters",
+        applications.unserved_filters,
+        applications.INSTALL_CEL,
+    ),
+    FindingRule(
         "runs_blocked",
         "advisory",
         "runs are blocked until a worker has code that can replay their history, or until an"

@@ -5,7 +5,12 @@ from time import monotonic
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 from urllib.parse import unquote_to_bytes
 
-from cluster.findings.applications import DEAD_MESSAGES, DEAD_RECORDS, STOPPED_PROJECTION
+from cluster.findings.applications import (
+    DEAD_MESSAGES,
+    DEAD_RECORDS,
+    STOPPED_PROJECTION,
+    UNSERVED_FILTER,
+)
 from cluster.findings.cluster_view import FindingSubject
 from cluster.findings.functions import UNSERVED_S
 from cluster.monitor.labels import text_of
@@ -24,6 +29,7 @@ from cluster.primitives.runs.functions import Function, decode_function, version
 from cluster.primitives.runs.record import FAILED, HELD, TIMED_OUT
 from cluster.primitives.stream.rows import GROUP_KIND
 from cluster.state.store import Table
+from cluster.util import libraries
 from flo.wire.messages.engine_terms import DEPLOY, ENGINE, system_key
 from flo.wire.messages.labels import json_object
 from flo.wire.messages.worker_apps import is_pushed
@@ -131,6 +137,9 @@ class WorkloadScan:
         if failed and not function.deleted and name[1] != DEPLOY:
             self.notable.add(number)
             self.failed[name] = self.failed.get(name, 0) + failed
+        if not libraries.HAS_FILTERS and not function.deleted and _has_filter(function.about):
+            self.notable.add(number)
+            self.worst.add(UNSERVED_FILTER, 1, (name[0], name[1], b""), str(number))
         if function.counts[HELD]:
             self.notable.add(number)
             self.running.add(name)
@@ -184,6 +193,18 @@ class WorkloadScan:
         if definition is None or (json_object(definition.value) or {}).get("mode") == "sql":
             return ""
         return "no worker has run it for a minute" if self._has_lasted(number, home) else ""
+
+
+def _has_filter(about: bytes) -> bool:
+    """Of an app's function, or of Ironflow's."""
+    if b'"filter"' not in about and b'"expression"' not in about:
+        return False
+    fields = json_object(about) or {}
+    definition = fields.get("ironflow")
+    triggers = definition.get("triggers") if isinstance(definition, dict) else None
+    if isinstance(triggers, list):
+        return any(isinstance(each, dict) and "expression" in each for each in triggers)
+    return bool(fields.get("filter"))
 
 
 def _first_of(txn: "ReadTransaction", line: bytes) -> bytes:

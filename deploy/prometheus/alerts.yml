@@ -380,6 +380,15 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: a projection fails at an event, or has had no worker for a minute"
           description: "Run `flo doctor`. To do: `flo projection ls -n NAMESPACE` shows why the projection stopped; start a worker whose code can apply its next event, or remove it with `flo projection delete PROJECTION -n NAMESPACE`."
+      - alert: FloFilterUnserved
+        expr: max by (job, code) (flo_findings{code="filter_unserved"}) > 0
+        for: 5m
+        labels:
+          severity: advisory
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: a function's trigger has a filter, and the node that leads its partition lacks the library for filters"
+          description: "Run `flo doctor`. To do: run `pip install 'flo-cluster[cel]'` on every node that lacks it, and restart those nodes one after the other; the held events then continue."
       - alert: FloRunsBlocked
         expr: max by (job, code) (flo_findings{code="runs_blocked"}) > 0
         for: 5m

@@ -7,10 +7,10 @@ from dataclasses import dataclass
 import pytest
 
 import flo.sync
-from cluster.assembly import status
 from cluster.testing import ClockedNode
+from cluster.util import libraries
 from flo import App, Context, Event, FloError, UpcastError, Upcasters, current_run
-from flo.functions._store.event_headers import EventHeader
+from flo.functions._store.event_headers import EventHeader, header_in
 from flo.functions._store.event_records import METADATA_BYTES_MAX
 from tests.integration.functions.kit import PATIENCE_S, in_state, seen, serving
 
@@ -77,7 +77,7 @@ async def test_a_cached_run_keeps_its_event_and_a_failure_handler_has_none(node,
     got = asyncio.Queue()
 
     async def handle(failure: flo.Failure) -> None:
-        got.put_nowait(current_run().event)
+        got.put_nowait(current_run().event or header_in(current_run()._scope.headers))
 
     @app.function(on="go", cached_runs=1, on_failure=handle)
     async def cached(ctx: Context) -> None:
@@ -117,6 +117,20 @@ async def test_the_event_outlasts_debounce_replays_continuations_and_an_import(n
     known = ["order.paid", last.id, got[0][2][2], 2, TRACE]
     assert got[:2] == [(new, new, known)] * 2
     assert got[2:] == [(old, None, known)] * len(got[2:]) != []
+
+
+async def test_a_run_of_an_event_without_data_continues_with_its_default(node, client, app):
+    got = []
+
+    @app.function(on="go")
+    async def rounds(ctx: Context, left: int = 3) -> None:
+        got.append((left, ctx.event.name))
+        if len(got) < 3:
+            ctx.continue_as_new()
+
+    await node.serve(app).announce()
+    await run_of(client, await client.emit("go")).result(PATIENCE_S)
+    assert got == [(3, "go")] * 3
 
 
 @pytest.mark.parametrize("cause", ["an earlier engine", "the largest metadata"])
@@ -210,7 +224,7 @@ async def test_a_filter_selects_the_events_that_start_runs(node, client, app):
 
 
 async def test_no_filter_is_announced_to_a_node_without_the_library(client, app, monkeypatch):
-    monkeypatch.setattr(status, "_HAS_FILTERS", False)
+    monkeypatch.setattr(libraries, "HAS_FILTERS", False)
     app.function(name="large", on="order.*", filter="data.total > 9")(lambda: None)
     for begin in (client.new_worker(app).announce, client.new_worker(app).start):
         with pytest.raises(FloError, match=r"'large' has a filter, but node \d lacks a library"):

@@ -405,6 +405,11 @@ CASES = [
         "projection_stopped",
         "projection spent in namespace shop has stopped: why",
     ),
+    (
+        _affected([FindingSubject("filter_unserved", "shop", "large", amount=1, detail="2")]),
+        "filter_unserved",
+        "function large in namespace shop has a filter, but the leader of partition 2 lacks",
+    ),
     (_nodes(vitals=NodeHealth(blocked=2)), "runs_blocked", "no worker could replay 2 blocked runs"),
     (
         _nodes(vitals=NodeHealth(unserved=2)),
