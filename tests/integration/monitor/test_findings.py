@@ -839,3 +839,18 @@ async def test_projection_stopped(one: Watched, soon: None) -> None:
         async with one.finding("projection_stopped", "no worker has run it") as found:
             assert "`flo projection delete orders/day -n default`" in found["advice"]
             await client.projections.delete(count)
+
+
+async def test_filter_unserved(one: Watched, soon: None, monkeypatch: pytest.MonkeyPatch) -> None:
+    app = App("shop", edition=2)
+    app.function(name="large", on="order.*", filter="data.total > 9")(lambda: None)
+    app.function(name="filter", on="order.*")(lambda: None)
+    await one.start(1)
+    async with one.client() as client, client.new_worker(app) as worker:
+        await worker.announce()
+        monkeypatch.setattr("cluster.util.libraries.HAS_FILTERS", False)
+        await client.start("large")  # An unchanged partition is not read again.
+        async with one.finding("filter_unserved", "function large in namespace default") as found:
+            assert "flo-cluster[cel]" in found["advice"]
+            assert len(await one.findings("filter_unserved")) == 1
+            monkeypatch.setattr("cluster.util.libraries.HAS_FILTERS", True)
