@@ -163,6 +163,7 @@ class Journal:
         "rollback",
         "stop",
         "stored",
+        "throttles_retries",
         "timeouts",
         "traceback",
         "undos",
@@ -177,6 +178,7 @@ class Journal:
     ) -> None:
         self._host = host
         self.timeouts = TaskTimeouts(host, task, rules if policy.waits_for_timed_out else None)
+        self.throttles_retries = rules.throttle_retries
         marks, self.memo = split_memo(task.memo)
         """`memo` is the part that is not marks, as the cluster has it."""
         self._task = task._replace(memo=self.memo) if marks else task

@@ -24,7 +24,7 @@ from flo.functions._store.values import describe
 from flo.functions.outbox import UnsentMessage
 from flo.functions.secret_types import NO_SECRETS
 from flo.functions.upcasters import Upcasters
-from flo.wire.messages.run import NewStep, RunDetails, Task
+from flo.wire.messages.run import NewStep, RunDetails, Step, Task
 from flo.wire.messages.run_ids import format_id
 from flo.wire.messages.run_sagas import WIND_DOWN_STEPS
 from flo.wire.run_terms import LARGE_STEPS_MAX, STEPS_MAX, NextRunAction, StepKind, StepStatus
@@ -101,11 +101,13 @@ class Replay:
         "_beginning",
         "_doubts",
         "_ending",
+        "_has_retried",
         "_held_up_s",
         "_is_paused",
         "_loop",
         "_must_ask",
         "_must_sync",
+        "_needs_next_task",
         "_news",
         "_ready",
         "_resting",
@@ -198,6 +200,9 @@ class Replay:
         self._must_ask = False
         self._must_sync = False
         self._is_paused = False
+        self._has_retried = False
+        self._needs_next_task = False
+        """A step waits for the throttle, so the task ends when the running steps have ended."""
         self._held_up_s: float | None = None
         self._doubts: list[tuple[JournalStepEntry, str]] = []
 
@@ -317,6 +322,15 @@ class Replay:
         await self._park(parked)
         if self._doubts and (reason := self.doubted()):
             self.block(reason)
+
+    async def pass_throttle(self, new_id: bytes, pause: JournalStepEntry) -> None:
+        """Returns if this task may retry a step. The throttle counts takes, so each task gets one
+        retry, whose pause must have ended before the take."""
+        is_counted = isinstance(pause.step, Step) and pause.step.order <= self.task.order
+        if self._has_retried or not is_counted:
+            self._needs_next_task = True
+            await self.begin_later(new_id)
+        self._has_retried = True
 
     async def until(self, entries: Sequence[JournalStepEntry], need: int | None = None) -> int:
         """Waits for one entry, or until `need` pooled ones have ended or one of them has failed.
@@ -483,7 +497,7 @@ class Replay:
         self.task, self._slot = task, slot
         self._resting = self._ending = self._timer = self._alarm = None
         self._must_sync, self.tree.is_closed = must_read, False
-        self.unstored_s = 0.0
+        self.unstored_s, self._has_retried = 0.0, False
         self._note_turns()
 
     def _suspend(self) -> None:
@@ -495,7 +509,9 @@ class Replay:
 
     @property
     def _is_leaving(self) -> bool:
-        return self.host.stopping or self._is_paused or self.journal.timeouts.forbids_work
+        if self._is_paused or self._needs_next_task:
+            return True
+        return self.host.stopping or self.journal.timeouts.forbids_work
 
     async def _calm(self) -> BranchActivity:
         """Lets the branches run until each of them waits."""

@@ -123,12 +123,14 @@ async def step(
         if entry is not None:
             await replay.until((entry,))
         tries += 1
-        entry = stored.pop(place.part(tries).id, None) if stored else None
+        pause, entry = entry, stored.pop(place.part(tries).id, None) if stored else None
         if entry is None:
             if not replay.may_begin():
                 await replay.begin(place.id)
             while replay.is_checkpoint_overdue():
                 await replay.begin_later(place.id)
+            if pause is not None and replay.journal.throttles_retries:
+                await replay.pass_throttle(place.id, pause)
             entry = await _try(replay, place, work, codec, rules, tries=tries)
             is_new = entry.step.kind != _TRY
     if not replay.may_see(entry):

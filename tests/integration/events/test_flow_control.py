@@ -1,5 +1,6 @@
 """Concurrency, debounce and throttle, with the moved clock."""
 
+import asyncio
 from dataclasses import dataclass
 
 from flo import Context, RetryAfterError
@@ -86,3 +87,27 @@ async def test_a_throttle_can_count_the_retries_of_a_step(node, client, app):
     await client.start(work)
     await node.clock.advance("150m")
     assert tries == [0, 1, 2]
+
+
+async def test_it_counts_each_retry_of_parallel_steps(node, client, app):
+    tries = []
+
+    async def ask(name: str) -> None:
+        tries.append(name)
+        raise RetryAfterError("1ms")
+
+    async def outlast_pauses() -> None:
+        while not any(step.status == "elapsed" for step in (await run.details()).steps):
+            await asyncio.sleep(0.01)
+
+    @app.function(throttle=(1, "1h"), throttle_retries=True)
+    async def work(ctx: Context) -> None:
+        await asyncio.gather(ctx.step(ask, "a"), ctx.step(ask, "b"), ctx.step(outlast_pauses))
+
+    run = await client.start(work)
+    node.serve(app)
+    await node.clock.advance("30m")
+    assert tries == ["a", "b"]
+    for count in (3, 4, 5):
+        await node.clock.advance("1h")
+        assert len(tries) == count
