@@ -97,7 +97,7 @@ async def test_it_counts_each_retry_of_parallel_steps(node, client, app):
         raise RetryAfterError("1ms")
 
     async def outlast_pauses() -> None:
-        while not any(step.status == "elapsed" for step in (await run.details()).steps):
+        while all(it.status != "elapsed" for it in (await run.details()).steps):  # noqa: ASYNC110
             await asyncio.sleep(0.01)
 
     @app.function(throttle=(1, "1h"), throttle_retries=True)
