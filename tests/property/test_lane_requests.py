@@ -7,7 +7,8 @@ from bench.chaos.loads.run_audit import audit
 from cluster.levels import FLOW_CONTROL
 from flo.wire import run_terms as terms
 from flo.wire.messages import run as wire
-from flo.wire.messages.engine import FunctionDefineWithRules
+from flo.wire.messages.engine import EngineTaskPoll, FunctionDefineWithRules
+from flo.wire.messages.engine_terms import ENGINE
 from flo.wire.messages.run_cache import CACHE_MARK, CACHED, encode_suspension
 from flo.wire.messages.run_rules import RunSchedulingRules
 from flo.wire.messages.run_sagas import COMPENSATES
@@ -26,6 +27,8 @@ class LaneRequests(Requests):
     """Few functions, keys and actors, and short times, so that runs meet."""
 
     is_new_level = True
+    usual_name = b"f"
+    """The engine serves `e`."""
 
     def request(self):
         common = (self.start, self.start, self.take, self.take, self.report, self.report)
@@ -55,8 +58,9 @@ class LaneRequests(Requests):
         )
         if mode is None:
             mode = self.rarely(terms.FunctionDefineMode.DELETE, terms.FunctionDefineMode.REPLACE)
-        about = b'{"keeps_place": 1}'
-        return FunctionDefineWithRules(b"n", 0, self.name(), int(mode), settings, about, rules)
+        about, name = b'{"keeps_place": 1}', self.name()
+        rules = rules._replace(engine=name == b"e")
+        return FunctionDefineWithRules(b"n", 0, name, int(mode), settings, about, rules)
 
     define = rule
 
@@ -65,6 +69,8 @@ class LaneRequests(Requests):
         return wire.RunStart(*what, self.rarely(9, 0, 4), self.rarely((b"a=1",), ()), 1)
 
     def take(self):
+        if self.name() == b"e":
+            return EngineTaskPoll(ENGINE, 0, self.pick(b"v", b"w"), self.pick(1, 3), _ANY)
         labels = self.pick((), (b"a=1",)) + self.pick((), (CACHE_MARK + _CACHE,))
         served = self.rarely(_SERVED[:1], _SERVED)
         wanted = (self.pick(1, 3), labels, self.rarely(self.pick(0, 1, 2), _ANY))
@@ -97,7 +103,7 @@ class LaneRequests(Requests):
         return wire.RunControl(*self.target(), order, self.pick(None, 0), b"{}\n")
 
     def name(self):
-        return self.rarely(b"g", b"f", 5)
+        return self.rarely(b"g", self.usual_name, 5)
 
     def data(self):
         return b'{"k": %d, "a": %d}' % (self.rarely(1, 0, 3), self.randrange(2))
@@ -114,7 +120,7 @@ def look_at_runs(partition):
 def ask(partition, request):
     """A take that the leader would propose must get a run, or change what the next one finds."""
     answer = partition.ask(request)
-    if isinstance(request, wire.RunTaskPoll) and answer is None:
+    if isinstance(request, wire.RunTaskPoll | EngineTaskPoll) and answer is None:
         assert not partition.finds(request), "a take finds a run, and gets none"
 
 
@@ -142,6 +148,7 @@ def end_all(partition):
                 partition.ask(wire.RunTaskReport(b"n", run.id, *end))
         partition.wait(500)
         ask(partition, take)
+        ask(partition, EngineTaskPoll(ENGINE, 0, b"w", 100, _ANY))
     raise AssertionError(f"runs never end: {[(run.state, run.gate) for run in left]}")
 
 
@@ -149,7 +156,7 @@ def end_all(partition):
 @pytest.mark.extended(after=1)
 def test_rows_agree_and_every_run_can_end(seed):
     rng = LaneRequests(seed)
-    rng.is_new_level = seed % 2 == 0
+    rng.is_new_level, rng.usual_name = seed % 2 == 0, b"e" if seed & 2 else b"f"
     partition = Partition(FLOW_CONTROL - (not rng.is_new_level))
     for _ in range(4):
         ask(partition, rng.rule(terms.FunctionDefineMode.REPLACE))
