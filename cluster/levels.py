@@ -123,13 +123,15 @@ LEVELS: tuple[Level, ...] = (
         " the latest deletions are stored for watches; an entry removes more expired keys;"
         " a throttle counts the runs that begin; the keys of a function take turns; a waiting run"
         " can free its concurrency slot; an actor key can differ from the concurrency key;"
-        " runs are indexed by their tags; a function can have named schedules;"
+        " runs are indexed by their tags; a function can have named schedules; a wait can"
+        " have a pattern;"
         " runs may have more bytes and steps; a retry repeats the failed call of a map;"
         " blocking Redis pops can be kept until they are confirmed;"
         " a wait of Ironflow's API can give null at its timeout;"
         " the code of a stopped run can keep its concurrency slot; messages to runs can"
         " have idempotency keys; a suspended run returns to the worker that caches it; a saga"
-        " that exceeds a limit is rolled back; a resume repeats a step without a result.",
+        " that exceeds a limit is rolled back; a resume repeats a step without a result;"
+        " a commit without an open transaction has a limit on rewritten values.",
     ),
 )
 """All levels that this program knows, in order."""

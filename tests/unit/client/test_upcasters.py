@@ -76,7 +76,7 @@ def test_mistakes_are_refused_when_they_are_made():
         "from_version": lambda: chain().register("paid", from_version=0),
         "pass the full event name": lambda: chain().register("order.*", from_version=1),
         "not async": lambda: chain().register("sent", from_version=1)(later),
-        "expected a flo.Upcasters": lambda: App(upcasters=[dict]),
+        "expected a flo.Upcasters": lambda: App(edition=2, upcasters=[dict]),
     }.items():
         with pytest.raises(ValidationError, match=mistake):
             call()

@@ -75,6 +75,7 @@ ALL: list[Command] = [
     (0xF061, 0, 0, 0, b"redis0", 5, b"\x91\x91\xc4\x06dbsize", ((b"k", 7),), 1 << 20),
     (0xF064, 0, 0, 0, b"redis0", 1, b"\x91\x93\xc4\x05BLPOP\xc4\x01k\xc4\x010", 1 << 20),
     (0xF066, 0, 0, 0, b"redis0", 1, 0, b"\x90", b"\x90", 1 << 20),
+    (0xF067, 0, 0, 0, bytes(8), bytes(16), b""),
     *EVERY_COMMAND,
     *stream_kit.EVERY_COMMAND,
     *export_kit.EVERY_COMMAND,
