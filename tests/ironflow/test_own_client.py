@@ -212,6 +212,21 @@ async def test_the_current_event_stays_leased_and_an_earlier_one_comes_again(own
         await until(renewed.total)
 
 
+async def test_the_loss_of_the_current_event_is_logged(own, monkeypatch, caplog):
+    report = group_member.GroupAcknowledger.report
+
+    async def lose_renewals(acknowledger, reports):
+        lost = [at for at, each in enumerate(reports) if each.outcome.name == "HELD"]
+        return lost or await report(acknowledger, reports)
+
+    monkeypatch.setattr(group_member.GroupAcknowledger, "report", lose_renewals)
+    await own.subscription_groups.create("g", "e", ack_wait=0.1)
+    await own.emit("e", 1)
+    async with own.subscribe("e", group="g") as events:
+        event = await anext(events)
+        await until(lambda: f"event {event.id}: its lease expired" in caplog.text)
+
+
 async def test_a_dropped_subscription_leaves_its_group(own):
     await own.subscription_groups.create("g", "e", attempts=1, ack_wait=LONG)
     await own.emit("e", 1)

@@ -1,6 +1,7 @@
 """What a subscription of the client has taken from its group."""
 
 import asyncio
+import logging
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import replace
@@ -25,6 +26,7 @@ from flo.wire.messages.outcomes import DeliveryOutcome
 ACK_WAIT_MS_MIN = 100
 """Renewals could not keep a shorter lease."""
 _UNACKED_MAX = 10_000
+_logger = logging.getLogger("flo")
 
 _Ticket = tuple[str, int]
 """An event's id and attempt."""
@@ -192,7 +194,12 @@ class GroupMember:
         return DeliveryLeases(self._acknowledger, self._lease_ms, self._on_lost)
 
     def _on_lost(self, key: Key) -> None:
-        self._ahead.pop(key, None)
+        if self._ahead.pop(key, None) is None and self._current is not None:
+            _logger.warning(
+                "event %s: its lease expired, so its group delivers it again. Do not block the "
+                "event loop, or raise the group's ack_wait",
+                self._current[0],
+            )
 
     def _restart_timer(self) -> None:
         if self._timer is not None:
