@@ -11,9 +11,10 @@ from tests.docs.in_order import is_tested_elsewhere, run_in_order, runs_in_order
 from tests.docs.pages import ROOT, Block, all_blocks, blocks, page_id, pages
 from tests.docs.programs import check_workflow, run_program
 
-LANGUAGES = {"python", "console", "toml", "sh", "yaml", "haproxy", "text"}
+LANGUAGES = {"python", "console", "toml", "sh", "yaml", "haproxy", "ruby", "text"}
 """All are run, or at least parsed, but `text`: pictures and the like. The Python reference has
-`py`, which test_docstrings.py runs, and tests/deploy runs `haproxy`."""
+`py`, which test_docstrings.py runs, tests/deploy runs `haproxy`, and
+tests/bench/test_job_faults.py runs `ruby`."""
 IN_ORDER = [each for each in pages() if runs_in_order(each)]
 PROGRAMS = [
     each

@@ -73,7 +73,7 @@ async def test_a_key_is_needed_and_any_will_do(tmp_path):
             replies = await send(
                 "SUBSCRIBE +switch-master news", "PSUBSCRIBE *", "SUBSCRIBE +sdown"
             )
-            assert replies == ["NOPERM", "NOPERM", [b"subscribe", b"+sdown", 1]]
+            assert replies == ["NOPERM", [b"psubscribe", b"*", 1], [b"subscribe", b"+sdown", 2]]
             assert await other("PUBLISH +sdown private") == [0]
             replies = await other("MULTI", "SENTINEL MASTER other", ASK, "EXEC")
             assert replies[-1][1] == [b"127.0.0.1", b"%d" % own[1]]

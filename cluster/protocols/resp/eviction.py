@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 from cluster.protocols.resp.channels import SENTINEL_SUBSCRIPTIONS
 from cluster.protocols.resp.client import SPREAD
 from cluster.routing.isolation import ALL_PARTITIONS
+from flo.wire.messages.redis import RedisWrite
 
 if TYPE_CHECKING:
     from cluster.protocols.resp.client import Client, RespServerState
@@ -16,13 +17,17 @@ _PER_CALL: Final = 512
 
 
 def evict_clients(server: RespServerState, isolation: Isolation) -> bool:
-    """Closes without a reply, as a killed node does: every client recovers from that. True if
-    more clients are due."""
+    """Closes without a reply, as a killed node does: every client recovers from that. A write is
+    answered first, since many clients would repeat it, unless `confirm_pops` accepts repeats. True
+    if more clients are due."""
     due = [each for each in server.clients.values() if _is_due(each, isolation)]
     clients = due[:_PER_CALL]
     for client in clients:
         client.is_leaving = True
-        client.link.abort()
+        if server.confirmer is None and any(type(it.body) is RedisWrite for it in client.requests):
+            client.link.close()
+        else:
+            client.link.abort()
     # If the cut healed now, a waiting write would run after its repetition at another node.
     for client in clients:
         for request in list(client.requests):

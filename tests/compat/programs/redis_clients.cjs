@@ -11,6 +11,7 @@ function ioredis(Redis) {
     add: (key, value) => client.set(key, value, "PX", 600_000, "NX"),
     get: (keys) => client.mget(keys),
     incr: (key) => client.incr(key),
+    ping: () => client.ping(),
     score: (key) => client.zscore(key, "a"),
     async transaction(count, scores) {
       const replies = await client.multi().incr(count).zadd(scores, 1.5, "a").exec();
@@ -20,12 +21,14 @@ function ioredis(Redis) {
 }
 
 async function nodeRedis({ createClient }) {
-  const client = await createClient({ url }).connect();
+  // Without a listener, a closed connection would end the process.
+  const client = await createClient({ url }).on("error", () => {}).connect();
   return {
     protocol: async () => (await client.clientInfo()).resp,
     add: (key, value) => client.set(key, value, { PX: 600_000, NX: true }),
     get: (keys) => client.mGet(keys),
     incr: (key) => client.incr(key),
+    ping: () => client.ping(),
     score: (key) => client.zScore(key, "a"),
     transaction: (count, scores) =>
       client.multi().incr(count).zAdd(scores, { score: 1.5, value: "a" }).exec(),
@@ -49,6 +52,8 @@ const scenarios = {
   },
   async outage(client, name) {
     const first = await outcome(client.incr(`${name}:first`));
+    // The node closes the connection after that reply.
+    await client.ping().catch(() => client.ping());
     return [first, await outcome(client.incr(`${name}:second`))];
   },
 };

@@ -7,6 +7,7 @@ import asyncio
 import inspect
 import json
 import sys
+from contextlib import suppress
 
 import redis
 import redis.asyncio
@@ -38,7 +39,10 @@ async def commands(client, name):
 
 
 async def outage(client, name):
-    return [await outcome(call(client.incr, f"{name}:{key}")) for key in ("first", "second")]
+    first = await outcome(call(client.incr, f"{name}:first"))
+    with suppress(redis.ConnectionError):  # The node closes the connection after that reply.
+        await call(client.ping)
+    return [first, await outcome(call(client.incr, f"{name}:second"))]
 
 
 async def outcome(calling):

@@ -140,7 +140,7 @@ async def result_of(gateway: Gateway, function: str, run_id: str, until: float) 
     """The message `RunResult`, at the run's end or at `until` on the loop's clock."""
     run = parse_id(run_id)
     assert run is not None, "the id of the run to wait for is not a valid run id"
-    result: Message = {"run_id": run_id, "function_id": function, "duration_ms": 0}
+    result: Message = {"run_id": run_id, "function_id": function}
     wait = partial(_arrived, gateway, wire.RunAwait(gateway.namespace, run, BLOCK_MS))
     with suppress(TimeoutError):
         async with asyncio.timeout_at(until):
@@ -155,10 +155,10 @@ async def result_of(gateway: Gateway, function: str, run_id: str, until: float) 
             wire.RunGet(gateway.namespace, run, whole=True), slot_of_id(run)
         )
     except NotFoundError:
-        return {**result, "status": "waiting", "wait_timed_out": True}
+        return {**result, "status": "waiting", "wait_timed_out": True, "duration_ms": 0}
     summary = summary_of(details)
     if summary.state not in ENDS:
-        return {**result, "status": status_of(summary), "wait_timed_out": True}
+        return {**result, "status": status_of(summary), "wait_timed_out": True, "duration_ms": 0}
     ms = min(summary.ended_ms - summary.created_ms, _I32_MAX)
     return {**result, **_outcome(details), "duration_ms": ms}
 
