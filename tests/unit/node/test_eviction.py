@@ -15,7 +15,7 @@ from tests.unit.node.small_cluster import SmallCluster
 def is_closed(*commands, replicas=(1, 2, 3)):
     """At node 1, which reaches no other."""
     send = Connection(SmallCluster())
-    send.abort, send.address = Mock(), lambda _end: "127.0.0.1:9000"
+    send.abort, send.address = Mock(return_value=None), lambda _end: "127.0.0.1:9000"
     send(*commands)
     groups = {CONTROL: (1, 2, 3), **dict.fromkeys(range(4), replicas)}
     reach = Reachability(1, groups, lambda _node: False, RelayRoutes(1, lambda *_: True))
