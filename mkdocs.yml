@@ -96,6 +96,7 @@ nav:
           - reference/limits/operations.md
           - reference/limits/nodes.md
           - reference/limits/compatibility.md
+      - reference/earlier-levels.md
       - reference/formats.md
       - reference/redis-commands.md
       - reference/redis-performance.md
