@@ -3,13 +3,13 @@ asks for that or stops renewing its lease."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final, TypeAlias, cast
 
 from cluster.primitives.kv import keyspace
 from cluster.primitives.kv.commands import live
 from cluster.primitives.redis import running
 from cluster.primitives.redis import unconfirmed_rows as rows
-from cluster.primitives.redis.database import Database
+from cluster.primitives.redis.database import Database, prefix_of
 from cluster.primitives.redis.limits import MEMORY_SHIFT
 from cluster.primitives.redis.table import COMMANDS, look_up
 from cluster.primitives.redis.unconfirmed_rows import HOLDER_TIMER, ID_BYTES
@@ -66,7 +66,7 @@ def settle(context: Context, command: SettleCommand) -> Result:
         rows.delete(txn, holder, number, pop_id)
     found = sorted(_find(context, holder, returning))
     while found and context.redis_work < running.ENTRY_WORK_MAX:
-        _give_back(context, holder, found.pop()[0])
+        give_back(context, holder, found.pop()[0])
     return 0, b"".join([each[1] for each in found])
 
 
@@ -83,7 +83,7 @@ def holder_due(context: Context, holder: bytes) -> None:
         rows.put_lease(txn, holder, until_ms, is_late=True)
     elif until_ms <= now_ms:
         while pop_id is not None and context.redis_work < running.ENTRY_WORK_MAX:
-            _give_back(context, holder, pop_id)
+            give_back(context, holder, pop_id)
             pop_id = rows.newest_id(txn, holder)
     if pop_id is None:
         rows.delete_lease(txn, holder)
@@ -96,8 +96,15 @@ def give_back_all(context: Context) -> None:
     txn = context.txn
     while (holder := rows.first_holder(txn)) is not None:
         while (pop_id := rows.newest_id(txn, holder)) is not None:
-            _give_back(context, holder, pop_id)
+            give_back(context, holder, pop_id)
         rows.delete_lease(txn, holder)
+
+
+def full_key_of(pop: StoredPop) -> bytes:
+    """The key from which a pop took."""
+    _, namespace, flags, _, reply, _ = pop
+    parts = cast("list[object]", decode_reply(reply))
+    return prefix_of(namespace, flags) + cast(bytes, parts[0])
 
 
 def _find(context: Context, holder: bytes, numbers: bytes) -> list[tuple[bytes, bytes]]:
@@ -111,7 +118,7 @@ def _find(context: Context, holder: bytes, numbers: bytes) -> list[tuple[bytes, 
     return list(found.items())
 
 
-def _give_back(context: Context, holder: bytes, pop_id: bytes) -> None:
+def give_back(context: Context, holder: bytes, pop_id: bytes) -> None:
     """Call it for the newest pop first, so that a list gets its order back."""
     number, namespace, flags, packed, reply, expires_at_ms = rows.read(context.txn, holder, pop_id)
     rows.delete(context.txn, holder, number, pop_id)
@@ -135,6 +142,6 @@ def _undoing(packed: bytes, reply: bytes) -> list[Words]:
     commands = running.decode(packed) or ()
     row = look_up(COMMANDS, commands[0])
     wait = None if row is None or row.blocks is None else row.blocks(commands[0])
-    give_back = None if wait is None else wait.give_back
-    assert give_back is not None, "only pops that can be undone are kept"
-    return give_back(decode_reply(reply))
+    undo = None if wait is None else wait.give_back
+    assert undo is not None, "only pops that can be undone are kept"
+    return undo(decode_reply(reply))

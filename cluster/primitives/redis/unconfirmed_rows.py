@@ -14,6 +14,8 @@ from cluster.state.packing import pack, unpack
 from cluster.state.store import Table
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from cluster.primitives.context import Context
     from cluster.state.store import ReadTransaction, WriteTransaction
 
@@ -83,8 +85,15 @@ def read(txn: ReadTransaction, holder: bytes, pop_id: bytes) -> StoredPop:
     body = _get(txn, key)
     if body is None:
         raise corrupt(_META, key, "the row of an unconfirmed pop is missing")
-    pop: Any = unpack(body)
-    return pop[0], pop[1], pop[2], pop[3], pop[4], pop[5]
+    return _decode(body)
+
+
+def scan(txn: ReadTransaction) -> Iterator[tuple[bytes, bytes, StoredPop]]:
+    """All pops, each after its holder and its id."""
+    for key, row in txn.scan(_META, _POP):
+        if not key.startswith(_POP):
+            break
+        yield key[len(_POP) : -ID_BYTES], key[-ID_BYTES:], _decode(unseal(_META, key, row))
 
 
 def delete(txn: WriteTransaction, holder: bytes, number: bytes, pop_id: bytes) -> None:
@@ -115,6 +124,11 @@ def copy_all(source: ReadTransaction, context: Context) -> None:
             holder = key[len(_POP) : -ID_BYTES]
             put_lease(context.txn, holder, 0, is_late=True)
             context.timers.add(context.txn, context.stamp_ms, HOLDER_TIMER, holder)
+
+
+def _decode(body: bytes) -> StoredPop:
+    pop: Any = unpack(body)
+    return pop[0], pop[1], pop[2], pop[3], pop[4], pop[5]
 
 
 def _get(txn: ReadTransaction, key: bytes) -> bytes | None:

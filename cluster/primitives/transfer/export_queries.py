@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, cast
 
 from cluster.primitives.transfer.export import ExportScope, export_rows
+from cluster.primitives.transfer.export_pops import with_returned_pops
 from flo.wire.admin.export import pack_place, pack_rows, unpack_place
 from flo.wire.messages.export import ELEMENT_KINDS, ExportRowKind
 
@@ -25,6 +26,9 @@ def export(view: ReadView, args: Sequence[object]) -> Result:
     scope, after = ExportScope(namespace or None, prefix), unpack_place(packed)
     max_bytes = cast(int, args[3])
     rows, last = export_rows(view.txn, view.stamp_ms, scope, after, max_bytes=max_bytes)
+    returned = with_returned_pops(view, scope, after, last)
+    if returned is not None:
+        rows, last = export_rows(returned, view.stamp_ms, scope, after, max_bytes=max_bytes)
     for row in rows:
         if row[0] in _EXPIRES_AT:
             view.check_time(cast(int, row[_EXPIRES_AT[row[0]]]))

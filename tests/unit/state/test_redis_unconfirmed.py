@@ -10,11 +10,15 @@ from cluster.primitives.redis import unconfirmed_rows
 from cluster.primitives.redis.unconfirmed import GRACE_MS, LEASE_MS, SETTLE_POPS, keep
 from cluster.primitives.redis.waits import KEPT
 from cluster.primitives.table import is_command, level_of
+from cluster.primitives.transfer.export_queries import export
+from cluster.primitives.view import ReadView
 from cluster.restore.offline import OfflineRequestExecutor
 from cluster.restore.states import ScratchPartitionStores
 from cluster.state.freeze import FREEZE
 from cluster.state.packing import pack
 from cluster.state.store import Table
+from flo.wire.admin.export import unpack_rows
+from flo.wire.messages.export import ExportRowKind
 from flo.wire.messages.redis import REDIS_TAKE, RESP3, TAGGED
 from flo.wire.resp import decode_reply
 from tests.unit.state.helpers import START_MS
@@ -151,6 +155,33 @@ def test_a_backup_that_is_exported_or_divided_anew_has_them(tmp_path):
             keep(context, eight(1), pop)
         offline.settle()
         assert decode_reply(offline.apply(0, redis("LRANGE q 0 -1"))[2][0]) == [b"a"]
+
+
+def exported(bench, max_bytes, namespace=b""):
+    """The rows of all pages, without the positions of elements."""
+    rows, place = [], b""
+    with bench.replica.view() as (txn, stamp_ms):
+        view = ReadView(txn, stamp_ms, None, level=bench.replica.level)
+        while place is not None:
+            _, page, place = export(view, (namespace, b"", place, max_bytes))
+            rows += unpack_rows(page)
+    return [(*row[:4], row[5]) if row[0] == ExportRowKind.ELEMENT else row for row in rows]
+
+
+@pytest.mark.parametrize("max_bytes", [1, 150, 1 << 20])
+def test_an_export_of_a_running_cluster_has_them(bench, max_bytes):
+    bench("RPUSH flushed a")
+    bench.one(take("BLPOP flushed 0", 0))
+    bench.one(multi("FLUSHDB"))
+    bench.one(redis("RPUSH a 1", "PEXPIRE a 60000", "SET b 1", "RPUSH c 1 2 3 4 5", "RPUSH d 1"))
+    bench.one(redis("ZADD y 1 a 2 b", "ZADD z 1 a"))
+    whole = exported(bench, max_bytes)
+    pops = ["BLPOP a 0", "BLPOP c 0", "BLPOP c 0", "BRPOP c 0", "BZPOPMIN y 0", "BZPOPMAX z 0"]
+    bench.run(*[take(each, at, holder=2 + at % 2) for at, each in enumerate(pops)])
+    bench.run(take("BLPOP d 0", 1), settle([1]))
+    assert exported(bench, max_bytes) == [row for row in whole if row[2] != b"{.}d"]
+    assert exported(bench, max_bytes, b"other") == []
+    assert bench("LRANGE c 0 -1") == [b"3", b"4"]
 
 
 def test_a_salvaged_state_returns_them(bench):
