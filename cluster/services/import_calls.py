@@ -21,8 +21,8 @@ from flo.wire.messages.engine_terms import TOPICS, home_of
 from flo.wire.messages.export import (
     KNOWS_ALL,
     KNOWS_ENGINE,
+    KNOWS_LEVEL_20,
     KNOWS_MEMBERS,
-    KNOWS_STREAM_DEDUP,
     KNOWS_TYPES,
     RUN_KINDS,
     SECTIONS,
@@ -30,7 +30,7 @@ from flo.wire.messages.export import (
     ExportRowKind,
     needs_types,
 )
-from flo.wire.messages.export_runs import needs_engine
+from flo.wire.messages.export_runs import has_message_keys, needs_engine, needs_flow_control
 from flo.wire.messages.run_ids import format_id, slot_of_id
 from flo.wire.routing import partition_of, partition_of_slot, stream_home
 
@@ -88,8 +88,8 @@ def code_of_import(request: ImportRows) -> int:
 def refuse_page(packed: bytes, flags: int) -> Refusal | None:
     """Refuses a page to a client that cannot read it: a backup must not lack anything silently."""
     for row in () if flags == KNOWS_ALL else unpack_rows(packed):
-        if row[0] == ExportRowKind.STREAM_DEDUP and not flags & KNOWS_STREAM_DEDUP:
-            return _too_old(row, "deduplication keys of streams", "0.18.0")
+        if not flags & KNOWS_LEVEL_20 and (what := _added_by_level_20(row)):
+            return _too_old(row, what, "0.18.0")
         if not flags & KNOWS_TYPES and needs_types(row):
             return _too_old(row, "hashes, sets, lists or streams of Redis", "0.10.0")
         if row[0] == ExportRowKind.MEMBER and not flags & KNOWS_MEMBERS:
@@ -97,6 +97,14 @@ def refuse_page(packed: bytes, flags: int) -> Refusal | None:
         if not flags & KNOWS_ENGINE and needs_engine(row):
             return _too_old(row, "workflows, schedules, events or limits of functions", "0.7.0")
     return None
+
+
+def _added_by_level_20(row: Row) -> str:
+    if row[0] == ExportRowKind.STREAM_DEDUP:
+        return "deduplication keys of streams"
+    if needs_flow_control(row):
+        return "functions with throttle_retries, release_waiting or a separate actor key"
+    return "runs with idempotency keys of messages" if has_message_keys(row) else ""
 
 
 def _too_old(row: Row, what: str, release: str) -> Refusal:

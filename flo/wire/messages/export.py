@@ -156,9 +156,9 @@ KNOWS_ENGINE = 1 << 30
 """The same for nodes before 0.7.0, and the rows of which `export_runs.needs_engine` says so."""
 KNOWS_TYPES = 1 << 29
 """The same for nodes before 0.10.0, and the rows of which `needs_types` says so."""
-KNOWS_STREAM_DEDUP = 1 << 28
-"""The same for nodes before 0.18.0, and STREAM_DEDUP."""
-KNOWS_ALL = KNOWS_MEMBERS | KNOWS_ENGINE | KNOWS_TYPES | KNOWS_STREAM_DEDUP
+KNOWS_LEVEL_20 = 1 << 28
+"""The same for nodes before 0.18.0, STREAM_DEDUP, and the rules and message keys of level 20."""
+KNOWS_ALL = KNOWS_MEMBERS | KNOWS_ENGINE | KNOWS_TYPES | KNOWS_LEVEL_20
 
 HEADER_BYTES_MAX = 2**16 - 1
 """Of a header's name or value before 0.10.0. The fields of a Redis stream may be longer."""

@@ -78,12 +78,12 @@ def needs_origins(row: tuple[Any, ...]) -> bool:
 
 
 def has_message_keys(row: tuple[Any, ...]) -> bool:
-    """Whether a row has that field of level 20. The exports of earlier clients leave it out."""
+    """Whether a row has that field of level 20."""
     return bool(row[0] == ExportRowKind.RUN_INPUT and len(row) > 9)
 
 
 def needs_flow_control(row: tuple[Any, ...]) -> bool:
-    """Whether a row has rules of level 20. The exports of earlier clients leave them out."""
+    """Whether a row has rules of level 20."""
     return bool(row[0] == ExportRowKind.FUNCTION and len(row) > RULES_AT + LATER_RULES)
 
 

@@ -8,7 +8,14 @@ from flo.functions._store.followers import TriggerRegistryEntry
 from flo.wire.messages import engine
 from flo.wire.messages import run as wire
 from flo.wire.messages.engine_terms import ENGINE, system_key
-from flo.wire.messages.export import KNOWS_ENGINE, ExportRead, ExportRowKind, ImportRows
+from flo.wire.messages.export import (
+    KNOWS_ENGINE,
+    KNOWS_LEVEL_20,
+    ExportRead,
+    ExportRowKind,
+    ImportRows,
+)
+from flo.wire.messages.run_messages import RunSendOnce
 from flo.wire.messages.run_rules import CancelOnEventRule
 from flo.wire.routing import partition_of
 from flo.wire.run_terms import NextRunAction, RunControlAction, RunState
@@ -82,11 +89,29 @@ async def test_an_export_goes_on_after_any_line(runs):
         assert await exported(runs, after=line) == lines[number + 1 :]
 
 
-async def test_an_earlier_client_is_told_what_its_export_would_lack(runs):
+def without(flag):
     def earlier(body):
         is_read = isinstance(body, ExportRead)
-        return body._replace(max_bytes=body.max_bytes & ~KNOWS_ENGINE) if is_read else body
+        return body._replace(max_bytes=body.max_bytes & ~flag) if is_read else body
 
+    return earlier
+
+
+@pytest.mark.parametrize("what", ["release_waiting", "keys of messages"])
+async def test_a_client_before_level_20_is_told_too(runs, what):
+    runs.rule(concurrency=1, release_paused=True)
+    run = runs.start()
+    assert await exported(runs, without(KNOWS_LEVEL_20)) == await exported(runs)
+    if what == "release_waiting":
+        runs.rule(concurrency=1, release_waiting=True)
+    else:
+        runs.ask(RunSendOnce(NS, run, b"name", b"data", b"key"))
+    with pytest.raises(FloError, match=rf"{what}.*use Flo 0\.18\.0"):
+        await exported(runs, without(KNOWS_LEVEL_20))
+
+
+async def test_an_earlier_client_is_told_what_its_export_would_lack(runs):
+    earlier = without(KNOWS_ENGINE)
     assert await exported(runs, earlier) == await exported(runs)
     runs.rule(concurrency=1)
     with pytest.raises(FloError, match=r"use Flo 0\.7\.0"):

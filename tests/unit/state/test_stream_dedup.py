@@ -10,7 +10,7 @@ from cluster.state import timers
 from cluster.state.store import Table
 from flo._export.documents import to_document, to_row
 from flo.wire.admin.export import pack_rows
-from flo.wire.messages.export import EXPIRED, KNOWS_ALL, KNOWS_STREAM_DEDUP, WRITTEN, ExportRowKind
+from flo.wire.messages.export import EXPIRED, KNOWS_ALL, KNOWS_LEVEL_20, WRITTEN, ExportRowKind
 from flo.wire.status import Reason
 from tests.unit.state import stream_kit as kit
 from tests.unit.state.export_kit import bring_back, numbered, outcomes, rows_of
@@ -76,7 +76,7 @@ def test_keys_are_exported_and_imported():
     keys = [row for row in rows if row[0] == ExportRowKind.STREAM_DEDUP]
     assert len(keys) == 2
     assert [to_row(to_document(row)) for row in keys] == keys
-    assert refuse_page(pack_rows(keys), KNOWS_ALL ^ KNOWS_STREAM_DEDUP) is not None
+    assert refuse_page(pack_rows(keys), KNOWS_ALL ^ KNOWS_LEVEL_20) is not None
     copy, late = StreamBench(level=KEYED_APPENDS), StreamBench(level=KEYED_APPENDS)
     assert set(outcomes(copy.one(bring_back(numbered(rows))))) == {WRITTEN}
     assert once(copy, b"b", b"c", at_ms=5) == [(0, 1, 1), (5, 0, 0)]
