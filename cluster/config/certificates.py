@@ -218,12 +218,15 @@ def _load_chain(context: ssl.SSLContext, tls: TlsConfig) -> None:
 
 
 def _validity(path: Path, content: bytes) -> tuple[int, int]:
-    """Of the first certificate, which is the node's own."""
+    """Of the first certificate, which is the node's own. It ends with the intermediate certificate
+    that issued it. Those above do not count, since clients often have another path to a root."""
     from cryptography import x509
 
     try:
-        own = x509.load_pem_x509_certificates(content)[0]
+        own, *chain = x509.load_pem_x509_certificates(content)
         begins, ends = own.not_valid_before_utc, own.not_valid_after_utc
+        issuers = [each for each in chain if each.subject == own.issuer != each.issuer]
+        ends = min(ends, max((each.not_valid_after_utc for each in issuers), default=ends))
     except (ValueError, x509.InvalidVersion) as error:
         raise _InvalidTlsFileError(
             f"{path} contains no certificate in PEM format, or a damaged one"

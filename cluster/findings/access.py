@@ -7,6 +7,7 @@ from cluster.findings.rows import FindingDetails, dropping, listed
 
 ENDING_DAYS = 14
 _RENEW = "the node reloads the files without a restart"
+_WHOSE_DATE = "the date may be that of the intermediate certificate"
 
 
 def open_to_network(known: ClusterView) -> list[FindingDetails]:
@@ -112,7 +113,8 @@ def ending(known: ClusterView) -> list[FindingDetails]:
         FindingDetails(
             f"the certificate of node {each.node} expires on"
             f" {_shown(each.vitals.certificate_ends_ms)}",
-            f"replace the TLS certificate files of node {each.node} by then; {_RENEW}",
+            f"replace the TLS certificate files of node {each.node} by then ({_WHOSE_DATE}); "
+            f"{_RENEW}",
             (each.node,),
         )
         for each in known.nodes
@@ -125,7 +127,7 @@ def ended(known: ClusterView) -> list[FindingDetails]:
         FindingDetails(
             f"the certificate of node {each.node} expired on"
             f" {_shown(each.vitals.certificate_ends_ms)}: clients refuse to connect",
-            f"replace the TLS certificate files of node {each.node}; {_RENEW}",
+            f"replace the TLS certificate files of node {each.node} ({_WHOSE_DATE}); {_RENEW}",
             (each.node,),
         )
         for each in known.nodes

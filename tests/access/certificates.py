@@ -35,19 +35,20 @@ class Issued(NamedTuple):
 
 
 class Authority:
-    """`path` is the file with its own certificate."""
+    """`path` is the file with its own certificate, which `parent` signs if there is one."""
 
-    def __init__(self, directory, name="authority"):
+    def __init__(self, directory, name="authority", *, parent=None, days=3650):
         self.directory = Path(directory)
         self.directory.mkdir(parents=True, exist_ok=True)
         self._name = _name(name)
         self._key = ec.generate_private_key(ec.SECP256R1())
         signs = x509.KeyUsage(True, False, False, False, False, True, True, False, False)
+        signer = parent or self
         own = (
-            self._builder(self._name, self._key, -3650, 3650)
+            signer._builder(self._name, self._key, -3650, days)
             .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
             .add_extension(signs, critical=True)
-            .sign(self._key, hashes.SHA256())
+            .sign(signer._key, hashes.SHA256())
         )
         self.path = self.directory / f"{name}.pem"
         write(self.path, own.public_bytes(_PEM))

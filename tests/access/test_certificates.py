@@ -150,6 +150,18 @@ def test_a_valid_certificate_is_not_given_up_for_one_that_is_not(authority, days
     assert followed.certificates.ends_ms == new.ends.timestamp() * 1000
 
 
+@pytest.mark.parametrize(("days", "left"), [(5, 5), (200, 90)])
+def test_a_certificate_ends_with_its_intermediate_but_not_with_a_root(tmp_path, days, left):
+    root = Authority(tmp_path, days=1)
+    issuer = Authority(tmp_path, "intermediate", parent=root, days=days)
+    files = issuer.server(days=90)
+    chain = (files.certificate, issuer.path, root.path)
+    write(files.certificate, b"".join(each.read_bytes() for each in chain))
+    followed = Followed(root, files.config())
+    assert followed.serial() == files.serial
+    assert round((followed.certificates.ends_ms - followed.clock.wall_ms()) / 1000 / DAY_S) == left
+
+
 def test_a_disk_that_hangs_holds_no_tick_up(authority, monkeypatch):
     files, goes_on = authority.server(), threading.Event()
     followed = Followed(authority, files.config())
