@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 def continue_as_new(context: Context, run: Run, data: bytes) -> None:
     """Makes a held run ready with this input, and without steps, notes and memo."""
     txn, function = context.txn, function_of(context, run)
-    if len(data) > DATA_BYTES_MAX and (error := refusals.of_large_input(function.rules, data)):
+    if len(data) > DATA_BYTES_MAX and (error := refusals.of_large_input(function, data)):
         finish(context, run, FAILED, error)
         return
     while run.waits:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from cluster.primitives.runs.inputs import value_at
 from cluster.primitives.stored_texts import OUTBOX_FULL
 from flo.wire import run_terms as terms
 from flo.wire.messages.run_edits import HEAD_BYTES_MAX
@@ -15,9 +16,9 @@ from flo.wire.phrases import DISABLED, UNDEFINED
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
+    from cluster.primitives.runs.functions import Function
     from cluster.primitives.runs.record import Run
     from cluster.state.commands import Result
-    from flo.wire.messages.run_rules import RunSchedulingRules
 
 TOO_MANY_DEMANDS: Final[Result] = (
     int(Reason.OUT_OF_RANGE),
@@ -94,13 +95,16 @@ def too_large(what: bytes, data: bytes, reader: bytes = b"a workflow") -> bytes:
     return text % (what, len(data), reader, terms.DATA_BYTES_MAX)
 
 
-def of_large_input(rules: RunSchedulingRules, data: bytes) -> bytes:
+def of_large_input(function: Function, data: bytes) -> bytes:
     """Why a function takes no input above the standard limit; empty if it does. Finding a field in
-    such an input would hold up the partition."""
+    such an input would hold up the partition, and no worker of Ironflow would ever get the run."""
+    rules = function.rules
     if rules.engine:
         return too_large(b"input", data)
     if rules.key or rules.actor_key or any(rule[1] for rule in rules.cancel_on):
         return too_large(b"input", data, b"a function with key= or a field in cancel_on=")
+    if value_at(function.about, b"ironflow.id") is not None:
+        return too_large(b"input", data, b"a function of Ironflow's API")
     return b""
 
 

@@ -133,7 +133,7 @@ def _start(
             return refusals.no_function(name)
         if function.rules.disabled:
             return refusals.disabled(name)
-        if len(data) > DATA_BYTES_MAX and (error := refusals.of_large_input(function.rules, data)):
+        if len(data) > DATA_BYTES_MAX and (error := refusals.of_large_input(function, data)):
             return refusals.out_of_range(error)
         version = version or function.rules.version
         labels = tuple(sorted(set(labels))) if labels else ()

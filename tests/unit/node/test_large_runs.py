@@ -4,6 +4,7 @@ from random import Random
 
 import pytest
 
+from cluster.engine.ironflow.runs.definitions import about_of
 from cluster.gate.request import ClientRequest
 from cluster.primitives.runs import dropping, moves, rows, steps
 from cluster.protocols.flo_handler import V1
@@ -100,6 +101,22 @@ def test_no_large_input_is_searched_or_given_to_the_engine(runs, rules):
     if "key" in rules:
         task = runs.held(b"ruled")
         assert runs.report(task, NextRunAction.CONTINUE, output=LARGE).state == RunState.FAILED
+
+
+def test_a_function_of_ironflow_refuses_a_large_input_until_an_app_defines_it(runs):
+    start = runs.starting(data=LARGE)
+    define = wire.FunctionDefine(NS, 0, b"f", about=about_of({"id": "f", "preferred_mode": "pull"}))
+    for slot in range(4):
+        runs.ask(define._replace(slot=slot))
+    refusal = runs.ask(start)
+    assert refusal.reason == Reason.OUT_OF_RANGE
+    assert "a function of Ironflow's API takes at most 1048576" in refusal.message
+    runs.start(data=LARGE[1:])
+    assert len(runs.take()) == 1
+    for slot in range(4):
+        runs.ask(define._replace(slot=slot, about=b'{"app": "ironflow"}'))
+    runs.start(data=LARGE)
+    assert len(runs.take(**NEW)) == 1
 
 
 @pytest.mark.parametrize("take", [{}, NEW])
