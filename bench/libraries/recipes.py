@@ -25,6 +25,7 @@ broker_transport_options = result_backend_transport_options | {{
 redis_socket_timeout = 5
 redis_socket_connect_timeout = 1
 task_acks_late = True
+broker_channel_error_retry = True
 """
 
 SIDEKIQ = f"""\

@@ -53,7 +53,7 @@ def serve(row: Command, client: Client, words: Words) -> Steps[bytes]:
         packed = pack((values[0],))
     clock = client.server.clock
     confirmer = None if wait is None or wait.give_back is None else client.server.confirmer
-    began, waited_s = clock.monotonic(), 0.0
+    began, waited_s, is_repeatable = clock.monotonic(), 0.0, client.burst.is_repeatable()
     while wait is None or not (client.link.is_gone or client.is_leaving):
         wait_ms = 0 if wait is None else _next_wait_ms(wait.timeout_ms, waited_s)
         fields = (space.namespace, home, flags, packed, wait_ms)
@@ -67,6 +67,8 @@ def serve(row: Command, client: Client, words: Words) -> Steps[bytes]:
         client.is_blocked = False
         outcome = outcomes[0]
         if isinstance(outcome, Refusal):
+            if pop is None and outcome.ran != Ran.NO and is_repeatable:
+                break  # Workers reconnect, whereas some exit at an error.
             if confirmer is None or pop is None or outcome.ran == Ran.NO:
                 raise RefusedError(outcome)
             confirmer.abandon(pop)  # What it took returns, so for the client nothing came.

@@ -58,6 +58,10 @@ class PipelineTracker:
             or max(map(len, last)) > _LONG_WORD_BYTES
         )
 
+    def is_repeatable(self) -> bool:
+        """Whether the whole pipeline has arrived, and none of it has written so far."""
+        return self._is_complete and not self._is_sequel and not self.has_written
+
     def standing_refusal(self) -> Refusal | None:
         """For the commands behind a refused one. They must not run if the client repeats them, and
         should not each wait for a leader."""
@@ -68,8 +72,7 @@ class PipelineTracker:
     def refuse(self, refusal: Refusal) -> bytes:
         if self._refusal is None and will_pass(refusal):
             self.has_written = self.has_written or refusal.ran != Ran.NO
-            is_whole = self._is_complete and not self._is_sequel
-            self._may_repeat = is_whole and not self.has_written
+            self._may_repeat = self.is_repeatable()
             self._refusal = refusal if refusal.ran == Ran.NO else _AFTER_UNKNOWN
             self._until = self._clock.monotonic() + _STANDS_S
         return refused(refusal, may_repeat=self._may_repeat)

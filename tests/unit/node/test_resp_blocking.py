@@ -7,18 +7,23 @@ from unittest.mock import Mock
 
 import pytest
 
+from cluster.gate import refusals
 from cluster.partition.waiting import BlockedCalls
 from cluster.primitives.kv.retained_versions import LIST
+from cluster.primitives.redis.replies import bulks
 from cluster.primitives.redis.topics import key_topic, wait_topics
 from cluster.primitives.table import FAILS
+from cluster.protocols.handler import DirectReply
 from cluster.storage.wal_config import WalConfig
 from flo.wire.limits import WAIT_MS_MAX
-from flo.wire.messages.redis import REDIS_TAKE
+from flo.wire.messages.redis import REDIS_TAKE, RedisBlockingPop
 from tests.support.builds import interpreted_only
 from tests.unit.node.resp_kit import Connection
 from tests.unit.node.small_cluster import SmallCluster
 from tests.unit.node.waiting_kit import Looked
-from tests.unit.state.redis_bench import zadd
+from tests.unit.state.redis_bench import words_of, zadd
+
+UNKNOWN = refusals.no_answer_in_time(3)
 
 
 @pytest.fixture
@@ -44,6 +49,30 @@ def test_a_timeout_may_be_longer_than_one_call(cluster, node):
     assert timed.replies == [None]
     Connection(cluster)("RPUSH a x")
     assert endless.replies == [[b"a", b"x"]]
+
+
+@pytest.mark.parametrize(
+    ("commands", "refusal", "last"),
+    [
+        (["BRPOP a 1"], UNKNOWN, None),
+        (["BLMOVE a b LEFT LEFT 0", "PING"], UNKNOWN, None),
+        (["BRPOP a 1"], refusals.no_leader(3, 3, []), b"-LOADING not run"),
+        (["INCR n", "BRPOP a 1"], UNKNOWN, b"-ERR outcome unknown"),
+    ],
+)
+def test_a_pop_of_unknown_outcome_ends_a_connection_that_may_repeat_it(
+    cluster, commands, refusal, last
+):
+    handler, said, is_closed = Connection(cluster).handler, b"", False
+    data = b"".join(bulks(words_of(each)) for each in commands)
+    while not is_closed and (items := handler.receive(data)):
+        (item,), data = items, b""
+        if isinstance(item, DirectReply):
+            said, is_closed = said + item.answer, item.close is not None
+        else:
+            is_pop = isinstance(item.body, RedisBlockingPop)
+            said = item.encode(refusal if is_pop else cluster.run(item.body))
+    assert (said.partition(b":")[0], is_closed) == (last or b"", last is None)
 
 
 def test_equal_pops_behind_others_share_a_look_at_their_keys(cluster, monkeypatch):
