@@ -44,6 +44,9 @@ class Node:
     that started it, and do not block that loop: after half a second, the other nodes can elect new
     leaders. A Node can be started only once.
 
+    For a cluster, give each node its own `node_id`, and the same `members` and `secret`. Several
+    nodes can share a process.
+
     Example:
         config = cluster.NodeConfig("data", listen="127.0.0.1:9100")
         async with cluster.Node(config) as node:

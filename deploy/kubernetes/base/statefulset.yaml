@@ -21,10 +21,12 @@ spec:
       labels:
         app.kubernetes.io/name: flo
     spec:
+      # For handing over its leaderships.
       terminationGracePeriodSeconds: 60
       automountServiceAccountToken: false
       # The service flo-client would add variables that begin with FLO_.
       enableServiceLinks: false
+      # The pods meet the `restricted` security standard.
       securityContext:
         runAsNonRoot: true
         runAsUser: 10001
@@ -88,7 +90,8 @@ spec:
               port: client
             periodSeconds: 2
             timeoutSeconds: 2
-          # docs/reference/limits/nodes.md#memory says how much memory a node can take.
+          # docs/reference/limits/nodes.md#memory says how much memory a node can take. There is no
+          # limit, at which Kubernetes may kill the node together with its engine of up to 2 GiB.
           resources:
             requests:
               cpu: "1"

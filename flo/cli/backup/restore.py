@@ -108,7 +108,8 @@ def restore_command(
 
     DIR is a backup, or the data directory of a stopped node. With several data directories, the
     most up-to-date copy of each partition is used. DIR is never changed. After an interruption, the
-    same command resumes. It prints the commands that start the new nodes.
+    same command resumes; pass --at if the backup still grows. It prints the commands that start the
+    new nodes.
 
     \b
     JSON: {"cluster_id", "at_ms", "partitions", "replication", "manifest",

@@ -68,7 +68,8 @@ def export_command(
 
     Exports all namespaces, unless --namespace names one. The cluster may be in use; data that is
     written meanwhile may or may not be included. With --from it needs no cluster, and exports one
-    restore point of a backup, which is unpacked in TMPDIR.
+    restore point of a backup, which is unpacked in TMPDIR; --resume then needs --from again.
+    FILE is readable only by its owner.
 
     \b
     JSON: {"file", "objects", "bytes"}, if FILE is given
