@@ -14,6 +14,7 @@ from bench.commands.libraries import libraries
 from bench.commands.liveness import liveness
 from bench.commands.members import members, rolling
 from bench.commands.memory import memory
+from bench.commands.overwrites import overwrites
 from bench.commands.peers import peers
 from bench.commands.processes import processes
 from bench.commands.projections import projections
@@ -40,6 +41,7 @@ COMMANDS = {
         job_faults,
         maps,
         memory,
+        overwrites,
         collections,
         redis_failover,
         transactions,

@@ -1,16 +1,36 @@
 """`flo bench collections`: large Redis collections, transactions and values."""
 
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import AbstractContextManager
 from functools import partial
+from itertools import product
 from pathlib import Path
 
 import click
 
 from bench.commands.measurement import measurement
-from bench.commands.options import keep, numbers, place_options, told_in_a_sentence
+from bench.commands.options import (
+    chosen,
+    keep,
+    numbers,
+    place_options,
+    rest_option,
+    told_in_a_sentence,
+)
 from bench.commands.peers import is_installed
 from bench.harness.tables import TablePrinter
 from bench.peers.redis import REDIS
-from bench.resp.large import collection_steps, flo_server, measure, redis_server, request_steps
+from bench.resp.large import (
+    LOADS,
+    ServerUnderTest,
+    TimedCommand,
+    collection_steps,
+    flo_server,
+    measure,
+    measure_load,
+    redis_server,
+    request_steps,
+)
 
 _COLUMNS = {
     "ms": "        ms",
@@ -18,6 +38,12 @@ _COLUMNS = {
     "delay_ms": "longest small write, ms",
     "elections": "elections",
 }
+_COST_COLUMNS = {
+    "ms": "        ms",
+    "cpu_us": "CPU us/element/server",
+    "written_bytes": "bytes/element/server",
+}
+_Systems = Mapping[str, Callable[[], AbstractContextManager[ServerUnderTest]]]
 
 
 @measurement("collections", "--elements 100000")
@@ -42,12 +68,22 @@ _COLUMNS = {
     metavar="N",
     help="Size of the large value, in MiB.",
 )
+@click.option(
+    "--load-costs",
+    callback=lambda ctx, param, text: () if text is None else chosen(list(LOADS))(ctx, param, text),
+    metavar="COMMAND,...",
+    help="Measure instead the CPU time and disk writes of loading a collection, for each element "
+    f"and server. Comma-separated: {', '.join(LOADS)}; or all.",
+)
+@rest_option
 @place_options
 def collections(
     *,
     elements: tuple[int, ...],
     commands: int,
     value_mib: int,
+    load_costs: tuple[str, ...],
+    rest: float,
     directory: Path | None,
     setting: tuple[str, ...],
     json: Path | None,
@@ -63,22 +99,46 @@ def collections(
         systems["redis"] = partial(redis_server, directory)
     parts = {f"{count:,} elements": partial(collection_steps, count) for count in elements}
     parts["large requests"] = partial(request_steps, commands, value_mib << 20)
-    tables = TablePrinter(len(parts) * len(systems))
+    tables = TablePrinter(len(systems) * (len(load_costs) * len(elements) or len(parts)))
     try:
         with told_in_a_sentence():
-            for title, steps in parts.items():
-                for system, start in systems.items():
-                    tables.begin(f"{system}, {title}", _COLUMNS)
-                    tables.progress.doing(f"{system}, {title}")
-                    with start() as server:
-                        for step in steps():
-                            tables.progress.detail(step.name)
-                            cells = measure(server, step)
-                            tables.add(step.name, cells)
-                            if cells["error"]:
-                                tables.say(f"  failed: {cells['error']}")
+            if load_costs:
+                _measure_loads(tables, systems, list(product(load_costs, elements)), rest)
+            else:
+                _time_commands(tables, systems, parts)
     finally:
         tables.progress.clear()
         keep(json, tables.rows)
     if failed := sum(1 for row in tables.rows if row["error"]):
         raise click.ClickException(f"{failed} of {len(tables.rows)} measurements failed")
+
+
+def _time_commands(
+    tables: TablePrinter,
+    systems: _Systems,
+    parts: Mapping[str, Callable[[], Iterator[TimedCommand]]],
+) -> None:
+    for title, steps in parts.items():
+        for system, start in systems.items():
+            tables.begin(f"{system}, {title}", _COLUMNS)
+            tables.progress.doing(f"{system}, {title}")
+            with start() as server:
+                for step in steps():
+                    tables.progress.detail(step.name)
+                    cells = measure(server, step)
+                    tables.add(step.name, cells)
+                    if cells["error"]:
+                        tables.say(f"  failed: {cells['error']}")
+
+
+def _measure_loads(
+    tables: TablePrinter, systems: _Systems, loads: list[tuple[str, int]], rest_s: float
+) -> None:
+    for system, start in systems.items():
+        tables.begin(f"{system}, cost of loading", _COST_COLUMNS)
+        for name, count in loads:
+            tables.progress.doing(f"{system}, {name} of {count:,} elements")
+            with start() as server:
+                # Only Flo has work left after its answers.
+                cells = measure_load(server, name, count, rest_s if system == "flo" else 0.0)
+            tables.add(f"{name}, {count:,}", cells)

@@ -13,9 +13,11 @@ from click.core import ParameterSource
 from bench.harness.measured_cluster import MeasuredCluster
 from bench.load.multi_request import RanDryError
 from bench.load.window import MeasurementWindow
+from bench.load.workloads import KEYS_BYTES_MAX
 from bench.scenarios.plot import CannotDrawError, check_can_draw
 from bench.scenarios.report import PageError, check_marks
 from bench.scenarios.results import header, save
+from bench.storage.costs import REST_S
 from flo._util.durations import amount_of
 from flo.cli.common.parameters import TAKES_UNITS, not_a_duration
 
@@ -24,6 +26,7 @@ _Check = Callable[[click.Context, click.Parameter, str], tuple[int, ...]]
 
 OUTSTANDING_MAX = 4_096
 VALUE_BYTES_MAX = 64 << 10
+KEYS_MAX = 2_000_000
 _WINDOW = MeasurementWindow()
 
 
@@ -200,6 +203,20 @@ directory_option = click.option(
 partitions_option = click.option(
     "--partitions", type=click.IntRange(1, 256), default=8, metavar="N", help="1 to 256."
 )
+
+
+def rest_option(command: _C) -> _C:
+    text = "Seconds to wait after a load, so that its last stores count."
+    return seconds_option("--rest", SecondsParam(0), REST_S, text)(command)
+
+
+def check_key_bytes(keys: int, value_bytes: int) -> None:
+    """The load generator keeps an encoded put for each key in memory."""
+    if keys * value_bytes > KEYS_BYTES_MAX:
+        raise click.UsageError(
+            f"{keys:,} keys with {value_bytes:,} bytes each exceed {KEYS_BYTES_MAX >> 20} MiB: "
+            "lower --keys or --value-bytes"
+        )
 
 
 def cluster_options(command: _C) -> _C:

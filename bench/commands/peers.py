@@ -13,8 +13,10 @@ from click.core import ParameterSource
 
 from bench.commands.measurement import measurement
 from bench.commands.options import (
+    KEYS_MAX,
     OUTSTANDING_MAX,
     SecondsParam,
+    check_key_bytes,
     chosen,
     cluster_options,
     keep,
@@ -87,6 +89,13 @@ def _systems(ctx: click.Context, param: click.Parameter, value: str) -> tuple[st
     callback=numbers(1, OUTSTANDING_MAX),
     help="Numbers of operations in flight, 1 to 4096; one result row for each.",
 )
+@click.option(
+    "--keys",
+    type=click.IntRange(100, KEYS_MAX),
+    metavar="N",
+    help="Number of keys, which every system is given before the measurement. Their values may "
+    "have 256 MiB together.  [default: 100000, or as many as fit]",
+)
 @value_bytes_option
 @window_options
 @turn_options
@@ -97,6 +106,7 @@ def peers(
     release: str | None,
     operations: tuple[str, ...],
     outstanding: tuple[int, ...],
+    keys: int | None,
     value_bytes: int,
     seconds: float,
     count: int | None,
@@ -122,6 +132,8 @@ def peers(
     hypervisor or other processes took CPU time are repeated.
     """
     window = window_of(seconds, count, warmup)
+    if keys is not None:
+        check_key_bytes(keys, value_bytes)
     source = click.get_current_context().get_parameter_source("systems")
     if release is not None and source is ParameterSource.DEFAULT:
         systems = ()
@@ -145,7 +157,7 @@ def peers(
         plan = ComparisonPlan(
             (ours, *present), cases, value_bytes, repetitions, window, directory, turn, retries
         )
-        run_beside(plan, complain, partial(keep, json))
+        run_beside(replace(plan, keys=keys or plan.keys), complain, partial(keep, json))
 
 
 def is_installed(peer: ComparedSystem) -> bool:

@@ -81,6 +81,22 @@ class Workload:
         return cls(frames)
 
     @classmethod
+    def of_draws(
+        cls, partitions: int, draws: Iterable[int], make: Callable[[int], KvPut]
+    ) -> "Workload":
+        """A request for each number. Equal numbers share its memory."""
+
+        @functools.cache
+        def routed(number: int) -> tuple[int, bytes]:
+            body = make(number)
+            return partition_of(body.namespace, body.key, partitions), _encode(body)
+
+        frames = _none(partitions)
+        for partition, frame in map(routed, draws):
+            frames[partition].append(frame)
+        return cls(frames)
+
+    @classmethod
     def of_any_partition(cls, partitions: int, bodies: Iterable[Body]) -> "Workload":
         """Distributes requests for several partitions evenly."""
         frames = _none(partitions)
@@ -108,6 +124,10 @@ class RequestParameters:
     keys: int
     value_bytes: int
     space: BenchKeyspace = OWN_SPACE
+
+
+def key_of(number: int) -> bytes:
+    return _KEY % number
 
 
 def payload(size: int) -> bytes:

@@ -45,7 +45,7 @@ ANYWHERE = frozenset({"mget16", "scan"})
 """Operations on several partitions, which have no single leader."""
 
 KEYS = 100_000
-_KEYS_BYTES = 256 << 20
+KEYS_BYTES_MAX = 256 << 20
 _STOCK_TRIES, _STOCK_GROWTH = 4, 3
 _RECORDS, _RECORDS_BYTES, _APPEND_BYTES = 1_000, 16 << 20, 256 << 10
 """Limits on the records of each stream, and on the size of the requests that fill it."""
@@ -124,7 +124,7 @@ class WorkloadRunner:
         self, cluster: MeasurableCluster, value_bytes: int, keys: int | None = None
     ) -> None:
         self._cluster = cluster
-        self._stock = keys or min(KEYS, _KEYS_BYTES // value_bytes)
+        self._stock = keys or min(KEYS, KEYS_BYTES_MAX // value_bytes)
         self._tries = 1 if keys else _STOCK_TRIES
         self._parameters = RequestParameters(
             cluster.partitions, self._stock, value_bytes, cluster.space
@@ -132,7 +132,8 @@ class WorkloadRunner:
         self._operations = operations_in(cluster.space.namespace)
         self._value = payload(value_bytes)
         self._made: dict[str, Workload] = {}
-        self._has_keys = False
+        self.has_keys = False
+        """Whether all keys are written. If not, the first operation that needs them does it."""
 
     async def sample(self, target: WorkloadSpec, window: MeasurementWindow) -> WindowResult:
         """One warm-up and one measured window. Raises RanDryError, ConnectionError."""
@@ -185,10 +186,10 @@ class WorkloadRunner:
             limit = _READS[operation]
             return frames.reads(await self._streams(limit), limit, self._cluster.space.namespace)
         framed = _FRAMED[operation]
-        if framed.needs_keys and not self._has_keys:
+        if framed.needs_keys and not self.has_keys:
             puts, stage = _puts(self._parameters), await self._stage()
             await preload(stage.addresses, puts, stage.leaders, entrance=stage.entrance)
-            self._has_keys = True
+            self.has_keys = True
         return framed.make(self._parameters)
 
     async def _streams(self, limit: int) -> StreamIds:

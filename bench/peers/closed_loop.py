@@ -131,7 +131,12 @@ async def drive(
         await close(links)
 
 
-async def send_all(links: Sequence[BenchConnection], total: int, outstanding: int) -> None:
+async def send_all(
+    links: Sequence[BenchConnection],
+    total: int,
+    outstanding: int,
+    tell: Callable[[str], None] = lambda _text: None,
+) -> None:
     """Waits until the links, whose requests end, have had `total` answers; then closes them.
 
     Raises LostError when a request is refused.
@@ -144,6 +149,7 @@ async def send_all(links: Sequence[BenchConnection], total: int, outstanding: in
             if sample.errors:
                 raise LostError(f"{sample.errors} requests were refused before the measurement")
             await _watch(links, 0.02)
+            tell(f"writing data, {len(sample.latencies):,} requests of {total:,}")
     finally:
         await close(links)
 

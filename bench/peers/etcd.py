@@ -95,7 +95,7 @@ class EtcdCluster:
         requests = [message(puts_request(puts[at : at + size])) for at in range(0, len(puts), size)]
         make = partial(GrpcConnection, WindowResult(), iter(requests), GrpcMethod(_TXN))
         links = await connect(self.leader_port(), [make])
-        await send_all(links, len(requests), _PRELOAD_OUTSTANDING)
+        await send_all(links, len(requests), _PRELOAD_OUTSTANDING, load.tell)
         self._loaded_bytes, self._written = load.value_bytes, True
 
     def _restart(self) -> None:

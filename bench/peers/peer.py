@@ -9,12 +9,12 @@ from pathlib import Path
 from random import Random
 from typing import NamedTuple, Protocol
 
+from bench.load.frames import key_of
 from bench.load.multi_request import RanDryError
 from bench.load.rows import Clients
 from bench.load.window import MeasurementWindow, WindowResult
+from bench.load.workloads import KEYS, KEYS_BYTES_MAX
 
-KEYS = 100_000
-_KEYS_BYTES_MAX = 256 << 20
 _RATE_OF_ONE, _RATE_LEAST = 4_000, 1_000
 _BYTES_PER_SECOND_MAX = 200 << 20
 _ROOM = 1.5
@@ -29,6 +29,8 @@ class LoadParameters(NamedTuple):
     value_bytes: int
     keys_max: int = KEYS
     """Number of keys, reduced if large values would not fit."""
+    tell: Callable[[str], None] = lambda _text: None
+    """Gets the progress of the preparation."""
 
     @property
     def value(self) -> bytes:
@@ -36,10 +38,13 @@ class LoadParameters(NamedTuple):
         return Random(1).randbytes(self.value_bytes)
 
     @property
+    def key_count(self) -> int:
+        return min(self.keys_max, KEYS_BYTES_MAX // max(1, self.value_bytes))
+
+    @property
     def keys(self) -> list[bytes]:
         """All of them."""
-        count = min(self.keys_max, _KEYS_BYTES_MAX // max(1, self.value_bytes))
-        return [b"key-%012d" % number for number in range(count)]
+        return list(map(key_of, range(self.key_count)))
 
 
 class ComparedCluster(Protocol):

@@ -18,6 +18,7 @@ from bench.harness.servers import ServerProcesses
 from bench.harness.tables import Row
 from bench.peers.redis import start_redis
 from bench.peers.resp import encode
+from bench.storage.costs import CostMeter
 
 _BATCH = 5000
 _REPEATS = 200
@@ -66,14 +67,25 @@ def redis_server(directory: Path | None) -> Generator[ServerUnderTest]:
         yield ServerUnderTest(port, servers.pids(), lambda: None)
 
 
+LOADS: dict[str, Callable[[int], tuple[bytes, ...]]] = {
+    "ZADD": lambda number: (b"%d" % number, _element(number)),
+    "RPUSH": lambda number: (_element(number),),
+    "HSET": lambda number: (_element(number), b"%d" % number),
+    "SADD": lambda number: (_element(number),),
+}
+"""For each command that loads a collection, the arguments of an element."""
+
+
+def load_step(name: str, key: bytes, count: int) -> TimedCommand:
+    batches = (range(at, min(count, at + _BATCH)) for at in range(0, count, _BATCH))
+    words = ([word for number in each for word in LOADS[name](number)] for each in batches)
+    requests = [encode(name.encode(), key, *each) for each in words]
+    return TimedCommand(f"load with {name}", requests, b":")
+
+
 def collection_steps(count: int) -> Iterator[TimedCommand]:
     """The trims come last, as their garbage would slow the other steps."""
     middle, quarter, rng = count // 2, count // 4, Random(0)
-
-    def load(name: bytes, key: bytes, words: Callable[[int], tuple[bytes, ...]]) -> TimedCommand:
-        batches = (range(at, min(count, at + _BATCH)) for at in range(0, count, _BATCH))
-        requests = [encode(name, key, *[w for n in each for w in words(n)]) for each in batches]
-        return TimedCommand(f"load with {name.decode()}", requests, b":")
 
     def short(name: str, line: str, expected: str) -> TimedCommand:
         return TimedCommand(name, [_line(line)] * _REPEATS, expected.encode(), is_mean=True)
@@ -82,7 +94,7 @@ def collection_steps(count: int) -> Iterator[TimedCommand]:
         return TimedCommand(name, [_line(line)], f"{expected}\r\n".encode())
 
     element = _element(middle).decode()
-    yield load(b"ZADD", b"z", lambda number: (b"%d" % number, _element(number)))
+    yield load_step("ZADD", b"z", count)
     yield short("ZRANK, middle", f"ZRANK z {element}", f":{middle}\r\n")
     yield short("ZCOUNT, half", f"ZCOUNT z {quarter} ({quarter + middle}", f":{middle}\r\n")
     yield short("ZRANGE, 10 in the middle", f"ZRANGE z {middle} {middle + 9}", "*10\r\n")
@@ -90,13 +102,13 @@ def collection_steps(count: int) -> Iterator[TimedCommand]:
     moves = [encode(b"ZADD", b"z", b"%d.5" % number, _element(number)) for number in moved]
     yield TimedCommand("ZADD, one score", moves, b":0\r\n", is_mean=True)
     yield long("ZRANGE, all", "ZRANGE z 0 -1 WITHSCORES", f"*{2 * count}")
-    yield load(b"RPUSH", b"l", lambda number: (_element(number),))
+    yield load_step("RPUSH", b"l", count)
     yield short("LINDEX, middle", f"LINDEX l {middle}", f"${len(element)}\r\n{element}")
     yield long("LRANGE, all", "LRANGE l 0 -1", f"*{count}")
     yield long("LREM, one among all", f"LREM l 0 {element}", ":1")
-    yield load(b"HSET", b"h", lambda number: (_element(number), b"%d" % number))
+    yield load_step("HSET", b"h", count)
     yield long("HGETALL", "HGETALL h", f"*{2 * count}")
-    yield load(b"SADD", b"s", lambda number: (_element(number),))
+    yield load_step("SADD", b"s", count)
     yield long("SMEMBERS", "SMEMBERS s", f"*{count}")
     yield long("ZREMRANGEBYSCORE, half", f"ZREMRANGEBYSCORE z 0 ({middle}", f":{middle}")
     yield long("LTRIM, half", f"LTRIM l {middle} -1", "+OK")
@@ -135,6 +147,21 @@ def measure(server: ServerUnderTest, step: TimedCommand) -> Row:
         "elections": None if terms is None or after is None else after - terms,
         "error": error or watch.error,
     }
+
+
+def measure_load(server: ServerUnderTest, name: str, count: int, rest_s: float) -> Row:
+    """Loads one collection into new servers, with no other writes. Raises RuntimeError."""
+    step = load_step(name, b"collection", count)
+    with closing(_Client(server.port)) as client:
+        meter, began = CostMeter(server.pids), time.perf_counter()
+        for request in step.requests:
+            if not (reply := client.call(request)).startswith(step.expected):
+                raise RuntimeError(
+                    f"{name} failed: {reply[-200:].decode(errors='replace').strip()}"
+                )
+        seconds = time.perf_counter() - began
+        cost = meter.finish(count, rest_s)
+    return {"ms": round(1000 * seconds, 2), **cost._asdict(), "error": None}
 
 
 class _Client:

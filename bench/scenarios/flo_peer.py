@@ -8,10 +8,11 @@ from pathlib import Path
 from bench.harness.cluster_view import wait_until_settled
 from bench.harness.measured_cluster import MeasuredCluster
 from bench.harness.releases import ReleaseInterpreter
+from bench.load.fill import fill_keys
 from bench.load.operations import OPERATIONS as OF_SEVERAL_REQUESTS
 from bench.load.rows import Clients
 from bench.load.window import WindowResult
-from bench.load.workloads import WorkloadRunner, WorkloadSpec
+from bench.load.workloads import KEYS, ON_KEYS, WorkloadRunner, WorkloadSpec
 from bench.peers.peer import ComparedSystem, LoadParameters, PrefillEstimator, version_of
 from flo import __version__
 
@@ -50,12 +51,19 @@ class FloCluster:
     async def sample(self, operation: str, load: LoadParameters) -> WindowResult:
         await wait_until_settled(self._cluster)
         if self._workbench is None:
-            self._workbench = WorkloadRunner(self._cluster, load.value_bytes)
+            self._workbench = WorkloadRunner(self._cluster, load.value_bytes, load.key_count)
+        if operation in ON_KEYS and not self._workbench.has_keys and self._fills_in_batches(load):
+            await fill_keys(self._cluster, load.keys, load.value, load.tell)
+            self._workbench.has_keys = True
         target = WorkloadSpec(operation, self._clients, load.outstanding)
         if operation in OF_SEVERAL_REQUESTS:
             once = partial(self._workbench.sample_from, target, load.window)
             return await self._stock.take(operation, load, once)
         return await self._workbench.sample(target, load.window)
+
+    def _fills_in_batches(self, load: LoadParameters) -> bool:
+        """Single puts are fast enough for few keys, and every release has them."""
+        return load.key_count > KEYS and not self._cluster.programs
 
 
 def flo(

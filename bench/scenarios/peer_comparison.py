@@ -16,6 +16,7 @@ from bench.harness.progress import ProgressLine
 from bench.load.multi_request import RanDryError
 from bench.load.rows import PairedRatios, RatioToCompetitor, ResultRow, line, row, title
 from bench.load.window import MeasurementWindow
+from bench.load.workloads import KEYS
 from bench.peers import ComparedCluster, ComparedSystem, LoadParameters
 from bench.scenarios.pairing import (
     InterleavedMeasurement,
@@ -56,6 +57,7 @@ class ComparisonPlan:
     turn_s: float = TURN_S
     retries: int | None = None
     """See `InterleavedTimingPlan`."""
+    keys: int = KEYS
 
 
 class _RunningSystem:
@@ -97,6 +99,7 @@ class _Comparison:
         self._ours = systems[0].peer.name
         self._systems = {system.peer.name: system for system in systems}
         self._tell = progress.detail
+        self._prepare_s = _PREPARE_S * max(1, plan.keys / KEYS)
         self.failures: dict[str, Exception] = {}
 
     def rows(self) -> list[ResultRow]:
@@ -139,7 +142,7 @@ class _Comparison:
         if window.count is not None:
             short = replace(short, count=min(window.count, 4 * self._case.outstanding + 200))
         sampling = system.cluster().sample(self._case.operation, self._load(short))
-        sample = uvloop.run(asyncio.wait_for(sampling, _PREPARE_S))
+        sample = uvloop.run(asyncio.wait_for(sampling, self._prepare_s))
         return max(1, len(sample.latencies) + sample.errors) / sample.seconds
 
     def _schedule(self, slowest_rate: float) -> InterleavedTimingPlan:
@@ -173,7 +176,7 @@ class _Comparison:
             def start(system: _RunningSystem) -> None:
                 self._tell(f"starting the load of {system.peer.name}")
                 load = self._load(MeasurementWindow(stock_s, 0.0))
-                held = PausableLoad(system.cluster(), self._case.operation, load, _PREPARE_S)
+                held = PausableLoad(system.cluster(), self._case.operation, load, self._prepare_s)
                 loads[system.peer.name] = stack.enter_context(held)
 
             self._each(start)
@@ -185,7 +188,10 @@ class _Comparison:
             )
 
     def _load(self, window: MeasurementWindow) -> LoadParameters:
-        return LoadParameters(self._case.outstanding, window, self._plan.value_bytes)
+        plan = self._plan
+        return LoadParameters(
+            self._case.outstanding, window, plan.value_bytes, plan.keys, self._tell
+        )
 
 
 def run_beside(

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing
 from itertools import islice
 from random import Random
+from typing import TypeVar
 
 from bench.harness.measured_cluster import MeasuredCluster
 from bench.load.frames import NAMESPACE
@@ -15,6 +16,8 @@ from flo.wire.connection import ClientConnection
 from flo.wire.messages.core import Body
 from flo.wire.routing import partition_of
 from flo.wire.status import Refusal, Status
+
+_KeyT = TypeVar("_KeyT")
 
 _OUTSTANDING = 512
 _PATIENCE_S = 120.0
@@ -54,8 +57,8 @@ class NumberedKeys:
 
 async def send(
     cluster: MeasuredCluster,
-    make: Callable[[bytes], Body],
-    keys: Sequence[Iterator[bytes]],
+    make: Callable[[_KeyT], Body],
+    keys: Sequence[Iterator[_KeyT]],
     tell: Callable[[str], None],
     outstanding: int = _OUTSTANDING,
 ) -> WindowResult:
