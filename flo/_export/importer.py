@@ -17,7 +17,7 @@ from flo.functions._store.endpoints import endpoint_key
 from flo.functions._store.events import CURSOR
 from flo.functions._store.followers import TriggerRegistryEntry
 from flo.functions._store.triggers import trigger_key
-from flo.wire.messages.engine_terms import ENGINE, home_of
+from flo.wire.messages.engine_terms import ENGINE, SCHEDULE, home_of
 from flo.wire.messages.export import (
     ELEMENT_KINDS,
     EXISTS,
@@ -36,8 +36,8 @@ from flo.wire.messages.export import (
     Numbered,
     Row,
 )
-from flo.wire.messages.run_ids import slot_of_id
-from flo.wire.routing import partition_of_slot, stream_home
+from flo.wire.messages.run_ids import derived_id, slot_of_id
+from flo.wire.routing import partition_of_slot, slot_of, stream_home
 
 _BATCH_ROWS, _BATCH_BYTES = 500, 256 << 10
 _LARGE_ROW_BYTES, _LARGE_ROW_MS = 2 << 20, 45_000
@@ -148,7 +148,9 @@ class _ImportJob:
             await lane.add((0, row))
 
     async def _add_run(self, parts: list[Row]) -> None:
-        last, count = parts[-1], len(self._lanes)
+        count = len(self._lanes)
+        parts = _with_local_id(parts, count)
+        last = parts[-1]
         partition = partition_of_slot(slot_of_id(cast(bytes, last[4])), count)
         home = self._home_of(last)
         if partition == home or last[1:3] in self._spread:
@@ -238,6 +240,17 @@ class _ImportJob:
         return ImportResult(
             *(written, there, existing, left, expired, refused), tuple(self._problems)
         )
+
+
+def _with_local_id(parts: list[Row], partition_count: int) -> list[Row]:
+    """Gives the run that drives a schedule the id under which this cluster looks for it. That
+    depends on the names and on the number of partitions, and no other run refers to it."""
+    namespace, function = cast("tuple[bytes, bytes]", parts[0][1:3])
+    if not function.startswith(SCHEDULE):
+        return parts
+    key = cast(bytes, parts[-1][6]) if len(parts[-1]) > 6 else b""
+    run = derived_id(slot_of(namespace, function, partition_count), namespace, function, key)
+    return [(*part[:4], run, *part[5:]) for part in parts]
 
 
 def _bytes_of(fields: tuple[object, ...]) -> int:

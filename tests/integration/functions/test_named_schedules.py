@@ -110,7 +110,8 @@ async def test_their_timers_are_listed_only_by_their_function(node, client, app)
     assert len(await client.runs.list("@schedule/report")) == 4
 
 
-async def test_imported_ones_go_on(node, client, app, report, reports, *, monkeypatch):
+@pytest.mark.parametrize("partitions", [8, 7])
+async def test_imported_ones_go_on(node, client, app, report, reports, *, monkeypatch, partitions):
     longest = "n" * 255
     for name in ("a", "paused", "deleted", longest):
         await client.schedules.set(report, name, name[0], every="1h", tags=[name[0]])
@@ -118,7 +119,7 @@ async def test_imported_ones_go_on(node, client, app, report, reports, *, monkey
     await client.schedules.delete(report, "deleted")
     await node.clock.advance(0)
     objects = [each async for each in client.export()]
-    monkeypatch.setattr("cluster.testing._PARTITIONS", 8)
+    monkeypatch.setattr("cluster.testing._PARTITIONS", partitions)
     async with ClockedNode() as second:
         copy = second.client()
         assert not (await copy.import_objects(objects, source="copy")).problems
