@@ -25,7 +25,14 @@ from flo.functions._store.gateway import Gateway
 from flo.functions._store.trigger_filters import sifted
 from flo.wire.limits import READ_LIMIT_MAX
 from flo.wire.messages import engine as wire
-from flo.wire.messages.engine_terms import AFTER_MARK, EVENTS, mark, pattern_groups
+from flo.wire.messages.engine_terms import (
+    AFTER_MARK,
+    EVENTS,
+    filled_shape,
+    mark,
+    pattern_groups,
+    value_in_shape,
+)
 from flo.wire.messages.run import Post, RunStart
 from flo.wire.messages.run_ids import slot_of_id
 from flo.wire.messages.stream import Records, StreamRead, StreamRecord
@@ -249,16 +256,17 @@ def _asked_for(event: Event) -> list[bytes]:
 
 def _waited_for(
     event: Event, paths: dict[bytes, tuple[bytes, ...]]
-) -> Iterator[tuple[bytes, bytes]]:
-    """The names and patterns by which runs listen to an event, each with a path."""
+) -> Iterator[tuple[bytes, bytes, bytes]]:
+    """How runs may listen to an event: a name twice, or a shape and its pattern; and a path."""
     for name in _asked_for(event):
         for path in paths[name]:
             if b"*" not in name:
-                yield name, path
+                yield name, name, path
                 continue
-            pattern, _, rest = path.partition(b"\n")
+            shape, _, rest = path.partition(b"\n")
+            pattern = filled_shape(shape, event.name.encode()) if b"*" in shape else shape
             if pattern and fits(pattern.decode(errors="replace"), event.name):
-                yield pattern, rest
+                yield shape, pattern, rest
 
 
 def _matches(
@@ -271,9 +279,10 @@ def _matches(
         if event is None:
             continue
         before = len(matches)
-        for name, path in _waited_for(event, paths):
+        for name, pattern, path in _waited_for(event, paths):
             value = value_in(event, data, path)
             if value is not None and len(value) <= MATCH_BYTES_MAX:
+                value = value_in_shape(name, pattern, value)
                 matches.append(wire.EventPathValue(name, path, value, position))
                 room -= POST_BYTES + len(value)
         if at and (room < 0 or len(matches) > ITEMS_MAX):

@@ -2,8 +2,9 @@
 
 A row of LISTENS is `event + path + value + position + run + step -> path`. The first three are
 digests, the position is that after which records count, and the step 0xFFFF alone cancels.
-A wait for a pattern has its group (`pattern_groups`) in place of the event, and the pattern before
-its path. So a follower finds the patterns for an event in a few reads, however many runs wait.
+A wait for a pattern has its group (`pattern_groups`) in place of the event, and its shape
+(`shape_of`) before its path. So a follower finds the patterns for an event in a few reads, however
+many runs wait.
 """
 
 from __future__ import annotations
@@ -23,6 +24,8 @@ from flo.wire.messages.engine_terms import (
     decode_listen,
     marked,
     pattern_groups,
+    shape_of,
+    value_in_shape,
 )
 from flo.wire.messages.run_ids import ID_BYTES
 from flo.wire.run_terms import NAME_BYTES_MAX, PATHS_MAX
@@ -53,7 +56,7 @@ def _event_head(namespace: bytes, event: bytes) -> bytes:
 
 
 def _indexed(event: bytes, path: bytes) -> tuple[bytes, bytes]:
-    """The event and the path of a row, for a name or a pattern."""
+    """The event and the path of a row, for a name or a shape."""
     if b"*" not in event:
         return event, path
     return pattern_groups(event)[-1], event + b"\n" + path
@@ -73,10 +76,12 @@ def add(
     has_patterns: bool = False,
 ) -> bytes:
     """Writes a row, and returns its key. Without a step, the event cancels the run."""
-    path = listen.path[:NAME_BYTES_MAX]
-    if has_patterns:
-        event, path = _indexed(event, path)
-    head = _event_head(run.namespace, event) + _digest(path) + _digest(listen.value)
+    path, value = listen.path[:NAME_BYTES_MAX], listen.value
+    if has_patterns and b"*" in event:
+        shape = shape_of(event)
+        value = value_in_shape(shape, event, value)
+        event, path = _indexed(shape, path)
+    head = _event_head(run.namespace, event) + _digest(path) + _digest(value)
     key = head + _padded(listen.after) + run.id
     key += _CANCELS if step is None else rows.encode_step(step)
     txn.put(_LISTENS, key, seal(key, path))
@@ -125,8 +130,8 @@ def excess(
     wanted: dict[bytes, set[bytes]] = {}
     for event, listen in waits:
         path = decode_listen(listen).path
-        if has_patterns:
-            event, path = _indexed(event, path)
+        if has_patterns and b"*" in event:
+            event, path = _indexed(shape_of(event), path)
         wanted.setdefault(event, set()).add(path)
     for event, paths in wanted.items():
         present = _paths(txn, _event_head(namespace, event))
@@ -134,7 +139,7 @@ def excess(
             if has_patterns and b"*" in event:
                 return (
                     b"runs would wait for more than %d different patterns and paths that begin like"
-                    b" %b: keep them the same, and let only the match's value vary"
+                    b" %b: put ids before the first * or after the last, or into the match's value"
                     % (PATHS_MAX, event)
                 )
             return (

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from hashlib import blake2b
 from typing import Final, NamedTuple
 
 from flo.wire.limits import RETENTION_AGE_S_MAX
@@ -108,6 +109,7 @@ def decode_listen(data: bytes) -> EventWait:
 
 
 PATTERN_DOTS_MAX: Final = 4
+_BLANK: Final = b" "
 
 
 def pattern_groups(name: bytes) -> list[bytes]:
@@ -122,6 +124,28 @@ def pattern_groups(name: bytes) -> list[bytes]:
         if len(prefix) < NAME_BYTES_MAX:
             groups.append(prefix + b"*")
     return groups
+
+
+def shape_of(pattern: bytes) -> bytes:
+    """A pattern with blanks for the text between its group and its first `*`, and after its last.
+    So `order:17:*` and `order:42:*` have one shape, which a follower looks up once."""
+    start = len(pattern_groups(pattern)[-1]) - 1
+    first, last = pattern.index(b"*"), pattern.rindex(b"*") + 1
+    before, after = _BLANK * (first - start), _BLANK * (len(pattern) - last)
+    return pattern[:start] + before + pattern[first:last] + after
+
+
+def filled_shape(shape: bytes, name: bytes) -> bytes:
+    """The only pattern of this shape that a name may fit."""
+    first = shape.index(b"*")
+    start, end = len(shape[:first].rstrip(_BLANK)), len(shape.rstrip(_BLANK))
+    tail = name[max(0, len(name) - (len(shape) - end)) :]
+    return shape[:start] + name[start:first] + shape[first:end] + tail
+
+
+def value_in_shape(shape: bytes, pattern: bytes, value: bytes) -> bytes:
+    """What is matched in place of a value, so that the patterns of a shape stay apart."""
+    return value if shape == pattern else blake2b(pattern + b"\n" + value).digest()
 
 
 def match_value(value: object) -> bytes | None:

@@ -2,7 +2,9 @@
 
 import random
 
-from cluster.engine.followers_events import _asked_for, _waited_for
+import pytest
+
+from cluster.engine.followers_events import _asked_for, _EventRecord, _matches
 from cluster.levels import PATTERN_WAITS, encode_level
 from cluster.primitives.transfer.import_runs import level_of_rows
 from flo.functions._store.event_records import Event, fits
@@ -16,12 +18,16 @@ from tests.unit.node.event_kit import event, listeners
 from tests.unit.node.run_kit import NS, Runs
 
 
-def paths_for(runs, name: str) -> list[tuple[bytes, bytes]]:
+def matches_for(runs, name: str, data=None):
     """What a follower looks up for an event."""
     record = Event("e1", name, 0, b"null")
     names = tuple(_asked_for(record))
     paths = runs.ask(EventMatchPathsRequest(NS, 1, names)).paths
-    return list(_waited_for(record, dict(zip(names, paths, strict=True))))
+    return _matches([_EventRecord(b"06", record, data)], dict(zip(names, paths, strict=True)))[1]
+
+
+def paths_for(runs, name: str) -> list[tuple[bytes, bytes]]:
+    return [each[:2] for each in matches_for(runs, name, {"id": 7})]
 
 
 def test_an_event_finds_exactly_the_waits_that_it_fits(runs):
@@ -30,12 +36,14 @@ def test_an_event_finds_exactly_the_waits_that_it_fits(runs):
     def name(parts: list[str]) -> str:
         return ".".join(rng.choices(parts, k=rng.randint(1, 6)))
 
-    patterns = sorted({name(["a", "a", "b", "*", "a*", "*b", ""]) or "*" for _ in range(70)})
+    patterns = sorted(
+        {name(["a", "a", "b", "*", "a*", "*b", "é*", "b*a", ""]) or "*" for _ in range(70)}
+    )
     task = runs.held()
     runs.report(task, steps=tuple(event(each.encode(), b"05") for each in patterns))
     heard = 0
-    for text in {name(["a", "a", "b", "ab", ""]) or "a" for _ in range(150)}:
-        matches = [(*each, b"", b"06") for each in paths_for(runs, text)]
+    for text in {name(["a", "a", "b", "ab", "ba", "é", ""]) or "a" for _ in range(150)}:
+        matches = matches_for(runs, text)
         found = listeners(runs, *matches).listeners if matches else ()
         expected = [number for number, each in enumerate(patterns) if fits(each, text)]
         assert sorted(each.step for each in found) == expected, text
@@ -54,9 +62,22 @@ def test_the_lookups_do_not_grow_with_the_waits_and_end_with_them(runs):
     assert paths_for(runs, "order.7.paid") == [(b"order.*", b"id")]
 
 
+@pytest.mark.parametrize(
+    "pattern", ["order:%d:*", "order.%d-*", "order.*.%d", "a.b.c.d.%d.*", "*:%d"]
+)
+def test_any_number_of_runs_wait_for_a_pattern_with_an_id_at_either_end(runs, pattern):
+    task = runs.held()
+    waits = [event((pattern % number).encode(), b"05", b"id", b"7") for number in range(300)]
+    runs.report(task, steps=tuple(waits))
+    name = (pattern % 123).replace("*", "paid")
+    assert len(matches := matches_for(runs, name, {"id": 7})) <= 3
+    assert [each.step for each in listeners(runs, *matches).listeners] == [123]
+    assert not listeners(runs, *matches_for(runs, name, {"id": 8})).listeners
+
+
 def test_too_many_patterns_of_one_group_fail_the_run(runs):
     task = runs.held()
-    waits = tuple(event(b"order.%d-*" % number, b"05") for number in range(PATHS_MAX + 1))
+    waits = tuple(event(b"order.*-%d-*" % number, b"05") for number in range(PATHS_MAX + 1))
     assert "patterns and paths that begin like order.*" in runs.report(task, steps=waits).message
     assert runs.state(task.run) == RunState.FAILED
 
