@@ -578,7 +578,7 @@ class FunctionRunAttempt:
         late = TaskOutcome(NextRunAction.AGAIN, describe(overdue(limit_ms)))
 
         def interrupt() -> list[Pending]:
-            replay.end(late)
+            replay.interrupt(late)
             return [task for task, branch in replay.tree.branches.items() if branch.uses_context]
 
         if (limit := self._limit) is None:

@@ -49,6 +49,8 @@ class Branch:
         self.uses_context = False
         self.is_shuffled = False
         """Another replay may give its path to a sibling."""
+        self.is_cut_off = False
+        """In a rollback it has met a refusal, so no earlier task has run its further code."""
         self.late_calls = 0
         """Its calls of the context after the end of the task."""
         self._counts: dict[bytes, int] = {}

@@ -46,11 +46,13 @@ def reject(replay: "Replay", error: ValidationError) -> NoReturn:
         replay.block(
             f"the code raised a validation error before it had replayed all stored steps: {error}"
         )
+    if replay.is_sealed and current.get() is not None:
+        replay.cut_off()
     if not replay.tree.is_closed and replay.failure is None:
-        if replay.journal.undos:
+        if replay.journal.undos or (replay.journal.expects_undo and replay.running):
             entry = replay.journal.add(operator_waits.step_for(error))
             if waiting := operator_waits.outcome(replay.journal, replay.task.run, [entry]):
-                replay.end(waiting)
+                replay.end_after_steps(waiting)
                 raise asyncio.CancelledError
         replay.refusal = error
     replay.refuse(error)

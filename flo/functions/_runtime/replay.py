@@ -101,6 +101,7 @@ class Replay:
         "_beginning",
         "_doubts",
         "_ending",
+        "_finishes_steps",
         "_has_retried",
         "_held_up_s",
         "_is_paused",
@@ -189,6 +190,8 @@ class Replay:
         self._loop = asyncio.get_running_loop()
         self._news: asyncio.Future[None] | None = None
         self._ending: TaskOutcome | None = None
+        self._finishes_steps = False
+        """The code is closed, but the ends of its running steps are still stored."""
         self._waiting: set[_ParkedBranch] = set()
         """Their turn is not known yet."""
         self._ready: list[tuple[int, int, _ParkedBranch]] = []
@@ -253,6 +256,9 @@ class Replay:
             self._block_for(mismatch)
 
     def add(self, step: NewStep, unsent: UnsentMessage | None = None) -> JournalStepEntry:
+        if self._finishes_steps and step.kind in (StepKind.STEP, StepKind.TRY):
+            self.wake()
+            return self.journal.add(step)
         self.check_open()
         if self.is_sealed:
             raise asyncio.CancelledError
@@ -418,6 +424,25 @@ class Replay:
             self.tree.is_closed = True
             self.wake()
 
+    def end_after_steps(self, ending: TaskOutcome) -> None:
+        """Like `end`, but running steps may finish: a rollback must know of their effects."""
+        self._finishes_steps = self._ending is None and self.running > 0
+        self.end(ending)
+
+    def interrupt(self, ending: TaskOutcome) -> None:
+        """Like `end`, also while steps may finish."""
+        self._finishes_steps = False
+        self.end(ending)
+        self.wake()
+
+    def cut_off(self) -> NoReturn:
+        """Ends this branch of a sealed replay, and those that join it. The others may still have
+        stored ends to see, and undos to register."""
+        path, in_steps = self.branch().path, {parked.branch for *_, parked in self._ready}
+        for each in self.tree.branches.values():
+            each.is_cut_off |= path.startswith(each.path) and each not in in_steps
+        raise asyncio.CancelledError
+
     def block_if_behind(self, *, has_ended: bool = False) -> bool:
         """For code that has come to rest, or to its end. Returns whether it has blocked the run."""
         new_ids = [each.new_id for each in self._beginning if not each.future.done()]
@@ -466,6 +491,8 @@ class Replay:
                 activity = await self._calm()
                 if not self.tree.is_closed:
                     await self._act(activity)
+            if self._finishes_steps:
+                await self._await_steps()
             return self._ending
         finally:
             if self._resting is None:
@@ -476,8 +503,16 @@ class Replay:
                 self._alarm.cancel()
             self._end_watch()
 
+    async def _await_steps(self) -> None:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_WIND_DOWN_S):
+                while self.running and self._finishes_steps:
+                    self._news = self._loop.create_future()
+                    await asyncio.wait([self._news], timeout=_LOOK_S)
+
     def close(self) -> None:
         """Cancels the code."""
+        self._finishes_steps = False
         self.cancelled, self.searched_frame, self._resting = self.tree.close(), None, None
 
     @property

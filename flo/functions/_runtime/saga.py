@@ -61,7 +61,8 @@ def register(replay: Replay, name: str, undo: Compensation, mark: StepFingerprin
     if is_new and undo.function is not None:
         steps.admit(replay, place, refusals.verify_options, undo.function, undo.rules)
     steps.remember(replay, place._replace(id=COMPENSATE + key), b"")
-    if replay.is_sealed and replay.journal.stop is not None and key not in replay.journal.undos:
+    is_stopped = replay.is_sealed and replay.journal.stop is not None
+    if is_stopped and key not in replay.journal.undos and not replay.branch().is_cut_off:
         # The run was stopped between the end of a step or a call and this registration.
         # The undo may be that of a post in between, which therefore leaves too.
         for step, unsent in replay.withheld:

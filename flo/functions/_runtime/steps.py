@@ -474,7 +474,8 @@ def remember(
     if entry is not None:
         return entry.step.output
     if replay.is_sealed:
-        replay.withheld.append((NewStep(*place, _DONE, output), unsent))
+        if not replay.branch().is_cut_off:
+            replay.withheld.append((NewStep(*place, _DONE, output), unsent))
     elif not replay.tree.is_closed:
         replay.journal.give_turn(replay.add(NewStep(*place, _DONE, output), unsent))
     return output

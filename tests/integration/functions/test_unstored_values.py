@@ -184,6 +184,62 @@ async def test_other_branches_finish_before_the_run_waits(node, client, app):
     assert log == ["booked", "unbooked", "refunded"]
 
 
+def with_refused_branch(log, *, is_fixed=False, has_undo=True, **options):
+    app, has_begun, is_refused = App(edition=2), asyncio.Event(), asyncio.Event()
+
+    async def charge() -> None:
+        log.append("charged")
+        has_begun.set()
+        await is_refused.wait()
+        await asyncio.sleep(3600 if options else 0.02)
+
+    async def pay(ctx):
+        await ctx.step(charge)
+        ctx.compensate(log.append, "refunded")
+        await ctx.step(log.append, "shipped")
+
+    async def notify(ctx):
+        await ctx.step(has_begun.wait)
+        is_refused.set()
+        await ctx.emit("ordered", [1] if is_fixed else [(1, 2)])
+
+    async def in_group(work, ctx):
+        async with asyncio.TaskGroup() as group:
+            group.create_task(work)
+        ctx.compensate(log.append, "retracted")
+
+    @app.function(**options)
+    async def order(ctx: Context) -> None:
+        if has_undo:
+            ctx.compensate(log.append, "released")
+        await asyncio.gather(in_group(notify(ctx), ctx), pay(ctx))
+
+    return app
+
+
+@pytest.mark.parametrize("has_undo", [True, False])
+async def test_a_step_that_runs_beside_a_refusal_is_compensated(node, client, has_undo):
+    node.serve(app := with_refused_branch(log := [], has_undo=has_undo))
+    await blocked(run := await client.start(app.functions["order"]))
+    await run.cancel("wrong data")
+    assert await error_of(run) == "wrong data"
+    assert log == ["charged", "refunded"] + ["released"] * has_undo
+
+
+async def test_a_step_that_runs_beside_a_refusal_is_not_repeated(client):
+    async with serving(client, app := with_refused_branch(log := [])):
+        await blocked(run := await client.start(app.functions["order"]))
+    await run.resume()
+    async with serving(client, with_refused_branch(log, is_fixed=True)):
+        await run.result(PATIENCE_S)
+    assert log == ["charged", "shipped"]
+
+
+async def test_the_timeout_ends_a_step_that_runs_beside_a_refusal(node, client):
+    node.serve(app := with_refused_branch([], timeout=0.5))
+    assert "tuple" in await blocked(await client.start(app.functions["order"]))
+
+
 async def test_a_saga_whose_own_result_is_refused_waits(node, client, app):
     log = []
 
