@@ -98,6 +98,7 @@ nav:
           - reference/limits/compatibility.md
       - reference/earlier-levels.md
       - reference/formats.md
+      - reference/ironflow-calls.md
       - reference/redis-commands.md
       - reference/redis-performance.md
       - reference/workflows.md

@@ -38,6 +38,8 @@ class WorkerStatus(IntEnum):
     """The status of a registered worker.
 
     `IDLE` means no load at its latest heartbeat, and `UNHEALTHY` no heartbeat for 90 s.
+    Such a worker gets no tasks until it sends one, and is removed after 10 minutes. A `DRAINING`
+    one stops getting tasks within a second.
     """
 
     ACTIVE = 0
@@ -287,7 +289,7 @@ class WorkerAwaitResult:
 
 @dataclass
 class WorkerInfo:
-    """A registered worker."""
+    """A registered worker. Its counts of tasks are approximate: nodes store them once a second."""
 
     worker_id: str
     worker_type: WorkerType

@@ -138,7 +138,8 @@ class BoundJob(Generic[In, Out]):
         """Stores a schedule on which runners enqueue the job.
 
         Args:
-            cron: A cron expression, evaluated in UTC.
+            cron: Five fields in UTC, or an alias such as `@daily`. Names and `a-b/n` are stored as
+                numbers, which JavaScript runners can read. `L` and `1#2` are refused.
             input: The job's input, validated against its schema.
             key: The schedule's key. A schedule with the same key is replaced. Default: a hash of
                 the job's name, `cron` and `input`.
@@ -325,7 +326,8 @@ class SyncBoundJob(Generic[In, Out]):
         """Stores a schedule on which runners enqueue the job.
 
         Args:
-            cron: A cron expression, evaluated in UTC.
+            cron: Five fields in UTC, or an alias such as `@daily`. Names and `a-b/n` are stored as
+                numbers, which JavaScript runners can read. `L` and `1#2` are refused.
             input: The job's input, validated against its schema.
             key: The schedule's key. A schedule with the same key is replaced. Default: a hash of
                 the job's name, `cron` and `input`.

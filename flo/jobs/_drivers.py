@@ -270,7 +270,9 @@ def flo_driver(
 
     Args:
         client: An asynchronous or blocking `FloClient`. The caller connects and closes it.
-        database: The database number that Redis clients pass to `SELECT` (default 0).
+        database: The database number that Redis clients pass to `SELECT` (default 0). Choose
+            one that `[redis] databases` does not map, since this driver ignores that setting. The
+            API key needs `write` in its namespace, such as `redis0`.
         prefix: All keys start with `flowli:<prefix>:`.
 
     Raises:
@@ -295,7 +297,8 @@ def redis_driver(client: "redis.Redis | redis.asyncio.Redis", *, prefix: str = "
     """Creates a driver for an unsharded Redis server, or for Flo over the Redis protocol.
 
     Args:
-        client: A `redis.Redis` or `redis.asyncio.Redis`. The caller closes it.
+        client: A `redis.Redis` or `redis.asyncio.Redis`. The caller closes it. The driver uses up
+            to half of an asyncio pool, at most 64 connections; further calls wait up to 30 s.
         prefix: All keys start with `flowli:<prefix>:`.
 
     Raises:

@@ -112,11 +112,19 @@ class JobFactory(Generic[Context]):
 
     The handler receives the input, and also `ctx` and `meta` if it has parameters with these names.
 
+    A schema is a type such as a dataclass, whose instances or JSON form callers pass; a pydantic
+    model or `TypeAdapter`; a marshmallow schema; or a function, or object with `validate`, that
+    raises or returns the value to use (None keeps it) and may be `async`. Its output is stored and
+    validated again, so it must accept its own output and that of its earlier versions. With
+    pydantic, use `alias`: a field that is excluded, or written under another name than it is read,
+    gets its default or fails the job. A `SecretStr` is refused unless a serializer reveals it.
+
     Args:
         name: The job's name, unique in its runtime.
         handler: The job's function. Omit it to get a decorator.
         input: The input's schema. Default: the handler's annotation.
-        meta: The metadata's schema. Default: the handler's annotation.
+        meta: The schema of a call's metadata, which is stored with the job and is optional if the
+            schema allows None. Default: the handler's annotation.
         defaults: The job's attempt limit and backoff.
         description: Text for the program's own use.
         tags: Strings for the program's own use.

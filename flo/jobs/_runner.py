@@ -67,6 +67,9 @@ class Runner:
     """Executes the stored jobs of a runtime. Any number of runners can share the jobs.
 
     `async with runner:` polls in the background, and waits for the running handlers on exit.
+    Leases are renewed at half time, and `def` handlers run in threads. A handler that raises
+    `NonRetryableError` is not retried, and `last_error` has an exception's string `code`, or else
+    FLOWLI_HANDLER_ERROR.
     """
 
     def __init__(
@@ -154,7 +157,8 @@ class Runner:
     async def run(self) -> None:
         """Executes jobs until `stop`, SIGTERM or Ctrl-C, then waits for the running handlers.
 
-        The runner survives outages.
+        The runner survives outages. A second Ctrl-C leaves the running jobs to recovery, though
+        Python still waits for `def` handlers.
 
         Raises:
             NotConnectedError: The driver's `FloClient` was closed.

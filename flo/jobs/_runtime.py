@@ -20,8 +20,13 @@ _Other = TypeVar("_Other")
 class Runtime:
     """A set of jobs bound to a context and a driver, from `define_jobs`.
 
-    Access a job as `runtime.<key>`, or with its types as `runtime[job]`. `runtime.sync` has the
-    same interface for blocking code.
+    `define_jobs(jobs, context=, driver=, defaults=)` takes a list, a dict, a module, or a function
+    that receives `job` and returns one of these. A `context` that is a function or class is called
+    for each invocation, and `define_jobs.with_context(kind)` lets type checkers verify it.
+
+    Access a job as `runtime.<key>`, by its name if it came in a list, or with its types as
+    `runtime[job]`. `runtime.sync` has the same interface for blocking code. The keys `inspect` and
+    `sync` are reserved.
     """
 
     def __init__(self, by_key: dict[str, BoundJob[Any, Any]], driver: Driver | None) -> None:
