@@ -90,6 +90,11 @@ class FloBackend(backends.BaseTaskBackend):  # type: ignore[misc, name-defined]
     def get_result(self, result_id: str) -> Any:
         """Returns the current `TaskResult` of an enqueued task.
 
+        A cancelled or timed-out run is FAILED. `errors` has the latest error unless the run has
+        completed; its class is `Exception` unless exactly one loaded class has its name.
+        `started_at` and `worker_ids` describe the latest attempt; earlier workers are empty
+        strings.
+
         Args:
             result_id: The `id` of the result that `enqueue` returned.
 

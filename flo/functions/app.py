@@ -491,6 +491,9 @@ class App:
         overlap=False, and enables `compensate_on_cancel`, `early_events`, `coalesce` and
         `inherit_priority`.
 
+        A `key` or `cancel_on` field that the input's type lacks raises ValidationError when the
+        function is first used. In `cancel_on`, the field None cancels all unfinished runs.
+
         Args:
             code: The decorated function. It takes an optional `ctx: Context`, and at most one
                 input.

@@ -121,6 +121,10 @@ class Context:
     ) -> "Context":
         """Returns a context whose operations use different settings. None keeps a setting.
 
+        Without compared arguments, a step is found by name and occurrence alone, so a loop over a
+        changed list gets the results of other items. The option also applies to stored steps, and
+        can be removed again.
+
         Args:
             attempts: Maximum attempts of a step, instead of the function's.
             backoff: A step's first retry delay in seconds, or (initial, maximum).
@@ -155,6 +159,9 @@ class Context:
     def step(self, code: Callable[..., Any], /, *args: Any, **keywords: Any) -> _Later[Any]:
         """Executes a function as a step on this worker, and stores its result for replays.
 
+        The run is suspended during the backoff between attempts. Each newly stored step resets the
+        function's own count of attempts.
+
         Args:
             code: The function to call. A blocking one executes in a thread.
             args: Positional arguments for `code`.
@@ -186,6 +193,9 @@ class Context:
 
         Compensations execute as steps in reverse order, and then the run fails. A cancellation or
         missed deadline executes them only with `compensate_on_cancel`, the default of edition 2.
+
+        A compensation cannot use `ctx`, and its result is ignored. Each is stored before the next
+        begins, and each of its attempts gets the function's `timeout`.
 
         Args:
             undo: The function to call.
@@ -240,6 +250,9 @@ class Context:
     ) -> _Later[Any]:
         """Starts a child run, and suspends this run until the child ends.
 
+        If the run with this `key` has failed or was cancelled, the call keeps failing until that
+        run is retried.
+
         Args:
             function: The function, or its name.
             value: The new run's input.
@@ -291,6 +304,9 @@ class Context:
         self, function: Function[Any, Any] | str, values: Iterable[object], *, limit: int = 100
     ) -> _Later[list[Any]]:
         """Starts a child run for each value, and waits for all results.
+
+        All values, and the room for their steps, are checked before the first child starts. Further
+        children start whenever half of `limit` have finished.
 
         Args:
             function: The function, or its name.
@@ -525,6 +541,9 @@ class Context:
     ) -> _Later[Any]:
         """Suspends the run until it has a message from `Run.send` or `ctx.send`.
 
+        A wait that is cancelled, as by `first`, consumes no message. If the run ends with unread
+        messages, its worker usually logs their number.
+
         Args:
             name: The message's name.
             kind: The type to decode the data as. Default: any.
@@ -588,6 +607,9 @@ class Context:
         """Suspends the run until the next matching event.
 
         With the function's `early_events` option, all events since the run was created can match.
+
+        The value in `match` is a string, number or boolean. A field such as
+        `@event.metadata.tenant` matches metadata.
 
         Args:
             event: The event's name. `*` matches any text.

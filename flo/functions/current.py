@@ -131,6 +131,8 @@ class CurrentRun:
         Nothing interrupts a thread, so long blocking code should check this now and then, and
         raise an exception. A worker learns of a cancel within about 2 s. The check is cheap.
 
+        While the event loop is blocked, only a timeout is seen.
+
         Example:
             @App(edition=2).function
             def resize(images: list[str]) -> None:
@@ -151,7 +153,10 @@ class CurrentRun:
     @property
     def logger(self) -> "logging.LoggerAdapter[logging.Logger]":
         """The logger `flo.worker.run`, silent during replays. Its messages begin with the run's id,
-        and its records have the attributes `run_id`, `function`, `step` and `attempt`."""
+        and its records have the attributes `run_id`, `function`, `step` and `attempt`.
+
+        With parallel branches, a line may repeat in a replay.
+        """
         return _RunLogger(self)
 
     def set_progress(self, done: float, total: float | None = None, message: str = "") -> None:
@@ -159,6 +164,9 @@ class CurrentRun:
 
         Returns at once. The latest value is stored once a second, and when the attempt ends. Does
         nothing during a replay.
+
+        The numbers range from 0 to 2^63 - 1, and stay through attempts and retries. A pause at the
+        moment of a write interrupts a job, which runs again after the resume.
 
         Args:
             done: The amount of work completed, in any unit.

@@ -158,6 +158,8 @@ class ProjectionOperations:
     async def pause(self, projection: Projection[Any] | str) -> bool:
         """Pauses a projection, so that it applies no events until `resume`.
 
+        No event is saved after this has returned.
+
         Args:
             projection: The projection, or its name.
 
@@ -185,6 +187,8 @@ class ProjectionOperations:
 
     async def delete(self, projection: Projection[Any] | str) -> bool:
         """Deletes a projection and its states. The events are not affected.
+
+        A worker that has the code registers it again when it starts.
 
         Args:
             projection: The projection, or its name.

@@ -39,7 +39,8 @@ class RunInfo:
     messages: int
     """The number of messages that the run has not yet read with `ctx.receive`."""
     blocked: str | None = None
-    """Why no worker could replay the run, or None. It is delayed until compatible code runs."""
+    """Why no worker could replay the run, or None. It is delayed until compatible code runs.
+    The text is cut to 2 KiB."""
     key: str | None = None
     """The idempotency key with which the run was started."""
     error: str | None = None

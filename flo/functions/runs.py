@@ -79,6 +79,10 @@ class RunOperations:
     ) -> builtins.list[RunInfo]:
         """Lists the runs that match all filters, newest first.
 
+        Labels and times have no index, and a key without a function takes a request for each
+        function. A run is not "blocked" while a worker tries it again. The runs that drive named
+        schedules are listed only with their function, `@schedule/<function>`.
+
         Args:
             function: Only runs of this function or function name.
             states: Only runs in these states. "blocked" selects the delayed runs that are blocked.

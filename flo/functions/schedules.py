@@ -129,6 +129,8 @@ class ScheduleOperations:
     ) -> builtins.list[ScheduleInfo]:
         """Lists the schedules, sorted by function and name.
 
+        This makes one request for each schedule.
+
         Args:
             function: Only those of this function, function name, or `@workflow/<name>`.
 
@@ -160,6 +162,9 @@ class ScheduleOperations:
 
     async def resume(self, function: Function[Any, Any] | str, name: str | None = None) -> bool:
         """Resumes a paused schedule at its next scheduled time.
+
+        This also overrides `paused` in a workflow's definition. A disabled workflow still starts no
+        runs.
 
         Args:
             function: The function, its name, or `@workflow/<name>`.

@@ -223,6 +223,9 @@ class Run(Generic[Out]):
         If the code calls that step with different arguments, it receives the stored result. If it
         no longer calls the step, the run continues without it and without the later stored steps.
 
+        The blocked run has a step `accept step N`. Patching that to `true`, as in the console, does
+        the same.
+
         Args:
             step: The step's number, as named in `RunInfo.blocked`.
             reason: Text for the history.

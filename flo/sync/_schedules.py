@@ -123,6 +123,9 @@ class ScheduleOperations:
     def resume(self, function: Function[Any, Any] | str, name: str | None = None) -> bool:
         """Resumes a paused schedule at its next scheduled time.
 
+        This also overrides `paused` in a workflow's definition. A disabled workflow still starts no
+        runs.
+
         Args:
             function: The function, its name, or `@workflow/<name>`.
             name: The name given to `set`. Default: the schedule that the function declares.
@@ -176,6 +179,8 @@ class ScheduleOperations:
 
     def list(self, function: Function[Any, Any] | str | None = None) -> builtins.list[ScheduleInfo]:
         """Lists the schedules, sorted by function and name.
+
+        This makes one request for each schedule.
 
         Args:
             function: Only those of this function, function name, or `@workflow/<name>`.

@@ -121,6 +121,8 @@ def start(settings: Settings, worker_id: str | None, **given: Unpack[_CommandOpt
     which the worker replaces when they crash or hang. If the cluster is down, the worker waits for
     it. On a signal it finishes the jobs and steps in progress.
 
+    The supervisor does not import the app, so its own log lines follow --format and --log-level.
+
     \b
     JSON: {"at_ms", "level", "logger", "message", "traceback"} on stderr for each line of the log
 
