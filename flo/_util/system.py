@@ -10,11 +10,13 @@ import io
 import os
 import select
 import signal
+import socket
 import sys
 from collections.abc import Callable, Sequence
+from concurrent.futures import Future
 from contextlib import suppress
 from pathlib import Path
-from threading import get_ident
+from threading import Thread, get_ident
 
 try:
     import fcntl
@@ -227,6 +229,32 @@ def new_event_loop() -> asyncio.AbstractEventLoop:
     except ImportError:
         return asyncio.new_event_loop()
     return uvloop.new_event_loop()
+
+
+def new_forkable_loop() -> asyncio.AbstractEventLoop:
+    """Like `new_event_loop`, for a process that may fork. uvloop looks up names in a pool of
+    threads, and a child crashes at its exit when libuv tries to join them."""
+    loop = new_event_loop()
+    vars(loop)["getaddrinfo"] = _look_up
+    return loop
+
+
+async def _look_up(host: str, port: int, **hints: int) -> object:
+    """Uses no executor, which takes no work once the main thread has ended."""
+    found: Future[object] = Future()
+    found.set_running_or_notify_cancel()
+
+    def look_up() -> None:
+        try:
+            found.set_result(socket.getaddrinfo(host, port, **hints))
+        except Exception as error:
+            found.set_exception(error)
+
+    try:
+        Thread(target=look_up, name="flo name lookup", daemon=True).start()
+    except RuntimeError:  # The interpreter is exiting, or the system has no more threads.
+        look_up()
+    return await asyncio.wrap_future(found)
 
 
 def on_stop_signals(callback: Callable[[], object]) -> None:

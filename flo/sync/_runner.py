@@ -18,7 +18,7 @@ from weakref import WeakSet
 
 from flo._rpc.caller import timeout_s
 from flo._util.signals import watching
-from flo._util.system import after_fork, new_event_loop
+from flo._util.system import after_fork, new_forkable_loop
 from flo.client import FloClient
 from flo.exceptions import NotConnectedError, WrongLoopError
 
@@ -312,7 +312,7 @@ class LoopThread:
 
     def _run(self, started: Event) -> None:
         try:
-            with asyncio.Runner(loop_factory=new_event_loop) as runner:
+            with asyncio.Runner(loop_factory=new_forkable_loop) as runner:
                 runner.run(self._live(started))
         except BaseException as error:
             # As when there are no file descriptors left for a loop; whoever starts it raises this.

@@ -262,6 +262,13 @@ def test_a_forked_child_reconnects_with_a_session_of_its_own(node):
 
 
 @pytest.mark.extended
+def test_a_child_exits_cleanly_after_its_parent_has_looked_up_a_name(node):
+    by_name = node.replace("127.0.0.1", "localhost")
+    assert by_name != node
+    assert run_forking("in_child(lambda: print('idle'))", by_name, "named") == ["idle"]
+
+
+@pytest.mark.extended
 def test_a_client_that_was_closed_before_the_fork_stays_closed(node):
     program = """
         closed = FloClient(sys.argv[1]).connect()
