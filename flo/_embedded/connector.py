@@ -16,6 +16,7 @@ from flo._rpc.connection import connect_socket
 from flo._rpc.endpoints import Endpoint
 from flo._rpc.pool import CONNECT_TIMEOUT_S
 from flo._rpc.transport import Channel, LostCallback
+from flo._util.greenlets import holding
 from flo._util.unix_sockets import connect_private
 from flo.exceptions import ValidationError
 
@@ -38,7 +39,7 @@ class DirectoryConnector:
 
     def open(self) -> Opener:
         """Begins to open the directory, unless this process has it open."""
-        with self._locks.setdefault(os.getpid(), Lock()):
+        with holding(self._locks.setdefault(os.getpid(), Lock())):
             opener = self._opener
             if opener is None or opener.pid != os.getpid() or opener.has_failed:
                 self.close()

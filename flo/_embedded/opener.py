@@ -107,6 +107,10 @@ class Opener:
                         self.opened.set_exception(error)
                         return
                     self.problem = str(error)
+                if self.pid != os.getpid():
+                    # Under gevent a forked child inherits this greenlet, but not its `Thread`,
+                    # without which it cannot end cleanly.
+                    Event().wait()
                 if self.opened.done() and not self._closed.is_set():
                     pause_s = backoff.note_crash()
                     _logger.warning("%s; starting it again in %g s", self.problem, pause_s)

@@ -8,6 +8,7 @@ from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured, MiddlewareNotUsed
 from django.core.signals import setting_changed
 
+from flo._util.greenlets import holding
 from flo.exceptions import ValidationError
 from flo.sync import FloClient
 
@@ -30,7 +31,7 @@ def get_client() -> FloClient:
         ImproperlyConfigured: The setting is invalid, or conflicts with the running node.
         ConnectionFailedError: The node cannot start.
     """
-    with _lock:
+    with holding(_lock):
         if not _clients:
             _clients.append(_new_client())
         return _clients[0]
@@ -73,7 +74,7 @@ def _new_client() -> FloClient:
 def _forget_client(setting: str, **_: object) -> None:
     """For `override_settings` in tests."""
     if setting == _SETTING:
-        with _lock:
+        with holding(_lock):
             if _clients:
                 _clients.pop().close()
 

@@ -12,11 +12,13 @@ import warnings
 from collections.abc import AsyncGenerator, Callable, Coroutine, Iterator
 from contextlib import suppress
 from contextvars import copy_context
-from threading import Event, Lock, Thread
+from functools import partial
+from threading import Lock, Thread
 from typing import Generic, TypeAlias, TypeVar, cast
 from weakref import WeakSet
 
 from flo._rpc.caller import timeout_s
+from flo._util import greenlets
 from flo._util.signals import watching
 from flo._util.system import after_fork, new_forkable_loop
 from flo.client import FloClient
@@ -32,6 +34,7 @@ to the waiting thread, and not in the moment before it waits."""
 _T = TypeVar("_T")
 Work: TypeAlias = Coroutine[object, object, _T]
 Tasks: TypeAlias = "set[asyncio.Task[None]]"
+Signal: TypeAlias = "Lock | greenlets.GreenletSignal"
 
 
 class Runner:
@@ -134,7 +137,7 @@ class Runner:
     def close(self, work: Work[None]) -> None:
         """Runs what closes the client, then ends the thread. Several threads may ask for it."""
         _refuse_in_loop(work)
-        with self._lifecycle:
+        with greenlets.holding(self._lifecycle):
             self._opens_on_use = False
             thread = self._thread
             if thread is None:
@@ -152,7 +155,7 @@ class Runner:
     def _open(self, work: Work[object] | None) -> object:
         """Without `work` it opens the client for a call, unless `close` has come first."""
         _refuse_in_loop(work)
-        with self._lifecycle:
+        with greenlets.holding(self._lifecycle):
             if work is None and not self._opens_on_use:
                 return None
             thread = self._thread
@@ -169,7 +172,7 @@ class Runner:
             thread.opened = True
             return result
         finally:
-            with self._lifecycle:
+            with greenlets.holding(self._lifecycle):
                 self._openers -= 1
                 if not (thread.opened or self._openers):
                     self._end(thread)
@@ -244,19 +247,23 @@ class LoopThread:
         self.opened = False
         self._connecting: asyncio.Task[None] | None = None
         # Guards the two below; whoever posts into an empty list wakes the loop.
-        self._lock = Lock()
+        self._lock = greenlets.system_lock()
         self._posted: list[Callable[[asyncio.AbstractEventLoop, Tasks], None]] = []
         self._stopped = False
         self._running: Tasks = set()
         self._loop: asyncio.AbstractEventLoop
         self._stopping: asyncio.Event
         self._failure: BaseException | None = None
-        started = Event()
-        self._thread = Thread(
-            target=self._run, args=(started,), name="flo blocking client", daemon=True
-        )
-        self._thread.start()
-        started.wait()
+        self._has_started = False
+        started = _new_signal()
+        self._thread: Thread | greenlets.SystemThread
+        if greenlets.is_patched():
+            self._thread = greenlets.SystemThread(partial(self._run, greenlets.GeventLoop, started))
+        else:
+            run = partial(self._run, new_forkable_loop, started)
+            self._thread = Thread(target=run, name="flo blocking client", daemon=True)
+            self._thread.start()
+        _wait_for(started)
         if self._failure is not None:
             raise self._failure
 
@@ -273,8 +280,7 @@ class LoopThread:
         job = Job(work)
         self._post(job)
         try:
-            while not job.done.acquire(True, LOOK_UP_S):
-                continue  # Python handles here the signals that did not interrupt the wait.
+            _wait_for(job.done)
         except BaseException:
             # Ctrl-C, or what else a signal handler raises.
             self._cancel(job)
@@ -310,21 +316,22 @@ class LoopThread:
 
     # --- in the thread ---
 
-    def _run(self, started: Event) -> None:
+    def _run(self, new_loop: Callable[[], asyncio.AbstractEventLoop], started: Signal) -> None:
         try:
-            with asyncio.Runner(loop_factory=new_forkable_loop) as runner:
+            with asyncio.Runner(loop_factory=new_loop) as runner:
                 runner.run(self._live(started))
         except BaseException as error:
             # As when there are no file descriptors left for a loop; whoever starts it raises this.
-            if started.is_set():
+            if self._has_started:
                 raise
             self._failure = error
-            started.set()
+            started.release()
 
-    async def _live(self, started: Event) -> None:
+    async def _live(self, started: Signal) -> None:
         self._loop = asyncio.get_running_loop()
         self._stopping = asyncio.Event()
-        started.set()
+        self._has_started = True
+        started.release()
         await self._stopping.wait()
         self._start_posted()
         if self._running:
@@ -351,9 +358,7 @@ class Job(Generic[_T]):
         self._context = copy_context()
         self._error: BaseException | None = None
         self._result: _T
-        # Cheaper than an Event, and Ctrl-C interrupts waiting for it.
-        self.done = Lock()
-        self.done.acquire()
+        self.done = _new_signal()
         self._task: asyncio.Task[None]
 
     def start(self, loop: asyncio.AbstractEventLoop, running: Tasks) -> None:
@@ -391,6 +396,20 @@ class Job(Generic[_T]):
         finally:
             running.discard(self._task)
             self.done.release()
+
+
+def _new_signal() -> Signal:
+    """For the caller to wait on. A held lock is cheaper than an Event, and Ctrl-C interrupts it."""
+    if greenlets.is_patched():
+        return greenlets.GreenletSignal()
+    lock = Lock()
+    lock.acquire()
+    return lock
+
+
+def _wait_for(released: Signal) -> None:
+    while not released.acquire(True, LOOK_UP_S):
+        continue  # Python handles here the signals that did not interrupt the wait.
 
 
 async def _call(function: Callable[[], _T]) -> _T:

@@ -68,7 +68,7 @@ NIGHTLY = {
     "deploy": "balancers containers systemd",
     "docs": "backup_page harness operations_pages site",
     "integration": """bad_input dependency_ranges example_embedded_site example_shops examples
-        export_members export_types large_redis lock_faults machines many_tasks other_systems
+        export_members export_types gevent large_redis lock_faults machines many_tasks other_systems
         overload processes pytest_plugin queue_faults repair thin_disk torn_states type_errors up
         work_goes_on""",
     "integration/cli": "import_redis values_and_names worker_observability worker_processes",
