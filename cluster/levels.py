@@ -131,7 +131,8 @@ LEVELS: tuple[Level, ...] = (
         " the code of a stopped run can keep its concurrency slot; messages to runs can"
         " have idempotency keys; a suspended run returns to the worker that caches it; a saga"
         " that exceeds a limit is rolled back; a resume repeats a step without a result;"
-        " a commit without an open transaction has a limit on rewritten values.",
+        " a commit without an open transaction has a limit on rewritten values;"
+        " a partition can answer a scan with only the key of a large value.",
     ),
 )
 """All levels that this program knows, in order."""
@@ -250,6 +251,9 @@ FLOW_CONTROL: Final = 20
 
 CONFIRMED_POPS: Final = 20
 """From this level on a partition can keep what a Redis pop took until that is confirmed."""
+
+WITHHELD_VALUES: Final = 20
+"""From this level on every node can answer a scan with only the key of a large value."""
 
 _NUMBER_BYTES = 2
 _FOUNDS = 1 << 15

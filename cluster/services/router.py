@@ -155,7 +155,7 @@ class Router:
         listings = ListingService(dispatcher, partition_count, cursors, limits, admission.gathered)
         namespaces = NamespaceCalls(dispatcher, partition_count, admission.gathered)
         keys = KeyPrefixCalls(dispatcher, partition_count, limits)
-        workers = WorkerCalls(relay, dispatcher)
+        workers, level = WorkerCalls(relay, dispatcher), self._describe.level
         dispatcher.on_tick.append(workers.tick)
         return {
             wire.Ping: self._ping,
@@ -171,7 +171,7 @@ class Router:
             SecretDecrypt: self.secrets.open,
             wire.KvMget: self._mget,
             wire.KvScan: KeyScanService(
-                dispatcher, partition_count, cursors, limits, admission.gathered
+                dispatcher, partition_count, cursors, limits, admission.gathered, level=level
             ).scan,
             QueueList: listings.queues,
             StreamList: listings.streams,

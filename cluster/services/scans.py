@@ -7,7 +7,8 @@ from functools import partial
 from math import ceil, sqrt
 from typing import TYPE_CHECKING, cast
 
-from cluster.primitives.kv.queries import SCAN
+from cluster.levels import WITHHELD_VALUES
+from cluster.primitives.kv.queries import SCAN, SCAN_WITHHOLDING
 from cluster.routing.gather import ResultGatherer
 from cluster.util.byte_budget import LARGE_BYTES
 from flo.wire.kv.scan import value_entry
@@ -15,7 +16,7 @@ from flo.wire.messages import core as wire
 from flo.wire.status import Refusal
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Callable, Iterable, Sequence
 
     from cluster.config.node import Limits
     from cluster.gate.request import ClientRequest
@@ -31,6 +32,7 @@ _DEVIATIONS = 2.5
 """A partition's first share exceeds the mean of hashed keys by so many standard deviations."""
 _MARGIN = 1.25
 _VERSIONS_AT = 3
+_WITHHELD_AT = 4
 
 
 class _LargeValueLimiter:
@@ -64,7 +66,10 @@ class KeyScanService:
         cursors: ScanCursors,
         limits: Limits,
         budget: ByteBudget,
+        *,
+        level: Callable[[], int],
     ) -> None:
+        self.level = level
         self.dispatcher = dispatcher
         self.partition_count = partition_count
         self.cursors = cursors
@@ -81,7 +86,10 @@ class KeyScanService:
 class _PageRead:
     """Reads one page. Each partition is first asked for its expected share. While the page is
     short, the partition at which it ends is asked for more. That read replaces its earlier one, so
-    the keys of a partition are from one moment."""
+    the keys of a partition are from one moment.
+
+    A partition whose first value would take half the page names only its key, until the page
+    reaches that. Otherwise each would send such a value for a page that holds one of them."""
 
     def __init__(
         self, service: KeyScanService, client_request: ClientRequest, done: DoneCallback
@@ -95,6 +103,8 @@ class _PageRead:
         self._after = b""
         self._shares: list[float] = []
         """By partition, the fraction of a page that it is asked for."""
+        self._withholding: set[int] = set()
+        """The partitions that may leave out a large first value."""
         self._kept: dict[int, tuple[object, ...]] = {}
         self._is_due = False
         self._is_asking = False
@@ -104,6 +114,8 @@ class _PageRead:
         expected = self._limit / count
         share = (expected + _DEVIATIONS * sqrt(expected)) / self._limit
         self._after, self._shares = after, [min(1.0, share)] * count
+        if not self._body.keys_only and self._service.level() >= WITHHELD_VALUES:
+            self._withholding = set(range(count))
         self._ask({})
 
     def _ask(self, kept: dict[int, tuple[object, ...]]) -> None:
@@ -117,6 +129,9 @@ class _PageRead:
             self._read(self._kept)
         self._is_asking = False
 
+    def _ask_again(self, partition: int, results: dict[int, tuple[object, ...]]) -> None:
+        self._ask({each: kept for each, kept in results.items() if each != partition})
+
     def _read(self, kept: dict[int, tuple[object, ...]]) -> None:
         service, body = self._service, self._body
         self._kept = {}
@@ -127,19 +142,31 @@ class _PageRead:
                 large.take(partition, kept[partition])
                 continue
             limit, bytes_max = ceil(self._limit * share), ceil(self._bytes_max * share)
+            code = SCAN
+            args: tuple[object, ...]
             args = (body.namespace, body.prefix, self._after, limit, bytes_max, body.keys_only)
+            if partition in self._withholding:
+                code, args = SCAN_WITHHOLDING, (*args, self._bytes_max // 2)
             slot = partial(large.take, partition)
-            service.dispatcher.read(partition, SCAN, args, self._request.context, slot)
+            service.dispatcher.read(partition, code, args, self._request.context, slot)
         gather.start()
 
     def _gathered(self, results: dict[int, tuple[object, ...]]) -> None:
         entries, end = merge(list(results.values()), self._limit, self._bytes_max)
+        withheld = _first_withheld(results)
+        if withheld is not None and (end is None or withheld[0] < end):
+            entries = tuple([each for each in entries if each.key < withheld[0]])
+            if len(entries) < self._limit and 2 * _size_of(entries) < self._bytes_max:
+                self._withholding.remove(withheld[1])
+                self._ask_again(withheld[1], results)
+                return
+            end = entries[-1].key
         if end is not None and not entries:
             self.begin_after(end)  # Only expired keys so far.
             return
         for partition, result in results.items():
             if end is not None and result[2] == end and self._widen(partition, entries):
-                self._ask({each: kept for each, kept in results.items() if each != partition})
+                self._ask_again(partition, results)
                 return
         body, context = self._body, self._request.context
         most = self._request.protocol_limits.cursor_bytes_max
@@ -152,13 +179,27 @@ class _PageRead:
     def _widen(self, partition: int, entries: tuple[wire.PageEntry, ...]) -> bool:
         """Raises a partition's share to what will probably fill the page, unless that is full."""
         by_count = len(entries) / self._limit
-        by_bytes = sum([len(each.key) + len(each.value) for each in entries]) / self._bytes_max
+        by_bytes = _size_of(entries) / self._bytes_max
         share = self._shares[partition]
         # Values are costly to read again, and the next one may not fit.
         if share >= 1 or by_count >= 1 or by_bytes >= (1.0 if self._body.keys_only else 0.5):
             return False
         self._shares[partition] = min(1.0, share * _MARGIN / max(by_count, by_bytes))
         return True
+
+
+def _size_of(entries: tuple[wire.PageEntry, ...]) -> int:
+    return sum([len(each.key) + len(each.value) for each in entries])
+
+
+def _first_withheld(results: dict[int, tuple[object, ...]]) -> tuple[bytes, int] | None:
+    """The lowest key whose value was left out, and its partition."""
+    found = [
+        (cast(bytes, result[_WITHHELD_AT]), partition)
+        for partition, result in results.items()
+        if len(result) > _WITHHELD_AT
+    ]
+    return min(found) if found else None
 
 
 def _with_versions(page: wire.Page, results: list[tuple[object, ...]]) -> wire.Page:

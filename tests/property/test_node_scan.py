@@ -7,7 +7,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from cluster.config.node import Limits
+from cluster.levels import NEWEST, WITHHELD_VALUES
 from cluster.primitives.kv import keyspace
+from cluster.primitives.view import bytes_in
 from flo.wire.kv.scan import cursor_at
 from flo.wire.limits import V1_CURSOR_BYTES_MAX, V2_CURSOR_BYTES_MAX
 from flo.wire.messages.core import (
@@ -32,6 +34,10 @@ VALUES = st.integers(0, 200).map(bytes)
 PREFIXES = st.sampled_from([b"", b"a", b"ab", b"a:", b"b", b"{", b"z", b"a" * 100])
 
 
+def scan_at_level(cluster, node, level):
+    cluster.nodes[node].router._others[KvScan].__self__.level = lambda: level
+
+
 @settings(max_examples=examples(60))
 @given(
     stored=st.dictionaries(KEYS, VALUES, max_size=40),
@@ -40,6 +46,7 @@ PREFIXES = st.sampled_from([b"", b"a", b"ab", b"a:", b"b", b"{", b"z", b"a" * 10
     max_bytes=st.sampled_from([1, 50, 300, 100_000]),
     revision_and_keys_only=st.sampled_from([(1, False), (1, True), (2, True)]),
     node=st.sampled_from([1, 2]),
+    level=st.sampled_from([NEWEST, WITHHELD_VALUES - 1]),
 )
 def test_pages_are_the_sorted_keys(
     *,
@@ -49,9 +56,11 @@ def test_pages_are_the_sorted_keys(
     max_bytes: int,
     revision_and_keys_only: tuple[int, bool],
     node: int,
+    level: int,
 ) -> None:
     revision, keys_only = revision_and_keys_only
     cluster = SmallCluster(limits=Limits(scan_page_bytes_max=max_bytes))
+    scan_at_level(cluster, node, level)
     for key, value in stored.items():
         cluster.start(KvPut(NS, key, value))
     cluster.settle()
@@ -149,3 +158,24 @@ def test_a_scan_reads_little_more_than_it_returns(name, value_bytes, most):
             found += [each.key for each in entries]
     assert found == keys
     assert len(keys) <= read.call_count <= most * len(keys)
+
+
+@pytest.mark.parametrize(
+    ("level", "least", "most"), [(NEWEST, 1, 1.1), (WITHHELD_VALUES - 1, 4, 8)]
+)
+def test_partitions_send_a_large_value_once(level, least, most):
+    cluster = SmallCluster(owners=(2,) * 8, limits=Limits(scan_page_bytes_max=4000))
+    scan_at_level(cluster, 1, level)
+    stored = [PageEntry(b"%03d" % number, bytes(5000)) for number in range(60)]
+    for each in stored:
+        cluster.run(KvPut(NS, each.key, each.value))
+    found, cursor, sent = [], b"", 0
+    while cursor is not None:
+        answers = cluster.start(KvScan(NS, b"", cursor=cursor))
+        while not answers.given:
+            sent += bytes_in(cluster.on_wire[0]) if cluster.on_wire else 0
+            assert cluster.step()
+        entries, cursor = answers.answer
+        found += entries
+    assert found == stored
+    assert least <= sent / (5000 * len(stored)) <= most

@@ -170,12 +170,13 @@ class ScanPage(NamedTuple):
     """Keys in byte order with their records.
 
     If `more` is true, there may be keys after `end`; there are none between the last entry and
-    `end`.
+    `end`. If `withholds` is true, `end` is the first key, and was left out for its size.
     """
 
     entries: list[tuple[bytes, Record]]
     more: bool
     end: bytes = b""
+    withholds: bool = False
 
 
 def kv_scan(
@@ -188,12 +189,14 @@ def kv_scan(
     limit: int,
     max_bytes: int,
     keys_only: bool = False,
+    withheld_bytes: int = 0,
 ) -> ScanPage:
     """Unexpired keys of a namespace that start with `prefix` and sort after `after` (`b""`: all).
 
     Returns at most `limit` keys, and as many as fit in `max_bytes` of keys and values, but at least
     one, unless more than `EXPIRED_ROWS_MAX` expired keys come first. With `keys_only` the records
-    have empty values. Raises `CorruptState`.
+    have empty values. A first value of `withheld_bytes` or more is left out, unless that is 0.
+    Raises `CorruptState`.
     """
     assert limit > 0, f"invalid scan page size: {limit} keys"
     skip = len(namespace) + 1
@@ -213,7 +216,10 @@ def kv_scan(
             continue
         if keys_only:
             record = Record(record.version, record.expires_at_ms, b"")
-        room -= len(key) + length_of(record)
+        length = length_of(record)
+        if not entries and 0 < withheld_bytes <= length:
+            return ScanPage(entries, more=True, end=key, withholds=True)
+        room -= len(key) + length
         if entries and (room < 0 or len(entries) == limit):
             return ScanPage(entries, more=True, end=end)
         entries.append((key, whole(txn, record)))

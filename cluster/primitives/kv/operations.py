@@ -354,4 +354,11 @@ KV_OPERATIONS = (
         queries.scan,
         requests=(),
     ),
+    Operation(
+        queries.SCAN_WITHHOLDING,
+        "read",
+        (ANY_BYTES, ANY_BYTES, ANY_BYTES, Number(1, 2**63), I64, FLAG, I64),
+        queries.scan,
+        requests=(),
+    ),
 )

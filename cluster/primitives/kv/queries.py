@@ -25,6 +25,8 @@ JSON_GET = 0x10C
 TTL = 0xF034
 WAIT_GET = 0x10101
 """A blocking get: an internal code, outside the range of the wire protocol."""
+SCAN_WITHHOLDING = 0x10104
+"""A scan with one more argument: the size from which it leaves out a first value."""
 _UNRESOLVED = -1
 
 
@@ -129,7 +131,8 @@ def read_json(view: ReadView, args: Sequence[object]) -> Result:
 
 def scan(view: ReadView, args: Sequence[object]) -> Result:
     """`(0, entries, end, versions)` with `(key, value)`; `end` is the last key scanned if more may
-    follow, else None. Versions come with values only; they are `marked`, and 0 for a collection."""
+    follow, else None. Versions come with values only; they are `marked`, and 0 for a collection.
+    In place of a withheld value, there are no entries, and its key follows as a fifth item."""
     namespace, prefix, after = (cast(bytes, arg) for arg in args[:3])
     limit, max_bytes = cast(int, args[3]), cast(int, args[4])
     page = kv_scan(
@@ -141,7 +144,10 @@ def scan(view: ReadView, args: Sequence[object]) -> Result:
         limit=limit,
         max_bytes=max_bytes,
         keys_only=bool(args[5]),
+        withheld_bytes=cast(int, args[6]) if len(args) > 6 else 0,
     )
+    if page.withholds:
+        return 0, [], None, [], page.end
     for _, record in page.entries:
         view.check_time(record.expires_at_ms)
     entries = [(key, record.value) for key, record in page.entries]

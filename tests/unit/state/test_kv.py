@@ -231,7 +231,7 @@ class TestScan:
         keys_only: bool = False,
     ) -> ScanPage:
         with bench.replica.view() as (txn, stamp_ms):
-            entries, more, end = kv_scan(
+            entries, more, end, _ = kv_scan(
                 txn,
                 stamp_ms,
                 NAMESPACE,
