@@ -29,6 +29,7 @@ from bench.commands.options import (
     window_options,
 )
 from bench.harness.releases import NoSuchProgramError, find_program
+from bench.load import ycsb
 from bench.peers import PEERS, ComparedSystem
 from bench.scenarios.flo_peer import OPERATIONS, flo
 from bench.scenarios.peer_comparison import TURN_S, ComparisonCase, ComparisonPlan, run_beside
@@ -59,6 +60,12 @@ def _systems(ctx: click.Context, param: click.Parameter, value: str) -> tuple[st
     return tuple(PEERS) if value == "all" else chosen([*PEERS, "flo"])(ctx, param, value)
 
 
+def _operations(ctx: click.Context, param: click.Parameter, value: str) -> tuple[str, ...]:
+    if value == "all":
+        return tuple(OPERATIONS)
+    return chosen([*OPERATIONS, *ycsb.WORKLOADS])(ctx, param, value)
+
+
 @measurement("peers", "--operations put,get --outstanding 64")
 @click.option(
     "--systems",
@@ -78,9 +85,11 @@ def _systems(ctx: click.Context, param: click.Parameter, value: str) -> tuple[st
     "--operations",
     default="all",
     metavar="NAME,...",
-    callback=chosen(list(OPERATIONS)),
-    help=f"Operations to measure, comma-separated: {', '.join(OPERATIONS)}. Systems without "
-    "an equivalent operation are skipped.",
+    callback=_operations,
+    help=f"Operations to measure, comma-separated: {', '.join(OPERATIONS)}. `all` means "
+    "these. YCSB's workloads run only if they are named: "
+    + ", ".join(f"{name} ({mix.about})" for name, mix in ycsb.WORKLOADS.items())
+    + ". Systems without an equivalent operation are skipped.",
 )
 @click.option(
     "--outstanding",

@@ -206,8 +206,7 @@ def reads(ids: StreamIds, limit: int, namespace: bytes = NAMESPACE) -> Workload:
 def zipfian(rng: Random, count: int) -> Iterator[int]:
     """Random numbers below `count`; the probability of n is proportional to (n + 1) ** -theta.
 
-    This is the distribution of YCSB's requests, which also scatters the numbers over the keys, as
-    `mixed` does.
+    YCSB has the same exponent, but more ranks than keys: see `ycsb.zipfian_ranks`.
     """
     below = list(itertools.accumulate(rank**-ZIPFIAN_THETA for rank in range(1, count + 1)))
     while True:

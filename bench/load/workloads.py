@@ -186,11 +186,16 @@ class WorkloadRunner:
             limit = _READS[operation]
             return frames.reads(await self._streams(limit), limit, self._cluster.space.namespace)
         framed = _FRAMED[operation]
-        if framed.needs_keys and not self.has_keys:
+        if framed.needs_keys:
+            await self.write_keys()
+        return framed.make(self._parameters)
+
+    async def write_keys(self) -> None:
+        """Puts every key, unless that is done."""
+        if not self.has_keys:
             puts, stage = _puts(self._parameters), await self._stage()
             await preload(stage.addresses, puts, stage.leaders, entrance=stage.entrance)
             self.has_keys = True
-        return framed.make(self._parameters)
 
     async def _streams(self, limit: int) -> StreamIds:
         """Fills a stream in each partition; returns ids from which `limit` records can be read."""

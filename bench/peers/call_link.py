@@ -59,17 +59,25 @@ class GrpcConnection(BenchConnection):
         parts: list[bytes] = []
         now = time.perf_counter()
         for body in islice(self._requests, count):
-            stream = self._next_stream
-            self._next_stream += 2
-            self._begun[stream] = now
-            parts.append(http2.frame(http2.HEADERS, http2.END_HEADERS, stream, self._headers))
+            self._start_call(self._headers, body, now, parts)
             self._headers = self._next_headers
-            room = min(self._window, self._stream_window, http2.FRAME_BYTES)
-            if len(body) <= room and not self._unsent:
-                self._window -= len(body)
-                parts.append(http2.frame(http2.DATA, http2.END_STREAM, stream, body))
-            else:
-                self._unsent[stream] = _UnsentRequest(body, self._stream_window)
+        self._write(parts)
+
+    def _start_call(self, headers: bytes, body: bytes, now: float, parts: list[bytes]) -> int:
+        """Adds the frames that can be sent at once to `parts`, and returns the call's stream."""
+        stream = self._next_stream
+        self._next_stream += 2
+        self._begun[stream] = now
+        parts.append(http2.frame(http2.HEADERS, http2.END_HEADERS, stream, headers))
+        room = min(self._window, self._stream_window, http2.FRAME_BYTES)
+        if len(body) <= room and not self._unsent:
+            self._window -= len(body)
+            parts.append(http2.frame(http2.DATA, http2.END_STREAM, stream, body))
+        else:
+            self._unsent[stream] = _UnsentRequest(body, self._stream_window)
+        return stream
+
+    def _write(self, parts: list[bytes]) -> None:
         self.transport.write(b"".join(parts))
         if self._unsent:
             self._send_more()

@@ -124,7 +124,7 @@ async def drive(
             link.begin(share)
 
         async def pause(seconds: float) -> None:
-            await _watch(links, seconds)
+            await watch(links, seconds)
 
         return await measure(links[0].sample, window, cpu_seconds, pause)
     finally:
@@ -148,7 +148,7 @@ async def send_all(
         while len(sample.latencies) < total:
             if sample.errors:
                 raise LostError(f"{sample.errors} requests were refused before the measurement")
-            await _watch(links, 0.02)
+            await watch(links, 0.02)
             tell(f"writing data, {len(sample.latencies):,} requests of {total:,}")
     finally:
         await close(links)
@@ -160,7 +160,8 @@ def shares(outstanding: int, links: int) -> list[int]:
     return [least + (number < more) for number in range(links)]
 
 
-async def _watch(links: Sequence[BenchConnection], seconds: float) -> None:
+async def watch(links: Sequence[BenchConnection], seconds: float) -> None:
+    """Waits this long, but raises at once if a connection fails."""
     await asyncio.wait(
         [link.lost for link in links], timeout=seconds, return_when="FIRST_COMPLETED"
     )

@@ -12,11 +12,14 @@ from typing import NotRequired, TypedDict, cast
 
 from bench.harness.local_cluster import free_ports
 from bench.harness.servers import ServerProcesses, StartError
+from bench.load import ycsb
 from bench.load.window import WindowResult
 from bench.peers.call_link import GrpcConnection, GrpcMethod
 from bench.peers.certificate import write_certificate
 from bench.peers.closed_loop import connect, drive, forever, send_all
 from bench.peers.http2 import message
+from bench.peers.mixed_links import EtcdMixedConnection, etcd_request
+from bench.peers.mixed_loop import MixedLoop, drive_mixed
 from bench.peers.peer import ComparedSystem, LoadParameters, version_of
 from bench.peers.protobuf import put_request, puts_request, range_request
 
@@ -53,15 +56,19 @@ class EtcdCluster:
         ports = free_ports(2 * _MEMBERS)
         self._ports, self.member_ports = ports[:_MEMBERS], ports[_MEMBERS:]
         self._loaded_bytes: int | None = None
-        self._written = False
+        self._written_by: tuple[str, int] | None = None
+        """The operation and concurrency of the last writes since the start."""
         self._start()
 
     async def sample(self, operation: str, load: LoadParameters) -> WindowResult:
         await self._load(load)
-        if operation == "get" and self._written:
+        # A mix is restarted for its row, and not again between its short run and its turns.
+        if operation != "put" and self._written_by not in (None, (operation, load.outstanding)):
             self._restart()
-        elif operation == "put":
-            self._written = True
+        if operation != "get":
+            self._written_by = operation, load.outstanding
+        if operation in ycsb.WORKLOADS:
+            return await self._mixed(operation, load)
         method, bodies = _requests(operation, load)
         requests = list(map(message, bodies))
         sample = WindowResult()
@@ -73,6 +80,14 @@ class EtcdCluster:
             ],
         )
         return await drive(links, load.outstanding, load.window, self.cpu_seconds)
+
+    async def _mixed(self, workload: str, load: LoadParameters) -> WindowResult:
+        count = min(_LINKS, load.outstanding)
+        operations = ycsb.draw_operations(workload, load.key_count)
+        loop = MixedLoop(operations, partial(etcd_request, count, load.value))
+        make = partial(EtcdMixedConnection, loop, load.value_bytes)
+        links = await connect(self.leader_port(), [make] * count)
+        return await drive_mixed(loop, links, load.outstanding, load.window, self.cpu_seconds)
 
     def leader_port(self) -> int:
         """Waits until there is a leader. Raises StartError."""
@@ -96,7 +111,7 @@ class EtcdCluster:
         make = partial(GrpcConnection, WindowResult(), iter(requests), GrpcMethod(_TXN))
         links = await connect(self.leader_port(), [make])
         await send_all(links, len(requests), _PRELOAD_OUTSTANDING, load.tell)
-        self._loaded_bytes, self._written = load.value_bytes, True
+        self._loaded_bytes, self._written_by = load.value_bytes, ("put", _PRELOAD_OUTSTANDING)
 
     def _restart(self) -> None:
         """After many puts, etcd 3.4 reads slowly until it is restarted.
@@ -105,7 +120,7 @@ class EtcdCluster:
         """
         self._servers.end()
         self._start()
-        self._written = False
+        self._written_by = None
 
     def _start(self) -> None:
         members = [f"https://127.0.0.1:{port}" for port in self.member_ports]
@@ -167,6 +182,7 @@ ETCD = ComparedSystem(
     {
         "put": "Put",
         "get": "Range of one key, linearizable, after a restart",
+        **dict.fromkeys(ycsb.WORKLOADS, "Put, and linearizable Range of one key, after a restart"),
     },
     _missing,
     _start,

@@ -1,8 +1,8 @@
-"""The part of HTTP/2 and gRPC that a load generator needs: unary calls of one method.
+"""The part of HTTP/2 and gRPC that a load generator needs: unary calls.
 
-All calls have the same headers. The first call adds them to the server's table, and later ones
-refer to them by number. Answers are not decoded: a successful unary call returns a message, a
-failed one only headers.
+All calls of a method have the same headers. The first call adds them to the server's table, and
+later ones refer to them by number. Answers are not decoded: a successful unary call returns a
+message, a failed one only headers.
 """
 
 from struct import Struct
@@ -91,6 +91,24 @@ class CallHeaders:
         newest = _STATIC_ENTRIES + 1
         self.next = _POST + _HTTP + bytes(0x80 | newest + age for age in reversed(range(4)))
         """For all later calls."""
+
+
+class MethodHeaders:
+    """The same for calls of several methods, whose first call adds its path to the table."""
+
+    def __init__(self, authority: bytes) -> None:
+        self._authority = authority
+        self._blocks: dict[bytes, bytes] = {}
+
+    def block(self, path: bytes) -> bytes:
+        """For the next call. Blocks must be sent in the order in which they were made."""
+        if block := self._blocks.get(path):
+            return block
+        # Each method has its own four entries, which those of later methods push back.
+        for age, each in enumerate(reversed([*self._blocks, path])):
+            newest = _STATIC_ENTRIES + 1 + 4 * age
+            self._blocks[each] = _POST + _HTTP + bytes(0x80 | newest + at for at in (3, 2, 1, 0))
+        return CallHeaders(path, self._authority).first
 
 
 _STATIC_ENTRIES = 61

@@ -23,6 +23,7 @@ from bench.scenarios.pausable_load import PausableLoad
 from bench.scenarios.peer_comparison import ComparisonCase, ComparisonPlan, run_beside
 from bench.scenarios.results import load
 from tests.bench.kit import rows_of
+from tests.support.prerequisites import require
 
 CASES = (ComparisonCase("put", 1), ComparisonCase("put", 2), ComparisonCase("enqueue", 64))
 ECHO = """
@@ -217,3 +218,17 @@ def test_bad_options_are_refused(options, message):
     ended = CliRunner().invoke(main, ["peers", *options.split()])
     assert ended.exit_code == 2
     assert message in ended.output
+
+
+@pytest.mark.parametrize("keys", [300, 100_100], ids=["single puts", "batches"])
+def test_ycsb_finds_all_keys_of_flo_and_etcd(tmp_path, keys):
+    reason = PEERS["etcd"].missing()
+    require(reason is None, f"etcd: {reason}")
+    short = "--outstanding 8 --seconds 0.1 --warmup 0 --repetitions 1 --retries 0"
+    names = ["ycsb-a", "ycsb-b", "ycsb-f", "get"] if keys == 300 else ["ycsb-f"]
+    command = f"peers --systems etcd --operations {','.join(names)} --keys {keys} {short}"
+    rows = rows_of(tmp_path, command)
+    assert [(row["operation"], row["system"]) for row in rows] == [
+        (name, system) for name in names for system in ("flo", "etcd")
+    ]
+    assert all(row["ops_s"] > 0 and row["errors"] == 0 for row in rows)

@@ -40,3 +40,14 @@ def test_a_refusal_is_not_timed():
         row = large.measure(large.ServerUnderTest(port, [], lambda: None), step)
     assert row["ms"] is None
     assert "wrong number of arguments" in row["error"]
+
+
+def test_the_cost_of_loading_is_given_for_each_element(tmp_path):
+    file = tmp_path / "costs.json"
+    small = ["--load-costs=HSET", "--elements=20000", "--rest=0"]
+    ended = CliRunner().invoke(main, ["collections", *small, f"--dir={tmp_path}", f"--json={file}"])
+    assert ended.exit_code == 0, ended.output
+    row = json.loads(file.read_text())["rows"][0]
+    assert (row["table"], row["name"]) == ("flo, cost of loading", "HSET, 20,000")
+    assert row["cpu_us"] > 0
+    assert row["written_bytes"] > len("element:00000000")

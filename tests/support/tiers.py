@@ -17,7 +17,7 @@ QUICK = {
         isolation key_files keys one_namespace operations peer_tls plain_listen resp run_ids
         settings tls_port""",
     "backup": "damage manifests restore",
-    "bench": "liveness_figures pairing",
+    "bench": "key_mixes liveness_figures pairing",
     "chaos": "ironflow_judge sourcing_judge",
     "client_port": "dialects http inline reader websocket",
     "docs": "links reference",
@@ -60,7 +60,7 @@ QUICK = {
 NIGHTLY = {
     "backup": """copies freeze members node_copy_releases restore_interrupted restore_workers
         stop_before""",
-    "bench": "* -command -compare -liveness_figures -pairing -peers_codecs",
+    "bench": "* -command -compare -key_mixes -liveness_figures -pairing -peers_codecs",
     "chaos": "damage deploys hooks ironflow_accounts lasting report sourcing_accounts",
     "client_port": "hostile",
     "compat": """action_kills client_cost cut_off_node faults jobs redis_js_libraries
