@@ -1,4 +1,4 @@
-"""Joins the single commands that different clients send in one pass of the event loop.
+"""Joins the single commands that different clients send before the node's next turn.
 
 They share a call, a place in the node's session and a stored result, as those of a pipeline do.
 """
@@ -53,6 +53,10 @@ class CommandBatcher:
     @property
     def admission(self) -> AdmissionControl:
         return self._router.admission
+
+    def count_waiting(self) -> int:
+        """The commands that further ones could still join."""
+        return sum([len(group.asks) for group in self._groups.values()])
 
     def run(self, client_request: ClientRequest, done: DoneCallback) -> BlockingRequest | None:
         body: Any = client_request.body  # A cast would be a call.
