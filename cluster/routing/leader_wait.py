@@ -10,6 +10,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 
+from cluster.levels import SCRIPTS
 from cluster.partition.reads import Waiter
 from cluster.primitives.sizes import bytes_of
 from cluster.primitives.table import AFTER_WAITING, FAILS, FINDS, takes_turns, topics_of
@@ -238,6 +239,8 @@ class LeaderBlockingCall(Waiter):
         group = partition.group
         if not (group.is_ready and group.accepts_proposals):
             return False
+        if self._asked.code == REDIS_TAKE and partition.level < SCRIPTS:
+            return False  # The attempt is refused, which tells the client why.
         return partition.look(partial(finds, self._args)) is False
 
     def _may_fail(self) -> bool:

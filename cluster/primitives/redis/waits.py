@@ -17,7 +17,6 @@ from cluster.primitives.redis.table import COMMANDS, look_up
 from cluster.primitives.redis.topics import key_topic, wait_topics
 from cluster.primitives.redis.unconfirmed_rows import ID_BYTES, TICKET_BYTES
 from cluster.state.commands import EMPTY, REPLIES
-from cluster.state.machine import read_level
 from flo.wire.messages.redis import RESP3, TAGGED
 
 if TYPE_CHECKING:
@@ -191,7 +190,7 @@ def finds(args: Sequence[object], txn: ReadTransaction) -> bool:
     for full in blocking.full_keys:
         if keyspace.get(txn, full) is not None:
             return True
-    return read_level(txn)[0] < SCRIPTS  # Then the attempt is refused, which tells the client why.
+    return False
 
 
 def fails(args: Sequence[object], txn: ReadTransaction) -> bool:
