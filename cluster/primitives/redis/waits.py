@@ -187,10 +187,7 @@ def finds(args: Sequence[object], txn: ReadTransaction) -> bool:
     blocking = _blocking_in(args)
     if blocking.wait.kind == STREAM or not blocking.full_keys:
         return True
-    for full in blocking.full_keys:
-        if keyspace.get(txn, full) is not None:
-            return True
-    return False
+    return any(keyspace.get(txn, full) is not None for full in blocking.full_keys)
 
 
 def fails(args: Sequence[object], txn: ReadTransaction) -> bool:
