@@ -29,7 +29,7 @@ from cluster.partition.alarm import WakeupTimer
 from cluster.partition.cluster_usage import ClusterUsage
 from cluster.partition.outbox_relay import OutboxRelay
 from cluster.partition.space_admission import DiskBudget
-from cluster.partition.storing import StateFlushScheduler
+from cluster.partition.storing import MACHINE_BYTES, StateFlushScheduler
 from cluster.partition.ticking import Ticker
 from cluster.partition.turn import WalSyncAndSendLoop
 from cluster.primitives.runs.posts import POSTED
@@ -76,6 +76,8 @@ TICK_S = 0.02
 IDLE_TICK_S = 0.08
 """Interval while no partition needs ticks: short enough for node heartbeats."""
 _OPEN_AGAIN_S = 5.0
+_UNSTORED_SHARES = 16
+"""Unstored changes get one of so many shares of the memory budget at most."""
 
 
 class NodeAssembly:
@@ -167,7 +169,6 @@ class NodeAssembly:
         self.idle_detector = IdleDetector(clock)
         self.usage = ClusterUsage(self._topology.partition_count)
         self.metering = UsageScanScheduler(self.partitions, clock)
-        self.storing = StateFlushScheduler(self.groups, clock)
         self.upgrade = UpgradeCoordinator(
             config.node_id,
             self._topology.document.nodes,
@@ -196,6 +197,11 @@ class NodeAssembly:
         config, data, devices, clock = self._config, self._data, self._devices, self._clock
         self.disk_budget = DiskBudget()
         self.reserve: DiskReserve | None = None
+        share = config.limits.memory_bytes_max // _UNSTORED_SHARES
+        self.storing = StateFlushScheduler(
+            self.groups, clock, min(share, MACHINE_BYTES // config.member_count)
+        )
+        self.turns.after_turn = self.storing.after_turn
         self.checkpointing = CheckpointScheduler(
             self.groups,
             data.checkpoints_of,
@@ -335,6 +341,7 @@ class NodeAssembly:
         partition = self.groups[number] = self._maker.make(number)
         partition.replica.progress.on_step = self._ticking.keep_alive
         partition.replica.on_part = self._handler.node_heartbeats.expect_pauses
+        partition.applying.pace = self.storing.pace
         if number != CONTROL:
             self.partitions[number] = partition
             partition.space.budget = self.disk_budget
@@ -469,7 +476,7 @@ class NodeAssembly:
     @property
     def is_idle(self) -> bool:
         """True if no partition needs the next tick, and no call."""
-        has_work = self.dispatcher.has_parked or self.repairs.has_work
+        has_work = self.dispatcher.has_parked or self.repairs.has_work or self.storing.is_behind
         return self._ticking.is_idle and not has_work
 
     def tick(self) -> None:

@@ -38,8 +38,7 @@ from cluster.control.placement import PlacementError
 from cluster.control.topology import CONTROL
 from cluster.errors import DataDamagedError, LogLostError, StartError
 from cluster.levels import ACCESS, CHECKPOINTS, MEMBERS, NEWEST
-from cluster.partition.replica import UNSTORED_BYTES_MAX, Replica
-from cluster.partition.store_throttle import StateFlushCooldown, StateFlushThrottle
+from cluster.partition.replica import Replica
 from cluster.primitives.checking import checked_rows
 from cluster.primitives.table import new_machine
 from cluster.state.errors import CorruptState, StoreFull, UnknownCommand
@@ -70,7 +69,6 @@ from cluster.upkeep.compaction import restore_point
 from cluster.upkeep.damage import state_folder
 from cluster.upkeep.watermarks import fitted
 from cluster.util.address_space import growth_bytes
-from cluster.util.clock import SystemClock
 from flo._util.system import read_boot_id
 
 if TYPE_CHECKING:
@@ -79,9 +77,6 @@ if TYPE_CHECKING:
     from cluster.storage.checkpoints import Checkpoints
 
 logger = logging.getLogger("flo.node")
-
-_UNSTORED_BYTES_MAX, _UNSTORED_BYTES_LEAST = 64 << 20, 256 << 10
-"""Limit of applied changes in memory, for all replicas of a machine, and the minimum for each."""
 
 
 class OpenNodeStorage:
@@ -108,8 +103,6 @@ class OpenNodeStorage:
         except (DataDirectoryError, PlacementError) as refused:
             raise StartError(str(refused)) from refused
         self._partition_count = count = self.directory.founding.partition_count
-        self._paces: dict[int, StateFlushThrottle] = {}
-        self._rest = StateFlushCooldown()
         self._crash = self._watch_crashes()
         self.keyring = Keyring(config.secret, config.encryption_key)
         try:
@@ -211,8 +204,6 @@ class OpenNodeStorage:
         replica, store = self.replicas.pop(number, None), self._stores.pop(number, None)
         self.snapshots.pop(number, None)
         self._moved.discard(number)
-        self._paces.pop(number, None)
-        self._share_unstored()
         if replica is not None:
             replica.abandon()
 
@@ -234,14 +225,6 @@ class OpenNodeStorage:
                 set_full_check(folder, is_needed=True)
         crash.watch()
         return crash
-
-    def _share_unstored(self) -> None:
-        """The control partition is written too rarely to count."""
-        paces = self._paces.copy()  # Another thread may create a replica.
-        count = self.config.member_count * max(1, len(paces) - (CONTROL in paces))
-        share = min(max(_UNSTORED_BYTES_LEAST, _UNSTORED_BYTES_MAX // count), UNSTORED_BYTES_MAX)
-        for pace in paces.values():
-            pace.limit_to(share)
 
     def _add(self, number: int) -> None:
         try:
@@ -530,11 +513,7 @@ class OpenNodeStorage:
                     self._check_pages(number, store)
                 machine = new_machine(partition=number, partition_count=self._partition_count)
                 store.read_ahead.member_count = self.config.member_count
-                pace = self._paces[number] = StateFlushThrottle(
-                    UNSTORED_BYTES_MAX, SystemClock(), self._rest
-                )
-                self._share_unstored()
-                replica = Replica(store, machine, pace=pace)
+                replica = Replica(store, machine, read_ahead=store.read_ahead)
                 if has_checkpoint(path):
                     store.checkpoints.index = replica.stored_index
                 return replica

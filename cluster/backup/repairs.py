@@ -249,7 +249,7 @@ class ReplicaRepairer:
         if has_successor or self._calls.now() >= rejected.stops_at:
             logger.error("partition %d: replacing this replica: %s", number, rejected.why)
             if rejected.differs:
-                partition.store()
+                partition.store(at_once=True)
             else:
                 partition.damage = rejected.why
             partition.retire(f"{AWAITS_COPY}. A replica comparison found: {rejected.why}")

@@ -88,12 +88,12 @@ class StreamedSnapshots:
             self._close(number)
 
     def _begin(self, partition: Partition, least: int) -> _SnapshotStream | None:
-        partition.store()
+        partition.store(at_once=True)
         store, index = partition.replica.backing, partition.replica.stored_index
         term = self._wal.group(partition.partition_id).term_at(index)
         if partition.broken or index < least or term is None or not isinstance(store, LmdbStore):
             return None
-        if store.is_merging:
+        if not store.is_complete:
             return None
         stream = self._streams[partition.partition_id] = _SnapshotStream(
             partition, store.pin(), term

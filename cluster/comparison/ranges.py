@@ -74,7 +74,7 @@ def digest_steps(
     same row. Raises `CorruptState`."""
     pages = stored.stored_rows() if isinstance(stored, FileReadTransaction) else None
     if pages is not None:
-        txn.move_to(PageCheckingReader(stored, pages))
+        txn.lowest().move_to(PageCheckingReader(stored, pages))
     digest = blake2b(digest_size=16)
     rows = nbytes = 0
     step_end, last = _STEP_BYTES, (END, b"")

@@ -3,7 +3,9 @@
 import logging
 from typing import TYPE_CHECKING, Final
 
+from cluster.partition.replica import WHOLE_STORE_BYTES
 from cluster.partition.slices import TimeSlicer
+from cluster.partition.storing import StorePace
 from cluster.state.errors import MapFull, StoreFull, StoreMerging
 from flo.wire.status import Reason
 
@@ -26,6 +28,8 @@ LARGE_ENTRY_BYTES = 16 << 20
 """A node applies and stores one entry at a time whose `MemoryMeter` is above this."""
 BUFFERED_BYTES_MAX = 40 << 20
 """After a store of more changes, LMDB's buffers are freed."""
+STORE_SLICE_S = 0.0015
+"""Time for the rows of one slice of a store; their commit takes about as long."""
 _CHECKPOINT_WAIT_S: Final = 3.0
 _AGAIN_S: Final = 0.5
 """Delay before storing is tried again after the disk was full."""
@@ -63,6 +67,8 @@ class EntryApplier:
     ) -> None:
         """`large_entries` is that of the node's `MemoryBudget`."""
         self._large_entries = [] if large_entries is None else large_entries
+        self.pace = StorePace()
+        """Replaced by that of the node."""
         self._is_large = False
         self._has_buffers = False
         self._partition_id = partition_id
@@ -100,6 +106,11 @@ class EntryApplier:
     def has_long_work(self) -> bool:
         """Whether `run` has to continue with it in the next turn."""
         return self._slices.is_resting or (self._replica.has_long_store and not self._must_wait)
+
+    @property
+    def awaits_store(self) -> bool:
+        """Whether to apply nothing in this turn, so that a store of any partition catches up."""
+        return self.pace.is_late and self._replica.unstored_bytes > WHOLE_STORE_BYTES
 
     def run(self) -> "list[tuple[RaftLogEntry, list[Result]]]":
         """Applies as many committed entries as fit in a turn; returns them with their results. Long
@@ -173,7 +184,10 @@ class EntryApplier:
                 self._await_checkpoint()
                 self._has_buffers = not replica.free_buffers()
         if entries:
+            nbytes, begun = replica.unstored_bytes, self._clock.monotonic()
             self._results = replica.apply(entries, self._log.durable_index, self._has_time)
+            replica.unstored_apply_s += self._clock.monotonic() - begun
+            self.pace.grown_bytes += max(0, replica.unstored_bytes - nbytes)
 
     def _await_checkpoint(self) -> None:
         """Buffers can be freed only at a checkpoint, and the next large entry needs the memory."""
@@ -181,15 +195,20 @@ class EntryApplier:
         while self._replica.awaits_checkpoint and self._clock.monotonic() < until:
             self._slices.pause()
 
-    def store(self) -> None:
-        """Stores applied changes, unless the disk was full a moment ago, or that is for `run`."""
+    def store(self, *, at_once: bool = False) -> None:
+        """Stores applied changes, or a slice of them if they are many; unless the disk was full a
+        moment ago, or that is for `run`."""
         if self._must_wait or self.has_long_work:
             return
         if self._has_buffers:
             self._has_buffers = not self._replica.free_buffers()
         self._retried_at = self._clock.monotonic()
         try:
-            self._replica.store()
+            if at_once or not self._replica.needs_slices:
+                self._replica.store()
+            else:
+                until = self._retried_at + STORE_SLICE_S
+                self._replica.store_slice(lambda: self._clock.monotonic() < until)
         except StoreFull as error:
             self._note_full(error)
         else:

@@ -303,7 +303,8 @@ class Partition:
         if self._has_long_work:
             self._commands.long_work_at = self._clock.monotonic()
         is_due = self.look_at_time()
-        is_idle = is_idle and not (is_due or self.unanswered or self.disk_full or self.is_changing)
+        has_work = self.disk_full or self._owes_store or self.applying.has_long_work
+        is_idle = is_idle and not (is_due or self.unanswered or has_work)
         self.is_asleep = is_idle and not (
             len(self.waiting) or len(self.transactions) or watched.count
         )
@@ -355,6 +356,7 @@ class Partition:
                 more = self._serve_reads() or more
             if self._owes_store:
                 self.store()
+                more = more or self._owes_store
         except Exception as error:
             self._break_or_raise(error)
             return False
@@ -416,7 +418,8 @@ class Partition:
     def is_idle(self) -> bool:
         """True when no call is waiting and no entry is unapplied: nothing needs the next tick."""
         is_behind = self.group.commit_index > self.group.applied_index
-        return not (self.unanswered or len(self.waiting) or is_behind or self.is_changing)
+        is_busy = is_behind or self.is_changing or self._owes_store
+        return not (self.unanswered or len(self.waiting) or is_busy)
 
     @property
     def reads_served(self) -> int:
@@ -453,6 +456,8 @@ class Partition:
         if not (behind and is_due) and not was_long:
             # No client waits for a follower's state, so it catches up only once per tick.
             return False
+        if applying.awaits_store and not was_long:
+            return True
         self._apply_due = False
         if not applying.is_resting:
             self._rounds.drop()  # Its state is about to change.
@@ -510,13 +515,29 @@ class Partition:
             notifier.batches, notifier.lost = [], 0
             self.on_events(batches, lost)
 
-    def store(self) -> None:
-        """Stores applied changes on disk, if that is possible now; else after the long work."""
-        self._owes_store = self._rounds.is_resting or self.is_changing
-        if self.broken or self._owes_store:
-            return
+    @property
+    def can_store(self) -> bool:
+        """Whether nothing keeps it from storing a slice now."""
+        is_busy = self._rounds.is_resting or self.applying.has_long_work
+        return not (is_busy or self.broken or self.disk_full or self.replica.is_unstorable)
+
+    def store(self, *, at_once: bool = False) -> None:
+        """Stores applied changes on disk, if that is possible now; else after the long work. Many
+        take a slice in each of the next turns, unless `at_once`. If a store is in progress, only
+        that is finished: `stored_index` tells what is stored."""
+        self._owes_store = not self.broken and (self._rounds.is_resting or self.is_changing)
+        if not self.broken and not self._owes_store:
+            self._store(at_once=at_once)
+            self._owes_store = self.replica.sliced is not None and self.can_store
+        self.is_asleep = self.is_asleep and not self._owes_store
+
+    def store_slice(self) -> None:
+        """As `store`, if it `can_store`, but the caller continues."""
+        self._store(at_once=False)
+
+    def _store(self, *, at_once: bool) -> None:
         try:
-            self.applying.store()
+            self.applying.store(at_once=at_once)
         except Exception as error:
             self._break_or_raise(error)
 

@@ -15,6 +15,7 @@ from cluster.partition.progress import (
     RowCountingReadTransaction,
     RowCountingWriteTransaction,
 )
+from cluster.partition.sliced_store import SlicedStore
 from cluster.primitives.redis.scripts.rounds import ScriptBatchExecution
 from cluster.primitives.usage.meter import UsageMeter
 from cluster.raft.configuration import Configuration, decode_configuration
@@ -42,7 +43,6 @@ if TYPE_CHECKING:
     from contextlib import AbstractContextManager
     from types import TracebackType
 
-    from cluster.partition.store_throttle import StateFlushThrottle
     from cluster.primitives.context import Context
     from cluster.primitives.kv.notifier import KeyspaceEventCollector
     from cluster.primitives.runs.end_counts import EndedRunCounts
@@ -50,17 +50,19 @@ if TYPE_CHECKING:
     from cluster.state.commands import Result
     from cluster.state.machine import StateMachine
     from cluster.state.recent import RecentKeyChanges
-    from cluster.state.store import ReadTransaction, Store
+    from cluster.state.store import ReadTransaction, Store, WriteTransaction
     from cluster.storage.records import RaftLogEntry
+    from cluster.util.read_ahead import ReadAhead
 
 
 logger = logging.getLogger("flo.partition")
 
 UNSTORED_BYTES_MAX = 8 << 20
-"""Limit of applied changes kept in memory; a `StateFlushThrottle` lowers it where storing them is
-slow."""
+"""Limit of applied changes kept in memory, unless they can be stored in slices."""
+WHOLE_STORE_BYTES = 1 << 20
+"""More changes are stored in slices, if possible."""
 LONG_STORE_BYTES = 10 << 20
-"""More changes, which only a large entry leaves, are stored with yield points."""
+"""More changes, of one entry or without slices, are stored in one commit with yield points."""
 UNSTORABLE_BYTES_MAX: Final = 64 << 20
 """Of changes that a degraded replica keeps in memory, because damage prevents their store."""
 _UNFINISHED_BYTES_MAX: Final = 256 << 10
@@ -143,16 +145,22 @@ class Replica:
         machine: StateMachine,
         *,
         unstored_bytes_max: int = UNSTORED_BYTES_MAX,
-        pace: StateFlushThrottle | None = None,
+        read_ahead: ReadAhead | None = None,
     ) -> None:
-        # A restore, which has no pace, goes through whole states.
-        read_ahead = store.read_ahead if pace is not None and isinstance(store, LmdbStore) else None
         self.progress = RowCounter(read_ahead)
         self.on_part: Callable[[], None] | None = None
         """Called for each part of a large batch."""
-        self._pace = pace
         self._store = store
         self.unstored_bytes_max = unstored_bytes_max
+        """Beyond it, `apply` first stores in one commit."""
+        self.may_slice = False
+        """Set by whoever calls `store_slice` often enough."""
+        self.sliced: SlicedStore | None = None
+        """The store in progress. Its changes are between the newer ones and the stored state."""
+        self.unstored_apply_s = 0.0
+        """The time that the caller of `apply` has added since a store last began."""
+        self._lacked_space = False
+        self._bytes_before_entry = 0
         self._machine = machine
         self.notifier: KeyspaceEventCollector = cast("Context", machine.context).notifier
         self._usable = True
@@ -200,7 +208,20 @@ class Replica:
     @property
     def unstored_bytes(self) -> int:
         """Approximate memory taken by changes that are not stored yet."""
-        return self._changes.nbytes
+        sliced = self.sliced
+        return self._changes.nbytes + (0 if sliced is None else sliced.changes.nbytes)
+
+    @property
+    def can_slice(self) -> bool:
+        store = self._store
+        is_allowed = self.may_slice and not self.is_degraded and not self._lacked_space
+        return is_allowed and isinstance(store, LmdbStore) and store.can_slice
+
+    @property
+    def needs_slices(self) -> bool:
+        """Whether the next step of storing should be `store_slice`."""
+        is_much = self.sliced is not None or self._changes.nbytes > WHOLE_STORE_BYTES
+        return is_much and self.can_slice
 
     @property
     def merge_needs_checkpoint(self) -> bool:
@@ -209,7 +230,10 @@ class Replica:
 
     @property
     def has_long_store(self) -> bool:
-        return self._changes.nbytes > LONG_STORE_BYTES and not self.is_unstorable
+        nbytes = self.unstored_bytes
+        if nbytes <= LONG_STORE_BYTES or self.is_unstorable:
+            return False
+        return nbytes - self._bytes_before_entry > LONG_STORE_BYTES or self._is_much_unstored()
 
     @property
     def stamp_ms(self) -> int:
@@ -321,12 +345,13 @@ class Replica:
         try:
             for entry in entries:
                 index, self.notifier.entry_term = entry.index, entry.term
+                self._bytes_before_entry = self.unstored_bytes
                 results.append(machine.apply(self._changes, index, self._payload(entry)))
                 if machine.unfinished_bytes >= _UNFINISHED_BYTES_MAX:
                     self._finish()
                 if index in (last_index, self._freeze_at, self._pin_at):
                     break
-                if not has_time() or self._is_much_unstored():
+                if not has_time() or self._is_much_unstored() or self.has_long_store:
                     break
         except Exception as error:
             self.fail_at(index, _reported(self._store, error))
@@ -402,37 +427,92 @@ class Replica:
         self._pinning.close()
 
     def store(self) -> None:
-        """Writes the applied changes to the store, in one transaction.
+        """Writes the applied changes to the store, in one transaction; first the rest of a sliced
+        store, in another.
 
         Raises `StoreFull` if there is no space; reads still see the changes, and they stay in
         memory.
         """
         assert self._usable, "this replica stopped at an error and must be reopened"
-        self._merge()
-        if self.stored_index == self._machine.applied_index:
+        yield_points = self.yield_points if self.has_long_store else NO_YIELD_POINTS
+        try:
+            if self.sliced is not None:
+                self._end_slices(self.sliced, yield_points)
+            self._merge()
+            is_kept = self.is_unstorable and self.unstored_bytes <= UNSTORABLE_BYTES_MAX
+            if self.stored_index < self._machine.applied_index and not is_kept:
+                self._store_whole(yield_points)
+                self._merge()
+        except StoreFull:
+            self._lacked_space = True
+            raise
+        self._lacked_space = False
+
+    def store_slice(self, has_time: Callable[[], bool]) -> None:
+        """Begins or continues a store that `needs_slices`. Raises `StoreFull`, after which only
+        `store` continues it."""
+        assert self._usable, "this replica stopped at an error and must be reopened"
+        sliced = self.sliced or self._begin_slices()
+        if sliced is None:
+            self.store()
             return
-        if self.is_unstorable and self.unstored_bytes <= UNSTORABLE_BYTES_MAX:
-            return
-        self._finish()
         self._usable = False
         try:
-            self._changes.write_late()  # They count for the pace, and the store can still be read.
-            self.meter.before_store(
-                self._changes, self.yield_points if self.has_long_store else NO_YIELD_POINTS
-            )
+            is_written = sliced.write_slice(has_time)
+        except StoreFull:
+            self._usable = self._lacked_space = True
+            raise
         except Exception as error:
             self._fail_to_store(_reported(self._store, error))
-        # Yields would count as the time of the store.
-        is_long, nbytes = self.has_long_store, self.unstored_bytes
-        pace, yield_points = (None, self.yield_points) if is_long else (self._pace, NO_YIELD_POINTS)
-        if pace is not None:
-            pace.begin()
+        self._usable = True
+        if is_written:
+            self._end_slices(sliced, NO_YIELD_POINTS)
+
+    def _begin_slices(self) -> SlicedStore | None:
+        store = cast("LmdbStore", self._store)
+        self._finish()
+        try:
+            store.begin_slices()
+        except OSError:
+            return None
+        self._usable = False
+        try:
+            changes, index = self._changes.freeze(), self._machine.applied_index
+            self.sliced = SlicedStore(changes, index, store, self.meter, self.progress)
+        except Exception as error:
+            self._fail_to_store(_reported(store, error))
+        self._usable, self.unstored_apply_s = True, 0.0
+        return self.sliced
+
+    def _end_slices(self, sliced: SlicedStore, yield_points: YieldPoints) -> None:
+        self._usable = False
+        try:
+            self._write(sliced.changes, sliced.write_rest, yield_points)
+        except StoreFull:
+            self._usable = self._lacked_space = True
+            raise
+        except Exception as error:
+            self._fail_to_store(_reported(self._store, error))
+        self._reading.close()
+        self._changes.move_to(self._begin_read())
+        self._note_stored(sliced.index, sliced.changes.nbytes)
+        self.sliced, self._usable = None, True
+
+    def _store_whole(self, yield_points: YieldPoints) -> None:
+        self._finish()
+        self._usable = False
+        changes = self._changes
+        try:
+            changes.write_late()  # While the store can still be read.
+            self.meter.before_store(changes, yield_points)
+        except Exception as error:
+            self._fail_to_store(_reported(self._store, error))
         # An open read transaction would keep LMDB from reusing free pages.
         self._reading.close()
         try:
-            self._write(yield_points)
+            self._write(changes, changes.write_to, yield_points)
         except StoreFull:
-            self._changes.move_to(self._begin_read())
+            changes.move_to(self._begin_read())
             self._usable = True
             raise
         except Exception as error:
@@ -443,26 +523,33 @@ class Replica:
                 "the log: %s",
                 error,
             )
-            self._changes.move_to(self._begin_read())
+            changes.move_to(self._begin_read())
             self._usable = self.is_unstorable = True
             return
-        self.is_unstorable = False
-        self.stored_index = self._machine.applied_index
-        self.meter.stored(self.stored_index)
-        self.uncheckpointed_bytes += nbytes
-        if is_long:
-            self._changes.release(yield_points)
-        self._changes.begin_anew(self._begin_read())
-        if pace is not None:
-            pace.stored(nbytes)
+        self.is_unstorable, self.unstored_apply_s = False, 0.0
+        self._note_stored(self._machine.applied_index, changes.nbytes)
+        if yield_points is not NO_YIELD_POINTS:
+            changes.release(yield_points)
+        changes.begin_anew(self._begin_read())
         self._usable = True
-        self._merge()
 
-    def _write(self, yield_points: YieldPoints) -> None:
-        store, changes = self._store, self._changes
+    def _note_stored(self, index: int, nbytes: int) -> None:
+        self.stored_index = index
+        self.meter.stored(index)
+        self.uncheckpointed_bytes += nbytes
+        self._bytes_before_entry = max(0, self._bytes_before_entry - nbytes)
+
+    def _write(
+        self,
+        changes: Overlay,
+        write: Callable[[WriteTransaction, YieldPoints], None],
+        yield_points: YieldPoints,
+    ) -> None:
+        """Commits what `write` writes, or without space for that `changes` as pending ones."""
+        store = self._store
         try:
             with store.write() as txn:
-                changes.write_to(
+                write(
                     RowCountingWriteTransaction(verified_writes(txn), self.progress), yield_points
                 )
         except StoreFull as error:
@@ -508,7 +595,7 @@ class Replica:
         store = self._store
         if not isinstance(store, LmdbStore) or self.is_degraded:
             return True
-        if not store.checkpoints.is_current:
+        if not store.checkpoints.is_current or self.sliced is not None:
             return False
         self._usable = False
         self._reading.close()
@@ -611,9 +698,9 @@ class Replica:
 
     def _is_much_unstored(self) -> bool:
         nbytes = self.unstored_bytes
-        if self._pace is not None and self._pace.is_due(nbytes):
+        if nbytes >= self.unstored_bytes_max:
             return True
-        return nbytes >= min(self.unstored_bytes_max, UNSTORED_BYTES_MAX)
+        return nbytes >= UNSTORED_BYTES_MAX and not self.can_slice
 
     def _begin_read(self) -> ReadTransaction:
         """Opens a read transaction that lasts until the next write to the store."""

@@ -1,57 +1,201 @@
-"""Decides when each partition of a node stores its applied changes on disk."""
+"""Decides when each partition of a node stores its applied changes on disk.
+
+The more changes a store has, the more of them share a page. So partitions collect changes until
+the node's budget is used, and then the largest collection is stored. Its slices keep pace with the
+changes that are applied meanwhile.
+"""
+
+from __future__ import annotations
 
 from math import ceil
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Final
+
+from cluster.partition.replica import UNSTORED_BYTES_MAX
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from cluster.partition.partition import Partition
     from cluster.util.clock import Clock
 
 STORE_EVERY_S = 3.0
 """Approximate time that changes stay in memory only. A longer time merges more changes into one
 write; a shorter one leaves less to apply again after a crash."""
-_LOOKS_PER_ROUND = 16
+BUSY_STORE_EVERY_S: Final = 10.0
+"""The same while a partition has many changes, and gets more."""
+MACHINE_BYTES: Final = 64 << 20
+"""The budget for unstored changes. Up to a quarter more is used while a store is in progress."""
+PARTITION_BYTES: Final = 24 << 20
+"""More would slow down scans, which keep the changed keys sorted."""
+APPLY_S_MAX: Final = 1.5
+"""Of all unstored entries, which a start after a crash applies again."""
+_BYTES_LEAST: Final = 256 << 10
+"""What each partition may collect, however many there are."""
+_UNSLICED_BYTES: Final = 2 << 20
+"""Limit for a state that must be stored in one commit, which takes up to 30 ms."""
+_LOOK_BYTES: Final = 8 << 10
+"""The budget is checked whenever applied changes have grown by this much for each partition."""
+_LAG_MAX: Final = 0.125
+"""The share by which a store may be late before applying waits for it."""
+_LOOKS_PER_ROUND: Final = 16
 """Every partition is checked once in this many ticks, which an idle node has in a second."""
-_WORK_S = 0.005
+_WORK_S: Final = 0.005
 """Time limit of one tick; the remaining partitions are checked in the next ones."""
 
 
-class FlushablePartition(Protocol):
-    """The part of `Partition` that stores changes."""
+class StorePace:
+    """Shared by the partitions of a node."""
 
-    def store(self) -> None:
-        """Stores applied changes on disk, if that is possible now."""
-        ...
+    __slots__ = ("grown_bytes", "is_late")
+
+    def __init__(self) -> None:
+        self.grown_bytes = 0
+        """By how much applying has increased the unstored changes since the start."""
+        self.is_late = False
+        """Whether partitions with many changes must apply nothing until a store has caught up."""
 
 
 class StateFlushScheduler:
-    """Checks a few partitions with each tick, so that they do not all store at once.
+    """Call `after_turn` and `tick`. Each tick checks the age of a few partitions, so that they do
+    not all store at once.
 
-    A partition with many changes stores them without being told; see `Replica.apply`.
+    A partition whose changes exceed its limit stores them without being told; see `Replica.apply`.
     """
 
-    def __init__(self, partitions: "Mapping[int, FlushablePartition]", clock: "Clock") -> None:
+    def __init__(
+        self, partitions: Mapping[int, Partition], clock: Clock, bytes_max: int = MACHINE_BYTES
+    ) -> None:
+        self.pace = StorePace()
+        self.is_behind = False
+        """Whether the last tick has left work for the next."""
         self._partitions = partitions
         self._clock = clock
+        self._memory_bytes = self._bytes_max = bytes_max
+        self._tight_bytes = 0
+        self._least_bytes = UNSTORED_BYTES_MAX
+        """What each partition may collect in any case."""
         self._turn: list[int] = []
+        self._is_apply_time_due = False
         self._stored_at: dict[int, float] = {}
-        self.is_behind = False
-        """Whether the last tick ran out of time."""
+        self._seen: dict[int, int] = {}
+        """By partition, the applied index when its age was last checked."""
+        self._look_at_bytes = 0
+        self._storing: Partition | None = None
+        self._begun_at_bytes = 0
+        self._within_bytes = 1
+        """The store in progress ends before applied changes have grown by this much."""
+
+    def limit_to(self, bytes_max: int, *, tight_bytes: int) -> None:
+        """Lowers the budget to what the disk has space for. With `tight_bytes`, each partition
+        stores so much at most, and in one commit."""
+        self._bytes_max = min(self._memory_bytes, bytes_max)
+        if tight_bytes or self._tight_bytes:
+            self._tight_bytes = tight_bytes
+            self._set_limits()
+
+    def after_turn(self) -> None:
+        pace = self.pace
+        if pace.grown_bytes < self._look_at_bytes and not pace.is_late:
+            return
+        self._look_at_bytes = pace.grown_bytes + _LOOK_BYTES * max(8, len(self._partitions))
+        if self._storing is None:
+            self._keep_budget()
+        elif self._lag(self._storing) > 0:
+            self._write_slice(self._storing)
+        pace.is_late = pace.is_late and self._storing is not None
+        self._set_limits()
 
     def tick(self) -> None:
         """Stores the changes of the next few partitions, except those that stored recently."""
         now = begun = self._clock.monotonic()
-        self.is_behind = False
+        if self._storing is not None:
+            self._write_slice(self._storing)
+        elif self._is_apply_time_due:
+            self._keep_apply_time()
         for _ in range(ceil(len(self._partitions) / _LOOKS_PER_ROUND)):
             if not self._turn:
-                self._turn = list(self._partitions)
-            number = self._turn.pop()
-            is_due = now >= self._stored_at.get(number, 0.0) + STORE_EVERY_S
-            if is_due and number in self._partitions:
-                self._stored_at[number] = now
-                self._partitions[number].store()
+                self._turn, self._is_apply_time_due = list(self._partitions), True
+            partition = self._partitions.get(self._turn.pop())
+            if partition is not None and self._is_old(partition, now):
+                self._store(partition)
                 now = self._clock.monotonic()
                 if now > begun + _WORK_S:
-                    self.is_behind = True
                     break
+        self.is_behind = now > begun + _WORK_S or self._storing is not None
+
+    def _is_old(self, partition: Partition, now: float) -> bool:
+        number, replica = partition.partition_id, partition.replica
+        is_quiet = self._seen.get(number) == replica.applied_index
+        self._seen[number] = replica.applied_index
+        age_s = now - self._stored_at.get(number, 0.0)
+        if not replica.needs_slices:
+            return age_s >= STORE_EVERY_S
+        # The limits of namespaces count what is stored.
+        is_urgent = is_quiet or bool(replica.quotas.namespaces)
+        wait_s = STORE_EVERY_S if is_urgent else max(STORE_EVERY_S, BUSY_STORE_EVERY_S)
+        return age_s >= wait_s and self._storing is None
+
+    def _keep_budget(self) -> None:
+        """Stores the largest changes if they, or all together, are too many."""
+        total = most = 0
+        largest: Partition | None = None
+        for partition in self._partitions.values():
+            nbytes = 0 if partition.broken else partition.replica.unstored_bytes
+            total += nbytes
+            if nbytes > most and partition.can_store:
+                largest, most = partition, nbytes
+        is_full = total >= self._bytes_max and most >= self._least_bytes // 2
+        if largest is not None and (is_full or most >= PARTITION_BYTES):
+            self._store(largest)
+
+    def _keep_apply_time(self) -> None:
+        self._is_apply_time_due = False
+        total_s = most_s = 0.0
+        slowest: Partition | None = None
+        for partition in self._partitions.values():
+            apply_s = 0.0 if partition.broken else partition.replica.unstored_apply_s
+            total_s += apply_s
+            if apply_s > most_s and partition.can_store:
+                slowest, most_s = partition, apply_s
+        if slowest is not None and total_s >= APPLY_S_MAX:
+            self._store(slowest)
+
+    def _store(self, partition: Partition) -> None:
+        self._stored_at[partition.partition_id] = self._clock.monotonic()
+        replica = partition.replica
+        if not replica.needs_slices or not partition.can_store:
+            partition.store()
+            return
+        self._storing, self._begun_at_bytes = partition, self.pace.grown_bytes
+        self._within_bytes = max(1, min(replica.unstored_bytes // 2, self._bytes_max // 5))
+        partition.store_slice()
+
+    def _write_slice(self, partition: Partition) -> None:
+        """A partition that cannot store now holds up no other."""
+        was_able = partition.can_store
+        if was_able and partition.replica.sliced is not None:
+            partition.store_slice()
+        if partition.broken or partition.disk_full or partition.replica.sliced is None:
+            self._storing = None
+        self.pace.is_late = was_able and self._lag(partition) > _LAG_MAX
+
+    def _lag(self, partition: Partition) -> float:
+        """The share of the store that is overdue."""
+        sliced = partition.replica.sliced
+        if sliced is None:
+            return 0.0 if self._storing is None else 1.0
+        due = (self.pace.grown_bytes - self._begun_at_bytes) / self._within_bytes
+        return due - sliced.share_done
+
+    def _set_limits(self) -> None:
+        """Tells the replicas when to store by themselves, in one commit."""
+        partitions = self._partitions.values()
+        share = max(_BYTES_LEAST, self._memory_bytes // max(1, len(partitions)))
+        least = self._least_bytes = min(share, _UNSLICED_BYTES, self._tight_bytes or share)
+        total = sum([each.replica.unstored_bytes for each in partitions if not each.broken])
+        room = self._bytes_max * 3 // 2 - total
+        for partition in partitions:
+            replica = partition.replica
+            replica.may_slice = not self._tight_bytes
+            most = replica.unstored_bytes + room if replica.can_slice else 0
+            replica.unstored_bytes_max = max(least, min(most, 2 * PARTITION_BYTES))

@@ -137,6 +137,8 @@ class WalSyncAndSendLoop:
         self.policy = SyncPolicy()
         self.on_answered: Callable[[], None] | None = None
         """Called at the end of a turn, to write its responses before the event loop polls again."""
+        self.after_turn: Callable[[], None] | None = None
+        """Called after that, for work that no client waits for."""
         self.count = 0
         """Turns so far."""
 
@@ -196,8 +198,16 @@ class WalSyncAndSendLoop:
             # A failed sync may have dropped the data, so never sync again: stop. Any other
             # exception is a bug that lost work of this turn: stop as well.
             self._fail(error)
+        self._end_turn()
+
+    def _end_turn(self) -> None:
         if self.on_answered is not None:
             self.on_answered()
+        try:
+            if self.after_turn is not None and not self._stopped:
+                self.after_turn()
+        except Exception as error:
+            self._fail(error)
 
     def _finish(self, partitions: "dict[Partition, None]") -> None:
         for partition in partitions:
@@ -300,8 +310,7 @@ class WalSyncAndSendLoop:
             return
         for partition in waiting:
             self.request(partition)
-        if self.on_answered is not None:
-            self.on_answered()
+        self._end_turn()
 
     def _prepare_segment(self) -> None:
         if not self._wal.needs_segment() or self._preparing:

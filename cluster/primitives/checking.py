@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from cluster.primitives.kv.keyspace import PIECE_BYTES
 from cluster.state.checksum import corrupt, unseal
 from cluster.state.errors import CorruptState
-from cluster.state.store import FileReadTransaction, Table
+from cluster.state.store import FileReadTransaction, Table, refuse_unfinished
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -26,6 +26,8 @@ def checked_rows(
     """
     stored = txn.stored_rows() if isinstance(txn, FileReadTransaction) else None
     source = txn if stored is None else stored
+    if after == (0, b""):
+        refuse_unfinished(source)
     keys = _KvRowIntegrityChecker(source)
     first, last_key = after
     for number in range(first, len(Table)):

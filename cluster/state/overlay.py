@@ -165,6 +165,19 @@ class Overlay(WriteTransaction):
     def below(self) -> ReadTransaction:
         return self._below
 
+    @property
+    def row_count(self) -> int:
+        """Approximate number of written and deleted rows."""
+        return sum([len(each.old) + len(each.new) for each in self._tables if each is not None])
+
+    def freeze(self) -> Overlay:
+        """Moves the changes into an overlay that is only read, and begins anew above that."""
+        self.write_late()
+        frozen = Overlay(self._below, self._yield_points)
+        frozen._tables, frozen.long_keys, frozen.nbytes = self._tables, self.long_keys, self.nbytes
+        self.begin_anew(frozen)
+        return frozen
+
     def changed(self, table: Table) -> list[bytes]:
         """The keys of the written and deleted rows of a table without `DeferredRowInserts`."""
         changes = self._changes_of(table)
@@ -174,7 +187,10 @@ class Overlay(WriteTransaction):
 
     def copy(self, yield_points: YieldPoints = NO_YIELD_POINTS) -> Overlay:
         """The same content, which later changes of this one do not reach."""
-        copy = Overlay(self._below, yield_points)
+        below = self._below
+        if isinstance(below, Overlay):
+            below = below.copy(yield_points)
+        copy = Overlay(below, yield_points)
         for number, changes in enumerate(self._tables):
             if changes is not None:
                 self._write_late(changes)
@@ -341,6 +357,18 @@ class Overlay(WriteTransaction):
                 txn.put_all(table, zip(some, changes.values_of(some), strict=True))
                 yield_points.step(len(some))
 
+    def write_rows(self, txn: WriteTransaction, table: Table, keys: list[bytes]) -> None:
+        """The same for some of the keys that `changed` returns."""
+        changes = self._change(table)
+        new, old = changes.new, changes.old
+        written: list[bytes] = []
+        for key in keys:
+            if (new and key in new) or old[key] is not None:
+                written.append(key)
+            else:
+                txn.delete(table, key)
+        txn.put_all(table, zip(written, changes.values_of(written), strict=True))
+
     def changed_keys(self) -> list[tuple[Table, bytes]]:
         self.write_late()
         found: list[tuple[Table, bytes]] = []
@@ -364,6 +392,11 @@ class Overlay(WriteTransaction):
     def move_to(self, below: ReadTransaction) -> None:
         """Reads from another transaction, which must show the same state."""
         self._below = below
+
+    def lowest(self) -> Overlay:
+        """This overlay, or the frozen one below it."""
+        below = self._below
+        return below if isinstance(below, Overlay) else self
 
     def _changes_of(self, table: int) -> _TableChanges | None:
         """Compiled code indexes a list faster with an `int` than with a `Table`."""

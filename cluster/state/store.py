@@ -10,6 +10,8 @@ from abc import abstractmethod
 from enum import IntEnum
 from typing import TYPE_CHECKING, Final, Protocol
 
+from cluster.state.errors import CorruptState
+
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
     from contextlib import AbstractContextManager
@@ -18,6 +20,8 @@ KEY_BYTES_MAX: Final = 500
 """Maximum length of a table key (LMDB's own limit is 511)."""
 PIECE_BYTES: Final = 480
 """Longer keys of KV continue in LONG; see `cluster.primitives.kv.keyspace`."""
+UNFINISHED_KEY: Final = b"unfinished"
+"""A row of META that exists only between the slices of a store."""
 
 
 class Table(IntEnum):
@@ -140,6 +144,14 @@ def verified_writes(txn: WriteTransaction) -> WriteTransaction:
     """Likewise; it neither replaces a damaged row nor is misled by one."""
     reads: ReadTransaction = txn
     return reads.verified() if isinstance(reads, FileReadTransaction) else txn
+
+
+def refuse_unfinished(txn: ReadTransaction | RawRowScanner) -> None:
+    """Raises `CorruptState` if a file has only a part of a store."""
+    for key, _ in txn.scan(Table.META, UNFINISHED_KEY):
+        if key == UNFINISHED_KEY:
+            raise CorruptState("the state file has only a part of its last changes")
+        break
 
 
 class Store(Protocol):

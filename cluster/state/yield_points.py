@@ -7,7 +7,7 @@ from bisect import bisect_left
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterator
 
 STEPS = 256
 """Between two offers to yield. A step is a few microseconds: a row, or 4 KiB."""
@@ -59,17 +59,29 @@ NO_YIELD_POINTS: Final = YieldPoints()
 
 
 def sort_resting(keys: list[bytes], yield_points: YieldPoints, part: int = 4 * PART) -> list[bytes]:
-    """Sorts different keys. One sort of a million would take a second, so it sorts parts, and then
-    merges them range by range."""
+    """Sorts different keys, and offers to yield after each step."""
+    merged: list[bytes] = []
+    for run in sort_in_steps(keys, part):
+        merged += run
+        yield_points.offer()
+    return merged
+
+
+def sort_in_steps(keys: list[bytes], part: int) -> Iterator[list[bytes]]:
+    """Yields different keys in ascending runs, of which the first are empty. One sort of a million
+    would take a second, so it sorts parts, and then merges them range by range."""
+    if len(keys) <= part:
+        if keys:
+            yield sorted(keys)
+        return
     runs: list[list[bytes]] = []
     samples: list[bytes] = []
     count = len(keys) // part + 1
     for at in range(0, len(keys), part):
         runs.append(sorted(keys[at : at + part]))
         samples += runs[-1][:: max(1, part // count)]
-        yield_points.offer()
+        yield []
     samples.sort()
-    merged: list[bytes] = []
     starts = [0] * len(runs)
     for bound in [*samples[count::count], None]:
         within: list[bytes] = []
@@ -78,6 +90,4 @@ def sort_resting(keys: list[bytes], yield_points: YieldPoints, part: int = 4 * P
             within += run[starts[number] : end]
             starts[number] = end
         within.sort()
-        merged += within
-        yield_points.offer()
-    return merged
+        yield within

@@ -7,6 +7,7 @@ the meta pages are overwritten, and `checkpoint_file` has a copy of them.
 
 from __future__ import annotations
 
+import errno
 from functools import partial
 from typing import TYPE_CHECKING, Protocol
 
@@ -34,7 +35,7 @@ class Checkpoints(Protocol):
         ...
 
     def begin(self, index: int) -> Callable[[], None]:
-        """Pins the last commit, which ends with this entry. Returns a function that makes it
+        """Pins the last whole store, which ends with this entry. Returns a function that makes it
         durable: that blocks, and may run in any thread while commits continue. Both raise OSError,
         the function also SyncFailed."""
         ...
@@ -61,6 +62,24 @@ class LmdbCheckpoints:
         self.written_bytes = 0
         self._commit_bytes = 0
         self._next_index = 0
+        self._is_between_slices = False
+        self._whole: tuple[bytes, lmdb.Transaction[bytes]] | None = None
+        """Meanwhile, the record and a pin of the last commit before the slices."""
+
+    @property
+    def has_any(self) -> bool:
+        return not self._is_first
+
+    def begin_slices(self) -> None:
+        """Until `end_slices`, a checkpoint gets the present commit. Raises OSError."""
+        if not self.is_current:
+            self._whole = record_of(self._env, self._data), self._env.begin()
+        self._is_between_slices = True
+
+    def end_slices(self) -> None:
+        whole, self._whole, self._is_between_slices = self._whole, None, False
+        if whole is not None:
+            whole[1].abort()
 
     @property
     def is_current(self) -> bool:
@@ -85,8 +104,13 @@ class LmdbCheckpoints:
         self.written_bytes += self._commit_bytes
 
     def begin(self, index: int) -> Callable[[], None]:
-        record = record_of(self._env, self._data)
-        self._pins.append(self._env.begin())
+        if not self._is_between_slices:
+            record, pin = record_of(self._env, self._data), self._env.begin()
+        elif self._whole is not None:
+            (record, pin), self._whole = self._whole, None
+        else:
+            raise OSError(errno.EBUSY, "changes are being stored")
+        self._pins.append(pin)
         self._next_index, self.written_bytes = index, 0
         return partial(self._write, record)
 

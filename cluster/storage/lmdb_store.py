@@ -17,8 +17,16 @@ from typing import TYPE_CHECKING, Any, Final
 
 import lmdb
 
+from cluster.state.checksum import seal
 from cluster.state.errors import CorruptState, MapFull, StoreFull
-from cluster.state.store import LATER_TABLES, Table, verified_reads, verified_writes
+from cluster.state.store import (
+    LATER_TABLES,
+    UNFINISHED_KEY,
+    Table,
+    refuse_unfinished,
+    verified_reads,
+    verified_writes,
+)
 from cluster.storage import files, pending_changes
 from cluster.storage.checkpoint_file import has_checkpoint
 from cluster.storage.checkpoints import LmdbCheckpoints
@@ -143,11 +151,12 @@ class _SharedReadTxn:
 class _WriteTxnContext:
     """One write transaction: commits at the end of its block, or is rolled back."""
 
-    __slots__ = ("_store", "_tables", "_txn")
+    __slots__ = ("_is_slice", "_store", "_tables", "_txn")
 
-    def __init__(self, store: LmdbStore, tables: Tables) -> None:
+    def __init__(self, store: LmdbStore, tables: Tables, *, is_slice: bool = False) -> None:
         self._store = store
         self._tables = tables
+        self._is_slice = is_slice
 
     def __enter__(self) -> LmdbWriteTransaction:
         self._store.begin_write()
@@ -165,14 +174,25 @@ class _WriteTxnContext:
             self._store.note(error)
             return
         try:
+            if self._store.is_between_slices:
+                self._mark(LmdbWriteTransaction(self._txn, self._tables))
             self._txn.commit()
         except (lmdb.Error, OSError) as failure:
+            self._txn.abort()
             self._store.note(failure)
             raise
         else:
+            if not self._is_slice:
+                self._store.end_slices()
             self._store.lengthen()
         finally:
             self._store.end_write()
+
+    def _mark(self, txn: LmdbWriteTransaction) -> None:
+        if not self._is_slice:
+            txn.delete(Table.META, UNFINISHED_KEY)
+        elif txn.get(Table.META, UNFINISHED_KEY) is None:
+            txn.put(Table.META, UNFINISHED_KEY, seal(UNFINISHED_KEY, b""))
 
 
 def _nothing() -> None:
@@ -212,6 +232,9 @@ class LmdbStore:
         self._live_bytes: int | None = None
         self.is_merging = False
         """Whether the file may have pending changes. It is then neither written nor copied."""
+        self.is_between_slices = False
+        """Whether the last commit may have only a part of a store; see `begin_slices`."""
+        self._whole_for_copy: lmdb.Transaction[bytes] | None = None
         self._pending: Overlay | None = None
         self._merge_count = 0
         self._free_bytes_min = 0
@@ -285,11 +308,14 @@ class LmdbStore:
             with self._copies_lock:
                 self._copies -= 1
 
+    @property
+    def is_complete(self) -> bool:
+        """Whether the tables of the last commit are a state."""
+        return not self.is_merging and not self.is_between_slices
+
     def pin(self) -> PinnedLmdbSnapshot:
         """The last commit, for other threads. It is closed with the store at the latest."""
-        assert not self.is_merging, (
-            "cannot pin the state for copying while its tables are incomplete"
-        )
+        assert self.is_complete, "cannot pin the state for copying while its tables are incomplete"
         self._pinned = [each for each in self._pinned if not each.is_closed]
         self._pinned.append(PinnedLmdbSnapshot(self._tables))
         return self._pinned[-1]
@@ -325,6 +351,34 @@ class LmdbStore:
         )
         return _WriteTxnContext(self, self._tables)
 
+    @property
+    def can_slice(self) -> bool:
+        """Only a checkpoint can undo the slices after a crash."""
+        return self.checkpoints.has_any and not self.is_merging and not self._trust.is_disowned
+
+    def begin_slices(self) -> None:
+        """Until `write` has committed, reads, copies and checkpoints get the present state, and not
+        what `write_slice` commits. Raises OSError."""
+        assert self.can_slice, "this state must be stored in one commit"
+        self.read()
+        self.checkpoints.begin_slices()
+        with self._copies_lock:
+            self._whole_for_copy, self.is_between_slices = self._env.begin(), True
+
+    def write_slice(self) -> AbstractContextManager[LmdbWriteTransaction]:
+        assert self.is_between_slices, "slices must be announced, so that nobody reads them"
+        return _WriteTxnContext(self, self._tables, is_slice=True)
+
+    def end_slices(self) -> None:
+        """Called by a write transaction whose commit has left a whole state."""
+        if self.is_between_slices:
+            self.checkpoints.end_slices()
+            with self._copies_lock:
+                unused, self._whole_for_copy = self._whole_for_copy, None
+                self.is_between_slices = False
+            if unused is not None:
+                unused.abort()
+
     def write_pending(self, changes: Overlay, yield_points: YieldPoints) -> None:
         """Commits changes in little space; see `pending_changes`. Raises `StoreFull`."""
         writer = self.write()
@@ -338,8 +392,10 @@ class LmdbStore:
         self._set_pending(pending)
 
     def load_pending(self) -> None:
-        """Makes reads show the pending changes of a file that was just opened."""
+        """Makes reads show the pending changes of a file that was just opened. Raises
+        `CorruptState`, also if it has only a part of a store."""
         with self.read() as txn:
+            refuse_unfinished(txn)
             pending = pending_changes.read_parts(verified_reads(txn))
         if pending is not None:
             self._set_pending(pending)
@@ -358,6 +414,7 @@ class LmdbStore:
         """In place of `load_pending`, for a copy without checkpoints, which may be damaged."""
         with self.read() as txn:
             pages = txn.stored_rows() if isinstance(txn, LmdbReadTransaction) else None
+            refuse_unfinished(txn if pages is None else pages)
             self.is_merging = pending_changes.has_parts(txn if pages is None else pages)
         while self.is_merging:
             self._merge_part()
@@ -406,7 +463,7 @@ class LmdbStore:
         return self._live_bytes
 
     def copy_to(self, descriptor: int) -> None:
-        """Writes the last committed state to a file, without free pages; callable in any thread.
+        """Writes the last whole state to a file, without free pages; callable in any thread.
 
         Reads and writes continue meanwhile. Raises OSError, CorruptState, and SyncFailed if the
         disk has lost writes: then the copy may lack them, and the log must keep them.
@@ -418,8 +475,8 @@ class LmdbStore:
         merge_count = self._merge_count
         self._refuse_incomplete_copy(merge_count)
         try:
-            with self.read_ahead.sequential():
-                self._env.copyfd(descriptor, compact=True)
+            with self._begin_whole() as txn, self.read_ahead.sequential():
+                self._env.copyfd(descriptor, compact=True, txn=txn)
         except lmdb.IncompatibleError as leak:
             self._trust.disown()
             raise CorruptState(
@@ -432,6 +489,15 @@ class LmdbStore:
         self._refuse_incomplete_copy(merge_count)
         self._sync()
 
+    def _begin_whole(self) -> lmdb.Transaction[bytes]:
+        with self._copies_lock:
+            if not self.is_between_slices:
+                return self._env.begin()
+            txn, self._whole_for_copy = self._whole_for_copy, None
+        if txn is None:
+            raise OSError(errno.EBUSY, "the state file is busy: changes are being stored")
+        return txn
+
     def discard(self) -> None:
         """Closes without a sync, since the content is about to be replaced."""
         self.end_write()
@@ -440,8 +506,11 @@ class LmdbStore:
     def close(self) -> None:
         """Ends with a checkpoint; a store without any is synced and marked as clean.
 
-        If that fails, the next start finds it as after a power cut.
+        If that fails, or between slices, the next start finds it as after a power cut.
         """
+        if self.is_between_slices:
+            self.discard()
+            return
         self.end_write()
         try:
             if not has_checkpoint(self.path):
@@ -473,7 +542,7 @@ class LmdbStore:
 
     def end_write(self) -> None:
         """Called by a write transaction after its commit: the next read opens a new transaction."""
-        if self._reader is not None:
+        if self._reader is not None and not self.is_between_slices:
             self._reader.retire()
             self._reader = None
 

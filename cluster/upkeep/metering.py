@@ -51,11 +51,12 @@ class UsageScanScheduler:
             is_asked = meter.wanted or meter.wants_store or meter.scan is not None
             if not is_asked and meter.quota_changes == replica.quotas.changes:
                 continue
-            if not partition.serves or partition.is_changing:
+            if not partition.serves or partition.is_changing or replica.sliced is not None:
                 continue
             if now >= self._ended_at.get(partition.partition_id, now):
                 self._prepare(partition, now)
-            if meter.scan is not None and not partition.broken and not self.has_work:
+            can_scan = not partition.broken and replica.sliced is None
+            if meter.scan is not None and can_scan and not self.has_work:
                 self._advance(partition, meter.scan, now + _TICK_S)
                 self.has_work = meter.scan is not None
 

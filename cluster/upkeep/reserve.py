@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 from cluster.findings.cluster_view import SPACE_CRITICAL, SPACE_FULL
 from cluster.findings.rows import size
-from cluster.partition.replica import UNSTORED_BYTES_MAX
 from cluster.primitives.growth import NONE, WORK
 from cluster.storage import files
 from cluster.upkeep.hole_punching import HolePunchScheduler
@@ -23,6 +22,7 @@ if TYPE_CHECKING:
     from cluster.findings.cluster_view import NodeHealth
     from cluster.partition.partition import Partition
     from cluster.partition.space_admission import DiskBudget
+    from cluster.partition.storing import StateFlushScheduler
     from cluster.storage.wal import Wal
     from cluster.upkeep.checkpointing import CheckpointScheduler
     from cluster.upkeep.compaction import Compaction
@@ -39,6 +39,8 @@ _COPIES: Final = 3
 """Disk space for each byte of a command: in the log, and in half-empty pages."""
 _STORES_PER_RESERVE: Final = 128
 """Each small change may copy a page, so a store can take many times its size."""
+_BUDGETS_PER_HEADROOM: Final = 64
+"""The same for the stores of all partitions, each of which keeps the pages of two."""
 
 
 class DiskConsumers(Protocol):
@@ -46,6 +48,7 @@ class DiskConsumers(Protocol):
 
     groups: dict[int, Partition]
     disk_budget: DiskBudget
+    storing: StateFlushScheduler
     checkpointing: CheckpointScheduler
     compaction: Compaction
     reclaiming: SpaceReclaimer
@@ -99,6 +102,10 @@ class DiskReserve:
         self._snapshots.look(marks, self._parts.is_replaceable)
         self.marks, self.pressure = marks, pressure
         self._limit_admission(marks)
+        self._parts.storing.limit_to(
+            marks.headroom // _BUDGETS_PER_HEADROOM,
+            tight_bytes=marks.reserve // _STORES_PER_RESERVE if marks.is_tight else 0,
+        )
         if marks.is_tight or self._limits.is_tight:
             self._save_space(marks)
         self._limit_compaction(marks)
@@ -155,9 +162,6 @@ class DiskReserve:
 
     def _save_space(self, marks: DiskSpaceWatermarks) -> None:
         parts, now = self._parts, self._clock.monotonic()
-        most = marks.reserve // _STORES_PER_RESERVE if marks.is_tight else UNSTORED_BYTES_MAX
-        for partition in parts.groups.values():
-            partition.replica.unstored_bytes_max = most
         parts.checkpointing.tight_bytes = marks.reserve // 8 if marks.is_tight else 0
         parts.reclaiming.spare_bytes = min(parts.reclaiming.spare_bytes, marks.reserve // 4)
         self._punching.look()

@@ -64,7 +64,7 @@ class SpareSnapshots:
 
     def _begin_check(self, partition: "Partition") -> None:
         store, number = partition.replica.backing, partition.partition_id
-        if not isinstance(store, LmdbStore) or not store.checkpoints.index or store.is_merging:
+        if not isinstance(store, LmdbStore) or not (store.checkpoints.index and store.is_complete):
             return
         if partition.snapshots.latest is None and self._wal.group(number).base_index:
             self._given_up.add(number)  # It is the only copy already.

@@ -47,15 +47,25 @@ class UsageMeter:
 
     def before_store(self, changes: Overlay, yield_points: YieldPoints) -> None:
         """Compares the changed records with the stored ones."""
+        self.begin_store(changes, yield_points)
+        if self._tracking():
+            for table in (Table.KV, Table.RUNS):
+                self.compare(changes, table, changes.changed(table), yield_points)
+
+    def begin_store(self, changes: Overlay, yield_points: YieldPoints) -> None:
+        """The same for long keys alone; `compare` follows. No scan may advance until `stored`."""
         self._deltas = []
-        try:
-            for scan in (self.last, self.scan):
-                if scan is not None and scan.tracked:
-                    self._compare_keys(scan, changes, yield_points)
-                    self._compare_runs(scan, changes, yield_points)
-        except CorruptState:
-            # No entry needed this row, so the replica continues. The next scan reports it.
-            self.last, self.scan, self.quota_changes = None, None, -1
+        self._compare(changes, list(changes.long_keys), yield_points, are_runs=False)
+
+    def compare(
+        self, changes: Overlay, table: Table, keys: list[bytes], yield_points: YieldPoints
+    ) -> None:
+        """The same for some changed rows of any table."""
+        if table == Table.RUNS:
+            self._compare(changes, keys, yield_points, are_runs=True)
+        elif table == Table.KV and self._tracking():
+            short = [key for key in keys if len(key) < keyspace.PIECE_BYTES]
+            self._compare(changes, short, yield_points, are_runs=False)
 
     def stored(self, index: int) -> None:
         self.index = index
@@ -63,10 +73,25 @@ class UsageMeter:
             totals[kind] += delta
         self._deltas = []
 
-    def _compare_keys(self, scan: UsageScan, changes: Overlay, yield_points: YieldPoints) -> None:
+    def _tracking(self) -> list[UsageScan]:
+        return [scan for scan in (self.last, self.scan) if scan is not None and scan.tracked]
+
+    def _compare(
+        self, changes: Overlay, keys: list[bytes], yield_points: YieldPoints, *, are_runs: bool
+    ) -> None:
+        compare = self._compare_runs if are_runs else self._compare_keys
+        try:
+            for scan in self._tracking():
+                compare(scan, changes, keys, yield_points)
+        except CorruptState:
+            # No entry needed this row, so the replica continues. The next scan reports it.
+            self.last, self.scan, self.quota_changes = None, None, -1
+
+    def _compare_keys(
+        self, scan: UsageScan, changes: Overlay, keys: list[bytes], yield_points: YieldPoints
+    ) -> None:
         below, counted = changes.below, scan.all_counted
-        short = [key for key in changes.changed(Table.KV) if len(key) < keyspace.PIECE_BYTES]
-        for full in short + list(changes.long_keys):
+        for full in keys:
             yield_points.step()
             namespace = namespace_of(full)
             if namespace in scan.tracked and scan.has_passed(full, is_run=False):
@@ -75,9 +100,11 @@ class UsageMeter:
                 delta = weigh(changes, full, record, all_counted=counted) - old
                 self._deltas.append((scan.totals[namespace], kind_of(full), delta))
 
-    def _compare_runs(self, scan: UsageScan, changes: Overlay, yield_points: YieldPoints) -> None:
+    def _compare_runs(
+        self, scan: UsageScan, changes: Overlay, keys: list[bytes], yield_points: YieldPoints
+    ) -> None:
         below = changes.below
-        for key in changes.changed(Table.RUNS):
+        for key in keys:
             yield_points.step()
             if scan.has_passed(key, is_run=True):
                 old, new = read_run(below, key), read_run(changes, key)

@@ -78,7 +78,6 @@ def store(node):
 def test_a_leader_stays_during_two_seconds_of_slow_rows(cold, monkeypatch, work):
     node, terms = cold.nodes[1], cold.terms()
     monkeypatch.setattr(node.partition.replica, "unstored_bytes_max", 1 << 20)
-    monkeypatch.setattr(node.partition.replica, "_pace", None)
     node.parts.storing._stored_at[0] = cold.world.clock.now
     cold.propose(ROWS)
     cold.run(0.2)

@@ -10,7 +10,7 @@ from cluster.errors import StartError
 from cluster.levels import NEWEST
 from cluster.storage.records import NOOP_KIND
 from tests.unit.node.data_kit import config
-from tests.unit.state.helpers import START_MS, commands_entry, level_entry, put
+from tests.unit.state.helpers import level_entry
 
 
 def test_a_node_has_a_replica_of_its_partitions(tmp_path: Path) -> None:
@@ -20,18 +20,6 @@ def test_a_node_has_a_replica_of_its_partitions(tmp_path: Path) -> None:
     assert 0 < len(data.replicas) < len(replicas)
     data.close()
     OpenNodeStorage(config(tmp_path)).close()
-
-
-@pytest.mark.extended
-def test_unstored_changes_of_all_partitions_are_limited(tmp_path: Path) -> None:
-    data = OpenNodeStorage(config(tmp_path, partition_count=256))
-    replica = next(iter(data.replicas.values()))
-    value = bytes(100_000)
-    for index in range(1, 9):
-        replica.apply([commands_entry(index, START_MS, put(b"%d" % index, value))], index)
-        assert replica.unstored_bytes < (64 << 20) / 256 + 2 * len(value)
-    assert replica.stored_index > 0
-    data.close()
 
 
 def test_a_level_that_this_program_does_not_know_is_never_stored(tmp_path):

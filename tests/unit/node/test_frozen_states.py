@@ -42,6 +42,8 @@ def freeze(node):
 
 def old_readers(node):
     """Transactions that keep LMDB from reusing pages, other than those of checkpoints."""
+    while node.partition.replica.sliced is not None:
+        node.partition.store_slice()
     store = node.partition.replica.backing
     env = store._env
     rows = [line.split()[-1] for line in env.readers().splitlines()[1:]]

@@ -10,17 +10,12 @@ from cluster.config.node import NodeConfig
 from cluster.util import read_ahead
 
 
-@pytest.mark.parametrize(("member_count", "share"), [(1, 2 << 20), (4, 512 << 10)])
-def test_unstored_bytes_are_shared_by_members_and_their_replicas(tmp_path, member_count, share):
-    place = {"node_id": 1, "members": "a:1,b:1", "replication": 1, "partition_count": 64}
+@pytest.mark.parametrize("member_count", [1, 4])
+def test_states_know_how_many_members_share_the_machine(tmp_path, member_count):
+    place = {"node_id": 1, "members": "a:1,b:1", "replication": 1, "partition_count": 4}
     config = NodeConfig(tmp_path, machine="m", member_count=member_count, **place)
     with closing(OpenNodeStorage(config)) as data:
-        assert len(data.replicas) == 32
-        assert {each._bytes_max for each in data._paces.values()} == {share}
         assert {each.read_ahead.member_count for each in data._stores.values()} == {member_count}
-        for number in list(data.replicas)[:16]:
-            data.detach_replica(number)()
-        assert {each._bytes_max for each in data._paces.values()} == {2 * share}
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="read-ahead is advised only on Linux")

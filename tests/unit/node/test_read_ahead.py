@@ -8,13 +8,11 @@ from pathlib import Path
 import pytest
 
 from cluster.partition.replica import Replica
-from cluster.partition.store_throttle import StateFlushCooldown, StateFlushThrottle
 from cluster.primitives.table import new_machine
 from cluster.state.store import Table
 from cluster.storage.lmdb_store import LmdbStore
 from cluster.util.system_memory import memory_bytes
 from flo._util.system import IS_LINUX
-from tests.unit.node.kit import ManualClock
 
 pytestmark = pytest.mark.skipif(not IS_LINUX, reason="needs /proc")
 
@@ -44,11 +42,7 @@ def test_it_depends_on_all_states_and_the_size_of_rows(
         with store.write() as txn:
             txn.put(Table.KV, b"key", bytes(value_bytes))
         store.read_ahead.note_replay(is_on=is_replay)
-        replica = Replica(
-            store,
-            new_machine(),
-            pace=StateFlushThrottle(1 << 20, ManualClock(), StateFlushCooldown()),
-        )
+        replica = Replica(store, new_machine(), read_ahead=store.read_ahead)
         with closing(replica), replica.view() as (txn, _):
             for _ in range(20):
                 txn.get(Table.KV, b"key")

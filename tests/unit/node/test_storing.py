@@ -1,84 +1,217 @@
 """When a node stores applied changes, and how it handles errors."""
 
-from itertools import pairwise
+from dataclasses import replace
+from itertools import count, pairwise
 
 import pytest
 
-from cluster.partition.storing import STORE_EVERY_S, StateFlushScheduler
+from cluster.config.node import Limits
+from cluster.partition.replica import WHOLE_STORE_BYTES
+from cluster.partition.storing import (
+    APPLY_S_MAX,
+    BUSY_STORE_EVERY_S,
+    PARTITION_BYTES,
+    STORE_EVERY_S,
+)
 from cluster.state.errors import CorruptState
+from cluster.storage.lmdb_store import LmdbStore
 from flo.wire.messages.core import KvPut
-from tests.unit.node.kit import ManualClock
-from tests.unit.node.small_cluster import SmallCluster
+from flo.wire.routing import partition_of
+from tests.unit.node import small_cluster
+from tests.unit.node.small_cluster import WAL, SmallCluster
 
 TICK_S = 0.02
-
-
-class Asked:
-    """A partition that notes when it is asked to store, which takes its time. Implements
-    `FlushablePartition`."""
-
-    def __init__(self, clock: ManualClock, takes_s: float = 0.0) -> None:
-        self._clock = clock
-        self._takes_s = takes_s
-        self.at: list[float] = []
-
-    def store(self) -> None:
-        self.at.append(self._clock.now)
-        self._clock.advance(self._takes_s)
+MIB = 1 << 20
+VALUE = bytes(32 << 10)
 
 
 class Many:
-    """Partitions, and who has them store."""
+    """Partitions of which each has a change at every tick, and the times of their stores."""
 
-    def __init__(self, count: int, *, takes_s: float = 0.0) -> None:
-        self.clock = ManualClock()
-        self.partitions = {number: Asked(self.clock, takes_s) for number in range(count)}
-        self.storing = StateFlushScheduler(self.partitions, self.clock)
+    def __init__(self, size, *, takes_s=0.0):
+        wal = replace(WAL, groups_max=size)
+        self.cluster = SmallCluster(owners=(1,) * size, nodes=(1,), wal_config=wal)
+        self.at = {number: [] for number in range(size)}
         self.most = 0
-        """That were asked in one tick."""
+        """Stores in one tick."""
+        keys = (b"%d" % number for number in range(20 * size))
+        self.keys = {partition_of(b"ns", key, size): key for key in keys}
+        for number, store in self.cluster.nodes[1].stores.items():
+            store.write = self.noting(number, store.write, takes_s)
+            self.put(number)
 
-    @property
-    def asked(self) -> int:
-        return sum(len(each.at) for each in self.partitions.values())
+    def noting(self, number, write, takes_s):
+        def noted():
+            self.at[number].append(self.cluster.clock.now)
+            self.cluster.clock.advance(takes_s)
+            self.stored.append(number)
+            return write()
 
-    def tick(self, count: int) -> None:
-        for _ in range(count):
-            before, begun = self.asked, self.clock.now
-            self.storing.tick()
-            self.most = max(self.most, self.asked - before)
-            self.clock.advance(max(0.0, begun + TICK_S - self.clock.now))
+        return noted
+
+    def put(self, number):
+        self.cluster.run(KvPut(b"ns", self.keys[number], b"value"))
+
+    def tick(self, ticks):
+        clock = self.cluster.clock
+        for _ in range(ticks):
+            self.stored, begun = [], clock.now
+            self.cluster.nodes[1].storing.tick()
+            self.most = max(self.most, len(self.stored))
+            for number in self.stored:
+                self.put(number)
+            clock.advance(max(0.0, begun + TICK_S - clock.now))
 
 
-@pytest.mark.parametrize("count", [1, 5, 100])
-def test_each_partition_stores_regularly_and_few_in_one_tick(count: int) -> None:
-    many = Many(count)
+@pytest.mark.parametrize("size", [1, 5, 40])
+def test_each_partition_stores_regularly_and_few_in_one_tick(size):
+    many = Many(size)
     many.tick(round(10 * STORE_EVERY_S / TICK_S))
-    assert many.most <= count / 16 + 1
-    for asked in many.partitions.values():
-        gaps = [after - before for before, after in pairwise(asked.at)]
+    assert many.most <= size / 16 + 1
+    for times in many.at.values():
+        gaps = [after - before for before, after in pairwise(times)]
         assert len(gaps) >= 6
         assert min(gaps) >= STORE_EVERY_S
         assert max(gaps) <= STORE_EVERY_S + 20 * TICK_S
 
 
-def test_slow_partitions_store_one_per_tick() -> None:
-    """Even with many slow partitions, a tick is short."""
-    many = Many(200, takes_s=TICK_S / 2)
-    many.tick(600)
+def test_slow_partitions_store_one_per_tick():
+    many = Many(40, takes_s=TICK_S / 2)
+    many.tick(400)
     assert many.most == 1
-    assert {len(asked.at) for asked in many.partitions.values()} == {3}
+    assert min(len(times) for times in many.at.values()) >= 2
 
 
-def test_replica_in_the_place_of_another_has_its_turn() -> None:
-    many = Many(2)
-    many.tick(100)
-    many.partitions[1] = new = Asked(many.clock)
-    many.tick(100)
-    assert new.at
+class OnDisk:
+    """A node whose states are files with a checkpoint. Each slice has one batch of rows."""
+
+    def __init__(self, folder, monkeypatch, size, limits=None):
+        self.files = []
+        monkeypatch.setattr(small_cluster, "MemoryStore", lambda: self.open(folder))
+        monkeypatch.setattr("cluster.partition.applying.STORE_SLICE_S", -1.0)
+        wal = replace(WAL, segment_bytes=8 * MIB)
+        self.cluster = SmallCluster(owners=(1,) * size, nodes=(1,), limits=limits, wal_config=wal)
+        self.node = self.cluster.nodes[1]
+        self.replicas = [each.replica for each in self.node.partitions.values()]
+        self.numbers = count()
+
+    def open(self, folder):
+        store = LmdbStore(folder / str(len(self.files)), boot_id="boot")
+        store.checkpoints.begin(0)()
+        store.checkpoints.end(is_durable=True)
+        self.files.append(store)
+        return store
+
+    def put(self, nbytes=1):
+        for _ in range(0, nbytes, len(VALUE)):
+            self.cluster.run(KvPut(b"ns", b"%d" % next(self.numbers), VALUE))
+
+    @property
+    def unstored(self):
+        return sum(each.unstored_bytes for each in self.replicas)
 
 
-def test_node_without_a_partition_has_nothing_to_store() -> None:
-    StateFlushScheduler({}, ManualClock()).tick()
+@pytest.fixture
+def on_disk(tmp_path, monkeypatch):
+    made = []
+
+    def make(size, limits=None):
+        made.append(OnDisk(tmp_path, monkeypatch, size, limits))
+        return made[0]
+
+    yield make
+    for replica, store in zip(made[0].replicas, made[0].files, strict=True):
+        replica.abandon()
+        store.discard()
+
+
+def test_partitions_share_the_budget_and_the_largest_changes_are_stored_in_slices(on_disk):
+    node, budget = on_disk(4, Limits(memory_bytes_max=256 * MIB)), 16 * MIB
+    sizes, peak = {}, 0
+    for _ in range(3 * budget // len(VALUE)):
+        node.put()
+        peak = max(peak, node.unstored)
+        storing = [each.sliced for each in node.replicas if each.sliced is not None]
+        assert len(storing) <= 1
+        sizes |= {each: each.changes.nbytes for each in storing}
+    assert budget <= peak <= budget * 5 // 4
+    assert len(sizes) >= 4
+    assert min(sizes.values()) >= budget // 4
+
+
+def test_one_partition_does_not_take_the_whole_budget(on_disk):
+    node = on_disk(1)
+    node.put(PARTITION_BYTES + MIB)
+    assert node.replicas[0].sliced.changes.nbytes < PARTITION_BYTES + MIB
+
+
+def test_a_store_that_is_late_catches_up_before_more_is_applied(on_disk):
+    node = on_disk(1)
+    node.node.storing.limit_to(4 * MIB, tight_bytes=0)
+    (replica,) = node.replicas
+    while replica.sliced is None:
+        node.put()
+    sliced = replica.sliced
+    node.node.storing.pace.grown_bytes += MIB // 2
+    node.put()
+    node.put()
+    assert 0.375 <= sliced.share_done < 1
+
+
+def test_many_changes_wait_longer_while_more_come(on_disk):
+    node = on_disk(1)
+    node.put(2 * WHOLE_STORE_BYTES)
+    (replica,), clock = node.replicas, node.cluster.clock
+    stored, begun = replica.stored_index, clock.now
+    while replica.sliced is None:
+        node.cluster.run(KvPut(b"ns", b"key", b"value"))
+        node.cluster.tick(0.1)
+    assert replica.stored_index == stored
+    assert BUSY_STORE_EVERY_S - 0.2 <= clock.now - begun <= BUSY_STORE_EVERY_S + 0.2
+
+
+def test_ticks_alone_store_many_changes_when_no_more_come(on_disk):
+    node = on_disk(2)
+    node.put(4 * WHOLE_STORE_BYTES)
+    for _ in range(round(STORE_EVERY_S / TICK_S) + 30):
+        node.cluster.tick(TICK_S)
+    assert all(each.stored_index == each.applied_index for each in node.replicas)
+    assert not node.node.storing.is_behind
+
+
+def test_entries_that_took_long_to_apply_are_stored_early(on_disk):
+    node = on_disk(2)
+    node.put(4 * WHOLE_STORE_BYTES)
+    quick, slow = node.replicas
+    quick.unstored_apply_s, slow.unstored_apply_s = APPLY_S_MAX * 0.4, APPLY_S_MAX * 0.7
+    for _ in range(4):
+        node.cluster.tick(TICK_S)
+    assert (quick.sliced, slow.sliced.index) == (None, slow.applied_index)
+
+
+def test_a_store_that_somebody_asks_for_needs_no_further_changes_or_ticks(on_disk):
+    node = on_disk(1)
+    node.put(3 * WHOLE_STORE_BYTES)
+    partition, (replica,) = node.node.partitions[0], node.replicas
+    partition.store()
+    assert replica.sliced is not None
+    assert not partition.is_idle
+    node.node.request_turn(0)
+    node.cluster.settle()
+    assert replica.stored_index == replica.applied_index
+
+
+def test_near_the_disk_reserve_stores_are_small_and_whole(on_disk):
+    node = on_disk(1)
+    node.put(3 * WHOLE_STORE_BYTES)
+    (replica,) = node.replicas
+    node.node.partitions[0].store_slice()
+    assert replica.sliced is not None
+    node.node.storing.limit_to(0, tight_bytes=MIB // 4)
+    for _ in range(40):
+        node.put()
+        assert replica.sliced is None
+        assert replica.unstored_bytes < MIB // 4 + 2 * len(VALUE)
 
 
 def test_applied_changes_are_stored_within_the_interval() -> None:
