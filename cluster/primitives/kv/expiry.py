@@ -30,20 +30,16 @@ _NEVER_MS = 2**64
 _TIME_BYTES: Final = 8
 _DIGEST_BYTES: Final = 16
 _EXPIRY: Final = Table.EXPIRY
-_DIGESTS_MAX: Final = 256
-_DIGESTED_BYTES_MAX: Final = 128
 
 
 class ExpiryIndex:
     """The EXPIRY table, with a lower bound of its earliest time, so that most log entries need no
     scan."""
 
-    __slots__ = ("_digests", "_earliest_ms")
+    __slots__ = ("_earliest_ms",)
 
     def __init__(self) -> None:
         self._earliest_ms = _NEVER_MS  # a lower bound: deleted rows do not raise it
-        self._digests: dict[bytes, bytes] = {}
-        """Of the latest short keys: a lock or a session soon has its time changed again."""
 
     @property
     def earliest_ms(self) -> int:
@@ -61,13 +57,7 @@ class ExpiryIndex:
         """Changes a key's expiry time; 0 means none."""
         if old_ms == new_ms:
             return
-        digest = self._digests.get(full)
-        if digest is None:
-            digest = blake2b(full, digest_size=_DIGEST_BYTES).digest()
-            if len(self._digests) >= _DIGESTS_MAX:
-                self._digests.clear()
-            if new_ms and len(full) <= _DIGESTED_BYTES_MAX:
-                self._digests[full] = digest
+        digest = blake2b(full, digest_size=_DIGEST_BYTES).digest()
         if old_ms:
             txn.delete(_EXPIRY, old_ms.to_bytes(_TIME_BYTES, "big") + digest)
         if new_ms:

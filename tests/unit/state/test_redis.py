@@ -8,7 +8,6 @@ from cluster.levels import LARGE_REDIS, RUNS
 from cluster.partition.replica import Replica
 from cluster.primitives.kv.commands import IS_COLLECTION, kv_get, kv_history
 from cluster.primitives.redis.running import ENTRY_WORK_MAX
-from cluster.primitives.redis.strings import commands as strings
 from cluster.primitives.table import new_machine
 from cluster.primitives.transaction.layouts import TXN_COMMIT
 from cluster.state.packing import pack
@@ -212,13 +211,10 @@ def test_both_kinds_of_clients_leave_rows_that_agree_on_every_replica(seed):
         assert all(list(txn.scan(table, b"")) == bench.rows(table) for table in Table)
 
 
-def test_the_options_of_set_are_remembered_within_a_limit(bench):
-    bench.one(redis(*[f"SET k v PX {1000 + number}" for number in range(600)]))
-    bench(["SET", "k", "v", *["NX"] * 1000])
-    assert 0 < len(strings._known) <= 256
-    assert max(map(len, strings._known)) <= 4
+def test_the_same_options_of_set_count_from_each_command(bench):
+    bench("SET k v PX 1599")
     bench("SET k v PX 1599", at_ms=500)
-    assert bench("PTTL k", at_ms=600) == 1499, "the time counts from each command"
+    assert bench("PTTL k", at_ms=600) == 1499
 
 
 def test_a_pipeline_that_deletes_an_expired_key_ends_where_earlier_releases_end_it():

@@ -71,22 +71,6 @@ class _SetGetExOptions:
             self.has_time, self.given_ms = True, to_int(self.time) * step_ms
 
 
-_KNOWN_MAX: Final = 256
-_known: Final[dict[Words, _SetGetExOptions]] = {}
-"""The latest options of SET: a cache or a lock sends the same ones with every key."""
-
-
-def _set_options(words: Words) -> _SetGetExOptions:
-    options = _known.get(words)
-    if options is None:
-        options = _SetGetExOptions(words, of_set=True)
-        if len(words) <= 4 and sum([len(word) for word in words]) <= 40:
-            if len(_known) >= _KNOWN_MAX:
-                _known.clear()
-            _known[words] = options
-    return options
-
-
 def _get(db: Database, words: Words) -> bytes:
     return db.value_of(db.string(words[1]))
 
@@ -124,7 +108,7 @@ def _set(db: Database, words: Words) -> bytes:
     if len(words) == 3:
         db.put(key, words[2], 0)
         return OK
-    options = _set_options(words[3:])
+    options = _SetGetExOptions(words[3:], of_set=True)
     at_ms = time_from(db, words[0], options.given_ms, options.from_now) if options.has_time else 0
     record = db.string(key) if options.gets else db.find(key)
     if options.condition == (b"XX" if record is None else b"NX"):
