@@ -168,6 +168,9 @@ class Runner:
                     raise
             self._openers += 1
         try:
+            directory = cast(FloClient, self._client)._directory
+            if directory is not None and greenlets.is_patched():
+                directory.open()  # Here, as gevent starts processes only from the main thread.
             result = thread.run(work or thread.connect(cast(FloClient, self._client)))
             thread.opened = True
             return result

@@ -3,6 +3,7 @@
 import asyncio
 import os
 import sys
+from pathlib import Path
 
 import gevent
 from gevent import monkey
@@ -13,6 +14,7 @@ if when == "first":
 
 from flo import DequeueOptions  # noqa: E402
 from flo.sync import FloClient  # noqa: E402
+from tests.support.web_servers import kill_node  # noqa: E402
 
 os.environ["FLO_EMBEDDED" if target.startswith("/") else "FLO_HOST"] = target
 os.environ["FLO_NAMESPACE"] = when
@@ -64,6 +66,10 @@ else:
 if child := os.fork():
     status = os.waitpid(child, 0)[1]
     assert status == 0, status
+    if target.startswith("/"):
+        client.close()
+        kill_node(Path(target))
+        client.connect()
     count()
     sys.stdout.write("done\n")
 else:
