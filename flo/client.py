@@ -131,7 +131,7 @@ class FloClient:
             connector: A custom transport that replaces TCP.
             observer: A callback that receives an event for each call, retry and connection.
             tracing: Whether calls create OpenTelemetry spans. Default: if the program has set up
-                OpenTelemetry.
+                OpenTelemetry. True needs that library.
             cluster_identity: Use only nodes that report this identity. Default: the identity that
                 most endpoints report.
 
@@ -173,7 +173,8 @@ class FloClient:
         FLO_KEY_FILE, FLO_CLUSTER_IDENTITY, FLO_TLS, FLO_TLS_CA, FLO_CLIENT_CERT and
         FLO_CLIENT_CERT_KEY. With FLO_EMBEDDED instead of FLO_HOST, it opens that directory. A
         blocking client created this way connects at its first call, so it can be created at import
-        time.
+        time. The variables are read once. FLO_SECRET_FILE is ignored, and FLO_CONFIG without
+        FLO_HOST is refused.
 
         Args:
             options: Constructor arguments, which override the environment.

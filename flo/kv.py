@@ -173,6 +173,9 @@ class KVOperations:
     ) -> PutResult:
         """Stores a value under a key.
 
+        A bytearray or memoryview is stored like bytes, and JSON without spaces. Any other type,
+        also inside a dict or list, raises ValidationError.
+
         Args:
             key: The key. Text is encoded as UTF-8.
             value: Bytes, text (stored as UTF-8), or a dict or list (stored as JSON).
@@ -331,7 +334,8 @@ class KVOperations:
     ) -> IncrResult:
         """Atomically adds to a signed 64-bit counter, which `counter` reads.
 
-        A missing key starts at 0. An existing key keeps its expiry.
+        A missing key starts at 0. An existing key keeps its expiry. The value is 8 bytes, little
+        endian. Until the next `put`, results of `get`, `mget` and `history` have it in `counter`.
 
         Args:
             key: The key. Text is encoded as UTF-8.
@@ -758,6 +762,10 @@ class KVOperations:
         timeout_ms: Duration | None = None,
     ) -> GetJsonResult[object] | None:
         """Reads part of a JSON document.
+
+        A name in single or double quotes may have any character, with the escapes of RFC 9535. Of
+        fields with one name, the last counts. A byte-order mark is ignored. The result's `text` has
+        the stored bytes, so no number is rounded.
 
         Args:
             key: The key. Text is encoded as UTF-8.
