@@ -119,6 +119,7 @@ async def follows_its_files(cluster, address, trust):
     await eventually("the new certificate is in force", shows_it)
 
 
+@pytest.mark.nightly
 async def test_an_engine_goes_on_when_keys_come_and_a_removal_waits_for_it(tmp_path, monkeypatch):
     monkeypatch.setattr("cluster.engine.host.inline.InProcessEngine", SubprocessEngine)
     with HeldPorts(1) as held:

@@ -108,6 +108,7 @@ def test_the_environment_chooses_no_cluster(tmp_path: Path) -> None:
     assert dict(os.environ) == before
 
 
+@pytest.mark.nightly
 async def test_a_cluster_with_tls_and_keys_is_measured_and_left_as_it_was(tmp_path: Path) -> None:
     path = tmp_path / "theirs.json"
     async with served(tmp_path) as node:
@@ -148,6 +149,7 @@ async def test_a_key_that_could_not_clean_up_is_refused_first(tmp_path: Path) ->
             assert advice in refused.stderr
 
 
+@pytest.mark.nightly
 async def test_an_address_that_leads_nowhere_and_an_interruption(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -167,6 +169,7 @@ async def test_an_address_that_leads_nowhere_and_an_interruption(
                 assert await contents(client) == []
 
 
+@pytest.mark.nightly
 async def test_no_transaction_is_left_open(tmp_path: Path) -> None:
     """The windows together have more than the 1,024 that a node allows."""
     path = tmp_path / "txn.json"

@@ -26,6 +26,7 @@ NAMES = ("kill a node", "kill all", "pause a node", "isolate a node")
 
 
 @pytest.mark.early
+@pytest.mark.nightly
 async def test_some_faults_once(tmp_path: Path) -> None:
     settings = ChaosSettings(FIXED_SEED, rounds_max=len(NAMES), fault_s=(0.5, 1.5), names=NAMES)
     await good_run_of(tmp_path, settings, DurableRunLoad)

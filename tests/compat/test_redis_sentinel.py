@@ -20,6 +20,7 @@ def packages():
 
 
 @pytest.mark.parametrize("is_secured", [False, True], ids=["plain", "key and TLS"])
+@pytest.mark.nightly(after=1)
 def test_clients_go_on_and_find_all_acknowledged_writes(packages, tmp_path, is_secured):
     outcomes = failover.run_trial(
         failover.FailoverTrial(packages, is_secured, tmp_path, timeout_s=5)

@@ -84,6 +84,7 @@ def test_a_build_that_must_compile_says_what_is_missing(sources):
     assert "FLO_COMPILE=1, but this is missing: a C compiler (no-such-compiler" in ended.stdout
 
 
+@pytest.mark.nightly
 def test_a_build_that_may_compile_does_without(sources):
     ended = wheel_of(sources, FLO_COMPILE="auto")
     assert ended.returncode == 0

@@ -4,6 +4,7 @@ import asyncio
 import json
 from contextlib import asynccontextmanager, suppress
 
+import pytest
 from click.testing import CliRunner
 
 from cluster import Node, NodeConfig
@@ -86,6 +87,7 @@ async def founded(directory, founders):
             await asyncio.gather(*map(cluster.stop, list(cluster.nodes)))
 
 
+@pytest.mark.nightly
 async def test_one_node_grows_to_three_and_seven_and_back_to_three(tmp_path):
     written = []
 

@@ -65,6 +65,7 @@ def run(tmp_path):
         yield run
 
 
+@pytest.mark.nightly
 def test_the_node_outlives_a_reload_of_runserver(tmp_path, port, run):
     settings = tmp_path / "local_settings.py"
     settings.write_text(SETTINGS)

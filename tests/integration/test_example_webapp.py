@@ -77,6 +77,7 @@ async def test_a_profile_is_changed_by_who_has_seen_it_last(web: list[httpx.Asyn
     assert odd.status_code == 400
 
 
+@pytest.mark.nightly
 async def test_health_tells_when_a_worker_can_serve(workers: Workers) -> None:
     apps = [create_app(node_config(workers.environment(worker))) for worker in WORKERS]
     async with AsyncExitStack() as stack:
@@ -153,6 +154,7 @@ def processes(workers: Workers) -> Iterator[Processes]:
         processes.stop()
 
 
+@pytest.mark.nightly
 async def test_real_workers_go_on_when_one_is_killed(processes: Processes) -> None:
     # No proxy of the machine may come between.
     async with httpx.AsyncClient(trust_env=False, timeout=30) as http:

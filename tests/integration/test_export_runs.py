@@ -3,6 +3,8 @@
 import asyncio
 from contextlib import asynccontextmanager
 
+import pytest
+
 from bench.harness.local_cluster import LocalCluster
 from flo import App, Context, FloClient
 from flo.wire.messages import run as wire
@@ -46,6 +48,7 @@ async def test_runs_go_on_in_a_cluster_with_more_partitions(before_runs, tmp_pat
         assert "into as many partitions as the exported cluster had" in refused.stderr
 
 
+@pytest.mark.nightly
 async def test_a_cluster_with_nodes_before_runs_is_exported(before_runs, tmp_path):
     with MixedCluster(dict.fromkeys((1, 2), before_runs), tmp_path, partitions=6) as cluster:
         async with FloClient(cluster.endpoints) as client:

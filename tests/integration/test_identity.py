@@ -50,6 +50,7 @@ async def test_all_nodes_have_the_same_and_know_it_without_a_majority(tmp_path):
         assert not nodes.failures
 
 
+@pytest.mark.nightly
 async def test_a_lost_only_founder_gives_up_the_identity_that_it_has_made_alone(tmp_path):
     async with nodes_in(tmp_path, 1, joining=2) as nodes:
         await nodes.start(1, 2, 3)
@@ -80,6 +81,7 @@ async def test_a_node_that_is_founded_alike_is_told_apart(tmp_path):
 
 
 @pytest.mark.parametrize("is_restored", [False, True], ids=["emptied", "restored"])
+@pytest.mark.nightly(after=1)
 async def test_a_running_client_follows_a_new_cluster_at_its_address(tmp_path, caplog, is_restored):
     async with nodes_in(tmp_path / "nodes", 1) as nodes:
         await nodes.start(1)

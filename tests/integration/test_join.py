@@ -87,6 +87,7 @@ async def test_one_node_grows_to_three_and_each_restarts_or_loses_its_disk(tmp_p
         assert list(document(nodes).nodes) == [1, 2, 3]
 
 
+@pytest.mark.nightly
 async def test_wait_of_redis_counts_the_present_voters(tmp_path):
     async with nodes_here(tmp_path, founders=1) as nodes:
         reader, writer = await asyncio.open_connection("127.0.0.1", nodes.running[1].client_port)
@@ -139,6 +140,7 @@ async def test_an_embedded_node_joins_and_hears_of_its_removal(tmp_path):
         await check_written(nodes, 1)
 
 
+@pytest.mark.nightly
 def test_a_cluster_for_tests_gets_a_further_node():
     with EmbeddedCluster() as cluster:
         assert cluster.add_node() == 4
@@ -147,6 +149,7 @@ def test_a_cluster_for_tests_gets_a_further_node():
         assert len(cluster.endpoints.split(",")) == 4
 
 
+@pytest.mark.nightly
 async def test_a_join_waits_for_a_majority(tmp_path, caplog):
     async with nodes_here(tmp_path, 1) as nodes:
         await nodes.stop(1)
@@ -224,6 +227,7 @@ async def test_mistakes_are_named_and_add_no_member(tmp_path):
     ("host", "complaint"),
     [("elsewhere", "this node has the loopback address"), ("0.0.0.0", "no address to advertise")],
 )
+@pytest.mark.nightly
 async def test_a_first_node_with_a_wrong_address_is_restarted(tmp_path, host, complaint):
     async with nodes_here(tmp_path, founders=1) as nodes:
         await nodes.stop(1)
@@ -235,6 +239,7 @@ async def test_a_first_node_with_a_wrong_address_is_restarted(tmp_path, host, co
         await plan_reached(nodes)
 
 
+@pytest.mark.nightly
 async def test_a_node_of_an_earlier_release_is_named(tmp_path):
     earlier = network(1, Recorder(), {}, level=13, secret=None)
     await earlier.start()
@@ -257,6 +262,7 @@ async def test_a_node_without_an_id_can_only_ask_to_join(tmp_path):
         assert document(nodes).version == 0
 
 
+@pytest.mark.nightly
 async def test_an_address_that_a_node_has_told_survives_a_restart(tmp_path):
     async with nodes_here(tmp_path) as nodes:
         await write(nodes, 1)

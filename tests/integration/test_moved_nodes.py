@@ -5,6 +5,8 @@ from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 from pathlib import Path
 
+import pytest
+
 from cluster.config.node import NodeConfig
 from cluster.embedded import Node
 from cluster.storage.wal_config import WalConfig
@@ -77,6 +79,7 @@ async def test_a_node_that_has_moved_is_found(tmp_path: Path) -> None:
 
 
 @linux_only
+@pytest.mark.nightly
 async def test_two_moved_nodes_find_each_other_through_the_third(tmp_path: Path) -> None:
     async with movable(tmp_path) as cluster:
         await cluster.move(1)

@@ -153,7 +153,7 @@ def test_the_node_outlives_its_first_opener_and_is_not_its_child(data, hold):
     assert pid_of(data) == pid
 
 
-@pytest.mark.extended
+@pytest.mark.nightly
 def test_the_node_starts_beside_a_projects_modules_and_under_another_executable(
     hold, tmp_path, monkeypatch
 ):
@@ -178,7 +178,7 @@ def test_a_forked_child_uses_the_client_and_leaves_the_parent_its_node(data, hol
     assert "stopping" not in log_of(data)
 
 
-@pytest.mark.extended
+@pytest.mark.nightly
 def test_a_client_can_be_closed_at_exit(data, hold, capfd):
     holder = hold(HOLDER + "import atexit; atexit.register(client.close)", linger_s=0)
     assert holder.communicate()[0] == "1\n"
@@ -186,7 +186,7 @@ def test_a_client_can_be_closed_at_exit(data, hold, capfd):
     assert log_of(data).endswith("INFO stopping\n")
 
 
-@pytest.mark.extended
+@pytest.mark.nightly
 def test_a_directory_opens_from_a_deleted_working_directory(data, tmp_path, monkeypatch):
     (tmp_path / "release").mkdir()
     monkeypatch.chdir(tmp_path / "release")
@@ -195,7 +195,7 @@ def test_a_directory_opens_from_a_deleted_working_directory(data, tmp_path, monk
         assert client.kv.incr("n").value == 1
 
 
-@pytest.mark.extended
+@pytest.mark.nightly
 def test_other_settings_are_refused_until_their_holders_have_gone(data):
     port = free_base_port(1)
     with ExitStack() as stack:
@@ -216,7 +216,7 @@ def test_other_settings_are_refused_until_their_holders_have_gone(data):
         assert tcp_ports_of(pid_of(data)) == set(), "a setting that was removed no longer holds"
 
 
-@pytest.mark.extended
+@pytest.mark.nightly
 def test_a_newer_release_replaces_the_node_and_an_older_one_uses_it(data, monkeypatch):
     with FloClient.open(data, linger_s=0, **SMALL) as client:
         client.kv.put("kept", b"1")
@@ -231,7 +231,7 @@ def test_a_newer_release_replaces_the_node_and_an_older_one_uses_it(data, monkey
             assert client.kv.get("kept").value == b"1"
 
 
-@pytest.mark.extended
+@pytest.mark.nightly
 def test_after_sigterm_the_node_serves_its_openers_but_does_not_linger(data, monkeypatch):
     with FloClient.open(data, linger_s=600, **SMALL) as client:
         pid = pid_of(data)
@@ -246,7 +246,7 @@ def test_after_sigterm_the_node_serves_its_openers_but_does_not_linger(data, mon
             assert elsewhere.kv.incr("n").value == 501
 
 
-@pytest.mark.extended
+@pytest.mark.nightly
 def test_a_deleted_directory_ends_its_node_and_does_not_return_empty(data):
     with FloClient.open(data, linger_s=600, **SMALL) as client:
         pid = pid_of(data)
@@ -258,7 +258,7 @@ def test_a_deleted_directory_ends_its_node_and_does_not_return_empty(data):
         assert not (data / "embedded").exists()
 
 
-@pytest.mark.extended
+@pytest.mark.nightly
 def test_a_forgotten_client_closes_the_directory(data):
     FloClient.open(data, linger_s=0, **SMALL)
     pid = pid_of(data)
@@ -319,7 +319,7 @@ def test_a_failed_start_names_its_cause(data, tmp_path, monkeypatch):
         FloClient.open(tmp_path / "other")
 
 
-@pytest.mark.extended
+@pytest.mark.nightly
 def test_doctor_suggests_no_hosts_for_a_directory(data):
     data.mkdir()
     (data / "notes.txt").touch()
@@ -337,7 +337,7 @@ def test_root_starts_no_node_in_the_directory_of_another_user(data):
     assert not list(data.iterdir())
 
 
-@pytest.mark.extended
+@pytest.mark.nightly
 def test_commands_open_the_directory_with_its_last_settings(data, tmp_path, monkeypatch):
     data.mkdir()
     assert "has no data yet" in flo_command("--embedded", data, "kv", "get", "k").stderr
@@ -383,7 +383,7 @@ for wrong in ({}, given | {"lisen": 1}, given | {"peer_listen": "127.0.0.1:1"}):
 """
 
 
-@pytest.mark.extended
+@pytest.mark.nightly
 def test_django_opens_the_directory_of_its_setting_at_startup(hold):
     started, missing, unknown, with_peers = hold(DJANGO, linger_s=0).stdout.read().splitlines()
     assert started == "True True 1"
@@ -392,7 +392,7 @@ def test_django_opens_the_directory_of_its_setting_at_startup(hold):
     assert "add 'flo.django.open_at_startup' to MIDDLEWARE" in with_peers
 
 
-@pytest.mark.extended
+@pytest.mark.nightly
 def test_a_worker_waits_for_the_directory_and_the_engine_needs_no_port(data, tmp_path):
     (tmp_path / "jobs.py").write_text(
         "from flo import App\n"
@@ -418,7 +418,7 @@ def test_a_worker_waits_for_the_directory_and_the_engine_needs_no_port(data, tmp
     assert worker.returncode == 0
 
 
-@pytest.mark.extended
+@pytest.mark.nightly
 def test_a_directory_grows_to_three_nodes_and_survives_the_loss_of_the_first(data, tmp_path):
     """The steps of docs/operate/embed.md."""
     with FloClient.open(data, linger_s=0, **SMALL) as alone:

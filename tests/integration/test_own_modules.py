@@ -52,12 +52,13 @@ def test_a_folder_bench_without_init_is_not_hidden(tmp_path):
         ("bench.py", "flo bench"),
     ],
 )
-@pytest.mark.nightly(after=2)
+@pytest.mark.nightly(after=1)
 def test_the_benches_run_beside_those_of_the_project(tmp_path, own, command):
     write(tmp_path, own, "cluster.py")
     assert "\n  failover " in python(tmp_path, "-m", *command.split(), "--help")
 
 
+@pytest.mark.nightly
 def test_client_commands_that_use_parts_of_the_server(tmp_path):
     write(tmp_path, "cluster/__init__.py")
     with EmbeddedCluster() as cluster:

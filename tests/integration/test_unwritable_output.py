@@ -60,6 +60,7 @@ def stop(process):
     return process.wait()
 
 
+@pytest.mark.nightly(after=1)
 def test_node_worker_and_client_keep_their_exit_codes(start, tmp_path):
     (tmp_path / "shop.py").write_text(APP)
     port = free_base_port(1)
@@ -76,6 +77,7 @@ def test_node_worker_and_client_keep_their_exit_codes(start, tmp_path):
 
 
 @pytest.mark.parametrize("start", [pytest.param("full disk", marks=linux_only)], indirect=True)
+@pytest.mark.nightly
 def test_up_serves_and_ends_with_0(start):
     port = free_base_port(1)
     up = start(f"up --nodes 1 --partitions 1 --base-port {port}")

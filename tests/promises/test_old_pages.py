@@ -23,13 +23,18 @@ from tests.support.old_release import PINNED, PRESENT, OldRelease, pinned_releas
 from tests.support.ports import free_base_port
 
 
+def _marks(kind, place):
+    """Each command of a transcript or a procedure is a process, so these are nightly, as in
+    tests/docs. CI keeps the procedure of backups."""
+    is_slow = kind == "console" or (kind == "procedure" and not place.endswith("backup.md"))
+    return pytest.mark.nightly if is_slow else ()
+
+
 def pytest_generate_tests(metafunc):
     if "digests" in metafunc.fixturenames:
         cases = list(to_run(everything=metafunc.config.getoption("--long")))
         ids = [f"{release_id(version)}-{kind}-{place}" for version, kind, place, _ in cases]
-        # Each command of a transcript is a process, so these are nightly, as in tests/docs.
-        marks = {"console": pytest.mark.nightly}
-        cases = [pytest.param(*each, marks=marks.get(each[1], ())) for each in cases]
+        cases = [pytest.param(*each, marks=_marks(each[1], each[2])) for each in cases]
         metafunc.parametrize(("written_for", "kind", "place", "digests"), cases, ids=ids)
 
 

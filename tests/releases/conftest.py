@@ -36,6 +36,22 @@ sampled = pytest.mark.parametrize(
 """For tests that start nodes: they get the other clusters only with `--long`."""
 
 
+def _marks_of_ends(source: Path):
+    if not _is_sampled(source):
+        return pytest.mark.long
+    is_end = source == KEPT[0] or source.parent == KEPT[-1].parent
+    return pytest.mark.extended if is_end else pytest.mark.nightly
+
+
+sampled_ends = pytest.mark.parametrize(
+    "kept",
+    [pytest.param(each, marks=_marks_of_ends(each)) for each in KEPT],
+    ids=_id,
+    indirect=True,
+)
+"""As `sampled`, but CI has only the oldest cluster and those of the newest release."""
+
+
 @pytest.fixture(params=KEPT, ids=_id)
 def kept(request: pytest.FixtureRequest, tmp_path) -> Kept:
     return Kept(request.param, tmp_path)

@@ -6,7 +6,7 @@ from cluster.levels import NEWEST
 from flo import EnqueueOptions, FloClient, NoSuchTransactionError, StreamGroupReadOptions
 from tests.integration.kit import eventually
 from tests.releases.comparing import check_seen
-from tests.releases.conftest import sampled
+from tests.releases.conftest import sampled, sampled_ends
 from tests.releases.kept import HeldClock, Kept, running
 
 HOUR_MS = 3_600_000
@@ -27,8 +27,7 @@ async def test_a_client_reads_what_was_there_and_goes_on_with_it(kept: Kept) -> 
             await check_failures_two_hours_later(client.with_namespace("failures"))
 
 
-@sampled
-@pytest.mark.extended
+@sampled_ends
 async def test_a_raised_level_changes_nothing_that_is_there(kept: Kept) -> None:
     async with running(kept, HeldClock(kept.at_ms), level_wait_s=0) as (client, nodes):
 

@@ -91,6 +91,7 @@ def test_stored_plan_replays_exactly() -> None:
     ],
     ids=lambda each: each.switch_off.__name__,
 )
+@pytest.mark.nightly(after=2)
 def test_judge_notices(ablation: EventAblation, monkeypatch: pytest.MonkeyPatch) -> None:
     ablation.switch_off(monkeypatch)
     seeds = range(ablation.seed, ablation.seed + ABLATION_SEEDS)

@@ -33,7 +33,7 @@ def assert_steady(cluster, seconds):
 
 
 @pytest.mark.parametrize("conditions", CELLS, ids=str)
-@pytest.mark.nightly(after=4)
+@pytest.mark.nightly(after=2)
 def test_leaders_stay_under_load_and_are_replaced_in_time(conditions):
     seed = CELLS.index(conditions)
     cluster = settled(conditions, seed=seed)
@@ -43,6 +43,7 @@ def test_leaders_stay_under_load_and_are_replaced_in_time(conditions):
 
 
 @pytest.mark.parametrize("conditions", [LOOPBACK, WORST], ids=str)
+@pytest.mark.nightly(after=1)
 def test_five_nodes_need_one_election(conditions):
     cluster = settled(conditions, nodes=5)
     terms = cluster.terms()
@@ -61,6 +62,7 @@ def test_failover_on_loopback_is_quick(fault, limit_s, seed):
 
 
 @pytest.mark.parametrize("seed", range(6))
+@pytest.mark.nightly(after=1)
 def test_connections_that_close_during_an_election_do_not_restart_it(seed):
     cluster = settled(WORST, seed=seed)
     cluster.run(3 + seed / 5)
@@ -71,6 +73,7 @@ def test_connections_that_close_during_an_election_do_not_restart_it(seed):
     assert sum(cluster.terms()) == sum(terms) + led
 
 
+@pytest.mark.nightly
 def test_a_distant_leader_that_freezes_is_replaced_in_time():
     cluster = settled(WORST)
     cluster.freeze(1)
@@ -78,12 +81,14 @@ def test_a_distant_leader_that_freezes_is_replaced_in_time():
 
 
 @pytest.mark.parametrize("conditions", [WORST, Conditions(0.0, 3.0)], ids=str)
+@pytest.mark.nightly(after=1)
 def test_leaders_stay_when_conditions_worsen_at_once(conditions):
     cluster = settled(LOOPBACK)
     cluster.conditions = conditions
     assert_steady(cluster, 20)
 
 
+@pytest.mark.nightly
 def test_backoff_finds_leaders_without_any_measurement_of_peers():
     cluster = settled(LOOPBACK, has_news=False)
     cluster.conditions = WORST
@@ -92,6 +97,7 @@ def test_backoff_finds_leaders_without_any_measurement_of_peers():
     assert cluster.time_to_write() <= 2 * WORST.failover_s
 
 
+@pytest.mark.nightly
 def test_a_preferred_leader_gets_its_partitions_back_with_one_election():
     cluster = settled(WORST)
     terms, leader = cluster.terms(), cluster.nodes[1]
@@ -101,6 +107,7 @@ def test_a_preferred_leader_gets_its_partitions_back_with_one_election():
     assert cluster.terms() == [terms[0] + 2, *terms[1:]]
 
 
+@pytest.mark.nightly
 def test_a_node_with_the_only_slow_disk_loses_its_partitions_for_good():
     cluster = settled(LOOPBACK)
     cluster.sync_s[1] = 4.0
@@ -127,6 +134,7 @@ def test_a_leader_resigns_when_the_disks_of_its_followers_hang_for_long():
     assert cluster.run_until(lambda: not cluster.nodes[1].group.is_leader, 10)
 
 
+@pytest.mark.nightly
 def test_a_longer_election_timeout_lets_a_node_pause_for_longer():
     cluster = settled(LOOPBACK, election_timeout_ms=3_000)
     cluster.run(1)
@@ -134,6 +142,7 @@ def test_a_longer_election_timeout_lets_a_node_pause_for_longer():
     assert 2.7 < cluster.time_to_write() <= 3
 
 
+@pytest.mark.nightly
 def test_a_longer_election_timeout_does_not_delay_failover_after_a_kill():
     cluster = settled(LOOPBACK, election_timeout_ms=3_000)
     cluster.kill(1)
@@ -172,6 +181,7 @@ def test_a_replica_moves_under_load():
 
 
 @pytest.mark.parametrize("conditions", [Conditions(0.0, 1.2), WORST], ids=str)
+@pytest.mark.nightly(after=1)
 def test_a_hand_over_takes_at_most_two_syncs_more_than_a_failover(conditions):
     cluster = settled(conditions)
     leader = cluster.nodes[1]

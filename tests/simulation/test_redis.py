@@ -127,6 +127,7 @@ def replicas_draw_anew(patch: pytest.MonkeyPatch) -> None:
         ),
     ],
 )
+@pytest.mark.nightly(after=2)
 def test_judge_notices(
     switch_off: ablations.SwitchOff, verdict: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -30,6 +30,7 @@ def assert_strands(fault):
 
 
 @interpreted_only("it replaces a method")
+@pytest.mark.nightly
 def test_the_check_notices_a_node_that_closes_before_its_client(monkeypatch):
     monkeypatch.setattr(ClientResponseQueue, "note_delivery", lambda _: None)
     assert_strands(STOP)

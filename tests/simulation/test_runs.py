@@ -82,6 +82,7 @@ def test_stored_plan_replays_exactly() -> None:
     [pytest.param(each, marks=pytest.mark.long if each.is_rare else ()) for each in RUN_ABLATIONS],
     ids=lambda each: each.switch_off.__name__,
 )
+@pytest.mark.nightly(after=2)
 def test_judge_notices(ablation: RunAblation, monkeypatch: pytest.MonkeyPatch) -> None:
     ablation.switch_off(monkeypatch)
     seeds = range(ablation.seed, ablation.seed + ABLATION_SEEDS)

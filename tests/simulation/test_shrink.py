@@ -63,6 +63,7 @@ def test_plan_survives_its_file() -> None:
     assert from_text(to_text(empty, "")) == empty
 
 
+@pytest.mark.nightly
 def test_planted_bug_is_found_shrunk_kept_and_seen_again(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

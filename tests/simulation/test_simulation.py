@@ -191,6 +191,7 @@ def done_with_the_rest(simulation: Run) -> Counter[str]:
 
 
 @pytest.mark.parametrize("size", SIZES)
+@pytest.mark.nightly(after=1)
 def test_seed_replays_exactly(size: int) -> None:
     one, other = (run(plan_of(5, size)) for _ in range(2))
     assert one.trace == other.trace

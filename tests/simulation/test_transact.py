@@ -96,6 +96,7 @@ def unknown_outcomes_run_the_function_again(patch):
         (unknown_outcomes_run_the_function_again, "although it was repeated"),
     ],
 )
+@pytest.mark.nightly(after=2)
 def test_each_protection_is_missed(ablation, words, monkeypatch):
     ablation(monkeypatch)
 

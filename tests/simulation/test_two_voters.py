@@ -59,6 +59,7 @@ class LossBeforeTheStep(MemberRun):
 @interpreted_only("it replaces a function of the server")
 @pytest.mark.parametrize("seed", range(3))
 @pytest.mark.parametrize("voters", [3, 1])
+@pytest.mark.nightly(after=2)
 def test_no_step_relies_on_a_disk_that_was_lost_before_it(voters, seed, monkeypatch):
     """The run checks that the plan is reached, and that no acknowledged write is lost."""
     simulation = LossBeforeTheStep(seed, voters)

@@ -6,10 +6,11 @@ Compiled code calls the methods of its own classes directly, so no test can repl
 import pytest
 
 from cluster.assembly.status import build
+from tests.support.tiers import INTERPRETED_REASON
 
 IS_COMPILED = build() == "compiled"
 
 
 def interpreted_only(why: str) -> pytest.MarkDecorator:
     """Marks a test that cannot work with compiled modules."""
-    return pytest.mark.skipif(IS_COMPILED, reason=f"only interpreted: {why}")
+    return pytest.mark.skipif(IS_COMPILED, reason=INTERPRETED_REASON + why)

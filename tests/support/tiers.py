@@ -5,26 +5,25 @@
     nightly    only `make test-all` runs these
 
 The marks `extended` and `nightly` move a test to that later tier, or with `after=N` all but its
-first N cases. `file_tables.py` explains the tables.
+first N cases. The extended tests of `COMPILED_ONLY` run on one build in CI, and on both at night.
+`file_tables.py` explains the tables.
 """
 
 from tests.support.file_tables import has_file
 
 TIERS = ("quick", "extended", "nightly")
+INTERPRETED_REASON = "only interpreted: "
 
 QUICK = {
     "access": """cancelled_connect certificates cli client client_tls gate http_keys http_routes
-        isolation key_files keys one_namespace operations peer_tls plain_listen resp run_ids
-        settings tls_port""",
+        isolation key_files one_namespace operations peer_tls plain_listen resp run_ids settings""",
     "backup": "damage manifests restore",
     "bench": "key_mixes liveness_figures pairing",
     "chaos": "ironflow_judge sourcing_judge",
-    "client_port": "dialects http inline reader websocket",
+    "client_port": "http inline reader",
     "docs": "links reference",
-    "integration": """action_worker data_plane embedded export_round_trip failover host_program
-        locks node_takeover open_directory resp_connections stored_founding storing sync_client
-        take_sessions unseen_deliveries
-        worker_contract""",
+    "integration": """action_worker data_plane embedded failover host_program locks node_takeover
+        open_directory stored_founding storing sync_client take_sessions worker_contract""",
     "integration/cli": "workflows",
     "integration/engine": "loop",
     "integration/events": "events followers flow_control projections",
@@ -33,12 +32,11 @@ QUICK = {
     "integration/jobs": "busy_partition runner transitions",
     "integration/monitor": "doctor",
     "integration/push": "checks endpoint pusher",
-    "ironflow": """buckets api_server entities functions runs steps topics webhooks websocket
-        workers""",
+    "ironflow": "buckets api_server entities functions runs steps topics webhooks websocket",
     "promises": "compare snippets",
     "property": "*",
     "releases": "reading",
-    "resp": "pubsub scripts streams",
+    "resp": "scripts streams",
     "simulation": "first_start short",
     "unit": "* -monitoring_files -names -release_script -tidy -version",
     "unit/cli": "* -completion -up_children",
@@ -46,7 +44,7 @@ QUICK = {
     "unit/histories": "*",
     "unit/members": "*",
     "unit/node": """* -embedded -export_engine -export_runs -frozen_states -large_requests
-        -abandoned_commands
+        -abandoned_commands -flow_control -large_runs -run_cache -run_overflow -run_tags -run_turns
         -log_lines -run_edits -run_origins -run_places -snapshot_crashes -staging -work_per_pass""",
     "unit/peers": "*",
     "unit/raft": "*",
@@ -73,8 +71,9 @@ NIGHTLY = {
         work_goes_on""",
     "integration/cli": "import_redis values_and_names worker_observability worker_processes",
     "ironflow": "moves",
-    "releases": """cluster commented_secret event_heads identity level_17_checkpoints
-        level_19_collections rolling rolling_engines tables""",
+    "releases": """cluster commented_secret event_heads identity level_11 level_12
+        level_14_edition_2 level_15_stops level_16_search level_17_checkpoints level_18_machines
+        level_19_collections old_worker_restart rolling rolling_engines tables""",
     "simulation": "cut_links machines",
     "web": "schemathesis",
     "web/console": "data frame looks workflows",
@@ -100,6 +99,20 @@ COMPILED = {
     "unit/wire": "*",
 }
 """What CI runs again on the compiled build, apart from nightly tests."""
+
+COMPILED_ONLY = {
+    "access": "every_route keys tls_port",
+    "chaos": "chaos",
+    "client_port": "dialects websocket",
+    "integration": "export_round_trip planned_restarts resp_connections unseen_deliveries",
+    "ironflow": "workers",
+    "resp": "*",
+    "unit/node": """abandoned_commands embedded export_engine export_runs flow_control
+        large_requests large_runs log_lines resp_* run_* runs""",
+    "unit/state": "import_elements lua script_limits",
+}
+"""CI runs the extended tests of these files only on the compiled build, unless they are
+`interpreted_only`. On the interpreted build they are nightly."""
 
 _EXTENDED_FIXTURES = ("before_members", "before_runs", "old_release", "redis_port", "release_0_")
 """The beginnings of their names. They need Redis or the git history."""
@@ -137,4 +150,12 @@ def may_have(path, tier):
 def is_in(item, case, tier):
     if tier == "compiled":
         return has_file(COMPILED, item.path) and tier_of(item, case) != "nightly"
-    return tier_of(item, case) == tier
+    own = tier_of(item, case)
+    if own == "extended" and has_file(COMPILED_ONLY, item.path) and not _is_interpreted_only(item):
+        own = "nightly"
+    return own == tier
+
+
+def _is_interpreted_only(item):
+    reasons = (mark.kwargs.get("reason", "") for mark in item.iter_markers("skipif"))
+    return any(reason.startswith(INTERPRETED_REASON) for reason in reasons)

@@ -3,18 +3,20 @@
 import shutil
 import subprocess
 import sys
+from types import SimpleNamespace
 
 import pytest
 
+from tests.support.builds import interpreted_only
 from tests.support.file_tables import TESTS, has_file
 from tests.support.shards import SHARDS, shard_of
-from tests.support.tiers import COMPILED, NIGHTLY, QUICK, tier_of_file
+from tests.support.tiers import COMPILED, COMPILED_ONLY, NIGHTLY, QUICK, TIERS, is_in, tier_of_file
 
 FILES = sorted(TESTS.rglob("test_*.py"))
 
 
 def test_every_pattern_matches_a_file():
-    for table in (QUICK, NIGHTLY, COMPILED, *SHARDS.values()):
+    for table in (QUICK, NIGHTLY, COMPILED, COMPILED_ONLY, *SHARDS.values()):
         for folder, patterns in table.items():
             for pattern in patterns.replace("**", "*").split():
                 name = f"test_{pattern.lstrip('-')}.py"
@@ -29,6 +31,24 @@ def test_every_file_is_in_a_shard_and_no_shard_is_empty():
 
 def test_no_file_is_both_quick_and_nightly():
     assert not [path for path in FILES if has_file(QUICK, path) and has_file(NIGHTLY, path)]
+
+
+def test_what_is_left_to_the_compiled_build_runs_there():
+    left = [path for path in FILES if has_file(COMPILED_ONLY, path)]
+    assert not [path for path in left if not has_file(COMPILED, path)]
+
+
+@pytest.mark.parametrize(
+    ("marks", "tier"), [([], "nightly"), ([interpreted_only("it patches").mark], "extended")]
+)
+def test_what_cannot_run_compiled_stays_in_the_extended_tier(marks, tier):
+    item = SimpleNamespace(
+        path=TESTS / "resp/test_commands.py",
+        name="test_it",
+        fixturenames=(),
+        iter_markers=lambda _name=None: marks,
+    )
+    assert [each for each in (*TIERS, "compiled") if is_in(item, 0, each)] == [tier, "compiled"]
 
 
 def test_the_quick_tier_has_every_area():

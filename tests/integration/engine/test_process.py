@@ -84,6 +84,7 @@ async def test_a_run_that_crashes_the_engine_costs_another_one_lease(doomed):
     assert b"'engine-1' lost its lease" in ended.error
 
 
+@pytest.mark.nightly
 async def test_a_run_that_takes_all_memory_or_blocks_the_engine_ends(doomed, tmp_path):
     assert (await doomed.runs.ended(await doomed.start(b"grow", 0, 1))).error == b"MemoryError"
     mark = tmp_path / "blocked"
@@ -145,6 +146,7 @@ async def test_a_killed_engine_comes_back_and_none_outlives_its_node(tmp_path):
         await until(lambda: has_ended(second))
 
 
+@pytest.mark.nightly
 async def test_ctrl_c_stops_both_and_they_share_a_log(tmp_path, monkeypatch):
     monkeypatch.setenv("FLO_LOG_LEVEL", "DEBUG")
     async with real_node(tmp_path) as (node, client):

@@ -70,6 +70,7 @@ NAMING = 'import os; os.environ["DJANGO_SETTINGS_MODULE"] = "settings"\n'
     ],
     ids=["no Django", "names the settings", "imports models", "sets Django up itself"],
 )
+@pytest.mark.nightly(after=1)
 def test_django_is_set_up_if_the_module_leaves_that_to_the_worker(place, module, printed):
     del place["env"]["DJANGO_SETTINGS_MODULE"]
     (place["cwd"] / "own.py").write_text(f"{module}\nfrom background import app\n")
@@ -87,6 +88,7 @@ EARLY = "from {} import app\n@app.function\ndef early(): pass\n"
     ],
     ids=["makes the app", "imports the app"],
 )
+@pytest.mark.nightly(after=1)
 def test_functions_before_the_import_of_models_are_defined_once(place, modules):
     for name, code in modules.items():
         (place["cwd"] / f"{name}.py").write_text(code + "\nimport notes.models" * (name == "own"))

@@ -83,6 +83,7 @@ async def lose_lease(node, client):
         await node._look()
 
 
+@pytest.mark.nightly
 async def test_with_edition_2_a_job_outlasts_workers_that_crash_for_an_hour(node, client):
     began = []
 
@@ -105,6 +106,7 @@ async def test_with_edition_2_a_job_outlasts_workers_that_crash_for_an_hour(node
 
 
 @pytest.mark.parametrize(("edition", "crashes"), [(1, 5), (2, 2)])
+@pytest.mark.nightly(after=1)
 async def test_other_runs_of_a_crashed_worker_begin_at_once(node, client, edition, crashes):
     job = App(edition=edition).function(name="job", attempts=9, backoff="1h")(lambda: None)
     run = await client.start(job)

@@ -84,6 +84,7 @@ async def test_node_unreachable(three: Watched) -> None:
         await three.start(3)
 
 
+@pytest.mark.nightly
 async def test_distant_node(three: Watched, fault: pytest.MonkeyPatch) -> None:
     """Each round trip counts as long; tests/unit/node/test_round_trips.py has the threshold."""
     fault.setattr("cluster.monitor.round_trips.DISTANT_MS", -1)
@@ -128,6 +129,7 @@ async def test_node_duplicated(three: Watched, fault: pytest.MonkeyPatch) -> Non
     assert not list(copy.parent.glob("*/damaged-*"))
 
 
+@pytest.mark.nightly
 async def test_no_spare_voter(three: Watched) -> None:
     await three.stop(3)
     async with three.finding("no_spare_voter", "partitions 0 and 1: no spare") as found:
@@ -153,6 +155,7 @@ async def test_no_leader(three: Watched, caplog: pytest.LogCaptureFixture) -> No
     await three.ready()
 
 
+@pytest.mark.nightly
 async def test_not_connected(three: Watched, fault: pytest.MonkeyPatch) -> None:
     loop = asyncio.get_running_loop()
     real = loop.create_connection
@@ -171,6 +174,7 @@ async def test_not_connected(three: Watched, fault: pytest.MonkeyPatch) -> None:
         fault.undo()
 
 
+@pytest.mark.nightly
 async def test_not_accepted(tmp_path: Path) -> None:
     async with Watched(tmp_path, 3) as nodes:
         await nodes.start(3)
@@ -181,6 +185,7 @@ async def test_not_accepted(tmp_path: Path) -> None:
         await nodes.ready()
 
 
+@pytest.mark.nightly
 async def test_replica_learning(three: Watched) -> None:
     await three.stop(2, 3)
     shutil.rmtree(three.data_dir(3))
@@ -193,6 +198,7 @@ async def test_replica_learning(three: Watched) -> None:
     assert all(each.group.members.votes for each in three.running[3].partitions.values())
 
 
+@pytest.mark.nightly
 async def test_releases_differ(three: Watched, fault: pytest.MonkeyPatch) -> None:
     await three.stop(3)
     fault.setattr("cluster.assembly.core.full_version", lambda: "0.4.0")
@@ -216,6 +222,7 @@ async def test_releases_differ(three: Watched, fault: pytest.MonkeyPatch) -> Non
 # --- clocks ---
 
 
+@pytest.mark.nightly
 async def test_clocks_differ(three: Watched) -> None:
     three.clocks[3].wall_ahead_s = -60
     async with three.finding("clocks_differ", "the clock of node 3 is") as found:
@@ -583,6 +590,7 @@ async def test_runs_blocked(one: Watched, monkeypatch: pytest.MonkeyPatch) -> No
     ("settings", "holds_up"),
     [({}, True), ({"overlap": True}, False), ({"overlap": True, "concurrency": 1}, True)],
 )
+@pytest.mark.nightly(after=1)
 async def test_a_blocked_run_holds_up_its_schedule(
     one: Watched, monkeypatch: pytest.MonkeyPatch, settings: dict, holds_up: bool
 ) -> None:
@@ -665,6 +673,7 @@ def _charging(broken: list) -> App:
     return app
 
 
+@pytest.mark.nightly
 async def test_function_failing(three: Watched, soon: None) -> None:
     app = _charging(broken := [True])
     async with three.client(namespace="shop") as client:

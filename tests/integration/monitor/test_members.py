@@ -70,6 +70,7 @@ async def test_a_dead_node_is_replaced_as_advised_and_forgotten(three: Watched, 
         await until(lambda line=line: line in caplog.text, line)
 
 
+@pytest.mark.nightly
 async def test_a_copy_without_a_vote_and_a_drained_node_are_no_trouble(three: Watched) -> None:
     await three.order("cluster", "drain", "3", "--wait")
     await _is_healthy(three)
@@ -99,6 +100,7 @@ def _replicas(nodes: Watched) -> int:
 
 
 @interpreted_only("it patches the server")
+@pytest.mark.nightly
 async def test_a_copy_that_stands_still_holds_up_a_removal(three: Watched, monkeypatch) -> None:
     monkeypatch.setattr("cluster.control.hosting._AGAIN_S", 0.1)
     with pytest.MonkeyPatch.context() as disk:
@@ -124,6 +126,7 @@ async def test_a_copy_that_stands_still_holds_up_a_removal(three: Watched, monke
 
 
 @interpreted_only("it patches the server")
+@pytest.mark.nightly
 async def test_later_copies_leave_a_node_ready(three: Watched, monkeypatch) -> None:
     await three.order("cluster", "set", "replication=1", "--wait")
     await until(lambda: _replicas(three) == 2, "all are deleted")
@@ -134,6 +137,7 @@ async def test_later_copies_leave_a_node_ready(three: Watched, monkeypatch) -> N
     await three.ready()
 
 
+@pytest.mark.nightly
 async def test_zone_shared(three: Watched) -> None:
     def crowd(document: MembershipDocument) -> MembershipDocument:
         zones = dict.fromkeys(document.nodes, "b") | dict.fromkeys(document.plan[0].nodes, "a")
@@ -151,6 +155,7 @@ async def test_zone_shared(three: Watched) -> None:
         await three.carry_out(found["advice"])
 
 
+@pytest.mark.nightly
 async def test_zone_needed(three: Watched) -> None:
     await three.order("cluster", "set", "node.1.zone=a", "node.2.zone=a", "node.3.zone=b")
     async with three.finding("zone_needed", "the loss of zone a would leave no majority") as found:
@@ -159,6 +164,7 @@ async def test_zone_needed(three: Watched) -> None:
         await three.order("cluster", "set", "node.2.zone=c")
 
 
+@pytest.mark.nightly
 async def test_machine_needed(tmp_path: Path) -> None:
     async with Watched(tmp_path, 1, joining=3) as nodes:
         await nodes.start(1, machine="first", member_count=2)
@@ -177,6 +183,7 @@ async def test_no_control_leader(three: Watched) -> None:
         await three.start(2)
 
 
+@pytest.mark.nightly
 async def test_the_best_replica_is_named_when_a_majority_is_lost(three: Watched, tmp_path) -> None:
     await write(three, 6)
     await until(lambda: _are_level(three), "node 1 has all")
@@ -213,6 +220,7 @@ def _are_level(nodes: Watched) -> bool:
 
 
 @interpreted_only("it patches the server")
+@pytest.mark.nightly
 async def test_upgrade_awaited(tmp_path: Path) -> None:
     async with Watched(tmp_path, 3) as nodes:
         with pytest.MonkeyPatch.context() as former:

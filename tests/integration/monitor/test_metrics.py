@@ -193,6 +193,7 @@ def _job(name: str):
     return App(edition=2).function(name=name)(lambda: None)
 
 
+@pytest.mark.nightly
 async def test_each_run_and_end_of_a_function_is_counted_by_one_node(three: Watched) -> None:
     app = App(edition=2)
 
@@ -333,6 +334,7 @@ async def test_a_node_that_stops_is_not_ready(one: Watched, client: FloClient) -
     assert [each.value for each in after.of("flo_ready")] == [0]
 
 
+@pytest.mark.nightly
 async def test_rates_are_those_of_all_nodes(three: Watched, monkeypatch) -> None:
     monkeypatch.setattr("cluster.monitor.monitor.SAMPLE_EVERY_S", 0.2)
     for clock in three.clocks.values():
@@ -349,6 +351,7 @@ async def test_rates_are_those_of_all_nodes(three: Watched, monkeypatch) -> None
     assert 0 < sample["p50_ms"] <= sample["p99_ms"]
 
 
+@pytest.mark.nightly
 async def test_leaderships_that_were_handed_over_come_back_later(
     three: Watched, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -85,6 +85,7 @@ async def longest_run(client: FloClient) -> str:
     return run.id
 
 
+@pytest.mark.nightly
 async def test_the_longest_run_is_shown_in_pages(console: Console, client: FloClient) -> None:
     await console.open("runs", await longest_run(client))
     await expect(console.rows("History")).to_have_count(50)
