@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from cluster.storage.files import File, Storage
 
 _LOG = logging.getLogger("flo.storage")
-_FILL_BYTES = 64 << 10
+_FILL_BYTES = 16 << 10
 """Linux may cache each write as one folio, all of which a later write and sync must go through."""
 _ZEROS = bytes(_FILL_BYTES)
 
