@@ -7,6 +7,7 @@ from tests.docs.pages import ROOT, anchors, links, page_id
 
 FOLDERS = ("bench", "cluster", "deploy", "docs", "examples", "flo", "scripts", "tests")
 GUIDE_WORDS_MAX = 35_000
+LIMITS_WORDS_MAX = 25_000
 _PAGE = re.compile(r"(?<![\w/])docs/[\w/-]+\.md(?:#[\w-]+)?")
 _OWN_PAGES = ("tests/docs/", "tests/promises/")
 """These tests make up pages, and name those of earlier releases."""
@@ -74,3 +75,10 @@ def test_the_guide_stays_short():
     )
     pages = [page for pattern in patterns for page in ROOT.glob(pattern)]
     assert sum(len(page.read_text().split()) for page in pages) <= GUIDE_WORDS_MAX
+
+
+def test_the_limits_pages_stay_short():
+    """Reasons belong beside the code, and old behaviour in docs/reference/earlier-levels.md."""
+    pages = list(ROOT.glob("docs/reference/limits/**/*.md"))
+    assert pages
+    assert sum(len(page.read_text().split()) for page in pages) <= LIMITS_WORDS_MAX
