@@ -2,6 +2,7 @@
 
 import asyncio
 import atexit
+import gc
 import json
 import logging
 import os
@@ -71,6 +72,9 @@ def main() -> int:
         if settings.embedded is not None:
             open_project_directory()
         open_log(settings.output_format, options.log_level)
+        # Each full collection would walk through all that has been imported, and stop the loop.
+        gc.collect()
+        gc.freeze()
         with asyncio.Runner(loop_factory=new_event_loop) as runner:
             monitor = runner.run(_serve(settings, app, options, state))
             ignore_write_errors(sys.stdout)
@@ -84,6 +88,7 @@ def main() -> int:
         output.print_error(error, settings.output_format, hint=access_hint(settings, error))
         return output.exit_code(error)
     finally:
+        gc.unfreeze()  # So that the app's objects are finalized at exit.
         # Not earlier: a function learns that its own `print` has failed.
         ignore_write_errors(sys.stdout)
     return output.EXIT_OK

@@ -148,6 +148,22 @@ def with_children(method: str):
 """
 
 
+WITH_CYCLE = """
+import gc
+
+class Cycle:
+    def __del__(self, create=os.mkdir):
+        create("finalized")
+
+cycle = Cycle()
+cycle.itself = cycle
+
+@app.function
+def is_walked():
+    return any(each is cycle for each in gc.get_objects())
+"""
+
+
 IMPATIENT = """
 import runpy
 from flo.cli.runs import worker_child
@@ -383,6 +399,15 @@ def test_timed_out_code_does_not_delay_the_exit(client, start):
     worker.process.terminate()
     assert worker.end() == 0
     assert "killed" not in worker.log
+
+
+def test_collections_skip_what_was_imported_until_the_exit(client, start, tmp_path):
+    (tmp_path / "mill.py").write_text(APP + WITH_CYCLE)
+    worker = start()
+    assert call(client, "is_walked") is False
+    worker.process.terminate()
+    assert worker.end() == 0
+    assert (tmp_path / "finalized").exists()
 
 
 @pytest.mark.parametrize("method", ["fork", "spawn"])
