@@ -87,27 +87,21 @@ class Call:
         deadline: float,
         budget_s: float,
         scope: CancellationScope,
-        *,
-        is_write: bool,
-        stale: bool = False,
-        wait_s: float = 0.0,
-        returns: bool = False,
-        expires: bool = False,
     ) -> None:
+        """A plain read. Others set their attributes, since keywords make a constructor slow."""
         self.body = body
         self.partition = partition
         self.deadline = deadline
         self.budget_s = budget_s
         self.scope = scope
-        self.is_write = is_write
-        # An option may be None where it is a switch.
-        self.stale = bool(stale)
+        self.is_write = False
+        self.stale = False
         """Any replica may answer."""
-        self.wait_s = wait_s
+        self.wait_s = 0.0
         """How long the node may block, from the start of the call; part of the budget."""
-        self.returns = returns
+        self.returns = False
         """What it delivers comes back when the connection ends."""
-        self.expires = expires
+        self.expires = False
         """It comes back soon after that, unless its leases were renewed."""
         self.is_opening = False
         """A blocking take has no session yet. The next attempt asks for one."""

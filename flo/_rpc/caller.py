@@ -166,18 +166,10 @@ class RpcCaller:
             self.home.check()
         wait_s = wait_ms / 1000
         budget_s = wait_s + (self._timeout_s if timeout_ms is None else timeout_s(timeout_ms))
-        call = Call(
-            body,
-            partition,
-            self._loop.time() + budget_s,
-            budget_s,
-            self._scope,
-            is_write=is_write,
-            stale=stale,
-            wait_s=wait_s,
-            returns=returns,
-            expires=expires,
-        )
+        call = Call(body, partition, self._loop.time() + budget_s, budget_s, self._scope)
+        call.is_write, call.wait_s = is_write, wait_s
+        # An option may be None where it is a switch.
+        call.stale, call.returns, call.expires = bool(stale), returns, expires
         if self._watch is None:
             return self._run(call)
         return self._watch.watch(call, self._run(call))
@@ -225,7 +217,7 @@ class RpcCaller:
         """A read without a partition."""
         budget_s = self._timeout_s if timeout_ms is None else timeout_s(timeout_ms)
         deadline = self._loop.time() + budget_s
-        return Call(body, None, deadline, budget_s, self._scope, is_write=False)
+        return Call(body, None, deadline, budget_s, self._scope)
 
     async def _run_at(self, endpoint: Endpoint, call: Call) -> Result:
         channel = await self._within(
@@ -245,7 +237,7 @@ class RpcCaller:
         # session.
         budget_s = deadline - self._loop.time()
         body = OpenSession(partition)
-        call = Call(body, partition, deadline, budget_s, self._scope, is_write=False)
+        call = Call(body, partition, deadline, budget_s, self._scope)
         while True:
             reply = await self._attempt(call)
             if not isinstance(reply, _FAILED):
@@ -334,8 +326,7 @@ class RpcCaller:
             raise failures.ended_error(call, call.scope.ended)
         call.attempts += 1
         if call.is_write and call.session is None:
-            session = self.sessions.current(cast(int, call.partition))
-            call.enter(await self._new_session(call) if session is None else session)
+            call.enter(self.sessions.current(call.partition) or await self._new_session(call))
         if channel is None:
             if call.attempts == 1:
                 channel = self._router.channel(call.partition)

@@ -20,24 +20,18 @@ _EXCLUSIVE_S = 240.0
 class Session:
     """One session of one partition."""
 
-    __slots__ = ("_ended", "_next_sequence", "floor", "session_id")
+    __slots__ = ("_ended", "floor", "next_sequence", "session_id")
 
     def __init__(self, session_id: int) -> None:
         self.session_id = session_id
         self.floor = 1
-        self._next_sequence = 1
+        self.next_sequence = 1
         self._ended: set[int] = set()
-
-    @property
-    def full(self) -> bool:
-        """Whether the oldest unanswered call holds too many results, so that a new session is
-        needed."""
-        return self._next_sequence - self.floor >= WINDOW_MAX
 
     def begin(self) -> int:
         """Returns the sequence number of a new write; it is unanswered until `end`."""
-        sequence = self._next_sequence
-        self._next_sequence = sequence + 1
+        sequence = self.next_sequence
+        self.next_sequence = sequence + 1
         return sequence
 
     def end(self, sequence: int) -> None:
@@ -63,16 +57,19 @@ class PartitionSessions:
 
     def __init__(self, open_session: Callable[[int, float], Awaitable[int]]) -> None:
         self._open = open_session
-        self._current: dict[int, Session] = {}
+        self._current: dict[int | None, Session] = {}
         self._locks: dict[int, asyncio.Lock] = {}
         self._exclusive: dict[Session, float] = {}
         """Sessions of blocking takes, and until when each may be used."""
         self._idle: dict[int, list[Session]] = {}
 
-    def current(self, partition: int) -> Session | None:
-        """The current session, unless there is none or it is full."""
+    def current(self, partition: int | None) -> Session | None:
+        """The current session, unless there is none, or its oldest unanswered call holds too many
+        results."""
         session = self._current.get(partition)
-        return None if session is None or session.full else session
+        if session is None or session.next_sequence - session.floor >= WINDOW_MAX:
+            return None
+        return session
 
     async def obtain(self, partition: int, deadline: float) -> Session:
         """The session to use. Concurrent callers open only one. Raises the errors of

@@ -103,7 +103,7 @@ class ClientConnection:
     raises.
     """
 
-    __slots__ = ("_buffer", "_calls", "_calls_max", "_data_bytes_max", "_failure", "_next_id")
+    __slots__ = ("_buffer", "_calls", "_calls_max", "_data_bytes_max", "_next_id", "failure")
 
     def __init__(
         self,
@@ -116,7 +116,8 @@ class ClientConnection:
         self._calls: dict[int, UnansweredRequest] = {}
         self._calls_max = max_outstanding
         self._next_id = 1
-        self._failure: ProtocolError | None = None
+        self.failure: ProtocolError | None = None
+        """Why the connection is unusable; None while it works."""
 
     @property
     def outstanding(self) -> int:
@@ -127,11 +128,6 @@ class ClientConnection:
     def buffered_bytes(self) -> int:
         """The number of received bytes that do not yet form a complete frame."""
         return len(self._buffer)
-
-    @property
-    def failure(self) -> ProtocolError | None:
-        """Why the connection is unusable; None while it works."""
-        return self._failure
 
     def request(
         self, body: Body, *, context: CallContext | None = None, revision: int = 1
@@ -164,8 +160,8 @@ class ClientConnection:
 
     def receive(self, data: bytes) -> list[Answer]:
         """Consumes received bytes, and returns the complete responses in order of arrival."""
-        if self._failure is not None:
-            raise self._failure
+        if self.failure is not None:
+            raise self.failure
         answers: list[Answer] = []
         joined = self._buffer.join(data)
         if joined is None:
@@ -173,7 +169,7 @@ class ClientConnection:
         try:
             self._walk(joined, answers)
         except ProtocolError as error:
-            self._failure = error
+            self.failure = error
             if not answers:
                 raise
         return answers

@@ -73,8 +73,8 @@ def made(kind: type[FloError]) -> FloError:
 
 def call(*, is_write: bool = True, may_have_run: bool = False) -> Call:
     body = wire.KvPut(b"n", b"key", b"") if is_write else wire.KvGet(b"n", b"key")
-    made = Call(body, 3, 0.0, 5.0, CancellationScope(), is_write=is_write)
-    made.may_have_run = may_have_run
+    made = Call(body, 3, 0.0, 5.0, CancellationScope())
+    made.is_write, made.may_have_run = is_write, may_have_run
     return made
 
 

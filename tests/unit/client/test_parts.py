@@ -33,14 +33,15 @@ class TestSession:
         session.end(third)
         assert session.floor == 4
 
-    def test_is_full_when_one_call_holds_the_floor(self) -> None:
-        session = Session(7)
+    async def test_is_full_when_one_call_holds_the_floor(self) -> None:
+        sessions = PartitionSessions(lambda _partition, _deadline: asyncio.sleep(0, 7))
+        session = await sessions.obtain(3, 0.0)
         held = session.begin()
         for _ in range(WINDOW_MAX - 1):
             session.end(session.begin())
-        assert session.full
+        assert sessions.current(3) is None
         session.end(held)
-        assert not session.full
+        assert sessions.current(3) is session
 
     async def test_many_callers_open_one_session(self) -> None:
         opened: list[int] = []
@@ -94,7 +95,7 @@ class TestCall:
     def test_triple_stays_the_same_from_try_to_try(self) -> None:
         session = Session(9)
         earlier = session.begin()
-        call = Call(KvPut(b"n", b"k", b"v"), 0, 0.0, 5.0, CancellationScope(), is_write=True)
+        call = Call(KvPut(b"n", b"k", b"v"), 0, 0.0, 5.0, CancellationScope())
         call.enter(session)
         first = call.context(5.0)
         session.end(earlier)
@@ -103,7 +104,7 @@ class TestCall:
         assert second[:3] == first[:3]
 
     def test_server_gets_a_little_less_time_than_is_left(self) -> None:
-        call = Call(KvPut(b"n", b"k", b"v"), 0, 0.0, 5.0, CancellationScope(), is_write=True)
+        call = Call(KvPut(b"n", b"k", b"v"), 0, 0.0, 5.0, CancellationScope())
         assert call.context(5.0).deadline_ms == 4800
         assert call.context(0.1).deadline_ms == 90
         assert call.context(-1.0).deadline_ms == 1

@@ -39,9 +39,9 @@ async def there() -> AsyncIterator[Scripted]:
 
 
 def call_of(body: base.Body, *, timeout_s: float, wait_s: float = 0.0) -> Call:
-    return Call(
-        body, 0, 100.0, timeout_s + wait_s, CancellationScope(), is_write=False, wait_s=wait_s
-    )
+    call = Call(body, 0, 100.0, timeout_s + wait_s, CancellationScope())
+    call.wait_s = wait_s
+    return call
 
 
 class TestTheTimeOfATry:
