@@ -10,6 +10,7 @@ from typing import TypeVar
 import click
 from click.core import ParameterSource
 
+from bench.harness.costs import REST_S
 from bench.harness.measured_cluster import MeasuredCluster
 from bench.load.multi_request import RanDryError
 from bench.load.window import MeasurementWindow
@@ -17,7 +18,6 @@ from bench.load.workloads import KEYS_BYTES_MAX
 from bench.scenarios.plot import CannotDrawError, check_can_draw
 from bench.scenarios.report import PageError, check_marks
 from bench.scenarios.results import header, save
-from bench.storage.costs import REST_S
 from flo._util.durations import amount_of
 from flo.cli.common.parameters import TAKES_UNITS, not_a_duration
 

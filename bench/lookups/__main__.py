@@ -19,8 +19,8 @@ import click
 from bench.harness.cluster_view import wait_until_settled
 from bench.harness.measured_cluster import MeasuredCluster
 from bench.harness.releases import NoSuchProgramError, find_program
+from bench.harness.sending import send
 from bench.load.frames import NAMESPACE
-from bench.storage.load import send
 from cluster.primitives.kv import keyspace
 from cluster.state.overlay import Overlay
 from cluster.state.store import verified_reads, verified_writes

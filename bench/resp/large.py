@@ -12,13 +12,13 @@ from typing import NamedTuple
 import uvloop
 
 from bench.harness.cluster_view import leader_of_database, replicas_of
+from bench.harness.costs import CostMeter
 from bench.harness.footprint import resident_of
 from bench.harness.measured_cluster import MeasuredCluster
 from bench.harness.servers import ServerProcesses
 from bench.harness.tables import Row
 from bench.peers.redis import start_redis
 from bench.peers.resp import encode
-from bench.storage.costs import CostMeter
 
 _BATCH = 5000
 _REPEATS = 200

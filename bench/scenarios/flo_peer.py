@@ -6,10 +6,10 @@ from functools import partial
 from pathlib import Path
 
 from bench.harness.cluster_view import wait_until_settled
+from bench.harness.fill import fill_keys
 from bench.harness.measured_cluster import MeasuredCluster
 from bench.harness.releases import ReleaseInterpreter
 from bench.load import ycsb
-from bench.load.fill import fill_keys
 from bench.load.operations import OPERATIONS as OF_SEVERAL_REQUESTS
 from bench.load.rows import Clients
 from bench.load.window import WindowResult

@@ -6,10 +6,10 @@ from dataclasses import dataclass
 
 from bench.harness.cluster_view import wait_until_settled
 from bench.harness.measured_cluster import MeasuredCluster
+from bench.harness.sending import NumberedKeys, send
 from bench.harness.tables import TablePrinter
 from bench.load.frames import NAMESPACE, payload
 from bench.load.window import WindowResult
-from bench.storage.load import NumberedKeys, send
 from bench.storage.nodes import MB
 from flo import FloClient, NamespaceConfigureOptions
 from flo.wire.messages.core import Body, KvPut

@@ -27,10 +27,7 @@ class IoCounters(NamedTuple):
 
 
 def io_of(cluster: MeasuredCluster, node: int) -> IoCounters:
-    return io_of_process(cluster.processes[node].pid)
-
-
-def io_of_process(pid: int) -> IoCounters:
+    pid = cluster.processes[node].pid
     fields = dict(line.split(": ") for line in Path(f"/proc/{pid}/io").read_text().splitlines())
     received, sent = traffic_of(pid)
     read, written = int(fields["rchar"]) - received, int(fields["wchar"]) - sent

@@ -10,13 +10,13 @@ from typing import cast
 import uvloop
 
 from bench.harness.cluster_view import ask, wait_until_settled
+from bench.harness.costs import CostMeter
+from bench.harness.fill import fill_keys
 from bench.harness.measured_cluster import MeasuredCluster
 from bench.harness.tables import TablePrinter
 from bench.load.closed_loop import run_load
-from bench.load.fill import fill_keys
 from bench.load.frames import NAMESPACE, Workload, key_of, payload, zipfian
 from bench.load.window import MeasurementWindow, WindowResult
-from bench.storage.costs import CostMeter
 from flo.wire.messages.core import KvPut
 from flo.wire.messages.kv import History, KvHistory, NamespaceSet
 

@@ -7,9 +7,10 @@ import pytest
 from click.testing import CliRunner
 
 from bench.__main__ import main
+from bench.harness import costs
 from bench.harness.cluster_view import ask
 from bench.load.frames import NAMESPACE, key_of
-from bench.storage import costs, overwrites
+from bench.storage import overwrites
 from flo.wire.messages.kv import KvHistory
 from tests.bench.kit import rows_of
 

@@ -2,11 +2,12 @@
 
 import time
 from collections.abc import Sequence
+from pathlib import Path
 from statistics import median_low
 from typing import NamedTuple
 
 from bench.harness.servers import ProcessTree
-from bench.storage.nodes import MB, io_of_process
+from bench.harness.tcp_stats import traffic_of
 
 REST_S = 12.0
 """Longer than a node keeps changes in memory only."""
@@ -28,7 +29,7 @@ class CostMeter:
         self._pids = pids
         self._servers = ProcessTree(list(pids))
         self._cpu_before_s = self._servers.cpu_seconds()
-        self._written_before_mb = self._written_mb()
+        self._written_before = sum(map(_written, pids))
 
     def finish(self, operations: int, rest_s: float) -> Cost:
         """Waits for the pending stores. The CPU time of idle servers, which is that of the median
@@ -40,9 +41,11 @@ class CostMeter:
             before, cpu_s = cpu_s, self._servers.cpu_seconds()
             parts.append(cpu_s - before)
         cpu_s -= self._cpu_before_s + _SAMPLES * median_low(parts)
-        written = MB * (self._written_mb() - self._written_before_mb)
+        written = sum(map(_written, self._pids)) - self._written_before
         count = max(1, operations) * len(self._pids)
         return Cost(round(1e6 * cpu_s / count, 1), round(written / count))
 
-    def _written_mb(self) -> float:
-        return sum(io_of_process(pid).written for pid in self._pids)
+
+def _written(pid: int) -> int:
+    fields = dict(line.split(": ") for line in Path(f"/proc/{pid}/io").read_text().splitlines())
+    return int(fields["wchar"]) - traffic_of(pid)[1]

@@ -4,8 +4,8 @@ from collections.abc import Callable, Iterable, Iterator
 from itertools import repeat
 
 from bench.harness.measured_cluster import MeasuredCluster
+from bench.harness.sending import send
 from bench.load.frames import NAMESPACE
-from bench.storage.load import send
 from flo.wire.messages.core import Body, KvPut
 from flo.wire.messages.run import KvCommitWithOutbox
 from flo.wire.routing import partition_of
