@@ -195,9 +195,9 @@ class EntryApplier:
         while self._replica.awaits_checkpoint and self._clock.monotonic() < until:
             self._slices.pause()
 
-    def store(self, *, at_once: bool = False) -> None:
+    def store(self, *, at_once: bool = False, may_end: bool = True) -> None:
         """Stores applied changes, or a slice of them if they are many; unless the disk was full a
-        moment ago, or that is for `run`."""
+        moment ago, or that is for `run`. `may_end` is for `Replica.store_slice`."""
         if self._must_wait or self.has_long_work:
             return
         if self._has_buffers:
@@ -208,7 +208,7 @@ class EntryApplier:
                 self._replica.store()
             else:
                 until = self._retried_at + STORE_SLICE_S
-                self._replica.store_slice(lambda: self._clock.monotonic() < until)
+                self._replica.store_slice(lambda: self._clock.monotonic() < until, may_end=may_end)
         except StoreFull as error:
             self._note_full(error)
         else:

@@ -529,15 +529,17 @@ class Partition:
         if not self.broken and not self._owes_store:
             self._store(at_once=at_once)
             self._owes_store = self.replica.sliced is not None and self.can_store
+        elif self._owes_store and self.replica.sliced is not None and self.replica.can_slice:
+            self._store(at_once=False, may_end=False)  # The end would close a round's scans.
         self.is_asleep = self.is_asleep and not self._owes_store
 
     def store_slice(self) -> None:
         """As `store`, if it `can_store`, but the caller continues."""
         self._store(at_once=False)
 
-    def _store(self, *, at_once: bool) -> None:
+    def _store(self, *, at_once: bool, may_end: bool = True) -> None:
         try:
-            self.applying.store(at_once=at_once)
+            self.applying.store(at_once=at_once, may_end=may_end)
         except Exception as error:
             self._break_or_raise(error)
 

@@ -448,9 +448,9 @@ class Replica:
             raise
         self._lacked_space = False
 
-    def store_slice(self, has_time: Callable[[], bool]) -> None:
-        """Begins or continues a store that `needs_slices`. Raises `StoreFull`, after which only
-        `store` continues it."""
+    def store_slice(self, has_time: Callable[[], bool], *, may_end: bool = True) -> None:
+        """Begins or continues a store that `needs_slices`. Only its beginning and its end disturb
+        open scans. Raises `StoreFull`, after which only `store` continues it."""
         assert self._usable, "this replica stopped at an error and must be reopened"
         sliced = self.sliced or self._begin_slices()
         if sliced is None:
@@ -465,7 +465,7 @@ class Replica:
         except Exception as error:
             self._fail_to_store(_reported(self._store, error))
         self._usable = True
-        if is_written:
+        if is_written and may_end:
             self._end_slices(sliced, NO_YIELD_POINTS)
 
     def _begin_slices(self) -> SlicedStore | None:
@@ -489,6 +489,8 @@ class Replica:
         try:
             self._write(sliced.changes, sliced.write_rest, yield_points)
         except StoreFull:
+            if sliced.share_done:
+                self._undo_slices(sliced)
             self._usable = self._lacked_space = True
             raise
         except Exception as error:
@@ -497,6 +499,15 @@ class Replica:
         self._changes.move_to(self._begin_read())
         self._note_stored(sliced.index, sliced.changes.nbytes)
         self.sliced, self._usable = None, True
+
+    def _undo_slices(self, sliced: SlicedStore) -> None:
+        """No checkpoint can free their pages, and pending changes may fit into that space."""
+        store, changes = cast("LmdbStore", self._store), sliced.changes
+        self._reading.close()
+        is_undone = store.undo_slices()
+        changes.move_to(self._begin_read())
+        if is_undone:
+            self.sliced = SlicedStore(changes, sliced.index, store, self.meter, self.progress)
 
     def _store_whole(self, yield_points: YieldPoints) -> None:
         self._finish()

@@ -100,9 +100,8 @@ class StateFlushScheduler:
         self._look_at_bytes = pace.grown_bytes + _LOOK_BYTES * max(8, len(self._partitions))
         if self._storing is None:
             self._keep_budget()
-        elif self._lag(self._storing) > 0:
+        elif pace.is_late or self._lag(self._storing) > 0:
             self._write_slice(self._storing)
-        pace.is_late = pace.is_late and self._storing is not None
         self._set_limits()
 
     def tick(self) -> None:
@@ -171,19 +170,20 @@ class StateFlushScheduler:
         partition.store_slice()
 
     def _write_slice(self, partition: Partition) -> None:
-        """A partition that cannot store now holds up no other."""
-        was_able = partition.can_store
-        if was_able and partition.replica.sliced is not None:
+        """A partition that is busy holds up no other: it continues by itself."""
+        if partition.replica.sliced is not None and partition.can_store:
             partition.store_slice()
-        if partition.broken or partition.disk_full or partition.replica.sliced is None:
+        elif partition.replica.sliced is not None:
+            partition.store()
+        if partition.replica.sliced is None or not partition.can_store:
             self._storing = None
-        self.pace.is_late = was_able and self._lag(partition) > _LAG_MAX
+        self.pace.is_late = self._storing is not None and self._lag(partition) > _LAG_MAX
 
     def _lag(self, partition: Partition) -> float:
         """The share of the store that is overdue."""
         sliced = partition.replica.sliced
         if sliced is None:
-            return 0.0 if self._storing is None else 1.0
+            return 1.0
         due = (self.pace.grown_bytes - self._begun_at_bytes) / self._within_bytes
         return due - sliced.share_done
 

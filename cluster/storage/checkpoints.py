@@ -62,9 +62,11 @@ class LmdbCheckpoints:
         self.written_bytes = 0
         self._commit_bytes = 0
         self._next_index = 0
-        self._is_between_slices = False
-        self._whole: tuple[bytes, lmdb.Transaction[bytes]] | None = None
-        """Meanwhile, the record and a pin of the last commit before the slices."""
+        self._whole_id: int | None = None
+        """Between slices, the id of the last commit before them."""
+        self._whole_record = b""
+        self._whole_pin: lmdb.Transaction[bytes] | None = None
+        """Of that commit, unless a checkpoint has it."""
 
     @property
     def has_any(self) -> bool:
@@ -73,24 +75,27 @@ class LmdbCheckpoints:
     def begin_slices(self) -> None:
         """Until `end_slices`, a checkpoint gets the present commit. Raises OSError."""
         if not self.is_current:
-            self._whole = record_of(self._env, self._data), self._env.begin()
-        self._is_between_slices = True
+            self._whole_record = record_of(self._env, self._data)
+            self._whole_pin = self._env.begin()
+        self._whole_id = self._env.info()["last_txnid"]
 
     def end_slices(self) -> None:
-        whole, self._whole, self._is_between_slices = self._whole, None, False
-        if whole is not None:
-            whole[1].abort()
+        unused, self._whole_pin, self._whole_id = self._whole_pin, None, None
+        if unused is not None:
+            unused.abort()
 
     @property
     def is_current(self) -> bool:
-        """Whether the newest checkpoint has the last commit."""
-        return not self._is_first and self._pins[0].id() == self._env.info()["last_txnid"]
+        """Whether the newest checkpoint has the last commit that is no slice."""
+        last = self._env.info()["last_txnid"] if self._whole_id is None else self._whole_id
+        return not self._is_first and self._pins[0].id() == last
 
-    @property
-    def can_reopen(self) -> bool:
-        """Whether the only open transaction is a pin that a new environment could take again."""
+    def can_reopen(self, closable: int = 0) -> bool:
+        """Whether the only open transactions are a pin that a new environment could take again, and
+        so many that the caller can close."""
         readers = [line.rpartition(" ")[2] for line in self._env.readers().splitlines()]
-        return self.is_current and sum([each.isdigit() for each in readers]) == 1
+        is_in_use = sum([each.isdigit() for each in readers]) != 1 + closable
+        return self.is_current and not is_in_use
 
     def move_to(self, env: lmdb.Environment) -> None:
         """Call it after `can_reopen`, before the next write."""
@@ -104,10 +109,10 @@ class LmdbCheckpoints:
         self.written_bytes += self._commit_bytes
 
     def begin(self, index: int) -> Callable[[], None]:
-        if not self._is_between_slices:
+        if self._whole_id is None:
             record, pin = record_of(self._env, self._data), self._env.begin()
-        elif self._whole is not None:
-            (record, pin), self._whole = self._whole, None
+        elif self._whole_pin is not None:
+            record, pin, self._whole_pin = self._whole_record, self._whole_pin, None
         else:
             raise OSError(errno.EBUSY, "changes are being stored")
         self._pins.append(pin)
@@ -123,7 +128,11 @@ class LmdbCheckpoints:
             self.index, self._is_first = self._next_index, False
             self.count += 1
         elif len(self._pins) > 1 or not has_checkpoint(self._data.parent):
-            self._pins.pop().abort()
+            pin = self._pins.pop()
+            if self._whole_pin is None and pin.id() == self._whole_id:
+                self._whole_pin = pin  # For the next attempt.
+            else:
+                pin.abort()
 
     def _write(self, record: bytes) -> None:
         self._sync()

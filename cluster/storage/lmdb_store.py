@@ -28,7 +28,7 @@ from cluster.state.store import (
     verified_writes,
 )
 from cluster.storage import files, pending_changes
-from cluster.storage.checkpoint_file import has_checkpoint
+from cluster.storage.checkpoint_file import has_checkpoint, read_record, roll_back
 from cluster.storage.checkpoints import LmdbCheckpoints
 from cluster.storage.files import DiskFailed, SyncFailed, sync_path
 from cluster.storage.holes import HolePuncher
@@ -140,6 +140,10 @@ class _SharedReadTxn:
             self.retire()
         if error is not None:
             self._store.note_damage(error)
+
+    @property
+    def is_in_use(self) -> bool:
+        return self._users > 0
 
     def retire(self) -> None:
         """Allows no new reads; closes the transaction when the last read has ended."""
@@ -285,18 +289,23 @@ class LmdbStore:
         needs the environment. Raises `DiskFailed`."""
         self.end_write()
         with self._copies_lock:
-            if self._copies or not self.checkpoints.can_reopen:
+            if self._copies or not self.checkpoints.can_reopen():
                 return False
-            self._env.close()
-            try:
-                self._env = self._open_env(is_new=False)
-                self._tables.move_to(self._env)
-                self.checkpoints.move_to(self._env)
-            except (lmdb.Error, OSError, CorruptState) as error:
-                raise DiskFailed(self._file, "reopened", error) from error
-        self.read_ahead.note_new_map()
+            self._reopen(None)
         trim_heap()
         return True
+
+    def _reopen(self, checkpoint: bytes | None) -> None:
+        self._env.close()
+        try:
+            if checkpoint is not None:
+                roll_back(self._file, checkpoint)
+            self._env = self._open_env(is_new=False)
+            self._tables.move_to(self._env)
+            self.checkpoints.move_to(self._env)
+        except (lmdb.Error, OSError, CorruptState) as error:
+            raise DiskFailed(self._file, "reopened", error) from error
+        self.read_ahead.note_new_map()
 
     @contextmanager
     def _copying(self) -> Generator[None]:
@@ -359,7 +368,7 @@ class LmdbStore:
     def begin_slices(self) -> None:
         """Until `write` has committed, reads, copies and checkpoints get the present state, and not
         what `write_slice` commits. Raises OSError."""
-        assert self.can_slice, "this state must be stored in one commit"
+        assert self.checkpoints.has_any, "this state must be stored in one commit"
         self.read()
         self.checkpoints.begin_slices()
         with self._copies_lock:
@@ -378,6 +387,29 @@ class LmdbStore:
                 self.is_between_slices = False
             if unused is not None:
                 unused.abort()
+
+    def undo_slices(self) -> bool:
+        """Returns to the moment after `begin_slices`, which frees the space of the slices. False,
+        without an effect, while the state is read or copied, or its checkpoint is older. Raises
+        `DiskFailed`."""
+        with self._copies_lock:
+            if self._copies or self._reader is None or self._reader.is_in_use:
+                return False
+            if not self.checkpoints.can_reopen(1 if self._whole_for_copy is None else 2):
+                return False
+            try:
+                checkpoint = read_record(self.path)
+            except (OSError, CorruptState):
+                return False
+            self._whole_for_copy, self.is_between_slices = None, False
+            self.checkpoints.end_slices()
+            self.end_write()
+            self._reopen(checkpoint)
+        self._length, self._live_bytes = self.used_bytes, None
+        with suppress(OSError):
+            os.truncate(self._file, self._length)
+        self.begin_slices()
+        return True
 
     def write_pending(self, changes: Overlay, yield_points: YieldPoints) -> None:
         """Commits changes in little space; see `pending_changes`. Raises `StoreFull`."""

@@ -145,6 +145,8 @@ class Compaction:
         self._received: list[tuple[int, IncomingSnapshot]] = []
         self._wanted: dict[int, int] = {}
         """By partition, an entry that a backup wants the snapshot to have."""
+        self._awaited: dict[int, int] = {}
+        """By partition, an entry for whose store the log waits."""
 
     @property
     def is_busy(self) -> bool:
@@ -246,6 +248,7 @@ class Compaction:
         self._received = [each for each in self._received if each[0] != partition]
         self._installing.pop(partition, None)
         self._wanted.pop(partition, None)
+        self._awaited.pop(partition, None)
         self._damaged.pop(partition, None)
         self._not_rebuilt.pop(partition, None)
         self._not_before.pop(partition, None)
@@ -375,10 +378,13 @@ class Compaction:
             self._next_look = 0.0
             self._request_turn(number)
             return False
+        # It could also stay ahead of every store that takes several turns.
+        index = min(index, self._awaited.pop(number, index))
         stores = index > replica.stored_index
         if stores:
             partition.store()
             if index > replica.stored_index:
+                self._awaited[number] = index
                 return False
             self._next_look = 0.0
         if checkpoint is not None and index > checkpoint:

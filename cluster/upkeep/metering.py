@@ -77,6 +77,8 @@ class UsageScanScheduler:
 
     def _advance(self, partition: Partition, scan: UsageScan, until: float) -> None:
         meter, number = partition.replica.meter, partition.partition_id
+        if not scan.rows:
+            scan.index = meter.index  # The store that it has asked for may have taken slices.
         try:
             with partition.replica.backing.read() as txn:
                 damage = self._read(txn, scan, until)

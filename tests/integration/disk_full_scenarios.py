@@ -10,6 +10,7 @@ from pathlib import Path
 
 from flo import FloClient, FloError, OverloadedError, Reason, UnavailableError
 from tests.integration import backlog_scenarios as backlogs
+from tests.integration.filled_store_scenarios import slices_fill_the_disk
 from tests.integration.kit import check_replicas_agree, eventually
 from tests.integration.small_disks import (
     LOG_BYTES_MAX,
@@ -179,6 +180,7 @@ CASES: dict[str, tuple[int, Callable[[SmallDiskCluster], Awaitable[None]]]] = {
     "backlogs in turn": (3, backlogs.backlogs_in_turn),
     "backup while full": (1, backlogs.backup_while_full),
     "scattered deletes": (3, backlogs.scattered_deletes),
+    "slices": (1, slices_fill_the_disk),
     "filled by 0.17": (3, backlogs.filled_by_0_17),
     "Celery and BullMQ": (1, backlogs.redis_workers),
     "one small volume": (3, backlogs.one_small_volume),

@@ -13,11 +13,15 @@ from cluster.partition.storing import (
     PARTITION_BYTES,
     STORE_EVERY_S,
 )
+from cluster.primitives.usage.meter import SOON
 from cluster.state.errors import CorruptState
 from cluster.storage.lmdb_store import LmdbStore
 from flo.wire.messages.core import KvPut
 from flo.wire.routing import partition_of
+from tests.support.builds import interpreted_only
+from tests.support.resting import rest_everywhere
 from tests.unit.node import small_cluster
+from tests.unit.node.resp_kit import Connection
 from tests.unit.node.small_cluster import WAL, SmallCluster
 
 TICK_S = 0.02
@@ -199,6 +203,54 @@ def test_a_store_that_somebody_asks_for_needs_no_further_changes_or_ticks(on_dis
     node.node.request_turn(0)
     node.cluster.settle()
     assert replica.stored_index == replica.applied_index
+
+
+def test_a_busy_partition_stores_by_itself_and_holds_up_no_other(on_disk, monkeypatch):
+    """Its script rests in a scan, which the end of the store would close."""
+    node = on_disk(2)
+    client = Connection(node.cluster)
+    client(["SADD", "s", *range(300)])
+    idle, busy = sorted(node.node.partitions.values(), key=lambda it: it.replica.unstored_bytes)
+    other = idle.replica
+    node.put(6 * WHOLE_STORE_BYTES)
+    node.cluster.clock.advance(BUSY_STORE_EVERY_S)
+    rest_everywhere(monkeypatch, store_bytes=PARTITION_BYTES)
+    node.node.storing._store(busy)
+    sliced = busy.replica.sliced
+    client.send(["EVAL", "for i = 1, 9 do redis.call('sunionstore', 't', 's') end return 8", 0])
+    node.node.callbacks.popleft()()
+    while sliced.share_done < 1 or other.stored_index < other.applied_index:
+        assert busy.leads_long_work
+        node.node.storing.tick()
+        node.node.callbacks.popleft()()
+    assert busy.replica.sliced is sliced
+    node.cluster.settle()
+    assert client.replies[-1] == 8
+    assert busy.replica.stored_index >= sliced.index
+
+
+def test_one_scan_of_usage_has_the_changes_of_a_sliced_store(on_disk):
+    node = on_disk(1)
+    node.put(3 * WHOLE_STORE_BYTES)
+    (replica,), metering = node.replicas, node.node.parts.metering
+    metering.want(SOON)
+    while replica.meter.last is None:
+        metering.tick()
+        node.cluster.tick()
+    assert replica.meter.last.index == replica.applied_index
+
+
+@interpreted_only("it replaces a method")
+def test_a_snapshot_is_taken_though_the_log_grows_during_each_store(on_disk, monkeypatch):
+    node = on_disk(1)
+    wal, partition = node.node.wal, node.node.partitions[0]
+    taken, compaction = [], node.node.parts.compaction
+    monkeypatch.setattr(compaction, "_take", lambda *_: taken.append(True))
+    for _ in range(2):
+        node.put(2 * WHOLE_STORE_BYTES)
+        compaction._compact(0, partition, wal.group(0).last_index)
+        node.cluster.tick()
+    assert taken
 
 
 def test_near_the_disk_reserve_stores_are_small_and_whole(on_disk):

@@ -229,3 +229,55 @@ def test_a_full_disk_between_slices_loses_nothing(slicing, monkeypatch, has_spac
     with slicing.store.read() as txn:
         assert rows_of(txn) == slicing.applied_rows()
     assert replica.can_slice
+
+
+@interpreted_only("it replaces a method")
+@pytest.mark.parametrize("slicing", SEEDS, indirect=True)
+def test_slices_give_their_space_back_if_the_rest_does_not_fit(slicing, monkeypatch):
+    replica, file = slicing.replica, slicing.store.path / "data.mdb"
+    scan = replica.meter.last = finish(UsageScan(0, 0, frozenset([NAMESPACE])), replica)
+    size = file.stat().st_size
+    while file.stat().st_size == size:
+        assert slicing.slice()
+    slicing.write(20)
+
+    def refuse(*_):
+        raise StoreFull
+
+    def size_after_failure():
+        with monkeypatch.context() as full, pytest.raises(StoreFull):  # noqa: PT012
+            full.setattr(VerifiedTable, "put_all", refuse)
+            replica.store()
+        assert replica.digest() == slicing.model.replica.digest()
+        assert slicing.restart() == slicing.store.checkpoints.index
+        return file.stat().st_size
+
+    assert size_after_failure() > size, "the checkpoint is older"
+    slicing.checkpoint()
+    with replica.copy(NO_YIELD_POINTS) as copy:
+        assert size_after_failure() > size, "the state is being read"
+        assert rows_of(copy) == slicing.applied_rows()
+    assert size_after_failure() == size
+    replica.store()
+    with slicing.store.read() as txn:
+        assert rows_of(txn) == slicing.applied_rows()
+        list(checked_rows(txn))
+    assert tracked_sums(scan) == recount(replica, scan)
+    slicing.checkpoint()
+    assert slicing.restart() == replica.applied_index
+
+
+def test_a_checkpoint_that_fails_between_slices_can_be_repeated(slicing):
+    slicing.begin()
+    slicing.store.checkpoints.begin(slicing.replica.stored_index)
+    slicing.store.checkpoints.end(is_durable=False)
+    assert slicing.slice()
+    slicing.checkpoint()
+    assert slicing.restart() == slicing.replica.stored_index
+
+
+def test_slices_make_no_checkpoint_due_in_a_state_that_once_had_pending_changes(slicing):
+    slicing.store._merge_count = 1
+    slicing.checkpoint()
+    slicing.begin()
+    assert not slicing.replica.merge_needs_checkpoint
