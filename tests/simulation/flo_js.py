@@ -13,7 +13,7 @@ from flo.wire.registry import OPS
 from tests.client_port.kit import Reply
 from tests.simulation.node import address_of
 from tests.simulation.restart_run import RestartRun
-from tests.simulation.sockets import SimLoop, connect
+from tests.simulation.sockets import connect
 
 CODES = {op.name: op.code for op in OPS.values()}
 BLOCK = {0x17: u32(30_000)}
@@ -141,8 +141,7 @@ class StreamWorker(Worker):
 class FloJsRun(RestartRun):
     def play(self, scenario, dialect):
         """Returns what `scenario(self, client, link)` does."""
-        with asyncio.Runner(loop_factory=partial(SimLoop, self.world.clock)) as runner:
-            return runner.run(self._play(scenario, dialect))
+        return self._simulate(self._play(scenario, dialect))
 
     def uniform(self, low, high):
         return self._rng.uniform(low, high)

@@ -42,11 +42,14 @@ class RestartRun:
     def execute(self, faults):
         """Each fault is `stop` or `kill`. Returns the number of deliveries of each flow, or raises
         a group with a Violation."""
+        return self._simulate(self._run(faults))
+
+    def _simulate(self, work):
         with (
             patch("flo.retry.SystemRandom", lambda: self._rng),
             asyncio.Runner(loop_factory=partial(SimLoop, self.world.clock)) as runner,
         ):
-            return runner.run(self._run(faults))
+            return runner.run(work)
 
     async def stop(self, node):
         """As `NodeCore.hand_over` and `stop`."""

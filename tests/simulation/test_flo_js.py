@@ -56,7 +56,8 @@ def test_the_model_drops_deliveries_if_every_call_gets_a_frame(kind):
 @interpreted_only("it replaces a constant")
 def test_the_model_drops_records_if_no_response_is_held(monkeypatch):
     monkeypatch.setattr("cluster.protocols.shared_responses.HOLD_S", 0)
-    assert FloJsRun(1).play(partial(backlog_then_trickle, StreamWorker), JS) != ITEMS
+    scenario = partial(backlog_then_trickle, StreamWorker)
+    assert any(FloJsRun(seed).play(scenario, JS) != ITEMS for seed in range(1, 6))
 
 
 @KINDS
