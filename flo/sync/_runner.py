@@ -168,8 +168,7 @@ class Runner:
                     raise
             self._openers += 1
         try:
-            directory = cast(FloClient, self._client)._directory
-            if directory is not None and greenlets.is_patched():
+            if greenlets.is_patched() and (directory := cast(FloClient, self._client)._directory):
                 directory.open()  # Here, as gevent starts processes only from the main thread.
             result = thread.run(work or thread.connect(cast(FloClient, self._client)))
             thread.opened = True
