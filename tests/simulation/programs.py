@@ -264,7 +264,6 @@ class Fiber(Client[Call]):
             self.world.faults["call without an answer"] += 1
             self._outcome = LostError()
         elif isinstance(call.said, Refusal):
-            real = _call.Call(
-                call.body, None, 0, 0, _call.CancellationScope(), is_write=call.is_write
-            )
+            real = _call.Call(call.body, None, 0, 0, _call.CancellationScope())
+            real.is_write = call.is_write
             self._outcome = refusal_error(real, call.said)
