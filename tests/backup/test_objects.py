@@ -145,6 +145,7 @@ def test_nothing_changes_on_the_way_through_several_numbers_of_partitions(source
             assert objects >= len(cut)
 
 
+@pytest.mark.nightly(after=1)
 @pytest.mark.parametrize(
     "counts",
     [
@@ -198,6 +199,7 @@ def test_states_of_earlier_releases_keep_their_level_and_expire_nothing(release,
     assert not differences(found, map(json.loads, kept.export()))
 
 
+@pytest.mark.nightly(after=1)
 @pytest.mark.parametrize(("partitions", "count"), [(8, 3), (16, 1), (2, 3)])
 async def test_a_restored_cluster_equals_the_cut_and_goes_on(
     source, cut, tmp_path, partitions, count
