@@ -67,6 +67,14 @@ UNSTORABLE_BYTES_MAX: Final = 64 << 20
 """Of changes that a degraded replica keeps in memory, because damage prevents their store."""
 _UNFINISHED_BYTES_MAX: Final = 256 << 10
 """After so many bytes of entries, what they left in the context becomes rows, which count."""
+_TABLES: Final = list(Table)
+_IN_ORDER: Final = [
+    Table.QUEUE_BODY,
+    Table.QUEUE_READY,
+    Table.QUEUE_STATE,
+    Table.STREAM_RECORDS,
+    Table.STREAM_PARTS,
+]
 _JOIN_COPIES: Final = 4
 _STEP_BYTES: Final = 128 << 10
 _ROW_COST_BYTES: Final = 512
@@ -222,6 +230,11 @@ class Replica:
         """Whether the next step of storing should be `store_slice`."""
         is_much = self.sliced is not None or self._changes.nbytes > WHOLE_STORE_BYTES
         return is_much and self.can_slice
+
+    @property
+    def has_adjacent_changes(self) -> bool:
+        """Whether most newer changes are at the ends of queues and streams."""
+        return 4 * self._changes.count_rows(_IN_ORDER) > 3 * self._changes.count_rows(_TABLES)
 
     @property
     def merge_needs_checkpoint(self) -> bool:

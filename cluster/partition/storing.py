@@ -27,6 +27,9 @@ MACHINE_BYTES: Final = 64 << 20
 """The budget for unstored changes. Up to a quarter more is used while a store is in progress."""
 PARTITION_BYTES: Final = 24 << 20
 """More would slow down scans, which keep the changed keys sorted."""
+ADJACENT_BYTES: Final = 4 << 20
+"""The same for rows that share their pages anyway. More would only displace the processor's
+caches, which costs appends a tenth of their rate."""
 APPLY_S_MAX: Final = 1.5
 """Of all unstored entries, which a start after a crash applies again."""
 _BYTES_LEAST: Final = 256 << 10
@@ -141,6 +144,10 @@ class StateFlushScheduler:
         for partition in self._partitions.values():
             nbytes = 0 if partition.broken else partition.replica.unstored_bytes
             total += nbytes
+            is_enough = nbytes >= ADJACENT_BYTES and partition.replica.has_adjacent_changes
+            if is_enough and partition.can_store:
+                self._store(partition)
+                return
             if nbytes > most and partition.can_store:
                 largest, most = partition, nbytes
         is_full = total >= self._bytes_max and most >= self._least_bytes // 2

@@ -165,10 +165,10 @@ class Overlay(WriteTransaction):
     def below(self) -> ReadTransaction:
         return self._below
 
-    @property
-    def row_count(self) -> int:
+    def count_rows(self, tables: Iterable[Table]) -> int:
         """Approximate number of written and deleted rows."""
-        return sum([len(each.old) + len(each.new) for each in self._tables if each is not None])
+        found = [self._changes_of(table) for table in tables]
+        return sum([len(each.old) + len(each.new) for each in found if each is not None])
 
     def freeze(self) -> Overlay:
         """Moves the changes into an overlay that is only read, and begins anew above that."""

@@ -8,6 +8,7 @@ import pytest
 from cluster.config.node import Limits
 from cluster.partition.replica import WHOLE_STORE_BYTES
 from cluster.partition.storing import (
+    ADJACENT_BYTES,
     APPLY_S_MAX,
     BUSY_STORE_EVERY_S,
     PARTITION_BYTES,
@@ -17,6 +18,7 @@ from cluster.primitives.usage.meter import SOON
 from cluster.state.errors import CorruptState
 from cluster.storage.lmdb_store import LmdbStore
 from flo.wire.messages.core import KvPut
+from flo.wire.messages.stream import StreamAppend, StreamItem
 from flo.wire.routing import partition_of
 from tests.support.builds import interpreted_only
 from tests.support.resting import rest_everywhere
@@ -147,6 +149,14 @@ def test_one_partition_does_not_take_the_whole_budget(on_disk):
     node = on_disk(1)
     node.put(PARTITION_BYTES + MIB)
     assert node.replicas[0].sliced.changes.nbytes < PARTITION_BYTES + MIB
+
+
+def test_records_are_stored_in_smaller_batches_than_keys(on_disk):
+    node = on_disk(1)
+    (replica,) = node.replicas
+    while replica.sliced is None:
+        node.cluster.run(StreamAppend(b"ns", b"stream", (StreamItem(VALUE),)))
+    assert ADJACENT_BYTES <= replica.sliced.changes.nbytes < ADJACENT_BYTES + MIB
 
 
 def test_a_store_that_is_late_catches_up_before_more_is_applied(on_disk):
