@@ -232,6 +232,11 @@ class Replica:
         return is_much and self.can_slice
 
     @property
+    def key_bytes(self) -> int:
+        store = self._store
+        return store.key_bytes if isinstance(store, LmdbStore) else 0
+
+    @property
     def has_adjacent_changes(self) -> bool:
         """Whether most newer changes are at the ends of queues and streams."""
         return 4 * self._changes.count_rows(_IN_ORDER) > 3 * self._changes.count_rows(_TABLES)

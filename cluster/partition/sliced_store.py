@@ -40,7 +40,7 @@ class SlicedStore:
         self._store = store
         self._meter = meter
         self._rows = rows
-        self._row_count = max(1, changes.count_rows(Table))
+        self._row_count = max(1, changes.count_rows(list(Table)))
         self._written_count = 0
         self._batches = self._in_order()
         self._uncommitted: list[tuple[Table, list[bytes]]] = []

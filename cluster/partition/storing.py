@@ -32,6 +32,9 @@ ADJACENT_BYTES: Final = 4 << 20
 caches, which costs appends a tenth of their rate."""
 APPLY_S_MAX: Final = 1.5
 """Of all unstored entries, which a start after a crash applies again."""
+MANY_KEYS_BYTES = 512 << 20
+"""With more keys and elements, few changes share a page, and a start after a power cut reads one
+from the disk for each. A store then begins at an eighth of the budget."""
 _BYTES_LEAST: Final = 256 << 10
 """What each partition may collect, however many there are."""
 _UNSLICED_BYTES: Final = 2 << 20
@@ -75,10 +78,11 @@ class StateFlushScheduler:
         self._clock = clock
         self._memory_bytes = self._bytes_max = bytes_max
         self._tight_bytes = 0
+        self._has_many_keys = False
         self._least_bytes = UNSTORED_BYTES_MAX
         """What each partition may collect in any case."""
         self._turn: list[int] = []
-        self._is_apply_time_due = False
+        self._is_replay_unchecked = False
         self._stored_at: dict[int, float] = {}
         self._seen: dict[int, int] = {}
         """By partition, the applied index when its age was last checked."""
@@ -112,11 +116,11 @@ class StateFlushScheduler:
         now = begun = self._clock.monotonic()
         if self._storing is not None:
             self._write_slice(self._storing)
-        elif self._is_apply_time_due:
-            self._keep_apply_time()
+        elif self._is_replay_unchecked:
+            self._limit_replay()
         for _ in range(ceil(len(self._partitions) / _LOOKS_PER_ROUND)):
             if not self._turn:
-                self._turn, self._is_apply_time_due = list(self._partitions), True
+                self._turn, self._is_replay_unchecked = list(self._partitions), True
             partition = self._partitions.get(self._turn.pop())
             if partition is not None and self._is_old(partition, now):
                 self._store(partition)
@@ -150,12 +154,15 @@ class StateFlushScheduler:
                 return
             if nbytes > most and partition.can_store:
                 largest, most = partition, nbytes
-        is_full = total >= self._bytes_max and most >= self._least_bytes // 2
+        budget = self._bytes_max // 8 if self._has_many_keys else self._bytes_max
+        is_full = total >= budget and most >= self._least_bytes // 2
         if largest is not None and (is_full or most >= PARTITION_BYTES):
             self._store(largest)
 
-    def _keep_apply_time(self) -> None:
-        self._is_apply_time_due = False
+    def _limit_replay(self) -> None:
+        self._is_replay_unchecked = False
+        running = [each.replica for each in self._partitions.values() if not each.broken]
+        self._has_many_keys = sum([each.key_bytes for each in running]) > MANY_KEYS_BYTES
         total_s = most_s = 0.0
         slowest: Partition | None = None
         for partition in self._partitions.values():

@@ -60,6 +60,8 @@ if TYPE_CHECKING:
 _log = logging.getLogger(__name__)
 
 _PARTS_PER_STEP: Final = 8
+_TABLES: Final = list(Table)
+_KEY_TABLES: Final = [Table.KV, Table.LONG, Table.ELEMENTS]
 
 
 def _oldest_format() -> dict[str, Any]:
@@ -234,6 +236,7 @@ class LmdbStore:
         self._copies = 0
         self._sync_error: Exception | None = None
         self._live_bytes: int | None = None
+        self._key_bytes: int | None = None
         self.is_merging = False
         """Whether the file may have pending changes. It is then neither written nor copied."""
         self.is_between_slices = False
@@ -489,10 +492,20 @@ class LmdbStore:
         """Size of the pages that hold data."""
         if self._live_bytes is None:
             try:
-                self._live_bytes = self._tables.live_bytes()
+                self._live_bytes = self._tables.live_bytes(_TABLES)
             except lmdb.Error:  # A read or a write of the damaged table reports it.
                 return self.used_bytes
         return self._live_bytes
+
+    @property
+    def key_bytes(self) -> int:
+        """The same for keys and elements, of which entries read random rows."""
+        if self._key_bytes is None:
+            try:
+                self._key_bytes = self._tables.live_bytes(_KEY_TABLES)
+            except lmdb.Error:
+                return 0
+        return self._key_bytes
 
     def copy_to(self, descriptor: int) -> None:
         """Writes the last whole state to a file, without free pages; callable in any thread.
@@ -612,7 +625,7 @@ class LmdbStore:
     def lengthen(self) -> None:
         """Called after a commit. LMDB does not write free pages, also at the end of the file;
         `_check_length` relies on the length."""
-        used, self._live_bytes = self.used_bytes, None
+        used, self._live_bytes, self._key_bytes = self.used_bytes, None, None
         self.checkpoints.committed(used - self._length)
         self._length = used
         if self._file.stat().st_size < used:

@@ -61,10 +61,11 @@ class Tables:
         for table in self.lacking():
             self.databases[table] = self.env.open_db(NAMES[table])
 
-    def live_bytes(self) -> int:
-        """Size of the pages of all tables."""
+    def live_bytes(self, tables: Iterable[Table]) -> int:
+        """Size of the pages of these tables."""
+        databases = [self.databases[table] for table in tables]
         with self.env.begin() as txn:
-            stats = [txn.stat(each) for each in self.databases if each is not None]
+            stats = [txn.stat(each) for each in databases if each is not None]
         pages = [
             each["branch_pages"] + each["leaf_pages"] + each["overflow_pages"] for each in stats
         ]

@@ -151,6 +151,19 @@ def test_one_partition_does_not_take_the_whole_budget(on_disk):
     assert node.replicas[0].sliced.changes.nbytes < PARTITION_BYTES + MIB
 
 
+def test_a_node_with_many_keys_keeps_fewer_changes(on_disk, monkeypatch):
+    monkeypatch.setattr("cluster.partition.storing.MANY_KEYS_BYTES", MIB)
+    node = on_disk(1)
+    (replica,) = node.replicas
+    node.put(2 * MIB)
+    node.node.partitions[0].store(at_once=True)
+    for _ in range(2):
+        node.cluster.tick(TICK_S)
+    while replica.sliced is None:
+        node.put()
+    assert 8 * MIB <= replica.sliced.changes.nbytes < 9 * MIB
+
+
 def test_records_are_stored_in_smaller_batches_than_keys(on_disk):
     node = on_disk(1)
     (replica,) = node.replicas
