@@ -5,29 +5,16 @@ from __future__ import annotations
 import logging
 from contextlib import ExitStack, contextmanager
 from hashlib import blake2b
-from typing import TYPE_CHECKING, Final, NoReturn, cast
+from typing import TYPE_CHECKING, Final, cast
 
-import lmdb
-
-from cluster.levels import PENDING_CHANGES
-from cluster.partition.progress import (
-    RowCounter,
-    RowCountingReadTransaction,
-    RowCountingWriteTransaction,
-)
-from cluster.partition.sliced_store import SlicedStore
+from cluster.partition.stored_state import StoredState, reported
 from cluster.primitives.redis.scripts.rounds import ScriptBatchExecution
-from cluster.primitives.usage.meter import UsageMeter
 from cluster.raft.configuration import Configuration, decode_configuration
-from cluster.state.errors import CorruptState, MapFull, StoreFull, StoreMerging, UnknownCommand
+from cluster.state.errors import UnknownCommand
 from cluster.state.machine import read_configuration, write_configuration
-from cluster.state.overlay import Overlay
 from cluster.state.parts import drop_parts, join_parts, joined_bytes, stage_part
-from cluster.state.store import LATER_TABLES, Table, verified_reads, verified_writes
+from cluster.state.store import LATER_TABLES, Table
 from cluster.state.yield_points import NO_YIELD_POINTS, YieldPoints
-from cluster.storage.lmdb_errors import DISK_ERRORS
-from cluster.storage.lmdb_store import LmdbStore
-from cluster.storage.pending_changes import saves_space
 from cluster.storage.records import (
     COMMANDS_KIND,
     CONFIGURATION_KIND,
@@ -36,7 +23,6 @@ from cluster.storage.records import (
     NOOP_KIND,
     PART_KIND,
 )
-from cluster.util.failure import ApplyFailure
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Iterator, Sequence
@@ -49,8 +35,9 @@ if TYPE_CHECKING:
     from cluster.primitives.usage.quotas import Quotas
     from cluster.state.commands import Result
     from cluster.state.machine import StateMachine
+    from cluster.state.overlay import Overlay
     from cluster.state.recent import RecentKeyChanges
-    from cluster.state.store import ReadTransaction, Store, WriteTransaction
+    from cluster.state.store import ReadTransaction, Store
     from cluster.storage.records import RaftLogEntry
     from cluster.util.read_ahead import ReadAhead
 
@@ -63,8 +50,6 @@ WHOLE_STORE_BYTES = 1 << 20
 """More changes are stored in slices, if possible."""
 LONG_STORE_BYTES = 10 << 20
 """More changes, of one entry or without slices, are stored in one commit with yield points."""
-UNSTORABLE_BYTES_MAX: Final = 64 << 20
-"""Of changes that a degraded replica keeps in memory, because damage prevents their store."""
 _UNFINISHED_BYTES_MAX: Final = 256 << 10
 """After so many bytes of entries, what they left in the context becomes rows, which count."""
 _TABLES: Final = list(Table)
@@ -128,19 +113,7 @@ class _ReadScope:
         self.reading.__exit__(kind, error, traceback)
 
 
-def _reported(store: Store, error: Exception) -> Exception:
-    """Ends a read of `store` with an error of the replica's long read. The store notes damage;
-    LMDB's errors about it are returned as `CorruptState`, all others as they are."""
-    reading = store.read()
-    reading.__enter__()
-    try:
-        reading.__exit__(type(error), error, error.__traceback__)
-    except CorruptState as damage:
-        return damage
-    return error
-
-
-class Replica:
+class Replica(StoredState):
     """Applies committed entries in memory, and stores the changes from time to time.
 
     Changes that are not stored yet are still in the log, and are applied again after a crash. So a
@@ -155,46 +128,14 @@ class Replica:
         unstored_bytes_max: int = UNSTORED_BYTES_MAX,
         read_ahead: ReadAhead | None = None,
     ) -> None:
-        self.progress = RowCounter(read_ahead)
+        super().__init__(store, machine, read_ahead)
         self.on_part: Callable[[], None] | None = None
         """Called for each part of a large batch."""
-        self._store = store
         self.unstored_bytes_max = unstored_bytes_max
         """Beyond it, `apply` first stores in one commit."""
-        self.may_slice = False
-        """Set by whoever calls `store_slice` often enough."""
-        self.sliced: SlicedStore | None = None
-        """The store in progress. Its changes are between the newer ones and the stored state."""
-        self.unstored_apply_s = 0.0
-        """The time that the caller of `apply` has added since a store last began."""
-        self._lacked_space = False
-        self._bytes_before_entry = 0
-        self._machine = machine
         self.notifier: KeyspaceEventCollector = cast("Context", machine.context).notifier
-        self._usable = True
         self.damage_at_start = ""
-        self.is_unstorable = False
-        self.is_degraded = False
-        """Whether it runs on a damaged state; see `cluster/upkeep/degrading.py`."""
-        self.failure: ApplyFailure | None = None
-        """Set by the first exception that an entry has caused, whatever its type."""
-        if isinstance(store, LmdbStore):
-            store.load_pending()
-        with store.read() as stored:
-            txn = verified_reads(stored)
-            machine.load(txn)
-            read_configuration(txn)  # Damage that is found now makes a start rebuild the state.
-        self.stored_index = machine.applied_index
-        """The last entry whose changes are in the store."""
         self.quotas: Quotas = cast("Context", machine.context).quotas
-        self.meter = UsageMeter(self.stored_index)
-        self.uncheckpointed_bytes = 0
-        """Size of the changes that were stored since the last checkpoint began."""
-        self._flushed_index = self._finished_index = machine.applied_index
-        self._reading = ExitStack()
-        self.yield_points = machine.context.yield_points
-        """While `apply` or `store` rests, the state must not be read."""
-        self._changes = Overlay(self._begin_read(), self.yield_points)
         self._frozen: Iterator[str] | None = None
         self._freeze_at = 0
         self._freezing = ExitStack()
@@ -204,47 +145,15 @@ class Replica:
         self._pinning = ExitStack()
 
     @property
-    def applied_index(self) -> int:
-        """The last applied entry; reads see its changes."""
-        return self._machine.applied_index
-
-    @property
-    def backing(self) -> Store:
-        """Its store, to ask about the files; the content is read through `view`."""
-        return self._store
-
-    @property
-    def unstored_bytes(self) -> int:
-        """Approximate memory taken by changes that are not stored yet."""
-        sliced = self.sliced
-        return self._changes.nbytes + (0 if sliced is None else sliced.changes.nbytes)
-
-    @property
-    def can_slice(self) -> bool:
-        store = self._store
-        is_allowed = self.may_slice and not self.is_degraded and not self._lacked_space
-        return is_allowed and isinstance(store, LmdbStore) and store.can_slice
-
-    @property
     def needs_slices(self) -> bool:
         """Whether the next step of storing should be `store_slice`."""
         is_much = self.sliced is not None or self._changes.nbytes > WHOLE_STORE_BYTES
         return is_much and self.can_slice
 
     @property
-    def key_bytes(self) -> int:
-        store = self._store
-        return store.key_bytes if isinstance(store, LmdbStore) else 0
-
-    @property
     def has_adjacent_changes(self) -> bool:
         """Whether most newer changes are at the ends of queues and streams."""
         return 4 * self._changes.count_rows(_IN_ORDER) > 3 * self._changes.count_rows(_TABLES)
-
-    @property
-    def merge_needs_checkpoint(self) -> bool:
-        store = self._store
-        return isinstance(store, LmdbStore) and store.merge_needs_checkpoint
 
     @property
     def has_long_store(self) -> bool:
@@ -372,7 +281,7 @@ class Replica:
                 if not has_time() or self._is_much_unstored() or self.has_long_store:
                     break
         except Exception as error:
-            self.fail_at(index, _reported(self._store, error))
+            self.fail_at(index, reported(self._store, error))
         if machine.applied_index == self._freeze_at:
             self._finish()
             self._freezing.enter_context(self._store.read())
@@ -382,33 +291,6 @@ class Replica:
             self.pin()
         self._usable = True
         return results
-
-    def tolerates(self, error: Exception) -> bool:
-        """Whether an error of a read fails only that read: it is damage, of a degraded replica."""
-        store = self._store
-        if not (self.is_degraded and self._usable):
-            return False
-        if not isinstance(error, (CorruptState, lmdb.Error)):
-            return False
-        if isinstance(store, LmdbStore) and isinstance(error.__cause__ or error, lmdb.Error):
-            # After an error of its own, LMDB refuses all reads of the transaction.
-            self._reading.close()
-            store.end_write()
-            self._changes.move_to(self._begin_read())
-        return True
-
-    def fail_at(self, index: int, error: Exception) -> NoReturn:
-        """Notes that an entry has caused `error`, and raises it."""
-        self._usable = False
-        if self.failure is None:
-            self.failure = ApplyFailure(error, index, index)
-        raise error
-
-    def _fail_to_store(self, error: Exception) -> NoReturn:
-        """The same for the entries that are not stored yet, unless the disk is the cause."""
-        if self.failure is None and not isinstance(error, (CorruptState, *DISK_ERRORS)):
-            self.failure = ApplyFailure(error, self.stored_index + 1, self._machine.applied_index)
-        raise error
 
     def freeze_at(self, index: int) -> None:
         """Once this entry is applied, the state after it is kept for `digest_frozen`, until `thaw`.
@@ -451,187 +333,7 @@ class Replica:
         Raises `StoreFull` if there is no space; reads still see the changes, and they stay in
         memory.
         """
-        assert self._usable, "this replica stopped at an error and must be reopened"
-        yield_points = self.yield_points if self.has_long_store else NO_YIELD_POINTS
-        try:
-            if self.sliced is not None:
-                self._end_slices(self.sliced, yield_points)
-            self._merge()
-            is_kept = self.is_unstorable and self.unstored_bytes <= UNSTORABLE_BYTES_MAX
-            if self.stored_index < self._machine.applied_index and not is_kept:
-                self._store_whole(yield_points)
-                self._merge()
-        except StoreFull:
-            self._lacked_space = True
-            raise
-        self._lacked_space = False
-
-    def store_slice(self, has_time: Callable[[], bool], *, may_end: bool = True) -> None:
-        """Begins or continues a store that `needs_slices`. Only its beginning and its end disturb
-        open scans. Raises `StoreFull`, after which only `store` continues it."""
-        assert self._usable, "this replica stopped at an error and must be reopened"
-        sliced = self.sliced or self._begin_slices()
-        if sliced is None:
-            self.store()
-            return
-        self._usable = False
-        try:
-            is_written = sliced.write_slice(has_time)
-        except StoreFull:
-            self._usable = self._lacked_space = True
-            raise
-        except Exception as error:
-            self._fail_to_store(_reported(self._store, error))
-        self._usable = True
-        if is_written and may_end:
-            self._end_slices(sliced, NO_YIELD_POINTS)
-
-    def _begin_slices(self) -> SlicedStore | None:
-        store = cast("LmdbStore", self._store)
-        self._finish()
-        try:
-            store.begin_slices()
-        except OSError:
-            return None
-        self._usable = False
-        try:
-            changes, index = self._changes.freeze(), self._machine.applied_index
-            self.sliced = SlicedStore(changes, index, store, self.meter, self.progress)
-        except Exception as error:
-            self._fail_to_store(_reported(store, error))
-        self._usable, self.unstored_apply_s = True, 0.0
-        return self.sliced
-
-    def _end_slices(self, sliced: SlicedStore, yield_points: YieldPoints) -> None:
-        self._usable = False
-        try:
-            self._write(sliced.changes, sliced.write_rest, yield_points)
-        except StoreFull:
-            if sliced.share_done:
-                self._undo_slices(sliced)
-            self._usable = self._lacked_space = True
-            raise
-        except Exception as error:
-            self._fail_to_store(_reported(self._store, error))
-        self._reading.close()
-        self._changes.move_to(self._begin_read())
-        self._note_stored(sliced.index, sliced.changes.nbytes)
-        self.sliced, self._usable = None, True
-
-    def _undo_slices(self, sliced: SlicedStore) -> None:
-        """No checkpoint can free their pages, and pending changes may fit into that space."""
-        store, changes = cast("LmdbStore", self._store), sliced.changes
-        self._reading.close()
-        is_undone = store.undo_slices()
-        changes.move_to(self._begin_read())
-        if is_undone:
-            self.sliced = SlicedStore(changes, sliced.index, store, self.meter, self.progress)
-
-    def _store_whole(self, yield_points: YieldPoints) -> None:
-        self._finish()
-        self._usable = False
-        changes = self._changes
-        try:
-            changes.write_late()  # While the store can still be read.
-            self.meter.before_store(changes, yield_points)
-        except Exception as error:
-            self._fail_to_store(_reported(self._store, error))
-        # An open read transaction would keep LMDB from reusing free pages.
-        self._reading.close()
-        try:
-            self._write(changes, changes.write_to, yield_points)
-        except StoreFull:
-            changes.move_to(self._begin_read())
-            self._usable = True
-            raise
-        except Exception as error:
-            if self.is_unstorable or not (self.is_degraded and isinstance(error, CorruptState)):
-                self._fail_to_store(error)
-            logger.error(
-                "cannot store changes in the damaged state file, so they stay in memory and in "
-                "the log: %s",
-                error,
-            )
-            changes.move_to(self._begin_read())
-            self._usable = self.is_unstorable = True
-            return
-        self.is_unstorable, self.unstored_apply_s = False, 0.0
-        self._note_stored(self._machine.applied_index, changes.nbytes)
-        if yield_points is not NO_YIELD_POINTS:
-            changes.release(yield_points)
-        changes.begin_anew(self._begin_read())
-        self._usable = True
-
-    def _note_stored(self, index: int, nbytes: int) -> None:
-        self.stored_index = index
-        self.meter.stored(index)
-        self.uncheckpointed_bytes += nbytes
-        self._bytes_before_entry = max(0, self._bytes_before_entry - nbytes)
-
-    def _write(
-        self,
-        changes: Overlay,
-        write: Callable[[WriteTransaction, YieldPoints], None],
-        yield_points: YieldPoints,
-    ) -> None:
-        """Commits what `write` writes, or without space for that `changes` as pending ones."""
-        store = self._store
-        try:
-            with store.write() as txn:
-                write(
-                    RowCountingWriteTransaction(verified_writes(txn), self.progress), yield_points
-                )
-        except StoreFull as error:
-            if isinstance(error, MapFull) or self.is_degraded or self.level < PENDING_CHANGES:
-                raise
-            if not isinstance(store, LmdbStore) or not saves_space(changes):
-                raise
-        else:
-            return
-        if yield_points is NO_YIELD_POINTS:
-            yield_points = YieldPoints(self.progress.on_step)
-        store.write_pending(changes, yield_points)
-
-    def _merge(self) -> None:
-        """Advances the merge of pending changes, if any. Raises `StoreFull` unless that ends it."""
-        store = self._store
-        if not isinstance(store, LmdbStore) or not store.is_merging:
-            return
-        self._reading.close()
-        try:
-            is_done = store.merge_some()
-        except StoreFull:
-            self._changes.move_to(self._begin_read())
-            raise
-        except Exception as error:
-            self._usable = False
-            self._fail_to_store(error)
-        self._changes.move_to(self._begin_read())
-        if not is_done:
-            raise StoreMerging(
-                f"no space to store a large change in {store.path} at once. It is stored in steps,"
-                " and the partition then resumes automatically"
-            )
-
-    @property
-    def awaits_checkpoint(self) -> bool:
-        """Whether the store has checkpoints, and the newest lacks a stored entry."""
-        store = self._store
-        return isinstance(store, LmdbStore) and 0 < store.checkpoints.index < self.stored_index
-
-    def free_buffers(self) -> bool:
-        """See `LmdbStore.free_buffers`; false if it should be tried again later."""
-        store = self._store
-        if not isinstance(store, LmdbStore) or self.is_degraded:
-            return True
-        if not store.checkpoints.is_current or self.sliced is not None:
-            return False
-        self._usable = False
-        self._reading.close()
-        is_freed = store.free_buffers()
-        self._changes.move_to(self._begin_read())
-        self._usable = True
-        return is_freed
+        self._store_all(self.yield_points if self.has_long_store else NO_YIELD_POINTS)
 
     def close(self) -> None:
         """Stores the remaining changes if possible (the log has them too), and closes the
@@ -677,24 +379,6 @@ class Replica:
         with self._store.read(), self.progress.sequential():
             return "".join(_digest_steps(self._changes))
 
-    def _finish(self, *, whole: bool = True) -> None:
-        """Makes rows of what applied entries have left in the context; `whole`: as in `view`."""
-        machine = self._machine
-        index = machine.applied_index
-        if index == (self._finished_index if whole else self._flushed_index):
-            return
-        was_usable, self._usable = self._usable, False
-        try:
-            if whole:
-                machine.finish(self._changes)
-                self._finished_index = index
-            else:
-                machine.context.flush(self._changes)
-        except Exception as error:
-            self._fail_to_store(_reported(self._store, error))
-        self._flushed_index = index
-        self._usable = was_usable
-
     def _payload(self, entry: RaftLogEntry) -> bytes:
         """The encoded commands of an entry. Other kinds of entries have none; they are applied
         here."""
@@ -730,9 +414,3 @@ class Replica:
         if nbytes >= self.unstored_bytes_max:
             return True
         return nbytes >= UNSTORED_BYTES_MAX and not self.can_slice
-
-    def _begin_read(self) -> ReadTransaction:
-        """Opens a read transaction that lasts until the next write to the store."""
-        self._reading = ExitStack()
-        txn = self._reading.enter_context(self._store.read())
-        return RowCountingReadTransaction(verified_reads(txn), self.progress)

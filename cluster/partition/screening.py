@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final, cast
 from cluster.levels import DEFERRED_WORK
 from cluster.partition.expansions import EXPANSIONS
 from cluster.partition.reads import DAMAGED_ROW
-from cluster.partition.replica import UNSTORABLE_BYTES_MAX
+from cluster.partition.stored_state import UNSTORABLE_BYTES_MAX
 from cluster.primitives.redis.scripts.rounds import EFFECTS
 from cluster.primitives.table import new_machine
 from cluster.state.commands import DEFER_CLEANUP, DEFER_TIMERS, encode_entry
