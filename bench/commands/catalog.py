@@ -22,6 +22,7 @@ from bench.commands.redis import redis, redis_failover
 from bench.commands.run import run
 from bench.commands.runs import agent, find, flow_control, maps, runs, schedules, sleepers, tags
 from bench.commands.scaling import scaling
+from bench.commands.soak import soak
 from bench.commands.storage import storage
 from bench.commands.transactions import transactions
 from bench.commands.workflows import workflow_costs, workflows
@@ -44,6 +45,7 @@ COMMANDS = {
         overwrites,
         collections,
         redis_failover,
+        soak,
         transactions,
     )
 }

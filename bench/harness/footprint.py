@@ -53,10 +53,11 @@ def resident_of(pid: int) -> ResidentMemory:
 
 def disk_mb(data_dir: Path) -> dict[str, float]:
     """Log, state and snapshots of a node, in MB of blocks in use."""
-    return {
-        kind: sum(map(_allocated, (data_dir / folder).rglob("*"))) / _MB
-        for kind, folder in _FOLDERS.items()
-    }
+    return {kind: allocated_mb(data_dir / folder) for kind, folder in _FOLDERS.items()}
+
+
+def allocated_mb(folder: Path) -> float:
+    return sum(map(_allocated, folder.rglob("*"))) / _MB
 
 
 def snapshots_in(data_dir: Path) -> set[Path]:

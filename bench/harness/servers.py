@@ -173,6 +173,12 @@ def children_of(parents: list[int]) -> dict[int, float]:
     return {each.pid: each.cpu_ticks / _CLOCK_TICKS for each in children}
 
 
+def cpu_seconds_of(pid: int) -> float:
+    """Without the children that still run; 0 when the process has ended."""
+    process = _look(pid)
+    return process.cpu_ticks / _CLOCK_TICKS if process else 0.0
+
+
 def _family(roots: list[int]) -> Iterator[_Process]:
     """These processes, their children, and theirs."""
     everybody = [process for process in map(_look, _pids()) if process is not None]

@@ -1,0 +1,1 @@
+"""A mixed load for hours, under which nothing may grow."""
