@@ -127,6 +127,7 @@ LEVELS: tuple[Level, ...] = (
         " have a pattern;"
         " runs may have more bytes and steps; a retry repeats the failed call of a map;"
         " blocking Redis pops can be kept until they are confirmed;"
+        " the leader refuses the channels that the key of a script's client does not permit;"
         " a wait of Ironflow's API can give null at its timeout;"
         " the code of a stopped run can keep its concurrency slot; messages to runs can"
         " have idempotency keys; a suspended run returns to the worker that caches it; a saga"
@@ -254,6 +255,9 @@ CONFIRMED_POPS: Final = 20
 
 WITHHELD_VALUES: Final = 20
 """From this level on every node can answer a scan with only the key of a large value."""
+
+BARRED_CHANNELS: Final = 20
+"""From this level on every leader takes the channels that a Redis script must not publish to."""
 
 _NUMBER_BYTES = 2
 _FOUNDS = 1 << 15

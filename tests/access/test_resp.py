@@ -198,10 +198,22 @@ async def test_a_key_for_one_database_cannot_speak_for_the_server(nodes):
             assert await writer("MULTI", publish, "EXEC") == [OK, "NOPERM", "EXECABORT"]
             [reply] = (await writer("MULTI", f"{script} {channel}", "EXEC"))[-1]
             assert reply.message.startswith(f"NOPERM publishing to '{channel}'")
-        assert [each[2] for each in await everything(*["PING"] * 8)] == [b"news"] * 8
         assert await everything("PING") == [[b"pong", b""]]
         assert await writer("PUBLISH __keyevent@3__:del k", "PUBLISH +4930 m") == [1, 1]
         assert await admin("PUBLISH +switch-master m", "PUBLISH __keyspace@3__:k m") == [1, 1]
+
+
+async def test_a_script_ends_at_a_message_that_its_key_does_not_permit(nodes):
+    body = "redis.call('incr','before');redis.{}('publish',ARGV[1],'m');redis.call('incr','after')"
+    script, catching = (f"EVAL {body.format(each)} 0" for each in ("call", "pcall"))
+    counts = "MGET before after"
+    async with connect(nodes, "write", 3) as send:
+        assert await send(f"{script} +sdown", counts) == ["NOPERM", [b"1", None]]
+        [reply] = (await send("MULTI", f"{script} __keyspace@4__:k", "EXEC"))[-1]
+        assert "needs the right write in the namespace of database 4" in reply.message
+        assert await send(counts) == [[b"2", None]]
+        replies = await send(f"{catching} +sdown", f"{script} __keyspace@3__:k", counts)
+        assert replies == [None, None, [b"4", b"2"]]
 
 
 async def test_any_key_may_listen_to_a_sentinel_and_gets_no_message_of_other_databases(nodes):

@@ -9,6 +9,7 @@ from cluster.primitives.kv import keyspace
 from cluster.primitives.kv.flushes import flushed_at
 from cluster.primitives.operation import Operation
 from cluster.primitives.redis import running, unconfirmed, waits
+from cluster.primitives.redis.channels import BARRED_ALL
 from cluster.primitives.redis.database import Database
 from cluster.primitives.redis.replies import TooMuchError
 from cluster.primitives.redis.scripts.calls import RequestScriptHost
@@ -172,6 +173,7 @@ def _replies(result: ReadResult) -> RedisReplies:
 NOTHING_CAME: Final = RedisReplies((b"",))
 _LAYOUT: Final = (NAME, Number(0, FLAGS_MAX), VALUE)
 _WAITING: Final = (_LAYOUT[0], Number(0, FLAGS_MAX | waits.WAITED), _LAYOUT[2])
+_WRITE_FLAGS: Final = Number(0, FLAGS_MAX | BARRED_ALL)
 _NUMBERS: Final = Bytes(ID_BYTES * unconfirmed.SETTLED_MAX)
 _READ: Final = Operation(
     REDIS_READ, "read", _LAYOUT, _read, slot=_slot, arguments=_arguments, answer=_replies
@@ -190,7 +192,7 @@ REDIS_OPERATIONS: Final = (
     Operation(
         REDIS_WRITE,
         "write",
-        (*_LAYOUT, ListOf((NAME, U64), LARGE_COMMANDS_MAX), U64),
+        (NAME, _WRITE_FLAGS, VALUE, ListOf((NAME, U64), LARGE_COMMANDS_MAX), U64),
         _write,
         slot=_slot,
         arguments=_write_arguments,

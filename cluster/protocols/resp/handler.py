@@ -15,6 +15,7 @@ from cluster.primitives.redis.table import PUBLIC
 from cluster.protocols.connection import ClientIdentity, text_of
 from cluster.protocols.handler import DirectReply, ReceivedRequest, SerialHandler
 from cluster.protocols.resp import blocking, in_flight, pubsub, transactions
+from cluster.protocols.resp.channels import barred_channels
 from cluster.protocols.resp.client import Client
 from cluster.protocols.resp.errors import NO_AUTH, refused
 from cluster.protocols.resp.in_flight import PendingRequest
@@ -313,7 +314,7 @@ class RespHandler(SerialHandler):
             self._packed, self._batch = packed, [words[:_KEPT_WORDS]]
         namespace, flags = client.space.namespace, client.flags
         if self._has_scripts:
-            flags |= SCRIPTED
+            flags |= SCRIPTED | (barred_channels(client) if self._writes else 0)
         body: RedisRead | RedisWrite
         if self._writes:
             body = _new_tuple(RedisWrite, (namespace, home, flags, packed, ()))

@@ -165,8 +165,8 @@ def _publish(client: Client, words: Words) -> Steps[bytes]:
 
 
 def without_publications(client: Client, reply: bytes, commands: list[Words]) -> bytes:
-    """Moves what a script has published from its reply to `commands`. The leader that has run it
-    does not know the key, so a forbidden channel fails it only now."""
+    """Moves what a script has published from its reply to `commands`. Below the level
+    `BARRED_CHANNELS`, a forbidden channel fails it only now."""
     if reply[0] != MARK:
         return reply
     rest, published = take_publications(reply)

@@ -9,6 +9,7 @@ from cluster.gate.large_redis import AFTER_UPGRADE
 from cluster.gate.request import ClientRequest
 from cluster.peers.packing import array_header
 from cluster.primitives.redis.replies import OK, CommandError, array, error, null_array, wrong_arity
+from cluster.protocols.resp.channels import barred_channels
 from cluster.protocols.resp.client import MultiExecState
 from cluster.protocols.resp.errors import refused
 from cluster.protocols.resp.permissions import refusal_of
@@ -275,6 +276,8 @@ def _requests(client: Client, transaction: MultiExecState) -> list[ClientRequest
     if any(row.is_script for row in transaction.rows):
         flags |= SCRIPTED
     if watched or any(row.is_write for row in transaction.rows):
+        if flags & SCRIPTED:
+            flags |= barred_channels(client)
         # No replies would mean that it was put off, so there is always a command.
         packed = _joined(commands or [pack((b"type", next(iter(watched))))])
         write = RedisWrite(space.namespace, home, flags, packed, tuple(watched.items()))

@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from cluster.primitives.redis.channels import BARRED_ALL, SERVER, barred, owner_of
 from cluster.primitives.redis.replies import (
     ZERO,
     CommandError,
@@ -20,7 +21,7 @@ from cluster.primitives.redis.scripts.host import ScriptHost
 from cluster.primitives.redis.scripts.publications import check_channel, with_publications
 from cluster.primitives.redis.table import PUBLIC, look_up
 from cluster.state.overlay import Overlay
-from flo.wire.phrases import SCRIPT_TOO_LONG
+from flo.wire.phrases import ALL_NAMESPACES, PERMISSION_NEEDED, SCRIPT_TOO_LONG
 from flo.wire.routing import partition_of
 
 if TYPE_CHECKING:
@@ -68,6 +69,8 @@ class RequestScriptHost(ScriptHost):
         self.nbytes = 0
         self.is_spoiled = False
         """A script has exceeded a limit: the state shows changes that are not among `effects`."""
+        self.request_flags = 0
+        """They name the channels that the client's key does not permit."""
         self._partition = partition
         self._partition_count = partition_count
         self._place = place
@@ -198,11 +201,23 @@ class RequestScriptHost(ScriptHost):
         if not may_write:
             raise CommandError(_READ_ONLY)
         check_channel(words[1])
+        if self.request_flags & BARRED_ALL:
+            _check_permission(self.request_flags, words[1])
         db.check_value(len(words[2]))
         self.nbytes += _bytes_of(words)
         self.check(0)
         self._published.append((name, words[1], words[2]))
         return ZERO  # Nobody has it before the commit.
+
+
+def _check_permission(flags: int, channel: bytes) -> None:
+    owner = owner_of(channel)
+    if flags & barred(owner):
+        where = ALL_NAMESPACES if owner == SERVER else f"the namespace of database {owner}"
+        raise CommandError(
+            f"NOPERM publishing to '{shown(channel)}' {PERMISSION_NEEDED} write in {where},"
+            " which the client's key lacks"
+        )
 
 
 def draw_of(place: int, effect: int) -> int:

@@ -109,7 +109,7 @@ class ScriptBatchExecution:
         calls = RequestScriptHost(
             self._watch, db.limits, self._partition, self._partition_count, self._place
         )
-        db.scripting = calls
+        calls.request_flags, db.scripting = flags, calls
         commands = running.decode(packed, db.limits.commands, db.yield_points)
         outcome = self._run(db, calls, commands, watched)
         encode = pack_large if self.yield_points.meter.nbytes > LARGE_BYTES else pack
