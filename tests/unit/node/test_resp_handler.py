@@ -9,6 +9,8 @@ from cluster.config.node import NodeConfig
 from cluster.gate import refusals
 from cluster.gate.callers import ConnectionOrigin
 from cluster.gate.gate import AccessGate
+from cluster.gate.grants import Grant
+from cluster.levels import BARRED_CHANNELS
 from cluster.primitives.redis.replies import bulks
 from cluster.protocols.handler import DirectReply
 from cluster.protocols.resp.client import RespServerState
@@ -16,6 +18,7 @@ from cluster.protocols.resp.errors import not_served
 from cluster.protocols.resp.handler import RespHandler
 from cluster.protocols.resp.table import GROUPS
 from cluster.storage.wal_config import WalConfig
+from flo.wire.messages.access import WRITE
 from flo.wire.messages.core import KvGet
 from flo.wire.messages.redis import RedisRead, RedisReplies, RedisWrite
 from flo.wire.resp import decode_reply
@@ -38,11 +41,8 @@ class Connection:
         self.cluster = SmallCluster(wal_config=WalConfig(segment_bytes=8 << 20))
         config = NodeConfig("unused", partition_count=4, redis_databases={5: "cache"})
         self.caller = AccessGate().enter("resp", ConnectionOrigin("127.0.0.1"))
-        self.handler = RespHandler(
-            RespServerState(config, self.cluster.clock, Random(0)),
-            self.cluster.nodes[1].router,
-            self,
-        )
+        self.server = RespServerState(config, self.cluster.clock, Random(0))
+        self.handler = RespHandler(self.server, self.cluster.nodes[1].router, self)
         self.room = 1 << 30
 
     def address(self, end):
@@ -151,8 +151,28 @@ def test_a_number_may_stand_for_a_namespace_with_spread_keys(send):
     assert send.cluster.run(KvGet(b"cache", b"c")).value == b"3"
     assert send("MSETNX a 1 b 2 c 3 d 4")[0].startswith("CROSSSLOT 'a' and '")
     assert "numbered databases only" in send("FLUSHDB")[0]
-    assert send("FLUSHALL", "DBSIZE") == [b"OK", 4]
     assert heads(send("DEL a b c d", instead=[None, NO_LEADER])) == ["ERR outcome unknown"]
+
+
+@pytest.mark.parametrize(("level", "left"), [(BARRED_CHANNELS, None), (BARRED_CHANNELS - 1, b"1")])
+def test_leaders_at_other_nodes_refuse_a_scripts_message_if_all_know_how(send, level, left):
+    send.server.level = lambda: level
+    send.caller.grant = Grant("app", 0, {b"cache": WRITE})
+    script = "EVAL redis.call('publish',ARGV[1],'m');redis.call('set',KEYS[1],1) 1"
+    send("SELECT 5")
+    for key in "abcd":
+        reply, value = send(f"{script} {key} __keyevent@0__:del", f"GET {key}")
+        assert (reply.split()[0], value) == ("NOPERM", left)
+        assert send(f"{script} {key} __keyevent@5__:del", f"GET {key}") == [None, b"1"]
+
+
+@pytest.mark.parametrize(("database", "then"), [("5", "0"), ("default", "default")])
+@pytest.mark.parametrize("key", "abcd")
+def test_flushall_changes_nothing_while_a_spread_namespace_has_keys(send, database, then, key):
+    send("SET kept 1", f"SELECT {database}", f"SET {key} 1", f"SELECT {then}")
+    assert send("FLUSHALL")[0].startswith("ERR not run: FLUSHALL does not empty the spread")
+    assert send("SELECT 0", "DBSIZE", f"SELECT {database}", f"DEL {key}") == [b"OK", 1] * 2
+    assert send("FLUSHALL", "SELECT 0", "DBSIZE") == [b"OK", b"OK", 0]
 
 
 @pytest.mark.parametrize(
