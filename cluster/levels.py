@@ -128,6 +128,8 @@ LEVELS: tuple[Level, ...] = (
         " runs may have more bytes and steps; a retry repeats the failed call of a map;"
         " blocking Redis pops can be kept until they are confirmed;"
         " the leader refuses the channels that the key of a script's client does not permit;"
+        " a wait for an event times out only after the earlier events are delivered; a pushed task"
+        " that never reached its endpoint is no attempt;"
         " a wait of Ironflow's API can give null at its timeout;"
         " the code of a stopped run can keep its concurrency slot; messages to runs can"
         " have idempotency keys; a suspended run returns to the worker that caches it; a saga"
@@ -243,6 +245,12 @@ CACHED_RUNS: Final = 20
 
 PATTERN_WAITS: Final = 20
 """From this level on a wait for an event may name a pattern."""
+
+OVERDUE_WAITS: Final = 20
+"""From this level on a wait for an event times out only after the earlier events are delivered."""
+
+PUSH_ARRIVALS: Final = 20
+"""From this level on a task that is lost before it reaches its endpoint costs no attempt."""
 
 NULL_TIMEOUTS: Final = 20
 """From this level on every engine replays a wait of Ironflow's API whose timeout gives null."""

@@ -55,7 +55,7 @@ class EndpointCall:
         # An endpoint of an `App` ends the task before it answers, so a lost lease is usual.
         slot = slot_of_id(self._task.run)
         renewer = RunLeaseRenewer(
-            self._gateway, slot, pushing.WORKER, _logger, loss_level=logging.DEBUG
+            self._gateway, slot, self._worker, _logger, loss_level=logging.DEBUG
         )
         renewer.hold(self._task, self, running)
         keeping = asyncio.create_task(renewer.run(), name="flo pusher lease")

@@ -18,6 +18,7 @@ from flo.functions._store.gateway import Gateway
 from flo.functions._store.leases import give_back, lease_of
 from flo.functions._store.push import WORKER
 from flo.wire.messages.run import LeasedTasks, RunTaskPoll, ServedFunction, Task
+from flo.wire.messages.run_pushes import TAKER
 from flo.wire.routing import partition_of_slot
 from flo.wire.run_terms import READS_LARGE, TAKE_MAX
 
@@ -152,7 +153,7 @@ class PushDispatcher:
         served = tuple([ServedFunction(each.function, each.endpoint.version) for each in targets])
         # A name for each take: `EndpointCall` reports by it where it does not know the report's
         # number.
-        worker = b"%b/push-%d" % (self._worker, next(self._numbers))
+        worker = b"%b%b%d" % (self._worker, TAKER, next(self._numbers))
         wait_ms = 1 + int(1000 * (_WAIT_S - self._loop.time() % _WAIT_S))
         limit = max(1, min(map(self._room, targets)))
         labels = (READS_LARGE,) if targets[0].endpoint.reads_large else ()

@@ -4,7 +4,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.primitives.runs import flow_control, options, rows, stopped_code, stopping, tags
+from cluster.primitives.runs import (
+    flow_control,
+    options,
+    pushed,
+    rows,
+    stopped_code,
+    stopping,
+    tags,
+)
 from cluster.primitives.runs.announcing import announce_removal
 from cluster.primitives.runs.ending import answer_callers, count_failure, finish
 from cluster.primitives.runs.functions import function_key
@@ -25,6 +33,7 @@ from cluster.primitives.runs.record import (
 from cluster.primitives.runs.refusals import shown
 from cluster.primitives.runs.starting import forget_if_unused
 from cluster.primitives.runs.steps import ELAPSED, end_first_wait, wake
+from cluster.primitives.runs.taking import give_back
 from cluster.primitives.stored_texts import LEASE_LOST
 from cluster.state.checksum import corrupt
 from cluster.state.store import Table
@@ -89,11 +98,15 @@ def _look_at_task(context: Context, run: Run) -> None:
     if 0 < run.run_end_ms <= now_ms:
         stopping.ask(context, run, TIMED_OUT, _RUN_OVER)
     is_due = 0 < run.due_ms <= now_ms
-    is_overtime = 0 < run.task_end_ms <= now_ms or 0 < run.run_end_ms <= now_ms
+    # Only an engine that shows itself has spent the task's time on an endpoint.
+    is_over = 0 < run.task_end_ms <= now_ms
+    is_overtime = 0 < run.run_end_ms <= now_ms or (
+        is_over and not pushed.may_be_stranded(context, run)
+    )
     if run.late:
         if is_due:
             _take_back(context, run)
-    elif is_due or is_overtime:
+    elif is_due or is_over or is_overtime:
         run.late = LATE_WORK if is_overtime else LATE_LEASE
         run.due_ms = now_ms + (run.lease_ms // 4 if run.lease_ms else _GRACE_MS)
 
@@ -102,6 +115,9 @@ def _take_back(context: Context, run: Run) -> None:
     is_past_deadline = 0 < run.run_end_ms <= context.stamp_ms
     if is_past_deadline:
         stopped_code.keep_place(context, run)
+    elif run.late == LATE_LEASE and pushed.excuse(context, run):
+        give_back(context, run)
+        return
     fence(context, run)
     run.favourite = b""
     if is_past_deadline:

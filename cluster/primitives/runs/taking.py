@@ -8,7 +8,15 @@ from typing import TYPE_CHECKING, Any, Final
 
 from cluster.levels import CACHED_RUNS, FLOW_CONTROL, LARGE_RUNS
 from cluster.primitives.objects import read_object
-from cluster.primitives.runs import caching, flow_control, rows, stopped_code, stopping, turns
+from cluster.primitives.runs import (
+    caching,
+    flow_control,
+    pushed,
+    rows,
+    stopped_code,
+    stopping,
+    turns,
+)
 from cluster.primitives.runs.functions import (
     ENGINE_TOPIC,
     LINE_BYTES,
@@ -264,7 +272,7 @@ def expand(txn: ReadTransaction, result: Result) -> Result:
 
 def is_of_task(run: Run, task: int, worker: bytes) -> bool:
     """Whether a worker speaks of the run's latest task. Official SDKs send no task number."""
-    return task == run.task if task else worker == run.holder
+    return task == run.task if task else worker == run.holder or pushed.is_taker(run, worker)
 
 
 def release(context: Context, run: Run) -> None:
@@ -274,6 +282,14 @@ def release(context: Context, run: Run) -> None:
     if run.owes > PAID and (run.owes & RETRY or not run.steps):
         run.owes -= PAID  # The throttle counts the take that does the work.
     move(context, run, READY)
+
+
+def give_back(context: Context, run: Run) -> None:
+    """Ends a task without a report, and without counting an attempt."""
+    fence(context, run)
+    release(context, run)
+    stopping.begin_if_asked(context, run)
+    flow_control.step_aside(context, run)
 
 
 def touch(context: Context, command: Fields) -> Result:
@@ -289,12 +305,11 @@ def touch(context: Context, command: Fields) -> Result:
             stopped_code.touch(context, namespace, (run_id, task), lease_ms, releases=releases)
             continue
         if releases:
-            fence(context, run)
-            release(context, run)
-            stopping.begin_if_asked(context, run)
-            flow_control.step_aside(context, run)
-        elif run.late != LATE_WORK:
-            lease(context, run, lease_ms or function_of(context, run).settings.lease_ms)
+            give_back(context, run)
+        else:
+            pushed.note_renewal(context, run, worker)
+            if run.late != LATE_WORK:
+                lease(context, run, lease_ms or function_of(context, run).settings.lease_ms)
         save(context, run, is_news=releases)
         reasons.append(0)
     return 0, tuple(reasons)

@@ -6,11 +6,11 @@ from typing import NamedTuple
 
 from flo.wire.limits import U64_MAX
 from flo.wire.messages.run_ids import parse_id
+from flo.wire.messages.run_pushes import ENDPOINT_WORKER
 
 SIGNING_KEY = "IRONFLOW_SIGNING_KEY"
 """The secret of a namespace with which the engine signs its calls, in both dialects."""
-WORKER = b"push"
-"""Who holds the lease of a pushed task: the engine and the endpoint both renew it."""
+WORKER = ENDPOINT_WORKER
 SIGNATURE_HEADER = "flo-signature"
 SIGNED_WITHIN_S = 300
 NOTICE_BYTES_MAX = 16 << 10

@@ -164,3 +164,30 @@ async def test_a_task_outlasts_its_engine(engines, node, client, app, port, monk
             await node.clock.jump("1m")
         go.set()
         assert (await in_state(run, "completed")).status.attempt == len(calls) == 1
+
+
+async def test_an_engine_that_ends_before_the_call_arrives_costs_no_attempt(
+    engines, node, client, port
+):
+    calls = []
+
+    async def swallow(request):
+        await request.body()
+        calls.append("began")
+        await request.receive()
+        return JSONResponse({})
+
+    endpoint = client.new_endpoint(app_of("job", attempts=1), url=port.url, unsigned=True)
+    await endpoint.announce()
+
+    async def route(scope, receive, send):
+        await (endpoint if calls else answering(swallow))(scope, receive, send)
+
+    async with port.serving(route), endpoint.lifespan():
+        run = await client.start("job")
+        await until(lambda: calls)
+        for each in engines[0]._pusher._calls.values():
+            each.cancel()  # Like a crash, it neither reports nor releases.
+        await node.clock.jump("1m")
+        node.clock._ahead_ms += 60_000  # Another jump would wait for a renewal.
+        assert await run.result(PATIENCE_S) == "done"
