@@ -132,6 +132,11 @@ class NodeDescription:
             "version": self._version,
             "build": build(),
             "has_filters": libraries.HAS_FILTERS,
+            "peer_has_filters": any(
+                report.vitals.has_filters
+                for member in topology.members
+                if (report := self._reports.of(member.node_id)) is not None
+            ),
             "upgrade": self._pending_upgrade(),
             "partition_count": topology.partition_count,
             "replication": topology.replication,
@@ -188,7 +193,10 @@ class NodeDescription:
         own = self._topology.node_id
         others = [each.node_id for each in self._topology.members if each.node_id != own]
         missing = tuple(node for node in others if not self._network.connected(node))
-        return self.refreshed(self.vitals)._replace(missing=missing)
+        return self._own_vitals()._replace(missing=missing)
+
+    def _own_vitals(self) -> knowledge.NodeHealth:
+        return self.refreshed(self.vitals)._replace(has_filters=libraries.HAS_FILTERS)
 
     def _apart(self, node: "NodeId") -> tuple[int, ...]:
         """The nodes that lack a connection to `node`, although this one has one to both."""
@@ -205,7 +213,7 @@ class NodeDescription:
         own = topology.node_id
         told: dict[int, list[list[object]]] = {}
         there = {own}
-        nodes = [knowledge.Node(own, version=self._version, vitals=self.refreshed(self.vitals))]
+        nodes = [knowledge.Node(own, version=self._version, vitals=self._own_vitals())]
         for member in topology.members:
             node = member.node_id
             if node == own:

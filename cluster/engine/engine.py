@@ -14,6 +14,7 @@ from cluster.engine import handlers
 from cluster.engine.auth import Authenticator
 from cluster.engine.loop import WorkerLoop
 from cluster.engine.push.pusher import PushDispatcher
+from cluster.engine.work import Push
 from cluster.util.outage import Outage
 from flo._rpc.retry_loop import PAUSES
 from flo.client import FloClient
@@ -42,6 +43,7 @@ class Engine:
         self._worker_loops: dict[int, WorkerLoop] = {}
         self._pollers: dict[int, asyncio.Task[None]] = {}
         self._followers: dict[int, asyncio.Task[None]] = {}
+        self._filterers: dict[int, asyncio.Task[None]] = {}
         self._suspects: asyncio.Task[None] | None = None
         self._suspected: tuple[int, ...] = ()
         self._tasks: set[asyncio.Task[None]] = set()
@@ -56,18 +58,30 @@ class Engine:
         """Followers and endpoints whose code is being loaded."""
         return self._loading + self._pusher.loading
 
-    def assign(self, partitions: tuple[int, ...], suspected: tuple[int, ...] = ()) -> None:
-        """Serves `partitions` from now on. Those in `suspected` may have suspects."""
+    def assign(
+        self,
+        partitions: tuple[int, ...],
+        suspected: tuple[int, ...] = (),
+        filtered: tuple[int, ...] = (),
+    ) -> None:
+        """Serves `partitions` from now on. Those in `suspected` may have suspects. Of those in
+        `filtered` it only follows the events."""
         if self._is_stopping:
             return
         for partition in self._followers.keys() - set(partitions):
             self._followers.pop(partition).cancel()
+        for partition in self._filterers.keys() - set(filtered):
+            self._filterers.pop(partition).cancel()
+        for partition in set(filtered) - self._filterers.keys():
+            self._filterers[partition] = self._spawn(self._follow(partition, None))
         for partition in partitions:
             if partition not in self._worker_loops:
                 worker_loop = WorkerLoop(partition, self._gateway_of, self._handlers, self._worker)
                 self._worker_loops[partition] = worker_loop
             if partition not in self._followers:
-                self._followers[partition] = self._spawn(self._follow(partition))
+                self._followers[partition] = self._spawn(
+                    self._follow(partition, self._pusher.serve)
+                )
             if partition not in self._pollers or self._pollers[partition].done():
                 self._pollers[partition] = self._spawn(self._take(partition))
         self._suspected = suspected
@@ -156,12 +170,12 @@ class Engine:
             if not served:
                 await asyncio.sleep(_SUSPECTS_PAUSE_S)
 
-    async def _follow(self, partition: int) -> None:
+    async def _follow(self, partition: int, push: Push | None) -> None:
         failures = 0
         while True:
             began = self._loop.time()
             try:
-                await (await self._load_follow())(self._gateway_of, partition, self._pusher.serve)
+                await (await self._load_follow())(self._gateway_of, partition, push)
             except Exception as error:
                 is_bug = not isinstance(error, FloError)
                 message = (

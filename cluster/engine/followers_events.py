@@ -84,6 +84,11 @@ class EventTriggerConsumer:
         self._pending: list[_EventRecord] = []
         """Read, and not yet worked off."""
 
+    @property
+    def cursor(self) -> bytes:
+        """After a round, the effects of all records up to it are stored."""
+        return self._cursor
+
     async def round(self, wait_ms: int = 0) -> bool:
         """Works off the next records, for which it waits so long; returns whether there were any.
 

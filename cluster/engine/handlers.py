@@ -9,7 +9,7 @@ from cluster.engine.work import GatewayOf, Handler, Push
 from flo.functions._store.values import text_of
 from flo.wire.messages.engine_terms import DEPLOY, SCHEDULE, WORKFLOW
 
-Follow: TypeAlias = Callable[[GatewayOf, int, Push], Awaitable[None]]
+Follow: TypeAlias = Callable[[GatewayOf, int, Push | None], Awaitable[None]]
 
 
 async def _import(name: str) -> None:

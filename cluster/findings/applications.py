@@ -105,15 +105,17 @@ def _stopped(each: FindingSubject) -> str:
 
 
 def unserved_filters(known: ClusterView) -> list[FindingDetails]:
-    others = "more functions have a filter that their partition's leader cannot evaluate"
+    if any(node.vitals.has_filters for node in known.nodes):
+        return []
+    others = "more functions have a filter that no node can evaluate"
     return _named(known, UNSERVED_FILTER, _unfiltered, INSTALL_CEL, others)
 
 
 def _unfiltered(each: FindingSubject) -> str:
     return (
         f"function {each.name} in namespace {each.namespace} has a filter, but the leader of"
-        f" partition {each.detail} lacks the library for it: an event for this function holds up"
-        " the namespace's later events in that partition"
+        f" partition {each.detail} lacks the library for it, as do the other running nodes: an"
+        " event for this function holds up the namespace's later events in that partition"
     )
 
 

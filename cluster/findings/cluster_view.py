@@ -223,6 +223,8 @@ class NodeHealth(NamedTuple):
     """Ends of its engine since one last worked for a minute."""
     engine_ending: str = ""
     """How the latest of these came about."""
+    has_filters: bool = False
+    """Whether its engine can evaluate the filters of triggers."""
     open_address: str = ""
     """Where it serves other machines without a key, unless its operator has accepted that."""
     open_network: str = ""

@@ -416,8 +416,7 @@ TABLE: tuple[FindingRule, ...] = (
     FindingRule(
         applications.UNSERVED_FILTER,
         "advisory",
-        "a function's trigger has a filter, and the node that leads its partition lacks the"
-        " library for filters",
+        "a function's trigger has a filter, and no running node has the library for filters",
         applications.unserved_filters,
         applications.INSTALL_CEL,
     ),

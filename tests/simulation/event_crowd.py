@@ -62,6 +62,7 @@ class EventCrowd:
         workers = [partial(mains.work, ledger, each) for each in partitions] * 2
         engines: list[Main] = [partial(mains.serve, ledger, each) for each in partitions] * 2
         engines += [partial(mains.follow, ledger, each, b"") for each in partitions]
+        engines += [partial(mains.time_out_waits, ledger, each) for each in partitions]
         home = mains.home_of(Program(world, self._rng, 1, []).gateway, names.FED)
         engines.append(partial(mains.follow, ledger, home, names.FED))
         parts = [

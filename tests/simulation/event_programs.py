@@ -6,6 +6,9 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING, cast
 
 from cluster.engine import followers, schedules
+from cluster.engine.followers_events import EventTriggerConsumer
+from cluster.engine.followers_streams import StreamTriggerConsumer
+from cluster.engine.followers_timeouts import OverdueWaits
 from cluster.engine.work import TaskContext
 from cluster.engine.workflows import deploy
 from cluster.engine.workflows.definition import parse
@@ -221,7 +224,11 @@ async def follow(ledger: EventLedger, partition: int, function: bytes, program: 
                 await _await_registry(program, partition, followed)
                 continue
             while True:
-                follower = followers._follower(program.gateway_of, partition, followed)
+                follower = (
+                    StreamTriggerConsumer(program.gateway, function)
+                    if function
+                    else EventTriggerConsumer(program.gateway, partition)
+                )
                 try:
                     while True:
                         await follower.round(program.wait_ms)
@@ -231,6 +238,23 @@ async def follow(ledger: EventLedger, partition: int, function: bytes, program: 
                     ledger.met["follower overtaken"] += 1
         except LostError:
             pass
+
+
+async def time_out_waits(ledger: EventLedger, partition: int, program: Program) -> None:
+    """It catches up with a follower of its own, as fibers cannot wait for each other."""
+
+    async def catch_up(cursor: bytes) -> None:
+        ledger.met["wait overdue"] += 1
+        follower = EventTriggerConsumer(program.gateway, partition)
+        while await follower.round() and follower.cursor < cursor:
+            continue
+
+    overdue = OverdueWaits(program.gateway, partition, catch_up)
+    while True:
+        try:
+            await overdue.round(program.wait_ms)
+        except (ConflictError, LostError):
+            await program.pause(0, 0.3)
 
 
 async def _await_registry(program: Program, partition: int, followed: TriggerRegistryEntry) -> None:

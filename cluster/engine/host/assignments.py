@@ -6,9 +6,12 @@ from cluster.findings.cluster_view import ENGINE_DOWN
 from cluster.levels import ENGINE
 from cluster.primitives.runs.system import needs_engine
 from cluster.primitives.runs.taking import engine_finds
+from cluster.util import libraries
 from flo.wire.run_terms import CrashedRunFilter
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from cluster.assembly.core import NodeAssembly
     from cluster.control.topology import Topology
     from cluster.engine.host.api_port import ApiPort
@@ -25,6 +28,8 @@ class PartitionAssignment(NamedTuple):
     partitions: tuple[int, ...] = ()
     suspected: tuple[int, ...] = ()
     """Those of them in which suspects may be ready."""
+    filtered: tuple[int, ...] = ()
+    """Further partitions, whose own engines cannot evaluate filters: it follows their events."""
     serves_api: bool = False
     """Whether a client of Ironflow's API has come."""
     outage_bound_s: float = 0.0
@@ -49,14 +54,14 @@ class AssignmentTracker:
         self._reports = reports
         self._is_needed = False
         self._looks = 0
-        self._asked: tuple[list[int], bool] = ([], False)
+        self._asked: tuple[list[int], list[int], bool] = ([], [], False)
         self._assignment: PartitionAssignment | None = None
         self._read_at: dict[int, int] = {}
         self._suspected: dict[int, tuple[int, bool]] = {}
 
     def look(self) -> PartitionAssignment | None:
         """None as long as this node has never needed an engine."""
-        asked = self._adopted(), self._api.was_called()
+        asked = *self._stand_in(), self._api.was_called()
         if asked != self._asked or not self._parts.idle_detector.spares_tick:
             self._asked, self._assignment = asked, self._work_out(*asked)
         outage = self._isolation.outage
@@ -64,9 +69,12 @@ class AssignmentTracker:
             return self._assignment
         return self._assignment._replace(outage_bound_s=outage.bound_s)
 
-    def _work_out(self, adopted: list[int], serves_api: bool) -> PartitionAssignment | None:
+    def _work_out(
+        self, adopted: list[int], filtered: list[int], serves_api: bool
+    ) -> PartitionAssignment | None:
         self._looks += 1
-        self._is_needed = self._is_needed or serves_api or bool(adopted) or self._is_called()
+        is_asked = serves_api or bool(adopted or filtered)
+        self._is_needed = self._is_needed or is_asked or self._is_called()
         if not self._is_needed:
             return None
         led = [
@@ -76,7 +84,7 @@ class AssignmentTracker:
         ]
         numbers = sorted({*led, *adopted})
         suspected = [each for each in numbers if self._has_suspects(each)]
-        return PartitionAssignment(tuple(numbers), tuple(suspected), serves_api)
+        return PartitionAssignment(tuple(numbers), tuple(suspected), tuple(filtered), serves_api)
 
     def _has_turn(self, number: int) -> bool:
         return (number + self._looks) % (1 + len(self._parts.partitions) // _READS_PER_LOOK) == 0
@@ -104,25 +112,38 @@ class AssignmentTracker:
             known = self._suspected[number] = index, found
         return known[1]
 
-    def _adopted(self) -> list[int]:
-        """The partitions whose leader's engine is down, and for which this node is next in line."""
+    def _stand_in(self) -> tuple[list[int], list[int]]:
+        """The partitions for which this node is next in line: those whose leader's engine is down,
+        and those whose engine cannot evaluate filters."""
         topology = self._topology
         own = topology.node_id
         down: set[int] = set()
-        able = {own}
+        unable: set[int] = set()
+        up, able = {own}, {own}
         for member in topology.members:
-            report = self._reports.of(member.node_id)
-            if report is not None:
-                (down if report.vitals.engine == ENGINE_DOWN else able).add(member.node_id)
-        if not down:
-            return []
+            node, report = member.node_id, self._reports.of(member.node_id)
+            if report is None:
+                continue
+            (down if report.vitals.engine == ENGINE_DOWN else up).add(node)
+            if report.vitals.has_filters and node in up:
+                able.add(node)
+            elif report.vitals.engine and libraries.HAS_FILTERS:
+                unable.add(node)
         adopted: list[int] = []
-        for number, replicas in enumerate(topology.replicas):
-            if self._parts.dispatcher.leader_of(number) in down:
-                line = [node for node in replicas if node in able] or sorted(able)
-                if line[0] == own:
+        filtered: list[int] = []
+        for number, replicas in enumerate(topology.replicas if down or unable else ()):
+            serving = self._parts.dispatcher.leader_of(number)
+            if serving in down:
+                serving = _first(replicas, up)
+                if serving == own:
                     adopted.append(number)
-        return adopted
+            if serving in unable and _first(replicas, able) == own:
+                filtered.append(number)
+        return adopted, filtered
+
+
+def _first(replicas: "Iterable[int]", nodes: set[int]) -> int:
+    return next((node for node in replicas if node in nodes), min(nodes))
 
 
 def _finds_suspect(txn: "ReadTransaction") -> bool:

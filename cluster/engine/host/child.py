@@ -177,7 +177,7 @@ class _ChildSocket:
         """A child that does not read gets only the latest partition assignment afterwards."""
         if self._assignment is not None and self._outbox.is_empty:
             bound_s = self._assignment.outage_bound_s
-            self._outbox.put({"duty": self._assignment[:2], "outage_bound_s": bound_s})
+            self._outbox.put({"duty": self._assignment[:3], "outage_bound_s": bound_s})
             self._assignment = None
         # Not before its first heartbeat: until then it could outlive the node, and keep the port.
         if not (self._needs_listener and self.has_begun):

@@ -72,7 +72,7 @@ class InProcessEngine:
         if self._engine is None:
             return
         self._requests.has_asked = True  # Its new tasks have yet to make their first requests.
-        self._engine.assign(assignment.partitions, assignment.suspected)
+        self._engine.assign(assignment.partitions, assignment.suspected, assignment.filtered)
         self._engine.note_outage(assignment.outage_bound_s)
         config, listener = self._site.config, self._site.api.listener
         if assignment.serves_api and not self._serves_api and listener is not None:

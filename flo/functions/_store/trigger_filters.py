@@ -24,12 +24,12 @@ def checked_filter(text: str | None, on: tuple[str, ...]) -> str:
 
 
 async def check_served(gateway: Gateway, function: str, text: str, partition: int) -> None:
-    """Before a filter is announced: an engine without the library would hold up all events of the
-    partition. Raises FloError."""
+    """Before a filter is announced: it holds up all events of the partition unless some node has
+    the library. Raises FloError."""
     check(text, VARIABLES)
     answer: ClusterStatus = await gateway.ask(ClusterStatusRequest(partition), partition)
     status = json.loads(answer.document)
-    if not status.get("has_filters"):
+    if not (status.get("has_filters") or status.get("peer_has_filters")):
         lack = "lacks a library" if "has_filters" in status else "is older than 0.18.0"
         raise MissingLibraryError(
             f"the function {function!r} has a filter, but node {status['node_id']} {lack}: pip"

@@ -6,8 +6,11 @@ import pytest
 
 from cluster.engine import handlers
 from cluster.engine.host.inline import InProcessEngine
+from flo import App
+from flo.functions._store import expressions, trigger_filters
 from flo.wire.run_terms import NextRunAction, RunState
 from tests.integration.engine.loop_kit import Runs, inject, loader_of
+from tests.integration.kit import eventually
 from tests.integration.monitor.watched import ACTING, Watched
 from tests.integration.nodes_here import PARTITIONS
 from tests.support.waiting import until
@@ -86,3 +89,40 @@ async def test_a_stop_gives_runs_back_without_counting(tmp_path, monkeypatch):
             await nodes.start(1, engine=InProcessEngine)
             summary = (await runs.ended(run)).summary
     assert (summary.state, summary.attempt) == (RunState.COMPLETED, 1)
+
+
+async def test_a_node_with_filters_follows_the_events_of_those_without(tmp_path, monkeypatch):
+    class Installed:
+        @property
+        def HAS_FILTERS(self):
+            return ACTING.get() == able
+
+    def holds(*arguments):
+        if ACTING.get() != able:
+            raise expressions.MissingLibraryError("no library")
+        return expressions.holds(*arguments)
+
+    async def have_started():
+        return [len(await client.runs.list(name)) for name in app.functions] == [1, 3]
+
+    app, able = App(edition=2), 0
+    app.function(name="{t}large", on="order", filter="data.total > 9")(lambda: None)
+    app.function(name="{t}all", on="order")(lambda: None)
+    for module in ("cluster.assembly.status", "cluster.engine.host.assignments"):
+        monkeypatch.setattr(f"{module}.libraries", Installed())
+    monkeypatch.setattr(trigger_filters, "holds", holds)
+    async with Watched(tmp_path, 3) as nodes:
+        await nodes.start(1, 2, 3, engine=InProcessEngine)
+        await nodes.ready()
+        async with nodes.client() as client:
+            home = client.runs._gateway.home(b"{t}") % PARTITIONS
+            able = next(node for node in nodes.running if home not in nodes.leads(node))
+            nodes.running[able]._reports.hurry()
+            others = [core._reports for node, core in nodes.running.items() if node != able]
+            await until(
+                lambda: all(it.of(able) and it.of(able).vitals.has_filters for it in others)
+            )
+            await client.new_worker(app).announce()
+            for total in (1, 10, 2):
+                await client.emit("order", {"total": total})
+            await eventually("all events have started their runs", have_started)

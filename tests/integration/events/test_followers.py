@@ -43,9 +43,12 @@ async def following(node):
     """Starts `follow` for every partition, each time it is called."""
     tasks = []
 
+    def gateway_of(namespace):
+        return node.client(namespace.decode()).runs._gateway
+
     def start():
         for partition in range(4):
-            work = follow(lambda name: node.client(name.decode()).runs._gateway, partition)
+            work = follow(gateway_of, partition, lambda *_: asyncio.Event().wait())
             tasks.append(asyncio.create_task(work))
 
     yield start
