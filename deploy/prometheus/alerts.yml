@@ -387,7 +387,7 @@ groups:
           severity: advisory
           page: "false"
         annotations:
-          summary: "{{ $labels.job }}: a function's trigger has a filter, and the node that leads its partition lacks the library for filters"
+          summary: "{{ $labels.job }}: a function's trigger has a filter, and no running node has the library for filters"
           description: "Run `flo doctor`. To do: run `pip install 'flo-cluster[cel]'` on every node that lacks it, and restart those nodes one after the other; the held events then continue."
       - alert: FloRunsBlocked
         expr: max by (job, code) (flo_findings{code="runs_blocked"}) > 0
