@@ -185,13 +185,14 @@ async def test_other_branches_finish_before_the_run_waits(node, client, app):
 
 
 def with_refused_branch(log, *, is_fixed=False, has_undo=True, **options):
-    app, has_begun, is_refused = App(edition=2), asyncio.Event(), asyncio.Event()
+    app, has_begun, has_notified = App(edition=2), asyncio.Event(), asyncio.Event()
 
     async def charge() -> None:
         log.append("charged")
         has_begun.set()
-        await is_refused.wait()
-        await asyncio.sleep(3600 if options else 0.02)
+        await has_notified.wait()
+        if options:
+            await asyncio.sleep(3600)
 
     async def pay(ctx):
         await ctx.step(charge)
@@ -200,12 +201,11 @@ def with_refused_branch(log, *, is_fixed=False, has_undo=True, **options):
 
     async def notify(ctx):
         await ctx.step(has_begun.wait)
-        is_refused.set()
         await ctx.emit("ordered", [1] if is_fixed else [(1, 2)])
 
     async def in_group(work, ctx):
         async with asyncio.TaskGroup() as group:
-            group.create_task(work)
+            group.create_task(work).add_done_callback(lambda _: has_notified.set())
         ctx.compensate(log.append, "retracted")
 
     @app.function(**options)
