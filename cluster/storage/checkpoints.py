@@ -80,7 +80,11 @@ class LmdbCheckpoints:
         self._whole_id = self._env.info()["last_txnid"]
 
     def end_slices(self) -> None:
-        unused, self._whole_pin, self._whole_id = self._whole_pin, None, None
+        self._whole_id = None
+        self._drop_whole_pin()
+
+    def _drop_whole_pin(self) -> None:
+        unused, self._whole_pin = self._whole_pin, None
         if unused is not None:
             unused.abort()
 
@@ -127,6 +131,8 @@ class LmdbCheckpoints:
                 forget_boot(self._data.parent)
             self.index, self._is_first = self._next_index, False
             self.count += 1
+            if self.is_current:  # It began before the slices. A second pin would prevent an undo.
+                self._drop_whole_pin()
         elif len(self._pins) > 1 or not has_checkpoint(self._data.parent):
             pin = self._pins.pop()
             if self._whole_pin is None and pin.id() == self._whole_id:

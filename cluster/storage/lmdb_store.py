@@ -61,7 +61,14 @@ _log = logging.getLogger(__name__)
 
 _PARTS_PER_STEP: Final = 8
 _TABLES: Final = list(Table)
-_KEY_TABLES: Final = [Table.KV, Table.LONG, Table.ELEMENTS]
+_KEY_TABLES: Final = [
+    Table.KV,
+    Table.LONG,
+    Table.ELEMENTS,
+    Table.RUNS,
+    Table.RUN_ROWS,
+    Table.LISTED,
+]
 
 
 def _oldest_format() -> dict[str, Any]:
@@ -499,7 +506,7 @@ class LmdbStore:
 
     @property
     def key_bytes(self) -> int:
-        """The same for keys and elements, of which entries read random rows."""
+        """The same for keys, elements and runs, of which entries read random rows."""
         if self._key_bytes is None:
             try:
                 self._key_bytes = self._tables.live_bytes(_KEY_TABLES)

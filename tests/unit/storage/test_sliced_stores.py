@@ -178,6 +178,14 @@ def test_a_file_with_a_part_of_a_store_counts_as_damaged(slicing, tmp_path):
             store.merge_all()
 
 
+@pytest.mark.parametrize("table", [Table.RUNS, Table.RUN_ROWS, Table.LISTED])
+def test_runs_count_as_keys_do(tmp_path, table):
+    with closing(LmdbStore(tmp_path, boot_id="boot")) as store:
+        with store.write() as txn:
+            txn.put(table, b"run", bytes(100_000))
+        assert store.key_bytes > 100_000
+
+
 def test_a_state_without_a_checkpoint_is_stored_in_one_commit(tmp_path):
     with closing(LmdbStore(tmp_path, boot_id="boot")) as store:
         bench = Bench(store)
@@ -265,6 +273,18 @@ def test_slices_give_their_space_back_if_the_rest_does_not_fit(slicing, monkeypa
     assert tracked_sums(scan) == recount(replica, scan)
     slicing.checkpoint()
     assert slicing.restart() == replica.applied_index
+
+
+def test_slices_can_be_undone_if_they_began_during_a_checkpoint(slicing):
+    store = slicing.store
+    write = store.checkpoints.begin(slicing.replica.stored_index)
+    slicing.begin()
+    write()
+    store.checkpoints.end(is_durable=True)
+    slicing.replica.abandon()
+    assert store.undo_slices()
+    with store.read() as txn:
+        assert rows_of(txn) == slicing.before
 
 
 def test_a_checkpoint_that_fails_between_slices_can_be_repeated(slicing):
