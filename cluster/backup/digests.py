@@ -6,6 +6,7 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from cluster.backup.background_work import BackgroundWork
 from cluster.backup.node_calls import refused
 from cluster.storage.lmdb_store import LmdbStore
 from flo.wire.status import Reason
@@ -30,6 +31,7 @@ class _DigestJob(NamedTuple):
     partition: "Partition"  # noqa: UP037  # mypyc would look for the name in this module
     entry: int
     first_bytes: int
+    hashing: BackgroundWork[str]
 
 
 class StateDigestJobs:
@@ -48,8 +50,9 @@ class StateDigestJobs:
         """For an entry that is not applied yet."""
         self._asked_at = self._clock.monotonic()
         self._end(partition.partition_id)
-        self._works[partition.partition_id] = _DigestJob(partition, entry, _used_bytes(partition))
-        partition.replica.freeze_at(entry)
+        work = _DigestJob(partition, entry, _used_bytes(partition), BackgroundWork(self._clock))
+        self._works[partition.partition_id] = work
+        partition.replica.freeze_at(entry, work.hashing.yield_points)
 
     def tell(self, asked: RestorePointDigestRequest, tell: Tell) -> None:
         self._asked_at = self._clock.monotonic()
@@ -101,9 +104,9 @@ class StateDigestJobs:
         """True when the work is over."""
         number = work.partition.partition_id
         try:
-            while not (digest := work.partition.replica.digest_frozen()):
-                if self._clock.monotonic() >= until:
-                    return False
+            digest = work.hashing.advance(work.partition.replica.digest_frozen, until)
+            if digest is None:
+                return False
         except Exception as error:
             # If the state is damaged, the replica finds that by itself.
             logger.warning(
@@ -116,6 +119,7 @@ class StateDigestJobs:
     def _end(self, number: int) -> None:
         work = self._works.pop(number, None)
         if work is not None:
+            work.hashing.drop()
             work.partition.replica.thaw()
 
 

@@ -39,6 +39,8 @@ logger = logging.getLogger("flo.snapshot")
 _ANSWER_S: Final = 10.0
 _POLL_S: Final = 0.02
 _HAND_OVER_S: Final = 1.0
+_STORE_S: Final = 3.0
+"""The longest time for which a rejected replica continues after that, to store its changes."""
 _REFUSED_MAX_S: Final = 5.0
 _FORGET_S: Final = 3600.0
 _RETRY_S: Final = 1.0
@@ -149,6 +151,8 @@ class _DivergedReplica:
     differs: bool
     """Its rows may verify, so nothing but a mark would keep a restart from serving them."""
     stops_at: float = 0.0
+    index: int = 0
+    """An entry that the file must have when it is set aside."""
     is_recorded: bool = False
 
 
@@ -212,8 +216,10 @@ class ReplicaRepairer:
         if partition.broken or number in self._rejected:
             return
         rejected = self._rejected[number] = _DivergedReplica(partition, sources, why, differs)
+        rejected.stops_at = self._calls.now()
+        rejected.index = partition.replica.applied_index if differs else 0
         if any(group.transfer_leadership(node) for node in sources):
-            rejected.stops_at = self._calls.now() + _HAND_OVER_S
+            rejected.stops_at += _HAND_OVER_S
             self._request_turn(number)
         self._stop_rejected(number)
 
@@ -236,7 +242,7 @@ class ReplicaRepairer:
             self._download = None
 
     def _stop_rejected(self, number: int) -> None:
-        """Stops the replica once another one leads; forgets it once it is replaced."""
+        """Stops the replica once it is stored and another leads; forgets it once it is replaced."""
         rejected = self._rejected[number]
         partition, group = rejected.partition, rejected.partition.group
         if self._groups.get(number) is not partition:
@@ -246,15 +252,26 @@ class ReplicaRepairer:
         if awaits_copy(partition.broken) or self._compaction.installs(number):
             return
         has_successor = bool(group.leader) and not group.is_leader
-        if has_successor or self._calls.now() >= rejected.stops_at:
+        if (has_successor or self._calls.now() >= rejected.stops_at) and self._store(rejected):
             logger.error("partition %d: replacing this replica: %s", number, rejected.why)
-            if rejected.differs:
-                partition.store(at_once=True)
-            else:
+            if not rejected.differs:
                 partition.damage = rejected.why
             partition.retire(f"{AWAITS_COPY}. A replica comparison found: {rejected.why}")
             self._request_turn(number)
             self._record(number)
+
+    def _store(self, rejected: _DivergedReplica) -> bool:
+        """False while the file lacks the rejected rows, or has only a part of a store."""
+        partition, replica = rejected.partition, rejected.partition.replica
+
+        def is_stored() -> bool:
+            return replica.stored_index >= rejected.index and replica.sliced is None
+
+        if not is_stored():
+            partition.store()
+            self._request_turn(partition.partition_id)
+        is_late = self._calls.now() >= rejected.stops_at + _STORE_S
+        return is_stored() or is_late or partition.disk_full or bool(partition.broken)
 
     def _record(self, number: int) -> bool:
         """False while a rejected state is not set aside."""

@@ -88,8 +88,10 @@ class StreamedSnapshots:
             self._close(number)
 
     def _begin(self, partition: Partition, least: int) -> _SnapshotStream | None:
-        partition.store(at_once=True)
-        store, index = partition.replica.backing, partition.replica.stored_index
+        replica = partition.replica
+        if replica.stored_index < least or replica.sliced is not None:
+            partition.store()
+        store, index = replica.backing, replica.stored_index
         term = self._wal.group(partition.partition_id).term_at(index)
         if partition.broken or index < least or term is None or not isinstance(store, LmdbStore):
             return None

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from hashlib import blake2b
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from cluster.backup.background_work import BackgroundWork
 from cluster.primitives.checking import checked_rows
 from cluster.primitives.kv import keyspace
 from cluster.state.checked_pages import PageCheckingReader
@@ -105,7 +106,12 @@ class _DigestJob:
     asked: RowRange
     done: Callable[[RangeDigest], None]
     began_at: float
+    hashing: BackgroundWork[RangeDigest]
     steps: Iterator[RangeDigest | None] | None = None
+
+    def release(self) -> None:
+        self.hashing.drop()
+        self.partition.replica.unpin()
 
 
 class RangeDigests:
@@ -123,17 +129,20 @@ class RangeDigests:
         if asked.partition in self._works:
             self._end(asked.partition, no_digest(LATE, "another replica comparison has started"))
         replica = partition.replica
+        work = _DigestJob(
+            partition, asked, done, self._clock.monotonic(), BackgroundWork(self._clock)
+        )
         if asked.entry > replica.applied_index:
             if partition.disk_full:
                 done(no_digest(UNCHECKED, "the replica is behind the leader, and its disk is full"))
                 return
-            replica.pin_at(asked.entry)
+            replica.pin_at(asked.entry, work.hashing.yield_points)
         elif asked.entry < replica.applied_index or partition.is_changing:
             done(no_digest(LATE, "the replica is busy applying later log entries"))
             return
         else:
-            partition.look(lambda _: replica.pin())
-        self._works[asked.partition] = _DigestJob(partition, asked, done, self._clock.monotonic())
+            partition.look(lambda _: replica.pin(work.hashing.yield_points))
+        self._works[asked.partition] = work
         self._schedule()
 
     def tick(self) -> None:
@@ -142,7 +151,7 @@ class RangeDigests:
 
     def stop(self) -> None:
         while self._works:
-            self._works.popitem()[1].partition.replica.unpin()
+            self._works.popitem()[1].release()
 
     def _schedule(self) -> None:
         if self._works and not self._is_scheduled and self._call_later is not None:
@@ -175,8 +184,7 @@ class RangeDigests:
                 is_small = space_of(work.partition).state_bytes <= _SMALL_FILE_BYTES
                 work.steps = digest_steps(*replica.pinned, work.asked, checks_free_pages=is_small)
             with replica.backing.read():  # It turns LMDB's errors into `CorruptState`.
-                while (result := next(work.steps)) is None and self._clock.monotonic() < until:
-                    pass
+                result = work.hashing.advance(work.steps.__next__, until)
         except CorruptState as damage:
             return no_digest(DAMAGED, str(damage))
         except Exception as error:
@@ -189,5 +197,5 @@ class RangeDigests:
 
     def _end(self, number: int, result: RangeDigest) -> None:
         work = self._works.pop(number)
-        work.partition.replica.unpin()
+        work.release()
         work.done(result)

@@ -195,7 +195,7 @@ class EntryApplier:
         while self._replica.awaits_checkpoint and self._clock.monotonic() < until:
             self._slices.pause()
 
-    def store(self, *, at_once: bool = False, may_end: bool = True) -> None:
+    def store(self, *, may_end: bool = True) -> None:
         """Stores applied changes, or a slice of them if they are many; unless the disk was full a
         moment ago, or that is for `run`. `may_end` is for `Replica.store_slice`."""
         if self._must_wait or self.has_long_work:
@@ -204,7 +204,7 @@ class EntryApplier:
             self._has_buffers = not self._replica.free_buffers()
         self._retried_at = self._clock.monotonic()
         try:
-            if at_once or not self._replica.needs_slices:
+            if not self._replica.needs_slices:
                 self._replica.store()
             else:
                 until = self._retried_at + STORE_SLICE_S

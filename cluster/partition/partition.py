@@ -521,25 +521,26 @@ class Partition:
         is_busy = self._rounds.is_resting or self.applying.has_long_work
         return not (is_busy or self.broken or self.disk_full or self.replica.is_unstorable)
 
-    def store(self, *, at_once: bool = False) -> None:
+    def store(self) -> None:
         """Stores applied changes on disk, if that is possible now; else after the long work. Many
-        take a slice in each of the next turns, unless `at_once`. If a store is in progress, only
-        that is finished: `stored_index` tells what is stored."""
+        take a slice in each of the next turns. If a store is in progress, only that is finished:
+        `stored_index` tells what is stored."""
         self._owes_store = not self.broken and (self._rounds.is_resting or self.is_changing)
         if not self.broken and not self._owes_store:
-            self._store(at_once=at_once)
+            self._store()
             self._owes_store = self.replica.sliced is not None and self.can_store
         elif self._owes_store and self.replica.sliced is not None and self.replica.can_slice:
-            self._store(at_once=False, may_end=False)  # The end would close a round's scans.
+            self._store(may_end=False)  # The end would close a round's scans.
         self.is_asleep = self.is_asleep and not self._owes_store
 
     def store_slice(self) -> None:
         """As `store`, if it `can_store`, but the caller continues."""
-        self._store(at_once=False)
+        self._store()
+        self._owes_store = self._owes_store and self.replica.sliced is not None
 
-    def _store(self, *, at_once: bool, may_end: bool = True) -> None:
+    def _store(self, *, may_end: bool = True) -> None:
         try:
-            self.applying.store(at_once=at_once, may_end=may_end)
+            self.applying.store(may_end=may_end)
         except Exception as error:
             self._break_or_raise(error)
 

@@ -138,10 +138,12 @@ class Replica(StoredState):
         self.quotas: Quotas = cast("Context", machine.context).quotas
         self._frozen: Iterator[str] | None = None
         self._freeze_at = 0
+        self._frozen_yield_points = NO_YIELD_POINTS
         self._freezing = ExitStack()
         self.pinned: tuple[Overlay, ReadTransaction] | None = None
         """A copy of the unstored changes, and the stored state below them."""
         self._pin_at = 0
+        self._pinned_yield_points = NO_YIELD_POINTS
         self._pinning = ExitStack()
 
     @property
@@ -286,17 +288,17 @@ class Replica(StoredState):
             self._finish()
             self._freezing.enter_context(self._store.read())
             self._freezing.enter_context(self.progress.sequential())
-            self._frozen = _digest_steps(self._changes.copy())
+            self._frozen = _digest_steps(self._changes.copy(self._frozen_yield_points))
         if machine.applied_index == self._pin_at:
-            self.pin()
+            self.pin(self._pinned_yield_points)
         self._usable = True
         return results
 
-    def freeze_at(self, index: int) -> None:
+    def freeze_at(self, index: int, yield_points: YieldPoints = NO_YIELD_POINTS) -> None:
         """Once this entry is applied, the state after it is kept for `digest_frozen`, until `thaw`.
         The store reuses no pages meanwhile."""
         self.thaw()
-        self._freeze_at = index
+        self._freeze_at, self._frozen_yield_points = index, yield_points
 
     @property
     def is_frozen(self) -> bool:
@@ -311,16 +313,17 @@ class Replica(StoredState):
         self._freeze_at, self._frozen = 0, None
         self._freezing.close()
 
-    def pin(self) -> None:
+    def pin(self, yield_points: YieldPoints = NO_YIELD_POINTS) -> None:
         """Keeps the applied state as `pinned`, until `unpin`. The store reuses no pages
         meanwhile."""
         self.unpin()
         self._finish()
-        self.pinned = self._changes.copy(), self._pinning.enter_context(self._store.read())
+        changes = self._changes.copy(yield_points)
+        self.pinned = changes, self._pinning.enter_context(self._store.read())
 
-    def pin_at(self, index: int) -> None:
+    def pin_at(self, index: int, yield_points: YieldPoints) -> None:
         """Calls `pin` once this entry is applied."""
-        self._pin_at = index
+        self._pin_at, self._pinned_yield_points = index, yield_points
 
     def unpin(self) -> None:
         self._pin_at, self.pinned = 0, None

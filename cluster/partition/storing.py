@@ -2,12 +2,13 @@
 
 The more changes a store has, the more of them share a page. So partitions collect changes until
 the node's budget is used, and then the largest collection is stored. Its slices keep pace with the
-changes that are applied meanwhile.
+changes that are applied meanwhile. One such store runs at a time, and partitions whose changes are
+old wait for it in order.
 """
 
 from __future__ import annotations
 
-from math import ceil
+from math import ceil, inf
 from typing import TYPE_CHECKING, Final
 
 from cluster.partition.replica import UNSTORED_BYTES_MAX
@@ -33,8 +34,8 @@ caches, which costs appends a tenth of their rate."""
 APPLY_S_MAX: Final = 1.5
 """Of all unstored entries, which a start after a crash applies again."""
 MANY_KEYS_BYTES = 512 << 20
-"""With more keys and elements, few changes share a page, and a start after a power cut reads one
-from the disk for each. A store then begins at an eighth of the budget."""
+"""With more keys, elements and runs, few changes share a page, and a start after a power cut reads
+one from the disk for each. A store then begins at an eighth of the budget."""
 _BYTES_LEAST: Final = 256 << 10
 """What each partition may collect, however many there are."""
 _UNSLICED_BYTES: Final = 2 << 20
@@ -43,6 +44,8 @@ _LOOK_BYTES: Final = 8 << 10
 """The budget is checked whenever applied changes have grown by this much for each partition."""
 _LAG_MAX: Final = 0.125
 """The share by which a store may be late before applying waits for it."""
+WAIT_S: Final = 2.0
+"""Once a partition has waited so long, the stores before its own have a slice in every turn."""
 _LOOKS_PER_ROUND: Final = 16
 """Every partition is checked once in this many ticks, which an idle node has in a second."""
 _WORK_S: Final = 0.005
@@ -82,12 +85,15 @@ class StateFlushScheduler:
         self._least_bytes = UNSTORED_BYTES_MAX
         """What each partition may collect in any case."""
         self._turn: list[int] = []
-        self._is_replay_unchecked = False
         self._stored_at: dict[int, float] = {}
         self._seen: dict[int, int] = {}
         """By partition, the applied index when its age was last checked."""
         self._look_at_bytes = 0
         self._storing: Partition | None = None
+        self._waiting: dict[int, float] = {}
+        """The partitions that wait for that store to end, in order, and since when."""
+        self._has_waited = False
+        """Whether the latest store was of one of them. They alternate with those for the budget."""
         self._begun_at_bytes = 0
         self._within_bytes = 1
         """The store in progress ends before applied changes have grown by this much."""
@@ -105,7 +111,9 @@ class StateFlushScheduler:
         if pace.grown_bytes < self._look_at_bytes and not pace.is_late:
             return
         self._look_at_bytes = pace.grown_bytes + _LOOK_BYTES * max(8, len(self._partitions))
-        if self._storing is None:
+        if self._storing is None and self._waiting and not self._has_waited:
+            self._store_next()
+        elif self._storing is None:
             self._keep_budget()
         elif pace.is_late or self._lag(self._storing) > 0:
             self._write_slice(self._storing)
@@ -116,18 +124,26 @@ class StateFlushScheduler:
         now = begun = self._clock.monotonic()
         if self._storing is not None:
             self._write_slice(self._storing)
-        elif self._is_replay_unchecked:
-            self._limit_replay()
+        elif self._waiting:
+            self._store_next()
+        if self._waiting and now >= next(iter(self._waiting.values())) + WAIT_S:
+            self._hurry()
         for _ in range(ceil(len(self._partitions) / _LOOKS_PER_ROUND)):
             if not self._turn:
-                self._turn, self._is_replay_unchecked = list(self._partitions), True
+                self._turn = list(self._partitions)
+                self._limit_replay()
             partition = self._partitions.get(self._turn.pop())
             if partition is not None and self._is_old(partition, now):
-                self._store(partition)
+                self._store_or_wait(partition, now)
                 now = self._clock.monotonic()
                 if now > begun + _WORK_S:
                     break
-        self.is_behind = now > begun + _WORK_S or self._storing is not None
+        self.is_behind = now > begun + _WORK_S or self._is_taken
+
+    @property
+    def _is_taken(self) -> bool:
+        """Whether a further sliced store has to wait."""
+        return self._storing is not None or bool(self._waiting)
 
     def _is_old(self, partition: Partition, now: float) -> bool:
         number, replica = partition.partition_id, partition.replica
@@ -139,7 +155,7 @@ class StateFlushScheduler:
         # The limits of namespaces count what is stored.
         is_urgent = is_quiet or bool(replica.quotas.namespaces)
         wait_s = STORE_EVERY_S if is_urgent else max(STORE_EVERY_S, BUSY_STORE_EVERY_S)
-        return age_s >= wait_s and self._storing is None
+        return age_s >= wait_s
 
     def _keep_budget(self) -> None:
         """Stores the largest changes if they, or all together, are too many."""
@@ -160,26 +176,48 @@ class StateFlushScheduler:
             self._store(largest)
 
     def _limit_replay(self) -> None:
-        self._is_replay_unchecked = False
-        running = [each.replica for each in self._partitions.values() if not each.broken]
-        self._has_many_keys = sum([each.key_bytes for each in running]) > MANY_KEYS_BYTES
-        total_s = most_s = 0.0
-        slowest: Partition | None = None
-        for partition in self._partitions.values():
-            apply_s = 0.0 if partition.broken else partition.replica.unstored_apply_s
-            total_s += apply_s
-            if apply_s > most_s and partition.can_store:
-                slowest, most_s = partition, apply_s
-        if slowest is not None and total_s >= APPLY_S_MAX:
-            self._store(slowest)
+        """Makes the changes that took longest to apply count as old, until the rest is quick."""
+        running = [each for each in self._partitions.values() if not each.broken]
+        self._has_many_keys = sum([each.replica.key_bytes for each in running]) > MANY_KEYS_BYTES
+        times = [(each.replica.unstored_apply_s, each.partition_id) for each in running]
+        total_s = sum([apply_s for apply_s, _ in times])
+        if total_s < APPLY_S_MAX:
+            return
+        self._hurry()
+        times.sort()
+        while times and total_s >= APPLY_S_MAX:
+            apply_s, number = times.pop()
+            total_s -= apply_s
+            self._stored_at[number] = -inf
+
+    def _hurry(self) -> None:
+        partition = self._storing
+        if partition is not None and partition.replica.sliced is not None:
+            partition.store()
+
+    def _store_or_wait(self, partition: Partition, now: float) -> None:
+        if self._is_taken and partition.replica.needs_slices:
+            self._waiting.setdefault(partition.partition_id, now)
+        else:
+            self._store(partition)
+
+    def _store_next(self) -> None:
+        number = next(iter(self._waiting))
+        del self._waiting[number]
+        partition = self._partitions.get(number)
+        if partition is not None:
+            self._store(partition)
+            self._has_waited = True
 
     def _store(self, partition: Partition) -> None:
         self._stored_at[partition.partition_id] = self._clock.monotonic()
+        self._waiting.pop(partition.partition_id, None)
         replica = partition.replica
         if not replica.needs_slices or not partition.can_store:
             partition.store()
             return
         self._storing, self._begun_at_bytes = partition, self.pace.grown_bytes
+        self._has_waited = False
         self._within_bytes = max(1, min(replica.unstored_bytes // 2, self._bytes_max // 5))
         partition.store_slice()
 

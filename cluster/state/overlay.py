@@ -25,7 +25,7 @@ _ROW_BYTES: Final = 160
 _UNSCANNED_MAX: Final = 16_384
 """After so many changes without a scan, sorting anew is cheaper than keeping the order."""
 
-MANY_ROWS = 16 * PART
+MANY_ROWS = 8 * PART
 """More changes of a table are sorted with yield points."""
 _WRITTEN_ROWS: Final = 256
 

@@ -5,6 +5,7 @@ from itertools import count, pairwise
 
 import pytest
 
+from cluster.backup.streamed import StreamedSnapshots
 from cluster.config.node import Limits
 from cluster.partition.replica import WHOLE_STORE_BYTES
 from cluster.partition.storing import (
@@ -13,6 +14,7 @@ from cluster.partition.storing import (
     BUSY_STORE_EVERY_S,
     PARTITION_BYTES,
     STORE_EVERY_S,
+    WAIT_S,
 )
 from cluster.primitives.usage.meter import SOON
 from cluster.state.errors import CorruptState
@@ -22,6 +24,7 @@ from flo.wire.messages.stream import StreamAppend, StreamItem
 from flo.wire.routing import partition_of
 from tests.support.builds import interpreted_only
 from tests.support.resting import rest_everywhere
+from tests.support.waiting import until_sync
 from tests.unit.node import small_cluster
 from tests.unit.node.resp_kit import Connection
 from tests.unit.node.small_cluster import WAL, SmallCluster
@@ -108,9 +111,16 @@ class OnDisk:
         self.files.append(store)
         return store
 
-    def put(self, nbytes=1):
+    def put(self, nbytes=1, *, partition=None):
+        keys, size = (b"%d" % each for each in self.numbers), len(self.replicas)
+        keys = (key for key in keys if partition in (None, partition_of(b"ns", key, size)))
         for _ in range(0, nbytes, len(VALUE)):
-            self.cluster.run(KvPut(b"ns", b"%d" % next(self.numbers), VALUE))
+            self.cluster.run(KvPut(b"ns", next(keys), VALUE))
+
+    def check_all(self):
+        """Ticks of the scheduler alone, without time or turns."""
+        for _ in self.replicas:
+            self.node.storing.tick()
 
     @property
     def unstored(self):
@@ -156,7 +166,7 @@ def test_a_node_with_many_keys_keeps_fewer_changes(on_disk, monkeypatch):
     node = on_disk(1)
     (replica,) = node.replicas
     node.put(2 * MIB)
-    node.node.partitions[0].store(at_once=True)
+    replica.store()
     for _ in range(2):
         node.cluster.tick(TICK_S)
     while replica.sliced is None:
@@ -208,12 +218,77 @@ def test_ticks_alone_store_many_changes_when_no_more_come(on_disk):
 
 def test_entries_that_took_long_to_apply_are_stored_early(on_disk):
     node = on_disk(2)
+    node.check_all()
     node.put(4 * WHOLE_STORE_BYTES)
     quick, slow = node.replicas
     quick.unstored_apply_s, slow.unstored_apply_s = APPLY_S_MAX * 0.4, APPLY_S_MAX * 0.7
     for _ in range(4):
         node.cluster.tick(TICK_S)
     assert (quick.sliced, slow.sliced.index) == (None, slow.applied_index)
+
+
+def test_as_many_partitions_store_early_as_a_quick_start_needs(on_disk):
+    node = on_disk(4)
+    node.check_all()
+    for number, replica in enumerate(node.replicas):
+        node.put(partition=number)
+        replica.unstored_apply_s = APPLY_S_MAX * (0.6 + number / 10)
+    for _ in range(2):
+        node.check_all()
+    assert [each.unstored_bytes > 0 for each in node.replicas] == [True, False, False, False]
+
+
+@pytest.fixture
+def two_stores(on_disk):
+    """The second partition stores for the budget. The first has many changes too, and is old."""
+    node = on_disk(2)
+    node.put(WHOLE_STORE_BYTES * 5 // 4, partition=0)
+    node.cluster.clock.advance(BUSY_STORE_EVERY_S)
+    node.node.storing.limit_to(6 * MIB, tight_bytes=0)
+    while node.replicas[1].sliced is None:
+        node.put(partition=1)
+    return node
+
+
+def test_old_changes_are_stored_before_the_budget_gets_another_store(two_stores):
+    node, (old, busy) = two_stores, two_stores.replicas
+    first = busy.sliced
+    node.check_all()
+    assert old.sliced is None
+    while old.sliced is None:
+        node.put(partition=1)
+        assert busy.sliced in (first, None)
+
+
+@pytest.mark.parametrize("cause", ["wait", "replay"])
+def test_a_store_that_holds_up_another_ends_without_further_changes_or_ticks(two_stores, cause):
+    node, (old, busy) = two_stores, two_stores.replicas
+    node.check_all()
+    assert node.node.partitions[1].is_idle
+    if cause == "wait":
+        node.cluster.clock.advance(WAIT_S)
+    else:
+        old.unstored_apply_s = APPLY_S_MAX
+    node.check_all()
+    node.node.request_turn(1)
+    node.cluster.settle()
+    assert busy.sliced is None
+    node.check_all()
+    assert old.sliced is not None
+
+
+def test_a_streamed_backup_waits_for_a_sliced_store(on_disk):
+    node = on_disk(1)
+    node.put(3 * WHOLE_STORE_BYTES)
+    partition, (replica,) = node.node.partitions[0], node.replicas
+    streamed, least = StreamedSnapshots(node.node.wal, node.cluster.clock), replica.applied_index
+    assert streamed.take(partition, least) is None
+    assert replica.sliced is not None
+    while replica.sliced is not None:
+        node.put()
+    node.put(2 * WHOLE_STORE_BYTES)
+    assert until_sync(lambda: streamed.take(partition, least)).last_index == least
+    streamed.stop()
 
 
 def test_a_store_that_somebody_asks_for_needs_no_further_changes_or_ticks(on_disk):
