@@ -287,7 +287,11 @@ class StoredState:
                     RowCountingWriteTransaction(verified_writes(txn), self.progress), yield_points
                 )
         except StoreFull as error:
-            if isinstance(error, MapFull) or self.is_degraded or self.level < PENDING_CHANGES:
+            if (
+                isinstance(error, MapFull)
+                or self.is_degraded
+                or self._machine.level < PENDING_CHANGES
+            ):
                 raise
             if not isinstance(store, LmdbStore) or not saves_space(changes):
                 raise
