@@ -12,10 +12,11 @@ from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 
 from cluster.levels import SCRIPTS
 from cluster.partition.reads import Waiter
+from cluster.primitives.redis.waits import RESTING_BYTES
 from cluster.primitives.sizes import bytes_of
 from cluster.primitives.table import AFTER_WAITING, FAILS, FINDS, takes_turns, topics_of
 from cluster.state.commands import EMPTY
-from flo.wire.messages.redis import REDIS_TAKE
+from flo.wire.messages.redis import REDIS_AWAIT, REDIS_TAKE
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
@@ -66,6 +67,35 @@ class BlockingRequest:
         """The call has not queued before, and no earlier attempt may have taken something."""
 
 
+class _Sentry:
+    """A `BlockingCall` that is parked in place of a long read. That read rests on a copy of the
+    state, so it does not see the data that arrives meanwhile."""
+
+    __slots__ = ("is_woken", "is_write", "ticket", "topics", "wait_until")
+
+    def __init__(self, topics: Topics, wait_until: float) -> None:
+        self.is_woken = False
+        self.is_write = False
+        self.ticket = 0
+        self.topics = topics
+        self.wait_until = wait_until
+
+    def woken(self, line: bytes) -> None:
+        self.is_woken = True
+
+    def on_not_leader(self, leader: int) -> None:
+        self.is_woken = True
+
+    def again(self) -> None:
+        """It is never held."""
+
+    def stays(self) -> None:
+        """It has no sender to tell."""
+
+    def wait_over(self) -> None:
+        """The call ends with the tick after its attempt."""
+
+
 class LeaderBlockingCall(Waiter):
     """Implements `BlockingCall` too. The sender gets exactly one outcome, or none after
     `cancel`: a result, `(EMPTY,)` after a timeout, or that this node does not lead."""
@@ -79,6 +109,7 @@ class LeaderBlockingCall(Waiter):
         "_is_untold",
         "_partition",
         "_request_turn",
+        "_sentry",
         "_size",
         "_waiter",
         "_woken_for",
@@ -103,6 +134,7 @@ class LeaderBlockingCall(Waiter):
         self._waiter = waiter
         self._request_turn = request_turn
         self._size = bytes_of(asked.args)
+        self._sentry: _Sentry | None = None
         self._is_over = False
         self._woken_for = b""
         """The line in which the next call must be woken if this one takes nothing."""
@@ -146,6 +178,7 @@ class LeaderBlockingCall(Waiter):
     def cancel(self) -> None:
         """Ends the call without a response. This does not undo a command that ran."""
         self._is_over = True
+        self._end_sentry()
         if self._is_parked:
             self._is_parked = False
             self._partition.waiting.cancel(self)
@@ -202,14 +235,21 @@ class LeaderBlockingCall(Waiter):
         if code in (0, EMPTY):
             self._woken_for = b""
         may_wait = self.wait_until > 0 and not self._is_over
+        sentry = self._end_sentry()
         if code == EMPTY and may_wait:
             if len(result) > 1:
                 self._resolve(tuple(cast("tuple[object, ...]", result[1])))
-            self._park()
+            if sentry is None or (sentry.ticket and not sentry.is_woken):
+                self._park()
+            elif sentry.is_woken:
+                self._try()
+            else:
+                self._end((Reason.TOO_MANY_WAITERS,))
         elif not (code and code in NOT_NOW and may_wait and self._hold()):
             self._end(result)
 
     def on_not_leader(self, leader: int) -> None:
+        self._end_sentry()
         partition = self._partition
         leads = partition.group.is_leader and not partition.broken
         may_wait = self.wait_until > 0 and not self._is_over
@@ -264,8 +304,18 @@ class LeaderBlockingCall(Waiter):
             command: Any = head + self._args  # A cast would be a call.
             partition.submit(command, self._size, self)
         else:
+            if self._size > RESTING_BYTES and asked.code == REDIS_AWAIT and self.wait_until > 0:
+                self._sentry = sentry = _Sentry(self.topics, self.wait_until)
+                partition.waiting.park(sentry)  # Without room, it gets no ticket.
             partition.read(asked.code, self._args, self)
         self._request_turn(partition.partition_id)
+
+    def _end_sentry(self) -> _Sentry | None:
+        sentry = self._sentry
+        if sentry is not None:
+            self._sentry = None
+            self._partition.waiting.cancel(sentry)
+        return sentry
 
     def _resolve(self, args: tuple[object, ...]) -> None:
         """Uses these arguments for all further attempts: they say what the call waits for."""

@@ -48,6 +48,10 @@ _PUSHES: Final = frozenset((b"LPUSH", b"RPUSH", b"lpush", b"rpush"))
 _ANNOUNCED_BYTES_MAX: Final = 1 << 20
 """To look through a longer request would cost more than the early attempts save."""
 
+RESTING_BYTES: Final = 4096
+"""A longer blocking read may rest, so its call listens for data meanwhile; see
+`cluster/routing/leader_wait.py`."""
+
 KNOWN_MAX: Final = 2048
 _KNOWN_BYTES_MAX: Final = 512
 _KNOWN_KEYS_MAX: Final = 16
@@ -170,7 +174,9 @@ def await_data(view: ReadView, args: Sequence[object]) -> ReadResult:
         return running.MALFORMED
     flags = cast(int, args[1]) & (TAGGED | RESP3)
     db = Database(view.txn, cast(bytes, args[0]), flags, view.stamp_ms, view.now_ms)
-    db.set_level(view.level)  # It never rests: it would miss the data that should wake it.
+    db.set_level(view.level)
+    if not blocking.wait.keys or len(cast(bytes, args[2])) > RESTING_BYTES:
+        db.read_in(view)
     reply = running.run(db, blocking.commands[0])
     if reply == _WRONG_TYPE and cast(int, args[1]) & WAITED:
         reply = _run_narrowed(db, blocking)

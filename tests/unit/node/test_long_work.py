@@ -247,3 +247,31 @@ def test_arrays_are_unpacked_with_rests_and_anything_else_is_refused():
     for each in (*wrong, huge, b"\x91" + huge, b"\x91\x91" + huge, b"\x91\x91\xc1"):
         with pytest.raises(ValueError, match=r"^"):
             unpack_arrays(each, 4, YieldPoints())
+
+
+STREAMS = [b"stream-%030d" % number for number in range(COUNT)]
+
+
+@pytest.mark.parametrize("block", [(), ("BLOCK", 0)])
+def test_a_read_of_many_streams_rests(cluster, partition, block):
+    Connection(cluster)(["XADD", STREAMS[-1], "1-0", "f", "v"])
+    reader = Connection(cluster).send(["XREAD", *block, "STREAMS", *STREAMS, *[0] * COUNT])
+    turn_until(cluster, lambda: partition._reads.long.count)
+    cluster.settle()
+    assert reader.replies == [[[STREAMS[-1], [[b"1-0", [b"f", b"v"]]]]]]
+    assert len(partition.waiting) == 0
+
+
+@pytest.mark.parametrize("is_resting", [True, False])
+def test_a_blocking_read_of_many_streams_misses_no_record(cluster, partition, is_resting):
+    reader = Connection(cluster).send(["XREAD", "BLOCK", 0, "STREAMS", *STREAMS, *[0] * COUNT])
+    turn_until(cluster, lambda: partition._reads.long.count)
+    turn(cluster)
+    if not is_resting:
+        cluster.settle()
+    writer = Connection(cluster).send(["XADD", STREAMS[0], "1-0", "f", "v"])
+    turn_until(cluster, lambda: writer.replies)
+    assert partition._reads.long.count or not is_resting
+    cluster.settle()
+    assert reader.replies == [[[STREAMS[0], [[b"1-0", [b"f", b"v"]]]]]]
+    assert len(partition.waiting) == 0

@@ -76,9 +76,12 @@ class StreamHandle:
     def groups(self) -> list[tuple[bytes, Group]]:
         head = group_key(self.stream, b"")
         self.db.spend(self.stream.groups, 0)
-        # A stored record may be older than the one in memory.
-        stored = list(scan_objects(self.db.txn, head, b"", decode_group))
-        return [(full[len(head) :], self.group(full[len(head) :]) or old) for full, old in stored]
+        found: list[tuple[bytes, Group]] = []
+        for full, stored in scan_objects(self.db.txn, head, b"", decode_group):
+            self.db.step(4)
+            # A stored record may be older than the one in memory.
+            found.append((full[len(head) :], self.group(full[len(head) :]) or stored))
+        return found
 
     def prefix(self, group: Group) -> bytes:
         return group_prefix(self.stream.stream_id, group.group_id)

@@ -79,6 +79,7 @@ def stream_info(db: Database, words: Words) -> bytes:
 
 def _progress(named: StreamHandle, group: Group) -> dict[bytes, bytes]:
     """Not from `cursor_ordinal`, which falls behind if the cursor was set beyond the last id."""
+    named.db.step(8)
     lag = count_from(named.db.txn, named.stream, named.first_from(next_id(group.cursor)))
     return {
         b"last-delivered-id": id_reply(group.cursor),

@@ -58,8 +58,8 @@ def copy_stream(db: Database, source: bytes, target: bytes, expires_at_ms: int) 
     groups = named.groups()
     for _, group in groups:
         entries.check_shared(group)
-    members = [entries.members(named, group) for _, group in groups]
-    pending = [list(entries.scan_pending(named, group, FIRST_ID)) for _, group in groups]
+    members = [entries.members(named, group) for _, group in db.each(groups)]
+    pending = [list(entries.scan_pending(named, group, FIRST_ID)) for _, group in db.each(groups)]
     full, context = make_room(db, target), db.writing()
     stream = replace(named.stream, created_ms=db.now_ms, groups=0, age_timer_ms=0)
     stream.stream_id = open_stream(context, full).stream_id
@@ -71,6 +71,7 @@ def copy_stream(db: Database, source: bytes, target: bytes, expires_at_ms: int) 
         copy_gaps(context.txn, named.stream, stream)
     set_age_timer(context, stream)
     for at, (name, group) in enumerate(groups):
+        db.step(16)
         work = open_group(context, db.namespace, stream_name(full), name)
         _copy_group(db, work, group, members[at], pending[at])
     context.touch(topic_of(full), EVERYBODY)

@@ -196,7 +196,8 @@ def xread(db: Database, words: Words) -> bytes:
     read = _XReadArguments(words)
     page = _XReadReply(db, read.count)
     for named, after in _starts(db, read):
-        if named is not None and _has_more(named, after) and not page.is_full:
+        db.step()
+        if named is not None and not page.is_full and _has_more(named, after):
             for row in scan_records(db.txn, named.stream, next_id(after)):
                 if not page.add(row.id, row):
                     break
