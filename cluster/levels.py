@@ -134,6 +134,8 @@ LEVELS: tuple[Level, ...] = (
         " the code of a stopped run can keep its concurrency slot; messages to runs can"
         " have idempotency keys; a suspended run returns to the worker that caches it; a saga"
         " that exceeds a limit is rolled back; a resume repeats a step without a result;"
+        " no dead letter is dropped; one number of a backoff can be set alone;"
+        " projections keep an operator's age limit of `@events`;"
         " a commit without an open transaction has a limit on rewritten values;"
         " a partition can answer a scan with only the key of a large value.",
     ),
@@ -260,6 +262,15 @@ FLOW_CONTROL: Final = 20
 
 CONFIRMED_POPS: Final = 20
 """From this level on a partition can keep what a Redis pop took until that is confirmed."""
+
+KEPT_DEAD_LETTERS: Final = 20
+"""From this level on a queue or group keeps any number of dead letters."""
+
+PARTIAL_RETRIES: Final = 20
+"""From this level on a command can set one number of a backoff, and keep the other."""
+
+CHOSEN_RETENTION: Final = 20
+"""From this level on the first entity or projection keeps an operator's age limit of `@events`."""
 
 WITHHELD_VALUES: Final = 20
 """From this level on every node can answer a scan with only the key of a large value."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.levels import HISTORY
+from cluster.levels import CHOSEN_RETENTION, HISTORY
 from cluster.primitives.group.retained_settings import keep_settings
 from cluster.primitives.group.rows import EVERYBODY
 from cluster.primitives.objects import forget_id, name_id, object_key
@@ -47,7 +47,7 @@ from cluster.primitives.stream.trim import (
 )
 from cluster.state.checksum import seal, unseal
 from cluster.state.store import Table
-from flo.wire.messages.engine_terms import EVENTS, KEPT_S
+from flo.wire.messages.engine_terms import EVENTS, KEEP_S, KEPT_S
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
@@ -200,8 +200,12 @@ def create(context: Context, command: CreateCommand) -> Result:
         return int(Reason.CONDITION_FAILED), text.encode()
     stream.partitions = partitions
     if name == EVENTS and bounds[1] and context.level >= HISTORY:
+        age_s = stream.max_age_ms // 1000
+        if bounds[1] == KEPT_S and age_s not in (0, KEEP_S) and context.level >= CHOSEN_RETENTION:
+            # The first entity or projection lifts the usual limit, but not an operator's.
+            bounds[1] = age_s
         # Every emitter, also one of an earlier release, sets the usual limit now and then.
-        bounds[1] = max(bounds[1], stream.max_age_ms // 1000)
+        bounds[1] = max(bounds[1], age_s)
     _set_retention(context, full, stream, bounds)
     return _DONE
 

@@ -7,12 +7,11 @@ from flo.exceptions import ConflictError, ValidationError
 from flo.functions._sourcing.log import EventLogReader, sequence_of
 from flo.functions._store import system_keys as system
 from flo.functions._store.event_records import Event
-from flo.functions._store.events import KEEP_S
 from flo.functions._store.plain_json import dump
 from flo.functions._store.topics import PUBLISHED, TOPICS, append_of, is_word
 from flo.functions.topic_types import Published
 from flo.wire.messages.engine import SystemKeyChange
-from flo.wire.messages.engine_terms import system_key
+from flo.wire.messages.engine_terms import KEEP_S, system_key
 from flo.wire.messages.stream import Appended, StreamId
 from flo.wire.run_terms import NAME_BYTES_MAX
 

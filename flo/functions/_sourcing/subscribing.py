@@ -16,11 +16,10 @@ from flo.exceptions import ConflictError, ValidationError
 from flo.functions._sourcing.log import START, EventLogReader, before, name_in
 from flo.functions._sourcing.wildcards import WildcardPattern
 from flo.functions._store import system_keys as system
-from flo.functions._store.events import KEEP_S
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.topics import PUBLISHED, TOPICS
 from flo.wire.messages.engine import SystemKeyChange
-from flo.wire.messages.engine_terms import ANNOUNCE, EVENTS
+from flo.wire.messages.engine_terms import ANNOUNCE, EVENTS, KEEP_S
 from flo.wire.messages.stream import Retention, StreamCreate, StreamId, StreamRecord
 from flo.wire.routing import stream_home
 

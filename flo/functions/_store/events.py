@@ -24,7 +24,7 @@ from flo.functions._store.followers import (
 from flo.functions.run_types import Emitted
 from flo.wire.limits import READ_LIMIT_MAX
 from flo.wire.messages.engine import SystemKeyChange
-from flo.wire.messages.engine_terms import EVENTS, KEPT_S, TOPICS, system_key
+from flo.wire.messages.engine_terms import EVENTS, KEEP_S, KEPT_S, TOPICS, system_key
 from flo.wire.messages.run_ids import format_id
 from flo.wire.messages.stream import (
     Records,
@@ -42,7 +42,6 @@ if TYPE_CHECKING:
 
     from flo.functions._store.gateway import Gateway
 
-KEEP_S = 7 * 86_400
 KEY_KEEP_MS = 86_400_000
 TRIGGERS = system_key(EVENTS, b"triggers")
 CURSOR = system_key(b"", b"events")
@@ -129,7 +128,7 @@ class EventLog:
 
     async def keep_all(self) -> None:
         """Lifts the age limit of the events, which projections are rebuilt from. It does so once,
-        so a limit that an operator sets later holds."""
+        so a limit that an operator sets later holds. The partition protects one from before."""
         gateway, slot = self._gateway, self._slot
         if self._is_recent(self._kept_all_ms):
             return

@@ -20,6 +20,8 @@ EVENTS: Final = b"@events"
 """The stream of a namespace's events."""
 TOPICS: Final = b"@topics"
 """The stream of a namespace's published and system messages."""
+KEEP_S: Final = 7 * 86_400
+"""The age limit that emitters and publishers give to both."""
 KEPT_S: Final = RETENTION_AGE_S_MAX
 """The age limit of `EVENTS` in a namespace that keeps all its events."""
 

@@ -9,7 +9,7 @@ from cluster.primitives.stream.layouts import STREAM_ALTER, STREAM_CREATE
 from cluster.primitives.stream.rows import STREAM_KIND, decode_stream
 from cluster.primitives.table import new_machine
 from flo.wire.messages import stream as wire
-from flo.wire.messages.engine_terms import EVENTS, KEPT_S
+from flo.wire.messages.engine_terms import EVENTS, KEEP_S, KEPT_S
 from tests.support.memory_store import MemoryStore
 from tests.unit.node.export_kit import copy_of
 from tests.unit.node.run_kit import NS
@@ -25,16 +25,34 @@ from tests.unit.state.helpers import NO_SESSION, START_MS, commands_entry, level
     ],
 )
 def test_only_an_alter_shortens_the_age_limit(level, name, ages):
-    replica, found = Replica(MemoryStore(), new_machine()), []
-    replica.apply([level_entry(1, level)], 1)
     create, alter = (STREAM_CREATE, *NO_SESSION, NS, name, 1), (STREAM_ALTER, *NO_SESSION, NS, name)
     changes = [(create, 60), (create, 30), (create, 90), (alter, 10), (alter, 0), (create, 30)]
+    assert ages_after(level, name, changes) == ages
+
+
+@pytest.mark.parametrize(
+    ("level", "before", "after"),
+    [
+        (levels.CHOSEN_RETENTION, 90 * 86_400, 90 * 86_400),
+        (levels.CHOSEN_RETENTION, KEEP_S, KEPT_S),
+        (levels.CHOSEN_RETENTION, None, KEPT_S),
+        (levels.CHOSEN_RETENTION - 1, 90 * 86_400, KEPT_S),
+    ],
+)
+def test_the_first_projection_lifts_only_the_usual_limit(level, before, after):
+    create = (STREAM_CREATE, *NO_SESSION, NS, EVENTS, 1)
+    assert ages_after(level, EVENTS, [(create, before), (create, KEPT_S)])[-1] == after
+
+
+def ages_after(level, name, changes):
+    replica, found = Replica(MemoryStore(), new_machine()), []
+    replica.apply([level_entry(1, level)], 1)
     for index, (head, age_s) in enumerate(changes, 2):
         replica.apply([commands_entry(index, START_MS, (*head, None, age_s, None))], index)
         with replica.view() as (txn, _):
             stream = read_object(txn, object_key(STREAM_KIND, NS, name), decode_stream)
         found.append(stream.max_age_ms // 1000)
-    assert found == ages
+    return found
 
 
 async def test_kept_events_outlast_decades_and_an_import(runs):
