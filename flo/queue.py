@@ -28,7 +28,7 @@ from flo._worker.acks import QueueAcknowledger
 from flo._worker.consuming import LeasedMessageBuffer
 from flo._worker.leases import LEASE_MS
 from flo.argument_types import Duration, Payload
-from flo.exceptions import ValidationError
+from flo.exceptions import ServerError, ValidationError
 from flo.queue_types import (
     AckOptions,
     Delivery,
@@ -49,10 +49,16 @@ from flo.queue_types import (
     QueueTouchOptions,
     QueueUsage,
 )
-from flo.wire.limits import LEASE_MS_MAX, QUEUE_ATTEMPTS_MAX, QUOTA_MAX, TTL_MS_MAX
+from flo.wire.limits import (
+    LEASE_MS_MAX,
+    QUEUE_ATTEMPTS_MAX,
+    QUEUE_SEQUENCES_MAX,
+    QUOTA_MAX,
+    TTL_MS_MAX,
+)
 from flo.wire.messages import queue as wire
 from flo.wire.messages.core import Body, Deleted, Result
-from flo.wire.messages.outcomes import DeliveryOutcome
+from flo.wire.messages.outcomes import CANNOT_KEEP, KEEPS_NONE, DeliveryOutcome
 from flo.wire.messages.usage import QueueSetLimits, QueueUsageRead, QueueUsageResult
 
 _FOLLOW_BLOCK_MS = 30_000
@@ -356,7 +362,7 @@ class QueueOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> DequeueResult:
-        """Lists the dead letters, oldest first. A queue keeps the last 10,000.
+        """Lists the dead letters, oldest first.
 
         Args:
             queue: The queue's name.
@@ -387,7 +393,7 @@ class QueueOperations:
             seqs: The sequence numbers, or None for all dead letters. Numbers that are not dead
                 letters are ignored.
             options: `delay_ms` (time until delivery, default 0) and `namespace`.
-            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+            timeout_ms: Time limit in milliseconds for each 10,000. Default: the client's.
 
         Returns:
             The number requeued. With `seqs` and no delay, ignored numbers are counted too.
@@ -404,7 +410,14 @@ class QueueOperations:
             await self._write(wire.QueueDlqRequeue(namespace, name, asked), name, timeout_ms)
             return len(asked)
         after = wire.QueueDlqRequeueDelayed(namespace, name, delay_ms, asked)
-        return cast(wire.QueuePurgeResult, await self._write(after, name, timeout_ms)).removed
+        count = cast(wire.QueuePurgeResult, await self._write(after, name, timeout_ms)).removed
+        if asked is None and count == QUEUE_SEQUENCES_MAX:
+            # A request takes the oldest. Counting first ends the loop even if they fail again.
+            left = await self.info(queue, namespace=options.namespace, timeout_ms=timeout_ms)
+            for _ in range(0, left.dead, QUEUE_SEQUENCES_MAX):
+                result = await self._write(after, name, timeout_ms)
+                count += cast(wire.QueuePurgeResult, result).removed
+        return count
 
     async def dlq_purge(
         self, queue: str, *, namespace: str | None = None, timeout_ms: Duration | None = None
@@ -543,11 +556,17 @@ class QueueOperations:
             lease_ms_of("visibility_ms", options.visibility_ms),
             within_if_given("max_attempts", options.max_attempts, 1, QUEUE_ATTEMPTS_MAX),
         )
-        retries = retries_of(options.retry_ms, options.retry_max_ms)
-        if retries is None or body[2:] != (None, None, None):
+        change = retries_of(options.retry_ms, options.retry_max_ms)
+        if change is None or body[2:] != (None, None, None):
             await self._write(body, name, timeout_ms)
-        if retries is not None:
-            await self._write(wire.QueueSetRetries(namespace, name, retries), name, timeout_ms)
+        if change is not None:
+            request = wire.QueueSetRetries(namespace, name, *change)
+            try:
+                await self._write(request, name, timeout_ms)
+            except ServerError as error:
+                if not request.keeps or error.reason not in CANNOT_KEEP:
+                    raise
+                await self._write(request._replace(keeps=KEEPS_NONE), name, timeout_ms)
 
     async def set_limits(
         self,

@@ -165,7 +165,7 @@ class QueueConfigureOptions:
         retry_ms: Backoff in milliseconds after a worker's first failure (default 1,000). It doubles
             with each further failure.
         retry_max_ms: Maximum backoff in milliseconds (default 300,000). Setting only one of the two
-            resets the other to its default.
+            keeps the other, unless `retry_ms` would exceed this; then both are equal.
     """
 
     namespace: str | None = None

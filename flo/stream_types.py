@@ -436,8 +436,8 @@ class StreamGroupCreateOptions:
 class StreamGroupConfigureOptions:
     """Settings for `stream.group_configure`.
 
-    None leaves a setting unchanged, but setting only one of `retry_ms` and `retry_max_ms` resets
-    the other to its default.
+    None leaves a setting unchanged. If `retry_ms` would then exceed `retry_max_ms`, both get the
+    value that was given.
 
     Attributes:
         namespace: Overrides the client's namespace.

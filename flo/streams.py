@@ -43,7 +43,7 @@ from flo._validation.stream_arguments import (
 )
 from flo._worker.acks import GroupAcknowledger
 from flo.argument_types import Duration, Payload
-from flo.exceptions import ValidationError
+from flo.exceptions import ServerError, ValidationError
 from flo.stream_types import (
     FIRST_ID,
     GroupInfo,
@@ -85,7 +85,7 @@ from flo.wire.limits import (
 from flo.wire.messages import group as group_wire
 from flo.wire.messages import stream as wire
 from flo.wire.messages.core import Body, Deleted, Result
-from flo.wire.messages.outcomes import DeliveryOutcome, RetryBackoff
+from flo.wire.messages.outcomes import CANNOT_KEEP, KEEPS_NONE, DeliveryOutcome, RetryBackoff
 from flo.wire.messages.queue import QueuePurgeResult
 from flo.wire.routing import stream_home
 
@@ -1042,12 +1042,18 @@ class StreamOperations:
     async def _set_retries(
         self,
         of: group_wire.GroupCreate | group_wire.GroupConfigure,
-        retries: RetryBackoff | None,
+        change: tuple[RetryBackoff, int] | None,
         timeout_ms: Duration | None,
     ) -> None:
-        if retries is not None:
-            body = group_wire.GroupSetRetries(of.namespace, of.stream, of.group, retries)
+        if change is None:
+            return
+        body = group_wire.GroupSetRetries(of.namespace, of.stream, of.group, *change)
+        try:
             await self._write(body, of.stream, timeout_ms)
+        except ServerError as error:
+            if not body.keeps or error.reason not in CANNOT_KEEP:
+                raise
+            await self._write(body._replace(keeps=KEEPS_NONE), of.stream, timeout_ms)
 
     async def _write(self, body: Body, name: bytes, timeout_ms: Duration | None) -> Result:
         caller = self._caller()

@@ -49,11 +49,4 @@ def dead_letters_of(
     """Those whose records are still in the stream. A number above `_COUNTED_MAX` may include
     some that were deleted, or trimmed since the group was last used."""
     stream = find_stream(txn, names[0], names[1], now_ms) if group.letters else None
-    if stream is None:
-        return 0
-    counted = 0
-    for _ in dead_letters.remaining(txn, stream, group):
-        counted += 1
-        if counted > _COUNTED_MAX:
-            return group.letters
-    return counted
+    return 0 if stream is None else dead_letters.count(txn, stream, group, _COUNTED_MAX)

@@ -17,7 +17,7 @@ from cluster.primitives.kv.notifier import KeyspaceEventCollector, KeyspaceEvent
 from cluster.primitives.kv.removal import sweep
 from cluster.primitives.objects import ObjectTable
 from cluster.primitives.queue import backfill
-from cluster.primitives.queue.dedup import drop_dedup, drop_pending, drop_ready
+from cluster.primitives.queue.dedup import drop_dead, drop_dedup, drop_pending, drop_ready
 from cluster.primitives.queue.leases import LeaseWriteBuffer
 from cluster.primitives.queue.rows import Queue, decode_queue
 from cluster.primitives.redis.zsets import index_backfill as zset_sweep
@@ -86,6 +86,7 @@ class Context(BaseStateMachineContext):
             {
                 Table.QUEUE_READY: drop_ready,
                 Table.QUEUE_STATE: drop_pending,
+                Table.QUEUE_DEAD: drop_dead,
                 Table.QUEUE_DEDUP: drop_dedup,
                 Table.STREAM_RECORDS: drop_part,
                 Table.GROUP_PENDING: drop_entry_timer,

@@ -7,14 +7,39 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from cluster.levels import FIRST, PARTIAL_RETRIES
+from cluster.state.fields import Number
+from flo.wire.messages.outcomes import KEEPS_FIRST, KEEPS_MAX, RetryBackoff
+
 if TYPE_CHECKING:
-    from flo.wire.messages.outcomes import RetryBackoff
+    from collections.abc import Sequence
+
+RETRIES_FIELDS = (Number(0, 2**32 - 1, optional=True),) * 2
+"""The end of a command that sets the pauses: first_ms, max_ms (None: unchanged)."""
 
 _DOUBLINGS_MAX = 32
 """A pause has 32 bits, so further doublings make no difference."""
 _SPREAD = 1 << 16
 _MIX = 0x9E3779B97F4A7C15
 """An odd number whose multiples are spread evenly over 64 bits."""
+
+
+def retries_fields(retries: RetryBackoff, keeps: int) -> tuple[int | None, int | None]:
+    return (
+        None if keeps == KEEPS_FIRST else retries.first_ms,
+        None if keeps == KEEPS_MAX else retries.max_ms,
+    )
+
+
+def level_of_retries(command: Sequence[object]) -> int:
+    return PARTIAL_RETRIES if command[-2] is None or command[-1] is None else FIRST
+
+
+def changed_retries(old: RetryBackoff, first_ms: int | None, max_ms: int | None) -> RetryBackoff:
+    """A number that is not given moves only so that the first pause is not above the maximum."""
+    if first_ms is None:
+        first_ms = old.first_ms if max_ms is None else min(old.first_ms, max_ms)
+    return RetryBackoff(first_ms, max(old.max_ms, first_ms) if max_ms is None else max_ms)
 
 
 def pause_ms(retries: RetryBackoff, attempts: int, sequence: int, token: int) -> int:

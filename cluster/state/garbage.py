@@ -92,6 +92,13 @@ class GarbageCollector:
         return rows
 
 
+def last_of_garbage(txn: ReadTransaction, table: Table, first: bytes) -> bytes:
+    """The `last` of the range that was marked from `first` on; empty once its rows are deleted."""
+    key = bytes((table,)) + first
+    row = txn.get(Table.GARBAGE, key)
+    return b"" if row is None else unseal(Table.GARBAGE, key, row)
+
+
 def is_garbage(txn: ReadTransaction, table: Table, prefix: bytes) -> bool:
     """Whether `GarbageCollector.add` has marked this very prefix, and rows of it may be left."""
     return txn.get(Table.GARBAGE, bytes((table,)) + prefix) is not None

@@ -15,7 +15,7 @@ from flo.wire.limits import (
     QUEUE_SEQUENCES_MAX,
     WAIT_MS_MAX,
 )
-from flo.wire.messages.outcomes import RetryBackoff
+from flo.wire.messages.outcomes import KEEPS_FIRST, KEEPS_MAX, KEEPS_NONE, RetryBackoff
 
 _O = TypeVar("_O")
 
@@ -94,22 +94,24 @@ def lease_ms_of(name: str, lease_ms: Duration | None) -> int | None:
     return ms_within_if_given(name, lease_ms, 1, LEASE_MS_MAX)
 
 
-def retries_of(retry_ms: Duration | None, retry_max_ms: Duration | None) -> RetryBackoff | None:
-    """The pauses after failures; None if neither is given."""
+def retries_of(
+    retry_ms: Duration | None, retry_max_ms: Duration | None
+) -> tuple[RetryBackoff, int] | None:
+    """The pauses after failures, and which one is to stay as it is; None if neither is given."""
     given_ms = ms_within_if_given("retry_ms", retry_ms, 0, LEASE_MS_MAX)
     most_ms = ms_within_if_given("retry_max_ms", retry_max_ms, 0, LEASE_MS_MAX)
     if given_ms is None and most_ms is None:
         return None
-    usual = RetryBackoff()
+    usual, keeps = RetryBackoff(), KEEPS_NONE
     if given_ms is None:
-        given_ms = min(usual.first_ms, most_ms or 0)
+        given_ms, keeps = min(usual.first_ms, most_ms or 0), KEEPS_FIRST
     if most_ms is None:
-        most_ms = max(usual.max_ms, given_ms)
+        most_ms, keeps = max(usual.max_ms, given_ms), KEEPS_MAX
     if most_ms < given_ms:
         raise ValidationError(
             f"retry_max_ms of {most_ms}: it must not be less than retry_ms of {given_ms}"
         )
-    return RetryBackoff(given_ms, most_ms)
+    return RetryBackoff(given_ms, most_ms), keeps
 
 
 def count_of(count: int) -> int:

@@ -274,7 +274,7 @@ class QueueOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> DequeueResult:
-        """Lists the dead letters, oldest first. A queue keeps the last 10,000.
+        """Lists the dead letters, oldest first.
 
         Args:
             queue: The queue's name.
@@ -302,7 +302,7 @@ class QueueOperations:
             seqs: The sequence numbers, or None for all dead letters. Numbers that are not dead
                 letters are ignored.
             options: `delay_ms` (time until delivery, default 0) and `namespace`.
-            timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
+            timeout_ms: Time limit in milliseconds for each 10,000. Default: the client's.
 
         Returns:
             The number requeued. With `seqs` and no delay, ignored numbers are counted too.

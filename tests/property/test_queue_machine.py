@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, cast
 
+import pytest
 from hypothesis import settings
 from hypothesis.stateful import invariant, rule
 
@@ -449,7 +450,22 @@ class SettlingAgainstModel(QueuesAgainstModel):
         self._run(batch)
 
 
+class ManyDeadLetters(SettlingAgainstModel):
+    """The same with the purges of a queue that has too many dead letters to walk them."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.patch = pytest.MonkeyPatch()
+        self.patch.setattr("cluster.primitives.queue.purge.WALKED_MAX", 0)
+
+    def teardown(self) -> None:
+        self.patch.undo()
+        super().teardown()
+
+
 TestQueueMachine = QueuesAgainstModel.TestCase
 TestQueueMachine.settings = settings(max_examples=examples(80), stateful_step_count=40)
 TestSettling = SettlingAgainstModel.TestCase
 TestSettling.settings = settings(max_examples=examples(80), stateful_step_count=40)
+TestManyDeadLetters = pytest.mark.nightly(ManyDeadLetters.TestCase)
+TestManyDeadLetters.settings = TestSettling.settings

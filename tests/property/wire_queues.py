@@ -94,7 +94,7 @@ V1_ONLY: st.SearchStrategy[Body] = st.one_of(
         st.none() | st.integers(1, 0xFFFF),
     ),
     st.builds(QueueSettle, _NAMESPACES, _QUEUES, _REPORTS),
-    st.builds(QueueSetRetries, _NAMESPACES, _QUEUES, _RETRIES),
+    st.builds(QueueSetRetries, _NAMESPACES, _QUEUES, _RETRIES, st.integers(0, 2)),
     st.builds(QueueDlqRequeueDelayed, _NAMESPACES, _QUEUES, _DELAYS, st.none() | _SEQUENCES),
 )
 

@@ -163,7 +163,7 @@ V1_ONLY: st.SearchStrategy[Body] = st.one_of(
     st.builds(GroupInfo, *_GROUP),
     st.builds(GroupTouch, *_MEMBER_OR_NOBODY, _ACKED, st.none() | _U32),
     st.builds(GroupSettle, *_MEMBER_OR_NOBODY, _REPORTS),
-    st.builds(GroupSetRetries, *_GROUP, _RETRIES),
+    st.builds(GroupSetRetries, *_GROUP, _RETRIES, st.integers(0, 2)),
     st.builds(GroupDlqList, *_GROUP, _IDS, _LIMITS),
     st.builds(GroupDlqRequeue, *_GROUP, _ACKED, _U32),
     st.builds(GroupDlqPurge, *_GROUP),

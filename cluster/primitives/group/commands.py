@@ -292,7 +292,7 @@ def purge(context: Context, command: GroupCommand) -> Result:
     work = find_group(context, namespace, stream, name)
     if work is None:
         return 0, 0
-    count = sum(1 for _ in dead_letters.remaining(context.txn, work.stream, work.group))
+    count = dead_letters.count(context.txn, work.stream, work.group)
     dead_letters.forget_all(context, work.group)
     work.finish()
     return 0, count

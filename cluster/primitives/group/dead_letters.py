@@ -2,14 +2,16 @@
 
 A dead letter is copied to the stream `<stream>.dlq`, which knows nothing more of it. The group also
 keeps the record's last entry, so that it can deliver the record again under its own id. It forgets
-the entry when the record is trimmed, and the oldest one when there are too many. That of a deleted
-record stays until then, but is left out of lists and counts.
+the entry when the record is trimmed. That of a deleted record stays until then, but is left out of
+lists and counts.
 """
 
 from __future__ import annotations
 
+from itertools import islice
 from typing import TYPE_CHECKING
 
+from cluster.levels import KEPT_DEAD_LETTERS
 from cluster.primitives.group import rows as rows
 from cluster.primitives.group.rows import DEAD
 from cluster.primitives.stream.rows import FIRST_ID, is_gone
@@ -24,7 +26,8 @@ if TYPE_CHECKING:
     from cluster.state.store import ReadTransaction
 
 LETTERS_MAX = 10_000
-"""Dead letters that a group remembers: those with the newest records."""
+"""Dead letters that one call looks at. Below level 20 a group remembers no more: those with the
+newest records."""
 
 
 def add(context: Context, group: Group, of: Id, entry: UnackedEntry) -> None:
@@ -34,7 +37,7 @@ def add(context: Context, group: Group, of: Id, entry: UnackedEntry) -> None:
     key = rows.entry_key(_prefix(group), of)
     rows.put_entry(context.txn, key, entry.moved(DEAD))
     group.letters += 1
-    if group.letters > LETTERS_MAX:
+    if context.level < KEPT_DEAD_LETTERS and group.letters > LETTERS_MAX:
         oldest, _ = next(scan(context.txn, group, FIRST_ID))
         forget(context, group, oldest)
 
@@ -85,13 +88,21 @@ def scan(txn: ReadTransaction, group: Group, start: Id) -> Iterator[tuple[Id, Un
             yield rows.id_of_key(key), entry
 
 
-def remaining(
-    txn: ReadTransaction, stream: Stream, group: Group, start: Id = FIRST_ID
-) -> Iterator[tuple[Id, UnackedEntry]]:
-    """Like `scan`, for those whose records are still in the stream."""
-    for of, entry in scan(txn, group, max(start, stream.first)):
-        if not is_gone(txn, stream, of):
-            yield of, entry
+def count(txn: ReadTransaction, stream: Stream, group: Group, most: int | None = None) -> int:
+    """Those whose records are still in the stream. With more than `most` of them, or more than
+    `LETTERS_MAX` entries to look at, the number may include deleted and trimmed ones."""
+    found = gone = 0
+    for of, _ in scan(txn, group, stream.first):
+        if found == most:
+            return group.letters
+        if found + gone == LETTERS_MAX:
+            oldest = islice(scan(txn, group, FIRST_ID), LETTERS_MAX if most is None else most)
+            return group.letters - gone - sum(1 for each, _ in oldest if each < stream.first)
+        if is_gone(txn, stream, of):
+            gone += 1
+        else:
+            found += 1
+    return found
 
 
 def _prefix(group: Group) -> bytes:

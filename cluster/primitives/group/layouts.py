@@ -61,8 +61,10 @@ Report: TypeAlias = tuple[int, int, int, int, int | None]
 """the id in two parts, token, outcome, ms (None: the group's setting)"""
 SettleCommand: TypeAlias = tuple[int, int, int, int, bytes, bytes, bytes, bytes, tuple[Report, ...]]
 """namespace, stream, group, consumer, reports"""
-SetRetriesCommand: TypeAlias = tuple[int, int, int, int, bytes, bytes, bytes, int, int]
-"""namespace, stream, group, first_ms, max_ms"""
+SetRetriesCommand: TypeAlias = tuple[
+    int, int, int, int, bytes, bytes, bytes, int | None, int | None
+]
+"""namespace, stream, group, first_ms, max_ms (None: unchanged)"""
 RequeueCommand: TypeAlias = tuple[int, int, int, int, bytes, bytes, bytes, Ids, int]
 """namespace, stream, group, ids, delay_ms"""
 ClaimCommand: TypeAlias = tuple[

@@ -16,6 +16,7 @@ from cluster.primitives.group.layouts import (
 )
 from cluster.primitives.group.reads import expand
 from cluster.primitives.group.settle import set_retries, settle
+from cluster.primitives.pauses import RETRIES_FIELDS, level_of_retries, retries_fields
 from cluster.primitives.stream import queries
 from cluster.primitives.stream.operations import (
     deleted,
@@ -168,7 +169,7 @@ def _settled(result: Result) -> WireResult:
 
 
 def _retries_arguments(body: wire.GroupSetRetries) -> Arguments:
-    return body.namespace, body.stream, body.group, *body.retries
+    return body.namespace, body.stream, body.group, *retries_fields(body.retries, body.keeps)
 
 
 def _list_arguments(body: wire.GroupDlqList) -> Arguments:
@@ -264,8 +265,8 @@ GROUP_OPERATIONS = (
         answer=_settled, level=5, rows_at=_IDS_AT
     ),
     _write(
-        layouts.GROUP_SET_RETRIES, (*_NAMES, U32, U32), set_retries, _retries_arguments
-    )._replace(level=5),
+        layouts.GROUP_SET_RETRIES, (*_NAMES, *RETRIES_FIELDS), set_retries, _retries_arguments
+    )._replace(level=5, needs=level_of_retries),
     _write(
         layouts.GROUP_DLQ_REQUEUE, (*_NAMES, _IDS, U32), commands.requeue, _requeue_arguments
     )._replace(level=5, rows_at=7),

@@ -163,7 +163,7 @@ def group_info(
         return described
     dead = group.letters
     if group.swept < stream.first or stream.deleted:
-        dead = sum(1 for _ in letters.remaining(txn, stream, group))
+        dead = letters.count(txn, stream, group)
     return *described, has_more, dead, group.retries
 
 
@@ -183,7 +183,12 @@ def dead_letters(
     stream, group, _ = found
     page, cursor = RecordPage(names[1], max_bytes, PAGE_BYTES_MAX), None
     tokens: list[int] = []
-    for of, entry in letters.remaining(txn, stream, group, start):
+    for looked, (of, entry) in enumerate(letters.scan(txn, group, max(start, stream.first))):
+        if looked == letters.LETTERS_MAX:
+            cursor = of
+            break
+        if is_gone(txn, stream, of):
+            continue
         if len(tokens) == limit or not page.add(get_record(txn, stream.stream_id, of)):
             cursor = of
             break

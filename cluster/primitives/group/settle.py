@@ -13,7 +13,8 @@ from cluster.primitives.group import dead_letters
 from cluster.primitives.group.lease import renew_lease
 from cluster.primitives.group.rows import DUE, EXCLUSIVE, FIRST_TOKEN, LEASED
 from cluster.primitives.group.work import find_group, open_group
-from flo.wire.messages.outcomes import DeliveryOutcome, RetryBackoff
+from cluster.primitives.pauses import changed_retries
+from flo.wire.messages.outcomes import DeliveryOutcome
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
@@ -52,7 +53,7 @@ def set_retries(context: Context, command: SetRetriesCommand) -> Result:
     """Sets the pauses after failures. They apply to failures from now on."""
     _, _, _, _, namespace, stream, name, first_ms, max_ms = command
     work = open_group(context, namespace, stream, name)
-    work.group.retries = RetryBackoff(first_ms, max_ms)
+    work.group.retries = changed_retries(work.group.retries, first_ms, max_ms)
     work.finish()
     return (0,)
 

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.levels import QUOTAS
 from cluster.primitives.objects import name_id
+from cluster.primitives.pauses import changed_retries
 from cluster.primitives.queue import dedup
 from cluster.primitives.queue import rows as rows
 from cluster.primitives.queue.dedup import DEDUP_MS, DedupEntry
@@ -31,7 +32,6 @@ from cluster.primitives.queue.moves import (
 from cluster.primitives.queue.reads import PAGE_BYTES_MAX, choose, only_fitting, refuse_large
 from cluster.primitives.queue.rows import Queue, queue_key
 from cluster.state.commands import CONSUMED, EMPTY
-from flo.wire.messages.outcomes import RetryBackoff
 from flo.wire.messages.queue import DELIVERY_CONSUME
 
 if TYPE_CHECKING:
@@ -197,7 +197,7 @@ def set_retries(context: Context, command: SetRetriesCommand) -> Result:
     """Sets the pauses after failures. They apply to later failures."""
     full = queue_key(command[4], command[5])
     queue = open_queue(context, full)
-    queue.retries = RetryBackoff(*command[6:])
+    queue.retries = changed_retries(queue.retries, command[6], command[7])
     context.queues.changed(full, queue)
     return _DONE
 

@@ -66,11 +66,12 @@ def holder_of(context: Context, queue: Queue, key: bytes) -> int | None:
 
 
 def is_held(txn: ReadTransaction, queue: Queue, known: DedupEntry) -> bool:
-    """Whether the message was not purged. Dead letters survive a purge."""
-    return (
-        known.home in (0, queue.live_id)
-        or rows.find_dead(txn, queue.queue_id, known.sequence) is not None
-    )
+    """Whether the message was not purged. Dead letters survive a purge of the others."""
+    if not known.home:
+        return True
+    if known.home == queue.live_id:
+        return not rows.is_purged_dead(txn, queue.queue_id, known.sequence)
+    return rows.find_dead(txn, queue.queue_id, known.sequence) is not None
 
 
 def remember(context: Context, key: bytes, known: DedupEntry) -> None:
@@ -109,6 +110,7 @@ def dedup_due(context: Context, what: bytes) -> None:
 def drop_ready(txn: WriteTransaction, key: bytes, row: bytes) -> None:
     """Deletes what belongs to a purged message that was ready."""
     ready = rows.decode_ready(key, row)
+    rows.drop_purged_body(txn, Table.QUEUE_READY, key, ready.sequence)
     if ready.dedup:
         _drop(txn, ready.dedup, ready.sequence)
 
@@ -117,8 +119,17 @@ def drop_pending(txn: WriteTransaction, key: bytes, row: bytes) -> None:
     """Deletes what belongs to a purged message that was delayed or leased."""
     pending = rows.decode_pending(key, row)
     discard_timer(txn, pending.at_ms, MESSAGE_TIMER, key)
+    sequence = rows.split_message_key(key)[1]
+    rows.drop_purged_body(txn, Table.QUEUE_STATE, key, sequence)
     if pending.dedup:
-        _drop(txn, pending.dedup, rows.split_message_key(key)[1])
+        _drop(txn, pending.dedup, sequence)
+
+
+def drop_dead(txn: WriteTransaction, key: bytes, row: bytes) -> None:
+    """Deletes what belongs to a purged dead letter."""
+    dead = rows.drop_purged_dead(txn, key, row)
+    if dead.dedup:
+        _drop(txn, dead.dedup, dead.sequence)
 
 
 def drop_dedup(txn: WriteTransaction, key: bytes, row: bytes) -> None:

@@ -45,7 +45,7 @@ Report: TypeAlias = tuple[int, int, int, int | None]
 """sequence, token, outcome, ms"""
 SettleCommand: TypeAlias = tuple[int, int, int, int, bytes, bytes, tuple[Report, ...]]
 """namespace, queue, reports"""
-SetRetriesCommand: TypeAlias = tuple[int, int, int, int, bytes, bytes, int, int]
-"""namespace, queue, first_ms, max_ms"""
+SetRetriesCommand: TypeAlias = tuple[int, int, int, int, bytes, bytes, int | None, int | None]
+"""namespace, queue, first_ms, max_ms (None: unchanged)"""
 RequeueAfterCommand: TypeAlias = tuple[int, int, int, int, bytes, bytes, int, int, tuple[int, ...]]
 """namespace, queue, delay_ms, 1 for all dead letters, else the sequences"""

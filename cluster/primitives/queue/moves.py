@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from cluster.levels import KEPT_DEAD_LETTERS
 from cluster.primitives.objects import name_of_id
 from cluster.primitives.pauses import pause_ms
 from cluster.primitives.queue import dedup
@@ -23,7 +24,7 @@ if TYPE_CHECKING:
     from cluster.state.store import ReadTransaction
 
 DEAD_MAX = 10_000
-"""Maximum dead letters of a queue; beyond it, the oldest are deleted."""
+"""Maximum dead letters of a queue below level 20; beyond it, the oldest are deleted."""
 
 
 def topic_of(full: bytes) -> bytes:
@@ -145,14 +146,14 @@ def pause_after(queue: Queue, message: Message) -> int:
 
 
 def dead_letter(context: Context, queue: Queue, message: Message) -> None:
-    """Makes a message a dead letter, and discards the oldest one if there are too many."""
+    """Makes a message a dead letter."""
     queue.last_death += 1
     message.state = DEAD
     message.death = queue.last_death
     rows.put_dead(context.txn, queue.queue_id, message)
     queue.dead += 1
     queue.dead_bytes += queue.counted(message)
-    if queue.dead > DEAD_MAX:
+    if context.level < KEPT_DEAD_LETTERS and queue.dead > DEAD_MAX:
         discard_dead(context, queue, next(rows.scan_dead(context.txn, queue.queue_id)))
 
 

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias, cast
 
 from cluster.gate.refusals import reserved
 from cluster.primitives.operation import Operation
+from cluster.primitives.pauses import RETRIES_FIELDS, level_of_retries, retries_fields
 from cluster.primitives.queue import commands, deletion, layouts, purge, queries, settle
 from cluster.primitives.queue.reads import consumes, expand
 from cluster.state.fields import (
@@ -96,7 +97,7 @@ def _settle_arguments(body: wire.QueueSettle) -> Arguments:
 
 
 def _retries_arguments(body: wire.QueueSetRetries) -> Arguments:
-    return body.namespace, body.queue, *body.retries
+    return body.namespace, body.queue, *retries_fields(body.retries, body.keeps)
 
 
 def _nack_arguments(body: wire.QueueNack) -> Arguments:
@@ -252,8 +253,8 @@ QUEUE_OPERATIONS = (
         _settled,
     )._replace(level=5, rows_at=_LIST_AT),
     _write(
-        layouts.SET_RETRIES, (U32, U32), commands.set_retries, _retries_arguments, _done
-    )._replace(level=5),
+        layouts.SET_RETRIES, RETRIES_FIELDS, commands.set_retries, _retries_arguments, _done
+    )._replace(level=5, needs=level_of_retries),
     _write(
         layouts.DLQ_REQUEUE_AFTER,
         (_DELAY, Number(0, 1), _SEQUENCES),

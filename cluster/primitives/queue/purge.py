@@ -1,7 +1,12 @@
-"""Purging queues, and requeueing or deleting dead letters."""
+"""Purging queues, and requeueing or deleting dead letters.
+
+A queue may have any number of dead letters, and a purge walks at most `WALKED_MAX` of them.
+Beyond that, it leaves all work to the garbage collector.
+"""
 
 from __future__ import annotations
 
+from itertools import islice
 from typing import TYPE_CHECKING
 
 from cluster.primitives.objects import forget_id, name_id
@@ -9,6 +14,7 @@ from cluster.primitives.queue import rows as rows
 from cluster.primitives.queue.moves import discard_dead, release, take
 from cluster.primitives.queue.rows import queue_key
 from cluster.state.store import Table
+from flo.wire.limits import QUEUE_SEQUENCES_MAX
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
@@ -21,6 +27,9 @@ if TYPE_CHECKING:
     from cluster.primitives.queue.rows import Queue
     from cluster.state.commands import Result
 
+WALKED_MAX = 10_000
+"""No queue has more dead letters below level 20."""
+
 
 def purge(context: Context, command: PurgeCommand) -> Result:
     """Removes all messages but the dead letters. Their rows are deleted later, a few per log
@@ -31,10 +40,13 @@ def purge(context: Context, command: PurgeCommand) -> Result:
         return 0, 0
     removed = queue.ready + queue.delayed + queue.leased
     if removed:
-        _give_up_bodies(context, queue)
-        prefix = rows.id_prefix(queue.live_id)
-        context.garbage.add(context.txn, Table.QUEUE_READY, prefix)
-        context.garbage.add(context.txn, Table.QUEUE_STATE, prefix)
+        prefix, last = rows.id_prefix(queue.live_id), b""
+        if queue.dead > WALKED_MAX:
+            last = rows.end_with_bodies(queue)
+        else:
+            _give_up_bodies(context, queue)
+        context.garbage.add(context.txn, Table.QUEUE_READY, prefix, last)
+        context.garbage.add(context.txn, Table.QUEUE_STATE, prefix, last)
         forget_id(context.txn, queue.live_id)
         queue.live_id = context.new_id()
         name_id(context.txn, queue.live_id, full)
@@ -46,16 +58,24 @@ def purge(context: Context, command: PurgeCommand) -> Result:
 
 
 def dlq_purge(context: Context, command: PurgeCommand) -> Result:
-    """Deletes all dead letters at once, as their number is limited."""
+    """`(0, count)`: removes all dead letters."""
     full = queue_key(command[4], command[5])
     queue = context.queues.get(context.txn, full)
     if queue is None:
         return 0, 0
-    letters = list(rows.scan_dead(context.txn, queue.queue_id))
-    for dead in letters:
-        discard_dead(context, queue, dead)
+    removed = queue.dead
+    if removed > WALKED_MAX:
+        first = rows.message_key(queue.queue_id, 0)
+        last = rows.message_key(queue.queue_id, queue.last_death)
+        context.garbage.add(context.txn, Table.QUEUE_DEAD, first, last)
+        queue.nbytes -= queue.dead_bytes
+        queue.dead = queue.dead_bytes = 0
+    else:
+        for dead in list(rows.scan_dead(context.txn, queue.queue_id)):
+            discard_dead(context, queue, dead)
+        removed -= queue.dead
     context.queues.changed(full, queue)
-    return 0, len(letters)
+    return 0, removed
 
 
 def dlq_requeue(context: Context, command: SequencesCommand) -> Result:
@@ -73,7 +93,8 @@ def dlq_requeue(context: Context, command: SequencesCommand) -> Result:
 
 
 def dlq_requeue_after(context: Context, command: RequeueAfterCommand) -> Result:
-    """`(0, count)`: like `dlq_requeue`, after a delay, and also for all dead letters."""
+    """`(0, count)`: like `dlq_requeue`, after a delay. Of all dead letters it takes the oldest
+    `QUEUE_SEQUENCES_MAX`, and the client asks again."""
     _, _, _, _, namespace, name, delay_ms, takes_all, sequences = command
     full = queue_key(namespace, name)
     queue = context.queues.get(context.txn, full)
@@ -81,7 +102,7 @@ def dlq_requeue_after(context: Context, command: RequeueAfterCommand) -> Result:
         return 0, 0
     before = queue.dead
     if takes_all:
-        letters = list(rows.scan_dead(context.txn, queue.queue_id))
+        letters = list(islice(rows.scan_dead(context.txn, queue.queue_id), QUEUE_SEQUENCES_MAX))
     else:
         named = dict.fromkeys(sequences)
         found = (rows.find_dead(context.txn, queue.queue_id, each) for each in named)

@@ -13,6 +13,9 @@ in:
 
 `more` is empty for most messages. It has the number of excused deliveries if there are any, and the
 key of the message's row in QUEUE_DEDUP if it has one; see `dedup.py`.
+
+Purged dead letters may have their rows for a while, and are then known by the garbage range that
+covers their deaths; see `purge.py`.
 """
 
 from __future__ import annotations
@@ -24,6 +27,7 @@ from typing import TYPE_CHECKING, Final
 from cluster.primitives.queue.front import ReadyMessageCache
 from cluster.primitives.queue.messages import DEAD, READY, Message, MessageBody
 from cluster.state.checksum import corrupt, seal, unseal
+from cluster.state.garbage import last_of_garbage
 from cluster.state.overlay import delete_known
 from cluster.state.store import Table
 from flo.wire.messages.outcomes import RetryBackoff
@@ -334,12 +338,32 @@ def put_dead(txn: WriteTransaction, queue_id: int, dead: Message) -> None:
     txn.put(Table.QUEUE_STATE, key, seal(key, _NUMBER.pack(dead.death)))
 
 
-def find_dead(txn: ReadTransaction, queue_id: int, sequence: int) -> Message | None:
+def _death_of(txn: ReadTransaction, queue_id: int, sequence: int) -> int | None:
     key = _pair(queue_id, sequence)
     row = txn.get(Table.QUEUE_STATE, key)
     if row is None:
         return None
-    death = _NUMBER.unpack(unseal(Table.QUEUE_STATE, key, row))[0]
+    death: int = _NUMBER.unpack(unseal(Table.QUEUE_STATE, key, row))[0]
+    return death
+
+
+def _first_death(txn: ReadTransaction, queue_id: int) -> int:
+    """Rows with a lower number are those of purged dead letters."""
+    last = last_of_garbage(txn, Table.QUEUE_DEAD, _pair(queue_id, 0))
+    death: int = _PAIR.unpack(last)[1] if last else -1
+    return death + 1
+
+
+def is_purged_dead(txn: ReadTransaction, queue_id: int, sequence: int) -> bool:
+    """Whether this was a dead letter, which is purged but still has its rows."""
+    death = _death_of(txn, queue_id, sequence)
+    return death is not None and death < _first_death(txn, queue_id)
+
+
+def find_dead(txn: ReadTransaction, queue_id: int, sequence: int) -> Message | None:
+    death = _death_of(txn, queue_id, sequence)
+    if death is None or death < _first_death(txn, queue_id):
+        return None
     key = _pair(queue_id, death)
     row = txn.get(Table.QUEUE_DEAD, key)
     if row is None:
@@ -349,13 +373,14 @@ def find_dead(txn: ReadTransaction, queue_id: int, sequence: int) -> Message | N
 
 def has_dead(txn: ReadTransaction, queue_id: int, death: int) -> bool:
     """Whether this death number is taken."""
-    return txn.get(Table.QUEUE_DEAD, _pair(queue_id, death)) is not None
+    is_purged = death < _first_death(txn, queue_id)
+    return is_purged or txn.get(Table.QUEUE_DEAD, _pair(queue_id, death)) is not None
 
 
 def scan_dead(txn: ReadTransaction, queue_id: int) -> Iterator[Message]:
     """Dead letters, oldest first."""
     prefix = _pack_id(queue_id)
-    for key, row in txn.scan(Table.QUEUE_DEAD, prefix):
+    for key, row in txn.scan(Table.QUEUE_DEAD, _pair(queue_id, _first_death(txn, queue_id))):
         if not key.startswith(prefix):
             return
         yield _decode_dead(_PAIR.unpack(key)[1], key, row)
@@ -374,6 +399,28 @@ def _decode_dead(death: int, key: bytes, row: bytes) -> Message:
 def delete_dead(txn: WriteTransaction, queue_id: int, dead: Message) -> None:
     delete_row(txn, Table.QUEUE_DEAD, _pair(queue_id, dead.death))
     delete_row(txn, Table.QUEUE_STATE, _pair(queue_id, dead.sequence))
+
+
+def drop_purged_dead(txn: WriteTransaction, key: bytes, row: bytes) -> Message:
+    """Deletes the other rows of a purged dead letter, given that of QUEUE_DEAD; returns it."""
+    queue_id, death = _PAIR.unpack(key)
+    dead = _decode_dead(death, key, row)
+    txn.delete(Table.QUEUE_STATE, _pair(queue_id, dead.sequence))
+    txn.delete(_BODIES, _pair(queue_id, dead.sequence))
+    return dead
+
+
+def end_with_bodies(queue: Queue) -> bytes:
+    """An end for the garbage range of a live id, which has each row deleted with its body. It lies
+    behind all keys of the live id, and ends with the id that the bodies are stored under."""
+    return _pack_ready_key(queue.live_id, 255, 2**64 - 1) + _pack_id(queue.queue_id)
+
+
+def drop_purged_body(txn: WriteTransaction, table: Table, key: bytes, sequence: int) -> None:
+    """Deletes the body of a purged row, if its garbage range has the `end_with_bodies`."""
+    last = last_of_garbage(txn, table, key[:8])
+    if last:
+        txn.delete(_BODIES, last[-8:] + _pack_id(sequence))
 
 
 def size_in(table: Table, key: bytes, row: bytes) -> int:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, cast
 
+from cluster.levels import KEPT_DEAD_LETTERS
 from cluster.primitives.objects import forget_id, object_key
 from cluster.primitives.queue import rows as rows
 from cluster.primitives.queue.commands import make_queue
@@ -95,7 +96,8 @@ def _import_message(context: Context, full: bytes, queue: Queue, row: Row) -> in
     message.deliveries, message.excused, message.death = deliveries, excused, death
     message.dedup = rows.id_prefix(queue.queue_id) + digest if digest else b""
     if state == MESSAGE_DEAD:
-        if queue.dead >= DEAD_MAX or rows.has_dead(context.txn, queue.queue_id, death):
+        is_full = context.level < KEPT_DEAD_LETTERS and queue.dead >= DEAD_MAX
+        if is_full or rows.has_dead(context.txn, queue.queue_id, death):
             return REFUSED
         rows.put_dead(context.txn, queue.queue_id, message)
         queue.dead += 1

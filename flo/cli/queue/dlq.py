@@ -18,7 +18,7 @@ from flo.wire.limits import QUEUE_DLQ_LIMIT_MAX
 def dlq_group() -> None:
     """Manage dead letters: messages that were not acknowledged after five deliveries.
 
-    A queue keeps the last 10,000.
+    A queue keeps them until they are requeued or purged.
 
     \b
     Example: flo queue dlq list mail

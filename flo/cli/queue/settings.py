@@ -117,8 +117,7 @@ def configure(
     retry: int | None,
     retry_max: int | None,
 ) -> None:
-    """Change the settings of QUEUE, or create it. Omitted settings are unchanged, but --retry and
-    --retry-max are set together.
+    """Change the settings of QUEUE, or create it. Omitted settings are unchanged.
 
     \b
     JSON: {"queue", "delivery", "visibility_ms", "max_attempts", "retry_ms", "retry_max_ms"}; null

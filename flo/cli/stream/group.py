@@ -163,8 +163,7 @@ def create(
 def configure(
     settings: Settings, stream: str, group: str, **options: Unpack[_ConsumerGroupOptions]
 ) -> None:
-    """Change the settings of GROUP. Omitted settings are unchanged, but --retry and --retry-max are
-    set together.
+    """Change the settings of GROUP. Omitted settings are unchanged.
 
     Exit code 1 when there is no such stream or group.
 

@@ -177,7 +177,6 @@ async def create(
         )
     if log.stream == TOPICS:
         await keep(gateway)
-    await keep(gateway, log.stream + b".dlq")
     # Flo's group comes first, so a group that can be seen has its position.
     await configure(gateway, group, await start_of(log, selection.pick, replay) if replay else None)
     if not await _store(gateway, key, group, 0):

@@ -9,7 +9,7 @@ from __future__ import annotations
 from enum import IntEnum
 from typing import Final, NamedTuple, TypeAlias
 
-from flo.wire.messages.outcomes import DeliveryOutcome, RetryBackoff, SettleResult
+from flo.wire.messages.outcomes import KEEPS_NONE, DeliveryOutcome, RetryBackoff, SettleResult
 from flo.wire.messages.stream import READ_LIMIT_DEFAULT, StreamId, StreamRecord
 
 KEY_LANES_FROM: Final = 1 << 16
@@ -181,6 +181,7 @@ class GroupSetRetries(NamedTuple):
     stream: bytes
     group: bytes
     retries: RetryBackoff
+    keeps: int = KEEPS_NONE
 
 
 class GroupDlqList(NamedTuple):

@@ -5,8 +5,9 @@ from __future__ import annotations
 from enum import IntEnum
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from flo.wire.fields import Reader, u32
+from flo.wire.fields import Reader, u8, u32
 from flo.wire.limits import check_range
+from flo.wire.status import Reason
 
 if TYPE_CHECKING:
     from flo.wire.messages.core import Body
@@ -42,6 +43,14 @@ class RetryBackoff(NamedTuple):
     max_ms: int = 300_000
 
 
+KEEPS_NONE: Final = 0
+KEEPS_FIRST: Final = 1
+KEEPS_MAX: Final = 2
+"""Which number of a stored `RetryBackoff` a request leaves as it is, as far as the other allows."""
+CANNOT_KEEP: Final = (Reason.UNKNOWN_OP, Reason.MALFORMED)
+"""How a cluster below level 20 refuses a request that keeps one."""
+
+
 class SettleResult(NamedTuple):
     """The reports that changed nothing, by their place in the request: another consumer has the
     message or record since."""
@@ -55,17 +64,22 @@ def check_outcome(outcome: int) -> DeliveryOutcome:
     return _OUTCOMES[outcome]
 
 
-def read_retries(reader: Reader) -> RetryBackoff:
+def read_retries(reader: Reader) -> tuple[RetryBackoff, int]:
+    """With what the request keeps: a last byte, which is left out for `KEEPS_NONE`."""
     retries = RetryBackoff(reader.u32(), reader.u32())
+    keeps = KEEPS_NONE
+    if reader.left:
+        keeps = reader.u8()
+        check_range("the retry delay to keep", keeps, least=KEEPS_FIRST, most=KEEPS_MAX)
     reader.finish()
     check_range(
         "initial retry delay in milliseconds", retries.first_ms, least=0, most=retries.max_ms
     )
-    return retries
+    return retries, keeps
 
 
-def write_retries(retries: RetryBackoff) -> bytes:
-    return u32(retries.first_ms) + u32(retries.max_ms)
+def write_retries(retries: RetryBackoff, keeps: int = KEEPS_NONE) -> bytes:
+    return u32(retries.first_ms) + u32(retries.max_ms) + (u8(keeps) if keeps else b"")
 
 
 def encode_settled(settled: SettleResult) -> bytes:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import NamedTuple, TypeAlias
 
-from flo.wire.messages.outcomes import DeliveryOutcome, RetryBackoff, SettleResult
+from flo.wire.messages.outcomes import KEEPS_NONE, DeliveryOutcome, RetryBackoff, SettleResult
 
 DELIVERY_LEASE = 0
 """Messages are leased, and delivered again unless they are acknowledged in time."""
@@ -133,6 +133,7 @@ class QueueSetRetries(NamedTuple):
     namespace: bytes
     queue: bytes
     retries: RetryBackoff
+    keeps: int = KEEPS_NONE
 
 
 class QueueDlqList(NamedTuple):

@@ -68,11 +68,13 @@ def _encode_settle(settle: QueueSettle) -> DecodedRequestPayload:
 
 def _decode_set_retries(payload: DecodedRequestPayload, _value_bytes_max: int) -> QueueSetRetries:
     check_queue(payload.namespace, payload.key)
-    return QueueSetRetries(payload.namespace, payload.key, read_retries(Reader(payload.value)))
+    return QueueSetRetries(payload.namespace, payload.key, *read_retries(Reader(payload.value)))
 
 
 def _encode_set_retries(request: QueueSetRetries) -> DecodedRequestPayload:
-    return DecodedRequestPayload(request.namespace, request.queue, write_retries(request.retries))
+    return DecodedRequestPayload(
+        request.namespace, request.queue, write_retries(request.retries, request.keeps)
+    )
 
 
 def _decode_requeue_after(

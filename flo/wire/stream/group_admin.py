@@ -176,7 +176,7 @@ def _decode_info_result(data: bytes, _info: GroupInfo) -> GroupInfoResult:
     if not reader.left:
         return info
     has_more, dead = reader.flag(), reader.u64()
-    return info._replace(has_more=has_more, dead=dead, retries=read_retries(reader))
+    return info._replace(has_more=has_more, dead=dead, retries=read_retries(reader)[0])
 
 
 CREATE: Codec[GroupCreate, Done] = Codec(_decode_create, _encode_create, encode_done, decode_done)

@@ -79,11 +79,11 @@ def _encode_settle(settle: GroupSettle) -> DecodedRequestPayload:
 
 def _decode_set_retries(payload: DecodedRequestPayload, _value_bytes_max: int) -> GroupSetRetries:
     namespace, stream, group, reader = read_group(payload)
-    return GroupSetRetries(namespace, stream, group, read_retries(reader))
+    return GroupSetRetries(namespace, stream, group, *read_retries(reader))
 
 
 def _encode_set_retries(request: GroupSetRetries) -> DecodedRequestPayload:
-    value = b16(request.group) + write_retries(request.retries)
+    value = b16(request.group) + write_retries(request.retries, request.keeps)
     return DecodedRequestPayload(request.namespace, request.stream, value)
 
 

@@ -7,7 +7,7 @@ import pytest
 from flo.wire.messages import core as base
 from flo.wire.messages import group as groups
 from flo.wire.messages import queue as queues
-from flo.wire.messages.outcomes import DeliveryOutcome, RetryBackoff, SettleResult
+from flo.wire.messages.outcomes import KEEPS_MAX, DeliveryOutcome, RetryBackoff, SettleResult
 from flo.wire.messages.stream import StreamId, StreamRecord
 from tests.unit.cli.conftest import Run
 from tests.unit.client.fake_node import Action, FakeCluster
@@ -94,7 +94,7 @@ def test_all_dead_letters_of_a_queue(run: Run, asked: list[base.Body]) -> None:
 def test_settings_of_a_group(run: Run, asked: list[base.Body]) -> None:
     group = ("events", "billing")
     assert run("stream", "group", "create", *group, "--retry", "50").exit_code == 0
-    assert asked[1:] == [groups.GroupSetRetries(*BILLING, RetryBackoff(50, 300_000))]
+    assert asked[1:] == [groups.GroupSetRetries(*BILLING, RetryBackoff(50, 300_000), KEEPS_MAX)]
     found = printed(run, "stream", "group", "configure", *group, "--max-deliver", "3")
     assert found == {
         "stream": "events",

@@ -30,7 +30,8 @@ from flo._validation.batches import BATCH_BYTES_MAX, BATCH_ITEMS_MAX
 from flo._validation.payloads import BYTES_MAX
 from flo.wire.messages import core as base
 from flo.wire.messages import queue as wire
-from flo.wire.messages.outcomes import DeliveryOutcome, RetryBackoff, SettleResult
+from flo.wire.messages.outcomes import KEEPS_MAX, DeliveryOutcome, RetryBackoff, SettleResult
+from flo.wire.status import Ran, Reason, Refusal
 from tests.unit.client.scripted import Scripted, scripted
 
 SPACE, MAIL = b"default", b"mail"
@@ -241,7 +242,23 @@ async def test_pauses_after_failures(there: Scripted) -> None:
     assert there.last() == wire.QueueSetRetries(SPACE, MAIL, RetryBackoff(50, 80))
     assert not there.bodies(wire.QueueConfigure)
     await configure("mail", QueueConfigureOptions(max_attempts=3, retry_ms=400_000))
-    assert there.last() == wire.QueueSetRetries(SPACE, MAIL, RetryBackoff(400_000, 400_000))
+    assert there.last() == wire.QueueSetRetries(
+        SPACE, MAIL, RetryBackoff(400_000, 400_000), KEEPS_MAX
+    )
     assert there.bodies(wire.QueueConfigure)
     with pytest.raises(ValidationError, match="retry_max_ms"):
         await configure("mail", QueueConfigureOptions(retry_ms=50, retry_max_ms=40))
+
+
+@pytest.mark.parametrize("reason", [Reason.UNKNOWN_OP, Reason.MALFORMED])
+async def test_an_older_cluster_gets_both_pauses(there: Scripted, reason: Reason) -> None:
+    refusal = Refusal(reason, Ran.NO, "too new")
+    there.answers[wire.QueueSetRetries] = lambda body: refusal if body.keeps else base.Done()
+    await there.client.queue.configure("mail", QueueConfigureOptions(retry_ms=50))
+    assert there.last() == wire.QueueSetRetries(SPACE, MAIL, RetryBackoff(50, 300_000))
+
+
+async def test_requeue_of_all_ends_although_they_fail_again(there: Scripted) -> None:
+    there.answers[wire.QueueDlqRequeueDelayed] = wire.QueuePurgeResult(10_000)
+    there.answers[wire.QueueStats] = wire.QueueSummary(MAIL, 0, 0, 0, 20_000, 0)
+    assert await there.client.queue.dlq_requeue("mail", None) == 30_000

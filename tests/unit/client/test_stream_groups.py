@@ -22,7 +22,13 @@ from flo import (
 )
 from flo.wire.messages import core as base
 from flo.wire.messages import group as wire
-from flo.wire.messages.outcomes import DeliveryOutcome, RetryBackoff, SettleResult
+from flo.wire.messages.outcomes import (
+    KEEPS_FIRST,
+    KEEPS_MAX,
+    DeliveryOutcome,
+    RetryBackoff,
+    SettleResult,
+)
 from flo.wire.messages.queue import QueuePurgeResult
 from flo.wire.messages.stream import Records, StreamId, StreamRecord
 from tests.unit.client.scripted import Scripted, scripted
@@ -185,10 +191,10 @@ async def test_settings(there: Scripted) -> None:
     there.answers |= dict.fromkeys(kinds, base.Done())
     stream = there.client.stream
     await stream.group_create("events", "billing", StreamGroupCreateOptions(retry_ms=50))
-    assert there.last() == wire.GroupSetRetries(*WHERE, RetryBackoff(50, 300_000))
+    assert there.last() == wire.GroupSetRetries(*WHERE, RetryBackoff(50, 300_000), KEEPS_MAX)
     options = StreamGroupConfigureOptions("other", 1000, 3, 2, retry_max_ms=80)
     await stream.group_configure("events", "billing", options)
-    assert there.last() == wire.GroupSetRetries(*ELSEWHERE, RetryBackoff(80, 80))
+    assert there.last() == wire.GroupSetRetries(*ELSEWHERE, RetryBackoff(80, 80), KEEPS_FIRST)
     assert there.bodies(wire.GroupConfigure) == [
         wire.GroupConfigure(*ELSEWHERE, wire.GroupSettings(1000, 3, 2))
     ]

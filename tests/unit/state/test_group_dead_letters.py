@@ -6,7 +6,7 @@ from typing import cast
 
 import pytest
 
-from cluster.levels import NEWEST
+from cluster.levels import KEPT_DEAD_LETTERS, NEWEST
 from cluster.primitives.group import dead_letters
 from cluster.primitives.group.members import GONE_MS
 from cluster.state.store import Table
@@ -78,9 +78,17 @@ class TestLetters:
         assert bench.deliver(b"c") == []
         assert bench.rows(Table.GROUP_PENDING) == 1
 
-    def test_only_the_newest_are_remembered(
-        self, bench: StreamBench, monkeypatch: pytest.MonkeyPatch
-    ) -> None:
+    def test_all_are_remembered_and_a_call_looks_at_some(self, bench, monkeypatch):
+        monkeypatch.setattr(dead_letters, "LETTERS_MAX", 3)
+        ids = bury(bench, 6)
+        assert bench.letters() + bench.letters(ids[3]) == ids
+        assert bench.group_info()[8] == 6
+        bench.one(kit.trim(ids[0]))
+        assert bench.group_info()[8] == 5
+        assert bench.one(kit.purge()) == (0, 5)
+
+    def test_below_level_20_only_the_newest_are_remembered(self, monkeypatch):
+        bench = StreamBench(level=KEPT_DEAD_LETTERS - 1)
         monkeypatch.setattr(dead_letters, "LETTERS_MAX", 3)
         ids = bury(bench, 5)
         assert bench.letters() == ids[2:]

@@ -6,22 +6,27 @@ from itertools import pairwise
 
 import pytest
 
+from cluster.levels import KEPT_DEAD_LETTERS
 from cluster.primitives.queue import moves as queue_moves
+from cluster.primitives.queue import purge as queue_purge
 from cluster.primitives.queue.dedup import DEDUP_MS
 from cluster.state.garbage import ROWS_PER_ENTRY, ROWS_PER_ROW
 from cluster.state.store import Table
+from tests.support.builds import interpreted_only
 from tests.unit.state.queue_bench import (
     QUEUE_TABLES,
     Counts,
     QueueBench,
     ack,
     batch,
+    delete,
     dequeue,
     dlq_purge,
     enqueue,
     nack,
     purge,
     requeue,
+    requeue_after,
 )
 
 LEASE_MS = 30_000
@@ -74,7 +79,7 @@ class TestDeadLetters:
         bury(bench, 1)
         assert bench.dead() == [2, 1]
 
-    def test_oldest_dead_letter_is_deleted_beyond_the_limit(
+    def test_below_level_20_the_oldest_is_deleted_beyond_the_limit(
         self, bench: QueueBench, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         monkeypatch.setattr(queue_moves, "DEAD_MAX", 2)
@@ -84,13 +89,18 @@ class TestDeadLetters:
         assert bench.counts() == Counts(ready=1, dead=2)
         assert bench.rows(Table.QUEUE_BODY) == 3
 
-    def test_a_queue_keeps_ten_thousand(self, bench: QueueBench) -> None:
+    @pytest.mark.parametrize(
+        ("level", "kept", "oldest"),
+        [(KEPT_DEAD_LETTERS - 1, 10_000, 11), (KEPT_DEAD_LETTERS, 10_010, 1)],
+    )
+    def test_more_than_ten_thousand(self, bench: QueueBench, level, kept, oldest) -> None:
+        bench.rise(level)
         for _ in range(11):
             bench.one(batch(*[(b"", 0, 0, None)] * 910))
             while taken := bench.take(100):
                 bench.one(nack(*taken, to_dead_letter=True))
-        assert bench.counts() == Counts(dead=10_000)
-        assert bench.dead(1) == [11]
+        assert bench.counts() == Counts(dead=kept)
+        assert bench.dead(1) == [oldest]
 
     def test_dead_letters_can_be_purged(self, bench: QueueBench) -> None:
         bench.run(enqueue(), enqueue(), enqueue())
@@ -102,6 +112,58 @@ class TestDeadLetters:
 
     def test_unknown_queue_has_no_dead_letters(self, bench: QueueBench) -> None:
         assert bench.run(requeue(1), dlq_purge()) == [(0,), (0, 0)]
+
+
+class TestManyDeadLetters:
+    """Too many for one entry: the even ones of the first 1,200 messages are dead."""
+
+    @pytest.fixture
+    def bench(self, monkeypatch: pytest.MonkeyPatch) -> QueueBench:
+        monkeypatch.setattr(queue_purge, "WALKED_MAX", 10)
+        monkeypatch.setattr(queue_purge, "QUEUE_SEQUENCES_MAX", 10)
+        bench = QueueBench()
+        bench.rise()
+        for first in (1, 601):
+            bench.one(batch(*[(b"x", 0, 0, b"%d" % (first + at)) for at in range(600)]))
+        bench.run(*[dequeue(100)] * 12)
+        bench.one(nack(*range(2, 1201, 2), to_dead_letter=True))
+        bench.one(nack(*range(1, 600, 2)))
+        assert bench.counts() == Counts(ready=300, leased=300, dead=600)
+        return bench
+
+    def tidy(self, bench: QueueBench) -> None:
+        bench.restart()
+        assert bench.rows(Table.GARBAGE), "the rows go little by little"
+        while bench.rows(Table.GARBAGE):
+            bench.run()
+
+    @interpreted_only("it lowers the dead letters of a request")
+    def test_a_request_requeues_the_oldest(self, bench: QueueBench) -> None:
+        assert bench.one(requeue_after(0)) == (0, 10)
+        assert bench.dead(1) == [22]
+
+    def test_purged_ones_are_gone_before_their_rows(self, bench: QueueBench) -> None:
+        assert bench.one(dlq_purge()) == (0, 600)
+        results = bench.run(requeue(1200), enqueue(dedup=b"1200"), nack(1199, to_dead_letter=True))
+        assert results[1] == (0, 1201)
+        assert bench.dead() == [1199]
+        self.tidy(bench)
+        assert bench.dead() == [1199]
+        assert bench.counts() == Counts(ready=301, leased=299, dead=1)
+        assert bench.rows(Table.QUEUE_BODY) == bench.rows(Table.QUEUE_DEDUP) == 601
+        assert bench.one(enqueue(dedup=b"1200")) == (0, 1201, 1)
+
+    def test_a_purge_of_the_others_keeps_them(self, bench: QueueBench) -> None:
+        assert bench.run(purge(), requeue(1200)) == [(0, 600), (0,)]
+        assert bench.rows(Table.GARBAGE) <= 2, "not a range between every two dead letters"
+        self.tidy(bench)
+        assert bench.rows(Table.QUEUE_BODY) == 600
+        assert (bench.peeked(), bench.dead()) == ([1200], list(range(2, 1200, 2)))
+
+    def test_a_deleted_queue_leaves_no_rows(self, bench: QueueBench) -> None:
+        bench.one(delete(force=True))
+        self.tidy(bench)
+        assert bench.rows(Table.QUEUE_BODY, Table.QUEUE_STATE, Table.QUEUE_DEAD) == 0
 
 
 class TestPurge:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from cluster.levels import QUOTAS
+from cluster.levels import KEPT_DEAD_LETTERS, QUOTAS
 from cluster.primitives.queue import moves as queue_moves
 from cluster.primitives.queue.commands import LARGE_MAX
 from cluster.state.store import Table
@@ -372,8 +372,10 @@ class TestDeduplication:
         assert self.again(bench)
 
     def test_the_oldest_dead_letter_frees_it_when_it_is_dropped(
-        self, bench: QueueBench, monkeypatch: pytest.MonkeyPatch
+        self, monkeypatch: pytest.MonkeyPatch
     ) -> None:
+        bench = QueueBench()
+        bench.rise(KEPT_DEAD_LETTERS - 1)
         monkeypatch.setattr(queue_moves, "DEAD_MAX", 1)
         bench.run(enqueue(dedup=b"k"), enqueue())
         bench.take(2)
@@ -382,7 +384,9 @@ class TestDeduplication:
         bench.one(nack(2, to_dead_letter=True))
         assert not self.again(bench)
 
-    def test_a_dropped_dead_letter_leaves_it_to_a_newer_message(self, bench, monkeypatch):
+    def test_a_dropped_dead_letter_leaves_it_to_a_newer_message(self, monkeypatch):
+        bench = QueueBench()
+        bench.rise(KEPT_DEAD_LETTERS - 1)
         monkeypatch.setattr(queue_moves, "DEAD_MAX", 1)
         bench.run(enqueue(dedup=b"k"), enqueue())
         bench.take()
