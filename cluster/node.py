@@ -4,13 +4,14 @@ import asyncio
 import logging
 import secrets
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import AsyncExitStack, suppress
 from functools import partial
 from random import SystemRandom
 from typing import TYPE_CHECKING
 
 from cluster.assembly.bootstrap import founding_options, join, settled
 from cluster.assembly.core import IDLE_TICK_S, TICK_S, NodeAssembly
+from cluster.assembly.former_cluster import may_have_former_cluster, wait_for_former_cluster
 from cluster.assembly.lost_log import open_data, others_have_majority, prepare_directory
 from cluster.assembly.recoverability import others_of
 from cluster.config.certificates import Certificates
@@ -156,7 +157,10 @@ class NodeCore:
         try:
             self._data.mark_initialized()
             self._assemble()
-            await self._listen()
+            if self._data.is_new and may_have_former_cluster(self.config, self._data.directory):
+                await self._listen_for_peers_first()
+            else:
+                await self._listen(has_network=False)
         except BaseException:
             self._data.close()
             raise
@@ -268,7 +272,7 @@ class NodeCore:
     def _assemble(self) -> None:
         config, data = self.config, self._data
         topology = Topology(config, data.directory.founding, data.directory.document)
-        handler = NodePeerHandler(
+        handler = self._handler = NodePeerHandler(
             data.directory,
             topology,
             self._clock,
@@ -278,6 +282,7 @@ class NodeCore:
         address = "" if config.listen == NO_ADDRESS else str(config.client_address)
         start_id = secrets.randbits(62) | 1
         identity = partial(own_identity, data.directory, address, start_id=start_id)
+        first, *other_founders = data.directory.founding.zones
         self._network = PeerNetwork(
             PeerConfig(
                 identity=identity(),
@@ -286,6 +291,7 @@ class NodeCore:
                 secret=config.secret,
                 # A closed link starts elections, so it must outlast every allowed pause.
                 dead_after_s=4 * config.election_timeout_s,
+                first_node=0 if other_founders else first,
                 socket_folder=socket_folder(config),
             ),
             handler,
@@ -437,7 +443,18 @@ class NodeCore:
             self.router, config.limits, self._loop, new_handler=flo, serial_handlers={RESP: resp}
         )
 
-    async def _listen(self) -> None:
+    async def _listen_for_peers_first(self) -> None:
+        async with AsyncExitStack() as undo:
+            undo.callback(self._parts.turns.stop)
+            undo.push_async_callback(self._network.close)
+            try:
+                await wait_for_former_cluster(self._network, self._handler, self._data.directory)
+            except ListenError as error:
+                raise StartError(str(error)) from error
+            await self._listen(has_network=True)
+            undo.pop_all()
+
+    async def _listen(self, *, has_network: bool) -> None:
         listen, option = self.config.listen, "--listen"
         tls = None if self.certificates is None else self.certificates.context
         taken: OSError | None = None
@@ -467,7 +484,8 @@ class NodeCore:
         try:
             if self._owner_socket is not None:
                 await self._gateway.listen_for_owner(self._owner_socket())
-            await self._network.start()
+            if not has_network:
+                await self._network.start()
         except (ListenError, OSError) as refused:
             failed = refused
         if failed is not None:

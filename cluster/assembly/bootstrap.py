@@ -7,6 +7,7 @@ from contextlib import closing, suppress
 from dataclasses import replace
 from typing import Final
 
+from cluster.assembly.former_cluster import check_not_second_cluster
 from cluster.config.node import NO_ADDRESS, NodeConfig
 from cluster.control.bootstrap_config import DEFAULT_PARTITION_COUNT, BootstrapParameters
 from cluster.control.data_directory import DataDirectory
@@ -79,6 +80,7 @@ def open_directory(config: NodeConfig) -> tuple[NodeConfig, DataDirectory]:
             f"{config.data_dir} is not completely restored: let `flo restore` finish, or run the"
             " same command again"
         )
+    check_not_second_cluster(config.data_dir)
     own, founds = settled(_with_own_share(config))
     partition_count, replication = config._given
     parameters = BootstrapParameters(

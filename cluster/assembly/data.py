@@ -7,6 +7,7 @@ identity.json                the identity of the cluster (`cluster/membership/cl
 keys.json                    the API keys last in force (`cluster/control/key_file.py`)
 keyring.json                 keys of functions' secrets (`cluster/control/keyring.py`)
 restore.part                 `flo restore` has not finished this directory
+second-cluster.json          it must not start (`cluster/assembly/former_cluster.py`)
 initialized                  the write-ahead log has existed: if it is missing, data is lost
 crash                        the stack of a crash (`cluster/storage/crash_file.py`)
 log.marks                    how far it has been synced (`cluster/storage/log_marks.py`)

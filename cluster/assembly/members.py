@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING
 
+from cluster.assembly.former_cluster import mark_second_cluster
 from cluster.control.document import CONTROL
 from cluster.control.hosting import ReplicaManager
 from cluster.control.reconfiguration import ReplicaReconfiguration
@@ -144,13 +145,7 @@ class MembershipServices:
         if len(self._directory.founding.zones) > 1:
             return False
         # It leads all its partitions alone, and would continue answering for the real cluster.
-        self._on_failure(
-            NodeFailedError(
-                f"this node has bootstrapped a new cluster in {self._directory.path}, but node "
-                f"{node_id} belongs to the previous cluster. Start this node on an empty "
-                "directory with --join and the peer address of another node"
-            )
-        )
+        self._on_failure(NodeFailedError(mark_second_cluster(self._directory.path, node_id)))
         return True
 
     def _end_removed(self) -> None:

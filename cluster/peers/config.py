@@ -37,6 +37,11 @@ class PeerConfig:
     handshake_timeout_s: float = 5.0
     redial_first_s: float = 0.1
     redial_max_s: float = 1.0
+    first_node: int = 0
+    """The node that has bootstrapped the cluster alone, if one has. After the loss of its disk it
+    learns only from a dial that the cluster exists."""
+    first_node_redial_s: float = 0.2
+    """The longest pause while that node takes no connection."""
     await_dial_s: float = 1.5
     """How long a node with a higher id has to dial before this one does. It may look for this node
     at a former address."""

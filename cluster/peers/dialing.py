@@ -4,6 +4,7 @@ pause."""
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
+from math import inf
 
 from cluster.peers.config import PeerConfig
 from cluster.peers.link import FramedPeerConnection
@@ -36,9 +37,10 @@ async def keep_dialing(
     backoff: Backoff,
     *,
     waits_first: bool = False,
+    absent_s: float = inf,
 ) -> None:
     """Runs until cancelled. `dial` returns None when the connection failed. With `waits_first`, the
-    peer may dial before."""
+    peer may dial before. `absent_s` limits the pause after a failed connection."""
     if waits_first:
         await sleep(timers, backoff.next_pause_s())
     while True:
@@ -47,7 +49,7 @@ async def keep_dialing(
             await link.closed.wait()
             if link.established:
                 backoff.reset()
-        await sleep(timers, backoff.next_pause_s())
+        await sleep(timers, min(backoff.next_pause_s(), absent_s if link is None else inf))
 
 
 class PeerDialers:
@@ -102,7 +104,10 @@ class PeerDialers:
             first_s = max_s = config.await_dial_s
         backoff = Backoff(first_s=first_s, max_s=max_s, random=self._random)
         dial = partial(self._dial, node_id)
-        dialing = keep_dialing(dial, self._timers, backoff, waits_first=is_higher)
+        absent_s = config.first_node_redial_s if node_id == config.first_node else inf
+        dialing = keep_dialing(
+            dial, self._timers, backoff, waits_first=is_higher, absent_s=absent_s
+        )
         task = self._tasks[node_id] = asyncio.create_task(dialing, name="peer dialing")
         self._running.add(task)
         task.add_done_callback(self._end)

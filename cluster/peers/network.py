@@ -185,6 +185,11 @@ class PeerNetwork:
         host, port, *_ = address_of(self._server)
         return Address(host, port)
 
+    @property
+    def has_handshakes(self) -> bool:
+        """Whether a connection is open that is not established yet."""
+        return any(not link.established for link in self._open)
+
     def connected(self, node_id: int) -> bool:
         """Whether `send` would accept a message for this node."""
         link = self._links.get(node_id)

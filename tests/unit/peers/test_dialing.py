@@ -3,11 +3,12 @@
 import asyncio
 import logging
 from collections.abc import Callable
+from dataclasses import replace
 
 import pytest
 
 from cluster.peers.config import PeerConfig
-from cluster.peers.dialing import Backoff, keep_dialing
+from cluster.peers.dialing import Backoff, PeerDialers, keep_dialing
 from cluster.peers.link import FramedPeerConnection, PeerConnectionLimits
 from cluster.peers.network import is_loopback
 from cluster.peers.problem_log import DedupingProblemLogger
@@ -48,6 +49,25 @@ async def test_dialing_goes_on_after_each_pause() -> None:
     task.cancel()
     await asyncio.wait((task,))
     assert timers.pending == 0
+
+
+async def test_the_first_node_is_dialed_often_while_it_is_absent() -> None:
+    timers, dialed = ManualTimers(), []
+
+    async def dial(node_id: int) -> None:
+        dialed.append(node_id)
+
+    config = network(3, Recorder(), {1: NOWHERE, 2: NOWHERE})._config
+    config = replace(config, first_node=1, redial_first_s=0.1, redial_max_s=1.0)
+    dialers = PeerDialers(config, dial, timers, lambda: 0.0)
+    dialers.start()
+    for _ in range(10):
+        await until(lambda: timers.pending == 2)
+        timers.advance(config.first_node_redial_s * 1.01)
+    dialers.follow(())
+    await dialers.ended()
+    assert dialed.count(1) >= 10
+    assert dialed.count(2) < 7
 
 
 async def test_a_link_that_was_established_resets_the_pause() -> None:
