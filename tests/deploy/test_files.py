@@ -105,6 +105,18 @@ def test_the_manifests_let_a_cluster_form_and_keep_its_majority():
 
 
 @pytest.mark.long
+def test_with_mutual_tls_the_probe_runs_in_the_pod_with_a_client_certificate():
+    spec = manifests("mutual-tls")["StatefulSet", "flo"]["spec"]["template"]["spec"]
+    (container,) = spec["containers"]
+    assert "httpGet" not in container["readinessProbe"]
+    assert container["readinessProbe"]["exec"]["command"] == [*image()["HEALTHCHECK"][:2], "/ready"]
+    variables = {each["name"]: each.get("value") for each in container["env"]}
+    mounts = {each["mountPath"] for each in container["volumeMounts"]}
+    for name in ("FLO_TLS_KEY", "FLO_TLS_CLIENT_CA", "FLO_CLIENT_CERT", "FLO_CLIENT_CERT_KEY"):
+        assert variables[name].rpartition("/")[0] in mounts
+
+
+@pytest.mark.long
 def test_compose_accepts_its_file():
     options = ("--file", DEPLOY / "compose.yaml", "--profile", "monitoring")
     read = json.loads(
@@ -152,7 +164,7 @@ def test_kubernetes_accepts_the_manifests_as_restricted_pods(tmp_path):
         restricted = "pod-security.kubernetes.io/warn=restricted"
         machine.until(*kubectl, "label", "namespace", "default", restricted)
         # The second one shows that TLS can be turned on later.
-        for variant in ("base", "tls", "processes"):
+        for variant in ("base", "tls", "mutual-tls", "processes"):
             outcome = "created" if variant == "base" else "configured"
             apply = ("apply", "--validate=strict", "-k", DEPLOY / "kubernetes" / variant)
             assert f"statefulset.apps/flo {outcome}" in machine.run(*kubectl, *apply)
