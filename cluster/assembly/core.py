@@ -511,6 +511,7 @@ class NodeAssembly:
                 self.reclaiming.tick()
                 self.checkpointing.tick()
                 self.compaction.tick()
+                self.compaction.stopped_logs.ask_for_copies(self._handler.node_heartbeats)
                 self.repairs.tick()
             if self.reserve is not None:
                 self.reserve.tick(is_idle=self.idle_detector.spares_tick)

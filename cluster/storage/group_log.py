@@ -196,6 +196,32 @@ class GroupLog:
         self._add_freeing(BASE.pack(RESET_KIND, self.group_id, base_index, base_term))
         self._start_over(base_index, base_term)
 
+    @property
+    def move_bytes_max(self) -> int:
+        """Limit of the entries of `move_to_end`, with their headers."""
+        return self._buffer.batch_bytes_max - TRUNCATE.size
+
+    def move_to_end(self, base_index: int) -> bool:
+        """`compact`, and buffer the remaining entries again, which frees their old segments.
+
+        Returns false, and changes nothing, unless they fit in one batch. A restart finds them in
+        either place, but until the new copy is synced they do not count in `durable_index`. Raises
+        as `entries` does.
+        """
+        count, room = self.last_index - base_index, self.move_bytes_max
+        room -= count * ENTRY.size
+        entries = self.entries(base_index + 1, self.last_index + 1, room) if room > 0 else []
+        nbytes = sum([len(entry.data) for entry in entries])
+        if len(entries) < count or nbytes > room:
+            return False
+        self.compact(base_index)
+        if entries:
+            self._buffer.keep_together(TRUNCATE.size + count * ENTRY.size + nbytes)
+            self.truncate_from(base_index + 1)
+            for entry in entries:
+                self.append(entry.index, entry.term, entry.data)
+        return True
+
     def drop(self) -> None:
         """Buffer the removal of everything, also of term and vote: the replica was deleted."""
         self._add_freeing(DROP.pack(DROP_KIND, self.group_id))

@@ -138,6 +138,16 @@ class LogBuffer:
             self._touched.append(group)
         return self._bytes - len(data)
 
+    @property
+    def batch_bytes_max(self) -> int:
+        return self._batch_bytes_max
+
+    def keep_together(self, nbytes: int) -> None:
+        """Put the next records, of so many bytes in all, into one batch. Raises as `add` does."""
+        self.check()
+        if self._bytes + nbytes > self._batch_bytes_max:
+            self._make_room(nbytes)
+
     def note_commit(self, group: GroupLog) -> None:
         """Record the commit index of `group` in the next batch that is written for other
         records."""

@@ -27,6 +27,7 @@ from cluster.upkeep.log_guard import LogSizeGuard
 from cluster.upkeep.replica_host import ReplicaHost as ReplicaHost  # noqa: TC001
 from cluster.upkeep.retention import Retention
 from cluster.upkeep.space import space_of
+from cluster.upkeep.stopped_logs import MOVE_AT, StoppedLogs
 from cluster.util.failure import DAMAGED
 
 if TYPE_CHECKING:
@@ -120,6 +121,7 @@ class Compaction:
         self._checkpointing = checkpointing
         self.disk_limits = DiskLimits()
         self.retention = Retention(wal, partitions, clock)
+        self.stopped_logs = StoppedLogs(wal)
         self._clock = clock
         self._executor = executor
         self._call_soon_threadsafe = call_soon_threadsafe
@@ -252,6 +254,7 @@ class Compaction:
         self._damaged.pop(partition, None)
         self._not_rebuilt.pop(partition, None)
         self._not_before.pop(partition, None)
+        self.stopped_logs.forget(partition)
 
     def _go_on(self) -> None:
         installable = self._installable()
@@ -341,6 +344,8 @@ class Compaction:
         last = wal.last_sequence_before(keep_bytes=bound - wal.segment_bytes)
         for number, partition in self._partitions.items():
             index = wal.group(number).compaction_index(last)
+            if index is not None and partition.broken and in_use > MOVE_AT * bound:
+                self._move_stopped(number, partition)
             if index is None or not self._may_work_on(number):
                 continue
             # A slow or stuck reader of a snapshot must not make the log grow without limit.
@@ -358,6 +363,11 @@ class Compaction:
                 return
         if wal.plan_release():
             self._run(wal.release, lambda _: None)
+
+    def _move_stopped(self, number: int, partition: Partition) -> None:
+        checkpoint = self._checkpointing.index_of(number)
+        if number not in self._installing and self.stopped_logs.move(partition, checkpoint):
+            self._request_turn(number)
 
     def _compact(self, number: int, partition: Partition, index: int) -> bool:
         """Takes a step towards a log that begins after `index`. True if it took long or began a

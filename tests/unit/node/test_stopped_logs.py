@@ -1,0 +1,72 @@
+"""A replica that an error has stopped does not hold the log of the other partitions."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from cluster.findings.partitions import awaits_copy
+from tests.unit.node.compaction_kit import BOUND, Keeper
+from tests.unit.node.small_cluster import WAL
+
+BUG = "KeyError: 7 (while applying entry 12)"
+
+
+def stopped(why, *, unstored_bytes=16 << 10, has_peers=True):
+    """Partition 1 has more than a batch of entries before its checkpoint."""
+    keeper = Keeper()
+    keeper.has_checkpoints, keeper.has_peers = True, has_peers
+    keeper.write(2 * WAL.batch_bytes_max, 1)
+    keeper.node.partitions[1].store()
+    keeper.tick()
+    keeper.write(unstored_bytes, 1)
+    keeper.node.partitions[1].retire(why)
+    return keeper
+
+
+def fill(keeper, bounds):
+    for _ in range(2 * bounds):
+        if not keeper.node.partitions[0].log_too_long:
+            keeper.write(BOUND // 2, 0)
+        keeper.tick(8)
+
+
+def heartbeats(*led):
+    return SimpleNamespace(peers={2: SimpleNamespace(leads=led)}, is_alive=lambda _: True)
+
+
+@pytest.mark.parametrize("has_peers", [True, False])
+def test_the_others_take_writes_and_it_keeps_what_its_checkpoint_lacks(has_peers):
+    keeper = stopped(BUG, has_peers=has_peers)
+    log, checkpoint = keeper.node.wal.group(1), keeper.checkpoints_of(1).index
+    needed = log.entries(checkpoint + 1, log.last_index + 1)
+    fill(keeper, 4)
+    assert not keeper.node.partitions[0].log_too_long
+    assert keeper.log_bytes <= 2 * BOUND + WAL.segment_bytes
+    assert log.entries(log.first_index, log.durable_index + 1) == needed != []
+    keeper.compaction.stopped_logs.ask_for_copies(heartbeats(1))
+    assert keeper.node.partitions[1].broken == BUG
+
+
+def test_a_kept_snapshot_keeps_its_entries_if_they_fit():
+    keeper = Keeper()
+    keeper.has_checkpoints = True
+    keeper.write(16 << 10, 1)
+    keeper.node.partitions[1].store()
+    keeper.tick()
+    keeper.node.partitions[1].retire(BUG)
+    fill(keeper, 4)
+    assert not keeper.node.partitions[0].log_too_long
+    assert keeper.base(1) == 0 < keeper.checkpoints_of(1).index
+
+
+@pytest.mark.parametrize(("why", "is_replaced"), [(BUG, True), ("InvariantBrokenError: 7", False)])
+def test_with_too_many_entries_it_gets_a_copy_once_another_node_leads(why, is_replaced):
+    keeper = stopped(why, unstored_bytes=2 * WAL.batch_bytes_max)
+    fill(keeper, 3)
+    partition, logs = keeper.node.partitions[1], keeper.compaction.stopped_logs
+    assert keeper.base(1) == 0
+    logs.ask_for_copies(heartbeats(0))
+    assert partition.broken == why
+    logs.ask_for_copies(heartbeats(0, 1))
+    assert awaits_copy(partition.broken) == is_replaced
+    assert partition.broken.endswith(why)
