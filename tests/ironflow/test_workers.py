@@ -3,6 +3,7 @@
 import asyncio
 import gzip
 import random
+import weakref
 from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 
@@ -12,7 +13,7 @@ from ironflow.worker import function
 
 import flo
 from cluster.engine.ironflow.runs import feeds, reports
-from cluster.engine.ironflow.runs.workers import REPORT_BYTES_MAX
+from cluster.engine.ironflow.runs.workers import REPORT_BYTES_MAX, _WorkerTaskFeedCache
 from tests.integration.kit import eventually
 from tests.ironflow.kit import Poller, call, done
 
@@ -208,6 +209,16 @@ async def test_a_lease_fits_the_heartbeats(beats, lease_s):
     for _ in beats:
         feed.beat()
     assert feed.lease_ms == 1000 * lease_s
+
+
+async def test_an_engine_forgets_workers_that_are_gone():
+    cache, gateway = _WorkerTaskFeedCache(None), SimpleNamespace(namespace=b"default")
+    lasting = cache.use(gateway, b"lasting", 0, is_new=True)
+    gone = weakref.ref(cache.use(gateway, b"gone", 1, is_new=True))
+    assert cache.use(gateway, b"lasting", 600, is_new=False) is lasting
+    assert gone() is not None
+    assert cache.use(gateway, b"lasting", 602, is_new=False) is lasting
+    assert gone() is None
 
 
 def test_the_worker_of_a_cancelled_run_hears_of_it(http, poller):

@@ -30,6 +30,8 @@ JOBS_MAX = 10_000
 """Of one heartbeat."""
 REPORT_BYTES_MAX = 2 * RUN_BYTES_MAX
 _FEEDS_MAX = 10_000
+_FEED_IDLE_S = 600.0
+"""As long as the list of workers keeps a silent one."""
 _CONFIRM_S = 2.0
 _OK = RestReply({"status": "ok"})
 
@@ -38,7 +40,18 @@ class _WorkerTaskFeedCache:
     """The feeds of the workers that have called this engine last."""
 
     def __init__(self, site: ApiContext) -> None:
-        self.by_worker = OrderedDict[tuple[bytes, bytes], WorkerTaskFeed]()
+        self._site = site
+        self._feeds = OrderedDict[tuple[bytes, bytes], tuple[WorkerTaskFeed, float]]()
+        """Each with the time of its last use, the oldest first."""
+
+    def use(self, gateway: Gateway, worker: bytes, now_s: float, *, is_new: bool) -> WorkerTaskFeed:
+        feeds, key = self._feeds, (gateway.namespace, worker)
+        known = feeds.pop(key, None)
+        feed = WorkerTaskFeed(self._site, gateway, worker) if is_new or not known else known[0]
+        feeds[key] = feed, now_s
+        while len(feeds) > _FEEDS_MAX or next(iter(feeds.values()))[1] < now_s - _FEED_IDLE_S:
+            feeds.popitem(last=False)
+        return feed
 
 
 def _worker(call: Call) -> bytes:
@@ -46,16 +59,8 @@ def _worker(call: Call) -> bytes:
 
 
 def _feed(call: Call, *, is_new: bool = False) -> WorkerTaskFeed:
-    feeds, key = (
-        call.site.part(_WorkerTaskFeedCache).by_worker,
-        (call.gateway.namespace, _worker(call)),
-    )
-    if is_new or key not in feeds:
-        feeds[key] = WorkerTaskFeed(call.site, call.gateway, key[1])
-    feeds.move_to_end(key)
-    if len(feeds) > _FEEDS_MAX:
-        feeds.popitem(last=False)
-    return feeds[key]
+    feeds, now_s = call.site.part(_WorkerTaskFeedCache), asyncio.get_running_loop().time()
+    return feeds.use(call.gateway, _worker(call), now_s, is_new=is_new)
 
 
 def _unknown(call: Call) -> ApiError:
