@@ -25,6 +25,7 @@ class RaftLogEntries:
 
     __slots__ = (
         "_index",
+        "_old_until",
         "_reader",
         "_tail",
         "_tail_bytes",
@@ -46,6 +47,7 @@ class RaftLogEntries:
         self._tail_first = 1
         self._tail_bytes = 0
         self._tail_bytes_max = tail_bytes_max
+        self._old_until = 0
         self._index = EntryIndex()
 
     @property
@@ -86,11 +88,7 @@ class RaftLogEntries:
         self.runs.forget_until(base_index, base_term)
         self.configurations = [each for each in self.configurations if each.index > base_index]
         self._index.forget_before(base_index + 1)
-        count = base_index + 1 - self._tail_first
-        if count > 0:
-            self._tail_bytes -= _memory_bytes(self._tail[:count])
-            del self._tail[:count]
-            self._tail_first = base_index + 1
+        self._evict_until(base_index)
 
     def start_over(self, base_index: int, base_term: int) -> None:
         """Drop all entries; the next one will follow `base_index`."""
@@ -129,6 +127,18 @@ class RaftLogEntries:
             count += 1
         del tail[:count]
         self._tail_first += count
+
+    def evict_old(self, durable_index: int) -> None:
+        """See `GroupLog.evict_old`."""
+        self._evict_until(min(self._old_until, durable_index, self.applied_index))
+        self._old_until = durable_index
+
+    def _evict_until(self, index: int) -> None:
+        count = index + 1 - self._tail_first
+        if count > 0:
+            self._tail_bytes -= _memory_bytes(self._tail[:count])
+            del self._tail[:count]
+            self._tail_first = index + 1
 
     def read(self, lo: int, hi: int, max_bytes: int | None) -> list[RaftLogEntry]:
         """Return the entries from `lo` up to, not including, `hi`; see `GroupLog.entries`."""

@@ -141,6 +141,10 @@ class GroupLog:
         self._entries.applied_index = index
         self._entries.evict(self.durable_index)
 
+    def evict_old(self) -> None:
+        """Drop from memory the applied entries that were durable at the previous call too."""
+        self._entries.evict_old(self.durable_index)
+
     def append(self, index: int, term: int, data: bytes) -> None:
         """Buffer the next entry: `index` must follow the last one, `term` must not be lower.
 

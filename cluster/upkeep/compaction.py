@@ -164,6 +164,7 @@ class Compaction:
             return
         if self._host.can_rebuild:
             self._notice_damage()
+        self.retention.evict_old_entries()
         try:
             if not self._busy and self._clock.monotonic() >= self._next_look:
                 self._look()

@@ -1,5 +1,5 @@
 """What a node keeps although its checkpoints make it unnecessary: entries that an absent replica or
-a backup will ask for, and snapshots that were used a moment ago."""
+a backup will ask for, snapshots that were used a moment ago, and the newest entries in memory."""
 
 from __future__ import annotations
 
@@ -17,6 +17,8 @@ SNAPSHOT_S: Final = 60.0
 BACKUP_S: Final = 900.0
 """Both count from the last use."""
 _FRESH_S: Final = 3.0
+CACHED_S: Final = 15.0
+"""An applied entry stays in memory for once or twice as long."""
 
 
 class Retention:
@@ -30,6 +32,15 @@ class Retention:
         """By partition, the last entry that a backup has."""
         self._backup_until = 0.0
         self._used_at: dict[int, float] = {}
+        self._evict_at = 0.0
+
+    def evict_old_entries(self) -> None:
+        """Otherwise a light load would fill the caches for hours with entries that nobody reads."""
+        now = self._clock.monotonic()
+        if now >= self._evict_at:
+            self._evict_at = now + CACHED_S
+            for number in self._partitions:
+                self._wal.group(number).evict_old()
 
     def note_backup(self, number: int, index: int) -> None:
         """A backup will ask for the entries after this one."""
