@@ -3,6 +3,7 @@
 import os
 import secrets
 import shutil
+import time
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, closing
 from pathlib import Path
@@ -88,9 +89,21 @@ def write_directories(
     return cluster_id
 
 
+def first_version(revision: int, at_ms: int, now_us: int) -> int:
+    """Where the versions of a partition continue, which had `revision` at the time `at_ms`.
+
+    Versions are fencing tokens, so they must exceed those of the original cluster and of earlier
+    restores, of which a backup knows nothing. No partition issues one in each microsecond, so the
+    clock is ahead of them all. The second term covers a slow clock, and versions that an import has
+    put ahead of it.
+    """
+    return max(now_us, revision + VERSIONS_APART + max(0, now_us - at_ms * 1000))
+
+
 def _write_snapshots(
     states: ScratchPartitionStores, number: int, paths: list[Path]
 ) -> SnapshotInfo:
+    version = first_version(states.revision_of(number), states.at_ms, time.time_ns() // 1000)
     # A copy is changed, so that the state is still that of the backup after an interruption.
     folder = paths[0] / "copy"
     states.open_store(number, folder).discard()
@@ -101,7 +114,8 @@ def _write_snapshots(
         with store.write() as txn:
             # What clients remember from after the restore point must name nothing else: versions,
             # tasks, and sessions, whose ids count in their lower half.
-            skip_numbers(txn, VERSIONS_APART, session=(1 + secrets.randbits(30)) << 32)
+            session = (1 + secrets.randbits(30)) << 32
+            skip_numbers(txn, VERSIONS_APART, session=session, version=version)
             # The former replicas would be the only voters. The row of members may stay: it names
             # the former cluster's id, so nodes ignore it.
             txn.delete(Table.META, CONFIGURATION_KEY)

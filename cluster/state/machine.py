@@ -88,15 +88,17 @@ def write_configuration(txn: WriteTransaction, entry: bytes) -> None:
     txn.put(Table.META, CONFIGURATION_KEY, seal(CONFIGURATION_KEY, entry))
 
 
-def skip_numbers(txn: WriteTransaction, count: int, *, session: int = 0) -> None:
-    """Makes the next version and the next id of a stored state higher by `count`; ids of sessions
-    count on from `session` if it is given. Only for a state that a new cluster begins with."""
+def skip_numbers(txn: WriteTransaction, count: int, *, session: int = 0, version: int = 0) -> None:
+    """Makes the next version and the next id of a stored state higher by `count`. Ids of sessions
+    count on from `session` if it is given, and versions from `version` if that is higher. Only for
+    a state that a new cluster begins with."""
     applied_index, stamp_ms, revision, last_session, last_id, buried = _read_state(txn)
-    numbers = (revision + count, session or last_session, last_id + count)
+    revision = max(revision + count, version)
+    numbers = (revision, session or last_session, last_id + count)
     body = _STATE.pack(applied_index, stamp_ms, *numbers, buried)
     txn.put(Table.META, _STATE_KEY, seal(_STATE_KEY, body))
     if read_level(txn)[0] >= STORED_DELETIONS:
-        DeletionLog().begin(txn, revision + count)  # Watches of the former cluster start over.
+        DeletionLog().begin(txn, revision)  # Watches of the former cluster start over.
 
 
 def _read_state(txn: ReadTransaction) -> tuple[int, int, int, int, int, int]:

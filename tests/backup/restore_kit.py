@@ -9,6 +9,7 @@ from tempfile import NamedTemporaryFile
 from click.testing import CliRunner
 
 from cluster.primitives.table import new_machine
+from cluster.state.deletion_log import ROW_PREFIX
 from cluster.state.store import Table
 from cluster.storage.lmdb_store import read_copy
 from flo import FloClient
@@ -85,15 +86,18 @@ def files_of(directory):
 
 
 def content_of(directory):
-    """The states that restored nodes begin with, but for the random start of their sessions."""
+    """The states that restored nodes begin with, but for where their sessions and versions start,
+    which differs in each restore."""
     found = {}
     for path in sorted(directory.rglob("*.snapshot")):
-        machine = new_machine()
         with read_copy(path) as txn:
-            machine.load(txn)
+            new_machine().load(txn)
             rows = [(table, *row) for table in Table for row in txn.scan(table, b"")]
-        rows = [row for row in rows if row[:2] != (Table.META, b"state")]
-        found[path.parent.relative_to(directory)] = (machine.revision, rows)
+        found[path.parent.relative_to(directory)] = [
+            row
+            for row in rows
+            if row[0] != Table.META or not (row[1] == b"state" or row[1].startswith(ROW_PREFIX))
+        ]
     assert found
     return found
 

@@ -3,6 +3,7 @@
 import asyncio
 import json
 import shutil
+import time
 from datetime import UTC, datetime
 from types import SimpleNamespace
 
@@ -11,6 +12,7 @@ import pytest
 from cluster.config.node import NodeConfig
 from cluster.control.data_directory import read_founding
 from cluster.control.topology import CONTROL
+from cluster.restore.directories import first_version
 from cluster.restore.starts import client_addresses
 from cluster.util.addresses import parse_members
 from flo import FloError
@@ -94,7 +96,7 @@ def old(tmp_path_factory):
 @pytest.mark.parametrize(("count", "partitions"), [(1, 2), (3, 4), (5, 2)])
 @pytest.mark.extended(after=1)
 async def test_a_restored_cluster_serves_and_is_backed_up_again(old, tmp_path, count, partitions):
-    before = files_of(old.backups)
+    before, began_us = files_of(old.backups), time.time_ns() // 1000
     async with restored([old.backups, "--partitions", partitions], tmp_path / "a", count) as nodes:
         assert (nodes.report["at_ms"], nodes.report["replication"]) == (old.last_ms, min(3, count))
         assert (nodes.report["objects"] is None) == (partitions == 2)
@@ -110,7 +112,8 @@ async def test_a_restored_cluster_serves_and_is_backed_up_again(old, tmp_path, c
             if count > 1:
                 await nodes.stop(1)
             await fill(client, tag="new")
-            assert APART < (await client.kv.get("new-0")).version < APART + 1000
+            version = (await client.kv.get("new-0")).version
+            assert began_us < version < time.time_ns() // 1000
         if count > 1:
             await nodes.start(1)
         # The election timeout of these nodes is as long as the backup waits for a leader.
@@ -124,7 +127,26 @@ async def test_a_restored_cluster_serves_and_is_backed_up_again(old, tmp_path, c
         assert await has_all(client)
         assert await has_all(client, tag="new")
         await client.kv.put("new-0", b"")
-        assert (await client.kv.get("new-0")).version > 2 * APART
+        assert (await client.kv.get("new-0")).version > version + APART
+
+
+async def test_a_second_restore_issues_higher_fencing_tokens(old, tmp_path):
+    tokens = []
+    for name in ("first", "second"):
+        async with restored([old.backups], tmp_path / name) as nodes, client_of(nodes) as client:
+            for _ in range(2):
+                async with client.lock("report") as lock:
+                    tokens.append(lock.token)
+    assert tokens == sorted(set(tokens))
+
+
+@pytest.mark.parametrize("revision", [7, 10**15, 2 * 10**15])
+def test_versions_outrun_a_cluster_that_has_gone_on(revision):
+    at_ms, hour_us = 10**12, 3600 * 10**6
+    assert first_version(revision, at_ms, 0) == revision + APART  # The clock is wrong.
+    first, second = (first_version(revision, at_ms, 10**15 + it) for it in (hour_us, 2 * hour_us))
+    assert first >= revision + APART + hour_us
+    assert second == first + hour_us
 
 
 async def test_what_clients_remember_does_no_harm(old, tmp_path):
