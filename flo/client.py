@@ -442,7 +442,8 @@ class FloClient:
     ) -> AsyncGenerator[dict[str, object], None]:
         """Exports all keys, queues, streams, functions and runs, in a fixed order.
 
-        Only a few pages are held in memory.
+        Only a few pages are held in memory; many runs also take a temporary file. Unlike
+        `flo export`, it omits the settings of namespaces and the limits of queues.
 
         Args:
             namespace: The namespace to export. Default: all namespaces.

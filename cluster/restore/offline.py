@@ -7,6 +7,7 @@ from typing import cast
 
 from cluster.primitives.context import Context
 from cluster.primitives.kv import keyspace
+from cluster.primitives.kv.bounds import HistoryLimits
 from cluster.primitives.kv.system import system_namespace
 from cluster.primitives.operation import to_answer
 from cluster.primitives.redis.unconfirmed import give_back_all
@@ -16,6 +17,7 @@ from cluster.primitives.runs.posts import read_batch, read_targets
 from cluster.primitives.table import READS, REQUESTS, RULES
 from cluster.primitives.transfer.export_queries import EXPORT
 from cluster.primitives.transfer.export_runs import EXPORT_RUNS
+from cluster.primitives.usage.quotas import Quotas
 from cluster.primitives.view import ReadView, Result
 from cluster.restore.states import ScratchPartitionStores
 from cluster.state.commands import Command, encode_entry
@@ -25,6 +27,7 @@ from cluster.storage.records import COMMANDS_KIND, RaftLogEntry
 from flo._backup.files import BackupError
 from flo._export.exporter import export_objects
 from flo._export.fields import Document
+from flo._export.settings import StoredSettings, of_namespaces
 from flo._rpc.caller import RpcCaller
 from flo.exceptions import FloError
 from flo.functions._store.events import CURSOR
@@ -89,7 +92,27 @@ class OfflineRequestExecutor:
         self, namespace: str | None = None, prefix: str = "", after: Document | None = None
     ) -> AsyncGenerator[Document, None]:
         """As `FloClient.export`, after `settle`."""
-        return export_objects(cast(RpcCaller, self), namespace, prefix, after)
+        return export_objects(cast(RpcCaller, self), namespace, prefix, after, is_live=False)
+
+    def settings(self) -> list[StoredSettings]:
+        """Those that differ from the defaults. Where partitions differ, the highest counts."""
+        histories: dict[bytes, int] = {}
+        limits: dict[bytes, int] = {}
+        queues: list[StoredSettings] = []
+        bounds, quotas = HistoryLimits(), Quotas()
+        for number in self.partitions:
+            with self.view(number) as view:
+                bounds.load(view.txn)
+                quotas.load(view.txn)
+            for name, nbytes in bounds.named.items():
+                if nbytes != bounds.default:
+                    histories[name] = max(nbytes, histories.get(name, 0))
+            for name, nbytes in quotas.namespaces.items():
+                limits[name] = max(nbytes, limits.get(name, 0))
+            for full, most in quotas.queues.items():
+                namespace, _, queue = full[2:].partition(b"\x00")
+                queues.append(StoredSettings(namespace, queue, None, *most))
+        return of_namespaces(histories, limits) + queues
 
     async def call(self, body: Body, *, partition: int, **_: object) -> object:
         """The response to a request, which never waits."""

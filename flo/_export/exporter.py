@@ -1,18 +1,20 @@
 """Exports all data of a cluster in one order, independent of its partitions.
 
 Each partition returns its rows in order, page by page. The next page is requested while the current
-one is used. The pages of all partitions are merged, and nothing else is kept.
+one is used. The pages of all partitions are merged. Runs are read before and after the other data;
+`readings` says why.
 """
 
 import asyncio
 from bisect import bisect_right
 from collections.abc import AsyncGenerator, Mapping
-from contextlib import aclosing
-from typing import TypeAlias, cast
+from contextlib import aclosing, closing
+from typing import cast
 
 from flo._export.documents import place_of, to_document, to_rows
 from flo._export.fields import Document, Malformed
 from flo._export.outbox import await_posts
+from flo._export.readings import FirstReading, Order, Parts, order_of
 from flo._export.runs import run_document
 from flo._rpc.caller import RpcCaller
 from flo._validation.names import encode_namespace, encode_prefix
@@ -21,8 +23,6 @@ from flo.wire.admin.export import unpack_rows
 from flo.wire.messages.export import (
     KNOWS_ALL,
     RUN_KINDS,
-    RUNS,
-    SECTIONS,
     ExportPage,
     ExportRead,
     ExportRowKind,
@@ -37,16 +37,17 @@ _PAGES_BYTES = 16 << 20
 _READINGS_MAX = 100
 """How often a large run may begin again, because it has continued as new."""
 
-_Order: TypeAlias = tuple[int, Row]
-
 
 async def export_objects(
     caller: RpcCaller,
     namespace: str | None,
     prefix: str | bytes,
     after: Mapping[str, object] | None,
+    *,
+    is_live: bool = True,
 ) -> AsyncGenerator[Document, None]:
-    """Yields all objects after `after`, or from the start. Raises FloError."""
+    """Yields all objects after `after`, or from the start. `is_live`: they may change meanwhile.
+    Raises FloError."""
     wanted = None if namespace is None else encode_namespace(namespace)
     begins = encode_prefix(wanted or b"", prefix, "prefix")
     try:
@@ -56,25 +57,34 @@ async def export_objects(
             f"invalid 'after': expected an object returned by an earlier export: {error}"
         ) from error
     has_runs = await await_posts(caller)
-    if not place or place[0] not in RUN_KINDS:
-        async for row in read_rows(caller, wanted, begins, place):
-            yield to_document(row)
-        place = BEFORE_FUNCTIONS
-    if has_runs:
-        async with aclosing(read_rows(caller, wanted, begins, place)) as rows:
-            async for document in _functions_and_runs(rows):
-                yield document
+    has_data = not place or place[0] not in RUN_KINDS
+    runs_after = BEFORE_FUNCTIONS if has_data else place
+    with closing(FirstReading()) as first:
+        if has_runs and is_live:
+            async with aclosing(read_rows(caller, wanted, begins, runs_after)) as rows:
+                await first.keep(_functions_and_runs(rows))
+            await await_posts(caller)
+        if has_data:
+            async for row in read_rows(caller, wanted, begins, place):
+                yield to_document(row)
+            if has_runs and is_live:
+                await await_posts(caller)
+        if has_runs:
+            async with aclosing(read_rows(caller, wanted, begins, runs_after)) as rows:
+                found = _functions_and_runs(rows)
+                async for parts in first.combined(found) if is_live else found:
+                    yield run_document(parts) if len(parts) > 1 else to_document(parts[0])
 
 
-async def _functions_and_runs(rows: AsyncGenerator[Row, None]) -> AsyncGenerator[Document, None]:
-    """A document for each function and system key, in however many partitions it is, and one for
+async def _functions_and_runs(rows: AsyncGenerator[Row, None]) -> AsyncGenerator[Parts, None]:
+    """One row for each function and system key, in however many partitions it is, and the parts of
     each run. A run that was removed before its last part was read is left out."""
     named: Row = ()
-    parts: list[Row] = []
+    parts: Parts = []
     readings = 0
     async for row in rows:
         if named and row[:3] != named[:3]:
-            yield to_document(named)
+            yield [named]
             named = ()
         if row[0] == ExportRowKind.FUNCTION:
             named = max(named, row)  # Prefers one that is marked as spread.
@@ -93,9 +103,9 @@ async def _functions_and_runs(rows: AsyncGenerator[Row, None]) -> AsyncGenerator
         else:
             parts.append(row)
             if row[0] == ExportRowKind.RUN_INPUT:
-                yield run_document(parts)
+                yield parts
     if named:
-        yield to_document(named)
+        yield [named]
 
 
 async def read_rows(
@@ -118,7 +128,7 @@ async def read_rows(
             ends = [source.end for source in sources if source.end is not None]
             end = min(ends, default=None)
             rows = [row for source in sources for row in source.take(end)]
-            rows.sort(key=_order_of)
+            rows.sort(key=order_of)
             for row in rows:
                 yield row
             sources = [source for source in sources if source.rows or source.end is not None]
@@ -131,7 +141,7 @@ class _PartitionRows:
 
     def __init__(self, caller: RpcCaller, read: ExportRead) -> None:
         self.rows: list[Row] = []
-        self.end: _Order | None = None
+        self.end: Order | None = None
         """All rows that are still to come sort after this; None if there are none."""
         self._caller = caller
         self._read = read
@@ -145,13 +155,13 @@ class _PartitionRows:
         self._coming = self.end = None
         self.rows += unpack_rows(page.rows)
         if page.next_after is not None:
-            self.end = _order_of(page.next_after)
+            self.end = order_of(page.next_after)
             self._read = self._read._replace(after=page.next_after)
             self._coming = self._ask()
 
-    def take(self, end: _Order | None) -> list[Row]:
+    def take(self, end: Order | None) -> list[Row]:
         """Removes and returns the rows up to `end`."""
-        at = len(self.rows) if end is None else bisect_right(self.rows, end, key=_order_of)
+        at = len(self.rows) if end is None else bisect_right(self.rows, end, key=order_of)
         taken, self.rows = self.rows[:at], self.rows[at:]
         return taken
 
@@ -166,9 +176,3 @@ class _PartitionRows:
     def _ask(self) -> asyncio.Future[ExportPage]:
         call = self._caller.call(self._read, partition=self._read.partition)
         return cast("asyncio.Future[ExportPage]", asyncio.ensure_future(call))
-
-
-def _order_of(row: Place) -> _Order:
-    """Sorts by section, namespace and name. The runs of a function may be in several partitions."""
-    section = SECTIONS[cast(int, row[0])]
-    return section, row[1 : 5 if section == RUNS else 3]

@@ -68,7 +68,7 @@ class _RunIdField:
         return run
 
 
-class _ListField:
+class ListField:
     """A list of objects, which is omitted if empty."""
 
     def __init__(self, name: str, most: int, *fields: Field) -> None:
@@ -100,7 +100,7 @@ class _LabelsField:
     names = ("labels",)
 
     def __init__(self) -> None:
-        self._list = _ListField("labels", terms.LABELS_MAX, _NameField("label"))
+        self._list = ListField("labels", terms.LABELS_MAX, _NameField("label"))
 
     def write(self, document: Document, value: Value) -> None:
         self._list.write(document, [(label,) for label in cast("tuple[bytes, ...]", value)])
@@ -114,7 +114,7 @@ class _HeadersField:
 
     def __init__(self) -> None:
         name, value = (_text(each, terms.HEADERS_BYTES_MAX) for each in ("name", "value"))
-        self._list = _ListField("headers", terms.HEADERS_MAX, name, value)
+        self._list = ListField("headers", terms.HEADERS_MAX, name, value)
 
     def write(self, document: Document, value: Value) -> None:
         self._list.write(document, cast(Headers, value))
@@ -130,9 +130,7 @@ class _CancelOnField:
     names = ("cancel_on",)
 
     def __init__(self) -> None:
-        self._list = _ListField(
-            "cancel_on", terms.CANCEL_ON_MAX, _NameField("event"), _text("path")
-        )
+        self._list = ListField("cancel_on", terms.CANCEL_ON_MAX, _NameField("event"), _text("path"))
 
     def write(self, document: Document, value: Value) -> None:
         self._list.write(document, cast("tuple[tuple[bytes, bytes], ...]", value))
@@ -239,9 +237,9 @@ _STEP: tuple[Field, ...] = (
 _MESSAGE = (_NameField("name"), Text("data", DATA_BYTES_MAX))
 _NOTE = (_NameField("kind"), _text("detail", EDITED_BYTES_MAX), Number("at_ms", most=TIME_MS_MAX))
 _LISTS = {
-    int(ExportRowKind.RUN_MESSAGE): _ListField("messages", KEPT_MESSAGES_MAX, *_MESSAGE),
-    int(ExportRowKind.RUN_NOTE): _ListField("notes", terms.HISTORY_MAX, *_NOTE),
-    int(ExportRowKind.RUN_STEP): _ListField("steps", STORED_STEPS_MAX, *_STEP),
+    int(ExportRowKind.RUN_MESSAGE): ListField("messages", KEPT_MESSAGES_MAX, *_MESSAGE),
+    int(ExportRowKind.RUN_NOTE): ListField("notes", terms.HISTORY_MAX, *_NOTE),
+    int(ExportRowKind.RUN_STEP): ListField("steps", STORED_STEPS_MAX, *_STEP),
 }
 _KNOWN = {"type", *_names_of(_RUN), *(each.name for each in _LISTS.values())}
 

@@ -10,7 +10,9 @@ from typing import NamedTuple
 
 import click
 
+from flo._export.exporter import read_rows
 from flo._export.fields import Document
+from flo._export.settings import StoredSettings, read_settings, selected
 from flo._util.display import moment
 from flo._util.system import sync_file
 from flo._validation.names import encode_namespace, encode_prefix
@@ -30,6 +32,10 @@ from flo.client import FloClient
 from flo.exceptions import ValidationError
 
 _BLOCK_BYTES = 256 << 10
+_RESUMED = (
+    "flo: the runs were read after the interruption. If any went on meanwhile, the file may have "
+    "steps without their writes: export again with --force"
+)
 
 
 class _ExportSource(NamedTuple):
@@ -39,6 +45,7 @@ class _ExportSource(NamedTuple):
     cut_ms: int | None
     objects: Callable[[ExportScope, Document | None], AsyncGenerator[Document, None]]
     """Those after an object."""
+    settings: list[StoredSettings]
 
 
 @click.command("export")
@@ -106,22 +113,37 @@ class _ExportJob:
         self._force = force
 
     async def from_cluster(self, client: FloClient) -> int:
-        def objects(scope: ExportScope, after: Document | None) -> AsyncGenerator[Document, None]:
-            return client.export(scope.namespace, prefix=scope.prefix, after=after)
+        async def objects(
+            scope: ExportScope, after: Document | None
+        ) -> AsyncGenerator[Document, None]:
+            must_warn = after is not None
+            async with aclosing(
+                client.export(scope.namespace, prefix=scope.prefix, after=after)
+            ) as found:
+                async for each in found:
+                    if must_warn and each["type"] == "run":
+                        must_warn = False
+                        echo(_RESUMED, err=True)
+                    yield each
 
+        caller, (namespace, prefix) = client._open_caller(), self._encoded_scope()
         if self._settings.credentials.key is not None and not self._resume:
             # A missing right must show before anything is written, or a file is replaced.
-            async with aclosing(objects(self._scope, None)) as found:
-                await anext(found, None)
+            async with aclosing(read_rows(caller, namespace, prefix, ())) as rows:
+                await anext(rows, None)
+        settings = await read_settings(caller, namespace, prefix)
         cluster_id = (await client.cluster_status()).get("cluster_id")
-        return await self._export(_ExportSource(cluster_id, None, objects))
+        return await self._export(_ExportSource(cluster_id, None, objects, settings))
+
+    def _encoded_scope(self) -> tuple[bytes | None, bytes]:
+        """Raises ValidationError."""
+        namespace, prefix = self._scope
+        encode_prefix(b"" if namespace is None else encode_namespace(namespace), prefix, "prefix")
+        return self._scope.encoded()
 
     def from_backup(self, directory: Path, at_ms: int | None) -> int:
-        namespace, prefix = self._scope
         try:
-            encode_prefix(
-                b"" if namespace is None else encode_namespace(namespace), prefix, "prefix"
-            )
+            self._encoded_scope()
         except ValidationError as error:
             raise click.UsageError(str(error)) from error
         begun = None
@@ -220,7 +242,8 @@ async def _write(
     after: Document | None = None
     if begun is None:
         at_ms = origin.cut_ms or time.time_ns() // 1_000_000
-        write(header_line(origin.cluster_id, scope, at_ms, of_cut=bool(origin.cut_ms)))
+        settings = selected(origin.settings, *scope.encoded())
+        write(header_line(origin.cluster_id, scope, at_ms, settings, of_cut=bool(origin.cut_ms)))
     elif begun.is_complete:
         return begun.objects
     else:

@@ -9,6 +9,7 @@ from typing import NamedTuple
 from flo._backup.manifests import read_manifest
 from flo._backup.sets import chain_to, choose
 from flo._export.fields import Document
+from flo._export.settings import StoredSettings
 from flo.cli.backup.reading import ADVICE, scratch
 from flo.cli.backup.shared import ProgressMeter, failures
 from flo.cli.common import output
@@ -21,6 +22,7 @@ class Backup(NamedTuple):
     cut_ms: int
     objects: Callable[[ExportScope, Document | None], AsyncGenerator[Document, None]]
     """Those after an object."""
+    settings: list[StoredSettings]
 
 
 @contextmanager
@@ -43,4 +45,9 @@ def opened_backup(
                 stack.enter_context(replayed(chain, folder, meter.advance))
             )
             offline.settle()
-        yield Backup(cut.cluster_id, cut.at_ms, lambda scope, after: offline.export(*scope, after))
+        yield Backup(
+            cut.cluster_id,
+            cut.at_ms,
+            lambda scope, after: offline.export(*scope, after),
+            offline.settings(),
+        )

@@ -7,9 +7,14 @@ from typing import BinaryIO, NamedTuple
 import click
 
 from flo._export.fields import Document, Malformed
-from flo.cli.transfer.export_lines import END, HEADER, ExportScope, check_header, parse_line
-
-_HEADER_BYTES_MAX = 64 << 10
+from flo.cli.transfer.export_lines import (
+    END,
+    HEADER,
+    LINE_BYTES_MAX,
+    ExportScope,
+    check_header,
+    parse_line,
+)
 
 
 class InterruptedExport(NamedTuple):
@@ -70,7 +75,7 @@ def reopen(path: Path) -> tuple[BinaryIO, InterruptedExport | None]:
 
 def _read(file: BinaryIO) -> tuple[InterruptedExport | None, int]:
     """Returns the file's content, and the end of its last complete line."""
-    first = file.readline(_HEADER_BYTES_MAX)
+    first = file.readline(LINE_BYTES_MAX)
     if not first.endswith(b"\n"):
         start = f'{{"type": "{HEADER}"'.encode()
         if first[: len(start)] != start[: len(first)]:

@@ -1,9 +1,11 @@
 """The lines of an exported file: a header, one line per object, and an end."""
 
 import json
+from collections.abc import Sequence
 from typing import NamedTuple, cast
 
 from flo._export.fields import Document, Malformed, Text
+from flo._export.settings import StoredSettings, write_settings
 from flo._version import __version__
 
 FORMAT = 1
@@ -23,6 +25,9 @@ class ExportScope(NamedTuple):
 
     namespace: str | None = None
     prefix: str = ""
+
+    def encoded(self) -> tuple[bytes | None, bytes]:
+        return None if self.namespace is None else _bytes_of(self.namespace), _bytes_of(self.prefix)
 
     def holds(self, document: Document) -> bool:
         """Whether an object is in the scope. Raises Malformed."""
@@ -46,20 +51,25 @@ def to_line(document: Document) -> bytes:
 
 
 def header_line(
-    cluster_id: object, scope: ExportScope, at_ms: int, *, of_cut: bool = False
+    cluster_id: object,
+    scope: ExportScope,
+    at_ms: int,
+    settings: Sequence[StoredSettings],
+    *,
+    of_cut: bool = False,
 ) -> bytes:
     """The first line."""
-    return to_line(
-        {
-            "type": HEADER,
-            "format": FORMAT,
-            "cluster_id": cluster_id,
-            "release": __version__,
-            "at_ms": at_ms,
-            **scope._asdict(),
-            **({"from_backup": 1} if of_cut else {}),
-        }
-    )
+    header: Document = {
+        "type": HEADER,
+        "format": FORMAT,
+        "cluster_id": cluster_id,
+        "release": __version__,
+        "at_ms": at_ms,
+        **scope._asdict(),
+        **({"from_backup": 1} if of_cut else {}),
+    }
+    write_settings(header, settings)
+    return to_line(header)
 
 
 def end_line(count: int) -> bytes:

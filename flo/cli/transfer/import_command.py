@@ -12,6 +12,7 @@ import click
 
 from flo._export.fields import Document, Malformed
 from flo._export.importer import import_objects
+from flo._export.settings import SettingsImport, selected
 from flo.cli.backup.shared import at_option
 from flo.cli.common import output
 from flo.cli.common.connecting import run_with_client, with_client
@@ -25,7 +26,7 @@ from flo.cli.transfer.export_lines import ExportScope
 from flo.cli.transfer.import_file import ImportFileReader, open_file
 from flo.client import FloClient
 from flo.exceptions import FloError, ValidationError
-from flo.export_types import ImportResult
+from flo.export_types import PROBLEMS_MAX, ImportResult
 
 _STEP = 1_000
 _GOES_ON = "flo: the import is incomplete: the same command resumes it"
@@ -38,7 +39,10 @@ _GOES_ON = "flo: the import is incomplete: the same command resumes it"
     "--prefix", default="", metavar="TEXT", help="Only objects whose names begin with this prefix."
 )
 @click.option(
-    "--overwrite", "--replace", is_flag=True, help="Replace existing objects, except runs."
+    "--overwrite",
+    "--replace",
+    is_flag=True,
+    help="Replace existing objects and settings, except runs.",
 )
 @click.option("--partial", is_flag=True, help="Accept an incomplete file.")
 @at_option
@@ -76,8 +80,8 @@ def import_command(
     rediss:// for TLS; the password may be in REDISCLI_AUTH instead. It first warns of commands and
     settings that the source uses and the cluster lacks.
 
-    Existing objects are not changed, and cause exit code 1. After an interruption, repeat the
-    command: nothing is imported twice.
+    Existing objects and differing settings stay, and cause exit code 1. After an interruption,
+    repeat the command: nothing is imported twice.
 
     \b
     JSON: {"file", "written", "there", "existing", "left", "expired", "refused"}
@@ -144,7 +148,11 @@ def _import_backup(
         goes_on = True
         try:
             caller = client._open_caller()
+            wanted = selected(backup.settings, *scope.encoded())
+            stored = SettingsImport(caller, wanted, overwrite=overwrite)
+            await stored.set_histories()
             result = await import_objects(caller, objects, source, overwrite=overwrite)
+            await stored.set_limits()
             goes_on = False
         except FloError as error:
             goes_on = error.retryable
@@ -155,7 +163,7 @@ def _import_backup(
                 # Without the time, a later cut would be another import.
                 at = f"{datetime.fromtimestamp(backup.cut_ms / 1000, UTC):%FT%T.%f}"[:-3]
                 echo(f"{_GOES_ON}, with --at {at}Z", err=True)
-        return _print_result(settings, directory, result)
+        return _print_result(settings, directory, result, stored)
 
     with opened_backup(settings, directory, at_ms, connect) as backup:
         with_client(settings, work)
@@ -180,9 +188,13 @@ def _import_file(
             goes_on = True
             try:
                 lines = ImportFileReader(stream, partial=partial)
+                wanted = selected(lines.settings, *scope.encoded())
+                stored = SettingsImport(client._open_caller(), wanted, overwrite=overwrite)
+                await stored.set_histories()
                 result = await client.import_objects(
                     _wanted(lines, scope, progress), source=lines.source, overwrite=overwrite
                 )
+                await stored.set_limits()
                 goes_on = False
             except (Malformed, ValidationError) as error:
                 goes_on = False
@@ -196,7 +208,7 @@ def _import_file(
                 progress.clear()
                 if goes_on:
                     echo(_GOES_ON, err=True)
-        return _print_result(settings, file, result)
+        return _print_result(settings, file, result, stored)
 
     with_client(settings, work)
 
@@ -222,7 +234,11 @@ def _print_malformed(settings: Settings, file: Path, error: Exception, line: int
         echo(f"flo: {message}{before}", err=True)
 
 
-def _print_result(settings: Settings, file: Path, result: ImportResult) -> int:
+def _print_result(
+    settings: Settings, file: Path, result: ImportResult, stored: SettingsImport
+) -> int:
+    for problem in stored.kept[:PROBLEMS_MAX]:
+        echo(f"flo: {problem}, which was not changed: --overwrite replaces it", err=True)
     for problem in result.problems:
         echo(f"flo: {problem}", err=True)
     if result.existing:
@@ -243,9 +259,11 @@ def _print_result(settings: Settings, file: Path, result: ImportResult) -> int:
         "refused": result.refused,
     }
     text = f"imported {result.written:,} objects"
+    if stored.changed:
+        text += f" and {stored.changed:,} setting{'s' * (stored.changed > 1)}"
     if result.there:
         text += f", {result.there:,} were there already"
     if result.expired:
         text += f", {result.expired:,} had expired"
     output.print_result(document, text, settings.output_format)
-    return EXIT_NO if result.existing or result.refused else EXIT_OK
+    return EXIT_NO if result.existing or result.refused or stored.kept else EXIT_OK

@@ -12,6 +12,7 @@ from typing import BinaryIO, cast
 import click
 
 from flo._export.fields import Document, Malformed
+from flo._export.settings import settings_in
 from flo.cli.common.data import STDIN
 from flo.cli.transfer.export_lines import END, LINE_BYTES_MAX, check_header, parse_line
 
@@ -29,8 +30,10 @@ class ImportFileReader:
         """Number of the last line read."""
         self._stream = stream
         self._partial = partial
-        self.source = self._read_header()
+        header = self._read_header()
+        self.source = f"{header.get('cluster_id')} {header.get('at_ms')}"
         """Identifies this export."""
+        self.settings = settings_in(header)
 
     def objects(self) -> Iterator[Document]:
         """Yields the objects between the header and the end."""
@@ -54,14 +57,13 @@ class ImportFileReader:
         if not self._partial:
             raise Malformed(CUT)
 
-    def _read_header(self) -> str:
+    def _read_header(self) -> Document:
         first = self._read()
         if not first:
             raise Malformed("the file is empty")
         if first.startswith(_BOMS_16):
             raise Malformed("the file is UTF-16: save it as UTF-8")
-        header = check_header(first.removeprefix(_BOM))
-        return f"{header.get('cluster_id')} {header.get('at_ms')}"
+        return check_header(first.removeprefix(_BOM))
 
     def _read(self) -> bytes:
         """Returns the next line that is not blank; empty at the end."""
