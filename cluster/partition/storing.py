@@ -28,9 +28,6 @@ MACHINE_BYTES: Final = 64 << 20
 """The budget for unstored changes. Up to a quarter more is used while a store is in progress."""
 PARTITION_BYTES: Final = 24 << 20
 """More would slow down scans, which keep the changed keys sorted."""
-ADJACENT_BYTES: Final = 4 << 20
-"""The same for rows that share their pages anyway. More would only displace the processor's
-caches, which costs appends a tenth of their rate."""
 APPLY_S_MAX: Final = 1.5
 """Of all unstored entries, which a start after a crash applies again."""
 MANY_KEYS_BYTES = 512 << 20
@@ -164,10 +161,6 @@ class StateFlushScheduler:
         for partition in self._partitions.values():
             nbytes = 0 if partition.broken else partition.replica.unstored_bytes
             total += nbytes
-            is_enough = nbytes >= ADJACENT_BYTES and partition.replica.has_adjacent_changes
-            if is_enough and partition.can_store:
-                self._store(partition)
-                return
             if nbytes > most and partition.can_store:
                 largest, most = partition, nbytes
         budget = self._bytes_max // 8 if self._has_many_keys else self._bytes_max
@@ -249,5 +242,8 @@ class StateFlushScheduler:
         for partition in partitions:
             replica = partition.replica
             replica.may_slice = not self._tight_bytes
-            most = replica.unstored_bytes + room if replica.can_slice else 0
+            nbytes = replica.unstored_bytes
+            # Adjacent rows share their pages anyway, so slices would only add work.
+            is_whole = least // 2 < nbytes < 2 * least and replica.has_adjacent_changes
+            most = nbytes + room if replica.can_slice and not is_whole else 0
             replica.unstored_bytes_max = max(least, min(most, 2 * PARTITION_BYTES))

@@ -9,7 +9,6 @@ from cluster.backup.streamed import StreamedSnapshots
 from cluster.config.node import Limits
 from cluster.partition.replica import WHOLE_STORE_BYTES
 from cluster.partition.storing import (
-    ADJACENT_BYTES,
     APPLY_S_MAX,
     BUSY_STORE_EVERY_S,
     PARTITION_BYTES,
@@ -174,12 +173,17 @@ def test_a_node_with_many_keys_keeps_fewer_changes(on_disk, monkeypatch):
     assert 8 * MIB <= replica.sliced.changes.nbytes < 9 * MIB
 
 
-def test_records_are_stored_in_smaller_batches_than_keys(on_disk):
+def test_records_are_stored_in_small_batches_without_slices(on_disk):
     node = on_disk(1)
     (replica,) = node.replicas
-    while replica.sliced is None:
+    sizes = []
+    for _ in range(5 * MIB // len(VALUE)):
         node.cluster.run(StreamAppend(b"ns", b"stream", (StreamItem(VALUE),)))
-    assert ADJACENT_BYTES <= replica.sliced.changes.nbytes < ADJACENT_BYTES + MIB
+        assert replica.sliced is None
+        sizes.append(replica.unstored_bytes)
+    stored = [before for before, after in pairwise(sizes) if after < before]
+    assert len(stored) == 2
+    assert all(2 * MIB <= nbytes < 2 * MIB + 2 * len(VALUE) for nbytes in stored)
 
 
 def test_a_store_that_is_late_catches_up_before_more_is_applied(on_disk):
