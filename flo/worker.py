@@ -53,6 +53,7 @@ class Worker(BaseWorker):
         self._client = client
         self._handler = handler
         self._measures = measures
+        self._concurrency = measures.concurrency
 
     def _sources(self) -> Mapping[str, DeliverySource]:
         """By what the log calls the work on them."""

@@ -116,4 +116,5 @@ class ActionWorker(BaseWorker):
     def _new_worker_loop(self) -> ActionWorkerLoop:
         if not self._actions:
             raise ValueError("the worker has no actions: add one with @worker.action(name)")
+        self._concurrency = self.config.concurrency
         return ActionWorkerLoop(self._client, self.config, self._actions)

@@ -5,6 +5,7 @@ import signal
 from typing import Protocol, Self
 
 from flo._rpc.tracing import Tracing
+from flo._util.default_executor import more_threads
 from flo._util.signals import listening, watching
 from flo.exceptions import FloError
 
@@ -23,6 +24,8 @@ class BaseWorker:
     """The base class of all workers, with the methods that start and stop them."""
 
     def __init__(self) -> None:
+        self._concurrency = 0
+        """Each handler that may run gets a thread for `asyncio.to_thread`."""
         self._worker_loop: WorkerLoopInterface | None = None
         self._stopping = False
         self._ended = asyncio.Event()
@@ -134,7 +137,7 @@ class BaseWorker:
         self._worker_loop = self._new_worker_loop()
         if self._stopping:  # Another thread called `stop` before the worker loop existed.
             return
-        with Tracing(is_on=False):
+        with Tracing(is_on=False), more_threads(self._concurrency):
             failure = await self._worker_loop.run()
         if failure is not None:
             raise failure

@@ -12,6 +12,7 @@ from typing import Self
 
 from flo._util.annotations import signature_of
 from flo._util.cancellation import FAILURES, is_interruption
+from flo._util.default_executor import more_threads
 from flo._util.signals import listening, watching
 from flo._validation.checks import ms_within, within
 from flo._worker.handler import run_handler
@@ -232,7 +233,8 @@ class Runner:
 
         async def process(acquired: AcquiredJob) -> None:
             try:
-                await self._process(acquired)
+                with more_threads(1):
+                    await self._process(acquired)
             except Exception as error:
                 errors.append(error)
 

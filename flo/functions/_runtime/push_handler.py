@@ -11,6 +11,7 @@ from typing import Any
 
 from flo._rpc.retry_loop import insist
 from flo._util.asgi import Message, Receive, Send
+from flo._util.default_executor import more_threads
 from flo._worker.loop import LEAVE_S
 from flo.exceptions import FloError, NotFoundError
 from flo.functions._runtime.attempt import FunctionRunAttempt
@@ -194,7 +195,8 @@ class PushRoute:
 async def _work(attempt: FunctionRunAttempt) -> None:
     if not attempt.slot.is_taken:
         await attempt.slot.take()
-    await attempt.run()
+    with more_threads(1):
+        await attempt.run()
 
 
 async def _body(receive: Receive) -> bytes:

@@ -27,6 +27,19 @@ class UnprintableError(Exception):
     __str__ = None
 
 
+@pytest.mark.nightly
+async def test_all_handlers_can_be_in_to_thread_at_once(driver):
+    everyone = threading.Barrier(33, timeout=30)
+
+    async def handler():
+        await asyncio.to_thread(everyone.wait)
+
+    flowli = runtime(driver, handler)
+    await asyncio.gather(*[flowli.a.enqueue() for _ in range(33)])
+    assert await create_runner(flowli, concurrency=33).run_once() == 33
+    assert not everyone.broken
+
+
 async def test_hooks_follow_the_attempts(driver, raw):
     seen, divisors = [], [1, 0]
     flowli = runtime(driver, lambda data: data.pop("n") / divisors.pop())

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import threading
 import time
 from contextlib import contextmanager, nullcontext
 
@@ -217,6 +218,19 @@ async def test_the_middleware_and_lifespan_of_the_app_apply(client, port):
     async with port.serving(client.new_endpoint(app, url=port.url, unsigned=True), lifespan="on"):
         assert await client.call("job", timeout=PATIENCE_S) == "pool"
     assert told == ["job", "closed"]
+
+
+@pytest.mark.nightly
+async def test_all_requests_can_be_in_to_thread_at_once(client, app, port):
+    everyone = threading.Barrier(33, timeout=PATIENCE_S)
+
+    @app.function(attempts=1)
+    async def job() -> int:
+        return await asyncio.to_thread(everyone.wait)
+
+    async with port.serving(client.new_endpoint(app, url=port.url, unsigned=True), lifespan="on"):
+        places = await asyncio.gather(*[client.call(job, timeout=PATIENCE_S) for _ in range(33)])
+    assert sorted(places) == list(range(33))
 
 
 async def test_a_lifespan_that_fails_stops_the_web_server(client, port):
