@@ -24,7 +24,12 @@ from flo.functions._store.arguments import backoff_ms, span_ms
 from flo.functions._store.converters import fields_of
 from flo.functions._store.event_records import event_name, path_of
 from flo.wire.limits import U32_MAX
-from flo.wire.messages.run_rules import CancelOnEventRule, FunctionRunSettings, RunSchedulingRules
+from flo.wire.messages.run_rules import (
+    CancelOnEventRule,
+    FunctionRunSettings,
+    RunSchedulingRules,
+    throttle_per_s,
+)
 from flo.wire.run_terms import CANCEL_ON_MAX
 
 LEASE_MS_MIN = 5000
@@ -177,6 +182,15 @@ def _debounce_ms(debounce: Debounce) -> tuple[int, int]:
 
 
 def _throttle_ms(throttle: object) -> int:
+    count, period_ms = _rate_of(throttle)
+    return -(-period_ms // count)
+
+
+def per_second_of(throttle: tuple[int, Duration] | None) -> int:
+    return 0 if throttle is None else throttle_per_s(*_rate_of(throttle))
+
+
+def _rate_of(throttle: object) -> tuple[int, int]:
     if not isinstance(throttle, tuple) or len(throttle) != 2:
         raise ValidationError(
             f'throttle of {throttle!r}: expected a number of runs and a period, such as (10, "1m")'
@@ -185,7 +199,7 @@ def _throttle_ms(throttle: object) -> int:
     period_ms = span_ms("period of throttle", throttle[1], 1)
     if count > period_ms:
         raise ValidationError(f"throttle of {throttle!r}: at most 1,000 runs a second are allowed")
-    return -(-period_ms // count)
+    return count, period_ms
 
 
 def _cancellers(given: object) -> tuple[CancelOnEventRule, ...]:

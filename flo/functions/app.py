@@ -33,6 +33,7 @@ from flo.functions._options import (
     checked_lifespan,
     checked_middleware,
     patterns_of,
+    per_second_of,
     rules_of,
     settings_of,
 )
@@ -87,6 +88,7 @@ class Function(Generic[In, Out]):
         version: int,
         spread: bool,
         rules: RunSchedulingRules = _NO_RULES,
+        throttle_per_s: int = 0,
         on: tuple[str, ...] = (),
         on_filter: str = "",
         schedule: Schedule | None = None,
@@ -121,7 +123,7 @@ class Function(Generic[In, Out]):
         about: dict[str, object] = {"app": app, "version": version, "spread": spread}
         causes = {"on": on, "every": schedule and (schedule.cron or schedule.interval_ms / 1000)}
         causes["filter"] = on_filter
-        about |= _read_by_cluster(policy, rules)
+        about |= _read_by_cluster(policy, rules, throttle_per_s)
         self._about = json.dumps(about | {k: v for k, v in causes.items() if v}).encode()
         self._has_context, self._parameter = _parameters_of(code, name)
         # Below a decorator, the code that uses the context decides which kind it gets.
@@ -179,9 +181,12 @@ class Function(Generic[In, Out]):
         return () if self._parameter is None else (value,)
 
 
-def _read_by_cluster(policy: WorkerPolicy, rules: RunSchedulingRules) -> dict[str, int]:
+def _read_by_cluster(
+    policy: WorkerPolicy, rules: RunSchedulingRules, throttle_per_s: int
+) -> dict[str, int]:
     keeps_place = int(policy.waits_for_timed_out and rules.concurrency > 0)
     options = {"keep_failed_ms": policy.keep_failed_ms, "keeps_place": keeps_place}
+    options["throttle_per_s"] = throttle_per_s
     return {name: value for name, value in options.items() if value}
 
 
@@ -577,6 +582,7 @@ class App:
                 throttle_retries=throttle_retries,
                 release_waiting=release_waiting,
             ),
+            throttle_per_s=per_second_of(throttle),
             on=(patterns := patterns_of(on)),
             on_filter=checked_filter(filter, patterns),
             schedule=_schedule(every, timezone),

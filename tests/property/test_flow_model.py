@@ -4,12 +4,16 @@ import json
 from bisect import bisect_left
 from collections import Counter
 from itertools import count
+from math import ceil
 from random import Random
 
 import pytest
 
+from cluster.engine.ironflow.runs.definitions import about_of
 from cluster.levels import FLOW_CONTROL
 from cluster.primitives.runs import lanes, starting
+from cluster.primitives.runs.functions import Function
+from flo import App
 from flo.wire.messages import run as wire
 from flo.wire.messages.engine import FunctionDefineWithRules
 from flo.wire.messages.run_ids import new_id
@@ -287,17 +291,44 @@ def test_the_plays_meet_every_case():
 @pytest.mark.nightly(after=1)
 def test_a_fast_throttle_nearly_reaches_its_rate_with_late_takes(interval_ms):
     """Its takes may come in groups, so only whole seconds are promised."""
-    rng, partition, taken, per_second = Random(0), Partition(), [], 1000 / interval_ms
-    rules = RunSchedulingRules(throttle_ms=interval_ms)
-    partition.ask(FunctionDefineWithRules(NS, 0, b"f", 0, SETTINGS, b"", rules))
+    per_second = 1000 / interval_ms
+    most = fullest_second(RunSchedulingRules(throttle_ms=interval_ms), b"", per_second)
+    assert 0.85 * per_second <= most <= per_second
+
+
+def throttled(*throttle):
+    function = App(edition=2).function(name="f", throttle=throttle)(lambda: None)
+    return function._rules, function._about
+
+
+@pytest.mark.parametrize("per_second", [400, 999, 119])
+@pytest.mark.nightly(after=1)
+def test_a_rate_between_whole_milliseconds_is_not_rounded_away(per_second):
+    most = fullest_second(*throttled(per_second, "1s"), per_second)
+    assert 0.9 * per_second <= most <= per_second
+
+
+def test_the_span_of_each_fast_rate_is_close_to_it_and_never_above():
+    function = Function(bytes(8), SETTINGS, b"")
+    for rate in range(100, 1001):
+        function.rules, function.about = throttled(60 * rate, "1m")
+        span_ms, most = lanes.span_for(function)
+        assert 0.95 * rate <= 1000 * most / span_ms <= most * ceil(1000 / span_ms) <= rate
+        theirs = {"preferred_mode": "pull", "throttle": {"limit": rate, "period_ms": 1000}}
+        function.about = about_of(theirs)
+        assert lanes.span_for(function) == (span_ms, most)
+
+
+def fullest_second(rules, about, per_second):
+    rng, partition, taken = Random(0), Partition(), []
+    partition.ask(FunctionDefineWithRules(NS, 0, b"f", 0, SETTINGS, about, rules))
     numbers = range(round(1.3 * per_second))
     partition.write_all([wire.RunStart(NS, new_id(0, 0, each), b"f", b"") for each in numbers])
     while len(taken) < len(numbers):
         partition.jump(rng.randint(1, 4))
         found = partition.ask(wire.RunTaskPoll(NS, 0, (wire.ServedFunction(b"f"),), b"w", 100))
         taken += [partition.now_ms] * len(found.tasks if found else ())
-    most = max(bisect_left(taken, each + 1000) - at for at, each in enumerate(taken))
-    assert 0.85 * per_second <= most <= per_second
+    return max(bisect_left(taken, each + 1000) - at for at, each in enumerate(taken))
 
 
 def _reversed_age(real):

@@ -131,8 +131,8 @@ class LaneAudit:
         assert queue.weight == (max(1, queue.ready) if queue.rank else 0)
         assert queue.rank[:1] in (b"", queue.first[:1])
         if self._is_reviewed(lane.key):
-            rules = self._functions[lane.key[:8]].rules
-            span_ms, count = lanes.span_of(rules.throttle_ms)
+            function = self._functions[lane.key[:8]]
+            rules, (span_ms, count) = function.rules, lanes.span_for(function)
             if lane.next_ms and lane.takes:
                 assert lane.next_ms == lane.takes[-count] + span_ms
             most = lanes.capacity(rules, lane, queue.needs)

@@ -11,6 +11,7 @@ of the queue also stands in its line, where takes find it.
 
 from __future__ import annotations
 
+from functools import lru_cache
 from hashlib import blake2b
 from typing import TYPE_CHECKING, Any, Final
 
@@ -23,6 +24,7 @@ from cluster.primitives.runs.functions import (
     line_key,
 )
 from cluster.primitives.runs.inputs import value_at
+from cluster.primitives.runs.options import THROTTLE_PER_S, number_in
 from cluster.primitives.runs.record import (
     ASKING,
     DELAYED,
@@ -35,6 +37,7 @@ from cluster.primitives.runs.record import (
 from cluster.state.checksum import corrupt, seal, unseal
 from cluster.state.packing import pack, unpack
 from cluster.state.store import Table
+from flo.wire.messages.run_rules import GROUPED_MS_MAX
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
@@ -57,7 +60,6 @@ _LINES: Final = Table.LINES
 _UNLIMITED: Final = 1 << 60
 _CHANGES: Final = 2
 """The states that `settle` may always change in a queue. Only new rules call for more."""
-_GROUPED_MS_MAX: Final = 10
 _SPANS_MS: Final[list[int]] = [20, 25, 40, 50]
 _ORDER_BYTES: Final = 9
 _NAME_BYTES: Final = 14
@@ -114,7 +116,7 @@ class FlowControlState:
         """In a sticky lane: who had the run that has left last."""
         self.forget_ms: int = row[7] if len(row) > 6 else 0
         self.takes: list[int] = list(row[8]) if len(row) > 8 else []
-        """The times of the latest takes that the throttle has counted; see `span_of`."""
+        """The times of the latest takes that the throttle has counted; see `span_for`."""
         self.queues: list[LaneQueue] = []
         if len(row) > 8:
             stored: tuple[tuple[Any, ...], ...] = row[9]
@@ -147,7 +149,7 @@ def follow_rate(context: Context, function: Function, lane: FlowControlState) ->
     """Sets `next_ms` by the present rate, or to 0 if it has passed. Whoever writes the lane then
     must `settle` it."""
     now_ms, gap_ms = context.stamp_ms, function.rules.throttle_ms
-    span_ms, count = span_of(gap_ms)
+    span_ms, count = span_for(function)
     next_ms = lane.takes[-count] + span_ms if len(lane.takes) >= count else 0
     if gap_ms and lane.next_ms > now_ms and not lane.takes:
         # A lower level has given out times in advance. Only the next of them counts.
@@ -168,12 +170,33 @@ def span_of(gap_ms: int) -> tuple[int, int]:
     """A time, and the takes that a throttle allows within any such time. A short gap would be lost
     in the round trip of a take, so several share a span that divides a second."""
     best_ms, count = gap_ms, 1
-    if 0 < gap_ms <= _GROUPED_MS_MAX:
+    if 0 < gap_ms <= GROUPED_MS_MAX:
         count = 0
         for span_ms in _SPANS_MS:
             if span_ms // gap_ms * best_ms > count * span_ms:
                 best_ms, count = span_ms, span_ms // gap_ms
     return best_ms, count
+
+
+def span_for(function: Function) -> tuple[int, int]:
+    """`span_of` the function's throttle."""
+    gap_ms = function.rules.throttle_ms
+    if 1 < gap_ms <= GROUPED_MS_MAX and THROTTLE_PER_S in function.about:
+        return _closest_span(gap_ms, function.about)
+    return span_of(gap_ms)
+
+
+@lru_cache(maxsize=256)
+def _closest_span(gap_ms: int, about: bytes) -> tuple[int, int]:
+    """The span that comes closest to the rate in `about`, and lets no second exceed it."""
+    best_ms, best = span_of(gap_ms)
+    rate = number_in(about, THROTTLE_PER_S)
+    if rate * (gap_ms - 1) <= 1000:  # Else the gap is not that of this rate.
+        for span_ms in range(_SPANS_MS[0], _SPANS_MS[-1] + 1):
+            count = rate // -(-1000 // span_ms)
+            if count * best_ms > best * span_ms:
+                best_ms, best = span_ms, count
+    return best_ms, best
 
 
 def write_lane(context: Context, lane: FlowControlState) -> None:

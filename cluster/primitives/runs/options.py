@@ -19,6 +19,8 @@ LOST_LEASES_MAX: Final = b"lost_leases_max"
 """A run that has lost so many leases in a row has no attempt left."""
 KEEPS_PLACE: Final = b"keeps_place"
 """1 if workers tell when the code of a stopped run has ended: see `stopped_code`."""
+THROTTLE_PER_S: Final = b"throttle_per_s"
+"""The rate of a throttle whose `throttle_ms` was rounded up: see `lanes.span_for`."""
 
 _DIGITS_MAX: Final = 18
 
@@ -27,5 +29,9 @@ def option(context: Context, function: Function, name: bytes) -> int:
     """0 unless it is a whole number."""
     if context.level < DEPLOYS or name not in function.about:
         return 0
-    text = value_at(function.about, name) or b""
+    return number_in(function.about, name)
+
+
+def number_in(about: bytes, name: bytes) -> int:
+    text = value_at(about, name) or b""
     return min(int(text), TTL_MS_MAX) if text.isdigit() and len(text) <= _DIGITS_MAX else 0

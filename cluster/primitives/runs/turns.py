@@ -132,7 +132,7 @@ class Offer:
             run.gate = INSIDE
         if lanes.is_throttled(rules, needs):
             lane.takes.append(context.stamp_ms)
-            lane.takes = lane.takes[-lanes.span_of(rules.throttle_ms)[1] :]
+            lane.takes = lane.takes[-lanes.span_for(self._function)[1] :]
         for queue in self._queues:
             queue.turns = [rank for rank in queue.turns if rank[0] != 255 - run.priority]
         lanes.write_lane(context, lane)

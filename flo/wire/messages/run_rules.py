@@ -8,6 +8,8 @@ FIRST_RULES: Final = 9
 """The number of fields that `RunSchedulingRules` has below level 11."""
 LATER_RULES: Final = 11
 """The same below level 20."""
+GROUPED_MS_MAX: Final = 10
+"""Up to this `throttle_ms`, runs may begin in groups."""
 
 
 class FunctionRunSettings(NamedTuple):
@@ -60,7 +62,7 @@ class RunSchedulingRules(NamedTuple):
     throttle_ms: int = 0
     """The least time between two takes that begin a run of a lane. Below level 20 it is the time
     between the moments at which two runs become ready. Up to 10 ms it is their mean distance within
-    at most 50 ms."""
+    at most 50 ms, and `throttle_per_s` in the function's `about` may say the rate more exactly."""
     cancel_on: tuple[CancelOnEventRule, ...] = ()
     release_paused: bool = False
     """A paused run frees its place in its lane, and asks for another one when it is resumed."""
@@ -81,6 +83,13 @@ class RunSchedulingRules(NamedTuple):
     @property
     def has_lanes(self) -> bool:
         return bool(self.concurrency or self.debounce_ms or self.throttle_ms or self.actor_key)
+
+
+def throttle_per_s(count: int, period_ms: int) -> int:
+    """The option of that name for a throttle: its rate if that is high, and is lowered by rounding
+    the interval up to whole milliseconds. Otherwise 0."""
+    is_rounded = period_ms % count != 0 and period_ms < GROUPED_MS_MAX * count
+    return 1000 * count // period_ms if is_rounded else 0
 
 
 def row_of_rules(rules: RunSchedulingRules) -> tuple[object, ...]:

@@ -25,7 +25,12 @@ from flo.functions._store.schedules import Schedule, check_name, check_schedule,
 from flo.functions._store.trigger_filters import VARIABLES
 from flo.wire.limits import TTL_MS_MAX, U32_MAX
 from flo.wire.messages.run import FunctionInfo, FunctionList
-from flo.wire.messages.run_rules import CancelOnEventRule, FunctionRunSettings, RunSchedulingRules
+from flo.wire.messages.run_rules import (
+    CancelOnEventRule,
+    FunctionRunSettings,
+    RunSchedulingRules,
+    throttle_per_s,
+)
 from flo.wire.run_terms import CANCEL_ON_MAX, TEXT_BYTES_MAX
 
 TAKE_LEASE_MS = 10_000
@@ -276,13 +281,14 @@ def endpoint_of(definition: Message) -> HttpEndpointConfig | None:
 
 def about_of(definition: Message) -> bytes:
     """A worker of an `App` that takes over the name withdraws what the other fields announce."""
-    triggers = definition.get("triggers", ())
-    causes = {
+    triggers, throttle = definition.get("triggers", ()), definition.get("throttle")
+    fields = {
         "on": sorted({each["event"] for each in triggers if "cron" not in each}),
         "every": ";".join([each["cron"] for each in triggers if "cron" in each]),
         "endpoint": definition["preferred_mode"] == "push",
+        "throttle_per_s": throttle and throttle_per_s(throttle["limit"], throttle["period_ms"]),
     }
-    return dump({name: value for name, value in causes.items() if value} | {"ironflow": definition})
+    return dump({name: value for name, value in fields.items() if value} | {"ironflow": definition})
 
 
 def definition_in(info: FunctionInfo) -> Message:
