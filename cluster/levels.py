@@ -136,6 +136,7 @@ LEVELS: tuple[Level, ...] = (
         " that exceeds a limit is rolled back; a resume repeats a step without a result;"
         " no dead letter is dropped; one number of a backoff can be set alone;"
         " projections keep an operator's age limit of `@events`;"
+        " a stopped saga hears of children that have completed; a fast throttle keeps its rate;"
         " a commit without an open transaction has a limit on rewritten values;"
         " a partition can answer a scan with only the key of a large value.",
     ),
@@ -208,6 +209,9 @@ WRITE_MEMORY: Final = 20
 
 ROLLBACK_ROOM: Final = 20
 """From this level on a saga that exceeds a limit is rolled back, and its rollback has room."""
+
+WITHDRAWN_CALLS: Final = 20
+"""From this level on the rollback of a stopped saga waits for the answers of its children."""
 
 OPERATOR_WAITS: Final = 20
 """From this level on a resume repeats a step whose result could not be stored."""

@@ -14,6 +14,7 @@ from cluster.levels import (
     LARGE_RUNS,
     ORIGINS,
     RUNS,
+    WITHDRAWN_CALLS,
 )
 from cluster.primitives.kv.operations import DELETE, INCR, PUT
 from cluster.primitives.queue.commands import enqueue_posted
@@ -73,6 +74,7 @@ _OF_RUNS: Final[dict[object, Layout]] = {
     layouts.JOIN: (*_TO, shapes.RUN, _STEP),
     layouts.REJOIN: (*_TO, shapes.RUN, _STEP),
     layouts.LEAVE: (*_TO, shapes.RUN, _STEP),
+    layouts.WITHDRAW: (*_TO, shapes.RUN, _STEP),
     layouts.ANSWER: (*_TO, _STEP, shapes.RUN, _ENDED, shapes.LARGE_DATA, shapes.ANY_NAME),
     layouts.FORGET: (_TO[0], shapes.ANY_NAME, shapes.RUN),
 }
@@ -87,6 +89,7 @@ _STEP_AT: Final[dict[int, int]] = {
     **dict.fromkeys((layouts.ANSWER, run_ops.HEAR), 3),
 }
 """Where posts have the fields whose limits level `LARGE_RUNS` has raised."""
+_LEAVES: Final = (layouts.LEAVE, layouts.WITHDRAW)
 _OF_ENGINE: Final = frozenset((run_ops.RULE, run_ops.HEAR, layouts.FORGET))
 POSTS: Final[CommandListField] = CommandListField(_OF_CLIENTS, ITEMS_MAX)
 """The posts of a report or commit."""
@@ -107,6 +110,7 @@ _HANDLERS: Final[dict[int, Callable[[Context, Any], object]]] = {
     layouts.JOIN: messages.join,
     layouts.REJOIN: messages.rejoin,
     layouts.LEAVE: messages.leave,
+    layouts.WITHDRAW: messages.withdraw,
     layouts.ANSWER: messages.answer,
 }
 
@@ -188,6 +192,8 @@ def level_of_posts(command: Fields) -> int:
             return LARGE_RUNS
         if post[0] in (layouts.ORIGIN_START, layouts.ORIGIN_CHILD):
             level = max(level, ORIGINS)
+        elif post[0] == layouts.WITHDRAW:
+            level = max(level, WITHDRAWN_CALLS)
         elif post[0] == STREAM_APPEND_KEYED:
             level = max(level, KEYED_APPENDS)
         elif post[0] == run_ops.ORDER:
@@ -266,7 +272,7 @@ def carry_out(context: Context) -> None:
     here = context.posts.here
     while here:
         post = here.popleft()
-        cancels = post[0] == layouts.LEAVE or (post[0] == run_ops.HEAR and post[3] is None)
+        cancels = post[0] in _LEAVES or (post[0] == run_ops.HEAR and post[3] is None)
         if cancels and context.posts.room <= 0:
             context.posts.add(context, post, can_wait=True)
         else:

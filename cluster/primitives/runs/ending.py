@@ -92,13 +92,19 @@ def answer_callers(context: Context, run: Run) -> None:
     rest."""
     if not run.callers or context.posts.room <= 0:
         return
-    output, outcome, error = rows.need(context.txn, run, rows.END)
-    succeeded = run.state == COMPLETED
-    end = (DONE, output, outcome) if succeeded else (_STEP_FAILED, error, state_name(run.state))
+    end = end_of(context, run)
     while run.callers and context.posts.room > 0:
         place = _take_caller(context, run)
         answer = (ANSWER, run.namespace, place[1 : 1 + ID_BYTES], rows.step_of(place), run.id, *end)
         context.posts.add(context, answer)
+
+
+def end_of(context: Context, run: Run) -> tuple[int, bytes, bytes]:
+    """Status, output and detail of the ANSWER of an ended run."""
+    output, outcome, error = rows.need(context.txn, run, rows.END)
+    if run.state == COMPLETED:
+        return DONE, output, outcome
+    return _STEP_FAILED, error, state_name(run.state)
 
 
 def _take_caller(context: Context, run: Run) -> bytes:

@@ -227,6 +227,14 @@ def step_aside(context: Context, run: Run) -> None:
         run.gate = OUTSIDE
 
 
+def stop_asking(context: Context, run: Run) -> None:
+    """For a run that was made to wait without a task. It asks for a place again when it wakes."""
+    if run.gate not in (0, INSIDE, OUTSIDE):
+        leave(context, function_of(context, run), run)
+        run.gate = OUTSIDE
+    step_aside(context, run)
+
+
 def come_back(context: Context, function: Function, run: Run) -> None:
     """Has a resumed run ask for a place. One that waits, and finds none, asks when it wakes."""
     if run.state == READY:

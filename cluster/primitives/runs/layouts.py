@@ -31,6 +31,8 @@ ORIGIN_CHILD: Final = 0x1F049
 """the fields of START_CHILD; key, headers, scheduled time"""
 FILTERED_LIST: Final = 0x1F04A
 """A read: the fields of a listing, with the later ones."""
+WITHDRAW: Final = 0x1F04B
+"""A post with the fields of LEAVE, which is always answered."""
 
 Fields: TypeAlias = tuple[Any, ...]
 """A command; or a post, which is a command without session, sequence number and floor."""

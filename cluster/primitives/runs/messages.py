@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from cluster.levels import ORIGINS
 from cluster.primitives.runs import (
@@ -14,7 +14,7 @@ from cluster.primitives.runs import (
     steps,
     stopping,
 )
-from cluster.primitives.runs.ending import add_caller, refuse_caller
+from cluster.primitives.runs.ending import add_caller, end_of, refuse_caller
 from cluster.primitives.runs.layouts import ANSWER
 from cluster.primitives.runs.moves import enlarge, note, save
 from cluster.primitives.runs.record import CANCELLED, Run, find_run
@@ -25,6 +25,8 @@ if TYPE_CHECKING:
     from cluster.primitives.context import Context
     from cluster.primitives.runs.layouts import Fields
     from cluster.state.commands import Result
+
+_CUT: Final = int(StepStatus.CUT)
 
 
 def send(context: Context, command: Fields, *, is_posted: bool = False) -> Result:
@@ -113,6 +115,12 @@ def answer(context: Context, command: Fields) -> None:
     step = steps.read_step(context.txn, run, number)
     if step.status != steps.OPEN or step.kind != steps.CALL or step.child != child:
         return
+    if status == _CUT:
+        if stopping.stop_of(context, run) is not None:  # Else a retry has made the call again.
+            steps.end_wait(context, run, step, status, has_left=True)
+            steps.wake(context, run)
+            save(context, run)
+        return
     if len(output) > DATA_BYTES_MAX:
         if run.by_engine or not run.size_class:  # Its function may have no worker that reads it.
             status, detail = int(StepStatus.FAILED), b"refused"
@@ -160,8 +168,23 @@ def leave(context: Context, command: Fields) -> None:
     run = find_run(context.txn, namespace, run_id)
     if run is None or (context.level >= ORIGINS and _calls_again(context, run, caller, step)):
         return
-    if not rows.delete(context.txn, run, rows.caller_place(caller, step)):
-        return
+    if rows.delete(context.txn, run, rows.caller_place(caller, step)):
+        _count_out(context, run)
+
+
+def withdraw(context: Context, command: Fields) -> None:
+    """Like `leave`, and then cuts the caller's wait. If the run has ended, its own answer is ahead
+    of that, and ends the wait unless the caller has no room for it."""
+    namespace, run_id, caller, step = command[4:]
+    run, head = find_run(context.txn, namespace, run_id), (ANSWER, namespace, caller, step, run_id)
+    if run is not None and rows.delete(context.txn, run, rows.caller_place(caller, step)):
+        if run.has_ended:
+            context.posts.add(context, (*head, *end_of(context, run)))
+        _count_out(context, run)
+    context.posts.add(context, (*head, _CUT, b"", b""))
+
+
+def _count_out(context: Context, run: Run) -> None:
     run.callers -= 1
     is_left = run.only_called and not run.callers and not run.has_ended
     if is_left and stopping.stop_of(context, run) is None:

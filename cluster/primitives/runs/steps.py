@@ -122,8 +122,11 @@ def open_wait(context: Context, run: Run, step: Step, *, pooled: bool) -> None:
         run.wake_ms = step.ended_ms
 
 
-def end_wait(context: Context, run: Run, step: Step, status: int) -> None:
-    """Writes the end into an open step. The run leaves a child that has not answered."""
+def end_wait(
+    context: Context, run: Run, step: Step, status: int, *, has_left: bool = False
+) -> None:
+    """Writes the end into an open step. The run leaves a child that has not answered, unless it
+    `has_left` it."""
     txn, until_ms = context.txn, step.ended_ms
     place = rows.wait_place(until_ms, step.number)
     if status != ABANDONED:
@@ -141,7 +144,7 @@ def end_wait(context: Context, run: Run, step: Step, status: int) -> None:
         rows.delete(txn, run, step.receiver_place())
     elif step.kind == TRY and status == ELAPSED:
         flow_control.count_retry(context, run)
-    elif step.kind == CALL and step.child and not step.detail:
+    elif step.kind == CALL and step.child and not (step.detail or has_left):
         leave = (LEAVE, run.namespace, step.child, run.id, step.number)
         context.posts.add(context, leave, can_wait=True)
     run.order += 1
@@ -168,6 +171,12 @@ def end_first_wait(context: Context, run: Run, status: int) -> None:
     if step is None or step.status != OPEN:
         step = read_step(txn, run, rows.step_of(rows.first(txn, run, rows.WAIT)))
     end_wait(context, run, step, status)
+
+
+def open_steps(txn: ReadTransaction, run: Run) -> list[Step]:
+    """In the order in which their times are over."""
+    places = [place for place, _ in rows.scan(txn, run, rows.WAIT)] if run.waits else []
+    return [read_step(txn, run, rows.step_of(place)) for place in places]
 
 
 def has_news(run: Run) -> bool:

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.levels import DEPLOYS, ROLLBACK_ROOM
+from cluster.levels import DEPLOYS, ROLLBACK_ROOM, WITHDRAWN_CALLS
 from cluster.primitives.runs import event_listeners, flow_control, refusals, rows, steps
 from cluster.primitives.runs.ending import abort, finish
+from cluster.primitives.runs.layouts import WITHDRAW
 from cluster.primitives.runs.moves import enlist, function_of, move, save, withdraw
-from cluster.primitives.runs.record import FAILED, HELD, INSIDE, OUTSIDE, READY, Run
+from cluster.primitives.runs.record import FAILED, HELD, INSIDE, OUTSIDE, READY, WAITING, Run
 from flo.wire.messages.run_memos import MARKS_BYTES_MAX, join_memo, split_memo
 from flo.wire.messages.run_sagas import (
     COMPENSATES,
@@ -80,21 +81,37 @@ def stop(context: Context, run: Run, state: int, error: bytes) -> None:
 
 
 def begin(context: Context, run: Run, asked: SagaAbortState) -> None:
-    """Makes a stopped run ready for its rollback. It has no task, or its task is over."""
+    """Makes a stopped run ready for its rollback, or has it wait for the answers of its children
+    first. It has no task, or its task is over."""
     first = (ROLLBACK, b"rollback", _VALUE, steps.DONE, asked.error, None, b"", False)
     has_no_room = bool(refusals.excess(run, steps.bytes_of_step(first), steps=1))
     if (has_no_room and context.level < ROLLBACK_ROOM) or _is_rolled_back(context, run):
         finish(context, run, asked.state, asked.error)
         return
-    while run.waits:
-        steps.end_first_wait(context, run, _CUT)
+    for step in steps.open_steps(context.txn, run):
+        if step.kind != steps.CALL or not step.child or context.level < WITHDRAWN_CALLS:
+            steps.end_wait(context, run, step, _CUT)
     steps.add_step(context, run, first)
     set_memo(context, run, encode_stop(SagaAbortState(asked.state, True, asked.error)))
     run.failures, run.cached = 0, b""
-    if run.gate == OUTSIDE:
+    if run.waits:
+        withdraw_calls(context, run)
+        move(context, run, WAITING)
+        flow_control.stop_asking(context, run)
+    elif run.gate == OUTSIDE:
         flow_control.advance(context, run)
     elif run.gate in (0, INSIDE):
         move(context, run, READY)
+
+
+def withdraw_calls(context: Context, run: Run) -> None:
+    """Leaves the children of a stopped run, which then wakes only when all have answered. One that
+    has completed meanwhile may need an undo."""
+    for step in steps.open_steps(context.txn, run):
+        if step.kind == steps.CALL and step.child:
+            post = (WITHDRAW, run.namespace, step.child, run.id, step.number)
+            context.posts.add(context, post, can_wait=True)
+    run.unseen, run.least = 0, steps.URGENT * run.waits
 
 
 def begin_if_asked(context: Context, run: Run) -> None:

@@ -24,7 +24,7 @@ from cluster.primitives.runs.record import (
     Run,
     read_run,
 )
-from cluster.primitives.runs.steps import OPEN, Step
+from cluster.primitives.runs.steps import OPEN, URGENT, Step
 from cluster.primitives.sizes import bytes_of
 from cluster.primitives.transfer.export import ExportScope, scan_names
 from cluster.state.checksum import corrupt, unseal
@@ -210,7 +210,7 @@ def _head(txn: ReadTransaction, run: Run, birth: Fields) -> Fields:
         *(run.attempt, run.failures, run.holder, run.created_ms, run.taken_ms, run.ended_ms),
         0 if state <= HELD else run.created_ms if is_queued else run.due_ms,
         run.run_end_ms,
-        run.least - run.unseen if run.state == WAITING else 0,
+        min(run.least - run.unseen, URGENT) if run.state == WAITING else 0,
         rows.need(txn, run, rows.MEMO)[0] if run.memo_bytes else b"",
         *(rows.get(txn, run, rows.END) or rows.NO_END),
         *(run.steps, run.order),

@@ -20,16 +20,17 @@ from cluster.levels import (
     ORIGINS,
     PATTERN_WAITS,
     RUNS,
+    WITHDRAWN_CALLS,
 )
 from cluster.primitives.kv.commands import kv_get
 from cluster.primitives.kv.system import system_namespace
-from cluster.primitives.runs import early_lanes, lane_reviews, rows, system
+from cluster.primitives.runs import early_lanes, lane_reviews, rows, stopping, system
 from cluster.primitives.runs.delivery import carry_out
 from cluster.primitives.runs.functions import NO_RULES, Function, function_key, rules_of
 from cluster.primitives.runs.layouts import REJOIN
-from cluster.primitives.runs.record import place_run, read_run
+from cluster.primitives.runs.record import place_run, read_run, write_run
 from cluster.primitives.runs.starting import forget_if_unused
-from cluster.primitives.runs.steps import CALL, read_step
+from cluster.primitives.runs.steps import CALL, open_steps
 from cluster.primitives.sizes import bytes_of
 from cluster.primitives.transfer.marks import FORGOTTEN_MAX
 from cluster.primitives.transfer.rebuild_run import rebuild
@@ -218,10 +219,14 @@ def join_children(context: Context, run_key: bytes) -> int:
     run = read_run(context.txn, run_key)
     if run is None or not run.waits:
         return 0
-    for place, _ in list(rows.scan(context.txn, run, rows.WAIT)):
-        step = read_step(context.txn, run, rows.step_of(place))
+    waits = open_steps(context.txn, run)
+    for step in waits:
         if step.kind == CALL and step.child:
             context.posts.add(context, (REJOIN, run.namespace, step.child, run.id, step.number))
+    stop = stopping.stop_of(context, run) if context.level >= WITHDRAWN_CALLS else None
+    if stop is not None and stop.has_begun and any(it.kind == CALL for it in waits):
+        stopping.withdraw_calls(context, run)
+        write_run(context.txn, run)
     carry_out(context)
     return run.waits
 

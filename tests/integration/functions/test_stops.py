@@ -5,11 +5,14 @@ import asyncio
 import pytest
 
 import flo.testing
+from cluster.partition.outbox_relay import OutboxRelay
 from flo import Context, KVIncrOptions, RunFailedError, ValidationError
 from flo.functions import blocking
+from flo.wire.routing import partition_of_slot
 from tests.integration.functions.hotel import Hotel
 from tests.integration.functions.kit import PATIENCE_S, error_of, in_state, seen
 from tests.integration.kit import eventually
+from tests.support.builds import interpreted_only
 from tests.support.deploys import serve_ready
 from tests.support.editions import both_editions
 from tests.support.waiting import until
@@ -120,6 +123,34 @@ async def test_a_result_that_no_replay_has_seen_is_undone(node, client, app, hot
     hotel.may_answer.set()
     await seen(run, lambda details: details.steps[0].status == "done")
     await run.cancel()
+    assert (await end_of(run))[0] == "cancelled"
+    assert hotel.log == ["+a", "-a"]
+
+
+@interpreted_only("it patches the outbox relay")
+async def test_a_child_that_completes_during_the_cancel_is_undone(
+    node, client, app, hotel, monkeypatch
+):
+    def home_of(name):
+        gateway = client.runs._gateway
+        return partition_of_slot(gateway.home(name.encode()), gateway.partition_count)
+
+    @app.function
+    async def trip(ctx: Context) -> None:
+        ctx.compensate(hotel.unbook, await ctx.call(book, "a"))
+
+    await client.kv.get("connected")
+    elsewhere = next(name for name in "abcdefgh" if home_of(name) != home_of("trip"))
+    book = app.function(name=elsewhere)(hotel.book)
+    node.serve(app)
+    run = await client.start(trip)
+    child = client.runs.get((await in_state(run, "waiting")).steps[0].child)
+    await until(lambda: hotel.log)
+    with monkeypatch.context() as patch:
+        patch.setattr(OutboxRelay, "_deliver", lambda _relay, _route: None)
+        await run.cancel()
+        hotel.may_answer.set()
+        assert await child.result(PATIENCE_S) == "a"
     assert (await end_of(run))[0] == "cancelled"
     assert hotel.log == ["+a", "-a"]
 

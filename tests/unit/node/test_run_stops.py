@@ -6,9 +6,11 @@ import pytest
 
 from cluster import levels
 from cluster.primitives.table import REQUESTS, level_of
+from cluster.primitives.transfer import export_runs
 from flo.wire.messages import run as wire
 from flo.wire.messages.run_sagas import COMPENSATES, ROLLBACK, ROLLED_BACK
 from flo.wire.run_terms import NextRunAction, RunControlAction, RunState, StepStatus
+from tests.support.builds import interpreted_only
 from tests.unit.node import small_cluster
 from tests.unit.node.export_kit import copy_of
 from tests.unit.node.run_kit import NS, Runs, call, done, receive
@@ -127,6 +129,99 @@ def test_a_caller_that_leaves_does_not_end_a_rollback(runs):
     runs.order(child.run, RunControlAction.CANCEL)
     runs.order(parent.run, RunControlAction.CANCEL)
     assert roll_back(runs) == RunState.CANCELLED
+
+
+def calling_saga(runs, *slots):
+    """A saga that has called a child in each slot, and the tasks of these."""
+    runs.define(b"child")
+    parent, children = runs.held(), tuple(runs.starting(b"child", slot) for slot in slots)
+    calls = tuple(call(each.run) for each in children)
+    runs.report(parent, steps=(*calls, receive(b"paid")), posts=children, memo=COMPENSATES)
+    return parent.run, [runs.take(b"child", slot)[0] for slot in slots]
+
+
+holds_posts = interpreted_only("it patches the outbox relay")
+
+
+def hold_posts(runs, monkeypatch):
+    for node in runs.cluster.nodes.values():
+        monkeypatch.setattr(node.outbox_relay, "_deliver", lambda _route: None)
+
+
+def ends_of(runs, run):
+    return [(step.status, step.output) for step in runs.get(run).steps[:-1]]
+
+
+@holds_posts
+@pytest.mark.parametrize("stop", ["cancel", "deadline"])
+@pytest.mark.parametrize("completes_first", [True, False])
+def test_a_stopped_saga_gets_the_result_of_a_child_that_has_completed(
+    runs, monkeypatch, stop, completes_first
+):
+    runs.define(run_ms=1000)
+    parent, (near, far, slow) = calling_saga(runs, 1, 0, 2)
+    with monkeypatch.context() as patch:
+        hold_posts(runs, patch)
+        if completes_first:
+            runs.report(far, NextRunAction.COMPLETE, output=b"booked")
+        runs.order(parent, RunControlAction.CANCEL) if stop == "cancel" else runs.advance(2)
+        if not completes_first:
+            runs.report(far, NextRunAction.COMPLETE, output=b"booked")
+        assert (runs.state(near.run), runs.take()) == (RunState.CANCELLED, ())
+        runs.audit()
+    runs.advance(0.2)
+    cut = (StepStatus.CUT, b"")
+    assert ends_of(runs, parent) == [cut, (StepStatus.DONE, b"booked"), cut, cut]
+    assert runs.state(slow.run) == RunState.CANCELLED
+    assert roll_back(runs) == (RunState.CANCELLED if stop == "cancel" else RunState.TIMED_OUT)
+    runs.audit()
+
+
+@holds_posts
+async def test_a_rollback_waits_for_no_child_that_goes_on_also_after_an_import(runs, monkeypatch):
+    runs.define()
+    runs.define(b"child")
+    parent, children = runs.held(), [runs.start(b"child", slot) for slot in (0, 2)]
+    runs.report(parent, steps=tuple(map(call, children)), memo=COMPENSATES)
+    with monkeypatch.context() as patch:
+        hold_posts(runs, patch)
+        runs.order(parent.run, RunControlAction.CANCEL)
+        patch.setattr(export_runs, "read_targets", lambda _txn: [])
+        copy = await copy_of(runs)
+    for each in (copy, runs):
+        each.advance(0.2)
+        assert roll_back(each) == RunState.CANCELLED
+        assert {each.state(child) for child in children} == {RunState.READY}
+        each.audit()
+
+
+@holds_posts
+@pytest.mark.parametrize("rules", [{}, {"actor_key": b"a"}, {"sticky_ms": 1}])
+def test_a_saga_that_asks_for_a_place_at_its_cancel_asks_again(runs, monkeypatch, rules):
+    runs.rule(concurrency=1, release_waiting=True, **rules)
+    parent, _ = calling_saga(runs, 0)
+    other = runs.held()
+    runs.send(parent, b"paid", b"")
+    with monkeypatch.context() as patch:
+        hold_posts(runs, patch)
+        assert runs.order(parent, RunControlAction.CANCEL).state == RunState.WAITING
+        runs.audit()
+    runs.advance(0.2)
+    assert not runs.take()
+    runs.report(other, NextRunAction.COMPLETE)
+    assert roll_back(runs) == RunState.CANCELLED
+    runs.audit()
+
+
+@holds_posts
+def test_below_level_20_a_stop_cuts_the_calls_at_once(monkeypatch):
+    monkeypatch.setattr(small_cluster, "NEWEST", levels.WITHDRAWN_CALLS - 1)
+    runs = Runs()
+    runs.define()
+    parent, _ = calling_saga(runs, 0)
+    hold_posts(runs, monkeypatch)
+    assert runs.order(parent, RunControlAction.CANCEL).state == RunState.READY
+    assert ends_of(runs, parent) == [(StepStatus.CUT, b"")] * 2
 
 
 def test_below_level_15_memo_and_about_have_no_effect(monkeypatch):
