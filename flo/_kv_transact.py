@@ -1,6 +1,7 @@
 """The attempts of one call of `kv.transact`, for both clients."""
 
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from inspect import isawaitable
 from typing import TypeVar
 
@@ -11,11 +12,17 @@ from flo.argument_types import Duration
 from flo.exceptions import ConflictError, FloError, RequestTimeoutError, ValidationError
 from flo.kv_serializable import SerializableTransaction
 from flo.wire.messages.core import Body, KvMget, Result
+from flo.wire.messages.reservations import RESERVED_MS_MAX, reservation
 from flo.wire.status import Ran, Reason
 
 _LAST_SHARE = 0.1
 """Nothing waits for its turn in this last share of the time, where a commit would probably end
 with an unknown outcome."""
+STARVED_S = 0.2
+"""A call reserves its keys when it has spent so long on at least two refused commits."""
+_RESERVATIONS_MAX = 3
+_RESERVED_SPARE_S = 0.25
+"""A reservation lasts this much beyond twice the attempt before it, unless the commit ends it."""
 
 _T = TypeVar("_T")
 
@@ -49,6 +56,10 @@ class Attempts:
         self._deadline = self._began_at + self._budget_s
         self._conflicts = 0
         self._refused_commits = 0
+        self._lost_s = self._last_lost_s = 0.0
+        """Spent on the attempts whose commits were refused, and on the last of them."""
+        self._reservations = 0
+        self._reserved: set[bytes] = set()
         self._earlier: dict[bytes, Read] = {}
         self._txn: SerializableTransaction | None = None
 
@@ -84,6 +95,7 @@ class Attempts:
         self._txn = txn
         if self._conflicts:
             await self._wait()
+            await self._reserve_if_starved()
             # It will probably read the same keys. If it reads no others and writes nothing, it
             # needs no validation, so writers cannot starve it.
             if len(self._earlier) > 1:
@@ -93,6 +105,18 @@ class Attempts:
     async def end(self, txn: SerializableTransaction, *, has_failed: bool) -> bool:
         """True if the function's result or exception stands, false if it must run again."""
         txn._ended = True
+        stands = await self._end(txn, has_failed=has_failed)
+        if self._reserved:
+            await self._reserve(0)
+            self._reserved = set()
+        return stands
+
+    def close(self) -> None:
+        if self._txn is not None:
+            self._txn._ended, self._txn = True, None
+        self._turn.leave()
+
+    async def _end(self, txn: SerializableTransaction, *, has_failed: bool) -> bool:
         failure = txn._failure
         if failure is None and not has_failed:
             try:
@@ -103,6 +127,8 @@ class Attempts:
                     raise
                 if isinstance(error, ConflictError) and error.reason is Reason.CAS_MISMATCH:
                     self._refused_commits += 1
+                    self._last_lost_s = self._turn.now() - self._began_at
+                    self._lost_s += self._last_lost_s
                     self._note_conflict(txn)
                     return False
                 failure = error
@@ -116,10 +142,24 @@ class Attempts:
             raise failure
         return True
 
-    def close(self) -> None:
-        if self._txn is not None:
-            self._txn._ended, self._txn = True, None
-        self._turn.leave()
+    async def _reserve_if_starved(self) -> None:
+        """Others wait for a reservation, so it asks only for one that can help."""
+        is_starved = self._refused_commits > 1 and self._lost_s >= STARVED_S
+        room_s = min(RESERVED_MS_MAX / 1000, self._deadline - self._turn.now())
+        if is_starved and self._last_lost_s < room_s and self._reservations < _RESERVATIONS_MAX:
+            self._reservations += 1
+            self._reserved = set(self._earlier)
+            await self._reserve(min(2 * self._last_lost_s + _RESERVED_SPARE_S, room_s))
+            self._began_at = self._turn.now()
+
+    async def _reserve(self, duration_s: float) -> None:
+        request = reservation(
+            self._namespace, self._partition, sorted(self._reserved), int(duration_s * 1000)
+        )
+        with suppress(FloError):  # It is always refused, and never changes anything.
+            await self._caller().call(
+                request, partition=self._partition, is_write=True, timeout_ms=self._left_ms()
+            )
 
     async def _commit(self, txn: SerializableTransaction) -> bool:
         """False if there is nothing to commit. The session repeats the request until the
@@ -127,6 +167,8 @@ class Attempts:
         request = await txn._commit_request()
         if request is None:
             return False
+        if not self._reserved.isdisjoint(txn._reads.used):
+            self._reserved = set()  # The commit ends the reservation.
         await self._caller().call(
             request, partition=self._partition, is_write=True, timeout_ms=self._left_ms()
         )

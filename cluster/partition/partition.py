@@ -19,6 +19,7 @@ from cluster.partition.fatal_errors import BROKEN, tell_of
 from cluster.partition.level_check import FeatureLevelCheckWaiter
 from cluster.partition.proposing import Proposer
 from cluster.partition.reads import TRANSACT, CancellableResultWaiter, PartitionReads, Waiter
+from cluster.partition.reservations import KeyReservations
 from cluster.partition.script_rounds import ScriptBatchScheduler
 from cluster.partition.snapshot_transfer import SnapshotTransfer, TransferConfig
 from cluster.partition.space_admission import DiskSpaceAdmission
@@ -33,6 +34,7 @@ from cluster.state.errors import CorruptState
 from cluster.state.store import verified_reads
 from cluster.util.byte_budget import ByteBudget
 from cluster.util.memory_budget import MemoryBudget
+from flo.wire.runs.run_ops import COMMIT
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
@@ -147,6 +149,7 @@ class Partition:
         self.transactions = OpenTransactions(
             partition_id, clock, transaction_budget or TransactionBudget()
         )
+        self._reserved = KeyReservations(clock, self.submit)
         self._reads = PartitionReads(
             partition_id,
             group,
@@ -174,6 +177,10 @@ class Partition:
             waiter.on_not_leader(0 if nobody else self.group.leader)
         elif self.applying.disk_full or self.log_too_long:
             waiter.on_result(self.applying.refusal if self.disk_full else (Reason.SHARD_BUSY,))
+        elif (self._reserved.is_active or command[0] == COMMIT) and self._reserved.takes(
+            command, size, waiter
+        ):
+            pass
         elif command[0] in SINCE and self.refuse_new(self, command):
             FeatureLevelCheckWaiter(partial(self.refuse_new, self, command), waiter).confirm(
                 self.read
@@ -297,6 +304,8 @@ class Partition:
             self.store()
         self.waiting.tick(self._clock.monotonic())
         self.transactions.end_idle()
+        if self._reserved.is_active:
+            self._reserved.end_due()
         watched = self.replica.recent.watched
         if watched.count and not self.is_changing:
             watched.sweep(self._clock.monotonic(), self.waiting.has_any)
@@ -306,7 +315,7 @@ class Partition:
         has_work = self.disk_full or self._owes_store or self.applying.has_long_work
         is_idle = is_idle and not (is_due or self.unanswered or has_work)
         self.is_asleep = is_idle and not (
-            len(self.waiting) or len(self.transactions) or watched.count
+            len(self.waiting) or len(self.transactions) or watched.count or self._reserved.is_active
         )
         if self.is_asleep and self.replica.notifier.flags and self.group.is_leader:
             self.is_asleep = self.replica.events_due_ms > self.stamps.now_ms() + _AWAKE_MS
@@ -418,7 +427,7 @@ class Partition:
     def is_idle(self) -> bool:
         """True when no call is waiting and no entry is unapplied: nothing needs the next tick."""
         is_behind = self.group.commit_index > self.group.applied_index
-        is_busy = is_behind or self.is_changing or self._owes_store
+        is_busy = is_behind or self.is_changing or self._owes_store or self._reserved.is_active
         return not (self.unanswered or len(self.waiting) or is_busy)
 
     @property
@@ -579,12 +588,13 @@ class Partition:
         leader = self.group.leader
         self._rounds.drop()
         in_log, queued = self._commands.give_up()
+        delayed = self._reserved.give_up()
         for waiter in in_log:
             waiter.on_unknown()
         self.transactions.forget_all()
         for call in self.waiting.take_all():
             call.on_not_leader(leader)
-        for waiter in queued:
+        for waiter in [*queued, *delayed]:
             waiter.on_not_leader(leader)
         # Confirmed reads stay valid. An entry that other reads wait for may never be committed.
         self._reads.refuse_waiting_for_entry()

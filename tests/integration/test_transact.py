@@ -24,6 +24,7 @@ from flo import (
     TxnFinishedError,
     UnauthorizedError,
     ValidationError,
+    _kv_transact,
     sync,
 )
 from flo._rpc import contention
@@ -286,6 +287,36 @@ async def test_a_redis_collection_is_an_error_and_no_endless_conflict(flo_cluste
                 await client.kv.transact(key, function)
         await client.kv.transact(key, lambda txn: txn.delete(key))
         assert not await client.kv.exists(key)
+
+
+@pytest.mark.parametrize(
+    "write",
+    [lambda kv: kv.put(A, "0"), lambda kv: kv.transact(A, add_one)],
+    ids=["put", "transact"],
+)
+async def test_a_slow_function_commits_behind_a_fast_writer(
+    client, flo_cluster, flo_namespace, monkeypatch, write
+):
+    """Each attempt lasts until the writer has overtaken it, or has been held up for a while."""
+    monkeypatch.setattr(_kv_transact, "STARVED_S", 0)
+    monkeypatch.setattr(_kv_transact, "_RESERVED_SPARE_S", 2)
+    runs, writes = count(1), []
+
+    async def slow(txn):
+        run = next(runs)
+        assert run < 10, "it starves"
+        await add_one(txn)
+        await txn.put(B, "slow")
+        writes.append(asyncio.create_task(write(other.kv)))
+        await asyncio.wait(writes, timeout=None if run < 3 else 0.1)
+
+    async with FloClient(
+        flo_cluster.endpoints, namespace=flo_namespace, timeout_ms=PATIENT_MS
+    ) as other:
+        await client.kv.transact(A, slow)
+        await asyncio.gather(*writes)
+    # The delayed write has followed the commit.
+    assert (await client.kv.get(A)).version > (await client.kv.get(B)).version
 
 
 async def test_the_time_limit_covers_all_attempts(client):

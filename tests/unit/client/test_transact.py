@@ -7,6 +7,7 @@ import pytest
 from flo import ConflictError, FloError
 from flo.wire.messages import core as wire
 from flo.wire.messages.kv import TxnCommitted
+from flo.wire.messages.reservations import RESERVING
 from flo.wire.messages.run import KvCommitWithOutbox
 from flo.wire.status import Ran, Reason, Refusal
 from tests.unit.client.fake_node import Hold, Lose
@@ -73,6 +74,33 @@ async def test_conflicts_until_the_deadline(there):
     with pytest.raises(ConflictError, match=r"changed nothing.*conflicts: 2") as raised:
         await update(there, CONFLICT)
     assert (raised.value.outcome, raised.value.retryable) == ("not_applied", True)
+
+
+@pytest.mark.parametrize(
+    ("took_s", "last_writes", "sent"),
+    [
+        (0.01, True, ["commit"] * 7),
+        (3.0, True, ["commit"] * 7),
+        (0.5, True, ["commit", "commit", *[1250, "commit"] * 3, "commit", "commit"]),
+        (1.5, False, ["commit", "commit", 2000, 0]),
+    ],
+)
+async def test_a_starving_call_reserves_its_keys_if_that_can_help(there, took_s, last_writes, sent):
+    turn = there.client._open_caller().contention.new_turn(b"default")
+    turn.now, turn.note_conflict = lambda: took_s * there.runs, lambda *_: None
+    there.client._open_caller().contention.new_turn = lambda _: turn
+    there.answers[KvCommitWithOutbox] = lambda _: DONE if there.runs == 7 else CONFLICT
+
+    async def function(txn):
+        there.runs += 1
+        await txn.get("{a}1")
+        if last_writes or there.runs < 3:
+            await txn.put("{a}2", "")
+
+    await there.client.kv.transact("{a}", function, timeout_ms=60_000)
+    bodies = there.bodies(KvCommitWithOutbox)
+    assert ["commit" if b.changes else b.expected[0].version - RESERVING for b in bodies] == sent
+    assert {each.key for body in bodies for each in body.expected} == {b"{a}1"}
 
 
 async def test_reads_alone_send_no_write(there):

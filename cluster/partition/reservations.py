@@ -1,0 +1,191 @@
+"""Delays writes to the keys that a starving transaction has reserved, in the leader's memory.
+
+Nothing here is needed for correctness: the commit still checks the versions that were read. So a
+reservation simply ends at any limit, and with the leadership.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
+
+from cluster.primitives.kv.layouts import DELETE, INCR, JSON_DELETE, JSON_SET, PUT
+from cluster.primitives.transaction.layouts import TXN_COMMIT
+from flo.wire.messages.reservations import RESERVED_MS_MAX, RESERVING
+from flo.wire.runs.run_ops import COMMIT
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from cluster.partition.reads import Waiter
+    from cluster.state.commands import Command
+    from cluster.util.clock import Clock
+
+KEYS_MAX: Final = 1024
+DELAYED_MAX: Final = 1024
+DELAYED_BYTES_MAX: Final = 4 << 20
+"""All three are limits of a partition."""
+COMMANDS_MAX: Final = 32_768
+"""A reservation ends after so many commands: a delayed one makes its session keep the results of
+all later ones, and that has room for twice as many."""
+_WRITES: Final = frozenset((PUT, DELETE, INCR, JSON_SET, JSON_DELETE))
+"""A new time to live is no conflict."""
+
+_Name: TypeAlias = tuple[bytes, bytes]
+"""Namespace and key."""
+
+
+class _DelayedCommand:
+    __slots__ = ("command", "since", "size", "waiter")
+
+    def __init__(self, command: Command, size: int, waiter: Waiter, since: float) -> None:
+        self.command = command
+        self.size = size
+        self.waiter = waiter
+        self.since = since
+
+
+class _Reservation:
+    __slots__ = ("delayed", "ends_at", "names", "number", "session")
+
+    def __init__(self, session: int, names: set[_Name], ends_at: float, number: int) -> None:
+        self.session = session
+        self.names = names
+        self.ends_at = ends_at
+        self.number = number
+        """Of the command that made it."""
+        self.delayed: list[_DelayedCommand] = []
+
+
+class KeyReservations:
+    """The reservations of one partition. A write waits for at most one of them."""
+
+    def __init__(self, clock: Clock, submit: Callable[[Command, int, Waiter], None]) -> None:
+        """`submit` offers its command to `takes` again, which declines it."""
+        self.is_active = False
+        self._clock = clock
+        self._submit = submit
+        self._all: list[_Reservation] = []
+        self._by_name: dict[_Name, _Reservation] = {}
+        self._commands = 0
+        self._delayed = 0
+        self._delayed_bytes = 0
+        self._passing: Waiter | None = None
+
+    def takes(self, command: Command, size: int, waiter: Waiter) -> bool:
+        """Whether it has delayed or submitted the command. It must see all commits, and while it
+        `is_active` all commands."""
+        if waiter is self._passing:
+            return False
+        duration_ms = _duration_ms(command)
+        if not self.is_active and not duration_ms:
+            return False
+        self._commands += 1
+        delayed = _DelayedCommand(command, size, waiter, self._clock.monotonic())
+        if duration_ms:
+            self._reserve(delayed)
+            return True
+        own = self._own(command)
+        if own is not None:
+            self._pass(delayed)
+            self._end(own)
+            return True
+        blocking = self._oldest(_written(command))
+        if blocking is not None:
+            self._delay(blocking, delayed)
+        return blocking is not None
+
+    def end_due(self) -> None:
+        now = self._clock.monotonic()
+        for each in list(self._all):
+            if each.ends_at <= now or self._commands - each.number >= COMMANDS_MAX:
+                self._end(each)
+
+    def give_up(self) -> list[Waiter]:
+        """Forgets all, and returns the waiters of the delayed commands, which did not run."""
+        waiters = [delayed.waiter for each in self._all for delayed in each.delayed]
+        self._all, self._by_name, self.is_active = [], {}, False
+        self._delayed = self._delayed_bytes = 0
+        return waiters
+
+    def _reserve(self, asked: _DelayedCommand) -> None:
+        fields: Any = asked.command
+        names, now = _expected(asked.command), self._clock.monotonic()
+        # After a longer wait its client may be gone. A repeated request extends nothing.
+        is_wanted = now - asked.since < RESERVED_MS_MAX / 1000 and self._own(asked.command) is None
+        blocking = self._oldest(names) if is_wanted else None
+        if blocking is not None:
+            self._delay(blocking, asked)
+            return
+        if is_wanted and len(self._by_name) + len(names) <= KEYS_MAX:
+            ends_at = now + _duration_ms(asked.command) / 1000
+            new = _Reservation(fields[1], set(names), ends_at, self._commands)
+            self._all.append(new)
+            self._by_name.update(dict.fromkeys(names, new))
+            self.is_active = True
+        self._pass(asked)
+
+    def _own(self, command: Command) -> _Reservation | None:
+        """That of the command's session, of which it expects a key."""
+        for name in _expected(command):
+            found = self._by_name.get(name)
+            if found is not None and found.session == command[1]:
+                return found
+        return None
+
+    def _oldest(self, names: list[_Name]) -> _Reservation | None:
+        """So all copies of a command wait for the same one."""
+        found = [self._by_name[name] for name in names if name in self._by_name]
+        return min(found, key=lambda each: each.number) if found else None
+
+    def _delay(self, reservation: _Reservation, delayed: _DelayedCommand) -> None:
+        reservation.delayed.append(delayed)
+        self._delayed += 1
+        self._delayed_bytes += delayed.size
+        if self._delayed > DELAYED_MAX or self._delayed_bytes > DELAYED_BYTES_MAX:
+            self._end(reservation)
+
+    def _end(self, reservation: _Reservation) -> None:
+        if reservation not in self._all:
+            return  # A waiter has submitted another command meanwhile, which has ended it.
+        self._all.remove(reservation)
+        self.is_active = len(self._all) > 0
+        for name in reservation.names:
+            del self._by_name[name]
+        self._delayed -= len(reservation.delayed)
+        self._delayed_bytes -= sum([each.size for each in reservation.delayed])
+        for delayed in reservation.delayed:
+            if not _duration_ms(delayed.command):
+                self._pass(delayed)
+        for delayed in reservation.delayed:  # Last, so that their answers follow those writes.
+            if _duration_ms(delayed.command):
+                self._reserve(delayed)
+
+    def _pass(self, delayed: _DelayedCommand) -> None:
+        self._passing = delayed.waiter
+        try:
+            self._submit(delayed.command, delayed.size, delayed.waiter)
+        finally:
+            self._passing = None
+
+
+def _duration_ms(command: Command) -> int:
+    """0 for anything but a reservation."""
+    fields: Any = command
+    if fields[0] != COMMIT or fields[5] or fields[7] or not fields[6]:
+        return 0
+    version: int = fields[6][0][2]
+    return max(0, min(version - RESERVING, RESERVED_MS_MAX))
+
+
+def _expected(command: Command) -> list[_Name]:
+    fields: Any = command
+    return [(each[0], each[1]) for each in fields[6]] if fields[0] == COMMIT else []
+
+
+def _written(command: Command) -> list[_Name]:
+    fields: Any = command
+    if fields[0] in _WRITES:
+        return [(fields[4], fields[5])]
+    if fields[0] in (COMMIT, TXN_COMMIT):
+        return [(each[1], each[2]) for each in fields[5] if each[0] in _WRITES]
+    return []
