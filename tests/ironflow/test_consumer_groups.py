@@ -181,6 +181,12 @@ def test_an_event_comes_again_after_the_ack_wait_and_ends_as_a_dead_letter(rpc, 
             lambda: with_flo(endpoint, env, lambda flo: flo.stream.read("@topics.dlq")).records
         )
 
+    async def age_limits(flo):
+        rows = [row async for row in flo.export(flo.namespace) if row["type"] == "stream"]
+        return {row["stream"]: row.get("max_age_ms") for row in rows}
+
+    assert not with_flo(endpoint, env, age_limits)["@topics.dlq"]
+
 
 def test_a_group_passes_what_it_does_not_want_and_keeps_its_position(rpc, endpoint, env):
     publish(rpc, "a", -1)
