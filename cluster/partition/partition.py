@@ -146,9 +146,8 @@ class Partition:
         self.load = self._commands.load
         self.waiting = BlockedCalls(limits.partition_waiting_max)
         """Blocked calls: they found nothing and wait for data."""
-        self.transactions = OpenTransactions(
-            partition_id, clock, transaction_budget or TransactionBudget()
-        )
+        transaction_budget = transaction_budget or TransactionBudget()
+        self.transactions = OpenTransactions(partition_id, clock, transaction_budget)
         self._reserved = KeyReservations(clock, self.submit)
         self._reads = PartitionReads(
             partition_id,
