@@ -25,6 +25,7 @@ from cluster.held_ports import HeldPorts as HeldPorts
 from cluster.held_ports import free_ports as free_ports
 from cluster.primitives.runs.lanes import read_lane
 from cluster.primitives.runs.record import Run, read_run
+from cluster.primitives.runs.wait_timeouts import is_overdue
 from cluster.state.store import ReadTransaction, Table
 from cluster.storage.wal_config import WalConfig
 from cluster.util.clock import SystemClock
@@ -396,7 +397,7 @@ class ClockedNode:
         )
         runs = [run for each in partitions.values() for run in each.look(_unfinished) or ()]
         return runs, was_busy(self._running._core.engine) or any(
-            each.replica.timers_due_ms <= now_ms or each.look(_has_posts)
+            each.replica.timers_due_ms <= now_ms or each.look(_awaits_delivery)
             for each in partitions.values()
         )
 
@@ -411,8 +412,8 @@ def _unfinished(txn: ReadTransaction) -> list[Run]:
     return runs
 
 
-def _has_posts(txn: ReadTransaction) -> bool:
-    return any(txn.scan(Table.POSTS, b""))
+def _awaits_delivery(txn: ReadTransaction) -> bool:
+    return any(txn.scan(Table.POSTS, b"")) or any(is_overdue(txn, run) for run in _unfinished(txn))
 
 
 def _configs(directory: Path) -> dict[int, NodeConfig]:

@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 from bench.chaos.loads.lane_audit import LaneAudit
 from cluster.primitives.objects import scan_objects
-from cluster.primitives.runs import rows, steps, tags
+from cluster.primitives.runs import rows, steps, tags, wait_timeouts
 from cluster.primitives.runs.functions import (
     decode_function,
     engine_line,
@@ -114,7 +114,10 @@ def _audit_run(txn: ReadTransaction, run: Run) -> None:
     assert set(found(rows.WAIT)) == {rows.wait_place(each.ended_ms, each.number) for each in waits}
     assert set(found(rows.RECEIVER)) == {step.receiver_place() for step in receivers}
     assert not {name for name, _ in messages} & {step.name for step in receivers}
-    assert run.wake_ms == min((step.ended_ms for step in waits if step.ended_ms), default=0)
+    first_ms = min((step.ended_ms for step in waits if step.ended_ms), default=0)
+    if run.wake_ms != first_ms:
+        assert steps.first_wait(txn, run).kind == steps.EVENT
+        assert first_ms < run.wake_ms <= first_ms + wait_timeouts.PATIENCE_MS
     assert (run.messages, run.callers) == (len(messages), len(found(rows.CALLER)))
     birth = rows.need(txn, run, rows.BIRTH)
     data = len(rows.input_of(txn, run, birth)) + bytes_of_origin(birth[rows.ORIGIN_AT :])

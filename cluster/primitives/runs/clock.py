@@ -32,8 +32,8 @@ from cluster.primitives.runs.record import (
 )
 from cluster.primitives.runs.refusals import shown
 from cluster.primitives.runs.starting import forget_if_unused
-from cluster.primitives.runs.steps import ELAPSED, end_first_wait, wake
 from cluster.primitives.runs.taking import give_back
+from cluster.primitives.runs.wait_timeouts import end_due
 from cluster.primitives.stored_texts import LEASE_LOST
 from cluster.state.checksum import corrupt
 from cluster.state.store import Table
@@ -65,9 +65,7 @@ def run_due(context: Context, key: bytes) -> None:
         stopping.stop(context, run, TIMED_OUT, _RUN_OVER)
         return
     else:
-        while 0 < run.wake_ms <= now_ms and context.posts.room > 0:
-            end_first_wait(context, run, ELAPSED)
-        wake(context, run)
+        end_due(context, run)
         if run.state == HELD:
             _look_at_task(context, run)
         elif run.queue:

@@ -13,6 +13,7 @@ from cluster.primitives.runs import (
     rows,
     steps,
     stopping,
+    wait_timeouts,
 )
 from cluster.primitives.runs.ending import add_caller, end_of, refuse_caller
 from cluster.primitives.runs.layouts import ANSWER
@@ -88,6 +89,8 @@ def hear(context: Context, command: Fields) -> Result:
         note(context, run, b"cancelled", data)
         stopping.stop(context, run, CANCELLED, data)
         return 0, True, run.state
+    if wait_timeouts.hear(context, run, number, position, data):
+        return 0, False, run.state
     step = steps.read_step(txn, run, number) if number < run.steps else None
     if step is None or step.status != steps.OPEN or step.kind != steps.EVENT:
         return 0, False, run.state

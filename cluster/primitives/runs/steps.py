@@ -138,7 +138,7 @@ def end_wait(
     rows.delete(txn, run, place)
     run.waits -= 1
     context.posts.room -= STEP_COST
-    if until_ms and until_ms == run.wake_ms:
+    if 0 < until_ms <= run.wake_ms:
         run.wake_ms = rows.time_of_wait(rows.first(txn, run, rows.WAIT)) if run.waits else 0
     if step.kind == RECEIVE:
         rows.delete(txn, run, step.receiver_place())
@@ -165,12 +165,15 @@ def index_end(txn: WriteTransaction, run: Run, number: int, kind: int, status: i
 
 def end_first_wait(context: Context, run: Run, status: int) -> None:
     """Ends the open wait whose time is over first."""
-    txn = context.txn
+    end_wait(context, run, first_wait(context.txn, run), status)
+
+
+def first_wait(txn: ReadTransaction, run: Run) -> Step:
     # Most runs wait for their last step alone, which saves a scan.
     step = read_step(txn, run, run.steps - 1) if run.waits == 1 else None
     if step is None or step.status != OPEN:
         step = read_step(txn, run, rows.step_of(rows.first(txn, run, rows.WAIT)))
-    end_wait(context, run, step, status)
+    return step
 
 
 def open_steps(txn: ReadTransaction, run: Run) -> list[Step]:

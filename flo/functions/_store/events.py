@@ -25,6 +25,7 @@ from flo.functions.run_types import Emitted
 from flo.wire.limits import READ_LIMIT_MAX
 from flo.wire.messages.engine import SystemKeyChange
 from flo.wire.messages.engine_terms import EVENTS, KEEP_S, KEPT_S, TOPICS, system_key
+from flo.wire.messages.event_keys import EVENT_CURSOR
 from flo.wire.messages.run_ids import format_id
 from flo.wire.messages.stream import (
     Records,
@@ -44,7 +45,7 @@ if TYPE_CHECKING:
 
 KEY_KEEP_MS = 86_400_000
 TRIGGERS = system_key(EVENTS, b"triggers")
-CURSOR = system_key(b"", b"events")
+CURSOR = EVENT_CURSOR
 """In each partition that follows: a position, `:`, and how many starts of that record are made,
 in four digits, or `WHOLE`. So the values sort as the follower goes."""
 WHOLE = b"done"

@@ -286,3 +286,21 @@ async def test_the_registry_starts_and_changes_followers(node, client, gateway, 
         await followers._entries(lambda n: node.client(n.decode()).runs._gateway, elsewhere)
         == set()
     )
+
+
+async def test_a_wait_gets_the_event_from_before_its_deadline_however_late(
+    node, client, app, following
+):
+    @app.function
+    async def pay(ctx: Context, order: int) -> str:
+        return str(await ctx.wait_for("paid", match={"id": order}, timeout="1m", default=None))
+
+    node.serve(app)
+    runs = [await client.start(pay, order) for order in range(3)]
+    for run in runs:
+        await in_state(run, "waiting")
+    await client.emit("paid", {"id": 0})
+    await node.clock.jump("2m")
+    await client.emit("paid", {"id": 1})
+    following()
+    assert [await run.result(PATIENCE_S) for run in runs] == ["{'id': 0}", "None", "None"]

@@ -1,0 +1,83 @@
+"""Ends the waits whose time is over, in the order of their times.
+
+An event reaches its wait a moment after it was emitted, or much later while an engine restarts. So
+a wait for one is *overdue* first: a system key asks the follower, which answers with a HEAR without
+data once it has delivered all earlier events. Meanwhile `wake_ms` is the end of the patience.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from cluster.levels import OVERDUE_WAITS
+from cluster.primitives.kv.commands import kv_get
+from cluster.primitives.kv.system import system_namespace
+from cluster.primitives.runs import rows, steps, system
+from cluster.primitives.runs.moves import save
+from flo.wire.messages.event_keys import EVENT_CURSOR, overdue_key
+
+if TYPE_CHECKING:
+    from cluster.primitives.context import Context
+    from cluster.primitives.runs.record import Run
+    from cluster.state.store import ReadTransaction
+
+PATIENCE_MS: Final = 3_600_000
+"""So long after its time a wait ends even if no follower has answered."""
+
+
+def end_due(context: Context, run: Run, delivered_ms: int = 0) -> None:
+    """All events up to `delivered_ms` have reached the run."""
+    while 0 < run.wake_ms <= context.stamp_ms and context.posts.room > 0:
+        step = steps.first_wait(context.txn, run)
+        if step.kind == steps.EVENT and step.ended_ms > delivered_ms and _asks(context, run, step):
+            break
+        steps.end_wait(context, run, step, steps.ELAPSED)
+    steps.wake(context, run)
+
+
+def _asks(context: Context, run: Run, step: steps.Step) -> bool:
+    """Makes a wait overdue, unless no follower could bring it an event any more."""
+    now_ms, last_ms = context.stamp_ms, step.ended_ms + PATIENCE_MS
+    if context.level < OVERDUE_WAITS or step.ended_ms == step.began_ms or last_ms <= now_ms:
+        return False
+    if kv_get(context.txn, now_ms, system_namespace(run.namespace), EVENT_CURSOR) is None:
+        return False
+    system.write(context, run.namespace, ((overdue_key(now_ms, run.id), b"", PATIENCE_MS),))
+    run.wake_ms = last_ms
+    return True
+
+
+def hear(context: Context, run: Run, number: int, position: bytes, data: bytes) -> bool:
+    """Takes a HEAR that only shows how far the follower is: its answer, or an event that has come
+    too late for its wait. Returns false for any other."""
+    if context.level < OVERDUE_WAITS:
+        return False
+    at_ms = _time_of(position)
+    if data:
+        if not run.wake_ms or number >= run.steps:
+            return False
+        step = steps.read_step(context.txn, run, number)
+        is_wait = step.status == steps.OPEN and step.kind == steps.EVENT
+        if not (is_wait and 0 < step.ended_ms < at_ms and step.ended_ms <= context.stamp_ms):
+            return False
+        at_ms = step.ended_ms
+    if run.waits:
+        run.wake_ms = _first_ms(context.txn, run)
+        end_due(context, run, at_ms)
+        save(context, run)
+    return True
+
+
+def is_overdue(txn: ReadTransaction, run: Run) -> bool:
+    return run.wake_ms > 0 and run.wake_ms != _first_ms(txn, run)
+
+
+def _first_ms(txn: ReadTransaction, run: Run) -> int:
+    return rows.time_of_wait(rows.first(txn, run, rows.WAIT))
+
+
+def _time_of(position: bytes) -> int:
+    """0 for what is no position of a record."""
+    digits = position[:16]
+    is_valid = len(position) == 32 and not digits.strip(b"0123456789abcdef")
+    return int(digits.decode(), 16) if is_valid else 0
