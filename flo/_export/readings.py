@@ -13,7 +13,7 @@ from typing import TypeAlias, cast
 
 from flo.exceptions import FloError
 from flo.wire.admin.export import pack_rows, unpack_rows
-from flo.wire.messages.engine_terms import home_of
+from flo.wire.messages.engine_terms import WORKFLOW, home_of
 from flo.wire.messages.export import RUNS, SECTIONS, ExportRowKind, Place, Row
 from flo.wire.messages.export_runs import KEPT_MESSAGES_MAX, AssembledExportedRun
 from flo.wire.run_terms import RunState, StepKind, StepStatus
@@ -63,7 +63,8 @@ class FirstReading:
                 yield first if is_new else _updated(first, later)
                 home, first = _home(first), self._next()
             if is_new and later[0][0] == ExportRowKind.RUN:
-                yield _as_started(later)
+                if not _is_called_again(later):
+                    yield _as_started(later)
             elif is_new and (_home(later) is None or _home(later) not in (home, _home(first))):
                 # The keys of one home belong together, such as a cursor and what it has written.
                 yield later
@@ -90,15 +91,23 @@ def _advising() -> Iterator[None]:
 
 
 def _home(parts: Parts) -> tuple[object, bytes | None] | None:
-    """Namespace and home of a system key; None for anything else."""
-    if not parts or parts[0][0] != ExportRowKind.SYSTEM:
+    """Namespace and home of a system key; None for anything else, and for those of workflows."""
+    if not parts or parts[0][0] != ExportRowKind.SYSTEM or _is_of_workflow(parts[0]):
         return None
     return parts[0][1], home_of(cast(bytes, parts[0][2]))
+
+
+def _is_of_workflow(row: Row) -> bool:
+    """Whether a function or system key defines a workflow. That is taken from the second reading,
+    since new runs need the revision with which they have started."""
+    return row[0] != ExportRowKind.RUN and cast(bytes, row[2]).startswith(WORKFLOW)
 
 
 def _updated(first: Parts, later: Parts) -> Parts:
     """An object of the first reading, with what the second adds to it."""
     row = first[0]
+    if _is_of_workflow(row):
+        return later
     if row[0] == ExportRowKind.FUNCTION:
         return [(*row[:3], row[3] or later[0][3], *row[4:])]  # New runs may need it to be spread.
     if row[0] == ExportRowKind.SYSTEM or first == later:
@@ -123,6 +132,13 @@ def _messages(run: AssembledExportedRun) -> list[Row]:
     steps = [it for it in run.steps if (it.kind, it.status) == (StepKind.RECEIVE, StepStatus.DONE)]
     steps.sort(key=lambda step: step.order)
     return [*[(step.name, step.output) for step in steps], *run.messages]
+
+
+def _is_called_again(parts: Parts) -> bool:
+    """Whether a new run is the child of a call. After an import its caller makes that call again,
+    and without a key the child then has another id, so both would run."""
+    run = AssembledExportedRun(parts)
+    return bool(run.head.only_called) and not (run.origin and run.origin[0])
 
 
 def _as_started(parts: Parts) -> Parts:

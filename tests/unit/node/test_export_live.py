@@ -11,10 +11,11 @@ from flo.wire import KvIncr
 from flo.wire.messages import engine
 from flo.wire.messages import run as wire
 from flo.wire.messages.engine_terms import system_key
+from flo.wire.messages.workflow_terms import function_name, program_key
 from flo.wire.routing import partition_of
 from flo.wire.run_terms import NextRunAction, RunState
 from tests.unit.node.export_kit import Client, exported, restore
-from tests.unit.node.run_kit import NS, Runs, done, receive
+from tests.unit.node.run_kit import NS, Runs, call, done, receive
 
 PAID = (KvIncr(NS, b"paid"),)
 
@@ -66,6 +67,40 @@ async def test_a_step_that_ends_as_the_runs_are_read_comes_with_its_write(runs):
 
     key, _, run = await exported(runs, pay)
     assert (key.get("key"), len(run["steps"])) == ("paid", 1)
+
+
+@pytest.mark.parametrize("key", [b"", b"key"])
+async def test_a_child_that_will_be_called_again_with_another_id_is_left_out(runs, key):
+    """With a key it gets the same id, by which others may have sent it messages."""
+    runs.define(b"child")
+    parent, child = runs.held(), runs.starting(b"child", idempotency_key=key)
+    other = await copy_during(
+        runs, lambda: runs.report(parent, steps=(call(child.run),), posts=(child,))
+    )
+    assert [task.steps for task in other.take()] == [()]
+    assert [task.run for task in other.take(b"child")] == ([child.run] if key else [])
+
+
+async def test_a_run_of_a_workflow_that_is_deployed_meanwhile_has_its_program(runs):
+    name = function_name(b"w")
+    slot = partition_of(NS, name, 4)
+
+    def deploy(serial):
+        keys = system_key(name, b"head"), program_key(b"w", serial)
+        writes = tuple(engine.SystemKeyChange(key, b"%d" % serial) for key in keys)
+        runs.ask(engine.SystemKeysCommit(NS, slot, writes=writes))
+        runs.rule(name, version=serial)
+        runs.start(name, slot)
+
+    deploy(1)
+    objects = await exported_during(runs, lambda: deploy(2))
+
+    def found(kind, field):
+        return [it[field] for it in objects if it["type"] == kind and field in it]
+
+    assert found("run", "version") == [1, 2]
+    assert found("system", "value") == ["2", "1", "2"]
+    assert found("function", "version") == [2]
 
 
 async def test_a_run_that_is_removed_meanwhile_runs_again(runs):
