@@ -6,6 +6,7 @@ public way to read or resize it, and replacing it would override a pool that the
 
 import asyncio
 import gc
+import sys
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -24,6 +25,10 @@ def more_threads(count: int) -> Iterator[None]:
         return
     _grown.add(pool)
     pool._max_workers += count
+    if sys.version_info < (3, 12):
+        # After a backlog it counts more idle threads than it has, and so would start no others.
+        while pool._idle_semaphore.acquire(blocking=False):
+            pass
     try:
         yield
     finally:

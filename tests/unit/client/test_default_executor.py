@@ -2,7 +2,7 @@
 
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
-from threading import Barrier
+from threading import Barrier, Event
 
 import pytest
 
@@ -21,6 +21,23 @@ def test_the_threads_of_several_workers_add_up(new_loop, was_used):
         everyone = Barrier(80, timeout=30)
         with more_threads(40), more_threads(40):
             await asyncio.gather(*[asyncio.to_thread(everyone.wait) for _ in range(80)])
+
+    with asyncio.Runner(loop_factory=new_loop) as runner:
+        runner.run(main())
+
+
+@both_loops
+def test_a_pool_that_has_had_a_backlog_grows_too(new_loop):
+    async def main():
+        may_end = Event()
+        backlog = [
+            asyncio.get_running_loop().run_in_executor(None, may_end.wait) for _ in range(99)
+        ]
+        may_end.set()
+        await asyncio.gather(*backlog)
+        everyone = Barrier(40, timeout=30)
+        with more_threads(40):
+            await asyncio.gather(*[asyncio.to_thread(everyone.wait) for _ in range(40)])
 
     with asyncio.Runner(loop_factory=new_loop) as runner:
         runner.run(main())
