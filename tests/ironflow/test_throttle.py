@@ -11,7 +11,10 @@ import pytest
 from ironflow.serve import serve
 from ironflow.worker import function
 
+from cluster.engine.ironflow.runs import definitions
 from flo import App, FloClient
+from flo.wire.messages.engine import FunctionDefineWithRules
+from flo.wire.run_terms import FunctionDefineMode
 from tests.integration.functions.kit import PATIENCE_S, serving
 from tests.integration.push.kit import Port
 from tests.ironflow.kit import call
@@ -74,3 +77,20 @@ async def test_a_backlog_begins_evenly_spaced(sdk, http, endpoint, env, worker):
                 await run.result(PATIENCE_S)
         taken = [(await run.status()).taken_ms for run in runs]
     assert min(later - earlier for earlier, later in pairwise(taken)) >= INTERVAL_MS
+
+
+async def test_a_registration_adds_the_rate_that_an_earlier_release_has_not_stored(
+    http, endpoint, env
+):
+    fast = {"id": "fast", "throttle": {"limit": 999, "periodMs": 1000}}
+    call(http, "RegisterFunction", **fast)
+    async with FloClient(endpoint, namespace=env) as client:
+        await client.kv.get("connected")
+        gateway = client.runs._gateway
+        home, info = gateway.home(b"fast"), await definitions.read(gateway, b"fast")
+        earlier = info.about.replace(b'"throttle_per_s":999,', b"")
+        assert earlier != info.about
+        said = FunctionDefineMode.REPLACE.value, info.settings, earlier, info.rules
+        await gateway.write(FunctionDefineWithRules(gateway.namespace, home, b"fast", *said), home)
+        call(http, "RegisterFunction", **fast)
+        assert (await definitions.read(gateway, b"fast")).about == info.about

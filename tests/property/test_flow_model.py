@@ -319,6 +319,14 @@ def test_the_span_of_each_fast_rate_is_close_to_it_and_never_above():
         assert lanes.span_for(function) == (span_ms, most)
 
 
+@pytest.mark.parametrize("interval_ms", range(1, 11))
+def test_the_span_of_a_whole_interval_is_as_close(interval_ms):
+    function, rate = Function(bytes(8), SETTINGS, b""), 1000 / interval_ms
+    function.rules, function.about = throttled(1000, interval_ms)
+    span_ms, most = lanes.span_for(function)
+    assert 0.95 * rate <= 1000 * most / span_ms <= most * ceil(1000 / span_ms) <= rate
+
+
 def fullest_second(rules, about, per_second):
     rng, partition, taken = Random(0), Partition(), []
     partition.ask(FunctionDefineWithRules(NS, 0, b"f", 0, SETTINGS, about, rules))

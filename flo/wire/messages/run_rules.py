@@ -86,10 +86,10 @@ class RunSchedulingRules(NamedTuple):
 
 
 def throttle_per_s(count: int, period_ms: int) -> int:
-    """The option of that name for a throttle: its rate if that is high, and is lowered by rounding
-    the interval up to whole milliseconds. Otherwise 0."""
-    is_rounded = period_ms % count != 0 and period_ms < GROUPED_MS_MAX * count
-    return 1000 * count // period_ms if is_rounded else 0
+    """The option of that name for a throttle: its rate if that is high, unless its interval is a
+    whole number of milliseconds that divides a second. Otherwise 0."""
+    is_even = period_ms % count == 0 and 1000 * count % period_ms == 0
+    return 1000 * count // period_ms if period_ms < GROUPED_MS_MAX * count and not is_even else 0
 
 
 def row_of_rules(rules: RunSchedulingRules) -> tuple[object, ...]:

@@ -122,12 +122,18 @@ async def register(call: Call, request: Message) -> Message:
             now_ms = call.gateway.now_ms()
             times = old.get("version", 0) + 1, old.get("created_at", now_ms), now_ms
             definition.update(zip(_OF_VERSION, times, strict=True))
-        elif info is not None and info.rules == definitions.rules_of(old):
+        elif info is not None and _is_current(info, old):
             break
         if await change.store(definition, "updated" if old else "registered"):
             break
     await _settle(call.gateway, name)
     return {"function": _function(definition), "created": not old}
+
+
+def _is_current(info: FunctionInfo, definition: Message) -> bool:
+    """An earlier release may have derived other rules or options from the same definition."""
+    derived = definitions.rules_of(definition), definitions.about_of(definition)
+    return (info.rules, info.about) == derived
 
 
 async def update_status(call: Call, request: Message) -> Message:
