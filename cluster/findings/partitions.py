@@ -29,8 +29,21 @@ def awaits_copy(reason: str | None) -> bool:
 
 
 def no_leader(known: ClusterView) -> list[FindingDetails]:
+    if len(known.nodes) == 1 and known.nodes[0].vitals.learns_keys:
+        return by_partition(known, _rejoining)
     moved_aside = {each.node for each in known.nodes if each.vitals.damaged_folders}
     return by_partition(known, lambda each: _no_leader(each, moved_aside))
+
+
+def _rejoining(partition: PartitionView) -> Iterable[FindingDetails]:
+    """An emptied first node has given up its replicas because another node has dialed it. It knows
+    only itself until that node accepts it."""
+    if not partition.has_leader:
+        yield FindingDetails(
+            "no leader: this node has lost its data, and has not rejoined its cluster yet",
+            "start the other nodes or keep them running: they accept it after `takeover_wait_s`."
+            " Ask one of them for the state of the cluster",
+        )
 
 
 def _no_leader(partition: PartitionView, moved_aside: set[int]) -> Iterable[FindingDetails]:

@@ -511,6 +511,14 @@ def test_an_election_is_no_reason_to_restore() -> None:
         assert [e.advice for e in find(known) if e.code == "no_leader"] == ["wait a few seconds"]
 
 
+def test_an_emptied_first_node_that_waits_to_rejoin_is_no_reason_to_restore() -> None:
+    partitions = [PartitionView(0, 0, (), lost=(1,)), PartitionView(1, 0, (), (2, 3), lost=(1,))]
+    known = ClusterView([Node(1, vitals=NodeHealth(learns_keys=True))], partitions)
+    (found,) = [each for each in find(known) if each.code == "no_leader"]
+    assert "has not rejoined" in found.sentence
+    assert "restore" not in found.advice
+
+
 def test_vitals_survive_their_way_to_other_nodes() -> None:
     vitals = NodeHealth(
         "/data",
