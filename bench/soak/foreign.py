@@ -47,15 +47,6 @@ async def collections(site: Site, number: int) -> None:
         await commands.execute()
 
 
-async def many_keys(site: Site, number: int) -> None:
-    """These fill the partitions' buffers of the latest writes and deletions in half an hour."""
-    keys = [f"{{many:{number}}}{each}" for each in range(50)]
-    async with site.redis[number % len(site.redis)].pipeline(transaction=False) as commands:
-        commands.mset(dict.fromkeys(keys, number))
-        commands.delete(*keys)
-        await commands.execute()
-
-
 async def script(site: Site, number: int) -> None:
     redis: Any = site.redis[number % len(site.redis)]
     expect(await redis.eval(_SCRIPT, 1, f"script:{number}", number), number + 1)
@@ -127,7 +118,6 @@ RATES: dict[Activity, float] = {
     http: 1,
     metrics: 0.1,
     collections: 1,
-    many_keys: 1,
     script: 1,
     blocking_pop: 0.5,
     publish: 0.5,

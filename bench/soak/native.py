@@ -50,6 +50,23 @@ async def brief_keys(site: Site, number: int) -> None:
     expect(await kv.delete(f"deleted:{number}"), True)
 
 
+async def many_keys(site: Site, number: int) -> None:
+    """These fill the partitions' buffers of the latest writes and deletions in half an hour."""
+    kv, tag = site.client.kv, f"{{many:{number}}}"
+    keys = [f"{tag}{each}" for each in range(50)]
+
+    async def put_all(changes: flo.SerializableTransaction) -> None:
+        for key in keys:
+            await changes.put(key, b"")
+
+    async def delete_all(changes: flo.SerializableTransaction) -> None:
+        for key in keys:
+            await changes.delete(key)
+
+    await kv.transact(tag, put_all)
+    await kv.transact(tag, delete_all)
+
+
 async def transaction(site: Site, number: int) -> None:
     name = f"{{account:{number}}}"
     async with site.client.kv.transaction(name) as changes:
@@ -68,7 +85,7 @@ async def watch(site: Site, number: int) -> None:
 
 
 async def lock(site: Site, number: int) -> None:
-    async with site.client.lock(f"lock:{number}"):
+    async with site.client.lock(f"resource-{number}"):
         pass
 
 
@@ -159,6 +176,7 @@ RATES: dict[Activity, float] = {
     overwrite: 6,
     large_value: 1,
     brief_keys: 2,
+    many_keys: 1,
     transaction: 1,
     watch: 0.5,
     lock: 0.5,

@@ -5,6 +5,7 @@ import sys
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass
+from subprocess import PIPE
 from typing import TypeAlias
 
 from aiohttp import ClientSession
@@ -58,7 +59,7 @@ async def worker_process(cluster: MeasuredCluster) -> AsyncGenerator[asyncio.sub
     """Killed after the block, if it still runs."""
     with (cluster.directory / "workers.log").open("ab") as log:
         command = sys.executable, "-m", "bench.soak.worker", cluster.endpoints
-        process = await asyncio.create_subprocess_exec(*command, stderr=log)
+        process = await asyncio.create_subprocess_exec(*command, stdin=PIPE, stderr=log)
     try:
         yield process
     finally:

@@ -1,6 +1,7 @@
 """The soak's functions, and a process that works on them, on a queue and on a stream."""
 
 import asyncio
+import os
 import signal
 import sys
 from dataclasses import dataclass
@@ -71,7 +72,9 @@ async def _work(endpoints: str) -> None:
             for worker in workers:
                 worker.stop()
 
-        asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stop)
+        loop = asyncio.get_running_loop()
+        loop.add_signal_handler(signal.SIGTERM, stop)
+        loop.add_reader(sys.stdin, os._exit, 1)  # The benchmark has ended without stopping it.
         await asyncio.gather(*(worker.start() for worker in workers))
 
 

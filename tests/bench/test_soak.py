@@ -17,10 +17,12 @@ from bench.soak.verdict import TOLERANCES
 async def test_each_activity_succeeds(tmp_path):
     with MeasuredCluster(1, 2, tmp_path) as cluster:
         await wait_until_settled(cluster)
-        async with site_of(cluster) as site, worker_process(cluster):
+        async with site_of(cluster) as site, worker_process(cluster) as worker:
             await native.prepare(site)
             await foreign.prepare(site)
             await asyncio.gather(*(each(site, number) for each in RATES for number in (1, 2)))
+            worker.stdin.close()
+            assert await worker.wait() == 1, "a worker does not outlive the benchmark"
 
 
 def test_a_short_run_samples_all_processes(tmp_path):
