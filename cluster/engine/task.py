@@ -7,7 +7,7 @@ from cluster.engine.handlers import HandlerRegistry
 from cluster.engine.work import TaskContext
 from flo._rpc.retry_loop import insist
 from flo._util.cancellation import FAILURES, is_interruption
-from flo.exceptions import FloError, NotConnectedError
+from flo.exceptions import FloError, NotConnectedError, NotFoundError
 from flo.functions._store.values import describe, text_of
 from flo.wire.messages.run import RunTaskReport
 from flo.wire.messages.run_ids import format_id, slot_of_id
@@ -71,7 +71,7 @@ class TaskExecution:
             try:
                 await insist(send)
             except FloError as error:
-                if isinstance(error, NotConnectedError) or error.code == Reason.STALE_REPORT.name:
+                if isinstance(error, NotConnectedError) or _is_over(error):
                     return None
                 if error.outcome != "unknown":
                     return error
@@ -81,6 +81,11 @@ class TaskExecution:
             else:
                 break
         return None
+
+
+def _is_over(error: FloError) -> bool:
+    """Whether the run has moved on, or was deleted, as with its schedule."""
+    return isinstance(error, NotFoundError) or error.code == Reason.STALE_REPORT.name
 
 
 def _is_outage(error: BaseException) -> bool:

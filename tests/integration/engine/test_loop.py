@@ -6,6 +6,7 @@ import threading
 import pytest
 
 from cluster.engine import handlers
+from cluster.engine.task import TaskExecution
 from cluster.testing import ClockedNode
 from flo.exceptions import UnavailableError
 from flo.wire.messages import run as wire
@@ -93,6 +94,25 @@ async def test_a_refused_report_fails_its_run(node, monkeypatch, fields):
     ended = await runs.ended(await runs.start())
     assert (ended.summary.state, ended.summary.attempt) == (RunState.FAILED, 1)
     assert b"Error: " in ended.error
+
+
+async def test_a_run_that_is_deleted_during_its_task_is_no_failure(node, monkeypatch, caplog):
+    runs, has_ended, execute = Runs(node.client()), asyncio.Event(), TaskExecution.run
+
+    async def delete(work):
+        for action in (RunControlAction.CANCEL, RunControlAction.DELETE):
+            await runs.gateway.write(wire.RunControl(runs.namespace, work.task.run, action), 0)
+        return await echo(work)
+
+    async def watched(*arguments):
+        await execute(*arguments)
+        has_ended.set()
+
+    inject(monkeypatch, delete)
+    monkeypatch.setattr(TaskExecution, "run", watched)
+    await runs.start(lease_ms=600_000)
+    await has_ended.wait()
+    assert "rejected its result" not in caplog.text
 
 
 async def test_a_long_task_keeps_its_lease_until_its_run_is_cancelled(node, monkeypatch):
