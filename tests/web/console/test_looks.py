@@ -167,19 +167,27 @@ async def as_if_deployed(route: Route) -> None:
     await route.fulfill(response=answer, body=body)
 
 
+def with_few_colors(picture: Image.Image) -> Image.Image:
+    """The octree keeps the colors of small dots, and the commonest colors keep the backgrounds."""
+    common = sorted(picture.getcolors(1 << 24), reverse=True)[:16]
+    palette = picture.quantize(96, Image.Quantize.FASTOCTREE)
+    palette.putpalette([each for _, color in common for each in color] + palette.getpalette())
+    return picture.quantize(palette=palette, dither=Image.Dither.NONE)
+
+
 async def test_the_pictures_of_the_documentation(
     browser: Browser, nodes: EmbeddedCluster, address: str, failed_run: str, tmp_path: Path
 ) -> None:
     folder = Path(os.environ.get("FLO_PICTURES") or tmp_path)
     sizes: dict[str, int] = {}
-    desk = {"viewport": {"width": 1180, "height": 730}, "device_scale_factor": 1.5}
+    desk = {"viewport": {"width": 1280, "height": 730}, "device_scale_factor": 1.5}
     async with opened(browser, f"http://{address}/", "shop", **desk) as console:
         page = console.page
 
         async def take(name: str) -> None:
             path = folder / f"console-{name}.png"
             picture = Image.open(io.BytesIO(await page.screenshot())).convert("RGB")
-            picture.quantize(64, dither=Image.Dither.NONE).save(path, optimize=True)
+            with_few_colors(picture).save(path, optimize=True)
             sizes[path.name] = path.stat().st_size
 
         await console.open("queues", "mail", tab="dead")
@@ -190,7 +198,7 @@ async def test_the_pictures_of_the_documentation(
         await page.mouse.move(0, 0)
         await take("queue")
 
-        await page.set_viewport_size({"width": 1180, "height": 980})
+        await page.set_viewport_size({"width": 1280, "height": 980})
         await console.open("workflows", "order", "runs", "order-1043")
         await console.shows("signal matched")
         await take("workflow")
@@ -203,7 +211,7 @@ async def test_the_pictures_of_the_documentation(
         await take("runs")
 
         await page.emulate_media(color_scheme="dark")
-        await page.set_viewport_size({"width": 1180, "height": 790})
+        await page.set_viewport_size({"width": 1280, "height": 790})
         async with await page.route(f"**/v1/runs/{failed_run}/changes?*", as_if_deployed):
             await console.open("runs", failed_run)
             await console.shows('File "/srv/shop.py"')
@@ -216,7 +224,7 @@ async def test_the_pictures_of_the_documentation(
             nodes.client("visits") as client,
             customers(client),
         ):
-            await page.set_viewport_size({"width": 1180, "height": 900})
+            await page.set_viewport_size({"width": 1280, "height": 900})
             await console.open()
             await expect(page.locator(".chart dd").first).to_have_text(re.compile("[1-9]"))
             chart = console.main.get_by_role("region", name="Latency")
