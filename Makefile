@@ -33,7 +33,7 @@ FIXED    = --numprocesses $(WORKERS) --dist loadfile --no-loadscope-reorder -p n
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help run compile run-compiled test test-quick test-extended test-all unit check lint types format lock release generate site pytest docs compiled-pytest compiled-checks simulate chaos accounts run-accounts event-accounts ironflow-accounts sourcing-accounts redis-libraries bench clean
+.PHONY: help run compile run-compiled test test-quick test-extended test-all unit check lint types format lock release generate site pytest docs compiled-pytest compiled-checks simulate chaos accounts run-accounts event-accounts ironflow-accounts sourcing-accounts redis-libraries bench performance clean
 
 help: ## show this list
 	@grep -E '^[a-z-]+:.*## ' Makefile | sed -E 's/^([a-z-]+):.*## (.*)/  make \1\t\2/' | expand -t 25
@@ -194,6 +194,9 @@ redis-libraries: $(STAMP) ## Celery, RQ, BullMQ and other libraries for Redis, a
 
 bench: $(STAMP) ## measure this machine, against a cluster that it starts (ARGS="--help" lists what else there is)
 	@$(BIN)/python -m bench $(or $(ARGS),run)
+
+performance: $(STAMP) compile ## measure and write the performance page, in half an hour on an idle machine; resumes (ARGS=--help)
+	@$(BIN)/python -m bench.performance $(ARGS)
 
 clean: ## remove virtual environments, builds and caches
 	rm -rf $(VENV) .apart build .mypy_cache .pytest_cache .ruff_cache .hypothesis *.egg-info

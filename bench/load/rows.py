@@ -71,6 +71,8 @@ class ResultRow(TypedDict):
     """For each repetition, the number of operations that ended in each full second."""
     redis_benchmark_ops_s: NotRequired[float]
     """What that program reached with the same commands."""
+    version: NotRequired[str]
+    """Of the system's servers, in a comparison."""
     paired: NotRequired[PairedRatios]
     """In the row of a system that took turns with ours."""
 

@@ -7,12 +7,14 @@ own. Meanwhile one caller puts another key of that partition, again and again.
 import asyncio
 import time
 from contextlib import aclosing
+from pathlib import Path
 from statistics import median
 
 import click
 
 from bench.harness.cluster_view import wait_until_settled
 from bench.harness.measured_cluster import MeasuredCluster
+from bench.scenarios.results import header, save
 from flo import FloClient, PutOptions
 
 _WRITERS = 256
@@ -43,7 +45,8 @@ async def _put_from(client: FloClient, due: float, took_ms: list[float]) -> None
         took_ms.append(1000 * (time.monotonic() - began))
 
 
-async def _measure(client: FloClient, prefix: str, count: int) -> str:
+async def _measure(client: FloClient, prefix: str, count: int) -> tuple[float, str]:
+    """By how many seconds the report was late, and all results in words."""
     began = time.monotonic()
     await _fill(client, f"{prefix}trial-", _TRIAL_KEYS, began + 3600)
     due = time.monotonic() + 2 + 3 * (time.monotonic() - began) * count / _TRIAL_KEYS
@@ -58,21 +61,28 @@ async def _measure(client: FloClient, prefix: str, count: int) -> str:
     late_s = time.monotonic() - due - _BEHIND_S
     putting.cancel()
     puts = f"median {median(took_ms):.0f} ms, at most {max(took_ms):.0f} ms" if took_ms else "none"
-    return f"reported after {late_s:.2f} s; puts meanwhile: {puts}"
+    return late_s, f"reported after {late_s:.2f} s; puts meanwhile: {puts}"
 
 
-async def _run(cluster: MeasuredCluster, count: int) -> None:
+async def _run(cluster: MeasuredCluster, count: int) -> list[dict[str, object]]:
     await wait_until_settled(cluster)
+    rows: list[dict[str, object]] = []
     async with FloClient(cluster.endpoints, timeout_ms=30_000) as client:
         for name, prefix in (("in all partitions", "cache-"), ("in its partition", "{service}-")):
-            click.echo(f"behind {count:,} keys {name}: {await _measure(client, prefix, count)}")
+            late_s, text = await _measure(client, prefix, count)
+            click.echo(f"behind {count:,} keys {name}: {text}")
+            rows.append({"keys": count, "where": name, "late_s": late_s})
+    return rows
 
 
 @click.command(help=__doc__)
 @click.option("--keys", type=click.IntRange(1), default=50_000, show_default=True)
-def main(keys: int) -> None:
+@click.option("--json", type=click.Path(dir_okay=False, path_type=Path), help="A results file.")
+def main(keys: int, json: Path | None) -> None:
     with MeasuredCluster(3, 8) as cluster:
-        asyncio.run(_run(cluster, keys))
+        rows = asyncio.run(_run(cluster, keys))
+    if json is not None:
+        save(json, header("expiry", {"keys": keys}), rows)
 
 
 if __name__ == "__main__":

@@ -117,6 +117,7 @@ class _Comparison:
                 sample.unit_s = unit_s
             clients = self._systems[name].peer.clients
             rows.append(row(name, operation, clients, outstanding, samples, value_bytes=size))
+            rows[-1]["version"] = self._systems[name].version or ""
             if name != self._ours:
                 rows[-1]["paired"] = paired(outcome, self._ours, name)
         return rows

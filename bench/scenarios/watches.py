@@ -13,6 +13,7 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from functools import partial
 from operator import sub
 from os import getpid
+from pathlib import Path
 from random import Random
 from statistics import median, quantiles
 from typing import TypeAlias
@@ -33,6 +34,7 @@ from bench.peers.peer import ComparedCluster, LoadParameters
 from bench.peers.protobuf import put_request
 from bench.peers.watch_link import WatchConnection
 from bench.scenarios.flo_peer import FloCluster
+from bench.scenarios.results import header, save
 from flo import FloClient
 
 _CHANGES = 300
@@ -113,7 +115,7 @@ async def _delays_ms(put: _Put, prefixes: list[bytes], changed: asyncio.Semaphor
 
 async def _measure(
     clusters: Sequence[ComparedCluster], watching: _Watching, count: int, rounds: int
-) -> None:
+) -> dict[str, object]:
     """`watching` is for the first cluster."""
     prefixes = [b"key-%012d/" % number for number in range(count)]
     created, changed = asyncio.Semaphore(0), asyncio.Semaphore(0)
@@ -122,7 +124,8 @@ async def _measure(
         async with asyncio.timeout(_PATIENCE_S):
             for _ in prefixes:
                 await created.acquire()
-            click.echo(f"  opened in {time.perf_counter() - began:.1f} s")
+            open_s = time.perf_counter() - began
+            click.echo(f"  opened in {open_s:.1f} s")
             servers, own = map(sub, _memory_mib(clusters[0]), before)
             click.echo(f"  memory: servers {servers:+.0f} MiB, this process {own:+.0f} MiB")
             delays_ms = await _delays_ms(put, prefixes, changed)
@@ -131,26 +134,41 @@ async def _measure(
         # The first round creates the keys.
         _, *pairs = [[await _put_cpu_us(each) for each in clusters] for _ in range(1 + rounds)]
     watched, plain = map(median, zip(*pairs, strict=True))
-    added = ", ".join(f"{100 * (first / second - 1):+.0f} %" for first, second in pairs)
+    percents = [100 * (first / second - 1) for first, second in pairs]
+    added = ", ".join(f"{each:+.0f} %" for each in percents)
     click.echo(f"  CPU of another put: {plain:.0f} µs, with watches {watched:.0f} µs ({added})")
+    return {
+        "watches": count,
+        "open_s": open_s,
+        "servers_mib": servers,
+        "client_mib": own,
+        "p50_ms": median(delays_ms),
+        "p99_ms": p99,
+        "added_cpu_percents": percents,
+    }
 
 
 @click.command(help=__doc__)
 @click.option("--watches", type=click.IntRange(1, 50_000), default=10_000, show_default=True)
 @click.option("--rounds", type=click.IntRange(1), default=5, show_default=True)
-def main(watches: int, rounds: int) -> None:
+@click.option("--json", type=click.Path(dir_okay=False, path_type=Path), help="A results file.")
+def main(watches: int, rounds: int, json: Path | None) -> None:
     if missing := ETCD.missing():
         raise click.ClickException(missing)
     click.echo("Flo")
     with MeasuredCluster(3, 8) as watched, MeasuredCluster(3, 8) as plain:
         asyncio.run(wait_until_settled(watched))
         flos = [FloCluster(each, "leaders") for each in (watched, plain)]
-        asyncio.run(_measure(flos, partial(_flo_watches, watched.endpoints), watches, rounds))
+        watching = partial(_flo_watches, watched.endpoints)
+        ours = asyncio.run(_measure(flos, watching, watches, rounds))
     with ServerProcesses("etcd") as first, ServerProcesses("etcd") as second:
         etcds = [EtcdCluster(first), EtcdCluster(second)]
         click.echo(f"etcd {etcds[0].version}")
         watching = partial(_etcd_watches, etcds[0].leader_port())
-        asyncio.run(_measure(etcds, watching, watches, rounds))
+        theirs = asyncio.run(_measure(etcds, watching, watches, rounds))
+    if json is not None:
+        rows = [{"system": "flo", **ours}, {"system": "etcd", **theirs}]
+        save(json, header("watches", {"watches": watches, "rounds": rounds}), rows)
 
 
 if __name__ == "__main__":

@@ -12,7 +12,7 @@ from bench.harness.cluster_view import wait_until_settled
 from bench.harness.measured_cluster import MeasuredCluster
 from bench.harness.servers import ServerProcesses
 from bench.runs.program import OUTCOME_FILE, ProgramArguments
-from bench.runs.systems import SYSTEMS, ServerSetup
+from bench.runs.systems import SYSTEMS, ComparedSystem, ServerSetup
 from bench.workflows import agent_program
 from bench.workflows import systems as workflow_systems
 from cluster.storage.wal_format import (
@@ -50,8 +50,12 @@ def run_agents(
             for turns in sizes:
                 row = _measure(system, address, turns, batches)
                 print(f"{system:<12}", *(f"{row[name]:>19,}" for name in _COLUMNS), flush=True)
-                rows.append({"system": system, **row})
+                rows.append({"system": system, **row, "about": "; ".join(_of(system).requirements)})
     return rows
+
+
+def _of(system: str) -> ComparedSystem:
+    return workflow_systems.SYSTEMS["temporal"] if system == "temporal" else SYSTEMS["flo"]
 
 
 @contextmanager
@@ -70,10 +74,9 @@ def _server(system: str, place: ServerSetup) -> Generator[tuple[str, Callable[[]
 def _measure(
     system: str, address: str, turns: int, batches: Callable[[], dict[int, int]]
 ) -> dict[str, float]:
-    known = workflow_systems.SYSTEMS["temporal"] if system == "temporal" else SYSTEMS["flo"]
     given = ProgramArguments("worker", address, system, {"turns": str(turns)}, name="agent")
     with ServerProcesses("agent") as process:
-        known._replace(module=agent_program.__name__).launch(process, given)
+        _of(system)._replace(module=agent_program.__name__).launch(process, given)
         before = max(batches(), default=0)
         (process.directory / agent_program.GO_FILE).touch()
         while not process.has_ended("agent"):

@@ -18,7 +18,7 @@ QUICK = {
     "access": """cancelled_connect certificates cli client client_tls gate http_keys http_routes
         isolation key_files one_namespace operations peer_tls plain_listen resp run_ids settings""",
     "backup": "damage manifests restore",
-    "bench": "key_mixes liveness_figures pairing soak_verdict",
+    "bench": "key_mixes liveness_figures pairing performance soak_verdict",
     "chaos": "ironflow_judge sourcing_judge",
     "client_port": "http inline reader",
     "docs": "links reference",
@@ -59,7 +59,7 @@ NIGHTLY = {
     "backup": """copies freeze members node_copy_releases restore_interrupted restore_workers
         stop_before""",
     "bench": """* -command -compare -key_mixes -liveness_figures -pairing -peers_codecs
-        -soak_verdict""",
+        -performance -soak_verdict""",
     "chaos": "damage deploys hooks ironflow_accounts lasting report sourcing_accounts",
     "client_port": "hostile",
     "compat": """action_kills client_cost cut_off_node faults jobs redis_js_libraries
