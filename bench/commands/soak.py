@@ -17,16 +17,16 @@ _COLUMNS = {name: name for name in ("median", "rise", "allowed", "verdict")}
 @minutes_option("--minutes", 120, "Duration of the load, in minutes.")
 @click.option(
     "--rate",
-    type=click.FloatRange(0.01, 100),
-    default=1.0,
-    metavar="FACTOR",
-    help="Multiplies the rates of all operations, 0.01 to 100.",
+    type=click.IntRange(1, 2000),
+    default=22,
+    metavar="N",
+    help="Operations that begin each second.",
 )
 @cluster_options
 def soak(
     *,
     minutes: float,
-    rate: float,
+    rate: int,
     nodes: int,
     partitions: int,
     directory: Path | None,

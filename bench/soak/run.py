@@ -99,9 +99,9 @@ class _Sampler:
 
 
 async def run_soak(
-    cluster: MeasuredCluster, seconds: float, rate: float, report: Callable[[Sample], None]
+    cluster: MeasuredCluster, seconds: float, rate: int, report: Callable[[Sample], None]
 ) -> None:
-    """`rate` multiplies all rates. Raises RuntimeError if a process ends."""
+    """`rate` is that of all activities together. Raises RuntimeError if a process ends."""
     await wait_until_settled(cluster)
     async with site_of(cluster) as site:
         await native.prepare(site)
@@ -109,7 +109,8 @@ async def run_soak(
         async with worker_process(cluster) as worker:
             load = _Load(site)
             sampler = _Sampler(cluster, worker.pid)
-            pacers = [asyncio.create_task(load.pace(each, rate * RATES[each])) for each in RATES]
+            factor = rate / sum(RATES.values())
+            pacers = [asyncio.create_task(load.pace(each, factor * RATES[each])) for each in RATES]
             count = max(4, min(_SAMPLES, round(seconds / _INTERVAL_S_MIN)))
             try:
                 for number in range(1, count + 1):
