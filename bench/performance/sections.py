@@ -85,7 +85,8 @@ def _peers(figures: Figures) -> Iterator[str]:
     lines: list[Sequence[str]] = []
     for part in _COMPARED:
         for ours, theirs in figures.pairs(part):
-            name = _LABELS.get(ours["operation"], ours["operation"])
+            operation: str = ours["operation"]
+            name = _LABELS.get(operation, operation)
             if part == "many-keys":
                 name += f" among {figures.settings[part]['keys']:,} keys"
             elif part == "interpreted":
