@@ -39,8 +39,8 @@ _NOTES = {
     "randomkey zrandmember": "The choice is not uniform.",
     "hrandfield srandmember spop": "Above 17 members, the choice is only roughly uniform.",
     "del flushdb": "Space is freed in the background.",
-    "flushall": "It is atomic for each database, and is refused while a"
-    " [spread](limits/compatibility.md#spread-namespaces) one has keys.",
+    "flushall": "It is atomic for each database, and skips"
+    " [spread](limits/compatibility.md#spread-namespaces) ones.",
     "sort": "`ALPHA` compares bytes, and `BY nosort` gives a set in byte order.",
     "hscan sscan zscan": f"{_CURSORS} They never expire.",
     "lindex": "It takes constant time, until `LINSERT` or `LREM` has changed over 30 places.",

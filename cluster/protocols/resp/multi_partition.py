@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from shlex import quote
 from typing import TYPE_CHECKING, Final, cast
 
 from cluster.primitives.redis.keys.listing import PAGE_ROWS_MAX, ScanOptions, check_flush, to_cursor
@@ -20,11 +19,9 @@ from cluster.primitives.redis.replies import (
 from cluster.protocols.resp.scripts import EVERYWHERE
 from cluster.protocols.resp.steps import RefusedError, request, values_of
 from cluster.routing.cursor_cache import RESTARTS_MAX, ScanPosition, restarts_of
-from flo.wire.phrases import NOT_RUN
 from flo.wire.status import Ran, Refusal
 
 if TYPE_CHECKING:
-    from cluster.gate.request import ClientRequest
     from cluster.primitives.redis.command import Words
     from cluster.protocols.resp.client import Client, Keyspace
     from cluster.protocols.resp.steps import Serve, Steps
@@ -151,29 +148,10 @@ def _random(client: Client, words: Words) -> Steps[bytes]:
     return bulk(client.server.rng.choice(keys)) if keys else null(client.resp3)
 
 
-def _check_empty(space: Keyspace) -> Steps[None]:
-    """Nothing tells the keys of Redis clients in a spread namespace from those of Flo's own."""
-    pages = _PartitionPager(space, _LARGE_PAGES)
-    while pages.place is not None:
-        keys = yield from pages.read()
-        if keys:
-            name = space.namespace.decode(errors="replace")
-            raise CommandError(
-                f"ERR {NOT_RUN} FLUSHALL does not empty the spread namespace '{name}', whose keys"
-                " may belong to Flo's own clients. Use FLUSHDB in the other databases, or first run"
-                f" flo kv delete --namespace {quote(name)} --prefix '' --everything --force"
-            )
-
-
 def flush_all(client: Client, words: Words) -> Steps[bytes]:
     check_flush(words)
-    spaces = {each.namespace: each for each in [*client.server.databases, client.space]}
-    asks: list[ClientRequest] = []
-    for space in spaces.values():
-        if space.is_tagged:
-            asks.append(request(space, space.partition, (b"flushdb",), writes=True))
-        else:
-            yield from _check_empty(space)
+    spaces = [space for space in client.server.databases if space.is_tagged]
+    asks = [request(each, each.partition, (b"flushdb",), writes=True) for each in spaces]
     try:
         yield from values_of(asks)
     except RefusedError as failure:

@@ -167,12 +167,10 @@ def test_leaders_at_other_nodes_refuse_a_scripts_message_if_all_know_how(send, l
 
 
 @pytest.mark.parametrize(("database", "then"), [("5", "0"), ("default", "default")])
-@pytest.mark.parametrize("key", "abcd")
-def test_flushall_changes_nothing_while_a_spread_namespace_has_keys(send, database, then, key):
-    send("SET kept 1", f"SELECT {database}", f"SET {key} 1", f"SELECT {then}")
-    assert send("FLUSHALL")[0].startswith("ERR not run: FLUSHALL does not empty the spread")
-    assert send("SELECT 0", "DBSIZE", f"SELECT {database}", f"DEL {key}") == [b"OK", 1] * 2
+def test_flushall_empties_the_databases_and_skips_spread_namespaces(send, database, then):
+    send("SET flushed 1", f"SELECT {database}", "SET kept 1", f"SELECT {then}")
     assert send("FLUSHALL", "SELECT 0", "DBSIZE") == [b"OK", b"OK", 0]
+    assert send(f"SELECT {database}", "GET kept") == [b"OK", b"1"]
 
 
 @pytest.mark.parametrize(
