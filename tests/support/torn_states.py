@@ -86,7 +86,10 @@ class Trial:
             del self.durable[:-1]
             self.commits(1)
         if steps >= 4:
-            self.store.checkpoints.end(is_durable=True)
+            checkpoints = self.store.checkpoints
+            if self.defect == "no-pin":  # `end` reads one, and the next commits close it.
+                checkpoints._pins.append(checkpoints._env.begin())
+            checkpoints.end(is_durable=True)
 
     def crash(self):
         self.store.discard()
