@@ -22,7 +22,6 @@ from cluster.primitives.redis.topics import POPS, STREAM_READS
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-_ENDS_SLACK: Final = 1024
 _RETRIES_PER_TICK: Final = 256
 """Held calls that one tick retries: if one is refused, most are."""
 
@@ -229,7 +228,7 @@ class BlockedCalls:
                 line.pop(0 if line[0] is place else bisect_left(line, place.ticket, key=_ticket_of))
 
     def _end_overdue(self, now: float) -> None:
-        if len(self._ends) > 2 * len(self._members) + _ENDS_SLACK:
+        if len(self._ends) > 2 * len(self._members):
             self._ends = [end for end in self._ends if not end[2].is_left]
             heapify(self._ends)
         for place in self._recent:

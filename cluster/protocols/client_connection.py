@@ -161,10 +161,11 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._answers.lose()
         self._note_close()
         self.caller.leave()
-        # An incomplete request would stay until the next collection of garbage.
+        # Handlers refer to this connection, and may hold an incomplete request.
         self._requests = ClientRequestBuffer(self._gateway.new_handler(self._gateway.limits))
         if self._pusher is not None:
             self._pusher.lose()
+            self._pusher = None
         if self._linger_timer is not None:
             self._linger_timer.cancel()
         self._gateway.dismiss(self, self._answers)
@@ -228,6 +229,7 @@ class ClientConnection(asyncio.BufferedProtocol):
             self._tell_refusal(None if successor is None else successor.refuse)
         elif successor is not None:
             self.caller.leave()
+            self._answers.detach()
             waited_s = gateway.loop.time() - self._first_line_at if has_waited else 0.0
             successor.take_over(self, self._transport, data, waited_s)
         else:

@@ -144,8 +144,8 @@ class ClientResponseQueue:
         self._unread = gateway.unread
         self._unread_max: int = gateway.limits.connection_unsent_bytes_max
         self._transport: asyncio.Transport | None = transport
-        self._on_flush = on_flush
-        self._on_stall = on_stall
+        self._on_flush: Callable[[], None] | None = on_flush
+        self._on_stall: Callable[[], None] | None = on_stall
         self._slots: list[_ResponseSlot] = []
         self._out_of_order = 0
         """Unanswered requests whose responses may leave in any order; they are not in `_slots`."""
@@ -391,7 +391,8 @@ class ClientResponseQueue:
                     self._gateway.loop.call_soon(self._note_sent)
                 else:
                     self._note_sent()
-        self._on_flush()
+        if self._on_flush is not None:
+            self._on_flush()
 
     def _note_long(self, data: bytes) -> bytes | memoryview:
         """The reply to a write cannot be refused. Beyond the budget, it waits in a file."""
@@ -460,8 +461,7 @@ class ClientResponseQueue:
         if self._gateway.is_stopping:
             self._given.heard()  # As in `finish`.
         self._given.sent(self._written_bytes - self._unsent_bytes())
-        self._transport = None
-        self._presence.end()
+        self.detach()
         self.leave()
         self._given.lost(is_stopping=self._gateway.is_stopping)
         self._slots.clear()
@@ -469,6 +469,12 @@ class ClientResponseQueue:
         self._made_bytes = 0
         self.count()
         self._cancel_timer()
+
+    def detach(self) -> None:
+        """Drops the transport and the callbacks. These form reference cycles with the connection,
+        which a node's garbage collector may not visit for hours."""
+        self._transport = self._on_flush = self._on_stall = None
+        self._presence.end()
 
     def _expects_sign(self) -> bool:
         return self.pinging > 0 or self._given.awaits_sign
@@ -490,7 +496,7 @@ class ClientResponseQueue:
         taken_bytes = self._written_bytes - self._unsent_bytes()
         if taken_bytes - self._taken_bytes >= _PROGRESS_BYTES:
             self._watch_stall()
-        else:
+        elif self._on_stall is not None:
             self._on_stall()
 
     def _cancel_timer(self) -> None:

@@ -31,8 +31,8 @@ class LivenessMonitor:
         on_silence: Callable[[], None],
     ) -> None:
         self._loop = loop
-        self._is_expected = is_expected
-        self._on_silence = on_silence
+        self._is_expected: Callable[[], bool] | None = is_expected
+        self._on_silence: Callable[[], None] | None = on_silence
         self._heard_at = loop.time()
         self._is_late = False
         self._timer: asyncio.TimerHandle | None = None
@@ -54,7 +54,8 @@ class LivenessMonitor:
             self._wait(SILENCE_MAX_S)
 
     def end(self) -> None:
-        """Stops watching."""
+        """Stops watching for good, and drops the references to the connection."""
+        self._is_expected = self._on_silence = None
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
@@ -64,7 +65,7 @@ class LivenessMonitor:
 
     def _check(self) -> None:
         self._timer = None
-        if not self._is_expected():
+        if self._is_expected is None or not self._is_expected():
             return
         left_s = self._heard_at + SILENCE_MAX_S - self._loop.time()
         if left_s > 0:
@@ -74,5 +75,5 @@ class LivenessMonitor:
             # If this process stood still, data that came meanwhile has not been read yet.
             self._is_late = True
             self._wait(_AGAIN_S)
-        else:
+        elif self._on_silence is not None:
             self._on_silence()

@@ -20,7 +20,7 @@ QUICK = {
     "backup": "damage manifests restore",
     "bench": "key_mixes liveness_figures pairing performance soak_verdict",
     "chaos": "ironflow_judge sourcing_judge",
-    "client_port": "http inline reader",
+    "client_port": "closed_connections http inline reader",
     "docs": "links reference",
     "integration": """action_worker data_plane embedded failover host_program locks node_takeover
         open_directory stored_founding storing sync_client take_sessions worker_contract""",
@@ -83,7 +83,7 @@ NIGHTLY = {
 COMPILED = {
     "access": "every_route key_files keys peer_tls resp tls_port",
     "chaos": "chaos",
-    "client_port": "dialects http reader websocket",
+    "client_port": "closed_connections dialects http reader websocket",
     "integration": """builds data_plane embedded export_round_trip failover resp_connections
         planned_restarts stored_founding storing unseen_deliveries""",
     "integration/cli": "workflows",

@@ -121,6 +121,7 @@ def drop_group(work: GroupUpdate) -> None:
     delete_group_name(txn, work.prefix)
     dead_letters.forget_all(context, group)
     context.groups.delete(txn, work.opened.full)
+    context.opened_groups.pop((work.opened.stream_full, work.opened.name), None)
     for table in GROUP_TABLES:
         context.garbage.add(txn, table, work.prefix)
     work.stream.groups -= 1

@@ -259,6 +259,8 @@ def drop_stream(context: Context, full: bytes, stream: Stream, *, keeps_settings
         if keeps_settings:
             keep_settings(context, full, groups)
         context.groups.forget(txn, groups)
+        for key in [each for each in context.opened_groups if each[0] == full]:
+            del context.opened_groups[key]
         context.garbage.add(txn, Table.KV, groups)
         for table in GROUP_TABLES:
             context.garbage.add(txn, table, prefix)

@@ -160,11 +160,7 @@ class MultiExecState:
 
 class Client:
     def __init__(
-        self,
-        server: RespServerState,
-        runner: RequestRunner,
-        link: HandlerConnection,
-        wake: Callable[[], None],
+        self, server: RespServerState, runner: RequestRunner, link: HandlerConnection
     ) -> None:
         server.connections += 1
         self.id = server.connections
@@ -186,14 +182,20 @@ class Client:
         self.last_address = ""
         """Kept when it closes with requests in progress."""
         self.burst = PipelineTracker(server.clock)
-        self.wake = wake
-        """Continues with a command that waits for no partition."""
+        self.on_wake: Callable[[], None] | None = None
+        """Set only while a command waits for `wake`, as it is a reference cycle."""
         self.names: list[dict[bytes, None]] = [{}, {}, {}]
         """What it has subscribed to, by the kind."""
         self.subscribed_bytes = 0
         """Above 0 for a subscriber."""
         self.reset()
         server.clients[self.id] = self
+
+    def wake(self) -> None:
+        """Continues with a command that waits for no partition."""
+        resume, self.on_wake = self.on_wake, None
+        if resume is not None:
+            resume()
 
     def reset(self) -> None:
         self.server.subscriptions.remove_all(self)

@@ -71,7 +71,7 @@ class RespHandler(SerialHandler):
         self.runner = runner
         self.awaited = 0
         self.minds_input = server.confirmer is not None
-        self._client = Client(server, runner, link, self._wake)
+        self._client = Client(server, runner, link)
         self._queue: deque[Words | InvalidRequest] = deque()
         limits = server.config.limits
         self._reader = RespParser(self._queue, limits.value_bytes_max, limits.redis_value_bytes_max)
@@ -95,8 +95,6 @@ class RespHandler(SerialHandler):
         self._only_ask: ClientRequest | None = None
         """That of its latest step, if it had just one. It comes again if it was put off."""
         self._outcomes = PartialReplies(runner.admission.gathered)
-        self._sleeps = False
-        """The command in steps waits for `Client.wake`."""
         self._is_dropped = False
         self._keyless = 0
         """Commands since the client last had permissions."""
@@ -110,7 +108,7 @@ class RespHandler(SerialHandler):
 
     @property
     def has_backlog(self) -> bool:
-        if self._sleeps or self._asks:
+        if self._client.on_wake is not None or self._asks:
             return True
         return not self._is_dropped and (len(self._queue) > 0 or self._client.is_leaving)
 
@@ -427,7 +425,7 @@ class RespHandler(SerialHandler):
         return b"" if self.awaited else self._step(self._outcomes.take())
 
     def _wake(self) -> None:
-        self._sleeps, self.awaited = False, 0
+        self.awaited = 0
         self._client.link.send(self._step([]), needs_room=False)
 
     def _step(self, outcomes: list[Outcome] | None) -> bytes:
@@ -441,7 +439,7 @@ class RespHandler(SerialHandler):
             # Compiled, `next` would drop the value of the end.
             self._asks = steps.__next__() if outcomes is None else steps.send(outcomes)
             if not self._asks:
-                self._sleeps, self.awaited = True, 1
+                self._client.on_wake, self.awaited = self._wake, 1
             return b""
         except StopIteration as end:
             reply: bytes = end.value

@@ -31,6 +31,13 @@ MESSAGE_REQUESTS_MAX: Final = 1_024
 _PORTION_BYTES: Final = 32 << 10
 
 
+def _message_of(socket: Protocol, frame: bytes) -> bytes:
+    if not frame or socket.state is not State.OPEN:
+        return b""
+    # Not through the protocol object, whose own frames must keep their place in `receive`.
+    return Frame(Opcode.BINARY, frame).serialize(mask=False)
+
+
 class WebSocketHandler(ServerPushHandler):
     """Answers leave in any order, each in a message of its own: clients match them by their ids."""
 
@@ -42,7 +49,6 @@ class WebSocketHandler(ServerPushHandler):
         agent: bytes,
         dialect: Dialect | None = None,
     ) -> None:
-        self._limits = config.limits
         self._loop = loop
         self._link = link
         self._agent = text_of(agent)
@@ -55,6 +61,7 @@ class WebSocketHandler(ServerPushHandler):
             ops=WEBSOCKET_OPS,
         )
         self._socket = Protocol(Side.SERVER, max_size=self._flo.frame_bytes_max)
+        self._message: Callable[[bytes], bytes] = partial(_message_of, self._socket)
         self._partial_bytes = 0
         """Received since the last complete WebSocket frame."""
         self._is_binary = False
@@ -104,7 +111,9 @@ class WebSocketHandler(ServerPushHandler):
 
     def lose(self) -> None:
         self._socket.receive_eof()  # It discards an incomplete frame.
-        self._flo = FloHandler(self._limits)
+        # Both refer back to the protocol object.
+        self._socket.parser.close()
+        self._socket.parser_exc = None
 
     def farewell(self) -> bytes:
         return self._close(CloseCode.GOING_AWAY, "the node is closing the connection")
@@ -154,12 +163,6 @@ class WebSocketHandler(ServerPushHandler):
                 del self._open[request_id]
                 self._subscriptions.answered(request_id)
         return self._message(encode(answer))
-
-    def _message(self, frame: bytes) -> bytes:
-        if not frame or self._is_closed:
-            return b""
-        # Not through the protocol object, whose own frames must keep their place in `receive`.
-        return Frame(Opcode.BINARY, frame).serialize(mask=False)
 
     def _sent(self) -> bytes:
         return b"".join(self._socket.data_to_send())

@@ -119,6 +119,16 @@ def test_open_groups_and_their_members_are_bounded(monkeypatch):
         assert all(len(each._members) <= 2 for each in groups.values())
 
 
+@pytest.mark.parametrize("deletion", [kit.group_delete(), kit.delete(force=True)])
+def test_a_deleted_group_does_not_stay_open(deletion):
+    bench = filled(1)
+    taken(bench)
+    groups = bench.replica._machine.context.opened_groups
+    assert len(groups) == 1
+    bench.run(deletion)
+    assert not groups
+
+
 def test_records_that_were_read_ahead_may_be_trimmed():
     bench = filled(20)
     assert [taken(bench) for _ in range(4)] == [[0], [1], [2], [3]]
