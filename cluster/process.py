@@ -15,7 +15,7 @@ from cluster.engine.host.child import SubprocessEngine
 from cluster.errors import NodeFailedError, NodeRemovedError, StartError
 from cluster.node import NodeCore
 from cluster.util.log_lines import is_json, log_to_stderr
-from cluster.util.system_memory import anonymous_bytes, memory_bytes
+from cluster.util.system_memory import anonymous_bytes, memory_bytes, release_regularly
 from flo._util.display import escaped
 from flo._util.shutdown import StopSignals
 from flo._util.stdio import ignore_write_errors
@@ -114,6 +114,7 @@ async def _run(
     gc.collect()
     gc.freeze()
     gc.set_threshold(_COLLECT_AFTER_OBJECTS)
+    release_regularly(collects=False)
     shared = "" if config.public_listen is None else f"{config.public_listen} and "
     clients, peers = (
         each if embedding is None or each.port else "none"

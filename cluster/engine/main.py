@@ -30,6 +30,7 @@ from cluster.engine.host.socket_pairs import SocketPairConnector
 from cluster.errors import StartError
 from cluster.util.clock import SystemClock
 from cluster.util.log_lines import log_to_stderr
+from cluster.util.system_memory import release_regularly
 from flo._util.system import die_with_parent
 from flo.client import FloClient
 from flo.exceptions import FloError
@@ -138,6 +139,7 @@ async def _run(settings: dict[str, Any]) -> None:
         gc.collect()
         gc.freeze()
         gc.set_threshold(_COLLECT_AFTER_OBJECTS)
+        release_regularly(collects=True)
         _beat(outbox, keys)
         with suppress(asyncio.CancelledError):
             await serving

@@ -1,10 +1,17 @@
 """The memory that this process may have, and what it has."""
 
+import asyncio
 import ctypes
+import gc
 import mmap
 import os
+import time
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
+
+_RELEASE_SHARE = 0.001
+"""The most of the CPU time that `release_regularly` takes."""
 
 
 def memory_bytes(root: Path = Path("/")) -> int:
@@ -36,3 +43,18 @@ def trim_heap() -> None:
     """Returns the free memory of glibc's heap to the system: Python's objects cannot reuse it."""
     with suppress(AttributeError, OSError):
         ctypes.CDLL(None).malloc_trim(ctypes.c_size_t(0))
+
+
+def release_regularly(*, collects: bool, every_s: float = 60.0) -> None:
+    """Trims the heap while the event loop runs, or it would stay as large as in the worst burst.
+
+    Python starts a full garbage collection by the number of new objects, under a light load only
+    after days. `collects` adds one each time, for a process that can afford the pause.
+    """
+    began = time.thread_time()
+    if collects:
+        gc.collect()
+    trim_heap()
+    pause_s = max(every_s, (time.thread_time() - began) / _RELEASE_SHARE)
+    again = partial(release_regularly, collects=collects, every_s=every_s)
+    asyncio.get_running_loop().call_later(pause_s, again)
