@@ -7,7 +7,7 @@ import mmap
 import os
 import time
 from contextlib import suppress
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 
 _RELEASE_SHARE = 0.001
@@ -39,10 +39,15 @@ def anonymous_bytes() -> int:
     return 0
 
 
+@cache
+def _libc() -> ctypes.CDLL:
+    return ctypes.CDLL(None)
+
+
 def trim_heap() -> None:
     """Returns the free memory of glibc's heap to the system: Python's objects cannot reuse it."""
     with suppress(AttributeError, OSError):
-        ctypes.CDLL(None).malloc_trim(ctypes.c_size_t(0))
+        _libc().malloc_trim(ctypes.c_size_t(0))
 
 
 def release_regularly(*, collects: bool, every_s: float = 60.0) -> None:
