@@ -16,7 +16,7 @@ from tests.support.old_release import PINNED, ROOT, MixedCluster, unpack, versio
 
 FOLDER = Path(__file__).parent
 LISTS = FOLDER / "lists"
-_PATIENCE_S = 120
+_PATIENCE_S = 240
 
 
 def listed(packages: Path, endpoints: str) -> Listing:

@@ -7,7 +7,8 @@ from tests.releases.export import export_of
 from tests.releases.kept import Kept
 from tests.releases.seen import lacking, seen
 
-PASSING = ("key hour", "key day", "key {order:7}timed", "stream aged")
+_KEPT_A_WEEK = ("engine stream @events", "patterns stream @events")
+PASSING = ("key hour", "key day", "key {order:7}timed", "stream aged", *_KEPT_A_WEEK)
 """What has had its time by now: the nodes look at the clock of this machine."""
 STATES = ("ready", "delayed", "leased", "dead")
 TIMED_STATES = ("delayed", "held", "waiting")

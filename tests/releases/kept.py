@@ -150,7 +150,8 @@ async def running(
             stack.push_async_callback(node.stop)
             nodes.append(node)
         endpoints = ",".join(str(node.config.client_address) for node in nodes)
-        yield await stack.enter_async_context(FloClient(endpoints)), nodes
+        # The first call waits until all nodes, in this one process, have applied their logs.
+        yield await stack.enter_async_context(FloClient(endpoints, timeout_ms=30_000)), nodes
     assert not failures
 
 

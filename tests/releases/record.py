@@ -24,6 +24,8 @@ PARTITIONS = 4
 HERE = Path(__file__).parent
 SMALL_LOG = {"FLO_WAL_SEGMENT_BYTES": "8MiB", "FLO_LIMITS_LOG_BYTES_MAX": "16MiB"}
 """So that a little traffic is enough for a snapshot."""
+_SETTINGS = {"FLO_REDIS_CONFIRM_POPS": "true", "FLO_LIMITS_MEMORY_BYTES_MAX": "2000MiB"}
+"""Since 0.18.0: only with these do Redis pops have tickets, and Redis writes a memory limit."""
 _LOG_BYTES_AT_MOST = 200 << 20
 _GARBAGE_S = 0.3
 """Entries that remove garbage follow each other faster than this."""
@@ -195,6 +197,7 @@ def _client(cluster: LocalCluster) -> FloClient:
 
 async def main(release: str) -> None:
     assert not Path(flo.__file__).is_relative_to(HERE.parents[1]), "this is the present code"
+    os.environ.update(_SETTINGS)
     for recorded in (stopped, killed, three, changed):
         await recorded(release)
 

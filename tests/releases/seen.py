@@ -13,6 +13,7 @@ from flo.stream_types import StreamID, StreamReadOptions
 from flo.types import DlqListOptions
 
 _BYTES_SHOWN = 64
+_CHARACTERS_SHOWN = 1000
 
 
 async def seen(
@@ -56,6 +57,8 @@ async def seen(
     if "ranked" in namespaces:  # Since 0.17.0.
         for space in ("redis7", "redis8"):
             found[f"{space} database"] = [each async for each in client.export(space)]
+    if "limits" in namespaces:  # Since 0.18.0.
+        found |= await _of_level_20(client)
     for space, stream, group in groups:
         place = f"{space} group {stream} {group}"
         found[place] = await _group(client.with_namespace(space), stream, group)
@@ -77,6 +80,32 @@ def lacking(expected: object, found: object, place: str = "") -> list[str]:
             for each in lacking(value, other, f"{place}/{number}")
         ]
     return [] if expected == found else [f"{place}: {found!r} instead of {expected!r}"]
+
+
+async def _of_level_20(client: FloClient) -> dict[str, object]:
+    found: dict[str, object] = {}
+    for space in ("limits", "limits-last", "limits-imported"):
+        own = client.with_namespace(space)
+        found[f"{space} export"] = [_shortened(each) async for each in client.export(space)]
+        found[f"{space} usage"] = plain(await own.queue.usage("bounded"))
+        found[f"{space} search"] = plain(await own.runs.list("tagged", tags=["red"]))
+    for space in ("limits", "limits-last-full"):
+        (usage,) = (await client.namespaces.usage(space, stale=True)).namespaces
+        found[f"{space} limit"] = usage.max_bytes
+    for space in ("redis9", "redis10", "redis11", "redis12"):
+        found[f"{space} database"] = [_shortened(each) async for each in client.export(space)]
+    found["patterns export"] = [each async for each in client.export("patterns")]
+    found["patterns schedules"] = plain(await client.with_namespace("patterns").schedules.list())
+    return found
+
+
+def _shortened(value: object) -> object:
+    """An exported object, with digests for its long texts."""
+    if isinstance(value, dict):
+        return {name: _shortened(each) for name, each in value.items()}
+    if isinstance(value, str) and len(value) > _CHARACTERS_SHOWN:
+        return plain(value.encode())
+    return value
 
 
 async def _namespace(space: str, client: FloClient) -> dict[str, object]:
