@@ -74,7 +74,7 @@ NIGHTLY = {
     "ironflow": "moves",
     "releases": """cluster commented_secret event_heads identity level_11 level_12
         level_14_edition_2 level_15_stops level_16_search level_17_checkpoints level_18_machines
-        level_19_collections old_worker_restart rolling rolling_engines tables""",
+        level_19_collections old_worker_restart rolling rolling_clients rolling_engines tables""",
     "simulation": "cut_links machines",
     "web": "schemathesis",
     "web/console": "data frame looks workflows",
