@@ -120,6 +120,7 @@ LEVELS: tuple[Level, ...] = (
         " can have limits; nodes exchange log marks; entries can defer timers and cleanup; stored"
         " messages are reworded; Redis writes carry a memory limit; full disks store large changes"
         " in steps; key-shared groups order by key, not by slot; appends have deduplication keys;"
+        " each record of an append can have its own partition key; a throttle can count retries;"
         " the latest deletions are stored for watches; an entry removes more expired keys;"
         " a throttle counts the runs that begin; the keys of a function take turns; a waiting run"
         " can free its concurrency slot; an actor key can differ from the concurrency key;"
