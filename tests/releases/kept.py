@@ -41,6 +41,14 @@ class HeldClock:
         return self.now_ms
 
 
+class _StampClock:
+    """For the timestamps of a partition, which real durations would advance at half speed."""
+
+    def __init__(self, clock: HeldClock) -> None:
+        self.wall_ms, now = clock.wall_ms, clock.monotonic()
+        self.monotonic = lambda: now
+
+
 class Kept:
     """Copies of the directories of one cluster, and what was noted when they were made."""
 
@@ -148,6 +156,8 @@ async def running(
             node = NodeCore(config, clock=clock, on_failure=failures.append)
             await node.start()
             stack.push_async_callback(node.stop)
+            for partition in node.partitions.values():
+                partition.stamps._clock = _StampClock(clock)
             nodes.append(node)
         endpoints = ",".join(str(node.config.client_address) for node in nodes)
         # The first call waits until all nodes, in this one process, have applied their logs.
