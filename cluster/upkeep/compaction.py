@@ -218,6 +218,14 @@ class Compaction:
             self._run(job, lambda _: None, number, failed)
         return is_free
 
+    def has_new_damage(self, partition: int) -> bool:
+        """Whether a replica has stopped for damage, and the next tick decides on a rebuild."""
+        why = self._partitions[partition].broken or ""
+        if not why.startswith(DAMAGED) or self.cannot_rebuild(partition):
+            return False
+        before = self._damaged.get(partition)
+        return before is None or (why != before and not self._host.is_replaceable(partition))
+
     def cannot_rebuild(self, partition: int) -> bool:
         """Whether a replica has stopped for damage, and this node has no intact copy of it."""
         is_known = self._not_rebuilt.get(partition) is self._partitions[partition]
@@ -525,10 +533,7 @@ class Compaction:
         snapshot nor log, is left to a peer's copy, to `degrading` or to the operator."""
         for number, partition in self._partitions.items():
             why = partition.broken
-            if why is None or not why.startswith(DAMAGED) or self.cannot_rebuild(number):
-                continue
-            is_again = number in self._damaged
-            if is_again and (why == self._damaged[number] or self._host.is_replaceable(number)):
+            if why is None or not self.has_new_damage(number):
                 continue
             # Without peers to copy from, a snapshot that is about to be deleted counts too.
             snapshots, is_log_whole = partition.snapshots, not self._wal.group(number).base_index

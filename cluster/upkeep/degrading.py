@@ -68,7 +68,9 @@ class DegradedReplicaRestarter:
                 self._resume(number, partition)
 
     def may_resume(self, number: int) -> bool:
-        """Whether a stopped replica that this node cannot rebuild may yet restart."""
+        """Whether a stopped replica may yet restart, rebuilt or degraded."""
+        if self._compaction.has_new_damage(number):
+            return True
         has_given_up = self._attempts.get(number) == (self._partitions[number], None)
         return self._compaction.cannot_rebuild(number) and not has_given_up
 

@@ -123,6 +123,18 @@ async def test_without_an_intact_copy_the_other_rows_are_served(
         assert "damaged" in ran.stderr
 
 
+async def test_no_advice_is_given_before_the_node_has_tried_a_rebuild(tmp_path, caplog):
+    """It would be to move away a state that may be the only copy."""
+    async with cluster_of(tmp_path, partition_count=1) as cluster:
+        await _fill(cluster)
+        node = cluster.running[1]
+        node.partitions[0].stop_damaged("a wrong checksum")
+        node._advice.tell_broken(node.partitions, node._needs_no_operator)
+        async with cluster.client(**PATIENT) as client:
+            assert (await client.kv.get("contract")).value == COLD
+        assert "  mv " not in caplog.text
+
+
 @pytest.mark.parametrize("work", ["cleanup", pytest.param("a timer", marks=pytest.mark.nightly)])
 async def test_due_work_that_needs_a_damaged_row_blocks_no_other_rows(
     tmp_path, caplog, monkeypatch, work
