@@ -62,10 +62,10 @@ async def test_state_whose_file_was_cut_short_ends_the_node_once(tmp_path: Path)
                 return state.stat().st_size > 200_000
 
             await eventually("the state is stored", stored)
-        os.truncate(state, 8192)
-        async with FloClient(cluster.endpoints, timeout_ms=500) as client:
+            # The node may read the file by itself, and end before a new client could connect.
+            os.truncate(state, 8192)
             with pytest.raises(FloError):
-                await client.kv.get("key-1")
+                await client.kv.get("key-1", timeout_ms=500)
         assert cluster.processes[1].wait(60) == -signal.SIGBUS
         cluster.kill(1)  # Closes what belonged to it.
         log = cluster.directory / "node-1.log"
