@@ -12,6 +12,7 @@ from redis import Redis, ResponseError
 from bench.chaos.backlog_faults import is_full
 from bench.chaos.backlogs import BACKLOGS, ITEM_BYTES, QueueBacklog
 from bench.chaos.client_access import ClientConnectSettings
+from bench.harness.footprint import allocated_mb
 from bench.harness.isolated_env import installed, run_apart
 from cluster import Node, NodeConfig
 from tests.compat.javascript import start_node
@@ -117,9 +118,12 @@ async def scattered_deletes(cluster):
                 redis.zadd("z", {member: int(member) for member in batch})
                 members += batch
         # On so small a volume, the space kept for the log could hold a copy of all pages.
+        # The log shrinks to one segment, now or later, so it counts as free.
         ballast = [cluster.directory / f"node-{node}/ballast" for node in cluster.client_ports]
         for file in ballast:
-            file.write_bytes(bytes(max(0, shutil.disk_usage(file.parent).free - (13 << 20))))
+            state_bytes = int(1e6 * allocated_mb(file.parent / "state"))
+            usable = shutil.disk_usage(file.parent).total - state_bytes
+            file.write_bytes(bytes(max(0, usable - (18 << 20))))
         await insist("ZREM", "z", *members[::4])
         await cluster.says(1, "It is stored in steps")
         await restart(cluster)
