@@ -63,7 +63,8 @@ class LeaderBalancer:
         self._request_turn = request_turn
         self._next_check = clock.monotonic() + _CHECK_EVERY_S
         self._level: dict[int, tuple[int, float]] = {}
-        """Per partition, the level of its preferred leader, and when that last rose."""
+        """Per partition, the level that shows progress of its preferred leader, and when it last
+        showed some. Entries since the previous check do not count: they may be on their way."""
         self._leave_again_at: dict[int, float] = {}
         """Per partition, when a node with a full disk may transfer leadership again. The pause is
         for the case that the next leader's disk is no better."""
@@ -171,10 +172,10 @@ class LeaderBalancer:
         is.
         """
         level, last = partition.group.level_of(peer), partition.group.last_index
-        known, rose_at = self._level.get(number, (0, 0.0))
-        if level == last or level > known:
+        expected, rose_at = self._level.get(number, (1, 0.0))
+        if level == last or level >= expected:
             rose_at = now
-        self._level[number] = level, rose_at
+        self._level[number] = min(level + 1, last), rose_at
         return now - rose_at <= self._timing.commit_s(now) and last - level < _CLOSE
 
     async def hand_over_all(self, timeout_s: float) -> None:

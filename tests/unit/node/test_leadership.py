@@ -62,6 +62,19 @@ def test_a_replica_that_is_behind_gets_nothing() -> None:
     assert not led.group.transfers
 
 
+def test_an_entry_just_before_every_third_check_prevents_no_transfer() -> None:
+    led = Led()
+    led.network.peers.discard(2)
+    led.pass_seconds(1)
+    led.network.peers.add(2)
+    for _ in range(4):
+        led.group.last_index += 1
+        led.pass_seconds(1)
+        led.group.levels[2] = led.group.last_index
+        led.pass_seconds(2)
+    assert led.group.transfers == [2]
+
+
 def test_the_preferred_replica_keeps_its_partition() -> None:
     led = Led((1, 2, 3))
     led.pass_seconds(60)
