@@ -94,6 +94,14 @@ def test_a_script_ends_at_a_limit_that_it_cannot_catch(script):
     assert run("return 1") == b":1\r\n"
 
 
+def test_small_scripts_leave_little_garbage():
+    box = Sandbox()
+    before = box._memory_used()
+    for _ in range(200):
+        run("local t = {} for i = 1, 500 do t[i] = i end", box=box, seconds=10)
+        assert box._memory_used() < before + (512 << 10)
+
+
 def test_instructions_are_counted():
     box = Sandbox()
     box._flo[b"INSTRUCTIONS_MAX"] = 50_000

@@ -96,7 +96,7 @@ end
 
 -- Between scripts. Until it is collected, a large string can be made again without any growth.
 function flo.tidy(is_forced)
-  if is_forced or largest > LARGE_KB or gcinfo() > 2 * base + 2048 then
+  if is_forced or largest > LARGE_KB or gcinfo() > 2 * base + 256 then
     flo.forget_patterns()
     repeat -- Lua's own buffers only halve each time, and would hide growth later.
       local before = gcinfo()
