@@ -158,7 +158,8 @@ class EventLogger:
                 self._joins[node] = joins
                 version = self._reports.version(node) or "of an unknown release"
                 address = self._topology.client_addresses.get(node)
-                logger.info("node %d is connected: Flo %s, clients at %s", node, version, address)
+                clients = f", clients at {address}" if address else ""
+                logger.info("node %d is connected: Flo %s%s", node, version, clients)
 
     def _tell_founding(self, looks: Sequence[ReplicaSample], now: float) -> None:
         """Says whom a new node waits for. One that the others refuse has been told why."""

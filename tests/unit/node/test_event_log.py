@@ -117,7 +117,7 @@ def test_partitions_with_different_news_have_lines_of_their_own(caplog) -> None:
 def test_a_peer_is_told_with_its_release_each_time_it_comes(caplog) -> None:
     node = Observed(caplog)
     node.connect(2, "0.4.0 (commit abc)")
-    joined = "node 2 is connected: Flo 0.4.0 (commit abc), clients at None"
+    joined = "node 2 is connected: Flo 0.4.0 (commit abc)"
     assert node.said() == [joined]
     assert node.said() == []
     node.lose(2)
@@ -127,7 +127,7 @@ def test_a_peer_is_told_with_its_release_each_time_it_comes(caplog) -> None:
     node.links.add(3)
     node.reports.knows(3, 5)
     node.reports.connected(3)
-    assert node.said() == ["node 3 is connected: Flo 0.3.0, clients at None"]
+    assert node.said() == ["node 3 is connected: Flo 0.3.0"]
 
 
 def test_a_founding_node_names_those_it_waits_for(caplog) -> None:
