@@ -195,7 +195,7 @@ redis-libraries: $(STAMP) ## Celery, RQ, BullMQ and other libraries for Redis, a
 bench: $(STAMP) ## measure this machine, against a cluster that it starts (ARGS="--help" lists what else there is)
 	@$(BIN)/python -m bench $(or $(ARGS),run)
 
-performance: $(STAMP) compile ## measure and write the performance page, in half an hour on an idle machine; resumes (ARGS=--help)
+performance: $(STAMP) compile ## measure and write the performance page; needs an idle machine, and resumes (ARGS=--help)
 	@$(BIN)/python -m bench.performance $(ARGS)
 
 clean: ## remove virtual environments, builds and caches

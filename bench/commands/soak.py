@@ -13,7 +13,7 @@ from bench.soak.verdict import Sample, complaints, trends
 _COLUMNS = {name: name for name in ("median", "rise", "allowed", "verdict")}
 
 
-@measurement("soak", "--minutes 30 --json soak.json")
+@measurement("soak", "--minutes 90 --json soak.json")
 @minutes_option("--minutes", 120, "Duration of the load, in minutes.")
 @click.option(
     "--rate",
@@ -37,7 +37,7 @@ def soak(
 
     Clients, workers and names come and go, while the live data is constant. The exit code is 1 if
     an operation fails, or if memory, descriptors, threads, disk use or CPU time per operation rise
-    in the second half. Some tables take an hour to fill, so shorter runs can report growth.
+    in the second half. Tables take half an hour to fill, so a run below an hour reports growth.
     """
     from bench.soak.run import run_soak  # Its clients are slow to import.
 

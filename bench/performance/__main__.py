@@ -52,7 +52,7 @@ def main(
 ) -> None:
     """Measure the performance page, and write its figures, its chart and the README's headline.
 
-    It takes about half an hour on two cores, and needs an idle machine. After an interruption, the
+    It needs an idle machine, and prints an estimate of the time left. After an interruption, the
     same command measures the remaining parts. Delete the file of a part to measure it again.
     """
     parts = [part for part in PARTS if not set(part.peers) & set(without)]
