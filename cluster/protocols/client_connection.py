@@ -468,16 +468,15 @@ class ClientConnection(asyncio.BufferedProtocol):
             self._close_transport()
 
     def evict(self, is_lost: "Callable[[int], bool]") -> None:
-        """Redis clients have rules of their own, and Flo's client knows the other nodes."""
-        answers, is_tcp = self._answers, self._pusher is None
+        """Redis clients have rules of their own, and Flo's client knows the other nodes. An SDK
+        without a long poll stays: it retries a refused call, but may not reconnect."""
+        answers = self._answers
         if self._closing or self._requests.serial is not None:
             return
-        if answers.needs_other_node(is_lost):
-            if is_tcp and answers.blocked:
+        if self._pusher is None:
+            if answers.blocked and answers.needs_other_node(is_lost):
                 self.abort()  # An empty response would tell of a timeout that has not passed.
-            else:
-                self.close()
-        elif not is_tcp and answers.unanswered > len(answers.blocked):
+        elif answers.unanswered > len(answers.blocked) or answers.needs_other_node(is_lost):
             self.close()
 
     def abort(self) -> None:
