@@ -76,7 +76,7 @@ def test_fields_of_a_later_release_are_skipped(tmp_path):
         ({"format": None}, "format must be of type int"),
         ({"seed": "<b>"}, "report.seed must be of type int"),
         ({"seconds": float("nan")}, "report.seconds is out of range"),
-        ({"verdict": "fine"}, "'fine' is not a valid Status"),
+        ({"verdict": "fine"}, "'fine' is not a valid CheckStatus"),
         ({"rounds": [{"names": []}]}, "report.rounds[0].groups is missing"),
         ({"timeline": {}}, "report.timeline must be of type list"),
     ],
