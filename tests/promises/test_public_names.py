@@ -13,6 +13,7 @@ from bench.harness.local_cluster import LocalCluster
 from tests.docs.pages import pages
 from tests.promises.compare import Listing, broken
 from tests.promises.write import LISTS, listed
+from tests.support.builds import IS_COMPILED
 from tests.support.old_release import ROOT
 
 ADVICE = (
@@ -31,7 +32,11 @@ def present(cluster: LocalCluster) -> Listing:
 
 @pytest.mark.parametrize("path", sorted(LISTS.glob("*.json")), ids=lambda path: path.stem)
 def test_what_a_release_offered_is_there(path: Path, present: Listing) -> None:
-    missed = list(broken(read(path), present))
+    offered = read(path)
+    if IS_COMPILED:  # The codec is compiled, so `inspect` finds no signatures in it.
+        names = offered["names"].items()
+        offered["names"] = {name: each for name, each in names if not name.startswith("flo.wire.")}
+    missed = list(broken(offered, present))
     assert not missed, "\n".join([f"since {path.stem}:", *missed, ADVICE])
 
 

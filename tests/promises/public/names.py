@@ -182,8 +182,9 @@ def _members(where: str, kind: type) -> tuple[dict[str, Entry], set[str]]:
 
 @cache
 def _classes(module) -> dict[str, ast.ClassDef]:
-    """`inspect.getsource` would parse the module again for each class."""
-    nodes = ast.walk(ast.parse(inspect.getsource(module)))
+    """`inspect.getsource` would parse the module again for each class, and fail if compiled."""
+    source = Path(module.__file__).with_name(f"{inspect.getmodulename(module.__file__)}.py")
+    nodes = ast.walk(ast.parse(source.read_bytes()))
     return {node.name: node for node in nodes if isinstance(node, ast.ClassDef)}
 
 
