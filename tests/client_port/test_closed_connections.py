@@ -8,6 +8,7 @@ from websockets.frames import Frame, Opcode
 from flo.wire.messages.core import KvPut
 from flo.wire.messages.stream import StreamRead
 from flo.wire.subscriptions import Subscribe
+from tests.access.tls_kit import served
 from tests.client_port.kit import HANDSHAKE, frame_of, gateway_of, one_node, raw, request
 from tests.support.waiting import until
 
@@ -19,6 +20,7 @@ KINDS = {
     "ClientResponseQueue",
     "HttpConnection",
     "RespHandler",
+    "TlsSession",
     "WebSocketHandler",
 }
 SENT = {
@@ -56,4 +58,15 @@ async def test_nothing_keeps_a_closed_connection(tmp_path, kind):
             assert await client.reader.read(1)
             assert alive()
         await until(lambda: not gateway_of(node)._connections)
+        await until(lambda: not alive())
+
+
+@pytest.mark.usefixtures("no_collector")
+async def test_nothing_keeps_the_tls_state_of_a_closed_connection(tmp_path):
+    async with served(tmp_path) as node:
+        gc.freeze()
+        async with node.connect() as (reader, writer):
+            writer.write(SENT["redis"])
+            assert await reader.read(1)
+            assert "TlsSession" in alive()
         await until(lambda: not alive())
