@@ -37,7 +37,7 @@ def soak(
 
     Clients, workers and names come and go, while the live data is constant. The exit code is 1 if
     an operation fails, or if memory, descriptors, threads, disk use or CPU time per operation rise
-    in the second half. Tables take half an hour to fill, so a run below an hour reports growth.
+    in the second half. The largest tables fill in half an hour, so a run below an hour fails.
     """
     from bench.soak.run import run_soak  # Its clients are slow to import.
 
