@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
+from secrets import token_hex
 
 import cluster
 import flo
@@ -45,7 +46,8 @@ def run_example(example: Example, site: Site) -> None:
         _start_an_order(site)
     names: dict[str, object] = {"asyncio": asyncio, "cluster": cluster}
     names |= {name: getattr(flo, name) for name in flo.__all__}
-    text = site.translate_code(example.text)
+    # No call resets an entity, and the examples of both clients use the same ids.
+    text = site.translate_code(example.text).replace('"cart-', f'"cart-{token_hex(4)}-')
     code = Code(text, filename=str(example.path), first_line=example.line)
     edition = 2 if example.root == ROOT else 1  # Examples of releases keep the app they ran with.
     if example.path.is_relative_to(example.root / "flo" / "sync"):
