@@ -17,24 +17,24 @@ INTERPRETED_REASON = "only interpreted: "
 QUICK = {
     "access": """cancelled_connect certificates cli client client_tls gate http_keys http_routes
         isolation key_files one_namespace operations peer_tls plain_listen resp run_ids settings""",
-    "backup": "damage manifests restore",
+    "backup": "restore",
     "bench": "key_mixes liveness_figures pairing performance soak_verdict",
     "chaos": "ironflow_judge sourcing_judge",
     "client_port": "closed_connections http inline reader",
     "docs": "links reference",
     "integration": """action_worker data_plane embedded failover host_program locks node_takeover
-        open_directory stored_founding storing sync_client take_sessions worker_contract""",
+        open_directory stored_founding storing sync_client take_sessions""",
     "integration/cli": "workflows",
     "integration/engine": "loop",
-    "integration/events": "events followers flow_control projections",
-    "integration/functions": """blocked current_run durable history jobs
-        replay sagas schedules search secrets strict_runs telemetry tracebacks""",
-    "integration/jobs": "busy_partition runner transitions",
+    "integration/events": "events",
+    "integration/functions": "current_run durable history jobs secrets strict_runs tracebacks",
+    "integration/jobs": "busy_partition runner",
     "integration/monitor": "doctor",
     "integration/push": "checks endpoint pusher",
-    "ironflow": "buckets api_server entities functions runs steps topics webhooks websocket",
+    "ironflow": "buckets api_server entities runs steps topics websocket",
     "promises": "compare snippets",
-    "property": "*",
+    "property": """* -argument_forms -deploys -export -fairness -flow_model -group_key_independence
+        -json_path -lane_requests -node_scan -plain_puts -prompt_edits -run_follow -watch_sets""",
     "releases": "reading",
     "resp": "scripts streams",
     "simulation": "first_start short",
@@ -44,11 +44,12 @@ QUICK = {
     "unit/histories": "*",
     "unit/members": "*",
     "unit/node": """* -embedded -export_engine -export_runs -frozen_states -large_requests
-        -abandoned_commands -flow_control -large_runs -run_cache -run_overflow -run_tags -run_turns
-        -log_lines -run_edits -run_origins -run_places -snapshot_crashes -staging -work_per_pass""",
+        -abandoned_commands -flow_control -large_runs -log_lines -resp_* -run_* -snapshot_crashes
+        -staging -work_per_pass -checkpointing -compaction -export_live -heartbeats -long_work
+        -memory_budget -pattern_waits -relays -storing -write_barriers""",
     "unit/peers": "*",
     "unit/raft": "*",
-    "unit/state": "* -import_elements -script_limits",
+    "unit/state": "* -import_elements -json -list_search -lua -script_limits",
     "unit/storage": "*",
     "unit/wire": "*",
     "unit/workflows": "*",
@@ -109,8 +110,9 @@ COMPILED_ONLY = {
     "ironflow": "workers",
     "resp": "*",
     "unit/node": """abandoned_commands embedded export_engine export_runs flow_control
-        large_requests large_runs log_lines resp_* run_* runs""",
-    "unit/state": "import_elements lua script_limits",
+        large_requests large_runs log_lines resp_* run_* runs checkpointing compaction export_live
+        heartbeats long_work memory_budget pattern_waits relays storing write_barriers""",
+    "unit/state": "import_elements json list_search lua script_limits",
 }
 """CI runs the extended tests of these files only on the compiled build, unless they are
 `interpreted_only`. On the interpreted build they are nightly."""
