@@ -97,7 +97,7 @@ test: $(STAMP) ## the quick tests of every area, which need only Python: under 4
 
 test-quick: test
 
-test-extended: $(STAMP) $(SITE) ## what CI adds: slower tests, earlier releases, other clients, a browser, chaos
+test-extended: $(STAMP) ## what CI adds: slower tests, earlier releases, other clients, a browser, chaos
 	@$(BIN)/pytest --tier extended $(FIXED) $(ARGS)
 
 test-all: $(STAMP) $(SITE) ## all tests on both builds, in random order; resumes (SHARDS="redis web", BUILD=compiled, SEED=42)

@@ -23,18 +23,17 @@ from tests.support.old_release import PINNED, PRESENT, OldRelease, pinned_releas
 from tests.support.ports import free_base_port
 
 
-def _marks(kind, place):
+def _marks(kind):
     """Each command of a transcript or a procedure is a process, so these are nightly, as in
-    tests/docs. CI keeps the procedure of backups."""
-    is_slow = kind == "console" or (kind == "procedure" and not place.endswith("backup.md"))
-    return pytest.mark.nightly if is_slow else ()
+    tests/docs."""
+    return pytest.mark.nightly if kind in ("console", "procedure") else ()
 
 
 def pytest_generate_tests(metafunc):
     if "digests" in metafunc.fixturenames:
         cases = list(to_run(everything=metafunc.config.getoption("--long")))
         ids = [f"{release_id(version)}-{kind}-{place}" for version, kind, place, _ in cases]
-        cases = [pytest.param(*each, marks=_marks(each[1], each[2])) for each in cases]
+        cases = [pytest.param(*each, marks=_marks(each[1])) for each in cases]
         metafunc.parametrize(("written_for", "kind", "place", "digests"), cases, ids=ids)
 
 

@@ -52,6 +52,15 @@ sampled_ends = pytest.mark.parametrize(
 """As `sampled`, but CI has only the oldest cluster and those of the newest release."""
 
 
+sampled_in_ci = pytest.mark.parametrize(
+    "kept",
+    [pytest.param(each, marks=() if _is_sampled(each) else pytest.mark.nightly) for each in KEPT],
+    ids=_id,
+    indirect=True,
+)
+"""For tests that start no node: the other clusters are nightly."""
+
+
 @pytest.fixture(params=KEPT, ids=_id)
 def kept(request: pytest.FixtureRequest, tmp_path) -> Kept:
     return Kept(request.param, tmp_path)

@@ -8,9 +8,11 @@ from contextlib import ExitStack
 
 from cluster.assembly.data import OpenNodeStorage
 from cluster.restore.node_files import NodeFiles
+from tests.releases.conftest import sampled_in_ci
 from tests.releases.kept import Kept, tables_of
 
 
+@sampled_in_ci
 def test_states_and_logs_lead_to_the_bytes_that_the_release_had(kept: Kept, tmp_path) -> None:
     for node in kept.nodes:
         replaceable, others = _states_of(kept, node)

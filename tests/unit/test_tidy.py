@@ -39,13 +39,18 @@ def tree_of(path: Path) -> ast.Module:
     return ast.parse(path.read_text(), str(path))
 
 
+@cache
+def nodes_of(tree: ast.Module) -> list[ast.AST]:
+    return list(ast.walk(tree))
+
+
 def trees() -> Iterator[tuple[Path, ast.Module]]:
     for path in sources(*PACKAGES):
         yield path, tree_of(path)
 
 
 def functions(tree: ast.Module) -> Iterator[ast.FunctionDef | ast.AsyncFunctionDef]:
-    for node in ast.walk(tree):
+    for node in nodes_of(tree):
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
             yield node
 
@@ -53,7 +58,7 @@ def functions(tree: ast.Module) -> Iterator[ast.FunctionDef | ast.AsyncFunctionD
 @cache
 def imported(tree: ast.Module) -> set[str]:
     names: set[str] = set()
-    for node in ast.walk(tree):
+    for node in nodes_of(tree):
         if isinstance(node, ast.Import):
             names |= {alias.name for alias in node.names}
         elif isinstance(node, ast.ImportFrom) and node.module:
@@ -111,7 +116,7 @@ def test_no_coroutine_awaits_while_it_handles_an_error() -> None:
     waits = (ast.Await, ast.AsyncFor, ast.AsyncWith, ast.Yield, ast.YieldFrom)
     found: list[str] = []
     for path in compiled_sources():
-        for node in ast.walk(tree_of(path)):
+        for node in nodes_of(tree_of(path)):
             if not isinstance(node, ast.Try):
                 continue
             for part in (*node.handlers, *node.finalbody):
@@ -153,7 +158,7 @@ def test_only_command_lines_and_from_env_read_the_environment() -> None:
             continue
         reads = [
             node
-            for node in ast.walk(tree)
+            for node in nodes_of(tree)
             if isinstance(node, ast.Attribute) and node.attr in ("environ", "getenv")
         ]
         assert not reads, path

@@ -261,7 +261,7 @@ async def test_the_largest_jobs_can_fail_and_be_listed(driver):
 @pytest.mark.parametrize(
     ("setup", "size"), [("flo native", 1 << 20), ("flo native", 16 << 20), ("flo async", 16 << 20)]
 )
-@pytest.mark.extended(after=1)
+@pytest.mark.nightly(after=1)
 async def test_a_record_at_the_servers_limit_does_not_block_the_queue(driver, raw, size):
     record = new_job({"name": "a", "input": "", "maxAttempts": 1}, 0)
     record = record.changed(input="x" * (size - len(record.json)))
