@@ -19,6 +19,7 @@ from tests.access.wires import resp
 from tests.integration.kit import eventually
 from tests.resp.connection import TIMEOUT_S, Connection, words
 from tests.support.builds import interpreted_only
+from tests.support.stable_clusters import StableLocalCluster
 from tests.support.waiting import until_sync
 
 
@@ -80,7 +81,8 @@ class Nodes:
 
 @pytest.fixture(scope="module")
 def processes(tmp_path_factory):
-    with LocalCluster(3, 1, tmp_path_factory.mktemp("blocking"), keep=True) as cluster:
+    """An election would change the order of the blocked clients."""
+    with StableLocalCluster(3, 1, tmp_path_factory.mktemp("blocking"), keep=True) as cluster:
         yield cluster
 
 
