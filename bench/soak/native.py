@@ -67,6 +67,12 @@ async def many_keys(site: Site, number: int) -> None:
     await kv.transact(tag, delete_all)
 
 
+async def absent_keys(site: Site, number: int) -> None:
+    """These fill each node's cache of names in half an hour."""
+    gets = [site.client.kv.get(f"absent:{number}:{each}") for each in range(100)]
+    expect(await asyncio.gather(*gets), [None] * len(gets))
+
+
 async def transaction(site: Site, number: int) -> None:
     name = f"{{account:{number}}}"
     async with site.client.kv.transaction(name) as changes:
@@ -177,6 +183,7 @@ RATES: dict[Activity, float] = {
     large_value: 1,
     brief_keys: 2,
     many_keys: 1,
+    absent_keys: 0.5,
     transaction: 1,
     watch: 0.5,
     lock: 0.5,
