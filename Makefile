@@ -69,7 +69,7 @@ $(SITE): pyproject.toml constraints.txt
 run: $(NODE) ## start a three-node cluster on this machine, compiled if that build is current (ARGS="--base-port 9100")
 ifeq ($(FAST),)
 	@echo "interpreted nodes$(if $(wildcard $(COMPILED)/.built-*), (the compiled build is $(if $(CURRENT),not optimized,out of date))):" \
-		"after 'make compile', which takes about 3 minutes, they serve about twice as much"
+		"after 'make compile', which takes a few minutes, they serve about twice as much"
 	@$(BIN)/flo up $(ARGS)
 else
 	@$(COMPILED)/bin/flo up $(ARGS)
@@ -78,7 +78,7 @@ endif
 # pip shows what setup.py says only among thousands of other lines.
 $(WANTED):
 	$(new_enough)
-	@echo "compiling into $(COMPILED), which takes about 3 minutes on two cores ..."
+	@echo "compiling into $(COMPILED), which takes a few minutes ..."
 	@rm -rf $(WHEEL) && mkdir -p $(WHEEL) && $(PYTHON) -m venv --clear $(COMPILED)
 	@FLO_COMPILE=1 $(COMPILED)/bin/pip wheel --verbose --disable-pip-version-check --no-deps --wheel-dir $(WHEEL) . 2>&1 \
 		| tee $(WHEEL)/log | grep --line-buffered '^ *flo: '; \
@@ -92,7 +92,7 @@ run-compiled: compile ## compile if necessary, and start the cluster
 	@$(COMPILED)/bin/flo up $(ARGS)
 
 # The PATH has no program of the system, so that no test of this tier comes to depend on one.
-test: $(STAMP) ## the quick tests of every area, which need only Python: under 4 minutes
+test: $(STAMP) ## the quick tests of every area, which need only Python: about 4 minutes
 	@PATH="$(abspath $(BIN))" $(BIN)/pytest --tier quick $(FIXED) $(ARGS)
 
 test-quick: test
