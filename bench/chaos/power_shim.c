@@ -549,10 +549,22 @@ static int refuse_path(const char *path, const char *what) {
 }
 
 /* A hole is modelled as a write of zero bytes that needs no space. */
+/* Keeps only the parts with data: a node near its reserve punches the same holes again and again. */
+static void before_punch(int fd, off_t offset, off_t end) {
+    off_t position = lseek(fd, 0, SEEK_CUR);
+    while ((offset = lseek(fd, offset, SEEK_DATA)) >= 0 && offset < end) {
+        off_t hole = lseek(fd, offset, SEEK_HOLE);
+        if (hole <= offset || hole > end) hole = end;
+        before_write(fd, offset, hole - offset);
+        offset = hole;
+    }
+    lseek(fd, position, SEEK_SET);
+}
+
 int fallocate(int fd, int mode, off_t offset, off_t length) {
     if (inode_of(fd) && mode == (FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE)) {
         pthread_mutex_lock(&lock);
-        before_write(fd, offset, length);
+        before_punch(fd, offset, offset + length);
         int result = syscall(SYS_fallocate, fd, mode, offset, length);
         pthread_mutex_unlock(&lock);
         return result;

@@ -115,6 +115,22 @@ def test_a_reserved_segment_is_whole_after_a_cut(tmp_path, disk, execute):
     assert (tmp_path / "data" / segment_name(1)).read_bytes() == bytes(9000)
 
 
+def test_a_punch_is_undone_and_only_its_data_takes_space_in_the_journal(tmp_path, disk, execute):
+    execute("for at in (0, 1 << 20, 2 << 20): write('a', at, b'o' * 8192)\nsync_directory()")
+    file = tmp_path / "data" / "a"
+    before = file.read_bytes()
+    execute(
+        "import ctypes\n"
+        "fd, place = os.open('a', os.O_RDWR), map(ctypes.c_int64, (4096, 2 << 20))\n"
+        "assert ctypes.CDLL(None).fallocate(fd, 3, *place) == 0\n"
+        "assert os.lseek(fd, 0, os.SEEK_CUR) == 0"
+    )
+    assert file.read_bytes().count(b"o") == 8192
+    assert (tmp_path / "data.power" / "journal").stat().st_size < 1 << 20
+    disk.cut(LoseAllUnsyncedRandom(0))
+    assert file.read_bytes() == before
+
+
 def test_a_disk_that_lies_loses_what_was_synced(
     tmp_path: Path, disk: PowerLossDisk, execute: Execute
 ) -> None:
