@@ -3,7 +3,7 @@ empties them. Each item begins with its number, so that nothing is lost unnotice
 
 import asyncio
 from abc import ABC, abstractmethod
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
 from functools import partial
 from itertools import count
@@ -23,6 +23,7 @@ _REFUSALS = 2
 """In a row, after which a producer looks whether the cluster is full."""
 _ADD_MS = 3000
 _BATCH = 16
+"""Items that are drained at once. Beside the other loads, one call can take 0.2 s."""
 _T = TypeVar("_T")
 
 
@@ -139,7 +140,11 @@ class KeyBacklog(Backlog):
         return OpOutcome.OK
 
     async def _drain(self) -> None:
-        for number in self.accepted | self._refused | self._unknown:
+        numbers = iter(self.accepted | self._refused | self._unknown)
+        await asyncio.gather(*[self._delete(numbers) for _ in range(_BATCH)])
+
+    async def _delete(self, numbers: Iterator[int]) -> None:
+        for number in numbers:
             key = f"{self.name}-{number}"
             found = await insist(partial(self._client.kv.get, key))
             if found is not None:
@@ -182,18 +187,25 @@ class RunBacklog(Backlog):
 
 
 class ListBacklog(Backlog):
-    """Its consumer records each item in a hash until it is done, as Celery does."""
+    """Lists in one partition. The consumer of each records an item in a hash until it is done, as
+    Celery does."""
+
+    def _list_of(self, number: int) -> str:
+        return f"{{{self.name}}}{number % _BATCH}"
 
     async def _add(self, producer: FloClient, number: int, item: str) -> OpOutcome:
         link = NoRetryRedisConnection(
             self._reach, 1 + number % len(self._reach.entrances), PATIENCE_S
         )
         try:
-            return (await link.call([("LPUSH", self.name, item)]))[0]
+            return (await link.call([("LPUSH", self._list_of(number), item)]))[0]
         finally:
             await link.close()
 
     async def _drain(self) -> None:
+        await asyncio.gather(*[self._consume(self._list_of(each)) for each in range(_BATCH)])
+
+    async def _consume(self, key: str) -> None:
         link = NoRetryRedisConnection(self._reach, 1, PATIENCE_S)
         replies: list[str | None] = [None]
 
@@ -207,11 +219,11 @@ class ListBacklog(Backlog):
 
         try:
             # It reads each item first, since the reply to a pop may be lost.
-            while item := await call("LINDEX", self.name, "-1"):
+            while item := await call("LINDEX", key, "-1"):
                 self._note(item)
-                await call("HSET", "unacked", self.name, item)
-                await runs("RPOP", self.name)
-                await call("HDEL", "unacked", self.name)
+                await call("HSET", "unacked", key, item)
+                await runs("RPOP", key)
+                await call("HDEL", "unacked", key)
         finally:
             await link.close()
 
