@@ -21,7 +21,7 @@ class FollowerProgress:
     """How far the follower of the events is, which it stores only now and then."""
 
     def __init__(self) -> None:
-        self._cursor = b""
+        self._cursor = self._reached = b""
         self._empty_rounds = 0
         self._has_changed = asyncio.Event()
 
@@ -32,11 +32,14 @@ class FollowerProgress:
         self._has_changed.set()
 
     async def reach(self, cursor: bytes) -> None:
+        if cursor == self._reached:
+            return
         # The last record may have been trimmed. Then a read that has begun since finds nothing.
         enough = self._empty_rounds + 2
         while self._cursor < cursor and self._empty_rounds < enough:
             self._has_changed.clear()
             await self._has_changed.wait()
+        self._reached = cursor
 
 
 class OverdueWaits:
