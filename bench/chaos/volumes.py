@@ -16,8 +16,11 @@ def resize(data_dir: Path, nbytes: int | None) -> None:
 
 
 def used_bytes(data_dir: Path) -> int:
+    """Without the damaged files that a node has set aside. They would leave it less space than the
+    majority, so it would write until a write fails, which none does here."""
     blocks = 0
-    for folder, _, names in os.walk(data_dir):
+    for folder, folders, names in os.walk(data_dir):
+        folders[:] = [each for each in folders if "damaged-" not in each]
         for name in names:
             with suppress(FileNotFoundError):
                 blocks += Path(folder, name).stat().st_blocks
