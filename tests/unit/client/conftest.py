@@ -5,6 +5,10 @@ import math
 import selectors
 import time
 
+import pytest
+
+from flo._rpc.call import Call
+
 _PASS_S = 0.002
 """The most that one pass of the loop takes by its clock."""
 
@@ -43,3 +47,9 @@ class SteadyLoop(asyncio.SelectorEventLoop):
 def pytest_asyncio_loop_factories(config, item):
     del config, item
     return {"steady": SteadyLoop}
+
+
+@pytest.fixture
+def whole_waits(monkeypatch):
+    """The client subtracts no time from `wait_ms`, so that requests can be compared exactly."""
+    monkeypatch.setattr(Call, "_wait_left_s", lambda call, _: call.wait_s)

@@ -83,6 +83,7 @@ async def test_a_conflict_says_why(client: FloClient) -> None:
     assert not caught.value.retryable
 
 
+@pytest.mark.usefixtures("whole_waits")
 async def test_options_of_the_other_operations_travel(
     client: FloClient, cluster: FakeCluster
 ) -> None:

@@ -1,6 +1,5 @@
 """Options of a wrong type are named; durations and payloads may have many."""
 
-import asyncio
 import dataclasses
 import json
 import math
@@ -165,6 +164,7 @@ def test_durations(given: object, ms: float | None) -> None:
     assert amount_of(given) == ms
 
 
+@pytest.mark.usefixtures("whole_waits")
 async def test_every_duration_takes_units() -> None:
     """What is sent is in the unit of the option, and rounded."""
     async with scripted() as there:
@@ -184,12 +184,9 @@ async def test_every_duration_takes_units() -> None:
         await client.queue.enqueue("q", b"", flo.EnqueueOptions(delay_ms="250ms"))
         assert cast("queue_messages.QueueEnqueue", there.last()).delay_ms == 250
         options = flo.DequeueOptions(visibility_ms="1m", block_ms=timedelta(seconds=1))
-        began = asyncio.get_running_loop().time()
         await client.queue.dequeue("q", 1, options, timeout_ms=timedelta(seconds=5))
-        passed_ms = math.ceil(1000 * (asyncio.get_running_loop().time() - began))
         taken = cast("queue_messages.QueueDequeue", there.last())
-        assert taken.visibility_ms == 60_000
-        assert 0 <= 1_000 - taken.wait_ms <= passed_ms, "the client subtracts what has passed"
+        assert (taken.visibility_ms, taken.wait_ms) == (60_000, 1_000)
         day = timedelta(days=1)
         for age in (day, day.total_seconds(), "1d", 86_400):
             await client.stream.create("s", flo.StreamCreateOptions(max_age_seconds=age))

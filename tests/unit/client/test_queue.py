@@ -40,7 +40,7 @@ TAKEN = DequeueResult([Message(7, b"to Ada", 1700, 2, 5)])
 
 
 @pytest.fixture
-async def there() -> AsyncIterator[Scripted]:
+async def there(whole_waits) -> AsyncIterator[Scripted]:
     async with scripted() as there:
         yield there
 

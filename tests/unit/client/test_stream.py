@@ -41,7 +41,7 @@ SPACE, EVENTS = b"default", b"events"
 
 
 @pytest.fixture
-async def there() -> AsyncIterator[Scripted]:
+async def there(whole_waits) -> AsyncIterator[Scripted]:
     async with scripted() as there:
         yield there
 

@@ -40,7 +40,7 @@ U64_MAX = (1 << 64) - 1
 
 
 @pytest.fixture
-async def there() -> AsyncIterator[Scripted]:
+async def there(whole_waits) -> AsyncIterator[Scripted]:
     async with scripted() as there:
         yield there
 
