@@ -82,8 +82,9 @@ class WorkerPool:
         return self
 
     def __exit__(self, *_: object) -> None:
-        for process in self.processes:
-            process.kill()
+        # Forgotten, or `check_alive` would hide the error that has ended the block.
+        while self.processes:
+            self.processes.pop().kill()
 
     def __str__(self) -> str:
         return f"{self.faults['killed']} kills and {self.faults['paused']} pauses of workers"
@@ -98,7 +99,7 @@ class WorkerPool:
     def check_alive(self) -> None:
         """Raises AssertionError."""
         codes = [each.popen.poll() for each in self.processes]
-        if set(codes) != {None}:
+        if set(codes) - {None}:
             said = self._log.read_bytes()[-_LOG_BYTES:].decode(errors="replace")
             raise AssertionError(f"a worker exited unexpectedly, exit codes {codes}:\n{said}")
 
