@@ -6,6 +6,7 @@ import math
 from contextlib import suppress
 from random import Random
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -17,6 +18,7 @@ from bench.chaos.histories.operations import HistoryRecorder, OpOutcome, load
 from bench.chaos.histories.timing import ONE_CLOCK, ClockAssumptions
 from bench.chaos.loads import keys
 from bench.chaos.loads.callers import LoadClient
+from bench.chaos.loads.events import deploy_workflow
 from bench.chaos.loads.key_traffic import UNKNOWN_MAX, KeyTraffic, padded, unpadded
 from bench.chaos.loads.pacer import Pacer
 from bench.chaos.loads.queue_accounts import (
@@ -30,7 +32,7 @@ from bench.chaos.loads.queues import targets_in
 from bench.chaos.loads.worker_load import WorkerLoad
 from bench.chaos.meter import ThroughputMeter
 from bench.chaos.rounds import InconclusiveRun
-from flo import BadRequestError, UnavailableError
+from flo import BadRequestError, GenericServerError, UnavailableError
 from flo.wire.routing import partition_of
 
 YEAR_S = 3e7
@@ -195,3 +197,16 @@ class TestWorkers:
         worked.dead = 1
         with pytest.raises(Violation, match="dead letters"):
             worked.judge(has_ended=True)
+
+
+async def test_a_deploy_is_repeated_only_while_its_outcome_is_unknown():
+    client = AsyncMock()
+    client.workflow.create.side_effect = [
+        GenericServerError("accepted but not finished", outcome="unknown"),
+        None,
+        GenericServerError("refused", outcome="not_applied"),
+    ]
+    await deploy_workflow(client, "orders", "steps: []")
+    assert client.workflow.create.await_count == 2
+    with pytest.raises(GenericServerError, match="refused"):
+        await deploy_workflow(client, "orders", "steps: []")

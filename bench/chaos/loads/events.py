@@ -28,7 +28,7 @@ from bench.chaos.loads.stored_runs import check_unused, read_copies, unfinished,
 from bench.chaos.result import CheckResult
 from bench.chaos.rounds import InconclusiveRun
 from bench.chaos.waiting import eventually
-from flo import FloClient, FloError, NotFoundError, StreamCreateOptions
+from flo import FloClient, FloError, GenericServerError, NotFoundError, StreamCreateOptions
 
 _EVENTS = "@events"
 _NAMES = ("order.placed", "paid", "withdrawn")
@@ -128,7 +128,7 @@ class EventLoad(Load):
         for app in self._shop.apps:
             await client.new_worker(app).announce()
         for name, text in self._shop.workflows.items():
-            await client.workflow.create(name, text)
+            await deploy_workflow(client, name, text)
 
     async def _serve(self) -> None:
         """Returns when, after the last fault, all stories have ended and the schedules continue."""
@@ -290,3 +290,18 @@ class EventLoad(Load):
         claim = "In the nodes' data files, all runs are finished and their rows are consistent."
         runs = sum(len(each.runs) for each in copies)
         return [(claim, f"{runs:,} copies of runs in {len(copies)} replicas")] if copies else []
+
+
+async def deploy_workflow(client: FloClient, name: str, text: str) -> None:
+    """Repeats the call while its outcome is unknown, as after an election or a slow start."""
+
+    async def is_deployed() -> bool:
+        try:
+            await client.workflow.create(name, text)
+        except GenericServerError as error:
+            if error.outcome != "unknown":
+                raise
+            return False
+        return True
+
+    await eventually(f"the workflow {name} is deployed", is_deployed)
