@@ -2,6 +2,7 @@
 
 import asyncio
 import shutil
+from pathlib import Path
 
 import pytest
 
@@ -22,6 +23,7 @@ from flo.wire.messages.core import CallContext
 from flo.wire.status import Reason
 from tests.access.kit import PATIENCE_S, ROOT_KEY, SECRET, has_new_votes, running
 from tests.support.builds import interpreted_only
+from tests.support.live_files import read_each
 from tests.support.waiting import until
 
 SOON = Limits(takeover_wait_s=0.1)
@@ -94,8 +96,9 @@ async def test_keys_hold_without_a_majority_a_state_or_a_disk(tmp_path):
         await nodes.create_key("other", node=2)
         async with client_of(nodes, key, 2) as client:
             await client.kv.put("k", b"v")
-        for path in tmp_path.rglob("*"):
-            assert not path.is_file() or key.encode() not in path.read_bytes()
+        files = read_each(filter(Path.is_file, tmp_path.rglob("*")), Path.read_bytes)
+        assert files
+        assert not [path for path, data in files.items() if key.encode() in data]
 
 
 async def test_a_removal_waits_for_the_calls_that_were_let_in_before(tmp_path):

@@ -3,17 +3,20 @@
 import os
 import re
 from contextlib import contextmanager
+from pathlib import Path
 
 import pytest
 
 from cluster.storage.copy_check import StateFileCopyVerifier
+from tests.support.live_files import read_each
 
 COLD = b"a cold value"
 
 
 def flip(folder, text=COLD):
     """Flips the last bit of a text wherever it is in the files below a folder."""
-    files = [each for each in folder.rglob("*") if each.is_file() and text in each.read_bytes()]
+    contents = read_each(filter(Path.is_file, folder.rglob("*")), Path.read_bytes)
+    files = [path for path, data in contents.items() if text in data]
     for file in files:
         with file.open("r+b") as opened:
             for found in re.finditer(re.escape(text), opened.read()):

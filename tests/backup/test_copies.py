@@ -2,6 +2,7 @@
 
 import asyncio
 import shutil
+from pathlib import Path
 
 import pytest
 from redis.asyncio import Redis
@@ -17,6 +18,7 @@ from flo._backup.sets import finished_sets
 from flo._util.display import now_ms
 from tests.backup.client_kit import checked, cluster_of, flo, following, has
 from tests.backup.damage_kit import COLD, damage, flip, unchecked_copies
+from tests.support.live_files import read_each
 from tests.support.waiting import until
 
 VALUES = {"contract": COLD, **{f"c{letter}": b"fine" for letter in "abyz"}, "other": b"fine"}
@@ -80,7 +82,8 @@ async def test_scrubbing_repairs_either_file_of_a_single_node(tmp_path, monkeypa
         def is_repaired():
             is_busy = node.running[1]._parts.compaction.has_work
             found = (*files.glob("data.mdb"), *files.glob("*.snapshot"))
-            return not is_busy and any(COLD in each.read_bytes() for each in found)
+            contents = read_each(found, Path.read_bytes).values()
+            return not is_busy and any(COLD in each for each in contents)
 
         await until(is_repaired)
 

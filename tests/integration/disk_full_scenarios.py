@@ -22,6 +22,7 @@ from tests.integration.small_disks import (
     SmallDiskCluster,
     rows_of,
 )
+from tests.support.live_files import read_each
 
 
 async def log_fills(cluster: SmallDiskCluster) -> None:
@@ -86,7 +87,7 @@ async def making_a_snapshot_fills(cluster: SmallDiskCluster) -> None:
         await cluster.says(1, f"free space on this disk: '{disk.folder}")
         await cluster.says(1, "refusing writes until old segments can be deleted")
         wal = cluster.directory / "node-1" / "wal"
-        size = sum(path.stat().st_blocks * 512 for path in wal.iterdir())
+        size = sum(each.st_blocks * 512 for each in read_each(wal.iterdir(), Path.stat).values())
         assert 3 * LOG_BYTES_MAX < size <= 3 * LOG_BYTES_MAX + 4 * SEGMENT_BYTES
         disk.free()
         await ledger.until_taken()

@@ -5,7 +5,7 @@ import asyncio
 import json
 import shutil
 from collections.abc import AsyncGenerator
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from pathlib import Path
 
 from bench.harness.cluster_view import ask
@@ -14,6 +14,7 @@ from cluster.storage.wal_config import WalConfig
 from flo import FloClient
 from flo.wire.messages.core import ClusterStatus, ClusterStatusRequest
 from tests.integration.kit import eventually
+from tests.support.live_files import read_each
 from tests.support.nodes import InProcessNodes
 from tests.support.waiting import until
 
@@ -62,11 +63,8 @@ class NodesHere(InProcessNodes):
 
     def log_bytes(self, node: int) -> int:
         """On the disk, with segments that are ready."""
-        total = 0
-        for path in (self.data_dir(node) / "wal").iterdir():
-            with suppress(FileNotFoundError):  # A segment was let go, or renamed, just now.
-                total += path.stat().st_blocks * 512
-        return total
+        segments = read_each((self.data_dir(node) / "wal").iterdir(), Path.stat)
+        return sum(each.st_blocks * 512 for each in segments.values())
 
     async def log_is_bounded(self) -> bool:
         """By its limit, and the two segments that are ready.

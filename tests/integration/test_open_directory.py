@@ -21,6 +21,7 @@ from flo._embedded.protocol import MessageReader
 from flo._util.unix_sockets import connect_private
 from flo.cli.embedded.openers import SIGTERM_WAIT_S
 from flo.sync import FloClient
+from tests.support.live_files import read_each
 from tests.support.ports import free_base_port
 from tests.support.prerequisites import require
 from tests.support.processes import child_environment
@@ -56,7 +57,7 @@ def log_of(directory):
 
 
 def tcp_ports_of(pid):
-    own = {os.readlink(each) for each in Path(f"/proc/{pid}/fd").iterdir() if each.exists()}
+    own = read_each(Path(f"/proc/{pid}/fd").iterdir(), os.readlink).values()
     tables = (Path("/proc/net", name) for name in ("tcp", "tcp6"))
     rows = [row.split() for each in tables if each.exists() for row in each.read_text().split("\n")]
     listening = [row for row in rows if row[3:4] == ["0A"] and f"socket:[{row[9]}]" in own]

@@ -8,6 +8,7 @@ from contextlib import aclosing
 from cluster.upkeep.reclaiming import SHRUNK_FOR_S
 from tests.integration.kit import eventually
 from tests.support.builds import interpreted_only
+from tests.support.live_files import read_each
 from tests.support.waiting import until
 
 MIB = 1 << 20
@@ -16,7 +17,7 @@ MIB = 1 << 20
 def disk_bytes(nodes, node):
     folder = nodes.data_dir(node)
     paths = [*folder.glob("state/*/data.mdb"), *folder.glob("snapshots/*/*")]
-    return sum(path.stat().st_size for path in paths)
+    return sum(read_each(paths, os.path.getsize).values())
 
 
 async def live_bytes(nodes, node):
