@@ -137,9 +137,13 @@ async def leave_in_a_take(pair, sent, add):
         await gone.reader.readuntil(VALUE)  # It opens the session.
         await add()
         link, partition = forwarder._core._network._links[1]._transport, leader._core.partitions[0]
-        link.pause_reading()
-        applied = partition.commands_applied
+        partition.is_held = True
         gone.send(sent)
+        # Until then, the other node may need the link to look up the worker.
+        await until(lambda: len(partition._commands))
+        link.pause_reading()
+        applied, partition.is_held = partition.commands_applied, False
+        leader._core._parts.turns.request(partition)
         await until(lambda: partition.commands_applied > applied)
         reset(gone)
     await until(lambda: not forwarder._core._gateway.connection_count)
