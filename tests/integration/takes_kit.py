@@ -12,6 +12,7 @@ from flo.wire.messages.group import GroupRead
 from flo.wire.messages.queue import QueueDequeue
 from flo.wire.messages.run import RunTaskPoll, ServedFunction
 from tests.support.nodes import EmbeddedNodes
+from tests.support.stable_clusters import ELECTION_TIMEOUT_MS
 from tests.support.waiting import TIMEOUT_S, until
 
 NS, VALUE, WAIT_MS = b"default", b"8675309", 20_000
@@ -27,6 +28,7 @@ TAKES = {
 
 def cluster_of(directory, count):
     settings = {
+        "election_timeout_ms": ELECTION_TIMEOUT_MS,
         "limits": Limits(connection_close_s=TIMEOUT_S),
         "wal": WalConfig(segment_bytes=5 << 20),
     }
