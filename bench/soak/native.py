@@ -30,6 +30,7 @@ async def prepare(site: Site) -> None:
     await client.workflow.create("soak", _WORKFLOW)
     await client.emit("soak.begun")
     await client.stream.alter("@events", flo.StreamAlterOptions(max_len=5 * _RECORDS))
+    await client.stream.create("@topics", flo.StreamCreateOptions(max_len=_RECORDS))
 
 
 async def overwrite(site: Site, number: int) -> None:

@@ -5,7 +5,11 @@ import itertools
 import time
 from collections import Counter
 from collections.abc import Callable
+from contextlib import closing
+from http.client import HTTPConnection
 from pathlib import Path
+
+from prometheus_client.parser import text_string_to_metric_families
 
 from bench.harness.calibration import calibrate
 from bench.harness.cluster_view import wait_until_settled
@@ -13,7 +17,7 @@ from bench.harness.footprint import allocated_mb, resident_of
 from bench.harness.measured_cluster import MeasuredCluster
 from bench.harness.servers import children_of, cpu_seconds_of
 from bench.soak import foreign, native
-from bench.soak.site import Activity, Site, site_of, worker_process
+from bench.soak.site import HOST, Activity, Site, site_of, worker_process
 from bench.soak.verdict import Sample
 
 RATES = native.RATES | foreign.RATES
@@ -58,6 +62,15 @@ class _Load:
         self.failures[kind] += 1
 
 
+def _live_state_mb(port: int) -> float:
+    """The state without its free pages."""
+    with closing(HTTPConnection(HOST, port, timeout=_PATIENCE_S)) as connection:
+        connection.request("GET", "/metrics")
+        families = text_string_to_metric_families(connection.getresponse().read().decode())
+    (live,) = (each for each in families if each.name == "flo_state_live_bytes")
+    return sum(each.value for each in live.samples) / 1e6
+
+
 class _Sampler:
     def __init__(self, cluster: MeasuredCluster, worker: int) -> None:
         self._cluster = cluster
@@ -77,6 +90,7 @@ class _Sampler:
         for node in self._cluster.processes:
             disk = self._cluster.disk_mb(node)
             disk["other"] = max(0, allocated_mb(self._cluster.data_dir(node)) - sum(disk.values()))
+            disk["live state"] = _live_state_mb(self._cluster.client_ports[node])
             figures[f"node {node}"] |= {f"{kind} MB": round(mb, 2) for kind, mb in disk.items()}
         unit_s = round(calibrate(repetitions=1), 4)
         for each in figures.values():

@@ -12,6 +12,7 @@ TOLERANCES: dict[str, tuple[float, float]] = {
     "CPU units/1000": (0.2, 0.25),
     "log MB": (2, 0.1),
     "state MB": (2, 0.1),
+    "live state MB": (2, 0.1),
     "snapshots MB": (2, 0.1),
     "other MB": (1, 0.1),
 }

@@ -21,6 +21,9 @@ async def test_each_activity_succeeds(tmp_path):
             await native.prepare(site)
             await foreign.prepare(site)
             await asyncio.gather(*(each(site, number) for each in RATES for number in (1, 2)))
+            rows = [each async for each in site.client.export(site.client.namespace)]
+            limited = {each["stream"] for each in rows if each.get("maxlen")}
+            assert {"@events", "@topics"} <= limited
             worker.stdin.close()
             assert await worker.wait() == 1, "a worker does not outlive the benchmark"
 
@@ -34,4 +37,5 @@ def test_a_short_run_samples_all_processes(tmp_path):
     assert last["failures"] == {}
     assert list(last["figures"]) == ["node 1", "engine 1", "worker"]
     assert last["figures"]["node 1"].keys() == {*TOLERANCES, "CPU ms"}
+    assert last["figures"]["node 1"]["live state MB"] > 0
     assert list(tmp_path.iterdir()) == [path]
