@@ -86,6 +86,7 @@ class Wrong(Load):
         return []
 
 
+@pytest.mark.nightly
 async def test_a_failure_leaves_all_that_repeats_it(tmp_path, capsys, monkeypatch):
     arguments = ["--hurt", "it's $HOME; `x`.toml"]
     plan = ChaosRunPlan(ChaosSettings(7, 3), [Wrong], ChaosCluster, "its own", arguments)

@@ -28,6 +28,7 @@ async def test_nothing_acknowledged_is_lost_with_the_power(tmp_path: Path, shim:
     await good_run_of(tmp_path, settings, UnderNewLeaders)
 
 
+@pytest.mark.nightly
 async def test_disks_that_do_not_sync_are_found_out(tmp_path: Path, shim: Path) -> None:
     """Else the test above might be green because a cut takes nothing that matters."""
     settings = ChaosSettings(FIXED_SEED, rounds_max=1, names=("cut the power of all",), shim=shim)

@@ -257,6 +257,7 @@ def test_scenario(package: Package, scenario: str, seen: BySeen) -> None:
     assert seen[package][scenario] == expected
 
 
+@pytest.mark.nightly
 @pytest.mark.parametrize("package", PACKAGES)
 def test_a_lease_that_ends_wakes_the_next(
     package: Package, runs: Runs, cluster: LocalCluster
@@ -277,6 +278,7 @@ def _shorten_leases(endpoints: str, wish: str) -> None:
     asyncio.run(configure())
 
 
+@pytest.mark.nightly
 @pytest.mark.parametrize(("first", "second"), [PACKAGES, PACKAGES[::-1]])
 def test_programs_of_both_packages_share_queues_and_streams(
     first: Package, second: Package, runs: Runs, cluster: LocalCluster

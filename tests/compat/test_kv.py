@@ -213,6 +213,7 @@ def test_the_packages_are_what_they_are_taken_for(seen: BySeen, official_sdk: Pa
     assert path == str(ROOT / "flo" / "__init__.py")
 
 
+@pytest.mark.nightly
 @pytest.mark.parametrize(("first", "second"), [PACKAGES, PACKAGES[::-1]])
 def test_programs_of_both_packages_share_their_data(
     first: Package, second: Package, official_sdk: Path, cluster: LocalCluster
@@ -224,6 +225,7 @@ def test_programs_of_both_packages_share_their_data(
     assert seen == ["hello", True, 250_000, names, 8]
 
 
+@pytest.mark.nightly
 def test_what_is_not_served_yet_is_refused_and_the_connection_goes_on(
     official_sdk: Path, cluster: LocalCluster
 ) -> None:

@@ -176,6 +176,7 @@ async def through_an_outage(cluster, versions, names):
     return relay, seen
 
 
+@pytest.mark.nightly
 @pytest.mark.parametrize("versions", [(5, 8), long((6, 7))], ids=str)
 async def test_without_a_majority_only_what_did_not_run_is_retried(versions, cluster):
     names = [*JAVASCRIPT, *(name for version in versions for name in names_of(version))]

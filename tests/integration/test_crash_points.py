@@ -396,9 +396,9 @@ def recording(tmp_path: Path, name: str, library: Path) -> Recording:
     return Recording(tmp_path / "data", program, library, begin_with=begin_with)
 
 
+@pytest.mark.nightly(after=1)
 @pytest.mark.early
 @pytest.mark.parametrize("name", PROGRAMS)
-@pytest.mark.nightly(after=2)
 def test_crash_after_every_operation_leaves_the_old_state_or_the_new(
     tmp_path: Path, name: str, library: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -140,6 +140,7 @@ async def test_damaged_value_is_never_served_and_its_state_is_rebuilt(
         await ledger.check()
 
 
+@pytest.mark.nightly
 async def test_damaged_snapshot_of_the_control_partition_is_replaced_by_a_copy(
     cluster: TypedCluster,
 ) -> None:

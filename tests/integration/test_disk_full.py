@@ -20,9 +20,9 @@ from tests.support.systems import linux_only
 _TIMEOUT_S = 600
 
 
+@pytest.mark.nightly(after=1)
 @pytest.mark.timeout(_TIMEOUT_S + 30)
 @pytest.mark.parametrize("case", CASES)
-@pytest.mark.nightly(after=2)
 def test_a_full_disk_refuses_writes_and_service_returns_by_itself(
     tmp_path: Path, case: str
 ) -> None:

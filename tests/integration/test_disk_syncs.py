@@ -70,6 +70,7 @@ def disks(tmp_path: Path, shim: Path) -> Iterator[FaultyDisks]:
         yield running
 
 
+@pytest.mark.nightly(after=1)
 @pytest.mark.parametrize("slow", [False, True], ids=["on the loop", "in a thread"])
 @linux_only
 async def test_failed_sync_of_the_log_stops_the_node_at_once(
@@ -95,6 +96,7 @@ async def test_failed_sync_of_the_log_stops_the_node_at_once(
     await check_account(disks, traffic.account)
 
 
+@pytest.mark.nightly
 @linux_only
 async def test_failed_sync_of_a_snapshot_stops_the_node(disks: FaultyDisks) -> None:
     (disks.faults(3) / "eio").write_text("node-3/snapshots")
@@ -131,6 +133,7 @@ async def test_state_that_a_stop_could_not_sync_is_rebuilt(disks: FaultyDisks) -
         await ledger.check()
 
 
+@pytest.mark.nightly(after=1)
 @pytest.mark.parametrize("leads", [False, True], ids=["follower", "leader"])
 @linux_only
 async def test_stuck_disk_of_one_node_does_not_stop_the_others(

@@ -130,7 +130,7 @@ def test_a_killed_node_is_restarted_without_a_call(data):
         assert client.kv.incr("n").value == 2
 
 
-@pytest.mark.extended
+@pytest.mark.nightly
 def test_many_processes_open_a_new_directory_at_once_and_are_killed(data, hold):
     holders = [hold(linger_s=1) for _ in range(32)]
     assert sorted(int(each.stdout.readline()) for each in holders) == list(range(1, 33))

@@ -1,11 +1,14 @@
 """Nodes are killed under load: nothing acknowledged is lost, nothing is done twice."""
 
+import pytest
+
 from bench.harness.cluster_view import leaders_of
 from bench.harness.local_cluster import LocalCluster
 from flo import FloClient, FloError
 from tests.integration.kit import Traffic, check_account, check_replicas_agree
 
 
+@pytest.mark.nightly
 async def test_keys_written_through_one_node_are_read_through_the_others_at_once(
     cluster: LocalCluster,
 ) -> None:
@@ -24,6 +27,7 @@ async def test_keys_written_through_one_node_are_read_through_the_others_at_once
                 assert (found.value, found.version) == (value, put.version)
 
 
+@pytest.mark.nightly
 async def test_each_node_killed_in_turn_under_load(cluster: LocalCluster) -> None:
     leaders_killed = 0
     async with Traffic(cluster.endpoints) as traffic:
@@ -55,6 +59,7 @@ async def test_all_three_nodes_killed_at_once_under_load(cluster: LocalCluster) 
     await check_replicas_agree(cluster)
 
 
+@pytest.mark.nightly
 async def test_a_node_that_missed_more_than_a_link_may_hold_catches_up(
     cluster: LocalCluster,
 ) -> None:

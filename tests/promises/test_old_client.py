@@ -49,6 +49,7 @@ def test_an_old_program_uses_all_primitives_while_a_node_dies(
         run_while_a_node_dies(release, cluster, "functions.py")
 
 
+@pytest.mark.nightly
 def test_a_present_program_does_so_with_old_nodes(version: str, old_nodes: MixedCluster) -> None:
     run_while_a_node_dies(PRESENT, old_nodes)
     if version == "0.1.0":

@@ -210,6 +210,7 @@ class Model:
             audit_streams(txn)
 
 
+@pytest.mark.nightly(after=10)
 @pytest.mark.parametrize("seed", range(30))
 def test_a_key_keeps_its_order_and_its_holder_and_holds_up_no_other(seed, monkeypatch):
     monkeypatch.setattr(conversion, "CONVERTED_MAX", (2, 1_000)[seed % 2])

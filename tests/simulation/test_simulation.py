@@ -154,6 +154,7 @@ AT_LEAST_OF_THE_REST = {
 """Minimum counts of other results in the same runs."""
 
 
+@pytest.mark.nightly
 @pytest.mark.parametrize("size", COUNTED_SIZES)
 def test_faults_take_effect_and_work_gets_done(size: int) -> None:
     """Without this, all other seeds could pass because nothing happens in them."""

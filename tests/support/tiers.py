@@ -22,15 +22,15 @@ QUICK = {
     "chaos": "ironflow_judge sourcing_judge",
     "client_port": "closed_connections http inline reader",
     "docs": "links reference",
-    "integration": """action_worker data_plane embedded failover host_program locks node_takeover
-        open_directory stored_founding storing sync_client take_sessions""",
+    "integration": """action_worker data_plane embedded failover locks node_takeover open_directory
+        stored_founding storing take_sessions""",
     "integration/cli": "workflows",
     "integration/engine": "loop",
     "integration/events": "events",
-    "integration/functions": "current_run durable history jobs secrets strict_runs tracebacks",
-    "integration/jobs": "busy_partition runner",
+    "integration/functions": "durable history jobs secrets",
+    "integration/jobs": "busy_partition",
     "integration/monitor": "doctor",
-    "integration/push": "checks endpoint pusher",
+    "integration/push": "checks pusher",
     "ironflow": "buckets api_server entities runs steps topics websocket",
     "promises": "compare snippets",
     "property": """* -argument_forms -deploys -export -fairness -flow_model -group_key_independence
@@ -53,32 +53,41 @@ QUICK = {
     "unit/storage": "*",
     "unit/wire": "*",
     "unit/workflows": "*",
-    "web": "application keys node_routes parsers queues redis run_search runs streams workflows",
+    "web": "application keys node_routes parsers queues redis runs streams workflows",
 }
 
 NIGHTLY = {
-    "backup": """copies freeze members node_copy_releases restore_interrupted restore_workers
+    "access": "peers_mixed",
+    "backup": """copies create_directory export_from freeze members moved_edition_2 moved_runs
+        node_copy node_copy_releases objects restore_interrupted restore_processes restore_workers
         stop_before""",
-    "bench": """* -command -compare -key_mixes -liveness_figures -pairing -peers_codecs
-        -performance -soak_verdict""",
-    "chaos": "damage deploys hooks ironflow_accounts lasting report sourcing_accounts",
-    "client_port": "hostile",
+    "bench": """* -command -compare -key_mixes -liveness_figures -pairing -peers_codecs -performance
+        -soak_verdict""",
+    "chaos": """damage deploys faults full_disks hooks ironflow_accounts lasting power power_cases
+        redis_and_transactions report run_workers sourcing_accounts""",
+    "client_port": "hostile one_port",
     "compat": """action_kills client_cost cut_off_node faults jobs redis_js_libraries
-        redis_libraries workflow_kills""",
+        redis_libraries redis_sentinel workflow_kills""",
     "deploy": "balancers containers systemd",
-    "docs": "backup_page harness operations_pages site",
-    "integration": """bad_input dependency_ranges example_embedded_site example_shops examples
-        export_members export_types gevent large_redis lock_faults machines many_tasks other_systems
-        overload processes pytest_plugin queue_faults repair thin_disk torn_states type_errors up
-        work_goes_on""",
-    "integration/cli": "import_redis values_and_names worker_observability worker_processes",
-    "ironflow": "moves",
-    "releases": """cluster commented_secret event_heads identity level_11 level_12
-        level_14_edition_2 level_15_stops level_16_search level_17_checkpoints level_18_machines
-        level_19_collections old_worker_restart rolling rolling_clients rolling_engines tables""",
-    "simulation": "cut_links machines",
+    "docs": "backup_page harness operations_pages queue_workers_page site",
+    "integration": """bad_input cut_link dependency_ranges example_embedded_site example_shops
+        examples export_members export_runs export_types gevent large_redis lock_faults machines
+        many_tasks moved_nodes other_systems overload own_modules processes pytest_plugin
+        queue_faults repair repair_command resp_blocking snapshots thin_disk torn_states type_errors
+        unwritable_output up work_goes_on""",
+    "integration/cli": """export import import_redis kv_documents kv_waits kv_watch namespaces
+        run_filters runs stream_group values_and_names worker_observability worker_processes""",
+    "integration/functions": "django kills",
+    "integration/monitor": "backups findings mixed",
+    "ironflow": "moves projection_batches sql_stores stores_cluster webhooks_cluster",
+    "releases": """blocked_runs cluster commented_secret event_heads first_start identity level_11
+        level_12 level_14_edition_2 level_15_stops level_16_search level_17_checkpoints
+        level_18_machines level_19_collections old_worker_restart rolling rolling_clients
+        rolling_engines tables upgrade""",
+    "simulation": "backups compactions cut_links liveness machines",
+    "unit/cli": "completion",
     "web": "schemathesis",
-    "web/console": "data frame looks workflows",
+    "web/console": "access data frame history looks timeline workflows",
 }
 
 COMPILED = {
