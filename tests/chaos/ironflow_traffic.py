@@ -32,6 +32,13 @@ async def until(what: str, condition: Callable[[], object]) -> None:
     await waiting.until(condition, what, timeout_s=PATIENCE_S, pause_s=0.05)
 
 
+def raise_if_cancelled() -> None:
+    """The SDK turns a cancellation into an error. On Python 3.11, its `asyncio.wait_for` drops one
+    that comes together with the response."""
+    if (task := asyncio.current_task()) and task.cancelling():
+        raise asyncio.CancelledError
+
+
 class Calls:
     """The clients of all nodes."""
 
@@ -50,7 +57,9 @@ class Calls:
         deadline = time.monotonic() + PATIENCE_S
         while True:
             try:
-                return await call()
+                response = await call()
+                raise_if_cancelled()
+                return response
             except IronflowError as error:
                 self.excuse(error)
                 if time.monotonic() > deadline:
@@ -58,8 +67,7 @@ class Calls:
             await asyncio.sleep(_PAUSE_S)
 
     def excuse(self, error: IronflowError) -> None:
-        if (task := asyncio.current_task()) and task.cancelling():
-            raise asyncio.CancelledError  # The SDK has made an error of it.
+        raise_if_cancelled()
         if (error.code or error.status_code) and error.code not in _OUTAGES:
             raise error
         self.failed[error.code or "no connection"] += 1

@@ -14,7 +14,7 @@ from ironflow.rpc import v1
 from websockets.asyncio.client import connect
 from websockets.exceptions import ConnectionClosed, InvalidMessage, InvalidStatus
 
-from tests.chaos.ironflow_traffic import Calls
+from tests.chaos.ironflow_traffic import Calls, raise_if_cancelled
 from tests.chaos.sourcing_app import OF_APP, PARTITIONED, WHOLE
 from tests.chaos.sourcing_traffic import ACCOUNTS, Traffic
 from tests.histories.sourcing import FOLDED, Query, Reading, initial
@@ -127,6 +127,7 @@ class Group:
                 ack = v1.AckEventRequest(group_name=_GROUP, ack_type=v1.AckType.ACK, **fields)
                 try:
                     await rng.choice(self._calls.rpcs).pubsub.ack_event(ack)
+                    raise_if_cancelled()
                 except IronflowError as error:
                     self._calls.excuse(error)
 
