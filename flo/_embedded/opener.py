@@ -90,7 +90,8 @@ class Opener:
         """The same. It uses no executor, which takes no work once the interpreter is exiting."""
         if self.pid == os.getpid():
             with suppress(TimeoutError):
-                await asyncio.wait_for(asyncio.wrap_future(self._ended), self._close_wait_s())
+                async with asyncio.timeout(self._close_wait_s()):
+                    await asyncio.wrap_future(self._ended)
 
     def _close_wait_s(self) -> float:
         return ANSWER_S if self._waits_at_close else 1.0

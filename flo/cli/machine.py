@@ -115,7 +115,8 @@ class NodeProcessSupervisor:
             pause_s = backoff.note_crash()
             logger.error("member %d %s: restarting it in %g s", number, ending, pause_s)
             with suppress(TimeoutError):
-                await asyncio.wait_for(self._stopping.wait(), pause_s)
+                async with asyncio.timeout(pause_s):
+                    await self._stopping.wait()
 
     async def _run_once(self, number: int, member: NodeProcess) -> None:
         from cluster.assembly.machine import make_room

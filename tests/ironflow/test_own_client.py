@@ -274,6 +274,19 @@ async def test_members_follow_a_pause_and_a_deletion(own, monkeypatch):
             await anext(events)
 
 
+async def test_a_member_of_a_paused_group_leaves_right_after_an_ack(own, monkeypatch):
+    monkeypatch.setattr(group_reader, "_READ_MS", 20)
+    monkeypatch.setattr(group_member, "LOOK_S", TIMEOUT_S)
+    async with asyncio.timeout(TIMEOUT_S), own.subscribe("e", group="g") as events:
+        await own.emit("e")
+        event = await anext(events)
+        await own.subscription_groups.update("g", paused=True)
+        reading = asyncio.ensure_future(anext(events, "ended"))
+        await until(lambda: events._member._has_room._waiters)
+        assert await events.ack(event)
+    assert await reading == "ended"
+
+
 async def test_members_that_come_and_go_at_random_handle_every_event_once(own):
     await own.subscription_groups.create(
         "g", "topic:a", attempts=0, ack_wait=LONG, filter="ok:true"

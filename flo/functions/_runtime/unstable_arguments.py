@@ -41,9 +41,9 @@ async def replay_uncompared(
     steps[-1] = steps[-1]._replace(status=StepStatus.OPEN.value, order=0)
     task = task._replace(steps=tuple(steps), step_count=len(steps), memo=join_memo(data, b""))
     with suppress(TimeoutError):
-        # In its own task, since it sets context variables.
-        replay = asyncio.create_task(replay_only(host, function, task))
-        return (await asyncio.wait_for(replay, _REPLAY_S))[1]
+        async with asyncio.timeout(_REPLAY_S):
+            # In its own task, since it sets context variables.
+            return (await asyncio.create_task(replay_only(host, function, task)))[1]
     return None
 
 

@@ -185,7 +185,8 @@ class GroupMember:
                 return room
             self._has_room.clear()
             try:
-                await asyncio.wait_for(self._has_room.wait(), LOOK_S)
+                async with asyncio.timeout(LOOK_S):
+                    await self._has_room.wait()
             except TimeoutError:
                 await self._reader.look()
 

@@ -288,7 +288,8 @@ async def _follow_runs(gateway: Gateway, spawn: Spawn, *changed: ConsumerGroup) 
 
     spawn(settle())
     with suppress(TimeoutError):
-        await asyncio.wait_for(is_done.wait(), BEGIN_S)
+        async with asyncio.timeout(BEGIN_S):
+            await is_done.wait()
 
 
 async def _wants_runs(gateway: Gateway) -> bool:
