@@ -496,7 +496,15 @@ class ClientConnection(asyncio.BufferedProtocol):
         if not may_linger or not self._gateway.may_linger(self):
             self._close_transport()
             return
-        self._linger(self._gateway.limits.connection_close_s, self._transport.abort)
+        has_unsent = self._transport.get_write_buffer_size() > 0
+        end = self._linger_until_sent if has_unsent else self.abort
+        self._linger(self._gateway.limits.connection_close_s, end)
+
+    def _linger_until_sent(self) -> None:
+        """The client is still reading earlier responses. If it stops, the stall time applies."""
+        gateway = self._gateway
+        end = self._linger_until_sent if self._transport.get_write_buffer_size() else self.abort
+        self._linger_timer = gateway.loop.call_later(gateway.limits.connection_close_s, end)
 
     def _linger(self, seconds: float, end: "Callable[[], None]") -> None:
         self._linger_timer = self._gateway.loop.call_later(seconds, end)

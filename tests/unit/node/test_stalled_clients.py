@@ -4,9 +4,12 @@ import asyncio
 from collections.abc import Callable
 from typing import cast
 
+import pytest
+
 from cluster.config.node import Limits
 from cluster.protocols.client_connection import ClientConnection
 from cluster.protocols.gateway import Gateway
+from cluster.protocols.handler import DirectReply
 from cluster.protocols.request_scheduler import RequestScheduler
 from tests.unit.node.gateway_kit import ScriptedRouter, get
 
@@ -76,6 +79,11 @@ class FakeTransport(asyncio.Transport):
     def resume_reading(self) -> None:
         self.reading = True
 
+    def can_write_eof(self) -> bool:
+        return True
+
+    def write_eof(self) -> None: ...
+
     def abort(self) -> None:
         self.aborted = True
 
@@ -85,7 +93,7 @@ class Stalled:
 
     def __init__(self) -> None:
         self.loop = FakeLoop()
-        limits = Limits(connection_stall_s=STALL_S)
+        limits = Limits(connection_stall_s=STALL_S, connection_close_s=STALL_S)
         self.router = ScriptedRouter(limits)
         loop = cast("asyncio.AbstractEventLoop", self.loop)
         self.gateway = Gateway(self.router, limits, loop)
@@ -131,6 +139,24 @@ def test_a_slow_client_that_goes_on_reading_is_kept() -> None:
     client = Stalled()
     for _ in range(5):
         client.transport.unsent -= 1 << 20
+        client.loop.pass_stall_time()
+        assert not client.transport.aborted
+    client.loop.pass_stall_time()
+    assert client.transport.aborted
+
+
+@pytest.mark.parametrize("unread", [0, 5 << 20])
+def test_a_client_is_kept_after_its_last_request_for_as_long_as_it_reads(unread) -> None:
+    client = Stalled()
+    client.connection.resume_writing()
+    client.connection.push(DirectReply(b"", close=""))
+    client.loop.run_soon()
+    client.connection.pause_writing()
+    client.transport.unsent = 10 << 20
+    while client.transport.unsent > unread:
+        client.transport.unsent -= 1 << 20
+        if not client.transport.unsent:
+            client.connection.resume_writing()
         client.loop.pass_stall_time()
         assert not client.transport.aborted
     client.loop.pass_stall_time()
