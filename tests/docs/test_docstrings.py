@@ -53,6 +53,7 @@ def cases() -> Iterator[object]:
         yield pytest.param(example, marks=pytest.mark.long if is_long else (), id=example.id)
 
 
+@pytest.mark.nightly(after=150)
 @pytest.mark.parametrize("example", list(cases()))
 def test_the_example_runs(example: Example, site: Site) -> None:
     run_example(example, site)

@@ -47,6 +47,7 @@ AT_LEAST = {
 """Minimum counts of judged cases and of faults, over all fixed seeds."""
 
 
+@pytest.mark.nightly
 def test_fixed_seeds_meet_every_case() -> None:
     met: Counter[str] = Counter()
     for seed in range(FIXED_SEEDS):

@@ -58,9 +58,9 @@ QUICK = {
 
 NIGHTLY = {
     "access": "peers_mixed",
-    "backup": """copies create_directory export_from freeze members moved_edition_2 moved_runs
-        node_copy node_copy_releases objects restore_interrupted restore_processes restore_workers
-        stop_before""",
+    "backup": """copies create_directory export_from follow freeze members moved_edition_2
+        moved_runs node_copy node_copy_releases objects restore_interrupted restore_processes
+        restore_workers stop_before""",
     "bench": """* -command -compare -key_mixes -liveness_figures -pairing -peers_codecs -performance
         -soak_verdict""",
     "chaos": """damage deploys faults full_disks hooks ironflow_accounts lasting power power_cases
@@ -71,21 +71,25 @@ NIGHTLY = {
     "deploy": "balancers containers systemd",
     "docs": "backup_page harness operations_pages queue_workers_page site",
     "integration": """bad_input cut_link dependency_ranges example_embedded_site example_shops
-        examples export_members export_runs export_types gevent large_redis lock_faults machines
-        many_tasks moved_nodes other_systems overload own_modules processes pytest_plugin
+        examples export export_members export_runs export_types gevent large_redis lock_faults
+        machines many_tasks moved_nodes other_systems overload own_modules processes pytest_plugin
         queue_faults repair repair_command resp_blocking snapshots thin_disk torn_states type_errors
         unwritable_output up work_goes_on""",
     "integration/cli": """export import import_redis kv_documents kv_waits kv_watch namespaces
-        run_filters runs stream_group values_and_names worker_observability worker_processes""",
-    "integration/functions": "django kills",
-    "integration/monitor": "backups findings mixed",
+        run_filters runs stream stream_group values_and_names worker_observability
+        worker_processes""",
+    "integration/functions": "django kills large_runs owners replay",
+    "integration/jobs": "transitions",
+    "integration/monitor": "backups compaction findings mixed",
     "ironflow": "moves projection_batches sql_stores stores_cluster webhooks_cluster",
+    "property": "deploys lane_requests",
     "releases": """blocked_runs cluster commented_secret event_heads first_start identity level_11
         level_12 level_14_edition_2 level_15_stops level_16_search level_17_checkpoints
         level_18_machines level_19_collections old_worker_restart rolling rolling_clients
         rolling_engines tables upgrade""",
     "simulation": "backups compactions cut_links liveness machines",
     "unit/cli": "completion",
+    "unit/node": "export_runs",
     "web": "schemathesis",
     "web/console": "access data frame history looks timeline workflows",
 }
@@ -118,7 +122,7 @@ COMPILED_ONLY = {
     "integration": "export_round_trip planned_restarts resp_connections unseen_deliveries",
     "ironflow": "workers",
     "resp": "*",
-    "unit/node": """abandoned_commands embedded export_engine export_runs flow_control
+    "unit/node": """abandoned_commands embedded export_engine flow_control
         large_requests large_runs log_lines resp_* run_* runs checkpointing compaction export_live
         heartbeats long_work memory_budget pattern_waits relays storing write_barriers""",
     "unit/state": "import_elements json list_search lua script_limits",

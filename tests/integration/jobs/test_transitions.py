@@ -65,7 +65,6 @@ def lose():
     raise FlowliDriverError("lost", outcome="unknown", retryable=True)
 
 
-@pytest.mark.nightly(after=2)
 @pytest.mark.parametrize("setup", SETUPS)
 @pytest.mark.extended(after=1)
 async def test_competing_runners_take_each_job_once(driver):
