@@ -11,7 +11,7 @@ from flo.wire.messages.access import Auth
 from flo.wire.messages.backup import DIGEST_BYTES
 from flo.wire.messages.group import RecordOutcomeReport
 from flo.wire.messages.member import REBALANCE
-from flo.wire.messages.outcomes import RetryBackoff
+from flo.wire.messages.outcomes import DeliveryOutcome, RetryBackoff
 from flo.wire.messages.queue import MessageOutcomeReport, QueueEnqueue, QueueItem
 from flo.wire.messages.stream import (
     KeyedItem,
@@ -102,8 +102,10 @@ FIELDS = {
 OF_OPERATION = {
     "run.search": {"labels": (), "detailed": False, "tags": (b"x",)},
     "stream.append_keyed": {"records": (KeyedItem(b"x"),)},
-    "stream.group_settle": {"items": (RecordOutcomeReport(StreamId(1, 1), 1, 0),)},
-    "queue.settle": {"items": (MessageOutcomeReport(1, 1, 0),)},
+    "stream.group_settle": {
+        "items": (RecordOutcomeReport(StreamId(1, 1), 1, DeliveryOutcome.DONE),)
+    },
+    "queue.settle": {"items": (MessageOutcomeReport(1, 1, DeliveryOutcome.DONE),)},
     "queue.enqueue_batch": {"items": (QueueItem(b"x"),)},
     "kv.watch_set": {"base": 0, "removed": (), "added": ()},
     "namespace.usage": {"name": B},

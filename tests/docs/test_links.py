@@ -4,6 +4,7 @@ import re
 from functools import cache
 
 from tests.docs.pages import ROOT, anchors, links, page_id
+from tests.support.builds import interpreted_only
 
 FOLDERS = ("bench", "cluster", "deploy", "docs", "examples", "flo", "scripts", "tests")
 GUIDE_WORDS_MAX = 35_000
@@ -29,6 +30,7 @@ def leads_somewhere(link, start):
     return target.exists() and (not anchor or target.suffix != ".md" or anchor in anchors(target))
 
 
+@interpreted_only("a wheel has no DESIGN.md files")
 def test_links_lead_somewhere():
     found = [(page, link) for page in files() if page.suffix == ".md" for link in links(page)]
     assert found
