@@ -116,7 +116,7 @@ class SimStorage(MemoryStorage):
 
     def crash(self, rng: Random, mode: Crash) -> None:
         before = [
-            (inode, bytes(inode.on_disk), list(inode.unsynced)) for inode in self._names.values()
+            (inode, inode.on_disk.copy(), list(inode.unsynced)) for inode in self._names.values()
         ]
         super().crash(rng, mode)
         self._until_power_cut = None
@@ -124,10 +124,10 @@ class SimStorage(MemoryStorage):
             return
         for inode, old, unsynced in before:
             for offset, data in unsynced:
-                left = bytes(inode.on_disk[offset : offset + len(data)])
+                left = inode.on_disk.read(offset, len(data))
                 lost = left != data
                 self.faults["unsynced bytes lost"] += lost
-                self.faults["write torn"] += lost and left != old[offset : offset + len(data)]
+                self.faults["write torn"] += lost and left != old.read(offset, len(data))
 
     def heal(self) -> None:
         """Ends all faults, and frees space."""

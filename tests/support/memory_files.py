@@ -10,6 +10,7 @@ from __future__ import annotations
 import enum
 import errno
 import os
+from functools import lru_cache
 from typing import TYPE_CHECKING, NamedTuple
 
 if TYPE_CHECKING:
@@ -41,6 +42,36 @@ class _Write(NamedTuple):
     data: bytes
 
 
+_zeros = lru_cache(maxsize=32)(bytes)
+
+
+class _Image:
+    """The bytes of a file. Zeros at its end take no memory, as they are most of a log segment."""
+
+    __slots__ = ("_stored", "size")
+
+    def __init__(self) -> None:
+        self._stored = bytearray()
+        self.size = 0
+
+    def write(self, offset: int, data: bytes) -> None:
+        self.size = max(self.size, offset + len(data))
+        if offset >= len(self._stored):
+            if data == _zeros(len(data)):
+                return
+            self._stored.extend(bytes(offset - len(self._stored)))
+        self._stored[offset : offset + len(data)] = data
+
+    def read(self, offset: int, nbytes: int) -> bytes:
+        end = min(offset + nbytes, self.size)
+        return bytes(self._stored[offset:end]).ljust(end - offset, b"\0")
+
+    def copy(self) -> _Image:
+        other = _Image()
+        other._stored, other.size = self._stored.copy(), self.size
+        return other
+
+
 class _Inode:
     """One file: the image that readers see, the image on disk, and the writes in between, in
     order."""
@@ -48,17 +79,17 @@ class _Inode:
     __slots__ = ("cached", "on_disk", "unsynced")
 
     def __init__(self) -> None:
-        self.cached = bytearray()
-        self.on_disk = bytearray()
+        self.cached = _Image()
+        self.on_disk = _Image()
         self.unsynced: list[_Write] = []
 
     def write(self, offset: int, data: bytes) -> None:
-        _apply(self.cached, offset, data)
+        self.cached.write(offset, data)
         self.unsynced.append(_Write(offset, data))
 
     def sync(self) -> None:
         for write in self.unsynced:
-            _apply(self.on_disk, write.offset, write.data)
+            self.on_disk.write(write.offset, write.data)
         self.unsynced.clear()
 
     def lose_power(self, rng: Random, mode: Crash) -> None:
@@ -66,33 +97,27 @@ class _Inode:
             for write in self.unsynced:
                 _apply_some(self.on_disk, write, rng)
         self.unsynced.clear()
-        self.cached = bytearray(self.on_disk)
+        self.cached = self.on_disk.copy()
 
 
-def _apply(image: bytearray, offset: int, data: bytes) -> None:
-    if offset > len(image):
-        image.extend(bytes(offset - len(image)))
-    image[offset : offset + len(data)] = data
-
-
-def _apply_some(image: bytearray, write: _Write, rng: Random) -> None:
+def _apply_some(image: _Image, write: _Write, rng: Random) -> None:
     """Apply nothing, everything, one end, or random sectors of a write."""
     offset, data = write
     kind = rng.randrange(5)
     cut = rng.randrange(len(data) + 1)
     if kind == 1:
-        _apply(image, offset, data)
+        image.write(offset, data)
     elif kind == 2:
-        _apply(image, offset, data[:cut])
+        image.write(offset, data[:cut])
     elif kind == 3:
-        _apply(image, offset + cut, data[cut:])
+        image.write(offset + cut, data[cut:])
     elif kind == 4:
         # Sectors are aligned to the file, not to the write.
         start = -(offset % SECTOR_BYTES)
         for begin in range(start, len(data), SECTOR_BYTES):
             if rng.random() < 0.5:
                 first = max(begin, 0)
-                _apply(image, offset + first, data[first : begin + SECTOR_BYTES])
+                image.write(offset + first, data[first : begin + SECTOR_BYTES])
 
 
 class MemoryFile:
@@ -117,21 +142,21 @@ class MemoryFile:
         if code is not None:
             inode.write(offset, whole[: len(whole) // 2])
             raise OSError(code, os.strerror(code))
-        allowed = self._storage.take_space(offset + len(whole) - len(inode.cached), len(whole))
+        allowed = self._storage.take_space(offset + len(whole) - inode.cached.size, len(whole))
         if allowed:
             inode.write(offset, whole[:allowed])
         if allowed < len(whole):
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
     def reserve(self, nbytes: int) -> bool:
-        self.write_at(0, bytes(nbytes))
+        self.write_at(0, _zeros(nbytes))
         return True
 
     def read_at(self, offset: int, nbytes: int) -> bytes:
-        return bytes(self._live().cached[offset : offset + nbytes])
+        return self._live().cached.read(offset, nbytes)
 
     def size(self) -> int:
-        return len(self._live().cached)
+        return self._live().cached.size
 
     def sync(self) -> None:
         inode = self._live()
@@ -180,7 +205,7 @@ class MemoryStorage:
         self._check_directory_failure()
         inode = self._inode(name)
         if self.space_bytes is not None:
-            self.space_bytes += len(inode.cached)
+            self.space_bytes += inode.cached.size
         del self._names[name]
         self._images.append(dict(self._names))
 

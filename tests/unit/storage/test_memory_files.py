@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import os
 from random import Random
 
 import pytest
@@ -20,6 +21,20 @@ def _durable_file(storage: MemoryStorage, data: bytes) -> None:
 def _content(storage: MemoryStorage) -> bytes:
     file = storage.open("f")
     return file.read_at(0, file.size())
+
+
+def test_a_file_with_gaps_and_zeros_reads_like_a_real_one(tmp_path) -> None:
+    for seed in range(30):
+        rng, file = Random(seed), MemoryStorage().create("f")
+        with (tmp_path / "f").open("w+b") as real:
+            for end in range(5, 100, 5):
+                length, offset = rng.randrange(1, 12), rng.randrange(end)
+                data = rng.choice((bytes, rng.randbytes))(length)
+                file.write_at(offset, data)
+                os.pwrite(real.fileno(), data, offset)
+                assert file.size() == os.fstat(real.fileno()).st_size
+                for start in range(0, end + 20, 7):
+                    assert file.read_at(start, 9) == os.pread(real.fileno(), 9, start)
 
 
 def test_a_power_cut_keeps_exactly_the_synced_bytes() -> None:
