@@ -12,6 +12,7 @@ from tests.support.stable_clusters import ELECTION_TIMEOUT_MS
 SECRET = b"0123456789abcdef" * 4
 ROOT_KEY = root_key(SECRET)
 PATIENCE_S = 60
+PATIENT = CallContext(deadline_ms=PATIENCE_S * 1000)
 
 
 class Nodes(EmbeddedNodes):
@@ -31,8 +32,7 @@ class Nodes(EmbeddedNodes):
 
     async def ask(self, body, node=1):
         """The response to a request with all permissions."""
-        context = CallContext()
-        return await self.nodes[node]._connector.ask(body, context)
+        return await self.nodes[node]._connector.ask(body, PATIENT)
 
     async def create_key(self, name, right="write", namespace="", *, node=1, **more):
         """Returns the key, which is in force on all running nodes."""

@@ -19,15 +19,13 @@ from cluster.testing import HeldPorts
 from flo import FloClient, UnauthorizedError
 from flo._util.api_keys import digest_of, new_key
 from flo.wire.messages import access as wire
-from flo.wire.messages.core import CallContext
 from flo.wire.status import Reason
-from tests.access.kit import PATIENCE_S, ROOT_KEY, SECRET, has_new_votes, running
+from tests.access.kit import PATIENT, ROOT_KEY, SECRET, has_new_votes, running
 from tests.support.builds import interpreted_only
 from tests.support.live_files import read_each
 from tests.support.waiting import until
 
 SOON = Limits(takeover_wait_s=0.1)
-PATIENT = CallContext(deadline_ms=PATIENCE_S * 1000)
 
 
 def client_of(nodes, key, node=1, **more):
@@ -45,9 +43,15 @@ def creation(name, key=None, **more):
 async def test_changes_through_all_nodes_at_once_are_in_force_everywhere_when_answered(tmp_path):
     async with running(tmp_path, 3) as nodes:
         wanted = [f"k{n:02d}" for n in range(30)]
-        await asyncio.gather(
-            *(nodes.create_key(name, node=1 + at % 3) for at, name in enumerate(wanted))
-        )
+
+        async def create(at):
+            answer = await nodes.ask(creation(wanted[at].encode()), node=1 + at % 3)
+            assert answer == wire.AccessKeysChanged(True, ())
+            assert all(wanted[at] in names(nodes, n) for n in (1, 2, 3))
+
+        # Changes run one at a time, and their time in the queue counts toward the deadline.
+        for start in range(0, len(wanted), 6):
+            await asyncio.gather(*map(create, range(start, start + 6)))
         assert [names(nodes, n) for n in (1, 2, 3)] == [wanted] * 3
         assert await nodes.remove_key("k00", node=3) == wire.AccessKeysChanged(True, ())
         assert [names(nodes, n) for n in (1, 2, 3)] == [wanted[1:]] * 3
