@@ -25,6 +25,7 @@ PATIENT = {"socket_timeout": None}
 """redis-py 8 gives up after 5 s, also in a blocking pop, and a machine may stand still so long."""
 DELAY_S = 1
 POLL_S = 0.1
+_loop_lock = threading.Lock()
 
 
 def record(name, what, text=""):
@@ -91,4 +92,6 @@ def event_loop():
 
 
 def wait(coroutine):
-    return asyncio.run_coroutine_threadsafe(coroutine, event_loop()).result()
+    with _loop_lock:  # With `cache` alone, two threads can each create a loop.
+        loop = event_loop()
+    return asyncio.run_coroutine_threadsafe(coroutine, loop).result()
