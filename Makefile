@@ -26,8 +26,10 @@ IN_CHECKED = PYTHONPATH=$(CURDIR)/$(CHECKED) $(abspath $(BIN))
 # what is left of others.
 WORKERS ?= $(shell expr \( 3 \* `getconf _NPROCESSORS_ONLN` + 1 \) / 2)
 PARALLEL = --numprocesses $(WORKERS) --dist worksteal
+# If pytest finds the plugins itself, each worker rewrites the assertions of their packages, Flo's among them.
+PLUGINS  = --disable-plugin-autoload -p xdist -p asyncio -p timeout -p hypothesispytest -p flo.pytest_plugin
 # Files are handed out in a fixed order, and one worker runs all tests of a file, from top to bottom.
-FIXED    = --numprocesses $(WORKERS) --dist loadfile --no-loadscope-reorder -p no:randomly --brief
+FIXED    = --numprocesses $(WORKERS) --dist loadfile --no-loadscope-reorder $(PLUGINS) --brief
 
 # Nodes and pytest's workers are many processes: none shall compile what another one has compiled.
 unexport PYTHONDONTWRITEBYTECODE

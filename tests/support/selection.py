@@ -1,4 +1,7 @@
-"""The pytest options `--tier` and `--shard`. Files outside the selection are not imported."""
+"""The pytest options `--tier` and `--shard`, and the order of the selected tests.
+
+Files outside the selection are not imported.
+"""
 
 from collections import Counter
 from contextlib import suppress
@@ -7,9 +10,10 @@ from importlib import import_module
 import pytest
 
 from tests.support import tiers
-from tests.support.file_tables import TESTS
+from tests.support.file_tables import TESTS, has_file
 from tests.support.shards import SHARDS, shard_of
 
+_CPU_BOUND = {"property": "**", "simulation": "**", "unit": "**"}
 _CASES = pytest.StashKey[Counter]()
 _CASE = pytest.StashKey[int]()
 
@@ -56,4 +60,16 @@ def pytest_collection_modifyitems(config, items):
         for item in items:
             (selected if tiers.is_in(item, item.stash[_CASE], tier) else others).append(item)
         config.hook.pytest_deselected(items=others)
-        items[:] = selected
+        items[:] = interleaved(selected)
+    items.sort(key=lambda item: item.get_closest_marker("early") is None)
+
+
+def interleaved(items):
+    """Spreads the CPU-bound files among the others, which often wait for disks and elections. The
+    last tenth of them ends the run, since they are short."""
+    files = dict.fromkeys(item.path for item in items)
+    bound = [path for path in files if has_file(_CPU_BOUND, path)]
+    others = [path for path in files if not has_file(_CPU_BOUND, path)]
+    places = {path: number / len(bound) for number, path in enumerate(bound)}
+    places |= {path: 0.9 * number / len(others) for number, path in enumerate(others)}
+    return sorted(items, key=lambda item: places[item.path])

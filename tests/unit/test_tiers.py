@@ -9,6 +9,7 @@ import pytest
 
 from tests.support.builds import interpreted_only
 from tests.support.file_tables import TESTS, has_file
+from tests.support.selection import interleaved
 from tests.support.shards import SHARDS, shard_of
 from tests.support.tiers import COMPILED, COMPILED_ONLY, NIGHTLY, QUICK, TIERS, is_in, tier_of_file
 
@@ -67,6 +68,12 @@ def test_the_quick_tier_has_every_area():
 )
 def test_what_a_table_chooses(path, is_chosen):
     assert has_file({"a": "* -slow_*", "b": "**"}, TESTS / path) is is_chosen
+
+
+def test_cpu_bound_files_alternate_with_the_others_and_keep_their_order():
+    names = ["access/a", "access/a", "access/b", "unit/c", "unit/c", "unit/raft/d"]
+    items = [SimpleNamespace(path=TESTS / name, number=n) for n, name in enumerate(names)]
+    assert [each.number for each in interleaved(items)] == [0, 1, 3, 4, 2, 5]
 
 
 MARKED = """
