@@ -32,6 +32,7 @@ async def test_each_fault_once(tmp_path: Path) -> None:
     await run_keys(tmp_path, ChaosSettings(FIXED_SEED, rounds_max=len(FAULTS)))
 
 
+@pytest.mark.nightly
 @pytest.mark.early
 async def test_each_change_of_members_once(tmp_path: Path) -> None:
     names = tuple(MEMBER_FAULTS)

@@ -21,10 +21,14 @@ KILLS = 3
 
 
 @pytest.mark.early
-async def test_clients_of_surviving_nodes_lose_nothing_and_do_nothing_twice(cluster, tmp_path):
+@pytest.mark.nightly(after=1)
+@pytest.mark.parametrize("names", [("celery", "locks"), APPS], ids=["celery-locks", "all"])
+async def test_clients_of_surviving_nodes_lose_nothing_and_do_nothing_twice(
+    names, cluster, tmp_path
+):
     leader = await leader_of_database(cluster, 0)
     ports = [port for node, port in cluster.client_ports.items() if node != leader]
-    async with running(APPS, ports, tmp_path / "apps", patience_s=120) as apps:
+    async with running(names, ports, tmp_path / "apps", patience_s=120) as apps:
         await apps.work(rounds=1)
         assert await leader_of_database(cluster, 0) == leader
         cluster.kill(leader)

@@ -43,14 +43,18 @@ QUICK = {
     "unit/client": "*",
     "unit/histories": "*",
     "unit/members": "*",
-    "unit/node": """* -embedded -export_engine -export_runs -frozen_states -large_requests
-        -abandoned_commands -flow_control -large_runs -log_lines -resp_* -run_* -snapshot_crashes
-        -staging -work_per_pass -checkpointing -compaction -export_live -heartbeats -long_work
-        -memory_budget -pattern_waits -relays -storing -write_barriers""",
-    "unit/peers": "*",
-    "unit/raft": "*",
-    "unit/state": "* -import_elements -json -list_search -lua -script_limits",
-    "unit/storage": "*",
+    "unit/node": """* -abandoned_commands -acceptance_install -actions -checkpointing -cold_state
+        -compaction -comparison -data -embedded -export_engine -export_live -export_runs -findings
+        -flow_control -frozen_states -heartbeats -hosting -large_requests -large_runs -log_lines
+        -long_work -many_changes -memory_budget -no_space -pattern_waits -queue_waits -relays
+        -replica_reader -resp_* -run_* -runs -scan_cursors -silent_origin -snapshot_crashes
+        -snapshot_transfer -staging -stopped_logs -storing -stream_calls -unread_answers
+        -work_per_pass -write_barriers""",
+    "unit/peers": "* -parts",
+    "unit/raft": "* -fast_paths -malformed",
+    "unit/state": """* -import_elements -json -list_search -lua -queue_dead -redis -redis_*
+        -script_limits -stream_gaps""",
+    "unit/storage": "* -damaged_pages -holes -sliced_stores -wal_damage -wal_recycle",
     "unit/wire": "*",
     "unit/workflows": "*",
     "web": "application keys node_routes parsers queues redis runs streams workflows",
@@ -122,10 +126,17 @@ COMPILED_ONLY = {
     "integration": "export_round_trip planned_restarts resp_connections unseen_deliveries",
     "ironflow": "workers",
     "resp": "*",
-    "unit/node": """abandoned_commands embedded export_engine flow_control
-        large_requests large_runs log_lines resp_* run_* runs checkpointing compaction export_live
-        heartbeats long_work memory_budget pattern_waits relays storing write_barriers""",
-    "unit/state": "import_elements json list_search lua script_limits",
+    "unit/node": """abandoned_commands acceptance_install actions checkpointing cold_state
+        compaction comparison data embedded export_engine export_live findings flow_control
+        heartbeats hosting large_requests large_runs log_lines long_work many_changes memory_budget
+        no_space pattern_waits queue_waits relays replica_reader resp_* run_* runs scan_cursors
+        silent_origin snapshot_transfer stopped_logs storing stream_calls unread_answers
+        write_barriers""",
+    "unit/peers": "parts",
+    "unit/raft": "fast_paths malformed",
+    "unit/state": """import_elements json list_search lua queue_dead redis redis_* script_limits
+        stream_gaps""",
+    "unit/storage": "damaged_pages holes sliced_stores wal_damage wal_recycle",
 }
 """CI runs the extended tests of these files only on the compiled build, unless they are
 `interpreted_only`. On the interpreted build they are nightly."""

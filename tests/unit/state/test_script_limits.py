@@ -56,6 +56,7 @@ def test_the_time_has_an_end_and_begins_anew_with_each_script():
     assert watch.seconds_max == 1.0
 
 
+@pytest.mark.nightly
 @pytest.mark.usefixtures("patient")
 def test_many_items_pass_through_a_script_that_still_has_its_limits():
     bench, items = RedisBench(), [b"%d" % number for number in range(60_000)]
