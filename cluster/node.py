@@ -12,8 +12,7 @@ from typing import TYPE_CHECKING
 from cluster.assembly.bootstrap import founding_options, join, settled
 from cluster.assembly.core import IDLE_TICK_S, TICK_S, NodeAssembly
 from cluster.assembly.former_cluster import may_have_former_cluster, wait_for_former_cluster
-from cluster.assembly.lost_log import open_data, others_have_majority, prepare_directory
-from cluster.assembly.recoverability import others_of
+from cluster.assembly.lost_log import open_data, prepare_directory
 from cluster.config.certificates import Certificates
 from cluster.config.machine import socket_folder
 from cluster.config.node import NO_ADDRESS
@@ -49,13 +48,14 @@ from cluster.protocols.resp.handler import RespHandler
 from cluster.protocols.resp.in_flight import InFlightRequests
 from cluster.protocols.resp.sentinel_events import SentinelEvents
 from cluster.raft.types import InvariantBrokenError
+from cluster.repair.advice import RepairAdvice
+from cluster.repair.degrading import DegradedReplicaRestarter
+from cluster.repair.recoverability import others_have_majority, others_of
+from cluster.repair.scrubbing import Scrubber
 from cluster.routing import draining
 from cluster.routing.isolation import Isolation
 from cluster.routing.turn_delay import TurnDelay
 from cluster.storage.sealed_files import DataDirectoryError
-from cluster.upkeep.damage import RepairAdvice
-from cluster.upkeep.degrading import DegradedReplicaRestarter
-from cluster.upkeep.scrubbing import Scrubber
 from cluster.util.addresses import Address
 from cluster.util.clock import Clock, SystemClock
 from flo.wire.dialects import DIALECTS
@@ -204,8 +204,8 @@ class NodeCore:
             await asyncio.shield(self._restarting)
 
     def _check_log(self) -> None:
-        """A log with a damaged entry still serves the other partitions, and its votes hold. So it
-        is given up only when the others can do without it."""
+        """Restarts the node without its data if its log has lost entries, or is damaged and
+        `rules.after_log_damage` allows that."""
         loss, damage = self._marks.loss, self._data.wal.damage
         if not loss and damage and self._others_have_majority():
             loss = damage
@@ -244,6 +244,7 @@ class NodeCore:
         for partition in self._parts.groups.values():
             partition.stop()
         self._parts.compaction.stop()
+        self._parts.installer.stop()
         self._data.checker.close()
         self._parts.checkpointing.stop()
         self._parts.repairs.stop()
@@ -541,15 +542,12 @@ class NodeCore:
                 self.router.secrets.wrap_retired()
         if not self._parts.idle_detector.spares_tick and not self._failed:
             self._degrading.tick()
-            self._advice.tell_broken(self._parts.groups, self._needs_no_operator)
+            self._advice.log_stopped(self._parts.groups, self._degrading.needs_operator)
         self._scrubbing.tick()
         self._event_logger.tick()
         self._addresses.tick()
         self._identity.tick()
         self._send_report()
-
-    def _needs_no_operator(self, number: int) -> bool:
-        return self._parts.repairs.has_peers(number) or self._degrading.may_resume(number)
 
     def _watch_for_damage(self, topology: "Topology") -> None:
         parts, reports, own = self._parts, self._reports, self._data.config.node_id
@@ -570,7 +568,7 @@ class NodeCore:
         )
         self._degrading = DegradedReplicaRestarter(
             parts.groups,
-            parts.compaction,
+            parts.installer,
             parts,
             wal=self._data.wal,
             reports=reports,

@@ -14,7 +14,6 @@ from cluster.assembly.compact_calls import CompactionRequestHandler
 from cluster.assembly.members import MembershipServices
 from cluster.assembly.partition_factory import PartitionFactory
 from cluster.assembly.status import NodeDescription
-from cluster.backup.repairs import ReplicaRepairer
 from cluster.backup.service import BackupService
 from cluster.comparison.participant import ComparisonResponder
 from cluster.comparison.service import ComparisonService
@@ -29,11 +28,15 @@ from cluster.partition.alarm import WakeupTimer
 from cluster.partition.cluster_usage import ClusterUsage
 from cluster.partition.outbox_relay import OutboxRelay
 from cluster.partition.space_admission import DiskBudget
+from cluster.partition.status import ReplicaStatus
 from cluster.partition.storing import MACHINE_BYTES, StateFlushScheduler
 from cluster.partition.ticking import Ticker
 from cluster.partition.turn import WalSyncAndSendLoop
 from cluster.primitives.runs.posts import POSTED
 from cluster.raft.types import GroupConfig
+from cluster.repair.installer import SnapshotInstaller
+from cluster.repair.peer_copy import ReplicaRepairer
+from cluster.repair.stopped_logs import StoppedLogs
 from cluster.routing.cursor_cache import CursorCache
 from cluster.routing.dispatch import Dispatcher
 from cluster.routing.forwarding import CallForwarder
@@ -48,11 +51,12 @@ from cluster.storage.sealed_files import DataDirectoryError
 from cluster.storage.wal_errors import WalFailed
 from cluster.upkeep.checkpointing import CheckpointScheduler
 from cluster.upkeep.clocks import ClockSkewMonitor
-from cluster.upkeep.compaction import INSTALLING, Compaction
+from cluster.upkeep.compaction import Compaction
 from cluster.upkeep.idle_detector import IdleDetector
 from cluster.upkeep.metering import UsageScanScheduler
 from cluster.upkeep.reclaiming import SpaceReclaimer
 from cluster.upkeep.reserve import DiskReserve
+from cluster.upkeep.snapshot_jobs import SnapshotJobs
 from cluster.util.clock import PauseDetector
 from flo._version import full_version
 from flo.wire.status import Ran, Reason, Refusal
@@ -135,15 +139,12 @@ class NodeAssembly:
         self.members.serve(self.router)
         self.backups = BackupService(topology, data, devices, self)
         calls, node_heartbeats = self.backups.calls, handler.node_heartbeats
-        self.repairs = ReplicaRepairer(topology, self, calls, node_heartbeats, config.data_dir)
+        self.repairs = ReplicaRepairer(
+            topology, self, calls, node_heartbeats, config.data_dir, installer=self.installer
+        )
         participant = ComparisonResponder(self.groups, calls, self.repairs, devices)
-        self.comparisons = ComparisonService(topology, self, calls, participant, node_heartbeats)
-        self.reclaiming = SpaceReclaimer(
-            self.partitions,
-            self.compaction,
-            devices.clock,
-            self.leadership.hand_over,
-            partial(free_bytes, config.data_dir),
+        self.comparisons = ComparisonService(
+            topology, self, calls, participant, node_heartbeats, installer=self.installer
         )
         CompactionRequestHandler(
             topology, self.partitions, self.reclaiming, self.backups.calls, self.router
@@ -192,6 +193,14 @@ class NodeAssembly:
             timing=self.timing,
         )
         self.leadership.full = self.disk_budget.full
+        self.reclaiming = SpaceReclaimer(
+            self.partitions,
+            self.compaction,
+            clock,
+            self.leadership.hand_over,
+            partial(free_bytes, config.data_dir),
+            installer=self.installer,
+        )
 
     def _assemble_upkeep(self) -> None:
         config, data, devices, clock = self._config, self._data, self._devices, self._clock
@@ -211,16 +220,33 @@ class NodeAssembly:
             on_failure=self._on_failure,
             member_count=config.member_count,
         )
+        jobs = SnapshotJobs(
+            clock=clock,
+            executor=devices.snapshot_executor,
+            call_soon_threadsafe=devices.call_soon_threadsafe,
+            on_failure=self._on_failure,
+        )
+        self.installer = SnapshotInstaller(
+            wal=data.wal,
+            partitions=self.groups,
+            host=self,
+            checkpointing=self.checkpointing,
+            clock=clock,
+            jobs=jobs,
+            request_turn=self.request_turn,
+            has_peers=lambda number: bool(self._topology.peers_of(number)),
+        )
+        self._stopped_logs = StoppedLogs(data.wal, self.checkpointing.index_of, self.request_turn)
         self.compaction = Compaction(
             wal=data.wal,
             partitions=self.groups,
             host=self,
             checkpointing=self.checkpointing,
             clock=clock,
-            executor=devices.snapshot_executor,
-            call_soon_threadsafe=devices.call_soon_threadsafe,
+            jobs=jobs,
             request_turn=self.request_turn,
-            on_failure=self._on_failure,
+            start_install=self.installer.start_job,
+            move_stopped=self._stopped_logs.move,
             log_bytes_max=config.limits.log_bytes_max,
             free_bytes=partial(free_bytes, config.data_dir),
             member_count=config.member_count,
@@ -383,7 +409,7 @@ class NodeAssembly:
         """Sets the callbacks of a partition."""
         partition.on_leader = self._leader_changed
         partition.refuse_new = self.upgrade.refuse_new
-        partition.on_snapshot = self.compaction.snapshot_received
+        partition.on_snapshot = self.installer.snapshot_received
         if partition.partition_id != CONTROL:
             look = partial(self.outbox_relay.look_at, partition.partition_id)
             partition.waiting.watchers[POSTED] = look
@@ -401,7 +427,7 @@ class NodeAssembly:
         if partition != CONTROL:
             self.outbox_relay.look_at(partition)
 
-    # --- ReplicaHost, for compaction ---
+    # --- ReplicaHost, for compaction and repair ---
 
     @property
     def can_rebuild(self) -> bool:
@@ -428,7 +454,8 @@ class NodeAssembly:
         new = self._add(partition)
         new.takes_part = retired.takes_part
         new.commands_applied, before = retired.commands_applied, retired.replica
-        if retired.broken == INSTALLING and before.applied_index >= new.replica.applied_index:
+        was_intact = retired.status is ReplicaStatus.INSTALLING
+        if was_intact and before.applied_index >= new.replica.applied_index:
             # After a compaction, watches continue where they are.
             new.replica.recent.inherit(before.recent)
         self._begin(new)
@@ -450,6 +477,8 @@ class NodeAssembly:
 
     def end_replica(self, number: int) -> None:
         self.compaction.forget(number)
+        self.installer.forget(number)
+        self._stopped_logs.forget(number)
         self.partitions.pop(number, None)
         self.turns.request(self.groups.pop(number))  # The turn syncs the end of its log.
         self._handler.find_who_takes_part()
@@ -501,7 +530,7 @@ class NodeAssembly:
         try:
             self.members.tick()
             self.upgrade.tick()
-            has_work = self.compaction.has_work or self.storing.is_behind
+            has_work = self.compaction.has_work or self.installer.has_work or self.storing.is_behind
             has_work = has_work or bool(self.reclaiming.left) or self.repairs.has_work
             self.idle_detector.tick(self.turns.count, has_work=has_work or self.metering.has_work)
             if not self.idle_detector.spares_tick:
@@ -510,8 +539,9 @@ class NodeAssembly:
                 self._usage_reports.tick()
                 self.reclaiming.tick()
                 self.checkpointing.tick()
+                self.installer.tick()
                 self.compaction.tick()
-                self.compaction.stopped_logs.ask_for_copies(self._handler.node_heartbeats)
+                self._stopped_logs.ask_for_copies(self._handler.node_heartbeats)
                 self.repairs.tick()
             if self.reserve is not None:
                 self.reserve.tick(is_idle=self.idle_detector.spares_tick)

@@ -42,6 +42,7 @@ from cluster.levels import ACCESS, CHECKPOINTS, MEMBERS, NEWEST
 from cluster.partition.replica import Replica
 from cluster.primitives.checking import checked_rows
 from cluster.primitives.table import new_machine
+from cluster.repair.installer import restore_point
 from cluster.state.errors import CorruptState, StoreFull, UnknownCommand
 from cluster.storage.checkpoint_file import has_checkpoint
 from cluster.storage.copy_check import StateFileCopyVerifier
@@ -66,7 +67,6 @@ from cluster.storage.trust import (
 from cluster.storage.wal import Wal
 from cluster.storage.wal_errors import WalDamaged
 from cluster.storage.wal_format import segment_sequence
-from cluster.upkeep.compaction import restore_point
 from cluster.upkeep.damage import state_folder
 from cluster.upkeep.watermarks import fitted
 from cluster.util.address_space import growth_bytes

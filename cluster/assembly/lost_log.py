@@ -2,7 +2,7 @@
 
 import logging
 from pathlib import Path
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING
 
 from cluster.assembly.bootstrap import RESTORING
 from cluster.assembly.data import OpenNodeStorage
@@ -10,22 +10,18 @@ from cluster.control import local_replicas
 from cluster.control.directory_files import (
     FOUNDING_FILE,
     PEERS_FILE,
-    founding_of,
     is_founded,
     read_founding_file,
-    read_members,
 )
-from cluster.control.document import CONTROL, founding_document
 from cluster.control.quarantine import is_interrupted, set_aside
 from cluster.control.spare_files import restore_from_spares
 from cluster.errors import LogLostError, StartError
+from cluster.repair.recoverability import can_be_repaired
 from cluster.storage.sealed_files import DataDirectoryError, is_damaged
 from cluster.upkeep.damage import state_folder
 
 if TYPE_CHECKING:
     from cluster.config.node import NodeConfig
-    from cluster.control.topology import Topology
-    from cluster.membership.peer_handler import NodePeerHandler
 
 logger = logging.getLogger("flo.node")
 
@@ -59,32 +55,6 @@ def open_data(config: "NodeConfig", loss: str = "") -> OpenNodeStorage:
     except DataDirectoryError as error:
         raise StartError(str(error)) from error
     return _open_whole(config)
-
-
-def can_be_repaired(data_dir: Path) -> bool:
-    """Whether the other planned voters are a majority wherever this node may have a vote. Raises
-    DataDirectoryError."""
-    content = read_founding_file(data_dir / FOUNDING_FILE)
-    own = cast("int", content["node_id"])
-    document = read_members(data_dir) or founding_document(founding_of(content))
-    return own in document.nodes and all(
-        each.voter_count > 2
-        for number, each in document.plan.items()
-        # A replica that is moving away votes until its successor does.
-        if own in each.voters or (own not in each.nodes and state_folder(data_dir, number).exists())
-    )
-
-
-def others_have_majority(topology: "Topology", handler: "NodePeerHandler") -> bool:
-    """Whether all partitions would keep a running majority without this node, now."""
-    has_replica = handler.reports.has_running_replica
-    for number, voters in topology.groups.items():
-        linked = [each for each in voters if each in handler.linked]
-        running = [each for each in linked if number == CONTROL or has_replica(each, number)]
-        is_planned = topology.document.plan[number].voter_count > 2
-        if topology.node_id in voters and not (is_planned and 2 * len(running) > len(voters)):
-            return False
-    return True
 
 
 def _identity_damage(data_dir: Path) -> str:

@@ -365,7 +365,7 @@ class NodeDescription:
             "reads": partition.reads_served,
             "disk_full": partition.log_full
             or (partition.disk_full and not partition.applying.map_full),
-            "broken": partition.broken,
+            "broken": partition.stop_reason,
             "level": partition.replica.level,
             # By how much the partition's time is ahead of this node's clock, and the node whose
             # clock was wrong.

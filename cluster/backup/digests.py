@@ -74,7 +74,7 @@ class StateDigestJobs:
             return
         for number, work in list(self._works.items()):
             # The store of a retired replica may be closed; a full one needs its free pages.
-            if work.partition.broken or work.partition.disk_full:
+            if work.partition.is_stopped or work.partition.disk_full:
                 self._end(number)
         first = sum([each.first_bytes for each in self._works.values()])
         growth = sum([_used_bytes(each.partition) for each in self._works.values()]) - first

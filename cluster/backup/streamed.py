@@ -80,7 +80,11 @@ class StreamedSnapshots:
         """A state that cannot be stored needs the pinned pages more than the backup does."""
         for number, stream in list(self._streams.items()):
             partition = stream.partition
-            if partition.broken or partition.disk_full or self._clock.monotonic() > stream.until:
+            if (
+                partition.is_stopped
+                or partition.disk_full
+                or self._clock.monotonic() > stream.until
+            ):
                 self._close(number)
 
     def stop(self) -> None:
@@ -93,7 +97,12 @@ class StreamedSnapshots:
             partition.store()
         store, index = replica.backing, replica.stored_index
         term = self._wal.group(partition.partition_id).term_at(index)
-        if partition.broken or index < least or term is None or not isinstance(store, LmdbStore):
+        if (
+            partition.is_stopped
+            or index < least
+            or term is None
+            or not isinstance(store, LmdbStore)
+        ):
             return None
         if not store.is_complete:
             return None

@@ -106,7 +106,9 @@ class WriteBarriers:
 
     def leads(self, _order: BarrierRequest, tell: Tell) -> None:
         """Tells the partitions that this node leads."""
-        led = [at for at, each in self._groups.items() if each.group.is_leader and not each.broken]
+        led = [
+            at for at, each in self._groups.items() if each.group.is_leader and not each.is_stopped
+        ]
         tell((0, tuple(led)))
 
     def hold(self, order: BarrierRequest, tell: Tell) -> None:
@@ -207,7 +209,7 @@ def _deposed(number: int) -> Result:
 
 
 def _objection(number: int, partition: Partition | None) -> Result | None:
-    if partition is None or partition.broken or not partition.group.accepts_proposals:
+    if partition is None or partition.is_stopped or not partition.group.accepts_proposals:
         return _deposed(number)
     if partition.applying.map_full:
         return partition.applying.refusal
@@ -227,7 +229,7 @@ def _objection(number: int, partition: Partition | None) -> Result | None:
 def _outcome(appended: _AppendedRestoreMarkers, now: float) -> Result | None:
     """None while an entry may still be committed. A leader never replaces its own entries."""
     for partition, mark in zip(appended.partitions, appended.marks, strict=True):
-        if partition.broken or partition.group.leads_term != mark.term:
+        if partition.is_stopped or partition.group.leads_term != mark.term:
             return _deposed(mark.partition)
         if partition.group.commit_index < mark.entry:
             late = f"partition {mark.partition} did not commit the restore point in time"

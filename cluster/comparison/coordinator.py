@@ -92,7 +92,7 @@ class ReplicaComparison:
         if not self.is_running or self._has_verdict:
             return False
         group = self._partition.group
-        if self._partition.broken or group.leads_term != self._term:
+        if self._partition.is_stopped or group.leads_term != self._term:
             self.cancel(b"the leader has changed")
         elif group.members.current != self._configuration:
             self.cancel(b"the replicas have changed")

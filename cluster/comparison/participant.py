@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 from cluster.backup.node_calls import refused
 from cluster.comparison.coordinator import DIGEST, VERDICT, ComparisonResult
 from cluster.comparison.ranges import END, LATE, RangeDigest, RangeDigests, RowRange, no_digest
-from cluster.upkeep.compaction import INSTALLING
+from cluster.partition.status import ReplicaStatus
 from flo._version import full_version
 from flo.wire.messages import comparison as wire
 from flo.wire.shapes import Blob, Bool, Int, ListShape, NamedTupleShape
@@ -17,9 +17,9 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from cluster.backup.node_calls import BackupRpcClient, Tell
-    from cluster.backup.repairs import ReplicaRepairer
     from cluster.control.devices import NodeEnvironment
     from cluster.partition.partition import Partition
+    from cluster.repair.peer_copy import ReplicaRepairer
 
 NEEDS: Final = "a replica comparison needs Flo 0.18.0"
 EVERY_S: Final = 86_400.0
@@ -93,8 +93,8 @@ class ComparisonResponder:
 
         if repair := self._repairs.progress_of(partition):
             done(no_digest(wire.REPAIRING, repair))
-        elif partition.broken and partition.broken != INSTALLING:
-            done(no_digest(wire.UNCHECKED, f"the replica has stopped: {partition.broken}"))
+        elif partition.is_stopped and partition.status is not ReplicaStatus.INSTALLING:
+            done(no_digest(wire.UNCHECKED, f"the replica has stopped: {partition.stop_reason}"))
         elif not partition.serves:
             done(no_digest(LATE, "the replica is catching up"))
         else:

@@ -171,7 +171,7 @@ class RangeDigests:
 
     def _advance(self, work: _DigestJob, until: float) -> RangeDigest | None:
         replica, age_s = work.partition.replica, self._clock.monotonic() - work.began_at
-        if work.partition.broken:  # Its store may be closed.
+        if work.partition.is_stopped:  # Its store may be closed.
             return no_digest(LATE, "the replica has stopped")
         if replica.pinned is None:
             return (

@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from cluster.primitives.operation import DoneCallback
     from cluster.raft.heartbeats import NodeHeartbeats
     from cluster.raft.types import NodeId
+    from cluster.repair.installer import SnapshotInstaller
     from cluster.routing.calls import Outcome
 
 logger = logging.getLogger("flo.comparison")
@@ -58,13 +59,15 @@ class ComparisonService:
         calls: BackupRpcClient,
         participant: ComparisonResponder,
         node_heartbeats: NodeHeartbeats,
+        *,
+        installer: SnapshotInstaller,
     ) -> None:
         self.participant = participant
         self.stop = participant.stop
         self._topology = topology
         self._groups = parts.groups
         self._dispatcher = parts.dispatcher
-        self._compaction = parts.compaction
+        self._installer = installer
         self._calls = calls
         self._node_heartbeats = node_heartbeats
         self._jobs: dict[int, _ComparisonJob] = {}
@@ -156,7 +159,7 @@ class ComparisonService:
         """An only replica that cannot be rebuilt may never lead again."""
         partition, own = self._groups.get(number), self._topology.node_id
         is_alone = self._topology.groups.get(number) == (own,)
-        if partition is None or not is_alone or not self._compaction.cannot_rebuild(number):
+        if partition is None or not is_alone or not self._installer.cannot_rebuild(number):
             return _NO_LEADER
         detail = partition.damage.encode()[: wire.DETAIL_BYTES_MAX]
         result = wire.ReplicaComparisonResult(own, wire.DAMAGED, detail)

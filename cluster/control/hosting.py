@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 from cluster.control.document import CONTROL
 from cluster.control.identity_row import is_only_row
+from cluster.partition.status import ReplicaStatus, StopCause
 from cluster.raft.configuration import NUMBER_BITS
 from cluster.storage.files import is_disk_failure
 from cluster.storage.missing_store import PlaceholderStore
@@ -27,7 +28,7 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("flo.members")
 
-DELETED: Final = "this replica is being deleted"
+_DELETED: Final = StopCause("this replica is being deleted")
 _LOOK_EVERY_S: Final = 1.0
 _AGAIN_S: Final = 5.0
 _STALLED_S: Final = 3.0
@@ -101,7 +102,7 @@ class ReplicaManager:
             )
             return True
         for partition in groups.values():
-            partition.retire(DELETED)
+            partition.transition(ReplicaStatus.CLOSED, _DELETED)
         self.hurry()
         return True
 
@@ -179,7 +180,7 @@ class ReplicaManager:
         except DataDirectoryError as error:
             self._failed(number, error)
             return
-        partition.retire(DELETED)
+        partition.transition(ReplicaStatus.CLOSED, _DELETED)
         self._data.wal.group(number).drop()
         self._dropped_lsn = self._data.wal.lsn
         self._host.end_replica(number)

@@ -90,7 +90,7 @@ class ReplicaReconfiguration:
         news: list[int] = []
         for number in numbers:
             partition = self._groups.get(number)
-            if partition is None or partition.broken:
+            if partition is None or partition.is_stopped:
                 self._moving.pop(number, None)
                 continue
             group = partition.group

@@ -106,6 +106,10 @@ class Topology:
             and tuple([each.node for each in reached.voters + reached.learners]) == wanted.nodes
         )
 
+    def peers_of(self, partition: int) -> list[NodeId]:
+        """The other nodes that have a replica of a partition, with or without a vote."""
+        return [node for node in self.configurations[partition].nodes if node != self.node_id]
+
     def peer_addresses(self) -> dict[NodeId, Address]:
         """Where the other nodes listen for this one."""
         return {each.node_id: each.address for each in self.members if each.node_id != self.node_id}

@@ -69,7 +69,7 @@ class UpgradablePartition(Protocol):
     def replica(self) -> UpgradableReplica: ...
 
     @property
-    def broken(self) -> str | None: ...
+    def is_stopped(self) -> bool: ...
 
 
 class UpgradeCoordinator:
@@ -206,7 +206,7 @@ class UpgradeCoordinator:
         its level.
         """
         group, present = partition.group, partition.replica.level
-        if partition.broken or present >= self._newest or not group.accepts_proposals:
+        if partition.is_stopped or present >= self._newest or not group.accepts_proposals:
             return
         now = self._clock.monotonic()
         if now < self._not_before:

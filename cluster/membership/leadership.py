@@ -91,7 +91,7 @@ class LeaderBalancer:
             return
         self._next_check = now + _CHECK_EVERY_S
         for number, partition in self._partitions.items():
-            if partition.broken:
+            if partition.is_stopped:
                 continue
             preferred = partition.group.members.voters[0]
             if self._lacks_space(number, partition) or partition.log_too_long or disk_is_stuck:
@@ -189,7 +189,7 @@ class LeaderBalancer:
         drain_until = now + min(_DRAIN_S, timeout_s / 2)
         while now < until:
             parts = self._partitions.values()
-            led = [each for each in parts if each.group.is_leader and not each.broken]
+            led = [each for each in parts if each.group.is_leader and not each.is_stopped]
             for partition in led:
                 partition.transactions.pause_begins(until)
             may_wait = now < drain_until

@@ -5,9 +5,8 @@ from typing import TYPE_CHECKING, Any
 
 from cluster.control.topology import CONTROL
 from cluster.findings.cluster_view import CONTROL_LED, CONTROL_UNLED
+from cluster.partition.status import ReplicaStatus
 from cluster.peers.secret import has_legacy_key, has_legacy_secret
-from cluster.upkeep.compaction import INSTALLING
-from cluster.util.failure import entry_in
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -57,12 +56,14 @@ def with_control(sources: "MonitoredComponents", vitals: "NodeHealth") -> "NodeH
     if control is not None and control.serves:
         is_led = control.group.is_leader or sources.network.connected(control.group.leader)
         state = CONTROL_LED if is_led else CONTROL_UNLED
-    entry = None if control is None else entry_in(control.broken or "")
+    entry = None if control is None else control.stop_cause.entry
     return vitals._replace(
         control=state,
         control_failed_at=-1 if entry is None else entry,
         learns_keys=sources.parts.members.learns_control,
-        control_stopped=control is not None and control.broken not in (None, INSTALLING),
+        control_stopped=control is not None
+        and control.is_stopped
+        and control.status is not ReplicaStatus.INSTALLING,
     )
 
 

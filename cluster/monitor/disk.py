@@ -11,6 +11,7 @@ from cluster.backup.quarantine import set_aside_bytes
 from cluster.control.quarantine import damaged_folders
 from cluster.findings.disks import SLOW_SYNC_S
 from cluster.gate.counts import BOUNDS_S
+from cluster.partition.status import ReplicaStatus
 from cluster.storage.files import free_bytes
 from cluster.storage.lmdb_store import LmdbStore
 from cluster.upkeep.space import space_of
@@ -80,7 +81,7 @@ class DiskMonitor:
         vitals = vitals._replace(full_maps=tuple(n for n in groups if groups[n].applying.map_full))
         groups = self._sources.parts.groups
         damaged = tuple(number for number, each in groups.items() if each.damage)
-        degraded = tuple(number for number in damaged if not groups[number].broken)
+        degraded = tuple(n for n in damaged if groups[n].status is ReplicaStatus.DEGRADED)
         vitals = vitals._replace(damaged=damaged, degraded=degraded)
         if now < self._next_look:
             return vitals

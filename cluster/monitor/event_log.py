@@ -67,7 +67,7 @@ def look_at(partition: Partition) -> ReplicaSample:
     received, size = partition.transfer.received
     return ReplicaSample(
         partition.partition_id,
-        0 if partition.broken else group.leader,
+        0 if partition.is_stopped else group.leader,
         group.term,
         *group.elections,
         partition.replica.level,

@@ -299,7 +299,9 @@ class NodeMonitor:
 
     def _led(self) -> set[int]:
         partitions = self._parts.partitions.items()
-        return {number for number, each in partitions if each.group.is_leader and not each.broken}
+        return {
+            number for number, each in partitions if each.group.is_leader and not each.is_stopped
+        }
 
     def _is_closed(self) -> bool:
         """Whether the data may be closed at any moment."""

@@ -76,7 +76,7 @@ def read_partitions(sources: "MonitoredComponents", into: MetricValues) -> None:
     spare = {each.number: each.spare_voters for each in sources.parts.describe.known.partitions}
     for number, partition in sorted(sources.parts.partitions.items()):
         labels, group, load = (str(number),), partition.group, partition.load
-        leads = group.is_leader and not partition.broken
+        leads = group.is_leader and not partition.is_stopped
         into.add("flo_raft_leader", labels, int(leads))
         into.add("flo_raft_term", labels, group.term)
         into.add("flo_raft_commit_index", labels, group.commit_index)
@@ -87,7 +87,7 @@ def read_partitions(sources: "MonitoredComponents", into: MetricValues) -> None:
         into.add("flo_partition_reads_total", labels, partition.reads_served)
         waits = (float(load.answered), load.waited_s)
         into.series["flo_partition_wait_seconds"].append((labels, waits))
-        if not partition.broken:
+        if not partition.is_stopped:
             space = space_of(partition)
             into.add("flo_state_bytes", labels, space.state_bytes)
             into.add("flo_state_live_bytes", labels, space.live_bytes)

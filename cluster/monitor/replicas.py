@@ -11,7 +11,7 @@ from cluster.findings.cluster_view import (
     StalledSnapshot,
 )
 from cluster.monitor.labels import text_of
-from cluster.upkeep.compaction import INSTALLING
+from cluster.partition.status import ReplicaStatus
 from cluster.upkeep.reports import COLUMNS
 
 if TYPE_CHECKING:
@@ -79,7 +79,7 @@ class ReplicaLagMonitor:
 
     def has_leader(self, partition: "Partition") -> bool:
         """Whether the replica runs, and leads or is connected to its leader."""
-        if partition.broken or not partition.takes_part:
+        if partition.is_stopped or not partition.takes_part:
             return False
         group = partition.group
         return group.is_leader or self._sources.network.connected(group.leader)
@@ -127,7 +127,7 @@ class SnapshotStallMonitor:
         before, self._furthest = self._furthest, {}
         found: list[StalledSnapshot] = []
         for number, partition in self._partitions.items():
-            if partition.broken or not partition.group.is_leader:
+            if partition.is_stopped or not partition.group.is_leader:
                 continue
             for node, (sent, size) in partition.transfer.sent.items():
                 most, since = before.get((number, node), (0, now))
@@ -214,7 +214,7 @@ class RebalanceStallMonitor:
 def _progress(partition: "Partition | None") -> tuple[int, ...]:
     if partition is None:
         return ()
-    if partition.group.is_named or partition.broken == INSTALLING:
+    if partition.group.is_named or partition.status is ReplicaStatus.INSTALLING:
         return _CAUGHT_UP
     return partition.group.last_index, partition.group.applied_index, partition.transfer.received[0]
 

@@ -15,7 +15,7 @@ from cluster.partition import defaults as partition_defaults
 from cluster.partition.applying import EntryApplier
 from cluster.partition.commits import TransactionCommitProposer
 from cluster.partition.expansions import expand_all
-from cluster.partition.fatal_errors import BROKEN, tell_of
+from cluster.partition.fatal_errors import FATAL_ERRORS, log_stop
 from cluster.partition.level_check import FeatureLevelCheckWaiter
 from cluster.partition.proposing import Proposer
 from cluster.partition.reads import TRANSACT, CancellableResultWaiter, PartitionReads, Waiter
@@ -23,13 +23,21 @@ from cluster.partition.reservations import KeyReservations
 from cluster.partition.script_rounds import ScriptBatchScheduler
 from cluster.partition.snapshot_transfer import SnapshotTransfer, TransferConfig
 from cluster.partition.space_admission import DiskSpaceAdmission
+from cluster.partition.status import (
+    NO_CAUSE,
+    TRANSITIONS,
+    ReplicaStatus,
+    StopCause,
+    damage_cause,
+    describe_stop,
+)
 from cluster.partition.timestamps import LeaderTimestamps
 from cluster.partition.transactions import TXN_COMMIT_ASKED, OpenTransactions, TransactionBudget
 from cluster.partition.waiting import BlockedCalls
 from cluster.partition.waiting_commands import UnansweredCommands
 from cluster.primitives.table import SINCE
 from cluster.raft.messages import SNAPSHOT_KINDS, MalformedMessageError
-from cluster.raft.types import NodeId
+from cluster.raft.types import InvariantBrokenError, NodeId
 from cluster.state.errors import CorruptState
 from cluster.state.store import verified_reads
 from cluster.util.byte_budget import ByteBudget
@@ -65,10 +73,10 @@ class Partition:
     takes_part = True
     """False while this node may hold other data than its peers know: the replica then exchanges no
     messages, and its state is not read."""
-    broken: str | None = None
-    """Why this replica stopped; it then serves no requests and sends nothing."""
+    is_stopped = False
+    """True unless `status` is RUNNING or DEGRADED; an attribute, since every request reads it."""
     damage = ""
-    """What is damaged in its state. The replica has then stopped, or is degraded."""
+    """What is damaged in the state. Empty while the replica is RUNNING, and never if DEGRADED."""
     log_full = False
     log_too_long = False
     """Set by `LogSizeGuard`: the write-ahead log has no space, or exceeds its limit."""
@@ -79,6 +87,8 @@ class Partition:
     work."""
     commands_applied = 0
     """Commands applied since the node started, for the status document."""
+    _status = ReplicaStatus.RUNNING
+    _stop_cause = NO_CAUSE
     _apply_due = True
     _owes_store = False
     _before_ms = 0
@@ -170,9 +180,9 @@ class Partition:
         """Queues a command; `size` is its approximate size in the log."""
         # A new leader may not have applied the entry that raised the level yet.
         is_early = command[0] in SINCE and not self.group.is_ready
-        if is_early or not self.group.accepts_proposals or self.broken:
+        if is_early or not self.group.accepts_proposals or self.is_stopped:
             # During a leadership transfer the next leader is not known yet.
-            nobody = self.broken or self.group.is_leader
+            nobody = self.is_stopped or self.group.is_leader
             waiter.on_not_leader(0 if nobody else self.group.leader)
         elif self.applying.disk_full or self.log_too_long:
             waiter.on_result(self.applying.refusal if self.disk_full else (Reason.SHARD_BUSY,))
@@ -193,8 +203,8 @@ class Partition:
 
     def read(self, code: int, args: Sequence[object], waiter: Waiter) -> None:
         """Queues a linearizable read."""
-        if not self.group.is_leader or self.broken:
-            waiter.on_not_leader(self.group.leader if not self.broken else 0)
+        if not self.group.is_leader or self.is_stopped:
+            waiter.on_not_leader(self.group.leader if not self.is_stopped else 0)
         elif not self._reads.has_capacity:
             self.load.refuse(waiter, code, args)
         else:
@@ -220,7 +230,7 @@ class Partition:
             waiter = TransactionCommitProposer(self.transactions, args, triple, self.submit, waiter)
         args = (code, *triple[:2], *args)
         # Until a turn notices a change of leadership, the open transactions belong to an old term.
-        may_answer = not self.broken and self._led_term == self.group.leads_term
+        may_answer = not self.is_stopped and self._led_term == self.group.leads_term
         may_answer = may_answer and not self.applying.is_resting
         if not may_answer or not self._reads.transact_at_once(args, waiter):
             self.read(TRANSACT, args, waiter)
@@ -258,17 +268,17 @@ class Partition:
                 return None
             if self.replica.failure is None and not isinstance(error, CorruptState):
                 raise
-            self._break(error)
+            self._fail(error)
             return None
 
     def digest(self) -> str | None:
         """That of the applied state; None if this replica has stopped, as for a snapshot, or
         `is_changing`."""
         try:
-            return None if self.broken or self.is_changing else self.replica.digest()
+            return None if self.is_stopped or self.is_changing else self.replica.digest()
         except Exception as error:
             if not self.replica.tolerates(error):
-                self._break_or_raise(error)
+                self._fail_or_raise(error)
             return None
 
     # --- a turn, in this order ---
@@ -276,7 +286,7 @@ class Partition:
     def step(self, sender: NodeId, message: list[object]) -> bool:
         """Handles a Raft or snapshot message from a peer; true if it needs a turn."""
         self.is_asleep = False
-        if self.broken:
+        if self.is_stopped:
             return False
         try:
             if message[0] in SNAPSHOT_KINDS:
@@ -286,19 +296,19 @@ class Partition:
         except MalformedMessageError as malformed:
             where = (self.partition_id, sender, malformed)
             logger.warning("partition %d: node %d sent a bad message, dropped: %s", *where)
-        except BROKEN as error:
-            self._break(error)
+        except FATAL_ERRORS as error:
+            self._fail(error)
         return True
 
     def tick(self) -> bool:
         """Runs Raft's timers, the timeouts of calls, and work that a follower has postponed; true
         if it needs a turn."""
         self._apply_due, is_idle = True, False
-        if not self.broken:
+        if not self.is_stopped:
             try:
                 is_idle = self.group.tick()
-            except BROKEN as error:
-                self._break(error)
+            except FATAL_ERRORS as error:
+                self._fail(error)
         if self.disk_full:
             self.store()
         self.waiting.tick(self._clock.monotonic())
@@ -323,7 +333,7 @@ class Partition:
     def before_sync(self, *, may_propose: bool = True) -> None:
         """Proposes queued commands and lets the Raft group decide what to send."""
         self.is_asleep = False
-        if self.broken:
+        if self.is_stopped:
             return
         try:
             self._notice_leadership()
@@ -334,7 +344,7 @@ class Partition:
             self.group.advance()
             self.transfer.advance()
         except Exception as error:
-            self._break_or_raise(error)
+            self._fail_or_raise(error)
 
     def take_early(self) -> "list[Outgoing]":
         """Messages that depend on nothing in this node's log: they are sent before the sync."""
@@ -343,15 +353,15 @@ class Partition:
 
     def count_durable(self) -> None:
         """Tells the Raft group that the log was synced, so that this node's own copy counts."""
-        if self.group.is_leader and not self.broken:
+        if self.group.is_leader and not self.is_stopped:
             try:
                 self.group.after_sync()
-            except BROKEN as error:
-                self._break(error)
+            except FATAL_ERRORS as error:
+                self._fail(error)
 
     def apply_and_answer(self) -> bool:
         """Applies committed entries and answers; true when there is more to do at once."""
-        if self.broken:
+        if self.is_stopped:
             return False
         try:
             more = self._apply()
@@ -366,7 +376,7 @@ class Partition:
                 self.store()
                 more = more or self._owes_store
         except Exception as error:
-            self._break_or_raise(error)
+            self._fail_or_raise(error)
             return False
         return more or self._needs_entry()
 
@@ -410,7 +420,7 @@ class Partition:
     @property
     def serves(self) -> bool:
         """Whether its state may be read, and it learns who leads: a new copy has to catch up."""
-        return self.takes_part and not self.broken and self.group.is_named
+        return self.takes_part and not self.is_stopped and self.group.is_named
 
     @property
     def disk_full(self) -> bool:
@@ -527,14 +537,14 @@ class Partition:
     def can_store(self) -> bool:
         """Whether nothing keeps it from storing a slice now."""
         is_busy = self._rounds.is_resting or self.applying.has_long_work
-        return not (is_busy or self.broken or self.disk_full or self.replica.is_unstorable)
+        return not (is_busy or self.is_stopped or self.disk_full or self.replica.is_unstorable)
 
     def store(self) -> None:
         """Stores applied changes on disk, if that is possible now; else after the long work. Many
         take a slice in each of the next turns. If a store is in progress, only that is finished:
         `stored_index` tells what is stored."""
-        self._owes_store = not self.broken and (self._rounds.is_resting or self.is_changing)
-        if not self.broken and not self._owes_store:
+        self._owes_store = not self.is_stopped and (self._rounds.is_resting or self.is_changing)
+        if not self.is_stopped and not self._owes_store:
             self._store()
             self._owes_store = self.replica.sliced is not None and self.can_store
         elif self._owes_store and self.replica.sliced is not None and self.replica.can_slice:
@@ -550,14 +560,14 @@ class Partition:
         try:
             self.applying.store(may_end=may_end)
         except Exception as error:
-            self._break_or_raise(error)
+            self._fail_or_raise(error)
 
     def look_at_time(self, *, is_urgent: bool = False) -> bool:
         """Has an empty entry carry the time if something is due: at once if calls are blocked
         or an event is due, else after `_HOUSEKEEPING_MS`, as any command does it too. True if
         something is due."""
         self._proposing.time_due = False
-        if self.broken or not self.group.accepts_proposals or not self.group.is_ready:
+        if self.is_stopped or not self.group.accepts_proposals or not self.group.is_ready:
             return False
         if self.is_changing:
             return True
@@ -598,9 +608,42 @@ class Partition:
         # Confirmed reads stay valid. An entry that other reads wait for may never be committed.
         self._reads.refuse_waiting_for_entry()
 
-    def retire(self, why: str) -> None:
-        """Stops this replica: it serves no requests and sends nothing any more."""
-        self.broken, self.is_asleep = why, False  # The next node heartbeat must omit it.
+    # --- status ---
+
+    @property
+    def status(self) -> ReplicaStatus:
+        return self._status
+
+    @property
+    def stop_cause(self) -> StopCause:
+        return self._stop_cause
+
+    @property
+    def stop_reason(self) -> str | None:
+        """Status and cause as a sentence for reports; None unless the replica is stopped."""
+        return describe_stop(self._status, self._stop_cause) if self.is_stopped else None
+
+    def transition(
+        self, status: ReplicaStatus, cause: StopCause = NO_CAUSE, *, damage: str = ""
+    ) -> None:
+        """Changes the status, and ends all requests if that stops the replica.
+
+        Raises InvariantBrokenError unless `TRANSITIONS` allows the change. A CLOSED replica ignores
+        it, since a background job may finish after the replica's deletion.
+        """
+        if self._status is ReplicaStatus.CLOSED:
+            return
+        if status not in TRANSITIONS[self._status]:
+            raise InvariantBrokenError(
+                f"partition {self.partition_id}: a replica cannot go from {self._status.name} to "
+                f"{status.name}"
+            )
+        self._status, self._stop_cause, self.damage = status, cause, damage or self.damage
+        if status is not ReplicaStatus.DEGRADED and not self.is_stopped:
+            self._stop_serving()
+
+    def _stop_serving(self) -> None:
+        self.is_stopped, self.is_asleep = True, False  # The next node heartbeat must omit it.
         self.transfer.close()
         self.applying.drop()
         self.replica.thaw()  # Another thread may close its store next.
@@ -610,23 +653,32 @@ class Partition:
 
     def stop_damaged(self, damage: str) -> None:
         """Stops this replica for damage that was found outside of it."""
-        self.damage = damage
-        self.retire(f"{CorruptState.__name__}: {damage}")
+        self._report_fault(damage_cause(damage), damage)
 
     def stop(self) -> None:
         """Ends what holds files or transactions of the store, since the node stops."""
         self.transfer.close()
         if self._has_long_work:
-            self.retire("the node is stopping")
+            self.transition(ReplicaStatus.CLOSED, StopCause("the node is stopping"))
 
-    def _break(self, error: BaseException) -> None:
+    def _fail(self, error: BaseException) -> None:
         """Stops this replica after an error; the node and its other partitions continue."""
-        if isinstance(error, CorruptState):
-            self.damage = str(error)
-        self.retire(tell_of(self.partition_id, error, self.replica.failure))
+        cause = log_stop(self.partition_id, error, self.replica.failure)
+        self._report_fault(cause, str(error) if isinstance(error, CorruptState) else "")
 
-    def _break_or_raise(self, error: Exception) -> None:
-        """An error of the disk, or of an unknown origin, is left to stop the node."""
-        if self.replica.failure is None and not isinstance(error, BROKEN):
+    def _report_fault(self, cause: StopCause, damage: str) -> None:
+        """Stops the replica for a fault. One that is stopped already keeps its status, so that its
+        repair continues; only damage overrides FAILED, since damage can be repaired."""
+        self.damage = damage or self.damage
+        is_damage = cause.error_type is CorruptState
+        if not self.is_stopped or (is_damage and self._status is ReplicaStatus.FAILED):
+            self.transition(ReplicaStatus.DAMAGED if is_damage else ReplicaStatus.FAILED, cause)
+        else:
+            self._stop_serving()  # The code that failed may have continued after the first stop.
+
+    def _fail_or_raise(self, error: Exception) -> None:
+        """Stops this replica, or raises an error of the disk or of unknown origin again, which
+        stops the node."""
+        if self.replica.failure is None and not isinstance(error, FATAL_ERRORS):
             raise error
-        self._break(error)
+        self._fail(error)

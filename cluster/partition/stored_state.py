@@ -71,7 +71,7 @@ class StoredState:
         self._usable = True
         self.is_unstorable = False
         self.is_degraded = False
-        """Whether it runs on a damaged state; see `cluster/upkeep/degrading.py`."""
+        """Whether it runs on a damaged state; see `cluster/repair/degrading.py`."""
         self.failure: ApplyFailure | None = None
         """Set by the first exception that an entry has caused, whatever its type."""
         if isinstance(store, LmdbStore):

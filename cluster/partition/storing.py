@@ -159,7 +159,7 @@ class StateFlushScheduler:
         total = most = 0
         largest: Partition | None = None
         for partition in self._partitions.values():
-            nbytes = 0 if partition.broken else partition.replica.unstored_bytes
+            nbytes = 0 if partition.is_stopped else partition.replica.unstored_bytes
             total += nbytes
             if nbytes > most and partition.can_store:
                 largest, most = partition, nbytes
@@ -170,7 +170,7 @@ class StateFlushScheduler:
 
     def _limit_replay(self) -> None:
         """Makes the changes that took longest to apply count as old, until the rest is quick."""
-        running = [each for each in self._partitions.values() if not each.broken]
+        running = [each for each in self._partitions.values() if not each.is_stopped]
         self._has_many_keys = sum([each.replica.key_bytes for each in running]) > MANY_KEYS_BYTES
         times = [(each.replica.unstored_apply_s, each.partition_id) for each in running]
         total_s = sum([apply_s for apply_s, _ in times])
@@ -237,7 +237,7 @@ class StateFlushScheduler:
         partitions = self._partitions.values()
         share = max(_BYTES_LEAST, self._memory_bytes // max(1, len(partitions)))
         least = self._least_bytes = min(share, _UNSLICED_BYTES, self._tight_bytes or share)
-        total = sum([each.replica.unstored_bytes for each in partitions if not each.broken])
+        total = sum([each.replica.unstored_bytes for each in partitions if not each.is_stopped])
         room = self._bytes_max * 3 // 2 - total
         for partition in partitions:
             replica = partition.replica

@@ -101,7 +101,7 @@ class Ticker:
     def _new_node_heartbeat(self) -> bytes:
         node_heartbeat: list[object] = [NODE_HEARTBEAT]
         for partition in self._partitions.values():
-            if partition.group.is_leader and not partition.broken:
+            if partition.group.is_leader and not partition.is_stopped:
                 node_heartbeat.append(partition.partition_id)
                 node_heartbeat.append(partition.group.term)
         return pack_message(node_heartbeat)
@@ -120,7 +120,7 @@ class Ticker:
         self._turns.tick()
 
     def _waits_for_nothing(self, partition: "Partition") -> bool:
-        if partition.broken:
+        if partition.is_stopped:
             return True
         group = partition.group
         # Without a reachable leader, an election is due soon.

@@ -230,7 +230,7 @@ class WalSyncAndSendLoop:
             self.request(partition)
 
     def _queue(self, outgoing: "list[Outgoing]", partition: "Partition") -> None:
-        if partition.broken:
+        if partition.is_stopped:
             return
         last: object = None
         packed = b""

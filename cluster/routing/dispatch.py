@@ -266,7 +266,7 @@ class Dispatcher(CallOwner):
     def leader_of(self, partition: int) -> NodeId:
         """The leader as far as this node knows, 0 if unknown."""
         local = self._partitions.get(partition)
-        if local is not None and not local.broken and local.group.leader:
+        if local is not None and not local.is_stopped and local.group.leader:
             return local.group.leader
         return self._hints[partition]
 

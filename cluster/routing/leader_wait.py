@@ -251,7 +251,7 @@ class LeaderBlockingCall(Waiter):
     def on_not_leader(self, leader: int) -> None:
         self._end_sentry()
         partition = self._partition
-        leads = partition.group.is_leader and not partition.broken
+        leads = partition.group.is_leader and not partition.is_stopped
         may_wait = self.wait_until > 0 and not self._is_over
         if leads and self.ticket and may_wait and self._hold():
             return  # A leadership transfer is in progress, and may fail.

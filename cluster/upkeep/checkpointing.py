@@ -92,7 +92,7 @@ class CheckpointScheduler:
     def _outdated(self, number: int) -> Checkpoints | None:
         """Those of a running replica that has stored something since its last one."""
         partition = self._partitions.get(number)
-        if partition is None or partition.broken:
+        if partition is None or partition.is_stopped:
             return None
         checkpoints = self._checkpoints_of(number)
         if checkpoints is None:

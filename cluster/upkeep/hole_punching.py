@@ -71,7 +71,7 @@ class HolePunchScheduler:
     def _store_of(self, number: int) -> LmdbStore | None:
         """None while a write transaction may be open, which uses free pages."""
         partition = self._partitions.get(number)
-        if partition is None or partition.broken or partition.damage or partition.is_changing:
+        if partition is None or partition.is_stopped or partition.damage or partition.is_changing:
             return None
         store = partition.replica.backing
         return store if isinstance(store, LmdbStore) else None

@@ -73,7 +73,7 @@ class LogSizeGuard:
         needed = {number: self._wal.group(number).needed_sequence for number in self._partitions}
         oldest = min(filter(None, needed.values()), default=0)
         holding = [number for number, sequence in needed.items() if sequence == oldest]
-        stopped = [number for number in holding if self._partitions[number].broken]
+        stopped = [number for number in holding if self._partitions[number].is_stopped]
         if stopped:
             return f"Stopped partitions still need the segments: {stopped}. Repair this node"
         if busy:

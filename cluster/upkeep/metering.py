@@ -55,7 +55,7 @@ class UsageScanScheduler:
                 continue
             if now >= self._ended_at.get(partition.partition_id, now):
                 self._prepare(partition, now)
-            can_scan = not partition.broken and replica.sliced is None
+            can_scan = not partition.is_stopped and replica.sliced is None
             if meter.scan is not None and can_scan and not self.has_work:
                 self._advance(partition, meter.scan, now + _TICK_S)
                 self.has_work = meter.scan is not None

@@ -8,7 +8,7 @@ handed its leadership over. A crash at any step leaves the log, and the old stat
 
 import logging
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Protocol
 
 from cluster.findings.rows import size
 from cluster.upkeep.space import SpaceUsage, space_of
@@ -39,6 +39,14 @@ _SWITCH_S: Final = 15.0
 """For another replica to lead, and for backups and transfers to end."""
 
 
+class StateInstaller(Protocol):
+    """The part of `SnapshotInstaller` that replaces a state by its own snapshot."""
+
+    def reinstall(self, partition: int) -> None: ...
+
+    def installs(self, partition: int) -> bool: ...
+
+
 class _CompactionJob:
     """The compaction of one replica."""
 
@@ -66,6 +74,8 @@ class SpaceReclaimer:
         clock: "Clock",
         hand_over: "Callable[[Partition], bool]",
         free_bytes: Callable[[], int | None],
+        *,
+        installer: StateInstaller,
     ) -> None:
         self.space_of: Callable[[Partition], SpaceUsage] = space_of
         self.free_bytes = free_bytes
@@ -76,6 +86,7 @@ class SpaceReclaimer:
         """How much more free space that state needs, if that is the reason."""
         self._partitions = partitions
         self._compaction = compaction
+        self._installer = installer
         self._clock = clock
         self._hand_over = hand_over
         self._peaks: dict[int, int] = {}
@@ -97,7 +108,9 @@ class SpaceReclaimer:
             self._begin_round([])
         taken = {*self._queue, -1 if self._work is None else self._work.partition.partition_id}
         for number, partition in self._partitions.items():
-            if number not in taken and (partition.broken or _has_waste(self.space_of(partition))):
+            if number not in taken and (
+                partition.is_stopped or _has_waste(self.space_of(partition))
+            ):
                 self._queue.append(number)
 
     def tick(self) -> None:
@@ -156,9 +169,9 @@ class SpaceReclaimer:
         partition, number = work.partition, work.partition.partition_id
         present, snapshots = self._partitions.get(number), partition.snapshots
         if work.is_retired:
-            if present is not partition or not self._compaction.installs(number):
+            if present is not partition or not self._installer.installs(number):
                 self._end(work, present)
-        elif present is not partition or partition.broken:
+        elif present is not partition or partition.is_stopped:
             self._skip(partition, "the replica has stopped or was replaced")
         elif snapshots.latest is None or snapshots.latest.last_index < work.index:
             if partition.disk_full or not self._compaction.want_snapshot(number, work.index):
@@ -183,7 +196,7 @@ class SpaceReclaimer:
         is_in_use = partition.replica.is_frozen or partition.transfer.is_active
         if not is_in_use and self._may_stop(work, now - work.staged_at, now):
             work.is_retired = True
-            self._compaction.reinstall(partition.partition_id)
+            self._installer.reinstall(partition.partition_id)
         elif now - work.staged_at >= _SWITCH_S:
             why = (
                 "a backup or a replica transfer is using the state"
@@ -210,7 +223,7 @@ class SpaceReclaimer:
 
     def _end(self, work: _CompactionJob, present: "Partition | None") -> None:
         self._work = None
-        if present is None or present.broken:
+        if present is None or present.is_stopped:
             return
         space = self.space_of(present)
         self._peaks[present.partition_id] = space.state_bytes
@@ -223,7 +236,7 @@ class SpaceReclaimer:
     def _skip(self, partition: "Partition", why: str) -> None:
         self.problem = f"partition {partition.partition_id} was not compacted: {why}"
         logger.warning("%s", self.problem)
-        if not partition.broken:
+        if not partition.is_stopped:
             partition.snapshots.unstage()
         self._work, self._retry_at = None, self._clock.monotonic() + _RETRY_S
 

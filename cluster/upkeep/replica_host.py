@@ -1,4 +1,4 @@
-"""What compaction asks of the rest of a node."""
+"""The interface through which compaction and repair reach the states of a node."""
 
 from typing import Protocol
 
@@ -22,9 +22,9 @@ class ReplicaHost(Protocol):
 
     def reopen_from_snapshot(self, partition: int) -> None:
         """Replaces a state by the newest snapshot, or by nothing if the log has everything. Blocks;
-        the partition is retired meanwhile."""
+        the partition is stopped meanwhile."""
         ...
 
     def replace(self, partition: int) -> None:
-        """Replaces a retired replica by a new one; called on the event loop."""
+        """Replaces a stopped replica by a new one; called on the event loop."""
         ...

@@ -128,7 +128,7 @@ class DiskReserve:
         for partition in self._parts.groups.values():
             latest = partition.snapshots.latest
             snapshots += 0 if latest is None else latest.size
-            unstored += 0 if partition.broken else partition.replica.unstored_bytes
+            unstored += 0 if partition.is_stopped else partition.replica.unstored_bytes
         return DiskSpaceWatermarks(
             free=free - unstored,
             data=self._parts.state_bytes() + unstored + snapshots,

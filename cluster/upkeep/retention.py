@@ -97,7 +97,7 @@ class Retention:
     def _is_needed(self, partition: Partition, sequence: int) -> bool:
         group, log = partition.group, self._wal.group(partition.partition_id)
         index = log.compaction_index(sequence)
-        if index is None or partition.broken:
+        if index is None or partition.is_stopped:
             return False
         backed_up = self._backed_up.get(partition.partition_id, index)
         if log.base_index <= backed_up < index and self._clock.monotonic() < self._backup_until:

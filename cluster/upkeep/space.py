@@ -19,6 +19,6 @@ class SpaceUsage(NamedTuple):
 def space_of(partition: "Partition") -> SpaceUsage:
     """Zeros for a stopped replica, whose store another thread may be replacing."""
     store, latest = partition.replica.backing, partition.snapshots.latest
-    if partition.broken or not isinstance(store, LmdbStore):
+    if partition.is_stopped or not isinstance(store, LmdbStore):
         return SpaceUsage()
     return SpaceUsage(store.used_bytes, store.live_bytes, 0 if latest is None else latest.size)

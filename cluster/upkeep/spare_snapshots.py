@@ -55,7 +55,7 @@ class SpareSnapshots:
         self._given_up &= alone
         for number in alone - self._given_up:
             partition = self._partitions[number]
-            if not partition.broken and not partition.damage:
+            if not partition.is_stopped and not partition.damage:
                 needed = space_of(partition).live_bytes + marks.reserve // 4
                 if needed > min(marks.headroom, marks.free - marks.reserve // 2):
                     self._begin_check(partition)
@@ -78,9 +78,9 @@ class SpareSnapshots:
         self._checking, number = None, partition.partition_id
         state.close()
         error = job.exception()
-        if isinstance(error, CorruptState) and not partition.broken:
+        if isinstance(error, CorruptState) and not partition.is_stopped:
             partition.stop_damaged(str(error))  # Snapshot and log rebuild it.
-        if error is not None or partition.broken:
+        if error is not None or partition.is_stopped:
             return
         if not self._given_up:
             logger.warning(

@@ -211,7 +211,7 @@ async def test_keys_behind(tmp_path):
         def sentences():
             return [each.sentence for each in third._parts.describe.find()]
 
-        control.broken = "for a test"
+        control.is_stopped = True
         await until(lambda: "node 3 receives no API key changes" in str(sentences()))
         removal = asyncio.create_task(nodes.remove_key("web"))
         await until(
@@ -220,7 +220,7 @@ async def test_keys_behind(tmp_path):
         caller = nodes.gate(3).enter("flo", ConnectionOrigin("10.0.0.1"))
         assert caller.present(key.encode()) is None
         assert caller.refuse(KvGet(b"default", b"k")) is KEYS_BEHIND
-        control.broken = None
+        control.is_stopped = False
         await removal
         await until(lambda: not caller.has_rights and not sentences())
         await until(lambda: not third.monitor.issues())

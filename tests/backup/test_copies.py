@@ -71,8 +71,8 @@ async def test_a_single_node_keeps_its_good_snapshot_and_is_rebuilt_from_it(tmp_
 
 @pytest.mark.parametrize("folder", ["state", "snapshots"])
 async def test_scrubbing_repairs_either_file_of_a_single_node(tmp_path, monkeypatch, folder):
-    monkeypatch.setattr("cluster.upkeep.scrubbing.STEP_EVERY_S", 0)
-    monkeypatch.setattr("cluster.upkeep.compaction._RETRY_S", 0)
+    monkeypatch.setattr("cluster.repair.scrubbing.STEP_EVERY_S", 0)
+    monkeypatch.setattr("cluster.upkeep.snapshot_jobs._RETRY_S", 0)
     async with cluster_of(tmp_path, partition_count=1) as node:
         await _fill(node)
         await damage(node, 1, folders=[folder])
@@ -80,7 +80,8 @@ async def test_scrubbing_repairs_either_file_of_a_single_node(tmp_path, monkeypa
         files = node.settings[1]["data_dir"] / folder / "0000"
 
         def is_repaired():
-            is_busy = node.running[1]._parts.compaction.has_work
+            parts = node.running[1]._parts
+            is_busy = parts.compaction.has_work or parts.installer.has_work
             found = (*files.glob("data.mdb"), *files.glob("*.snapshot"))
             contents = read_each(found, Path.read_bytes).values()
             return not is_busy and any(COLD in each for each in contents)

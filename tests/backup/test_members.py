@@ -11,6 +11,7 @@ import pytest
 from cluster.control import changes, local_replicas
 from cluster.control.data_directory import read_founding
 from cluster.membership.registry import MembershipChangeResult, MembershipEdit
+from cluster.partition.status import ReplicaStatus, StopCause
 from cluster.storage.sealed_files import read_sealed, write_sealed
 from cluster.testing import HOST, HeldPorts
 from flo._backup.files import BackupError
@@ -154,7 +155,7 @@ async def test_a_cut_finds_a_leader_that_lacks_another_replica_of_its_own(tmp_pa
         await until(lambda: cluster.leader(1) == 2)
         parts = cluster.running[2]._parts
         monkeypatch.setattr(parts.members.hosting, "tick", lambda: None)
-        parts.groups[0].retire("lost")
+        parts.groups[0].transition(ReplicaStatus.FAILED, StopCause("lost"))
         parts.end_replica(0)
         async with asyncio.timeout(30):  # It does not wait for that replica either.
             await cluster.create(tmp_path / "backups", through=[1])

@@ -83,7 +83,7 @@ class NodesHere(InProcessNodes):
                 for node in self.running.values()
                 if number in node.partitions
             ]
-            if any(each.broken for each in partitions):
+            if any(each.stop_reason for each in partitions):
                 return False
             if len({each.group.applied_index for each in partitions}) > 1:
                 return False

@@ -79,7 +79,7 @@ async def test_one_kill_during_the_start_costs_no_copy(nodes, tmp_path):
     said = await asyncio.to_thread(refusal, nodes.data_dir(3), "--data-dir", tmp_path / "new")
     assert "died while it opened" in said
     await nodes.start(3)
-    assert nodes.running[3].partitions[0].broken is None
+    assert nodes.running[3].partitions[0].stop_reason is None
 
 
 async def test_its_files_stay_until_one_intact_replica_answers(nodes, caplog):
@@ -88,8 +88,8 @@ async def test_its_files_stay_until_one_intact_replica_answers(nodes, caplog):
     await nodes.stop(1, 2)
     await nodes.start(3)
     partitions = nodes.running[3].partitions
-    await until(lambda: awaits_copy(partitions[0].broken))
-    assert "the file ends after 20000" in partitions[0].broken
+    await until(lambda: awaits_copy(partitions[0].stop_reason))
+    assert "the file ends after 20000" in partitions[0].stop_reason
     assert "copying the state" not in caplog.text
     after = files_of(folder)
     assert [name for name in before if before[name] != after[name] and "data" in str(name)] == []
@@ -102,9 +102,11 @@ async def test_damage_is_repaired_while_the_node_runs_and_again(nodes, caplog):
     for _ in range(2):
         partition = nodes.running[3].partitions[0]
         partition.look(lambda _: unseal(Table.KV, b"key", b"damaged"))
-        assert partition.broken
+        assert partition.stop_reason
         parts = nodes.running[3]._parts
-        nodes.running[3]._advice.tell_broken(parts.groups, parts.repairs.has_peers)
+        nodes.running[3]._advice.log_stopped(
+            parts.groups, nodes.running[3]._degrading.needs_operator
+        )
         assert "  mv " not in caplog.text
         await write(nodes, 50, tag="meanwhile")
         await is_repaired(nodes)

@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from cluster.partition.status import ReplicaStatus, StopCause
 from cluster.primitives.table import RULES
 from flo import FloClient
 from flo.wire.registry import OPS
@@ -40,7 +41,9 @@ async def test_all_replicas_stop_and_continue_after_a_restart(tmp_path, monkeypa
                 async with FloClient(nodes.endpoints, timeout_ms=60_000) as other:
                     sending = asyncio.create_task(other.kv.put(KEYS[1], b"shows the bug"))
                     replicas = [each.partitions[1] for each in nodes.running.values()]
-                    await until(lambda: sum(bool(each.broken) for each in replicas) > count // 2)
+                    await until(
+                        lambda: sum(bool(each.stop_reason) for each in replicas) > count // 2
+                    )
                     sending.cancel()
                     await asyncio.gather(sending, return_exceptions=True)
                 await overwrite(client, KEYS[0], 6 * LOG_BYTES_MAX)
@@ -57,7 +60,7 @@ async def test_a_replica_with_too_many_entries_is_replaced(tmp_path, caplog):
         checkpointing = nodes.running[3]._parts.checkpointing
         while (log.last_index - (checkpointing.index_of(1) or 0)) * len(VALUE) < LOG_BYTES_MAX // 4:
             await client.kv.put(KEYS[1], VALUE)
-        stopped.retire("KeyError: 'a bug'")
+        stopped.transition(ReplicaStatus.FAILED, StopCause("KeyError: 'a bug'"))
         await overwrite(client, KEYS[0], 3 * LOG_BYTES_MAX)
         await all_level(nodes)
         assert "partition 1: replacing the stopped replica by a copy" in caplog.text

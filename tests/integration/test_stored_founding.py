@@ -8,8 +8,8 @@ from click.testing import CliRunner
 from cluster import Node, NodeConfig
 from cluster.assembly.bootstrap import founding_options, open_directory
 from cluster.control.bootstrap_config import FoundingMismatch
+from cluster.repair.advice import RepairAdvice
 from cluster.testing import HOST, free_ports
-from cluster.upkeep.damage import RepairAdvice
 from flo import FloClient
 from flo.cli import main
 from flo.cli.config.load import SettingSources, load

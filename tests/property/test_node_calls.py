@@ -85,7 +85,7 @@ class EveryCallIsAnswered(RuleBasedStateMachine):
 
     @rule(broken=st.booleans())
     def replica_breaks(self, broken: bool) -> None:
-        self.calls.partition.broken = "damage" if broken else None
+        self.calls.partition.is_stopped = broken
 
     @rule(data=st.data(), kind=st.sampled_from(["result", "lost", "refused", "forgotten"]))
     def replica_answers(self, data: st.DataObject, kind: str) -> None:
@@ -173,7 +173,7 @@ class EveryCallIsAnswered(RuleBasedStateMachine):
 
     def teardown(self) -> None:
         """In the end everybody is told, and nothing is remembered."""
-        self.calls.partition.broken = None
+        self.calls.partition.is_stopped = False
         for _ in range(3):
             self._collect()
             self.calls.tick(10 * TIMEOUT_MS / 1000 + 0.1)

@@ -23,6 +23,7 @@ from cluster.raft.outbox import Outbox
 from cluster.raft.reads import ReadIndex
 from cluster.raft.replication import Replication
 from cluster.raft.types import NodeId
+from cluster.repair.installer import SnapshotInstaller
 from cluster.routing.calls import Call
 from cluster.routing.dispatch import Dispatcher
 from cluster.routing.forwarding import CallForwarder
@@ -259,10 +260,10 @@ def install_with_power_cuts() -> None:
 def state_replaced_before_the_log_is_durable(patch: pytest.MonkeyPatch) -> None:
     """After a power cut, the old log is behind the state."""
 
-    def installable(self: Compaction) -> int | None:
+    def installable(self: SnapshotInstaller) -> int | None:
         return next(iter(cast("dict[int, int]", inner(self, "_installing"))), None)
 
-    patch.setattr(Compaction, "_installable", installable)
+    patch.setattr(SnapshotInstaller, "_installable", installable)
 
 
 def snapshots_are_installed_below_the_commit_index(patch: pytest.MonkeyPatch) -> None:
@@ -272,8 +273,8 @@ def snapshots_are_installed_below_the_commit_index(patch: pytest.MonkeyPatch) ->
     def commit_index(self: RaftGroup) -> int:
         return 0 if self is partitions[-1].group else real.__get__(self)
 
-    def unchecked(method: Callable[[Compaction, int, object], None]) -> object:
-        def run(self: Compaction, number: int, argument: object) -> None:
+    def unchecked(method: Callable[[SnapshotInstaller, int, object], None]) -> object:
+        def run(self: SnapshotInstaller, number: int, argument: object) -> None:
             partitions.append(cast("dict[int, Partition]", inner(self, "_partitions"))[number])
             with pytest.MonkeyPatch.context() as now:
                 now.setattr(RaftGroup, "commit_index", property(commit_index))
@@ -283,7 +284,7 @@ def snapshots_are_installed_below_the_commit_index(patch: pytest.MonkeyPatch) ->
 
     real = cast("property", RaftGroup.commit_index)
     for name in ("_publish_received", "_begin_install"):
-        patch.setattr(Compaction, name, unchecked(getattr(Compaction, name)))
+        patch.setattr(SnapshotInstaller, name, unchecked(getattr(SnapshotInstaller, name)))
 
 
 def snapshots_are_believed(patch: pytest.MonkeyPatch) -> None:

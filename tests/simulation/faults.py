@@ -4,7 +4,7 @@ import errno
 from collections.abc import Callable
 from typing import NamedTuple
 
-from cluster.findings.partitions import AWAITS_COPY
+from cluster.partition.status import ReplicaStatus
 from cluster.raft.types import NodeId
 from cluster.upkeep.space import SpaceUsage
 from tests.simulation.devices import RIGHT_OFFSET_MS, flip_bit
@@ -287,7 +287,7 @@ def _state_is_damaged(world: World) -> None:
     for number, partition in node.partitions.items() if node.runs else ():
         replicas = [each.partitions.get(number) for each in world.nodes.values() if each.alive]
         if node.parts.is_replaceable(number) and all(each.serves for each in replicas if each):
-            partition.retire(AWAITS_COPY)
+            partition.transition(ReplicaStatus.AWAITING_COPY)
 
 
 # --- the operator ---

@@ -10,7 +10,6 @@ from cluster.assembly.core import NodeAssembly
 from cluster.config.node import Limits, NodeConfig
 from cluster.control.devices import NodeEnvironment
 from cluster.control.topology import CONTROL, Topology
-from cluster.findings.partitions import AWAITS_COPY
 from cluster.gate.grants import ApiKeyTable
 from cluster.levels import ACCESS, CHECKPOINTS, MEMBERS
 from cluster.membership.mark_gossip import SyncPositionGossip
@@ -18,16 +17,17 @@ from cluster.membership.peer_handler import NodePeerHandler
 from cluster.partition.partition import Partition
 from cluster.partition.replica import Replica
 from cluster.partition.snapshot_transfer import TransferConfig
+from cluster.partition.status import ReplicaStatus
 from cluster.partition.turn import WalSyncAndSendLoop
 from cluster.primitives.table import new_machine
 from cluster.raft.group import RaftGroup
 from cluster.raft.types import GroupConfig, NodeId
+from cluster.repair.installer import restore_point
 from cluster.storage.log_marks import MARKS_FILE, WalSyncPositions
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.storage.wal import Wal
 from cluster.storage.wal_config import WalConfig
 from cluster.storage.wal_errors import WalFailed
-from cluster.upkeep.compaction import INSTALLING, REBUILDING, restore_point
 from cluster.util.addresses import Address, Member
 from tests.simulation.devices import Disk, NodeClock, SimDirectory, SimStorage, StepExecutor
 from tests.simulation.network import NodeNetwork, unpacked_all
@@ -454,15 +454,12 @@ class SimNode:
         """Whether it is about to stop itself: its partitions may notice before the event loop
         does."""
         return self.failure is not None or any(
-            (each.broken or "").startswith(WalFailed.__name__) for each in self.partitions.values()
+            each.stop_cause.error_type is WalFailed for each in self.partitions.values()
         )
 
     @property
     def is_installing(self) -> bool:
-        return any(
-            each.broken in (INSTALLING, AWAITS_COPY, REBUILDING)
-            for each in self.partitions.values()
-        )
+        return any(is_being_replaced(each) for each in self.partitions.values())
 
     def run_callbacks(self) -> None:
         """Runs pending callbacks. With a slow disk, their syncs do not return."""
@@ -505,3 +502,9 @@ class SimNode:
 
         self.callbacks.append(run)
         return partial(self.callbacks.append, cancel)
+
+
+def is_being_replaced(partition):
+    """A replica that awaits a copy for an error does not count: the injected fault has no cause."""
+    replacing = ReplicaStatus.INSTALLING, ReplicaStatus.AWAITING_COPY, ReplicaStatus.REBUILDING
+    return partition.status in replacing and not partition.stop_cause.text

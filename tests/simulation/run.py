@@ -221,7 +221,7 @@ class Run:
         replicas = [node.partitions[number] for node in nodes]
         if not all(each.group.is_named and not each.is_changing for each in replicas):
             return False
-        if any(each.broken or each.replica.level != NEXT.newest_level for each in replicas):
+        if any(each.stop_reason or each.replica.level != NEXT.newest_level for each in replicas):
             return False
         ends = {node.wal.group(number).last_index for node in nodes}
         ends |= {replica.replica.applied_index for replica in replicas}

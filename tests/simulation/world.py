@@ -8,16 +8,22 @@ from typing import TYPE_CHECKING
 
 from cluster.control.admission import own_identity
 from cluster.control.bootstrap_config import BootstrapConfig
-from cluster.control.hosting import DELETED
-from cluster.findings.partitions import AWAITS_COPY
+from cluster.partition.status import ReplicaStatus
 from cluster.peers.frames import FrameDecoder, FrameError, encode_frame
 from cluster.peers.identity import PeerIdentity, PeerRefusal, RefusalCode
 from cluster.raft.types import NodeId
 from cluster.storage.wal_errors import WalDamaged, WalFailed
-from cluster.upkeep.compaction import INSTALLING, REBUILDING
 from tests.simulation.devices import PowerCut, SimClock, StepExecutor
 from tests.simulation.network import Link, is_forwarded, unpacked
-from tests.simulation.node import LOG_BYTES_MAX, RARE_THINGS, TRANSFER, Setup, SimNode, address_of
+from tests.simulation.node import (
+    LOG_BYTES_MAX,
+    RARE_THINGS,
+    TRANSFER,
+    Setup,
+    SimNode,
+    address_of,
+    is_being_replaced,
+)
 from tests.simulation.roll import Roll
 from tests.support.memory_files import Crash
 
@@ -351,7 +357,9 @@ class World:
             if not node.alive or node.has_failed_disk:
                 continue
             for number, partition in node.partitions.items():
-                if partition.broken not in (INSTALLING, DELETED, AWAITS_COPY, REBUILDING):
+                if partition.status is not ReplicaStatus.CLOSED and not is_being_replaced(
+                    partition
+                ):
                     self._check_replica(node, number, partition)
 
     def is_excused(self, node: SimNode) -> bool:
@@ -360,7 +368,7 @@ class World:
 
     def _check_replica(self, node: SimNode, number: int, partition: "Partition") -> None:
         where = f"node {node.node_id}, partition {number}"
-        assert partition.broken is None, f"{where}: {partition.broken}"
+        assert partition.stop_reason is None, f"{where}: {partition.stop_reason}"
         term = partition.group.leads_term
         if term:
             leader = self.leaders.setdefault((number, term), node.node_id)

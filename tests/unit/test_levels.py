@@ -370,7 +370,7 @@ def test_a_follower_and_a_stopped_replica_raise_nothing():
     cluster.group.leader = 2
     assert not cluster.after(1)
     cluster.group.leader = 1
-    cluster.partition.broken = "damage"
+    cluster.partition.is_stopped = True
     assert not cluster.after(1)
 
 

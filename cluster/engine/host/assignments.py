@@ -80,7 +80,7 @@ class AssignmentTracker:
         led = [
             number
             for number, each in self._parts.partitions.items()
-            if each.group.is_leader and not each.broken and each.replica.level >= ENGINE
+            if each.group.is_leader and not each.is_stopped and each.replica.level >= ENGINE
         ]
         numbers = sorted({*led, *adopted})
         suspected = [each for each in numbers if self._has_suspects(each)]

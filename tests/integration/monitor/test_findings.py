@@ -419,7 +419,7 @@ async def test_replica_stopped(one: Watched, caplog: pytest.LogCaptureFixture) -
     async def has_stopped() -> bool:
         """The first damage is repaired by the node itself."""
         for number, partition in one.running[1].partitions.items():
-            if not partition.broken:
+            if not partition.stop_reason:
                 partition.store()
                 path = one.data_dir(1) / "state" / f"{number:04d}" / "data.mdb"
                 with path.open("r+b") as file:
@@ -501,13 +501,13 @@ async def test_copy_stalled(
 async def test_copy_restarting(
     three: Watched, fault: pytest.MonkeyPatch, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def discard(compaction, number: int, incoming) -> None:
+    def discard(installer, number: int, incoming) -> None:
         incoming.discard()
-        compaction._partitions[number].transfer.received_in_vain()
+        installer._partitions[number].transfer.received_in_vain()
 
     await three.stop(3)
     await write(three, 3 * LOG_BYTES_MAX // VALUE_BYTES)
-    fault.setattr("cluster.upkeep.compaction.Compaction._publish_received", discard)
+    fault.setattr("cluster.repair.installer.SnapshotInstaller._publish_received", discard)
     await three.start(3)
     async with three.finding("copy_restarting", "to node 3 keeps starting over"):
         monkeypatch.setattr("cluster.monitor.replicas.COPIES_APART_S", 0.5)

@@ -111,7 +111,7 @@ async def test_two_damaged_replicas_are_replaced_one_after_the_other(three):
         add_row(three, node, value=b"no checksum")
     verifying = asyncio.create_task(verified(three))
     while not verifying.done():
-        assert sum(bool(each.partitions[0].broken) for each in three.running.values()) <= 1
+        assert sum(bool(each.partitions[0].stop_reason) for each in three.running.values()) <= 1
         await asyncio.sleep(0.001)
     assert verifying.result() == (0, ["repaired", "repaired", "intact"])
 
@@ -170,10 +170,10 @@ async def test_a_rejected_state_is_not_served_after_a_restart(three):
     add_row(three, 3)
     parts(three, 3).repairs._sources = lambda _: []
     assert await verified(three, 0, "--wait", "0") == (1, only(3, "repairing"))
-    await until(lambda: three.running[3].partitions[0].broken)
+    await until(lambda: three.running[3].partitions[0].stop_reason)
     await three.stop(1, 2, 3)
     await three.start(3)
-    assert awaits_copy(three.running[3].partitions[0].broken)
+    assert awaits_copy(three.running[3].partitions[0].stop_reason)
     await three.start(1, 2)
     await until(lambda: not list(three.data_dir(3).glob("state/*/differs")))
     await three.ready()
@@ -208,7 +208,7 @@ async def test_a_single_node_without_an_intact_copy_reports_the_damage_and_serve
     await one.start(1)
     while not one.running[1].partitions[0].group.base_index:
         await write(one, 300)
-    await until(lambda: not parts(one, 1).compaction.has_work)
+    await until(lambda: not (parts(one, 1).compaction.has_work or parts(one, 1).installer.has_work))
     add_row(one, 1, value=b"no checksum")
     await one.stop(1)  # A checkpoint has the row.
     (snapshot,) = one.data_dir(1).glob("snapshots/0000/*.snapshot")

@@ -7,8 +7,11 @@ from cluster.config.node import Limits
 from cluster.primitives.kv.layouts import PUT
 from cluster.primitives.view import Result
 from cluster.raft.types import NodeId
+from cluster.repair.installer import SnapshotInstaller
+from cluster.repair.stopped_logs import StoppedLogs
 from cluster.upkeep.checkpointing import CheckpointScheduler
 from cluster.upkeep.compaction import Compaction
+from cluster.upkeep.snapshot_jobs import SnapshotJobs
 from tests.simulation.devices import StepExecutor
 from tests.simulation.world import World
 from tests.support.memory_snapshots import MemorySnapshots
@@ -61,16 +64,35 @@ class Keeper:
             call_soon_threadsafe=self.callbacks.append,
             on_failure=self.failures.append,
         )
+        jobs = SnapshotJobs(
+            clock=self.cluster.clock,
+            executor=self.executor,
+            call_soon_threadsafe=self.callbacks.append,
+            on_failure=self.failures.append,
+        )
+        self.installer = SnapshotInstaller(
+            wal=self.node.wal,
+            partitions=self.node.partitions,
+            host=self,
+            checkpointing=self.checkpointing,
+            clock=self.cluster.clock,
+            jobs=jobs,
+            request_turn=self.node.request_turn,
+            has_peers=lambda _: self.has_peers,
+        )
+        self.stopped_logs = StoppedLogs(
+            self.node.wal, self.checkpointing.index_of, self.node.request_turn
+        )
         self.compaction = Compaction(
             wal=self.node.wal,
             partitions=self.node.partitions,
             host=self,
             checkpointing=self.checkpointing,
             clock=self.cluster.clock,
-            executor=self.executor,
-            call_soon_threadsafe=self.callbacks.append,
+            jobs=jobs,
             request_turn=self.node.request_turn,
-            on_failure=self.failures.append,
+            start_install=self.installer.start_job,
+            move_stopped=self.stopped_logs.move,
             log_bytes_max=log_bytes_max,
             free_bytes=lambda: free_bytes,
         )
@@ -121,6 +143,7 @@ class Keeper:
         """The timer of a node, but no turn: nothing is synced."""
         self.cluster.clock.advance(0.1)
         self.checkpointing.tick()
+        self.installer.tick()
         self.compaction.tick()
         while self.callbacks:
             self.callbacks.pop(0)()

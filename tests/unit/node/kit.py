@@ -147,7 +147,7 @@ class FakePartition:
         self.group = FakeGroup(node_id, replicas)
         self.transactions = FakeTransactions()
         self.waiting = BlockedCalls(10)
-        self.broken: str | None = None
+        self.is_stopped = False
         self.disk_full = self.leads_long_work = False
         self.log_full = False
         self.log_too_long = False
@@ -161,18 +161,18 @@ class FakePartition:
 
     @property
     def serves(self) -> bool:
-        return self.takes_part and not self.broken
+        return self.takes_part and not self.is_stopped
 
     def submit(self, command: Command, size: int, waiter: Waiter) -> None:
-        if self.broken or not self.group.accepts_proposals:
-            waiter.on_not_leader(0 if self.broken else self.group.leader)
+        if self.is_stopped or not self.group.accepts_proposals:
+            waiter.on_not_leader(0 if self.is_stopped else self.group.leader)
             return
         self.sizes.append(size)
         self.writes.append(Asked(command, waiter))
 
     def read(self, code: int, args: Sequence[object], waiter: Waiter) -> None:
-        if self.broken or not self.group.is_leader:
-            waiter.on_not_leader(0 if self.broken else self.group.leader)
+        if self.is_stopped or not self.group.is_leader:
+            waiter.on_not_leader(0 if self.is_stopped else self.group.leader)
             return
         self.reads.append(Asked((code, *args), waiter))
 

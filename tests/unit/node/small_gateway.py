@@ -30,7 +30,7 @@ class SmallClient:
             self._cluster.settle()
             for node in self._cluster.nodes.values():
                 for partition in node.partitions.values():
-                    assert partition.broken is None, partition.broken
+                    assert partition.stop_reason is None, partition.stop_reason
             await asyncio.sleep(0)
         return reading.result()
 

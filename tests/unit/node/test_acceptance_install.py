@@ -181,7 +181,7 @@ def test_installing_leaves_acknowledged_entries_that_follow_the_snapshot_in_the_
     info = leader.snapshots.take().publish(leader.group.term)
     incoming = first.snapshots.receive(info)
     incoming.write(leader.snapshots.content)
-    first.parts.compaction.snapshot_received(0, incoming)
+    first.parts.installer.snapshot_received(0, incoming)
     for _ in range(20):
         first.tick()
         first.run_callbacks()

@@ -291,7 +291,7 @@ def test_a_leader_that_is_gone_does_not_keep_calls_from_the_others() -> None:
 def test_a_replica_that_broke_is_no_obstacle(stale: bool) -> None:
     calls = Calls()
     calls.lead(1)
-    calls.partition.broken = "InvariantBrokenError"
+    calls.partition.is_stopped = True
     said = calls.read(context=CallContext(stale=stale))
     ((to, message),) = calls.network.take()
     assert to in (2, 3)

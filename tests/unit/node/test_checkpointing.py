@@ -9,6 +9,7 @@ import pytest
 from cluster.config.node import Limits
 from cluster.partition.applying import EntryApplier
 from cluster.partition.progress import RowCounter
+from cluster.partition.status import ReplicaStatus
 from cluster.state.commands import encode_entry
 from cluster.state.errors import CorruptState
 from cluster.storage.files import SyncFailed
@@ -159,9 +160,10 @@ def test_damage_that_a_job_meets_is_left_to_a_repair(keeper, job):
     keeper.tick()
     if job == "reopening":
         keeper.reopen_error = CorruptState("a page")
-        keeper.compaction.reinstall(0)
+        keeper.installer.reinstall(0)
         keeper.tick(100)
-    assert keeper.node.partitions[0].broken == "CorruptState: a page"
+    assert keeper.node.partitions[0].stop_cause.text == "CorruptState: a page"
+    assert keeper.node.partitions[0].status is ReplicaStatus.AWAITING_COPY
     assert len(keeper.reopened) == (job == "reopening")
 
 

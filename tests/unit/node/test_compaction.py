@@ -3,11 +3,11 @@
 import pytest
 
 from cluster.partition import replica, storing
+from cluster.partition.status import ReplicaStatus, damage_cause
 from cluster.primitives.kv.layouts import PUT
 from cluster.state.commands import encode_entry
 from cluster.state.errors import CorruptState
 from cluster.storage.snapshots import SnapshotDamaged
-from cluster.upkeep.compaction import INSTALLING, REBUILDING
 from tests.simulation.world import World
 from tests.unit.node.compaction_kit import BOUND, Keeper, leader_of, run, write
 from tests.unit.node.small_cluster import WAL
@@ -140,7 +140,7 @@ def test_partition_whose_snapshots_fail_does_not_hold_up_the_others(keeper: Keep
 
 def test_broken_partition_keeps_its_log_and_does_not_hold_up_the_others(keeper: Keeper) -> None:
     keeper.write(2 * BOUND, 0, 1)
-    keeper.node.partitions[0].broken = "CorruptState: for this test"
+    keeper.node.partitions[0].transition(ReplicaStatus.DAMAGED, damage_cause("for this test"))
     keeper.tick()
     assert keeper.base(0) == 0, "kept for inspection"
     assert keeper.base(1) > 0
@@ -209,7 +209,7 @@ def test_state_that_is_found_damaged_gets_none(
     monkeypatch.setattr(keeper.node.stores[0], "write", damaged)
     keeper.tick()
     assert latest is not None
-    assert partition.broken == "CorruptState: for this test"
+    assert partition.stop_reason == "CorruptState: for this test"
     assert keeper.snapshots(0).latest is None
 
 
@@ -221,19 +221,20 @@ def test_damaged_state_is_rebuilt_once_for_each_damage(
 ) -> None:
     keeper.can_rebuild = True
     partition = keeper.node.partitions[0]
-    partition.broken = "CorruptState: for this test"
+    partition.transition(ReplicaStatus.DAMAGED, damage_cause("for this test"))
     keeper.look()
-    assert partition.broken == REBUILDING
+    assert partition.status is ReplicaStatus.REBUILDING
     keeper.tick()
     assert (keeper.reopened, keeper.replaced) == ([0], [0])
-    first = partition.broken = "CorruptState: for this test"
+    partition.transition(ReplicaStatus.DAMAGED, damage_cause("for this test"))
     keeper.tick()
-    assert partition.broken == first, "it is left to the operator"
+    assert partition.stop_reason == "CorruptState: for this test", "it is left to the operator"
     assert keeper.replaced == [0]
     assert caplog.text.count("rebuilding its state") == 1
-    partition.broken = "CorruptState: in another row"
+    partition.transition(ReplicaStatus.REBUILDING)
+    partition.transition(ReplicaStatus.DAMAGED, damage_cause("in another row"))
     keeper.look()
-    assert partition.broken == REBUILDING
+    assert partition.status is ReplicaStatus.REBUILDING
 
 
 @pytest.mark.parametrize("error", [SnapshotDamaged("no"), CorruptState("no")])
@@ -243,9 +244,9 @@ def test_state_that_cannot_be_rebuilt_is_left_to_the_operator(
     keeper.can_rebuild = True
     keeper.reopen_error = error
     partition = keeper.node.partitions[0]
-    partition.broken = "CorruptState: for this test"
+    partition.transition(ReplicaStatus.DAMAGED, damage_cause("for this test"))
     keeper.tick()
-    assert partition.broken == "CorruptState: for this test"
+    assert partition.stop_reason == "CorruptState: for this test"
     keeper.tick()
     assert (keeper.reopened, keeper.replaced) == ([0], [])
 
@@ -262,10 +263,10 @@ def test_received_snapshot_older_than_the_log_is_discarded(keeper: Keeper) -> No
     incoming = snapshots.receive(latest)
     incoming.write(snapshots.content)
     keeper.write(1 << 14, 0)
-    keeper.compaction.snapshot_received(0, incoming)
+    keeper.installer.snapshot_received(0, incoming)
     keeper.tick()
     assert keeper.reopened == []
-    assert keeper.node.partitions[0].broken is None
+    assert keeper.node.partitions[0].stop_reason is None
 
 
 def test_log_keeps_what_a_full_state_has_yet_to_apply(
@@ -294,7 +295,7 @@ def test_log_keeps_what_a_full_state_has_yet_to_apply(
     assert keeper.base(0) <= applied
     store.full = False
     keeper.tick(rounds=100)
-    assert partition.broken is None
+    assert partition.stop_reason is None
     assert partition.group.applied_index == partition.group.commit_index
     keeper.tick()
     assert keeper.base(0) > applied, "then it is let go"
@@ -343,7 +344,7 @@ def test_log_keeps_what_is_not_stored(monkeypatch: pytest.MonkeyPatch, *, full: 
     keeper.node.stores[0].full = False
     keeper.tick(60)
     assert 0 < keeper.base(0) <= partition.replica.stored_index
-    assert partition.broken is None
+    assert partition.stop_reason is None
 
 
 def test_install_that_fails_is_tried_again_and_holds_up_nobody(keeper: Keeper) -> None:
@@ -354,9 +355,9 @@ def test_install_that_fails_is_tried_again_and_holds_up_nobody(keeper: Keeper) -
     incoming = keeper.snapshots(0).receive(info)
     incoming.write(ahead.snapshots(0).content)
     keeper.reopen_error = OSError(28, "No space left on device")
-    keeper.compaction.snapshot_received(0, incoming)
+    keeper.installer.snapshot_received(0, incoming)
     keeper.tick()
-    assert keeper.node.partitions[0].broken == INSTALLING
+    assert keeper.node.partitions[0].status is ReplicaStatus.INSTALLING
     assert keeper.base(0) == info.last_index
     assert keeper.reopened == [0]
     keeper.write(2 * BOUND, 1)
@@ -376,7 +377,7 @@ def test_state_follows_only_when_the_log_that_fits_it_is_durable(keeper: Keeper)
     info = ahead.snapshots(0).take().publish(1)
     incoming = keeper.snapshots(0).receive(info)
     incoming.write(ahead.snapshots(0).content)
-    keeper.compaction.snapshot_received(0, incoming)
+    keeper.installer.snapshot_received(0, incoming)
     for _ in range(10):
         keeper.look()
     assert keeper.base(0) == info.last_index

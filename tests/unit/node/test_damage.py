@@ -5,16 +5,19 @@ from pathlib import Path
 
 import pytest
 
-from cluster.assembly.recoverability import others_of
 from cluster.config.node import NodeConfig
 from cluster.control import changes
 from cluster.control.bootstrap_config import BootstrapParameters, found_cluster
 from cluster.control.directory_files import MEMBERS_FILE, read_members
 from cluster.control.document import CONTROL, NodeRecord, Placement, founding_document
+from cluster.partition.status import ReplicaStatus, StopCause, damage_cause, error_cause
+from cluster.repair.advice import RepairAdvice
+from cluster.repair.recoverability import others_of
+from cluster.state.errors import UnknownCommand
 from cluster.storage.sealed_files import write_sealed
-from cluster.upkeep.damage import RepairAdvice
+from cluster.storage.wal_errors import WalDamaged
 from cluster.util.addresses import parse_members
-from tests.unit.node.kit import FakePartition
+from tests.unit.node.compaction_kit import Keeper
 
 MEMBERS = "1=a:1,2=b:1,3=c:1"
 COMMAND = "flo node --id 1"
@@ -131,23 +134,21 @@ def test_a_mount_point_keeps_its_name(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize(
-    ("broken", "place", "count"),
+    ("status", "cause", "place", "count"),
     [
-        ("CorruptState: table KV, key b'k'", "/data/state/0003/data.mdb", 4),
-        ("WalDamaged: in a file", "/data/wal", 2),
-        ("a snapshot is being installed", None, 0),
-        ("UnknownCommand: of a newer version", None, 0),
+        (ReplicaStatus.DAMAGED, damage_cause("table KV"), "/data/state/0003/data.mdb", 4),
+        (ReplicaStatus.FAILED, error_cause(WalDamaged("a file", 0, "a bit")), "/data/wal", 2),
+        (ReplicaStatus.INSTALLING, StopCause(), None, 0),
+        (ReplicaStatus.FAILED, error_cause(UnknownCommand("of a newer version")), None, 0),
     ],
 )
-def test_a_replica_that_damage_has_stopped_is_told_of_once(
-    broken: str, place: str | None, count: int, caplog: pytest.LogCaptureFixture
-) -> None:
-    stopped = FakePartition(3, 1)
-    stopped.broken = broken
-    partitions = {2: FakePartition(2, 1), 3: stopped}
+def test_a_replica_that_damage_has_stopped_is_told_of_once(status, cause, place, count, caplog):
+    partitions = Keeper(4).node.partitions
+    partitions[3].transition(status, cause)
+    broken = cause.text
     told = advice(Path("/data"))
     for _ in range(3):
-        told.tell_broken(partitions)
+        told.log_stopped(partitions, lambda _: True)
     assert len(caplog.records) == (place is not None)
     assert len(commands(caplog.text)) == count
     if place is not None:

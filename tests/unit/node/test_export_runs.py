@@ -243,7 +243,7 @@ def use_all(runs):
             runs.ask(wire.RunControl(run.namespace, run.id, order, 0))
         runs.advance(4000)
     runs.advance(100_000)
-    assert not any(runs.partition(number).broken for number in range(4))
+    assert not any(runs.partition(number).stop_reason for number in range(4))
 
 
 async def test_no_edited_document_harms_a_replica(runs, other):

@@ -42,7 +42,7 @@ def cluster():
 
 
 def check_the_other_works(cluster):
-    assert cluster.nodes[1].partitions[1].broken is None
+    assert cluster.nodes[1].partitions[1].stop_reason is None
     assert not isinstance(cluster.run(KvPut(b"ns", KEYS[1], b"after")), Refusal)
 
 
@@ -54,8 +54,8 @@ def test_an_exception_of_a_command(cluster, monkeypatch, kind):
         patch.setitem(RULES.handlers, PUT, raising(kind(7)))
         cluster.start(KvPut(b"ns", KEYS[0], b"fails"))
         cluster.settle()
-    assert partition.broken == f"{kind.__name__}: 7 (while applying entry {entry})"
-    assert entry_in(partition.broken) == entry
+    assert partition.stop_reason == f"{kind.__name__}: 7 (while applying entry {entry})"
+    assert entry_in(partition.stop_reason) == entry
     check_the_other_works(cluster)
     partition.replica.close()
     assert partition.replica.stored_index == stored, "half an entry is never stored"
@@ -68,8 +68,8 @@ def test_an_exception_while_its_answer_is_made(cluster, monkeypatch):
         patch.setitem(EXPANSIONS, PUT, raising(RuntimeError("x" * 100_000)))
         cluster.start(KvPut(b"ns", KEYS[0], b"fails"))
         cluster.settle()
-    assert entry_in(partition.broken) == entry
-    assert len(partition.broken) < 2000
+    assert entry_in(partition.stop_reason) == entry
+    assert len(partition.stop_reason) < 2000
     check_the_other_works(cluster)
 
 
@@ -93,8 +93,11 @@ def test_an_exception_when_changes_become_rows(cluster, monkeypatch, kind, use):
     with monkeypatch.context() as patch:
         patch.setattr(Context, "flush", raising(kind(7)))
         USES[use](cluster, partition)
-    assert partition.broken == f"{kind.__name__}: 7 (while storing entries {first} to {first + 1})"
-    assert entry_in(partition.broken) == 0
+    assert (
+        partition.stop_reason
+        == f"{kind.__name__}: 7 (while storing entries {first} to {first + 1})"
+    )
+    assert entry_in(partition.stop_reason) == 0
     check_the_other_works(cluster)
 
 
@@ -105,7 +108,7 @@ def test_an_exception_when_rows_are_stored(cluster, monkeypatch, step):
     with monkeypatch.context() as patch:
         patch.setattr(Overlay, step, raising(struct.error(7)))
         partition.store()
-    assert entry_in(partition.broken) is not None
+    assert entry_in(partition.stop_reason) is not None
     check_the_other_works(cluster)
 
 

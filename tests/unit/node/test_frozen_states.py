@@ -5,8 +5,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from cluster.partition.replica import Replica
+from cluster.partition.status import ReplicaStatus
 from cluster.primitives.table import new_machine
-from cluster.upkeep.compaction import INSTALLING
 from flo.wire.messages.backup import RestorePointCreate, RestorePointDigestRequest, SnapshotTake
 from flo.wire.messages.core import KvDelete, KvPut
 from flo.wire.status import Reason
@@ -127,7 +127,7 @@ def test_it_is_released_before_another_thread_replaces_the_store(node):
     least = node.partition.replica.applied_index
     node.until(lambda: node.ask(SnapshotTake(1, 0, least)).entry)
     request, _ = freeze(node)
-    node.partition.retire(INSTALLING)
+    node.partition.transition(ReplicaStatus.INSTALLING)
     assert not old_readers(node)
     with ThreadPoolExecutor(1) as thread:
         thread.submit(node.parts.reopen_from_snapshot, 0).result()

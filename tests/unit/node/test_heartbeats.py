@@ -5,6 +5,7 @@ from random import Random
 import pytest
 
 from cluster.gate.request import ClientRequest, ProtocolLimits
+from cluster.partition.status import ReplicaStatus, StopCause
 from cluster.primitives.kv.queries import GET
 from cluster.raft import messages
 from cluster.raft.heartbeats import NodeHeartbeats
@@ -133,7 +134,7 @@ def test_a_sleeping_leader_that_hears_nobody_steps_down_and_is_replaced():
 def test_pulses_do_not_vouch_for_a_replica_that_has_stopped():
     idle = Idle()
     (old,) = idle.leaders()
-    idle.nodes[old].partition.retire("stopped")
+    idle.nodes[old].partition.transition(ReplicaStatus.FAILED, StopCause("stopped"))
     idle.world.check = lambda: None
     idle.run(1.5)
     assert set(idle.leaders()) - {old}
@@ -148,7 +149,7 @@ def test_the_next_pulse_omits_a_replica_that_has_stopped_in_its_sleep(delay_s):
         idle.nodes[old].group.term,
         idle.nodes[old % 3 + 1].handler.node_heartbeats,
     )
-    idle.nodes[old].partition.retire("stopped")
+    idle.nodes[old].partition.transition(ReplicaStatus.FAILED, StopCause("stopped"))
     idle.world.check = lambda: None
     idle.run(0.12)
     assert not node_heartbeats.vouches(old, 0, term)
@@ -160,7 +161,7 @@ def test_a_leader_whose_followers_have_stopped_resigns_after_a_read():
     idle.world.check = lambda: None
     for node in idle.nodes.values():
         if node.node_id != leader:
-            node.partition.retire("stopped")
+            node.partition.transition(ReplicaStatus.FAILED, StopCause("stopped"))
     idle.run(1.2)
     assert idle.nodes[leader].group.is_leader
     idle.nodes[leader].dispatcher.read(0, GET, (b"n", b"key"), None, lambda _: None)

@@ -8,8 +8,8 @@ import pytest
 from cluster.control.document import CONTROL, MembershipDocument, Placement
 from cluster.levels import MEMBERS, NEWEST
 from cluster.membership.registry import MembershipChangeResult, MembershipEdit
+from cluster.partition.status import ReplicaStatus
 from cluster.raft.types import NodeId
-from cluster.upkeep.compaction import INSTALLING
 from tests.simulation.devices import SimStorage
 from tests.simulation.node import Setup, SimNode
 from tests.simulation.world import World
@@ -124,11 +124,11 @@ def test_move_ends_after_a_power_cut_of_both_nodes(four: Four, steps: int) -> No
 
 def test_replica_whose_install_waits_is_deleted(four: Four) -> None:
     third = four.nodes[3]
-    third.partition.retire(INSTALLING)
-    third.parts.compaction._installing[0] = 1 << 60
+    third.partition.transition(ReplicaStatus.INSTALLING)
+    third.parts.installer._installing[0] = 1 << 60
     four.plan(1, 2, 4)
     four.arrive(1, 2, 4)
-    assert not third.parts.compaction.has_work
+    assert not third.parts.installer.has_work
 
 
 def test_log_of_a_new_replica_is_added_before_another_thread_looks_for_it(

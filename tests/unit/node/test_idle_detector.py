@@ -45,7 +45,7 @@ def test_known_partitions_are_made_anew_only_after_a_change() -> None:
     before = describe.known.partitions
     describe.find()
     assert describe.known.partitions is before
-    cluster.nodes[1].parts.partitions[0].broken = "damaged"
+    cluster.nodes[1].parts.partitions[0].is_stopped = True
     assert "replica_stopped" in [each.code for each in describe.find()]
 
 

@@ -128,7 +128,7 @@ def test_a_full_follower_that_is_elected_hands_over_at_once():
 
 def test_a_broken_replica_moves_nothing() -> None:
     led = Led()
-    led.partition.broken = "damage"
+    led.partition.is_stopped = True
     led.pass_seconds(60)
     assert not led.group.transfers
 
@@ -226,7 +226,7 @@ async def test_a_stop_does_not_wait_without_a_reason(why: str) -> None:
     if why == "nobody is there":
         led.network.peers.clear()
     elif why == "broken":
-        led.partition.broken = "damage"
+        led.partition.is_stopped = True
     else:
         led.group.leader = 2
     await led.leadership.hand_over_all(1e9)

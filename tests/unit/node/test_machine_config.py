@@ -9,8 +9,8 @@ from cluster.config.access import TlsConfig
 from cluster.config.machine import check_machine, member_config, socket_folder
 from cluster.config.node import ConfigError, NodeConfig
 from cluster.errors import StartError
+from cluster.repair.advice import PeerReplicaAvailability, RepairAdvice
 from cluster.testing import HeldPorts
-from cluster.upkeep.damage import PeerReplicaAvailability, RepairAdvice
 
 THREE = "1=a:9500@east,2=b:9500@west,3=c:9500@north"
 SECRET = "s" * 32

@@ -4,6 +4,7 @@ import pytest
 
 from cluster.backup.digests import StateDigestJobs
 from cluster.comparison.ranges import RangeDigests, RowRange, digest_steps
+from cluster.partition.status import ReplicaStatus, StopCause
 from cluster.state.checksum import seal
 from cluster.state.store import Table, refuse_unfinished
 from cluster.state.yield_points import PART
@@ -75,7 +76,7 @@ def test_a_digest_that_rests_ends_with_its_replica(node):
     digests = RangeDigests(state)
     digests.begin(node.partition, RowRange(0, state.entry - 1, 0, b"", 1 << 20), told.append)
     digests.tick()
-    node.partition.retire("for this test")
+    node.partition.transition(ReplicaStatus.FAILED, StopCause("for this test"))
     node.data.reopen_degraded(0)
     digests.tick()
     assert [each.detail for each in told] == [b"the replica has stopped"]
@@ -92,8 +93,8 @@ def test_a_rejected_state_is_set_aside_after_a_sliced_store(node, tmp_path, diff
         partition.store_slice()
     node.parts.repairs.replace(partition, (), "for this test", differs=differs)
     assert replica.sliced is not None
-    assert not partition.broken
-    node.until(lambda: partition.broken)
+    assert not partition.stop_reason
+    node.until(lambda: partition.stop_reason)
     kept = (tmp_path / "state" / "set-aside-0000.mdb").read_bytes()
     (tmp_path / "kept").write_bytes(kept)
     with read_copy(tmp_path / "kept") as txn:

@@ -16,6 +16,7 @@ from cluster.gate.refusals import SCANS_FULL
 from cluster.partition.long_reads import MEMORY_WAIT_S
 from cluster.partition.reads import DAMAGED_ROW
 from cluster.partition.screening import DamagedRowFilter
+from cluster.partition.status import ReplicaStatus, StopCause
 from cluster.primitives.redis.limits import MEMORY_SHIFT
 from cluster.primitives.redis.replies import bulks
 from cluster.primitives.redis.scripts.rounds import EFFECTS
@@ -157,7 +158,7 @@ def test_a_stopped_replica_gives_its_memory_back(cluster, memory):
             turn(cluster)
     assert memory.large_entries
     for partition in cluster.nodes[1].partitions.values():
-        partition.retire("stopped")
+        partition.transition(ReplicaStatus.FAILED, StopCause("stopped"))
     assert memory.claimed == 0
     assert memory.claim_for_read("next", MIB, cluster.clock.monotonic() + 1)
 

@@ -243,7 +243,7 @@ def test_partition_that_has_stopped_is_named_when_it_holds_the_log(
 ) -> None:
     keeper = Keeper()
     keeper.write(WAL.segment_bytes, 1)
-    keeper.node.partitions[1].broken = "CorruptState: for this test"
+    keeper.node.partitions[1].stop_damaged("for this test")
     over(keeper, 3)
     keeper.tick()
     assert put_in(keeper).outcomes == [Reason.SHARD_BUSY]
@@ -274,11 +274,11 @@ def test_entries_of_other_leaders_are_refused_only_during_a_job() -> None:
     keeper.executor.slow = True
     over(keeper, 4)
     for partition in keeper.node.partitions.values():
-        partition.broken = "CorruptState: for this test"
+        partition.is_stopped = True
     keeper.look()
     assert keeper.node.wal.has_capacity(1000), "nothing is being done about it"
     for partition in keeper.node.partitions.values():
-        partition.broken = None
+        partition.is_stopped = False
     keeper.look()  # begins a snapshot
     keeper.look()
     assert keeper.executor.has_jobs

@@ -325,7 +325,7 @@ class TestListing:
         assert answer.reason is Reason.MALFORMED
 
     def test_a_partition_without_a_leader_refuses_the_whole(self, filled: SmallCluster) -> None:
-        filled.nodes[2].partitions[1].broken = "it"
+        filled.nodes[2].partitions[1].is_stopped = True
         answers = start(filled, QueueList(NS))
         filled.tick(6.0)
         assert isinstance(answers.answer, Refusal)

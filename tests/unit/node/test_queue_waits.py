@@ -237,7 +237,7 @@ class TestWaiting:
             wait(cluster, node)
         partition = leader(cluster)
         with monkeypatch.context() as patched:
-            patched.setattr(partition, "broken", "it")
+            patched.setattr(partition, "is_stopped", True)
             partition.waiting.wake({b"q" + NS + b"\x00" + Q: 1})
             assert len(partition.waiting) == 2
 

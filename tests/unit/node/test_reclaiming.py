@@ -2,6 +2,7 @@
 
 import pytest
 
+from cluster.partition.status import ReplicaStatus, StopCause
 from cluster.storage.records import NOOP_KIND
 from cluster.upkeep.reclaiming import SHRUNK_FOR_S, SpaceReclaimer
 from cluster.upkeep.space import SpaceUsage
@@ -18,7 +19,12 @@ class Node(Keeper):
         self.write(8 << 10, 0, 1)
         self.spaces = [SpaceUsage(), SpaceUsage()]
         self.reclaiming = SpaceReclaimer(
-            self.node.partitions, self.compaction, self.cluster.clock, hand_over, lambda: None
+            self.node.partitions,
+            self.compaction,
+            self.cluster.clock,
+            hand_over,
+            lambda: None,
+            installer=self.installer,
         )
         self.reclaiming.space_of = lambda partition: self.spaces[partition.partition_id]
 
@@ -83,7 +89,7 @@ def test_a_replica_goes_on_when_a_copy_finds_no_space(has_snapshot):
     node.snapshots(0).failures = 1
     node.last(SHRUNK_FOR_S + 5, (200, 1))
     assert f"cannot be {'copied' if has_snapshot else 'written'}" in node.reclaiming.problem
-    assert (node.replaced, node.node.partitions[0].broken) == ([], None)
+    assert (node.replaced, node.node.partitions[0].stop_reason) == ([], None)
     node.last(65)
     assert (node.replaced, node.reclaiming.problem) == ([0], "")
 
@@ -108,7 +114,7 @@ def test_a_request_adds_to_a_round_that_is_under_way():
 
 def test_a_request_reports_a_stopped_replica():
     node = Node()
-    node.node.partitions[1].retire("a bug")
+    node.node.partitions[1].transition(ReplicaStatus.FAILED, StopCause("a bug"))
     node.reclaiming.compact_all()
     node.last(1)
     assert node.reclaiming.problem.startswith("partition 1 was not compacted")
@@ -132,7 +138,7 @@ def test_a_replica_serves_while_another_partition_takes_a_snapshot():
     node.look()
     assert node.executor.has_jobs
     node.reclaiming.tick()
-    assert partition.broken is None
+    assert partition.stop_reason is None
     node.last(2)
     assert node.replaced == [0]
 
@@ -144,7 +150,7 @@ def test_no_snapshot_begins_while_a_retired_replica_waits_for_the_log():
     partition.group.propose(b"", NOOP_KIND)
     node.reclaiming.tick()
     node.look()
-    assert (bool(partition.broken), node.replaced) == (True, [])
+    assert (bool(partition.stop_reason), node.replaced) == (True, [])
     assert node.snapshots(1).latest is None
 
 

@@ -9,6 +9,7 @@ from cluster.partition.reservations import (
     KEYS_MAX,
     KeyReservations,
 )
+from cluster.partition.status import ReplicaStatus, StopCause
 from cluster.primitives.kv.layouts import DELETE
 from cluster.storage.wal_config import WalConfig
 from flo.wire.messages.core import (
@@ -157,7 +158,7 @@ def test_only_so_many_keys_are_reserved(slow, fast):
 
 def test_a_delayed_write_has_not_run_when_the_leader_stops(cluster, slow, fast):
     delayed = fast.send(KvPut(NS, HOT, b""))
-    cluster.nodes[2].partitions[0].retire("lost")
+    cluster.nodes[2].partitions[0].transition(ReplicaStatus.FAILED, StopCause("lost"))
     for _ in range(10):
         cluster.tick(1)
     assert delayed[0].ran == Ran.NO

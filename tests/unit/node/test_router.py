@@ -456,7 +456,7 @@ def test_v1_mget_answers_everything_or_nothing(spread: bool) -> None:
 def test_a_partition_without_a_leader_refuses_the_whole(body: Body) -> None:
     cluster = SmallCluster()
     for partition in (1, 3):
-        cluster.nodes[2].partitions[partition].broken = "it"
+        cluster.nodes[2].partitions[partition].is_stopped = True
     answers = cluster.start(body)
     cluster.settle()
     assert not answers.given

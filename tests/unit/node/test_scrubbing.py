@@ -6,10 +6,10 @@ import pytest
 
 from cluster.primitives.checking import checked_rows
 from cluster.primitives.kv import keyspace
+from cluster.repair.scrubbing import FIRST_WITHIN_S, PASS_EVERY_S, STEP_EVERY_S, Scrubber
 from cluster.state.checksum import seal
 from cluster.state.errors import CorruptState
 from cluster.state.store import Table
-from cluster.upkeep.scrubbing import FIRST_WITHIN_S, PASS_EVERY_S, STEP_EVERY_S, Scrubber
 from tests.support.memory_store import MemoryStore
 from tests.unit.node.compaction_kit import Keeper
 
@@ -26,7 +26,7 @@ def test_a_pass_finds_any_damaged_row_and_stops_only_its_replica(row):
         for _ in range(8):
             clock.advance(STEP_EVERY_S)
             scrubbing.tick()
-        return [each.broken for each in partitions.values() if each.broken]
+        return [each.stop_reason for each in partitions.values() if each.stop_reason]
 
     keys = [b"%05d" % number for number in range(10_000)]
     for partition in partitions.values():

@@ -14,8 +14,8 @@ import lmdb
 import pytest
 
 from cluster.errors import DataDamagedError, StartError
+from cluster.repair.installer import restore_point
 from cluster.state.errors import CorruptState
-from cluster.upkeep.compaction import restore_point
 from tests.support.snapshot_crashes import (
     BOOT,
     HALF_REPLACED,

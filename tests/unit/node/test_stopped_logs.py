@@ -5,10 +5,12 @@ from types import SimpleNamespace
 import pytest
 
 from cluster.findings.partitions import awaits_copy
+from cluster.partition.status import ReplicaStatus, error_cause
+from cluster.raft.types import InvariantBrokenError
 from tests.unit.node.compaction_kit import BOUND, Keeper
 from tests.unit.node.small_cluster import WAL
 
-BUG = "KeyError: 7 (while applying entry 12)"
+BUG = error_cause(KeyError(7))
 
 
 def stopped(why, *, unstored_bytes=16 << 10, has_peers=True):
@@ -19,7 +21,7 @@ def stopped(why, *, unstored_bytes=16 << 10, has_peers=True):
     keeper.node.partitions[1].store()
     keeper.tick()
     keeper.write(unstored_bytes, 1)
-    keeper.node.partitions[1].retire(why)
+    keeper.node.partitions[1].transition(ReplicaStatus.FAILED, why)
     return keeper
 
 
@@ -43,8 +45,8 @@ def test_the_others_take_writes_and_it_keeps_what_its_checkpoint_lacks(has_peers
     assert not keeper.node.partitions[0].log_too_long
     assert keeper.log_bytes <= 2 * BOUND + WAL.segment_bytes
     assert log.entries(log.first_index, log.durable_index + 1) == needed != []
-    keeper.compaction.stopped_logs.ask_for_copies(heartbeats(1))
-    assert keeper.node.partitions[1].broken == BUG
+    keeper.stopped_logs.ask_for_copies(heartbeats(1))
+    assert keeper.node.partitions[1].stop_reason == BUG.text
 
 
 def test_a_kept_snapshot_keeps_its_entries_if_they_fit():
@@ -53,20 +55,22 @@ def test_a_kept_snapshot_keeps_its_entries_if_they_fit():
     keeper.write(16 << 10, 1)
     keeper.node.partitions[1].store()
     keeper.tick()
-    keeper.node.partitions[1].retire(BUG)
+    keeper.node.partitions[1].transition(ReplicaStatus.FAILED, BUG)
     fill(keeper, 4)
     assert not keeper.node.partitions[0].log_too_long
     assert keeper.base(1) == 0 < keeper.checkpoints_of(1).index
 
 
-@pytest.mark.parametrize(("why", "is_replaced"), [(BUG, True), ("InvariantBrokenError: 7", False)])
+@pytest.mark.parametrize(
+    ("why", "is_replaced"), [(BUG, True), (error_cause(InvariantBrokenError(7)), False)]
+)
 def test_with_too_many_entries_it_gets_a_copy_once_another_node_leads(why, is_replaced):
     keeper = stopped(why, unstored_bytes=2 * WAL.batch_bytes_max)
     fill(keeper, 3)
-    partition, logs = keeper.node.partitions[1], keeper.compaction.stopped_logs
+    partition, logs = keeper.node.partitions[1], keeper.stopped_logs
     assert keeper.base(1) == 0
     logs.ask_for_copies(heartbeats(0))
-    assert partition.broken == why
+    assert partition.stop_reason == why.text
     logs.ask_for_copies(heartbeats(0, 1))
-    assert awaits_copy(partition.broken) == is_replaced
-    assert partition.broken.endswith(why)
+    assert awaits_copy(partition.stop_reason) == is_replaced
+    assert partition.stop_reason.endswith(why.text)

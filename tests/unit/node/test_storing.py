@@ -386,7 +386,7 @@ def test_broken_partition_is_left_as_it_is() -> None:
     broken, other = cluster.nodes[1].partitions.values()
     before = broken.replica.stored_index
     assert before < broken.replica.applied_index
-    broken.broken = "CorruptState: for this test"
+    broken.is_stopped = True
     for _ in range(200):
         cluster.tick(TICK_S)
     assert broken.replica.stored_index == before
@@ -407,6 +407,6 @@ def test_corruption_found_while_storing_stops_only_this_replica(
         cluster.run(KvPut(b"ns", b"%d" % number, b"value"))
     for _ in range(200):
         cluster.tick(TICK_S)
-    assert damaged.broken == "CorruptState: for this test"
-    assert other.broken is None
+    assert damaged.stop_reason == "CorruptState: for this test"
+    assert other.stop_reason is None
     assert other.replica.stored_index == other.replica.applied_index

@@ -163,7 +163,7 @@ class TestOthersCommitMeanwhile:
             patch.setitem(WRITES, PUT, WRITES[PUT]._replace(run=fail))
             assert refused(cluster.run(KvGet(NS, A, txn=txn))) is Reason.INTERNAL
         assert "an operation in a transaction failed" in caplog.text
-        assert home(cluster).broken is None
+        assert home(cluster).stop_reason is None
         assert committed(cluster, txn).operations == 1
 
 
@@ -366,7 +366,7 @@ class TestWithoutAReadIndex:
         call = cluster.start(TxnBegin(NS, A))
         cluster.settle()
         assert not call.given
-        assert home(cluster).broken == "CorruptState: for this test"
+        assert home(cluster).stop_reason == "CorruptState: for this test"
 
     @pytest.mark.parametrize("what", _OF_THE_STATE)
     def test_calls_that_depend_on_the_state_wait_for_a_read_index(

@@ -120,7 +120,7 @@ def test_many_acknowledgements_do_not_stop_a_replica() -> None:
         (answer,) = asked.given
         assert not isinstance(answer, Refusal) or answer.reason is Reason.SHARD_BUSY
     number = partition_of(NS, JOBS, 4)
-    assert cluster.nodes[1].partitions[number].broken is None
+    assert cluster.nodes[1].partitions[number].stop_reason is None
     assert isinstance(cluster.run(KvPut(NS, JOBS, b"v")), Stored)
 
 

@@ -6,8 +6,8 @@ import pytest
 
 from cluster.raft import messages
 from cluster.raft.election_log import ElectionEventLogger
+from cluster.repair.installer import restore_point
 from cluster.storage.snapshots import SnapshotInfo
-from cluster.upkeep.compaction import restore_point
 from tests.simulation.lasting import Conditions, Lasting
 from tests.unit.raft.kit import GROUP, Cluster, ManualClock
 

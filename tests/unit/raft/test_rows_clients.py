@@ -262,8 +262,8 @@ def test_row_20_replica_that_cannot_apply_stops_and_answers_unknown() -> None:
     run(world, (1, 2, 3))
     assert waiter.outcomes == ["unknown"]
     applied = leader.replica.applied_index
-    assert leader.partition.broken is not None
-    assert "UnknownCommand" in leader.partition.broken
+    assert leader.partition.stop_reason is not None
+    assert "UnknownCommand" in leader.partition.stop_reason
     link = world.links[1, 2]
     link.queue.clear()
     run(world, (1, 2, 3))
@@ -290,8 +290,8 @@ def test_row_21_unknown_entry_version_stops_the_replica() -> None:
     leader.group.propose(pack((99, 1, ())))
     after = put(leader, b"key")
     run(world, (1, 2, 3))
-    assert leader.partition.broken is not None
-    assert "entry version 99" in leader.partition.broken
+    assert leader.partition.stop_reason is not None
+    assert "entry version 99" in leader.partition.stop_reason
     assert after.outcomes == ["unknown"]
 
 

@@ -216,8 +216,8 @@ def test_damaged_log_stops_the_replica_and_not_the_node(world: World) -> None:
             file.write_at(data.index(b"marked 3"), b"harmed")
     world.connect(1, 3)
     run(world, 3, (1, 3))
-    assert leader.partition.broken is not None
-    assert leader.partition.broken.startswith("WalDamaged")
+    assert leader.partition.stop_reason is not None
+    assert leader.partition.stop_reason.startswith("WalDamaged")
     assert leader.failure is None
 
 

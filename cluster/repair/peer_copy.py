@@ -12,11 +12,10 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from cluster.backup.quarantine import mark, read_mark, set_aside, unmark
-from cluster.findings.partitions import AWAITS_COPY, awaits_copy
+from cluster.partition.status import ReplicaStatus, StopCause
+from cluster.repair import rules
 from cluster.storage.files import SyncFailed
 from cluster.storage.snapshots import SnapshotInfo
-from cluster.upkeep.compaction import REBUILDING
-from cluster.util.failure import DAMAGED
 from flo.wire.messages.backup import SnapshotRead, SnapshotTake
 from flo.wire.registry import OP_OF_REQUEST
 from flo.wire.status import Reason, Refusal
@@ -31,6 +30,7 @@ if TYPE_CHECKING:
     from cluster.partition.partition import Partition
     from cluster.raft.heartbeats import NodeHeartbeats
     from cluster.raft.types import NodeId
+    from cluster.repair.installer import SnapshotInstaller
     from cluster.routing.calls import Outcome
     from cluster.storage.snapshots import IncomingSnapshot
 
@@ -47,6 +47,7 @@ _RETRY_S: Final = 1.0
 _BACKOFF_MAX_S: Final = 300.0
 _PIECES_IN_FLIGHT: Final = 8
 _REFUSALS_MAX: Final = 3
+_IN_REPAIR: Final = (ReplicaStatus.DAMAGED, ReplicaStatus.AWAITING_COPY, ReplicaStatus.REBUILDING)
 
 
 @dataclass(slots=True)
@@ -126,7 +127,7 @@ class _SnapshotDownload:
 
     def _answered(self, then: Callable[[Any], None], outcome: Outcome) -> None:
         self._in_flight -= 1
-        if self.problem or not awaits_copy(self.partition.broken):
+        if self.problem or self.partition.status is not ReplicaStatus.AWAITING_COPY:
             return
         if not isinstance(outcome, Refusal):
             try:
@@ -157,8 +158,7 @@ class _DivergedReplica:
 
 
 class ReplicaRepairer:
-    """Repairs one replica at a time. Call `tick` after that of `compaction`, which first tries the
-    node's own files."""
+    """Copies a state for one replica at a time. Call `tick` after that of `installer`."""
 
     def __init__(
         self,
@@ -167,10 +167,12 @@ class ReplicaRepairer:
         calls: BackupRpcClient,
         node_heartbeats: NodeHeartbeats,
         data_dir: Path,
+        *,
+        installer: SnapshotInstaller,
     ) -> None:
         self._topology = topology
         self._groups = parts.groups
-        self._compaction = parts.compaction
+        self._installer = installer
         self._request_turn = parts.request_turn
         self._calls = calls
         self._node_heartbeats = node_heartbeats
@@ -195,7 +197,7 @@ class ReplicaRepairer:
         return self._download is not None or bool(self._rejected)
 
     def has_peers(self, number: int) -> bool:
-        return bool(self._peers(number))
+        return bool(self._topology.peers_of(number))
 
     def progress_of(self, partition: Partition) -> str:
         """Empty unless the replica is being repaired."""
@@ -205,15 +207,14 @@ class ReplicaRepairer:
             return f"{percent} % copied from node {download.node}"
         if number in self._rejected and self._rejected[number].partition is partition:
             return self._rejected[number].why
-        why = partition.broken or ""
-        return why if awaits_copy(why) or why == REBUILDING or why.startswith(DAMAGED) else ""
+        return (partition.stop_reason or "") if partition.status in _IN_REPAIR else ""
 
     def replace(
         self, partition: Partition, sources: tuple[NodeId, ...], why: str, *, differs: bool
     ) -> None:
         """Sets a state aside, and replaces it by that of one of `sources`."""
         number, group = partition.partition_id, partition.group
-        if partition.broken or number in self._rejected:
+        if partition.is_stopped or number in self._rejected:
             return
         rejected = self._rejected[number] = _DivergedReplica(partition, sources, why, differs)
         rejected.stops_at = self._calls.now()
@@ -227,11 +228,7 @@ class ReplicaRepairer:
         for number in list(self._rejected):
             self._stop_rejected(number)
         for number, partition in self._groups.items():
-            why = partition.broken
-            if why is not None and why.startswith(DAMAGED) and self.has_peers(number):
-                logger.warning("partition %d: %s", number, AWAITS_COPY)
-                partition.broken = why = f"{AWAITS_COPY}. {why}"
-            if awaits_copy(why) and self._download is None:
+            if partition.status is ReplicaStatus.AWAITING_COPY and self._download is None:
                 self._begin(number, partition)
         if self._download is not None:
             self._go_on(self._download)
@@ -249,14 +246,17 @@ class ReplicaRepairer:
             del self._rejected[number]
             unmark(self._data_dir, number)
             return
-        if awaits_copy(partition.broken) or self._compaction.installs(number):
+        is_handled = partition.status in (ReplicaStatus.AWAITING_COPY, ReplicaStatus.CLOSED)
+        if is_handled or self._installer.installs(number):
             return
         has_successor = bool(group.leader) and not group.is_leader
         if (has_successor or self._calls.now() >= rejected.stops_at) and self._store(rejected):
             logger.error("partition %d: replacing this replica: %s", number, rejected.why)
-            if not rejected.differs:
-                partition.damage = rejected.why
-            partition.retire(f"{AWAITS_COPY}. A replica comparison found: {rejected.why}")
+            partition.transition(
+                ReplicaStatus.AWAITING_COPY,
+                StopCause(f"A replica comparison found: {rejected.why}"),
+                damage="" if rejected.differs else rejected.why,
+            )
             self._request_turn(number)
             self._record(number)
 
@@ -271,7 +271,7 @@ class ReplicaRepairer:
             partition.store()
             self._request_turn(partition.partition_id)
         is_late = self._calls.now() >= rejected.stops_at + _STORE_S
-        return is_stored() or is_late or partition.disk_full or bool(partition.broken)
+        return is_stored() or is_late or partition.disk_full or partition.is_stopped
 
     def _record(self, number: int) -> bool:
         """False while a rejected state is not set aside."""
@@ -291,28 +291,23 @@ class ReplicaRepairer:
             rejected.is_recorded = True
         return True
 
-    def _peers(self, number: int) -> list[NodeId]:
-        nodes = self._topology.configurations[number].nodes
-        return [node for node in nodes if node != self._topology.node_id]
-
     def _sources(self, number: int) -> list[NodeId]:
-        """Those that are alive, the leader first. A state has only committed entries, so its
-        replica needs neither a leader nor a majority."""
-        nodes, rejected = self._peers(number), self._rejected.get(number)
-        alive = [node for node in nodes if self._node_heartbeats.is_alive(node)]
-        if rejected is not None:
-            agreed = [node for node in alive if node in rejected.sources]
-            # A differing state waits for them, unless they have all left the partition.
-            if agreed or (rejected.differs and not set(nodes).isdisjoint(rejected.sources)):
-                alive = agreed
-        return sorted(alive, key=lambda node: number not in self._node_heartbeats.peers[node].leads)
+        peers, rejected = self._topology.peers_of(number), self._rejected.get(number)
+        alive = [node for node in peers if self._node_heartbeats.is_alive(node)]
+        return rules.copy_sources(
+            peers,
+            alive=alive,
+            leaders=[node for node in alive if number in self._node_heartbeats.peers[node].leads],
+            agreed=() if rejected is None else rejected.sources,
+            differs=rejected is not None and rejected.differs,
+        )
 
     def _begin(self, number: int, partition: Partition) -> None:
         now, attempts = self._calls.now(), self._attempts.get(number)
         if attempts is None or now > attempts.next_at + _FORGET_S:
             attempts = self._attempts[number] = _RepairAttempts(now)
         sources = self._sources(number)
-        if not sources or now < attempts.next_at or self._compaction.receives(number):
+        if not sources or now < attempts.next_at or self._installer.receives(number):
             return
         if self._record(number):
             node = sources[(attempts.copies + attempts.refusals) % len(sources)]
@@ -322,7 +317,7 @@ class ReplicaRepairer:
 
     def _go_on(self, download: _SnapshotDownload) -> None:
         number, incoming = download.partition.partition_id, download.incoming
-        if not awaits_copy(download.partition.broken):  # It was deleted.
+        if download.partition.status is not ReplicaStatus.AWAITING_COPY:  # It was deleted.
             self.stop()
         elif download.problem:
             logger.error(
@@ -334,7 +329,7 @@ class ReplicaRepairer:
         elif incoming is None or incoming.received < incoming.info.size:
             download.go_on()
         else:
-            self._compaction.snapshot_received(number, incoming)
+            self._installer.snapshot_received(number, incoming)
             self._end(download)
 
     def _end(self, download: _SnapshotDownload) -> None:

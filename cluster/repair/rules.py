@@ -1,0 +1,201 @@
+"""The decisions of repair, as functions from facts to an action.
+
+They read no file, clock or replica. The other modules of this package gather the facts and carry
+out the actions.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import Enum, auto
+from typing import TYPE_CHECKING, Final
+
+from cluster.partition.status import ReplicaStatus
+from cluster.raft.types import InvariantBrokenError
+from cluster.storage.wal_errors import WalDamaged, WalFailed
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterable, Sequence
+
+    from cluster.partition.status import StopCause
+    from cluster.raft.types import NodeId
+
+INTACT_FOR_S: Final = 10.0
+"""How long a peer must report no damage: its first reports after a restart may lack it."""
+_LOG_ERRORS: Final = (InvariantBrokenError, WalDamaged, WalFailed)
+
+
+class Action(Enum):
+    WAIT = auto()
+    """Change nothing, and decide again later."""
+    REBUILD = auto()
+    """Replace the state from this node's own snapshot and log."""
+    COPY = auto()
+    """Replace the state by a peer's. The replica keeps its term, vote and log."""
+    DEGRADE = auto()
+    """Restart the replica on its damaged state."""
+    TRUNCATE_AND_DEGRADE = auto()
+    """Remove the failed entry and all later ones from the log, then restart degraded."""
+    MOVE_LOG = auto()
+    """Write the replica's entries again at the end of the node's log, which frees old segments."""
+    SET_ASIDE = auto()
+    """Move all data of the node aside, and rejoin as after the loss of its disk."""
+    ASK_OPERATOR = auto()
+    """Stay stopped, and log the commands for a manual repair."""
+
+
+# --- a damaged state ---
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DamageFacts:
+    """What a node knows about one of its replicas whose status is DAMAGED."""
+
+    has_peers: bool
+    is_replaceable: bool
+    """The state has checkpoints, and the partition can spare this replica during a copy."""
+    has_snapshot: bool
+    has_whole_log: bool
+    was_rebuilt: bool
+    """A rebuild or a copy has replaced this partition's state since the node started."""
+    is_same_damage: bool
+    """The last rebuild of this partition was for the same damage."""
+    cannot_rebuild: bool
+    """A rebuild of this state has failed, or was found impossible."""
+
+
+def after_damage(facts: DamageFacts) -> Action:
+    """Chooses the repair of a damaged state: the node's own files, else a peer's copy, else none.
+
+    Damage that returns after a rebuild may be in the snapshot, so it is not rebuilt again.
+    """
+    has_returned = facts.was_rebuilt and (facts.is_same_damage or facts.is_replaceable)
+    # A replaceable replica keeps no snapshot, so the log may not continue one that is left.
+    has_source = not facts.is_replaceable if facts.has_snapshot else facts.has_whole_log
+    if has_source and not has_returned and not facts.cannot_rebuild:
+        return Action.REBUILD
+    if facts.has_peers:
+        return Action.COPY
+    return Action.ASK_OPERATOR if has_returned and not facts.cannot_rebuild else Action.DEGRADE
+
+
+def after_damaged_snapshots(count: int, *, is_replaceable: bool) -> Action:
+    """Decides for a follower that has received `count` snapshots with damaged rows. A leader of an
+    earlier release sends its damage again and again, so another peer must be the source."""
+    return Action.COPY if count > 1 and is_replaceable else Action.WAIT
+
+
+def copy_sources(
+    peers: Sequence[NodeId],
+    *,
+    alive: Collection[NodeId],
+    leaders: Collection[NodeId],
+    agreed: Collection[NodeId] = (),
+    differs: bool = False,
+) -> list[NodeId]:
+    """The peers from which a state may be copied now, the leader first.
+
+    A state has only committed entries, so a source needs neither a leader nor a majority. Peers
+    that `agreed` in a comparison are preferred. A state that `differs` waits for them, unless they
+    have all left the partition.
+    """
+    sources = [node for node in peers if node in alive]
+    verified = [node for node in sources if node in agreed]
+    if verified or (differs and any(node in agreed for node in peers)):
+        sources = verified
+    return sorted(sources, key=lambda node: node not in leaders)
+
+
+# --- no intact copy ---
+
+
+def without_repair(
+    status: ReplicaStatus, *, cannot_rebuild: bool, voters_damaged: Iterable[bool]
+) -> Action:
+    """Degrades a stopped replica only if this node cannot rebuild it, and every other voter reports
+    damage too. An unreachable voter may have an intact state."""
+    needs_copy = status is ReplicaStatus.AWAITING_COPY or (
+        status is ReplicaStatus.DAMAGED and cannot_rebuild
+    )
+    return Action.DEGRADE if needs_copy and all(voters_damaged) else Action.WAIT
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FailedEntry:
+    """The log entry whose command has met the damage that stopped a replica."""
+
+    is_known: bool
+    """False if the error came from the changes of several entries."""
+    is_applied: bool
+    """The entry has taken effect, and only its response needed the damaged row."""
+    is_of_own_term: bool
+    """This replica appended the entry, in the term that it still leads."""
+    has_peers: bool
+
+
+def before_degrading(entry: FailedEntry | None, *, was_degraded: bool) -> Action:
+    """Decides whether a degraded replica could apply its log without stopping again.
+
+    No committed entry is skipped. An only replica may remove one of its own term: nobody has seen
+    its result, and its callers were told that the outcome is unknown.
+    """
+    if entry is None or (entry.is_known and entry.is_applied):
+        return Action.ASK_OPERATOR if was_degraded else Action.DEGRADE
+    if entry.is_known and entry.is_of_own_term and not entry.has_peers:
+        return Action.TRUNCATE_AND_DEGRADE
+    return Action.ASK_OPERATOR
+
+
+def while_degraded(peer_intact_for_s: float) -> Action:
+    """Stops a degraded replica for a repair once another voter has an intact state again."""
+    return Action.COPY if peer_intact_for_s >= INTACT_FOR_S else Action.WAIT
+
+
+# --- a stopped replica that keeps the node's log from shrinking ---
+
+
+def when_holding_log(status: ReplicaStatus, *, has_damage: bool) -> Action:
+    """Moves the entries of a stopped replica only if no repair can begin, since a repair relies on
+    which entries are durable."""
+    is_final = status in (ReplicaStatus.FAILED, ReplicaStatus.CLOSED)
+    return Action.MOVE_LOG if is_final and not has_damage else Action.WAIT
+
+
+def after_unmovable_log(cause: StopCause, *, peer_leads: bool) -> Action:
+    """Replaces a failed replica whose entries cannot move, once its partition works without it. A
+    peer's state cures no error of the log, which may have the only copy of an entry."""
+    return Action.COPY if peer_leads and cause.error_type not in _LOG_ERRORS else Action.WAIT
+
+
+# --- a damaged log ---
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Voters:
+    """The numbers of voters of a partition in which this node votes."""
+
+    planned: int
+    present: int
+    running_elsewhere: int
+
+
+def can_spare_voter(voter_count: int) -> bool:
+    """Whether all voters but one are still a majority."""
+    return voter_count > 2
+
+
+def after_lost_entries(planned_voters: Iterable[int], *, is_member: bool) -> Action:
+    """Decides for a node that has provably lost synced entries, and so must not vote again.
+    `planned_voters` has a count for each partition in which the node may have a vote."""
+    is_replaceable = is_member and all(can_spare_voter(count) for count in planned_voters)
+    return Action.SET_ASIDE if is_replaceable else Action.ASK_OPERATOR
+
+
+def after_log_damage(partitions: Iterable[Voters]) -> Action:
+    """Decides for a running node whose log has a damaged entry. Its votes hold and it serves its
+    other partitions, so it gives its data up only while the others have every majority."""
+    is_dispensable = all(
+        can_spare_voter(each.planned) and 2 * each.running_elsewhere > each.present
+        for each in partitions
+    )
+    return Action.SET_ASIDE if is_dispensable else Action.WAIT
