@@ -39,6 +39,7 @@ from cluster.storage.lmdb_errors import (
     means_full,
     no_address_space,
 )
+from cluster.storage.lmdb_format import engine_version
 from cluster.storage.lmdb_tables import LmdbReadTransaction, LmdbWriteTransaction, Tables
 from cluster.storage.pinned_state import PinnedLmdbSnapshot
 from cluster.storage.start_check import check_pages
@@ -70,20 +71,9 @@ _KEY_TABLES: Final = [
     Table.LISTED,
 ]
 
-
-def _oldest_format() -> dict[str, Any]:
-    """Arguments that create an environment in the format of LMDB 0.9, which every version reads.
-
-    Otherwise LMDB_DEFAULT_LIB_VERSION would decide. Existing files are opened in their own format.
-    """
-    try:
-        lmdb.version(lib_version=0)
-    except (TypeError, lmdb.Error):
-        return {}  # This module has one version of LMDB only.
-    return {"lib_version": 0}
-
-
-_OLDEST_FORMAT = _oldest_format()
+_OLDEST_FORMAT: dict[str, Any] = {"lib_version": 0} if engine_version(0) else {}
+"""Arguments that create an environment in the format of LMDB 0.9, whatever LMDB_DEFAULT_LIB_VERSION
+says. Existing files are opened in their own format."""
 
 
 @contextmanager
