@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 from cluster.raft.types import NodeId
 
 FOUNDING: Final = 0
-"""The number of the replicas that a cluster is founded with."""
+"""The replica number of all replicas that are created when a cluster is bootstrapped."""
 NUMBER_BITS: Final = 61
 
 _HEAD: Final = Struct("<QQQHH")  # term, index, plan, voters, learners
@@ -14,23 +14,25 @@ _REPLICA: Final = Struct("<HQ")
 
 
 class ReplicaId(NamedTuple):
-    """A replica whose data was lost or deleted comes back with another, random number."""
+    """Identifies a replica by its node and replica number. A replica whose data was lost or deleted
+    is recreated with a new, random number."""
 
     node: NodeId
     number: int
 
 
 class Configuration(NamedTuple):
-    """The content of a configuration entry. The bootstrap one has no entry, and index 0."""
+    """A group's voters and learners, as a configuration entry records them. The bootstrap
+    configuration has no log entry, and index 0."""
 
     voters: tuple[ReplicaId, ...]
-    """In order of preference; a node is at most once among them."""
+    """The voting replicas, in order of preference for leadership; at most one per node."""
     learners: tuple[ReplicaId, ...] = ()
     plan: int = 0
-    """The version of the plan that the leader has followed."""
+    """The version of the placement plan from which the leader derived this configuration."""
     term: int = 0
     entry: int = 0
-    """The index of its entry."""
+    """The log index of the configuration entry."""
 
     @property
     def nodes(self) -> tuple[NodeId, ...]:
@@ -55,7 +57,7 @@ def encode_configuration(configuration: Configuration) -> bytes:
 
 
 def decode_configuration(data: bytes) -> Configuration:
-    """Raises ValueError."""
+    """Decodes the payload of a configuration entry. Raises ValueError if it is malformed."""
     if len(data) < _HEAD.size:
         raise ValueError("a Raft configuration with a truncated header")
     term, entry, plan, voters, learners = _HEAD.unpack_from(data)

@@ -1,4 +1,4 @@
-"""What a group asks of the consensus core. Unlike `library`, this module can be compiled."""
+"""The interface from a Raft group to pysyncobj. Unlike `library`, this module can be compiled."""
 
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 class ConsensusCore:
-    """Gives the library its clock and messages, and has a copy of its state.
+    """Passes clock and messages to pysyncobj, and caches its term, role, leader and commit index.
 
     The library decides on terms, votes, and logs that differ. While a leader only appends, and its
     followers only follow, nobody calls it.
@@ -29,12 +29,16 @@ class ConsensusCore:
         self._journal = journal
         self._library = PySyncObjAdapter(config, journal, clock, events)
         self.term = 0
+        """The current term. It never decreases."""
         self.role = Role.FOLLOWER
         self.is_leader = False
         self.leader: NodeId = 0
+        """The leader of `term`; 0 if unknown."""
         self.noop_index = 0
         """Index of the entry with which this leader opened its term; 0 if it never led."""
         self.commit_index: int = self._library._SyncObj__raftCommitIndex
+        """The highest index known to be committed. It never decreases; on a follower it may exceed
+        the log's `durable_index`."""
         self._read_back()
 
     def receive(self, sender: NodeId, message: Mapping[str, object]) -> None:
@@ -49,14 +53,14 @@ class ConsensusCore:
         self.commit(self._library._SyncObj__raftCommitIndex)
 
     def commit(self, index: int) -> None:
-        """The commit index never goes back, although a short message may verify less."""
+        """Raises the commit index to `index`. A lower value, as from a short append, is ignored."""
         if index > self.commit_index:
             self.commit_index = index
             self._journal.note_commit(index)
 
     def campaign(self, peers: tuple[NodeId, ...]) -> None:
-        """Starts an election among this voter and `peers` at once. They hold until it ends, as a
-        candidate's log does not change."""
+        """Starts an election at once; `peers` are the other voters. They cannot change during the
+        election, as a candidate's log does not change."""
         self._library.set_peers(peers)
         self._library._SyncObj__raftElectionDeadline = 0.0
         self._library._SyncObj__raftCommitIndex = self.commit_index
@@ -67,7 +71,7 @@ class ConsensusCore:
             self._read_back()
 
     def step_down(self, term: int) -> None:
-        """Adopts a higher term as a follower, as when a deposed leader is told about it."""
+        """Adopts a higher term and becomes a follower."""
         self._library._SyncObj__setCurrentTerm(term, None)
         self.resign()
 

@@ -19,14 +19,14 @@ from cluster.raft.messages import PrevoteReply
 from cluster.raft.types import GroupConfig, NodeId
 
 _ROUNDS_KEPT: Final = 16
-"""A grant counts until so many later rounds have begun, which takes about four seconds."""
+"""A pre-vote grant stays valid for this many rounds, about four seconds."""
 _ROUND_DOUBLINGS_MAX: Final = 2
 _ELECTION_DOUBLINGS_MAX: Final = 3
 
 
 @dataclass(frozen=True, slots=True, order=True)
 class LogEnd:
-    """Ordered as Raft compares logs: the last term first, then the last index."""
+    """The position of a log's last entry, ordered as Raft compares logs: by term, then by index."""
 
     term: int
     index: int
@@ -40,28 +40,34 @@ class Election:
     ) -> None:
         self._members = members
         self.is_vouched = False
-        """At the last `watch`, node heartbeats vouched for the leader: there is no deadline."""
+        """Whether node heartbeats confirmed the leader at the last `watch`. While true, the
+        election deadline is ignored."""
         self._is_silent = False
+        """Whether the leader's node was silent at the last `watch`; never true together with
+        `is_leader_confirmed`."""
         self._node_heartbeats = node_heartbeats
         self.timing = node_heartbeats.timing
         self._group_id = config.group_id
         self._config = config
         self._rng = rng
         self._deadline = inf
+        """The monotonic time of the next pre-vote round; `leading` makes it infinite."""
         self._round = 0
+        """The number of the latest pre-vote round. It never decreases."""
         self._first_round = 0
+        """The first round of the current pre-vote; at most `_round`."""
         self._asked_in = 0
-        """The first round of the current pre-vote, and this replica's term then."""
+        """This replica's term when the current pre-vote began. Grants count only in that term."""
         self._granted: dict[NodeId, int] | None = None
         """Peers whose last reply was a grant, with its round; None when there is no pre-vote."""
         self._retries = 0
         self._votes = 0
-        """Votes given since a leader was last known."""
+        """The number of votes cast since a leader was last known, for the election backoff."""
         self._voted_for: NodeId = 0
         """The candidate of the election in progress; 0 if there is none."""
         self._result_soonest = self._result_latest = 0.0
-        """When that election has failed for others, and for this replica, on instant disks and
-        links."""
+        """When the election in progress times out, before adding disk and network latency: the
+        first time applies to the pre-votes of peers, the second to this replica's own."""
         self._heard_leader_at = -inf
         self._has_given_way = False
 
@@ -69,18 +75,19 @@ class Election:
 
     @property
     def deadline(self) -> float:
-        """When this replica next wants to campaign."""
+        """The monotonic time at which this replica starts its next pre-vote round."""
         return self._deadline
 
     def restart_deadline(self, now: float) -> None:
-        """Waits a whole random timeout, since a leader was heard, a vote given, or leadership
-        lost."""
+        """Resets the election timer to a random timeout and cancels any pre-vote. Called after
+        leader contact, a vote, or a loss of leadership."""
         self._deadline = now + self._random_timeout_s() + 2 * self.timing.round_trip_s
         self._granted = None
         self._has_given_way = False
 
     def voted(self, now: float, candidate: NodeId) -> None:
-        """Gives the election time to end: twice as much as the last one, if that had no result."""
+        """Records a vote for `candidate`, and delays further campaigns until that election times
+        out. The delay doubles with each failed election, up to a limit."""
         backoff = 1 << min(self._votes, _ELECTION_DOUBLINGS_MAX)
         self._votes += 1
         self._voted_for = candidate
@@ -112,7 +119,7 @@ class Election:
             self.restart_deadline(now)
 
     def watch(self, now: float, leader: NodeId, term: int) -> None:
-        """Follows what the node heartbeats say of the leader."""
+        """Updates the election deadline from the node heartbeats of the leader's node."""
         is_vouched = self._node_heartbeats.vouches(leader, self._group_id, term)
         is_silent = self._node_heartbeats.is_silent(leader)
         if is_vouched != self.is_vouched or is_silent != self._is_silent:
@@ -123,8 +130,8 @@ class Election:
             self.is_vouched, self._is_silent = is_vouched, is_silent
 
     def hurry(self, now: float, *, leader: NodeId) -> None:
-        """Campaigns soon, as there is no leader: it is disconnected or silent, or none is known
-        yet.
+        """Shortens the election deadline, staggered by rank, because the leader is
+        disconnected, silent or unknown.
 
         `leader` is the lost one, 0 for none; the other followers are ranked without it.
         """
@@ -136,7 +143,7 @@ class Election:
         self._retries = 0
 
     def leading(self) -> None:
-        """A leader has no deadline."""
+        """Cancels the election deadline and any pre-vote when this replica becomes leader."""
         self._votes = self._voted_for = 0
         self._deadline = inf
         self._granted = None
@@ -148,13 +155,13 @@ class Election:
         return not self._is_electing(now, self._result_latest)
 
     def _is_electing(self, now: float, until: float) -> bool:
-        """Whether the last vote may still make a leader. It needs two records in a row at most:
-        the candidate's vote, and those of a majority."""
+        """Whether the election in which this replica last voted may still succeed. It takes at most
+        two consecutive log syncs: the candidate's vote, then the votes of a majority."""
         if not self._voted_for or self._node_heartbeats.is_silent(self._voted_for):
             return False
         return now < until + 2 * self.timing.commit_s(now, self._members.peers)
 
-    # --- asking ---
+    # --- requesting pre-votes ---
 
     def start_round(self, now: float, term: int) -> int:
         """Begins a pre-vote round and returns its number. Without a majority it is repeated, after
@@ -170,8 +177,8 @@ class Election:
         return self._round
 
     def count_reply(self, peer: NodeId, reply: PrevoteReply, term: int) -> bool:
-        """True once the pre-vote is won, and only once. A reply to an earlier round counts too, as
-        a round trip may take longer than a round."""
+        """Counts a pre-vote reply; returns true, once, when a majority has granted the pre-vote.
+        Replies to earlier rounds count too, as a round trip may take longer than a round."""
         granted, first = self._granted, max(self._first_round, self._round - _ROUNDS_KEPT)
         if granted is None or term != self._asked_in or not first <= reply.round <= self._round:
             return False
@@ -184,11 +191,12 @@ class Election:
         self._granted = None
         return True
 
-    # --- being asked ---
+    # --- granting pre-votes ---
 
     def give_way(self, now: float, peer: NodeId) -> None:
-        """Ends this replica's pre-vote, as it has granted that of a peer with a better rank. On
-        busy nodes a round trip outlasts a step of rank, so both would stand and split the vote.
+        """Cancels this replica's pre-vote after granting a pre-vote to a better-ranked peer. On
+        busy nodes a round trip outlasts the delay between ranks, so both would campaign and split
+        the vote.
 
         It happens once for each election, as the peer may be unable to win.
         """

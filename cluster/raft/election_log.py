@@ -15,13 +15,15 @@ if TYPE_CHECKING:
 logger = logging.getLogger("flo.raft")
 
 _COLLECT_S: Final = 0.1
-"""How long an event waits for equal ones."""
+"""How long an event is buffered, so that equal events of other partitions can share its log
+line."""
 _FLUSH_EVERY_S: Final = 1.0
-"""Limits the lines while elections continue."""
+"""The minimum interval between two batches of log lines while elections continue."""
 
 
 class ElectionEventLogger:
-    """Call `tick` often, and `flush` at the end."""
+    """Merges equal election events of several partitions into one log line. Call `tick` often, and
+    `flush` at shutdown."""
 
     def __init__(self, clock: "Clock") -> None:
         self._clock = clock

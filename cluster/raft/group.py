@@ -48,7 +48,8 @@ def _always(_which: int) -> bool:
 
 
 class RaftGroup:
-    """A replica. `applied_index` is the last entry that its state machine has applied at the start.
+    """One replica of a Raft group. `applied_index` is the last entry that its state machine has
+    applied; it never exceeds the log's last index, nor precedes its base.
 
     `has_capacity` tells whether the connection to a peer can take more entries. `configuration` is
     the last one that it has applied. A follower calls `note_level` before it accepts an entry that
@@ -73,7 +74,7 @@ class RaftGroup:
     ) -> None:
         self.config = config
         self.is_leader = False
-        """A plain attribute, because a put reads it a dozen times."""
+        """Equals `role is Role.LEADER`; cached, because a put reads it a dozen times."""
         self.applied_index = applied_index
         self._wal = wal
         self._log = log
@@ -82,6 +83,7 @@ class RaftGroup:
         self._next_heartbeat = self._next_probe = self._transfer_until = 0.0
         self._node_heartbeats = node_heartbeats or NodeHeartbeats()
         self._transfer_to = 0
+        """The target of a leadership transfer, which blocks proposals; always 0 on a non-leader."""
         self._lost_reads: list[Token] = []
         self._outbox = Outbox(wal, log)
         self.members = members = Membership(config, configuration, log.configurations)
@@ -155,16 +157,16 @@ class RaftGroup:
         self._reads.add(token)
 
     def step(self, sender: NodeId, message: list[object]) -> bool:
-        """Handles a message of this group from an authenticated peer; false if nothing is to be
-        done for it before the next tick, as for the last replies to what a majority has confirmed.
+        """Handles a Raft message from an authenticated peer. Returns false if no further work is
+        needed before the next tick, as after a late acknowledgement of a committed entry.
 
         Raises MalformedMessageError (drop it) or InvariantBrokenError (stop the replica).
         """
         return self._inbound.step(sender, message) or self._transfer_to != 0
 
     def tick(self) -> bool:
-        """Runs timers; call it every few tens of milliseconds. Returns true if the replica rests:
-        it needs no tick and no turn before an input, or before the node heartbeats have news."""
+        """Runs timers; call it every few tens of milliseconds. Returns true if the replica is
+        quiescent: it needs no processing until it gets input or the node heartbeats change."""
         now = self._clock.monotonic()
         if self.is_leader:
             rests = self._lead(now)
@@ -239,7 +241,7 @@ class RaftGroup:
         return self._outbox.take_early()
 
     def after_sync(self) -> None:
-        """Counts acknowledgements that waited for this node's own sync."""
+        """On a leader, advances the commit index after the local log was synced."""
         if self.is_leader:
             self._count()
 
@@ -310,7 +312,8 @@ class RaftGroup:
 
     @property
     def elections(self) -> tuple[int, bool]:
-        """How often this replica has stood, and whether the last leader had asked it to."""
+        """The number of elections that this replica has started, and whether the previous term's
+        leader asked it to take over."""
         return self._inbound.elections, self._inbound.asked_to_lead_after == self._core.term - 1
 
     @property
@@ -320,7 +323,7 @@ class RaftGroup:
 
     @property
     def base_index(self) -> int:
-        """The log has the entries after this one."""
+        """The index of the last compacted entry; the log begins after it."""
         return self._log.base_index
 
     @property
@@ -338,7 +341,7 @@ class RaftGroup:
 
     @property
     def reads_can_start(self) -> bool:
-        """Whether reads wait for which the next `advance` can probe the followers.
+        """Whether reads are queued and the next `advance` can start a ReadIndex round for them.
 
         Before the term's first entry is committed, the commit index may be outdated.
         """
@@ -363,7 +366,8 @@ class RaftGroup:
 
     @property
     def is_named(self) -> bool:
-        """Whether this replica belongs to the group, and has applied the entry that says so."""
+        """Whether this replica is in the group's configuration, and has applied the entry that
+        added it."""
         return self.applied_index >= self.members.named_from
 
     @property
@@ -426,8 +430,9 @@ class RaftGroup:
         return False
 
     def _is_followed(self, now: float, quiet_s: float) -> bool:
-        """Whether a leader stays although no majority has acknowledged anything for `quiet_s`.
-        Followers that answer probes only wait for their disks; an election would wait longer."""
+        """Whether the leader may stay in office although no quorum has acknowledged an append for
+        `quiet_s`. Followers that reply to probes are only waiting for their disks, which would
+        delay an election even more."""
         fallback_s = self.config.leader_fallback_s + 2 * self.timing.round_trip_s
         is_answered = now - self._replication.followed_at < fallback_s
         return is_answered and quiet_s < fallback_s + 2 * SYNC_MAX_S
@@ -450,7 +455,8 @@ class RaftGroup:
         self._ask(self._replication.connected, ask)
 
     def _call_leader(self, now: float) -> None:
-        """In place of a pre-vote, this makes a resting leader send heartbeats again."""
+        """Sends a learner's term to the voters, in place of a pre-vote, so that a quiescent leader
+        resumes its heartbeats."""
         self._election.restart_deadline(now)
         if self._core.term:
             message = (messages.TERM, self.config.group_id, self._core.term)

@@ -1,7 +1,7 @@
 """Node heartbeats: one heartbeat between two nodes for all their groups.
 
 A node heartbeat names the groups that its sender leads, with their terms. While node heartbeats
-vouch for its leader, a follower needs no per-group heartbeats, so an idle group sends nothing. When
+confirm its leader, a follower needs no per-group heartbeats, so an idle group sends nothing. When
 a node falls silent, all its groups notice at once. Node heartbeats only decide when somebody
 campaigns; no safety depends on them.
 """
@@ -15,14 +15,15 @@ from cluster.raft.types import ELECTION_TIMEOUT_S, NodeId
 NODE_HEARTBEAT_S: Final = 0.05
 """The least time between two node heartbeats."""
 PATIENCE_S: Final = 0.38
-"""A node that is not heard for so long, and a round trip, is silent."""
+"""A node counts as silent after this time, plus a round trip, without a message from it."""
 _PATIENCE_MAX_S: Final = 1.0
 _FORGETTING: Final = 0.01
 """Seconds by which a remembered pause shrinks in a second."""
 _STEP_MAX_S: Final = 0.1
-"""The most that one tick adds to a silence: a node that was paused itself could not hear."""
+"""The most that one tick adds to a peer's silence, so that a pause of this node is not blamed on
+its peers."""
 _LATE_S: Final = 0.15
-"""So long before its own patience ends, a replica supports others whose patience has ended."""
+"""A replica grants pre-votes this long before its own silence timeout for the leader expires."""
 
 
 class _PeerHeartbeatState:
@@ -38,31 +39,38 @@ class _PeerHeartbeatState:
 
     def __init__(self) -> None:
         self.node_heartbeat: list[object] = []
-        """The last one; empty before the first."""
+        """The peer's last node heartbeat; empty before the first."""
         self.leads: dict[int, int] = {}
+        """The term of each group that the peer leads, decoded from `node_heartbeat`."""
         self.heard_at = 0.0
         self.was_heard = False
-        """Since the last tick."""
+        """Whether a message from the peer has arrived since the last tick."""
         self.is_silent = False
+        """Whether the silence timeout has expired. Never true before the peer's first node
+        heartbeat; any message clears it."""
         self.quiet_s = 0.0
+        """The time since the peer's last message, counting at most `_STEP_MAX_S` per tick."""
         self.pause_s = 0.0
-        """The longest of its recent pauses."""
+        """The longest recent gap between the peer's messages; it decays, and stays below
+        `_SILENCE_TIMEOUT_MAX_S`."""
 
 
 class NodeHeartbeats:
-    """What the groups of a node know of the other nodes. Of a peer that has sent no node heartbeat,
-    as one of an earlier release, they know nothing: it is neither alive nor silent."""
+    """The failure detector that all Raft groups of a node share. A peer that has sent no node
+    heartbeat, for example because it runs an earlier release, is neither alive nor silent."""
 
     def __init__(
         self, timing: LatencyTracker | None = None, timeout_s: float = ELECTION_TIMEOUT_S
     ) -> None:
-        """Patience grows by as much as the election timeout `timeout_s` exceeds its default."""
+        """The silence timeout grows by as much as the election timeout `timeout_s` exceeds its
+        default."""
         self._patience_min_s = PATIENCE_S + (timeout_s - ELECTION_TIMEOUT_S)
         self.timing = timing or LatencyTracker()
         self.peers: dict[NodeId, _PeerHeartbeatState] = {}
         """Connected peers that expect node heartbeats."""
         self.has_news = False
-        """Set when the result of any method below may have changed; the owner clears it."""
+        """Set when a peer's liveness or the groups that it leads have changed; the ticker clears
+        it."""
         self.is_waiting = False
         """A node heartbeat is overdue, so time should be measured in short ticks."""
 
@@ -81,13 +89,14 @@ class NodeHeartbeats:
                 peer.is_silent, self.has_news = False, True
 
     def expect_pauses(self) -> None:
-        """Gives all peers the time of a node that stutters, since large data is being handled: one
-        copy of it takes a good part of the usual patience."""
+        """Extends the silence timeout of all peers while a large request is handled: copying its
+        data once takes a good part of the usual timeout."""
         for peer in self.peers.values():
             peer.pause_s = max(peer.pause_s, _PATIENCE_MAX_S / 2)
 
     def receive(self, node: NodeId, node_heartbeat: list[object]) -> bool:
-        """True if it differs from the last one. Raises MalformedMessageError."""
+        """Records a peer's node heartbeat; true if it differs from the previous heartbeat. Raises
+        MalformedMessageError."""
         peer = self.peers.get(node)
         if peer is None or node_heartbeat == peer.node_heartbeat:
             return False
@@ -122,7 +131,7 @@ class NodeHeartbeats:
         return {node for node, peer in self.peers.items() if peer.is_silent}
 
     def is_late(self, node: NodeId) -> bool:
-        """Whether a node is silent, or about to be."""
+        """Whether a node's silence timeout has expired, or is about to."""
         peer = self.peers.get(node)
         if peer is None or peer.was_heard:
             return False
@@ -134,7 +143,8 @@ class NodeHeartbeats:
         return peer is not None and not peer.is_silent and peer.leads.get(group) == term
 
     def _patience_s(self, peer: _PeerHeartbeatState) -> float:
-        """A node that stutters gets more time, so that it does not lose its groups each time. A
-        lost packet delays all later ones by a round trip."""
+        """The time without messages after which a peer counts as silent. Recent pauses extend it,
+        so that a peer does not lose its leaderships at each pause. A round trip is added, as a lost
+        packet delays all later ones by that much."""
         least_s = max(self._patience_min_s, min(2 * peer.pause_s, _PATIENCE_MAX_S))
         return least_s + self.timing.round_trip_s

@@ -1,7 +1,7 @@
 """The receive filter, which decides what a peer's message may do to this replica.
 
 Messages reach the consensus core only in a form and at a time that it handles safely; this module
-handles everything else. Row numbers are those of DESIGN.md.
+handles everything else.
 """
 
 import logging
@@ -36,7 +36,7 @@ _LEVEL_AGAIN_S: Final = 1.0
 
 
 class _DeferredVote(NamedTuple):
-    """A vote that was given on a notice. It leaves only in answer to the request itself."""
+    """A vote cast on a VOTE_NOTICE, whose reply is withheld until the real vote request arrives."""
 
     candidate: NodeId
     request: messages.VoteRequest
@@ -45,7 +45,7 @@ class _DeferredVote(NamedTuple):
 
 
 class InboundFilter:
-    """Handles the messages of one group. Its collaborators are the group's own."""
+    """Validates and dispatches the incoming Raft messages of one group."""
 
     def __init__(
         self,
@@ -69,11 +69,11 @@ class InboundFilter:
         self._group_id = config.group_id
         self._members = members
         self._signature: tuple[object, ...] = (config.replica_number,) * bool(config.replica_number)
-        """The end of its replies."""
+        """The suffix of this replica's replies: its replica number, or nothing if that is 0."""
         self._candidate = 0
         """The number of the replica whose vote request the core handles."""
         self._notice: messages.VoteRequest | None = None
-        """Set while the core handles a notice."""
+        """The VOTE_NOTICE that the core is handling, if any."""
         self._held_vote: _DeferredVote | None = None
         self._clock = clock
         self._wal = wal
@@ -84,7 +84,7 @@ class InboundFilter:
         self._reads = reads
         self._outbox = outbox
         self.applied_index = 0
-        """For replies; the group sets it."""
+        """A copy of the group's applied index, for append replies."""
         self._note_level = note_level
         self._take_from = 0.0
         """No entries are accepted before this time, since a level could not be recorded."""
@@ -173,7 +173,7 @@ class InboundFilter:
             self._compare(sender, append)
 
     def _follow(self, leader: NodeId, append: messages.Append) -> None:
-        """The usual case: the known leader continues the log where it ends."""
+        """Fast path of append_entries: the known leader's entries follow the end of the log."""
         for data, _, term in append.entries:
             self._core.append(data, term)
         last_index = self._log.last_index
@@ -333,8 +333,9 @@ class InboundFilter:
         return "" if voted_for == sender else f"this node has voted for node {voted_for}"
 
     def _on_vote_notice(self, sender: NodeId, fields: list[object]) -> None:
-        """Votes now, so that this node syncs at the same time as the candidate. Until its request
-        comes, the candidate may still forget its term, or entries that the notice claims."""
+        """Casts a vote on a candidate's advance notice, so that both nodes sync in parallel. The
+        reply waits for the real request: until then, a crash could cost the candidate its term, or
+        entries that the notice claims."""
         self._notice = vote = messages.decode_vote(fields)
         try:
             self._consider(sender, vote)

@@ -35,10 +35,12 @@ class JournalAdapter:
         self._log = log
         self._members = members
         self.visible_last = log.last_index
+        """The last index that the core sees: at most the log's last index, and equal to it between
+        messages."""
         self.committed = max(log.hard_state.commit, applied_index)
-        """Truncation must not go below this index."""
+        """The commit index. No entry up to it may be truncated."""
         self.truncation: Truncation | None = None
-        """The last one, until the receiver of the message has logged it."""
+        """The latest truncation of the log, until `InboundFilter` has logged it."""
         if applied_index > log.last_index:
             raise InvariantBrokenError(
                 f"the state has applied entry {applied_index}, the log ends at"
@@ -82,7 +84,8 @@ class JournalAdapter:
         return terms[::-1]
 
     def end_message(self) -> None:
-        """Shows all entries again after the core has handled a message."""
+        """Makes the entries that the core has tentatively truncated visible again, after it has
+        handled a message."""
         self.visible_last = self._log.last_index
 
     def note_commit(self, index: int) -> None:
@@ -132,7 +135,8 @@ class JournalAdapter:
         moment."""
 
     def getRaftCommitIndex(self) -> int:
-        """Entry 1 is the same on every replica, so it counts as committed from the start."""
+        """The commit index for pysyncobj. Entry 1 is the same on every replica, so it counts as
+        committed from the start."""
         return min(max(self.committed, 1), self._log.last_index)
 
     def setCurrentTerm(self, term: int, votedForNodeId: int | None) -> None:
@@ -146,7 +150,7 @@ class JournalAdapter:
         return self._log.hard_state.voted_for or None
 
     def onOneSecondTimer(self) -> None:
-        """Does nothing: there is nothing to store from time to time."""
+        """Does nothing: this journal needs no periodic flush."""
 
     def _destroy(self) -> None:
         """Does nothing: the write-ahead log outlives the group and is closed by its owner."""

@@ -22,20 +22,23 @@ class LegacyReplicaRepair:
         self, group_id: int, *, log: "GroupLog", outbox: "Outbox", replication: "Replication"
     ) -> None:
         self.election_wanted = False
-        """As leader: true if a replica needs a leader that was elected after its arrival."""
+        """As leader: true if a replica under repair needs a leader that was elected after the
+        repair began."""
         self._group_id = group_id
         self._log = log
         self._outbox = outbox
         self._replication = replication
         self._core: ConsensusCore
         self._arrivals: dict[NodeId, tuple[int, int]] = {}
-        """By node, the last known arrival and the term in which it was first seen."""
+        """By node, the id of its latest repair attempt, and the term in which that was first
+        seen."""
 
     def attach(self, core: "ConsensusCore") -> None:
         self._core = core
 
     def on_learn(self, sender: NodeId, fields: list[object]) -> None:
-        """Handles the request for a target."""
+        """Handles a LEARN message, in which a replica under repair asks for the log index that it
+        must reach before it votes again."""
         arrival = messages.decode_learn(fields)
         core = self._core
         known = self._arrivals.get(sender)

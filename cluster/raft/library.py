@@ -1,6 +1,6 @@
-"""The only module that imports pysyncobj: terms, votes, and logs that differ.
+"""The only module that imports pysyncobj, which handles terms, votes and log conflicts.
 
-Each override of a private name gives the row of DESIGN.md whose problem it solves;
+It overrides private names to avoid the "Faults of the library" that DESIGN.md lists;
 `tests/unit/raft/test_core_names.py` asserts that each name still exists. Nothing outside
 `cluster/raft` sees the library.
 """
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 
 def _private_copy(name: str) -> ModuleType:
-    """Runs a module again, outside of `sys.modules`."""
+    """Imports a private copy of a module, outside of `sys.modules`."""
     spec = find_spec(name)
     assert spec is not None
     assert spec.loader is not None
@@ -99,7 +99,7 @@ class ConsensusCallbacks(Protocol):
 
 
 class PeerNodeId(int, Node):
-    """A node that is hashed and compared as the number it is."""
+    """A pysyncobj node that is hashed and compared as its integer id."""
 
     def __init__(self, node: NodeId) -> None:
         Node.__init__(self, node)
@@ -130,10 +130,10 @@ class _PySyncObjTransport(Transport):
         self._onNodeDisconnected(node)
 
     def tryGetReady(self) -> None:
-        """Nothing to bind."""
+        """Does nothing: this transport has no socket to bind."""
 
     def destroy(self) -> None:
-        """Nothing to close."""
+        """Does nothing: this transport has no socket to close."""
 
 
 class PySyncObjAdapter(SyncObj):
@@ -160,7 +160,7 @@ class PySyncObjAdapter(SyncObj):
         self._poller = _NullPoller()
 
     def set_peers(self, peers: tuple[NodeId, ...]) -> None:
-        """The other voters, whom it asks in an election and of whom it needs half."""
+        """Sets the other voters, from which pysyncobj requests votes and computes the quorum."""
         self._SyncObj__otherNodes = {PeerNodeId(node) for node in peers}
 
     def _checkCommandsToApply(self) -> None:
@@ -180,23 +180,23 @@ class PySyncObjAdapter(SyncObj):
         raise InvariantBrokenError("the Raft library must not apply entries itself")
 
     def _SyncObj__changeCluster(self, request: object) -> bool:
-        """The group has configuration entries of its own."""
+        """Disables pysyncobj's membership changes; the group has its own configuration entries."""
         return False
 
     def _SyncObj__loadDumpFile(self, clearJournal: bool) -> None:
         raise InvariantBrokenError("the Raft library's dump files must not be used")
 
     def _SyncObj__tryLogCompaction(self) -> None:
-        """Snapshots and compaction are made elsewhere."""
+        """Disables pysyncobj's log compaction; `cluster.upkeep` takes snapshots and compacts."""
 
     def _SyncObj__generateRaftTimeout(self) -> float:
-        """The core calls this exactly when the deadline restarts; the group keeps the
-        deadline."""
+        """Restarts the group's election timer whenever pysyncobj restarts its own, which never
+        expires."""
         self._events.core_resets_deadline()
         return inf
 
     def _SyncObj__getCurrentLogIndex(self) -> int:
-        """The core would look up the term of the entry too."""
+        """The last log index, without the term lookup that pysyncobj's version makes."""
         return self._journal.visible_last
 
     def _SyncObj__getEntries(

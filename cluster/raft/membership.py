@@ -23,12 +23,12 @@ _NEVER: Final = 1 << 61
 
 
 def _tell_nobody() -> None:
-    """Ignores a change."""
+    """The default `on_change` callback, which ignores a change of configuration."""
 
 
 class Membership:
-    """`applied` is the configuration in the replica's state, if it has one; `entries` are the
-    configuration entries in its log."""
+    """Tracks a group's current configuration. `applied` is the configuration in the replica's
+    state, if any; `entries` are the configuration entries in its log."""
 
     def __init__(
         self, config: GroupConfig, applied: Configuration | None, entries: "Sequence[RaftLogEntry]"
@@ -38,16 +38,20 @@ class Membership:
         self.linked: set[NodeId] = set()
         """All connected nodes, whether they have a replica or not."""
         self.current = applied or founding_configuration(config.replicas)
+        """The newest configuration, committed or not; always the last item of `_known`."""
         self._known = [self.current]
         self._numbers: dict[NodeId, int] = {}
         self.voters: tuple[NodeId, ...] = ()
         """The nodes of the voters, in order of preference."""
         self.peers: tuple[NodeId, ...] = ()
-        """The same without this node."""
+        """The nodes of the voters, except this node."""
         self.majority = 0
+        """The quorum size: len(voters) // 2 + 1."""
         self.votes = False
+        """Whether `current` names this replica, by node and replica number, as a voter."""
         self.named_from = _NEVER
-        """The entry since which all configurations name this replica."""
+        """The log index from which all configurations include this replica; `_NEVER` if the current
+        configuration does not."""
         self._derive()
         for entry in entries:
             if entry.index > self.current.entry:
@@ -58,14 +62,14 @@ class Membership:
         return self._numbers.get(node, -1) == number
 
     def at(self, index: int) -> Configuration:
-        """The configuration in force at an entry that is applied, or a later one."""
+        """The configuration in force at `index`, which must not precede the applied index."""
         for each in reversed(self._known):
             if each.entry <= index:
                 return each
         return self._known[0]
 
     def added(self, data: bytes) -> None:
-        """Takes a configuration entry that was appended to the log."""
+        """Activates a configuration entry that was appended to the log."""
         self._known.append(decode_configuration(data[1:]))
         self._derive()
 

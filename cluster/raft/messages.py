@@ -36,12 +36,13 @@ SNAPSHOT_REPLY: Final = 12
 APPEND_PROGRESS: Final = 13
 LEARN: Final = 14
 LEARN_TARGET: Final = 15
-"""These three are for releases before 0.12.0: see `legacy_repair.py`."""
+"""APPEND_PROGRESS, LEARN and LEARN_TARGET serve releases before 0.12.0: see `legacy_repair.py`."""
 
 NODE_HEARTBEAT: Final = 16
-"""For all groups of two nodes. It has the group and term of each one that the sender leads."""
+"""One heartbeat for all groups of two nodes. It lists each group that the sender leads, with its
+term."""
 VOTE_NOTICE: Final = 17
-"""Announces a VOTE with the same fields. Only for peers that tell their timing."""
+"""Announces a VOTE with the same fields. Sent only to peers that send latency reports."""
 
 KINDS: Final = frozenset((*range(APPEND, LEARN_TARGET + 1), VOTE_NOTICE))
 SNAPSHOT_KINDS: Final = (SNAPSHOT, SNAPSHOT_REPLY)
@@ -82,15 +83,15 @@ class Append:
     ) -> None:
         self.term = term
         self.sequence = sequence
-        """Number of the leader's send; the reply repeats it, so that a reset can be matched to its
-        cause."""
+        """The leader's send sequence number. The reply echoes it, so that stale rejections can be
+        ignored."""
         self.commit = commit
         self.prev_index = prev_index
         self.prev_term = prev_term
         self.entries = entries
         """(data, index, term), contiguous from prev_index + 1."""
         self.level = level
-        """The highest level that one of the entries sets."""
+        """The highest feature level that any of the entries sets; 0 if none does."""
 
 
 class AppendReply:
@@ -130,7 +131,8 @@ class VoteRequest(NamedTuple):
 
 
 class VoteReply(NamedTuple):
-    """A vote for one replica: its successor on the same node may campaign in the same term."""
+    """A granted vote. It names the candidate's replica number, since a recreated replica on the
+    same node may campaign in the same term."""
 
     term: int
     candidate: int
@@ -174,7 +176,8 @@ class SnapshotReply(NamedTuple):
 
 
 def decode_append(fields: list[object]) -> Append:
-    """Term, sequence, commit, previous index and term, then [term, data, term, data, ...]."""
+    """Validates and decodes append_entries: term, sequence, commit index, previous index and term,
+    then [term, data, term, data, ...]."""
     _count(fields, 6)
     term, sequence, commit = _number(fields[0]), _number(fields[1]), _number(fields[2])
     prev_index, prev_term, flat = _number(fields[3]), _number(fields[4]), fields[5]
@@ -257,7 +260,7 @@ def decode_node_heartbeat(fields: list[object]) -> dict[int, int]:
 
 
 def decode_learn(fields: list[object]) -> int:
-    """The id of the learner's arrival."""
+    """Decodes a LEARN message to the id of the sender's repair attempt."""
     (arrival,) = _numbers(fields, 1)
     return arrival
 

@@ -39,6 +39,7 @@ class Outbox:
         self._log = log
         self._early: list[Outgoing] = []
         self._gated: deque[tuple[int, Outgoing]] = deque()
+        """Messages with the LSN that must be durable before each is sent. They leave in order."""
 
     @property
     def is_empty(self) -> bool:
@@ -48,7 +49,8 @@ class Outbox:
         self._early.append(outgoing)
 
     def send_entries(self, outgoing: list[Outgoing]) -> None:
-        """Sends append_entries early if the leader's term is durable, which it nearly always is.
+        """Queues append_entries for sending before the log sync, provided that the leader's term is
+        durable, which it nearly always is.
 
         A leader must not lead a term that it could forget in a crash, together with its own vote.
         """
@@ -63,7 +65,7 @@ class Outbox:
         self._gated.append((self.needed_lsn(), outgoing))
 
     def needed_lsn(self) -> int:
-        """The record whose sync covers everything that this group has buffered until now."""
+        """The LSN that must be durable to cover this group's buffered records; 0 if it has none."""
         log = self._log
         unsynced = log.durable_index < log.last_index or not log.hard_state_durable
         return self._wal.lsn if unsynced else 0

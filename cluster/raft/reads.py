@@ -48,8 +48,13 @@ class ReadIndex:
         self._node_id = node_id
         self._majority = majority
         self._waiting: list[Token] = []
+        """Reads that belong to no round yet. A read never joins a round that began before it
+        arrived."""
         self._rounds: deque[_ReadIndexRound] = deque()
+        """The open rounds, by ascending number. The `acks` of each begin with this node, and have
+        no duplicates."""
         self._number = 0
+        """The number of the latest round. It is never reset, and no round has the number 0."""
         self._quick: tuple[NodeId, ...] = ()
         """The followers that made up the last majority."""
 

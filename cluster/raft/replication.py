@@ -29,7 +29,7 @@ _TURN_BYTES: Final = 512 << 10
 from disk would delay all other work. The next acknowledgement continues."""
 
 _QUIET_S: Final = 1.0
-"""A follower does not answer if its reply is overdue by so long."""
+"""A follower counts as unresponsive when its reply is overdue by this time."""
 
 
 class _AppendBatch:
@@ -63,22 +63,26 @@ class Replication:
         self._has_capacity = has_capacity
         self._members = members
         self._expected: tuple[NodeId, ...] = ()
+        """Planned nodes that get appends even if the configuration does not name them yet."""
         self._followers: dict[NodeId, FollowerProgress] = {}
+        """The progress of each configured or expected node, never of this node."""
         self._linked: list[FollowerProgress] = []
+        """The members of `_followers` whose nodes are connected."""
         self._voters: list[FollowerProgress] = []
-        """The followers whose acknowledgements count."""
+        """The members of `_followers` with `is_voter`, connected or not."""
         self._needed = 0
-        """Voters that make a majority with the leader."""
+        """The number of followers that form a quorum with the leader: majority - 1."""
         self.connected: tuple[NodeId, ...] = ()
         """Connected nodes of the other voters, in order of preference."""
         self._sequence = 0
-        """Never reset in this process, so that a reply identifies one send."""
+        """The sequence number of the latest `send`. It is not reset between terms, so a reply
+        identifies its send."""
         self._now = 0.0
         self._timing = timing
         self.follow_members()
 
     def follow_members(self) -> None:
-        """Call it when the configuration has changed."""
+        """Adds and removes follower records after the configuration has changed."""
         members, known = self._members, self._followers
         numbers = {each.node: each.number for each in members.current.voters}
         self._followers = {}
@@ -93,7 +97,8 @@ class Replication:
         self._sort()
 
     def expect(self, nodes: tuple[NodeId, ...]) -> bool:
-        """Also replicates to these nodes, whose replies tell their replicas; true if new."""
+        """Sets further nodes to replicate to, whose replies reveal their replica numbers. Returns
+        whether the set has changed."""
         if nodes == self._expected:
             return False
         self._expected = nodes
@@ -140,7 +145,8 @@ class Replication:
     def look_around(
         self, now: float, node_heartbeats: "NodeHeartbeats", *, may_rest: bool
     ) -> float:
-        """Decides which followers rest. Returns when a majority was last heard."""
+        """Updates each follower's contact times and quiescence. Returns the time of the last
+        contact with a quorum."""
         last, self._now = self._log.last_index, now
         for follower in self._followers.values():
             if follower.has_replied or follower.rests:
@@ -158,7 +164,7 @@ class Replication:
 
     @property
     def followed_at(self) -> float:
-        """When a majority last answered anything, be it only a probe."""
+        """The time at which a quorum last replied to an append or a probe."""
         return self._by_majority([max(each.heard_at, each.probed_at) for each in self._voters])
 
     def _by_majority(self, times: list[float]) -> float:
@@ -168,11 +174,11 @@ class Replication:
 
     @property
     def all_rest(self) -> bool:
-        """Whether all connected followers rest, and make a majority."""
+        """Whether all connected followers are quiescent, and form a quorum with the leader."""
         return len(self.connected) >= self._needed and all(each.rests for each in self._linked)
 
     def disturb(self, peer: NodeId) -> None:
-        """Sends heartbeats to a follower again: its message shows that it misses something."""
+        """Resumes heartbeats to a follower whose message suggests that it has lost its leader."""
         follower = self._followers.get(peer)
         if follower is not None:
             follower.is_content = False
@@ -217,7 +223,7 @@ class Replication:
         return [follower.node for follower in self._linked if follower.needs_snapshot]
 
     def has_more(self, peer: NodeId) -> bool:
-        """Whether `peer` lacks entries that no message in transit has."""
+        """Whether `peer` needs a snapshot, or entries that have not been sent yet."""
         follower = self._followers.get(peer)
         if follower is None:
             return False
@@ -312,9 +318,9 @@ class Replication:
         return outgoing
 
     def _learners_end(self, commit: int, term: int) -> int:
-        """The last entry for a replica that does not vote here. Others may still need its vote
-        until this leader's term and configuration are committed: with a longer log than theirs it
-        would refuse them, and not campaign either."""
+        """The last index to send to a learner: the commit index, until this leader's term and
+        configuration are committed. A candidate with another configuration may need the learner's
+        vote, which a learner with a longer log would refuse without ever campaigning itself."""
         is_settled = commit >= self._members.current.entry and self._log.term_at(commit) == term
         return self._log.last_index if is_settled else commit
 

@@ -1,4 +1,4 @@
-"""The next configuration on the way to a plan. DESIGN.md, "Members", has the reasons."""
+"""Chooses the next single-voter change towards the placement plan; see DESIGN.md, "Members"."""
 
 from collections.abc import Collection
 from typing import NamedTuple
@@ -7,16 +7,18 @@ from cluster.raft.configuration import Configuration, ReplicaId
 
 
 class TargetConfiguration(NamedTuple):
-    """What a plan wants of one group, in the replicas that its leader knows."""
+    """The membership that the placement plan prescribes for a group, as far as its leader knows the
+    replica ids."""
 
     replicas: tuple[ReplicaId, ...]
-    """Those of the planned nodes, in order of preference."""
+    """The replicas on the planned nodes, in order of preference."""
     voters: frozenset[ReplicaId]
-    """Those of them that should vote."""
+    """The members of `replicas` that should be voters."""
     voter_count: int
-    """How many should vote; a planned node may have told no replica yet."""
+    """The planned number of voters. It exceeds len(voters) while a planned voter has not reported
+    its replica number."""
     machines: tuple[tuple[int, ...], ...] = ()
-    """The nodes of each machine that has several."""
+    """The node ids of each machine that runs several nodes."""
 
     def doubled(self, voters: Collection[ReplicaId]) -> set[ReplicaId]:
         """The voters that share a machine with another one."""
@@ -38,7 +40,8 @@ def next_configuration(
     answering: Collection[ReplicaId],
     is_copying: bool,
 ) -> ReconfigurationStep:
-    """The next step; it has the present voters if none is possible now.
+    """The next configuration on the way to `goal`; it keeps the current voters if no change is safe
+    now.
 
     `fit` are those of the `answering` replicas that have caught up, the leader among them.
     `is_copying`: a planned node that can be reached has no fit replica yet.
@@ -75,7 +78,8 @@ def _may_vote(
     fit: Collection[ReplicaId],
     answering: Collection[ReplicaId],
 ) -> bool:
-    """A move within a machine gives it two votes for one step, so all else must be in order."""
+    """Whether the learner `new` may be promoted. If its machine has a voter already, it gets two
+    votes for one step, so the group must be healthy and have its planned size."""
     old = goal.doubled(voters | {new}) - {new}
     if not old:
         return True

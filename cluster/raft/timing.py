@@ -17,11 +17,12 @@ from cluster.raft.types import NodeId
 
 ROUND_TRIP_MAX_S: Final = 2.0
 SYNC_MAX_S: Final = 5.0
-"""Longer times count as these, so that every timeout has a bound."""
+"""The cap on measured sync times, so that the timeouts derived from them are bounded."""
 _SAMPLES: Final = 4
-"""The shortest of so many round trips counts: a busy node makes some long, distance all of them."""
+"""A peer's round-trip time is the minimum of this many samples: load delays some samples, distance
+all of them."""
 _SYNC_KEPT_S: Final = 30.0
-"""A disk that has been idle for so long may have recovered."""
+"""A measured sync time expires after this long, since an idle disk may have recovered."""
 _SLOWER_S: Final = 0.25
 _MICRO: Final = 1_000_000
 _CLOCK_MAX: Final = 1 << 61
@@ -32,7 +33,8 @@ class _PeerLatency:
 
     def __init__(self) -> None:
         self.offset_s = 0.0
-        """Its last clock reading, minus this node's at the arrival."""
+        """The peer's last reported clock reading, minus this node's clock when the report
+        arrived."""
         self.round_trips: deque[float] = deque(maxlen=_SAMPLES)
         self.sync_s = 0.0
 
@@ -42,12 +44,13 @@ class _PeerLatency:
 
 
 class LatencyTracker:
-    """What a node has measured, and what its connected peers have told. Earlier releases tell
-    nothing: they count as near, and their disks as equal to this node's."""
+    """Tracks the round-trip times and disk sync times of a node and its connected peers. Peers of
+    earlier releases send no reports: they count as near, and their disks as equal to this
+    node's."""
 
     def __init__(self) -> None:
         self.round_trip_s = 0.0
-        """To the most distant peer."""
+        """The round-trip time to the most distant peer; at most `ROUND_TRIP_MAX_S`."""
         self._peers: dict[NodeId, _PeerLatency] = {}
         self._sync_s = 0.0
         self._synced_at = -inf
@@ -59,7 +62,8 @@ class LatencyTracker:
         self._syncing_since = now
 
     def sync_ended(self, now: float, seconds: float) -> None:
-        """A long sync counts at once, and fades with the next few."""
+        """Records the duration of a log sync. The estimate rises at once, and decays over the next
+        few syncs."""
         self._sync_s = max(seconds, (self._recent_sync_s(now) + seconds) / 2)
         self._synced_at, self._syncing_since = now, inf
 
@@ -68,7 +72,7 @@ class LatencyTracker:
         return [_micros(now), _micros(self.own_sync_s(now)), echoes]
 
     def hear(self, teller: NodeId, own: NodeId, told: object, now: float) -> None:
-        """Takes the result of a peer's `tell`. Raises MalformedMessageError."""
+        """Records a latency report from a peer's `encode_report`. Raises MalformedMessageError."""
         match told:
             case [int(clock), int(sync), list(echoes), *_] if 0 <= clock < _CLOCK_MAX:
                 peer = self._peers.get(teller) or _PeerLatency()
@@ -84,21 +88,22 @@ class LatencyTracker:
                 raise MalformedMessageError("malformed peer timing message")
 
     def forget(self, node: NodeId) -> None:
-        """Notes a lost connection: the next may come from another machine or release."""
+        """Drops the measurements of a disconnected peer, which may reconnect from another machine
+        or release."""
         self._peers.pop(node, None)
         self._find_farthest()
 
-    # --- asking ---
+    # --- estimates ---
 
     def is_told_by(self, node: NodeId) -> bool:
-        """Whether a peer tells its timing, as all releases from 0.13.0 on do."""
+        """Whether a peer has sent a latency report, as all releases from 0.13.0 on do."""
         return node in self._peers
 
     def farther_than(self, seconds: float) -> list[NodeId]:
         return sorted([node for node, peer in self._peers.items() if peer.round_trip_s > seconds])
 
     def own_sync_s(self, now: float) -> float:
-        """How long a sync takes here; one in progress counts with its time so far."""
+        """The estimated duration of a local log sync; at least the age of the sync in progress."""
         return min(max(self._recent_sync_s(now), now - self._syncing_since), SYNC_MAX_S)
 
     def fastest_peer_sync_s(self) -> float:

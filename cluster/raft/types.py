@@ -8,11 +8,11 @@ NodeId = int
 """1..65535, unique in the cluster; 0 means none."""
 
 ELECTION_TIMEOUT_S: Final = 0.5
-"""The default of the least election timeout."""
+"""The default minimum election timeout."""
 
 
 class Role(IntEnum):
-    """The numbers are those of the consensus core."""
+    """A replica's Raft role. The values equal pysyncobj's."""
 
     FOLLOWER = 0
     CANDIDATE = 1
@@ -61,7 +61,7 @@ class InvariantBrokenError(Exception):
 
 @dataclass(frozen=True)
 class GroupConfig:
-    """One replica of one partition. Times in seconds.
+    """The Raft settings of one replica of one partition. Times are in seconds.
 
     Election timeouts are drawn from [election_min_s, election_max_s); measured times are added to
     them (`timing.py`). `heartbeat_s` must stay below a third of `election_min_s`, or a single lost
@@ -85,10 +85,10 @@ class GroupConfig:
     message_bytes: int = 1 << 20
     """Maximum size of the entries in one append_entries message; a larger entry is sent alone."""
     replica_number: int = 0
-    """With the node's id, the id of this replica; see `configuration.ReplicaId`."""
+    """Identifies this replica, together with `node_id`; see `configuration.ReplicaId`."""
 
     def with_timeout(self, least_s: float) -> "GroupConfig":
-        """A copy with another least election timeout, and the times that follow from it."""
+        """A copy with another minimum election timeout, and the timeouts derived from it."""
         return replace(
             self, election_min_s=least_s, election_max_s=2 * least_s, leader_fallback_s=2 * least_s
         )

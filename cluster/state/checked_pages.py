@@ -6,7 +6,7 @@ from cluster.state.store import RawRowScanner, ReadTransaction, Table
 
 
 class PageCheckingReader(ReadTransaction):
-    """Scans check each page before a lookup of their rows lets LMDB read it."""
+    """A read transaction whose forward scans validate each page before LMDB reads it."""
 
     def __init__(self, stored: ReadTransaction, pages: RawRowScanner) -> None:
         self._stored = stored

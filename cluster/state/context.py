@@ -63,11 +63,11 @@ class BaseStateMachineContext:
         self.recent = RecentKeyChanges()
         """The latest changes of keys. Only its log of deletions is part of the state."""
         self.yield_points = YieldPoints()
-        """Where long commands count their steps."""
+        """The yield points at which long commands let the event loop run."""
         self.touched: dict[bytes, int] = {}
         self.listening = False
-        """Whether calls are blocked. If not, topics that only wake reads need not be noted, since
-        reads are parked only between entries."""
+        """Whether any client calls are blocked on this partition. If not, topics that only wake
+        reads need not be recorded, since reads block only between entries."""
 
     # --- what the state machine calls; a subclass adds its own part ---
 
@@ -78,8 +78,8 @@ class BaseStateMachineContext:
 
     @property
     def buried(self) -> int:
-        """A number that is stored with those of the state machine; the subclass returns its dead
-        keys."""
+        """The number of tombstones, which is stored with the state machine's counters; 0 unless a
+        subclass overrides it."""
         return 0
 
     def load(self, txn: ReadTransaction, last_session: int, buried: int) -> None:
@@ -94,10 +94,10 @@ class BaseStateMachineContext:
         self.garbage.load(txn)
 
     def found(self, txn: WriteTransaction) -> None:
-        """Called when the partition of a new cluster gets its first level."""
+        """Called when a partition of a newly bootstrapped cluster gets its first feature level."""
 
     def rise(self, txn: WriteTransaction, before: int) -> None:
-        """Called when the level has risen from `before`."""
+        """Called when the partition's feature level has risen from `before`."""
 
     def begin_entry(self, txn: WriteTransaction, index: int, stamp_ms: int) -> None:
         """Called before an entry is applied."""

@@ -25,7 +25,8 @@ class StoreFull(Exception):
 
 
 class StoreMerging(StoreFull):
-    """The store takes no changes until it has merged earlier ones; each attempt advances that."""
+    """The store accepts no writes until its pending changes are merged; each attempt continues the
+    merge."""
 
 
 class MapFull(StoreFull):

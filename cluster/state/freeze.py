@@ -23,16 +23,18 @@ class WriteFreeze:
     def __init__(self) -> None:
         self.is_on = False
         self.serial = 0
-        """Of the last order that took effect."""
+        """The serial number of the last freeze or unfreeze command that took effect. Commands only
+        raise it."""
 
     def load(self, txn: ReadTransaction) -> None:
-        """Raises `CorruptState`."""
+        """Loads the freeze flag and its serial number from the store. Raises `CorruptState`."""
         row = txn.get(Table.META, FREEZE_KEY)
         body = bytes(_ROW.size) if row is None else unseal(Table.META, FREEZE_KEY, row)
         self.serial, self.is_on = _ROW.unpack(body)
 
     def order(self, txn: WriteTransaction, serial: int, *, is_on: bool) -> Result:
-        """Ignores an order that a later one has overtaken. Answers the order in force."""
+        """Applies a freeze or unfreeze command, unless its serial number is stale. Returns the
+        serial number and flag now in force."""
         if serial > self.serial:
             self.serial, self.is_on = serial, is_on
             txn.put(Table.META, FREEZE_KEY, seal(FREEZE_KEY, _ROW.pack(serial, is_on)))

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from cluster.state.store import ReadTransaction, WriteTransaction
 
 Drop: TypeAlias = "Callable[[WriteTransaction, bytes, bytes], None]"
-"""Deletes what belongs to a row, given its key and value."""
+"""A callback that deletes the rows which depend on a garbage row, given its key and value."""
 
 ROWS_PER_ENTRY = 256
 ROWS_PER_ROW = 4
@@ -93,7 +93,7 @@ class GarbageCollector:
 
 
 def last_of_garbage(txn: ReadTransaction, table: Table, first: bytes) -> bytes:
-    """The `last` of the range that was marked from `first` on; empty once its rows are deleted."""
+    """The last key of the garbage range that begins at `first`; empty once its rows are deleted."""
     key = bytes((table,)) + first
     row = txn.get(Table.GARBAGE, key)
     return b"" if row is None else unseal(Table.GARBAGE, key, row)

@@ -23,14 +23,16 @@ _ROW_BYTES: Final = 160
 """Approximate memory of a change beside its key and value."""
 
 _UNSCANNED_MAX: Final = 16_384
-"""After so many changes without a scan, sorting anew is cheaper than keeping the order."""
+"""After this many changes without a scan, the sorted key list is dropped: sorting again is cheaper
+than maintaining it."""
 
 MANY_ROWS = 8 * PART
-"""More changes of a table are sorted with yield points."""
+"""A table with more changed rows than this is sorted with yield points."""
 _WRITTEN_ROWS: Final = 256
 
 _DRAFTED: Final = bytes(768)
-"""Stands in for the value of a draft, and has about its size in memory."""
+"""The placeholder value of a row that is not encoded yet; it has about that row's size in
+memory."""
 
 _UNCHANGED: Final = bytes(2)
 """Stands in for the value of a key that has no change; only its identity counts."""
@@ -46,7 +48,7 @@ class DeferredRowInserts(Protocol):
     __slots__ = ()
 
     def write(self, txn: WriteTransaction) -> None:
-        """Inserts them, and forgets them."""
+        """Inserts the deferred rows into `txn`, and drops them from memory."""
         ...
 
 
@@ -68,26 +70,28 @@ class _TableChanges:
 
     def __init__(self) -> None:
         self.old: dict[bytes, bytes | None] = {}
-        """Rows that may exist below; None for a deleted one. No key ever leaves."""
+        """Written rows that may exist in the underlying state; None marks a deletion. Keys are
+        never removed, which keeps `skips` valid."""
         self.new: dict[bytes, bytes] = {}
-        """Inserted rows, whose keys do not exist below unless deleted here first. If they are
-        deleted again, no trace is left."""
+        """Inserted rows. Invariant: each key is absent from the underlying state, or deleted in
+        `old`. So deleting such a row needs no tombstone."""
         self.drafts: dict[bytes, tuple[object, ...]] = {}
         """The fields of the rows that are `_DRAFTED` in `old`."""
         self.late: list[DeferredRowInserts] | None = None
-        """Who may have further rows; see `Overlay.insert_later`."""
+        """The sources of deferred inserts into this table; see `Overlay.insert_later`."""
         self.keys: list[bytes] | None = None
-        """Sorted keys of all rows here; created by the first scan."""
+        """The sorted keys of `new` and of the undeleted rows of `old`; None until a scan needs
+        them."""
         self.unscanned = 0
-        """Changes of this list since the last scan."""
+        """The number of updates of `keys` since the last scan, weighted by its length."""
         self.skips: dict[bytes, bytes | None] = {}
-        """Runs of changed keys below: from each key to the next unchanged one, or None at the end.
-        They let scans skip deleted rows, which a queue has at its front."""
+        """Maps a changed key of the underlying state to the next unchanged key, or to None at the
+        end. It lets scans skip deleted rows, which a queue has at its front."""
         self.skips_back: dict[bytes, bytes | None] = {}
         self.gap_start: bytes | None = None
         self.gap_end: tuple[bytes, bytes] | None = None
-        """From `gap_start` on, there is no unchanged row below before this one; None: none at all.
-        So a scan of rows that come and go in memory does not ask the store each time."""
+        """Caches the first unchanged underlying row from `gap_start` on; None if there is none. So
+        scans of short-lived rows do not read the store each time."""
 
     def sorted_keys(self, yield_points: YieldPoints) -> list[bytes]:
         self.unscanned = 0
@@ -158,8 +162,10 @@ class Overlay(WriteTransaction):
         self.nbytes = 0
         """Approximate memory taken by the changes."""
         self._tables: list[_TableChanges | None] = [None] * len(_TABLES)
+        """The changes by table number; None for a table that was not touched."""
         self.long_keys: set[bytes] = set()
-        """Changed keys of the keyspace that take several rows, none of which has the whole key."""
+        """The changed user keys that are so long that they span several rows, none of which has the
+        whole key."""
 
     @property
     def below(self) -> ReadTransaction:
@@ -171,7 +177,8 @@ class Overlay(WriteTransaction):
         return sum([len(each.old) + len(each.new) for each in found if each is not None])
 
     def freeze(self) -> Overlay:
-        """Moves the changes into an overlay that is only read, and begins anew above that."""
+        """Moves the changes into a read-only overlay, which it returns, and continues empty on top
+        of it."""
         self.write_late()
         frozen = Overlay(self._below, self._yield_points)
         frozen._tables, frozen.long_keys, frozen.nbytes = self._tables, self.long_keys, self.nbytes
@@ -186,7 +193,7 @@ class Overlay(WriteTransaction):
         return list(changes.old) + [key for key in changes.new if key not in changes.old]
 
     def copy(self, yield_points: YieldPoints = NO_YIELD_POINTS) -> Overlay:
-        """The same content, which later changes of this one do not reach."""
+        """A copy of the overlay that later writes do not affect."""
         below = self._below
         if isinstance(below, Overlay):
             below = below.copy(yield_points)
@@ -200,8 +207,8 @@ class Overlay(WriteTransaction):
         return copy
 
     def above(self, below: ReadTransaction) -> Overlay:
-        """The same changes, only to be read, above a state that differs in changed rows at most.
-        None of them may come from `insert`."""
+        """A read-only view of this overlay's changes on top of another state, which may differ from
+        the present one only in changed rows. No change may come from `insert`."""
         shared = Overlay(below)
         shared._tables = self._tables
         return shared
@@ -278,16 +285,16 @@ class Overlay(WriteTransaction):
         changes.drafts[key] = fields
 
     def drafted(self, table: Table, key: bytes) -> tuple[object, ...] | None:
-        """The fields of a row if it is a draft of this overlay."""
+        """The fields of a row that `draft` has written to this overlay; None for other rows."""
         changes = self._changes_of(table)
         if changes is None or changes.old.get(key) is not _DRAFTED:
             return None
         return changes.drafts[key]
 
     def insert_later(self, rows: DeferredRowInserts, tables: tuple[Table, ...]) -> None:
-        """Has `rows` written before anybody could miss them in these tables: at a scan, a `get`
-        that finds nothing, a copy or `write_to`. Only their owner changes or deletes one without
-        reading it."""
+        """Registers deferred inserts into `tables`. They are written before their absence could be
+        observed: at a scan, a `get` that misses, a copy or `write_to`. Only their owner may change
+        or delete such a row without reading it first."""
         for table in tables:
             changes = self._change(table)
             if changes.late is None:
@@ -330,7 +337,7 @@ class Overlay(WriteTransaction):
         return True
 
     def delete_known(self, table: Table, key: bytes) -> None:
-        """Deletes a row that exists, without looking it up below."""
+        """Deletes a row that is known to exist, without reading the underlying state."""
         changes = self._change(table)
         if key in changes.new or key in changes.old:
             self.delete(table, key)
@@ -358,7 +365,7 @@ class Overlay(WriteTransaction):
                 yield_points.step(len(some))
 
     def write_rows(self, txn: WriteTransaction, table: Table, keys: list[bytes]) -> None:
-        """The same for some of the keys that `changed` returns."""
+        """Applies the changes of `keys`, a subset of `changed(table)`, to `txn`."""
         changes = self._change(table)
         new, old = changes.new, changes.old
         written: list[bytes] = []
@@ -394,12 +401,13 @@ class Overlay(WriteTransaction):
         self._below = below
 
     def lowest(self) -> Overlay:
-        """This overlay, or the frozen one below it."""
+        """The frozen overlay under this overlay if there is one, else this overlay."""
         below = self._below
         return below if isinstance(below, Overlay) else self
 
     def _changes_of(self, table: int) -> _TableChanges | None:
-        """Compiled code indexes a list faster with an `int` than with a `Table`."""
+        """The changes of a table, if any. It takes an `int`, with which compiled code indexes a
+        list faster than with a `Table`."""
         return self._tables[table]
 
     def _change(self, table: int) -> _TableChanges:
@@ -492,7 +500,7 @@ def delete_known(txn: WriteTransaction, table: Table, key: bytes) -> None:
 
 
 def note_long_key(txn: WriteTransaction, full: bytes) -> None:
-    """See `Overlay.long_keys`."""
+    """Records a changed multi-row key in `Overlay.long_keys`, if `txn` is an overlay."""
     if isinstance(txn, Overlay) and full not in txn.long_keys:
         txn.long_keys.add(full)
         txn.nbytes += len(full)

@@ -22,21 +22,23 @@ pack: Final = cast(
     "Callable[[object], bytes]", msgpack.Packer().pack if _CAN_SHARE else msgpack.packb
 )
 pack_large: Final = cast("Callable[[object], bytes]", msgpack.packb)
-"""The shared packer would keep a buffer of this size for good."""
+"""Packs a large value with a new packer, since the shared packer would keep its grown buffer
+permanently."""
 _ITEM_BYTES: Final = 64
 _unpackb: Final = cast("Callable[..., object]", msgpack.unpackb)
 
 
 def unpack(packed: bytes) -> object:
-    """Raises ValueError for invalid msgpack. Lengths are limited by the size of the input."""
+    """Decodes msgpack, with lengths limited by the size of the input. Raises ValueError for invalid
+    data."""
     return _unpackb(packed, use_list=False, strict_map_key=False)
 
 
 def unpack_arrays(
     packed: bytes, most: int, yield_points: YieldPoints
 ) -> tuple[tuple[object, ...], ...]:
-    """As `unpack`, but with yield points, for an array of at most so many arrays. Raises ValueError
-    for anything else."""
+    """Decodes a msgpack array of at most `most` arrays, with yield points. Raises ValueError for
+    any other data."""
     unpacker: Any = msgpack.Unpacker(
         BytesIO(packed), use_list=False, strict_map_key=False, max_buffer_size=len(packed)
     )

@@ -23,7 +23,8 @@ def numbered(number: int, data: bytes) -> bytes:
 
 
 def stage_part(txn: WriteTransaction, content: bytes) -> None:
-    """Applies a PART entry. The first one replaces a payload that its leader has given up."""
+    """Stores the chunk of a large payload that a PART entry carries. Chunk 0 first discards the
+    chunks of an abandoned payload."""
     key = _ROW + content[:_NUMBER_BYTES]
     if key == _key(0):
         drop_parts(txn)

@@ -1,4 +1,4 @@
-"""The latest changes of keys: watching calls ask what has changed since.
+"""Buffers of recent key changes, from which watches learn what has changed since a revision.
 
 Every replica applies the same changes, so a new leader answers as the former one would have. After
 a restart, the deletions come from `deletion_log.py`; of writes only those from then on are known.
@@ -17,8 +17,8 @@ if TYPE_CHECKING:
     from cluster.state.store import ReadTransaction
 
 MOVED: Final = b"w"
-"""The topic that wakes all watching calls after every few thousand deletions, to tell their clients
-a newer place. Another replica could not continue from one that is older than what it remembers."""
+"""The topic that wakes all watches after every few thousand deletions, so that their clients get a
+newer cursor. Another replica could not resume from a cursor that is older than its buffer."""
 CHANGES_MAX: Final = 8192
 """Changes that a `ChangeBuffer` remembers."""
 _SCANS_PER_SORT: Final = 16
@@ -35,12 +35,13 @@ class ChangeBuffer:
         self._begun = self._seen = revision
         self._sorted: list[tuple[bytes, int]] = []
         self._sorted_at = 0
-        """The changes up to this revision, by key. After a failover, thousands of watches ask."""
+        """The revision up to which `_sorted` indexes the changes by key. The index serves the
+        thousands of watches that resume after a failover."""
         self._scanned = 0
 
     @property
     def floor(self) -> int:
-        """All changes with a higher revision are known."""
+        """The revision after which the buffer has every change."""
         changes = self._changes
         return changes[0][0] if len(changes) == self._most else self._begun
 
@@ -86,7 +87,8 @@ class ChangeBuffer:
         return found
 
     def has_moved(self, revision: int) -> bool:
-        """Whether half of what is remembered is new since this was true last."""
+        """Whether half of the buffer's capacity has been filled with new changes since this method
+        last returned true."""
         half = self._most // 2
         if len(self._changes) < half or self._changes[-half][0] <= self._seen:
             return False
@@ -103,19 +105,21 @@ class RecentKeyChanges:
         self.begin(0)
 
     def begin(self, revision: int) -> None:
-        """Forgets everything; changes after `revision` follow."""
+        """Clears all buffers and watches, and records changes after `revision` from now on."""
         self.written = ChangeBuffer(revision=revision)
         self.gone = ChangeBuffer(revision=revision)
-        """Deleted and expired keys. They are apart, since the keys cannot tell them later."""
+        """Deleted and expired keys. They have their own buffer since, unlike writes, a scan of the
+        keyspace cannot recover them."""
         self.deletions = DeletionLog()
         self.watched = WatchedPrefixes()
         self.last = revision
         """The revision of the latest change."""
         self.moved = 0
-        """The revision at which `MOVED` was last touched."""
+        """The revision at which the topic `MOVED` last woke all watches."""
 
     def load_deletions(self, txn: ReadTransaction) -> None:
-        """Raises `CorruptState`."""
+        """Refills the buffer of deleted keys from the stored deletion log. Raises
+        `CorruptState`."""
         floor, deletions = self.deletions.load(txn, self.last)
         self.gone = ChangeBuffer(revision=floor)
         for revision, full in deletions:
@@ -148,7 +152,8 @@ class RecentKeyChanges:
             watched.wake(hit, before, touched)
 
     def floor(self, name: bytes, is_gone: bool) -> int:
-        """All later deletions, or all later writes, under a `WatchedPrefix.name` are known."""
+        """The revision after which all deletions (`is_gone`) or all writes under the watched prefix
+        `name` are known."""
         floor = self.gone.floor if is_gone else self.written.floor
         prefix = self.watched.prefixes.get(name)
         if prefix is None:
@@ -157,8 +162,9 @@ class RecentKeyChanges:
         return min(floor, prefix.begun if changes is None else changes.floor)
 
     def since(self, revision: int, name: bytes, is_gone: bool) -> dict[bytes, int]:
-        """Those after `revision`, which is not below the `floor`: each key with its latest one.
-        With the name of a single key, longer keys may be among them."""
+        """The keys under the prefix `name` that were deleted (`is_gone`) or written after
+        `revision`, each with its latest revision. `revision` must not be below `floor`. If `name`
+        denotes a single key, the result may include longer keys."""
         prefix = self.watched.prefixes.get(name)
         if prefix is not None and revision >= prefix.begun:
             changes = prefix.gone if is_gone else prefix.written
@@ -172,7 +178,8 @@ class RecentKeyChanges:
     def _match(
         self, buffer: ChangeBuffer, is_gone: bool, before: int, hit: dict[WatchedPrefix, None]
     ) -> bool:
-        """Whether the buffer has changes after the revision `before`."""
+        """Matches the buffer's changes after the revision `before` with the watched prefixes;
+        returns whether it had any."""
         changes = buffer.after(before)
         if not changes:
             return False

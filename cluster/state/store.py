@@ -21,7 +21,7 @@ KEY_BYTES_MAX: Final = 500
 PIECE_BYTES: Final = 480
 """Longer keys of KV continue in LONG; see `cluster.primitives.kv.keyspace`."""
 UNFINISHED_KEY: Final = b"unfinished"
-"""A row of META that exists only between the slices of a store."""
+"""The key of a META row that exists only while a flush is partly committed."""
 
 
 class Table(IntEnum):
@@ -108,15 +108,16 @@ class WriteTransaction(ReadTransaction, Protocol):
 
 
 class RawRowScanner(Protocol):
-    """A state as its file has it, for one check. Its methods raise `CorruptState` for damage in the
-    structure of the file; checksums are left to the caller."""
+    """Reads rows directly from a state file's pages, for one integrity check. Its methods raise
+    `CorruptState` for structural damage; checksums are left to the caller."""
 
     def scan(self, table: Table, start: bytes) -> Iterator[tuple[bytes, bytes]]:
-        """As `ReadTransaction.scan`, but each table only once from `b""`, which counts its rows."""
+        """Like `ReadTransaction.scan`. A scan from `b""` also checks the table's row count, and is
+        allowed only once per table."""
         ...
 
     def check_free_space(self) -> None:
-        """After all tables were scanned: nothing that they use is listed as free."""
+        """Checks that no page in use is on the free list. Call it after scanning all tables."""
         ...
 
 
@@ -127,27 +128,30 @@ class FileReadTransaction(ReadTransaction):
 
     @abstractmethod
     def stored_rows(self) -> RawRowScanner | None:
-        """Valid as long as this transaction; None if the structure cannot be checked."""
+        """A page-checking scanner that is valid as long as this transaction; None if the file's
+        structure cannot be checked."""
 
     @abstractmethod
     def verified(self) -> WriteTransaction:
-        """See `verified_reads`; it writes only if this transaction does."""
+        """A checksum-verifying view of this transaction, writable only if the transaction is; see
+        `verified_reads`."""
 
 
 def verified_reads(txn: ReadTransaction) -> ReadTransaction:
-    """The same transaction, for sealed rows. Where a damaged row could change a result, such as a
-    miss or the end of a range, it raises `CorruptState`."""
+    """Wraps `txn` to verify row checksums. The wrapper raises `CorruptState` wherever a damaged row
+    could change a result, including a miss or the end of a range."""
     return txn.verified() if isinstance(txn, FileReadTransaction) else txn
 
 
 def verified_writes(txn: WriteTransaction) -> WriteTransaction:
-    """Likewise; it neither replaces a damaged row nor is misled by one."""
+    """Wraps `txn` to verify row checksums, so that a write neither replaces a damaged row nor is
+    misplaced by a damaged key."""
     reads: ReadTransaction = txn
     return reads.verified() if isinstance(reads, FileReadTransaction) else txn
 
 
 def refuse_unfinished(txn: ReadTransaction | RawRowScanner) -> None:
-    """Raises `CorruptState` if a file has only a part of a store."""
+    """Raises `CorruptState` if the state file contains a partly committed flush."""
     for key, _ in txn.scan(Table.META, UNFINISHED_KEY):
         if key == UNFINISHED_KEY:
             raise CorruptState("the state file has only a part of its last changes")

@@ -20,19 +20,21 @@ if TYPE_CHECKING:
     from cluster.state.store import ReadTransaction, WriteTransaction
 
 TimerHandler: TypeAlias = "Callable[..., None]"
-"""Called with the context and `what` of the timer."""
+"""Runs a due timer; called with the context and the timer's payload (`what`)."""
 
 TIMERS_PER_ENTRY: Final = 256
 """Timers that one log entry runs, so that its cost is limited; the next entries continue."""
 
 SOON: Final = b"a"
 SOON_MS: Final = 20
-"""A handler may touch this topic for a timer that is due so soon; see `cluster.partition.alarm`."""
+"""A handler may signal the topic `SOON` for a timer that is due within this time; see
+`cluster.partition.alarm`."""
 
 OPENING: Final = b"\x00o"
-"""Touched by `Timers.foretell`."""
+"""The topic by which `Timers.announce_wakeup` signals an upcoming wakeup of blocked calls."""
 OPENING_MS: Final = 2000
-"""How far ahead that is worth it: a tick comes late by 1% of this at most."""
+"""Wakeups are announced at most this far ahead. For later timers the regular tick suffices, as it
+is late by at most 1% of this time."""
 _OPENINGS_MAX: Final = 1024
 
 NEVER_MS: Final = 2**64 - 1
@@ -51,8 +53,8 @@ class Timers:
         self._to_run: set[bytes] = set()
         """Timers due in this entry that have not run yet; their rows are deleted already."""
         self.openings: dict[tuple[int, bytes], int] = {}
-        """By time and topic, how many blocked calls a timer will serve. It is not part of the
-        state: `cluster.partition.alarm` takes it away."""
+        """The number of blocked calls that timers will wake, by time and topic. It is not
+        replicated state; `cluster.partition.alarm` consumes it."""
 
     @property
     def earliest_ms(self) -> int:
@@ -90,7 +92,8 @@ class Timers:
             self._earliest_ms = at_ms
 
     def foretell(self, context: BaseStateMachineContext, at_ms: int, topic: bytes) -> None:
-        """Notes that a timer at this time will have something for a call blocked on `topic`."""
+        """Records that a timer at `at_ms` will produce work for a call that is blocked on
+        `topic`."""
         if at_ms <= context.stamp_ms + OPENING_MS and len(self.openings) < _OPENINGS_MAX:
             self.openings[at_ms, topic] = self.openings.get((at_ms, topic), 0) + 1
         context.touch(OPENING, 1)

@@ -16,21 +16,23 @@ if TYPE_CHECKING:
 
 PREFIX_TOPIC: Final = b"p"
 SET_TOPIC: Final = b"w"
-"""These begin the topics of the calls that wait for one prefix, and for a set of watches."""
+"""The first byte of the wakeup topic of a watch set; `PREFIX_TOPIC` is its equivalent for a single
+prefix."""
 WATCHES_MAX = 200_000
 """Limit on the sum of the prefixes, the sets and their members. A watch in a set mostly has a
 prefix of its own, and so counts twice; a long prefix counts several times."""
 SWEEP_S: Final = 10.0
-"""What no call has used for one such period, or at most two, is dropped."""
+"""The interval between sweeps. Prefixes and watch sets are dropped after one or two intervals
+without use."""
 _KEYS_MAX: Final = 128
-"""Changed keys of one kind that a prefix remembers."""
+"""The maximum number of written keys, and of deleted keys, that a watched prefix buffers."""
 
 Place: TypeAlias = "tuple[int, int, int, bytes | None]"
-"""See `cluster.primitives.kv.watch`."""
+"""A watch's cursor; see `cluster.primitives.kv.watch`."""
 
 
 class PrefixChanges:
-    """The changes of one kind under one prefix: all of those after the revision `floor`."""
+    """The writes, or the deletions, under one prefix; complete after the revision `floor`."""
 
     __slots__ = ("floor", "keys")
 
@@ -45,8 +47,8 @@ class PrefixChanges:
                 self.floor, self.keys = max(self.keys.values()), {}
 
     def since(self, revision: int) -> dict[bytes, int]:
-        """The keys that changed after `revision`. The caller knows the others, so they are
-        dropped."""
+        """The keys that changed after `revision`. Drops older changes, which the caller has
+        seen."""
         known = [at for at in self.keys.values() if at <= revision]
         if known:
             self.floor = max(self.floor, *known)
@@ -55,8 +57,8 @@ class PrefixChanges:
 
 
 class WatchedPrefix:
-    """`name` is a prefix of full keys. No key contains a NUL, so with one at its end it matches a
-    single key."""
+    """A watched key prefix with its recent changes. No key contains a NUL, so a `name` that ends
+    with NUL matches a single key."""
 
     __slots__ = ("begun", "gone", "members", "name", "written")
 
@@ -65,7 +67,8 @@ class WatchedPrefix:
         self.begun = begun
         self.written: PrefixChanges | None = None
         self.gone: PrefixChanges | None = None
-        """Both are None while there was no such change after the revision `begun`."""
+        """The deletions under the prefix; like `written`, None until the first such change after
+        the revision `begun`."""
         self.members: dict[SetMember, None] = {}
 
     def changes(self, is_gone: bool) -> PrefixChanges:
@@ -89,9 +92,10 @@ class SetMember:
         self.number = number
         self.prefix = prefix
         self.place: Place | None = None
-        """What its caller knows, while it is `ready`; None: it begins with the next change."""
+        """The watch's cursor, valid while the member is in `ready`; None starts at the next
+        change."""
         self.at_once = False
-        """Whether it is answered even if nothing has changed."""
+        """Whether the watch gets a response even if nothing has changed."""
 
 
 class WatchSet:
@@ -102,7 +106,7 @@ class WatchSet:
     def __init__(self, topic: bytes) -> None:
         self.topic = topic
         self.sequence = 0
-        """That of the latest request whose members were added and removed."""
+        """The sequence number of the latest request that has added or removed members."""
         self.members: dict[int, SetMember] = {}
         self.ready: dict[SetMember, None] = {}
         """Members that may have changes. All others are up to date."""
@@ -115,17 +119,19 @@ class WatchedPrefixes:
     def __init__(self) -> None:
         self.prefixes: dict[bytes, WatchedPrefix] = {}
         self._names: list[bytes] = []
-        """Those of `prefixes`, sorted."""
+        """The keys of `prefixes`, sorted."""
         self._loose: dict[bytes, bool] = {}
         """Prefixes that may be in no set, and whether they were used since the last sweep."""
         self.sets: dict[bytes, WatchSet] = {}
-        """By topic."""
+        """The watch sets, by their wakeup topic."""
         self.count = 0
-        """What `WATCHES_MAX` limits."""
+        """The total of prefixes (weighted by length), sets and members, which `WATCHES_MAX`
+        limits."""
         self._sweep_at = 0.0
 
     def use(self, name: bytes, revision: int) -> WatchedPrefix | None:
-        """Follows a prefix from `revision` on, unless it is followed already. None at the limit."""
+        """Returns the watched prefix `name`, tracking it from `revision` on if it is new. None if
+        `WATCHES_MAX` is reached."""
         prefix = self.prefixes.get(name)
         if prefix is None:
             if self.count >= WATCHES_MAX:
@@ -137,7 +143,7 @@ class WatchedPrefixes:
         return prefix
 
     def open_set(self, topic: bytes) -> WatchSet | None:
-        """None at the limit."""
+        """Creates an empty watch set; None if `WATCHES_MAX` is reached."""
         if self.count >= WATCHES_MAX:
             return None
         self.count += 1
@@ -145,7 +151,8 @@ class WatchedPrefixes:
         return opened
 
     def add(self, owner: WatchSet, number: int, name: bytes, revision: int) -> SetMember | None:
-        """Adds or replaces a member, which is then ready. None at the limit."""
+        """Adds or replaces a watch in a set, and marks it as ready. None if `WATCHES_MAX` is
+        reached."""
         has_room = number in owner.members or self.count < WATCHES_MAX
         self.remove(owner, number)
         prefix = self.use(name, revision) if has_room else None
@@ -182,7 +189,8 @@ class WatchedPrefixes:
             hit[prefix] = None
 
     def wake(self, hit: dict[WatchedPrefix, None], before: int, touched: dict[bytes, int]) -> None:
-        """Touches the topics of prefixes that have changed since the revision `before`."""
+        """Wakes the calls that watch the prefixes in `hit`, which have changed since the revision
+        `before`."""
         for prefix in hit:
             touched[PREFIX_TOPIC + prefix.name] = 1
             for member in prefix.members:
@@ -193,7 +201,8 @@ class WatchedPrefixes:
                     touched[owner.topic] = 1
 
     def sweep(self, now: float, is_awaited: Callable[[bytes], bool]) -> None:
-        """Drops from time to time what was not used, and has no call that waits for its topic."""
+        """Periodically drops the prefixes and watch sets that are unused and have no blocked
+        call."""
         if now < self._sweep_at:
             return
         self._sweep_at = now + SWEEP_S
@@ -218,7 +227,7 @@ class WatchedPrefixes:
 
 
 def prefixes_in(names: list[bytes], key: bytes) -> list[bytes]:
-    """Those of the sorted `names` with which `key` begins, longest first.
+    """The items of the sorted list `names` that are prefixes of `key`, longest first.
 
     Every prefix of the key is also one of the last name that does not sort after it. So each step
     finds a prefix, or shortens the key to what the two have in common.

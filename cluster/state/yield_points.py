@@ -10,14 +10,15 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
 STEPS = 256
-"""Between two offers to yield. A step is a few microseconds: a row, or 4 KiB."""
+"""The number of steps between two yield points. A step takes a few microseconds: a row, or 4
+KiB."""
 PART: Final = 4096
-"""Items that a loop may take at once, if each is less than a step."""
+"""The number of very cheap items that a loop may process without a yield point."""
 
 
 class MemoryMeter:
-    """An estimate of the memory that work holds, from the data that it has read and written.
-    Whoever runs the work resets it."""
+    """An estimate of the memory that a task holds, from the data that it has read and written. The
+    task's scheduler resets it."""
 
     __slots__ = ("nbytes",)
 
@@ -29,8 +30,9 @@ class MemoryMeter:
 
 
 class YieldPoints:
-    """Work counts its steps here. Whoever runs it sets `rest`, which returns when the work may go
-    on, or raises to end it; see `cluster/partition/slices.py`."""
+    """Counts the steps of a long task, and calls `maybe_yield` at intervals. The scheduler sets
+    that callback, which returns when the task may continue, or raises to cancel it; see
+    `cluster/partition/slices.py`."""
 
     __slots__ = ("command", "left", "meter", "position", "rest")
 
@@ -41,8 +43,8 @@ class YieldPoints:
         self.left = STEPS
         self.rest = rest
         self.command = self.position = 0
-        """Where the work is, for reports: the command of a log entry, and the Redis command of a
-        request."""
+        """The task's position, for error reports: the command within a log entry, and the Redis
+        command within a request."""
 
     def step(self, count: int = 1) -> None:
         self.left -= count
@@ -59,7 +61,7 @@ NO_YIELD_POINTS: Final = YieldPoints()
 
 
 def sort_resting(keys: list[bytes], yield_points: YieldPoints, part: int = 4 * PART) -> list[bytes]:
-    """Sorts different keys, and offers to yield after each step."""
+    """Sorts distinct keys incrementally, with a yield point after each step."""
     merged: list[bytes] = []
     for run in sort_in_steps(keys, part):
         merged += run
@@ -68,8 +70,8 @@ def sort_resting(keys: list[bytes], yield_points: YieldPoints, part: int = 4 * P
 
 
 def sort_in_steps(keys: list[bytes], part: int) -> Iterator[list[bytes]]:
-    """Yields different keys in ascending runs, of which the first are empty. One sort of a million
-    would take a second, so it sorts parts, and then merges them range by range."""
+    """Sorts distinct keys incrementally: yields an empty list after sorting each part, then the
+    merged keys in ascending runs. A single sort of a million keys would block for a second."""
     if len(keys) <= part:
         if keys:
             yield sorted(keys)

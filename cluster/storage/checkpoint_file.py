@@ -34,7 +34,8 @@ def has_checkpoint(folder: Path) -> bool:
 
 
 def record_of(env: lmdb.Environment, data: Path) -> bytes:
-    """The checkpoint of the last commit; no other one may be in progress. Raises OSError."""
+    """Builds the checkpoint record of the last commit. No commit may be in progress. Raises
+    OSError."""
     page_bytes: int = env.stat()["psize"]
     with data.open("rb", buffering=0) as file:
         first, second = [os.pread(file.fileno(), _META_BYTES, at) for at in (0, page_bytes)]
@@ -43,7 +44,7 @@ def record_of(env: lmdb.Environment, data: Path) -> bytes:
 
 
 def record_of_copy(data: Path) -> bytes:
-    """The same for a file that is not open. Raises OSError."""
+    """Builds the checkpoint record of an LMDB file that is not open. Raises OSError."""
     try:
         with _opened(data) as env:
             return record_of(env, data)
@@ -52,7 +53,8 @@ def record_of_copy(data: Path) -> bytes:
 
 
 def read_record(folder: Path) -> bytes:
-    """Raises OSError and CorruptState."""
+    """Reads a state's checkpoint record, and verifies its checksum. Raises OSError and
+    CorruptState."""
     record = (folder / NAME).read_bytes()
     body = record[_CRC_BYTES:]
     is_sealed = record[:_CRC_BYTES] == crc32(body).to_bytes(_CRC_BYTES, "little")
@@ -62,13 +64,14 @@ def read_record(folder: Path) -> bytes:
 
 
 def read_metas(folder: Path) -> tuple[bytes, ...]:
-    """The heads of both meta pages. Raises OSError and CorruptState."""
+    """The used bytes of both LMDB meta pages, as saved in the checkpoint. Raises OSError and
+    CorruptState."""
     return _BODY.unpack(read_record(folder)[_CRC_BYTES:])[-2:]
 
 
 def write_record(folder: Path, record: bytes, *, is_first: bool) -> None:
-    """Makes it durable; with `is_first` also the file's name. Raises OSError and SyncFailed; the
-    disk may then have this record or the former one."""
+    """Writes and syncs a checkpoint record; with `is_first` also syncs the directory. Raises
+    OSError and SyncFailed; the disk may then have either the new or the previous record."""
     path = folder / NAME
     if path.exists():
         with path.open("r+b") as file:

@@ -22,7 +22,8 @@ if TYPE_CHECKING:
 
 
 class Checkpoints(Protocol):
-    """Those of one state. Call the methods between commits, for one checkpoint at a time."""
+    """The checkpoints of one partition's state. Call the methods between commits, for one
+    checkpoint at a time."""
 
     @property
     def index(self) -> int:
@@ -31,23 +32,23 @@ class Checkpoints(Protocol):
 
     @property
     def written_bytes(self) -> int:
-        """An estimate of the pages that commits have written since the last one began."""
+        """An estimate of the bytes that commits have written since the last checkpoint began."""
         ...
 
     def begin(self, index: int) -> Callable[[], None]:
-        """Pins the last whole store, which ends with this entry. Returns a function that makes it
-        durable: that blocks, and may run in any thread while commits continue. Both raise OSError,
-        the function also SyncFailed."""
+        """Begins a checkpoint by pinning the last complete flush, which ends with entry `index`.
+        Returns a blocking function that makes it durable, and may run in any thread while commits
+        continue. Both raise OSError, the function also SyncFailed."""
         ...
 
     def end(self, *, is_durable: bool) -> None:
-        """Called when that function has returned or raised."""
+        """Finishes a checkpoint, after the function from `begin` has returned or raised."""
         ...
 
 
 class LmdbCheckpoints:
-    """`Checkpoints` of an environment that was just rolled back, or has none; create it before any
-    write. `sync` syncs the file `data`."""
+    """`Checkpoints` of an LMDB environment that was just rolled back, or has no checkpoint yet.
+    Create it before any write. `sync` syncs the file `data`."""
 
     def __init__(self, env: lmdb.Environment, data: Path, sync: Callable[[], None]) -> None:
         self._env = env
@@ -55,25 +56,27 @@ class LmdbCheckpoints:
         self._sync = sync
         self._is_first = not has_checkpoint(data.parent)
         self._pins: list[lmdb.Transaction[bytes]] = [] if self._is_first else [env.begin()]
-        """The oldest one also protects all later versions."""
+        """Read transactions that keep checkpointed pages from reuse, oldest first. The oldest also
+        protects all later versions. Never empty once a checkpoint exists."""
         self.index = 0
         self.count = 0
-        """Of those that were written since the state was opened."""
+        """The number of checkpoints written since the state was opened."""
         self.written_bytes = 0
         self._commit_bytes = 0
         self._next_index = 0
         self._whole_id: int | None = None
-        """Between slices, the id of the last commit before them."""
+        """During a sliced flush, the id of the last LMDB commit before it; otherwise None."""
         self._whole_record = b""
         self._whole_pin: lmdb.Transaction[bytes] | None = None
-        """Of that commit, unless a checkpoint has it."""
+        """A read transaction that pins the commit `_whole_id`, unless a checkpoint pins it."""
 
     @property
     def has_any(self) -> bool:
         return not self._is_first
 
     def begin_slices(self) -> None:
-        """Until `end_slices`, a checkpoint gets the present commit. Raises OSError."""
+        """Pins the current commit, which checkpoints use until `end_slices` ends the sliced flush.
+        Raises OSError."""
         if not self.is_current:
             self._whole_record = record_of(self._env, self._data)
             self._whole_pin = self._env.begin()
@@ -90,24 +93,27 @@ class LmdbCheckpoints:
 
     @property
     def is_current(self) -> bool:
-        """Whether the newest checkpoint has the last commit that is no slice."""
+        """Whether the newest checkpoint covers the last commit, ignoring an unfinished sliced
+        flush."""
         last = self._env.info()["last_txnid"] if self._whole_id is None else self._whole_id
         return not self._is_first and self._pins[0].id() == last
 
     def can_reopen(self, closable: int = 0) -> bool:
-        """Whether the only open transactions are a pin that a new environment could take again, and
-        so many that the caller can close."""
+        """Whether the LMDB environment can be reopened: the checkpoint is current, and the only
+        readers are its pin and `closable` transactions that the caller will close."""
         readers = [line.rpartition(" ")[2] for line in self._env.readers().splitlines()]
         is_in_use = sum([each.isdigit() for each in readers]) != 1 + closable
         return self.is_current and not is_in_use
 
     def move_to(self, env: lmdb.Environment) -> None:
-        """Call it after `can_reopen`, before the next write."""
+        """Pins the checkpoint in a reopened environment. Call it after `can_reopen`, before the
+        next write."""
         self._env, self._pins = env, [env.begin()]
 
     def committed(self, grown_bytes: int) -> None:
-        """LMDB does not tell what a commit writes. Without free pages the file grows by that much,
-        and commits that reuse pages are assumed to be as large."""
+        """Adds a commit to the estimate `written_bytes`, which LMDB does not report. Without free
+        pages the file grows by what a commit writes; commits that reuse pages are assumed to be as
+        large."""
         if grown_bytes:
             self._commit_bytes = max(grown_bytes, self._commit_bytes * 7 // 8)
         self.written_bytes += self._commit_bytes

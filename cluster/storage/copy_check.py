@@ -33,7 +33,7 @@ _LAUNCH = f"import sys; sys.path[:] = sys.argv[1:]; from {__name__} import serve
 
 
 def check_copy(path: Path, on_step: Callable[[], None] = lambda: None) -> None:
-    """Runs in the calling thread. Raises `CorruptState`."""
+    """Checks all pages and rows of a state file, in the calling thread. Raises `CorruptState`."""
     _check_page_size(path)
     with read_copy(path) as txn:
         for _ in islice(checked_rows(txn), 0, None, _STEP_ROWS):
@@ -41,7 +41,8 @@ def check_copy(path: Path, on_step: Callable[[], None] = lambda: None) -> None:
 
 
 def _check_page_size(path: Path) -> None:
-    """LMDB divides by it, before any page is checked."""
+    """Validates the page size in the meta pages, since LMDB divides by it before any page is
+    checked."""
     with path.open("rb") as file:
         head = file.read(max(PAGE_SIZES) + 64)
     if head[16:24] == META_FORMAT and sys.maxsize > 1 << 32:
@@ -51,13 +52,15 @@ def _check_page_size(path: Path) -> None:
 
 
 def _has_interpreter() -> bool:
-    """Under uWSGI and in a frozen program, `sys.executable` starts the application itself."""
+    """Whether `sys.executable` is a Python interpreter. Under uWSGI and in a frozen program, it
+    starts the application itself."""
     is_python = Path(sys.executable or "").name.lower().startswith("python")
     return is_python and not getattr(sys, "frozen", False)
 
 
 class StateFileCopyVerifier:
-    """The child starts when it is needed, and exits after an idle minute."""
+    """Checks state files, large ones in a child process that starts on demand and exits after an
+    idle minute."""
 
     def __init__(self) -> None:
         self._child: subprocess.Popen[bytes] | None = None
@@ -65,7 +68,8 @@ class StateFileCopyVerifier:
         self._is_closed = False
 
     def check(self, path: Path) -> None:
-        """Blocks; callable in any thread. Raises `CorruptState` and OSError."""
+        """Checks all pages and rows of a state file. Blocks; callable in any thread. Raises
+        `CorruptState` and OSError."""
         _check_page_size(path)
         if path.stat().st_size <= SMALL_BYTES:
             with read_copy(path) as txn:
@@ -88,7 +92,7 @@ class StateFileCopyVerifier:
             raise CorruptState(damage)
 
     def close(self) -> None:
-        """Also ends a running check, with InterruptedError."""
+        """Kills the child process. A running check ends with InterruptedError."""
         self._is_closed = True
         child = self._child
         if child is not None:
@@ -101,7 +105,8 @@ class StateFileCopyVerifier:
             raise InterruptedError("the node is stopping")
 
     def _ask(self, path: Path) -> bytes:
-        """The child's line; empty if it has failed."""
+        """Has the child process check a file. Returns its JSON response line; empty if the child
+        has failed."""
         answer = b""
         with suppress(OSError):
             self._raise_if_closed()
@@ -129,7 +134,8 @@ class StateFileCopyVerifier:
 
 
 def serve() -> None:
-    """Reads a path from each line, and answers with its damage or with nothing; all in JSON."""
+    """The child process's main loop: reads one path per line, and writes a description of the
+    file's damage, or an empty string. Both are JSON."""
     while _has_input(_IDLE_S) and (line := sys.stdin.readline()):
         damage = ""
         try:

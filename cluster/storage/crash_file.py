@@ -23,13 +23,15 @@ _log = logging.getLogger(__name__)
 
 NAME: Final = "crash"
 _BYTES: Final = 4096
-"""Written in advance, as zeros, so that a full disk has space for a stack."""
+"""The size of the crash file. It is filled with zeros in advance, so that a stack trace fits on a
+full disk."""
 _UNWATCHED: Final = b"\x01"
 _UNWATCHED_AGAIN: Final = b"no stack was recorded; the node has ended twice without a clean stop"
 
 
 class CrashFile:
-    """Not synced: it only has to outlive the process. Without it a node runs all the same."""
+    """Records whether the node's process has crashed. The file is not synced, as it only has to
+    outlive the process, and a node also runs without it."""
 
     def __init__(self, data_dir: Path) -> None:
         self._path = data_dir / NAME
@@ -47,7 +49,8 @@ class CrashFile:
             )
 
     def watch(self) -> None:
-        """Forgets the last run, and records how this one ends."""
+        """Clears the previous run's record, and directs `faulthandler` to the file unless it is
+        enabled already."""
         mark = b""
         if faulthandler.is_enabled():
             mark = _UNWATCHED_AGAIN if self._found == _UNWATCHED else _UNWATCHED

@@ -136,7 +136,7 @@ def sync_path(path: str | os.PathLike[str]) -> None:
 
 
 def free_bytes(folder: str | os.PathLike[str]) -> int | None:
-    """What this process may still write there; None if the system does not tell."""
+    """The free space available to this process on the folder's file system; None if unknown."""
     try:
         told = os.statvfs(folder)
     except OSError:
@@ -145,7 +145,7 @@ def free_bytes(folder: str | os.PathLike[str]) -> int | None:
 
 
 def volume_bytes(folder: str | os.PathLike[str]) -> int:
-    """The size of its file system; 0 if the system does not tell."""
+    """The total size of the folder's file system; 0 if unknown."""
     try:
         told = os.statvfs(folder)
     except OSError:
@@ -202,7 +202,7 @@ class DiskFile:
         return os.fstat(self._descriptor).st_size
 
     def shorten(self, nbytes: int) -> None:
-        """Cuts off what lies beyond this size, durably."""
+        """Truncates the file to `nbytes` and syncs it, if it is longer."""
         if self.size() > nbytes:
             os.ftruncate(self._descriptor, nbytes)
             self.sync()

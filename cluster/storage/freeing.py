@@ -29,7 +29,7 @@ def close_file(file: FileIO) -> None:
 
 
 def delete_file(path: Path) -> None:
-    """Removes the name of a file at once, and leaves its space to `close_file`."""
+    """Unlinks a file at once; the space of a large file is freed in a background thread."""
     held: FileIO | None = None
     with suppress(OSError):
         held = path.open("rb", buffering=0)

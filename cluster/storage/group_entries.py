@@ -16,8 +16,8 @@ ENTRY_OVERHEAD_BYTES: Final = 160
 
 _NO_LIMIT: Final = 1 << 62
 _UNAPPLIED_TAILS: Final = 3
-"""Entries that are not applied may take this multiple of the memory. Reading them back would
-make a replica that is behind fall further behind."""
+"""Unapplied entries may take this multiple of the cache's size limit. Reading them back from disk
+would make a lagging replica fall further behind."""
 
 
 class RaftLogEntries:
@@ -39,13 +39,16 @@ class RaftLogEntries:
     def __init__(self, reader: LogReader, *, tail_bytes_max: int) -> None:
         self.runs = RaftTermRanges()
         self.applied_index = _NO_LIMIT
-        """Later entries will be read soon."""
+        """The last applied entry. Later entries will be read soon, so they stay cached longer."""
         self.configurations: list[RaftLogEntry] = []
         """The configuration entries, so that a start need not read the log again for them."""
         self._reader = reader
         self._tail: list[RaftLogEntry] = []
+        """The cached entries: contiguous from `_tail_first` to the end of the log, and including
+        all that are not durable."""
         self._tail_first = 1
         self._tail_bytes = 0
+        """The size of the data in `_tail`, plus `ENTRY_OVERHEAD_BYTES` per entry."""
         self._tail_bytes_max = tail_bytes_max
         self._old_until = 0
         self._index = EntryIndex()
@@ -56,8 +59,8 @@ class RaftLogEntries:
         return self._index.first_sequence
 
     def add(self, entry: RaftLogEntry, offset: int) -> None:
-        """Add the next entry, whose term `runs` knows already; `offset` is that of its data among
-        the records of the open batch."""
+        """Append an entry whose term is already recorded in `runs`. `offset` is the position of its
+        data among the records of the open WAL batch."""
         self._tail.append(entry)
         nbytes = len(entry.data)
         if nbytes and entry.data[0] == CONFIGURATION_KIND:
@@ -66,7 +69,8 @@ class RaftLogEntries:
         self._index.add(offset, entry.data)
 
     def place(self, records: WalLocation) -> None:
-        """Note where the records of the open batch begin."""
+        """Fix the disk positions of the newest entries, whose batch's records begin at
+        `records`."""
         self._index.place(records)
 
     def truncate_from(self, index: int) -> None:
@@ -84,7 +88,7 @@ class RaftLogEntries:
         self._index.truncate_from(index)
 
     def forget_until(self, base_index: int, base_term: int) -> None:
-        """Drop the entries up to and including `base_index`, which must all be placed."""
+        """Drop the entries up to and including `base_index`, which must all have disk positions."""
         self.runs.forget_until(base_index, base_term)
         self.configurations = [each for each in self.configurations if each.index > base_index]
         self._index.forget_before(base_index + 1)
@@ -129,7 +133,7 @@ class RaftLogEntries:
         self._tail_first += count
 
     def evict_old(self, durable_index: int) -> None:
-        """See `GroupLog.evict_old`."""
+        """Drop from memory the applied entries that were already durable at the previous call."""
         self._evict_until(min(self._old_until, durable_index, self.applied_index))
         self._old_until = durable_index
 

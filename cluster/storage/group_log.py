@@ -64,12 +64,21 @@ class GroupLog:
         self, group_id: int, buffer: LogBuffer, reader: LogReader, *, tail_bytes_max: int
     ) -> None:
         self.group_id = group_id
-        self.base_index = self.base_term = 0  # the last entry of the snapshot, 0 without one
-        self.first_index = 1  # always `base_index + 1`
+        self.base_index = self.base_term = 0
+        """Index and term of the last compacted entry, which a checkpoint or snapshot covers; 0 in a
+        new log. Invariant: base_index <= last_index, and base_index <= commit."""
+        self.first_index = 1
+        """The index of the first entry; always base_index + 1."""
         self.last_index = self.last_term = self.durable_index = 0
+        """`durable_index` is the last entry that is synced and was not truncated since. Invariant:
+        durable_index <= last_index; it is below `base_index` only until a reset is durable."""
         self._hard_state = self._sealed_hard_state = self._durable_hard_state = (0, 0, 0)
+        """(term, vote, commit): the latest, the last handed to the writer, and the last synced.
+        Until a `drop`, the term never decreases, and a vote never changes within its term."""
         self._hard_state_lsn = 0
-        self._sealed_index = 0  # the last index that the current or last ticket covers
+        self._sealed_index = 0
+        """What `durable_index` becomes when the current WAL write completes; at most
+        `last_index`."""
 
         self._buffer = buffer
         self._entries = RaftLogEntries(reader, tail_bytes_max=tail_bytes_max)
@@ -130,8 +139,8 @@ class GroupLog:
         self._hard_state_lsn = self._buffer.lsn
 
     def note_commit(self, commit: int) -> None:
-        """Record `commit` in the next batch, which is not written for this alone; ignored if not
-        higher."""
+        """Raise the commit index. It is written with the next WAL batch, but triggers no write
+        itself."""
         if commit > self.commit:
             self._buffer.note_commit(self)
             self._set_commit(commit)
@@ -202,7 +211,7 @@ class GroupLog:
 
     @property
     def move_bytes_max(self) -> int:
-        """Limit of the entries of `move_to_end`, with their headers."""
+        """The maximum size of the entries that `move_to_end` can move, including their headers."""
         return self._buffer.batch_bytes_max - TRUNCATE.size
 
     def move_to_end(self, base_index: int) -> bool:
@@ -274,17 +283,18 @@ class GroupLog:
     # The buffer and the log call these in this order, for each group in a batch or ticket.
 
     def on_placed(self, records: WalLocation) -> None:
-        """Note that the records since the last call are in a batch whose records begin there."""
+        """Note that the records buffered since the last call are in a batch whose records begin at
+        the WAL position `records`."""
         self._entries.place(records)
         self.head = self._make_head()
 
     def on_sealed(self) -> None:
-        """Note that a ticket covers all records so far."""
+        """Note that all records buffered so far belong to the WAL write that is starting."""
         self._sealed_index = self.last_index
         self._sealed_hard_state = self._hard_state
 
     def on_synced(self) -> None:
-        """Note that the last sealed ticket is durable."""
+        """Advance the durable index and hard state after a WAL write was synced."""
         # A truncation or reset since the seal has lowered `_sealed_index`: the disk has the entries
         # that were dropped, but not their replacements.
         self.durable_index = self._sealed_index

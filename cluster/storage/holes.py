@@ -23,22 +23,24 @@ if TYPE_CHECKING:
 _KEEP_SIZE_AND_PUNCH_HOLE: Final = 3
 _RUN_PAGES_MAX: Final = 2048
 _RUNS_MIN: Final = 256
-"""Of one step, which may have used up its time in reading a large commit's list of free pages."""
+"""The minimum number of holes that one step punches, even if reading a large free list has used up
+its time."""
 _LIBC: Final = ctypes.CDLL(None, use_errno=True) if IS_LINUX else None
 
 
 class HolePuncher:
-    """Those of one state. Use it between commits, in their thread."""
+    """Punches holes for the free pages of one state file. Use it between commits, in the thread
+    that commits."""
 
     def __init__(self, tables: Tables, file: Path) -> None:
         self._tables = tables
         self._file = file
         self._after = 0, 0
-        """The transaction and the page up to which the present pass has come."""
+        """The cursor of the current pass over the free list: a transaction id and a page number."""
 
     def punch(self, has_time: Callable[[], bool]) -> bool:
-        """Continues a pass over the free pages; true at its end. Raises `CorruptState` and OSError,
-        with EOPNOTSUPP where there are no holes."""
+        """Continues punching holes for free pages; true when the pass is complete. Raises
+        `CorruptState` and OSError, with EOPNOTSUPP if holes are not supported."""
         page_bytes = self._tables.env.stat()["psize"]
         runs = 0
         with self._file.open("r+b", buffering=0) as file:

@@ -27,7 +27,7 @@ DAMAGE = (
     lmdb.VersionMismatchError,
 )
 DISK_ERRORS = (DiskFailed, OSError, lmdb.Error)
-"""What a write to a store raises for other reasons than its content."""
+"""The exceptions of a store write that come from the disk or LMDB, not from the written data."""
 _FULL_CODES = (*NO_SPACE, errno.EFBIG)
 # LMDB gives these error codes as text only.
 _FULL = [os.strerror(code) for code in _FULL_CODES]
@@ -65,7 +65,8 @@ def no_address_space(file: Path) -> OSError:
 
 
 def _has_capacity(folder: Path) -> bool:
-    """Whether a file of 1 MiB fits there, as far as can be told."""
+    """Whether a trial file of 1 MiB fits into `folder`; true if it fails for another reason than
+    space."""
     path = folder / "room.tmp"
     try:
         with path.open("wb", buffering=0) as file:

@@ -23,7 +23,7 @@ _OVERFLOW: Final = 4
 _IN_OVERFLOW: Final = 1
 """The flag of a row whose value has its own pages."""
 IS_TABLE: Final = 2
-"""The flag of the rows of the main database."""
+"""The flag of a row in LMDB's main database, which describes a table."""
 
 _FORMAT: Final = bytes.fromhex("dec0efbe01000000")
 _HEADER_BYTES: Final = 16
@@ -54,7 +54,7 @@ class BTreeRecord(NamedTuple):
 
 
 class MetaPage(NamedTuple):
-    """One committed version of the file."""
+    """An LMDB meta page: the roots of one committed version of the file."""
 
     transaction: int
     page_count: int
@@ -71,7 +71,8 @@ def tree_of(record: bytes) -> BTreeRecord:
 
 
 def read_meta(descriptor: int, offset: int) -> MetaPage | None:
-    """None for another format, and while a commit overwrites it. Raises OSError."""
+    """Parses the meta page at `offset`. None if it has another format, or a commit is overwriting
+    it. Raises OSError."""
     data = os.pread(descriptor, _META.size, offset)
     if len(data) < _META.size or data != os.pread(descriptor, _META.size, offset):
         return None
@@ -107,7 +108,7 @@ class Page:
         self.number, self._data, self._offsets = number, data, offsets
         self.keys: list[bytes] = []
         self.sizes: list[int] = []
-        """Of the values; in a branch, the page numbers of the children."""
+        """In a leaf, the size of each value; in a branch, the page number of each child."""
         self.large: dict[int, int] = {}
         """The first overflow page, by the position of its row."""
         ends = self._read_nodes(kind, row_flags)
@@ -119,7 +120,7 @@ class Page:
         return self._data[start : start + self.sizes[position]]
 
     def _read_nodes(self, kind: int, row_flags: int) -> list[int]:
-        """Returns where each one ends."""
+        """Parses the page's B-tree nodes, and returns the end offset of each."""
         data, keys, sizes = self._data, self.keys, self.sizes
         ends: list[int] = []
         for offset in self._offsets:
@@ -142,8 +143,9 @@ class Page:
 
 
 class PageFile:
-    """Open until it is dropped, since a check may be abandoned at any row. Its methods raise
-    `CorruptState`, also for a page that the disk cannot read."""
+    """Reads pages from an LMDB file, which stays open until this object is collected, since a check
+    may be abandoned at any row. Its methods raise `CorruptState`, also for a page that the disk
+    cannot read."""
 
     def __init__(self, path: Path, page_bytes: int) -> None:
         descriptor = self._descriptor = os.open(path, os.O_RDONLY)

@@ -237,7 +237,8 @@ class LmdbStore:
         self.is_merging = False
         """Whether the file may have pending changes. It is then neither written nor copied."""
         self.is_between_slices = False
-        """Whether the last commit may have only a part of a store; see `begin_slices`."""
+        """Whether a sliced flush is in progress, so that the last commit may be incomplete; see
+        `begin_slices`."""
         self._whole_for_copy: lmdb.Transaction[bytes] | None = None
         self._pending: Overlay | None = None
         self._merge_count = 0
@@ -319,11 +320,13 @@ class LmdbStore:
 
     @property
     def is_complete(self) -> bool:
-        """Whether the tables of the last commit are a state."""
+        """Whether the last commit is a consistent state: no merge or sliced flush is in
+        progress."""
         return not self.is_merging and not self.is_between_slices
 
     def pin(self) -> PinnedLmdbSnapshot:
-        """The last commit, for other threads. It is closed with the store at the latest."""
+        """Opens a read-only view of the last commit for other threads. It is closed with the store
+        at the latest."""
         assert self.is_complete, "cannot pin the state for copying while its tables are incomplete"
         self._pinned = [each for each in self._pinned if not each.is_closed]
         self._pinned.append(PinnedLmdbSnapshot(self._tables))
@@ -335,8 +338,9 @@ class LmdbStore:
         self._env.close()
 
     def check_pages(self, budget: int | None) -> str | None:
-        """Before the first read; see `start_check`. Returns damage that is limited to some keys,
-        for which verified transactions then raise. Raises `CorruptState` for other damage."""
+        """Checks the file's pages before the first read; see `start_check`. Returns a description
+        of damage that is limited to some keys, whose verified reads then fail. Raises
+        `CorruptState` for other damage."""
         walk = self._tables.walk(self._env.info()["last_txnid"])
         if walk is None:
             return None
@@ -362,12 +366,13 @@ class LmdbStore:
 
     @property
     def can_slice(self) -> bool:
-        """Only a checkpoint can undo the slices after a crash."""
+        """Whether a flush may be split into several commits. That needs a checkpoint, to undo a
+        partial flush after a crash."""
         return self.checkpoints.has_any and not self.is_merging and not self._trust.is_disowned
 
     def begin_slices(self) -> None:
-        """Until `write` has committed, reads, copies and checkpoints get the present state, and not
-        what `write_slice` commits. Raises OSError."""
+        """Begins a flush in several commits. Until `write` commits the last, reads, copies and
+        checkpoints see the current state, without what `write_slice` commits. Raises OSError."""
         assert self.checkpoints.has_any, "this state must be stored in one commit"
         self.read()
         self.checkpoints.begin_slices()
@@ -379,7 +384,7 @@ class LmdbStore:
         return _WriteTxnContext(self, self._tables, is_slice=True)
 
     def end_slices(self) -> None:
-        """Called by a write transaction whose commit has left a whole state."""
+        """Ends a sliced flush, if any. Called after a commit that leaves a consistent state."""
         if self.is_between_slices:
             self.checkpoints.end_slices()
             with self._copies_lock:
@@ -389,7 +394,7 @@ class LmdbStore:
                 unused.abort()
 
     def undo_slices(self) -> bool:
-        """Returns to the moment after `begin_slices`, which frees the space of the slices. False,
+        """Rolls back the commits since `begin_slices`, which frees their disk space. Returns false,
         without an effect, while the state is read or copied, or its checkpoint is older. Raises
         `DiskFailed`."""
         with self._copies_lock:
@@ -412,7 +417,8 @@ class LmdbStore:
         return True
 
     def write_pending(self, changes: Overlay, yield_points: YieldPoints) -> None:
-        """Commits changes in little space; see `pending_changes`. Raises `StoreFull`."""
+        """Commits changes in compressed form, to be merged into the tables later; see
+        `pending_changes`. Raises `StoreFull`."""
         writer = self.write()
         self.is_merging = True  # Before the commit, for `copy_to`.
         try:
@@ -425,7 +431,7 @@ class LmdbStore:
 
     def load_pending(self) -> None:
         """Makes reads show the pending changes of a file that was just opened. Raises
-        `CorruptState`, also if it has only a part of a store."""
+        `CorruptState`, also for a partly committed flush."""
         with self.read() as txn:
             refuse_unfinished(txn)
             pending = pending_changes.read_parts(verified_reads(txn))
@@ -433,8 +439,9 @@ class LmdbStore:
             self._set_pending(pending)
 
     def merge_some(self) -> bool:
-        """Merges a few parts; true after the last. After half of the free space it waits for a
-        checkpoint, which frees the replaced pages. Raises `StoreFull`."""
+        """Merges a few parts of the pending changes; true when none is left. After using half of
+        the free disk space it waits for a checkpoint, which frees the replaced pages. Raises
+        `StoreFull`."""
         if self.checkpoints.is_current:
             self._free_bytes_min = self._free_bytes() // 2
         for _ in range(_PARTS_PER_STEP):
@@ -443,7 +450,8 @@ class LmdbStore:
         return not self.is_merging
 
     def merge_all(self) -> None:
-        """In place of `load_pending`, for a copy without checkpoints, which may be damaged."""
+        """Merges all pending changes at once. It replaces `load_pending` for a copy without
+        checkpoints, which may be damaged."""
         with self.read() as txn:
             pages = txn.stored_rows() if isinstance(txn, LmdbReadTransaction) else None
             refuse_unfinished(txn if pages is None else pages)
@@ -453,7 +461,8 @@ class LmdbStore:
 
     @property
     def merge_needs_checkpoint(self) -> bool:
-        """A merge replaces pages without a new applied index."""
+        """Whether a checkpoint is needed to free the pages that a merge has replaced, although the
+        applied index is unchanged."""
         return self._merge_count > 0 and not self.checkpoints.is_current
 
     def _merge_part(self) -> None:
@@ -496,7 +505,8 @@ class LmdbStore:
 
     @property
     def key_bytes(self) -> int:
-        """The same for keys, elements and runs, of which entries read random rows."""
+        """Size of the pages of the tables that commands read at random: keys, collection elements
+        and runs."""
         if self._key_bytes is None:
             try:
                 self._key_bytes = self._tables.live_bytes(_KEY_TABLES)
@@ -546,7 +556,8 @@ class LmdbStore:
         self._close_env()
 
     def close(self) -> None:
-        """Ends with a checkpoint; a store without any is synced and marked as clean.
+        """Takes a final checkpoint and closes the store. A store without checkpoints is synced and
+        marked as clean instead.
 
         If that fails, or between slices, the next start finds it as after a power cut.
         """
@@ -620,8 +631,8 @@ class LmdbStore:
             raise CorruptState(f"LMDB: {error}") from error
 
     def lengthen(self) -> None:
-        """Called after a commit. LMDB does not write free pages, also at the end of the file;
-        `_check_length` relies on the length."""
+        """Extends the file to its last page after a commit, and updates the size estimates. LMDB
+        does not write trailing free pages, but `_check_length` relies on the length."""
         used, self._live_bytes, self._key_bytes = self.used_bytes, None, None
         self.checkpoints.committed(used - self._length)
         self._length = used
@@ -630,8 +641,8 @@ class LmdbStore:
                 os.truncate(self._file, used)
 
     def _sync(self) -> None:
-        """Callable in any thread. Raises SyncFailed, also after an earlier failure: the kernel
-        reports lost writes only once."""
+        """Syncs the state file; callable in any thread. Raises SyncFailed, also after an earlier
+        failure: the kernel reports lost writes only once."""
         with self._sync_lock:
             if self._sync_error is None:
                 try:

@@ -35,12 +35,13 @@ class Tables:
         self.databases = [self._find(table) for table in Table]
 
     def move_to(self, env: lmdb.Environment) -> None:
-        """Continues with the same file, which was reopened."""
+        """Switches to a reopened environment of the same file."""
         self.env = env
         self.databases = [self._find(table) for table in Table]
 
     def walk(self, transaction: int) -> TreeWalker | None:
-        """None for a file of an unknown format. Raises OSError."""
+        """A walker over the B-trees of the commit `transaction`; None for a file of an unknown
+        format. Raises OSError."""
         path = Path(self.env.path())
         file = PageFile(path / "data.mdb" if path.is_dir() else path, self.env.stat()["psize"])
         metas = file.metas()
@@ -79,7 +80,7 @@ class Tables:
 
 
 class LmdbReadTransaction(FileReadTransaction):
-    """Reads one state as LMDB gives it."""
+    """A read transaction on LMDB, without checksum verification."""
 
     __slots__ = ("_cursors", "_databases", "_tables", "_txn")
 
@@ -160,7 +161,7 @@ class LmdbWriteTransaction(LmdbReadTransaction):
 
 
 class _VerifiedTransaction(WriteTransaction):
-    """See `cluster.state.store.verified_reads`."""
+    """A transaction that verifies row checksums; see `cluster.state.store.verified_reads`."""
 
     __slots__ = ("_opened", "_txn")
 

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 NAMES: Final = [table.name.lower().encode() for table in Table]
-"""Of the tables in the main database."""
+"""The names of the tables in LMDB's main database, in the order of `Table`."""
 END: Final = b"\xff" * 512
 """Sorts after every key."""
 _DEPTH_MAX: Final = 32
@@ -41,19 +41,19 @@ _RECENT_PAGES: Final = 64
 
 
 class TreeWalker:
-    """Goes through the trees of one version, each at most once as a whole. Raises
-    `CorruptState`."""
+    """Traverses and checks the B-trees of one commit. Each tree may be traversed in full only once,
+    as its pages are marked as used. Raises `CorruptState`."""
 
     def __init__(self, file: PageFile, meta: MetaPage | None) -> None:
         self.file = file
         self.meta = meta
         self._page_count = file.page_count if meta is None else meta.page_count
         self._used: dict[int, int] = {}
-        """A bit for each page, in groups of 256."""
+        """A bitmap of the visited pages, in groups of 256."""
         self._recent: dict[tuple[int, int], Page] = {}
 
     def tables(self) -> dict[bytes, BTreeRecord]:
-        """The content of the main database."""
+        """The B-tree record of each table by name, from LMDB's main database."""
         if self.meta is None:
             raise CorruptState("a meta page is damaged")
         trees: dict[bytes, BTreeRecord] = {}
@@ -105,7 +105,8 @@ class TreeWalker:
         check_counts(tree, rows, overflows)
 
     def leaves_from(self, tree: BTreeRecord, start: bytes) -> Iterator[Page]:
-        """May be called many times, and counts nothing."""
+        """Yields the leaves of a tree from the key `start` on. It marks no pages as used, so it may
+        be called repeatedly."""
         for number, low, high in self.places(tree, start):
             yield self.leaf(number, low, high)
 
@@ -115,7 +116,7 @@ class TreeWalker:
         return leaf
 
     def overflows(self, leaf: Page) -> list[int]:
-        """The pages of its large values."""
+        """The numbers of the overflow pages that hold a leaf's large values."""
         numbers: list[int] = []
         for position, first in leaf.large.items():
             numbers += range(first, first + self.file.overflow_pages(first, leaf.sizes[position]))
@@ -209,12 +210,13 @@ def _check_order(number: int, keys: list[bytes], low: bytes, high: bytes) -> Non
 
 
 def _to_byte_order(page: Page) -> None:
-    """The keys of the free list are little-endian numbers of transactions."""
+    """Reverses the keys of a free-list page, little-endian transaction ids, so that they sort as
+    bytes."""
     page.keys = [key[::-1] for key in page.keys]
 
 
 def free_pages(leaf: Page, value: bytes) -> list[int]:
-    """The value is a count, then as many page numbers in descending order."""
+    """Decodes a row of the free list: a count, then that many page numbers in descending order."""
     end = 8 + 8 * int.from_bytes(value[:8], "little")
     if end > len(value):
         raise bad_page(leaf.number, "has a damaged list of free pages")

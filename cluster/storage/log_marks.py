@@ -33,18 +33,19 @@ _FIRST_PEER_SLOT: Final = 2
 
 
 class WalSyncPosition(NamedTuple):
-    """What a node has reported of its log, in batch numbers."""
+    """How far a node has reported its WAL to be synced, in batch numbers."""
 
     incarnation: bytes
     start_id: int
     """Random for each start of the node."""
     first: int
-    """The last batch that this start has found."""
+    """The last batch that the node's WAL had when the node started."""
     last: int
 
 
 class WalSyncPositions:
-    """Without a `file` they are kept in memory. `location` differs in a copy of the file."""
+    """The synced WAL positions of this node and its peers, kept in `file`, or only in memory
+    without one. `location` identifies the file's inode, to detect a copied directory."""
 
     def __init__(self, file: File | None, location: int = 0) -> None:
         self._file = file
@@ -57,7 +58,8 @@ class WalSyncPositions:
         self.batch: int = end[1]
         self.sequence: int = end[2]
         self.segment_bytes: int = end[3]
-        """The last synced batch of this node, its segment, and the size of that."""
+        """The size of the segment `sequence`, which holds `batch`, this node's last synced
+        batch."""
         self._accepted_location: int = directory[1]
         self.reported_batch: int = directory[2]
         """Unless 0, a batch that a peer knows of, and that this directory has lost."""
@@ -80,7 +82,7 @@ class WalSyncPositions:
             self._write(_DIRECTORY_SLOT, b"", self._location, self.reported_batch, 0)
 
     def note_synced(self, batch: int, sequence: int, segment_bytes: int) -> None:
-        """Called by the thread that has synced the log."""
+        """Records this node's last synced batch. Called by the thread that has synced the log."""
         self.batch, self.sequence, self.segment_bytes = batch, sequence, segment_bytes
         self._write(_END_SLOT, b"", batch, sequence, segment_bytes)
 
@@ -89,7 +91,8 @@ class WalSyncPositions:
         self._write(_DIRECTORY_SLOT, b"", self._accepted_location, batch, 0)
 
     def note_peer(self, mark: WalSyncPosition) -> None:
-        """Beyond `PEERS_MAX`, it replaces the mark that has been unchanged for the longest time."""
+        """Records a peer's synced position. Beyond `PEERS_MAX` peers, the least recently updated is
+        evicted."""
         key = mark.incarnation
         if self.peers.pop(key, None) is None:
             if len(self.peers) >= PEERS_MAX:
@@ -101,7 +104,7 @@ class WalSyncPositions:
         self._write(self._slots[key], key, mark.start_id, mark.first, mark.last)
 
     def sync(self) -> None:
-        """Blocks; may run in any thread."""
+        """Syncs the file of positions if it has changed. Blocks; may run in any thread."""
         if self._file is not None and self.is_dirty:
             self.is_dirty = False
             try:
@@ -132,7 +135,8 @@ class WalSyncPositions:
 
 
 def open_marks(data_dir: Path) -> WalSyncPositions:
-    """Creates the file if it is missing and the disk has space. Raises OSError."""
+    """Opens `log.marks`, creating it if necessary. If the disk is too full for that, positions stay
+    in memory. Raises OSError."""
     try:
         descriptor = os.open(data_dir / MARKS_FILE, os.O_RDWR | os.O_CREAT, 0o600)
     except OSError as error:
@@ -156,7 +160,7 @@ def marked_batch(data_dir: Path) -> int:
 
 
 def _unpack(data: bytes, slot: int) -> tuple[bytes, int, int, int]:
-    """A missing or damaged slot is empty."""
+    """Decodes one slot of `log.marks`. A missing or damaged slot yields an empty key and zeros."""
     start = slot * _SLOT_BYTES
     fields = data[start : start + _FIELDS.size]
     crc = data[start + _FIELDS.size : start + _SLOT_BYTES]

@@ -18,13 +18,15 @@ _PATHS_MAX: Final = 8192
 
 
 class LongRowVerifier:
-    """Remembers the CRC of the pieces above each child id. A lookup passes them on its way down."""
+    """Verifies the rows of long keys, which are stored as a trie of key pieces. It caches the CRC
+    of the path to each trie node (child id) that a lookup passes."""
 
     def __init__(self) -> None:
         self._paths: dict[bytes, int] = {}
 
     def note(self, table: Table, key: bytes, value: bytes) -> None:
-        """Called with rows that are read or written."""
+        """Caches the path CRC of the child that an inner trie row points to. Called for rows that
+        are read or written."""
         if not _is_inner(table, key):
             return
         child = unseal(table, key, value)
@@ -37,8 +39,9 @@ class LongRowVerifier:
             self._paths[child] = crc32(key[-PIECE_BYTES:], above)
 
     def verify(self, txn: ReadTransaction, key: bytes, value: bytes, sought: bytes) -> bool:
-        """For a row that a search for `sought` has met. False if it belongs below another child id,
-        whose path is unknown. Raises `CorruptState`."""
+        """Verifies the checksum of a row that a search for `sought` has found. Returns false if
+        that is impossible, since the path to the row's trie node is unknown. Raises
+        `CorruptState`."""
         if not _ID_BYTES <= len(key) < _INNER_BYTES:
             unseal(Table.LONG, key, value)
             return True
@@ -55,7 +58,8 @@ class LongRowVerifier:
         return True
 
     def _find_path(self, txn: ReadTransaction, child: bytes) -> int | None:
-        """Reads both tables."""
+        """Computes the CRC of the path to the trie node `child` by scanning LONG and KV; None if no
+        path is found."""
         for table in (Table.LONG, Table.KV):
             for key, value in txn.scan(table, b""):
                 if _is_inner(table, key) and unseal(table, key, value) == child:

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 class PlaceholderStore(ReadTransaction):
-    """A `Store` that has nothing but a level. Its replica must be stopped from the start."""
+    """A read-only `Store` that contains only the feature level. Its replica must never run."""
 
     def __init__(self, level: int, damage: str) -> None:
         self.damage = damage
@@ -32,7 +32,7 @@ class PlaceholderStore(ReadTransaction):
         raise CorruptState(self.damage)
 
     def close(self) -> None:
-        """It has no files."""
+        """Does nothing: the placeholder has no files."""
 
     def get(self, table: Table, key: bytes) -> bytes | None:
         return self._level_row if table == Table.META and key == LEVEL_KEY else None

@@ -33,13 +33,15 @@ _TABLES: Final = list(Table)
 
 
 def saves_space(changes: Overlay) -> bool:
-    """Whether they fill several parts, with rows that are smaller than a page on average."""
+    """Whether `changes` would take less space as compressed parts: they fill several parts, and
+    their rows are smaller than a page on average."""
     count = sum([len(changes.changed(table)) for table in _TABLES])
     return count > _PART_ROWS and changes.nbytes < count * _ROW_BYTES_MAX
 
 
 def write_parts(txn: WriteTransaction, changes: Overlay, yield_points: YieldPoints) -> Overlay:
-    """Returns what `read_parts` would."""
+    """Writes `changes` as compressed rows of META. Returns an overlay that shows them, as
+    `read_parts` does."""
     pending = Overlay(txn)
     for number, part in enumerate(_split(changes, yield_points)):
         key = _PREFIX + number.to_bytes(4, "big")
@@ -49,8 +51,8 @@ def write_parts(txn: WriteTransaction, changes: Overlay, yield_points: YieldPoin
 
 
 def read_parts(txn: ReadTransaction) -> Overlay | None:
-    """An overlay that shows the merged state, above the tables at this or any later step of the
-    merge. None if there are no parts."""
+    """Loads the pending changes into an overlay, which shows the merged state at this or any later
+    step of the merge. None if nothing is pending."""
     pending = Overlay(txn)
     for key, row in _stored(txn):
         _add(pending, key, _decode(key, row))
@@ -62,7 +64,8 @@ def has_parts(txn: ReadTransaction | RawRowScanner) -> bool:
 
 
 def merge_part(txn: WriteTransaction) -> bool:
-    """Merges and deletes the first part; true if others are left."""
+    """Merges the first part of the pending changes into the tables, and deletes it; true if more
+    parts are left."""
     part_key, row = next(_stored(txn))
     for table, key, value in _decode(part_key, row):
         if value is None:
@@ -102,8 +105,8 @@ def _split(changes: Overlay, yield_points: YieldPoints) -> Iterator[list[Change]
 
 
 def _in_order(changes: Overlay, yield_points: YieldPoints) -> Iterator[Change]:
-    """Sorted, so that a part copies few pages. Deletes come first: they make space, and the old
-    rows of a long key would fail verification beside its new ones."""
+    """Yields the changes in key order, so that merging a part copies few pages. Deletes come first:
+    they free space, and the old rows of a long key would fail verification beside its new ones."""
     keys = [sort_resting(changes.changed(table), yield_points) for table in _TABLES]
     for is_delete in (True, False):
         for number, table in enumerate(_TABLES):

@@ -24,8 +24,9 @@ _READ_BYTES: Final = 1 << 20
 
 
 class PinnedLmdbSnapshot:
-    """The last commit. LMDB reuses no pages until `close`, which any thread may call. Use one of
-    the other methods at a time. Their futures fail with `CorruptState` or OSError."""
+    """A read-only view of a state's last commit. LMDB reuses no pages until `close`, which any
+    thread may call. The other methods must not overlap; their futures fail with `CorruptState` or
+    OSError."""
 
     def __init__(self, tables: Tables) -> None:
         self.is_closed = False
@@ -45,8 +46,8 @@ class PinnedLmdbSnapshot:
         return self._threads.submit(self._measure)
 
     def read(self, count: int) -> bytes:
-        """The next bytes of the copy; nothing at its end, after which it begins again. Raises
-        OSError."""
+        """Reads the next bytes of a compacted copy of the state. Returns b"" at the end; the next
+        call starts a new copy. Raises OSError."""
         with self._lock:
             self._raise_if_closed()
             if self._copy is None:
@@ -85,7 +86,8 @@ class PinnedLmdbSnapshot:
             os.close(descriptor)
 
     def _end_copy(self) -> BaseException | None:
-        """An unfinished copy ends at the closed pipe."""
+        """Closes the pipe, which aborts an unfinished copy, and returns the copying thread's error,
+        if any."""
         copy, self._copy = self._copy, None
         if copy is None:
             return None

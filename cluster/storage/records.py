@@ -29,7 +29,7 @@ HARD_STATE: Final = struct.Struct("<BHQHQ")  # kind, group, term, voted for, com
 COMMIT: Final = struct.Struct("<BHQ")  # kind, group, commit
 BASE: Final = struct.Struct("<BHQQ")  # kind of compaction or reset, group, base index, base term
 DROP: Final = struct.Struct("<BH")  # kind, group
-HEAD: Final = struct.Struct("<BHQHQQQQQ")  # kind, then the fields of GroupHead
+HEAD: Final = struct.Struct("<BHQHQQQQQ")  # kind, then the fields of RaftGroupHeader
 _OLD_HEAD: Final = struct.Struct("<BHQHQQQQ")  # the same with the first index instead of the base
 
 COMMANDS_KIND: Final = 0

@@ -12,12 +12,14 @@ if TYPE_CHECKING:
 
 
 class WalReplayGroupLog(GroupLog):
-    """`WalReplayer` calls one of its methods for each record."""
+    """A `GroupLog` that can be rebuilt from the WAL: `WalReplayer` calls a `restore_*` method for
+    each record."""
 
     __slots__ = ()
 
     def restore_head(self, head: RaftGroupHeader) -> None:
-        """Begin with the state in the oldest segment's head; the entries before it are deleted."""
+        """Initialize the log from the group's header in the oldest segment; earlier entries are no
+        longer on disk."""
         self._hard_state = (head.term, head.voted_for, head.commit)
         self._start_over(head.base_index, head.base_term)
         self._entries.skip_until(head.last_index)
@@ -25,8 +27,8 @@ class WalReplayGroupLog(GroupLog):
         self._learn_last_term(head.last_term)
 
     def restore_next_head(self, head: RaftGroupHeader) -> None:
-        """Check the head of a later segment; raises `BadRecord` if it contradicts the state so
-        far."""
+        """Check the group's header in a later segment; raises `BadRecord` if it contradicts the
+        replayed state."""
         if self._unknown_last and self.last_index == self._unknown_last:
             self._unknown_last = 0
             self._learn_last_term(head.last_term)
@@ -97,11 +99,11 @@ class WalReplayGroupLog(GroupLog):
         self._start_over(base_index, base_term)
 
     def restore_drop(self) -> None:
-        """Repeat a drop from the log."""
+        """Replay the deletion of the replica, which clears its log and hard state."""
         self._clear()
 
     def on_restored_batch(self, records: WalLocation) -> None:
-        """Note that all records of a batch, which begin there, were restored; they are durable."""
+        """Mark the records of a replayed batch, which begin at `records`, as durable."""
         self.on_placed(records)
         self.on_sealed()
         self.on_synced()

@@ -11,7 +11,7 @@ from typing import cast
 FIRST_FORMAT = 5
 """Format of the first release, which reads no other."""
 LEVEL_FORMAT = 6
-"""The same, but the content also has the level that a program must know: see
+"""The file format whose content also names the feature level that a reader must support: see
 `cluster/levels.py`."""
 
 Fsync = Callable[[int], None]

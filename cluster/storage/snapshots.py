@@ -54,7 +54,8 @@ class PendingSnapshot(Protocol):
     def applied_index(self) -> int: ...
 
     def publish(self, term: int) -> SnapshotInfo:
-        """Makes it the newest snapshot, synced; `term` is that of its last entry. Blocks."""
+        """Syncs the copy and makes it the newest snapshot. `term` is the term of its last entry.
+        Blocks."""
         ...
 
     def discard(self) -> None:
@@ -131,24 +132,27 @@ class Snapshots(Protocol):
 
     @property
     def is_staged(self) -> bool:
-        """Whether the newest snapshot, or a copy if it `is_kept`, is ready to become the state."""
+        """Whether the newest snapshot is verified, and copied if necessary, so that it can be
+        installed as the state."""
         ...
 
     def stage(self) -> None:
-        """Makes it ready. Blocks. Raises OSError and SnapshotDamaged."""
+        """Prepares the newest snapshot for installation: verifies it, and copies it unless it can
+        be moved. Blocks. Raises OSError and SnapshotDamaged."""
         ...
 
     def unstage(self) -> None:
-        """Deletes that copy, if there is one."""
+        """Undoes `stage`, and deletes the staged copy of the snapshot, if any."""
         ...
 
     def remove(self) -> None:
-        """Deletes the newest snapshot, which open sources can still read. Raises OSError."""
+        """Deletes the newest snapshot; transfers that have it open can still read it. Raises
+        OSError."""
         ...
 
 
 def ignore_level(_level: int) -> None:
-    """For snapshots outside of a data directory, which no older program can open."""
+    """A `note_level` callback that does nothing, for snapshots outside a data directory."""
 
 
 class DiskSnapshots:
@@ -167,7 +171,8 @@ class DiskSnapshots:
     ) -> None:
         self.check_rows = check_rows
         self._checked: SnapshotInfo | None = None
-        """Its rows are intact as long as its digest matches."""
+        """The snapshot whose rows were last verified. They are intact as long as its digest
+        matches."""
         self.folder = folder
         self.note_level = note_level
         self.is_kept = True
@@ -208,8 +213,8 @@ class DiskSnapshots:
 
     @property
     def is_movable(self) -> bool:
-        """Whether the newest snapshot may itself become the state, and so change. Restored
-        directories share theirs by hard links. Raises OSError."""
+        """Whether the newest snapshot can be renamed to become the state file: it is not kept, not
+        being sent, and not hard-linked, as it is among restored directories. Raises OSError."""
         latest = self.latest
         if self.is_kept or latest is None:
             return False
@@ -279,7 +284,7 @@ class DiskSnapshots:
 
 
 class PendingSnapshotFile:
-    """See `PendingSnapshot`."""
+    """A `PendingSnapshot` in a temporary file."""
 
     def __init__(self, snapshots: DiskSnapshots, path: Path, applied_index: int) -> None:
         self._snapshots = snapshots
@@ -298,7 +303,7 @@ class PendingSnapshotFile:
 
 
 class OutgoingSnapshotFile:
-    """See `OutgoingSnapshot`."""
+    """An `OutgoingSnapshot` that reads an open snapshot file."""
 
     def __init__(self, path: Path, info: SnapshotInfo) -> None:
         self.info = info
@@ -316,7 +321,7 @@ class OutgoingSnapshotFile:
 
 
 class IncomingSnapshotFile:
-    """See `IncomingSnapshot`."""
+    """An `IncomingSnapshot` that is written to a temporary file."""
 
     def __init__(self, snapshots: DiskSnapshots, path: Path, info: SnapshotInfo) -> None:
         self.info = info
@@ -366,7 +371,7 @@ def _parse(path: Path) -> SnapshotInfo | None:
 
 
 def _named(error: OSError, path: Path) -> OSError:
-    """The same error, with the file name and a remedy."""
+    """A copy of `error` with the file name, and a remedy if the disk is full."""
     advice = "; free space on this disk" if error.errno in NO_SPACE else ""
     return OSError(error.errno, f"{error.strerror}{advice}", os.fspath(path))
 
@@ -380,7 +385,7 @@ def _digest(path: Path) -> bytes:
 
 
 def _create_folder(folder: Path) -> None:
-    """Creates it durably, as the log drops entries that a snapshot in it has."""
+    """Creates the snapshot folder durably, as the log drops the entries that a snapshot covers."""
     missing = [path for path in (folder, *folder.parents) if not path.exists()]
     for path in reversed(missing):
         path.mkdir()

@@ -17,7 +17,8 @@ if TYPE_CHECKING:
 _log = logging.getLogger(__name__)
 
 NODE_BUDGET: Final = 2_000_000
-"""For all states of a node. A row or a child pointer costs 1, about half a microsecond."""
+"""The budget of the page check at startup, for all states of a node. A row or a child pointer costs
+1, about half a microsecond."""
 _PAGE_COST: Final = 32
 _TELL_EVERY_LEAVES: Final = 1 << 18
 
@@ -57,7 +58,8 @@ def _cost(tree: BTreeRecord) -> int:
 def _check_leaves(
     walk: TreeWalker, table: Table, tree: BTreeRecord, *, reads_values: bool
 ) -> list[DamagedRange]:
-    """A range includes two rows on either side, so that no cursor steps into the damaged leaf."""
+    """Checks a table's leaves, and returns the damaged key ranges. Each includes two rows on either
+    side, so that no cursor steps into a damaged leaf."""
     damaged: list[DamagedRange] = []
     before, lacking, rows = [b"", b""], 0, 0
     overflow_count = 0

@@ -37,19 +37,19 @@ _DATA, _LOCK = "data.mdb", "lock.mdb"
 
 
 def distrust(folder: Path) -> None:
-    """Makes the next opening discard the content, under any boot id."""
+    """Deletes a state's markers and checkpoint, so that it is discarded when it is next opened."""
     for name in (_CLEAN, _BOOT, checkpoint_file.NAME):
         (folder / name).unlink(missing_ok=True)
 
 
 def forget_boot(folder: Path) -> None:
-    """After the first checkpoint, from which on the boot id is ignored."""
+    """Deletes a state's boot id marker, which is ignored once the state has a checkpoint."""
     with suppress(OSError):
         (folder / _BOOT).unlink()
 
 
 def is_suspect(folder: Path) -> bool:
-    """Whether damage or a failure of the disk was seen in content that has a checkpoint."""
+    """Whether damage or a disk failure was recorded for a state that has a checkpoint."""
     return (folder / _SUSPECT).exists()
 
 
@@ -58,7 +58,7 @@ def needs_full_check(folder: Path) -> bool:
 
 
 def set_full_check(folder: Path, *, is_needed: bool) -> None:
-    """Whether every start has to check all pages, until one finds them intact."""
+    """Sets or clears the marker that makes every start check all pages of a state."""
     with suppress(OSError):
         if is_needed:
             (folder / _UNCHECKED).touch()
@@ -67,8 +67,8 @@ def set_full_check(folder: Path, *, is_needed: bool) -> None:
 
 
 def move_in(folder: Path, snapshot: Path) -> None:
-    """Makes a synced file the content, with a checkpoint. A crash leaves the file either here or
-    where it was. Raises OSError and SyncFailed."""
+    """Installs a synced snapshot as the state file by renaming it, with a checkpoint. A crash
+    leaves the file in either place. Raises OSError and SyncFailed."""
     record = checkpoint_file.record_of_copy(snapshot)
     _create(folder)
     delete_file(folder / _DATA)
@@ -80,12 +80,13 @@ def move_in(folder: Path, snapshot: Path) -> None:
 
 
 def killed_by(folder: Path) -> bool:
-    """Whether the last process that opened the content died in the block of `opening`."""
+    """Whether the previous process died while it was opening the state in `folder`."""
     return (folder / _OPENING).exists()
 
 
 def take_second_kill(folder: Path) -> bool:
-    """Whether the process before it did so too; true only once for that."""
+    """Whether two processes in a row died while opening the state. Clears the marker of the second
+    death."""
     is_second = (folder / _OPENING_AGAIN).exists()
     (folder / _OPENING_AGAIN).unlink(missing_ok=True)
     return is_second
@@ -93,7 +94,7 @@ def take_second_kill(folder: Path) -> bool:
 
 @contextmanager
 def opening(folder: Path) -> Generator[None]:
-    """Surrounds the opening and checking of a content, for `killed_by`.
+    """Keeps a marker file while a state is opened and checked, so that `killed_by` detects a crash.
 
     The mark is not synced: it outlives the process, and a crash of the operating system has its own
     rules.
@@ -111,7 +112,8 @@ def opening(folder: Path) -> Generator[None]:
 
 @contextmanager
 def outside_lmdb(folder: Path) -> Generator[None]:
-    """A long part of `opening` in which damage cannot end the process."""
+    """Removes the markers of `opening` during a long check that does not use LMDB, so that a kill
+    meanwhile is not blamed on damage."""
     marks = [folder / name for name in (_OPENING, _OPENING_AGAIN) if (folder / name).exists()]
     for mark in marks:
         mark.unlink()
@@ -122,7 +124,7 @@ def outside_lmdb(folder: Path) -> Generator[None]:
 
 
 class IntegrityMarkers:
-    """The files that tell whether the content of the directory is intact."""
+    """The marker files that record whether a state directory can be trusted at the next start."""
 
     def __init__(self, path: Path, boot_id: str | None) -> None:
         self._path = path
@@ -142,8 +144,8 @@ class IntegrityMarkers:
         *,
         moves_source: bool = False,
     ) -> None:
-        """Before LMDB opens: rolls the content back to its checkpoint. Without one, replaces
-        content that may not be intact, and records the boot id.
+        """Prepares the state file before LMDB opens it: rolls it back to its checkpoint. Without a
+        checkpoint, replaces a file that may not be intact, and records the boot id.
 
         `begin_anew` returns what replaces it, None for nothing; if it raises, the content stays. If
         a crash interrupts the replacement by `source`, the content counts as not intact.
@@ -180,8 +182,8 @@ class IntegrityMarkers:
             _write_synced(self._boot, self._boot_id or "")
 
     def revoke(self) -> None:
-        """Before the first write: from now on, the content is intact only under the same boot
-        id."""
+        """Removes the clean-shutdown marker before the first write. The state is then trusted only
+        under the same boot id."""
         if self._is_clean:
             self._clean.unlink()
             sync_path(self._path)
@@ -193,8 +195,8 @@ class IntegrityMarkers:
             _write_synced(self._clean, self._boot_id or "")
 
     def disown(self) -> None:
-        """The disk may have lost a part of the content, so the next start replaces it. With a
-        checkpoint it may be the only copy, and is replaced only if there is another one."""
+        """Records that the state may be damaged, so that the next start replaces it. A state with a
+        checkpoint may be the only copy, and is replaced only if it can be rebuilt."""
         self.is_disowned = True
         self._is_clean = False
         self._clean.unlink(missing_ok=True)
@@ -210,8 +212,8 @@ class IntegrityMarkers:
         checkpoint_file.roll_back(self._data, record)
 
     def _lost_writes(self) -> str | None:
-        """Whether the disk has failed to store what a former process wrote, which only a sync
-        tells, and only once."""
+        """Syncs the state file to learn whether writes of an earlier process were lost, which the
+        kernel reports only once. Returns the reason, or None."""
         try:
             sync_path(self._data)
         except (OSError, SyncFailed) as error:

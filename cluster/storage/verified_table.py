@@ -29,12 +29,13 @@ if TYPE_CHECKING:
 LARGE_BYTES: Final = 16 << 10
 _LARGE_ROWS_MAX: Final = 4096
 _RUN_ROWS: Final = 3
-"""Fewer rows in one gap are quicker one by one."""
+"""The minimum number of adjacent new rows for a bulk insert; fewer are faster one by one."""
 _unpack_crc: Final = Struct("<I").unpack_from
 
 
 class DamagedRange(NamedTuple):
-    """Keys from `low` up to `high` (exclusive) for which LMDB must not be asked."""
+    """The keys from `low` up to `high` (exclusive) around a damaged page, which LMDB must not
+    read."""
 
     table: Table
     low: bytes
@@ -43,7 +44,7 @@ class DamagedRange(NamedTuple):
 
 
 class VerificationState:
-    """What the transactions of one store have in common."""
+    """The verification caches and known damaged ranges that all transactions of a store share."""
 
     def __init__(self) -> None:
         self.long_rows = LongRowVerifier()
@@ -53,7 +54,8 @@ class VerificationState:
 
 
 class VerifiedTable:
-    """Belongs to one transaction, `txn`. All methods raise `CorruptState`."""
+    """Checksum-verified access to one table in the transaction `txn`. All methods raise
+    `CorruptState`."""
 
     def __init__(
         self,
@@ -122,8 +124,9 @@ class VerifiedTable:
                 yield key, value
 
     def put_all(self, rows: list[tuple[bytes, bytes]]) -> None:
-        """A new row is verified where LMDB has put it, since two searches in a damaged page may end
-        in different places. After an error the transaction must be rolled back."""
+        """Writes rows, and verifies the rows that they replace or adjoin. Neighbours are verified
+        after the insert, since two searches in a damaged page may end in different places. After an
+        error the transaction must be rolled back."""
         cursor, at, count = self._new_cursor(), 0, len(rows)
         while at < count:
             key, value = rows[at]
@@ -160,7 +163,8 @@ class VerifiedTable:
             raise corrupt(self._table, key, str(error.__cause__)) from error
 
     def _verify_gap(self, cursor: lmdb.Cursor[bytes], key: bytes, *, is_filled: bool) -> None:
-        """The rows around a key that is missing, or that was just inserted at the cursor."""
+        """Verifies the two rows around a key that is missing, or that was just inserted at the
+        cursor."""
         large, low, high = self._large, b"", END
         # The common case, a short and intact neighbour, is decided here without a call.
         if cursor.next() if is_filled else cursor.set_range(key):
@@ -189,7 +193,8 @@ class VerifiedTable:
     def _fill_gap(
         self, cursor: lmdb.Cursor[bytes], rows: list[tuple[bytes, bytes]], at: int
     ) -> int:
-        """Writes the rows from `at` on that ascend in the gap after the last; returns their end."""
+        """Bulk-inserts the rows from position `at` on, while they ascend within the last verified
+        gap. Returns the position of the first unwritten row."""
         last, high = rows[at - 1][0], self._high
         keys = [last]
         for position in range(at, len(rows)):
@@ -209,7 +214,8 @@ class VerifiedTable:
         return end
 
     def _neighbour(self, cursor: lmdb.Cursor[bytes], sought: bytes, side: int) -> bytes:
-        """The key at the cursor, which must be before (-1) or after (1) `sought`."""
+        """Verifies the row at the cursor, which must be before (-1) or after (1) `sought`, and
+        returns its key."""
         key: bytes = cursor.key()
         if key >= sought if side < 0 else key <= sought:
             raise self._disorder(key)
@@ -227,8 +233,8 @@ class VerifiedTable:
         return key
 
     def _check_beyond(self, cursor: lmdb.Cursor[bytes], key: bytes, side: int) -> None:
-        """In place of a checksum: a key that misleads a search is out of order with the next row on
-        that side. Leaves the cursor where it is."""
+        """Checks that `key` is in order with the next row on `side`, in place of a checksum: a
+        damaged key that misleads a search is not. Leaves the cursor where it is."""
         if side > 0:
             is_in_order = cursor.key() > key and cursor.prev() if cursor.next() else cursor.last()
         else:
@@ -245,7 +251,8 @@ class VerifiedTable:
             self._check_beyond(self._cursor, key, side)
 
     def _verify(self, key: bytes, value: bytes, sought: bytes) -> bool:
-        """False if the checksum cannot be computed; see `LongRowVerifier.verify`."""
+        """Verifies a row's checksum. False if it cannot be computed; see
+        `LongRowVerifier.verify`."""
         if len(key) >= PIECE_BYTES:
             self._long_rows.note(self._table, key, value)
         if self._is_long:

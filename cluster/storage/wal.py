@@ -58,10 +58,14 @@ class Wal:
         self._found_no_space = False  # by the batch that must be written next
         self._groups: dict[int, WalReplayGroupLog] = {}
         self._ends: dict[int, int] = {}
+        """The end offset of each segment in use, by ascending sequence number without gaps."""
         self._ticket: PendingWalSync | None = None
+        """The write between `seal` and `complete`, called a ticket. At most one is in progress."""
         self._synced_sequence = 0  # the segment of the newest batch that is durable
         self._warned = False
         self.written_lsn = 0
+        """The last record that was written, synced or not. Invariant: durable_lsn <= written_lsn <=
+        lsn."""
         self._reader = LogReader(storage)
         self._buffer = LogBuffer(config, self._groups, WritePosition(0, 0, 0, 1), self._ends)
         storage.sync_directory()
@@ -112,7 +116,7 @@ class Wal:
 
     @property
     def durable_lsn(self) -> int:
-        """Number of durable records: the `lsn` at the seal of the last complete ticket."""
+        """Number of records that were made durable since the log was opened; at most `lsn`."""
         return self._buffer.durable_lsn
 
     @property
@@ -131,8 +135,8 @@ class Wal:
         return self._ticket
 
     def write_and_sync(self, ticket: PendingWalSync) -> None:
-        """Write and sync a ticket. Blocks; may run in any thread, while the loop thread buffers
-        more.
+        """Write and sync the batches that `seal` returned. Blocks; may run in any thread, while the
+        loop thread buffers more.
 
         Raises `WalFull` for lack of space, and `OSError`. After a failed write nothing is lost, and
         the same ticket may be passed again. After a failed sync, the log is unusable.
@@ -238,16 +242,18 @@ class Wal:
 
     @property
     def bytes_on_disk(self) -> int:
-        """With the spare segments, and those that wait to be released."""
+        """Size of all segment files, including spares and segments that wait to be released."""
         return self._pool.file_count * self._config.segment_bytes
 
     @property
     def has_oversized_segment(self) -> bool:
-        """Whether the oldest one is from a time of larger segments, which the sizes here ignore."""
+        """Whether the oldest segment exceeds the configured segment size, so that `bytes_in_use`
+        and `bytes_on_disk` are too low."""
         return next(iter(self._ends.values()), 0) > self.segment_bytes
 
     def keep_one_spare(self, *, is_on: bool) -> None:
-        """Has `release` recycle only one segment, since the states need the space."""
+        """Sets whether `release` recycles only one segment, to leave more disk space to the state
+        files."""
         self._pool.keeps_one_spare = is_on
 
     def last_sequence_before(self, *, keep_bytes: int) -> int:
@@ -265,7 +271,8 @@ class Wal:
         return last if last >= oldest else 0
 
     def plan_release(self) -> bool:
-        """Give up the oldest segments that no group needs; return whether `release` has work.
+        """Mark the oldest segments that no group needs for release; return whether `release` has
+        work.
 
         It checks every group, so call it from a timer and not in each turn. A segment can only go
         after a later one has a synced batch, and the records that freed it are durable.
@@ -295,7 +302,7 @@ class Wal:
             raise
 
     def close(self) -> None:
-        """Close the files without a sync: records of incomplete tickets may be lost."""
+        """Close the files without a sync: records that are not durable yet may be lost."""
         self._writer.close()
         self._reader.close()
 

@@ -36,7 +36,7 @@ class WritePosition:
 
 
 class WriteBatch:
-    """One write: `parts` are its payload."""
+    """A batch of records for one write to the WAL, with its position; `parts` are its payload."""
 
     __slots__ = ("number", "offset", "opens_segment", "parts", "previous_end", "sequence")
 
@@ -59,7 +59,7 @@ class WriteBatch:
 
 
 class PendingWalSync:
-    """The batches of one seal, to be written and synced."""
+    """The batches that one call of `Wal.seal` hands to the writer, to be written and synced."""
 
     __slots__ = ("batches", "groups", "lsn", "nbytes", "written")
 
@@ -79,7 +79,8 @@ class PendingWalSync:
 
 
 class LogBuffer:
-    """Records that are not sealed yet, and their positions."""
+    """Collects the WAL records of all groups until they are handed to the writer, and assigns their
+    positions."""
 
     def __init__(
         self,
@@ -89,8 +90,11 @@ class LogBuffer:
         ends: dict[int, int],
     ) -> None:
         self.lsn = 0
+        """The log sequence number: the count of records added since the log was opened."""
         self.durable_lsn = 0
+        """The last synced record. It never decreases, and is at most `lsn`."""
         self.failed = False
+        """Whether a disk error has made the log unusable. It is never cleared."""
         self.position = position
         self._config = config
         self._groups = groups
@@ -143,7 +147,7 @@ class LogBuffer:
         return self._batch_bytes_max
 
     def keep_together(self, nbytes: int) -> None:
-        """Put the next records, of so many bytes in all, into one batch. Raises as `add` does."""
+        """Ensure that the next `nbytes` of records go into a single batch. Raises as `add` does."""
         self.check()
         if self._bytes + nbytes > self._batch_bytes_max:
             self._make_room(nbytes)

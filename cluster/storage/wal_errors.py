@@ -23,7 +23,7 @@ class WalDamaged(Exception):
 
 
 class WalFull(OSError):
-    """No space for a batch. Nothing is lost: the same ticket may be passed again."""
+    """The disk has no space for a WAL batch. Nothing is lost: the write may be retried."""
 
 
 class WalFailed(Exception):

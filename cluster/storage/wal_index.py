@@ -55,7 +55,7 @@ class RaftTermRanges:
             self._terms.pop()
 
     def forget_until(self, base_index: int, base_term: int) -> None:
-        """Move the base forward."""
+        """Drop the terms of the entries before `base_index`, after a compaction."""
         before = bisect_right(self._starts, base_index) - 1
         del self._starts[:before]
         del self._terms[:before]
@@ -113,7 +113,7 @@ class EntryIndex:
 
     @property
     def first_sequence(self) -> int:
-        """The segment of the first placed entry, 0 when there is none."""
+        """The segment of the first entry that has a disk position, 0 when there is none."""
         return self._sequences[0] if self._sequences else 0
 
     def add(self, offset: int, data: bytes) -> None:
@@ -123,7 +123,8 @@ class EntryIndex:
         self._crcs.append(crc32(data))
 
     def place(self, records: WalLocation) -> None:
-        """Note where the records of the open batch begin."""
+        """Convert the offsets of the newest entries to segment offsets, given where the records of
+        their batch begin."""
         offsets = self._offsets
         start, count = self.placed_last + 1 - self._first, len(offsets)
         if start == count:
@@ -147,7 +148,7 @@ class EntryIndex:
         del self._sequences[keep:]
 
     def forget_before(self, index: int) -> None:
-        """Forget the entries before `index`, which must all be placed."""
+        """Forget the entries before `index`, which must all have disk positions."""
         if index <= self._first:
             return
         for each in (self._offsets, self._lengths, self._crcs):
@@ -166,8 +167,8 @@ class EntryIndex:
         return self._last_of_segment(count - 1) if count else None
 
     def adjacent(self, lo: int, hi: int) -> tuple[int, list[EntryExtent]]:
-        """Return the segment of the placed entry `lo`, and the extents of it and of the entries
-        before `hi` that follow it closely."""
+        """Return the segment of entry `lo`, and the extents of the entries from `lo` up to at most
+        `hi` that are close enough for a single read."""
         segment = bisect_right(self._starts, lo) - 1
         assert segment >= 0, f"entry {lo} has no recorded position in a log segment"
         stop = min(hi, self._last_of_segment(segment) + 1)

@@ -39,7 +39,7 @@ class LogReader:
         return found
 
     def forget_before(self, sequence: int) -> None:
-        """Close a segment before `sequence`, as these may be deleted or reused at any time."""
+        """Close the open segment if it precedes `sequence`, as it may then be deleted or reused."""
         if self._sequence < sequence:
             self.close()
 

@@ -60,9 +60,10 @@ class RecoveryResult(NamedTuple):
     ends: dict[int, int]
     spares: list[int]
     torn: WalLocation | None = None
-    """Where a batch after the last one was begun, if its first bytes are there."""
+    """The position of an incomplete batch after the last valid batch, if its first bytes were
+    found."""
     is_cut: bool = False
-    """Whether its file ends within that batch."""
+    """Whether the segment file ends within the torn batch."""
 
 
 def list_segments(storage: Storage) -> list[int]:

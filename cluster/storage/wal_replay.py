@@ -27,7 +27,8 @@ if TYPE_CHECKING:
 
 
 class WalReplayer:
-    """Called with each batch, oldest first; raises `BadRecord` if one contradicts another."""
+    """Rebuilds the group logs from the WAL. Called with each batch, oldest first; raises
+    `BadRecord` if records contradict each other."""
 
     def __init__(
         self, groups: dict[int, WalReplayGroupLog], new_group: Callable[[int], WalReplayGroupLog]

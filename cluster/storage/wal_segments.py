@@ -20,7 +20,8 @@ if TYPE_CHECKING:
 
 _LOG = logging.getLogger("flo.storage")
 _FILL_BYTES = 16 << 10
-"""Linux may cache each write as one folio, all of which a later write and sync must go through."""
+"""The size of each write that fills a segment with zeros. It is small because Linux may cache a
+write as one folio, all of which a later write and sync must process."""
 _ZEROS = bytes(_FILL_BYTES)
 
 _LARGE_BATCH_BYTES = 128 << 10
@@ -74,7 +75,7 @@ class SegmentPool:
 
     @property
     def file_count(self) -> int:
-        """With the one that is being created."""
+        """The number of segment files, including a segment that is being created."""
         return self._last + 1 - self._oldest + (self._lock.locked() and not self._spares)
 
     def wants_segment(self) -> bool:
