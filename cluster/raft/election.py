@@ -99,8 +99,9 @@ class Election:
         return low + (high - low) * self._rng.random()
 
     def peer_lost(self, peer: NodeId) -> None:
-        """Stops waiting for an election whose messages may be lost. A candidate continues waiting
-        while the other voters can elect it: a dead leader's connection may close only now."""
+        """Handles a peer's disconnect: stops waiting for an election in which the peer is the
+        candidate. This replica's own candidacy continues while it reaches a majority, since a dead
+        leader's connection may close late."""
         is_own = self._voted_for == self._config.node_id
         if self._voted_for == peer or (is_own and not self._hears_majority()):
             self._voted_for = 0

@@ -352,7 +352,7 @@ class RaftGroup:
         )
 
     def counts(self, peer: NodeId) -> bool:
-        """As leader: whether the replica that answers on `peer` is a voter."""
+        """As leader: whether the replica on node `peer` is a voter, by its last reply."""
         return self._replication.counts(peer)
 
     def level_of(self, peer: NodeId) -> int:

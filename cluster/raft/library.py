@@ -63,8 +63,8 @@ syncobj.createJournal = _journal_or_file
 
 
 class _PySyncObjClock(local):
-    """The library reads time from a module global; nodes in other threads have clocks of their
-    own."""
+    """A thread-local clock for pysyncobj, which reads the time from a module global. Nodes in other
+    threads have their own clocks."""
 
     now: Callable[[], float]
 
@@ -164,7 +164,7 @@ class PySyncObjAdapter(SyncObj):
         self._SyncObj__otherNodes = {PeerNodeId(node) for node in peers}
 
     def _checkCommandsToApply(self) -> None:
-        """Proposals are appended directly, never queued or forwarded."""
+        """Disables pysyncobj's command queue: proposals are appended directly, never forwarded."""
 
     def _applyCommand(
         self, command: bytes, callback: object, commandType: int | None = None
@@ -172,8 +172,7 @@ class PySyncObjAdapter(SyncObj):
         raise InvariantBrokenError("the Raft library's own command queue must not be used")
 
     def _SyncObj__applyLogEntries(self) -> bool:
-        """The group applies entries itself, in limited batches, once they are
-        synced."""
+        """Disables pysyncobj's applying: the group applies synced entries in limited batches."""
         return False
 
     def _SyncObj__doApplyCommand(self, command: bytes) -> object:
@@ -202,12 +201,12 @@ class PySyncObjAdapter(SyncObj):
     def _SyncObj__getEntries(
         self, fromIDx: int | None, count: int | None = None, maxSizeBytes: int | None = None
     ) -> list[tuple[bytes, int, int]]:
-        """The core only compares terms, so no payloads are read or copied."""
+        """Returns log entries without payloads, since pysyncobj only compares their terms."""
         return self._journal.light_entries(fromIDx, count)
 
     def _SyncObj__sendAppendEntries(self) -> None:
-        """The group sends entries, with a window per follower and without
-        chunks."""
+        """Disables pysyncobj's sending: `Replication` sends whole entries, with a window per
+        follower."""
 
 
 def _core_conf(

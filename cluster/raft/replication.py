@@ -184,7 +184,8 @@ class Replication:
             follower.is_content = False
 
     def number_of(self, peer: NodeId) -> int:
-        """The number of the replica that answers on a node now; UNKNOWN if none does."""
+        """The replica number that `peer` last reported; UNKNOWN if the peer is disconnected or
+        unresponsive."""
         follower = self._followers.get(peer)
         if follower is None or not follower.has_told or peer not in self._members.linked:
             return UNKNOWN

@@ -182,7 +182,8 @@ class WatchedPrefixes:
                 hit[prefix] = None
 
     def miss(self, is_gone: bool, floor: int, hit: dict[WatchedPrefix, None]) -> None:
-        """Notes that changes up to the revision `floor` were not matched."""
+        """Marks the changes of every watched prefix as unknown up to the revision `floor`, after
+        the change buffer has overflowed."""
         for prefix in self.prefixes.values():
             changes = prefix.changes(is_gone)
             changes.floor, changes.keys = floor, {}

@@ -87,8 +87,8 @@ def write_record(folder: Path, record: bytes, *, is_first: bool) -> None:
 
 
 def roll_back(data: Path, record: bytes) -> None:
-    """Returns a file that is not open to a checkpoint. It needs no sync, as each start repeats it.
-    Raises OSError and CorruptState."""
+    """Rolls a closed LMDB file back to a checkpoint by restoring its meta pages. It needs no sync,
+    as each start repeats it. Raises OSError and CorruptState."""
     _, page_bytes, transaction, first, second = _BODY.unpack(record[_CRC_BYTES:])
     with data.open("r+b", buffering=0) as file:
         # If a meta page is unreadable, that may be all that is wrong with the file.

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 class GroupLog:
     """Entries and hard state of one group; obtained from `Wal.group`.
 
-    Changes are buffered: they are durable once a ticket sealed after them is complete. The newest
+    Changes are buffered: they are durable once the next write of the WAL is synced. The newest
     `tail_bytes` of entries, and all that are not durable yet, are in memory; older ones are read
     from disk. After a failed sync, every method that changes the log raises `WalFailed`. Use it in
     the loop thread only.

@@ -51,8 +51,8 @@ def means_broken_disk(error: BaseException) -> bool:
 
 
 def access_error(error: BaseException, file: Path) -> OSError | None:
-    """The reason why a file did not open, if that is no sign of damage. ENODEV is a file system
-    without memory maps."""
+    """Converts an error from opening a state file to an OSError if it is an access problem, not
+    damage; otherwise None. ENODEV means a file system without memory maps."""
     for code in _ACCESS_CODES:
         if str(error).endswith(os.strerror(code)):
             return OSError(code, os.strerror(code), str(file))

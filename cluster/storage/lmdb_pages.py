@@ -87,8 +87,8 @@ def bad_page(number: int, what: str) -> CorruptState:
 
 
 class Page:
-    """A branch or leaf whose nodes fill its used space exactly. So its header hides no node, and
-    none is listed twice. Raises `CorruptState`."""
+    """A parsed LMDB branch or leaf page. Raises `CorruptState` unless its B-tree nodes fill the
+    used space exactly, which proves that none is hidden or listed twice."""
 
     __slots__ = ("_data", "_offsets", "keys", "large", "number", "sizes")
 

@@ -86,7 +86,8 @@ def is_damaged(path: Path) -> bool:
 
 
 def copy_sealed(source: Path, target: Path, fsync: Fsync) -> None:
-    """Replaces `target` as `write_sealed` does. Raises DataDirectoryError."""
+    """Atomically and durably replaces `target` with a copy of `source`. Raises
+    DataDirectoryError."""
     try:
         _replace_file(target, source.read_bytes(), fsync, source.stat().st_mode & 0o777)
     except OSError as error:

@@ -27,8 +27,8 @@ class WalLocation:
 
 
 class RaftTermRanges:
-    """The terms of all entries of a log, as runs of equal terms; the first run begins with the
-    base."""
+    """The terms of a log's entries, run-length encoded. The first run begins at the last compacted
+    entry."""
 
     __slots__ = ("_starts", "_terms")
 
@@ -38,7 +38,7 @@ class RaftTermRanges:
 
     @property
     def last_term(self) -> int:
-        """The term of the last entry, or of the base when there is none."""
+        """The term of the last entry; in an empty log, of the last compacted entry."""
         return self._terms[-1]
 
     def append(self, index: int, term: int) -> None:

@@ -92,8 +92,8 @@ def recover(storage: Storage, replay: Replay) -> RecoveryResult:
 
 
 def check_end(storage: Storage, recovered: RecoveryResult, marks: WalSyncPositions) -> None:
-    """Raises `WalDamaged` if no crash explains where the log ends. A segment has its full size,
-    durably, before its first batch, and a mark is written only after a sync."""
+    """Raises `WalDamaged` if the log has lost its end in a way that no crash explains. A segment
+    has its full size, durably, before its first batch, and `marks` records only synced batches."""
     tail, torn = recovered.tail, recovered.torn
     if torn is not None and recovered.is_cut:
         raise WalDamaged(segment_name(torn.sequence), torn.offset, "the file ends within a batch")
