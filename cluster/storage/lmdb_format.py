@@ -4,20 +4,22 @@ Nothing here writes a file, so the check also works on a full disk and without a
 directory.
 """
 
-import sys
+import struct
 from pathlib import Path
 from typing import Final
 
 import lmdb
 
 _PAGE_SIZES: Final = (4096, 8192, 16384, 32768, 65536)
-_MAGIC: Final = bytes.fromhex("dec0efbe")
+_MAGIC: Final = struct.pack("=I", 0xBEEFC0DE)
 _HEAD_BYTES: Final = 64
-_FORMAT_0_9: Final = (16, _MAGIC + b"\x01\x00\x00\x00")
-"""The offset and the bytes of the magic number and data version in a meta page of LMDB 0.9."""
-_FORMAT_1_0: Final = (24, _MAGIC + b"\x03\x00\x00\x00")
-_FIRST_UNKNOWN_VERSION: Final = (0, 9, 90)
-"""Prereleases of LMDB 1.0 report this version, and have another format than 0.9."""
+_WORD_BYTES: Final = struct.calcsize("N")
+_FORMAT_0_9: Final = (_WORD_BYTES + 8, _MAGIC + struct.pack("=I", 1))
+"""The offset and the bytes of the magic number and data version in a meta page of LMDB 0.9, with
+this machine's word size and byte order."""
+_FORMAT_1_0: Final = (2 * _WORD_BYTES + 8, _MAGIC + struct.pack("=I", 3))
+_PRERELEASE: Final = (0, 9, 90)
+"""Prereleases of LMDB 1.0 report this version, and have a format of their own."""
 _STATE_FILES: Final = ("state/*/data.mdb", "snapshots/*/*.snapshot")
 
 
@@ -33,21 +35,18 @@ def engine_version(major: int) -> tuple[int, ...]:
 def format_problem(path: Path | None = None) -> str:
     """Cause and remedy if the installed LMDB writes an unknown page format, or if `path`, a data
     directory or a state file, has one. Empty otherwise."""
-    if sys.byteorder != "little" or sys.maxsize < 1 << 32:
-        return (
-            "unknown LMDB page format: Flo reads LMDB's pages itself, and knows only those of "
-            "64-bit little-endian machines. Use a 64-bit Python on x86-64 or ARM64, and move "
-            "existing data there with `flo export` of the release that wrote it"
-        )
     version = engine_version(0) or tuple(lmdb.version())
-    if version >= _FIRST_UNKNOWN_VERSION:
+    known = [_FORMAT_0_9] if version < _PRERELEASE else []
+    if (engine_version(1) or version)[:2] == (1, 0):
+        known.append(_FORMAT_1_0)
+    if not known:
         return (
-            "unknown LMDB page format: Flo reads LMDB's pages itself, and knows those of LMDB 0.9, "
+            "unknown LMDB page format: Flo reads LMDB's pages itself, and knows LMDB 0.9 and 1.0, "
             f"but the lmdb package was built with LMDB {'.'.join(map(str, version))}. Install its "
             "wheel, which includes 0.9: pip install --force-reinstall --only-binary lmdb 'lmdb<4'"
         )
     for file in [] if path is None else _state_files(path):
-        if _has_unknown_format(file):
+        if _has_unknown_format(file, known):
             return (
                 f"unknown LMDB page format in {file}: another version of LMDB or another kind of "
                 "machine wrote it. Do not delete it: use the lmdb package and the kind of machine "
@@ -65,7 +64,7 @@ def _state_files(path: Path) -> list[Path]:
         return []  # Opening the directory reports the error.
 
 
-def _has_unknown_format(file: Path) -> bool:
+def _has_unknown_format(file: Path, known: list[tuple[int, bytes]]) -> bool:
     """Whether both meta pages name the same unknown format. If they differ, the file is damaged."""
     try:
         with file.open("rb") as opened:
@@ -73,8 +72,7 @@ def _has_unknown_format(file: Path) -> bool:
     except OSError:
         return False  # Opening the state reports the error.
     found = _format_at(data, 0)
-    # Releases before 0.4.0 could create files of LMDB 1.0, which must still open.
-    if found[0] < 0 or found == _FORMAT_0_9 or (found == _FORMAT_1_0 and engine_version(1)):
+    if found[0] < 0 or found in known:
         return False
     return found in [_format_at(data, size) for size in _PAGE_SIZES]
 

@@ -133,7 +133,7 @@ async def test_no_advice_is_given_before_the_node_has_tried_a_rebuild(tmp_path, 
         await _fill(cluster)
         node = cluster.running[1]
         node.partitions[0].stop_damaged("a wrong checksum")
-        node._advice.tell_broken(node.partitions, node._needs_no_operator)
+        node._advice.log_stopped(node.partitions, node._degrading.needs_operator)
         async with cluster.client(**PATIENT) as client:
             assert (await client.kv.get("contract")).value == COLD
         assert "  mv " not in caplog.text

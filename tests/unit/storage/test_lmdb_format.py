@@ -1,6 +1,5 @@
 """An unknown page format of LMDB is told apart from damage."""
 
-import sys
 import tempfile
 
 import lmdb
@@ -34,24 +33,21 @@ def test_the_installed_library_passes_without_a_temporary_directory(file, tmp_pa
         assert txn.stored_rows() is not None, "Flo can parse the pages"
 
 
-@pytest.mark.parametrize("version", [(0, 9, 24), (0, 9, 70)])
+@pytest.mark.parametrize("version", [(0, 9, 24), (0, 9, 70), (1, 0, 0)])
 def test_a_system_library_with_the_known_format_passes(monkeypatch, version):
     build_with(monkeypatch, version)
     assert format_problem() == ""
 
 
-@pytest.mark.parametrize("version", [(0, 9, 90), (1, 0, 0), (2, 0, 0)])
+@pytest.mark.parametrize("version", [(0, 9, 90), (1, 1, 0), (2, 0, 0)])
 def test_another_library_is_named_with_a_remedy(monkeypatch, version):
     build_with(monkeypatch, version)
     assert "built with LMDB {}.{}.{}. Install".format(*version) in format_problem()
 
 
-@pytest.mark.parametrize(("name", "value"), [("byteorder", "big"), ("maxsize", 2**31 - 1)])
-def test_another_kind_of_machine_is_refused(monkeypatch, name, value):
-    with monkeypatch.context() as patch:
-        patch.setattr(sys, name, value)
-        problem = format_problem()
-    assert "64-bit little-endian" in problem
+def test_a_file_of_lmdb_0_9_needs_a_package_that_opens_it(file, monkeypatch):
+    build_with(monkeypatch, (1, 0, 0))
+    assert "another version of LMDB" in format_problem(file)
 
 
 def test_a_file_of_an_unknown_format_is_named(file, tmp_path):
