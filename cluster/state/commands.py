@@ -4,6 +4,9 @@ An entry is msgpack `[entry_version, stamp_ms, [command, ...]]`; without command
 the current time. A command is `[code, session, sequence, floor, ...arguments]` with the operation
 code of the wire protocol. Session 0 means that the command is not deduplicated. Old entries must
 stay readable, so a layout never changes: a new one gets a new code or a new entry version.
+
+Commands and rows are plain tuples, since named ones are slow to create. A constant that ends in
+`_AT` is the index of a field. It is a `Final` literal, which mypy and mypyc treat as the number.
 """
 
 from __future__ import annotations
@@ -25,6 +28,29 @@ _DEFER_ALL: Final = DEFER_CLEANUP | DEFER_TIMERS
 
 OPEN_SESSION: Final = 0xF001
 
+CODE_AT: Final = 0
+SESSION_AT: Final = 1
+SEQUENCE_AT: Final = 2
+FLOOR_AT: Final = 3
+ARGUMENTS_AT: Final = 4
+
+# The arguments for one key, queue or stream begin with its namespace and name.
+NAMESPACE_AT: Final = 4
+NAME_AT: Final = 5
+NAMES_END: Final = 6
+
+# The same in the arguments alone, as reads and blocked calls have them.
+ARG_NAMESPACE_AT: Final = 0
+ARG_NAME_AT: Final = 1
+ARG_NAMES_END: Final = 2
+
+# The same in a nested command, such as a post or an operation of a commit: `[code, ...arguments]`.
+NESTED_ARGUMENTS_AT: Final = 1
+NESTED_NAMESPACE_AT: Final = 1
+NESTED_NAME_AT: Final = 2
+NESTED_SHIFT: Final = 3
+"""An argument's index in a command, minus its index in a nested one."""
+
 Item: TypeAlias = "int | bytes | Sequence[Item] | None"
 """Type of the fields of commands and results; sequences are decoded to tuples."""
 Command: TypeAlias = tuple[Item, ...]
@@ -37,6 +63,7 @@ OpenSessionCommand: TypeAlias = tuple[int, int, int, int, int]
 Result: TypeAlias = tuple[Item, ...]
 """`(0, ...)` is success, anything else a refusal: a `Reason` value or one of those below. If a
 reason has several causes, a text follows it."""
+STATUS_AT: Final = 0
 
 SESSION_UNKNOWN: Final = 1001
 """The session never existed or has expired. The command did not run now, but an earlier copy may
@@ -59,6 +86,9 @@ CONSUMED: Final = b"consumed"
 """Marks a result whose messages were deleted from their queue, so that only the result has them."""
 REPLIES: Final = b"replies"
 """Marks a result with the replies of Redis commands, which may be long too."""
+MARK_AT: Final = 1
+CONTENT_AT: Final = 2
+"""A marked result is `(0, mark, content)`."""
 
 _Entry: TypeAlias = tuple[int, int, tuple[DecodedCommand, ...]]
 
@@ -93,9 +123,9 @@ def decode_entry(
                 f"{ENTRY_VERSION}"
             )
         for command in commands:
-            if field_counts.get(command[0]) != len(command):
+            if field_counts.get(command[CODE_AT]) != len(command):
                 raise UnknownCommand(
-                    f"unknown log command {command[0]!r} with {len(command)} fields"
+                    f"unknown log command {command[CODE_AT]!r} with {len(command)} fields"
                 )
     except (ValueError, TypeError, IndexError) as error:
         raise UnknownCommand(
