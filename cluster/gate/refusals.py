@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, TypeAlias, cast
 
-from cluster.state.commands import GROUP_LOCKED, OVER_LIMIT, QUEUE_FULL
+from cluster.state.commands import GROUP_LOCKED, OVER_LIMIT, QUEUE_FULL, STATUS_AT
 from flo.wire.messages.access import RIGHT_NAMES
 from flo.wire.phrases import ALL_NAMESPACES, PERMISSION_NEEDED
 from flo.wire.status import FROZEN_STATUS, Ran, Reason, Refusal, Status
@@ -342,7 +342,7 @@ def refusal_of(result: Result) -> Refusal:
 
     A text after the code says why, where one code has several causes.
     """
-    code = cast(int, result[0])
+    code = cast(int, result[STATUS_AT])
     if code == OVER_LIMIT:
         return over_limit(cast(bytes, result[1]).decode())
     if code == QUEUE_FULL:

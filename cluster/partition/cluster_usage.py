@@ -7,8 +7,9 @@ from typing import TYPE_CHECKING, Any, Final
 from cluster.gate.refusals import namespace_full, queue_full
 from cluster.primitives.growth import grown_namespaces
 from cluster.primitives.queue.limits import enqueued_by, refuse_excess
+from cluster.primitives.transaction.layouts import COMMIT_POSTS_AT
 from cluster.primitives.usage.weights import ITEM_BYTES
-from cluster.state.commands import OVER_LIMIT
+from cluster.state.commands import CODE_AT, OVER_LIMIT
 from flo.wire.routing import partition_of
 from flo.wire.runs.run_ops import COMMIT
 
@@ -78,8 +79,8 @@ class ClusterUsage:
                 refusal = self._admit(partition, quotas, namespace, size)
                 if refusal is not None:
                     return refusal
-        if command[0] == COMMIT and self.full_queues:
-            return self._refuse_enqueues(partition, command[7])
+        if command[CODE_AT] == COMMIT and self.full_queues:
+            return self._refuse_enqueues(partition, command[COMMIT_POSTS_AT])
         return None
 
     def _admit(self, partition: int, quotas: Quotas, namespace: bytes, size: int) -> Result | None:

@@ -6,10 +6,17 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from cluster.levels import RUNS
-from cluster.partition.transactions import PROPOSE
+from cluster.partition.transactions import CALL_DETAIL_AT, CALL_TXN_AT, PROPOSE
 from cluster.primitives.sizes import bytes_of
 from cluster.primitives.transaction.layouts import TXN_COMMIT
-from cluster.state.commands import BELOW_FLOOR, FROZEN, OVER_LIMIT, SESSION_UNKNOWN
+from cluster.state.commands import (
+    BELOW_FLOOR,
+    FROZEN,
+    OVER_LIMIT,
+    SESSION_AT,
+    SESSION_UNKNOWN,
+    STATUS_AT,
+)
 from flo.wire.runs.run_ops import COMMIT
 from flo.wire.status import Reason
 
@@ -54,8 +61,8 @@ class TransactionCommitProposer:
         waiter: CancellableResultWaiter,
     ) -> None:
         self._transactions = transactions
-        self._txn_id: int = args[1]
-        self._posts = args[2] if len(args) > 2 else ()
+        self._txn_id: int = args[CALL_TXN_AT]
+        self._posts = args[CALL_DETAIL_AT] if len(args) > CALL_DETAIL_AT else ()
         self._triple = triple
         self._submit = submit
         self._waiter = waiter
@@ -65,14 +72,14 @@ class TransactionCommitProposer:
         return self._waiter.finished
 
     def on_result(self, result: Result) -> None:
-        if result[0] != PROPOSE:
+        if result[STATUS_AT] != PROPOSE:
             self._waiter.on_result(result)
             return
         proposed: Any = result
         _, operations, level = proposed
         command: Command = (TXN_COMMIT, *self._triple, self._txn_id, operations)
         if level >= RUNS or self._posts:
-            command = (COMMIT, *command[1:], (), self._posts)
+            command = (COMMIT, *command[SESSION_AT:], (), self._posts)
         waiter = _CommitWaiter(self._transactions, self._txn_id, self._waiter)
         self._submit(command, bytes_of(command), waiter)
 
@@ -94,7 +101,7 @@ class _CommitWaiter:
         self._waiter = waiter
 
     def on_result(self, result: Result) -> None:
-        if result[0] not in _NOT_RUN:
+        if result[STATUS_AT] not in _NOT_RUN:
             self._transactions.forget(self._txn_id)
             self._waiter.on_result(result)
         elif self._transactions.reopen(self._txn_id):

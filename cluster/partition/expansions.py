@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from cluster.primitives.table import COMMANDS
+from cluster.state.commands import STATUS_AT
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -31,6 +32,6 @@ def expand_all(
         return results
     with replica.view(whole=False) as (txn, _):
         return [
-            expand(txn, result) if expand and result[0] == 0 else result
+            expand(txn, result) if expand and result[STATUS_AT] == 0 else result
             for expand, result in zip(expansions, results, strict=True)
         ]

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from cluster.partition.reads import Waiter
 from cluster.primitives.kv.queries import EXISTS
+from cluster.state.commands import STATUS_AT
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -29,7 +30,7 @@ class FeatureLevelCheckWaiter(Waiter):
         read(EXISTS, (b"", b""), self)
 
     def on_result(self, result: Result) -> None:
-        refusal = self._refusal() if result[0] == 0 else result
+        refusal = self._refusal() if result[STATUS_AT] == 0 else result
         if refusal is None:
             self.on_not_leader(0)  # The caller tries again.
         else:

@@ -10,6 +10,7 @@ from itertools import islice
 from operator import itemgetter
 from typing import Final
 
+from cluster.state.fields import ROW_VALUE_AT
 from cluster.state.store import ReadTransaction, Table, WriteTransaction
 from cluster.util.read_ahead import ReadAhead
 
@@ -60,7 +61,7 @@ class RowCounter:
 
     def counted(self, rows: Iterable[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, bytes]]:
         for row in rows:
-            self.count(row[1])
+            self.count(row[ROW_VALUE_AT])
             yield row
 
 

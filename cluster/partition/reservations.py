@@ -9,7 +9,21 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from cluster.primitives.kv.layouts import DELETE, INCR, JSON_DELETE, JSON_SET, PUT
-from cluster.primitives.transaction.layouts import TXN_COMMIT
+from cluster.primitives.transaction.layouts import (
+    COMMIT_CHANGES_AT,
+    COMMIT_EXPECTED_AT,
+    COMMIT_POSTS_AT,
+    EXPECTED_VERSION_AT,
+    TXN_COMMIT,
+)
+from cluster.state.commands import (
+    CODE_AT,
+    NAME_AT,
+    NAMESPACE_AT,
+    NESTED_NAME_AT,
+    NESTED_NAMESPACE_AT,
+    SESSION_AT,
+)
 from flo.wire.messages.reservations import RESERVED_MS_MAX, RESERVING
 from flo.wire.runs.run_ops import COMMIT
 
@@ -118,7 +132,7 @@ class KeyReservations:
             return
         if is_wanted and len(self._by_name) + len(names) <= KEYS_MAX:
             ends_at = now + _duration_ms(asked.command) / 1000
-            new = _Reservation(fields[1], set(names), ends_at, self._commands)
+            new = _Reservation(fields[SESSION_AT], set(names), ends_at, self._commands)
             self._all.append(new)
             self._by_name.update(dict.fromkeys(names, new))
             self.is_active = True
@@ -128,7 +142,7 @@ class KeyReservations:
         """That of the command's session, of which it expects a key."""
         for name in _expected(command):
             found = self._by_name.get(name)
-            if found is not None and found.session == command[1]:
+            if found is not None and found.session == command[SESSION_AT]:
                 return found
         return None
 
@@ -171,21 +185,32 @@ class KeyReservations:
 def _duration_ms(command: Command) -> int:
     """0 for anything but a reservation."""
     fields: Any = command
-    if fields[0] != COMMIT or fields[5] or fields[7] or not fields[6]:
+    if (
+        fields[CODE_AT] != COMMIT
+        or fields[COMMIT_CHANGES_AT]
+        or fields[COMMIT_POSTS_AT]
+        or not fields[COMMIT_EXPECTED_AT]
+    ):
         return 0
-    version: int = fields[6][0][2]
+    version: int = fields[COMMIT_EXPECTED_AT][0][EXPECTED_VERSION_AT]
     return max(0, min(version - RESERVING, RESERVED_MS_MAX))
 
 
 def _expected(command: Command) -> list[_Name]:
     fields: Any = command
-    return [(each[0], each[1]) for each in fields[6]] if fields[0] == COMMIT else []
+    if fields[CODE_AT] != COMMIT:
+        return []
+    return [(namespace, key) for namespace, key, _ in fields[COMMIT_EXPECTED_AT]]
 
 
 def _written(command: Command) -> list[_Name]:
     fields: Any = command
-    if fields[0] in _WRITES:
-        return [(fields[4], fields[5])]
-    if fields[0] in (COMMIT, TXN_COMMIT):
-        return [(each[1], each[2]) for each in fields[5] if each[0] in _WRITES]
+    if fields[CODE_AT] in _WRITES:
+        return [(fields[NAMESPACE_AT], fields[NAME_AT])]
+    if fields[CODE_AT] in (COMMIT, TXN_COMMIT):
+        return [
+            (each[NESTED_NAMESPACE_AT], each[NESTED_NAME_AT])
+            for each in fields[COMMIT_CHANGES_AT]
+            if each[CODE_AT] in _WRITES
+        ]
     return []

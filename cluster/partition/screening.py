@@ -16,7 +16,15 @@ from cluster.partition.reads import DAMAGED_ROW
 from cluster.partition.stored_state import UNSTORABLE_BYTES_MAX
 from cluster.primitives.redis.scripts.rounds import EFFECTS
 from cluster.primitives.table import new_machine
-from cluster.state.commands import DEFER_CLEANUP, DEFER_TIMERS, encode_entry
+from cluster.state.commands import (
+    CODE_AT,
+    DEFER_CLEANUP,
+    DEFER_TIMERS,
+    SEQUENCE_AT,
+    SESSION_AT,
+    STATUS_AT,
+    encode_entry,
+)
 from cluster.state.overlay import Overlay
 from cluster.state.sessions import lacks_content
 from flo.wire.status import Reason
@@ -68,7 +76,7 @@ class DamagedRowFilter:
                 return False
             searches += 1
             # The effects of a script depend on those before it.
-            if searches == _SEARCHES_MAX or commands[count - 1][0] == EFFECTS:
+            if searches == _SEARCHES_MAX or commands[count - 1][CODE_AT] == EFFECTS:
                 self._refuse_from(batch, count, _BUSY)
             self._refuse(commands.pop(count - 1), batch.waiters.pop(count - 1), DAMAGED_ROW)
         return True
@@ -79,8 +87,8 @@ class DamagedRowFilter:
 
     def _refuse(self, command: Command, waiter: Waiter, refusal: Result) -> None:
         """The retry of an applied command gets its result, unless that has to be read from rows."""
-        session, sequence = cast(int, command[1]), cast(int, command[2])
-        is_kept = session != 0 and command[0] not in EXPANSIONS
+        session, sequence = cast(int, command[SESSION_AT]), cast(int, command[SEQUENCE_AT])
+        is_kept = session != 0 and command[CODE_AT] not in EXPANSIONS
         known = self._replica.recall(session, sequence) if is_kept else None
         if known is not None and lacks_content(known):
             waiter.on_unknown()
@@ -100,8 +108,8 @@ class DamagedRowFilter:
                 results = machine.apply(changes, machine.applied_index + 1, payload)
                 machine.finish(changes)
                 for command, result in zip(commands, results, strict=True):
-                    if command[0] in EXPANSIONS and result[0] == 0:
-                        EXPANSIONS[command[0]](changes, result)
+                    if command[CODE_AT] in EXPANSIONS and result[STATUS_AT] == 0:
+                        EXPANSIONS[command[CODE_AT]](changes, result)
                 # Storing a row needs its page, even if the command has not read it.
                 for table, key in changes.changed_keys():
                     txn.get(table, key)

@@ -17,10 +17,25 @@ from cluster.partition.reads import Waiter
 from cluster.primitives.growth import DATA, NONE, WORK, growth_of
 from cluster.primitives.kv.queries import EXISTS
 from cluster.primitives.redis import growth as redis
+from cluster.primitives.redis.layouts import (
+    EFFECTS_COMMANDS_AT,
+    REDIS_COMMANDS_AT,
+    REDIS_FLAGS_AT,
+    REDIS_WATCHED_AT,
+)
 from cluster.primitives.redis.running import NOT_YET, decode
 from cluster.primitives.redis.scripts.rounds import EFFECTS
 from cluster.primitives.redis.waits import without_ticket
-from cluster.state.commands import REPLIES
+from cluster.state.commands import (
+    CODE_AT,
+    CONTENT_AT,
+    NAMES_END,
+    NAMESPACE_AT,
+    REPLIES,
+    SEQUENCE_AT,
+    SESSION_AT,
+    STATUS_AT,
+)
 from cluster.state.packing import pack
 from flo.wire.messages.redis import ATOMIC, REDIS_TAKE, REDIS_WRITE, SCRIPTED
 
@@ -99,7 +114,8 @@ class DiskSpaceAdmission:
             refusal = self.usage.admit(self.number, self._replica.quotas, command, size)
             if refusal is not None:
                 fields: Any = command
-                is_over = command[0] == REDIS_WRITE and self.usage.is_over_ceiling(fields[4])
+                is_redis = command[CODE_AT] == REDIS_WRITE
+                is_over = is_redis and self.usage.is_over_ceiling(fields[NAMESPACE_AT])
                 return NONE if is_over else WORK, refusal
         return most, NO_SPACE
 
@@ -110,7 +126,7 @@ class DiskSpaceAdmission:
         if most == DATA:
             self.budget.left -= size
             self.add(command, size, waiter)
-        elif command[0] == REDIS_WRITE and not fields[5] & SCRIPTED:
+        elif command[CODE_AT] == REDIS_WRITE and not fields[REDIS_FLAGS_AT] & SCRIPTED:
             self._submit_redis(command, size, waiter, most, refusal=refusal)
         elif growth_of(command) <= most:
             self.add(command, size, waiter)
@@ -119,11 +135,11 @@ class DiskSpaceAdmission:
 
     def add(self, command: Command, size: int, waiter: Waiter) -> None:
         if not self._commands.add(command, size, waiter):
-            self._commands.load.refuse(waiter, command[0], command[4:6])
+            self._commands.load.refuse(waiter, command[CODE_AT], command[NAMESPACE_AT:NAMES_END])
 
     def may_have_run(self, command: Sequence[Any]) -> bool:
         """Whether a copy has run or still may, or its session cannot tell."""
-        session, sequence = command[1:3]
+        session, sequence = command[SESSION_AT], command[SEQUENCE_AT]
         if not session:
             return False
         is_known = self._replica.recall(session, sequence) is not None
@@ -132,18 +148,21 @@ class DiskSpaceAdmission:
     def note_applied(self, commands: Sequence[Any], results: Sequence[Any]) -> None:
         """Credits Redis takes: many consumers record a job elsewhere after they have popped it."""
         for command, result in zip(commands, results, strict=True):
-            if command[0] not in (REDIS_WRITE, REDIS_TAKE, EFFECTS) or result[:2] != (0, REPLIES):
+            is_redis = command[CODE_AT] in (REDIS_WRITE, REDIS_TAKE, EFFECTS)
+            if not is_redis or result[:CONTENT_AT] != (0, REPLIES):
                 continue
-            if not (self.budget.full or self.usage.is_full(self._replica.quotas, command[4])):
-                self._credit.pop(command[4], None)
-            elif command[0] == EFFECTS:
-                if command[7] and redis.is_consuming(decode(command[7]) or ()):
-                    self._add_credit(command[4], sum([len(reply) for reply in result[2]]))
+            namespace = command[NAMESPACE_AT]
+            if not (self.budget.full or self.usage.is_full(self._replica.quotas, namespace)):
+                self._credit.pop(namespace, None)
+            elif command[CODE_AT] == EFFECTS:
+                effects = command[EFFECTS_COMMANDS_AT]
+                if effects and redis.is_consuming(decode(effects) or ()):
+                    self._add_credit(namespace, sum([len(reply) for reply in result[CONTENT_AT]]))
             else:
-                packed = without_ticket(command[5], command[6])
-                for words, reply in zip(decode(packed) or (), result[2], strict=False):
+                packed = without_ticket(command[REDIS_FLAGS_AT], command[REDIS_COMMANDS_AT])
+                for words, reply in zip(decode(packed) or (), result[CONTENT_AT], strict=False):
                     if redis.is_consuming((words,)) and not reply.startswith(_EMPTY_REPLIES):
-                        self._add_credit(command[4], len(reply))
+                        self._add_credit(namespace, len(reply))
 
     def _add_credit(self, namespace: bytes, nbytes: int) -> None:
         credit = min(self._credit.get(namespace, 0), _CREDIT_MAX)
@@ -157,8 +176,9 @@ class DiskSpaceAdmission:
     ) -> None:
         """A pipeline may join commands of several clients, so each is judged by itself. Those that
         get no reply are sent again."""
-        namespace, commands = command[4], decode(command[6]) or ()
-        units = [commands] if command[5] & ATOMIC else [(words,) for words in commands]
+        namespace, commands = command[NAMESPACE_AT], decode(command[REDIS_COMMANDS_AT]) or ()
+        flags = command[REDIS_FLAGS_AT]
+        units = [commands] if flags & ATOMIC else [(words,) for words in commands]
         count, storable = 0, self._storable(units)
         while count < storable and self._admits(namespace, units[count], most, pays=True):
             count += 1
@@ -169,11 +189,16 @@ class DiskSpaceAdmission:
             first = (0, REPLIES, (redis.reply_of(TOO_MANY_DELETES),))
             self._refuse(command, size, waiter, TOO_MANY_DELETES if len(units) == 1 else first)
         elif count == len(units):
-            if command[5] & ATOMIC and self._must_take(namespace, commands):
-                command = (*command[:5], command[5] | SCRIPTED, *command[6:])
+            if flags & ATOMIC and self._must_take(namespace, commands):
+                command = (
+                    *command[:REDIS_FLAGS_AT],
+                    flags | SCRIPTED,
+                    *command[REDIS_COMMANDS_AT:],
+                )
             self.add(command, size, waiter)
         elif count:
-            self.add((*command[:6], pack(commands[:count]), *command[7:]), size, waiter)
+            before, after = command[:REDIS_COMMANDS_AT], command[REDIS_WATCHED_AT:]
+            self.add((*before, pack(commands[:count]), *after), size, waiter)
         else:
             while count < len(units) and not self._admits(namespace, units[count], most):
                 count += 1
@@ -241,7 +266,7 @@ class _DuplicateCheckWaiter(Waiter):
         self._refusal = refusal
 
     def on_result(self, result: Result) -> None:
-        if result[0] != 0:
+        if result[STATUS_AT] != 0:
             self._waiter.on_result(result)
         elif self._admission.group.leads_term != self._term:
             self.on_not_leader(0)

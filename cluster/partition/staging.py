@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.redis.scripts.rounds import EFFECTS
 from cluster.primitives.runs.layouts import DELIVER, ORIGIN_START
-from cluster.state.commands import deferred_by, entry_head
+from cluster.state.commands import CODE_AT, deferred_by, entry_head
 from cluster.state.parts import numbered
 from cluster.storage.records import JOIN_KIND, PART_KIND
 from flo.wire.runs.run_ops import REPORT, START
@@ -36,9 +36,9 @@ class StagedBatch:
     ) -> None:
         self.batch = batch
         self.stamp_ms = stamp_ms
-        self.is_round = batch.commands[0][0] == EFFECTS
+        self.is_round = batch.commands[0][CODE_AT] == EFFECTS
         """Effects must find the time and the state of their round."""
-        self.may_be_overtaken = len(batch.commands) == 1 and batch.commands[0][0] in OVERTAKEN
+        self.may_be_overtaken = len(batch.commands) == 1 and batch.commands[0][CODE_AT] in OVERTAKEN
         self._group = group
         self._payload = payload
         self._at = len(entry_head(stamp_ms))

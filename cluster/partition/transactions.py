@@ -24,7 +24,16 @@ from cluster.primitives.table import is_command
 from cluster.primitives.transaction.commands import WRITES, WRITTEN_MAX
 from cluster.primitives.transaction.layouts import OPERATIONS_MAX
 from cluster.primitives.transaction.outcomes import read_outcome
-from cluster.state.commands import BELOW_FLOOR, SESSION_UNKNOWN
+from cluster.state.commands import (
+    ARG_NAMESPACE_AT,
+    BELOW_FLOOR,
+    CODE_AT,
+    NESTED_ARGUMENTS_AT,
+    NESTED_NAME_AT,
+    NESTED_NAMESPACE_AT,
+    SESSION_UNKNOWN,
+    STATUS_AT,
+)
 from cluster.state.overlay import Overlay
 from cluster.util.byte_budget import ByteBudget
 from flo.wire.status import Reason
@@ -91,6 +100,16 @@ _FIELDS: dict[int, tuple[type | tuple[type, ...], ...]] = {
     TXN_READ: (bytes, int, int, bytes),  # namespace, transaction, code of the query, key
 }
 
+# In those arguments; the detail is the posts, the command or the code of the query.
+CALL_TXN_AT: Final = 1
+CALL_DETAIL_AT: Final = 2
+
+# `Partition.transact` puts code, session and sequence number before them.
+TRANSACT_TXN_AT: Final = 4
+TRANSACT_DETAIL_AT: Final = 5
+TRANSACT_KEY_AT: Final = 6
+
+
 TRANSACTION_CALLS: Final = frozenset(_FIELDS)
 """Codes that `Partition.transact` accepts."""
 
@@ -98,18 +117,19 @@ TRANSACTION_CALLS: Final = frozenset(_FIELDS)
 def is_transaction_call(code: int, args: Sequence[object]) -> bool:
     """Whether a call from another node is well-formed and known to this version."""
     if code == TXN_COMMIT_ASKED and len(args) == 3:
-        return POSTS.allows(args[2]) and is_transaction_call(code, args[:2])
+        namespace, txn_id, posts = args
+        return POSTS.allows(posts) and is_transaction_call(code, (namespace, txn_id))
     fields = _FIELDS.get(code)
     if fields is None or len(fields) != len(args) or not all(map(isinstance, args, fields)):
         return False
     if code != TXN_DO:
-        return code != TXN_READ or args[2] in (GET, EXISTS)
-    operation = cast("Sequence[Item]", args[2])
+        return code != TXN_READ or args[CALL_DETAIL_AT] in (GET, EXISTS)
+    operation = cast("Sequence[Item]", args[CALL_DETAIL_AT])
     return (
-        len(operation) > 2
-        and operation[0] in WRITES
-        and operation[1] == args[0]
-        and is_command((operation[0], 0, 0, 0, *operation[1:]))
+        len(operation) > NESTED_NAME_AT
+        and operation[CODE_AT] in WRITES
+        and operation[NESTED_NAMESPACE_AT] == args[ARG_NAMESPACE_AT]
+        and is_command((operation[CODE_AT], 0, 0, 0, *operation[NESTED_ARGUMENTS_AT:]))
     )
 
 
@@ -178,7 +198,7 @@ class OpenTransactions:
         changed.
         """
         code, session, sequence, namespace, what = cast(
-            "tuple[int, int, int, bytes, int]", args[:5]
+            "tuple[int, int, int, bytes, int]", args[:TRANSACT_DETAIL_AT]
         )
         if code == TXN_BEGIN:
             return self._begin(term, namespace, what)
@@ -198,11 +218,13 @@ class OpenTransactions:
             return (0,)
         try:
             if code == TXN_READ:
-                return _read(entry, view, cast(int, args[5]), cast(bytes, args[6]))
+                query, key = args[TRANSACT_DETAIL_AT], args[TRANSACT_KEY_AT]
+                return _read(entry, view, cast(int, query), cast(bytes, key))
             known_answer = entry.answers.get((session, sequence))
             if known_answer is None:
-                known_answer = self._do(entry, view, cast("Sequence[Item]", args[5]))
-                if session and known_answer[0] == 0:
+                operation = cast("Sequence[Item]", args[TRANSACT_DETAIL_AT])
+                known_answer = self._do(entry, view, operation)
+                if session and known_answer[STATUS_AT] == 0:
                     # One response per operation at most: a refused one had no effect and can run
                     # again.
                     entry.answers[session, sequence] = known_answer
@@ -217,12 +239,12 @@ class OpenTransactions:
         If this replica has lost leadership without knowing it, the call is lost with its
         transaction, and the commit fails.
         """
-        code = args[0]
+        code = args[CODE_AT]
         if code == TXN_BEGIN:
             return True
-        if cast(int, args[4]) not in self._open:
+        if cast(int, args[TRANSACT_TXN_AT]) not in self._open:
             return False  # It may belong to a newer term, unknown here.
-        return code == TXN_ROLLBACK or (code == TXN_DO and _is_plain_put(args[5]))
+        return code == TXN_ROLLBACK or (code == TXN_DO and _is_plain_put(args[TRANSACT_DETAIL_AT]))
 
     def reopen(self, txn_id: int) -> bool:
         """Notes that a commit did not run; true if another one is in progress. If not, the
@@ -284,10 +306,10 @@ class OpenTransactions:
             return _TOO_LARGE
         if not self._budget.room.has(size + _OPERATION_BYTES):
             return _NO_ROOM
-        key_view = _TransactionKeyView(entry, view, cast(bytes, operation[2]))
+        key_view = _TransactionKeyView(entry, view, cast(bytes, operation[NESTED_NAME_AT]))
         written = -key_view.written
         result = key_view.do(operation)
-        if result[0] != 0:
+        if result[STATUS_AT] != 0:
             return _without_own_version(result)
         written += key_view.written
         if entry.written + written > WRITTEN_MAX:
@@ -327,7 +349,7 @@ class _TransactionKeyView:
         context.revision = _OWN_VERSION
         context.one_revision = True
         for operation in entry.operations:
-            if operation[2] == key:
+            if operation[NESTED_NAME_AT] == key:
                 self.do(operation)
 
     @property
@@ -339,7 +361,7 @@ class _TransactionKeyView:
         code, *arguments = operation
         run = WRITES[cast(int, code)].run
         result: Result = run(self._context, (code, 0, 0, 0, *arguments))
-        if result[0] == 0:
+        if result[STATUS_AT] == 0:
             record = self.record
             self.written += 0 if record is None else len(record.value)
             if self.written > WRITTEN_MAX:
@@ -377,7 +399,7 @@ def _outcome(view: ReadView, namespace: bytes, txn_id: int, recalled: Result | N
     if known is not None:
         is_own = known.namespace in (namespace, b"")
         return (0, known.revision, known.operations) if is_own else _UNKNOWN
-    if recalled is not None and recalled[0] in (0, SESSION_UNKNOWN, BELOW_FLOOR):
+    if recalled is not None and recalled[STATUS_AT] in (0, SESSION_UNKNOWN, BELOW_FLOOR):
         return recalled
     return _UNKNOWN
 

@@ -12,6 +12,7 @@ from cluster.partition.staging import OVERTAKEN, StagedBatch
 from cluster.primitives.table import announced_by, is_scripted, work_of
 from cluster.raft.pending import PendingProposals
 from cluster.raft.types import NotLeaderError
+from cluster.state.commands import CODE_AT, SEQUENCE_AT, SESSION_AT
 from cluster.util.byte_budget import LARGE_BYTES
 from flo.wire.messages.redis import REDIS_TAKE, REDIS_WRITE
 from flo.wire.status import Reason
@@ -169,7 +170,7 @@ class UnansweredCommands:
         in_log = [each.commands for each in self._in_log.waiters]
         for commands in [self._queue, deferred, staged, *in_log]:
             for command in commands:
-                if command[2] == sequence and command[1] == session:
+                if command[SEQUENCE_AT] == sequence and command[SESSION_AT] == session:
                     return True
         return False
 
@@ -179,7 +180,7 @@ class UnansweredCommands:
 
     def add(self, command: "Command", size: int, waiter: "Waiter") -> bool:
         """Queues a command; false when the limits do not allow it."""
-        if size > _PACED_BYTES_MAX and (size > LARGE_BYTES or command[0] == REDIS_WRITE):
+        if size > _PACED_BYTES_MAX and (size > LARGE_BYTES or command[CODE_AT] == REDIS_WRITE):
             paced = _OVERHEAD_BYTES if size > LARGE_BYTES else _PACED_BYTES_MAX
             if not self._allows_large(size, paced):
                 return False
@@ -194,7 +195,7 @@ class UnansweredCommands:
             self.scripted.append(ScriptCommand(command, size, waiter, self._clock.monotonic()))
             self._scripted_bytes += size
             return True
-        if self.defers and command[0] in (REDIS_WRITE, REDIS_TAKE):
+        if self.defers and command[CODE_AT] in (REDIS_WRITE, REDIS_TAKE):
             self.deferred[sender_of(waiter)] = ScriptCommand(command, size, waiter, 0.0)
             self._scripted_bytes += size
             return True
@@ -317,7 +318,7 @@ class UnansweredCommands:
         if self.long_work_at > oldest:
             oldest = min(oldest, now - _LONG_PATIENCE_S)
         while self.scripted and self.scripted[0].at < oldest:
-            code = self.scripted[0].command[0]
+            code = self.scripted[0].command[CODE_AT]
             self.load.refuse(self.drop_scripted(), code, ())
 
     def fill(self, batch: CommandBatch, nbytes: int) -> None:
@@ -339,7 +340,7 @@ class UnansweredCommands:
         self._in_log_commands += len(batch.waiters)
         self._in_log_bytes += batch.nbytes
         now, waiting = self._clock.monotonic(), self._in_log_commands
-        expansions = [EXPANSIONS.get(command[0]) for command in batch.commands]
+        expansions = [EXPANSIONS.get(command[CODE_AT]) for command in batch.commands]
         proposed = ProposedCommands(
             batch,
             expansions if any(expansions) else None,

@@ -20,16 +20,27 @@ from cluster.primitives.redis.growth import DATA as DATA
 from cluster.primitives.redis.growth import LEASE_BYTES_MAX
 from cluster.primitives.redis.growth import NONE as NONE
 from cluster.primitives.redis.growth import WORK as WORK
+from cluster.primitives.redis.layouts import EFFECTS_COMMANDS_AT, REDIS_COMMANDS_AT, REDIS_FLAGS_AT
 from cluster.primitives.redis.running import decode
 from cluster.primitives.redis.scripts.rounds import EFFECTS
 from cluster.primitives.redis.unconfirmed import SETTLE_POPS
 from cluster.primitives.runs import layouts as runs
 from cluster.primitives.stream import layouts as stream
-from cluster.primitives.transaction.layouts import TXN_COMMIT
+from cluster.primitives.transaction.layouts import COMMIT_CHANGES_AT, COMMIT_POSTS_AT, TXN_COMMIT
+from cluster.primitives.transfer.layouts import IMPORT_ROWS_AT
 from cluster.primitives.transfer.operations import TRANSFER_OPERATIONS
 from cluster.primitives.usage.operations import USAGE_OPERATIONS
-from cluster.state.commands import OPEN_SESSION
+from cluster.state.commands import (
+    ARGUMENTS_AT,
+    CODE_AT,
+    NAMESPACE_AT,
+    NESTED_NAME_AT,
+    NESTED_NAMESPACE_AT,
+    NESTED_SHIFT,
+    OPEN_SESSION,
+)
 from cluster.state.freeze import FREEZE
+from flo.wire.messages.export import ROW_NAMESPACE_AT
 from flo.wire.messages.redis import ATOMIC, REDIS_TAKE, REDIS_WRITE, SCRIPTED
 from flo.wire.runs import run_ops
 
@@ -68,29 +79,29 @@ BY_CODE: Final[dict[object, int]] = {
 
 def growth_of(command: Sequence[Any]) -> int:
     """`NONE`, `WORK` or `DATA`, for a command of the log."""
-    rule = BY_CONTENT.get(command[0])
-    return BY_CODE.get(command[0], DATA) if rule is None else rule(command)
+    rule = BY_CONTENT.get(command[CODE_AT])
+    return BY_CODE.get(command[CODE_AT], DATA) if rule is None else rule(command)
 
 
 def grown_namespaces(command: Sequence[Any]) -> list[bytes]:
     """Those to which a command adds `DATA`; of Redis commands, to which they may."""
-    code = command[0]
+    code = command[CODE_AT]
     if code != REDIS_WRITE and growth_of(command) != DATA:
         return []
     if code in _IMPORTS:
-        return sorted({each[1][1] for each in command[6]})
+        return sorted({row[ROW_NAMESPACE_AT] for _, row in command[IMPORT_ROWS_AT]})
     if code == run_ops.SYSTEM_COMMIT:
-        nested = command[7]
+        nested = command[runs.SYSTEM_COMMIT_POSTS_AT]
     elif code in (TXN_COMMIT, run_ops.COMMIT):
-        nested = command[5] if code == TXN_COMMIT else (*command[5], *command[7])
+        nested = _nested_in_commit(command)
     else:
-        return [command[4]]
-    return sorted({each[1] for each in nested if _of_nested([each]) == DATA})
+        return [command[NAMESPACE_AT]]
+    return sorted({each[NESTED_NAMESPACE_AT] for each in nested if _of_nested([each]) == DATA})
 
 
 def _of_put(command: Sequence[Any]) -> int:
     """Registrations of workers, and locks, are no new data."""
-    namespace, key, value, ttl_ms, _, cas = command[4:]
+    namespace, key, value, ttl_ms, _, cas = command[ARGUMENTS_AT:]
     if not value and key.startswith(_STORES):
         return WORK
     is_lock = ttl_ms and cas is not None and len(value) <= LEASE_BYTES_MAX
@@ -98,22 +109,28 @@ def _of_put(command: Sequence[Any]) -> int:
 
 
 def _of_nested(operations: Sequence[Any]) -> int:
-    return max([NONE, *[growth_of((each[0], 0, 0, 0, *each[1:])) for each in operations]])
+    return max([NONE, *[growth_of((code, 0, 0, 0, *args)) for code, *args in operations]])
+
+
+def _nested_in_commit(command: Sequence[Any]) -> Sequence[Any]:
+    changes: Sequence[Any] = command[COMMIT_CHANGES_AT]
+    return changes if command[CODE_AT] == TXN_COMMIT else (*changes, *command[COMMIT_POSTS_AT])
 
 
 def _of_commit(command: Sequence[Any]) -> int:
-    return _of_nested(command[5] if command[0] == TXN_COMMIT else (*command[5], *command[7]))
+    return _of_nested(_nested_in_commit(command))
 
 
 def _of_system_commit(command: Sequence[Any]) -> int:
     """A deletion may append a short record, which tells watchers of it."""
-    values, posts = [change[1] for change in command[6]], command[7]
-    appends = all(post[0] == stream.STREAM_APPEND for post in posts)
+    values = [value for _, value, _ in command[runs.SYSTEM_COMMIT_WRITES_AT]]
+    posts = command[runs.SYSTEM_COMMIT_POSTS_AT]
+    appends = all(post[CODE_AT] == stream.STREAM_APPEND for post in posts)
     if None in values and appends and not any(values):
         return WORK if posts else NONE
-    if appends and len(posts) == 1 and posts[0][2].startswith(_STORES):
-        records = posts[0][3]
-        if len(records) == 1 and _TOMBSTONE.fullmatch(records[0][0]):
+    if appends and len(posts) == 1 and posts[0][NESTED_NAME_AT].startswith(_STORES):
+        records = posts[0][stream.APPEND_RECORDS_AT - NESTED_SHIFT]
+        if len(records) == 1 and _TOMBSTONE.fullmatch(records[0][stream.ITEM_PAYLOAD_AT]):
             return WORK
     return max(WORK if values else NONE, _of_nested(posts))
 
@@ -121,16 +138,17 @@ def _of_system_commit(command: Sequence[Any]) -> int:
 def _of_redis(command: Sequence[Any]) -> int:
     """A request with scripts is judged later, by its effects. Of a pipeline, whose commands may
     come from several clients, this is the highest growth."""
-    commands = None if command[5] & SCRIPTED else decode(command[6])
+    commands = None if command[REDIS_FLAGS_AT] & SCRIPTED else decode(command[REDIS_COMMANDS_AT])
     if commands is None:
         return NONE
-    if command[5] & ATOMIC:
+    if command[REDIS_FLAGS_AT] & ATOMIC:
         return redis.growth_of_all(commands)
     return max([redis.growth_of(words) for words in commands])
 
 
 def _of_effects(command: Sequence[Any]) -> int:
-    return redis.growth_of_all(decode(command[7], len(command[7])) or ())
+    packed = command[EFFECTS_COMMANDS_AT]
+    return redis.growth_of_all(decode(packed, len(packed)) or ())
 
 
 BY_CONTENT: Final[dict[object, Callable[[Sequence[Any]], int]]] = {

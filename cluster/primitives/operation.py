@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple, Protocol, TypeAlias
 
 from cluster.gate.refusals import OTHER_OPERATION, refusal_of
 from cluster.levels import FIRST
-from cluster.state.commands import EMPTY
+from cluster.state.commands import EMPTY, STATUS_AT
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -140,7 +140,7 @@ class Operation(NamedTuple):
 
 def to_answer(operation: Operation, result: Result) -> Answer:
     """Turns a result of the state machine or of a query into the client's response."""
-    code = result[0]
+    code = result[STATUS_AT]
     if code != 0:
         if code == EMPTY and operation.empty is not None:
             return operation.empty

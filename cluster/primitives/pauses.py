@@ -32,7 +32,8 @@ def retries_fields(retries: RetryBackoff, keeps: int) -> tuple[int | None, int |
 
 
 def level_of_retries(command: Sequence[object]) -> int:
-    return PARTIAL_RETRIES if command[-2] is None or command[-1] is None else FIRST
+    first_ms, max_ms = command[-len(RETRIES_FIELDS) :]
+    return PARTIAL_RETRIES if first_ms is None or max_ms is None else FIRST
 
 
 def changed_retries(old: RetryBackoff, first_ms: int | None, max_ms: int | None) -> RetryBackoff:

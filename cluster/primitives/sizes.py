@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from cluster.primitives.redis.layouts import ARG_COMMANDS_AT
 from cluster.util.byte_budget import LARGE_BYTES
 
 if TYPE_CHECKING:
@@ -36,5 +37,5 @@ def bytes_of(args: Iterable[object]) -> int:
 def large_read_bytes(args: tuple[object, ...]) -> int:
     """The size of a Redis read's commands if it is large, else 0: writes must not keep small reads
     out."""
-    packed = args[2]
+    packed = args[ARG_COMMANDS_AT]
     return len(packed) if isinstance(packed, bytes) and len(packed) > LARGE_BYTES else 0

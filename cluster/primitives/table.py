@@ -20,6 +20,7 @@ from cluster.primitives.queue.dedup import dedup_due
 from cluster.primitives.queue.moves import message_due
 from cluster.primitives.queue.operations import QUEUE_OPERATIONS
 from cluster.primitives.queue.rows import DEDUP_TIMER, MESSAGE_TIMER
+from cluster.primitives.redis.layouts import EFFECTS_COMMANDS_AT
 from cluster.primitives.redis.operations import REDIS_OPERATIONS
 from cluster.primitives.redis.scripts.rounds import EFFECTS
 from cluster.primitives.redis.unconfirmed import SETTLE_POPS, holder_due
@@ -29,13 +30,13 @@ from cluster.primitives.runs.layouts import DELIVER, DELIVERED
 from cluster.primitives.runs.operations import ENGINE_OPERATIONS, RUN_OPERATIONS, run_due
 from cluster.primitives.runs.record import RUN_TIMER
 from cluster.primitives.runs.stopped_code import lane_or_place_due
-from cluster.primitives.stream.layouts import STREAM_TRIM
+from cluster.primitives.stream.layouts import STREAM_TRIM, TRIM_DRY_RUN_AT
 from cluster.primitives.stream.operations import STREAM_OPERATIONS
 from cluster.primitives.stream.trim import AGE_TIMER, age_due
 from cluster.primitives.transaction.operations import TRANSACTION_OPERATIONS
 from cluster.primitives.transfer.operations import TRANSFER_OPERATIONS
 from cluster.primitives.usage.operations import USAGE_OPERATIONS
-from cluster.state.commands import OPEN_SESSION
+from cluster.state.commands import ARGUMENTS_AT, CODE_AT, OPEN_SESSION, TOKEN_AT
 from cluster.state.fields import HEAD, U64, Number, is_row
 from cluster.state.freeze import FREEZE
 from cluster.state.machine import OperationHandlers, StateMachine
@@ -51,11 +52,12 @@ if TYPE_CHECKING:
 
 def _open_session(context: Context, command: OpenSessionCommand) -> Result:
     """Opens a session. A repeated command with the same token returns the same session."""
-    return context.sessions.open(command[4], may_hide=context.level >= ACCESS)
+    return context.sessions.open(command[TOKEN_AT], may_hide=context.level >= ACCESS)
 
 
 def _freeze(context: Context, command: tuple[int, int, int, int, int, int]) -> Result:
-    return context.freeze.order(context.txn, command[4], is_on=command[5] == 1)
+    _, _, _, _, serial, is_on = command
+    return context.freeze.order(context.txn, serial, is_on=is_on == 1)
 
 
 OPERATIONS: Final = (
@@ -123,13 +125,13 @@ def is_command(command: Sequence[object]) -> bool:
 
     This also checks types and ranges, since an invalid command in the log would stop every replica.
     """
-    layout = _LAYOUTS.get(command[0]) if command else None
+    layout = _LAYOUTS.get(command[CODE_AT]) if command else None
     return layout is not None and is_row(command, layout)
 
 
 def level_of(command: Command) -> int:
     """The level that a partition needs for a command whose code is in `SINCE`."""
-    code = cast(int, command[0])
+    code = cast(int, command[CODE_AT])
     needs = _NEEDS.get(code)
     return SINCE[code] if needs is None else needs(command)
 
@@ -151,7 +153,7 @@ def announced_by(commands: list[Command]) -> dict[bytes, int]:
     """How often commands announce each topic; see `Operation.announces`."""
     topics: dict[bytes, int] = {}
     for command in commands:
-        announces = _ANNOUNCING.get(cast(int, command[0]))
+        announces = _ANNOUNCING.get(cast(int, command[CODE_AT]))
         if announces is not None:
             for topic in announces(command):
                 topics[topic] = topics.get(topic, 0) + 1
@@ -160,7 +162,7 @@ def announced_by(commands: list[Command]) -> dict[bytes, int]:
 
 def is_scripted(command: Command) -> bool:
     """See `Operation.is_scripted`."""
-    test = _SCRIPTED.get(command[0])
+    test = _SCRIPTED.get(command[CODE_AT])
     return test is not None and test(command)
 
 
@@ -172,7 +174,7 @@ def takes_turns(code: int) -> bool:
 
 def rows_of(command: tuple[object, ...]) -> int:
     """Approximate number of further messages, records or keys that a command may touch."""
-    place = _ROWS_AT.get(command[0])
+    place = _ROWS_AT.get(command[CODE_AT])
     if place is None:
         return 0
     rows = command[place]
@@ -186,8 +188,8 @@ def work_of(command: tuple[object, ...]) -> int:
     Commands that name thousands of rows are small. Without this, so many of them would fit in one
     log entry that the node would stop for seconds.
     """
-    work = _COSTS.get(command[0], 0) + _ROW_BYTES * rows_of(command)
-    for place in _LISTS_AT.get(command[0], ()):
+    work = _COSTS.get(command[CODE_AT], 0) + _ROW_BYTES * rows_of(command)
+    for place in _LISTS_AT.get(command[CODE_AT], ()):
         work += _NESTED_BYTES * len(cast("Sized", command[place]))
     return work
 
@@ -195,16 +197,16 @@ def work_of(command: tuple[object, ...]) -> int:
 def _runs_frozen(command: tuple[object, ...]) -> bool:
     """Posts and confirmations of pops belong to writes from before the freeze. A script without
     effects is a read, and so is the dry run of a trim, with which clients count records."""
-    if command[0] == EFFECTS:
-        return not command[7]
-    if command[0] == STREAM_TRIM:
-        return bool(command[11])
-    return command[0] in (FREEZE, OPEN_SESSION, DELIVER, DELIVERED, SETTLE_POPS)
+    if command[CODE_AT] == EFFECTS:
+        return not command[EFFECTS_COMMANDS_AT]
+    if command[CODE_AT] == STREAM_TRIM:
+        return bool(command[TRIM_DRY_RUN_AT])
+    return command[CODE_AT] in (FREEZE, OPEN_SESSION, DELIVER, DELIVERED, SETTLE_POPS)
 
 
 RULES: Final = OperationHandlers(
     handlers={code: each.run for code, each in COMMANDS.items()},
-    field_counts={code: 4 + len(each.layout) for code, each in COMMANDS.items()},
+    field_counts={code: ARGUMENTS_AT + len(each.layout) for code, each in COMMANDS.items()},
     timers={
         MESSAGE_TIMER: message_due,
         DEDUP_TIMER: dedup_due,

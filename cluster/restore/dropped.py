@@ -8,7 +8,7 @@ from cluster.primitives.redis.scripts.rounds import EFFECTS
 from cluster.primitives.runs.layouts import DELIVER, DELIVERED
 from cluster.primitives.table import RULES
 from cluster.restore.node_replica import OfflineReplicaReader
-from cluster.state.commands import decode_entry
+from cluster.state.commands import CODE_AT, decode_entry
 from cluster.state.errors import UnknownCommand
 from cluster.storage.records import (
     COMMANDS_KIND,
@@ -62,7 +62,7 @@ def _operations(entry: RaftLogEntry) -> Iterator[str]:
     kind, payload = entry.data[0], entry.data[1:]
     if kind == COMMANDS_KIND:
         for command in decode_entry(payload, RULES.field_counts)[1] if payload else ():
-            yield operation_name(command[0])
+            yield operation_name(command[CODE_AT])
     elif kind == JOIN_KIND:
         yield "large request"
     elif kind not in _WITHOUT_COMMANDS:

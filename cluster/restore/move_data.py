@@ -27,7 +27,7 @@ from cluster.restore.moving import DataRepartitioner
 from cluster.state.store import ReadTransaction, Table
 from flo.functions._store.followers import followed_by
 from flo.wire.messages.engine_terms import ENGINE, REGISTRY, home_of, name_key
-from flo.wire.messages.export import SECTIONS, STREAMS, ExportRowKind, Place, Row
+from flo.wire.messages.export import ROW_NAMES_END, SECTIONS, STREAMS, ExportRowKind, Place, Row
 from flo.wire.routing import partition_of
 
 _AFTER_OBJECTS = b"\x00\xff"
@@ -186,7 +186,7 @@ def _exported(move: DataRepartitioner, txn: ReadTransaction) -> Iterator[Row]:
 
 
 def _object_of(row: Row) -> tuple[int, bytes, bytes]:
-    kind, namespace, name = cast("tuple[int, bytes, bytes]", row[:3])
+    kind, namespace, name = cast("tuple[int, bytes, bytes]", row[:ROW_NAMES_END])
     return SECTIONS[kind], namespace, name
 
 

@@ -24,8 +24,22 @@ from cluster.restore.offline import OfflineRequestExecutor, read_page
 from cluster.state.store import ReadTransaction, Table
 from flo.wire.admin.export import unpack_rows
 from flo.wire.messages.engine_terms import SCHEDULE
-from flo.wire.messages.export import ExportRead, ExportRowKind, Place
-from flo.wire.messages.export_runs import BEFORE_FUNCTIONS, LAST_PART
+from flo.wire.messages.export import (
+    ROW_KIND_AT,
+    ROW_NAMES_END,
+    ROW_NAMESPACE_AT,
+    ExportRead,
+    ExportRowKind,
+    Place,
+)
+from flo.wire.messages.export_runs import (
+    BEFORE_FUNCTIONS,
+    FUNCTION_SPREAD_AT,
+    LAST_PART,
+    PART_FIELDS_AT,
+    PART_RUN_AT,
+    RUN_INPUT_KEY_AT,
+)
 from flo.wire.messages.run_ids import derived_id, slot_of_id
 from flo.wire.routing import partition_of_slot, slot_of
 
@@ -63,7 +77,7 @@ class FunctionRunRepartitioner:
             parts: list[_Row] = []
             for row in self.run_rows(source) if source in move.sources else ():
                 parts.append(row)
-                if row[0] == ExportRowKind.RUN_INPUT:
+                if row[ROW_KIND_AT] == ExportRowKind.RUN_INPUT:
                     self._move_run(source, parts)
                     parts = []
             self._move_lanes(view.txn)
@@ -81,12 +95,13 @@ class FunctionRunRepartitioner:
         move, spread = self._move, set[_Name]()
         for source in range(len(move.old)):
             for row in self._rows(source, BEFORE_FUNCTIONS):
-                if row[0] != ExportRowKind.FUNCTION:
+                if row[ROW_KIND_AT] != ExportRowKind.FUNCTION:
                     break
-                if row[3]:
-                    spread.add(row[1:3])
-                if not row[3] or row[1:3] not in self._functions:
-                    self._functions[row[1:3]] = row
+                name = row[ROW_NAMESPACE_AT:ROW_NAMES_END]
+                if row[FUNCTION_SPREAD_AT]:
+                    spread.add(name)
+                if not row[FUNCTION_SPREAD_AT] or name not in self._functions:
+                    self._functions[name] = row
         for name in self._functions:
             move.objects += move.home(*name) in move.share
             for target in move.new.partitions if name in spread else [move.home(*name)]:
@@ -100,9 +115,10 @@ class FunctionRunRepartitioner:
 
     def _move_run(self, source: int, parts: list[_Row]) -> None:
         move = self._move
-        _, namespace, function, _, run = parts[0][:5]
+        _, namespace, function, _, run = parts[0][:PART_FIELDS_AT]
         if not move.keeps_slots:
-            key = parts[-1][6] if len(parts[-1]) > 6 else b""  # A named schedule's run has one.
+            # A named schedule's run has a key.
+            key = parts[-1][RUN_INPUT_KEY_AT] if len(parts[-1]) > RUN_INPUT_KEY_AT else b""
             former, present = (
                 derived_id(slot_of(namespace, function, count), namespace, function, key)
                 for count in (len(move.old), move.new.partition_count)
@@ -112,7 +128,7 @@ class FunctionRunRepartitioner:
                 self.dropped += source % move.step in move.share
                 return
             run = present
-            parts = [(*part[:4], run, *part[5:]) for part in parts]
+            parts = [(*part[:PART_RUN_AT], run, *part[PART_FIELDS_AT:]) for part in parts]
         target = partition_of_slot(slot_of_id(run), move.new.partition_count)
         if not move.takes(source, target):
             return

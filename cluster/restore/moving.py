@@ -12,7 +12,16 @@ from cluster.primitives.view import ReadView
 from cluster.restore.offline import OfflineRequestExecutor
 from flo._backup.files import Advance, BackupError
 from flo._export.documents import describe
-from flo.wire.messages.export import EXPIRED, IMPORT_FINISH, RUN_KINDS, WRITTEN, Numbered, Row
+from flo.wire.messages.export import (
+    EXPIRED,
+    IMPORT_FINISH,
+    NUMBERED_ROW_AT,
+    ROW_KIND_AT,
+    RUN_KINDS,
+    WRITTEN,
+    Numbered,
+    Row,
+)
 from flo.wire.routing import partition_of, stream_home
 
 _SOURCE = 1
@@ -110,7 +119,7 @@ class DataRepartitioner:
 
 
 def _import(rows: list[Numbered], refuse: Callable[[Row], None], context: Context) -> None:
-    handler = restore_runs if rows[0][1][0] in RUN_KINDS else restore
+    handler = restore_runs if rows[0][NUMBERED_ROW_AT][ROW_KIND_AT] in RUN_KINDS else restore
     outcomes = handler(context, (0, 0, 0, 0, _SOURCE, 0, tuple(rows)))[1]
     assert isinstance(outcomes, bytes)
     for (_, row), outcome in zip(rows, outcomes, strict=True):

@@ -11,13 +11,18 @@ from struct import Struct
 from typing import Any, cast
 
 from cluster.partition.replica import Replica
-from cluster.primitives.runs.layouts import DELIVER
+from cluster.primitives.runs.layouts import (
+    DELIVER,
+    DELIVER_NUMBERS_AT,
+    DELIVER_POSTS_AT,
+    DELIVER_SOURCE_AT,
+)
 from cluster.primitives.runs.posts import read_batch
 from cluster.primitives.table import RULES
 from cluster.restore.node_replica import OfflineReplicaReader
 from cluster.restore.states import ScratchPartitionStores
 from cluster.state.checksum import seal, unseal
-from cluster.state.commands import decode_entry
+from cluster.state.commands import CODE_AT, decode_entry
 from cluster.state.packing import pack
 from cluster.state.store import Table, WriteTransaction
 from cluster.storage.records import COMMANDS_KIND
@@ -88,6 +93,6 @@ def _delivered(
             if entry.data[0] != COMMANDS_KIND or len(entry.data) == 1:
                 continue
             for command in cast("Any", decode_entry(entry.data[1:], RULES.field_counts)[1]):
-                if command[0] == DELIVER and command[4] == source:
-                    sent = zip(command[5], command[6], strict=False)
+                if command[CODE_AT] == DELIVER and command[DELIVER_SOURCE_AT] == source:
+                    sent = zip(command[DELIVER_NUMBERS_AT], command[DELIVER_POSTS_AT], strict=False)
                     yield from (number for number, post in sent if posts.get(number) == pack(post))

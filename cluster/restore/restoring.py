@@ -26,6 +26,7 @@ from cluster.restore.salvage.losses import LostObject
 from cluster.restore.staging import StagingDirectory
 from cluster.restore.states import ScratchPartitionStores, plain_errors
 from cluster.restore.workers import default_count
+from cluster.state.fields import ROW_KEY_AT
 from cluster.storage.files import NO_SPACE
 from cluster.util.addresses import Address, Member
 from flo._backup.files import Advance
@@ -310,7 +311,7 @@ def _has_secrets(states: ScratchPartitionStores) -> bool:
         with replica.view() as (txn, _):
             after = b""
             while (row := next(keyspace.scan(txn, head, after), None)) is not None:
-                namespace = head + row[0][len(head) :].partition(b"\x00")[0]
+                namespace = head + row[ROW_KEY_AT][len(head) :].partition(b"\x00")[0]
                 if any(keyspace.scan(txn, namespace + b"\x00" + home, b"")):
                     return True
                 after = namespace + b"\x01"

@@ -13,7 +13,14 @@ from cluster.gate import refusals
 from cluster.primitives.view import Result
 from cluster.raft.types import NodeId
 from cluster.routing.leader_wait import NOT_NOW, BlockingCallWaiter, BlockingRequest
-from cluster.state.commands import BELOW_FLOOR, EMPTY, FROZEN, OVER_LIMIT, SESSION_UNKNOWN
+from cluster.state.commands import (
+    BELOW_FLOOR,
+    EMPTY,
+    FROZEN,
+    OVER_LIMIT,
+    SESSION_UNKNOWN,
+    STATUS_AT,
+)
 from flo.wire.messages import core as wire
 from flo.wire.status import Ran, Reason, Refusal
 
@@ -171,7 +178,7 @@ class Call(BlockingCallWaiter):
         self.in_progress, self.waits_here = False, None  # As in `_heard`: one call less.
         if self.finished:
             return
-        code = result[0]
+        code = result[STATUS_AT]
         if code == 0:
             if self.waits and self.node_session is not None:  # Only `BlockingCallSessions` asks.
                 self.node_session.known_at = self.dispatcher.now()
@@ -298,7 +305,7 @@ def answering(
     def finished(outcome: Outcome) -> None:
         if isinstance(outcome, Refusal):
             done(outcome)
-        elif outcome[0] != 0:
+        elif outcome[STATUS_AT] != 0:
             done(refusals.refusal_of(outcome))
         else:
             try:

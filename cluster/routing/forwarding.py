@@ -13,20 +13,31 @@ from cluster.raft.types import NodeId
 from cluster.routing.arrivals import CallAttemptOrderTracker
 from cluster.routing.leader_wait import BlockingCallWaiter, BlockingRequest, LeaderBlockingCall
 from cluster.routing.messages import (
+    ARGS_AT,
     ARGUMENTS,
+    CALL_ID_AT,
     FORWARD,
     FORWARD_CANCEL,
     FORWARD_REPLY,
     FORWARD_STOP,
+    KIND_AT,
+    MODE_AT,
     MODES,
     NOT_LEADER,
+    OPERATION_AT,
+    PARTITION_AT,
     READ,
     RELAY,
+    RELAY_CALL_AT,
+    RELAY_TARGET_AT,
     RELAYED,
+    REPLY_CONTENT_AT,
+    REPLY_KIND_AT,
     RESULT,
     ROUTES,
     STALE,
     TOO_LARGE_FOR_PEER,
+    TRIPLE_AT,
     UNKNOWN,
     WAIT,
     WAIT_AGAIN,
@@ -35,7 +46,7 @@ from cluster.routing.messages import (
 )
 from cluster.routing.routes import RelayRoutes
 from cluster.routing.transit import CallRelay
-from cluster.state.commands import REPLIES, Command
+from cluster.state.commands import CONTENT_AT, MARK_AT, REPLIES, STATUS_AT, Command
 from cluster.util.byte_budget import LARGE_BYTES
 from flo.wire.messages.redis import REDIS_READ, REDIS_TAKE, REDIS_WRITE
 from flo.wire.status import Reason
@@ -214,11 +225,11 @@ class CallForwarder:
     def receive(self, node: NodeId, message: list[object]) -> None:
         """Handles a message of one of FORWARD_KINDS. Raises MalformedMessageError."""
         fields: list[Any] = message  # A cast would be a call.
-        kind: int = fields[0]
+        kind: int = fields[KIND_AT]
         if kind == FORWARD:
             if not _is_forward(message):
                 raise MalformedMessageError("malformed forwarded call")
-            self._on_forward(node, message, self.routes.tokens.get(node), fields[2])
+            self._on_forward(node, message, self.routes.tokens.get(node), fields[CALL_ID_AT])
         elif kind == FORWARD_REPLY:
             self._on_reply(node, message)
         elif kind in (RELAY, RELAYED):
@@ -237,25 +248,26 @@ class CallForwarder:
 
     def _on_relay(self, node: NodeId, message: list[object]) -> None:
         fields = [type(each) for each in message[1:]]
-        is_whole = fields == ([int, list] if message[0] == RELAY else [int, int, list])
-        if not is_whole or not _is_forward(cast(list[object], message[-1])):
+        is_whole = fields == ([int, list] if message[KIND_AT] == RELAY else [int, int, list])
+        if not is_whole or not _is_forward(cast(list[object], message[RELAY_CALL_AT])):
             raise MalformedMessageError("malformed relayed call")
-        call = cast(list[object], message[-1])
-        if message[0] == RELAY:
-            self.transit.pass_call(node, cast(int, message[1]), call)
+        call = cast(list[object], message[RELAY_CALL_AT])
+        if message[KIND_AT] == RELAY:
+            self.transit.pass_call(node, cast(int, message[RELAY_TARGET_AT]), call)
         else:
-            self._on_forward(node, call, cast(int, message[1]), cast(int, message[2]))
+            _, origin, origin_id, _ = message
+            self._on_forward(node, call, cast(int, origin), cast(int, origin_id))
 
     def _on_forward(
         self, node: NodeId, message: list[object], origin: int | None, origin_id: int
     ) -> None:
         fields: list[Any] = message  # `_is_forward` has checked them.
-        partition_id: int = fields[1]
-        mode: int = fields[3]
-        code: int = fields[4]
-        triple, args = tuple(fields[5]), _as_tuple(fields[6])
+        partition_id: int = fields[PARTITION_AT]
+        mode: int = fields[MODE_AT]
+        code: int = fields[OPERATION_AT]
+        triple, args = tuple(fields[TRIPLE_AT]), _as_tuple(fields[ARGS_AT])
         partition = self._partitions.get(partition_id)
-        waiter = _ForwardedCall(self, node, partition_id, fields[2])
+        waiter = _ForwardedCall(self, node, partition_id, fields[CALL_ID_AT])
         waiter.repeatable = is_query = mode in (READ, STALE)
         is_ordered = is_query or origin is None or self._arrivals.admit(origin, origin_id, node)
         if code in _WITHDRAWABLE and mode in (READ, WRITE):
@@ -317,32 +329,33 @@ class CallForwarder:
                     self.reply(node, blocked.partition_id, call_id, UNKNOWN, 0)
 
     def _on_end(self, node: NodeId, message: list[object]) -> None:
-        if len(message) != 3 or type(message[2]) is not int:
+        if len(message) != 3 or type(message[CALL_ID_AT]) is not int:
             raise MalformedMessageError("malformed cancellation of a blocking call")
         calls = self._waiting.get(node, {})
-        waiter = self._withdrawable.get(node, {}).get(message[2])
-        if waiter is not None and message[0] == FORWARD_STOP:
+        waiter = self._withdrawable.get(node, {}).get(message[CALL_ID_AT])
+        if waiter is not None and message[KIND_AT] == FORWARD_STOP:
             partition = self._partitions.get(waiter.partition_id)
             if partition is not None and partition.abandon(waiter):
                 self._request_turn(waiter.partition_id)
-        elif message[2] not in calls:
-            self.transit.pass_end(node, message[2], message[0])
-        elif message[0] == FORWARD_STOP:
-            calls[message[2]].wait.stop()
+        elif message[CALL_ID_AT] not in calls:
+            self.transit.pass_end(node, message[CALL_ID_AT], message[KIND_AT])
+        elif message[KIND_AT] == FORWARD_STOP:
+            calls[message[CALL_ID_AT]].wait.stop()
         else:
-            calls.pop(message[2]).wait.cancel()
+            calls.pop(message[CALL_ID_AT]).wait.cancel()
 
     def _on_reply(self, node: NodeId, message: list[object]) -> None:
-        if len(message) != 5 or type(message[2]) is not int:
+        if len(message) != 5 or type(message[CALL_ID_AT]) is not int:
             raise MalformedMessageError("malformed response to a forwarded call")
-        call_id, kind, content = message[2], message[3], message[4]
+        partition_id, call_id = message[PARTITION_AT], message[CALL_ID_AT]
+        kind, content = message[REPLY_KIND_AT], message[REPLY_CONTENT_AT]
         if call_id <= 0:
             if call_id:
                 self.transit.pass_reply(node, call_id, kind, content)
             elif kind == ROUTES:
                 self.routes.hear(node, content)
-            elif kind == WORKING and type(message[1]) is int and self.on_working is not None:
-                self.on_working(message[1])
+            elif kind == WORKING and type(partition_id) is int and self.on_working is not None:
+                self.on_working(partition_id)
                 self._on_cause(node, content)
             return
         if kind == ARGUMENTS:
@@ -358,7 +371,7 @@ class CallForwarder:
         call = self._take(node, call_id)
         if call is None:
             return  # The call has timed out, or was sent over an older link.
-        if kind == RESULT and type(content) is list and content and type(content[0]) is int:
+        if kind == RESULT and type(content) is list and content and type(content[STATUS_AT]) is int:
             call.on_result(_as_tuple(content))
         elif kind == NOT_LEADER and isinstance(content, int):
             call.on_not_leader(content)
@@ -441,7 +454,8 @@ class _ForwardedCall:
             self._reply(UNKNOWN, 0)
         elif forwarding.losses.get(node, 0) == self._losses:
             fields: Any = result  # A cast would be a call.
-            nbytes = sum(map(len, fields[2])) if len(result) == 3 and result[1] == REPLIES else 0
+            has_replies = len(result) == 3 and result[MARK_AT] == REPLIES
+            nbytes = sum(map(len, fields[CONTENT_AT])) if has_replies else 0
             forwarding.reply(node, self.partition_id, self.call_id, RESULT, result, nbytes=nbytes)
 
     def on_arguments(self, args: tuple[object, ...]) -> None:

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from cluster.gate.refusals import SCANS_FULL, refusal_of, values_too_long
 from cluster.primitives.view import bytes_in
+from cluster.state.commands import STATUS_AT
 from cluster.util.byte_budget import LARGE_BYTES
 from flo.wire.status import Refusal
 
@@ -50,7 +51,7 @@ class ResultGatherer:
             if self._missing <= 0:
                 return
             refusal = outcome if isinstance(outcome, Refusal) else None
-            if refusal is None and not isinstance(outcome, Refusal) and outcome[0] != 0:
+            if refusal is None and not isinstance(outcome, Refusal) and outcome[STATUS_AT] != 0:
                 refusal = refusal_of(outcome)
             nbytes = bytes_in(outcome)
             if refusal is None and not self._budget.has(nbytes):

@@ -30,6 +30,20 @@ RELAY: Final = 36
 RELAYED: Final = 37
 FORWARD_KINDS: Final = (FORWARD, FORWARD_REPLY, FORWARD_CANCEL, FORWARD_STOP, RELAY, RELAYED)
 
+# Indexes in FORWARD; replies, cancels and stops have the first three too.
+KIND_AT: Final = 0
+PARTITION_AT: Final = 1
+CALL_ID_AT: Final = 2
+MODE_AT: Final = 3
+OPERATION_AT: Final = 4
+TRIPLE_AT: Final = 5
+ARGS_AT: Final = 6
+REPLY_KIND_AT: Final = 3
+REPLY_CONTENT_AT: Final = 4
+RELAY_CALL_AT: Final = -1
+RELAY_TARGET_AT: Final = 1
+
+
 READ: Final = 0
 WRITE: Final = 1
 STALE: Final = 2

@@ -6,6 +6,7 @@ from functools import partial
 from typing import TYPE_CHECKING, cast
 
 from cluster.gate.refusals import refusal_of
+from cluster.state.commands import STATUS_AT
 from cluster.state.freeze import FREEZE
 from flo.wire.messages.member import ClusterFreeze, FreezeState
 from flo.wire.status import Refusal
@@ -42,7 +43,7 @@ def _state_of(order: ClusterFreeze, outcomes: dict[int, Outcome]) -> FreezeState
         outcome = outcomes[partition]
         if isinstance(outcome, Refusal):
             problem = problem or outcome.message
-        elif outcome[0] != 0:
+        elif outcome[STATUS_AT] != 0:
             problem = problem or refusal_of(outcome).message
         else:
             serial = max(serial, cast(int, outcome[1]))

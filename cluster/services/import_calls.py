@@ -19,18 +19,30 @@ from flo.wire.limits import (
 )
 from flo.wire.messages.engine_terms import TOPICS, home_of
 from flo.wire.messages.export import (
+    CONSUMER_NAME_AT,
+    FIELD_FIELD_AT,
+    GROUP_NAME_AT,
     KNOWS_ALL,
     KNOWS_ENGINE,
     KNOWS_LEVEL_20,
     KNOWS_MEMBERS,
     KNOWS_TYPES,
+    NUMBERED_ROW_AT,
+    ROW_KIND_AT,
+    ROW_NAMES_END,
+    ROW_NAMESPACE_AT,
     RUN_KINDS,
     SECTIONS,
     STREAMS,
     ExportRowKind,
     needs_types,
 )
-from flo.wire.messages.export_runs import has_message_keys, needs_engine, needs_flow_control
+from flo.wire.messages.export_runs import (
+    PART_RUN_AT,
+    has_message_keys,
+    needs_engine,
+    needs_flow_control,
+)
 from flo.wire.messages.run_ids import format_id, slot_of_id
 from flo.wire.routing import partition_of, partition_of_slot, stream_home
 
@@ -65,12 +77,13 @@ def refuse_import(
             "an imported row is malformed, or contains a number that is too large"
         )
     for _, row in rows:
-        namespace, name = cast("tuple[bytes, bytes]", row[1:3])
+        namespace, name = cast("tuple[bytes, bytes]", row[ROW_NAMESPACE_AT:ROW_NAMES_END])
         try:
             _check_row(
-                first_fields(row), of_redis if row[0] in _REDIS_KINDS else limits.value_bytes_max
+                first_fields(row),
+                of_redis if row[ROW_KIND_AT] in _REDIS_KINDS else limits.value_bytes_max,
             )
-            home = stream_home(name) if SECTIONS[cast(int, row[0])] == STREAMS else name
+            home = stream_home(name) if SECTIONS[cast(int, row[ROW_KIND_AT])] == STREAMS else name
             if partition_of(namespace, home, partition_count) != partition:
                 return refusals.lives_elsewhere(name, partition)
         except ProtocolError as error:
@@ -82,7 +95,8 @@ def refuse_import(
 def code_of_import(request: ImportRows) -> int:
     """The command for a request that was not refused."""
     rows = request.rows
-    return IMPORT_RUNS if rows and rows[0][1][0] in RUN_KINDS else import_code(rows)
+    of_runs = rows and rows[0][NUMBERED_ROW_AT][ROW_KIND_AT] in RUN_KINDS
+    return IMPORT_RUNS if of_runs else import_code(rows)
 
 
 def refuse_page(packed: bytes, flags: int) -> Refusal | None:
@@ -92,7 +106,7 @@ def refuse_page(packed: bytes, flags: int) -> Refusal | None:
             return _too_old(row, what, "0.18.0")
         if not flags & KNOWS_TYPES and needs_types(row):
             return _too_old(row, "hashes, sets, lists or streams of Redis", "0.10.0")
-        if row[0] == ExportRowKind.MEMBER and not flags & KNOWS_MEMBERS:
+        if row[ROW_KIND_AT] == ExportRowKind.MEMBER and not flags & KNOWS_MEMBERS:
             return _too_old(row, "sorted sets", "0.6.0")
         if not flags & KNOWS_ENGINE and needs_engine(row):
             return _too_old(row, "workflows, schedules, events or limits of functions", "0.7.0")
@@ -100,7 +114,7 @@ def refuse_page(packed: bytes, flags: int) -> Refusal | None:
 
 
 def _added_by_level_20(row: Row) -> str:
-    if row[0] == ExportRowKind.STREAM_DEDUP:
+    if row[ROW_KIND_AT] == ExportRowKind.STREAM_DEDUP:
         return "deduplication keys of streams"
     if needs_flow_control(row):
         return "functions with throttle_retries, release_waiting or a separate actor key"
@@ -108,7 +122,7 @@ def _added_by_level_20(row: Row) -> str:
 
 
 def _too_old(row: Row, what: str, release: str) -> Refusal:
-    namespace = cast(bytes, row[1]).decode(errors="replace")
+    namespace = cast(bytes, row[ROW_NAMESPACE_AT]).decode(errors="replace")
     return refusals.malformed(
         f"namespace {namespace!r} has {what}, which this client cannot export: use Flo {release}"
         " or newer, or export another namespace"
@@ -118,18 +132,18 @@ def _too_old(row: Row, what: str, release: str) -> Refusal:
 def _refuse_runs(request: ImportRows, partition_count: int) -> Refusal | None:
     for _, row in request.rows:
         try:
-            check_namespace(cast(bytes, row[1]))
+            check_namespace(cast(bytes, row[ROW_NAMESPACE_AT]))
         except ProtocolError as error:
             return error.refusal
-        if row[0] == ExportRowKind.SYSTEM:
-            namespace, key = cast("tuple[bytes, bytes]", row[1:3])
+        if row[ROW_KIND_AT] == ExportRowKind.SYSTEM:
+            namespace, key = cast("tuple[bytes, bytes]", row[ROW_NAMESPACE_AT:ROW_NAMES_END])
             home = home_of(key)
             if home is None or 0 in key:
                 return refusals.malformed("an imported system key is malformed")
             if home and partition_of(namespace, home, partition_count) != request.partition:
                 return refusals.lives_elsewhere(home, request.partition)
-        elif row[0] != ExportRowKind.FUNCTION:
-            run = cast(bytes, row[4])
+        elif row[ROW_KIND_AT] != ExportRowKind.FUNCTION:
+            run = cast(bytes, row[PART_RUN_AT])
             if partition_of_slot(slot_of_id(run), partition_count) != request.partition:
                 return refusals.lives_elsewhere(format_id(run).encode(), request.partition)
     return None
@@ -137,7 +151,7 @@ def _refuse_runs(request: ImportRows, partition_count: int) -> Refusal | None:
 
 def _check_row(row: Row, value_bytes_max: int) -> None:
     """Raises ProtocolError if a name or value is invalid."""
-    kind, namespace, name = cast("tuple[int, bytes, bytes]", row[:3])
+    kind, namespace, name = cast("tuple[int, bytes, bytes]", row[:ROW_NAMES_END])
     check_namespace(namespace)
     check_key(namespace, name)
     refusal = refusals.reserved(name)
@@ -150,13 +164,14 @@ def _check_row(row: Row, value_bytes_max: int) -> None:
     if kind == ExportRowKind.RECORD and stream_home(name) == TOPICS:
         # Partitions announce runs there, with their outputs, whatever the limit is.
         value_bytes_max = max(value_bytes_max, VALUE_BYTES_MAX_DEFAULT)
+    last = row[-1]
     if kind in _GROUP_KINDS:
         # Redis clients may give names that are not UTF-8.
-        check_name("group", cast(bytes, row[3]))
-        consumer = cast(bytes, row[4] if kind == ExportRowKind.CONSUMER else row[-1])
+        check_name("group", cast(bytes, row[GROUP_NAME_AT]))
+        consumer = cast(bytes, row[CONSUMER_NAME_AT] if kind == ExportRowKind.CONSUMER else last)
         if consumer or kind == ExportRowKind.CONSUMER:
             check_name("consumer", consumer)
-    elif type(row[-1]) is bytes:
-        check_length("value", row[-1], value_bytes_max)
+    elif type(last) is bytes:
+        check_length("value", last, value_bytes_max)
     if kind == ExportRowKind.FIELD:
-        check_length("field", cast(bytes, row[4]), value_bytes_max)
+        check_length("field", cast(bytes, row[FIELD_FIELD_AT]), value_bytes_max)

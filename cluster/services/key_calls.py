@@ -9,7 +9,7 @@ from cluster.primitives.kv.removal import DELETE_PREFIX, KEYS_PER_COMMAND
 from cluster.primitives.kv.watch import WATCH, place_in
 from cluster.primitives.kv.watch_sets import WATCH_SET
 from cluster.routing.calls import answering
-from cluster.state.commands import EMPTY
+from cluster.state.commands import EMPTY, STATUS_AT
 from flo.wire.messages.kv_watch import (
     KvChange,
     KvChanges,
@@ -53,7 +53,7 @@ class KeyPrefixCalls:
         def finished(outcome: Outcome) -> None:
             if isinstance(outcome, Refusal):
                 done(outcome)
-            elif outcome[0] == EMPTY:
+            elif outcome[STATUS_AT] == EMPTY:
                 place = place_in(cast("Sequence[object]", outcome[1]))
                 done(KvChanges(False, False, KvWatchCursor(*place), ()))
             else:
@@ -76,7 +76,7 @@ class KeyPrefixCalls:
             return None
 
         def finished(outcome: Outcome) -> None:
-            if isinstance(outcome, Refusal) or outcome[0] != EMPTY:
+            if isinstance(outcome, Refusal) or outcome[STATUS_AT] != EMPTY:
                 tell(outcome)
             else:
                 # Once the leader has had the request, its `base` is the request's own number.

@@ -15,6 +15,7 @@ from flo.wire.messages.run import (
     RunTaskReport,
     TxnCommitWithOutbox,
 )
+from flo.wire.runs.run_shapes import PLAIN_START_FIELDS
 from flo.wire.status import Reason, Refusal
 
 if TYPE_CHECKING:
@@ -49,11 +50,14 @@ def without_later_fields(client_request: ClientRequest) -> ClientRequest:
     body: Any = client_request.body
     kind: type = type(body)
     if kind is RunStart:
-        body = RunStart(*body[:8])
+        body = RunStart(*body[:PLAIN_START_FIELDS])
     elif kind is RunList:
         body = RunList(*body[:6])
     else:
-        posts = [RunStart(*post[:8]) if type(post) is RunStart else post for post in body.posts]
+        posts = [
+            RunStart(*post[:PLAIN_START_FIELDS]) if type(post) is RunStart else post
+            for post in body.posts
+        ]
         body = body._replace(posts=tuple(posts))
     return ClientRequest(
         body, client_request.context, client_request.protocol_limits, client_request.caller

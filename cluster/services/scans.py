@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, cast
 from cluster.levels import WITHHELD_VALUES
 from cluster.primitives.kv.queries import SCAN, SCAN_WITHHOLDING
 from cluster.routing.gather import ResultGatherer
+from cluster.state.commands import STATUS_AT
 from cluster.util.byte_budget import LARGE_BYTES
 from flo.wire.kv.scan import value_entry
 from flo.wire.messages import core as wire
@@ -45,7 +46,7 @@ class _LargeValueLimiter:
         """Its key and partition."""
 
     def take(self, partition: int, outcome: Outcome) -> None:
-        is_page = not isinstance(outcome, Refusal) and outcome[0] == 0
+        is_page = not isinstance(outcome, Refusal) and outcome[STATUS_AT] == 0
         entries = cast("Sequence[tuple[bytes, bytes]]", outcome[1] if is_page else ())
         if entries and len(entries[0][1]) > LARGE_BYTES:
             key, first = entries[0][0], self._first

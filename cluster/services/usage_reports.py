@@ -34,6 +34,7 @@ _LAYOUTS: Final[list[Layout]] = [
     for kind, numbers in ((_OF_NAMESPACES, [ANY_INT]), (_OF_QUEUES, [ANY_INT] * 4))
 ]
 """A report: its kind, the partition, the log entry that it includes, and its rows."""
+_REPORT_ROWS_AT: Final = 3
 
 
 class _ReplicaUsage:
@@ -99,7 +100,7 @@ class UsageReports:
             watch.repeat_at = now + _REPEAT_S
             for report in watch.reports.values():
                 self._note(report)
-                if leads and report[3]:
+                if leads and report[_REPORT_ROWS_AT]:
                     self._calls.tell_all(USAGE, report)
         if leads and now >= watch.mark_at and not watch.marking and not replica.refuses_writes:
             watch.mark_at = now + _MARK_S
@@ -152,7 +153,7 @@ class UsageReports:
         if kind == _OF_NAMESPACES:
             self._usage.set_share(number, dict(rows))
         elif rows:
-            self._usage.full_queues[number] = {row[0]: tuple(row[1:]) for row in rows}
+            self._usage.full_queues[number] = {full: tuple(rest) for full, *rest in rows}
         else:
             self._usage.full_queues.pop(number, None)
 

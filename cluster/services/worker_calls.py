@@ -10,6 +10,7 @@ from cluster.primitives.kv.queries import SCAN
 from cluster.primitives.kv.system import system_namespace
 from cluster.routing.calls import answering
 from cluster.services.relay import ignore, without_session
+from cluster.state.fields import ROW_VALUE_AT
 from flo.wire import shapes
 from flo.wire.limits import U8_MAX, cut_text
 from flo.wire.messages.core import CallContext, Done, KvDelete, KvGet, KvPut, Value
@@ -179,7 +180,9 @@ class WorkerCalls:
                 self._change(name, partial(_counted, completed, failed), None, ignore)
 
     def _page(self, result: Result) -> WorkerPage:
-        entries = [_known(row[1]).entry for row in cast("Sequence[Sequence[bytes]]", result[1])]
+        entries = [
+            _known(row[ROW_VALUE_AT]).entry for row in cast("Sequence[Sequence[bytes]]", result[1])
+        ]
         end = cast("bytes | None", result[2])
         workers = tuple([each._replace(state=self.state_of(each)) for each in entries])
         return WorkerPage(workers, None if end is None else end[len(_PREFIX) :])

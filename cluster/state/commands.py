@@ -59,6 +59,7 @@ DecodedCommand: TypeAlias = tuple[int, int, int, int, *tuple[Item, ...]]
 """A command whose first four fields were checked."""
 OpenSessionCommand: TypeAlias = tuple[int, int, int, int, int]
 """token: 64 random bits chosen by the client; the same token gets the same session"""
+TOKEN_AT: Final = 4
 
 Result: TypeAlias = tuple[Item, ...]
 """`(0, ...)` is success, anything else a refusal: a `Reason` value or one of those below. If a

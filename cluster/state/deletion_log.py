@@ -23,6 +23,10 @@ _KEYS_PER_ROW: Final = 64
 _SLOTS: Final = 129
 """The full rows hold as many keys as a `ChangeBuffer`."""
 _UNKNOWN: Final = -1
+_NUMBER_AT: Final = 0
+_FLOOR_AT: Final = 1
+_REVISIONS_AT: Final = 2
+_KEYS_AT: Final = 3
 
 
 class DeletionLog:
@@ -56,26 +60,28 @@ class DeletionLog:
             if not key.startswith(ROW_PREFIX):
                 break
             row: Any = unpack(unseal(Table.META, key, sealed))
-            rows[row[0]] = row
+            rows[row[_NUMBER_AT]] = row
         self.is_on, self._unwritten = True, {}
         if not rows:
             self._number, self._row, self._keys = 0, [0, _UNKNOWN], 0
             return revision, []
         first = self._number = max(rows)
         self._row = list(rows[first])
-        self._keys = sum([1 + len(full) // LONG_BYTES for full in self._row[3::2]])
+        self._keys = sum([1 + len(full) // LONG_BYTES for full in self._row[_KEYS_AT::2]])
         while first - 1 in rows:
             first -= 1
         deletions: list[tuple[int, bytes]] = []
         for number in range(first, self._number + 1):
-            deletions.extend(zip(rows[number][2::2], rows[number][3::2], strict=True))
-        floor: int = rows[first][1]
+            deletions.extend(
+                zip(rows[number][_REVISIONS_AT::2], rows[number][_KEYS_AT::2], strict=True)
+            )
+        floor: int = rows[first][_FLOOR_AT]
         return floor, deletions
 
     def add(self, revision: int, full: bytes) -> None:
         row = self._row
-        if len(row) == 2 and row[1] == _UNKNOWN:
-            row[1] = revision - 1
+        if len(row) == 2 and row[_FLOOR_AT] == _UNKNOWN:
+            row[_FLOOR_AT] = revision - 1
         row.append(revision)
         row.append(full)
         self._unwritten[self._number % _SLOTS] = row

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple, Protocol, TypeAlias, cast
+from typing import Final, NamedTuple, Protocol, TypeAlias, cast
+
+from cluster.state.commands import CODE_AT, NESTED_ARGUMENTS_AT
 
 
 class Field(Protocol):
@@ -88,8 +90,8 @@ class CommandListField(NamedTuple):
         if not isinstance(command, (list, tuple)) or not command:
             return False
         fields = cast("list[object] | tuple[object, ...]", command)
-        layout = self.layouts.get(fields[0]) if type(fields[0]) is int else None
-        return layout is not None and is_row(fields[1:], layout)
+        layout = self.layouts.get(fields[CODE_AT]) if type(fields[CODE_AT]) is int else None
+        return layout is not None and is_row(fields[NESTED_ARGUMENTS_AT:], layout)
 
 
 def is_row(value: object, fields: tuple[Field, ...]) -> bool:
@@ -122,3 +124,7 @@ NAME = Bytes(4096)
 VALUE = Bytes(1 << 31)
 HEAD: Layout = (U64, U64, U64, U64)
 """code, session, sequence, floor"""
+
+# A row as the scan of a table yields it.
+ROW_KEY_AT: Final = 0
+ROW_VALUE_AT: Final = 1

@@ -21,10 +21,15 @@ from cluster.levels import (
 )
 from cluster.state.checksum import seal, unseal
 from cluster.state.commands import (
+    CODE_AT,
     DEFER_CLEANUP,
     DEFER_TIMERS,
     EMPTY,
+    FLOOR_AT,
     FROZEN,
+    SEQUENCE_AT,
+    SESSION_AT,
+    STATUS_AT,
     decode_entry,
     deferred_by,
 )
@@ -254,17 +259,17 @@ class StateMachine:
         deferred = deferred_by(payload)
         are_timers_due, yield_points = not deferred & DEFER_TIMERS, context.yield_points
         for command in commands:
-            code, session_id, sequence = command[0], command[1], command[2]
+            code, session_id, sequence = command[CODE_AT], command[SESSION_AT], command[SEQUENCE_AT]
             if are_timers_due and code != self._before_timers:
                 are_timers_due = False
                 context.timers.run(context, self._timers)
-            result = sessions.admit(session_id, sequence, command[3]) if session_id else None
+            result = sessions.admit(session_id, sequence, command[FLOOR_AT]) if session_id else None
             if freeze.is_on and result is None and not self._runs_frozen(command):
                 result = (FROZEN,)
             if result is None:
                 yield_points.command = len(results)
                 result = handlers[code](context, command)
-                if session_id and cast(int, result[0]) != EMPTY:
+                if session_id and cast(int, result[STATUS_AT]) != EMPTY:
                     sessions.keep(session_id, sequence, result)
             results.append(result)
         if are_timers_due:

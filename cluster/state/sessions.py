@@ -19,7 +19,14 @@ from struct import Struct
 from typing import TYPE_CHECKING, Final, cast
 
 from cluster.state.checksum import corrupt, seal, unseal
-from cluster.state.commands import BELOW_FLOOR, CONSUMED, REPLIES, SESSION_UNKNOWN
+from cluster.state.commands import (
+    BELOW_FLOOR,
+    CONSUMED,
+    CONTENT_AT,
+    MARK_AT,
+    REPLIES,
+    SESSION_UNKNOWN,
+)
 from cluster.state.packing import pack, pack_large, unpack
 from cluster.state.store import Table
 from flo.wire.status import Reason
@@ -266,7 +273,7 @@ class SessionTable:
             row.sequences.append(sequence)
             if sequence > row.last:
                 row.last = sequence
-        if len(result) > 2:
+        if len(result) > CONTENT_AT:
             nbytes = _bytes_in(result)
             session.count(nbytes, 1)
             self.kept_bytes += nbytes
@@ -386,23 +393,23 @@ class SessionTable:
 
 def lacks_content(result: Result) -> bool:
     """Whether a result of `SessionTable.recall` is only a reference to its row."""
-    return len(result) == 4 and result[1] is _IN_ROW
+    return len(result) == 4 and result[MARK_AT] is _IN_ROW
 
 
 def _bytes_in(result: Result) -> int:
     """Size of consumed messages or Redis replies in a result. Other results are small, and limited
     by their number."""
-    mark = result[1] if len(result) > 2 else None
+    mark = result[MARK_AT] if len(result) > CONTENT_AT else None
     if type(mark) is not bytes:
         return 0
     if mark == REPLIES:
-        replies = cast("tuple[bytes, ...]", result[2])
+        replies = cast("tuple[bytes, ...]", result[CONTENT_AT])
         return len(replies[0]) if len(replies) == 1 else sum(map(len, replies))
     if mark is _IN_ROW:
-        return cast(int, result[2])
+        return cast(int, result[CONTENT_AT])
     if mark != CONSUMED:
         return 0
-    messages = cast("Iterable[tuple[int, bytes, int, int, int]]", result[2])
+    messages = cast("Iterable[tuple[int, bytes, int, int, int]]", result[CONTENT_AT])
     return sum(len(message[1]) for message in messages)
 
 

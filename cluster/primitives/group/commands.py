@@ -12,6 +12,8 @@ from typing import TYPE_CHECKING, Final
 from cluster.primitives.group import dead_letters
 from cluster.primitives.group.conversion import convert
 from cluster.primitives.group.layouts import (
+    READ_MAX_BYTES_AT,
+    READ_WAITS_AT,
     WAIT_FOR_FREE_KEYS,
     WAIT_FOR_KEYS,
     WAIT_FOR_LEASE,
@@ -45,7 +47,7 @@ from cluster.primitives.stream.rows import (
     scan_records,
     upset_topic_of,
 )
-from cluster.state.commands import EMPTY, GROUP_LOCKED
+from cluster.state.commands import ARGUMENTS_AT, EMPTY, GROUP_LOCKED
 from cluster.state.timers import NEVER_MS
 from flo.wire.messages.group import GroupMode
 from flo.wire.status import Reason
@@ -244,7 +246,9 @@ def touch(context: Context, command: TouchCommand) -> Result:
 
 def claim(context: Context, command: ClaimCommand) -> Result:
     """Transfers entries to a consumer: its own, or those that were idle for long enough."""
-    namespace, stream, name, consumer, min_idle_ms, *start, limit, max_bytes = command[4:]
+    namespace, stream, name, consumer, min_idle_ms, *start, limit, max_bytes = command[
+        ARGUMENTS_AT:
+    ]
     work = find_group(context, namespace, stream, name)
     if work is None:
         return _NOTHING_CLAIMED
@@ -321,13 +325,13 @@ def _nothing(work: GroupUpdate, command: GroupReadCommand, *, holds: bool) -> Re
     arguments that say what to wait for."""
     waits = WAIT_FOR_RECORDS if holds else WAIT_FOR_LEASE
     if work.group.mode == KEY_SHARED:
-        waits = max(WAIT_FOR_KEYS, command[9])
-    if waits == command[9]:
+        waits = max(WAIT_FOR_KEYS, command[READ_WAITS_AT])
+    if waits == command[READ_WAITS_AT]:
         return (EMPTY,)
     if waits == WAIT_FOR_LEASE:
         # This call was woken instead of the lease holder's.
         work.context.touch(work.topic, 1)
-    return EMPTY, (*command[4:9], waits, command[10])
+    return EMPTY, (*command[ARGUMENTS_AT:READ_WAITS_AT], waits, command[READ_MAX_BYTES_AT])
 
 
 def _begin_at(work: GroupUpdate, start: Id) -> None:

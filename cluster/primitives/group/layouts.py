@@ -50,9 +50,13 @@ MemberCommand: TypeAlias = tuple[int, int, int, int, bytes, bytes, bytes, bytes]
 GroupReadCommand: TypeAlias = tuple[int, int, int, int, bytes, bytes, bytes, bytes, int, int, int]
 """namespace, stream, group, consumer, limit, what to wait for if there is nothing, maximum bytes of
 the response"""
+READ_LIMIT_AT: Final = 8
+READ_WAITS_AT: Final = 9
+READ_MAX_BYTES_AT: Final = 10
 Ids: TypeAlias = tuple[tuple[int, int], ...]
 AckCommand: TypeAlias = tuple[int, int, int, int, bytes, bytes, bytes, bytes, Ids]
 """namespace, stream, group, consumer, ids"""
+IDS_AT: Final = 8
 NackCommand: TypeAlias = tuple[int, int, int, int, bytes, bytes, bytes, bytes, Ids, int]
 """namespace, stream, group, consumer, ids, delay_ms"""
 TouchCommand: TypeAlias = tuple[int, int, int, int, bytes, bytes, bytes, bytes, Ids, int | None]
@@ -61,14 +65,17 @@ Report: TypeAlias = tuple[int, int, int, int, int | None]
 """the id in two parts, token, outcome, ms (None: the group's setting)"""
 SettleCommand: TypeAlias = tuple[int, int, int, int, bytes, bytes, bytes, bytes, tuple[Report, ...]]
 """namespace, stream, group, consumer, reports"""
+REPORTS_AT: Final = 8
 SetRetriesCommand: TypeAlias = tuple[
     int, int, int, int, bytes, bytes, bytes, int | None, int | None
 ]
 """namespace, stream, group, first_ms, max_ms (None: unchanged)"""
 RequeueCommand: TypeAlias = tuple[int, int, int, int, bytes, bytes, bytes, Ids, int]
 """namespace, stream, group, ids, delay_ms"""
+REQUEUE_IDS_AT: Final = 7
 ClaimCommand: TypeAlias = tuple[
     int, int, int, int, bytes, bytes, bytes, bytes, int, int, int, int, int
 ]
 """namespace, stream, group, consumer, min_idle_ms, the first id in two parts, limit, maximum bytes
 of the response"""
+CLAIM_LIMIT_AT: Final = 11

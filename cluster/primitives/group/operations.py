@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, TypeAlias, cast
+from typing import TYPE_CHECKING, Any, TypeAlias, cast
 
 from cluster.gate.refusals import out_of_range
 from cluster.levels import FIRST, KEY_ORDER
@@ -84,7 +84,7 @@ def _read_arguments(body: wire.GroupRead) -> Arguments:
 
 
 def _level_of_read(command: Sequence[object]) -> int:
-    return KEY_ORDER if command[9] == WAIT_FOR_FREE_KEYS else FIRST
+    return KEY_ORDER if command[layouts.READ_WAITS_AT] == WAIT_FOR_FREE_KEYS else FIRST
 
 
 def _claim_arguments(body: wire.GroupClaim) -> Arguments:
@@ -113,9 +113,9 @@ def _wait_ms(body: wire.GroupRead) -> int:
     return body.wait_ms
 
 
-def _topics(args: Sequence[object]) -> Topics:
-    namespace, stream, group, consumer = cast("Sequence[bytes]", args[:4])
-    waits, home = args[5], namespace + b"\x00" + stream
+def _topics(args: Sequence[Any]) -> Topics:
+    namespace, stream, group, consumer, _, waits, _ = args
+    home = namespace + b"\x00" + stream
     topic = home + b"\x00" + group
     if waits == WAIT_FOR_LEASE:
         return (b"h" + topic,)
@@ -186,8 +186,8 @@ def _groups_arguments(body: wire.GroupList) -> Arguments:
 
 
 def _groups(result: Result) -> WireResult:
-    rows = cast("Iterable[tuple[bytes, int, int, int, int, int, bool]]", result[1])
-    groups = tuple(wire.GroupSummary(row[0], GroupMode(row[1]), *row[2:]) for row in rows)
+    rows = cast("Iterable[Sequence[Any]]", result[1])
+    groups = tuple(wire.GroupSummary(name, GroupMode(mode), *rest) for name, mode, *rest in rows)
     return wire.GroupListing(groups, groups[-1].name if result[2] else None)
 
 
@@ -205,8 +205,6 @@ _U32 = Number(0, 2**32 - 1, optional=True)
 _SETTINGS = (_U32, Number(0, 255, optional=True), _U16, _U16)
 _REPORTS = ListOf((U64, U64, U32, Number(0, max(DeliveryOutcome)), _U32), IDS_MAX)
 _GROUPS_LIMIT_DEFAULT = 100
-_IDS_AT = 8
-"""Index of the ids, the reports or the limit in a command."""
 
 
 def _write(
@@ -243,33 +241,33 @@ GROUP_OPERATIONS = (
         wait_ms=_wait_ms,
         waits_for=_topics,
         needs=_level_of_read,
-        rows_at=_IDS_AT,
+        rows_at=layouts.READ_LIMIT_AT,
         expand=expand,
     ),
     _write(layouts.GROUP_ACK, (*_MEMBER, _IDS), commands.ack, _ids_arguments)._replace(
-        early=_refuse_ids_early, rows_at=_IDS_AT
+        early=_refuse_ids_early, rows_at=layouts.IDS_AT
     ),
     _write(layouts.GROUP_NACK, (*_MEMBER, _IDS, U32), commands.nack, _nack_arguments)._replace(
-        early=_refuse_ids_early, rows_at=_IDS_AT
+        early=_refuse_ids_early, rows_at=layouts.IDS_AT
     ),
     _write(layouts.GROUP_TOUCH, (*_MEMBER, _IDS, _U32), commands.touch, _touch_arguments)._replace(
-        early=_refuse_ids_early, rows_at=_IDS_AT
+        early=_refuse_ids_early, rows_at=layouts.IDS_AT
     ),
     _write(
         layouts.GROUP_CLAIM,
         (*_MEMBER, U32, U64, U64, _LIMIT, U64),
         commands.claim,
         _claim_arguments,
-    )._replace(answer=_claimed, bounded=True, rows_at=11, expand=expand),
+    )._replace(answer=_claimed, bounded=True, rows_at=layouts.CLAIM_LIMIT_AT, expand=expand),
     _write(layouts.GROUP_SETTLE, (*_MEMBER, _REPORTS), settle, _settle_arguments)._replace(
-        answer=_settled, level=5, rows_at=_IDS_AT
+        answer=_settled, level=5, rows_at=layouts.REPORTS_AT
     ),
     _write(
         layouts.GROUP_SET_RETRIES, (*_NAMES, *RETRIES_FIELDS), set_retries, _retries_arguments
     )._replace(level=5, needs=level_of_retries),
     _write(
         layouts.GROUP_DLQ_REQUEUE, (*_NAMES, _IDS, U32), commands.requeue, _requeue_arguments
-    )._replace(level=5, rows_at=7),
+    )._replace(level=5, rows_at=layouts.REQUEUE_IDS_AT),
     _write(layouts.GROUP_DLQ_PURGE, _NAMES, commands.purge, _fields)._replace(
         answer=_purged, level=5
     ),

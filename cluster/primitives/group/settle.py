@@ -37,10 +37,10 @@ def settle(context: Context, command: SettleCommand) -> Result:
     if work is None:
         return _NOT_FOUND
     done: list[Id] = []
-    for report in reports:
-        if report[3] != _DONE or report[2] > FIRST_TOKEN:
+    for ms, sequence, token, outcome, _ in reports:
+        if outcome != _DONE or token > FIRST_TOKEN:
             break
-        done.append((report[0], report[1]))
+        done.append((ms, sequence))
     places = work.drop_fresh(done)
     places.extend(range(len(done), len(reports)))
     lost = tuple([place for place in places if not _apply(work, consumer, reports[place])])

@@ -49,6 +49,7 @@ _CHILD_ROW: Final = b"child"
 unpack_record: Final = _RECORD.unpack_from
 pack_body: Final = _BODY.pack
 HEADER_BYTES: Final = _RECORD.size
+CHECKSUM_BYTES: Final = 4
 
 _KV: Final = Table.KV
 _LONG: Final = Table.LONG
@@ -182,7 +183,7 @@ def _decode(full: bytes, row: bytes) -> Record:
         )
     header: tuple[int, int, int, int, int] = unpack_record(row)
     crc, version, expires_at_ms, created_ms, writes = header
-    if crc != crc32(row[4:], crc32(full)):
+    if crc != crc32(row[CHECKSUM_BYTES:], crc32(full)):
         raise corrupt(_table_of(full), full, "the checksum does not match")
     if writes <= WRITES_MAX:
         return Record(version, expires_at_ms, row[HEADER_BYTES:], created_ms, writes)

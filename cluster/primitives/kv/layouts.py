@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 PUT = 0x100
 DELETE = 0x103
@@ -17,6 +17,10 @@ IF_PRESENT = 2
 PutCommand: TypeAlias = tuple[int, int, int, int, bytes, bytes, bytes, int, int, int | None]
 """namespace, key, value, ttl_ms (0: none), flags (`IF_ABSENT`, `IF_PRESENT`), cas (a version or
 None)"""
+NESTED_PUT_VALUE_AT: Final = 3
+NESTED_PUT_TTL_MS_AT: Final = 4
+NESTED_PUT_FLAGS_AT: Final = 5
+NESTED_PUT_CAS_AT: Final = 6
 DeleteCommand: TypeAlias = tuple[int, int, int, int, bytes, bytes, int | None]
 """namespace, key, cas"""
 IncrCommand: TypeAlias = tuple[int, int, int, int, bytes, bytes, int]

@@ -8,6 +8,7 @@ from cluster.primitives.kv.bounds import NAMED_MAX, HistoryLimits
 from cluster.primitives.queue.rows import QUEUE_KIND
 from cluster.primitives.stored_texts import TOO_MANY_NAMESPACES
 from cluster.primitives.stream.rows import STREAM_KIND
+from cluster.state.commands import ARGUMENTS_AT
 from cluster.state.store import Table
 from flo.wire.status import Reason
 
@@ -32,7 +33,7 @@ _HEADS = (b"", b"\x00" + QUEUE_KIND, b"\x00" + STREAM_KIND)
 
 def set_history(context: Context, command: SetCommand) -> Result:
     """Bounds the history of a namespace. Keys adapt to it with their next write."""
-    namespace, nbytes = command[4:]
+    namespace, nbytes = command[ARGUMENTS_AT:]
     if context.bounds.set(context.txn, namespace, nbytes):
         return (0,)
     return int(Reason.OUT_OF_RANGE), TOO_MANY_NAMESPACES.at(context.level, most=NAMED_MAX)
@@ -41,7 +42,7 @@ def set_history(context: Context, command: SetCommand) -> Result:
 def list_namespaces(view: ReadView, args: Sequence[object]) -> ReadResult:
     """`(0, default, entries, more)` with `(namespace, history_bytes)`, in byte order after a name.
     `default` counts for all that are not listed; None: 64 versions of any size."""
-    after, limit = cast(bytes, args[0]), cast(int, args[1])
+    after, limit = cast("tuple[bytes, int]", tuple(args))
     bounds = HistoryLimits()
     bounds.load(view.txn)
     named = sorted(bounds.named)

@@ -11,6 +11,7 @@ from cluster.primitives.kv import layouts as kv
 from cluster.primitives.kv.range_operations import RANGE_OPERATIONS
 from cluster.primitives.kv.retained_versions import COUNTER
 from cluster.primitives.operation import Operation
+from cluster.state.commands import ARG_NAMES_END
 from cluster.state.fields import (
     ANY_BYTES,
     FLAG,
@@ -116,7 +117,7 @@ def _wait_ms(body: wire.KvGet) -> int:
 
 
 def _topics(args: Sequence[object]) -> Topics:
-    namespace, key = cast("Sequence[bytes]", args[:2])
+    namespace, key = cast("Sequence[bytes]", args[:ARG_NAMES_END])
     return (b"k" + namespace + b"\x00" + key,)
 
 

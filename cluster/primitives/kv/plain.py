@@ -10,7 +10,13 @@ from typing import TYPE_CHECKING, Final
 from cluster.primitives.kv.flushes import database_of
 from cluster.primitives.kv.history import RING_BYTES, SMALL_BYTES
 from cluster.primitives.kv.history_rows import SLOTS, digest_of, pack_version
-from cluster.primitives.kv.keyspace import HEADER_BYTES, PIECE_BYTES, pack_body, unpack_record
+from cluster.primitives.kv.keyspace import (
+    CHECKSUM_BYTES,
+    HEADER_BYTES,
+    PIECE_BYTES,
+    pack_body,
+    unpack_record,
+)
 from cluster.primitives.kv.retained_versions import RING, WRITES_MAX
 from cluster.state.checksum import seal
 from cluster.state.store import Table
@@ -42,7 +48,7 @@ def put_plain(context: Context, full: bytes, row: bytes | None, value: bytes) ->
             return 0
         header: tuple[int, int, int, int, int] = unpack_record(row)
         crc, version, expires_at_ms, created_ms, writes = header
-        if expires_at_ms or writes > WRITES_MAX or crc != crc32(row[4:], crc32(full)):
+        if expires_at_ms or writes > WRITES_MAX or crc != crc32(row[CHECKSUM_BYTES:], crc32(full)):
             return 0
         slot = digest_of(full) + SLOTS[writes % RING]
         txn.put(_HISTORY, slot, seal(slot, pack_version(version, created_ms) + row[HEADER_BYTES:]))

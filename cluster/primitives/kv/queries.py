@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Final, cast
 
 from cluster.primitives.kv.chunks import is_collection, length_of, whole
 from cluster.primitives.kv.commands import IS_COLLECTION, kv_get, kv_history, kv_scan
 from cluster.primitives.kv.documents import json_get
 from cluster.primitives.kv.retained_versions import COUNTER
-from cluster.state.commands import EMPTY
+from cluster.state.commands import ARG_NAME_AT, ARG_NAMESPACE_AT, EMPTY
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from cluster.primitives.kv.keyspace import Record
     from cluster.primitives.view import ReadView, Result
 
@@ -27,6 +28,10 @@ WAIT_GET = 0x10101
 """A blocking get: an internal code, outside the range of the wire protocol."""
 SCAN_WITHHOLDING = 0x10104
 """A scan with one more argument: the size from which it leaves out a first value."""
+_SCAN_LIMIT_AT: Final = 3
+_SCAN_MAX_BYTES_AT: Final = 4
+_SCAN_KEYS_ONLY_AT: Final = 5
+_SCAN_WITHHELD_BYTES_AT: Final = 6
 _UNRESOLVED = -1
 
 
@@ -45,7 +50,7 @@ def find(view: ReadView, namespace: bytes, key: bytes) -> Record | None:
 
 def get(view: ReadView, args: Sequence[object]) -> Result:
     """`(0, version, value)`, with a `marked` version."""
-    record = find(view, cast(bytes, args[0]), cast(bytes, args[1]))
+    record = find(view, cast(bytes, args[ARG_NAMESPACE_AT]), cast(bytes, args[ARG_NAME_AT]))
     if record is None:
         return (Reason.NOT_FOUND,)
     if record.head:
@@ -65,8 +70,7 @@ def wait_get(view: ReadView, args: Sequence[object]) -> Result:
     A wait for a change returns EMPTY first with new arguments, which hold the current version (0:
     none), and then waits for a higher one.
     """
-    namespace, key = cast(bytes, args[0]), cast(bytes, args[1])
-    for_change, before = cast(bool, args[2]), cast(int, args[3])
+    namespace, key, for_change, before = cast("tuple[bytes, bytes, bool, int]", tuple(args))
     record = find(view, namespace, key)
     if for_change and before == _UNRESOLVED:
         return EMPTY, (namespace, key, True, 0 if record is None else record.version)
@@ -79,13 +83,13 @@ def wait_get(view: ReadView, args: Sequence[object]) -> Result:
 
 def exists(view: ReadView, args: Sequence[object]) -> Result:
     """`(0, exists, version)`"""
-    record = find(view, cast(bytes, args[0]), cast(bytes, args[1]))
+    record = find(view, cast(bytes, args[ARG_NAMESPACE_AT]), cast(bytes, args[ARG_NAME_AT]))
     return (0, False, 0) if record is None else (0, True, record.version)
 
 
 def ttl(view: ReadView, args: Sequence[object]) -> Result:
     """`(0, version, left_ms)`; None for a key that does not expire."""
-    record = find(view, cast(bytes, args[0]), cast(bytes, args[1]))
+    record = find(view, cast(bytes, args[ARG_NAMESPACE_AT]), cast(bytes, args[ARG_NAME_AT]))
     if record is None:
         return (Reason.NOT_FOUND,)
     return 0, record.version, record.expires_at_ms - view.now_ms if record.expires_at_ms else None
@@ -94,9 +98,9 @@ def ttl(view: ReadView, args: Sequence[object]) -> Result:
 def mget(view: ReadView, args: Sequence[object]) -> Result:
     """`(0, entries)` with `(found, version, value)` of the first keys, as many as fit in the
     answer, but at least one. Versions are `marked`."""
-    namespace, room = cast(bytes, args[0]), cast(int, args[2])
+    namespace, keys, room = cast("tuple[bytes, Sequence[bytes], int]", tuple(args))
     found: list[tuple[bool, int, bytes]] = []
-    for key in cast(Sequence[bytes], args[1]):
+    for key in keys:
         record = find(view, namespace, key)
         if record is None or is_collection(record):
             found.append((False, 0, b""))
@@ -133,8 +137,9 @@ def scan(view: ReadView, args: Sequence[object]) -> Result:
     """`(0, entries, end, versions)` with `(key, value)`; `end` is the last key scanned if more may
     follow, else None. Versions come with values only; they are `marked`, and 0 for a collection.
     In place of a withheld value, there are no entries, and its key follows as a fifth item."""
-    namespace, prefix, after = (cast(bytes, arg) for arg in args[:3])
-    limit, max_bytes = cast(int, args[3]), cast(int, args[4])
+    namespace, prefix, after = (cast(bytes, arg) for arg in args[:_SCAN_LIMIT_AT])
+    limit, max_bytes = cast(int, args[_SCAN_LIMIT_AT]), cast(int, args[_SCAN_MAX_BYTES_AT])
+    withholds = len(args) > _SCAN_WITHHELD_BYTES_AT
     page = kv_scan(
         view.txn,
         view.stamp_ms,
@@ -143,8 +148,8 @@ def scan(view: ReadView, args: Sequence[object]) -> Result:
         after,
         limit=limit,
         max_bytes=max_bytes,
-        keys_only=bool(args[5]),
-        withheld_bytes=cast(int, args[6]) if len(args) > 6 else 0,
+        keys_only=bool(args[_SCAN_KEYS_ONLY_AT]),
+        withheld_bytes=cast(int, args[_SCAN_WITHHELD_BYTES_AT]) if withholds else 0,
     )
     if page.withholds:
         return 0, [], None, [], page.end
@@ -153,6 +158,6 @@ def scan(view: ReadView, args: Sequence[object]) -> Result:
     entries = [(key, record.value) for key, record in page.entries]
     versions = [
         0 if is_collection(record) else marked(record.version, counter=record.counter)
-        for _, record in ([] if args[5] else page.entries)
+        for _, record in ([] if args[_SCAN_KEYS_ONLY_AT] else page.entries)
     ]
     return 0, entries, page.end if page.more else None, versions

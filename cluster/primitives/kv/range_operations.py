@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Final, cast
 
 from cluster.gate.refusals import reserved
 from cluster.primitives.kv import queries, removal, watch, watch_sets
@@ -38,7 +38,9 @@ def _ttl_left(result: Result) -> wire.Result:
 
 
 def _watch_topics(args: Sequence[object]) -> Topics:
-    namespace, prefix, exact = cast("tuple[bytes, bytes, bool]", tuple(args[:3]))
+    namespace, prefix, exact = cast(
+        "tuple[bytes, bytes, bool]", tuple(args[: watch.WATCH_MAX_BYTES_AT])
+    )
     return PREFIX_TOPIC + watch.name_of(namespace, prefix, exact), MOVED
 
 
@@ -47,6 +49,7 @@ def _set_topics(args: Sequence[object]) -> Topics:
 
 
 _PLACE = (U64, U64, U64, Bytes(1 << 62, optional=True))
+_DELETE_LIMIT_AT: Final = 7
 
 RANGE_OPERATIONS = (
     Operation(
@@ -68,7 +71,7 @@ RANGE_OPERATIONS = (
         removal.delete_prefix,
         requests=(),
         level=6,
-        rows_at=7,
+        rows_at=_DELETE_LIMIT_AT,
     ),
     Operation(
         watch.WATCH,

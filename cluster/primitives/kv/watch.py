@@ -36,6 +36,9 @@ if TYPE_CHECKING:
     from cluster.primitives.view import ReadView, Result
 
 WATCH = 0xF036
+WATCH_MAX_BYTES_AT: Final = 3
+WATCH_FROM_NOW_AT: Final = 4
+WATCH_PLACE_AT: Final = 5
 LEVEL = 6
 """Below this level, expired keys have no revision."""
 ROWS_MAX = 2048
@@ -95,7 +98,7 @@ def name_of(namespace: bytes, prefix: bytes, exact: bool) -> bytes:
 
 def place_in(args: Sequence[object]) -> WatchCursor:
     """The caller's place, from the arguments of its call."""
-    return WatchCursor(*cast("tuple[int, int, int, bytes | None]", tuple(args[5:])))
+    return WatchCursor(*cast("tuple[int, int, int, bytes | None]", tuple(args[WATCH_PLACE_AT:])))
 
 
 def watch(view: ReadView, args: Sequence[object]) -> Result:
@@ -103,8 +106,9 @@ def watch(view: ReadView, args: Sequence[object]) -> Result:
     if view.level < LEVEL:
         return TOO_LOW
     fields: Any = args
-    asked, recent = Watch(fields[0], fields[1], fields[2], fields[3]), view.recent
-    before = None if fields[4] else place_in(args)
+    namespace, prefix, exact, max_bytes = fields[:WATCH_FROM_NOW_AT]
+    asked, recent = Watch(namespace, prefix, exact, max_bytes), view.recent
+    before = None if fields[WATCH_FROM_NOW_AT] else place_in(args)
     is_followed = recent.watched.use(asked.name, recent.last) is not None
     found = look(view, asked, before)
     # A single key needs no place, and its HTTP callers take a response for the end of the wait.
@@ -112,7 +116,7 @@ def watch(view: ReadView, args: Sequence[object]) -> Result:
         return (0, *found.fields())
     if not is_followed:
         return (int(Reason.TOO_MANY_WAITERS),)
-    return EMPTY, (*args[:4], False, *found.place)
+    return EMPTY, (*args[:WATCH_FROM_NOW_AT], False, *found.place)
 
 
 def look(view: ReadView, asked: Watch, before: WatchCursor | None) -> Found:

@@ -14,7 +14,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from cluster.primitives.kv.watch import LEVEL, TOO_LOW, Watch, WatchCursor, look, name_of
-from cluster.state.commands import EMPTY
+from cluster.state.commands import ARG_NAMESPACE_AT, EMPTY
 from cluster.state.watched import SET_TOPIC
 from flo.wire.status import Reason
 
@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from cluster.state.watched import SetMember, WatchSet
 
 WATCH_SET: Final = 0xF037
+_SET_ID_AT: Final = 1
 MEMBERS_PER_READ = 256
 """Members that one call looks at; that takes some milliseconds."""
 _UNKNOWN_SET: Final[Result] = (0, 0, 0, (), ())
@@ -32,8 +33,8 @@ _UNKNOWN_SET: Final[Result] = (0, 0, 0, (), ())
 
 def topic_of(args: Sequence[object]) -> bytes:
     fields: Any = args
-    namespace: bytes = fields[0]
-    set_id: int = fields[1]
+    namespace: bytes = fields[ARG_NAMESPACE_AT]
+    set_id: int = fields[_SET_ID_AT]
     return SET_TOPIC + namespace + b"\x00" + set_id.to_bytes(8, "big")
 
 

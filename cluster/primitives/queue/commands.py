@@ -16,6 +16,7 @@ from cluster.primitives.queue import dedup
 from cluster.primitives.queue import rows as rows
 from cluster.primitives.queue.dedup import DEDUP_MS, DedupEntry
 from cluster.primitives.queue.deletion import take_last
+from cluster.primitives.queue.layouts import BATCH_ITEMS_AT, SEQUENCES_AT
 from cluster.primitives.queue.limits import refuse_items
 from cluster.primitives.queue.messages import LEASED, READY, Message, MessageBody
 from cluster.primitives.queue.moves import (
@@ -31,7 +32,7 @@ from cluster.primitives.queue.moves import (
 )
 from cluster.primitives.queue.reads import PAGE_BYTES_MAX, choose, only_fitting, refuse_large
 from cluster.primitives.queue.rows import Queue, queue_key
-from cluster.state.commands import CONSUMED, EMPTY
+from cluster.state.commands import CONSUMED, EMPTY, NAME_AT, NAMESPACE_AT
 from flo.wire.messages.queue import DELIVERY_CONSUME
 
 if TYPE_CHECKING:
@@ -64,8 +65,9 @@ def enqueue(context: Context, command: EnqueueCommand) -> Result:
     """`(0, sequence)`: adds a message. If its deduplication key was used recently, the result is
     the existing one, followed by 1 from level 5 on."""
     if context.quotas.queues:
-        item = (command[6], command[7], command[8], command[9])
-        refusal = refuse_items(context, queue_key(command[4], command[5]), [item])
+        _, _, _, _, namespace, name, payload, priority, delay_ms, dedup_key = command
+        item = (payload, priority, delay_ms, dedup_key)
+        refusal = refuse_items(context, queue_key(namespace, name), [item])
         if refusal is not None:
             return refusal
     return enqueue_posted(context, command)
@@ -84,12 +86,12 @@ def enqueue_posted(context: Context, command: EnqueueCommand) -> Result:
 def enqueue_batch(context: Context, command: EnqueueBatchCommand) -> Result:
     """`(0, sequences)`: adds messages in their order. From level 5 on, a flag for each follows if
     any existed already."""
-    full = queue_key(command[4], command[5])
-    refusal = refuse_items(context, full, command[6])
+    full = queue_key(command[NAMESPACE_AT], command[NAME_AT])
+    refusal = refuse_items(context, full, command[BATCH_ITEMS_AT])
     if refusal is not None:
         return refusal
     queue = open_queue(context, full)
-    added = [_add(context, full, queue, item) for item in command[6]]
+    added = [_add(context, full, queue, item) for item in command[BATCH_ITEMS_AT]]
     context.queues.changed(full, queue)
     sequences = tuple(sequence for sequence, _ in added)
     if context.level >= 5 and any(repeated for _, repeated in added):
@@ -131,11 +133,11 @@ def dequeue(context: Context, command: DequeueCommand) -> Result:
 
 def ack(context: Context, command: SequencesCommand) -> Result:
     """Deletes leased messages. Those not leased are ignored."""
-    full = queue_key(command[4], command[5])
+    full = queue_key(command[NAMESPACE_AT], command[NAME_AT])
     queue = context.queues.get(context.txn, full)
     if queue is None:
         return _DONE
-    for sequence in command[6]:
+    for sequence in command[SEQUENCES_AT]:
         message = take_leased(context, queue, sequence)
         if message is not None:
             finish(context, queue, message)
@@ -195,9 +197,10 @@ def configure(context: Context, command: ConfigureCommand) -> Result:
 
 def set_retries(context: Context, command: SetRetriesCommand) -> Result:
     """Sets the pauses after failures. They apply to later failures."""
-    full = queue_key(command[4], command[5])
+    _, _, _, _, namespace, name, first_ms, max_ms = command
+    full = queue_key(namespace, name)
     queue = open_queue(context, full)
-    queue.retries = changed_retries(queue.retries, command[6], command[7])
+    queue.retries = changed_retries(queue.retries, first_ms, max_ms)
     context.queues.changed(full, queue)
     return _DONE
 

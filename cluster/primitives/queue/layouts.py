@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 ENQUEUE = 0x170
 DEQUEUE = 0x171
@@ -25,10 +25,13 @@ BatchItem: TypeAlias = tuple[bytes, int, int, bytes | None]
 """payload, priority, delay_ms, deduplication key"""
 EnqueueBatchCommand: TypeAlias = tuple[int, int, int, int, bytes, bytes, tuple[BatchItem, ...]]
 """namespace, queue, items"""
+BATCH_ITEMS_AT: Final = 6
 DequeueCommand: TypeAlias = tuple[int, int, int, int, bytes, bytes, int, int | None, int]
 """namespace, queue, count, visibility_ms (None: the queue's), maximum bytes of the response"""
+DEQUEUE_COUNT_AT: Final = 6
 SequencesCommand: TypeAlias = tuple[int, int, int, int, bytes, bytes, tuple[int, ...]]
 """Acknowledge, or requeue dead letters: namespace, queue, sequences"""
+SEQUENCES_AT: Final = 6
 NackCommand: TypeAlias = tuple[int, int, int, int, bytes, bytes, tuple[int, ...], int]
 """namespace, queue, sequences, 1 to make them dead letters"""
 TouchCommand: TypeAlias = tuple[int, int, int, int, bytes, bytes, tuple[int, ...], int | None]
@@ -43,9 +46,14 @@ ConfigureCommand: TypeAlias = tuple[
 """namespace, queue, delivery, visibility_ms, max_attempts (None: unchanged)"""
 Report: TypeAlias = tuple[int, int, int, int | None]
 """sequence, token, outcome, ms"""
+SETTLED_SEQUENCE_AT: Final = 0
+SETTLED_TOKEN_AT: Final = 1
+SETTLED_OUTCOME_AT: Final = 2
 SettleCommand: TypeAlias = tuple[int, int, int, int, bytes, bytes, tuple[Report, ...]]
 """namespace, queue, reports"""
+SETTLE_REPORTS_AT: Final = 6
 SetRetriesCommand: TypeAlias = tuple[int, int, int, int, bytes, bytes, int | None, int | None]
 """namespace, queue, first_ms, max_ms (None: unchanged)"""
 RequeueAfterCommand: TypeAlias = tuple[int, int, int, int, bytes, bytes, int, int, tuple[int, ...]]
 """namespace, queue, delay_ms, 1 for all dead letters, else the sequences"""
+REQUEUE_SEQUENCES_AT: Final = 8

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 from cluster.primitives.queue import dedup
 from cluster.primitives.queue.layouts import ENQUEUE
 from cluster.primitives.queue.rows import queue_key
-from cluster.state.commands import QUEUE_FULL
+from cluster.state.commands import CODE_AT, QUEUE_FULL
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -53,9 +53,10 @@ def enqueued_by(posts: Sequence[Any]) -> dict[bytes, list[BatchItem]]:
     """The messages among posts, by the full key of their queue."""
     items: dict[bytes, list[BatchItem]] = {}
     for post in posts:
-        if post[0] == ENQUEUE:
-            item = (post[3], post[4], post[5], post[6])
-            items.setdefault(queue_key(post[1], post[2]), []).append(item)
+        if post[CODE_AT] == ENQUEUE:
+            _, namespace, name, payload, priority, delay_ms, dedup_key = post
+            item = (payload, priority, delay_ms, dedup_key)
+            items.setdefault(queue_key(namespace, name), []).append(item)
     return items
 
 

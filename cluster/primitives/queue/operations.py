@@ -9,6 +9,7 @@ from cluster.primitives.operation import Operation
 from cluster.primitives.pauses import RETRIES_FIELDS, level_of_retries, retries_fields
 from cluster.primitives.queue import commands, deletion, layouts, purge, queries, settle
 from cluster.primitives.queue.reads import consumes, expand
+from cluster.state.commands import ARG_NAMES_END
 from cluster.state.fields import (
     ANY_BYTES,
     ANY_INT,
@@ -117,7 +118,7 @@ def _wait_ms(body: wire.QueueDequeue) -> int:
 
 
 def _topics(args: Sequence[object]) -> Topics:
-    namespace, name = cast("Sequence[bytes]", args[:2])
+    namespace, name = cast("Sequence[bytes]", args[:ARG_NAMES_END])
     return (b"q" + namespace + b"\x00" + name,)
 
 
@@ -174,8 +175,6 @@ _REPORT = (U64, U32, Number(0, max(DeliveryOutcome)), Number(0, 2**32 - 1, optio
 _DELIVERY = Number(DELIVERY_LEASE, DELIVERY_CONSUME, optional=True)
 _PAGE: Layout = (ANY_BYTES, ANY_BYTES, ANY_INT, ANY_INT)
 """namespace, queue, count, maximum bytes of the response"""
-_LIST_AT = 6
-"""Index of the sequences, items or count in a command."""
 
 
 def _write(
@@ -209,7 +208,7 @@ QUEUE_OPERATIONS = (
         commands.enqueue_batch,
         _batch_arguments,
         _enqueued_batch,
-    )._replace(rows_at=_LIST_AT),
+    )._replace(rows_at=layouts.BATCH_ITEMS_AT),
     _write(
         layouts.DEQUEUE,
         (Number(1, QUEUE_COUNT_MAX), _VISIBILITY, U64),
@@ -223,18 +222,20 @@ QUEUE_OPERATIONS = (
         waits_for=_topics,
         takes_turns=True,
         consumes=consumes,
-        rows_at=_LIST_AT,
+        rows_at=layouts.DEQUEUE_COUNT_AT,
         expand=expand,
     ),
-    _write(layouts.ACK, (_SEQUENCES,), commands.ack, _fields, _done)._replace(rows_at=_LIST_AT),
+    _write(layouts.ACK, (_SEQUENCES,), commands.ack, _fields, _done)._replace(
+        rows_at=layouts.SEQUENCES_AT
+    ),
     _write(
         layouts.NACK, (_SEQUENCES, Number(0, 1)), commands.nack, _nack_arguments, _done
-    )._replace(rows_at=_LIST_AT),
+    )._replace(rows_at=layouts.SEQUENCES_AT),
     _write(layouts.TOUCH, (_SEQUENCES, _VISIBILITY), commands.touch, _fields, _done)._replace(
-        rows_at=_LIST_AT
+        rows_at=layouts.SEQUENCES_AT
     ),
     _write(layouts.DLQ_REQUEUE, (_SEQUENCES,), purge.dlq_requeue, _fields, _done)._replace(
-        rows_at=_LIST_AT
+        rows_at=layouts.SEQUENCES_AT
     ),
     _write(layouts.DLQ_PURGE, (), purge.dlq_purge, _fields, _purged),
     _write(layouts.PURGE, (), purge.purge, _fields, _purged),
@@ -251,7 +252,7 @@ QUEUE_OPERATIONS = (
         settle.settle,
         _settle_arguments,
         _settled,
-    )._replace(level=5, rows_at=_LIST_AT),
+    )._replace(level=5, rows_at=layouts.SETTLE_REPORTS_AT),
     _write(
         layouts.SET_RETRIES, RETRIES_FIELDS, commands.set_retries, _retries_arguments, _done
     )._replace(level=5, needs=level_of_retries),
@@ -261,7 +262,7 @@ QUEUE_OPERATIONS = (
         purge.dlq_requeue_after,
         _requeue_arguments,
         _purged,
-    )._replace(level=5, rows_at=_LIST_AT + 2),
+    )._replace(level=5, rows_at=layouts.REQUEUE_SEQUENCES_AT),
     _write(layouts.DELETE, (Number(0, 1),), deletion.delete, _delete_arguments, _deleted)._replace(
         level=6
     ),

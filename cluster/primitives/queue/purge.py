@@ -11,8 +11,10 @@ from typing import TYPE_CHECKING
 
 from cluster.primitives.objects import forget_id, name_id
 from cluster.primitives.queue import rows as rows
+from cluster.primitives.queue.layouts import SEQUENCES_AT
 from cluster.primitives.queue.moves import discard_dead, release, take
 from cluster.primitives.queue.rows import queue_key
+from cluster.state.commands import NAME_AT, NAMESPACE_AT
 from cluster.state.store import Table
 from flo.wire.limits import QUEUE_SEQUENCES_MAX
 
@@ -34,7 +36,7 @@ WALKED_MAX = 10_000
 def purge(context: Context, command: PurgeCommand) -> Result:
     """Removes all messages but the dead letters. Their rows are deleted later, a few per log
     entry."""
-    full = queue_key(command[4], command[5])
+    full = queue_key(command[NAMESPACE_AT], command[NAME_AT])
     queue = context.queues.get(context.txn, full)
     if queue is None:
         return 0, 0
@@ -59,7 +61,7 @@ def purge(context: Context, command: PurgeCommand) -> Result:
 
 def dlq_purge(context: Context, command: PurgeCommand) -> Result:
     """`(0, count)`: removes all dead letters."""
-    full = queue_key(command[4], command[5])
+    full = queue_key(command[NAMESPACE_AT], command[NAME_AT])
     queue = context.queues.get(context.txn, full)
     if queue is None:
         return 0, 0
@@ -80,11 +82,11 @@ def dlq_purge(context: Context, command: PurgeCommand) -> Result:
 
 def dlq_requeue(context: Context, command: SequencesCommand) -> Result:
     """Makes dead letters ready again, with a delivery count of 0. Other messages are ignored."""
-    full = queue_key(command[4], command[5])
+    full = queue_key(command[NAMESPACE_AT], command[NAME_AT])
     queue = context.queues.get(context.txn, full)
     if queue is None:
         return (0,)
-    for sequence in command[6]:
+    for sequence in command[SEQUENCES_AT]:
         dead = rows.find_dead(context.txn, queue.queue_id, sequence)
         if dead is not None:
             _requeue(context, full, queue, dead, 0)

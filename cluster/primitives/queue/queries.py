@@ -20,16 +20,14 @@ QUEUE_LIST = 0x198
 def peek(view: ReadView, args: Sequence[object]) -> Result:
     """`(0, messages)`: the next messages, without taking them."""
     view.check_timers()
-    namespace, name = cast("Sequence[bytes]", args[:2])
-    count, max_bytes = cast("Sequence[int]", args[2:])
+    namespace, name, count, max_bytes = cast("tuple[bytes, bytes, int, int]", tuple(args))
     return reads.peek(view.txn, namespace, name, count=count, max_bytes=max_bytes)
 
 
 def dlq_list(view: ReadView, args: Sequence[object]) -> Result:
     """`(0, messages)`: dead letters."""
     view.check_timers()
-    namespace, name = cast("Sequence[bytes]", args[:2])
-    count, max_bytes = cast("Sequence[int]", args[2:])
+    namespace, name, count, max_bytes = cast("tuple[bytes, bytes, int, int]", tuple(args))
     return reads.list_dead(view.txn, namespace, name, count=count, max_bytes=max_bytes)
 
 
@@ -43,6 +41,6 @@ def stats(view: ReadView, args: Sequence[object]) -> Result:
 def list_names(view: ReadView, args: Sequence[object]) -> Result:
     """`(0, queues, more)`"""
     view.check_timers()
-    namespace, prefix, after = cast("Sequence[bytes]", args[:3])
-    queues, more = reads.list_queues(view.txn, namespace, prefix, after, limit=cast(int, args[3]))
+    namespace, prefix, after, limit = cast("tuple[bytes, bytes, bytes, int]", tuple(args))
+    queues, more = reads.list_queues(view.txn, namespace, prefix, after, limit=limit)
     return 0, queues, more

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias, cast
 from cluster.primitives.objects import read_object, scan_objects
 from cluster.primitives.queue import rows as rows
 from cluster.primitives.queue.rows import Queue, decode_queue, queue_key
-from cluster.state.commands import CONSUMED
+from cluster.state.commands import ARG_NAME_AT, ARG_NAMESPACE_AT, CONSUMED
 from flo.wire.messages.queue import DELIVERY_CONSUME
 from flo.wire.status import Reason
 
@@ -126,7 +126,7 @@ def stats(txn: ReadTransaction, namespace: bytes, name: bytes) -> Listed:
 
 def consumes(args: Sequence[object], txn: ReadTransaction) -> bool:
     """Whether a dequeue with these arguments deletes its messages."""
-    queue = _find(txn, cast(bytes, args[0]), cast(bytes, args[1]))
+    queue = _find(txn, cast(bytes, args[ARG_NAMESPACE_AT]), cast(bytes, args[ARG_NAME_AT]))
     return queue is not None and queue.delivery == DELIVERY_CONSUME
 
 

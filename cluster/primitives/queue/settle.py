@@ -10,6 +10,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from cluster.primitives.queue.layouts import (
+    SETTLE_REPORTS_AT,
+    SETTLED_OUTCOME_AT,
+    SETTLED_SEQUENCE_AT,
+    SETTLED_TOKEN_AT,
+)
 from cluster.primitives.queue.messages import LEASED
 from cluster.primitives.queue.moves import (
     dead_letter,
@@ -22,6 +28,7 @@ from cluster.primitives.queue.moves import (
     take,
 )
 from cluster.primitives.queue.rows import queue_key
+from cluster.state.commands import NAME_AT, NAMESPACE_AT
 from flo.wire.messages.outcomes import DeliveryOutcome
 
 if TYPE_CHECKING:
@@ -36,15 +43,15 @@ _DONE: Final = int(DeliveryOutcome.DONE)
 
 def settle(context: Context, command: SettleCommand) -> Result:
     """`(0, places)`: the reports that changed nothing, by their place."""
-    full = queue_key(command[4], command[5])
+    full = queue_key(command[NAMESPACE_AT], command[NAME_AT])
     queue = context.queues.get(context.txn, full)
     if queue is None:
         return 0, ()
     lost: list[int] = []
-    for place, report in enumerate(command[6]):
-        if report[2] == _DONE and _finish_unwritten(context, queue, report):
+    for place, report in enumerate(command[SETTLE_REPORTS_AT]):
+        if report[SETTLED_OUTCOME_AT] == _DONE and _finish_unwritten(context, queue, report):
             continue
-        found = find(context, queue, report[0])
+        found = find(context, queue, report[SETTLED_SEQUENCE_AT])
         if found is None:
             continue  # It is done already.
         if _is_back(found, report):
@@ -59,10 +66,10 @@ def settle(context: Context, command: SettleCommand) -> Result:
 
 def _finish_unwritten(context: Context, queue: Queue, report: Report) -> bool:
     """The usual report, that a lease without a row is done; false for any other."""
-    message = context.leases.get(queue.live_id, report[0])
-    if message is None or message.deliveries != report[1]:
+    message = context.leases.get(queue.live_id, report[SETTLED_SEQUENCE_AT])
+    if message is None or message.deliveries != report[SETTLED_TOKEN_AT]:
         return False
-    context.leases.take(queue.live_id, report[0])
+    context.leases.take(queue.live_id, report[SETTLED_SEQUENCE_AT])
     queue.leased -= 1
     finish(context, queue, message)
     return True

@@ -37,9 +37,10 @@ _ELEMENTS: Final = Table.ELEMENTS
 
 def begin_with(db: Database, key: bytes, kind: int, row: tuple[bytes, bytes], extra: bytes) -> None:
     """Gives a missing key a collection of one element, which `row` has with its place."""
-    context, element = db.writing(), row[1]
+    place, element = row
+    context = db.writing()
     its_id = context.new_id().to_bytes(ID_BYTES, "big")
-    full = its_id + row[0]
+    full = its_id + place
     context.txn.insert(_ELEMENTS, full, seal(full, element))
     head: bytes = _pack_head(its_id, 1, len(element))
     db.put(key, head + extra, 0, kind, gained=1)

@@ -8,7 +8,7 @@ from cluster.levels import CONFIRMED_POPS, LARGE_REDIS, REDIS, SCRIPTS
 from cluster.primitives.kv import keyspace
 from cluster.primitives.kv.flushes import flushed_at
 from cluster.primitives.operation import Operation
-from cluster.primitives.redis import running, unconfirmed, waits
+from cluster.primitives.redis import layouts, running, unconfirmed, waits
 from cluster.primitives.redis.channels import BARRED_ALL
 from cluster.primitives.redis.database import Database
 from cluster.primitives.redis.replies import TooMuchError
@@ -18,7 +18,7 @@ from cluster.primitives.redis.scripts.stopwatch import SECONDS, Stopwatch
 from cluster.primitives.redis.table import COMMANDS, look_up
 from cluster.primitives.redis.unconfirmed_rows import ID_BYTES
 from cluster.primitives.transaction.commands import keep_history
-from cluster.state.commands import REPLIES
+from cluster.state.commands import ARG_NAMESPACE_AT, REPLIES
 from cluster.state.fields import NAME, U64, VALUE, Bytes, ListOf, Number
 from cluster.state.overlay import Overlay
 from cluster.state.yield_points import YieldPoints
@@ -58,12 +58,12 @@ _SMALL_PACKED_BYTES_MAX: Final = (3 << 20) + 64
 
 def _read(view: ReadView, args: Sequence[object]) -> ReadResult:
     commands, flags = (
-        running.decode(cast(bytes, args[2]), yield_points=view.yield_points),
-        cast(int, args[1]),
+        running.decode(cast(bytes, args[layouts.ARG_COMMANDS_AT]), yield_points=view.yield_points),
+        cast(int, args[layouts.ARG_FLAGS_AT]),
     )
     if commands is None:
         return running.MALFORMED
-    db = Database(view.txn, cast(bytes, args[0]), flags, view.stamp_ms, view.now_ms)
+    db = Database(view.txn, cast(bytes, args[ARG_NAMESPACE_AT]), flags, view.stamp_ms, view.now_ms)
     db.read_in(view)
     db.revision = view.recent.last
     if db.is_tagged and len(commands) > 1:
@@ -123,7 +123,7 @@ def _transaction(
 
 
 def _is_scripted(command: Sequence[object]) -> bool:
-    return cast(int, command[5]) & SCRIPTED != 0
+    return cast(int, command[layouts.REDIS_FLAGS_AT]) & SCRIPTED != 0
 
 
 def _count_of(packed: bytes) -> int:
@@ -133,17 +133,19 @@ def _count_of(packed: bytes) -> int:
 
 def _level_of_write(command: Sequence[object]) -> int:
     """A transaction must not run in part; in a pipeline each command gets its own error."""
-    packed = cast(bytes, command[6])
+    packed = cast(bytes, command[layouts.REDIS_COMMANDS_AT])
     is_many = packed[:1] >= b"\xdc" and _count_of(packed) > COMMANDS_MAX
     if (
         is_many
         or len(packed) > _SMALL_PACKED_BYTES_MAX
-        or len(cast("Watched", command[7])) > COMMANDS_MAX
+        or len(cast("Watched", command[layouts.REDIS_WATCHED_AT])) > COMMANDS_MAX
     ):
         return LARGE_REDIS
     if _is_scripted(command):
         return SCRIPTS
-    commands = running.decode(packed) if cast(int, command[5]) & ATOMIC else None
+    commands = (
+        running.decode(packed) if cast(int, command[layouts.REDIS_FLAGS_AT]) & ATOMIC else None
+    )
     rows = [look_up(COMMANDS, words) for words in commands or ()]
     return max([REDIS, *[row.level for row in rows if row is not None]])
 
@@ -172,7 +174,7 @@ def _replies(result: ReadResult) -> RedisReplies:
 
 NOTHING_CAME: Final = RedisReplies((b"",))
 _LAYOUT: Final = (NAME, Number(0, FLAGS_MAX), VALUE)
-_WAITING: Final = (_LAYOUT[0], Number(0, FLAGS_MAX | waits.WAITED), _LAYOUT[2])
+_WAITING: Final = (NAME, Number(0, FLAGS_MAX | waits.WAITED), VALUE)
 _WRITE_FLAGS: Final = Number(0, FLAGS_MAX | BARRED_ALL)
 _NUMBERS: Final = Bytes(ID_BYTES * unconfirmed.SETTLED_MAX)
 _READ: Final = Operation(
@@ -200,7 +202,7 @@ REDIS_OPERATIONS: Final = (
         grows=True,
         level=REDIS,
         needs=_level_of_write,
-        rows_at=7,
+        rows_at=layouts.REDIS_WATCHED_AT,
         announces=waits.pushed_to,
         is_scripted=_is_scripted,
     ),

@@ -11,12 +11,18 @@ from cluster.primitives.kv.retained_versions import LIST, STREAM
 from cluster.primitives.redis import running, unconfirmed
 from cluster.primitives.redis.command import BlockedOnKeys
 from cluster.primitives.redis.database import Database, prefix_of
+from cluster.primitives.redis.layouts import (
+    ARG_COMMANDS_AT,
+    ARG_FLAGS_AT,
+    REDIS_COMMANDS_AT,
+    REDIS_FLAGS_AT,
+)
 from cluster.primitives.redis.limits import SMALL
 from cluster.primitives.redis.replies import WRONG_TYPE, CommandError, error
 from cluster.primitives.redis.table import COMMANDS, look_up
 from cluster.primitives.redis.topics import key_topic, wait_topics
 from cluster.primitives.redis.unconfirmed_rows import ID_BYTES, TICKET_BYTES
-from cluster.state.commands import EMPTY, REPLIES
+from cluster.state.commands import ARG_NAMESPACE_AT, EMPTY, NAMESPACE_AT, REPLIES
 from flo.wire.messages.redis import RESP3, TAGGED
 
 if TYPE_CHECKING:
@@ -172,13 +178,13 @@ def await_data(view: ReadView, args: Sequence[object]) -> ReadResult:
     blocking = _blocking_in(args)
     if not blocking.commands:
         return running.MALFORMED
-    flags = cast(int, args[1]) & (TAGGED | RESP3)
-    db = Database(view.txn, cast(bytes, args[0]), flags, view.stamp_ms, view.now_ms)
+    flags = cast(int, args[ARG_FLAGS_AT]) & (TAGGED | RESP3)
+    db = Database(view.txn, cast(bytes, args[ARG_NAMESPACE_AT]), flags, view.stamp_ms, view.now_ms)
     db.set_level(view.level)
-    if not blocking.wait.keys or len(cast(bytes, args[2])) > RESTING_BYTES:
+    if not blocking.wait.keys or len(cast(bytes, args[ARG_COMMANDS_AT])) > RESTING_BYTES:
         db.read_in(view)
     reply = running.run(db, blocking.commands[0])
-    if reply == _WRONG_TYPE and cast(int, args[1]) & WAITED:
+    if reply == _WRONG_TYPE and cast(int, args[ARG_FLAGS_AT]) & WAITED:
         reply = _run_narrowed(db, blocking)
     return _NOTHING if reply in _NULLS and blocking.wait.keys else (0, REPLIES, (reply,))
 
@@ -210,16 +216,16 @@ def fails(args: Sequence[object], txn: ReadTransaction) -> bool:
 
 def after_waiting(args: tuple[object, ...], level: int) -> tuple[object, ...]:
     fields: Sequence[Any] = args
-    flags: int = fields[1]
+    flags: int = fields[ARG_FLAGS_AT]
     if level < LARGE_REDIS or flags & WAITED:
         return args
-    head: tuple[object, ...] = (args[0], flags | WAITED)
-    return head + args[2:]
+    head: tuple[object, ...] = (args[ARG_NAMESPACE_AT], flags | WAITED)
+    return head + args[ARG_COMMANDS_AT:]
 
 
 def level_of_take(command: Sequence[object]) -> int:
     fields: Sequence[Any] = command
-    flags: int = fields[5]
+    flags: int = fields[REDIS_FLAGS_AT]
     if flags & KEPT:
         return CONFIRMED_POPS
     return LARGE_REDIS if flags & WAITED else SCRIPTS
@@ -227,17 +233,19 @@ def level_of_take(command: Sequence[object]) -> int:
 
 def pushed_to(command: Sequence[object]) -> Topics:
     """The topics of the lists that a request pushes to."""
-    packed = cast(bytes, command[6])
+    packed = cast(bytes, command[REDIS_COMMANDS_AT])
     if len(packed) > _ANNOUNCED_BYTES_MAX or (b"PUSH" not in packed and b"push" not in packed):
         return ()
-    start = key_topic(LIST, prefix_of(cast(bytes, command[4]), cast(int, command[5])))
+    start = key_topic(
+        LIST, prefix_of(cast(bytes, command[NAMESPACE_AT]), cast(int, command[REDIS_FLAGS_AT]))
+    )
     commands = running.decode(packed) or ()
     return tuple([start + words[1] for words in commands if len(words) > 2 and words[0] in _PUSHES])
 
 
 def _blocking_in(args: Sequence[object]) -> BlockingRequest:
     fields: Sequence[Any] = args  # Casts would be calls.
-    return blocking_of(fields[0], fields[1], fields[2])
+    return blocking_of(fields[ARG_NAMESPACE_AT], fields[ARG_FLAGS_AT], fields[ARG_COMMANDS_AT])
 
 
 def _checked(words: Words, namespace: bytes, flags: int) -> Command | None:

@@ -78,7 +78,7 @@ def announce_removal(context: Context, run: Run) -> None:
 
 def announce_step(context: Context, run: Run, step: rows.Row) -> None:
     """Announces the end of a step, of which it reads id, name, kind, status and output."""
-    name, kind, status, output = step[1:5]
+    name, kind, status, output = step[rows.STEP_NAME_AT : rows.STEP_CHILD_AT]
     if not name or kind in (StepKind.TRY, StepKind.VALUE) or status > StepStatus.ELAPSED:
         return
     if not _is_heard(context, run):

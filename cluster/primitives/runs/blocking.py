@@ -97,7 +97,7 @@ def adopt(context: Context, run: Run, notes: Sequence[rows.Row]) -> None:
     """Blocks an imported run again. Its notes tell why it is delayed."""
     if run.state == DELAYED and run.due_ms > run.created_ms:
         for each in reversed(notes):
-            if each[0] == BLOCKED:
-                _enter(context, run, each[1][:REASON_BYTES_MAX] or BLOCKED)
-            if each[0] == BLOCKED or each[0] in _ENDS_A_BLOCK:
+            if each[rows.NOTE_KIND_AT] == BLOCKED:
+                _enter(context, run, each[rows.NOTE_DETAIL_AT][:REASON_BYTES_MAX] or BLOCKED)
+            if each[rows.NOTE_KIND_AT] == BLOCKED or each[rows.NOTE_KIND_AT] in _ENDS_A_BLOCK:
                 return

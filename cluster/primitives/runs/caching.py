@@ -62,7 +62,7 @@ def resumption(txn: ReadTransaction, run: Run, room: int) -> tuple[rows.Row, int
     left = room
     for number in numbers_of(run.cached[_TASK_BYTES:]):
         row = rows.get(txn, run, rows.step_place(number)) if number < run.steps else None
-        if row is not None and row[3] != OPEN:
+        if row is not None and row[rows.STEP_STATUS_AT] != OPEN:
             left -= STEP_BYTES + bytes_of_step(row)
             if left < 0:
                 return (task, False, (), ()), room

@@ -146,7 +146,7 @@ def _has_lost_too_many(context: Context, run: Run) -> bool:
         return False
     for number in range(run.notes - most, run.notes):
         row = rows.get(context.txn, run, rows.note_place(number))
-        if row is None or row[0] != b"lost":
+        if row is None or row[rows.NOTE_KIND_AT] != b"lost":
             return False
     return True
 
@@ -164,7 +164,7 @@ def remove(context: Context, run: Run) -> None:
     if run.tags:
         tags.unindex(txn, function, run)
     if run.by_engine:
-        name = marked(rows.need(txn, run, rows.BIRTH)[1], NAME_MARK)
+        name = marked(rows.need(txn, run, rows.BIRTH)[rows.BIRTH_LABELS_AT], NAME_MARK)
         if name is not None:
             context.posts.add(context, (FORGET, run.namespace, name, run.id))
     if run.steps or run.notes or run.messages or run.size_class:

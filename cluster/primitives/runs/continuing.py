@@ -26,10 +26,12 @@ def continue_as_new(context: Context, run: Run, data: bytes) -> None:
         steps.end_first_wait(context, run, steps.ABANDONED)
     _forget(context, run)
     birth = rows.need(txn, run, rows.BIRTH)
-    rows.put_birth(txn, run, (data, *birth[1:]))
+    rows.put_birth(txn, run, (data, *birth[rows.BIRTH_LABELS_AT :]))
     run.nbytes = len(data) + bytes_of_origin(birth[rows.ORIGIN_AT :])
     if run.messages:
-        run.nbytes += sum([len(row[1]) for _, row in rows.scan(txn, run, rows.MESSAGE)])
+        run.nbytes += sum(
+            [len(row[rows.MESSAGE_DATA_AT]) for _, row in rows.scan(txn, run, rows.MESSAGE)]
+        )
     # Workers seed their random numbers with this time, so it must differ from the former one.
     run.created_ms = max(context.stamp_ms, run.created_ms + 1)
     run.attempt = run.failures = run.taken_ms = run.unseen = run.least = 0
@@ -39,7 +41,7 @@ def continue_as_new(context: Context, run: Run, data: bytes) -> None:
         enlarge(context, run)
     if run.listens:
         event_listeners.remove_cancellers(txn, run)
-    event_listeners.add_cancellers(txn, run, function.rules, data, birth[1])
+    event_listeners.add_cancellers(txn, run, function.rules, data, birth[rows.BIRTH_LABELS_AT])
     lane = lanes.key_of(function, data) if run.gate else run.lane
     actor = flow_control.actor_of(context, function, run) if run.gate else b""
     if run.gate and context.level >= FLOW_CONTROL:
@@ -59,7 +61,7 @@ def _forget(context: Context, run: Run) -> None:
     elif run.notes:
         places += [place for place, _ in rows.scan(context.txn, run, rows.NOTE)]
     if run.size_class == LARGE:
-        places += [rows.INPUT, *[it[0] for it in rows.scan(context.txn, run, rows.UNSUCCESSFUL)]]
+        places += [rows.INPUT, *[at for at, _ in rows.scan(context.txn, run, rows.UNSUCCESSFUL)]]
         run.size_class, run.large_from = RAISED, 0
     for place in (*places, rows.MEMO, rows.END):
         context.yield_points.step()

@@ -24,6 +24,7 @@ from cluster.primitives.runs import layouts, messages, orders, refusals, startin
 from cluster.primitives.stream.layouts import STREAM_APPEND, STREAM_APPEND_KEYED
 from cluster.primitives.stream.operations import STREAM_OPERATIONS
 from cluster.state.checksum import seal, unseal
+from cluster.state.commands import ARGUMENTS_AT, CODE_AT, NESTED_ARGUMENTS_AT, NESTED_SHIFT
 from cluster.state.fields import CommandListField, Number
 from cluster.state.store import Table
 from flo.wire.messages.engine import FunctionDefineWithRules
@@ -80,15 +81,17 @@ _OF_RUNS: Final[dict[object, Layout]] = {
 }
 _STARTS: Final = (run_ops.START, layouts.START_CHILD)
 _DATA_AT: Final[dict[int, int]] = {
-    **dict.fromkeys((*_STARTS, layouts.ORIGIN_START, layouts.ORIGIN_CHILD), 4),
-    layouts.ANSWER: 6,
+    **dict.fromkeys((*_STARTS, layouts.ORIGIN_START, layouts.ORIGIN_CHILD), layouts.START_INPUT_AT),
+    layouts.ANSWER: layouts.ANSWER_OUTPUT_AT,
 }
 _STEP_AT: Final[dict[int, int]] = {
-    **dict.fromkeys((layouts.START_CHILD, layouts.ORIGIN_CHILD), 11),
-    **dict.fromkeys((layouts.JOIN, layouts.REJOIN, layouts.LEAVE, run_ops.ORDER), 4),
-    **dict.fromkeys((layouts.ANSWER, run_ops.HEAR), 3),
+    **dict.fromkeys((layouts.START_CHILD, layouts.ORIGIN_CHILD), layouts.CHILD_STEP_AT),
+    **dict.fromkeys((layouts.JOIN, layouts.REJOIN, layouts.LEAVE), layouts.CALLER_STEP_AT),
+    run_ops.ORDER: layouts.ORDER_STEP_AT,
+    layouts.ANSWER: layouts.ANSWER_STEP_AT,
+    run_ops.HEAR: layouts.HEAR_STEP_AT,
 }
-"""Where posts have the fields whose limits level `LARGE_RUNS` has raised."""
+"""Where commands have the fields whose limits level `LARGE_RUNS` has raised."""
 _LEAVES: Final = (layouts.LEAVE, layouts.WITHDRAW)
 _OF_ENGINE: Final = frozenset((run_ops.RULE, run_ops.HEAR, layouts.FORGET))
 POSTS: Final[CommandListField] = CommandListField(_OF_CLIENTS, ITEMS_MAX)
@@ -179,37 +182,40 @@ def rule_arguments(body: FunctionDefineWithRules) -> Fields:
 
 def level_of_rule(command: Fields) -> int:
     """Also of a posted one."""
-    if len(command[-1]) > LATER_RULES:
+    rules = command[-1]
+    if len(rules) > LATER_RULES:
         return FLOW_CONTROL
-    return HISTORY if len(command[-1]) > FIRST_RULES else ENGINE
+    return HISTORY if len(rules) > FIRST_RULES else ENGINE
 
 
 def level_of_posts(command: Fields) -> int:
     """The level that a command needs whose last field are posts."""
     level = RUNS
-    for post in command[-1]:
+    for post in command[layouts.LAST_POSTS_AT]:
         if _is_large(post):
             return LARGE_RUNS
-        if post[0] in (layouts.ORIGIN_START, layouts.ORIGIN_CHILD):
+        if post[CODE_AT] in (layouts.ORIGIN_START, layouts.ORIGIN_CHILD):
             level = max(level, ORIGINS)
-        elif post[0] == layouts.WITHDRAW:
+        elif post[CODE_AT] == layouts.WITHDRAW:
             level = max(level, WITHDRAWN_CALLS)
-        elif post[0] == STREAM_APPEND_KEYED:
+        elif post[CODE_AT] == STREAM_APPEND_KEYED:
             level = max(level, KEYED_APPENDS)
-        elif post[0] == run_ops.ORDER:
-            level = max(level, _level_of(post[3]))
-        elif post[0] == run_ops.RULE:
+        elif post[CODE_AT] == run_ops.ORDER:
+            level = max(level, _level_of(post[layouts.ORDER_ORDER_AT - NESTED_SHIFT]))
+        elif post[CODE_AT] == run_ops.RULE:
             level = max(level, ENGINE, level_of_rule(post))
-        elif post[0] in _OF_ENGINE or (post[0] in _STARTS and _has_marks(post[7])):
+        elif post[CODE_AT] in _OF_ENGINE or (
+            post[CODE_AT] in _STARTS and _has_marks(post[layouts.START_LABELS_AT - NESTED_SHIFT])
+        ):
             level = max(level, ENGINE)
     return level
 
 
 def _is_large(post: Fields) -> bool:
-    code: int = post[0]
-    if code in _DATA_AT and len(post[_DATA_AT[code]]) > DATA_BYTES_MAX:
+    code: int = post[CODE_AT]
+    if code in _DATA_AT and len(post[_DATA_AT[code] - NESTED_SHIFT]) > DATA_BYTES_MAX:
         return True
-    return code in _STEP_AT and _is_late(post[_STEP_AT[code]])
+    return code in _STEP_AT and _is_late(post[_STEP_AT[code] - NESTED_SHIFT])
 
 
 def _is_late(step: int | None) -> bool:
@@ -217,11 +223,12 @@ def _is_late(step: int | None) -> bool:
 
 
 def level_of_order(command: Fields) -> int:
-    return LARGE_RUNS if _is_late(command[7]) else _level_of(command[6])
+    order, step = command[layouts.ORDER_ORDER_AT], command[layouts.ORDER_STEP_AT]
+    return LARGE_RUNS if _is_late(step) else _level_of(order)
 
 
 def level_of_event(command: Fields) -> int:
-    return LARGE_RUNS if _is_late(command[6]) else ENGINE
+    return LARGE_RUNS if _is_late(command[layouts.HEAR_STEP_AT]) else ENGINE
 
 
 def _level_of(order: int) -> int:
@@ -235,9 +242,9 @@ def _level_of(order: int) -> int:
 
 
 def level_of_start(command: Fields) -> int:
-    if len(command[7]) > DATA_BYTES_MAX:
+    if len(command[layouts.START_INPUT_AT]) > DATA_BYTES_MAX:
         return LARGE_RUNS
-    return ENGINE if _has_marks(command[10]) else RUNS
+    return ENGINE if _has_marks(command[layouts.START_LABELS_AT]) else RUNS
 
 
 def level_of_origin_start(command: Fields) -> int:
@@ -251,7 +258,7 @@ def _has_marks(labels: tuple[bytes, ...]) -> bool:
 
 def commit_system(context: Context, command: Fields) -> Result:
     """Changes system keys and makes posts, all or none."""
-    namespace, expected, writes, posts = command[4:]
+    namespace, expected, writes, posts = command[ARGUMENTS_AT:]
     # Work for this partition continues while another one has no majority.
     here = context.posts.partition
     if context.posts.is_full and any(context.posts.target_of(each) != here for each in posts):
@@ -272,16 +279,18 @@ def carry_out(context: Context) -> None:
     here = context.posts.here
     while here:
         post = here.popleft()
-        cancels = post[0] in _LEAVES or (post[0] == run_ops.HEAR and post[3] is None)
+        cancels = post[CODE_AT] in _LEAVES or (
+            post[CODE_AT] == run_ops.HEAR and post[layouts.HEAR_STEP_AT - NESTED_SHIFT] is None
+        )
         if cancels and context.posts.room <= 0:
             context.posts.add(context, post, can_wait=True)
         else:
-            _HANDLERS[post[0]](context, (post[0], 0, 0, 0, *post[1:]))
+            _HANDLERS[post[CODE_AT]](context, (post[CODE_AT], 0, 0, 0, *post[NESTED_ARGUMENTS_AT:]))
 
 
 def deliver(context: Context, command: Fields) -> Result:
     """Runs the posts that are new here, and answers the number of the last one from the source."""
-    source, numbers, posts = command[4:]
+    source, numbers, posts = command[ARGUMENTS_AT:]
     key = b"in" + source.to_bytes(2, "big")
     row = context.txn.get(Table.META, key)
     last = 0 if row is None else int.from_bytes(unseal(Table.META, key, row), "big")
@@ -298,4 +307,5 @@ def deliver(context: Context, command: Fields) -> Result:
 
 def delivered(context: Context, command: Fields) -> Result:
     """Removes posts that their target has; answers whether all of them are gone."""
-    return 0, context.posts.remove(context.txn, command[4], command[5])
+    _, _, _, _, target, last = command
+    return 0, context.posts.remove(context.txn, target, last)

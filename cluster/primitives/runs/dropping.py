@@ -73,7 +73,7 @@ def _candidates(context: Context, run: Run, first: int) -> Iterator[steps.Step]:
             count, room = count - 1, room - len(step.output)
         yield step
     if number > 0:
-        listed = [rows.step_of(it[0]) for it in rows.scan(txn, run, rows.UNSUCCESSFUL)]
+        listed = [rows.step_of(at) for at, _ in rows.scan(txn, run, rows.UNSUCCESSFUL)]
         earlier: list[int] = list(range(min(number, run.large_from)))
         earlier += [each for each in listed if run.large_from <= each < number]
         for each in reversed(earlier):

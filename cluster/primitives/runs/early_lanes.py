@@ -10,6 +10,7 @@ from cluster.primitives.runs.lanes import FlowControlState, queued_run, read_lan
 from cluster.primitives.runs.moves import function_of, move, save
 from cluster.primitives.runs.record import BEFORE, DELAYED, INSIDE, OUTSIDE, PACED, QUEUED, READY
 from cluster.state.checksum import seal, unseal
+from cluster.state.fields import ROW_KEY_AT
 from cluster.state.store import Table
 from flo.wire.limits import TTL_MS_MAX
 
@@ -85,10 +86,10 @@ def widen(context: Context, function: Function) -> None:
     start, left = function.number, _ADMITTED_MAX
     while left > 0:
         row = next(iter(context.txn.scan(_LANES, start)), None)
-        if row is None or not row[0].startswith(function.number):
+        if row is None or not row[ROW_KEY_AT].startswith(function.number):
             return
-        left -= 1 + _admit(context, function, read_lane(context.txn, row[0]), left)
-        start = row[0] + b"\xff" * 10
+        left -= 1 + _admit(context, function, read_lane(context.txn, row[ROW_KEY_AT]), left)
+        start = row[ROW_KEY_AT] + b"\xff" * 10
 
 
 def _admit(context: Context, function: Function, lane: FlowControlState, most: int) -> int:

@@ -16,6 +16,7 @@ from cluster.primitives.runs import rows
 from cluster.primitives.runs.inputs import value_at
 from cluster.primitives.runs.record import Run, find_run
 from cluster.state.checksum import seal, unseal
+from cluster.state.fields import ROW_KEY_AT, ROW_VALUE_AT
 from cluster.state.store import Table
 from flo.wire.messages.engine_terms import (
     AFTER_MARK,
@@ -154,10 +155,10 @@ def _paths(txn: ReadTransaction, head: bytes) -> list[bytes]:
     start = head
     while True:
         row = next(iter(txn.scan(_LISTENS, start)), None)
-        if row is None or not row[0].startswith(head):
+        if row is None or not row[ROW_KEY_AT].startswith(head):
             return paths
-        paths.append(unseal(_LISTENS, row[0], row[1]))
-        start = row[0][:_PATH_END] + b"\xff" * 100
+        paths.append(unseal(_LISTENS, row[ROW_KEY_AT], row[ROW_VALUE_AT]))
+        start = row[ROW_KEY_AT][:_PATH_END] + b"\xff" * 100
 
 
 def read_paths(view: ReadView, args: Sequence[Any]) -> Result:

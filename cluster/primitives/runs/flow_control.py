@@ -68,7 +68,8 @@ def actor_of(context: Context, function: Function, run: Run) -> bytes:
     """The lane of a run's actor; empty if its function has no `actor_key`."""
     if not function.rules.actor_key:
         return b""
-    value = value_at(rows.need(context.txn, run, rows.BIRTH)[0], function.rules.actor_key) or b""
+    birth = rows.need(context.txn, run, rows.BIRTH)
+    value = value_at(birth[rows.BIRTH_INPUT_AT], function.rules.actor_key) or b""
     return function.number + blake2b(value, digest_size=16, person=b"actor").digest()
 
 

@@ -40,10 +40,23 @@ _TOO: Final = int(CrashedRunFilter.TOO)
 _ONLY: Final = int(CrashedRunFilter.ONLY)
 _STATES: Final = len(RunState)
 NO_RULES: Final = RunSchedulingRules()
+_RULES_CANCEL_ON_AT: Final = 8
 ENGINE_TOPIC: Final = b"\x00fengine"
 """That of takes which wait for runs of the engine."""
 WORKER_TOPIC: Final = b"\x00w"
 """With a worker's name: that of its takes."""
+
+# The stored record, which may end before either of the last two.
+_NUMBER_AT: Final = 0
+_SETTINGS_AT: Final = 1
+_ABOUT_AT: Final = 2
+_REVISION_AT: Final = 3
+_DELETED_AT: Final = 4
+_COUNTS_AT: Final = 5
+_DEMANDS_AT: Final = 6
+_LINES_AT: Final = 7
+_RULES_AT: Final = 8
+_PASSED_AT: Final = 9
 
 
 class Function:
@@ -137,19 +150,20 @@ def _mixed(demand: bytes, worker: bytes) -> bytes:
 
 def decode_function(body: bytes) -> Function:
     row: Any = unpack(body)
-    function = Function(row[0], FunctionRunSettings(*row[1]), row[2])
-    function.revision, function.deleted, function.counts = row[3], row[4], list(row[5])
-    function.demands, function.lines = row[6], row[7]
-    if len(row) > 8:
-        function.rules = rules_of(row[8])
-        function.passed = row[9] if len(row) > 9 else 0
+    function = Function(row[_NUMBER_AT], FunctionRunSettings(*row[_SETTINGS_AT]), row[_ABOUT_AT])
+    function.revision, function.deleted = row[_REVISION_AT], row[_DELETED_AT]
+    function.counts = list(row[_COUNTS_AT])
+    function.demands, function.lines = row[_DEMANDS_AT], row[_LINES_AT]
+    if len(row) > _RULES_AT:
+        function.rules = rules_of(row[_RULES_AT])
+        function.passed = row[_PASSED_AT] if len(row) > _PASSED_AT else 0
     return function
 
 
 def rules_of(row: tuple[Any, ...]) -> RunSchedulingRules:
     """Rules as a command or a record has them."""
     rules = RunSchedulingRules(*row)._replace(
-        cancel_on=tuple([CancelOnEventRule(*each) for each in row[8]])
+        cancel_on=tuple([CancelOnEventRule(*each) for each in row[_RULES_CANCEL_ON_AT]])
     )
     return NO_RULES if rules == NO_RULES else rules
 

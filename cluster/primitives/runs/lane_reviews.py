@@ -53,12 +53,13 @@ _RUNS: Final = 2
 
 class Review:
     def __init__(self, row: tuple[Any, ...]) -> None:
-        self.full: bytes = row[0]
-        self.stage: int = row[1]
-        self.last_stage: int = row[2]
-        self.cursor: bytes = row[3]
+        full, stage, last_stage, cursor, at_ms = row
+        self.full: bytes = full
+        self.stage: int = stage
+        self.last_stage: int = last_stage
+        self.cursor: bytes = cursor
         """Where the stage continues; empty at its beginning."""
-        self.at_ms: int = row[4]
+        self.at_ms: int = at_ms
 
 
 def read_review(txn: ReadTransaction, key: bytes) -> Review | None:
@@ -207,7 +208,7 @@ def _next_run(context: Context, function: Function, review: Review) -> int:
 
 def _review_run(context: Context, function: Function, run: Run) -> None:
     flow_control.step_aside(context, run)
-    data: bytes = rows.need(context.txn, run, rows.BIRTH)[0]
+    data: bytes = rows.need(context.txn, run, rows.BIRTH)[rows.BIRTH_INPUT_AT]
     context.posts.room -= len(data)
     actor = flow_control.actor_of(context, function, run)
     if run.gate == INSIDE:

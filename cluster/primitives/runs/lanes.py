@@ -66,32 +66,45 @@ _NAME_BYTES: Final = 14
 _BLANK: Final = (0, 0, b"", 0, 0, 0)
 _NO_QUEUE: Final[tuple[Any, ...]] = (0, 0, b"", b"", b"", b"", b"", b"", 0, ())
 
+# The row of a lane, which may end before `worker` or `takes`.
+_INSIDE_AT: Final = 0
+_QUEUED_AT: Final = 1
+_PENDING_AT: Final = 2
+_FIRST_MS_AT: Final = 3
+_NEXT_MS_AT: Final = 4
+_AT_MS_AT: Final = 5
+_WORKER_AT: Final = 6
+_FORGET_MS_AT: Final = 7
+_TAKES_AT: Final = 8
+_QUEUES_AT: Final = 9
+
 
 class LaneQueue:
     """An *order* is the inverted priority and the number of a run."""
 
     def __init__(self, name: bytes, row: tuple[Any, ...]) -> None:
+        count, ready, edge, first, first_run, topic, rank, offered, weight, turns = row
         self.name = name
         """Its line without the function's number, then its needs."""
         self.needs: int = name[-1]
-        self.count: int = row[0]
-        self.ready: int = row[1]
+        self.count: int = count
+        self.ready: int = ready
         """So many of its first runs are `READY`, and the others `DELAYED`. Takes do not depend on
         that: it tells users how many could begin now."""
-        self.edge: bytes = row[2]
+        self.edge: bytes = edge
         """The runs up to this order are the ready ones."""
-        self.first: bytes = row[3]
+        self.first: bytes = first
         """The order of its first run."""
-        self.first_run: bytes = row[4]
-        self.topic: bytes = row[5]
+        self.first_run: bytes = first_run
+        self.topic: bytes = topic
         """That of the takes to wake; a worker's if the runs wait for their favourite."""
-        self.rank: bytes = row[6]
+        self.rank: bytes = rank
         """The end of the key of its row in LINES; empty if it has none."""
-        self.offered: bytes = row[7]
+        self.offered: bytes = offered
         """The run in that row."""
-        self.weight: int = row[8]
+        self.weight: int = weight
         """What that row adds to the length of the line."""
-        self.turns: list[bytes] = list(row[9])
+        self.turns: list[bytes] = list(turns)
         """The rank that it has got for each priority, until it has had that turn."""
 
     def row(self) -> tuple[object, ...]:
@@ -102,24 +115,24 @@ class LaneQueue:
 class FlowControlState:
     def __init__(self, key: bytes, row: tuple[Any, ...]) -> None:
         self.key = key
-        self.inside: int = row[0]
-        self.queued: int = row[1]
+        self.inside: int = row[_INSIDE_AT]
+        self.queued: int = row[_QUEUED_AT]
         """The runs that wait to be let in; see `flow_control.py`."""
-        self.pending: bytes = row[2]
+        self.pending: bytes = row[_PENDING_AT]
         """The run that waits for the debounce."""
-        self.first_ms: int = row[3]
+        self.first_ms: int = row[_FIRST_MS_AT]
         """When the first of the runs came that `pending` has replaced."""
-        self.next_ms: int = row[4]
+        self.next_ms: int = row[_NEXT_MS_AT]
         """The next time that the throttle gives out."""
-        self.at_ms: int = row[5]
-        self.worker: bytes = row[6] if len(row) > 6 else b""
+        self.at_ms: int = row[_AT_MS_AT]
+        self.worker: bytes = row[_WORKER_AT] if len(row) > _WORKER_AT else b""
         """In a sticky lane: who had the run that has left last."""
-        self.forget_ms: int = row[7] if len(row) > 6 else 0
-        self.takes: list[int] = list(row[8]) if len(row) > 8 else []
+        self.forget_ms: int = row[_FORGET_MS_AT] if len(row) > _WORKER_AT else 0
+        self.takes: list[int] = list(row[_TAKES_AT]) if len(row) > _TAKES_AT else []
         """The times of the latest takes that the throttle has counted; see `span_for`."""
         self.queues: list[LaneQueue] = []
-        if len(row) > 8:
-            stored: tuple[tuple[Any, ...], ...] = row[9]
+        if len(row) > _TAKES_AT:
+            stored: tuple[tuple[Any, ...], ...] = row[_QUEUES_AT]
             self.queues = [LaneQueue(each[0], each[1:]) for each in stored]
 
     def find(self, name: bytes) -> LaneQueue | None:

@@ -10,6 +10,7 @@ from cluster.levels import TAGS
 from cluster.primitives.objects import read_object
 from cluster.primitives.runs import refusals, rows, tags
 from cluster.primitives.runs.functions import Function, decode_function, function_key
+from cluster.primitives.runs.layouts import ARG_SEARCH_LABELS_AT, ARG_SEARCH_TAGS_AT
 from cluster.primitives.runs.reads import PAGE_BYTES, summary_of
 from cluster.primitives.runs.record import COMPLETED, Run, read_run
 from cluster.state.checksum import corrupt, unseal
@@ -60,11 +61,12 @@ class _RunPageBuilder:
         if self._labels or self._detailed:
             birth = rows.need(self.txn, run, rows.BIRTH)
             origin = birth[rows.ORIGIN_AT :] or rows.NO_ORIGIN
-            self._read_bytes += len(birth[0]) + bytes_of_origin(origin)
-            if not self._labels.issubset(birth[1]):
+            self._read_bytes += len(birth[rows.BIRTH_INPUT_AT]) + bytes_of_origin(origin)
+            if not self._labels.issubset(birth[rows.BIRTH_LABELS_AT]):
                 return
             if self._detailed:
-                details = (origin[0], self._short_error(run), tags_in(origin[1]))
+                key, headers, _ = origin
+                details = (key, self._short_error(run), tags_in(headers))
                 self._room -= len(details[0]) + len(details[1]) + sum(map(len, details[2]))
         self.found.append(summary_of(run) + details)
         self._room -= len(run.blocked)
@@ -79,17 +81,17 @@ class _RunPageBuilder:
 
 def list_runs(view: ReadView, args: Sequence[Any]) -> Result:
     """The arguments may end before the filter."""
-    namespace, name, states, first, limit = args[:5]
+    namespace, name, states, first, limit = args[:ARG_SEARCH_LABELS_AT]
     view.check_timers()
     function = read_object(view.txn, function_key(namespace, name), decode_function)
     if function is None:
         return refusals.no_function(name)
-    page = _RunPageBuilder(view.txn, limit, args[5:] or _NO_FILTER)
+    page = _RunPageBuilder(view.txn, limit, args[ARG_SEARCH_LABELS_AT:] or _NO_FILTER)
     if states == OF_BLOCKED:
         cursor = _add_blocked(page, function, first)
     else:
         cursor = _add_newest(page, function, states, first)
-    return 0, page.found, cursor, len(args) > 5
+    return 0, page.found, cursor, len(args) > ARG_SEARCH_LABELS_AT
 
 
 def _add_newest(page: _RunPageBuilder, function: Function, states: int, first: int) -> int:
@@ -153,18 +155,18 @@ class _TagList:
 def search_runs(view: ReadView, args: Sequence[Any]) -> Result:
     if view.level < TAGS:
         return int(Reason.UNKNOWN_OP), b"a search by tags needs cluster version %d" % TAGS
-    namespace, name, states, first, limit = args[:5]
+    namespace, name, states, first, limit = args[:ARG_SEARCH_LABELS_AT]
     view.check_timers()
     function = read_object(view.txn, function_key(namespace, name), decode_function)
     if function is None:
         return refusals.no_function(name)
-    digests = [tags.digest_of(each) for each in args[9]]
+    digests = [tags.digest_of(each) for each in args[ARG_SEARCH_TAGS_AT]]
     lists = {
         state: [_TagList(view.txn, tags.list_of(function, each, state)) for each in digests]
         for state, count in enumerate(function.counts)
         if count and states >> state & 1
     }
-    page = _RunPageBuilder(view.txn, limit, args[5:9])
+    page = _RunPageBuilder(view.txn, limit, args[ARG_SEARCH_LABELS_AT:ARG_SEARCH_TAGS_AT])
     cursor = _add_tagged(page, lists, first)
     return 0, page.found, cursor, True
 

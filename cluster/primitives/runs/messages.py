@@ -16,10 +16,11 @@ from cluster.primitives.runs import (
     wait_timeouts,
 )
 from cluster.primitives.runs.ending import add_caller, end_of, refuse_caller
-from cluster.primitives.runs.layouts import ANSWER
+from cluster.primitives.runs.layouts import ANSWER, SEND_ONCE_IDEMPOTENCY_KEY_AT
 from cluster.primitives.runs.moves import enlarge, note, save
 from cluster.primitives.runs.record import CANCELLED, Run, find_run
 from cluster.primitives.stored_texts import NO_CALLER
+from cluster.state.commands import ARGUMENTS_AT, STATUS_AT
 from flo.wire.run_terms import DATA_BYTES_MAX, StepStatus
 
 if TYPE_CHECKING:
@@ -32,7 +33,7 @@ _CUT: Final = int(StepStatus.CUT)
 
 def send(context: Context, command: Fields, *, is_posted: bool = False) -> Result:
     """Ends the first open wait for a message, or keeps it for the next one."""
-    namespace, run_id, name, data = command[4:]
+    namespace, run_id, name, data = command[ARGUMENTS_AT:]
     run = find_run(context.txn, namespace, run_id)
     if run is None:
         return refusals.no_run(run_id)
@@ -58,15 +59,15 @@ def send(context: Context, command: Fields, *, is_posted: bool = False) -> Resul
 
 def send_once(context: Context, command: Fields) -> Result:
     """Sends a message unless the run remembers its key. A refused message leaves no key."""
-    namespace, run_id, name, _, key = command[4:]
+    namespace, run_id, name, _, key = command[ARGUMENTS_AT:]
     run = find_run(context.txn, namespace, run_id)
     if run is None:
         return refusals.no_run(run_id)
     digests, digest = message_keys.read(context.txn, run), message_keys.digest_of(name, key)
     if message_keys.has(digests, digest):
         return 0, False, run.state
-    result = send(context, command[:-1])
-    if result[0]:
+    result = send(context, command[:SEND_ONCE_IDEMPOTENCY_KEY_AT])
+    if result[STATUS_AT]:
         return result
     message_keys.write(context.txn, run, digests + digest)
     return 0, True, result[1]
@@ -78,7 +79,7 @@ def send_posted(context: Context, command: Fields) -> Result:
 
 def hear(context: Context, command: Fields) -> Result:
     """Ends a wait with an event, or cancels the run."""
-    namespace, run_id, number, position, data = command[4:]
+    namespace, run_id, number, position, data = command[ARGUMENTS_AT:]
     txn, run = context.txn, find_run(context.txn, namespace, run_id)
     if run is None:
         return refusals.no_run(run_id)
@@ -95,7 +96,7 @@ def hear(context: Context, command: Fields) -> Result:
     if step is None or step.status != steps.OPEN or step.kind != steps.EVENT:
         return 0, False, run.state
     if not event_listeners.counts(
-        rows.need(txn, run, rows.wait_place(step.ended_ms, number))[1], position
+        rows.need(txn, run, rows.wait_place(step.ended_ms, number))[rows.WAIT_LISTENER_AT], position
     ):
         return 0, False, run.state
     error = refusals.excess(run, len(data))
@@ -111,7 +112,7 @@ def hear(context: Context, command: Fields) -> Result:
 
 def answer(context: Context, command: Fields) -> None:
     """Ends the wait of a caller with the end of its child."""
-    namespace, run_id, number, child, status, output, detail = command[4:]
+    namespace, run_id, number, child, status, output, detail = command[ARGUMENTS_AT:]
     run = find_run(context.txn, namespace, run_id)
     if run is None or number >= run.steps:
         return
@@ -145,7 +146,7 @@ def answer(context: Context, command: Fields) -> None:
 
 def join(context: Context, command: Fields) -> None:
     """Adds a caller to a run that it has not started itself."""
-    namespace, run_id, caller, step = command[4:]
+    namespace, run_id, caller, step = command[ARGUMENTS_AT:]
     run = find_run(context.txn, namespace, run_id)
     if run is None:
         refuse_caller(context, namespace, run_id, (caller, step), refusals.no_run(run_id)[1])
@@ -157,7 +158,7 @@ def join(context: Context, command: Fields) -> None:
 def rejoin(context: Context, command: Fields) -> None:
     """Adds an imported caller. If the import lacks the child, the step is dropped: the caller's
     code then makes the call again."""
-    namespace, run_id, caller, step = command[4:]
+    namespace, run_id, caller, step = command[ARGUMENTS_AT:]
     if find_run(context.txn, namespace, run_id) is None:
         end = (int(StepStatus.DROPPED), b"", b"refused")
         context.posts.add(context, (ANSWER, namespace, caller, step, run_id, *end))
@@ -167,7 +168,7 @@ def rejoin(context: Context, command: Fields) -> None:
 
 def leave(context: Context, command: Fields) -> None:
     """Removes a caller. A run that only calls have started ends with the last of them."""
-    namespace, run_id, caller, step = command[4:]
+    namespace, run_id, caller, step = command[ARGUMENTS_AT:]
     run = find_run(context.txn, namespace, run_id)
     if run is None or (context.level >= ORIGINS and _calls_again(context, run, caller, step)):
         return
@@ -178,7 +179,7 @@ def leave(context: Context, command: Fields) -> None:
 def withdraw(context: Context, command: Fields) -> None:
     """Like `leave`, and then cuts the caller's wait. If the run has ended, its own answer is ahead
     of that, and ends the wait unless the caller has no room for it."""
-    namespace, run_id, caller, step = command[4:]
+    namespace, run_id, caller, step = command[ARGUMENTS_AT:]
     run, head = find_run(context.txn, namespace, run_id), (ANSWER, namespace, caller, step, run_id)
     if run is not None and rows.delete(context.txn, run, rows.caller_place(caller, step)):
         if run.has_ended:

@@ -186,12 +186,14 @@ def _age_notes(context: Context, run: Run) -> None:
     """Cuts the note that leaves the latest ones, and deletes the oldest. Edits stay whole."""
     txn, place = context.txn, rows.note_place(run.notes - NOTES_MAX)
     row = rows.get(txn, run, place)
-    if row is not None and row[0] != EDITED and len(row[1]) > HISTORY_BYTES_MAX:
-        rows.put(txn, run, place, (row[0], row[1][:HISTORY_BYTES_MAX], row[2]))
+    if row is not None:
+        kind, detail, at_ms = row
+        if kind != EDITED and len(detail) > HISTORY_BYTES_MAX:
+            rows.put(txn, run, place, (kind, detail[:HISTORY_BYTES_MAX], at_ms))
     if run.notes >= TIMELINE_MAX:
         place = rows.note_place(run.notes - TIMELINE_MAX)
         row = rows.get(txn, run, place)
-        if row is not None and row[0] != EDITED:
+        if row is not None and row[rows.NOTE_KIND_AT] != EDITED:
             rows.delete(txn, run, place)
 
 

@@ -14,6 +14,7 @@ from cluster.primitives.runs import (
     delivery,
     event_listeners,
     forecasts,
+    layouts,
     listing,
     messages,
     orders,
@@ -28,6 +29,7 @@ from cluster.primitives.runs.functions import ENGINE_TOPIC, WORKER_TOPIC, functi
 from cluster.primitives.runs.layouts import DELIVER, DELIVERED, FILTERED_LIST, ORIGIN_START
 from cluster.primitives.runs.moves import CHANGED, ENDED
 from cluster.primitives.runs.steps import CALL, EVENT, OPEN
+from cluster.state.commands import ARGUMENTS_AT
 from cluster.state.fields import U16, U64, SequenceOf
 from cluster.state.packing import pack
 from flo.wire.errors import ProtocolError
@@ -154,7 +156,7 @@ def _with_later_fields(
 
 
 def _start_arguments(body: Fields) -> Arguments:
-    return body[:8]
+    return body[: shapes.PLAIN_START_FIELDS]
 
 
 def _wait_ms(body: Fields) -> int:
@@ -170,16 +172,16 @@ def _take_topics(args: Sequence[Any]) -> Topics:
     if cache:
         labels, own = [each for each in labels if each != cache], (*own, WORKER_TOPIC + cache)
     want = blake2b(pack((namespace, served, labels, suspects)), digest_size=16).digest()
-    functions = sorted({function_key(namespace, each[0]) for each in served})
+    functions = sorted({function_key(namespace, name) for name, _ in served})
     return b"t" + want + worker + cache, *own, *functions[:-1], b"l" + want, functions[-1]
 
 
 def _change_topics(args: Sequence[Any]) -> Topics:
-    return (CHANGED + args[1],)
+    return (CHANGED + args[layouts.ARG_RUN_AT],)
 
 
 def _end_topics(args: Sequence[Any]) -> Topics:
-    return (ENDED + args[1],)
+    return (ENDED + args[layouts.ARG_RUN_AT],)
 
 
 def _refuse_report(body: wire.RunTaskReport) -> Refusal | None:
@@ -204,23 +206,29 @@ def _report_arguments(body: wire.RunTaskReport) -> Arguments:
     if not (body.steps or body.notes or body.posts):
         return fields[:]
     kept = (_plain(body.steps), body.abandoned, body.memo, _plain(body.notes))
-    return *fields[:9], *kept, delivery.to_posts(body.posts)
+    return *fields[: layouts.REPORT_STEPS_AT - ARGUMENTS_AT], *kept, delivery.to_posts(body.posts)
 
 
 def _is_large_report(command: Fields) -> bool:
-    if len(command[10]) > DATA_BYTES_MAX or (command[14] and max(command[14]) > STEPS_MAX):
+    output, abandoned = command[layouts.REPORT_OUTPUT_AT], command[layouts.REPORT_ABANDONED_AT]
+    if len(output) > DATA_BYTES_MAX or (abandoned and max(abandoned) > STEPS_MAX):
         return True
-    return any(len(step[4]) > DATA_BYTES_MAX for step in command[13])
+    steps = command[layouts.REPORT_STEPS_AT]
+    return any(len(step[layouts.NEW_STEP_OUTPUT_AT]) > DATA_BYTES_MAX for step in steps)
 
 
 def _level_of_report(command: Fields) -> int:
     if _is_large_report(command):
         return LARGE_RUNS
-    if command[13] and any(step[2] == EVENT and b"*" in step[1] for step in command[13]):
+    what, steps = command[layouts.REPORT_NEXT_AT], command[layouts.REPORT_STEPS_AT]
+    if steps and any(
+        step[layouts.NEW_STEP_KIND_AT] == EVENT and b"*" in step[layouts.NEW_STEP_NAME_AT]
+        for step in steps
+    ):
         return PATTERN_WAITS
-    if command[9] == _CONTINUE:
+    if what == _CONTINUE:
         return max(DEPLOYS, delivery.level_of_posts(command))
-    if command[9] > _FAIL or any(step[2] == EVENT for step in command[13]):
+    if what > _FAIL or any(step[layouts.NEW_STEP_KIND_AT] == EVENT for step in steps):
         return _level_of_engine_posts(command)
     return delivery.level_of_posts(command)
 
@@ -230,7 +238,8 @@ def _level_of_engine_posts(command: Fields) -> int:
 
 
 def _engine_topics(args: Sequence[Any]) -> Topics:
-    return b"tengine%d" % args[3], b"lengine%d" % args[3], ENGINE_TOPIC
+    suspects = args[layouts.ARG_ENGINE_TAKE_SUSPECTS_AT]
+    return b"tengine%d" % suspects, b"lengine%d" % suspects, ENGINE_TOPIC
 
 
 def _refuse_system(body: engine.SystemKeysCommit) -> Refusal | None:
@@ -265,7 +274,7 @@ RUN_OPERATIONS = (
         empty=wire.LeasedTasks(()),
         waits_for=_take_topics,
         finds=taking.finds,
-        rows_at=7,
+        rows_at=layouts.TAKE_LIMIT_AT,
         expand=taking.expand,
     ),
     _operation(ops.REPORT, shapes.REPORT, shapes.REPORTED, _report)._replace(
@@ -274,10 +283,12 @@ RUN_OPERATIONS = (
         early=_refuse_report,
         needs=_level_of_report,
         announces=forecasts.of_report,
-        rows_at=13,
-        lists_at=(17,),
+        rows_at=layouts.REPORT_STEPS_AT,
+        lists_at=(layouts.REPORT_POSTS_AT,),
     ),
-    _operation(ops.TOUCH, shapes.TOUCH, shapes.TOUCHED, _touch)._replace(rows_at=6),
+    _operation(ops.TOUCH, shapes.TOUCH, shapes.TOUCHED, _touch)._replace(
+        rows_at=layouts.TOUCH_LEASES_AT
+    ),
     _operation(ops.SEND, shapes.SEND, shapes.REPORTED, messages.send),
     _operation(ops.SEND_ONCE, shapes.SEND_ONCE, shapes.ORDERED, messages.send_once)._replace(
         level=MESSAGE_KEYS
@@ -294,8 +305,8 @@ RUN_OPERATIONS = (
         level=RUNS,
         needs=delivery.level_of_posts,
         announces=forecasts.of_delivery,
-        rows_at=5,
-        lists_at=(6,),
+        rows_at=layouts.DELIVER_NUMBERS_AT,
+        lists_at=(layouts.DELIVER_POSTS_AT,),
     ),
     Operation(DELIVERED, "write", (U16, U64), delivery.delivered, requests=(), level=RUNS),
     _operation(ops.FUNCTION_LIST, shapes.FUNCTION_LIST, shapes.FUNCTIONS, reads.list_functions),
@@ -320,7 +331,7 @@ _OF_ENGINE = (
         empty=engine.EngineTasks(()),
         waits_for=_engine_topics,
         finds=taking.engine_finds,
-        rows_at=6,
+        rows_at=layouts.ENGINE_TAKE_LIMIT_AT,
         expand=taking.expand,
     ),
     _operation(ops.HEAR, shapes.HEAR, shapes.ORDERED, _hear)._replace(
@@ -334,8 +345,8 @@ _OF_ENGINE = (
         early=_refuse_system,
         needs=_level_of_engine_posts,
         announces=forecasts.of_system_commit,
-        rows_at=5,
-        lists_at=(6, 7),
+        rows_at=layouts.SYSTEM_COMMIT_EXPECTED_AT,
+        lists_at=(layouts.SYSTEM_COMMIT_WRITES_AT, layouts.SYSTEM_COMMIT_POSTS_AT),
     ),
     _operation(ops.SYSTEM_READ, shapes.SYSTEM_READ, shapes.SYSTEM_ROWS, system.read)._replace(
         empty=engine.SystemKeyPage(None), waits_for=system.topics

@@ -37,6 +37,7 @@ from cluster.primitives.runs.record import (
     find_run,
 )
 from cluster.primitives.stored_texts import NOTIFYING_CALLERS
+from cluster.state.commands import ARGUMENTS_AT
 from flo.wire.messages.run_edits import (
     EDITED,
     HEAD_BYTES_MAX,
@@ -54,7 +55,7 @@ if TYPE_CHECKING:
 
 
 def order(context: Context, command: Fields) -> Result:
-    namespace, run_id, what, number, data = command[4:]
+    namespace, run_id, what, number, data = command[ARGUMENTS_AT:]
     run = find_run(context.txn, namespace, run_id)
     if run is None:
         return refusals.no_run(run_id)
@@ -134,7 +135,8 @@ def _retry(context: Context, run: Run, first: int | None) -> Result:
         return refusals.no_step(run)
     txn, function = context.txn, function_of(context, run)
     birth = rows.need(txn, run, rows.BIRTH)
-    data, labels, version = rows.input_of(txn, run, birth), birth[1], birth[2]
+    data = rows.input_of(txn, run, birth)
+    labels, version = birth[rows.BIRTH_LABELS_AT], birth[rows.BIRTH_VERSION_AT]
     demand = function.add_demand(labels, version, context.level)
     if not demand:
         return refusals.TOO_MANY_DEMANDS

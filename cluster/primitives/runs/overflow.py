@@ -6,11 +6,12 @@ of the rollback have room of their own.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from cluster.levels import ROLLBACK_ROOM
 from cluster.primitives.runs import refusals, stopping
 from cluster.primitives.runs.ending import abort
+from cluster.primitives.runs.layouts import NEW_STEP_ID_AT, NEW_STEP_OUTPUT_AT
 from cluster.primitives.runs.moves import save
 from cluster.primitives.runs.record import FAILED, HELD, Run
 from cluster.primitives.runs.steps import bytes_of_step
@@ -34,8 +35,6 @@ if TYPE_CHECKING:
     from cluster.primitives.context import Context
     from cluster.primitives.runs.rows import Row
 
-_OUTPUT: Final = 4
-
 
 def is_saga(context: Context, run: Run, new_memo: bytes | None = None) -> bool:
     """Whether it is rolled back at a limit. `new_memo` is that of a report."""
@@ -47,12 +46,14 @@ def is_saga(context: Context, run: Run, new_memo: bytes | None = None) -> bool:
 
 def shortened(new: tuple[Row, ...]) -> tuple[Row, ...]:
     """Beyond a limit, the errors of undos are cut."""
-    return tuple([_shortened(step) if step[0].startswith(UNDO) else step for step in new])
+    return tuple(
+        [_shortened(step) if step[NEW_STEP_ID_AT].startswith(UNDO) else step for step in new]
+    )
 
 
 def _shortened(step: Row) -> Row:
-    error = cut_text(step[_OUTPUT], terms.SHORT_ERROR_BYTES_MAX)
-    return (*step[:_OUTPUT], error, *step[_OUTPUT + 1 :])
+    error = cut_text(step[NEW_STEP_OUTPUT_AT], terms.SHORT_ERROR_BYTES_MAX)
+    return (*step[:NEW_STEP_OUTPUT_AT], error, *step[NEW_STEP_OUTPUT_AT + 1 :])
 
 
 def has_room(run: Run, new: tuple[Row, ...]) -> bool:
@@ -65,7 +66,10 @@ def has_room(run: Run, new: tuple[Row, ...]) -> bool:
 
 
 def is_of_rollback(new: tuple[Row, ...]) -> bool:
-    return any(step[0] in (ROLLBACK, ROLLED_BACK) or step[0].startswith(UNDO) for step in new)
+    return any(
+        step[NEW_STEP_ID_AT] in (ROLLBACK, ROLLED_BACK) or step[NEW_STEP_ID_AT].startswith(UNDO)
+        for step in new
+    )
 
 
 def may_wind_down(run: Run, nbytes: int = 0) -> bool:

@@ -13,6 +13,8 @@ from cluster.primitives.runs.layouts import FORGET
 from cluster.primitives.sizes import bytes_of
 from cluster.primitives.stream.layouts import STREAM_APPEND, STREAM_APPEND_KEYED
 from cluster.state.checksum import seal, unseal
+from cluster.state.commands import CODE_AT, NESTED_NAME_AT, NESTED_NAMESPACE_AT
+from cluster.state.fields import ROW_KEY_AT
 from cluster.state.packing import pack, unpack
 from cluster.state.store import Table
 from flo.wire.messages.run_ids import slot_of_id
@@ -80,7 +82,7 @@ class PartitionOutbox:
             txn.put(Table.META, _SIZE_KEY, seal(_SIZE_KEY, _SIZE.pack(self.rows, self.nbytes)))
 
     def target_of(self, post: Fields) -> int:
-        code, namespace, name = post[0], post[1], post[2]
+        code, namespace, name = post[CODE_AT], post[NESTED_NAMESPACE_AT], post[NESTED_NAME_AT]
         if code == RULE:
             return partition_of_slot(name, self.partition_count)
         if code >= START and code != FORGET:
@@ -140,8 +142,8 @@ def read_targets(txn: ReadTransaction) -> list[int]:
     targets: list[int] = []
     start = b""
     while (row := next(iter(txn.scan(Table.POSTS, start)), None)) is not None:
-        targets.append(_KEY.unpack(row[0])[0])
-        start = row[0][:2] + b"\xff" * 9
+        targets.append(_KEY.unpack(row[ROW_KEY_AT])[0])
+        start = row[ROW_KEY_AT][:2] + b"\xff" * 9
     return targets
 
 

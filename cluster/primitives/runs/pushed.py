@@ -57,7 +57,7 @@ def excuse(context: Context, run: Run) -> bool:
         return False
     for number in range(run.notes - 1, run.notes - 1 - EXCUSES_MAX, -1):
         row = rows.get(context.txn, run, rows.note_place(number)) if number >= 0 else None
-        if row is None or row[0] != _UNDELIVERED:
+        if row is None or row[rows.NOTE_KIND_AT] != _UNDELIVERED:
             note(context, run, _UNDELIVERED, _EXCUSE % shown(run.holder))
             return True
     return False

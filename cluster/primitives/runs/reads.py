@@ -102,17 +102,19 @@ def get(view: ReadView, args: Sequence[Any]) -> Result:
     if headers:
         summary = (*summary, b"", tags_in(headers))
     if not whole and not follows:
-        return 0, summary, steps, *rows.NO_END, b"", birth[1], b"", ()
+        return 0, summary, steps, *rows.NO_END, b"", birth[rows.BIRTH_LABELS_AT], b"", ()
     latest = rows.note_place(max(0, run.notes - NOTES_MAX))
     notes: list[rows.Row] = []
     if run.notes:
         for _, row in rows.scan(txn, run, rows.NOTE, latest):
-            is_omitted = follows and row[0] in (PAGE_NOTE, ARGUMENTS_NOTE)
-            notes.append((row[0], b"" if is_omitted else row[1][:TEXT_BYTES_MAX], row[2]))
-    memo = rows.need(txn, run, rows.MEMO)[0] if run.memo_bytes else b""
+            kind, detail, at_ms = row
+            is_omitted = follows and kind in (PAGE_NOTE, ARGUMENTS_NOTE)
+            notes.append((kind, b"" if is_omitted else detail[:TEXT_BYTES_MAX], at_ms))
+    memo = rows.need(txn, run, rows.MEMO)[rows.MEMO_DATA_AT] if run.memo_bytes else b""
     end = rows.get(txn, run, rows.END) or rows.NO_END
     data = INPUT_OMITTED if follows else rows.input_of(txn, run, birth)
-    return 0, summary, steps, *end, data, birth[1], birth[3], notes, memo, headers, scheduled_ms
+    labels, parent = birth[rows.BIRTH_LABELS_AT], birth[rows.BIRTH_PARENT_AT]
+    return 0, summary, steps, *end, data, labels, parent, notes, memo, headers, scheduled_ms
 
 
 def get_notes(view: ReadView, args: Sequence[Any]) -> Result:
@@ -124,7 +126,7 @@ def get_notes(view: ReadView, args: Sequence[Any]) -> Result:
     room = PAGE_BYTES
     for place, row in rows.scan(view.txn, run, rows.NOTE, rows.note_place(first)):
         number = int.from_bytes(place[1:], "big")
-        room -= len(row[0]) + len(row[1])
+        room -= len(row[rows.NOTE_KIND_AT]) + len(row[rows.NOTE_DETAIL_AT])
         if not notes:
             first = number
         elif len(notes) == limit or room < 0 or number != first + len(notes):

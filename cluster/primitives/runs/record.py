@@ -56,6 +56,58 @@ PAID: Final = 4
 _RUNS: Final = Table.RUNS
 _BLANK: Final[tuple[Any, ...]] = (*[b""] * 5, *[False] * 3, *[0] * 28)
 
+# The stored row. It may end before `by_engine` or a later field; see `Run.row`.
+_NUMBER_AT: Final = 0
+_NAMESPACE_AT: Final = 1
+_FUNCTION_AT: Final = 2
+_DEMAND_AT: Final = 3
+_HOLDER_AT: Final = 4
+_PAUSED_AT: Final = 5
+_SUSPECT_AT: Final = 6
+_ONLY_CALLED_AT: Final = 7
+_STATE_AT: Final = 8
+_CHANGE_AT: Final = 9
+_PRIORITY_AT: Final = 10
+_VERSION_AT: Final = 11
+_TASK_AT: Final = 12
+_REPORT_AT: Final = 13
+_ATTEMPT_AT: Final = 14
+_FAILURES_AT: Final = 15
+_LATE_AT: Final = 16
+_LEASE_MS_AT: Final = 17
+_CREATED_MS_AT: Final = 18
+_TAKEN_MS_AT: Final = 19
+_ENDED_MS_AT: Final = 20
+_DUE_MS_AT: Final = 21
+_TASK_END_MS_AT: Final = 22
+_RUN_END_MS_AT: Final = 23
+_WAKE_MS_AT: Final = 24
+_AT_MS_AT: Final = 25
+_STEPS_AT: Final = 26
+_ORDER_AT: Final = 27
+_WAITS_AT: Final = 28
+_UNSEEN_AT: Final = 29
+_LEAST_AT: Final = 30
+_MESSAGES_AT: Final = 31
+_CALLERS_AT: Final = 32
+_NOTES_AT: Final = 33
+_MEMO_BYTES_AT: Final = 34
+_NBYTES_AT: Final = 35
+_BY_ENGINE_AT: Final = 36
+_LANE_AT: Final = 37
+_GATE_AT: Final = 38
+_LISTENS_AT: Final = 39
+_FAVOURITE_AT: Final = 40
+_BLOCKED_AT: Final = 41
+_POSITION_AT: Final = 42
+_SIZE_CLASS_AT: Final = 43
+_LARGE_FROM_AT: Final = 44
+_CACHED_AT: Final = 45
+_TAGS_AT: Final = 46
+_OWES_AT: Final = 47
+_QUEUE_AT: Final = 48
+_ACTOR_AT: Final = 49
+
 
 class Run:
     """Times are unix milliseconds, and 0 where there is none."""
@@ -125,74 +177,74 @@ class Run:
         self.stored = row
         """The row as it was read."""
         self.id = key if len(key) == ID_BYTES else key[:ID_BYTES]
-        self.number: bytes = row[0]
+        self.number: bytes = row[_NUMBER_AT]
         """Begins the keys of its other rows: an id may come back, a number never does."""
-        self.namespace: bytes = row[1]
-        self.function: bytes = row[2]
-        self.demand: bytes = row[3]
+        self.namespace: bytes = row[_NAMESPACE_AT]
+        self.function: bytes = row[_FUNCTION_AT]
+        self.demand: bytes = row[_DEMAND_AT]
         """A digest of the labels and the version that it was started with."""
-        self.holder: bytes = row[4]
-        self.paused: bool = row[5]
-        self.suspect: bool = row[6]
-        self.only_called: bool = row[7]
+        self.holder: bytes = row[_HOLDER_AT]
+        self.paused: bool = row[_PAUSED_AT]
+        self.suspect: bool = row[_SUSPECT_AT]
+        self.only_called: bool = row[_ONLY_CALLED_AT]
         """Nobody but its callers has started it, so it ends when the last one leaves."""
-        self.state: int = row[8]
-        self.change: int = row[9]
-        self.priority: int = row[10]
-        self.version: int = row[11]
-        self.task: int = row[12]
-        self.report: int = row[13]
+        self.state: int = row[_STATE_AT]
+        self.change: int = row[_CHANGE_AT]
+        self.priority: int = row[_PRIORITY_AT]
+        self.version: int = row[_VERSION_AT]
+        self.task: int = row[_TASK_AT]
+        self.report: int = row[_REPORT_AT]
         """The number of the task's latest report; its checksum if the worker sends no numbers."""
-        self.attempt: int = row[14]
-        self.failures: int = row[15]
-        self.late: int = row[16]
-        self.lease_ms: int = row[17]
-        self.created_ms: int = row[18]
-        self.taken_ms: int = row[19]
-        self.ended_ms: int = row[20]
-        self.due_ms: int = row[21]
+        self.attempt: int = row[_ATTEMPT_AT]
+        self.failures: int = row[_FAILURES_AT]
+        self.late: int = row[_LATE_AT]
+        self.lease_ms: int = row[_LEASE_MS_AT]
+        self.created_ms: int = row[_CREATED_MS_AT]
+        self.taken_ms: int = row[_TAKEN_MS_AT]
+        self.ended_ms: int = row[_ENDED_MS_AT]
+        self.due_ms: int = row[_DUE_MS_AT]
         """When its state ends: a delay, a step of the lease, or the time that it is kept."""
-        self.task_end_ms: int = row[22]
-        self.run_end_ms: int = row[23]
-        self.wake_ms: int = row[24]
+        self.task_end_ms: int = row[_TASK_END_MS_AT]
+        self.run_end_ms: int = row[_RUN_END_MS_AT]
+        self.wake_ms: int = row[_WAKE_MS_AT]
         """The earliest end of its open waits."""
-        self.at_ms: int = row[25]
+        self.at_ms: int = row[_AT_MS_AT]
         """The time of its only timer."""
-        self.steps: int = row[26]
-        self.order: int = row[27]
-        self.waits: int = row[28]
-        self.unseen: int = row[29]
+        self.steps: int = row[_STEPS_AT]
+        self.order: int = row[_ORDER_AT]
+        self.waits: int = row[_WAITS_AT]
+        self.unseen: int = row[_UNSEEN_AT]
         """The weight of the waits that have ended since it was taken."""
-        self.least: int = row[30]
-        self.messages: int = row[31]
-        self.callers: int = row[32]
-        self.notes: int = row[33]
-        self.memo_bytes: int = row[34]
-        self.nbytes: int = row[35]
+        self.least: int = row[_LEAST_AT]
+        self.messages: int = row[_MESSAGES_AT]
+        self.callers: int = row[_CALLERS_AT]
+        self.notes: int = row[_NOTES_AT]
+        self.memo_bytes: int = row[_MEMO_BYTES_AT]
+        self.nbytes: int = row[_NBYTES_AT]
         """The size of input, key, headers, steps, messages and edits."""
-        self.by_engine: bool = row[36] if len(row) > 36 else False
-        self.lane: bytes = row[37] if len(row) > 36 else b""
-        self.gate: int = row[38] if len(row) > 36 else 0
-        self.listens: int = row[39] if len(row) > 36 else 0
+        self.by_engine: bool = row[_BY_ENGINE_AT] if len(row) > _BY_ENGINE_AT else False
+        self.lane: bytes = row[_LANE_AT] if len(row) > _BY_ENGINE_AT else b""
+        self.gate: int = row[_GATE_AT] if len(row) > _BY_ENGINE_AT else 0
+        self.listens: int = row[_LISTENS_AT] if len(row) > _BY_ENGINE_AT else 0
         """How many events would cancel it."""
-        self.favourite: bytes = row[40] if len(row) > 40 else b""
+        self.favourite: bytes = row[_FAVOURITE_AT] if len(row) > _FAVOURITE_AT else b""
         """The only worker or cache that gets the ready run before `due_ms`."""
-        self.blocked: bytes = row[41] if len(row) > 41 else b""
+        self.blocked: bytes = row[_BLOCKED_AT] if len(row) > _BLOCKED_AT else b""
         """Why no worker could replay the delayed run."""
-        self.position: int = row[42] if len(row) > 41 else 0
+        self.position: int = row[_POSITION_AT] if len(row) > _BLOCKED_AT else 0
         """Its place among the blocked runs of its function."""
-        self.size_class: int = row[43] if len(row) > 43 else STANDARD
-        self.large_from: int = row[44] if len(row) > 43 else 0
+        self.size_class: int = row[_SIZE_CLASS_AT] if len(row) > _SIZE_CLASS_AT else STANDARD
+        self.large_from: int = row[_LARGE_FROM_AT] if len(row) > _SIZE_CLASS_AT else 0
         """How many steps it had when it became `LARGE`."""
-        self.cached: bytes = row[45] if len(row) > 45 else b""
+        self.cached: bytes = row[_CACHED_AT] if len(row) > _CACHED_AT else b""
         """Which worker's cache has it; see `caching.py`."""
-        self.tags: bytes = row[46] if len(row) > 46 else b""
+        self.tags: bytes = row[_TAGS_AT] if len(row) > _TAGS_AT else b""
         """Names its rows in the index of tags; see `tags.py`."""
-        self.owes: int = row[47] if len(row) > 47 else 0
+        self.owes: int = row[_OWES_AT] if len(row) > _OWES_AT else 0
         """`FIRST_TAKE`, `RETRY` and `PAID`; 0 until it is ready in a lane at level 20."""
-        self.queue: bytes = row[48] if len(row) > 47 else b""
+        self.queue: bytes = row[_QUEUE_AT] if len(row) > _OWES_AT else b""
         """The name of the queue of its lane in which it stands; see `lanes.py`."""
-        self.actor: bytes = row[49] if len(row) > 47 else b""
+        self.actor: bytes = row[_ACTOR_AT] if len(row) > _OWES_AT else b""
         """The lane of the actor that it holds or waits for."""
         self.is_unsettled = False
         """Whether `save` must settle its lane. It is not stored."""

@@ -11,6 +11,7 @@ from cluster.primitives.runs import (
     caching,
     event_listeners,
     flow_control,
+    layouts,
     overflow,
     refusals,
     rows,
@@ -35,6 +36,14 @@ from cluster.primitives.runs.record import (
     find_run,
 )
 from cluster.primitives.runs.taking import is_of_task, release
+from cluster.state.commands import (
+    ARGUMENTS_AT,
+    CODE_AT,
+    NESTED_ARGUMENTS_AT,
+    NESTED_NAME_AT,
+    NESTED_NAMESPACE_AT,
+    NESTED_SHIFT,
+)
 from flo.wire.crc import crc32
 from flo.wire.messages.outcomes import RetryBackoff
 from flo.wire.messages.run_sagas import encode_stop
@@ -58,7 +67,9 @@ _CHECKSUM: Final = 1 << 32
 
 
 def report(context: Context, command: Fields) -> Result:
-    namespace, run_id, task, number, worker, what, output, outcome = command[4:12]
+    namespace, run_id, task, number, worker, what, output, outcome = command[
+        ARGUMENTS_AT : layouts.REPORT_AMOUNT_AT
+    ]
     run = find_run(context.txn, namespace, run_id)
     if run is None:
         return refusals.no_run(run_id)
@@ -72,25 +83,27 @@ def report(context: Context, command: Fields) -> Result:
         return refusals.stale(run)
     if run.by_engine and (refusal := _refuse_large_value(command)) is not None:
         return refusal
-    abandoned: tuple[int, ...] = command[14]
+    abandoned: tuple[int, ...] = command[layouts.REPORT_ABANDONED_AT]
     if abandoned:
         if max(abandoned) >= run.steps:
             return refusals.no_step(run)
         steps.abandon(context, run, abandoned)
-    error = _excess(context, run, command[13]) if command[13] else b""
+    new, memo = command[layouts.REPORT_STEPS_AT], command[layouts.REPORT_MEMO_AT]
+    error = _excess(context, run, new) if new else b""
     if error:
-        new = overflow.shortened(command[13])
-        if not overflow.is_saga(context, run, command[15]) or not overflow.has_room(run, new):
+        new = overflow.shortened(new)
+        if not overflow.is_saga(context, run, memo) or not overflow.has_room(run, new):
             abort(context, run, FAILED, error)
             return refusals.out_of_range(error)
-        command = (*command[:13], new, *command[14:])
+        at = layouts.REPORT_STEPS_AT
+        command = (*command[:at], new, *command[at + 1 :])
     run.report, run.cached = number, b""
     stop = stopping.stop_of(context, run) if run.memo_bytes else None
     _keep(context, run, command)
-    if stop is not None and command[15] is not None:
+    if stop is not None and memo is not None:
         stopping.set_memo(context, run, encode_stop(stop))
     may_go_on = what == _GO_ON
-    if error and not overflow.is_of_rollback(command[13]):
+    if error and not overflow.is_of_rollback(new):
         stop = stop or stopping.ask(context, run, FAILED, error)
         may_go_on = may_go_on and overflow.may_wind_down(run)
     if stop is None:
@@ -110,7 +123,8 @@ def report(context: Context, command: Fields) -> Result:
 
 def _refuse_large_value(command: Fields) -> Result | None:
     """The engine reads no large runs."""
-    for value in [command[10], *[step[4] for step in command[13]]]:
+    outputs = [step[layouts.NEW_STEP_OUTPUT_AT] for step in command[layouts.REPORT_STEPS_AT]]
+    for value in [command[layouts.REPORT_OUTPUT_AT], *outputs]:
         if len(value) > DATA_BYTES_MAX:
             return refusals.out_of_range(refusals.too_large(b"result", value))
     return None
@@ -121,10 +135,10 @@ def _excess(context: Context, run: Run, new: tuple[rows.Row, ...]) -> bytes:
     events: list[tuple[bytes, bytes]] = []
     for step in new:
         nbytes += steps.bytes_of_step(step)
-        if step[3] == steps.OPEN:
+        if step[layouts.NEW_STEP_STATUS_AT] == steps.OPEN:
             waits += 1
-            if step[2] == steps.EVENT:
-                events.append((step[1], step[4]))
+            if step[layouts.NEW_STEP_KIND_AT] == steps.EVENT:
+                events.append((step[layouts.NEW_STEP_NAME_AT], step[layouts.NEW_STEP_OUTPUT_AT]))
     error = refusals.excess(run, nbytes, steps=len(new), waits=waits)
     return (
         event_listeners.excess(
@@ -137,15 +151,23 @@ def _excess(context: Context, run: Run, new: tuple[rows.Row, ...]) -> bytes:
 
 def _keep(context: Context, run: Run, command: Fields) -> None:
     """Writes steps, memo and notes, and makes the posts."""
-    new, _, memo, notes, posts = command[13:]
+    new, _, memo, notes, posts = command[layouts.REPORT_STEPS_AT :]
     calls: dict[bytes, list[int]] = {}
     for step in new:
-        if step[2] == steps.CALL and step[3] == steps.OPEN and step[6]:
-            calls.setdefault(step[6], []).append(run.steps)
+        if (
+            step[layouts.NEW_STEP_KIND_AT] == steps.CALL
+            and step[layouts.NEW_STEP_STATUS_AT] == steps.OPEN
+            and step[layouts.NEW_STEP_CHILD_AT]
+        ):
+            calls.setdefault(step[layouts.NEW_STEP_CHILD_AT], []).append(run.steps)
         steps.add_step(context, run, step)
     if run.failures and not function_of(context, run).settings.counts_all:
         # A wait alone is no progress: each failing task may open one, and abandon it.
-        has_advanced = any(step[3] != steps.OPEN or command[9] == _WAIT for step in new)
+        has_advanced = any(
+            step[layouts.NEW_STEP_STATUS_AT] != steps.OPEN
+            or command[layouts.REPORT_NEXT_AT] == _WAIT
+            for step in new
+        )
         if has_advanced:
             run.failures, run.suspect = 0, False
     if memo is not None:
@@ -155,11 +177,13 @@ def _keep(context: Context, run: Run, command: Fields) -> None:
         if kind != BLOCKED or not _blocks(context, command):
             note(context, run, kind, detail)
     for post in posts:
-        if post[0] in (START, ORIGIN_START) and post[1] == run.namespace:
-            waits = calls.get(post[2])
-            code = START_CHILD if post[0] == START else ORIGIN_CHILD
+        if post[CODE_AT] in (START, ORIGIN_START) and post[NESTED_NAMESPACE_AT] == run.namespace:
+            waits = calls.get(post[NESTED_NAME_AT])
+            code = START_CHILD if post[CODE_AT] == START else ORIGIN_CHILD
             waiting = waits.pop(0) if waits else None
-            post = (code, *post[1:9], run.id, run.function, waiting, *post[9:])
+            end = layouts.START_END - NESTED_SHIFT
+            start, origin = post[NESTED_ARGUMENTS_AT:end], post[end:]
+            post = (code, *start, run.id, run.function, waiting, *origin)
         context.posts.add(context, post)
     for child, numbers in calls.items():
         for number in numbers:
@@ -168,13 +192,14 @@ def _keep(context: Context, run: Run, command: Fields) -> None:
 
 def _blocks(context: Context, command: Fields) -> bool:
     """Below its level such a report is a release with a pause, and brings its own note."""
-    return bool(command[9] == _RELEASE and command[11] == BLOCKED and context.level >= DEPLOYS)
+    what, outcome = command[layouts.REPORT_NEXT_AT], command[layouts.REPORT_OUTCOME_AT]
+    return bool(what == _RELEASE and outcome == BLOCKED and context.level >= DEPLOYS)
 
 
 def _go_on(context: Context, run: Run, command: Fields, failed: int) -> None:
     """`failed` is the state in which a failure ends the run."""
-    what: int = command[9]
-    output, outcome, amount = command[10:13]
+    what: int = command[layouts.REPORT_NEXT_AT]
+    output, outcome, amount = command[layouts.REPORT_OUTPUT_AT : layouts.REPORT_STEPS_AT]
     if what == _COMPLETE:
         finish(context, run, COMPLETED, output, outcome)
     elif what == _WAIT:

@@ -20,15 +20,36 @@ if TYPE_CHECKING:
 
 BIRTH: Final = b"\x01"
 """input, labels, version, parent, the parent's function [key, headers, scheduled time]"""
+BIRTH_INPUT_AT: Final = 0
+BIRTH_LABELS_AT: Final = 1
+BIRTH_VERSION_AT: Final = 2
+BIRTH_PARENT_AT: Final = 3
+BIRTH_PARENT_FUNCTION_AT: Final = 4
 MEMO: Final = b"\x02"
+MEMO_DATA_AT: Final = 0
 STEP: Final = b"\x03"
 """+ step: the fields of `flo.wire.messages.run.Step`"""
+STEP_ID_AT: Final = 0
+STEP_NAME_AT: Final = 1
+STEP_KIND_AT: Final = 2
+STEP_STATUS_AT: Final = 3
+STEP_OUTPUT_AT: Final = 4
+STEP_CHILD_AT: Final = 5
+STEP_DETAIL_AT: Final = 6
+STEP_ORDER_AT: Final = 7
+STEP_BEGAN_MS_AT: Final = 8
+STEP_ENDED_MS_AT: Final = 9
 WAIT: Final = b"\x04"
 """+ time + step: whether it is pooled; of a wait for an event also its key in LISTENS"""
+WAIT_POOLED_AT: Final = 0
+WAIT_LISTENER_AT: Final = 1
 MESSAGE: Final = b"\x05"
 """+ digest of the name + position: name, data"""
+MESSAGE_DATA_AT: Final = 1
 NOTE: Final = b"\x06"
 """+ number: kind, detail, time"""
+NOTE_KIND_AT: Final = 0
+NOTE_DETAIL_AT: Final = 1
 END: Final = b"\x07"
 """output, outcome, latest error"""
 CALLER: Final = b"\x08"
@@ -47,6 +68,7 @@ MESSAGE_KEYS: Final = b"\x0d"
 Row: TypeAlias = tuple[Any, ...]
 NO_END: Final[Row] = (b"", b"", b"")
 NO_ORIGIN: Final[Row] = (b"", (), 0)
+ORIGIN_HEADERS_AT: Final = 1
 ORIGIN_AT: Final = 5
 """The index of the key in the row BIRTH."""
 
@@ -118,14 +140,15 @@ def put(txn: WriteTransaction, run: Run, place: bytes, row: Row) -> None:
 
 def put_birth(txn: WriteTransaction, run: Run, birth: Row) -> None:
     """Takes and listings read BIRTH, so a large input gets a row of its own."""
-    if len(birth[0]) > DATA_BYTES_MAX:
-        put(txn, run, INPUT, birth[:1])
-        birth = (b"", *birth[1:])
+    if len(birth[BIRTH_INPUT_AT]) > DATA_BYTES_MAX:
+        put(txn, run, INPUT, birth[:BIRTH_LABELS_AT])
+        birth = (b"", *birth[BIRTH_LABELS_AT:])
     put(txn, run, BIRTH, birth)
 
 
 def input_of(txn: ReadTransaction, run: Run, birth: Row) -> bytes:
-    data: bytes = (get(txn, run, INPUT) or birth)[0] if run.size_class == LARGE else birth[0]
+    row = (get(txn, run, INPUT) or birth) if run.size_class == LARGE else birth
+    data: bytes = row[BIRTH_INPUT_AT]
     return data
 
 

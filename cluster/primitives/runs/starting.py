@@ -11,6 +11,7 @@ from cluster.primitives.runs import (
     flow_control,
     lane_reviews,
     lanes,
+    layouts,
     refusals,
     rows,
     system,
@@ -23,6 +24,7 @@ from cluster.primitives.runs.reads import describe_function
 from cluster.primitives.runs.record import BEFORE, CANCELLED, DELAYED, Run, place_run, read_run
 from cluster.primitives.stored_texts import DEBOUNCED
 from cluster.state.checksum import seal
+from cluster.state.commands import ARGUMENTS_AT, NAMESPACE_AT, STATUS_AT
 from cluster.state.store import Table
 from flo.wire.messages.export_runs import TIME_MS_MAX
 from flo.wire.messages.run import bytes_of_origin
@@ -40,13 +42,16 @@ _LISTED: Final = Table.LISTED
 
 def define(context: Context, command: Fields) -> Result:
     """Sets the settings of a function; they apply to later tasks of existing runs too."""
-    return _define(context, command[4], command[5:], NO_RULES)
+    return _define(context, command[NAMESPACE_AT], command[layouts.DEFINE_FUNCTION_AT :], NO_RULES)
 
 
 def rule(context: Context, command: Fields) -> Result:
     """The same with rules. Runs keep the events that cancel them, and a lane in which they have a
     place."""
-    return _define(context, command[4], command[6:10], rules_of(command[10]))
+    defined = command[layouts.RULE_FUNCTION_AT : layouts.RULE_RULES_AT]
+    return _define(
+        context, command[NAMESPACE_AT], defined, rules_of(command[layouts.RULE_RULES_AT])
+    )
 
 
 def _define(
@@ -98,19 +103,23 @@ def start(context: Context, command: Fields) -> Result:
     """Starts a run for a client."""
     if context.posts.is_full:
         return refusals.posts_full(context.level)
-    return _start(context, command, command[12:])
+    return _start(context, command, command[layouts.START_END :])
 
 
 def start_posted(context: Context, command: Fields) -> Result:
-    return _start(context, command, command[12:])
+    return _start(context, command, command[layouts.START_END :])
 
 
 def start_child(context: Context, command: Fields) -> Result:
     """Starts a run for another one. If that waits for it, it hears of a refusal too."""
-    parent, parent_function, step = command[12:15]
-    result = _start(context, command, command[15:], parent, parent_function, step=step)
-    if result[0] != 0 and step is not None:
-        refuse_caller(context, command[4], command[5], (parent, step), result[1])
+    parent, parent_function, step = command[layouts.CHILD_PARENT_AT : layouts.CHILD_END]
+    result = _start(
+        context, command, command[layouts.CHILD_END :], parent, parent_function, step=step
+    )
+    if result[STATUS_AT] != 0 and step is not None:
+        refuse_caller(
+            context, command[NAMESPACE_AT], command[layouts.RUN_AT], (parent, step), result[1]
+        )
     return result
 
 
@@ -123,7 +132,9 @@ def _start(
     *,
     step: int | None = None,
 ) -> Result:
-    namespace, run_id, name, data, delay_ms, priority, labels, version = command[4:12]
+    namespace, run_id, name, data, delay_ms, priority, labels, version = command[
+        ARGUMENTS_AT : layouts.START_END
+    ]
     key, run = place_run(context.txn, namespace, run_id, context.level)
     existed = run is not None
     if run is None:
@@ -149,8 +160,8 @@ def _start(
         if origin or (delay_ms and context.level >= ORIGINS):
             birth += _origin_of(run, origin or rows.NO_ORIGIN)
             run.nbytes += bytes_of_origin(origin)
-            if origin and origin[1]:
-                tags.attach(run, origin[1], context.level)
+            if origin and origin[rows.ORIGIN_HEADERS_AT]:
+                tags.attach(run, origin[rows.ORIGIN_HEADERS_AT], context.level)
         rows.put_birth(context.txn, run, birth)
         if len(data) > DATA_BYTES_MAX:
             enlarge(context, run)
@@ -170,7 +181,8 @@ def _start(
 
 def _origin_of(run: Run, given: Fields) -> Fields:
     """Without a scheduled time, a new run stands for the end of its delay."""
-    return given[0], given[1], given[2] or min(run.due_ms, TIME_MS_MAX)
+    key, headers, scheduled_ms = given
+    return key, headers, scheduled_ms or min(run.due_ms, TIME_MS_MAX)
 
 
 def _create(context: Context, function: Function, run: Run, delay_ms: int) -> None:

@@ -38,16 +38,16 @@ class Step:
 
     def __init__(self, number: int, row: rows.Row) -> None:
         self.number = number
-        self.id: bytes = row[0]
-        self.name: bytes = row[1]
-        self.kind: int = row[2]
-        self.status: int = row[3]
-        self.output: bytes = row[4]
-        self.child: bytes = row[5]
-        self.detail: bytes = row[6]
-        self.order: int = row[7]
-        self.began_ms: int = row[8]
-        self.ended_ms: int = row[9]
+        self.id: bytes = row[rows.STEP_ID_AT]
+        self.name: bytes = row[rows.STEP_NAME_AT]
+        self.kind: int = row[rows.STEP_KIND_AT]
+        self.status: int = row[rows.STEP_STATUS_AT]
+        self.output: bytes = row[rows.STEP_OUTPUT_AT]
+        self.child: bytes = row[rows.STEP_CHILD_AT]
+        self.detail: bytes = row[rows.STEP_DETAIL_AT]
+        self.order: int = row[rows.STEP_ORDER_AT]
+        self.began_ms: int = row[rows.STEP_BEGAN_MS_AT]
+        self.ended_ms: int = row[rows.STEP_ENDED_MS_AT]
 
     def write(self, txn: WriteTransaction, run: Run) -> None:
         said = (self.id, self.name, self.kind, self.status, self.output, self.child, self.detail)
@@ -68,7 +68,7 @@ def read_step(txn: ReadTransaction, run: Run, number: int) -> Step:
 
 def bytes_of_step(row: rows.Row) -> int:
     """The size of a stored or reported step: its id, name and output."""
-    return len(row[0]) + len(row[1]) + len(row[4])
+    return len(row[rows.STEP_ID_AT]) + len(row[rows.STEP_NAME_AT]) + len(row[rows.STEP_OUTPUT_AT])
 
 
 def add_step(context: Context, run: Run, reported: rows.Row) -> None:
@@ -95,7 +95,7 @@ def add_step(context: Context, run: Run, reported: rows.Row) -> None:
     if kind == RECEIVE and run.messages:
         place = rows.first(txn, run, rows.named(rows.MESSAGE, name))
         if place:
-            data = rows.need(txn, run, place)[1]
+            data = rows.need(txn, run, place)[rows.MESSAGE_DATA_AT]
             rows.delete(txn, run, place)
             run.messages -= 1
             run.nbytes -= len(data)
@@ -130,9 +130,11 @@ def end_wait(
     txn, until_ms = context.txn, step.ended_ms
     place = rows.wait_place(until_ms, step.number)
     if status != ABANDONED:
-        run.unseen += 1 if status == DONE and rows.need(txn, run, place)[0] else URGENT
+        run.unseen += (
+            1 if status == DONE and rows.need(txn, run, place)[rows.WAIT_POOLED_AT] else URGENT
+        )
     if step.kind == EVENT:
-        event_listeners.remove(txn, rows.need(txn, run, place)[1])
+        event_listeners.remove(txn, rows.need(txn, run, place)[rows.WAIT_LISTENER_AT])
         if status != DONE:
             step.set_output(run, b"")
     rows.delete(txn, run, place)

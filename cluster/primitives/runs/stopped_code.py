@@ -32,13 +32,14 @@ _LANES: Final = Table.LANES
 
 class KeptPlace:
     def __init__(self, key: bytes, row: tuple[Any, ...]) -> None:
+        namespace, function, lane, lease_ms, at_ms, is_late = row
         self.key = key
-        self.namespace: bytes = row[0]
-        self.function: bytes = row[1]
-        self.lane: bytes = row[2]
-        self.lease_ms: int = row[3]
-        self.at_ms: int = row[4]
-        self.is_late: bool = row[5]
+        self.namespace: bytes = namespace
+        self.function: bytes = function
+        self.lane: bytes = lane
+        self.lease_ms: int = lease_ms
+        self.at_ms: int = at_ms
+        self.is_late: bool = is_late
         """Three quarters of its lease are over."""
 
 

@@ -33,12 +33,12 @@ def memo_of(context: Context, run: Run) -> bytes:
     """The part that is not marks."""
     if not run.memo_bytes or run.by_engine or context.level < DEPLOYS:
         return b""
-    return split_memo(rows.need(context.txn, run, rows.MEMO)[0])[1]
+    return split_memo(rows.need(context.txn, run, rows.MEMO)[rows.MEMO_DATA_AT])[1]
 
 
 def set_memo(context: Context, run: Run, rest: bytes) -> None:
     """Replaces the part of the memo that is not marks."""
-    marks = split_memo(rows.need(context.txn, run, rows.MEMO)[0])[0]
+    marks = split_memo(rows.need(context.txn, run, rows.MEMO)[rows.MEMO_DATA_AT])[0]
     memo = join_memo(marks[:MARKS_BYTES_MAX], rest)
     rows.put(context.txn, run, rows.MEMO, (memo,))
     run.memo_bytes = len(memo)

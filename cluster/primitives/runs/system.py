@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING, Any, Final
 from cluster.primitives.kv import commands as kv
 from cluster.primitives.kv import keyspace
 from cluster.primitives.kv.system import system_namespace
+from cluster.primitives.runs.layouts import ARG_SYSTEM_READ_PREFIX_AT
 from cluster.state.checksum import seal
-from cluster.state.commands import EMPTY
+from cluster.state.commands import ARG_NAMESPACE_AT, ARGUMENTS_AT, EMPTY
 from cluster.state.packing import pack
 from cluster.state.store import Table
 from flo.wire.messages.engine_terms import ANNOUNCE, name_key
@@ -69,7 +70,7 @@ def write(context: Context, namespace: bytes, writes: Sequence[Any]) -> None:
 
 def forget(context: Context, command: Fields) -> None:
     """Frees the name of a removed run, unless another run has it by now."""
-    namespace, name, run_id = command[4:]
+    namespace, name, run_id = command[ARGUMENTS_AT:]
     key = name_key(name)
     record = kv.kv_get(context.txn, context.stamp_ms, system_namespace(namespace), key)
     if record is not None and record.value.startswith(run_id):
@@ -81,7 +82,7 @@ def _topic(namespace: bytes, prefix: bytes) -> bytes:
 
 
 def topics(args: Sequence[Any]) -> Topics:
-    return (_topic(args[0], args[1]),)
+    return (_topic(args[ARG_NAMESPACE_AT], args[ARG_SYSTEM_READ_PREFIX_AT]),)
 
 
 def read(view: ReadView, args: Sequence[Any]) -> Result:

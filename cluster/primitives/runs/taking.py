@@ -26,6 +26,7 @@ from cluster.primitives.runs.functions import (
     engine_line,
     function_key,
 )
+from cluster.primitives.runs.layouts import ARG_ENGINE_TAKE_SUSPECTS_AT
 from cluster.primitives.runs.moves import fence, function_of, lease, move, save
 from cluster.primitives.runs.reads import PAGE_BYTES, STEP_BYTES, read_steps
 from cluster.primitives.runs.record import (
@@ -43,7 +44,8 @@ from cluster.primitives.runs.record import (
     read_run,
 )
 from cluster.state.checksum import unseal
-from cluster.state.commands import EMPTY
+from cluster.state.commands import ARGUMENTS_AT, CONTENT_AT, EMPTY, MARK_AT
+from cluster.state.fields import ROW_KEY_AT
 from cluster.state.store import Table
 from flo.wire.messages.engine_terms import ENGINE
 from flo.wire.run_terms import READS_LARGE, CrashedRunFilter
@@ -76,7 +78,7 @@ def finds(args: Sequence[Any], txn: ReadTransaction) -> bool:
 def take(context: Context, command: Fields) -> Result:
     """Leases runs by priority, then by age or in turns: as many as fit in a response, and at least
     one."""
-    namespace, served, worker, limit, labels, suspects = command[4:]
+    namespace, served, worker, limit, labels, suspects = command[ARGUMENTS_AT:]
     txn, has = context.txn, set(labels)
     cache = caching.cache_of(labels) if context.level >= CACHED_RUNS else b""
     versions: dict[bytes, int | None] = dict(served)
@@ -116,9 +118,11 @@ def take(context: Context, command: Fields) -> Result:
 
 def _take_in_turns(context: Context, command: Fields, cache: bytes) -> Result:
     """Each run that it takes may change what the lane offers, so it looks again after each."""
-    namespace, served, worker, limit, labels, suspects = command[4:]
+    namespace, served, worker, limit, labels, suspects = command[ARGUMENTS_AT:]
     has: set[bytes] = set(labels)
-    versions: dict[bytes, int | None] = {function_key(namespace, it[0]): it[1] for it in served}
+    versions: dict[bytes, int | None] = {
+        function_key(namespace, name): version for name, version in served
+    }
     lines: dict[bytes, list[bytes]] = {}
     contenders: list[turns.Contender] = []
     taken: list[tuple[bytes, int]] = []
@@ -175,16 +179,16 @@ def _engine_rows(txn: ReadTransaction, suspects: int) -> Iterator[tuple[bytes, b
     """The runs that an engine wants; suspects come last."""
     first = engine_line(suspect=suspects == CrashedRunFilter.ONLY)
     last = engine_line(suspect=suspects != CrashedRunFilter.NONE)
-    return takewhile(lambda row: row[0][:LINE_BYTES] <= last, txn.scan(_LINES, first))
+    return takewhile(lambda row: row[ROW_KEY_AT][:LINE_BYTES] <= last, txn.scan(_LINES, first))
 
 
 def engine_finds(args: Sequence[Any], txn: ReadTransaction) -> bool:
-    return next(_engine_rows(txn, args[3]), None) is not None
+    return next(_engine_rows(txn, args[ARG_ENGINE_TAKE_SUSPECTS_AT]), None) is not None
 
 
 def engine_take(context: Context, command: Fields) -> Result:
     """Leases runs of the engine by priority, then by age."""
-    _, worker, limit, suspects = command[4:]
+    _, worker, limit, suspects = command[ARGUMENTS_AT:]
     found = list(islice(_engine_rows(context.txn, suspects), limit + 1))
     taken: list[tuple[bytes, int]] = []
     room, corrections, at = PAGE_BYTES, 0, 0
@@ -213,7 +217,7 @@ def engine_take(context: Context, command: Fields) -> Result:
 
 
 def _rank(row: tuple[bytes, bytes]) -> bytes:
-    return row[0][LINE_BYTES:]
+    return row[ROW_KEY_AT][LINE_BYTES:]
 
 
 def _hold(context: Context, run: Run, worker: bytes, version: int | None) -> None:
@@ -235,9 +239,9 @@ def _hold(context: Context, run: Run, worker: bytes, version: int | None) -> Non
 
 def expand(txn: ReadTransaction, result: Result) -> Result:
     """Looks up the tasks of a take. Those that are over by now are left out."""
-    if len(result) != 3 or result[1] != _TAKEN:
+    if len(result) != 3 or result[MARK_AT] != _TAKEN:
         return result
-    taken: Any = result[2]
+    taken: Any = result[CONTENT_AT]
     tasks: list[Fields] = []
     room = PAGE_BYTES
     for key, task in taken:
@@ -245,7 +249,7 @@ def expand(txn: ReadTransaction, result: Result) -> Result:
         if run is None or run.task != task or run.state != HELD:
             continue
         birth = rows.need(txn, run, rows.BIRTH)
-        memo = rows.need(txn, run, rows.MEMO)[0] if run.memo_bytes else b""
+        memo = rows.need(txn, run, rows.MEMO)[rows.MEMO_DATA_AT] if run.memo_bytes else b""
         first = run.steps if run.size_class == LARGE or run.cached else 0
         if run.by_engine:
             first = max(0, run.steps - 1)
@@ -253,8 +257,9 @@ def expand(txn: ReadTransaction, result: Result) -> Result:
         resumption: Fields | None = None
         if run.cached:
             resumption, room = caching.resumption(txn, run, room)
-        what = (run.id, task, run.function, birth[0], run.version, run.attempt, run.failures)
-        whence = (run.lease_ms, run.created_ms, birth[3], birth[4])
+        data, parent = birth[rows.BIRTH_INPUT_AT], birth[rows.BIRTH_PARENT_AT]
+        what = (run.id, task, run.function, data, run.version, run.attempt, run.failures)
+        whence = (run.lease_ms, run.created_ms, parent, birth[rows.BIRTH_PARENT_FUNCTION_AT])
         whole: Fields = (
             *what,
             *whence,
@@ -295,7 +300,7 @@ def give_back(context: Context, run: Run) -> None:
 def touch(context: Context, command: Fields) -> Result:
     """Renews leases, or gives their runs back. The namespace `ENGINE` stands for those of all runs
     of the engine, as one take has several."""
-    namespace, worker, leases, lease_ms, releases = command[4:]
+    namespace, worker, leases, lease_ms, releases = command[ARGUMENTS_AT:]
     reasons: list[int] = []
     for run_id, task in leases:
         run = find_engine_run(context.txn, run_id, task) if namespace == ENGINE else None

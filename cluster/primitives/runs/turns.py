@@ -164,7 +164,7 @@ def join_late(context: Context, function: Function, run: Run) -> bool:
         return True
     if run.gate or not flow_control.has_lanes(context, function.rules):
         return False
-    data: bytes = rows.need(context.txn, run, rows.BIRTH)[0]
+    data: bytes = rows.need(context.txn, run, rows.BIRTH)[rows.BIRTH_INPUT_AT]
     context.posts.room -= len(data)
     run.lane, run.gate = lanes.key_of(function, data), BEFORE
     if run.state == READY:

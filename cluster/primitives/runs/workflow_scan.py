@@ -118,11 +118,11 @@ class _RunFilter:
         standing = None
         if run.memo_bytes and (self._search or not run.has_ended):
             self.room -= run.memo_bytes
-            standing = standing_of(rows.need(self._txn, run, rows.MEMO)[0])
+            standing = standing_of(rows.need(self._txn, run, rows.MEMO)[rows.MEMO_DATA_AT])
         status = status_of(run.state, standing)
         if self._status is not None and self._status != status:
             return None
-        data, labels = rows.need(self._txn, run, rows.BIRTH)[:2]
+        data, labels = rows.need(self._txn, run, rows.BIRTH)[: rows.BIRTH_VERSION_AT]
         self.room -= len(data)
         shown, workflow = shown_id(run.id, labels), workflow_of(run.function)
         if self._search:

@@ -46,6 +46,7 @@ from cluster.primitives.stream.trim import (
     wake_groups,
 )
 from cluster.state.checksum import seal, unseal
+from cluster.state.commands import ARGUMENTS_AT
 from cluster.state.store import Table
 from flo.wire.messages.engine_terms import EVENTS, KEEP_S, KEPT_S
 from flo.wire.status import Reason
@@ -167,7 +168,7 @@ def _new_id(context: Context, stream: Stream, count: int) -> Id:
 def trim(context: Context, command: TrimCommand) -> Result:
     """Removes the oldest records, up to the farthest bound; with dry_run it only counts them."""
     namespace, name, before_ms, before_sequence, max_len, max_age_s, max_bytes, dry_run = command[
-        4:
+        ARGUMENTS_AT:
     ]
     full = object_key(STREAM_KIND, namespace, name)
     stream = live_stream(context, full)

@@ -60,4 +60,5 @@ def scan_keys(
 
 def _decode(key: bytes, row: bytes) -> tuple[Id, int]:
     fields: tuple[int, int, int] = _ROW.unpack(unseal(Table.QUEUE_DEDUP, key, row))
-    return (fields[0], fields[1]), fields[2]
+    ms, sequence, until_ms = fields
+    return (ms, sequence), until_ms

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 STREAM_APPEND = 0x130
 STREAM_TRIM = 0x132
@@ -13,10 +13,12 @@ STREAM_APPEND_KEYED = 0xF026
 
 RecordItem: TypeAlias = tuple[bytes, tuple[tuple[bytes, bytes], ...]]
 """payload, headers"""
+ITEM_PAYLOAD_AT: Final = 0
 AppendCommand: TypeAlias = tuple[
     int, int, int, int, bytes, bytes, tuple[RecordItem, ...], int | None, bytes | None
 ]
 """namespace, stream, records, partition, partition key"""
+APPEND_RECORDS_AT: Final = 6
 KeyedRecordItem: TypeAlias = tuple[
     bytes, tuple[tuple[bytes, bytes], ...], bytes | None, bytes | None
 ]
@@ -32,10 +34,12 @@ TrimCommand: TypeAlias = tuple[
 ]
 """namespace, stream; the id before which records are removed in two parts, max_len, max_age_s,
 max_bytes; 1 to only count"""
+TRIM_DRY_RUN_AT: Final = 11
 CreateCommand: TypeAlias = tuple[
     int, int, int, int, bytes, bytes, int, int | None, int | None, int | None
 ]
 """namespace, stream, partitions, max_len, max_age_s, max_bytes"""
+CREATE_MAX_AGE_S_AT: Final = 8
 AlterCommand: TypeAlias = tuple[
     int, int, int, int, bytes, bytes, int | None, int | None, int | None
 ]

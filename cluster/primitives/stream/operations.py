@@ -9,6 +9,7 @@ from cluster.levels import FIRST, HISTORY, KEYED_APPENDS
 from cluster.primitives.operation import Operation
 from cluster.primitives.stream import commands, layouts, queries
 from cluster.primitives.stream.rows import FIRST_ID, LAST_ID, key_hash_of
+from cluster.state.commands import ARG_NAMES_END, NAME_AT
 from cluster.state.fields import (
     ANY_BYTES,
     ANY_INT,
@@ -52,6 +53,15 @@ NamedBody: TypeAlias = (
 
 _DONE: Final = Done()
 
+# A record in a result.
+_RECORD_MS_AT: Final = 0
+_RECORD_SEQUENCE_AT: Final = 1
+_RECORD_PARTITION_AT: Final = 2
+_RECORD_HEADERS_AT: Final = 3
+_RECORD_PAYLOAD_AT: Final = 4
+_RECORD_TOKEN_AT: Final = 5
+_RECORD_LANE_AT: Final = 6
+
 
 def home(body: NamedBody) -> bytes:
     """The name whose hash selects the partition; a dead letter stream shares that of its origin."""
@@ -80,9 +90,11 @@ def to_records(name: bytes, rows: object) -> tuple[wire.StreamRecord, ...]:
 
 def _to_record(name: bytes, row: tuple[object, ...]) -> wire.StreamRecord:
     """Converts ms, sequence, partition, headers, payload; for a delivery also token and lane."""
-    token, lane = (row[5], row[6]) if len(row) > 5 else (0, None)
-    of = build(wire.StreamId, (row[0], row[1]))
-    fields = (of, row[4], row[3], row[2], 0, name, token, lane)
+    is_delivery = len(row) > _RECORD_TOKEN_AT
+    token, lane = (row[_RECORD_TOKEN_AT], row[_RECORD_LANE_AT]) if is_delivery else (0, None)
+    of = build(wire.StreamId, (row[_RECORD_MS_AT], row[_RECORD_SEQUENCE_AT]))
+    payload, headers = row[_RECORD_PAYLOAD_AT], row[_RECORD_HEADERS_AT]
+    fields = (of, payload, headers, row[_RECORD_PARTITION_AT], 0, name, token, lane)
     return build(wire.StreamRecord, fields)
 
 
@@ -148,11 +160,12 @@ def _wait_ms(body: wire.StreamRead) -> int:
 
 def _level_of_create(command: Sequence[object]) -> int:
     """Below this level the next emitter would shorten the limit again."""
-    return HISTORY if command[5] == EVENTS and command[8] == KEPT_S else FIRST
+    name, max_age_s = command[NAME_AT], command[layouts.CREATE_MAX_AGE_S_AT]
+    return HISTORY if name == EVENTS and max_age_s == KEPT_S else FIRST
 
 
 def _topics(args: Sequence[object]) -> Topics:
-    namespace, name = cast("Sequence[bytes]", args[:2])
+    namespace, name = cast("Sequence[bytes]", args[:ARG_NAMES_END])
     return (b"s" + namespace + b"\x00" + name,)
 
 
@@ -164,7 +177,7 @@ def _appended(result: Result) -> WireResult:
 def _appended_keyed(result: Result) -> WireResult:
     rows = cast("Sequence[Sequence[int]]", result[1])
     ids = tuple([wire.StreamId(ms, sequence) for ms, sequence, _ in rows])
-    return wire.AppendedKeyed(ids, tuple([bool(row[2]) for row in rows]))
+    return wire.AppendedKeyed(ids, tuple([bool(repeated) for _, _, repeated in rows]))
 
 
 def _info(result: Result) -> WireResult:
@@ -228,13 +241,18 @@ STREAM_OPERATIONS = (
         (ListOf((VALUE, _HEADERS), APPEND_RECORDS_MAX), _PARTITION, _KEY),
         commands.append,
         _append_arguments,
-    )._replace(answer=_appended, early=_refuse_append_early, rows_at=6),
+    )._replace(answer=_appended, early=_refuse_append_early, rows_at=layouts.APPEND_RECORDS_AT),
     _write(
         layouts.STREAM_APPEND_KEYED,
         (ListOf((VALUE, _HEADERS, _KEY, _KEY), APPEND_RECORDS_MAX), _PARTITION),
         commands.append_keyed,
         _keyed_arguments,
-    )._replace(answer=_appended_keyed, early=_refuse_append_early, rows_at=6, level=KEYED_APPENDS),
+    )._replace(
+        answer=_appended_keyed,
+        early=_refuse_append_early,
+        rows_at=layouts.APPEND_RECORDS_AT,
+        level=KEYED_APPENDS,
+    ),
     _write(
         layouts.STREAM_TRIM,
         (OPTIONAL_U64, OPTIONAL_U64, *_RETENTION, _YES),

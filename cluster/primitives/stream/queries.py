@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from cluster.primitives.group import listing, reads
 from cluster.primitives.stream.reads import (
@@ -13,7 +13,7 @@ from cluster.primitives.stream.reads import (
     stream_info,
 )
 from cluster.primitives.stream.rows import LAST_ID, next_id
-from cluster.state.commands import EMPTY
+from cluster.state.commands import ARG_NAME_AT, ARG_NAMES_END, EMPTY, STATUS_AT
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -32,36 +32,45 @@ WAIT_STREAM_READ = 0x10131
 NO_PARTITION = -1
 """Means all partitions; as a key hash, that no key was given."""
 
+# The arguments of both reads of a stream; an id takes two fields.
+_READ_START_AT: Final = 2
+_READ_END_AT: Final = 4
+_READ_TAIL_AT: Final = 9
+_READ_MAX_BYTES_AT: Final = 10
+
 
 def read(view: ReadView, args: Sequence[object]) -> Result:
     """`(0, stream, records)`: the records that exist now."""
-    if args[9]:
+    if args[_READ_TAIL_AT]:
         # With `tail` only later records are wanted, and this read does not wait.
-        return 0, args[1], ()
+        return 0, args[ARG_NAME_AT], ()
     return _read_range(view, args)
 
 
 def wait_read(view: ReadView, args: Sequence[object]) -> Result:
     """Like `read`, but returns EMPTY when the call must wait. With `tail` it has new arguments,
     which start after the present last record."""
-    namespace, name = cast("Sequence[bytes]", args[:2])
-    if args[9]:
+    namespace, name = cast("Sequence[bytes]", args[:ARG_NAMES_END])
+    if args[_READ_TAIL_AT]:
         start = next_id(last_id(view.txn, namespace, name, view.stamp_ms))
-        return EMPTY, (namespace, name, *start, *args[4:9], False, args[10])
+        unchanged = args[_READ_END_AT:_READ_TAIL_AT]
+        return EMPTY, (namespace, name, *start, *unchanged, False, args[_READ_MAX_BYTES_AT])
     result = _read_range(view, args)
-    return result if result[0] != 0 or result[2] else (EMPTY,)
+    return result if result[STATUS_AT] != 0 or result[2] else (EMPTY,)
 
 
 def _read_range(view: ReadView, args: Sequence[object]) -> Result:
-    namespace, name = cast("Sequence[bytes]", args[:2])
-    start_ms, start, end_ms, end, partition, key_hash, limit = cast("Sequence[int]", args[2:9])
+    namespace, name = cast("Sequence[bytes]", args[:ARG_NAMES_END])
+    start_ms, start, end_ms, end, partition, key_hash, limit = cast(
+        "Sequence[int]", args[_READ_START_AT:_READ_TAIL_AT]
+    )
     wanted = ReadRange(
         (_word(start_ms), _word(start)),
         (_word(end_ms), _word(end)),
         None if partition == NO_PARTITION else partition,
         None if key_hash == NO_PARTITION else key_hash,
     )
-    max_bytes = cast(int, args[10])
+    max_bytes = cast(int, args[_READ_MAX_BYTES_AT])
     return read_stream(
         view.txn,
         namespace,
@@ -86,20 +95,19 @@ def info(view: ReadView, args: Sequence[object]) -> Result:
 
 def list_names(view: ReadView, args: Sequence[object]) -> Result:
     """`(0, streams, more)`"""
-    namespace, prefix, after = cast("Sequence[bytes]", args[:3])
+    namespace, prefix, after, limit = cast("tuple[bytes, bytes, bytes, int]", tuple(args))
     streams, more = list_streams(
-        view.txn, namespace, prefix, after, limit=cast(int, args[3]), stamp_ms=view.stamp_ms
+        view.txn, namespace, prefix, after, limit=limit, stamp_ms=view.stamp_ms
     )
     return 0, streams, more
 
 
 def pending(view: ReadView, args: Sequence[object]) -> Result:
     """`(0, entries)` of a group, or of one consumer."""
-    *names, consumer = cast("Sequence[bytes]", args[:4])
-    max_bytes = cast(int, args[4])
+    namespace, name, group, consumer, max_bytes = cast("Sequence[Any]", args)
     return reads.pending(
         view.txn,
-        (names[0], names[1], names[2]),
+        (namespace, name, group),
         consumer or None,
         max_bytes=max_bytes,
         stamp_ms=view.stamp_ms,
@@ -114,8 +122,8 @@ def group_info(view: ReadView, args: Sequence[object]) -> Result:
 
 def dead_letters(view: ReadView, args: Sequence[object]) -> Result:
     """`(0, stream, records, cursor)`: the dead letters that a group remembers."""
-    names = cast("tuple[bytes, bytes, bytes]", tuple(args[:3]))
-    ms, sequence, limit, max_bytes = cast("Sequence[int]", args[3:])
+    namespace, name, group, ms, sequence, limit, max_bytes = cast("Sequence[Any]", args)
+    names = (namespace, name, group)
     start = (_word(ms), _word(sequence))
     return reads.dead_letters(
         view.txn, names, start, limit=max(1, limit), max_bytes=max_bytes, stamp_ms=view.stamp_ms
@@ -124,5 +132,5 @@ def dead_letters(view: ReadView, args: Sequence[object]) -> Result:
 
 def group_list(view: ReadView, args: Sequence[object]) -> Result:
     """`(0, groups, more)`"""
-    namespace, name, after = cast("Sequence[bytes]", args[:3])
-    return listing.list_groups(view, (namespace, name), after, limit=max(1, cast(int, args[3])))
+    namespace, name, after, limit = cast("tuple[bytes, bytes, bytes, int]", tuple(args))
+    return listing.list_groups(view, (namespace, name), after, limit=max(1, limit))

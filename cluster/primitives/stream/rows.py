@@ -38,6 +38,10 @@ _STREAM: Final = Struct("<QQQQQQQQQQIIQQQQ")
 _DELETED: Final = Struct("<QQQQ")
 # ordinal, bytes_before, partition, key_hash, bytes of the headers
 _RECORD: Final = Struct("<QQHII")
+_RECORD_ORDINAL_AT: Final = 0
+_RECORD_PARTITION_AT: Final = 2
+_RECORD_KEY_HASH_AT: Final = 3
+_RECORD_HEADERS_BYTES_AT: Final = 4
 _KEY: Final = Struct(">QQQ")
 _PART_KEY: Final = Struct(">QHQQ")
 _PART: Final = Struct(">QH")
@@ -149,8 +153,8 @@ def decode_stream(body: bytes) -> Stream:
     stream.has_key = rest.startswith(b"k")
     if len(rest) > 1:
         fields: tuple[int, int, int, int] = _DELETED.unpack_from(rest, 1)
-        stream.deleted, stream.deleted_bytes = fields[0], fields[1]
-        stream.max_deleted_ms, stream.max_deleted_sequence = fields[2], fields[3]
+        stream.deleted, stream.deleted_bytes, ms, sequence = fields
+        stream.max_deleted_ms, stream.max_deleted_sequence = ms, sequence
     return stream
 
 
@@ -197,8 +201,8 @@ class RecordHeader:
         ids: tuple[int, int, int] = _unpack_key(key)
         fields: tuple[int, int, int, int, int] = _unpack_record(body)
         self.id: Id = (ids[1], ids[2])
-        self.ordinal = fields[0]
-        self.key_hash = fields[3]
+        self.ordinal = fields[_RECORD_ORDINAL_AT]
+        self.key_hash = fields[_RECORD_KEY_HASH_AT]
         self.size = len(body) - _RECORD_BYTES
         """Bytes of headers and payload."""
 
@@ -330,8 +334,8 @@ def find_content(
         return None
     body = unseal(_RECORDS, key, row)
     fields: tuple[int, int, int, int, int] = _unpack_record(body)
-    end = _RECORD_BYTES + fields[4]
-    return fields[2], body[_RECORD_BYTES:end], body[end:]
+    end = _RECORD_BYTES + fields[_RECORD_HEADERS_BYTES_AT]
+    return fields[_RECORD_PARTITION_AT], body[_RECORD_BYTES:end], body[end:]
 
 
 def get_record(txn: ReadTransaction, stream_id: int, of: Id) -> RecordRow:

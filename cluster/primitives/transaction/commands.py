@@ -17,8 +17,10 @@ from cluster.primitives.kv.operations import DELETE, EXPIRE, INCR, PUT
 from cluster.primitives.queue.limits import refuse_enqueues
 from cluster.primitives.runs.delivery import carry_out
 from cluster.primitives.runs.refusals import posts_full
+from cluster.primitives.transaction.layouts import COMMIT_CHANGES_AT, COMMIT_TXN_AT
 from cluster.primitives.transaction.outcomes import CommitOutcome, read_outcome
 from cluster.primitives.transaction.plain import put_all_plain
+from cluster.state.commands import CODE_AT, NESTED_NAME_AT, NESTED_NAMESPACE_AT, STATUS_AT
 from cluster.state.overlay import Overlay
 from flo.wire.routing import partition_of, routing_part
 from flo.wire.status import Reason
@@ -49,7 +51,7 @@ _ELSEWHERE: Final[Result] = (
 
 def commit_keys(context: Context, command: TxnCommitCommand) -> Result:
     """The commit below level 7, which has only changes of keys."""
-    return commit(context, (0, 0, 0, 0, command[4], command[5], (), ()))
+    return commit(context, (0, 0, 0, 0, command[COMMIT_TXN_AT], command[COMMIT_CHANGES_AT], (), ()))
 
 
 def commit(context: Context, command: CommitCommand) -> Result:
@@ -81,7 +83,9 @@ def commit(context: Context, command: CommitCommand) -> Result:
         return refusal
     revision = context.revision
     if txn_id:
-        owner: bytes = operations[0][1] if operations and context.level >= ACCESS else b""
+        owner: bytes = (
+            operations[0][NESTED_NAMESPACE_AT] if operations and context.level >= ACCESS else b""
+        )
         outcome = CommitOutcome(context.stamp_ms, revision, len(operations), owner)
         context.outcomes.keep(context.txn, txn_id, outcome)
     for post in posts:
@@ -94,8 +98,8 @@ def _are_here(context: Context, operations: Operations, expected: Operations) ->
     """Keys usually share their tag, which is then hashed once."""
     here, count = context.posts.partition, context.posts.partition_count
     last_namespace = last_part = b""
-    names = {(each[1], each[2]) for each in operations}
-    names.update([(each[0], each[1]) for each in expected])
+    names = {(each[NESTED_NAMESPACE_AT], each[NESTED_NAME_AT]) for each in operations}
+    names.update([(namespace, key) for namespace, key, _ in expected])
     for name in names:
         namespace: bytes = name[0]
         key: bytes = name[1]
@@ -110,8 +114,10 @@ def _are_here(context: Context, operations: Operations, expected: Operations) ->
 def _rewrites_too_much(context: Context, operations: Operations) -> bool:
     written = 0
     for each in operations:
-        if each[0] == EXPIRE.code:
-            record = keyspace.get(context.txn, each[1] + b"\x00" + each[2])
+        if each[CODE_AT] == EXPIRE.code:
+            record = keyspace.get(
+                context.txn, each[NESTED_NAMESPACE_AT] + b"\x00" + each[NESTED_NAME_AT]
+            )
             written += 0 if record is None else len(record.value)
             if written > WRITTEN_MAX:
                 return True
@@ -124,12 +130,14 @@ def _change(context: Context, operations: Operations) -> Result | None:
     overlay = Overlay(below) if len(operations) > 1 else None
     only: keyspace.Record | None = None
     if len(operations) == 1:
-        only = keyspace.get(below, operations[0][1] + b"\x00" + operations[0][2])
+        only = keyspace.get(
+            below, operations[0][NESTED_NAMESPACE_AT] + b"\x00" + operations[0][NESTED_NAME_AT]
+        )
     context.flush_streams()  # A key takes its stream with it.
     with context.as_one(below if overlay is None else overlay):
         for code, *arguments in operations:
             result: Result = WRITES[code].run(context, (code, 0, 0, 0, *arguments))
-            if result[0] != 0:
+            if result[STATUS_AT] != 0:
                 context.undo_streams()
                 return result  # The skipped revision is harmless.
         for full in context.changed:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, TypeAlias
+from typing import Any, Final, TypeAlias
 
 TXN_COMMIT = 0x111
 """The commit below level 7; `flo.wire.runs.run_ops.COMMIT` is that of later levels."""
@@ -19,3 +19,8 @@ CommitCommand: TypeAlias = tuple[
     int, int, int, int, int, Operations, tuple[tuple[bytes, bytes, int], ...], Operations
 ]
 """transaction id or 0, operations, expected versions (namespace, key, version), posts"""
+COMMIT_TXN_AT: Final = 4
+COMMIT_CHANGES_AT: Final = 5
+COMMIT_EXPECTED_AT: Final = 6
+COMMIT_POSTS_AT: Final = 7
+EXPECTED_VERSION_AT: Final = 2

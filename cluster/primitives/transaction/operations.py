@@ -9,7 +9,13 @@ from cluster.levels import RUNS
 from cluster.primitives.operation import Operation
 from cluster.primitives.runs.delivery import POSTS, level_of_posts, refuse_posts, to_posts
 from cluster.primitives.transaction.commands import WRITES, commit, commit_keys
-from cluster.primitives.transaction.layouts import OPERATIONS_MAX, TXN_COMMIT
+from cluster.primitives.transaction.layouts import (
+    COMMIT_CHANGES_AT,
+    COMMIT_EXPECTED_AT,
+    COMMIT_POSTS_AT,
+    OPERATIONS_MAX,
+    TXN_COMMIT,
+)
 from cluster.state.fields import NAME, U64, CommandListField, ListOf
 from flo.wire.limits import KEY_WITH_NAMESPACE_BYTES_MAX
 from flo.wire.messages.kv import TxnCommitted
@@ -60,7 +66,9 @@ def to_committed(result: Result) -> TxnCommitted:
 _CHANGES = CommandListField({code: each.layout for code, each in WRITES.items()}, OPERATIONS_MAX)
 
 TRANSACTION_OPERATIONS = (
-    Operation(TXN_COMMIT, "write", (U64, _CHANGES), commit_keys, requests=(), rows_at=5),
+    Operation(
+        TXN_COMMIT, "write", (U64, _CHANGES), commit_keys, requests=(), rows_at=COMMIT_CHANGES_AT
+    ),
     Operation(
         COMMIT,
         "write",
@@ -72,7 +80,7 @@ TRANSACTION_OPERATIONS = (
         slot=_slot,
         level=RUNS,
         needs=level_of_posts,
-        rows_at=6,
-        lists_at=(5, 7),
+        rows_at=COMMIT_EXPECTED_AT,
+        lists_at=(COMMIT_CHANGES_AT, COMMIT_POSTS_AT),
     ),
 )

@@ -12,9 +12,16 @@ from cluster.primitives.kv import keyspace
 from cluster.primitives.kv.commands import store
 from cluster.primitives.kv.flushes import database_of
 from cluster.primitives.kv.keyspace import HEADER_BYTES, unpack_record
-from cluster.primitives.kv.layouts import PUT
+from cluster.primitives.kv.layouts import (
+    NESTED_PUT_CAS_AT,
+    NESTED_PUT_FLAGS_AT,
+    NESTED_PUT_TTL_MS_AT,
+    NESTED_PUT_VALUE_AT,
+    PUT,
+)
 from cluster.primitives.kv.plain import put_plain
 from cluster.primitives.kv.retained_versions import WRITES_MAX
+from cluster.state.commands import CODE_AT, NESTED_NAME_AT, NESTED_NAMESPACE_AT
 
 if TYPE_CHECKING:
     from cluster.primitives.context import Context
@@ -25,10 +32,15 @@ def put_all_plain(context: Context, operations: Operations) -> bool:
     """In any other case it returns false, and has changed nothing."""
     rows: dict[bytes, bytes | None] = {}
     for operation in operations:
-        if operation[0] != PUT or operation[4] or operation[5] or operation[6] is not None:
+        if (
+            operation[CODE_AT] != PUT
+            or operation[NESTED_PUT_TTL_MS_AT]
+            or operation[NESTED_PUT_FLAGS_AT]
+            or operation[NESTED_PUT_CAS_AT] is not None
+        ):
             return False
-        namespace: bytes = operation[1]
-        key: bytes = operation[2]
+        namespace: bytes = operation[NESTED_NAMESPACE_AT]
+        key: bytes = operation[NESTED_NAME_AT]
         full = namespace + b"\x00" + key
         if full in rows or not full[0] or database_of(full):
             return False
@@ -37,7 +49,7 @@ def put_all_plain(context: Context, operations: Operations) -> bool:
             return False
     revision = context.revision
     for at, (full, row) in enumerate(rows.items()):
-        value: bytes = operations[at][3]
+        value: bytes = operations[at][NESTED_PUT_VALUE_AT]
         context.revision = revision
         if not put_plain(context, full, row, value):
             stored = None if row is None else keyspace.read_record(context.txn, full, row)

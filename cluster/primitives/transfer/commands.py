@@ -31,11 +31,17 @@ from flo.wire.messages.export import (
     EXPIRED,
     IMPORT_FINISH,
     IMPORT_REPLACE,
+    KEY_IS_COUNTER_AT,
     KEYS,
     LEFT,
+    NUMBERED_ROW_AT,
     QUEUES,
+    ROW_KIND_AT,
+    ROW_NAMES_END,
+    ROW_NAMESPACE_AT,
     SECTIONS,
     THERE,
+    VERSION_IS_COUNTER_AT,
     WRITTEN,
     ExportRowKind,
     Numbered,
@@ -74,21 +80,29 @@ def restore(context: Context, command: ImportCommand) -> Result:
 
 
 def _object_of(numbered: Numbered) -> tuple[int, int, bytes, bytes]:
-    kind, namespace, name = cast("tuple[int, bytes, bytes]", numbered[1][:3])
+    kind, namespace, name = cast(
+        "tuple[int, bytes, bytes]", numbered[NUMBERED_ROW_AT][:ROW_NAMES_END]
+    )
     return SECTIONS[kind], kind if kind in ELEMENT_KINDS else 0, namespace, name
 
 
 def _import_key(context: Context, numbered: Numbered, *, replace: bool) -> int:
     number, row = numbered
-    full = b"\x00".join(cast("tuple[bytes, bytes]", row[1:3]))
+    full = b"\x00".join(cast("tuple[bytes, bytes]", row[ROW_NAMESPACE_AT:ROW_NAMES_END]))
     stored = keyspace.get(context.txn, full)
-    if row[0] == ExportRowKind.VERSION:
-        version, created_ms, value = cast("tuple[int, int, bytes]", row[3:6])
-        earlier = KeyVersion(version + VERSIONS_APART, created_ms, value, _is_counter(row, 6))
+    if row[ROW_KIND_AT] == ExportRowKind.VERSION:
+        version, created_ms, value = cast(
+            "tuple[int, int, bytes]", row[ROW_NAMES_END:VERSION_IS_COUNTER_AT]
+        )
+        earlier = KeyVersion(
+            version + VERSIONS_APART, created_ms, value, _is_counter(row, VERSION_IS_COUNTER_AT)
+        )
         if stored is not None or not history.restore(context.txn, full, number + 1, earlier):
             return LEFT
         return WRITTEN
-    version, created_ms, expires_at_ms, value = cast("tuple[int, int, int, bytes]", row[3:7])
+    version, created_ms, expires_at_ms, value = cast(
+        "tuple[int, int, int, bytes]", row[ROW_NAMES_END:KEY_IS_COUNTER_AT]
+    )
     present = live(stored, context.stamp_ms)
     if present is not None:
         present = whole(context.txn, present)
@@ -100,7 +114,7 @@ def _import_key(context: Context, numbered: Numbered, *, replace: bool) -> int:
         return EXPIRED
     context.revision = max(context.revision + 1, version + VERSIONS_APART)
     writes, kept = _keep_history(context, full, stored, number)
-    counter = _is_counter(row, 7)
+    counter = _is_counter(row, KEY_IS_COUNTER_AT)
     record = Record(
         context.revision, expires_at_ms, value, created_ms, writes + 1, counter=counter, kept=kept
     )

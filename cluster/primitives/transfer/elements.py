@@ -16,10 +16,16 @@ from cluster.primitives.redis.replies import CommandError
 from cluster.primitives.transfer.marks import ImportProgress, find_mark, put_mark
 from cluster.primitives.transfer.members import id_of, scan_members
 from flo.wire.messages.export import (
+    COLLECTION_EXPIRY_AT,
+    ELEMENT_VALUE_AT,
     EXISTS,
     EXPIRED,
+    FIELD_FIELD_AT,
+    FIELD_VALUE_AT,
     POSITION,
     REFUSED,
+    ROW_KIND_AT,
+    ROW_NAMESPACE_AT,
     THERE,
     WRITTEN,
     ExportRowKind,
@@ -82,8 +88,10 @@ def import_elements(
 ) -> list[int]:
     """Imports rows of one hash, set or list; returns the outcome of each."""
     first_number, first = numbered[0]
-    kind = _KEY_KINDS[cast(int, first[0])]
-    namespace, key, expires_at_ms = cast("tuple[bytes, bytes, int]", first[1:4])
+    kind = _KEY_KINDS[cast(int, first[ROW_KIND_AT])]
+    namespace, key, expires_at_ms = cast(
+        "tuple[bytes, bytes, int]", first[ROW_NAMESPACE_AT : COLLECTION_EXPIRY_AT + 1]
+    )
     db = Database(context.txn, namespace, 0, context.stamp_ms, context.stamp_ms)
     db.write_in(context, 0)
     present = db.find(key)
@@ -102,9 +110,9 @@ def import_elements(
     target.save()
     saved = db.find(key)
     if saved is not None and target.count:
-        put_mark(
-            context.txn, id_of(saved), ImportProgress(source, max(mark.number, numbered[-1][0] + 1))
-        )
+        last_number, _ = numbered[-1]
+        progress = ImportProgress(source, max(mark.number, last_number + 1))
+        put_mark(context.txn, id_of(saved), progress)
     return outcomes
 
 
@@ -113,7 +121,8 @@ def _open(db: Database, key: bytes, kind: int, record: Record | None) -> HashRow
 
 
 def _pair_in(row: Row) -> tuple[bytes, bytes]:
-    return cast(bytes, row[4]), cast(bytes, row[5]) if row[0] == ExportRowKind.FIELD else b""
+    value = cast(bytes, row[FIELD_VALUE_AT]) if row[ROW_KIND_AT] == ExportRowKind.FIELD else b""
+    return cast(bytes, row[FIELD_FIELD_AT]), value
 
 
 def _compare(target: HashRows | ListRows, numbered: list[Numbered]) -> list[bool]:
@@ -123,19 +132,19 @@ def _compare(target: HashRows | ListRows, numbered: list[Numbered]) -> list[bool
         if isinstance(target, HashRows):
             pairs = [_pair_in(row) for _, row in numbered]
             return [target.value(field) == value for field, value in pairs]
-        first = numbered[0][0]
+        first, _ = numbered[0]
         found = target.elements(first, min(first + len(numbered), target.count) - 1)
     except CommandError:
         return [False] * len(numbered)
     by_index = dict(enumerate(found, first))
-    return [by_index.get(number) == row[5] for number, row in numbered]
+    return [by_index.get(number) == row[ELEMENT_VALUE_AT] for number, row in numbered]
 
 
 def _add(target: HashRows | ListRows, row: Row) -> int:
     target.db.take_work()
     try:
         if isinstance(target, ListRows):
-            element = [cast(bytes, row[5])]
+            element = [cast(bytes, row[ELEMENT_VALUE_AT])]
             target.afford(RIGHT, element)
             target.push(RIGHT, element)
             return WRITTEN

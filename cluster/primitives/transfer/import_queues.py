@@ -15,13 +15,20 @@ from cluster.primitives.queue.purge import dlq_purge, purge
 from cluster.primitives.queue.rows import QUEUE_KIND, Queue
 from cluster.primitives.transfer.marks import ImportProgress, find_mark, put_mark
 from flo.wire.messages.export import (
+    DEDUP_UNTIL_DELIVERED_AT,
     EXISTS,
     EXPIRED,
     LEFT,
     MESSAGE_DEAD,
+    MESSAGE_EXCUSED_COUNT_AT,
     MESSAGE_LEASED,
+    MESSAGE_PAYLOAD_AT,
     MESSAGE_READY,
+    NUMBERED_ROW_AT,
+    QUEUE_FIRST_PAUSE_MS_AT,
     REFUSED,
+    ROW_KIND_AT,
+    ROW_NAMES_END,
     THERE,
     WRITTEN,
     ExportRowKind,
@@ -38,7 +45,9 @@ def import_queue(
     context: Context, source: int, numbered: list[Numbered], *, replace: bool
 ) -> list[int]:
     """Imports rows of one queue; returns the outcome of each."""
-    kind, namespace, name = cast("tuple[int, bytes, bytes]", numbered[0][1][:3])
+    kind, namespace, name = cast(
+        "tuple[int, bytes, bytes]", numbered[0][NUMBERED_ROW_AT][:ROW_NAMES_END]
+    )
     full = object_key(QUEUE_KIND, namespace, name)
     queue = context.queues.get(context.txn, full)
     mark = None if queue is None else find_mark(context.txn, queue.queue_id, source)
@@ -70,24 +79,28 @@ def _give_up(context: Context, queue: Queue, names: tuple[bytes, bytes]) -> None
 
 
 def _import_row(context: Context, full: bytes, queue: Queue, row: Row) -> int:
-    if row[0] == ExportRowKind.MESSAGE:
+    if row[ROW_KIND_AT] == ExportRowKind.MESSAGE:
         return _import_message(context, full, queue, row)
-    if row[0] == ExportRowKind.DEDUP:
+    if row[ROW_KIND_AT] == ExportRowKind.DEDUP:
         return _import_dedup(context, queue, row)
     queue.delivery, queue.visibility_ms, queue.max_attempts, queue.last_sequence = cast(
-        "tuple[int, int, int, int]", row[3:7]
+        "tuple[int, int, int, int]", row[ROW_NAMES_END:QUEUE_FIRST_PAUSE_MS_AT]
     )
-    if len(row) > 7:
-        queue.retries = RetryBackoff(*cast("tuple[int, int]", row[7:]))
+    if len(row) > QUEUE_FIRST_PAUSE_MS_AT:
+        queue.retries = RetryBackoff(*cast("tuple[int, int]", row[QUEUE_FIRST_PAUSE_MS_AT:]))
     return WRITTEN
 
 
 def _import_message(context: Context, full: bytes, queue: Queue, row: Row) -> int:
     sequence, state, until_ms, death, deliveries, priority, enqueued_at_ms = cast(
-        "tuple[int, int, int, int, int, int, int]", row[3:10]
+        "tuple[int, int, int, int, int, int, int]", row[ROW_NAMES_END:MESSAGE_PAYLOAD_AT]
     )
-    payload = cast(bytes, row[10])
-    excused, digest = cast("tuple[int, bytes]", row[11:]) if len(row) > 11 else (0, b"")
+    payload = cast(bytes, row[MESSAGE_PAYLOAD_AT])
+    excused, digest = (
+        cast("tuple[int, bytes]", row[MESSAGE_EXCUSED_COUNT_AT:])
+        if len(row) > MESSAGE_EXCUSED_COUNT_AT
+        else (0, b"")
+    )
     if rows.find_body(context.txn, queue.queue_id, sequence) is not None:
         return REFUSED
     if excused > deliveries or len(digest) not in (0, rows.DIGEST_BYTES):
@@ -117,12 +130,14 @@ def _import_message(context: Context, full: bytes, queue: Queue, row: Row) -> in
 
 def _import_dedup(context: Context, queue: Queue, row: Row) -> int:
     """Its message was imported before, and may be done by now."""
-    digest, sequence, until_ms = cast("tuple[bytes, int, int]", row[3:6])
+    digest, sequence, until_ms = cast(
+        "tuple[bytes, int, int]", row[ROW_NAMES_END:DEDUP_UNTIL_DELIVERED_AT]
+    )
     key = rows.id_prefix(queue.queue_id) + digest
     known = DedupEntry(sequence, until_ms)
     message = find(context, queue, sequence) if context.level >= 5 else None
     if message is not None and message.dedup == key:
-        waits = len(row) > 6 and not message.deliveries
+        waits = len(row) > DEDUP_UNTIL_DELIVERED_AT and not message.deliveries
         known = known._replace(home=queue.live_id, waits=int(waits))
     if until_ms <= context.stamp_ms and not known.waits:
         return EXPIRED

@@ -32,15 +32,29 @@ from cluster.primitives.runs.record import place_run, read_run, write_run
 from cluster.primitives.runs.starting import forget_if_unused
 from cluster.primitives.runs.steps import CALL, open_steps
 from cluster.primitives.sizes import bytes_of
+from cluster.primitives.transfer.layouts import IMPORT_ROWS_AT
 from cluster.primitives.transfer.marks import FORGOTTEN_MAX
 from cluster.primitives.transfer.rebuild_run import rebuild
 from cluster.state.checksum import seal, unseal
+from cluster.state.commands import ARGUMENTS_AT
 from cluster.state.packing import pack, unpack
 from cluster.state.store import Table
-from flo.wire.messages.export import EXISTS, EXPIRED, REFUSED, THERE, WRITTEN, ExportRowKind
+from flo.wire.messages.export import (
+    EXISTS,
+    EXPIRED,
+    REFUSED,
+    ROW_KIND_AT,
+    THERE,
+    WRITTEN,
+    ExportRowKind,
+)
 from flo.wire.messages.export_runs import (
     BYTES_MAX,
+    FUNCTION_ABOUT_AT,
+    FUNCTION_COUNTS_ALL_AT,
+    FUNCTION_SETTINGS_AT,
     LARGE_BYTES_MAX,
+    PART_RUN_AT,
     RULES_AT,
     STORED_STEPS_MAX,
     AssembledExportedRun,
@@ -68,35 +82,36 @@ _FLAGS: Final = (0, 2, 9, 11, 12)
 
 
 def level_of_rows(command: Fields) -> int:
-    if any(needs_flow_control(row) for _, row in command[6]):
+    numbered = command[IMPORT_ROWS_AT]
+    if any(needs_flow_control(row) for _, row in numbered):
         return FLOW_CONTROL
-    if any(needs_pattern_waits(row) for _, row in command[6]):
+    if any(needs_pattern_waits(row) for _, row in numbered):
         return PATTERN_WAITS
-    if any(has_message_keys(row) for _, row in command[6]):
+    if any(has_message_keys(row) for _, row in numbered):
         return MESSAGE_KEYS
-    if any(needs_large_runs(row, number) for number, row in command[6]):
+    if any(needs_large_runs(row, number) for number, row in numbered):
         return LARGE_RUNS
-    if any(needs_origins(row) for _, row in command[6]):
+    if any(needs_origins(row) for _, row in numbered):
         return ORIGINS
-    if any(needs_history(row) for _, row in command[6]):
+    if any(needs_history(row) for _, row in numbered):
         return HISTORY
-    return ENGINE if any(needs_engine(row, number) for number, row in command[6]) else RUNS
+    return ENGINE if any(needs_engine(row, number) for number, row in numbered) else RUNS
 
 
 def restore_runs(context: Context, command: Fields) -> Result:
-    source, replace, numbered = command[4:]
+    source, replace, numbered = command[ARGUMENTS_AT:]
     marks = _marks_of(source)
     outcomes: list[int] = []
     for number, row in numbered:
-        if row[0] == ExportRowKind.FUNCTION:
+        if row[ROW_KIND_AT] == ExportRowKind.FUNCTION:
             outcomes.append(_import_function(context, marks, row, replace=bool(replace)))
-        elif row[0] == ExportRowKind.SYSTEM:
+        elif row[ROW_KIND_AT] == ExportRowKind.SYSTEM:
             outcomes.append(_import_key(context, row, replace=bool(replace)))
-        elif row[0] == ExportRowKind.RUN_INPUT:
+        elif row[ROW_KIND_AT] == ExportRowKind.RUN_INPUT:
             whole = _collect(context, marks, number, row)
             outcomes.append(REFUSED if whole is None else _import_run(context, marks, whole))
         else:
-            _mark(context, _part_key(marks, row[4], number), row)
+            _mark(context, _part_key(marks, row[PART_RUN_AT], number), row)
             outcomes.append(WRITTEN)
     return 0, bytes(outcomes), 0
 
@@ -119,8 +134,10 @@ def finish_runs(context: Context, source: int) -> bool:
 
 
 def _import_function(context: Context, marks: bytes, row: Fields, *, replace: bool) -> int:
-    _, namespace, name, _, deleted, revision = row[:6]
-    settings, about = FunctionRunSettings(*row[6:13])._replace(counts_all=bool(row[13])), row[14]
+    _, namespace, name, _, deleted, revision = row[:FUNCTION_SETTINGS_AT]
+    settings = FunctionRunSettings(*row[FUNCTION_SETTINGS_AT:FUNCTION_COUNTS_ALL_AT])
+    settings = settings._replace(counts_all=bool(row[FUNCTION_COUNTS_ALL_AT]))
+    about = row[FUNCTION_ABOUT_AT]
     ruled = [bool(each) if at in _FLAGS else each for at, each in enumerate(row[RULES_AT:])]
     rules = rules_of(tuple(ruled)) if ruled else NO_RULES
     full = function_key(namespace, name)

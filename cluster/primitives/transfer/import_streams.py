@@ -40,14 +40,32 @@ from cluster.primitives.stream.trim import set_age_timer
 from cluster.primitives.transfer.marks import ImportProgress, find_mark, put_mark
 from cluster.state.timers import NEVER_MS
 from flo.wire.messages.export import (
+    CONSUMER_NAME_AT,
     ENTRY_DELAYED,
     ENTRY_DUE,
     ENTRY_LEASED,
     ENTRY_PARKED,
     EXISTS,
     EXPIRED,
+    GROUP_CURSOR_AT,
+    GROUP_FIRST_PAUSE_MS_AT,
+    GROUP_MODE_AT,
     LEFT,
+    NUMBERED_ROW_AT,
+    PENDING_CONSUMER_AT,
+    PENDING_EXCUSED_COUNT_AT,
+    PENDING_ID_AT,
+    PENDING_STATE_AT,
+    RECORD_HEADERS_AT,
+    RECORD_ID_AT,
+    RECORD_PARTITION_AT,
+    RECORD_PAYLOAD_AT,
     REFUSED,
+    ROW_KIND_AT,
+    ROW_NAMES_END,
+    ROW_NAMESPACE_AT,
+    STREAM_KEY_EXPIRY_AT,
+    STREAM_LAST_ID_AT,
     THERE,
     WRITTEN,
     ExportRowKind,
@@ -69,7 +87,9 @@ def import_stream(
     context: Context, source: int, numbered: list[Numbered], *, replace: bool
 ) -> list[int]:
     """Imports rows of one stream; returns the outcome of each."""
-    kind, namespace, name = cast("tuple[int, bytes, bytes]", numbered[0][1][:3])
+    kind, namespace, name = cast(
+        "tuple[int, bytes, bytes]", numbered[0][NUMBERED_ROW_AT][:ROW_NAMES_END]
+    )
     full = object_key(STREAM_KIND, namespace, name)
     stream = live_stream(context, full)
     mark = None if stream is None else find_mark(context.txn, stream.stream_id, source)
@@ -78,7 +98,7 @@ def import_stream(
             noted = find_mark(context.txn, _name_id(full), source)
             missing = REFUSED if noted is None else noted.number
             return [missing if stream is None else LEFT] * len(numbered)
-        key_expiry = cast("tuple[int, ...]", numbered[0][1][8:])
+        key_expiry = cast("tuple[int, ...]", numbered[0][NUMBERED_ROW_AT][STREAM_KEY_EXPIRY_AT:])
         if key_expiry:
             outcome = _check_key(context, source, full, key_expiry[0], replace=replace)
             if outcome != WRITTEN:
@@ -142,7 +162,7 @@ class _StreamImport:
         if number < self._mark.number:
             return THERE
         self._mark = self._mark._replace(number=number + 1)
-        match row[0]:
+        match row[ROW_KIND_AT]:
             case ExportRowKind.STREAM:
                 return self._set(row)
             case ExportRowKind.RECORD:
@@ -165,10 +185,12 @@ class _StreamImport:
 
     def _set(self, row: Row) -> int:
         stream = self._stream
-        partitions, max_len, max_age_ms, max_bytes = cast("tuple[int, int, int, int]", row[3:7])
+        partitions, max_len, max_age_ms, max_bytes = cast(
+            "tuple[int, int, int, int]", row[ROW_NAMES_END:STREAM_LAST_ID_AT]
+        )
         stream.partitions, stream.max_len = partitions, max_len
         stream.max_age_ms, stream.max_bytes = max_age_ms, max_bytes
-        stream.last_ms, stream.last_sequence = cast("Id", row[7])
+        stream.last_ms, stream.last_sequence = cast("Id", row[STREAM_LAST_ID_AT])
         if stream.last != FIRST_ID:
             # The last id is ignored in a stream that never had a record.
             stream.appended = stream.removed = 1
@@ -177,14 +199,15 @@ class _StreamImport:
     def _append(self, row: Row) -> int:
         """Appends a record; refuses one that is not newer than the last."""
         stream = self._stream
-        of = cast("Id", row[3])
-        partition, key_hash = cast("tuple[int, int]", row[4:6])
+        of = cast("Id", row[RECORD_ID_AT])
+        partition, key_hash = cast("tuple[int, int]", row[RECORD_PARTITION_AT:RECORD_HEADERS_AT])
         newest = self._newest if self._keeps_last else stream.last
         if (stream.count and of <= newest) or partition >= stream.partition_count:
             return REFUSED
         if of < stream.first and self._context.level >= SCRIPTS:
             return REFUSED  # A client has appended and trimmed meanwhile.
-        headers, payload = encode_headers(cast("Headers", row[6])), cast(bytes, row[7])
+        headers = encode_headers(cast("Headers", row[RECORD_HEADERS_AT]))
+        payload = cast(bytes, row[RECORD_PAYLOAD_AT])
         place = (stream.appended, stream.appended_bytes)
         record = Record(of, *place, partition, key_hash, headers=headers, payload=payload)
         put_record(self._context.txn, stream, record)
@@ -198,7 +221,7 @@ class _StreamImport:
 
     def _remember(self, row: Row) -> int:
         context = self._context
-        digest, of, until_ms = cast("tuple[bytes, Id, int]", row[3:6])
+        digest, of, until_ms = cast("tuple[bytes, Id, int]", row[ROW_NAMES_END:])
         if until_ms <= context.stamp_ms:
             return EXPIRED
         key = records_prefix(self._stream.stream_id) + digest
@@ -210,7 +233,7 @@ class _StreamImport:
     # --- groups ---
 
     def _names(self, row: Row) -> tuple[bytes, bytes, bytes]:
-        return cast("tuple[bytes, bytes, bytes]", row[1:4])
+        return cast("tuple[bytes, bytes, bytes]", row[ROW_NAMESPACE_AT:GROUP_MODE_AT])
 
     def _make_group(self, row: Row) -> int:
         self._leave_group()
@@ -223,12 +246,14 @@ class _StreamImport:
         group = work.group
         self._mark = self._mark._replace(group_id=group.group_id)
         group.mode, group.ack_timeout_ms, group.max_deliver, group.max_standbys, group.slots = cast(
-            "tuple[int, int, int, int, int]", row[4:9]
+            "tuple[int, int, int, int, int]", row[GROUP_MODE_AT:GROUP_CURSOR_AT]
         )
         convert(work)
-        cursor, lease_until_ms, holder = cast("tuple[Id, int, bytes]", row[9:12])
-        if len(row) > 12:
-            group.retries = RetryBackoff(*cast("tuple[int, int]", row[12:]))
+        cursor, lease_until_ms, holder = cast(
+            "tuple[Id, int, bytes]", row[GROUP_CURSOR_AT:GROUP_FIRST_PAUSE_MS_AT]
+        )
+        if len(row) > GROUP_FIRST_PAUSE_MS_AT:
+            group.retries = RetryBackoff(*cast("tuple[int, int]", row[GROUP_FIRST_PAUSE_MS_AT:]))
         group.cursor_ms, group.cursor_sequence = cursor
         if cursor != FIRST_ID:
             following = next(scan_records(context.txn, self._stream, next_id(cursor)), None)
@@ -247,18 +272,22 @@ class _StreamImport:
             if work.group.group_id != self._mark.group_id:
                 return LEFT
             self._group = work
-        if row[0] == ExportRowKind.CONSUMER:
-            consumer, seen_ms = cast("tuple[bytes, int]", row[4:])
+        if row[ROW_KIND_AT] == ExportRowKind.CONSUMER:
+            consumer, seen_ms = cast("tuple[bytes, int]", row[CONSUMER_NAME_AT:])
             work.set_joined(consumer, joined=True)
             work.saw(consumer, seen_ms)
             return WRITTEN
         return self._add_pending(work, row)
 
     def _add_pending(self, work: GroupUpdate, row: Row) -> int:
-        of = cast("Id", row[4])
-        state, due_ms, deliveries, delivered_ms = cast("tuple[int, int | None, int, int]", row[5:9])
-        consumer = cast(bytes, row[9])
-        excused, is_paused, is_dead = cast("tuple[int, int, int]", row[10:] or (0, 0, 0))
+        of = cast("Id", row[PENDING_ID_AT])
+        state, due_ms, deliveries, delivered_ms = cast(
+            "tuple[int, int | None, int, int]", row[PENDING_STATE_AT:PENDING_CONSUMER_AT]
+        )
+        consumer = cast(bytes, row[PENDING_CONSUMER_AT])
+        excused, is_paused, is_dead = cast(
+            "tuple[int, int, int]", row[PENDING_EXCUSED_COUNT_AT:] or (0, 0, 0)
+        )
         record = find_record(self._context.txn, self._stream.stream_id, of)
         # A Redis client can move the cursor of a shared group back.
         may_lead = self._context.level >= SCRIPTS and work.group.mode == GroupMode.SHARED

@@ -7,7 +7,7 @@ imported already.
 
 from __future__ import annotations
 
-from typing import NamedTuple, TypeAlias, cast
+from typing import Final, NamedTuple, TypeAlias, cast
 
 from cluster.state.fields import (
     NAME,
@@ -29,6 +29,7 @@ from flo.wire.messages.export import (
     IMPORT_FINISH,
     IMPORT_NUMBER_MAX,
     IMPORT_REPLACE,
+    ROW_KIND_AT,
     ExportRowKind,
     Numbered,
     Row,
@@ -51,6 +52,7 @@ IMPORT_STREAM_DEDUP = 0xF027
 
 ImportCommand: TypeAlias = "tuple[int, int, int, int, int, int, tuple[Numbered, ...]]"
 """source, flags, rows. The source is a number that identifies the exported file."""
+IMPORT_ROWS_AT: Final = 6
 
 
 class _TupleField(NamedTuple):
@@ -74,12 +76,12 @@ class ImportRowField(NamedTuple):
         if not isinstance(value, (list, tuple)) or not value:
             return False
         fields = cast("list[object] | tuple[object, ...]", value)
-        if type(fields[0]) is not int:
+        if type(fields[ROW_KIND_AT]) is not int:
             return False
-        layout = self.layouts.get(fields[0], ())
+        layout = self.layouts.get(fields[ROW_KIND_AT], ())
         if len(fields) > len(layout):
-            layout = (*layout, *self.more.get(fields[0], ()))
-        for later in self.latest.get(fields[0], ()):
+            layout = (*layout, *self.more.get(fields[ROW_KIND_AT], ()))
+        for later in self.latest.get(fields[ROW_KIND_AT], ()):
             if len(fields) > len(layout):
                 layout = (*layout, *later)
         return is_row(fields, layout)
@@ -158,21 +160,21 @@ _TYPE_MORE: dict[object, Layout] = {**_MORE, **_COUNTERS, int(ExportRowKind.STRE
 
 def first_fields(row: Row) -> Row:
     """The fields that rows of this kind have at every level."""
-    return row[: len(_LATEST_ROWS[row[0]])]
+    return row[: len(_LATEST_ROWS[row[ROW_KIND_AT]])]
 
 
 def import_code(rows: tuple[Numbered, ...]) -> int:
     """The command that can import these rows."""
-    if any(row[0] == ExportRowKind.STREAM_DEDUP for _, row in rows):
+    if any(row[ROW_KIND_AT] == ExportRowKind.STREAM_DEDUP for _, row in rows):
         return IMPORT_STREAM_DEDUP
     if any(needs_types(row) for _, row in rows):
         return IMPORT_TYPES
-    if any(row[0] == ExportRowKind.MEMBER for _, row in rows):
+    if any(row[ROW_KIND_AT] == ExportRowKind.MEMBER for _, row in rows):
         return IMPORT_MEMBERS
     code = IMPORT
     for _, row in rows:
-        if len(row) > len(_ROWS.get(row[0], ())):
-            if row[0] in _COUNTERS:
+        if len(row) > len(_ROWS.get(row[ROW_KIND_AT], ())):
+            if row[ROW_KIND_AT] in _COUNTERS:
                 return IMPORT_COUNTERS
             code = IMPORT_MORE
     return code

@@ -14,7 +14,18 @@ from cluster.primitives.kv.retained_versions import ZSET
 from cluster.primitives.redis.database import Database
 from cluster.primitives.redis.zsets.rows import SCORE_BYTES, Zset, score_of
 from cluster.primitives.transfer.marks import ImportProgress, find_mark, put_mark
-from flo.wire.messages.export import EXISTS, EXPIRED, REFUSED, SCORE, THERE, WRITTEN
+from flo.wire.messages.export import (
+    COLLECTION_EXPIRY_AT,
+    EXISTS,
+    EXPIRED,
+    MEMBER_MEMBER_AT,
+    MEMBER_SCORE_AT,
+    REFUSED,
+    ROW_NAMESPACE_AT,
+    SCORE,
+    THERE,
+    WRITTEN,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -37,7 +48,9 @@ def import_members(
 ) -> list[int]:
     """Imports rows of one sorted set; returns the outcome of each."""
     first_number, first = numbered[0]
-    namespace, key, expires_at_ms = cast("tuple[bytes, bytes, int]", first[1:4])
+    namespace, key, expires_at_ms = cast(
+        "tuple[bytes, bytes, int]", first[ROW_NAMESPACE_AT : COLLECTION_EXPIRY_AT + 1]
+    )
     db = Database(context.txn, namespace, 0, context.stamp_ms, context.stamp_ms)
     db.write_in(context, 0)
     present = db.find(key)
@@ -55,9 +68,9 @@ def import_members(
     zset.save()
     saved = db.find(key)
     if saved is not None and zset.count:
-        put_mark(
-            context.txn, id_of(saved), ImportProgress(source, max(mark.number, numbered[-1][0] + 1))
-        )
+        last_number, _ = numbered[-1]
+        progress = ImportProgress(source, max(mark.number, last_number + 1))
+        put_mark(context.txn, id_of(saved), progress)
     return outcomes
 
 
@@ -66,17 +79,17 @@ def id_of(record: Record) -> int:
 
 
 def _score_in(row: Row) -> float:
-    packed = cast(bytes, row[4])
+    packed = cast(bytes, row[MEMBER_SCORE_AT])
     return float(SCORE.unpack(packed)[0] if len(packed) == SCORE.size else "nan")
 
 
 def _has(zset: Zset, row: Row) -> bool:
-    score = zset.score(cast(bytes, row[5]))
+    score = zset.score(cast(bytes, row[MEMBER_MEMBER_AT]))
     return score is not None and score == _score_in(row)
 
 
 def _add(zset: Zset, row: Row) -> int:
-    member, score = cast(bytes, row[5]), _score_in(row)
+    member, score = cast(bytes, row[MEMBER_MEMBER_AT]), _score_in(row)
     if isnan(score):
         return REFUSED
     if zset.score(member) is not None:

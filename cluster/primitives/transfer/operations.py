@@ -16,6 +16,7 @@ from cluster.primitives.transfer.layouts import (
     IMPORT_MEMBERS_LAYOUT,
     IMPORT_MORE,
     IMPORT_MORE_LAYOUT,
+    IMPORT_ROWS_AT,
     IMPORT_STREAM_DEDUP,
     IMPORT_STREAM_DEDUP_LAYOUT,
     IMPORT_TYPES,
@@ -33,7 +34,15 @@ TRANSFER_OPERATIONS = (
         export_queries.export,
         requests=(),
     ),
-    Operation(IMPORT, "write", IMPORT_LAYOUT, commands.restore, requests=(), level=4, rows_at=6),
+    Operation(
+        IMPORT,
+        "write",
+        IMPORT_LAYOUT,
+        commands.restore,
+        requests=(),
+        level=4,
+        rows_at=IMPORT_ROWS_AT,
+    ),
     Operation(
         IMPORT_MORE,
         "write",
@@ -41,7 +50,7 @@ TRANSFER_OPERATIONS = (
         commands.restore,
         requests=(),
         level=5,
-        rows_at=6,
+        rows_at=IMPORT_ROWS_AT,
     ),
     Operation(
         IMPORT_COUNTERS,
@@ -50,7 +59,7 @@ TRANSFER_OPERATIONS = (
         commands.restore,
         requests=(),
         level=6,
-        rows_at=6,
+        rows_at=IMPORT_ROWS_AT,
     ),
     Operation(
         IMPORT_MEMBERS,
@@ -59,7 +68,7 @@ TRANSFER_OPERATIONS = (
         commands.restore,
         requests=(),
         level=REDIS,
-        rows_at=6,
+        rows_at=IMPORT_ROWS_AT,
     ),
     Operation(
         IMPORT_TYPES,
@@ -68,7 +77,7 @@ TRANSFER_OPERATIONS = (
         commands.restore,
         requests=(),
         level=SCRIPTS,
-        rows_at=6,
+        rows_at=IMPORT_ROWS_AT,
     ),
     Operation(
         IMPORT_STREAM_DEDUP,
@@ -77,7 +86,7 @@ TRANSFER_OPERATIONS = (
         commands.restore,
         requests=(),
         level=KEYED_APPENDS,
-        rows_at=6,
+        rows_at=IMPORT_ROWS_AT,
     ),
     Operation(
         EXPORT_RUNS,
@@ -95,6 +104,6 @@ TRANSFER_OPERATIONS = (
         requests=(),
         level=RUNS,
         needs=level_of_rows,
-        rows_at=6,
+        rows_at=IMPORT_ROWS_AT,
     ),
 )

@@ -12,6 +12,7 @@ from cluster.primitives.queue import backfill
 from cluster.primitives.queue.commands import open_queue
 from cluster.primitives.queue.rows import Queue, decode_queue, queue_key
 from cluster.primitives.usage.meter import LAZILY, SOON
+from cluster.state.commands import ARG_NAME_AT, ARG_NAMESPACE_AT, ARGUMENTS_AT
 from cluster.state.fields import ANY_BYTES, ANY_INT, NAME, U64, Number
 from flo.wire.admin.usage_ops import NAMESPACE_LIMIT, NAMESPACE_USAGE, QUEUE_LIMIT, QUEUE_USAGE
 from flo.wire.limits import LIMITED_MAX, QUOTA_MAX
@@ -39,7 +40,7 @@ def _count_queues(context: Context) -> None:
 
 def _limit_queue(context: Context, command: Sequence[Any]) -> Result:
     """`(0, max_messages, max_bytes)`; None leaves a limit as it is. A limit creates the queue."""
-    namespace, name, messages, nbytes = command[4:]
+    namespace, name, messages, nbytes = command[ARGUMENTS_AT:]
     full, quotas = queue_key(namespace, name), context.quotas
     before = quotas.queues.get(full, (0, 0))
     messages = before[0] if messages is None else messages
@@ -54,7 +55,7 @@ def _limit_queue(context: Context, command: Sequence[Any]) -> Result:
 
 
 def _limit_namespace(context: Context, command: Sequence[Any]) -> Result:
-    namespace, nbytes = command[4:]
+    namespace, nbytes = command[ARGUMENTS_AT:]
     quotas = context.quotas
     if nbytes and namespace not in quotas.namespaces:
         if len(quotas.namespaces) >= LIMITED_MAX:
@@ -67,7 +68,7 @@ def _limit_namespace(context: Context, command: Sequence[Any]) -> Result:
 
 def _mark_namespace(context: Context, command: Sequence[Any]) -> Result:
     """Stores whether the leader found a namespace full, unless its limit has changed since."""
-    namespace, nbytes, is_full = command[4:]
+    namespace, nbytes, is_full = command[ARGUMENTS_AT:]
     if context.quotas.namespaces.get(namespace) == nbytes:
         context.quotas.set_namespace(context.txn, namespace, nbytes, is_full=bool(is_full))
     return (0,)
@@ -77,7 +78,7 @@ def _queue_usage(view: ReadView, args: Sequence[Any]) -> Result:
     """`(0, messages, bytes or None, max_messages, max_bytes)`"""
     view.check_timers()
     assert view.quotas is not None
-    full = queue_key(args[0], args[1])
+    full = queue_key(args[ARG_NAMESPACE_AT], args[ARG_NAME_AT])
     queue = read_object(view.txn, full, decode_queue) or Queue(0, 0)
     nbytes = None if queue.uncounted and queue.held else queue.held_bytes
     return 0, queue.held, nbytes, *view.quotas.queues.get(full, (0, 0))

@@ -13,6 +13,7 @@ from typing import BinaryIO, NamedTuple
 
 from cluster.primitives.kv.keyspace import PIECE_BYTES
 from cluster.state.checksum import seal
+from cluster.state.fields import ROW_KEY_AT
 from cluster.state.store import KEY_BYTES_MAX, LATER_TABLES, Table
 from cluster.storage.copy_check import META_FORMAT, PAGE_SIZES
 from cluster.storage.lmdb_pages import BRANCH, LEAF, META_PAGES, NO_PAGE, BTreeRecord, tree_of
@@ -171,7 +172,7 @@ class DamagedLmdbReader:
                 low = key
                 yield table, key, value
                 continue
-            high = rows[intact.index(True, at)][0] if any(intact[at:]) else bounds[1]
+            high = rows[intact.index(True, at)][ROW_KEY_AT] if any(intact[at:]) else bounds[1]
             name = self._corrected(table, key, value)
             hole = (
                 LostRange(table, name)

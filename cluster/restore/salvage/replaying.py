@@ -11,7 +11,11 @@ from cluster.primitives.table import RULES
 from cluster.restore.dropped import operation_name
 from cluster.restore.salvage.losses import named
 from cluster.state.commands import (
+    CODE_AT,
+    NAMES_END,
+    NAMESPACE_AT,
     SESSION_UNKNOWN,
+    STATUS_AT,
     DecodedCommand,
     Result,
     decode_entry,
@@ -115,13 +119,15 @@ class SalvageLogReplayer:
         except INCONSISTENT:
             self._lose(f"{self._name(command)}, or a part of it: it depends on a lost row")
             return (int(Reason.INTERNAL),)
-        if result[0] in (Reason.CAS_MISMATCH, Reason.CONDITION_FAILED):
+        if result[STATUS_AT] in (Reason.CAS_MISMATCH, Reason.CONDITION_FAILED):
             self._lose(f"possibly {self._name(command)}: its precondition failed during replay")
         return result
 
     def _name(self, command: DecodedCommand) -> str:
-        what = operation_name(command[0])
-        names = [each[:200] for each in list(command)[4:6] if isinstance(each, bytes)]
+        what = operation_name(command[CODE_AT])
+        names = [
+            each[:200] for each in list(command)[NAMESPACE_AT:NAMES_END] if isinstance(each, bytes)
+        ]
         if len(names) == 2:
             what = named(f"{what} of", b"\x00".join(names))
         return f"{what} in log entry {self.machine.applied_index + 1}"

@@ -21,6 +21,7 @@ from cluster.primitives.stream.rows import FIRST_ID, Stream, decode_stream, scan
 from cluster.primitives.transfer.commands import VERSIONS_APART
 from cluster.restore.salvage.losses import named
 from cluster.state.checksum import seal
+from cluster.state.fields import ROW_KEY_AT
 from cluster.state.garbage import is_garbage
 from cluster.state.machine import LEVEL_KEY
 from cluster.state.store import ReadTransaction, Table, WriteTransaction
@@ -56,7 +57,9 @@ class RowRepairer:
         self._histories()
         txn = self._txn
         self._delete(Table.RESULTS, lambda key, _: not txn.get(Table.SESSIONS, key[:_ID]))
-        self._delete(Table.EXPIRY, lambda _, row: not keyspace.get_row(txn, row[4:]))
+        self._delete(
+            Table.EXPIRY, lambda _, row: not keyspace.get_row(txn, row[keyspace.CHECKSUM_BYTES :])
+        )
 
     def prepare_export(self) -> None:
         """After the log. An export would follow the index of runs, which may name lost ones."""
@@ -94,7 +97,7 @@ class RowRepairer:
     def _objects(self) -> None:
         txn = self._txn
         for key, row in list(_with_prefix(txn, Table.META, b"id")):
-            number, full = int.from_bytes(key[2:]), row[4:]
+            number, full = int.from_bytes(key[2:]), row[keyspace.CHECKSUM_BYTES :]
             if full[:2] in (b"\x00q", b"\x00s") and keyspace.get(txn, full) is None:
                 is_queue = full[1:2] == b"q"
                 self._put(
@@ -143,7 +146,8 @@ class RowRepairer:
     def _functions(self) -> None:
         txn = self._txn
         for key, row in txn.scan(Table.LISTED, b""):
-            run = read_run(txn, row[4:]) if len(key) == 2 * _ID and row[4:] else None
+            body = row[keyspace.CHECKSUM_BYTES :]
+            run = read_run(txn, body) if len(key) == 2 * _ID and body else None
             if run and not keyspace.get(txn, full := function_key(run.namespace, run.function)):
                 self._put(full, Function(key[:_ID], FunctionRunSettings(), b"").encode())
                 self._lose(
@@ -178,14 +182,14 @@ class RowRepairer:
             each.head[:_ID] for _, each in keyspace.scan(txn, b"", b"") if each.kind == ZSET
         ]:
             for key, row in list(_with_prefix(txn, table, its_id + b"m")):
-                other = its_id + b"s" + row[4:]
-                if len(row[4:]) <= KEPT_BYTES:
+                other = its_id + b"s" + row[keyspace.CHECKSUM_BYTES :]
+                if len(row[keyspace.CHECKSUM_BYTES :]) <= KEPT_BYTES:
                     txn.put(table, other, seal(other, b""))
                 elif txn.get(table, other) is None:
                     txn.delete(table, key)
             for key, row in list(_with_prefix(txn, table, its_id + b"s")):
-                place = key[_ID + 1 :]
-                other = its_id + b"m" + digest_of(place[SCORE_BYTES:KEPT_BYTES] + row[4:])
+                place, rest = key[_ID + 1 :], row[keyspace.CHECKSUM_BYTES :]
+                other = its_id + b"m" + digest_of(place[SCORE_BYTES:KEPT_BYTES] + rest)
                 txn.put(table, other, seal(other, place))
 
     def _large_strings(self) -> None:
@@ -219,4 +223,4 @@ def _lacks(txn: ReadTransaction, full: bytes, record: Record) -> bool:
 def _with_prefix(
     txn: ReadTransaction, table: Table, prefix: bytes
 ) -> Iterator[tuple[bytes, bytes]]:
-    return takewhile(lambda row: row[0].startswith(prefix), txn.scan(table, prefix))
+    return takewhile(lambda row: row[ROW_KEY_AT].startswith(prefix), txn.scan(table, prefix))

@@ -23,6 +23,9 @@ from flo.wire.messages.export import (
     MEMBER_DIGEST_BYTES,
     PLACE_FIELDS,
     POSITION,
+    ROW_KIND_AT,
+    ROW_NAMES_END,
+    ROW_NAMESPACE_AT,
     RUN_KINDS,
     ExportPage,
     ExportRead,
@@ -95,16 +98,16 @@ def is_place(place: object) -> bool:
     if not isinstance(place, tuple) or not place:
         return False
     fields = cast("tuple[object, ...]", place)
-    kind = fields[0]
+    kind = fields[ROW_KIND_AT]
     if type(kind) is not int or PLACE_FIELDS.get(kind) != len(fields):
         return False
     if kind in ELEMENT_KINDS:
         size = POSITION.size if kind == ExportRowKind.ELEMENT else MEMBER_DIGEST_BYTES
-        are_bytes = all(type(field) is bytes for field in fields[1:])
-        return are_bytes and len(cast("bytes", fields[3])) == size
+        are_bytes = all(type(field) is bytes for field in fields[ROW_NAMESPACE_AT:])
+        return are_bytes and len(cast("bytes", fields[ROW_NAMES_END])) == size
     if kind in RUN_KINDS and not _is_among_runs(fields):
         return False
-    return all(map(_is_part, fields[1:]))
+    return all(map(_is_part, fields[ROW_NAMESPACE_AT:]))
 
 
 def _is_among_runs(place: tuple[object, ...]) -> bool:

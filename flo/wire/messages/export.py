@@ -42,7 +42,7 @@ from __future__ import annotations
 from enum import IntEnum
 from hashlib import blake2b
 from struct import Struct
-from typing import NamedTuple, TypeAlias, cast
+from typing import Final, NamedTuple, TypeAlias, cast
 
 
 class ExportRowKind(IntEnum):
@@ -103,6 +103,42 @@ Row: TypeAlias = "tuple[Field, ...]"
 Place: TypeAlias = "tuple[Field, ...]"
 """The first fields of a row; empty for the start."""
 
+# Indexes in all rows and places, then in the rows of each kind.
+ROW_KIND_AT: Final = 0
+ROW_NAMESPACE_AT: Final = 1
+ROW_NAME_AT: Final = 2
+ROW_NAMES_END: Final = 3
+VERSION_IS_COUNTER_AT: Final = 6
+KEY_EXPIRY_AT: Final = 5
+KEY_IS_COUNTER_AT: Final = 7
+COLLECTION_EXPIRY_AT: Final = 3
+MEMBER_SCORE_AT: Final = 4
+MEMBER_MEMBER_AT: Final = 5
+FIELD_FIELD_AT: Final = 4
+FIELD_VALUE_AT: Final = 5
+ELEMENT_POSITION_AT: Final = 4
+ELEMENT_VALUE_AT: Final = 5
+QUEUE_FIRST_PAUSE_MS_AT: Final = 7
+MESSAGE_PAYLOAD_AT: Final = 10
+MESSAGE_EXCUSED_COUNT_AT: Final = 11
+DEDUP_UNTIL_DELIVERED_AT: Final = 6
+STREAM_LAST_ID_AT: Final = 7
+STREAM_KEY_EXPIRY_AT: Final = 8
+RECORD_ID_AT: Final = 3
+RECORD_PARTITION_AT: Final = 4
+RECORD_HEADERS_AT: Final = 6
+RECORD_PAYLOAD_AT: Final = 7
+GROUP_NAME_AT: Final = 3
+GROUP_MODE_AT: Final = 4
+GROUP_CURSOR_AT: Final = 9
+GROUP_FIRST_PAUSE_MS_AT: Final = 12
+CONSUMER_NAME_AT: Final = 4
+PENDING_ID_AT: Final = 4
+PENDING_STATE_AT: Final = 5
+PENDING_CONSUMER_AT: Final = 9
+PENDING_EXCUSED_COUNT_AT: Final = 10
+
+
 PLACE_FIELDS: dict[int, int] = {
     ExportRowKind.VERSION: 4,
     ExportRowKind.KEY: 3,
@@ -162,7 +198,6 @@ KNOWS_ALL = KNOWS_MEMBERS | KNOWS_ENGINE | KNOWS_TYPES | KNOWS_LEVEL_20
 
 HEADER_BYTES_MAX = 2**16 - 1
 """Of a header's name or value before 0.10.0. The fields of a Redis stream may be longer."""
-_STREAM_FIELDS = 8
 
 
 def _is_header(text: bytes) -> bool:
@@ -172,10 +207,12 @@ def _is_header(text: bytes) -> bool:
 
 def needs_types(row: Row) -> bool:
     """Whether releases before 0.10.0 would lose the row or a part of it."""
-    if row[0] == ExportRowKind.RECORD:
-        headers = cast("tuple[tuple[bytes, bytes], ...]", row[6])
+    if row[ROW_KIND_AT] == ExportRowKind.RECORD:
+        headers = cast("tuple[tuple[bytes, bytes], ...]", row[RECORD_HEADERS_AT])
         return not all(_is_header(text) for pair in headers for text in pair)
-    return row[0] in TYPE_KINDS or (row[0] == ExportRowKind.STREAM and len(row) > _STREAM_FIELDS)
+    return row[ROW_KIND_AT] in TYPE_KINDS or (
+        row[ROW_KIND_AT] == ExportRowKind.STREAM and len(row) > STREAM_KEY_EXPIRY_AT
+    )
 
 
 class ExportRead(NamedTuple):
@@ -204,6 +241,7 @@ class ExportPage(NamedTuple):
 
 Numbered: TypeAlias = "tuple[int, Row]"
 """A row, and the number of earlier rows of the same key, queue or stream."""
+NUMBERED_ROW_AT: Final = 1
 
 IMPORT_NUMBER_MAX = 2**62
 """Maximum for times, versions and message numbers: later additions still fit into 64 bits."""

@@ -23,7 +23,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from flo.wire import run_terms as terms
-from flo.wire.messages.export import ExportRowKind
+from flo.wire.messages.export import ROW_KIND_AT, ROW_NAME_AT, ROW_NAMESPACE_AT, ExportRowKind
 from flo.wire.messages.run_edits import EDITED
 from flo.wire.messages.run_rules import FIRST_RULES, LATER_RULES
 from flo.wire.messages.run_sagas import steps_with_rollback
@@ -39,6 +39,19 @@ newest undelivered post, or 0."""
 LAST_PART: Final = b"\xff"
 """A place in a run is `RUN`, the four fields that begin each part, and bytes that name a part."""
 
+# Indexes in all parts of a run, then in the parts of each kind.
+PART_SEQ_AT: Final = 3
+PART_RUN_AT: Final = 4
+PART_FIELDS_AT: Final = 5
+RUN_NOTE_KIND_AT: Final = 5
+RUN_NOTE_DETAIL_AT: Final = 6
+RUN_STEP_NAME_AT: Final = 6
+RUN_STEP_KIND_AT: Final = 7
+RUN_INPUT_DATA_AT: Final = 5
+RUN_INPUT_KEY_AT: Final = 6
+RUN_INPUT_MESSAGE_KEYS_AT: Final = 9
+
+
 TIME_MS_MAX: Final[int] = 2**46
 SEQ_MAX: Final[int] = 2**52
 COUNT_MAX: Final[int] = 2**31
@@ -49,6 +62,10 @@ STORED_STEPS_MAX: Final[int] = steps_with_rollback(terms.LARGE_STEPS_MAX)
 LARGE_PARTS_MAX: Final[int] = PARTS_MAX + terms.LARGE_STEPS_MAX + STORED_STEPS_MAX
 MESSAGE_KEYS_BYTES_MAX: Final[int] = terms.MESSAGE_KEYS_MAX * terms.MESSAGE_KEY_DIGEST_BYTES
 _PARTS_MAX_BEFORE: Final[int] = PARTS_MAX - terms.HISTORY_MAX + terms.NOTES_MAX
+FUNCTION_SPREAD_AT: Final = 3
+FUNCTION_SETTINGS_AT: Final = 6
+FUNCTION_COUNTS_ALL_AT: Final = 13
+FUNCTION_ABOUT_AT: Final = 14
 RULES_AT: Final = 15
 """The index of the first rule in the row of a function."""
 BYTES_MAX: Final[int] = 2 * terms.RUN_BYTES_MAX
@@ -59,50 +76,62 @@ LARGE_BYTES_MAX: Final[int] = terms.LARGE_RUN_BYTES_MAX + 4 * terms.RUN_BYTES_MA
 
 def needs_engine(row: tuple[Any, ...], number: int = 0) -> bool:
     """Whether only releases from 0.7.0 on know a row; `number` is that of a run's part."""
-    if row[0] == ExportRowKind.FUNCTION:
+    if row[ROW_KIND_AT] == ExportRowKind.FUNCTION:
         return len(row) > RULES_AT
-    is_event = row[0] == ExportRowKind.RUN_STEP and row[7] == StepKind.EVENT
-    return bool(row[0] == ExportRowKind.SYSTEM or is_event or number > _PARTS_MAX_BEFORE)
+    is_event = (
+        row[ROW_KIND_AT] == ExportRowKind.RUN_STEP and row[RUN_STEP_KIND_AT] == StepKind.EVENT
+    )
+    return bool(row[ROW_KIND_AT] == ExportRowKind.SYSTEM or is_event or number > _PARTS_MAX_BEFORE)
 
 
 def needs_history(row: tuple[Any, ...]) -> bool:
     """Whether only releases from 0.9.0 on know a row."""
-    if row[0] == ExportRowKind.RUN_NOTE:
-        return bool(row[5] == EDITED or len(row[6]) > terms.TEXT_BYTES_MAX)
-    return bool(row[0] == ExportRowKind.FUNCTION and len(row) > RULES_AT + FIRST_RULES)
+    if row[ROW_KIND_AT] == ExportRowKind.RUN_NOTE:
+        return bool(
+            row[RUN_NOTE_KIND_AT] == EDITED or len(row[RUN_NOTE_DETAIL_AT]) > terms.TEXT_BYTES_MAX
+        )
+    return bool(row[ROW_KIND_AT] == ExportRowKind.FUNCTION and len(row) > RULES_AT + FIRST_RULES)
 
 
 def needs_origins(row: tuple[Any, ...]) -> bool:
     """Whether a row has fields of level 16. The exports of earlier clients leave them out."""
-    return bool(row[0] == ExportRowKind.RUN_INPUT and len(row) > 6)
+    return bool(row[ROW_KIND_AT] == ExportRowKind.RUN_INPUT and len(row) > RUN_INPUT_KEY_AT)
 
 
 def has_message_keys(row: tuple[Any, ...]) -> bool:
     """Whether a row has that field of level 20."""
-    return bool(row[0] == ExportRowKind.RUN_INPUT and len(row) > 9)
+    return bool(
+        row[ROW_KIND_AT] == ExportRowKind.RUN_INPUT and len(row) > RUN_INPUT_MESSAGE_KEYS_AT
+    )
 
 
 def needs_flow_control(row: tuple[Any, ...]) -> bool:
     """Whether a row has rules of level 20."""
-    return bool(row[0] == ExportRowKind.FUNCTION and len(row) > RULES_AT + LATER_RULES)
+    return bool(row[ROW_KIND_AT] == ExportRowKind.FUNCTION and len(row) > RULES_AT + LATER_RULES)
 
 
 def needs_pattern_waits(row: tuple[Any, ...]) -> bool:
     """Whether a row is a wait for a pattern, which no event would end below level 20."""
-    return bool(row[0] == ExportRowKind.RUN_STEP and row[7] == StepKind.EVENT and b"*" in row[6])
+    return bool(
+        row[ROW_KIND_AT] == ExportRowKind.RUN_STEP
+        and row[RUN_STEP_KIND_AT] == StepKind.EVENT
+        and b"*" in row[RUN_STEP_NAME_AT]
+    )
 
 
 def needs_large_runs(row: tuple[Any, ...], number: int) -> bool:
     """Whether a part exceeds the limits below level 20; `number` is its place in its run."""
-    if row[0] == ExportRowKind.RUN:
-        head = RunHeader(*row[5:])
+    if row[ROW_KIND_AT] == ExportRowKind.RUN:
+        head = RunHeader(*row[PART_FIELDS_AT:])
         return len(head.output) > terms.DATA_BYTES_MAX or head.wakes_after > terms.STEPS_MAX
-    if row[0] == ExportRowKind.RUN_STEP:
-        step = StoredStep(*row[5:])
+    if row[ROW_KIND_AT] == ExportRowKind.RUN_STEP:
+        step = StoredStep(*row[PART_FIELDS_AT:])
         if len(step.output) > terms.DATA_BYTES_MAX or step.order > terms.STEPS_MAX:
             return True
-    is_input = row[0] == ExportRowKind.RUN_INPUT
-    return number > PARTS_MAX or bool(is_input and len(row[5]) > terms.DATA_BYTES_MAX)
+    is_input = row[ROW_KIND_AT] == ExportRowKind.RUN_INPUT
+    return number > PARTS_MAX or bool(
+        is_input and len(row[RUN_INPUT_DATA_AT]) > terms.DATA_BYTES_MAX
+    )
 
 
 class RunHeader(NamedTuple):
@@ -155,26 +184,30 @@ class StoredStep(NamedTuple):
     pooled: int
 
 
+def _fields_of(parts: list[tuple[Any, ...]], kind: ExportRowKind) -> list[tuple[Any, ...]]:
+    return [part[PART_FIELDS_AT:] for part in parts if part[ROW_KIND_AT] == kind]
+
+
 class AssembledExportedRun:
     """The parts of one run, put together."""
 
     def __init__(self, parts: list[tuple[Any, ...]]) -> None:
         """The first part must be a `RUN`, the last a `RUN_INPUT`."""
         first = parts[0]
-        self.namespace: bytes = first[1]
-        self.function: bytes = first[2]
-        self.seq: int = first[3]
-        self.id: bytes = first[4]
-        self.head = RunHeader(*first[5:])
-        self.messages = [part[5:] for part in parts if part[0] == ExportRowKind.RUN_MESSAGE]
-        self.notes = [part[5:] for part in parts if part[0] == ExportRowKind.RUN_NOTE][
-            -terms.HISTORY_MAX :
-        ]
-        self.steps = [StoredStep(*part[5:]) for part in parts if part[0] == ExportRowKind.RUN_STEP]
-        self.input: bytes = parts[-1][5]
-        self.origin: tuple[Any, ...] = parts[-1][6:9]
+        self.namespace: bytes = first[ROW_NAMESPACE_AT]
+        self.function: bytes = first[ROW_NAME_AT]
+        self.seq: int = first[PART_SEQ_AT]
+        self.id: bytes = first[PART_RUN_AT]
+        self.head = RunHeader(*first[PART_FIELDS_AT:])
+        self.messages = _fields_of(parts, ExportRowKind.RUN_MESSAGE)
+        self.notes = _fields_of(parts, ExportRowKind.RUN_NOTE)[-terms.HISTORY_MAX :]
+        self.steps = [StoredStep(*fields) for fields in _fields_of(parts, ExportRowKind.RUN_STEP)]
+        self.input: bytes = parts[-1][RUN_INPUT_DATA_AT]
+        self.origin: tuple[Any, ...] = parts[-1][RUN_INPUT_KEY_AT:RUN_INPUT_MESSAGE_KEYS_AT]
         """Key, headers and scheduled time; or nothing."""
-        self.message_keys: bytes = parts[-1][9] if has_message_keys(parts[-1]) else b""
+        self.message_keys: bytes = (
+            parts[-1][RUN_INPUT_MESSAGE_KEYS_AT] if has_message_keys(parts[-1]) else b""
+        )
         if self.message_keys and not any(self.origin):
             self.origin = ()
 
@@ -197,6 +230,6 @@ class AssembledExportedRun:
             return f"'message_keys' must be digests of {terms.MESSAGE_KEY_DIGEST_BYTES} bytes each"
         if any(step.kind == StepKind.CALL and not step.child for step in waits):
             return "an open step of kind 'call' needs the field 'child'"
-        if any(len(note[1]) > terms.TEXT_BYTES_MAX and note[0] != EDITED for note in self.notes):
+        if any(len(text) > terms.TEXT_BYTES_MAX and kind != EDITED for kind, text, _ in self.notes):
             return f"only a note of the kind 'edited' may have over {terms.TEXT_BYTES_MAX} bytes"
         return ""

@@ -197,11 +197,11 @@ def encode_post(post: Post) -> tuple[int, bytes]:
 
 def _decode_post(packed: object, value_bytes_max: int) -> Post:
     fields = items_of(packed, "a post")
-    if len(fields) != 2 or type(fields[0]) is not int or type(fields[1]) is not bytes:
+    code, data = fields if len(fields) == 2 else (None, None)
+    if type(code) is not int or type(data) is not bytes:
         raise refused(
             Reason.MALFORMED, "an outbox write must consist of an operation code and a payload"
         )
-    code, data = fields[0], fields[1]
     if code not in _CODECS:
         raise refused(Reason.MALFORMED, f"operation {code:#x} cannot be sent through an outbox")
     payload = split_payload(data, 0, len(data))

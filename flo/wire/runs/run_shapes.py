@@ -99,6 +99,7 @@ PLAIN_START: Final[tuple[Shape, ...]] = (
     _LABELS,
     _U32,
 )
+PLAIN_START_FIELDS: Final = 8
 HEADERS: Final = BlobPairs(terms.HEADERS_MAX, terms.HEADERS_BYTES_MAX)
 ORIGIN: Final[tuple[Shape, ...]] = (Blob(0, terms.KEY_BYTES_MAX), HEADERS, Int(0, TIME_MS_MAX))
 START: Final = NamedTupleShape(run.RunStart, *PLAIN_START, *ORIGIN, later=3)

@@ -66,17 +66,20 @@ def standing_of(memo: bytes) -> WorkflowRunCheckpoint | None:
     fields = _fields(memo)
     if len(fields) < len(WorkflowRunCheckpoint._fields):
         return None
-    version, step, signal, attributes = [_text(fields[at]) for at in (1, 2, 4, 5)]
-    return WorkflowRunCheckpoint(0, version, step, fields[3] is True, signal, attributes, b"")
+    _, version, step, is_waiting, signal, attributes, *_ = fields
+    return WorkflowRunCheckpoint(
+        0, _text(version), _text(step), is_waiting is True, _text(signal), _text(attributes), b""
+    )
 
 
 def _version_of(fields: tuple[object, ...]) -> WorkflowVersion | None:
     if len(fields) < len(WorkflowVersion._fields):
         return None
-    if not in_range(fields[0], 1, U32_MAX) or not in_range(fields[3], 0, I64_MAX):
+    serial, version, idempotency, created_ms, *_ = fields
+    if not in_range(serial, 1, U32_MAX) or not in_range(created_ms, 0, I64_MAX):
         return None
     return WorkflowVersion(
-        int(str(fields[0])), _text(fields[1]), _text(fields[2]), int(str(fields[3]))
+        int(str(serial)), _text(version), _text(idempotency), int(str(created_ms))
     )
 
 

@@ -20,6 +20,7 @@ from cluster.primitives.redis.replies import (
     null,
 )
 from cluster.primitives.redis.unconfirmed_rows import note_flush
+from cluster.state.fields import ROW_KEY_AT
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -153,7 +154,7 @@ def _branches(db: Database, prefix: bytes) -> list[bytes]:
     branches: list[bytes] = []
     after = db.prefix + prefix
     while (row := next(_rows(db, prefix, after), None)) is not None:
-        branches.append(row[0][: len(prefix) + 1])
+        branches.append(row[ROW_KEY_AT][: len(prefix) + 1])
         after = db.prefix + branches[-1] + b"\xff" * 4096
     return branches
 

@@ -104,8 +104,9 @@ class ListRows(Collection):
         """Without a `record`, it is a new one that replaces whatever the key holds."""
         super().__init__(db, key, LIST, record)
         fields: tuple[int, int, int, int] = _unpack_ends(self.extra) if self.extra else (0, 0, 0, 0)
-        self._ends = [fields[0], fields[1]]
-        self._even = [fields[2], fields[3]]
+        left, right, even_left, even_right = fields
+        self._ends = [left, right]
+        self._even = [even_left, even_right]
         self._marks = (
             ListPositionHints(self.extra[_ENDS_BYTES:]) if len(self.extra) > _ENDS_BYTES else None
         )

@@ -253,10 +253,10 @@ class RankIndex:
         members, half = node.counts[at], LEAF_MAX // 2
         cuts = members // half - 1
         starts, before = [node.starts[at]], b""
-        for number, row in enumerate(islice(self.rows(starts[0]), cuts * half + 1)):
+        for number, (place, _) in enumerate(islice(self.rows(starts[0]), cuts * half + 1)):
             if number and number % half == 0:
-                starts.append(_shortest_after(before, row[0]))
-            before = row[0]
+                starts.append(_shortest_after(before, place))
+            before = place
         if len(starts) <= cuts:
             raise corrupt(
                 _ELEMENTS,

@@ -56,7 +56,8 @@ def score_of(entry: Entry) -> float:
     is_negative = entry[0] < 128
     packed = entry[:SCORE_BYTES].translate(_INVERTED) if is_negative else entry
     fields: tuple[float] = _unpack_double(packed)
-    return fields[0] if is_negative else abs(fields[0])
+    (score,) = fields
+    return score if is_negative else abs(score)
 
 
 def after_score(packed: bytes) -> bytes:
