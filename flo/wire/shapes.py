@@ -168,13 +168,21 @@ class NamedTupleShape(Shape):
     or only the last `latest` of them."""
 
     def __init__(
-        self, kind: type[tuple[object, ...]], *shapes: Shape, later: int = 0, latest: int = 0
+        self,
+        of: type[tuple[object, ...]],
+        *first: Shape,
+        later: int = 0,
+        latest: int = 0,
+        **named: Shape,
     ) -> None:
+        """The shapes in `named` follow `first`, with the names and the order of their fields."""
+        kind, shapes = of, first + tuple(named.values())
         self.kind = kind
         self._latest = latest
         self.shapes = shapes
         self.names: tuple[str, ...] = cast("Any", kind)._fields
         assert len(shapes) == len(self.names), f"the fields of {kind} do not match its wire schema"
+        assert tuple(named) == self.names[len(first) :], f"{kind} has the fields {self.names}"
         self.defaults = tuple(
             [cast("Any", kind)._field_defaults[name] for name in self.names[len(shapes) - later :]]
         )

@@ -61,166 +61,259 @@ _POSTS = ListShape(Shape(), terms.ITEMS_MAX)
 _CHANGES_MAX = 256
 
 SETTINGS: Final = NamedTupleShape(
-    run.FunctionRunSettings, Int(1, U32_MAX), _MS, _MS, _MS, _MS, _MS, _MS, FLAG
+    run.FunctionRunSettings,
+    attempts=Int(1, U32_MAX),
+    lease_ms=_MS,
+    backoff_first_ms=_MS,
+    backoff_max_ms=_MS,
+    task_ms=_MS,
+    run_ms=_MS,
+    keep_ms=_MS,
+    counts_all=FLAG,
 )
 _NEW_STEP = NamedTupleShape(
     run.NewStep,
-    Blob(0, terms.STEP_ID_BYTES_MAX),
-    ANY_NAME,
-    Int(0, terms.StepKind.EVENT.value),
-    Int(0, terms.StepStatus.FAILED.value),
-    LARGE_DATA,
-    OptionalShape(_MS),
-    ANY_RUN,
-    FLAG,
+    id=Blob(0, terms.STEP_ID_BYTES_MAX),
+    name=ANY_NAME,
+    kind=Int(0, terms.StepKind.EVENT.value),
+    status=Int(0, terms.StepStatus.FAILED.value),
+    output=LARGE_DATA,
+    ms=OptionalShape(_MS),
+    child=ANY_RUN,
+    pooled=FLAG,
 )
-_NOTE = NamedTupleShape(run.RunHistoryEntry, _NAME, _TEXT, _U64)
+_NOTE = NamedTupleShape(run.RunHistoryEntry, kind=_NAME, detail=_TEXT, at_ms=_U64)
 
 DEFINE: Final = NamedTupleShape(
     run.FunctionDefine,
-    _NAMESPACE,
-    _SLOT,
-    _NAME,
-    Int(0, terms.FunctionDefineMode.DELETE.value),
-    SETTINGS,
-    _TEXT,
+    namespace=_NAMESPACE,
+    slot=_SLOT,
+    function=_NAME,
+    mode=Int(0, terms.FunctionDefineMode.DELETE.value),
+    settings=SETTINGS,
+    about=_TEXT,
 )
 FUNCTION_LIST: Final = NamedTupleShape(
-    run.FunctionList, _NAMESPACE, _SLOT, ANY_NAME, ANY_NAME, _LIMIT
+    run.FunctionList,
+    namespace=_NAMESPACE,
+    slot=_SLOT,
+    prefix=ANY_NAME,
+    after=ANY_NAME,
+    limit=_LIMIT,
 )
 _LABELS = ListShape(_NAME, terms.LABELS_MAX)
-PLAIN_START: Final[tuple[Shape, ...]] = (
-    _NAMESPACE,
-    RUN,
-    _NAME,
-    LARGE_DATA,
-    _MS,
-    _U8,
-    _LABELS,
-    _U32,
+HEADERS: Final = BlobPairs(terms.HEADERS_MAX, terms.HEADERS_BYTES_MAX)
+START: Final = NamedTupleShape(
+    run.RunStart,
+    namespace=_NAMESPACE,
+    run=RUN,
+    function=_NAME,
+    input=LARGE_DATA,
+    delay_ms=_MS,
+    priority=_U8,
+    labels=_LABELS,
+    version=_U32,
+    idempotency_key=Blob(0, terms.KEY_BYTES_MAX),
+    headers=HEADERS,
+    scheduled_ms=Int(0, TIME_MS_MAX),
+    later=3,
 )
 PLAIN_START_FIELDS: Final = 8
-HEADERS: Final = BlobPairs(terms.HEADERS_MAX, terms.HEADERS_BYTES_MAX)
-ORIGIN: Final[tuple[Shape, ...]] = (Blob(0, terms.KEY_BYTES_MAX), HEADERS, Int(0, TIME_MS_MAX))
-START: Final = NamedTupleShape(run.RunStart, *PLAIN_START, *ORIGIN, later=3)
+PLAIN_START: Final[tuple[Shape, ...]] = START.shapes[:PLAIN_START_FIELDS]
+ORIGIN: Final[tuple[Shape, ...]] = START.shapes[PLAIN_START_FIELDS:]
+_SUSPECTS = Int(0, terms.CrashedRunFilter.ONLY.value)
 TAKE: Final = NamedTupleShape(
     run.RunTaskPoll,
-    _NAMESPACE,
-    _SLOT,
-    ListShape(
-        NamedTupleShape(run.ServedFunction, _NAME, OptionalShape(_U32)), terms.TAKE_MAX, least=1
+    namespace=_NAMESPACE,
+    slot=_SLOT,
+    functions=ListShape(
+        NamedTupleShape(run.ServedFunction, function=_NAME, version=OptionalShape(_U32)),
+        terms.TAKE_MAX,
+        least=1,
     ),
-    _NAME,
-    Int(1, terms.TAKE_MAX),
-    ListShape(_NAME, terms.WORKER_LABELS_MAX),
-    Int(0, terms.CrashedRunFilter.ONLY.value),
-    _WAIT,
+    worker=_NAME,
+    limit=Int(1, terms.TAKE_MAX),
+    labels=ListShape(_NAME, terms.WORKER_LABELS_MAX),
+    suspects=_SUSPECTS,
+    wait_ms=_WAIT,
 )
 REPORT: Final = NamedTupleShape(
     run.RunTaskReport,
-    _NAMESPACE,
-    RUN,
-    _U64,
-    _U64,
-    ANY_NAME,
-    Int(0, max(terms.NextRunAction).value),
-    LARGE_DATA,
-    ANY_NAME,
-    OptionalShape(_MS),
-    ListShape(_NEW_STEP, terms.ITEMS_MAX),
-    ListShape(STEP_NUMBER, terms.ITEMS_MAX),
-    OptionalShape(Blob(0, terms.MEMO_BYTES_MAX)),
-    ListShape(_NOTE, terms.NOTES_MAX),
-    _POSTS,
+    namespace=_NAMESPACE,
+    run=RUN,
+    task=_U64,
+    number=_U64,
+    worker=ANY_NAME,
+    next=Int(0, max(terms.NextRunAction).value),
+    output=LARGE_DATA,
+    outcome=ANY_NAME,
+    amount=OptionalShape(_MS),
+    steps=ListShape(_NEW_STEP, terms.ITEMS_MAX),
+    abandoned=ListShape(STEP_NUMBER, terms.ITEMS_MAX),
+    memo=OptionalShape(Blob(0, terms.MEMO_BYTES_MAX)),
+    notes=ListShape(_NOTE, terms.NOTES_MAX),
+    posts=_POSTS,
 )
-_LEASES = ListShape(NamedTupleShape(run.Lease, RUN, _U64), terms.ITEMS_MAX)
-TOUCH: Final = NamedTupleShape(run.RunTouch, _NAMESPACE, _SLOT, ANY_NAME, _LEASES, _MS, FLAG)
-SEND: Final = NamedTupleShape(run.RunSendSignal, _NAMESPACE, RUN, _NAME, DATA)
-SEND_ONCE: Final = NamedTupleShape(RunSendOnce, *SEND.shapes, Blob(1, terms.KEY_BYTES_MAX))
+_LEASES = ListShape(NamedTupleShape(run.Lease, run=RUN, task=_U64), terms.ITEMS_MAX)
+TOUCH: Final = NamedTupleShape(
+    run.RunTouch,
+    namespace=_NAMESPACE,
+    slot=_SLOT,
+    worker=ANY_NAME,
+    leases=_LEASES,
+    ms=_MS,
+    release=FLAG,
+)
+SEND: Final = NamedTupleShape(
+    run.RunSendSignal, namespace=_NAMESPACE, run=RUN, name=_NAME, data=DATA
+)
+SEND_ONCE: Final = NamedTupleShape(
+    RunSendOnce, *SEND.shapes, idempotency_key=Blob(1, terms.KEY_BYTES_MAX)
+)
 ORDER: Final = NamedTupleShape(
     run.RunControl,
-    _NAMESPACE,
-    RUN,
-    Int(0, max(terms.RunControlAction).value),
-    OptionalShape(STEP_NUMBER),
-    DATA,
+    namespace=_NAMESPACE,
+    run=RUN,
+    order=Int(0, max(terms.RunControlAction).value),
+    step=OptionalShape(STEP_NUMBER),
+    data=DATA,
 )
 GET: Final = NamedTupleShape(
-    run.RunGet, _NAMESPACE, RUN, OptionalShape(STEP_NUMBER), FLAG, OptionalShape(_U64), _WAIT
+    run.RunGet,
+    namespace=_NAMESPACE,
+    run=RUN,
+    first_step=OptionalShape(STEP_NUMBER),
+    whole=FLAG,
+    seen=OptionalShape(_U64),
+    wait_ms=_WAIT,
 )
-AWAIT: Final = NamedTupleShape(run.RunAwait, _NAMESPACE, RUN, _WAIT)
+AWAIT: Final = NamedTupleShape(run.RunAwait, namespace=_NAMESPACE, run=RUN, wait_ms=_WAIT)
 LIST: Final = NamedTupleShape(
-    run.RunList, _NAMESPACE, _SLOT, _NAME, _U8, _U64, _LIMIT, _LABELS, _U64, _U64, FLAG, later=4
+    run.RunList,
+    namespace=_NAMESPACE,
+    slot=_SLOT,
+    function=_NAME,
+    states=_U8,
+    cursor=_U64,
+    limit=_LIMIT,
+    labels=_LABELS,
+    since_ms=_U64,
+    until_ms=_U64,
+    detailed=FLAG,
+    later=4,
 )
 SEARCH: Final = NamedTupleShape(
-    RunSearch, *LIST.shapes, ListShape(Blob(1, TAG_BYTES_MAX), TAGS_MAX, least=1)
+    RunSearch, *LIST.shapes, tags=ListShape(Blob(1, TAG_BYTES_MAX), TAGS_MAX, least=1)
 )
 EXPECTED: Final = ListShape(
-    NamedTupleShape(run.ExpectedVersion, Blob(1, KEY_WITH_NAMESPACE_BYTES_MAX), _U64), _CHANGES_MAX
+    NamedTupleShape(run.ExpectedVersion, key=Blob(1, KEY_WITH_NAMESPACE_BYTES_MAX), version=_U64),
+    _CHANGES_MAX,
 )
 COMMIT: Final = NamedTupleShape(
-    run.KvCommitWithOutbox, _NAMESPACE, _SLOT, EXPECTED, ListShape(Shape(), _CHANGES_MAX), _POSTS
+    run.KvCommitWithOutbox,
+    namespace=_NAMESPACE,
+    slot=_SLOT,
+    expected=EXPECTED,
+    changes=ListShape(Shape(), _CHANGES_MAX),
+    posts=_POSTS,
 )
-TXN_COMMIT: Final = NamedTupleShape(run.TxnCommitWithOutbox, _NAMESPACE, _U64, _POSTS)
+TXN_COMMIT: Final = NamedTupleShape(
+    run.TxnCommitWithOutbox, namespace=_NAMESPACE, txn=_U64, posts=_POSTS
+)
 
-_CANCEL_ON = ListShape(NamedTupleShape(CancelOnEventRule, _NAME, ANY_NAME), terms.CANCEL_ON_MAX)
+_CANCEL_ON = ListShape(
+    NamedTupleShape(CancelOnEventRule, event=_NAME, path=ANY_NAME), terms.CANCEL_ON_MAX
+)
 RULES: Final = NamedTupleShape(
     RunSchedulingRules,
-    FLAG,
-    _U32,
-    FLAG,
-    ANY_NAME,
-    _U32,
-    _MS,
-    _MS,
-    _MS,
-    _CANCEL_ON,
-    FLAG,
-    _MS,
-    FLAG,
-    FLAG,
-    ANY_NAME,
+    engine=FLAG,
+    version=_U32,
+    disabled=FLAG,
+    key=ANY_NAME,
+    concurrency=_U32,
+    debounce_ms=_MS,
+    debounce_max_ms=_MS,
+    throttle_ms=_MS,
+    cancel_on=_CANCEL_ON,
+    release_paused=FLAG,
+    sticky_ms=_MS,
+    throttle_retries=FLAG,
+    release_waiting=FLAG,
+    actor_key=ANY_NAME,
     later=5,
     latest=3,
 )
-RULE: Final = NamedTupleShape(engine.FunctionDefineWithRules, *DEFINE.shapes, RULES)
+RULE: Final = NamedTupleShape(engine.FunctionDefineWithRules, *DEFINE.shapes, rules=RULES)
 ENGINE_TAKE: Final = NamedTupleShape(
-    engine.EngineTaskPoll, _NAMESPACE, _SLOT, _NAME, Int(1, terms.TAKE_MAX), *TAKE.shapes[-2:]
+    engine.EngineTaskPoll,
+    namespace=_NAMESPACE,
+    slot=_SLOT,
+    worker=_NAME,
+    limit=Int(1, terms.TAKE_MAX),
+    suspects=_SUSPECTS,
+    wait_ms=_WAIT,
 )
-NOTES: Final = NamedTupleShape(engine.RunHistoryRead, _NAMESPACE, RUN, _U64, _LIMIT)
+NOTES: Final = NamedTupleShape(
+    engine.RunHistoryRead, namespace=_NAMESPACE, run=RUN, first=_U64, limit=_LIMIT
+)
 _POSITION = Blob(0, POSITION_BYTES_MAX)
 EVENT_PATHS: Final = NamedTupleShape(
-    engine.EventMatchPathsRequest, _NAMESPACE, _SLOT, ListShape(_NAME, terms.PATHS_MAX)
+    engine.EventMatchPathsRequest,
+    namespace=_NAMESPACE,
+    slot=_SLOT,
+    events=ListShape(_NAME, terms.PATHS_MAX),
 )
 _MATCHES = ListShape(
-    NamedTupleShape(engine.EventPathValue, _NAME, ANY_NAME, DATA, _POSITION), terms.ITEMS_MAX
+    NamedTupleShape(
+        engine.EventPathValue, event=_NAME, path=ANY_NAME, value=DATA, position=_POSITION
+    ),
+    terms.ITEMS_MAX,
 )
 EVENT_LISTENERS: Final = NamedTupleShape(
-    engine.EventListenersRequest, _NAMESPACE, _SLOT, _MATCHES, _LIMIT
+    engine.EventListenersRequest, namespace=_NAMESPACE, slot=_SLOT, matches=_MATCHES, limit=_LIMIT
 )
 HEAR: Final = NamedTupleShape(
-    engine.RunDeliverEvent, _NAMESPACE, RUN, OptionalShape(STEP_NUMBER), _POSITION, DATA
+    engine.RunDeliverEvent,
+    namespace=_NAMESPACE,
+    run=RUN,
+    step=OptionalShape(STEP_NUMBER),
+    position=_POSITION,
+    data=DATA,
 )
 SYSTEM_KEY: Final = Blob(1, SYSTEM_KEY_BYTES_MAX)
 _ANY_KEY = Blob(0, SYSTEM_KEY_BYTES_MAX)
 SYSTEM_READ: Final = NamedTupleShape(
-    engine.SystemKeysRead, _NAMESPACE, _SLOT, _ANY_KEY, _ANY_KEY, _LIMIT, OptionalShape(_U64), _WAIT
+    engine.SystemKeysRead,
+    namespace=_NAMESPACE,
+    slot=_SLOT,
+    prefix=_ANY_KEY,
+    after=_ANY_KEY,
+    limit=_LIMIT,
+    seen=OptionalShape(_U64),
+    wait_ms=_WAIT,
 )
 SYSTEM_COMMIT: Final = NamedTupleShape(
     engine.SystemKeysCommit,
-    _NAMESPACE,
-    _SLOT,
-    ListShape(NamedTupleShape(run.ExpectedVersion, SYSTEM_KEY, _U64), _CHANGES_MAX),
-    ListShape(
-        NamedTupleShape(engine.SystemKeyChange, SYSTEM_KEY, OptionalShape(DATA), _MS), _CHANGES_MAX
+    namespace=_NAMESPACE,
+    slot=_SLOT,
+    expected=ListShape(
+        NamedTupleShape(run.ExpectedVersion, key=SYSTEM_KEY, version=_U64), _CHANGES_MAX
     ),
-    _POSTS,
+    writes=ListShape(
+        NamedTupleShape(
+            engine.SystemKeyChange, key=SYSTEM_KEY, value=OptionalShape(DATA), ttl_ms=_MS
+        ),
+        _CHANGES_MAX,
+    ),
+    posts=_POSTS,
 )
 _SECRET_NAME = Blob(1, SECRET_NAME_BYTES_MAX)
 SECRET_SEAL: Final = NamedTupleShape(
-    SecretEncrypt, _NAMESPACE, _SECRET_NAME, Blob(0, SECRET_BYTES_MAX)
+    SecretEncrypt, namespace=_NAMESPACE, name=_SECRET_NAME, value=Blob(0, SECRET_BYTES_MAX)
 )
-SECRET_OPEN: Final = NamedTupleShape(SecretDecrypt, _NAMESPACE, _SECRET_NAME, DATA)
+SECRET_OPEN: Final = NamedTupleShape(
+    SecretDecrypt, namespace=_NAMESPACE, name=_SECRET_NAME, sealed=DATA
+)
 
 
 def _all(shape: Shape) -> ListShape:
