@@ -26,6 +26,49 @@ class Level(NamedTuple):
     changes: str
 
 
+_CHANGES_OF_20 = [
+    "Large Redis strings are stored in chunks",
+    "queues count their bytes",
+    "queues and namespaces can have limits",
+    "nodes exchange log marks",
+    "entries can defer timers and cleanup",
+    "stored messages are reworded",
+    "Redis writes carry a memory limit",
+    "full disks store large changes in steps",
+    "key-shared groups order by key, not by slot",
+    "appends have deduplication keys",
+    "each record of an append can have its own partition key",
+    "a throttle can count retries",
+    "the latest deletions are stored for watches",
+    "an entry removes more expired keys",
+    "a throttle counts the runs that begin",
+    "the keys of a function take turns",
+    "a waiting run can free its concurrency slot",
+    "an actor key can differ from the concurrency key",
+    "runs are indexed by their tags",
+    "a function can have named schedules",
+    "a wait can have a pattern",
+    "runs may have more bytes and steps",
+    "a retry repeats the failed call of a map",
+    "blocking Redis pops can be kept until they are confirmed",
+    "the leader refuses the channels that the key of a script's client does not permit",
+    "a wait for an event times out only after the earlier events are delivered",
+    "a pushed task that never reached its endpoint is no attempt",
+    "a wait of Ironflow's API can give null at its timeout",
+    "the code of a stopped run can keep its concurrency slot",
+    "messages to runs can have idempotency keys",
+    "a suspended run returns to the worker that caches it",
+    "a saga that exceeds a limit is rolled back",
+    "a resume repeats a step without a result",
+    "no dead letter is dropped",
+    "one number of a backoff can be set alone",
+    "projections keep an operator's age limit of `@events`",
+    "a stopped saga hears of children that have completed",
+    "a fast throttle keeps its rate",
+    "a commit without an open transaction has a limit on rewritten values",
+    "a partition can answer a scan with only the key of a large value",
+]
+
 LEVELS: tuple[Level, ...] = (
     Level(3, "0.1.0", "A log without a LEVEL entry; founding.json has format 5."),
     Level(
@@ -113,40 +156,25 @@ LEVELS: tuple[Level, ...] = (
         "Redis: large transactions and values, indexed sorted sets, gaps in streams, bitmaps,"
         " HyperLogLog, GEO, SORT with patterns, keyspace notifications.",
     ),
-    Level(
-        20,
-        "0.18.0",
-        "Large Redis strings are stored in chunks; queues count their bytes; queues and namespaces"
-        " can have limits; nodes exchange log marks; entries can defer timers and cleanup; stored"
-        " messages are reworded; Redis writes carry a memory limit; full disks store large changes"
-        " in steps; key-shared groups order by key, not by slot; appends have deduplication keys;"
-        " each record of an append can have its own partition key; a throttle can count retries;"
-        " the latest deletions are stored for watches; an entry removes more expired keys;"
-        " a throttle counts the runs that begin; the keys of a function take turns; a waiting run"
-        " can free its concurrency slot; an actor key can differ from the concurrency key;"
-        " runs are indexed by their tags; a function can have named schedules; a wait can"
-        " have a pattern;"
-        " runs may have more bytes and steps; a retry repeats the failed call of a map;"
-        " blocking Redis pops can be kept until they are confirmed;"
-        " the leader refuses the channels that the key of a script's client does not permit;"
-        " a wait for an event times out only after the earlier events are delivered; a pushed task"
-        " that never reached its endpoint is no attempt;"
-        " a wait of Ironflow's API can give null at its timeout;"
-        " the code of a stopped run can keep its concurrency slot; messages to runs can"
-        " have idempotency keys; a suspended run returns to the worker that caches it; a saga"
-        " that exceeds a limit is rolled back; a resume repeats a step without a result;"
-        " no dead letter is dropped; one number of a backoff can be set alone;"
-        " projections keep an operator's age limit of `@events`;"
-        " a stopped saga hears of children that have completed; a fast throttle keeps its rate;"
-        " a commit without an open transaction has a limit on rewritten values;"
-        " a partition can answer a scan with only the key of a large value.",
-    ),
+    Level(20, "0.18.0", "; ".join(_CHANGES_OF_20) + "."),
 )
 """All levels that this program knows, in order."""
 
 FIRST = LEVELS[0].number
 NEWEST = LEVELS[-1].number
 
+IMPORTS: Final = 4
+"""From this level on exported rows can be imported."""
+OUTCOMES: Final = 5
+"""From this level on deliveries of queues and groups have tokens, outcomes and retry backoff."""
+WATCHES: Final = 6
+"""From this level on the expiry of a key has a revision, so keys can be watched."""
+QUOTED_PATHS: Final = 6
+"""From this level on JSON paths may have quoted names, and documents a byte order mark."""
+PREFIX_DELETION: Final = 6
+"""From this level on one command can delete keys by their prefix."""
+QUEUE_DELETION: Final = 6
+"""From this level on queues can be deleted."""
 BOUNDED = 6
 """From this level on, counters are marked, and the history of keys may be bounded in bytes."""
 

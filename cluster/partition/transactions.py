@@ -65,8 +65,9 @@ OPEN_BYTES_MAX = 64 << 20
 _OPERATION_BYTES = 512
 IDLE_S = 60.0
 
-PROPOSE = 1004
-"""Internal result: the operations that follow are to be proposed; the level comes last."""
+PROPOSE = 1006
+"""Internal result: the operations that follow are to be proposed; the level comes last. Only a
+`TransactionCommitProposer` gets it, so it is never stored or sent."""
 
 MOVING: Result = (1005,)
 """Internal result: leadership is being transferred, so the client must ask the next leader."""

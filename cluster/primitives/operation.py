@@ -59,7 +59,7 @@ class Operation(NamedTuple):
 
     The first four fields define what a partition does. The others define how a node handles a
     client's request for one key, queue or stream. Scans, listings and the like are handled by
-    modules of `cluster.routing`.
+    modules of `cluster.services`.
     """
 
     code: int

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from cluster.levels import OUTCOMES
 from cluster.primitives.group import dead_letters
 from cluster.primitives.group.conversion import convert
 from cluster.primitives.group.layouts import (
@@ -187,7 +188,7 @@ def read(context: Context, command: GroupReadCommand) -> Result:
         return int(Reason.FIELD_TOO_LONG), choice.unfit
     if not ids:
         return _nothing(work, command, holds=holds)
-    return 0, b"read" if context.level < 5 else b"delivered", work.stream.stream_id, ids
+    return 0, b"read" if context.level < OUTCOMES else b"delivered", work.stream.stream_id, ids
 
 
 def ack(context: Context, command: AckCommand) -> Result:
@@ -266,7 +267,7 @@ def claim(context: Context, command: ClaimCommand) -> Result:
         return _refuse(work, choice)
     ids = choice.deliver()
     work.finish()
-    form = b"claimed" if context.level < 5 else b"delivered"
+    form = b"claimed" if context.level < OUTCOMES else b"delivered"
     return 0, form, work.stream.stream_id, ids, cursor
 
 

@@ -10,6 +10,7 @@ from __future__ import annotations
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
+from cluster.levels import OUTCOMES
 from cluster.primitives.group import rows as rows
 from cluster.primitives.group.members import scan_members
 from cluster.primitives.group.rows import EXCLUSIVE, LEASE_TIMER, LEASED
@@ -42,13 +43,13 @@ def admit(work: GroupUpdate, consumer: bytes) -> bool:
     group, context = work.group, work.context
     is_exclusive = group.mode == EXCLUSIVE
     if not work.member(consumer).joined:
-        if context.level >= 5:
+        if context.level >= OUTCOMES:
             _drop_gone(work, consumer)
         if is_exclusive and group.members > group.max_standbys and not _drop_silent(work):
             return False
         work.set_joined(consumer, joined=True)
     seen_ms = work.member(consumer).seen_ms
-    if is_exclusive or (context.level >= 5 and seen_ms + SEEN_EVERY_MS <= context.stamp_ms):
+    if is_exclusive or (context.level >= OUTCOMES and seen_ms + SEEN_EVERY_MS <= context.stamp_ms):
         work.saw(consumer)
     return True
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, TypeAlias, cast
 
 from cluster.gate.refusals import out_of_range
-from cluster.levels import FIRST, KEY_ORDER
+from cluster.levels import FIRST, KEY_ORDER, OUTCOMES
 from cluster.primitives.group import commands, layouts
 from cluster.primitives.group.layouts import (
     IDS_MAX,
@@ -260,16 +260,16 @@ GROUP_OPERATIONS = (
         _claim_arguments,
     )._replace(answer=_claimed, bounded=True, rows_at=layouts.CLAIM_LIMIT_AT, expand=expand),
     _write(layouts.GROUP_SETTLE, (*_MEMBER, _REPORTS), settle, _settle_arguments)._replace(
-        answer=_settled, level=5, rows_at=layouts.REPORTS_AT
+        answer=_settled, level=OUTCOMES, rows_at=layouts.REPORTS_AT
     ),
     _write(
         layouts.GROUP_SET_RETRIES, (*_NAMES, *RETRIES_FIELDS), set_retries, _retries_arguments
-    )._replace(level=5, needs=level_of_retries),
+    )._replace(level=OUTCOMES, needs=level_of_retries),
     _write(
         layouts.GROUP_DLQ_REQUEUE, (*_NAMES, _IDS, U32), commands.requeue, _requeue_arguments
-    )._replace(level=5, rows_at=layouts.REQUEUE_IDS_AT),
+    )._replace(level=OUTCOMES, rows_at=layouts.REQUEUE_IDS_AT),
     _write(layouts.GROUP_DLQ_PURGE, _NAMES, commands.purge, _fields)._replace(
-        answer=_purged, level=5
+        answer=_purged, level=OUTCOMES
     ),
     on_stream(
         "read",

@@ -5,7 +5,7 @@ from __future__ import annotations
 from itertools import islice
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias, cast
 
-from cluster.levels import FIRST
+from cluster.levels import FIRST, OUTCOMES
 from cluster.primitives.group import dead_letters as letters
 from cluster.primitives.group import rows as rows
 from cluster.primitives.group.members import find_member, scan_members
@@ -144,14 +144,16 @@ def group_info(
         lag = 0 if stream is None else stream.count
         group = kept or Group(0, 0)
         described = _describe(group, (), lag, 0)
-        return described if level < 5 else (*described, False, 0, group.retries)
+        return described if level < OUTCOMES else (*described, False, 0, group.retries)
     stream, group, prefix = found
     gone, parked_gone = _trimmed(txn, found)
     consumers: list[tuple[bytes, int, bool]] = []
     has_more = False
     for name, member in scan_members(txn, prefix):
         active = group.mode != GroupMode.EXCLUSIVE or group.holds(name, now_ms)
-        if not member.joined or (level >= 5 and member.is_gone(now_ms) and name != group.holder):
+        if not member.joined or (
+            level >= OUTCOMES and member.is_gone(now_ms) and name != group.holder
+        ):
             continue
         has_more = len(consumers) == CONSUMERS_MAX
         if has_more:
@@ -159,7 +161,7 @@ def group_info(
         consumers.append((name, member.entries - gone.get(name, 0), active))
     lag = _lag(txn, found) - parked_gone
     described = _describe(group, tuple(consumers), lag, sum(gone.values()))
-    if level < 5:
+    if level < OUTCOMES:
         return described
     dead = group.letters
     if group.swept < stream.first or stream.deleted:

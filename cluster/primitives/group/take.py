@@ -20,6 +20,7 @@ from itertools import islice
 from struct import Struct
 from typing import Final
 
+from cluster.levels import OUTCOMES
 from cluster.primitives.group import rows as rows
 from cluster.primitives.group.rows import (
     DUE,
@@ -58,7 +59,7 @@ def take_range(work: GroupUpdate, consumer: bytes, limit: int, max_bytes: int) -
     deliveries. Empty, with nothing changed, if only a `DeliverySelection` can tell what to
     deliver."""
     group, context = work.group, work.context
-    if group.mode == KEY_SHARED or group.may_lead or group.due or context.level < 5:
+    if group.mode == KEY_SHARED or group.may_lead or group.due or context.level < OUTCOMES:
         return b""
     room = PageBudget(work.opened.stream_name, max_bytes, PAGE_BYTES_MAX)
     heads = _following(work, limit, room)
@@ -260,7 +261,7 @@ class DeliverySelection:
         if self._moved is not None and slot in self._moved:
             before = work.find(head.id)
         token = work.lease(head, self.consumer, slot, before)
-        if work.context.level < 5:
+        if work.context.level < OUTCOMES:
             return pack_id(head.id)
         return _pack_delivery(head.id[0], head.id[1], token, work.lane_of(slot))
 
@@ -302,7 +303,7 @@ class DeliverySelection:
             work.pause(of, entry, max(work.pause_ms(of, entry), RetryBackoff().first_ms))
 
     def _is_unfit(self, head: RecordHeader) -> bool:
-        return self._work.context.level >= 5 and not self._room.fits(head.size)
+        return self._work.context.level >= OUTCOMES and not self._room.fits(head.size)
 
     def _take(self, head: RecordHeader, slot: int, entry: UnackedEntry | None) -> bool:
         if len(self.taken) == self._limit:
@@ -327,7 +328,7 @@ class DeliverySelection:
 
     def _may_park(self) -> bool:
         parked, due = len(self._parked), self._work.group.due
-        if self._work.context.level < 5:
+        if self._work.context.level < OUTCOMES:
             return due + parked < PARKED_MAX
         return parked < PARKED_MAX and due + parked < PARKED_LATER_MAX
 

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from cluster.levels import OUTCOMES
 from cluster.primitives.group import dead_letters, due_index
 from cluster.primitives.group import rows as rows
 from cluster.primitives.group.cache import CachedGroup, find_opened, group_key
@@ -250,7 +251,7 @@ class GroupUpdate:
 
     @property
     def looked_max(self) -> int:
-        return LOOKED_MAX if self.context.level < 5 else LOOKED_LATER_MAX
+        return LOOKED_MAX if self.context.level < OUTCOMES else LOOKED_LATER_MAX
 
     @property
     def passed_max(self) -> int:
@@ -436,7 +437,7 @@ class GroupUpdate:
         """Whether a record has reached the group's maximum number of deliveries."""
         if entry.state == DEAD:
             return True
-        has_letters = self._can_copy or self.context.level >= 5
+        has_letters = self._can_copy or self.context.level >= OUTCOMES
         return has_letters and 0 < self.group.max_deliver <= entry.counted
 
     def may_dead_letter(self) -> bool:
@@ -452,7 +453,7 @@ class GroupUpdate:
             return
         if self._can_copy:
             self._copy(of, entry)
-        if self.context.level >= 5:
+        if self.context.level >= OUTCOMES:
             dead_letters.add(self.context, self.group, of, entry)
 
     def _copy(self, of: Id, entry: UnackedEntry) -> None:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from cluster.levels import QUOTED_PATHS
 from cluster.primitives.kv import commands as kv
 from cluster.primitives.kv import json_path, keyspace
 from cluster.primitives.kv.chunks import is_collection, length_of, whole
@@ -21,8 +22,6 @@ if TYPE_CHECKING:
     from cluster.state.commands import Result
 
 _NOT_FOUND: Result = (int(Reason.NOT_FOUND),)
-_QUOTES_LEVEL = 6
-"""Changes take names in quotes, and documents with a byte-order mark, from this level on."""
 
 
 def json_get(record: Record | None, path: bytes) -> Result:
@@ -48,7 +47,7 @@ def json_set(context: Context, command: JsonSetCommand) -> Result:
     if record is not None and is_collection(record):
         return kv.IS_COLLECTION
     try:
-        steps = json_path.parse_path(path, quotes=context.level >= _QUOTES_LEVEL)
+        steps = json_path.parse_path(path, quotes=context.level >= QUOTED_PATHS)
         text = json_path.read_document(document)
         if not steps:
             value = document
@@ -77,7 +76,7 @@ def json_delete(context: Context, command: JsonDeleteCommand) -> Result:
     full = namespace + b"\x00" + key
     record = kv.live(keyspace.get(context.txn, full), context.stamp_ms)
     try:
-        steps = json_path.parse_path(path, quotes=context.level >= _QUOTES_LEVEL)
+        steps = json_path.parse_path(path, quotes=context.level >= QUOTED_PATHS)
         if record is None:
             return _NOT_FOUND
         if is_collection(record):
@@ -95,4 +94,4 @@ def json_delete(context: Context, command: JsonDeleteCommand) -> Result:
 
 def _document(context: Context, record: Record) -> bytes:
     value = whole(context.txn, record).value
-    return json_path.without_mark(value) if context.level >= _QUOTES_LEVEL else value
+    return json_path.without_mark(value) if context.level >= QUOTED_PATHS else value

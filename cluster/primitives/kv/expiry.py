@@ -9,7 +9,7 @@ from __future__ import annotations
 from hashlib import blake2b
 from typing import TYPE_CHECKING, Final
 
-from cluster.levels import FASTER_EXPIRY
+from cluster.levels import FASTER_EXPIRY, WATCHES
 from cluster.primitives.kv import history, keyspace
 from cluster.primitives.kv.databases import account
 from cluster.state.checksum import corrupt, seal, unseal
@@ -88,7 +88,7 @@ class ExpiryIndex:
             keyspace.delete(txn, full)
             txn.delete(Table.EXPIRY, key)
             history.record_deletion(context, full, record, expired=True)
-            if context.level >= 6:
+            if context.level >= WATCHES:
                 # A change like a deletion, so that calls which watch keys learn of it.
                 context.recent.add_gone(context.next_revision(), full)
                 if context.listening:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, cast
 
 from cluster.gate.refusals import reserved
+from cluster.levels import PREFIX_DELETION
 from cluster.primitives.kv import queries, removal, watch, watch_sets
 from cluster.primitives.operation import Operation
 from cluster.state.fields import ANY_BYTES, FLAG, I64, NAME, U64, Bytes, ListOf, Number, SequenceOf
@@ -70,7 +71,7 @@ RANGE_OPERATIONS = (
         (NAME, NAME, NAME, Number(1, removal.KEYS_PER_COMMAND)),
         removal.delete_prefix,
         requests=(),
-        level=6,
+        level=PREFIX_DELETION,
         rows_at=_DELETE_LIMIT_AT,
     ),
     Operation(

@@ -21,6 +21,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias, cast
 
+from cluster.levels import WATCHES
 from cluster.primitives.kv import keyspace
 from cluster.primitives.kv.chunks import length_of, whole
 from cluster.primitives.kv.commands import live
@@ -39,8 +40,6 @@ WATCH = 0xF036
 WATCH_MAX_BYTES_AT: Final = 3
 WATCH_FROM_NOW_AT: Final = 4
 WATCH_PLACE_AT: Final = 5
-LEVEL = 6
-"""Below this level, expired keys have no revision."""
 ROWS_MAX = 2048
 """Rows that one call reads in a pass over all keys; it takes some milliseconds."""
 _ROW_BYTES: Final = 32
@@ -103,7 +102,7 @@ def place_in(args: Sequence[object]) -> WatchCursor:
 
 def watch(view: ReadView, args: Sequence[object]) -> Result:
     """`(0, lost, more, place, changes)`; EMPTY with new arguments when the call must wait."""
-    if view.level < LEVEL:
+    if view.level < WATCHES:
         return TOO_LOW
     fields: Any = args
     namespace, prefix, exact, max_bytes = fields[:WATCH_FROM_NOW_AT]

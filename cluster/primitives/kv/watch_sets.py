@@ -13,7 +13,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from cluster.primitives.kv.watch import LEVEL, TOO_LOW, Watch, WatchCursor, look, name_of
+from cluster.levels import WATCHES
+from cluster.primitives.kv.watch import TOO_LOW, Watch, WatchCursor, look, name_of
 from cluster.state.commands import ARG_NAMESPACE_AT, EMPTY
 from cluster.state.watched import SET_TOPIC
 from flo.wire.status import Reason
@@ -41,7 +42,7 @@ def topic_of(args: Sequence[object]) -> bytes:
 def watch_set(view: ReadView, args: Sequence[object]) -> Result:
     """`(0, sequence, revision, refused, answers)`; EMPTY with new arguments when the call must
     wait. Members without an answer have no changes up to `revision`."""
-    if view.level < LEVEL:
+    if view.level < WATCHES:
         return TOO_LOW
     fields: Any = args
     namespace, set_id, base, sequence, known, max_bytes, removed, added = fields

@@ -9,7 +9,7 @@ from __future__ import annotations
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
-from cluster.levels import QUOTAS
+from cluster.levels import OUTCOMES, QUOTAS
 from cluster.primitives.objects import name_id
 from cluster.primitives.pauses import changed_retries
 from cluster.primitives.queue import dedup
@@ -80,7 +80,7 @@ def enqueue_posted(context: Context, command: EnqueueCommand) -> Result:
     queue = open_queue(context, full)
     sequence, repeated = _add(context, full, queue, (payload, priority, delay_ms, dedup_name))
     context.queues.changed(full, queue)
-    return (0, sequence, 1) if repeated and context.level >= 5 else (0, sequence)
+    return (0, sequence, 1) if repeated and context.level >= OUTCOMES else (0, sequence)
 
 
 def enqueue_batch(context: Context, command: EnqueueBatchCommand) -> Result:
@@ -94,7 +94,7 @@ def enqueue_batch(context: Context, command: EnqueueBatchCommand) -> Result:
     added = [_add(context, full, queue, item) for item in command[BATCH_ITEMS_AT]]
     context.queues.changed(full, queue)
     sequences = tuple(sequence for sequence, _ in added)
-    if context.level >= 5 and any(repeated for _, repeated in added):
+    if context.level >= OUTCOMES and any(repeated for _, repeated in added):
         return 0, sequences, tuple(int(repeated) for _, repeated in added)
     return 0, sequences
 
@@ -115,7 +115,7 @@ def dequeue(context: Context, command: DequeueCommand) -> Result:
     page_bytes = min(max_bytes, CONSUMED_BYTES_MAX if consumes else PAGE_BYTES_MAX)
     chosen = choose(rows.first_ready(context.txn, queue, count), count, page_bytes)
     refusal = refuse_large(chosen, max_bytes)
-    if refusal is not None and context.level >= 5:
+    if refusal is not None and context.level >= OUTCOMES:
         first = islice(rows.scan_ready(context.txn, queue.live_id), LARGE_MAX)
         fitting = choose(only_fitting(first, max_bytes), count, page_bytes)
         chosen, refusal = (fitting, None) if fitting else (chosen, refusal)
@@ -232,7 +232,7 @@ def _add(context: Context, full: bytes, queue: Queue, item: BatchItem) -> tuple[
         if holder is not None:
             return holder, True
         known = DedupEntry(sequence, context.stamp_ms + DEDUP_MS)
-        if context.level >= 5:
+        if context.level >= OUTCOMES:
             known = known._replace(home=queue.live_id, waits=int(delay_ms > 0))
         dedup.remember(context, key, known)
         key = key if known.home else b""
@@ -272,7 +272,7 @@ def _lease(context: Context, queue: Queue, chosen: list[Message], visibility_ms:
     taken: list[Result] = []
     for message in chosen:
         _deliver(context, queue, message)
-        if context.level < 5:
+        if context.level < OUTCOMES:
             taken.append((message.sequence, message.deliveries))
         else:
             taken.append((message.sequence, message.deliveries, message.attempts))

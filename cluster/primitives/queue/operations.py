@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, TypeAlias, cast
 
 from cluster.gate.refusals import reserved
+from cluster.levels import OUTCOMES, QUEUE_DELETION
 from cluster.primitives.operation import Operation
 from cluster.primitives.pauses import RETRIES_FIELDS, level_of_retries, retries_fields
 from cluster.primitives.queue import commands, deletion, layouts, purge, queries, settle
@@ -252,19 +253,19 @@ QUEUE_OPERATIONS = (
         settle.settle,
         _settle_arguments,
         _settled,
-    )._replace(level=5, rows_at=layouts.SETTLE_REPORTS_AT),
+    )._replace(level=OUTCOMES, rows_at=layouts.SETTLE_REPORTS_AT),
     _write(
         layouts.SET_RETRIES, RETRIES_FIELDS, commands.set_retries, _retries_arguments, _done
-    )._replace(level=5, needs=level_of_retries),
+    )._replace(level=OUTCOMES, needs=level_of_retries),
     _write(
         layouts.DLQ_REQUEUE_AFTER,
         (_DELAY, Number(0, 1), _SEQUENCES),
         purge.dlq_requeue_after,
         _requeue_arguments,
         _purged,
-    )._replace(level=5, rows_at=layouts.REQUEUE_SEQUENCES_AT),
+    )._replace(level=OUTCOMES, rows_at=layouts.REQUEUE_SEQUENCES_AT),
     _write(layouts.DELETE, (Number(0, 1),), deletion.delete, _delete_arguments, _deleted)._replace(
-        level=6
+        level=QUEUE_DELETION
     ),
     _read(queries.QUEUE_PEEK, _PAGE, queries.peek, _fields, _messages)._replace(bounded=True),
     _read(queries.QUEUE_DLQ_LIST, _PAGE, queries.dlq_list, _dlq_list_arguments, _messages)._replace(

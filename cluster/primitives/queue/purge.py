@@ -9,6 +9,7 @@ from __future__ import annotations
 from itertools import islice
 from typing import TYPE_CHECKING
 
+from cluster.levels import OUTCOMES
 from cluster.primitives.objects import forget_id, name_id
 from cluster.primitives.queue import rows as rows
 from cluster.primitives.queue.layouts import SEQUENCES_AT
@@ -117,7 +118,7 @@ def dlq_requeue_after(context: Context, command: RequeueAfterCommand) -> Result:
 
 def _requeue(context: Context, full: bytes, queue: Queue, dead: Message, delay_ms: int) -> None:
     take(context, queue, dead)
-    if context.level >= 5:
+    if context.level >= OUTCOMES:
         dead.excused = dead.deliveries
     else:
         dead.deliveries = 0

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.levels import CHOSEN_RETENTION, HISTORY
+from cluster.levels import CHOSEN_RETENTION, HISTORY, OUTCOMES
 from cluster.primitives.group.retained_settings import keep_settings
 from cluster.primitives.group.rows import EVERYBODY
 from cluster.primitives.objects import forget_id, name_id, object_key
@@ -238,7 +238,7 @@ def delete(context: Context, command: DeleteStreamCommand) -> Result:
         text = f"the stream has {stream.count} records and {stream.groups} groups: use force"
         return int(Reason.CONDITION_FAILED), text.encode()
     remove_key(context, full, stream)
-    drop_stream(context, full, stream, keeps_settings=context.level >= 5)
+    drop_stream(context, full, stream, keeps_settings=context.level >= OUTCOMES)
     return 0, True
 
 

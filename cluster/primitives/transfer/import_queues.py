@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, cast
 
-from cluster.levels import KEPT_DEAD_LETTERS
+from cluster.levels import KEPT_DEAD_LETTERS, OUTCOMES
 from cluster.primitives.objects import forget_id, object_key
 from cluster.primitives.queue import rows as rows
 from cluster.primitives.queue.commands import make_queue
@@ -135,7 +135,7 @@ def _import_dedup(context: Context, queue: Queue, row: Row) -> int:
     )
     key = rows.id_prefix(queue.queue_id) + digest
     known = DedupEntry(sequence, until_ms)
-    message = find(context, queue, sequence) if context.level >= 5 else None
+    message = find(context, queue, sequence) if context.level >= OUTCOMES else None
     if message is not None and message.dedup == key:
         waits = len(row) > DEDUP_UNTIL_DELIVERED_AT and not message.deliveries
         known = known._replace(home=queue.live_id, waits=int(waits))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from cluster.levels import KEYED_APPENDS, REDIS, RUNS, SCRIPTS
+from cluster.levels import BOUNDED, IMPORTS, KEYED_APPENDS, OUTCOMES, REDIS, RUNS, SCRIPTS
 from cluster.primitives.operation import Operation
 from cluster.primitives.transfer import commands, export_queries
 from cluster.primitives.transfer.export_runs import EXPORT_RUNS, export_runs
@@ -40,7 +40,7 @@ TRANSFER_OPERATIONS = (
         IMPORT_LAYOUT,
         commands.restore,
         requests=(),
-        level=4,
+        level=IMPORTS,
         rows_at=IMPORT_ROWS_AT,
     ),
     Operation(
@@ -49,7 +49,7 @@ TRANSFER_OPERATIONS = (
         IMPORT_MORE_LAYOUT,
         commands.restore,
         requests=(),
-        level=5,
+        level=OUTCOMES,
         rows_at=IMPORT_ROWS_AT,
     ),
     Operation(
@@ -58,7 +58,7 @@ TRANSFER_OPERATIONS = (
         IMPORT_COUNTERS_LAYOUT,
         commands.restore,
         requests=(),
-        level=6,
+        level=BOUNDED,
         rows_at=IMPORT_ROWS_AT,
     ),
     Operation(
