@@ -14,6 +14,7 @@ from cluster.primitives.runs.layouts import ARG_SEARCH_LABELS_AT, ARG_SEARCH_TAG
 from cluster.primitives.runs.reads import PAGE_BYTES, summary_of
 from cluster.primitives.runs.record import COMPLETED, Run, read_run
 from cluster.state.checksum import corrupt, unseal
+from cluster.state.fields import ROW_KEY_AT
 from cluster.state.store import Table
 from flo.wire.limits import cut_text
 from flo.wire.messages.run import bytes_of_origin
@@ -148,7 +149,9 @@ class _TagList:
     def run(self) -> Run:
         run = read_run(self._txn, unseal(Table.LISTED, *self._row))
         if run is None:
-            raise corrupt(Table.LISTED, self._row[0], "the index of tags refers to a missing run")
+            raise corrupt(
+                Table.LISTED, self._row[ROW_KEY_AT], "the index of tags refers to a missing run"
+            )
         return run
 
 

@@ -63,6 +63,11 @@ SYSTEM_COMMIT: Final = 0xF077
 SECRET_SEAL: Final = 0xF080
 SECRET_OPEN: Final = 0xF081
 
+# In a request, the fields after the namespace are packed. Rules are the last one.
+_RULES_AT: Final = -1
+_NAMESPACE_AT: Final = 0
+_PACKED_AT: Final = 1
+
 
 class _NamespacedCodec(MsgpackCodec):
     """Encodes and decodes one operation whose first field is its namespace."""
@@ -96,17 +101,19 @@ class _NamespacedCodec(MsgpackCodec):
         for at in self._nested:
             if fields[at]:
                 fields[at] = [encode_post(each) for each in fields[at]]
-        if self._has_rules and isinstance(fields[-1], RunSchedulingRules):
-            fields[-1] = row_of_rules(fields[-1])
+        if self._has_rules and isinstance(fields[_RULES_AT], RunSchedulingRules):
+            fields[_RULES_AT] = row_of_rules(fields[_RULES_AT])
         if not self._later:
             return build(
-                DecodedRequestPayload, (fields[0], b"", pack(fields[1:]), NO_OPTIONS, None)
+                DecodedRequestPayload,
+                (fields[_NAMESPACE_AT], b"", pack(fields[_PACKED_AT:]), NO_OPTIONS, None),
             )
         first = len(fields) - len(self._later)
         later = body[first:]
         key = b"" if later == self._later else pack(later)
         return build(
-            DecodedRequestPayload, (fields[0], key, pack(fields[1:first]), NO_OPTIONS, None)
+            DecodedRequestPayload,
+            (fields[_NAMESPACE_AT], key, pack(fields[_PACKED_AT:first]), NO_OPTIONS, None),
         )
 
     def encode_result(self, result: object) -> bytes:

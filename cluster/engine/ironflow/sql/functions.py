@@ -50,7 +50,8 @@ def time_of(plain: sqlite3.Connection, name: str, *given: Value) -> Value:
     if not moment or any(_text(each).partition("\0")[0].lower() in _OF_MACHINE for each in moment):
         raise SqlError(NO_CLOCK)
     row = plain.execute(f"SELECT {name}({','.join('?' * len(given))})", given).fetchone()
-    result: Value = row[0]
+    result: Value
+    (result,) = row
     return result
 
 

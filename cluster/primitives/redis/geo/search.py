@@ -91,31 +91,37 @@ class _GeoSearch:
         if option in (b"ASC", b"DESC"):
             self.order = option
         elif option == b"COUNT":
-            self.count = to_int(arguments[0])
+            (count,) = arguments
+            self.count = to_int(count)
             if self.count <= 0:
                 raise CommandError("ERR COUNT must be > 0")
         elif option in _STORES:
-            self.target = arguments[0] if arguments else self.target
+            if arguments:
+                (self.target,) = arguments
             self.stores_distances = option == b"STOREDIST"
         elif option == b"FROMLONLAT":
-            self.middle = to_position(arguments[0], arguments[1])
+            longitude, latitude = arguments
+            self.middle = to_position(longitude, latitude)
         elif option == b"FROMMEMBER" and self.zset.count:
-            score = self.zset.score(arguments[0])
+            (member,) = arguments
+            score = self.zset.score(member)
             if score is None:
                 raise CommandError("ERR could not decode requested zset member")
             self.middle = position_of(score)
         elif option == b"BYRADIUS":
-            radius = to_float(arguments[0], "ERR need numeric radius")
+            radius_text, unit = arguments
+            radius = to_float(radius_text, "ERR need numeric radius")
             if radius < 0:
                 raise CommandError("ERR radius cannot be negative")
-            self.metres = to_metres(arguments[1])
+            self.metres = to_metres(unit)
             self.area = Circle(radius * self.metres)
         elif option == b"BYBOX":
-            width = to_float(arguments[0], "ERR need numeric width")
-            height = to_float(arguments[1], "ERR need numeric height")
+            width_text, height_text, unit = arguments
+            width = to_float(width_text, "ERR need numeric width")
+            height = to_float(height_text, "ERR need numeric height")
             if width < 0 or height < 0:
                 raise CommandError("ERR height or width cannot be negative")
-            self.metres = to_metres(arguments[2])
+            self.metres = to_metres(unit)
             self.area = Box(width * self.metres, height * self.metres)
 
     def _check(self, name: bytes) -> None:

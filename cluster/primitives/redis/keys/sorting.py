@@ -58,22 +58,24 @@ class _SortOptions:
             at = end
 
     def _take(self, db: Database, key: bytes, option: bytes, arguments: Words) -> None:
+        (pattern,) = arguments if option in (b"BY", b"GET") else (b"",)
         if option in (b"ASC", b"DESC"):
             self.back = option == b"DESC"
         elif option == b"ALPHA":
             self.by_bytes = True
         elif option == b"LIMIT":
-            self.offset, self.limit = max(0, to_int(arguments[0])), to_int(arguments[1])
+            offset, limit = arguments
+            self.offset, self.limit = max(0, to_int(offset)), to_int(limit)
         elif option == b"STORE":
-            self.target = arguments[0]
-        elif option == b"BY" and b"*" not in arguments[0]:
+            (self.target,) = arguments
+        elif option == b"BY" and b"*" not in pattern:
             self.sorts = False
         elif not arguments or db.level < LARGE_REDIS:
             raise CommandError(_PATTERNS if arguments else SYNTAX)
         elif option == b"BY":
-            self.by = KeyPattern(db, arguments[0], key)
+            self.by = KeyPattern(db, pattern, key)
         else:
-            self.gets.append(KeyPattern(db, arguments[0], key))
+            self.gets.append(KeyPattern(db, pattern, key))
 
     def indexes(self, count: int) -> tuple[int, int]:
         """The first and the last of those that LIMIT chooses, counted in ascending order."""
