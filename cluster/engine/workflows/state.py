@@ -107,7 +107,8 @@ def decode_memo(memo: bytes) -> WorkflowState:
     if not memo:
         return WorkflowState()
     fields = msgpack.unpackb(memo, strict_map_key=False)
-    if fields[0] > MEMO_FORMAT:
+    memo_format, *_ = fields
+    if memo_format > MEMO_FORMAT:
         raise LaterFormatError
     standing = WorkflowRunCheckpoint(*fields)
     head, way, results, plan, fan = msgpack.unpackb(standing.state, strict_map_key=False)

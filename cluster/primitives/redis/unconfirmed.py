@@ -32,6 +32,8 @@ GRACE_MS: Final = 2000
 """Begins with the first entry after the lease. So a live node keeps its pops through an outage of
 the partition, or a leap of its time."""
 
+_KEY_AT: Final = 1
+"""In the words of a command that undoes a pop."""
 _ANY_SIZE: Final = (1 << MEMORY_SHIFT) - 1
 _RETURN_WORK: Final = 16
 """Of the rows of one pop, counted in elements."""
@@ -125,7 +127,7 @@ def give_back(context: Context, holder: bytes, pop_id: bytes) -> None:
     db = Database(context.txn, namespace, flags, context.stamp_ms, context.stamp_ms)
     db.write_in(context, _ANY_SIZE)
     commands = _undoing(packed, reply)
-    key = commands[0][1]
+    key = commands[0][_KEY_AT]
     is_missing = db.find(key) is None
     has_expired = is_missing and 0 < expires_at_ms <= context.stamp_ms
     is_wanted = not has_expired and not rows.is_flushed(context.txn, namespace, pop_id)

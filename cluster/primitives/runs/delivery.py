@@ -182,7 +182,7 @@ def rule_arguments(body: FunctionDefineWithRules) -> Fields:
 
 def level_of_rule(command: Fields) -> int:
     """Also of a posted one."""
-    rules = command[-1]
+    rules = command[layouts.LAST_RULES_AT]
     if len(rules) > LATER_RULES:
         return FLOW_CONTROL
     return HISTORY if len(rules) > FIRST_RULES else ENGINE

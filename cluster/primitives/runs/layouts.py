@@ -78,7 +78,8 @@ SYSTEM_COMMIT_EXPECTED_AT: Final = 5
 SYSTEM_COMMIT_WRITES_AT: Final = 6
 SYSTEM_COMMIT_POSTS_AT: Final = 7
 
-# Every command that has posts ends with them.
+# Every command that has posts or rules ends with them.
+LAST_RULES_AT: Final = -1
 LAST_POSTS_AT: Final = -1
 
 # A step in a report.

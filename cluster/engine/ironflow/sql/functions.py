@@ -3,7 +3,7 @@
 import sqlite3
 from collections.abc import Callable
 from functools import partial
-from typing import Any
+from typing import Any, cast
 
 from cluster.engine.ironflow.sql.statements import SqlError, Value
 
@@ -50,8 +50,7 @@ def time_of(plain: sqlite3.Connection, name: str, *given: Value) -> Value:
     if not moment or any(_text(each).partition("\0")[0].lower() in _OF_MACHINE for each in moment):
         raise SqlError(NO_CLOCK)
     row = plain.execute(f"SELECT {name}({','.join('?' * len(given))})", given).fetchone()
-    result: Value
-    (result,) = row
+    (result,) = cast("tuple[Value]", row)
     return result
 
 
