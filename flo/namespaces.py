@@ -191,7 +191,7 @@ def _summed(partitions: Sequence[PartitionUsage]) -> NamespaceUsageResult:
     times = [each.counted_at_ms for each in partitions if each.counted_index]
     found: list[NamespaceUsage] = []
     for name, rows in shares.items():
-        keys, queues, streams, runs = map(sum, zip(*(row[2:] for row in rows), strict=True))
+        keys, queues, streams, runs = map(sum, zip(*(sizes for _, _, *sizes in rows), strict=True))
         sizes = (keys + queues + streams + runs, keys, queues, streams, runs)
         limits = [row.max_bytes for row in rows]
         limit, at_ms = max(limits), min(times, default=0)

@@ -121,7 +121,10 @@ def document_of(content: Mapping[str, Any]) -> MembershipDocument:
         )
         for node, row in content["nodes"].items()
     }
-    plan = {int(at): Placement(tuple(row[1:]), row[0]) for at, row in content["plan"].items()}
+    plan = {
+        int(at): Placement(tuple(nodes), voter_count)
+        for at, (voter_count, *nodes) in content["plan"].items()
+    }
     return MembershipDocument(
         content["cluster_id"],
         content["version"],

@@ -32,6 +32,7 @@ _BUSY_LOOKS = 3
 _BUSY_MAX = 8
 _NAMES_MAX = 3
 _CAUGHT_UP = (-1,)
+_PARTITION = COLUMNS.index("partition")
 _COMMIT = COLUMNS.index("commit_index")
 
 
@@ -105,7 +106,7 @@ class ReplicaLagMonitor:
         for member in self._sources.topology.members:
             report = self._sources.reports.of(member.node_id)
             for row in report.rows if report is not None else ():
-                number = cast(int, row[0])
+                number = cast(int, row[_PARTITION])
                 found[number] = max(found.get(number, 0), cast(int, row[_COMMIT]))
         return found
 

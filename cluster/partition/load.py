@@ -3,6 +3,7 @@
 from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.table import REQUESTS
+from cluster.state.commands import ARG_NAME_AT, ARG_NAMESPACE_AT
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
@@ -32,8 +33,8 @@ class PartitionLoadStats:
     def refuse(self, waiter: "Waiter", code: object, args: "Sequence[object]") -> None:
         """Tells a waiter that too much is queued."""
         self.refused += 1
-        if self.refused % _STRIDE == 0 and code in _NAMED and len(args) > 1:
-            namespace, name = args[0], args[1]
+        if self.refused % _STRIDE == 0 and code in _NAMED and len(args) > ARG_NAME_AT:
+            namespace, name = args[ARG_NAMESPACE_AT], args[ARG_NAME_AT]
             if isinstance(namespace, bytes) and isinstance(name, bytes):
                 self._note(namespace[:_NAME_BYTES] + b"/" + name[:_NAME_BYTES])
         waiter.on_result((Reason.SHARD_BUSY,))

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final, cast
 from cluster.gate.refusals import MEMORY_FULL, READ_TOO_LARGE
 from cluster.partition import slices
 from cluster.partition.slices import TimeSlicer
+from cluster.primitives.redis.layouts import ARG_COMMANDS_AT
 from cluster.primitives.redis.running import NOT_YET, is_joined
 from cluster.primitives.view import bytes_in
 from cluster.state.yield_points import MemoryMeter, YieldPoints
@@ -87,7 +88,7 @@ class LongRead:
 def is_shared(code: int, args: Sequence[object]) -> bool:
     """Whether a read has the commands of several clients. If it is large, it gets `NOT_YET`, and
     they come again one by one: the small ones must not wait with it."""
-    return code == REDIS_READ and is_joined(cast(bytes, args[2]))
+    return code == REDIS_READ and is_joined(cast(bytes, args[ARG_COMMANDS_AT]))
 
 
 class LongReadScheduler:

@@ -38,6 +38,7 @@ from cluster.partition.waiting_commands import UnansweredCommands
 from cluster.primitives.table import SINCE
 from cluster.raft.messages import SNAPSHOT_KINDS, MalformedMessageError
 from cluster.raft.types import InvariantBrokenError, NodeId
+from cluster.state.commands import CODE_AT, NAMES_END, NAMESPACE_AT
 from cluster.state.errors import CorruptState
 from cluster.state.store import verified_reads
 from cluster.util.byte_budget import ByteBudget
@@ -179,18 +180,18 @@ class Partition:
     def submit(self, command: "Command", size: int, waiter: Waiter) -> None:
         """Queues a command; `size` is its approximate size in the log."""
         # A new leader may not have applied the entry that raised the level yet.
-        is_early = command[0] in SINCE and not self.group.is_ready
+        is_early = command[CODE_AT] in SINCE and not self.group.is_ready
         if is_early or not self.group.accepts_proposals or self.is_stopped:
             # During a leadership transfer the next leader is not known yet.
             nobody = self.is_stopped or self.group.is_leader
             waiter.on_not_leader(0 if nobody else self.group.leader)
         elif self.applying.disk_full or self.log_too_long:
             waiter.on_result(self.applying.refusal if self.disk_full else (Reason.SHARD_BUSY,))
-        elif (self._reserved.is_active or command[0] == COMMIT) and self._reserved.takes(
+        elif (self._reserved.is_active or command[CODE_AT] == COMMIT) and self._reserved.takes(
             command, size, waiter
         ):
             pass
-        elif command[0] in SINCE and self.refuse_new(self, command):
+        elif command[CODE_AT] in SINCE and self.refuse_new(self, command):
             FeatureLevelCheckWaiter(partial(self.refuse_new, self, command), waiter).confirm(
                 self.read
             )
@@ -199,7 +200,7 @@ class Partition:
         elif self._commands.add(command, size, waiter):
             self.space.budget.left -= size
         else:
-            self.load.refuse(waiter, command[0], command[4:6])
+            self.load.refuse(waiter, command[CODE_AT], command[NAMESPACE_AT:NAMES_END])
 
     def read(self, code: int, args: Sequence[object], waiter: Waiter) -> None:
         """Queues a linearizable read."""

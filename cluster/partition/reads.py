@@ -21,7 +21,7 @@ from cluster.partition.long_reads import (
     is_shared,
 )
 from cluster.partition.queue_limit import AdaptiveQueueLimit
-from cluster.partition.transactions import MOVING
+from cluster.partition.transactions import MOVING, TRANSACT_TXN_AT
 from cluster.primitives.redis.running import NOT_YET
 from cluster.primitives.table import READS
 from cluster.primitives.view import ClockBehindError, ReadView, Result, bytes_in
@@ -196,7 +196,7 @@ class PartitionReads:
         if code == TRANSACT:
             call, term = cast("CancellableResultWaiter", waiter), self._group.leads_term
             self._new.append(_PendingRead(code, args, waiter, call, term))
-            self._calls[args[4]] += 1
+            self._calls[args[TRANSACT_TXN_AT]] += 1
         else:
             self._new.append(_PendingRead(code, args, waiter))
 
@@ -204,7 +204,7 @@ class PartitionReads:
         """Answers a call of a transaction without a read index; false when it needs one."""
         if not self._group.is_ready or not self._transactions.needs_no_read(args):
             return False
-        if self._calls[args[4]]:
+        if self._calls[args[TRANSACT_TXN_AT]]:
             return False  # Calls of one transaction keep their order.
         read = _PendingRead(TRANSACT, args, waiter, waiter, self._group.leads_term)
         try:
@@ -468,7 +468,7 @@ class PartitionReads:
         """Removes a read from the counts of waiting ones."""
         self.waiting -= 1
         if read.call is not None:
-            number = read.args[4]
+            number = read.args[TRANSACT_TXN_AT]
             self._calls[number] -= 1
             if not self._calls[number]:
                 del self._calls[number]

@@ -179,8 +179,9 @@ def decode_append(fields: list[object]) -> Append:
     """Validates and decodes append_entries: term, sequence, commit index, previous index and term,
     then [term, data, term, data, ...]."""
     _count(fields, 6)
-    term, sequence, commit = _number(fields[0]), _number(fields[1]), _number(fields[2])
-    prev_index, prev_term, flat = _number(fields[3]), _number(fields[4]), fields[5]
+    raw_term, raw_sequence, raw_commit, raw_prev_index, raw_prev_term, flat = fields
+    term, sequence, commit = _number(raw_term), _number(raw_sequence), _number(raw_commit)
+    prev_index, prev_term = _number(raw_prev_index), _number(raw_prev_term)
     if not _is_list(flat) or len(flat) % 2:
         raise MalformedMessageError(
             "malformed append_entries message: expected a list of (term, data) entries"
@@ -224,8 +225,9 @@ def take_number(fields: list[object], count: int) -> int:
 
 def decode_append_reply(fields: list[object]) -> AppendReply:
     _count(fields, 6)
-    term, sequence, next_index = _number(fields[0]), _number(fields[1]), _number(fields[2])
-    reset, success, applied_index = _flag(fields[3]), _flag(fields[4]), _number(fields[5])
+    raw_term, raw_sequence, raw_next, raw_reset, raw_success, raw_applied = fields
+    term, sequence, next_index = _number(raw_term), _number(raw_sequence), _number(raw_next)
+    reset, success, applied_index = _flag(raw_reset), _flag(raw_success), _number(raw_applied)
     if next_index < 1:
         raise MalformedMessageError("invalid next index 0 in an append_entries reply")
     return AppendReply(term, sequence, next_index, reset, success, applied_index=applied_index)
@@ -238,19 +240,22 @@ def decode_vote(fields: list[object]) -> VoteRequest:
 
 def decode_vote_reply(fields: list[object]) -> VoteReply:
     if len(fields) == 1:
-        return VoteReply(_number(fields[0]), FOUNDING, FOUNDING)
+        (term,) = _numbers(fields, 1)
+        return VoteReply(term, FOUNDING, FOUNDING)
     term, candidate, voter = _numbers(fields, 3)
     return VoteReply(term, candidate, voter)
 
 
 def decode_prevote_reply(fields: list[object]) -> PrevoteReply:
     _count(fields, 3)
-    return PrevoteReply(_number(fields[0]), _number(fields[1]), _flag(fields[2]))
+    term, its_round, granted = fields
+    return PrevoteReply(_number(term), _number(its_round), _flag(granted))
 
 
 def decode_probe(fields: list[object]) -> LeadershipProbe:
     _count(fields, 2)
-    return LeadershipProbe(_number(fields[0]), _number(fields[1]))
+    term, number = fields
+    return LeadershipProbe(_number(term), _number(number))
 
 
 def decode_node_heartbeat(fields: list[object]) -> dict[int, int]:

@@ -10,6 +10,7 @@ from bisect import bisect_left, bisect_right, insort
 from typing import TYPE_CHECKING, Final, Protocol, cast
 
 from cluster.state.checksum import seal
+from cluster.state.fields import ROW_KEY_AT
 from cluster.state.packing import pack
 from cluster.state.store import KEY_BYTES_MAX, Table, WriteTransaction
 from cluster.state.yield_points import NO_YIELD_POINTS, PART, YieldPoints, sort_resting
@@ -434,18 +435,18 @@ class Overlay(WriteTransaction):
         if (
             changes.gap_start is None
             or start < changes.gap_start
-            or (row is not None and (row[0] < start or row[0] in changes.old))
+            or (row is not None and (row[ROW_KEY_AT] < start or row[ROW_KEY_AT] in changes.old))
         ):
             unchanged = self._unchanged(table, changes, start, 1)
             row = next(unchanged, None)
             changes.gap_start, changes.gap_end = start, row
         while row is not None:
-            while at < len(keys) and keys[at] < row[0]:
+            while at < len(keys) and keys[at] < row[ROW_KEY_AT]:
                 yield keys[at], changes.value_of(keys[at])
                 at += 1
             yield row
             if unchanged is None:
-                unchanged = self._unchanged(table, changes, row[0] + b"\x00", 1)
+                unchanged = self._unchanged(table, changes, row[ROW_KEY_AT] + b"\x00", 1)
             row = next(unchanged, None)
         while at < len(keys):
             yield keys[at], changes.value_of(keys[at])
@@ -456,7 +457,7 @@ class Overlay(WriteTransaction):
     ) -> Iterator[tuple[bytes, bytes]]:
         at = bisect_right(keys, start) - 1
         for row in self._unchanged(table, changes, start, -1):
-            while at >= 0 and keys[at] > row[0]:
+            while at >= 0 and keys[at] > row[ROW_KEY_AT]:
                 yield keys[at], changes.value_of(keys[at])
                 at -= 1
             yield row
@@ -475,7 +476,7 @@ class Overlay(WriteTransaction):
             begin, at = at, None
             below = self._below
             for row in below.scan(table, begin) if step > 0 else below.scan_back(table, begin):
-                key = row[0]
+                key = row[ROW_KEY_AT]
                 if key not in old:
                     while run:
                         skips[run.pop()] = key

@@ -11,6 +11,7 @@ from itertools import takewhile
 from typing import TYPE_CHECKING, Final, TypeAlias, cast
 
 from cluster.state.checksum import seal, unseal
+from cluster.state.fields import ROW_KEY_AT
 from cluster.state.overlay import Overlay
 from cluster.state.packing import pack_large, unpack
 from cluster.state.store import Table
@@ -77,7 +78,7 @@ def merge_part(txn: WriteTransaction) -> bool:
 
 
 def _stored(txn: ReadTransaction | RawRowScanner) -> Iterator[tuple[bytes, bytes]]:
-    return takewhile(lambda row: row[0].startswith(_PREFIX), txn.scan(Table.META, _PREFIX))
+    return takewhile(lambda row: row[ROW_KEY_AT].startswith(_PREFIX), txn.scan(Table.META, _PREFIX))
 
 
 def _decode(key: bytes, row: bytes) -> Sequence[Change]:

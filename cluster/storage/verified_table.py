@@ -13,6 +13,7 @@ from struct import Struct
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from cluster.state.checksum import corrupt, is_sealed
+from cluster.state.fields import ROW_KEY_AT
 from cluster.state.store import PIECE_BYTES, Table
 from cluster.storage.lmdb_trees import END
 from cluster.storage.long_rows import LongRowVerifier
@@ -137,7 +138,7 @@ class VerifiedTable:
                 self._long_rows.note(self._table, key, value)
             if cursor.put(key, value, True, False):  # Without overwriting; keywords are slower.
                 self._verify_gap(cursor, key, is_filled=True)
-                if at + _RUN_ROWS <= count and rows[at + _RUN_ROWS - 1][0] < self._high:
+                if at + _RUN_ROWS <= count and rows[at + _RUN_ROWS - 1][ROW_KEY_AT] < self._high:
                     at = self._fill_gap(cursor, rows, at)
             else:
                 # The cursor is on the row's page now, so the next two calls search alike.
@@ -195,7 +196,7 @@ class VerifiedTable:
     ) -> int:
         """Bulk-inserts the rows from position `at` on, while they ascend within the last verified
         gap. Returns the position of the first unwritten row."""
-        last, high = rows[at - 1][0], self._high
+        last, high = rows[at - 1][ROW_KEY_AT], self._high
         keys = [last]
         for position in range(at, len(rows)):
             key, value = rows[position]

@@ -194,7 +194,8 @@ class PeerStatusReports:
         report = self.of(node_id)
         broken, learning = COLUMNS.index("broken"), COLUMNS.index("learning")
         rows = [] if report is None else report.rows
-        return any(row[0] == partition and not (row[broken] or row[learning]) for row in rows)
+        number = COLUMNS.index("partition")
+        return any(row[number] == partition and not (row[broken] or row[learning]) for row in rows)
 
     def of(self, node_id: NodeId) -> PeerStatusReport | None:
         """The last report of a connected node."""
@@ -252,7 +253,7 @@ def _numbers(told: object) -> tuple[int, ...]:
 def _is_row(row: object) -> bool:
     if not isinstance(row, list) or len(row) < _COLUMNS_MIN:
         return False
-    number, replicas, leader, term = row[:4]
+    number, replicas, leader, term, *_ = row
     indexes = row[7:13]
     return isinstance(replicas, list) and all(
         isinstance(each, int) for each in (number, leader, term, *replicas, *indexes)

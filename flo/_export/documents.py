@@ -39,14 +39,19 @@ from flo.wire.limits import (
 )
 from flo.wire.messages.export import (
     ELEMENT_KINDS,
+    ELEMENT_POSITION_AT,
+    FIELD_FIELD_AT,
     PLACE_FIELDS,
     POSITION,
+    ROW_KIND_AT,
+    ROW_NAMES_END,
+    ROW_NAMESPACE_AT,
     ExportRowKind,
     Place,
     Row,
     member_digest,
 )
-from flo.wire.messages.export_runs import LAST_PART
+from flo.wire.messages.export_runs import LAST_PART, PART_FIELDS_AT, PART_RUN_AT
 from flo.wire.messages.outcomes import RetryBackoff
 from flo.wire.messages.run_ids import format_id
 
@@ -195,9 +200,9 @@ _KNOWN = {
 
 def to_document(row: Row) -> Document:
     """Converts a row to a document."""
-    name, fields = _BY_NUMBER[cast(int, row[0])]
+    name, fields = _BY_NUMBER[cast(int, row[ROW_KIND_AT])]
     document: Document = {"type": name}
-    for field, value in zip(fields, row[1:], strict=False):
+    for field, value in zip(fields, row[ROW_NAMESPACE_AT:], strict=False):
         field.write(document, value)
     return document
 
@@ -223,37 +228,39 @@ def to_row(document: Document) -> Row:
         groups.pop()
     row = (*row, *(field.read(document) for group in groups for field in group))
     most = KEY_WITH_NAMESPACE_BYTES_MAX
-    if sum(map(len, cast("tuple[bytes, bytes]", row[1:3]))) > most:
+    if sum(map(len, cast("tuple[bytes, bytes]", row[ROW_NAMESPACE_AT:ROW_NAMES_END]))) > most:
         raise Malformed(f"namespace and name have more than {most} bytes together")
     return row
 
 
 def place_of(row: Row) -> Place:
     """The place of a row, after which a read continues."""
-    if row[0] == ExportRowKind.RUN_INPUT:
-        return int(ExportRowKind.RUN), *row[1:5], LAST_PART
-    if row[0] == ExportRowKind.ELEMENT:
-        return *row[:3], POSITION.pack(cast(int, row[4]) >= 0, row[4])
-    if row[0] in ELEMENT_KINDS:
-        return *row[:3], member_digest(_element_in(row))
-    return row[: PLACE_FIELDS[cast(int, row[0])]]
+    if row[ROW_KIND_AT] == ExportRowKind.RUN_INPUT:
+        return int(ExportRowKind.RUN), *row[ROW_NAMESPACE_AT:PART_FIELDS_AT], LAST_PART
+    if row[ROW_KIND_AT] == ExportRowKind.ELEMENT:
+        position = cast(int, row[ELEMENT_POSITION_AT])
+        return *row[:ROW_NAMES_END], POSITION.pack(position >= 0, position)
+    if row[ROW_KIND_AT] in ELEMENT_KINDS:
+        return *row[:ROW_NAMES_END], member_digest(_element_in(row))
+    return row[: PLACE_FIELDS[cast(int, row[ROW_KIND_AT])]]
 
 
 def _element_in(row: Row) -> bytes:
-    return cast(bytes, row[4] if row[0] == ExportRowKind.FIELD else row[-1])
+    return cast(bytes, row[FIELD_FIELD_AT] if row[ROW_KIND_AT] == ExportRowKind.FIELD else row[-1])
 
 
 def describe(row: Row) -> str:
     """Describes a row in words: message seq 7 of queue 'mail'."""
-    if row[0] == ExportRowKind.RUN_INPUT:
-        function = describe((ExportRowKind.FUNCTION, *row[1:3]))
-        return f"run {format_id(cast(bytes, row[4]))} of {function}"
-    if row[0] in ELEMENT_KINDS:
-        noun = _BY_NUMBER[row[0]][0].removeprefix("set_")
+    if row[ROW_KIND_AT] == ExportRowKind.RUN_INPUT:
+        function = describe((ExportRowKind.FUNCTION, *row[ROW_NAMESPACE_AT:ROW_NAMES_END]))
+        return f"run {format_id(cast(bytes, row[PART_RUN_AT]))} of {function}"
+    if row[ROW_KIND_AT] in ELEMENT_KINDS:
+        noun = _BY_NUMBER[row[ROW_KIND_AT]][0].removeprefix("set_")
         element = _element_in(row)[:_SHOWN_BYTES_MAX].decode(errors="replace")
-        return f"{describe((ExportRowKind.KEY, *row[1:3]))} (for its {noun} {element!r})"
+        key = describe((ExportRowKind.KEY, *row[ROW_NAMESPACE_AT:ROW_NAMES_END]))
+        return f"{key} (for its {noun} {element!r})"
     document = to_document(row)
-    kind, fields = _BY_NUMBER[cast(int, row[0])]
+    kind, fields = _BY_NUMBER[cast(int, row[ROW_KIND_AT])]
     names = [field.names[0] for field in fields[1 : len(place_of(row)) - 1]]
     words = " of ".join(f"{name} {document.get(name, '...')!r}" for name in reversed(names))
     namespace = document.get("namespace")

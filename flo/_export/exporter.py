@@ -22,6 +22,9 @@ from flo.exceptions import UnavailableError, ValidationError
 from flo.wire.admin.export import unpack_rows
 from flo.wire.messages.export import (
     KNOWS_ALL,
+    ROW_KIND_AT,
+    ROW_NAMES_END,
+    ROW_NAMESPACE_AT,
     RUN_KINDS,
     ExportPage,
     ExportRead,
@@ -29,7 +32,7 @@ from flo.wire.messages.export import (
     Place,
     Row,
 )
-from flo.wire.messages.export_runs import BEFORE_FUNCTIONS
+from flo.wire.messages.export_runs import BEFORE_FUNCTIONS, PART_FIELDS_AT, PART_RUN_AT
 from flo.wire.messages.run_ids import format_id
 
 _PAGES_BYTES = 16 << 20
@@ -83,17 +86,18 @@ async def _functions_and_runs(rows: AsyncGenerator[Row, None]) -> AsyncGenerator
     parts: Parts = []
     readings = 0
     async for row in rows:
-        if named and row[:3] != named[:3]:
+        if named and row[:ROW_NAMES_END] != named[:ROW_NAMES_END]:
             yield [named]
             named = ()
-        if row[0] == ExportRowKind.FUNCTION:
+        if row[ROW_KIND_AT] == ExportRowKind.FUNCTION:
             named = max(named, row)  # Prefers one that is marked as spread.
-        elif row[0] == ExportRowKind.SYSTEM:
+        elif row[ROW_KIND_AT] == ExportRowKind.SYSTEM:
             named = min(named or row, row)  # Of the cursors of a stream, the one that is behind.
-        elif row[0] == ExportRowKind.RUN:
-            readings = readings + 1 if parts and parts[0][1:5] == row[1:5] else 1
+        elif row[ROW_KIND_AT] == ExportRowKind.RUN:
+            head = slice(ROW_NAMESPACE_AT, PART_FIELDS_AT)
+            readings = readings + 1 if parts and parts[0][head] == row[head] else 1
             if readings > _READINGS_MAX:
-                run = format_id(cast(bytes, row[4]))
+                run = format_id(cast(bytes, row[PART_RUN_AT]))
                 raise UnavailableError(
                     f"run {run} is too large for one request, and restarted with continue_as_new "
                     f"during each of {_READINGS_MAX} attempts to read it: run `flo run pause "
@@ -102,7 +106,7 @@ async def _functions_and_runs(rows: AsyncGenerator[Row, None]) -> AsyncGenerator
             parts = [row]
         else:
             parts.append(row)
-            if row[0] == ExportRowKind.RUN_INPUT:
+            if row[ROW_KIND_AT] == ExportRowKind.RUN_INPUT:
                 yield parts
     if named:
         yield [named]

@@ -25,7 +25,11 @@ from flo.wire.messages.export import (
     IMPORT_FINISH,
     IMPORT_REPLACE,
     KEYS,
+    NUMBERED_ROW_AT,
     REFUSED,
+    ROW_KIND_AT,
+    ROW_NAMES_END,
+    ROW_NAMESPACE_AT,
     RUNS,
     SECTIONS,
     STREAMS,
@@ -36,6 +40,7 @@ from flo.wire.messages.export import (
     Numbered,
     Row,
 )
+from flo.wire.messages.export_runs import FUNCTION_SPREAD_AT
 from flo.wire.messages.run_ids import derived_id, slot_of_id
 from flo.wire.routing import partition_of_slot, slot_of, stream_home
 
@@ -105,7 +110,7 @@ class _ImportJob:
     async def add(self, rows: list[Row]) -> None:
         """Adds the rows of the next object. Raises FloError, also for earlier rows."""
         row = rows[0]
-        phase = max(STREAMS, SECTIONS[cast(int, row[0])])
+        phase = max(STREAMS, SECTIONS[cast(int, row[ROW_KIND_AT])])
         if phase != self._phase:
             # A run may be taken at once, and must find the data and functions of all partitions.
             await self.flush()
@@ -137,12 +142,12 @@ class _ImportJob:
         is_endpoint = bool(home and key == endpoint_key(home))
         if is_endpoint or key == (trigger_key(home) if home else CURSOR):
             entry = TriggerRegistryEntry(namespace, home or b"", is_endpoint).key
-            self._registry.append((row[0], ENGINE, entry, 0, value if home else b""))
+            self._registry.append((row[ROW_KIND_AT], ENGINE, entry, 0, value if home else b""))
 
     async def _add_function(self, row: Row) -> None:
         lanes = [self._lanes[self._home_of(row)]]
-        if row[3]:
-            self._spread.add(row[1:3])
+        if row[FUNCTION_SPREAD_AT]:
+            self._spread.add(row[ROW_NAMESPACE_AT:ROW_NAMES_END])
             lanes = self._lanes
         for lane in lanes:
             await lane.add((0, row))
@@ -165,12 +170,12 @@ class _ImportJob:
             self._count(last, REFUSED, why)
 
     def _home_of(self, row: Row) -> int:
-        namespace, name = cast("tuple[bytes, bytes]", row[1:3])
-        home = home_of(name) or b"" if row[0] == ExportRowKind.SYSTEM else name
+        namespace, name = cast("tuple[bytes, bytes]", row[ROW_NAMESPACE_AT:ROW_NAMES_END])
+        home = home_of(name) or b"" if row[ROW_KIND_AT] == ExportRowKind.SYSTEM else name
         return self._caller.partition_of(namespace, home)
 
     async def _add_data(self, row: Row) -> None:
-        kind, namespace, name = cast(_Name, row[:3])
+        kind, namespace, name = cast(_Name, row[:ROW_NAMES_END])
         section = SECTIONS[kind]
         of = (section, namespace, name)
         # A key that became a collection during the export may have versions before its elements.
@@ -212,10 +217,10 @@ class _ImportJob:
         async with self._sending:
             imported = await self.send(partition, tuple(rows), self._flags)
         for (_, row), outcome in zip(rows, imported.outcomes, strict=True):
-            section = SECTIONS[cast(int, row[0])]
-            if row[0] == ExportRowKind.RUN_INPUT:
+            section = SECTIONS[cast(int, row[ROW_KIND_AT])]
+            if row[ROW_KIND_AT] == ExportRowKind.RUN_INPUT:
                 self._count(row, outcome, _RUN_REFUSED)
-            elif section == SYSTEM and row[1] == ENGINE:
+            elif section == SYSTEM and row[ROW_NAMESPACE_AT] == ENGINE:
                 continue  # No object of the file.
             elif section < FUNCTIONS or (section < RUNS and self._home_of(row) == partition):
                 why = "exists already" if outcome == EXISTS else "conflicts with existing data"
@@ -230,7 +235,7 @@ class _ImportJob:
         self, partition: int, rows: tuple[Numbered, ...], flags: int
     ) -> ImportRowsResult:
         request = ImportRows(partition, self._source, flags, rows)
-        is_large = len(rows) == 1 and _bytes_of(rows[0][1]) > _LARGE_ROW_BYTES
+        is_large = len(rows) == 1 and _bytes_of(rows[0][NUMBERED_ROW_AT]) > _LARGE_ROW_BYTES
         timeout_ms = max(_LARGE_ROW_MS, self._caller.timeout_ms) if is_large else None
         call = self._caller.call(request, partition=partition, is_write=True, timeout_ms=timeout_ms)
         return cast(ImportRowsResult, await call)

@@ -14,8 +14,23 @@ from typing import TypeAlias, cast
 from flo.exceptions import FloError
 from flo.wire.admin.export import pack_rows, unpack_rows
 from flo.wire.messages.engine_terms import WORKFLOW, home_of
-from flo.wire.messages.export import RUNS, SECTIONS, ExportRowKind, Place, Row
-from flo.wire.messages.export_runs import KEPT_MESSAGES_MAX, AssembledExportedRun
+from flo.wire.messages.export import (
+    ROW_KIND_AT,
+    ROW_NAME_AT,
+    ROW_NAMES_END,
+    ROW_NAMESPACE_AT,
+    RUNS,
+    SECTIONS,
+    ExportRowKind,
+    Place,
+    Row,
+)
+from flo.wire.messages.export_runs import (
+    FUNCTION_SPREAD_AT,
+    KEPT_MESSAGES_MAX,
+    PART_FIELDS_AT,
+    AssembledExportedRun,
+)
 from flo.wire.run_terms import RunState, StepKind, StepStatus
 
 _MEMORY_BYTES = 16 << 20
@@ -28,8 +43,8 @@ Order: TypeAlias = tuple[int, Row]
 
 def order_of(row: Place) -> Order:
     """Sorts by section, namespace and name. The runs of a function may be in several partitions."""
-    section = SECTIONS[cast(int, row[0])]
-    return section, row[1 : 5 if section == RUNS else 3]
+    section = SECTIONS[cast(int, row[ROW_KIND_AT])]
+    return section, row[ROW_NAMESPACE_AT : PART_FIELDS_AT if section == RUNS else ROW_NAMES_END]
 
 
 class FirstReading:
@@ -62,7 +77,7 @@ class FirstReading:
                 is_new = order_of(first[0]) != order
                 yield first if is_new else _updated(first, later)
                 home, first = _home(first), self._next()
-            if is_new and later[0][0] == ExportRowKind.RUN:
+            if is_new and later[0][ROW_KIND_AT] == ExportRowKind.RUN:
                 if not _is_called_again(later):
                     yield _as_started(later)
             elif is_new and (_home(later) is None or _home(later) not in (home, _home(first))):
@@ -100,7 +115,9 @@ def _home(parts: Parts) -> tuple[object, bytes | None] | None:
 def _is_of_workflow(row: Row) -> bool:
     """Whether a function or system key defines a workflow. That is taken from the second reading,
     since new runs need the revision with which they have started."""
-    return row[0] != ExportRowKind.RUN and cast(bytes, row[2]).startswith(WORKFLOW)
+    return row[ROW_KIND_AT] != ExportRowKind.RUN and cast(bytes, row[ROW_NAME_AT]).startswith(
+        WORKFLOW
+    )
 
 
 def _updated(first: Parts, later: Parts) -> Parts:
@@ -108,9 +125,10 @@ def _updated(first: Parts, later: Parts) -> Parts:
     row = first[0]
     if _is_of_workflow(row):
         return later
-    if row[0] == ExportRowKind.FUNCTION:
-        return [(*row[:3], row[3] or later[0][3], *row[4:])]  # New runs may need it to be spread.
-    if row[0] == ExportRowKind.SYSTEM or first == later:
+    if row[ROW_KIND_AT] == ExportRowKind.FUNCTION:
+        at = FUNCTION_SPREAD_AT  # New runs may need it to be spread.
+        return [(*row[:at], row[at] or later[0][at], *row[at + 1 :])]
+    if row[ROW_KIND_AT] == ExportRowKind.SYSTEM or first == later:
         return first
     old, new = AssembledExportedRun(first), AssembledExportedRun(later)
     if old.head.ended_ms:
@@ -121,7 +139,9 @@ def _updated(first: Parts, later: Parts) -> Parts:
     for message in _messages(new):
         known[message] -= 1
         if known[message] < 0:
-            arrived.append((int(ExportRowKind.RUN_MESSAGE), *row[1:5], *message))
+            arrived.append(
+                (int(ExportRowKind.RUN_MESSAGE), *row[ROW_NAMESPACE_AT:PART_FIELDS_AT], *message)
+            )
     # An import gives them to open waits. The last part has their idempotency keys.
     room = max(0, KEPT_MESSAGES_MAX - len(old.messages))
     return [*first[:-1], *arrived[:room], (later if is_same_round else first)[-1]]

@@ -36,7 +36,15 @@ from flo.wire.limits import (
     U64_MAX,
 )
 from flo.wire.messages.access import ADMIN
-from flo.wire.messages.export import ENTRY_LEASED, ENTRY_PARKED, ExportRowKind
+from flo.wire.messages.export import (
+    ENTRY_LEASED,
+    ENTRY_PARKED,
+    PENDING_DEAD_AT,
+    PENDING_EXCUSED_COUNT_AT,
+    PENDING_ID_AT,
+    PENDING_STATE_AT,
+    ExportRowKind,
+)
 from flo.wire.routing import stream_home
 
 if TYPE_CHECKING:
@@ -104,13 +112,15 @@ async def _pending(
             return found, None
         rows, place = await rows_after(request.client, name, stream_home(name), place, size)
         for row in rows:
-            if row[:4] != head:
+            if row[:PENDING_ID_AT] != head:
                 return found, None
             if len(found) == limit:
                 return found, last
-            last = str(StreamID(*row[4]))
-            state, due_ms, count, delivered_ms, consumer = row[5:10]
-            is_dead = len(row) > 12 and row[12]
+            last = str(StreamID(*row[PENDING_ID_AT]))
+            state, due_ms, count, delivered_ms, consumer = row[
+                PENDING_STATE_AT:PENDING_EXCUSED_COUNT_AT
+            ]
+            is_dead = len(row) > PENDING_DEAD_AT and row[PENDING_DEAD_AT]
             if state != ENTRY_PARKED and not is_dead:
                 who = {"id": last, "consumer": decode_key(consumer), "delivery_count": count}
                 times = {"delivered_ms": delivered_ms, "due_ms": due_ms}

@@ -38,7 +38,12 @@ from flo.wire.limits import (
     U64_MAX,
 )
 from flo.wire.messages.access import ADMIN
-from flo.wire.messages.export import ExportRowKind
+from flo.wire.messages.export import (
+    QUEUE_FIRST_PAUSE_MS_AT,
+    QUEUE_VISIBILITY_MS_AT,
+    ROW_NAMES_END,
+    ExportRowKind,
+)
 
 _DETAILS_AT_ONCE = 16
 _LEASE = DurationInput(LEASE_MS_MAX, least_ms=1)
@@ -96,9 +101,9 @@ async def _details(client: FloClient, info: QueueInfo) -> Document:
     rows, _ = await rows_after(
         client, name, name, (ExportRowKind.QUEUE.value, namespace, name[:-1]), 1
     )
-    if not rows or rows[0][:3] != (ExportRowKind.QUEUE, namespace, name):
+    if not rows or rows[0][:ROW_NAMES_END] != (ExportRowKind.QUEUE, namespace, name):
         return {}
-    visibility_ms, max_attempts, last_seq = rows[0][4:7]
+    visibility_ms, max_attempts, last_seq = rows[0][QUEUE_VISIBILITY_MS_AT:QUEUE_FIRST_PAUSE_MS_AT]
     first = (await client.queue.peek(info.name)).messages if info.ready else []
     return {
         "last_seq": last_seq,

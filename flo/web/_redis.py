@@ -143,7 +143,8 @@ async def _describe(request: Request, keys: Sequence[bytes]) -> list[Document]:
     """Those of the keys that still exist."""
     database = request.names[0]
     facts = await run(request, database, [(ask, key) for key in keys for ask in ("TYPE", "PTTL")])
-    rows = [row for row in zip(keys, facts[::2], facts[1::2], strict=True) if row[1] != b"none"]
+    described = zip(keys, facts[::2], facts[1::2], strict=True)
+    rows = [(key, kind, ttl) for key, kind, ttl in described if kind != b"none"]
     asks = [(_SIZES[kind.decode()], key) for key, kind, _ in rows]
     sizes = await run(request, database, asks)
     return [

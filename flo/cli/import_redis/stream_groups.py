@@ -78,7 +78,7 @@ def _pending(
     cursor = 0
     while True:
         page = _ask(server, key, "XPENDING", key.name, group, id_at(cursor), "+", COUNT)
-        entries = server.send([("XRANGE", key.name, row[0], row[0]) for row in page])
+        entries = server.send([("XRANGE", key.name, of, of) for of, _, _, _ in page])
         yield [
             _CommandTemplate(
                 ("XCLAIM",), (group, holder, 0, of, "RETRYCOUNT", count, "FORCE", "JUSTID"), idle

@@ -71,9 +71,11 @@ async def _window(
         if isinstance(step, list):
             for record in reversed(step):
                 yield record
-        elif step[0] < step[1] and (page := await log.read(*step)):
-            middle = _middle(page[-1].id, step[1])
-            todo += [list(page), (page[-1].id, middle), (middle, step[1])]
+            continue
+        low, high = step
+        if low < high and (page := await log.read(low, high)):
+            middle = _middle(page[-1].id, high)
+            todo += [list(page), (page[-1].id, middle), (middle, high)]
 
 
 def _middle(low: StreamId, high: StreamId) -> StreamId:

@@ -111,10 +111,12 @@ class StepFingerprints:
 
     def get(self, number: int) -> StepFingerprint | None:
         row = self._rows[number * _SIZE : (number + 1) * _SIZE]
-        if len(row) < _SIZE or not 0 < row[0] < len(self._names) + 2:
+        name_number = row[0] if len(row) == _SIZE else 0
+        if not 0 < name_number < len(self._names) + 2:
             return None
         return build(
-            StepFingerprint, (self._names[row[0] - 2] if row[0] > 1 else b"", bytes(row[1:]))
+            StepFingerprint,
+            (self._names[name_number - 2] if name_number > 1 else b"", bytes(row[1:])),
         )
 
     def argument_digests(self, number: int) -> bytes:

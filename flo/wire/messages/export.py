@@ -102,6 +102,8 @@ Field: TypeAlias = (
 Row: TypeAlias = "tuple[Field, ...]"
 Place: TypeAlias = "tuple[Field, ...]"
 """The first fields of a row; empty for the start."""
+QUEUE_VISIBILITY_MS_AT: Final = 4
+PENDING_DEAD_AT: Final = 12
 
 # Indexes in all rows and places, then in the rows of each kind.
 ROW_KIND_AT: Final = 0
