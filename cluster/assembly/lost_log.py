@@ -17,6 +17,7 @@ from cluster.control.quarantine import is_interrupted, set_aside
 from cluster.control.spare_files import restore_from_spares
 from cluster.errors import LogLostError, StartError
 from cluster.repair.recoverability import can_be_repaired
+from cluster.storage.lmdb_format import format_problem
 from cluster.storage.sealed_files import DataDirectoryError, is_damaged
 from cluster.upkeep.damage import state_folder
 
@@ -28,6 +29,8 @@ logger = logging.getLogger("flo.node")
 
 def prepare_directory(data_dir: Path) -> None:
     """Call it before anything reads the directory. Raises StartError."""
+    if problem := format_problem(data_dir):
+        raise StartError(problem)
     try:
         restore_from_spares(data_dir)
         if is_interrupted(data_dir):

@@ -12,6 +12,7 @@ from cluster.partition.replica import Replica
 from cluster.restore.states import ScratchPartitionStores, plain_errors
 from cluster.state.errors import CorruptState, UnknownCommand
 from cluster.storage.copy_check import check_copy
+from cluster.storage.lmdb_format import format_problem
 from cluster.storage.records import RaftLogEntry
 from flo._backup.files import (
     Advance,
@@ -88,7 +89,9 @@ def replay(
 
 
 def check_snapshot(path: Path, advance: Advance) -> None:
-    """Checks its pages and rows. Raises DamagedError."""
+    """Checks its pages and rows. Raises DamagedError, or BackupError for an unknown format."""
+    if problem := format_problem(path):
+        raise BackupError(problem)
     try:
         _check_mapped(path, lambda: advance(0))
     except FileNotFoundError as error:

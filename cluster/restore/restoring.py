@@ -28,8 +28,9 @@ from cluster.restore.states import ScratchPartitionStores, plain_errors
 from cluster.restore.workers import default_count
 from cluster.state.fields import ROW_KEY_AT
 from cluster.storage.files import NO_SPACE
+from cluster.storage.lmdb_format import format_problem
 from cluster.util.addresses import Address, Member
-from flo._backup.files import Advance
+from flo._backup.files import Advance, BackupError
 from flo._backup.manifests import read_manifest, time_of
 from flo._backup.sets import chain_to, choose, names_in
 from flo._util.display import moment
@@ -91,6 +92,9 @@ class RestoreReport(NamedTuple):
 def restore(request: RestoreRequest, stage: Stage, warn: Callable[[str], None]) -> RestoreReport:
     """Raises RequestError before anything is written, BackupError and OSError."""
     kind = _NodeDirectorySource if _check(request) else _BackupSource
+    for path in request.sources:
+        if problem := format_problem(path):
+            raise BackupError(problem)
     with _advising(), ExitStack() as stack:
         source = kind(request, stack, warn)
         staging = stack.enter_context(StagingDirectory(request.data_dir, request.folders.values()))
