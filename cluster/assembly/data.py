@@ -12,7 +12,7 @@ initialized                  the write-ahead log has existed: if it is missing, 
 crash                        the stack of a crash (`cluster/storage/crash_file.py`)
 log.marks                    how far it has been synced (`cluster/storage/log_marks.py`)
 *.spare.json                 copies (`cluster/control/spare_files.py`)
-damaged-N/, set-aside.json   data that had lost entries (`cluster/control/quarantine.py`)
+damaged-N/, set-aside.json   data that had lost entries (`cluster/repair/node_quarantine.py`)
 wal/                         the log of all partitions
 state/NNNN/                  the LMDB state of partition NNNN; 65535 is the control partition
 snapshots/NNNN/              its snapshot, if it has one (`cluster/storage/snapshots.py`)
@@ -32,6 +32,7 @@ import lmdb
 from cluster.assembly.bootstrap import RESTORING as RESTORING
 from cluster.assembly.bootstrap import open_directory
 from cluster.control.directory_files import INITIALIZED as INITIALIZED
+from cluster.control.directory_files import state_folder
 from cluster.control.document import founding_document
 from cluster.control.key_file import load_keys, store_keys
 from cluster.control.keyring import Keyring
@@ -67,7 +68,6 @@ from cluster.storage.trust import (
 from cluster.storage.wal import Wal
 from cluster.storage.wal_errors import WalDamaged
 from cluster.storage.wal_format import segment_sequence
-from cluster.upkeep.damage import state_folder
 from cluster.upkeep.watermarks import fitted
 from cluster.util.address_space import growth_bytes
 from flo._util.system import read_boot_id

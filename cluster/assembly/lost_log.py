@@ -12,14 +12,14 @@ from cluster.control.directory_files import (
     PEERS_FILE,
     is_founded,
     read_founding_file,
+    state_folder,
 )
-from cluster.control.quarantine import is_interrupted, set_aside
 from cluster.control.spare_files import restore_from_spares
 from cluster.errors import LogLostError, StartError
+from cluster.repair.node_quarantine import is_interrupted, set_aside
 from cluster.repair.recoverability import can_be_repaired
 from cluster.storage.lmdb_format import format_problem
 from cluster.storage.sealed_files import DataDirectoryError, is_damaged
-from cluster.upkeep.damage import state_folder
 
 if TYPE_CHECKING:
     from cluster.config.node import NodeConfig

@@ -116,6 +116,11 @@ class JoiningNodeDirectory:
         unlock_directory(self._lock_fd)
 
 
+def state_folder(data_dir: Path, partition: int) -> Path:
+    """The folder with the state of a partition."""
+    return data_dir / "state" / f"{partition:04d}"
+
+
 def is_founded(directory: Path) -> bool:
     return os.path.lexists(directory / FOUNDING_FILE)
 

@@ -7,11 +7,11 @@ from math import ceil
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from cluster.backup.quarantine import set_aside_bytes
-from cluster.control.quarantine import damaged_folders
 from cluster.findings.disks import SLOW_SYNC_S
 from cluster.gate.counts import BOUNDS_S
 from cluster.partition.status import ReplicaStatus
+from cluster.repair.node_quarantine import damaged_folders
+from cluster.repair.state_quarantine import set_aside_bytes
 from cluster.storage.files import free_bytes
 from cluster.storage.lmdb_store import LmdbStore
 from cluster.upkeep.space import space_of

@@ -6,10 +6,10 @@ import shlex
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
+from cluster.control.directory_files import state_folder
 from cluster.partition.status import ReplicaStatus
 from cluster.repair.rules import can_spare_voter
 from cluster.storage.wal_errors import WalDamaged
-from cluster.upkeep.damage import state_folder
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping

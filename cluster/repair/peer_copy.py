@@ -11,9 +11,9 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
 
-from cluster.backup.quarantine import mark, read_mark, set_aside, unmark
 from cluster.partition.status import ReplicaStatus, StopCause
 from cluster.repair import rules
+from cluster.repair.state_quarantine import mark, read_mark, set_aside, unmark
 from cluster.storage.files import SyncFailed
 from cluster.storage.snapshots import SnapshotInfo
 from flo.wire.messages.backup import SnapshotRead, SnapshotTake

@@ -9,13 +9,13 @@ from cluster.control.directory_files import (
     founding_of,
     read_founding_file,
     read_members,
+    state_folder,
 )
 from cluster.control.document import CONTROL, founding_document
 from cluster.repair import rules
 from cluster.repair.advice import PeerReplicaAvailability
 from cluster.repair.rules import Action
 from cluster.storage.sealed_files import DataDirectoryError
-from cluster.upkeep.damage import state_folder
 
 if TYPE_CHECKING:
     from cluster.config.node import NodeConfig

@@ -4,10 +4,11 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from cluster.backup.quarantine import read_mark
+from cluster.control.directory_files import state_folder
 from cluster.control.topology import CONTROL
 from cluster.partition.replica import Replica
 from cluster.raft.configuration import FOUNDING, ReplicaId, decode_configuration
+from cluster.repair.state_quarantine import read_mark
 from cluster.restore.node_files import NodeFiles
 from cluster.restore.replay import BATCH_BYTES, check_snapshot
 from cluster.restore.states import ScratchPartitionStores
@@ -17,7 +18,6 @@ from cluster.storage.records import RaftLogEntry
 from cluster.storage.trust import killed_by
 from cluster.storage.wal import Wal
 from cluster.storage.wal_errors import WalDamaged
-from cluster.upkeep.damage import state_folder
 from flo._backup.files import BackupError, DamagedError, quiet, verified_blocks
 from flo._util.system import read_boot_id
 

@@ -12,9 +12,9 @@ from cluster.config.machine import member_directories
 from cluster.control.bootstrap_config import BootstrapParameters
 from cluster.control.directory_files import is_founded
 from cluster.control.placement import PlacementError, effective_replication
-from cluster.control.quarantine import damaged_folders
 from cluster.primitives.kv import keyspace
 from cluster.primitives.kv.system import system_namespace
+from cluster.repair.node_quarantine import damaged_folders
 from cluster.restore.directories import write_directories
 from cluster.restore.dropped import DroppedLogTail
 from cluster.restore.node_copies import NodeDirectoryRestorer, PartitionCopyLogEnd

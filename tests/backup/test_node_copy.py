@@ -7,11 +7,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from cluster.backup.quarantine import mark
 from cluster.control.data_directory import read_founding
 from cluster.control.topology import CONTROL
 from cluster.primitives.runs.layouts import DELIVER
 from cluster.primitives.runs.posts import read_batch, read_count
+from cluster.repair.state_quarantine import mark
 from cluster.state.store import Table
 from cluster.storage.lmdb_store import LmdbStore
 from cluster.storage.sealed_files import LEVEL_FORMAT, read_sealed, write_sealed

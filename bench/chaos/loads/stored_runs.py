@@ -9,13 +9,13 @@ from bench.chaos.histories.explain import Violation
 from bench.chaos.loads.run_audit import audit
 from bench.chaos.rounds import InconclusiveRun
 from bench.chaos.waiting import eventually
+from cluster.control.directory_files import state_folder
 from cluster.primitives.runs import rows
 from cluster.primitives.runs.record import Run
 from cluster.state.checksum import unseal
 from cluster.state.packing import unpack
 from cluster.state.store import Table
 from cluster.storage.lmdb_store import read_copy
-from cluster.upkeep.damage import state_folder
 from flo import FloClient
 from flo.functions.run_types import STATES, State
 

@@ -4,12 +4,12 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 
+from cluster.control.directory_files import state_folder
 from cluster.restore.node_files import NodeFiles
 from cluster.restore.node_replica import OfflineReplicaReader
 from cluster.restore.salvage.partitions import SalvageResult, SalvageSource, salvage
 from cluster.restore.states import ScratchPartitionStores
 from cluster.storage.records import RaftLogEntry
-from cluster.upkeep.damage import state_folder
 from flo._backup.files import Advance, BackupError
 
 

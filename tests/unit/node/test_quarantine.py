@@ -9,8 +9,8 @@ from itertools import count
 import pytest
 
 from cluster.assembly.lost_log import open_data
-from cluster.control.quarantine import set_aside
 from cluster.errors import LogLostError, StartError
+from cluster.repair.node_quarantine import set_aside
 from cluster.storage.records import NOOP_KIND
 from cluster.storage.sealed_files import DataDirectoryError
 from tests.integration.nodes_here import LIMITS, WAL

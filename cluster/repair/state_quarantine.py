@@ -11,9 +11,9 @@ import re
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
+from cluster.control.directory_files import state_folder
 from cluster.storage.files import sync_path
 from cluster.storage.freeing import delete_file
-from cluster.upkeep.damage import state_folder
 
 if TYPE_CHECKING:
     from pathlib import Path
