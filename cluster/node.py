@@ -513,7 +513,7 @@ class NodeCore:
             engine_failures=engine.failures,
             engine_ending=engine.ending,
         )
-        self._reports.hurry()
+        self._reports.report_now()
 
     async def _stop_engine(self) -> None:
         if self.engine is not None:

@@ -395,9 +395,9 @@ class ClockedNode:
         await asyncio.gather(
             *(gateway.write(RunTouch(gateway.namespace, at, b"", ()), at) for at in partitions)
         )
-        runs = [run for each in partitions.values() for run in each.look(_unfinished) or ()]
+        runs = [run for each in partitions.values() for run in each.read_applied(_unfinished) or ()]
         return runs, was_busy(self._running._core.engine) or any(
-            each.replica.timers_due_ms <= now_ms or each.look(_awaits_delivery)
+            each.replica.timers_due_ms <= now_ms or each.read_applied(_awaits_delivery)
             for each in partitions.values()
         )
 

@@ -228,7 +228,7 @@ class InstrumentedCluster:
         """Makes all nodes store their applied changes, as they do from time to time."""
         for node in self._world.nodes.values():
             for partition in node.partitions.values():
-                partition.store()
+                partition.flush()
 
     def _step_on(self) -> None:
         self._steps += 1

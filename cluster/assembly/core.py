@@ -411,7 +411,7 @@ class NodeAssembly:
         partition.refuse_new = self.upgrade.refuse_new
         partition.on_snapshot = self.installer.snapshot_received
         if partition.partition_id != CONTROL:
-            look = partial(self.outbox_relay.look_at, partition.partition_id)
+            look = partial(self.outbox_relay.deliver_from, partition.partition_id)
             partition.waiting.watchers[POSTED] = look
             KeyspaceEventPublisher(self._handler.broadcast, self._config.redis_databases).connect(
                 partition
@@ -425,7 +425,7 @@ class NodeAssembly:
             self.members.reconfiguration.hurry()
         self.dispatcher.leader_changed(partition, leader)
         if partition != CONTROL:
-            self.outbox_relay.look_at(partition)
+            self.outbox_relay.deliver_from(partition)
 
     # --- ReplicaHost, for compaction and repair ---
 
@@ -489,7 +489,7 @@ class NodeAssembly:
         """Begins to watch the free space; simulations have no disk to measure."""
         reports, wal = self._handler.reports, self._data.wal
         self.reserve = DiskReserve(self._config, self, wal, reports, clock=self._clock)
-        self.reserve.look()
+        self.reserve.check()
 
     @property
     def waiting_bytes(self) -> int:

@@ -516,7 +516,7 @@ class OpenNodeStorage:
                 store.read_ahead.member_count = self.config.member_count
                 replica = Replica(store, machine, read_ahead=store.read_ahead)
                 if has_checkpoint(path):
-                    store.checkpoints.index = replica.stored_index
+                    store.checkpoints.index = replica.flushed_index
                 return replica
         except CorruptState as error:
             raise CorruptState(f"partition {number}, {path / 'data.mdb'}: {error}") from error

@@ -333,7 +333,7 @@ class NodeDescription:
 
     def _replica(self, number: int, *, digest: bool) -> dict[str, object]:
         partition, replica = self._partitions[number], self._row(number)
-        replica["posts"] = partition.look_roughly(read_count)
+        replica["posts"] = partition.read_flushed(read_count)
         if digest:
             replica["digest"] = partition.digest()
         return replica

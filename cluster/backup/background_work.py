@@ -38,7 +38,7 @@ class BackgroundWork(Generic[_T]):
             self._result = result or None
 
         self._until, slices = until, self._slices
-        is_done = slices.resume() if slices.is_resting else slices.start(work)
+        is_done = slices.resume() if slices.is_suspended else slices.start(work)
         return self._result if is_done else None
 
     def drop(self) -> None:

@@ -107,7 +107,7 @@ class BackupService:
         """As this node's replica of the control partition knows it."""
         control = self._groups.get(CONTROL)
         read = partial(read_last_cut, self._topology.cluster_id)
-        return (None if control is None else control.look(read)) or LastRestorePoint()
+        return (None if control is None else control.read_applied(read)) or LastRestorePoint()
 
     def tick(self) -> None:
         self._holds.tick()

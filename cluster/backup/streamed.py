@@ -23,7 +23,7 @@ class _SnapshotStream:
     def __init__(self, partition: Partition, state: PinnedLmdbSnapshot, term: int) -> None:
         self.partition = partition
         self.state = state
-        self.index, self.term = partition.replica.stored_index, term
+        self.index, self.term = partition.replica.flushed_index, term
         self.measured = state.measure()
         self.info: SnapshotInfo | None = None
         self.offset, self.piece = 0, b""
@@ -93,9 +93,9 @@ class StreamedSnapshots:
 
     def _begin(self, partition: Partition, least: int) -> _SnapshotStream | None:
         replica = partition.replica
-        if replica.stored_index < least or replica.sliced is not None:
-            partition.store()
-        store, index = replica.backing, replica.stored_index
+        if replica.flushed_index < least or replica.sliced is not None:
+            partition.flush()
+        store, index = replica.backing, replica.flushed_index
         term = self._wal.group(partition.partition_id).term_at(index)
         if (
             partition.is_stopped

@@ -141,7 +141,7 @@ class RangeDigests:
             done(no_digest(LATE, "the replica is busy applying later log entries"))
             return
         else:
-            partition.look(lambda _: replica.pin(work.hashing.yield_points))
+            partition.read_applied(lambda _: replica.pin(work.hashing.yield_points))
         self._works[asked.partition] = work
         self._schedule()
 

@@ -145,7 +145,7 @@ class ReplicaManager:
         is_alone = self._data.is_new and not partition.group.members.peers
         is_empty = not partition.commands_applied and partition.is_idle
         if is_alone and not is_empty and partition.partition_id == CONTROL:
-            return partition.look(is_only_row) is True
+            return partition.read_applied(is_only_row) is True
         return is_alone and is_empty
 
     def _has_left(self, number: int, partition: Partition) -> bool:

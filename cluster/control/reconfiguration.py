@@ -117,7 +117,7 @@ class ReplicaReconfiguration:
             return False
         current = members.current
         return current == topology.configurations[number] and all(
-            followers.number_of(each.node) == each.number
+            followers.replica_number_of(each.node) == each.number
             for each in current.voters + current.learners
             if each.node in members.linked
         )
@@ -191,7 +191,7 @@ def _goal(
     current, own = group.members.current, group.members.own
     numbers = {each.node: each.number for each in current.voters + current.learners}
     for node in placement.nodes:
-        number = own.number if node == own.node else group.followers.number_of(node)
+        number = own.number if node == own.node else group.followers.replica_number_of(node)
         if number != UNKNOWN:
             numbers[node] = number
     replicas = tuple([ReplicaId(at, numbers[at]) for at in placement.nodes if at in numbers])
@@ -210,10 +210,12 @@ def _needs_every_disk(
 def _answering(group: RaftGroup) -> set[ReplicaId]:
     current, followers = group.members.current, group.followers
     named = current.voters + current.learners
-    others = {each for each in named if followers.number_of(each.node) == each.number}
+    others = {each for each in named if followers.replica_number_of(each.node) == each.number}
     return others | {group.members.own}
 
 
 def _has_caught_up(group: RaftGroup, replica: ReplicaId, mark: int) -> bool:
-    has_entry = group.followers.acked(replica.node) >= group.members.current.entry
-    return replica == group.members.own or (has_entry and group.level_of(replica.node) >= mark)
+    has_entry = group.followers.match_index(replica.node) >= group.members.current.entry
+    return replica == group.members.own or (
+        has_entry and group.applied_index_of(replica.node) >= mark
+    )

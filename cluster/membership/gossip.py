@@ -35,19 +35,24 @@ class PeerGossip:
         topology = self._topology
         known = {**topology.told_addresses, topology.node_id: topology.own_peer_addresses}
         rows = [[node_id, [str(each) for each in known[node_id]]] for node_id in sorted(known)]
-        return [NEWS, self._clock.wall_ms(), rows, self._timing.tell(self._clock.monotonic())]
+        return [
+            NEWS,
+            self._clock.wall_ms(),
+            rows,
+            self._timing.encode_report(self._clock.monotonic()),
+        ]
 
     def hear(self, teller: "NodeId", message: list[object]) -> None:
         """Takes the message of a peer. Raises MalformedMessageError."""
         match message:
             case [_, int(wall_ms), list(rows), *_]:
-                self._clocks.heard(teller, wall_ms)
+                self._clocks.add_sample(teller, wall_ms)
                 for row in cast("list[object]", rows):
                     node_id, addresses = _row(row)
                     self._topology.learn_peer_addresses(node_id, addresses, teller)
                 if len(message) > 3:
                     own, now = self._topology.node_id, self._clock.monotonic()
-                    self._timing.hear(teller, own, message[3], now)
+                    self._timing.receive_report(teller, own, message[3], now)
             case _:
                 raise MalformedMessageError("malformed membership gossip message")
 

@@ -171,7 +171,7 @@ class LeaderBalancer:
         until it has applied its log. A replica with a full disk makes no progress, however close it
         is.
         """
-        level, last = partition.group.level_of(peer), partition.group.last_index
+        level, last = partition.group.applied_index_of(peer), partition.group.last_index
         expected, rose_at = self._level.get(number, (1, 0.0))
         if level == last or level >= expected:
             rose_at = now
@@ -215,6 +215,6 @@ class LeaderBalancer:
         peers = [peer for peer in peers if peer not in self.resting | self.draining] or peers
         peers = [peer for peer in peers if peer not in self.full] or peers
         if group.accepts_proposals and (ends_transactions or not len(partition.transactions)):
-            group.transfer_leadership(max(peers, key=group.level_of))
+            group.transfer_leadership(max(peers, key=group.applied_index_of))
             self._request_turn(partition.partition_id)
         return True

@@ -207,7 +207,7 @@ class NodePeerHandler:
         logger.error("node %d refuses this node: %s", node_id, refused.message)
 
     def on_messages(self, node_id: "NodeId", messages: "list[list[object]]") -> None:
-        self.node_heartbeats.heard(node_id, self._clock.monotonic())
+        self.node_heartbeats.note_contact(node_id, self._clock.monotonic())
         self.inbox.add(node_id, messages)
 
     # --- inside ---

@@ -55,7 +55,7 @@ class MembershipReconciler:
             return
         if control.replica.applied_index != self._read_at and not control.is_changing:
             self._read_at = control.replica.applied_index
-            row = control.look(read_document)
+            row = control.read_applied(read_document)
             if row is not None and row != self._row:
                 self._row = row
                 self._topology.adopt(decode_document(row))

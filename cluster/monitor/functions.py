@@ -111,7 +111,7 @@ class FunctionMonitor:
             partition = self._partitions.get(number)
             last: bytes | None = None
             if partition is not None and partition.group.is_leader and partition.group.is_ready:
-                last = partition.look_roughly(partial(self._read, number, portion))
+                last = partition.read_flushed(partial(self._read, number, portion))
             self._after = last or b""
             if not last:
                 self._left.pop()

@@ -108,7 +108,7 @@ class NodeMonitor:
         if self._told_version != self._sources.topology.version:
             # By an older report, a replica that has got its vote would seem to be lost.
             self._told_version = self._sources.topology.version
-            self._sources.reports.tell_soon()
+            self._sources.reports.report_soon()
         if not self._is_closed():
             self._work.tick(now)
         if now < self._next_look:
@@ -179,7 +179,7 @@ class NodeMonitor:
 
     def _tell_rest(self) -> None:
         self._parts.describe.vitals = self._parts.describe.vitals._replace(rests=True)
-        self._sources.reports.hurry()
+        self._sources.reports.report_now()
 
     # --- readiness ---
 

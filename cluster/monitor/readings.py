@@ -92,7 +92,7 @@ def read_partitions(sources: "MonitoredComponents", into: MetricValues) -> None:
             into.add("flo_state_bytes", labels, space.state_bytes)
             into.add("flo_state_live_bytes", labels, space.live_bytes)
         if leads:
-            into.add("flo_partition_posts", labels, partition.look_roughly(read_count) or 0)
+            into.add("flo_partition_posts", labels, partition.read_flushed(read_count) or 0)
             for node, (sent, size) in partition.transfer.sent.items():
                 into.add("flo_copy_progress_ratio", (*labels, str(node)), sent / max(size, 1))
     replicas = [each.replica for each in sources.parts.partitions.values()]

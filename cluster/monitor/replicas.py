@@ -187,7 +187,7 @@ class RebalanceStallMonitor:
             if own in placement.nodes and (
                 partition is None
                 or not partition.group.is_named
-                or (own in placement.voters and not partition.group.members.votes)
+                or (own in placement.voters and not partition.group.members.is_voter)
             ):
                 found.append(number)
         return found

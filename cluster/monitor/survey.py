@@ -173,6 +173,6 @@ class SizeScanner:
         if partition is None or self._is_stopping() or not partition.group.is_ready:
             return b""
         began = monotonic()
-        last = partition.look_roughly(partial(survey.read, partition, kind, after))
+        last = partition.read_flushed(partial(survey.read, partition, kind, after))
         survey.worked_s += monotonic() - began
         return last or b""

@@ -95,7 +95,7 @@ class WorkloadMonitor:
                 self._index = partition.group.applied_index
             if self._quiet.get(number) != self._index:
                 read = partial(scan.read, number, KINDS[self._kind], self._after, until)
-                self._after = partition.look_roughly(read) or b""
+                self._after = partition.read_flushed(read) or b""
                 if not self._after:
                     self._kind += 1
                 if self._kind < len(KINDS):

@@ -50,7 +50,7 @@ class WakeupTimer:
             return
         if partition.stamps.now_ms() < at_ms:
             self._set_opening(at_ms, topic, count)
-        elif partition.look_at_time(is_urgent=True):
+        elif partition.schedule_time_entry(is_urgent=True):
             partition.waiting.wake_early({topic: count})
             self._turns.request(partition)
 
@@ -58,14 +58,14 @@ class WakeupTimer:
         # Without blocked calls nobody would notice the delay; only a leader has any.
         if not self._is_set and len(self._partition.waiting) and self._left_ms() < SOON_MS:
             self._is_set = True
-            self._call_later(max(0, self._left_ms()) / 1000, self._ring)
+            self._call_later(max(0, self._left_ms()) / 1000, self._fire)
 
-    def _ring(self) -> None:
+    def _fire(self) -> None:
         self._is_set = False
         if self._left_ms() > 0:
             self._set()
         else:
-            self._partition.look_at_time()
+            self._partition.schedule_time_entry()
             self._turns.request(self._partition)
 
     def _left_ms(self) -> int:

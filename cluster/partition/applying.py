@@ -3,9 +3,9 @@
 import logging
 from typing import TYPE_CHECKING, Final
 
-from cluster.partition.replica import WHOLE_STORE_BYTES
+from cluster.partition.replica import WHOLE_FLUSH_BYTES
 from cluster.partition.slices import TimeSlicer
-from cluster.partition.storing import StorePace
+from cluster.partition.storing import FlushPace
 from cluster.state.errors import MapFull, StoreFull, StoreMerging
 from flo.wire.status import Reason
 
@@ -28,7 +28,7 @@ LARGE_ENTRY_BYTES = 16 << 20
 """A node applies and stores one entry at a time whose `MemoryMeter` is above this."""
 BUFFERED_BYTES_MAX = 40 << 20
 """After a store of more changes, LMDB's buffers are freed."""
-STORE_SLICE_S = 0.0015
+FLUSH_SLICE_S = 0.0015
 """Time for the rows of one slice of a store; their commit takes about as long."""
 _CHECKPOINT_WAIT_S: Final = 3.0
 _AGAIN_S: Final = 0.5
@@ -67,7 +67,7 @@ class EntryApplier:
     ) -> None:
         """`large_entries` is that of the node's `MemoryBudget`."""
         self._large_entries = [] if large_entries is None else large_entries
-        self.pace = StorePace()
+        self.pace = FlushPace()
         """Replaced by that of the node."""
         self._is_large = False
         self._has_buffers = False
@@ -78,19 +78,19 @@ class EntryApplier:
         self._clock = clock
         self._bytes_max = limits.apply_bytes_per_turn
         self._slices = TimeSlicer(clock, _FIRST_SLICES)
-        replica.yield_points.rest = self._rest
+        replica.yield_points.maybe_yield = self._maybe_yield
         self._entries: list[RaftLogEntry] = []
         self._results: list[list[Result]] = []
         self._until = 0.0
-        self._has_time = lambda: not self._slices.has_rested and clock.monotonic() < self._until
+        self._has_time = lambda: not self._slices.was_suspended and clock.monotonic() < self._until
         self._replay_end = log.last_index if log.last_index > replica.applied_index else 0
         """The last entry that the log had at the start; 0 once that index is applied."""
         replica.progress.note_replay(is_on=self._replay_end > 0)
         log.note_applied(replica.applied_index)
 
     @property
-    def is_resting(self) -> bool:
-        return self._slices.is_resting
+    def is_suspended(self) -> bool:
+        return self._slices.is_suspended
 
     @property
     def refusal(self) -> "Result":
@@ -100,26 +100,26 @@ class EntryApplier:
     @property
     def is_in_entry(self) -> bool:
         """Whether the suspended work is an entry, and not a long store."""
-        return self._slices.is_resting and bool(self._entries)
+        return self._slices.is_suspended and bool(self._entries)
 
     @property
     def has_long_work(self) -> bool:
         """Whether `run` has to continue with it in the next turn."""
-        return self._slices.is_resting or (self._replica.has_long_store and not self._must_wait)
+        return self._slices.is_suspended or (self._replica.has_long_flush and not self._must_wait)
 
     @property
-    def awaits_store(self) -> bool:
+    def awaits_flush(self) -> bool:
         """Whether to apply nothing in this turn, so that a store of any partition catches up."""
-        return self.pace.is_late and self._replica.unstored_bytes > WHOLE_STORE_BYTES
+        return self.pace.is_late and self._replica.unflushed_bytes > WHOLE_FLUSH_BYTES
 
     def run(self) -> "list[tuple[RaftLogEntry, list[Result]]]":
         """Applies as many committed entries as fit in a turn; returns them with their results. Long
         work comes first, and its entries are returned after its last slice."""
         slices = self._slices
-        if not slices.is_resting and not self._take_work():
+        if not slices.is_suspended and not self._take_work():
             return []
         try:
-            is_done = slices.resume() if slices.is_resting else slices.start(self._work)
+            is_done = slices.resume() if slices.is_suspended else slices.start(self._work)
         except StoreFull as error:
             # Nothing was applied; a later tick tries again.
             self._note_full(error)
@@ -127,7 +127,7 @@ class EntryApplier:
             return []
         if not is_done:
             return []
-        if self._is_large and not self._replica.has_long_store:
+        if self._is_large and not self._replica.has_long_flush:
             self._end_large()
         entries, results, self._entries, self._results = self._entries, self._results, [], []
         if self.disk_full:
@@ -145,7 +145,7 @@ class EntryApplier:
         self._slices.drop()
         self._end_large()
 
-    def _rest(self) -> None:
+    def _maybe_yield(self) -> None:
         slices = self._slices
         is_large = self._replica.yield_points.meter.nbytes > LARGE_ENTRY_BYTES
         if is_large and not self._is_large and slices.is_inside:
@@ -153,7 +153,7 @@ class EntryApplier:
             self._large_entries.append(self)
             while self._large_entries[0] is not self:
                 slices.pause()
-        slices.rest()
+        slices.maybe_yield()
 
     def _end_large(self) -> None:
         if self._is_large:
@@ -163,7 +163,7 @@ class EntryApplier:
     def _take_work(self) -> bool:
         if self._must_wait:
             return False
-        if self._replica.has_long_store:
+        if self._replica.has_long_flush:
             self._entries = []
             return True
         self._entries = self._group.take_committed(self._bytes_max)
@@ -173,21 +173,21 @@ class EntryApplier:
 
     def _work(self) -> None:
         entries, replica = self._entries, self._replica
-        replica.yield_points.meter.nbytes = 0 if entries else replica.unstored_bytes
+        replica.yield_points.meter.nbytes = 0 if entries else replica.unflushed_bytes
         if self.disk_full or not entries:
-            nbytes = replica.unstored_bytes
+            nbytes = replica.unflushed_bytes
             if nbytes > BUFFERED_BYTES_MAX:
                 self._has_buffers = True  # Also if the store raises.
             self._retried_at = self._clock.monotonic()
-            replica.store()
+            replica.flush()
             if nbytes > BUFFERED_BYTES_MAX:
                 self._await_checkpoint()
                 self._has_buffers = not replica.free_buffers()
         if entries:
-            nbytes, begun = replica.unstored_bytes, self._clock.monotonic()
+            nbytes, begun = replica.unflushed_bytes, self._clock.monotonic()
             self._results = replica.apply(entries, self._log.durable_index, self._has_time)
-            replica.unstored_apply_s += self._clock.monotonic() - begun
-            self.pace.grown_bytes += max(0, replica.unstored_bytes - nbytes)
+            replica.unflushed_apply_s += self._clock.monotonic() - begun
+            self.pace.grown_bytes += max(0, replica.unflushed_bytes - nbytes)
 
     def _await_checkpoint(self) -> None:
         """Buffers can be freed only at a checkpoint, and the next large entry needs the memory."""
@@ -195,9 +195,9 @@ class EntryApplier:
         while self._replica.awaits_checkpoint and self._clock.monotonic() < until:
             self._slices.pause()
 
-    def store(self, *, may_end: bool = True) -> None:
+    def flush(self, *, may_end: bool = True) -> None:
         """Stores applied changes, or a slice of them if they are many; unless the disk was full a
-        moment ago, or that is for `run`. `may_end` is for `Replica.store_slice`."""
+        moment ago, or that is for `run`. `may_end` is for `Replica.flush_slice`."""
         if self._must_wait or self.has_long_work:
             return
         if self._has_buffers:
@@ -205,10 +205,10 @@ class EntryApplier:
         self._retried_at = self._clock.monotonic()
         try:
             if not self._replica.needs_slices:
-                self._replica.store()
+                self._replica.flush()
             else:
-                until = self._retried_at + STORE_SLICE_S
-                self._replica.store_slice(lambda: self._clock.monotonic() < until, may_end=may_end)
+                until = self._retried_at + FLUSH_SLICE_S
+                self._replica.flush_slice(lambda: self._clock.monotonic() < until, may_end=may_end)
         except StoreFull as error:
             self._note_full(error)
         else:

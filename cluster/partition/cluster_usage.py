@@ -28,7 +28,7 @@ class ClusterUsage:
     def __init__(self, partition_count: int) -> None:
         self.full_queues: dict[int, dict[bytes, tuple[int, ...]]] = {}
         """By partition and full key: messages, bytes, and their limits."""
-        self.hurried: set[int] = set()
+        self.needing_recount: set[int] = set()
         """Partitions that have accepted so much that they should count it now."""
         self._partition_count = partition_count
         self._shares: dict[int, dict[bytes, int]] = {}
@@ -95,7 +95,7 @@ class ClusterUsage:
         accepted[namespace] = accepted.get(namespace, 0) + size + ITEM_BYTES
         free = limit - self._sums.get(namespace, (0, 0))[0]
         if accepted[namespace] * self._partition_count > max(free // 2, limit // _TOLERANCE):
-            self.hurried.add(partition)
+            self.needing_recount.add(partition)
         return None
 
     def _refuse_enqueues(self, partition: int, posts: Sequence[Any]) -> Result | None:

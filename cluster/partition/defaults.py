@@ -26,7 +26,7 @@ refuse_nothing: Callable[[Partition, Command], Result | None] = _refuse_nothing
 """Allows every command that this version knows."""
 
 
-def tell_nobody(_partition: int, _leader: NodeId) -> None:
+def ignore_leader_change(_partition: int, _leader: NodeId) -> None:
     """Ignores a change of leader."""
 
 

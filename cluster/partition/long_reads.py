@@ -126,7 +126,9 @@ class LongReadScheduler:
         if begun is not None:
             begun.meter.nbytes, work = 0, TimeSlicer(self._clock)
             running.appendleft((begun, work))
-            is_done = work.start(partial(self._run, begun, YieldPoints(work.rest, begun.meter)))
+            is_done = work.start(
+                partial(self._run, begun, YieldPoints(work.maybe_yield, begun.meter))
+            )
         elif self._has_overdue():
             self._memory.refused += 1
             return self._end(self._waiting.pop(0), MEMORY_FULL)

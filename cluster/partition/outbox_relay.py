@@ -69,7 +69,7 @@ class OutboxRelay:
         """By source and target, for the partitions that may have rows."""
         self._round_at = 0.0
 
-    def look_at(self, source: int) -> None:
+    def deliver_from(self, source: int) -> None:
         """Delivers what is new. Call it when a partition has a new row or a new leader."""
         partition = self._partitions.get(source)
         if partition is not None and partition.is_changing:
@@ -77,7 +77,7 @@ class OutboxRelay:
             return
         targets = None
         if partition is not None and partition.group.is_leader:
-            targets = partition.look(read_targets)
+            targets = partition.read_applied(read_targets)
         if not targets:
             self._routes.pop(source, None)
             return
@@ -96,7 +96,7 @@ class OutboxRelay:
             for route in list(routes.values()):
                 route.is_refused = False
                 self._remove(route)
-            self.look_at(source)
+            self.deliver_from(source)
 
     def _deliver(self, route: _RelayRoute) -> None:
         partition = self._partitions.get(route.source)
@@ -104,7 +104,7 @@ class OutboxRelay:
             return
         if route.is_delivering or route.is_refused:
             return
-        args = partition.look(partial(_next_delivery, route, self._bytes_max))
+        args = partition.read_applied(partial(_next_delivery, route, self._bytes_max))
         if args:
             route.is_delivering = True
             self._writer.write(route.target, DELIVER, args, None, partial(self._answered, route))

@@ -91,7 +91,7 @@ class Partition:
     _status = ReplicaStatus.RUNNING
     _stop_cause = NO_CAUSE
     _apply_due = True
-    _owes_store = False
+    _is_flush_pending = False
     _before_ms = 0
     """The applied time before the entries that are being applied."""
     _before_revision = 0
@@ -132,7 +132,7 @@ class Partition:
             on_complete=lambda incoming: self.on_snapshot(partition_id, incoming),
             config=transfer_config,
         )
-        self.on_leader: Callable[[int, NodeId], None] = partition_defaults.tell_nobody
+        self.on_leader: Callable[[int, NodeId], None] = partition_defaults.ignore_leader_change
         """Called with (partition, leader) when this replica learns of a leader, or of none (0)."""
         self.refuse_new = partition_defaults.refuse_nothing
         """Called with (partition, command); returns a refusal if the level forbids it so far."""
@@ -232,13 +232,13 @@ class Partition:
         args = (code, *triple[:2], *args)
         # Until a turn notices a change of leadership, the open transactions belong to an old term.
         may_answer = not self.is_stopped and self._led_term == self.group.leads_term
-        may_answer = may_answer and not self.applying.is_resting
+        may_answer = may_answer and not self.applying.is_suspended
         if not may_answer or not self._reads.transact_at_once(args, waiter):
             self.read(TRANSACT, args, waiter)
 
     def read_stale(self, code: int, args: Sequence[object], waiter: Waiter) -> None:
         """Answers from the applied state of this replica, however old it is."""
-        result = self.look(partial(self._reads.read_applied, code, args))
+        result = self.read_applied(partial(self._reads.read_applied, code, args))
         if result is None:
             waiter.on_not_leader(0)
         elif result:
@@ -249,13 +249,14 @@ class Partition:
         else:
             self.load.refuse(waiter, code, args)
 
-    def look(self, read: "Callable[[ReadTransaction], _T]") -> _T | None:
+    def read_applied(self, read: "Callable[[ReadTransaction], _T]") -> _T | None:
         """What `read` finds in the applied state; None if this replica must not be read, also
         while it `is_changing`."""
-        return None if self.is_changing else self.look_roughly(read)
+        return None if self.is_changing else self.read_flushed(read)
 
-    def look_roughly(self, read: "Callable[[ReadTransaction], _T]") -> _T | None:
-        """As `look`, but meanwhile it reads the stored state, which is a few seconds older."""
+    def read_flushed(self, read: "Callable[[ReadTransaction], _T]") -> _T | None:
+        """As `read_applied`, but meanwhile it reads the stored state, which is a few seconds
+        older."""
         if not self.serves:
             return None
         try:
@@ -311,7 +312,7 @@ class Partition:
             except FATAL_ERRORS as error:
                 self._fail(error)
         if self.disk_full:
-            self.store()
+            self.flush()
         self.waiting.tick(self._clock.monotonic())
         self.transactions.end_idle()
         if self._reserved.is_active:
@@ -321,8 +322,8 @@ class Partition:
             watched.sweep(self._clock.monotonic(), self.waiting.has_any)
         if self._has_long_work:
             self._commands.long_work_at = self._clock.monotonic()
-        is_due = self.look_at_time()
-        has_work = self.disk_full or self._owes_store or self.applying.has_long_work
+        is_due = self.schedule_time_entry()
+        has_work = self.disk_full or self._is_flush_pending or self.applying.has_long_work
         is_idle = is_idle and not (is_due or self.unanswered or has_work)
         self.is_asleep = is_idle and not (
             len(self.waiting) or len(self.transactions) or watched.count or self._reserved.is_active
@@ -339,7 +340,7 @@ class Partition:
         try:
             self._notice_leadership()
             if self._reads.waiting:
-                self._reads.ask()
+                self._reads.request_read_index()
             if may_propose and self._needs_entry():
                 self._propose()
             self.group.advance()
@@ -373,9 +374,9 @@ class Partition:
             self._notice_leadership()
             if self._reads.waiting:
                 more = self._serve_reads() or more
-            if self._owes_store:
-                self.store()
-                more = more or self._owes_store
+            if self._is_flush_pending:
+                self.flush()
+                more = more or self._is_flush_pending
         except Exception as error:
             self._fail_or_raise(error)
             return False
@@ -391,7 +392,7 @@ class Partition:
     @property
     def is_changing(self) -> bool:
         """True during a long entry, and the store of its changes."""
-        return self.applying.is_resting
+        return self.applying.is_suspended
 
     @property
     def leads_long_work(self) -> bool:
@@ -400,7 +401,7 @@ class Partition:
 
     def long_work_cause(self) -> tuple[Waiter, int] | None:
         """The request for which writes wait, and the position of its running Redis command."""
-        if self._rounds.is_resting:
+        if self._rounds.is_suspended:
             return self._rounds.cause()
         if not self.applying.is_in_entry:
             return None
@@ -410,7 +411,7 @@ class Partition:
 
     @property
     def _has_long_work(self) -> bool:
-        is_proposing = self._rounds.is_resting or self._commands.staging is not None
+        is_proposing = self._rounds.is_suspended or self._commands.staging is not None
         is_proposing = is_proposing or self._rounds.awaits_memory
         return self.is_changing or is_proposing or self._reads.long.count > 0
 
@@ -437,7 +438,9 @@ class Partition:
     def is_idle(self) -> bool:
         """True when no call is waiting and no entry is unapplied: nothing needs the next tick."""
         is_behind = self.group.commit_index > self.group.applied_index
-        is_busy = is_behind or self.is_changing or self._owes_store or self._reserved.is_active
+        is_busy = (
+            is_behind or self.is_changing or self._is_flush_pending or self._reserved.is_active
+        )
         return not (self.unanswered or len(self.waiting) or is_busy)
 
     @property
@@ -461,7 +464,7 @@ class Partition:
         return not self.is_held and self._proposing.is_needed
 
     def _propose(self) -> None:
-        if len(self.waiting) and not self._rounds.is_resting:  # Or each slice would wake more.
+        if len(self.waiting) and not self._rounds.is_suspended:  # Or each slice would wake more.
             self.waiting.wake_early(self._commands.announced())
         self._proposing.run()
 
@@ -475,10 +478,10 @@ class Partition:
         if not (behind and is_due) and not was_long:
             # No client waits for a follower's state, so it catches up only once per tick.
             return False
-        if applying.awaits_store and not was_long:
+        if applying.awaits_flush and not was_long:
             return True
         self._apply_due = False
-        if not applying.is_resting:
+        if not applying.is_suspended:
             self._rounds.drop()  # Its state is about to change.
             self.replica.listen(listening=bool(len(self.waiting)))
             self.replica.ends.is_counting = group.is_ready
@@ -535,35 +538,37 @@ class Partition:
             self.on_events(batches, lost)
 
     @property
-    def can_store(self) -> bool:
+    def can_flush(self) -> bool:
         """Whether nothing keeps it from storing a slice now."""
-        is_busy = self._rounds.is_resting or self.applying.has_long_work
-        return not (is_busy or self.is_stopped or self.disk_full or self.replica.is_unstorable)
+        is_busy = self._rounds.is_suspended or self.applying.has_long_work
+        return not (is_busy or self.is_stopped or self.disk_full or self.replica.is_unflushable)
 
-    def store(self) -> None:
+    def flush(self) -> None:
         """Stores applied changes on disk, if that is possible now; else after the long work. Many
         take a slice in each of the next turns. If a store is in progress, only that is finished:
-        `stored_index` tells what is stored."""
-        self._owes_store = not self.is_stopped and (self._rounds.is_resting or self.is_changing)
-        if not self.is_stopped and not self._owes_store:
-            self._store()
-            self._owes_store = self.replica.sliced is not None and self.can_store
-        elif self._owes_store and self.replica.sliced is not None and self.replica.can_slice:
-            self._store(may_end=False)  # The end would close a round's scans.
-        self.is_asleep = self.is_asleep and not self._owes_store
+        `flushed_index` tells what is stored."""
+        self._is_flush_pending = not self.is_stopped and (
+            self._rounds.is_suspended or self.is_changing
+        )
+        if not self.is_stopped and not self._is_flush_pending:
+            self._flush()
+            self._is_flush_pending = self.replica.sliced is not None and self.can_flush
+        elif self._is_flush_pending and self.replica.sliced is not None and self.replica.can_slice:
+            self._flush(may_end=False)  # The end would close a round's scans.
+        self.is_asleep = self.is_asleep and not self._is_flush_pending
 
-    def store_slice(self) -> None:
-        """As `store`, if it `can_store`, but the caller continues."""
-        self._store()
-        self._owes_store = self._owes_store and self.replica.sliced is not None
+    def flush_slice(self) -> None:
+        """As `flush`, if it `can_flush`, but the caller continues."""
+        self._flush()
+        self._is_flush_pending = self._is_flush_pending and self.replica.sliced is not None
 
-    def _store(self, *, may_end: bool = True) -> None:
+    def _flush(self, *, may_end: bool = True) -> None:
         try:
-            self.applying.store(may_end=may_end)
+            self.applying.flush(may_end=may_end)
         except Exception as error:
             self._fail_or_raise(error)
 
-    def look_at_time(self, *, is_urgent: bool = False) -> bool:
+    def schedule_time_entry(self, *, is_urgent: bool = False) -> bool:
         """Has an empty entry carry the time if something is due: at once if calls are blocked
         or an event is due, else after `_HOUSEKEEPING_MS`, as any command does it too. True if
         something is due."""

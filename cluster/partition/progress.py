@@ -100,8 +100,8 @@ class RowCountingWriteTransaction(RowCountingReadTransaction):
         self._writes.insert(table, key, value)
 
     def put_all(self, table: Table, rows: Iterable[tuple[bytes, bytes]]) -> None:
-        rest = iter(rows)
-        while some := list(islice(rest, _STEP_ROWS)):
+        remainder = iter(rows)
+        while some := list(islice(remainder, _STEP_ROWS)):
             self._progress.count_all(some)
             self._writes.put_all(table, some)
 

@@ -9,7 +9,7 @@ from cluster.levels import LARGE_REDIS
 from cluster.partition.reads import DAMAGED_ROW
 from cluster.partition.screening import DamagedRowFilter
 from cluster.partition.staging import StagedBatch
-from cluster.partition.waiting_commands import tell_refused
+from cluster.partition.waiting_commands import notify_refused
 from cluster.raft.types import LogFullError, NotLeaderError
 from cluster.state.commands import DEFER_CLEANUP, DEFER_TIMERS, encode_entry
 from cluster.util.byte_budget import LARGE_BYTES
@@ -97,7 +97,7 @@ class Proposer:
                 commands.drop_scripted().on_result(self._applying.refusal)
         elif rounds.is_due:
             batch = rounds.run(self._stamps.now_ms())
-            if batch is None or not self._propose(batch, rounds.stamp_ms, rounds.has_rested):
+            if batch is None or not self._propose(batch, rounds.stamp_ms, rounds.was_suspended):
                 return
             rounds.has_lost_work = False
         while commands.are_queued or self._reads.need_entry or self.time_due:
@@ -131,7 +131,7 @@ class Proposer:
             position = self._group.propose(payload)
         except (NotLeaderError, LogFullError) as error:
             commands.refused(batch)
-            tell_refused(batch.waiters + reads.take_needing_entry(), error)
+            notify_refused(batch.waiters + reads.take_needing_entry(), error)
             return False
         except (ValueError, OverflowError):
             # A bug, such as an entry too long for the log: nothing was appended.
@@ -186,7 +186,7 @@ class Proposer:
         except (NotLeaderError, LogFullError) as error:
             commands.staging = None
             commands.refused(batch)
-            tell_refused(batch.waiters, error)
+            notify_refused(batch.waiters, error)
             return False
         if position is not None:
             commands.staging = None

@@ -118,14 +118,14 @@ class _PendingRead:
 class _ConfirmedReads:
     """Reads that may be answered once `applied_at` is applied."""
 
-    __slots__ = ("applied_at", "asked_at", "by_stamp", "reads", "waiting")
+    __slots__ = ("applied_at", "by_stamp", "reads", "requested_at", "waiting")
 
     def __init__(
         self,
         applied_at: int,
         reads: list[_PendingRead],
         by_stamp: bool,
-        asked_at: float = 0.0,
+        requested_at: float = 0.0,
         waiting: int = 0,
     ) -> None:
         self.applied_at = applied_at
@@ -133,7 +133,7 @@ class _ConfirmedReads:
         self.by_stamp = by_stamp
         """True if an entry with the current time was proposed for these reads: expiry is judged by
         the applied time, not by the clock."""
-        self.asked_at = asked_at
+        self.requested_at = requested_at
         self.waiting = waiting
         """Reads that were unanswered at `asked_at`; 0 for reads that `AdaptiveQueueLimit` does not
         measure."""
@@ -177,7 +177,7 @@ class PartitionReads:
         self._clock = clock
         self._queue_limit = AdaptiveQueueLimit.of(limits)
         self._new: list[_PendingRead] = []
-        self._asked: dict[int, _UnconfirmedReads] = {}
+        self._unconfirmed: dict[int, _UnconfirmedReads] = {}
         self._confirmed: list[_ConfirmedReads] = []
         self._behind_clock: list[_PendingRead] = []
         self._first_try = FirstReadAttempt(clock)
@@ -218,7 +218,7 @@ class PartitionReads:
                 raise
             return False  # The turn of the read stops the replica.
         self.served += 1
-        _tell_call(waiter, result)
+        _notify_call(waiter, result)
         return True
 
     @property
@@ -238,7 +238,7 @@ class PartitionReads:
             self._end(read)
         return [read.waiter for read in reads]
 
-    def ask(self) -> None:
+    def request_read_index(self) -> None:
         """Requests one read index for all new reads."""
         if not self._new:
             return
@@ -249,14 +249,16 @@ class PartitionReads:
         except NotLeaderError:
             self._refuse(reads)
             return
-        self._asked[self._token] = _UnconfirmedReads(reads, self._clock.monotonic(), self.waiting)
+        self._unconfirmed[self._token] = _UnconfirmedReads(
+            reads, self._clock.monotonic(), self.waiting
+        )
 
     def serve(self, stopped: Result | None) -> bool:
         """Answers reads whose index is confirmed and applied; true when some are left for the next
         turn. `stopped` is the refusal while nothing can be applied."""
         for ready in self._group.take_reads():
             for token in ready.tokens:
-                asked = self._asked.pop(token)
+                asked = self._unconfirmed.pop(token)
                 confirmed = _ConfirmedReads(
                     ready.index, asked.reads, False, asked.at, asked.waiting
                 )
@@ -272,19 +274,19 @@ class PartitionReads:
         for each in self._confirmed:
             is_due = each.applied_at <= applied or (answers_all and not each.by_stamp)
             (due if is_due else later).append(each)
-        rest: list[_ConfirmedReads] = []
+        remainder: list[_ConfirmedReads] = []
         new = len(self._new)  # A response adds one if the level forbids a transaction's commit.
         if due:
             self._confirmed = later
-            rest = self._answer(due)
+            remainder = self._answer(due)
         if stopped is not None:
             # The other reads need entries that cannot be applied now, so no linearizable answer is
             # possible.
             behind, self._confirmed = self._confirmed, []
             for each in behind:
-                self._tell(each.reads, partial(_tell_call, result=stopped))
-        self._confirmed = rest + self._confirmed
-        return bool(rest) or len(self._new) > new
+                self._notify(each.reads, partial(_notify_call, result=stopped))
+        self._confirmed = remainder + self._confirmed
+        return bool(remainder) or len(self._new) > new
 
     def serve_long(self, *, may_begin: bool) -> None:
         """Runs a slice of a long read. One that has begun does not need the applied state."""
@@ -316,7 +318,7 @@ class PartitionReads:
         """Refuses reads that were not confirmed before leadership ended; clients may retry them
         elsewhere."""
         for token in self._group.take_lost_reads():
-            self._refuse(self._asked.pop(token).reads)
+            self._refuse(self._unconfirmed.pop(token).reads)
 
     def refuse_waiting_for_entry(self) -> None:
         """Refuses reads that wait for an entry with the current time: after a loss of leadership it
@@ -328,11 +330,11 @@ class PartitionReads:
 
     def refuse_all(self) -> None:
         """Refuses every read, since the replica stops."""
-        lost = [read for asked in self._asked.values() for read in asked.reads]
+        lost = [read for asked in self._unconfirmed.values() for read in asked.reads]
         lost += [read for each in self._confirmed for read in each.reads]
         lost += self._new + self._behind_clock
         lost += [_PendingRead(each.code, each.args, each.waiter) for each in self.long.take_all()]
-        self._asked, self._confirmed, self._new, self._behind_clock = {}, [], [], []
+        self._unconfirmed, self._confirmed, self._new, self._behind_clock = {}, [], [], []
         self._refuse(lost)
 
     def read_applied(self, code: int, args: Sequence[object], txn: "ReadTransaction") -> Result:
@@ -433,16 +435,18 @@ class PartitionReads:
                             continue
                         self._end(read)
                         self.served += 1
-                        _tell_call(read.waiter, result)
+                        _notify_call(read.waiter, result)
                 if each.waiting:
-                    self._queue_limit.done(each.waiting, 0, self._clock.monotonic() - each.asked_at)
+                    self._queue_limit.done(
+                        each.waiting, 0, self._clock.monotonic() - each.requested_at
+                    )
         return []
 
     def _defers(self, read: _PendingRead, nbytes: int, by_stamp: bool) -> bool:
         """False if a large result may be delivered. Only Redis clients wait for capacity: the
         others retry after a refusal."""
         if is_shared(read.code, read.args):
-            self._tell([read], partial(_tell_call, result=NOT_YET))
+            self._notify([read], partial(_notify_call, result=NOT_YET))
         elif read.call is not None or self._memory.has_capacity_for_reply(nbytes):
             return False
         elif read.code == REDIS_READ:
@@ -451,18 +455,18 @@ class PartitionReads:
             self.long.add(later)
         else:
             self._memory.refused += 1
-            self._tell([read], partial(_tell_call, result=MEMORY_FULL))
+            self._notify([read], partial(_notify_call, result=MEMORY_FULL))
         return True
 
     def _refuse(self, reads: list[_PendingRead]) -> None:
         leader = self._group.leader
-        self._tell(reads, lambda waiter: waiter.on_not_leader(leader))
+        self._notify(reads, lambda waiter: waiter.on_not_leader(leader))
 
-    def _tell(self, reads: list[_PendingRead], tell: Callable[[Waiter], None]) -> None:
+    def _notify(self, reads: list[_PendingRead], notify: Callable[[Waiter], None]) -> None:
         for read in reads:
             self._end(read)
         for read in reads:
-            tell(read.waiter)
+            notify(read.waiter)
 
     def _end(self, read: _PendingRead) -> None:
         """Removes a read from the counts of waiting ones."""
@@ -474,7 +478,7 @@ class PartitionReads:
                 del self._calls[number]
 
 
-def _tell_call(waiter: Waiter, result: Result) -> None:
+def _notify_call(waiter: Waiter, result: Result) -> None:
     if result is MOVING:
         waiter.on_not_leader(0)
     else:

@@ -44,11 +44,11 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("flo.partition")
 
-UNSTORED_BYTES_MAX = 8 << 20
+UNFLUSHED_BYTES_MAX = 8 << 20
 """Limit of applied changes kept in memory, unless they can be stored in slices."""
-WHOLE_STORE_BYTES = 1 << 20
+WHOLE_FLUSH_BYTES = 1 << 20
 """More changes are stored in slices, if possible."""
-LONG_STORE_BYTES = 10 << 20
+LONG_FLUSH_BYTES = 10 << 20
 """More changes, of one entry or without slices, are stored in one commit with yield points."""
 _UNFINISHED_BYTES_MAX: Final = 256 << 10
 """After so many bytes of entries, what they left in the context becomes rows, which count."""
@@ -125,13 +125,13 @@ class Replica(StoredState):
         store: Store,
         machine: StateMachine,
         *,
-        unstored_bytes_max: int = UNSTORED_BYTES_MAX,
+        unflushed_bytes_max: int = UNFLUSHED_BYTES_MAX,
         read_ahead: ReadAhead | None = None,
     ) -> None:
         super().__init__(store, machine, read_ahead)
         self.on_part: Callable[[], None] | None = None
         """Called for each part of a large batch."""
-        self.unstored_bytes_max = unstored_bytes_max
+        self.unflushed_bytes_max = unflushed_bytes_max
         """Beyond it, `apply` first stores in one commit."""
         self.notifier: KeyspaceEventCollector = cast("Context", machine.context).notifier
         self.damage_at_start = ""
@@ -148,8 +148,8 @@ class Replica(StoredState):
 
     @property
     def needs_slices(self) -> bool:
-        """Whether the next step of storing should be `store_slice`."""
-        is_much = self.sliced is not None or self._changes.nbytes > WHOLE_STORE_BYTES
+        """Whether the next step of storing should be `flush_slice`."""
+        is_much = self.sliced is not None or self._changes.nbytes > WHOLE_FLUSH_BYTES
         return is_much and self.can_slice
 
     @property
@@ -158,11 +158,11 @@ class Replica(StoredState):
         return 4 * self._changes.count_rows(_IN_ORDER) > 3 * self._changes.count_rows(_TABLES)
 
     @property
-    def has_long_store(self) -> bool:
-        nbytes = self.unstored_bytes
-        if nbytes <= LONG_STORE_BYTES or self.is_unstorable:
+    def has_long_flush(self) -> bool:
+        nbytes = self.unflushed_bytes
+        if nbytes <= LONG_FLUSH_BYTES or self.is_unflushable:
             return False
-        return nbytes - self._bytes_before_entry > LONG_STORE_BYTES or self._is_much_unstored()
+        return nbytes - self._bytes_before_entry > LONG_FLUSH_BYTES or self._is_much_unflushed()
 
     @property
     def stamp_ms(self) -> int:
@@ -231,10 +231,12 @@ class Replica(StoredState):
         return self._machine.context.sessions.recall(session, sequence, self.stamp_ms)
 
     def begin_round(
-        self, txn: ReadTransaction, stamp_ms: int, rest: Callable[[], None] | None = None
+        self, txn: ReadTransaction, stamp_ms: int, maybe_yield: Callable[[], None] | None = None
     ) -> ScriptBatchExecution:
         """A round of scripts above the applied state, which `view` has given as `txn`."""
-        return ScriptBatchExecution(cast("Context", self._machine.context), txn, stamp_ms, rest)
+        return ScriptBatchExecution(
+            cast("Context", self._machine.context), txn, stamp_ms, maybe_yield
+        )
 
     def listen(self, *, listening: bool) -> None:
         """Sets whether calls are blocked here; see `Context.listening`."""
@@ -265,8 +267,8 @@ class Replica(StoredState):
         assert last_index <= durable_index, (
             f"cannot apply entry {last_index}: the log is only synced to {durable_index}"
         )
-        if self._is_much_unstored():
-            self.store()
+        if self._is_much_unflushed():
+            self.flush()
         self._usable = False
         machine = self._machine
         results: list[list[Result]] = []
@@ -274,13 +276,13 @@ class Replica(StoredState):
         try:
             for entry in entries:
                 index, self.notifier.entry_term = entry.index, entry.term
-                self._bytes_before_entry = self.unstored_bytes
+                self._bytes_before_entry = self.unflushed_bytes
                 results.append(machine.apply(self._changes, index, self._payload(entry)))
                 if machine.unfinished_bytes >= _UNFINISHED_BYTES_MAX:
                     self._finish()
                 if index in (last_index, self._freeze_at, self._pin_at):
                     break
-                if not has_time() or self._is_much_unstored() or self.has_long_store:
+                if not has_time() or self._is_much_unflushed() or self.has_long_flush:
                     break
         except Exception as error:
             self.fail_at(index, reported(self._store, error))
@@ -329,21 +331,21 @@ class Replica(StoredState):
         self._pin_at, self.pinned = 0, None
         self._pinning.close()
 
-    def store(self) -> None:
+    def flush(self) -> None:
         """Writes the applied changes to the store, in one transaction; first the rest of a sliced
         store, in another.
 
         Raises `StoreFull` if there is no space; reads still see the changes, and they stay in
         memory.
         """
-        self._store_all(self.yield_points if self.has_long_store else NO_YIELD_POINTS)
+        self._flush_all(self.yield_points if self.has_long_flush else NO_YIELD_POINTS)
 
     def close(self) -> None:
         """Stores the remaining changes if possible (the log has them too), and closes the
         replica."""
         if self._usable:
             try:
-                self.store()
+                self.flush()
             except Exception as error:
                 logger.warning(
                     "the last changes were not stored; the next start replays them from the log: "
@@ -412,8 +414,8 @@ class Replica(StoredState):
             )
         return b""
 
-    def _is_much_unstored(self) -> bool:
-        nbytes = self.unstored_bytes
-        if nbytes >= self.unstored_bytes_max:
+    def _is_much_unflushed(self) -> bool:
+        nbytes = self.unflushed_bytes
+        if nbytes >= self.unflushed_bytes_max:
             return True
-        return nbytes >= UNSTORED_BYTES_MAX and not self.can_slice
+        return nbytes >= UNFLUSHED_BYTES_MAX and not self.can_slice

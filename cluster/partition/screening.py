@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final, cast
 from cluster.levels import DEFERRED_WORK
 from cluster.partition.expansions import EXPANSIONS
 from cluster.partition.reads import DAMAGED_ROW
-from cluster.partition.stored_state import UNSTORABLE_BYTES_MAX
+from cluster.partition.stored_state import UNFLUSHABLE_BYTES_MAX
 from cluster.primitives.redis.scripts.rounds import EFFECTS
 from cluster.primitives.table import new_machine
 from cluster.state.commands import (
@@ -97,7 +97,7 @@ class DamagedRowFilter:
 
     def _fails(self, commands: list[Command]) -> bool:
         replica = self._replica
-        if replica.is_unstorable and replica.unstored_bytes > UNSTORABLE_BYTES_MAX // 2:
+        if replica.is_unflushable and replica.unflushed_bytes > UNFLUSHABLE_BYTES_MAX // 2:
             return True
         machine = new_machine(partition=self._partition, partition_count=replica.partition_count)
         payload = encode_entry(self._stamp_ms, commands, self.deferred)

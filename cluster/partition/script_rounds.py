@@ -77,18 +77,18 @@ class ScriptBatchScheduler:
         return len(self.commands.scripted) > 0
 
     @property
-    def is_resting(self) -> bool:
-        return self._slices.is_resting
+    def is_suspended(self) -> bool:
+        return self._slices.is_suspended
 
     @property
     def awaits_memory(self) -> bool:
         return self._wanted > 0 and self.is_due
 
     @property
-    def has_rested(self) -> bool:
+    def was_suspended(self) -> bool:
         """Whether the latest round took several turns, so that its time is too old for other
         commands."""
-        return self._slices.has_rested
+        return self._slices.was_suspended
 
     @property
     def is_repeating(self) -> bool:
@@ -104,7 +104,7 @@ class ScriptBatchScheduler:
         if self._index != self.group.last_index:
             self.drop()  # A backup or a new level has added an entry.
         slices = self._slices
-        if not slices.is_resting:
+        if not slices.is_suspended:
             self._began_at = self._clock.monotonic()
             self.commands.refuse_overdue_scripts(self._began_at)
             if self.awaits_memory and not self._claim(self._wanted):
@@ -112,7 +112,7 @@ class ScriptBatchScheduler:
             self.stamp_ms, self._index = now_ms, self.group.last_index
         with self._replica.view(whole=False) as (txn, _):
             is_done = (
-                slices.resume() if slices.is_resting else slices.start(partial(self._run, txn))
+                slices.resume() if slices.is_suspended else slices.start(partial(self._run, txn))
             )
         if not is_done:
             if not self._claim(max(self._wanted, self._yield_points.meter.nbytes)):
@@ -133,7 +133,7 @@ class ScriptBatchScheduler:
 
     def drop(self) -> None:
         """Ends the round in progress, if any, without a trace."""
-        if self._slices.is_resting:
+        if self._slices.is_suspended:
             self.has_lost_work = True
             self._slices.drop()
         if self._has_claim:
@@ -152,7 +152,7 @@ class ScriptBatchScheduler:
         place = next((at for at, e in enumerate(scripted) if sender_of(e.waiter) is waiter), -1)
         if place < 0:
             return None
-        if self.is_resting and place <= done:
+        if self.is_suspended and place <= done:
             if place == done and self._began_at - scripted[place].at <= LONG_WAIT_S:
                 return None
             # The later ones have seen its changes. The finished ones get a round of their own, so
@@ -165,7 +165,7 @@ class ScriptBatchScheduler:
     def _run(self, txn: ReadTransaction) -> None:
         self._effects, self._nbytes = [], 0
         self._failure, commands = (), self.commands
-        current = self._replica.begin_round(txn, self.stamp_ms, self._slices.rest)
+        current = self._replica.begin_round(txn, self.stamp_ms, self._slices.maybe_yield)
         self._yield_points = current.yield_points
         most, self._requests_max = self._requests_max, _REQUESTS_MAX
         for scripted in list(islice(commands.scripted, most)):
@@ -184,7 +184,7 @@ class ScriptBatchScheduler:
                 return
             self._nbytes = current.nbytes
             has_capacity = commands.has_capacity_for(len(self._effects), current.nbytes)
-            if current.is_over or self.has_rested or not has_capacity:
+            if current.is_over or self.was_suspended or not has_capacity:
                 return
 
     def _batch(self) -> CommandBatch:
@@ -194,6 +194,6 @@ class ScriptBatchScheduler:
         self._effects, self._yield_points = [], NO_YIELD_POINTS
         if self._failure:
             commands.drop_scripted().on_result(self._failure)
-        if not self.has_rested:
+        if not self.was_suspended:
             commands.fill(batch, self._nbytes)
         return batch

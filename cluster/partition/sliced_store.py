@@ -29,7 +29,7 @@ _BATCH_BYTES: Final = 256 << 10
 _SORTED_AT_ONCE: Final = 8192
 
 
-class SlicedStore:
+class SlicedFlush:
     """Writes `changes`, which end with the entry `index` and must stay as they are."""
 
     def __init__(
@@ -51,7 +51,7 @@ class SlicedStore:
         return self._written_count / self._row_count
 
     def write_slice(self, has_time: Callable[[], bool]) -> bool:
-        """True if no rows are left: `write_rest` must follow. Raises `StoreFull`."""
+        """True if no rows are left: `write_remainder` must follow. Raises `StoreFull`."""
         has_more = self._take()
         while has_more and not self._uncommitted and has_time():
             has_more = self._take()
@@ -67,7 +67,7 @@ class SlicedStore:
             self._uncommitted = []
         return not has_more
 
-    def write_rest(self, txn: WriteTransaction, yield_points: YieldPoints) -> None:
+    def write_remainder(self, txn: WriteTransaction, yield_points: YieldPoints) -> None:
         """Writes what no slice has committed, again if `txn` is rolled back. Raises `StoreFull`."""
         while self._take():
             yield_points.offer()

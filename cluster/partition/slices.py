@@ -25,7 +25,7 @@ _threads: Final = threading.local()
 class TimeSlicer:
     """One piece of work at a time. What it raises comes out of `start` or `resume`."""
 
-    __slots__ = ("_clock", "_first_slices", "_until", "_worker", "has_rested", "is_resting")
+    __slots__ = ("_clock", "_first_slices", "_until", "_worker", "is_suspended", "was_suspended")
 
     def __init__(self, clock: Clock, first_slices: int = 1) -> None:
         """The first slice is as long as `first_slices` times `FIRST_SLICE_S`."""
@@ -34,20 +34,20 @@ class TimeSlicer:
         self._until: float | None = None
         """None until the work offers to yield, so that short work reads no clock."""
         self._worker: greenlet | None = None
-        self.is_resting = False
-        self.has_rested = False
+        self.is_suspended = False
+        self.was_suspended = False
         """Whether the latest work took several slices."""
 
     def start(self, work: Callable[[], None]) -> bool:
         """Runs the first slice; true if the work is done."""
-        assert not self.is_resting, "another time-sliced task is already in progress"
+        assert not self.is_suspended, "another time-sliced task is already in progress"
         idle = _idle_workers()
         if idle:
             worker = idle.pop()
         else:
             worker = greenlet(_serve)
             worker.switch()
-        self._worker, self._until, self.has_rested = worker, None, False
+        self._worker, self._until, self.was_suspended = worker, None, False
         worker.parent = getcurrent()
         worker.switch(work)
         return self._end_slice(worker, idle)
@@ -56,7 +56,7 @@ class TimeSlicer:
         """Runs the next slice; true if the work is done."""
         worker = self._worker
         assert worker is not None, "there is no suspended task to resume"
-        self._until, self.is_resting = self._clock.monotonic() + SLICE_S, False
+        self._until, self.is_suspended = self._clock.monotonic() + SLICE_S, False
         worker.parent = getcurrent()
         worker.switch()
         return self._end_slice(worker, _idle_workers())
@@ -64,12 +64,12 @@ class TimeSlicer:
     def drop(self) -> None:
         """Ends suspended work, if any, by raising `GreenletExit` in it."""
         worker, self._worker = self._worker, None
-        if self.is_resting and worker is not None:
-            self.is_resting = False
+        if self.is_suspended and worker is not None:
+            self.is_suspended = False
             worker.parent = getcurrent()
             worker.throw()
 
-    def rest(self) -> None:
+    def maybe_yield(self) -> None:
         """The work calls this often. It does nothing outside of the work."""
         worker = self._worker
         if worker is None or worker is not getcurrent():
@@ -87,11 +87,11 @@ class TimeSlicer:
 
     def pause(self) -> None:
         """Ends the slice, whatever the time. Only the work may call it."""
-        self.is_resting = self.has_rested = True
+        self.is_suspended = self.was_suspended = True
         _turn().switch()
 
     def _end_slice(self, worker: greenlet, idle: list[greenlet]) -> bool:
-        if self.is_resting:
+        if self.is_suspended:
             return False
         self._worker = None
         if len(idle) < _IDLE_MAX:

@@ -76,16 +76,23 @@ class _SendWindow:
 class _OutgoingTransfer:
     """The transfer to one follower."""
 
-    __slots__ = ("answered", "came_whole", "heard_at", "next", "source", "window")
+    __slots__ = (
+        "answered",
+        "last_contact_at",
+        "next_offset",
+        "source",
+        "was_fully_received",
+        "window",
+    )
 
     def __init__(self, source: OutgoingSnapshot, now: float, config: TransferConfig) -> None:
         self.window = _SendWindow(config)
         self.source = source
-        self.next = 0
+        self.next_offset = 0
         self.answered: int | None = None
         """Bytes that the follower has confirmed; None until it answers the offer."""
-        self.came_whole = False
-        self.heard_at = now
+        self.was_fully_received = False
+        self.last_contact_at = now
 
 
 class SnapshotSender:
@@ -152,7 +159,7 @@ class SnapshotSender:
             raise messages.MalformedMessageError(
                 f"node {peer} requested byte {reply.offset} of a snapshot of {size} bytes"
             )
-        if sending.came_whole and reply.offset < size:
+        if sending.was_fully_received and reply.offset < size:
             # The follower received everything and could not use it: the stored snapshot may be
             # damaged.
             logger.warning(
@@ -163,17 +170,17 @@ class SnapshotSender:
             self.wants_snapshot = True
             self.close()
             return
-        sending.came_whole = reply.offset == size
+        sending.was_fully_received = reply.offset == size
         if reply.offset and sending.answered == 0:
             self.starts[peer] = self.starts.get(peer, 0) + 1
         # A follower that was restarted has lost what it received.
         anew = sending.answered is None or reply.offset < sending.answered
-        if anew or reply.offset > sending.next:
-            sending.next = reply.offset
+        if anew or reply.offset > sending.next_offset:
+            sending.next_offset = reply.offset
             sending.window = _SendWindow(self._config)
         sending.answered = reply.offset
-        sending.heard_at = self._clock.monotonic()
-        sending.window.confirmed(reply.offset, sending.heard_at)
+        sending.last_contact_at = self._clock.monotonic()
+        sending.window.confirmed(reply.offset, sending.last_contact_at)
 
     def close(self) -> None:
         """Ends all transfers."""
@@ -194,19 +201,19 @@ class SnapshotSender:
             sending = None
         if sending is None:
             return self._offer_newest(peer, now)
-        if now - sending.heard_at > _OFFER_AGAIN_S + self._group.timing.round_trip_s:
-            sending.answered, sending.heard_at = None, now
+        if now - sending.last_contact_at > _OFFER_AGAIN_S + self._group.timing.round_trip_s:
+            sending.answered, sending.last_contact_at = None, now
             return [self._piece(peer, sending, 0)]
         outgoing: list[Outgoing] = []
         size = sending.source.info.size
         while (
             sending.answered is not None
-            and sending.next < size
-            and sending.next - sending.answered < sending.window.nbytes
+            and sending.next_offset < size
+            and sending.next_offset - sending.answered < sending.window.nbytes
             and self._has_capacity(peer)
         ):
             outgoing.append(self._piece(peer, sending, self._config.piece_bytes))
-            sending.window.sent(sending.next, now)
+            sending.window.sent(sending.next_offset, now)
         return outgoing
 
     def _offer_newest(self, peer: NodeId, now: float) -> list[Outgoing]:
@@ -219,9 +226,9 @@ class SnapshotSender:
 
     def _piece(self, peer: NodeId, sending: _OutgoingTransfer, count: int) -> Outgoing:
         info = sending.source.info
-        offset = sending.next if count else 0
+        offset = sending.next_offset if count else 0
         data = sending.source.read(offset, count) if count else b""
-        sending.next = offset + len(data)
+        sending.next_offset = offset + len(data)
         message = (
             messages.SNAPSHOT,
             self._group.config.group_id,
@@ -399,7 +406,7 @@ class SnapshotTransfer:
         outgoing, self.outgoing = self.outgoing, []
         return outgoing
 
-    def received_in_vain(self) -> None:
+    def discard_received(self) -> None:
         """Discards a received snapshot that is no longer needed."""
         self._receiver.give_up()
 

@@ -179,7 +179,7 @@ class DiskSpaceAdmission:
         namespace, commands = command[NAMESPACE_AT], decode(command[REDIS_COMMANDS_AT]) or ()
         flags = command[REDIS_FLAGS_AT]
         units = [commands] if flags & ATOMIC else [(words,) for words in commands]
-        count, storable = 0, self._storable(units)
+        count, storable = 0, self._flushable(units)
         while count < storable and self._admits(namespace, units[count], most, pays=True):
             count += 1
         self._queued_deletes += sum([redis.named_deletes(each) for each in units[:count]])
@@ -205,7 +205,7 @@ class DiskSpaceAdmission:
             replies = (0, REPLIES, (redis.reply_of(refusal),) * count)
             self._refuse(command, size, waiter, refusal if count == len(units) else replies)
 
-    def _storable(self, units: Sequence[Sequence[Words]]) -> int:
+    def _flushable(self, units: Sequence[Sequence[Words]]) -> int:
         """How many of them the next entry may have. Each deleted row may copy a page, and below
         `PENDING_CHANGES` an entry whose pages do not fit stops its partition."""
         if self._replica.level >= PENDING_CHANGES:

@@ -15,7 +15,7 @@ from cluster.partition.progress import (
     RowCountingReadTransaction,
     RowCountingWriteTransaction,
 )
-from cluster.partition.sliced_store import SlicedStore
+from cluster.partition.sliced_store import SlicedFlush
 from cluster.primitives.usage.meter import UsageMeter
 from cluster.state.errors import CorruptState, MapFull, StoreFull, StoreMerging
 from cluster.state.machine import read_configuration
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("flo.partition")
 
-UNSTORABLE_BYTES_MAX: Final = 64 << 20
+UNFLUSHABLE_BYTES_MAX: Final = 64 << 20
 """Of changes that a degraded replica keeps in memory, because damage prevents their store."""
 
 
@@ -60,16 +60,16 @@ class StoredState:
         self.progress = RowCounter(read_ahead)
         self._store = store
         self.may_slice = False
-        """Set by whoever calls `store_slice` often enough."""
-        self.sliced: SlicedStore | None = None
+        """Set by whoever calls `flush_slice` often enough."""
+        self.sliced: SlicedFlush | None = None
         """The store in progress. Its changes are between the newer ones and the stored state."""
-        self.unstored_apply_s = 0.0
+        self.unflushed_apply_s = 0.0
         """The time that the caller of `apply` has added since a store last began."""
         self._lacked_space = False
         self._bytes_before_entry = 0
         self._machine = machine
         self._usable = True
-        self.is_unstorable = False
+        self.is_unflushable = False
         self.is_degraded = False
         """Whether it runs on a damaged state; see `cluster/repair/degrading.py`."""
         self.failure: ApplyFailure | None = None
@@ -80,15 +80,15 @@ class StoredState:
             txn = verified_reads(stored)
             machine.load(txn)
             read_configuration(txn)  # Damage that is found now makes a start rebuild the state.
-        self.stored_index = machine.applied_index
+        self.flushed_index = machine.applied_index
         """The last entry whose changes are in the store."""
-        self.meter = UsageMeter(self.stored_index)
+        self.meter = UsageMeter(self.flushed_index)
         self.uncheckpointed_bytes = 0
         """Size of the changes that were stored since the last checkpoint began."""
-        self._flushed_index = self._finished_index = machine.applied_index
+        self._written_back_index = self._finished_index = machine.applied_index
         self._reading = ExitStack()
         self.yield_points = machine.context.yield_points
-        """While `apply` or `store` rests, the state must not be read."""
+        """While `apply` or `flush` rests, the state must not be read."""
         self._changes = Overlay(self._begin_read(), self.yield_points)
 
     @property
@@ -102,7 +102,7 @@ class StoredState:
         return self._store
 
     @property
-    def unstored_bytes(self) -> int:
+    def unflushed_bytes(self) -> int:
         """Approximate memory taken by changes that are not stored yet."""
         sliced = self.sliced
         return self._changes.nbytes + (0 if sliced is None else sliced.changes.nbytes)
@@ -127,7 +127,7 @@ class StoredState:
     def awaits_checkpoint(self) -> bool:
         """Whether the store has checkpoints, and the newest lacks a stored entry."""
         store = self._store
-        return isinstance(store, LmdbStore) and 0 < store.checkpoints.index < self.stored_index
+        return isinstance(store, LmdbStore) and 0 < store.checkpoints.index < self.flushed_index
 
     def tolerates(self, error: Exception) -> bool:
         """Whether an error of a read fails only that read: it is damage, of a degraded replica."""
@@ -150,19 +150,19 @@ class StoredState:
             self.failure = ApplyFailure(error, index, index)
         raise error
 
-    def _fail_to_store(self, error: Exception) -> NoReturn:
+    def _fail_to_flush(self, error: Exception) -> NoReturn:
         """The same for the entries that are not stored yet, unless the disk is the cause."""
         if self.failure is None and not isinstance(error, (CorruptState, *DISK_ERRORS)):
-            self.failure = ApplyFailure(error, self.stored_index + 1, self._machine.applied_index)
+            self.failure = ApplyFailure(error, self.flushed_index + 1, self._machine.applied_index)
         raise error
 
-    def store_slice(self, has_time: Callable[[], bool], *, may_end: bool = True) -> None:
+    def flush_slice(self, has_time: Callable[[], bool], *, may_end: bool = True) -> None:
         """Begins or continues a store that `needs_slices`. Only its beginning and its end disturb
-        open scans. Raises `StoreFull`, after which only `store` continues it."""
+        open scans. Raises `StoreFull`, after which only `flush` continues it."""
         assert self._usable, "this replica stopped at an error and must be reopened"
         sliced = self.sliced or self._begin_slices()
         if sliced is None:
-            self._store_all(NO_YIELD_POINTS)
+            self._flush_all(NO_YIELD_POINTS)
             return
         self._usable = False
         try:
@@ -171,27 +171,27 @@ class StoredState:
             self._usable = self._lacked_space = True
             raise
         except Exception as error:
-            self._fail_to_store(reported(self._store, error))
+            self._fail_to_flush(reported(self._store, error))
         self._usable = True
         if is_written and may_end:
             self._end_slices(sliced, NO_YIELD_POINTS)
 
-    def _store_all(self, yield_points: YieldPoints) -> None:
+    def _flush_all(self, yield_points: YieldPoints) -> None:
         assert self._usable, "this replica stopped at an error and must be reopened"
         try:
             if self.sliced is not None:
                 self._end_slices(self.sliced, yield_points)
             self._merge()
-            is_kept = self.is_unstorable and self.unstored_bytes <= UNSTORABLE_BYTES_MAX
-            if self.stored_index < self._machine.applied_index and not is_kept:
-                self._store_whole(yield_points)
+            is_kept = self.is_unflushable and self.unflushed_bytes <= UNFLUSHABLE_BYTES_MAX
+            if self.flushed_index < self._machine.applied_index and not is_kept:
+                self._flush_whole(yield_points)
                 self._merge()
         except StoreFull:
             self._lacked_space = True
             raise
         self._lacked_space = False
 
-    def _begin_slices(self) -> SlicedStore | None:
+    def _begin_slices(self) -> SlicedFlush | None:
         store = cast("LmdbStore", self._store)
         self._finish()
         try:
@@ -201,38 +201,38 @@ class StoredState:
         self._usable = False
         try:
             changes, index = self._changes.freeze(), self._machine.applied_index
-            self.sliced = SlicedStore(changes, index, store, self.meter, self.progress)
+            self.sliced = SlicedFlush(changes, index, store, self.meter, self.progress)
         except Exception as error:
-            self._fail_to_store(reported(store, error))
-        self._usable, self.unstored_apply_s = True, 0.0
+            self._fail_to_flush(reported(store, error))
+        self._usable, self.unflushed_apply_s = True, 0.0
         return self.sliced
 
-    def _end_slices(self, sliced: SlicedStore, yield_points: YieldPoints) -> None:
+    def _end_slices(self, sliced: SlicedFlush, yield_points: YieldPoints) -> None:
         self._usable = False
         try:
-            self._write(sliced.changes, sliced.write_rest, yield_points)
+            self._write(sliced.changes, sliced.write_remainder, yield_points)
         except StoreFull:
             if sliced.share_done:
                 self._undo_slices(sliced)
             self._usable = self._lacked_space = True
             raise
         except Exception as error:
-            self._fail_to_store(reported(self._store, error))
+            self._fail_to_flush(reported(self._store, error))
         self._reading.close()
         self._changes.move_to(self._begin_read())
-        self._note_stored(sliced.index, sliced.changes.nbytes)
+        self._note_flushed(sliced.index, sliced.changes.nbytes)
         self.sliced, self._usable = None, True
 
-    def _undo_slices(self, sliced: SlicedStore) -> None:
+    def _undo_slices(self, sliced: SlicedFlush) -> None:
         """No checkpoint can free their pages, and pending changes may fit into that space."""
         store, changes = cast("LmdbStore", self._store), sliced.changes
         self._reading.close()
         is_undone = store.undo_slices()
         changes.move_to(self._begin_read())
         if is_undone:
-            self.sliced = SlicedStore(changes, sliced.index, store, self.meter, self.progress)
+            self.sliced = SlicedFlush(changes, sliced.index, store, self.meter, self.progress)
 
-    def _store_whole(self, yield_points: YieldPoints) -> None:
+    def _flush_whole(self, yield_points: YieldPoints) -> None:
         self._finish()
         self._usable = False
         changes = self._changes
@@ -240,7 +240,7 @@ class StoredState:
             changes.write_late()  # While the store can still be read.
             self.meter.before_store(changes, yield_points)
         except Exception as error:
-            self._fail_to_store(reported(self._store, error))
+            self._fail_to_flush(reported(self._store, error))
         # An open read transaction would keep LMDB from reusing free pages.
         self._reading.close()
         try:
@@ -250,25 +250,25 @@ class StoredState:
             self._usable = True
             raise
         except Exception as error:
-            if self.is_unstorable or not (self.is_degraded and isinstance(error, CorruptState)):
-                self._fail_to_store(error)
+            if self.is_unflushable or not (self.is_degraded and isinstance(error, CorruptState)):
+                self._fail_to_flush(error)
             logger.error(
                 "cannot store changes in the damaged state file, so they stay in memory and in "
                 "the log: %s",
                 error,
             )
             changes.move_to(self._begin_read())
-            self._usable = self.is_unstorable = True
+            self._usable = self.is_unflushable = True
             return
-        self.is_unstorable, self.unstored_apply_s = False, 0.0
-        self._note_stored(self._machine.applied_index, changes.nbytes)
+        self.is_unflushable, self.unflushed_apply_s = False, 0.0
+        self._note_flushed(self._machine.applied_index, changes.nbytes)
         if yield_points is not NO_YIELD_POINTS:
             changes.release(yield_points)
         changes.begin_anew(self._begin_read())
         self._usable = True
 
-    def _note_stored(self, index: int, nbytes: int) -> None:
-        self.stored_index = index
+    def _note_flushed(self, index: int, nbytes: int) -> None:
+        self.flushed_index = index
         self.meter.stored(index)
         self.uncheckpointed_bytes += nbytes
         self._bytes_before_entry = max(0, self._bytes_before_entry - nbytes)
@@ -314,7 +314,7 @@ class StoredState:
             raise
         except Exception as error:
             self._usable = False
-            self._fail_to_store(error)
+            self._fail_to_flush(error)
         self._changes.move_to(self._begin_read())
         if not is_done:
             raise StoreMerging(
@@ -340,7 +340,7 @@ class StoredState:
         """Makes rows of what applied entries have left in the context; `whole`: as in `view`."""
         machine = self._machine
         index = machine.applied_index
-        if index == (self._finished_index if whole else self._flushed_index):
+        if index == (self._finished_index if whole else self._written_back_index):
             return
         was_usable, self._usable = self._usable, False
         try:
@@ -350,8 +350,8 @@ class StoredState:
             else:
                 machine.context.flush(self._changes)
         except Exception as error:
-            self._fail_to_store(reported(self._store, error))
-        self._flushed_index = index
+            self._fail_to_flush(reported(self._store, error))
+        self._written_back_index = index
         self._usable = was_usable
 
     def _begin_read(self) -> ReadTransaction:

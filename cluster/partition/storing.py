@@ -11,7 +11,7 @@ from __future__ import annotations
 from math import ceil, inf
 from typing import TYPE_CHECKING, Final
 
-from cluster.partition.replica import UNSTORED_BYTES_MAX
+from cluster.partition.replica import UNFLUSHED_BYTES_MAX
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -19,10 +19,10 @@ if TYPE_CHECKING:
     from cluster.partition.partition import Partition
     from cluster.util.clock import Clock
 
-STORE_EVERY_S = 3.0
+FLUSH_EVERY_S = 3.0
 """Approximate time that changes stay in memory only. A longer time merges more changes into one
 write; a shorter one leaves less to apply again after a crash."""
-BUSY_STORE_EVERY_S: Final = 10.0
+BUSY_FLUSH_EVERY_S: Final = 10.0
 """The same while a partition has many changes, and gets more."""
 MACHINE_BYTES: Final = 64 << 20
 """The budget for unstored changes. Up to a quarter more is used while a store is in progress."""
@@ -37,19 +37,19 @@ _BYTES_LEAST: Final = 256 << 10
 """What each partition may collect, however many there are."""
 _UNSLICED_BYTES: Final = 2 << 20
 """Limit for a state that must be stored in one commit, which takes up to 30 ms."""
-_LOOK_BYTES: Final = 8 << 10
+_CHECK_BYTES: Final = 8 << 10
 """The budget is checked whenever applied changes have grown by this much for each partition."""
 _LAG_MAX: Final = 0.125
 """The share by which a store may be late before applying waits for it."""
 WAIT_S: Final = 2.0
 """Once a partition has waited so long, the stores before its own have a slice in every turn."""
-_LOOKS_PER_ROUND: Final = 16
+_CHECKS_PER_ROUND: Final = 16
 """Every partition is checked once in this many ticks, which an idle node has in a second."""
 _WORK_S: Final = 0.005
 """Time limit of one tick; the remaining partitions are checked in the next ones."""
 
 
-class StorePace:
+class FlushPace:
     """Shared by the partitions of a node."""
 
     __slots__ = ("grown_bytes", "is_late")
@@ -71,7 +71,7 @@ class StateFlushScheduler:
     def __init__(
         self, partitions: Mapping[int, Partition], clock: Clock, bytes_max: int = MACHINE_BYTES
     ) -> None:
-        self.pace = StorePace()
+        self.pace = FlushPace()
         self.is_behind = False
         """Whether the last tick has left work for the next."""
         self._partitions = partitions
@@ -79,14 +79,14 @@ class StateFlushScheduler:
         self._memory_bytes = self._bytes_max = bytes_max
         self._tight_bytes = 0
         self._has_many_keys = False
-        self._least_bytes = UNSTORED_BYTES_MAX
+        self._least_bytes = UNFLUSHED_BYTES_MAX
         """What each partition may collect in any case."""
         self._turn: list[int] = []
-        self._stored_at: dict[int, float] = {}
+        self._flushed_at: dict[int, float] = {}
         self._seen: dict[int, int] = {}
         """By partition, the applied index when its age was last checked."""
-        self._look_at_bytes = 0
-        self._storing: Partition | None = None
+        self._check_at_bytes = 0
+        self._flushing: Partition | None = None
         self._waiting: dict[int, float] = {}
         """The partitions that wait for that store to end, in order, and since when."""
         self._has_waited = False
@@ -105,33 +105,33 @@ class StateFlushScheduler:
 
     def after_turn(self) -> None:
         pace = self.pace
-        if pace.grown_bytes < self._look_at_bytes and not pace.is_late:
+        if pace.grown_bytes < self._check_at_bytes and not pace.is_late:
             return
-        self._look_at_bytes = pace.grown_bytes + _LOOK_BYTES * max(8, len(self._partitions))
-        if self._storing is None and self._waiting and not self._has_waited:
-            self._store_next()
-        elif self._storing is None:
+        self._check_at_bytes = pace.grown_bytes + _CHECK_BYTES * max(8, len(self._partitions))
+        if self._flushing is None and self._waiting and not self._has_waited:
+            self._flush_next()
+        elif self._flushing is None:
             self._keep_budget()
-        elif pace.is_late or self._lag(self._storing) > 0:
-            self._write_slice(self._storing)
+        elif pace.is_late or self._lag(self._flushing) > 0:
+            self._write_slice(self._flushing)
         self._set_limits()
 
     def tick(self) -> None:
         """Stores the changes of the next few partitions, except those that stored recently."""
         now = begun = self._clock.monotonic()
-        if self._storing is not None:
-            self._write_slice(self._storing)
+        if self._flushing is not None:
+            self._write_slice(self._flushing)
         elif self._waiting:
-            self._store_next()
+            self._flush_next()
         if self._waiting and now >= next(iter(self._waiting.values())) + WAIT_S:
-            self._hurry()
-        for _ in range(ceil(len(self._partitions) / _LOOKS_PER_ROUND)):
+            self._expedite_flush()
+        for _ in range(ceil(len(self._partitions) / _CHECKS_PER_ROUND)):
             if not self._turn:
                 self._turn = list(self._partitions)
                 self._limit_replay()
             partition = self._partitions.get(self._turn.pop())
             if partition is not None and self._is_old(partition, now):
-                self._store_or_wait(partition, now)
+                self._flush_or_wait(partition, now)
                 now = self._clock.monotonic()
                 if now > begun + _WORK_S:
                     break
@@ -140,18 +140,18 @@ class StateFlushScheduler:
     @property
     def _is_taken(self) -> bool:
         """Whether a further sliced store has to wait."""
-        return self._storing is not None or bool(self._waiting)
+        return self._flushing is not None or bool(self._waiting)
 
     def _is_old(self, partition: Partition, now: float) -> bool:
         number, replica = partition.partition_id, partition.replica
         is_quiet = self._seen.get(number) == replica.applied_index
         self._seen[number] = replica.applied_index
-        age_s = now - self._stored_at.get(number, 0.0)
+        age_s = now - self._flushed_at.get(number, 0.0)
         if not replica.needs_slices:
-            return age_s >= STORE_EVERY_S
+            return age_s >= FLUSH_EVERY_S
         # The limits of namespaces count what is stored.
         is_urgent = is_quiet or bool(replica.quotas.namespaces)
-        wait_s = STORE_EVERY_S if is_urgent else max(STORE_EVERY_S, BUSY_STORE_EVERY_S)
+        wait_s = FLUSH_EVERY_S if is_urgent else max(FLUSH_EVERY_S, BUSY_FLUSH_EVERY_S)
         return age_s >= wait_s
 
     def _keep_budget(self) -> None:
@@ -159,70 +159,70 @@ class StateFlushScheduler:
         total = most = 0
         largest: Partition | None = None
         for partition in self._partitions.values():
-            nbytes = 0 if partition.is_stopped else partition.replica.unstored_bytes
+            nbytes = 0 if partition.is_stopped else partition.replica.unflushed_bytes
             total += nbytes
-            if nbytes > most and partition.can_store:
+            if nbytes > most and partition.can_flush:
                 largest, most = partition, nbytes
         budget = self._bytes_max // 8 if self._has_many_keys else self._bytes_max
         is_full = total >= budget and most >= self._least_bytes // 2
         if largest is not None and (is_full or most >= PARTITION_BYTES):
-            self._store(largest)
+            self._flush(largest)
 
     def _limit_replay(self) -> None:
         """Makes the changes that took longest to apply count as old, until the rest is quick."""
         running = [each for each in self._partitions.values() if not each.is_stopped]
         self._has_many_keys = sum([each.replica.key_bytes for each in running]) > MANY_KEYS_BYTES
-        times = [(each.replica.unstored_apply_s, each.partition_id) for each in running]
+        times = [(each.replica.unflushed_apply_s, each.partition_id) for each in running]
         total_s = sum([apply_s for apply_s, _ in times])
         if total_s < APPLY_S_MAX:
             return
-        self._hurry()
+        self._expedite_flush()
         times.sort()
         while times and total_s >= APPLY_S_MAX:
             apply_s, number = times.pop()
             total_s -= apply_s
-            self._stored_at[number] = -inf
+            self._flushed_at[number] = -inf
 
-    def _hurry(self) -> None:
-        partition = self._storing
+    def _expedite_flush(self) -> None:
+        partition = self._flushing
         if partition is not None and partition.replica.sliced is not None:
-            partition.store()
+            partition.flush()
 
-    def _store_or_wait(self, partition: Partition, now: float) -> None:
+    def _flush_or_wait(self, partition: Partition, now: float) -> None:
         if self._is_taken and partition.replica.needs_slices:
             self._waiting.setdefault(partition.partition_id, now)
         else:
-            self._store(partition)
+            self._flush(partition)
 
-    def _store_next(self) -> None:
+    def _flush_next(self) -> None:
         number = next(iter(self._waiting))
         del self._waiting[number]
         partition = self._partitions.get(number)
         if partition is not None:
-            self._store(partition)
+            self._flush(partition)
             self._has_waited = True
 
-    def _store(self, partition: Partition) -> None:
-        self._stored_at[partition.partition_id] = self._clock.monotonic()
+    def _flush(self, partition: Partition) -> None:
+        self._flushed_at[partition.partition_id] = self._clock.monotonic()
         self._waiting.pop(partition.partition_id, None)
         replica = partition.replica
-        if not replica.needs_slices or not partition.can_store:
-            partition.store()
+        if not replica.needs_slices or not partition.can_flush:
+            partition.flush()
             return
-        self._storing, self._begun_at_bytes = partition, self.pace.grown_bytes
+        self._flushing, self._begun_at_bytes = partition, self.pace.grown_bytes
         self._has_waited = False
-        self._within_bytes = max(1, min(replica.unstored_bytes // 2, self._bytes_max // 5))
-        partition.store_slice()
+        self._within_bytes = max(1, min(replica.unflushed_bytes // 2, self._bytes_max // 5))
+        partition.flush_slice()
 
     def _write_slice(self, partition: Partition) -> None:
         """A partition that is busy holds up no other: it continues by itself."""
-        if partition.replica.sliced is not None and partition.can_store:
-            partition.store_slice()
+        if partition.replica.sliced is not None and partition.can_flush:
+            partition.flush_slice()
         elif partition.replica.sliced is not None:
-            partition.store()
-        if partition.replica.sliced is None or not partition.can_store:
-            self._storing = None
-        self.pace.is_late = self._storing is not None and self._lag(partition) > _LAG_MAX
+            partition.flush()
+        if partition.replica.sliced is None or not partition.can_flush:
+            self._flushing = None
+        self.pace.is_late = self._flushing is not None and self._lag(partition) > _LAG_MAX
 
     def _lag(self, partition: Partition) -> float:
         """The share of the store that is overdue."""
@@ -237,13 +237,13 @@ class StateFlushScheduler:
         partitions = self._partitions.values()
         share = max(_BYTES_LEAST, self._memory_bytes // max(1, len(partitions)))
         least = self._least_bytes = min(share, _UNSLICED_BYTES, self._tight_bytes or share)
-        total = sum([each.replica.unstored_bytes for each in partitions if not each.is_stopped])
+        total = sum([each.replica.unflushed_bytes for each in partitions if not each.is_stopped])
         room = self._bytes_max * 3 // 2 - total
         for partition in partitions:
             replica = partition.replica
             replica.may_slice = not self._tight_bytes
-            nbytes = replica.unstored_bytes
+            nbytes = replica.unflushed_bytes
             # Adjacent rows share their pages anyway, so slices would only add work.
             is_whole = least // 2 < nbytes < 2 * least and replica.has_adjacent_changes
             most = nbytes + room if replica.can_slice and not is_whole else 0
-            replica.unstored_bytes_max = max(least, min(most, 2 * PARTITION_BYTES))
+            replica.unflushed_bytes_max = max(least, min(most, 2 * PARTITION_BYTES))

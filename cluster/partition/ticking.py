@@ -34,8 +34,8 @@ class Ticker:
         self._turns = turns
         self._network = network
         self._clock = clock
-        self._ticked_at = self._pulsed_at = self._woke_at = clock.monotonic()
-        self._kept_alive_at = self._pulsed_at
+        self._ticked_at = self._heartbeat_sent_at = self._woke_at = clock.monotonic()
+        self._kept_alive_at = self._heartbeat_sent_at
         self._thread = 0
         """That of the event loop, from the first node heartbeat on."""
         self._node_heartbeat = b""
@@ -56,9 +56,9 @@ class Ticker:
     def node_heartbeat(self) -> None:
         """Tells the peers which groups this node leads, if that is due."""
         now = self._clock.monotonic()
-        if now < self._pulsed_at + NODE_HEARTBEAT_S or not self._node_heartbeats.peers:
+        if now < self._heartbeat_sent_at + NODE_HEARTBEAT_S or not self._node_heartbeats.peers:
             return
-        self._pulsed_at = self._kept_alive_at = now
+        self._heartbeat_sent_at = self._kept_alive_at = now
         self._thread = get_ident()
         if self._node_heartbeat_of != self._turns.count:
             self._node_heartbeat, self._node_heartbeat_of = (
@@ -71,7 +71,7 @@ class Ticker:
         """Repeats the last node heartbeat if the next is overdue. It changes no replica, so it may
         be called in the middle of any work."""
         now = self._clock.monotonic()
-        is_due = self._kept_alive_at + _OVERDUE_S <= now < self._pulsed_at + BUSY_MAX_S
+        is_due = self._kept_alive_at + _OVERDUE_S <= now < self._heartbeat_sent_at + BUSY_MAX_S
         if not is_due or get_ident() != self._thread:
             return
         self._kept_alive_at = now
@@ -87,7 +87,7 @@ class Ticker:
         if group.is_leader:
             for node in group.members.peers:
                 self._network.send_packed(node, pack_message([PROBE, number, group.term, 0]))
-        elif self._node_heartbeats.vouches(group.leader, number, group.term):
+        elif self._node_heartbeats.confirms_leader(group.leader, number, group.term):
             reply: list[object] = [PROBE_REPLY, number, group.term, 0]
             if group.config.replica_number:
                 reply.append(group.config.replica_number)
@@ -110,9 +110,9 @@ class Ticker:
         now, node_heartbeats = self._clock.monotonic(), self._node_heartbeats
         node_heartbeats.pass_time(now, now - self._ticked_at)
         self._ticked_at = now
-        wakes_all = node_heartbeats.has_news or now >= self._woke_at + _SLEEP_S
+        wakes_all = node_heartbeats.has_changes or now >= self._woke_at + _SLEEP_S
         if wakes_all:
-            node_heartbeats.has_news, self._woke_at = False, now
+            node_heartbeats.has_changes, self._woke_at = False, now
             self._node_heartbeat_of = self._idle_of = -1
         for partition in self._partitions.values():
             if (wakes_all or not partition.is_asleep) and partition.takes_part and partition.tick():

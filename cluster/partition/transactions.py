@@ -77,7 +77,7 @@ _OWN_VERSION = 2**63
 """Version that a key written by the transaction shows until the commit."""
 _UNKNOWN: Result = (Reason.NO_SUCH_TRANSACTION,)
 _TOO_LARGE: Result = (Reason.TXN_TOO_LARGE,)
-_NO_ROOM: Result = (
+_NO_CAPACITY: Result = (
     Reason.TOO_MANY_TRANSACTIONS,
     b"the open transactions of this node already use 64 MiB: try again when some have ended",
 )
@@ -137,12 +137,12 @@ def is_transaction_call(code: int, args: Sequence[object]) -> bool:
 class TransactionBudget:
     """Limits on the open transactions of a node, shared by all its partitions."""
 
-    __slots__ = ("open", "open_max", "room")
+    __slots__ = ("byte_budget", "open", "open_max")
 
     def __init__(self, open_max: int = OPEN_MAX) -> None:
         self.open = 0
         self.open_max = open_max
-        self.room = ByteBudget(OPEN_BYTES_MAX)
+        self.byte_budget = ByteBudget(OPEN_BYTES_MAX)
 
 
 class _OpenTransaction:
@@ -261,7 +261,7 @@ class OpenTransactions:
         entry = self._open.pop(txn_id, None)
         if entry is not None:
             self._budget.open -= 1
-            self._budget.room.give(entry.taken)
+            self._budget.byte_budget.give(entry.taken)
 
     def end_idle(self) -> None:
         """Forgets transactions that were not used for `IDLE_S`."""
@@ -305,8 +305,8 @@ class OpenTransactions:
         size -= len(entry.namespace)
         if len(entry.operations) >= OPERATIONS_MAX or entry.nbytes + size > BYTES_MAX:
             return _TOO_LARGE
-        if not self._budget.room.has(size + _OPERATION_BYTES):
-            return _NO_ROOM
+        if not self._budget.byte_budget.has(size + _OPERATION_BYTES):
+            return _NO_CAPACITY
         key_view = _TransactionKeyView(entry, view, cast(bytes, operation[NESTED_NAME_AT]))
         written = -key_view.written
         result = key_view.do(operation)
@@ -319,7 +319,7 @@ class OpenTransactions:
         entry.nbytes += size
         entry.written += written
         entry.taken += size + _OPERATION_BYTES
-        self._budget.room.take(size + _OPERATION_BYTES)
+        self._budget.byte_budget.take(size + _OPERATION_BYTES)
         # The commit assigns the version; a counter may also have another value by then.
         return (0, None, *result[2:])
 

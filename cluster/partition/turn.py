@@ -119,7 +119,7 @@ class WalSyncAndSendLoop:
         self._call_soon = call_soon
         self._call_soon_threadsafe = call_soon_threadsafe
         self._on_failure = on_failure
-        self._news: dict[Partition, None] = {}
+        self._requested: dict[Partition, None] = {}
         self._covered: dict[Partition, None] = {}
         """Partitions whose records are in the sync in progress."""
         self._waiting: dict[Partition, None] = {}
@@ -144,7 +144,7 @@ class WalSyncAndSendLoop:
 
     def request(self, partition: "Partition") -> None:
         """Notes that `partition` has work; a turn runs before the event loop polls again."""
-        self._news[partition] = None
+        self._requested[partition] = None
         if not self._scheduled and not self._stopped:
             self._scheduled = True
             self._call_soon(self._run)
@@ -177,7 +177,7 @@ class WalSyncAndSendLoop:
         if self._stopped:
             return
         self.count += 1
-        news, self._news = self._news, {}
+        news, self._requested = self._requested, {}
         until = self._clock.monotonic() + _WORK_S
         try:
             for partition in news:

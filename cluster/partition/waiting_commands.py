@@ -31,13 +31,13 @@ _OVERHEAD_BYTES: Final = 64
 _PACED_BYTES_MAX: Final = 384 << 10
 """What a Redis request counts at most for `AdaptiveQueueLimit`, whose limit may fall to 1 MiB and
 stay there."""
-_SCRIPT_PATIENCE: Final = 4
+_SCRIPT_WAIT_FACTOR: Final = 4
 """Times `partition_wait_s`. By default a call ends a second later, which a script may take."""
-_LONG_PATIENCE_S: Final = 60.0
+_LONG_WAIT_S: Final = 60.0
 """Behind long work, which extends the calls by twice as much."""
 
 
-def tell_refused(waiters: "list[Waiter]", error: Exception) -> None:
+def notify_refused(waiters: "list[Waiter]", error: Exception) -> None:
     """Tells waiters why nothing was appended: this node does not lead, or its log is full."""
     for waiter in waiters:
         if isinstance(error, NotLeaderError):
@@ -130,7 +130,7 @@ class UnansweredCommands:
     def __init__(self, limits: "Limits", clock: "Clock", room: "ByteBudget") -> None:
         self._limits = limits
         self._clock = clock
-        self._room = room
+        self._byte_budget = room
         self._queue_limit = AdaptiveQueueLimit.of(limits)
         self.load = PartitionLoadStats()
         self._queue: list[Command] = []
@@ -188,9 +188,9 @@ class UnansweredCommands:
         else:
             size += work_of(command) + _OVERHEAD_BYTES
             nbytes = self._queue_bytes + self._scripted_bytes + self._in_log_bytes + size
-            if not self._queue_limit.allows(len(self), nbytes) or not self._room.has(size):
+            if not self._queue_limit.allows(len(self), nbytes) or not self._byte_budget.has(size):
                 return False
-        self._room.take(size)
+        self._byte_budget.take(size)
         if is_scripted(command):
             self.scripted.append(ScriptCommand(command, size, waiter, self._clock.monotonic()))
             self._scripted_bytes += size
@@ -210,11 +210,15 @@ class UnansweredCommands:
         the partition is idle, and then refuse all other commands."""
         fits = not self._large_bytes or self._large_bytes + size <= self._limits.partition_bytes_max
         nbytes = self._queue_bytes + self._scripted_bytes + self._in_log_bytes + paced
-        return fits and self._room.has_large(size) and self._queue_limit.allows(len(self), nbytes)
+        return (
+            fits
+            and self._byte_budget.has_large(size)
+            and self._queue_limit.allows(len(self), nbytes)
+        )
 
     def count_large(self, nbytes: int) -> None:
         self._large_bytes += nbytes
-        self._room.large_taken += nbytes
+        self._byte_budget.large_taken += nbytes
 
     def withdraw(self, waiter: "Waiter") -> bool:
         """Removes the queued command of `waiter`; false when it is not queued. A command that is in
@@ -226,7 +230,7 @@ class UnansweredCommands:
         deferred = self.deferred.pop(waiter, None) if self.deferred else None
         if deferred is not None:
             self._scripted_bytes -= deferred.size
-            self._room.give(deferred.size)
+            self._byte_budget.give(deferred.size)
             return deferred.waiter
         waiters = self._waiters
         senders = [sender_of(each) for each in waiters] if self._large_bytes else waiters
@@ -237,7 +241,7 @@ class UnansweredCommands:
         del self._queue[place]
         size = self._sizes.pop(place)
         self._queue_bytes -= size
-        self._room.give(size)
+        self._byte_budget.give(size)
         return waiters.pop(place)
 
     def queue_deferred(self) -> None:
@@ -308,15 +312,15 @@ class UnansweredCommands:
         scripted = self.scripted[place]
         del self.scripted[place]
         self._scripted_bytes -= scripted.size
-        self._room.give(scripted.size)
+        self._byte_budget.give(scripted.size)
         return scripted.waiter
 
     def refuse_overdue_scripts(self, now: float) -> None:
         """`AdaptiveQueueLimit` cannot foresee how long scripts take. Those of calls that have timed
         out would keep all later ones waiting until these time out too."""
-        oldest = now - _SCRIPT_PATIENCE * self._limits.partition_wait_s
+        oldest = now - _SCRIPT_WAIT_FACTOR * self._limits.partition_wait_s
         if self.long_work_at > oldest:
-            oldest = min(oldest, now - _LONG_PATIENCE_S)
+            oldest = min(oldest, now - _LONG_WAIT_S)
         while self.scripted and self.scripted[0].at < oldest:
             code = self.scripted[0].command[CODE_AT]
             self.load.refuse(self.drop_scripted(), code, ())
@@ -333,7 +337,7 @@ class UnansweredCommands:
 
     def refused(self, batch: CommandBatch) -> None:
         """Releases the budget of a batch that was not proposed; the caller tells its waiters."""
-        self._room.give(batch.nbytes)
+        self._byte_budget.give(batch.nbytes)
 
     def proposed(self, batch: CommandBatch, position: "LogPosition") -> None:
         """Notes a batch that is in the log now."""
@@ -359,7 +363,7 @@ class UnansweredCommands:
             return None
         self._in_log_commands -= len(proposed.waiters)
         self._in_log_bytes -= proposed.nbytes
-        self._room.give(proposed.nbytes)
+        self._byte_budget.give(proposed.nbytes)
         took_s = self._clock.monotonic() - proposed.at
         self._queue_limit.done(proposed.waiting, proposed.waiting_bytes, took_s)
         self.load.answered += len(proposed.waiters)
@@ -370,7 +374,7 @@ class UnansweredCommands:
         """Removes everything when leadership ends; returns the waiters of commands in the log, and
         of queued ones."""
         self.queue_deferred()
-        self._room.give(self._in_log_bytes + self._queue_bytes)
+        self._byte_budget.give(self._in_log_bytes + self._queue_bytes)
         in_log = [waiter for each in self._in_log.drop_all() for waiter in each.waiters]
         queued, self._waiters, self._queue, self._sizes = self._waiters, [], [], []
         self._in_log_commands = self._in_log_bytes = self._queue_bytes = 0

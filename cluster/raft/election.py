@@ -39,7 +39,7 @@ class Election:
         self, config: GroupConfig, members: Membership, rng: Random, node_heartbeats: NodeHeartbeats
     ) -> None:
         self._members = members
-        self.is_vouched = False
+        self.is_leader_confirmed = False
         """Whether node heartbeats confirmed the leader at the last `watch`. While true, the
         election deadline is ignored."""
         self._is_silent = False
@@ -56,7 +56,7 @@ class Election:
         """The number of the latest pre-vote round. It never decreases."""
         self._first_round = 0
         """The first round of the current pre-vote; at most `_round`."""
-        self._asked_in = 0
+        self._prevote_term = 0
         """This replica's term when the current pre-vote began. Grants count only in that term."""
         self._granted: dict[NodeId, int] | None = None
         """Peers whose last reply was a grant, with its round; None when there is no pre-vote."""
@@ -68,8 +68,8 @@ class Election:
         self._result_soonest = self._result_latest = 0.0
         """When the election in progress times out, before adding disk and network latency: the
         first time applies to the pre-votes of peers, the second to this replica's own."""
-        self._heard_leader_at = -inf
-        self._has_given_way = False
+        self._leader_contact_at = -inf
+        self._has_withdrawn_prevote = False
 
     # --- the deadline ---
 
@@ -83,7 +83,7 @@ class Election:
         leader contact, a vote, or a loss of leadership."""
         self._deadline = now + self._random_timeout_s() + 2 * self.timing.round_trip_s
         self._granted = None
-        self._has_given_way = False
+        self._has_withdrawn_prevote = False
 
     def voted(self, now: float, candidate: NodeId) -> None:
         """Records a vote for `candidate`, and delays further campaigns until that election times
@@ -103,44 +103,44 @@ class Election:
         candidate. This replica's own candidacy continues while it reaches a majority, since a dead
         leader's connection may close late."""
         is_own = self._voted_for == self._config.node_id
-        if self._voted_for == peer or (is_own and not self._hears_majority()):
+        if self._voted_for == peer or (is_own and not self._reaches_majority()):
             self._voted_for = 0
 
-    def _hears_majority(self) -> bool:
+    def _reaches_majority(self) -> bool:
         members = self._members
         linked = [node for node in members.peers if node in members.linked]
         heard = [node for node in linked if not self._node_heartbeats.is_silent(node)]
         return len(heard) + 1 >= members.majority
 
-    def heard_leader(self, now: float) -> None:
+    def note_leader_contact(self, now: float) -> None:
         self._votes = self._voted_for = 0
-        self._has_given_way = False
-        self._heard_leader_at = now
-        if not self.is_vouched:
+        self._has_withdrawn_prevote = False
+        self._leader_contact_at = now
+        if not self.is_leader_confirmed:
             self.restart_deadline(now)
 
     def watch(self, now: float, leader: NodeId, term: int) -> None:
         """Updates the election deadline from the node heartbeats of the leader's node."""
-        is_vouched = self._node_heartbeats.vouches(leader, self._group_id, term)
+        is_leader_confirmed = self._node_heartbeats.confirms_leader(leader, self._group_id, term)
         is_silent = self._node_heartbeats.is_silent(leader)
-        if is_vouched != self.is_vouched or is_silent != self._is_silent:
+        if is_leader_confirmed != self.is_leader_confirmed or is_silent != self._is_silent:
             if is_silent:
-                self.hurry(now, leader=leader)
+                self.campaign_soon(now, leader=leader)
             else:
                 self.restart_deadline(now)
-            self.is_vouched, self._is_silent = is_vouched, is_silent
+            self.is_leader_confirmed, self._is_silent = is_leader_confirmed, is_silent
 
-    def hurry(self, now: float, *, leader: NodeId) -> None:
+    def campaign_soon(self, now: float, *, leader: NodeId) -> None:
         """Shortens the election deadline, staggered by rank, because the leader is
         disconnected, silent or unknown.
 
         `leader` is the lost one, 0 for none; the other followers are ranked without it.
         """
         followers = [node for node in self._members.voters if node != leader]
-        rank = followers.index(self._config.node_id) if self._members.votes else len(followers)
+        rank = followers.index(self._config.node_id) if self._members.is_voter else len(followers)
         soon = now + rank * self._config.failover_step_s
-        self._deadline = soon if self.is_vouched else min(self._deadline, soon)
-        self.is_vouched = self._is_silent = False
+        self._deadline = soon if self.is_leader_confirmed else min(self._deadline, soon)
+        self.is_leader_confirmed = self._is_silent = False
         self._retries = 0
 
     def leading(self) -> None:
@@ -148,10 +148,10 @@ class Election:
         self._votes = self._voted_for = 0
         self._deadline = inf
         self._granted = None
-        self.is_vouched = self._is_silent = False
+        self.is_leader_confirmed = self._is_silent = False
 
     def is_due(self, now: float) -> bool:
-        if now < self._deadline or self.is_vouched:
+        if now < self._deadline or self.is_leader_confirmed:
             return False
         return not self._is_electing(now, self._result_latest)
 
@@ -168,8 +168,8 @@ class Election:
         """Begins a pre-vote round and returns its number. Without a majority it is repeated, after
         a pause that grows."""
         self._round += 1
-        if self._granted is None or term != self._asked_in:
-            self._granted, self._first_round, self._asked_in = {}, self._round, term
+        if self._granted is None or term != self._prevote_term:
+            self._granted, self._first_round, self._prevote_term = {}, self._round, term
             self._retries = 0
         backoff = 1 << min(self._retries // 2, _ROUND_DOUBLINGS_MAX)
         self._retries += 1
@@ -181,7 +181,7 @@ class Election:
         """Counts a pre-vote reply; returns true, once, when a majority has granted the pre-vote.
         Replies to earlier rounds count too, as a round trip may take longer than a round."""
         granted, first = self._granted, max(self._first_round, self._round - _ROUNDS_KEPT)
-        if granted is None or term != self._asked_in or not first <= reply.round <= self._round:
+        if granted is None or term != self._prevote_term or not first <= reply.round <= self._round:
             return False
         if not reply.granted:
             granted.pop(peer, None)
@@ -194,7 +194,7 @@ class Election:
 
     # --- granting pre-votes ---
 
-    def give_way(self, now: float, peer: NodeId) -> None:
+    def withdraw_prevote(self, now: float, peer: NodeId) -> None:
         """Cancels this replica's pre-vote after granting a pre-vote to a better-ranked peer. On
         busy nodes a round trip outlasts the delay between ranks, so both would campaign and split
         the vote.
@@ -202,10 +202,10 @@ class Election:
         It happens once for each election, as the peer may be unable to win.
         """
         voters, own = self._members.voters, self._config.node_id
-        if self._granted is None or self._has_given_way or own not in voters:
+        if self._granted is None or self._has_withdrawn_prevote or own not in voters:
             return
         if peer in voters[: voters.index(own)]:
-            self._has_given_way, self._granted = True, None
+            self._has_withdrawn_prevote, self._granted = True, None
             self._deadline = now + self._config.election_min_s / 2 + 2 * self.timing.round_trip_s
 
     def awaits_result(self, now: float, requester: NodeId) -> bool:
@@ -217,5 +217,5 @@ class Election:
         """Whether a pre-vote must be refused because a connected leader is alive."""
         if self._node_heartbeats.is_late(leader):
             return False
-        was_heard = now - self._heard_leader_at < self._config.election_min_s
-        return was_heard or self._node_heartbeats.vouches(leader, self._group_id, term)
+        was_heard = now - self._leader_contact_at < self._config.election_min_s
+        return was_heard or self._node_heartbeats.confirms_leader(leader, self._group_id, term)

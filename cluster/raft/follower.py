@@ -14,67 +14,67 @@ class FollowerProgress:
     another replica replies from the follower's node."""
 
     __slots__ = (
-        "acked",
-        "answered",
-        "applied",
-        "has_replied",
-        "has_told",
-        "heard_at",
+        "applied_index",
+        "has_new_probe_reply",
+        "has_new_reply",
         "in_flight",
         "in_flight_bytes",
-        "is_content",
+        "is_quiescent",
+        "is_voter",
+        "last_append_succeeded",
+        "last_contact_at",
+        "match_index",
         "needs_snapshot",
-        "next",
+        "next_index",
         "node",
-        "number",
-        "probed_at",
+        "probe_replied_at",
+        "replica_number",
+        "replied_in_term",
+        "replied_on_connection",
         "resets_after",
-        "rests",
-        "votes",
-        "was_probed",
     )
 
-    def __init__(self, node: NodeId, number: int) -> None:
+    def __init__(self, node: NodeId, replica_number: int) -> None:
         self.node = node
-        self.number = number
+        self.replica_number = replica_number
         """The number of the replica that all other fields describe. While it is UNKNOWN, the
         follower gets heartbeats but no entries."""
-        self.votes = False
+        self.is_voter = False
         """Whether the newest configuration names this node and replica number as a voter. Only
         voters count towards a quorum."""
         self.begin(1, 0.0, 0)
 
     def begin(self, next_index: int, now: float, sequence: int) -> None:
-        self.next = next_index
+        self.next_index = next_index
         """The index of the next entry to send. It advances on sending, and moves back after a
         rejection or a reconnect. Invariant: match_index < next_index <= the leader's last index +
         1."""
-        self.heard_at = now
+        self.last_contact_at = now
         """The time of the last tick that found a new append reply, or found the follower
         quiescent."""
-        self.probed_at = now
+        self.probe_replied_at = now
         """The time of the last tick that found a new probe reply. Probe replies do not wait for the
         follower's disk."""
-        self.was_probed = False
+        self.has_new_probe_reply = False
         """Whether a probe reply has arrived since the last tick, which clears the flag."""
-        self.has_replied = False
+        self.has_new_reply = False
         """Whether an append reply has arrived since the last tick, which clears the flag."""
-        self.is_content = False
+        self.last_append_succeeded = False
         """Whether the last append reply on this connection was a success, and no election or term
         message has followed it."""
-        self.rests = False
+        self.is_quiescent = False
         """Whether node heartbeats replace this follower's per-group heartbeats. Implies that at the
         last tick its node was alive, `last_append_succeeded` held, and match_index == applied_index
         == the leader's last index."""
-        self.answered = False
+        self.replied_in_term = False
         """Whether the follower has replied to an append in this leader's term."""
-        self.has_told = False
+        self.replied_on_connection = False
         """Whether the follower has replied to an append on the current connection, which confirms
         `replica_number`. Implies `replied_in_term`."""
-        self.acked = 0
+        self.match_index = 0
         """The highest index that the follower has acknowledged as durable in this term. It never
         decreases, except that a legacy repair resets it to 0."""
-        self.applied = 0
+        self.applied_index = 0
         """The applied index in the follower's last reply of this term. It may exceed
         `match_index`."""
         self.resets_after = sequence

@@ -169,14 +169,14 @@ class RaftGroup:
         quiescent: it needs no processing until it gets input or the node heartbeats change."""
         now = self._clock.monotonic()
         if self.is_leader:
-            rests = self._lead(now)
+            is_quiescent = self._lead(now)
         else:
             self._election.watch(now, self._core.leader, self._core.term)
-            rests = self._election.is_vouched
+            is_quiescent = self._election.is_leader_confirmed
             # With an unsynced vote it could not win, and its notices would keep others waiting.
             if self._election.is_due(now) and self._log.hard_state_durable:
                 self._campaign(now)
-        return rests and self.applied_index == self._log.last_index and self._outbox.is_empty
+        return is_quiescent and self.applied_index == self._log.last_index and self._outbox.is_empty
 
     def peer_connected(self, peer: NodeId) -> None:
         self.members.linked.add(peer)
@@ -185,7 +185,7 @@ class RaftGroup:
         self._heartbeat_due = self.is_leader
         has_majority = len(self._replication.connected) + 1 >= self.members.majority
         if not self._core.leader and peer in self.members.peers and has_majority:
-            self._election.hurry(self._clock.monotonic(), leader=0)
+            self._election.campaign_soon(self._clock.monotonic(), leader=0)
 
     def peer_disconnected(self, peer: NodeId) -> None:
         if peer not in self.members.linked:
@@ -199,7 +199,7 @@ class RaftGroup:
         if self.is_leader:
             self._probe(self._reads.unconfirmed)
         if peer == self._core.leader:
-            self._election.hurry(self._clock.monotonic(), leader=peer)
+            self._election.campaign_soon(self._clock.monotonic(), leader=peer)
 
     def transfer_leadership(self, peer: NodeId) -> bool:
         """Stops proposing and makes `peer` the leader once it has the whole log.
@@ -225,7 +225,7 @@ class RaftGroup:
             return
         self._count()
         if self.reads_can_start:
-            followers = self._reads.followers_to_ask(self._replication.connected)
+            followers = self._reads.followers_to_probe(self._replication.connected)
             self._probe(self._reads.start_round(self._core.commit_index), followers)
         outgoing = self._replication.send(
             self._core.commit_index, self._core.term, heartbeat=self._heartbeat_due
@@ -314,7 +314,7 @@ class RaftGroup:
     def elections(self) -> tuple[int, bool]:
         """The number of elections that this replica has started, and whether the previous term's
         leader asked it to take over."""
-        return self._inbound.elections, self._inbound.asked_to_lead_after == self._core.term - 1
+        return self._inbound.elections, self._inbound.timeout_now_term == self._core.term - 1
 
     @property
     def commit_index(self) -> int:
@@ -355,9 +355,9 @@ class RaftGroup:
         """As leader: whether the replica on node `peer` is a voter, by its last reply."""
         return self._replication.counts(peer)
 
-    def level_of(self, peer: NodeId) -> int:
+    def applied_index_of(self, peer: NodeId) -> int:
         """As leader: the last entry that `peer` has synced and applied, by its last reply."""
-        return self._replication.level(peer)
+        return self._replication.applied_index_of(peer)
 
     @property
     def needing_snapshot(self) -> list[NodeId]:
@@ -387,11 +387,11 @@ class RaftGroup:
         self.note_applied(applied_index)
         self._election.restart_deadline(self._clock.monotonic())
         if not self.members.peers:
-            self._election.hurry(self._clock.monotonic(), leader=0)
+            self._election.campaign_soon(self._clock.monotonic(), leader=0)
 
     def _members_changed(self) -> None:
-        self._replication.follow_members()
-        self._reads.count_anew(self.members.majority)
+        self._replication.sync_with_members()
+        self._reads.reset_acks(self.members.majority)
         if self.is_leader:
             self._probe(self._reads.unconfirmed)
 
@@ -406,13 +406,15 @@ class RaftGroup:
 
     def _lead(self, now: float) -> bool:
         if self._legacy_repair.election_wanted:
-            self._let_elect()
+            self._force_election()
         if self._transfer_to and now >= self._transfer_until:
             self._transfer_to = 0
-        may_rest = not (self._transfer_to or self._reads.unconfirmed or self._reads.has_waiting)
-        quiet_s = now - self._replication.look_around(now, self._node_heartbeats, may_rest=may_rest)
+        may_quiesce = not (self._transfer_to or self._reads.unconfirmed or self._reads.has_waiting)
+        quiet_s = now - self._replication.update_activity(
+            now, self._node_heartbeats, may_quiesce=may_quiesce
+        )
         is_in_doubt = quiet_s >= self.config.leader_fallback_s / 4
-        if is_in_doubt and not self._is_followed(now, quiet_s):
+        if is_in_doubt and not self._has_quorum_contact(now, quiet_s):
             event = "stepped down: no majority acknowledged this leader in time"
             self._inbound.report(self.term, event, logging.WARNING)
             self._core.resign()
@@ -422,24 +424,24 @@ class RaftGroup:
             if is_in_doubt or self._reads.unconfirmed:
                 # Round 0 confirms no read.
                 probe = (messages.PROBE, self.config.group_id, self.term, self._reads.unconfirmed)
-                self._ask(self._replication.connected, probe)
-        if may_rest and self._replication.all_rest:
+                self._broadcast(self._replication.connected, probe)
+        if may_quiesce and self._replication.all_quiescent:
             return True
         if now >= self._next_heartbeat:
             self._next_heartbeat, self._heartbeat_due = now + self.config.heartbeat_s, True
         return False
 
-    def _is_followed(self, now: float, quiet_s: float) -> bool:
+    def _has_quorum_contact(self, now: float, quiet_s: float) -> bool:
         """Whether the leader may stay in office although no quorum has acknowledged an append for
         `quiet_s`. Followers that reply to probes are only waiting for their disks, which would
         delay an election even more."""
         fallback_s = self.config.leader_fallback_s + 2 * self.timing.round_trip_s
-        is_answered = now - self._replication.followed_at < fallback_s
+        is_answered = now - self._replication.quorum_contact_at < fallback_s
         return is_answered and quiet_s < fallback_s + 2 * SYNC_MAX_S
 
     def _campaign(self, now: float) -> None:
-        if not self.members.votes:
-            self._call_leader(now)
+        if not self.members.is_voter:
+            self._unquiesce_leader(now)
             return
         round_number = self._election.start_round(now, self._core.term)
         if not self.members.peers:
@@ -452,9 +454,9 @@ class RaftGroup:
             self._inbound.report(self.term + 1, event, logging.DEBUG)
         end = self._log.last_index, self._log.last_term
         ask = (messages.PREVOTE, self.config.group_id, self._core.term + 1, *end, round_number)
-        self._ask(self._replication.connected, ask)
+        self._broadcast(self._replication.connected, ask)
 
-    def _call_leader(self, now: float) -> None:
+    def _unquiesce_leader(self, now: float) -> None:
         """Sends a learner's term to the voters, in place of a pre-vote, so that a quiescent leader
         resumes its heartbeats."""
         self._election.restart_deadline(now)
@@ -466,20 +468,20 @@ class RaftGroup:
     def _probe(self, round_number: int, peers: tuple[NodeId, ...] | None = None) -> None:
         if round_number:
             message = (messages.PROBE, self.config.group_id, self._core.term, round_number)
-            self._ask(self._replication.connected if peers is None else peers, message)
+            self._broadcast(self._replication.connected if peers is None else peers, message)
 
-    def _ask(self, peers: tuple[NodeId, ...], message: tuple[object, ...]) -> None:
+    def _broadcast(self, peers: tuple[NodeId, ...], message: tuple[object, ...]) -> None:
         for peer in peers:
             self._outbox.send_early((peer, message))
 
     def _finish_transfer(self) -> None:
-        if self._replication.acked(self._transfer_to) == self._log.last_index:
+        if self._replication.match_index(self._transfer_to) == self._log.last_index:
             message = (messages.TIMEOUT_NOW, self.config.group_id, self._core.term)
             self._outbox.send_early((self._transfer_to, message))
 
-    def _let_elect(self) -> None:
+    def _force_election(self) -> None:
         """Makes the most advanced follower the leader, as `legacy_repair.py` needs an election."""
         self._legacy_repair.election_wanted = False
-        best = max(self._replication.connected, key=self.level_of, default=0)
-        if not self._transfer_to and self.level_of(best):
+        best = max(self._replication.connected, key=self.applied_index_of, default=0)
+        if not self._transfer_to and self.applied_index_of(best):
             self.transfer_leadership(best)

@@ -14,10 +14,10 @@ from cluster.raft.types import ELECTION_TIMEOUT_S, NodeId
 
 NODE_HEARTBEAT_S: Final = 0.05
 """The least time between two node heartbeats."""
-PATIENCE_S: Final = 0.38
+SILENCE_TIMEOUT_S: Final = 0.38
 """A node counts as silent after this time, plus a round trip, without a message from it."""
-_PATIENCE_MAX_S: Final = 1.0
-_FORGETTING: Final = 0.01
+_SILENCE_TIMEOUT_MAX_S: Final = 1.0
+_PAUSE_DECAY: Final = 0.01
 """Seconds by which a remembered pause shrinks in a second."""
 _STEP_MAX_S: Final = 0.1
 """The most that one tick adds to a peer's silence, so that a pause of this node is not blamed on
@@ -28,13 +28,13 @@ _LATE_S: Final = 0.15
 
 class _PeerHeartbeatState:
     __slots__ = (
-        "heard_at",
+        "has_new_contact",
         "is_silent",
+        "last_contact_at",
         "leads",
         "node_heartbeat",
         "pause_s",
         "quiet_s",
-        "was_heard",
     )
 
     def __init__(self) -> None:
@@ -42,8 +42,8 @@ class _PeerHeartbeatState:
         """The peer's last node heartbeat; empty before the first."""
         self.leads: dict[int, int] = {}
         """The term of each group that the peer leads, decoded from `node_heartbeat`."""
-        self.heard_at = 0.0
-        self.was_heard = False
+        self.last_contact_at = 0.0
+        self.has_new_contact = False
         """Whether a message from the peer has arrived since the last tick."""
         self.is_silent = False
         """Whether the silence timeout has expired. Never true before the peer's first node
@@ -64,11 +64,11 @@ class NodeHeartbeats:
     ) -> None:
         """The silence timeout grows by as much as the election timeout `timeout_s` exceeds its
         default."""
-        self._patience_min_s = PATIENCE_S + (timeout_s - ELECTION_TIMEOUT_S)
+        self._silence_timeout_min_s = SILENCE_TIMEOUT_S + (timeout_s - ELECTION_TIMEOUT_S)
         self.timing = timing or LatencyTracker()
         self.peers: dict[NodeId, _PeerHeartbeatState] = {}
         """Connected peers that expect node heartbeats."""
-        self.has_news = False
+        self.has_changes = False
         """Set when a peer's liveness or the groups that it leads have changed; the ticker clears
         it."""
         self.is_waiting = False
@@ -80,19 +80,19 @@ class NodeHeartbeats:
     def disconnected(self, node: NodeId) -> None:
         self.peers.pop(node, None)
 
-    def heard(self, node: NodeId, now: float) -> None:
+    def note_contact(self, node: NodeId, now: float) -> None:
         """Notes any message of a node: a node heartbeat may wait behind much other data."""
         peer = self.peers.get(node)
         if peer is not None:
-            peer.was_heard, peer.heard_at = True, now
+            peer.has_new_contact, peer.last_contact_at = True, now
             if peer.is_silent:
-                peer.is_silent, self.has_news = False, True
+                peer.is_silent, self.has_changes = False, True
 
     def expect_pauses(self) -> None:
         """Extends the silence timeout of all peers while a large request is handled: copying its
         data once takes a good part of the usual timeout."""
         for peer in self.peers.values():
-            peer.pause_s = max(peer.pause_s, _PATIENCE_MAX_S / 2)
+            peer.pause_s = max(peer.pause_s, _SILENCE_TIMEOUT_MAX_S / 2)
 
     def receive(self, node: NodeId, node_heartbeat: list[object]) -> bool:
         """Records a peer's node heartbeat; true if it differs from the previous heartbeat. Raises
@@ -101,23 +101,23 @@ class NodeHeartbeats:
         if peer is None or node_heartbeat == peer.node_heartbeat:
             return False
         peer.leads = decode_node_heartbeat(node_heartbeat[1:])
-        peer.node_heartbeat, self.has_news = node_heartbeat, True
+        peer.node_heartbeat, self.has_changes = node_heartbeat, True
         return True
 
     def pass_time(self, now: float, seconds: float) -> None:
         step_s = min(seconds, _STEP_MAX_S)
         self.is_waiting = False
         for peer in self.peers.values():
-            peer.pause_s = max(0.0, peer.pause_s - step_s * _FORGETTING)
-            if peer.was_heard:
-                if peer.pause_s < peer.quiet_s < _PATIENCE_MAX_S:
+            peer.pause_s = max(0.0, peer.pause_s - step_s * _PAUSE_DECAY)
+            if peer.has_new_contact:
+                if peer.pause_s < peer.quiet_s < _SILENCE_TIMEOUT_MAX_S:
                     peer.pause_s = peer.quiet_s
-                peer.was_heard, peer.quiet_s = False, min(now - peer.heard_at, step_s)
+                peer.has_new_contact, peer.quiet_s = False, min(now - peer.last_contact_at, step_s)
             elif peer.node_heartbeat:
                 peer.quiet_s += step_s
-                self.is_waiting = self.is_waiting or peer.quiet_s > PATIENCE_S - _LATE_S
-                if peer.quiet_s >= self._patience_s(peer) and not peer.is_silent:
-                    peer.is_silent = self.has_news = True
+                self.is_waiting = self.is_waiting or peer.quiet_s > SILENCE_TIMEOUT_S - _LATE_S
+                if peer.quiet_s >= self._silence_timeout_s(peer) and not peer.is_silent:
+                    peer.is_silent = self.has_changes = True
 
     def is_alive(self, node: NodeId) -> bool:
         peer = self.peers.get(node)
@@ -133,18 +133,18 @@ class NodeHeartbeats:
     def is_late(self, node: NodeId) -> bool:
         """Whether a node's silence timeout has expired, or is about to."""
         peer = self.peers.get(node)
-        if peer is None or peer.was_heard:
+        if peer is None or peer.has_new_contact:
             return False
-        return peer.quiet_s >= self._patience_s(peer) - _LATE_S
+        return peer.quiet_s >= self._silence_timeout_s(peer) - _LATE_S
 
-    def vouches(self, node: NodeId, group: int, term: int) -> bool:
+    def confirms_leader(self, node: NodeId, group: int, term: int) -> bool:
         """Whether a node is alive, and says that it leads this term of a group."""
         peer = self.peers.get(node)
         return peer is not None and not peer.is_silent and peer.leads.get(group) == term
 
-    def _patience_s(self, peer: _PeerHeartbeatState) -> float:
+    def _silence_timeout_s(self, peer: _PeerHeartbeatState) -> float:
         """The time without messages after which a peer counts as silent. Recent pauses extend it,
         so that a peer does not lose its leaderships at each pause. A round trip is added, as a lost
         packet delays all later ones by that much."""
-        least_s = max(self._patience_min_s, min(2 * peer.pause_s, _PATIENCE_MAX_S))
+        least_s = max(self._silence_timeout_min_s, min(2 * peer.pause_s, _SILENCE_TIMEOUT_MAX_S))
         return least_s + self.timing.round_trip_s

@@ -94,7 +94,7 @@ class InboundFilter:
         self._verified = (0, 0)
         """(term, index): up to this index the log agrees with that of the term's leader."""
         self._legacy_repair = legacy_repair
-        self.asked_to_lead_after = 0
+        self.timeout_now_term = 0
         """The last term whose leader asked this replica to take over."""
         self.elections = 0
         """How often this replica has stood for election against others."""
@@ -126,7 +126,7 @@ class InboundFilter:
             self._on_append(sender, fields)
         elif kind == messages.APPEND_REPLY:
             self._on_append_reply(sender, fields)
-            is_news = self._replication.acked(sender) > core.commit_index
+            is_news = self._replication.match_index(sender) > core.commit_index
             return is_news or self._replication.has_more(sender) or not core.is_leader
         elif kind == messages.PROBE:
             self._on_probe(sender, fields)
@@ -134,7 +134,7 @@ class InboundFilter:
             self._on_probe_reply(sender, fields)
             return self._reads.has_ready or not core.is_leader
         elif kind in self._handlers:
-            self._replication.disturb(sender)
+            self._replication.unquiesce(sender)
             self._handlers[kind](sender, fields)
         else:
             raise MalformedMessageError(f"unknown message kind {kind!r}")
@@ -150,7 +150,7 @@ class InboundFilter:
         append = messages.decode_append(fields)
         core, log = self._core, self._log
         if append.term < core.term:
-            self._tell_term(sender)
+            self._send_term(sender)
             return
         if append.term == core.term and core.leader not in (0, sender):
             raise InvariantBrokenError(
@@ -165,7 +165,7 @@ class InboundFilter:
         elif append.level and not self._note_level(append.level):
             self._take_from = now + _LEVEL_AGAIN_S
             append.entries = []
-        self._election.heard_leader(now)
+        self._election.note_leader_contact(now)
         is_at_end = append.prev_index == log.last_index and append.prev_term == log.last_term
         if is_at_end and append.term == core.term and sender == core.leader:
             self._follow(sender, append)
@@ -223,7 +223,7 @@ class InboundFilter:
         elif kind == "request_vote":
             end = cast(int, message["last_log_index"]), cast(int, message["last_log_term"])
             self._outbox.send_synced((peer, (messages.VOTE, group, term, *end, own)))
-            if self._election.timing.is_told_by(peer):
+            if self._election.timing.has_report_from(peer):
                 self._outbox.send_early((peer, (messages.VOTE_NOTICE, group, term, *end, own)))
         elif kind == "response_vote":
             vote: tuple[object, ...] = (messages.VOTE_REPLY, group, term)
@@ -254,7 +254,7 @@ class InboundFilter:
             # again at once.
             reset = False
         elif reset and self._log.term_at(append.prev_index) is not None:
-            next_index = self._first_to_send_anew(append.prev_index, append.term)
+            next_index = self._first_to_resend(append.prev_index, append.term)
         self._reply(peer, append, next_index, reset=reset, success=success)
 
     def _reply(
@@ -277,7 +277,7 @@ class InboundFilter:
     def _has_capacity(self, nbytes: int, now: float) -> bool:
         return now >= self._take_from and self._wal.has_capacity(nbytes)
 
-    def _first_to_send_anew(self, prev_index: int, term: int) -> int:
+    def _first_to_resend(self, prev_index: int, term: int) -> int:
         """The next entry to request after entry `prev_index` turned out to have another term.
 
         The core would go back entry by entry. Here the whole run of entries with the wrong term is
@@ -296,7 +296,7 @@ class InboundFilter:
     # --- append_entries, leader's side ---
 
     def _on_append_reply(self, sender: NodeId, fields: list[object]) -> None:
-        number = messages.take_number(fields, 6)
+        number = messages.take_replica_number(fields, 6)
         reply = messages.decode_append_reply(fields)
         if self._is_about_my_leadership(reply.term):
             self._replication.on_reply(sender, reply, number)
@@ -311,7 +311,7 @@ class InboundFilter:
     def _on_vote(self, sender: NodeId, fields: list[object]) -> None:
         vote, held = messages.decode_vote(fields), self._held_vote
         if vote.term < self._core.term:
-            self._tell_term(sender)
+            self._send_term(sender)
         elif held is not None and held.candidate == sender and held.request == vote:
             self._held_vote = None
             self._outbox.send_after(held.lsn, (sender, held.reply))
@@ -380,7 +380,7 @@ class InboundFilter:
         else:
             self.report(vote.term, f"refused node {sender} a pre-vote: {refusal}", logging.DEBUG)
         if granted and sender != core.leader:  # A leader that has resigned may hear nobody.
-            self._election.give_way(now, sender)
+            self._election.withdraw_prevote(now, sender)
         reply: tuple[object, ...] = (
             messages.PREVOTE_REPLY,
             self._group_id,
@@ -405,12 +405,12 @@ class InboundFilter:
         return "an election is in progress" if election.awaits_result(now, sender) else ""
 
     def _on_prevote_reply(self, sender: NodeId, fields: list[object]) -> None:
-        counts = self._members.counts(sender, messages.take_number(fields, 3))
+        counts = self._members.counts(sender, messages.take_replica_number(fields, 3))
         reply = messages.decode_prevote_reply(fields)
         if reply.term > self._core.term:
             self._adopt_term(reply.term, f"node {sender}")
         elif counts and self._election.count_reply(sender, reply, self._core.term):
-            self._stand(self.election_reason())
+            self._start_election(self.election_reason())
 
     def election_reason(self) -> str:
         """Why this replica's election deadline has passed."""
@@ -428,11 +428,11 @@ class InboundFilter:
             return
         if sender not in self._members.linked:
             return  # Outdated. Without any connected peer the core would wait for ever.
-        self.asked_to_lead_after = term
-        self._stand(f"node {sender} hands leadership over")
+        self.timeout_now_term = term
+        self._start_election(f"node {sender} hands leadership over")
 
-    def _stand(self, reason: str) -> None:
-        if self._members.votes:
+    def _start_election(self, reason: str) -> None:
+        if self._members.is_voter:
             self.report(self._core.term + 1, f"started an election: {reason}")
             self.elections += 1
             self._core.campaign(self._members.peers)
@@ -444,7 +444,7 @@ class InboundFilter:
     def _on_probe(self, sender: NodeId, fields: list[object]) -> None:
         probe = messages.decode_probe(fields)
         if probe.term < self._core.term:
-            self._tell_term(sender)
+            self._send_term(sender)
         elif probe.term == self._core.term and sender == self._core.leader:
             reply: tuple[object, ...] = (
                 messages.PROBE_REPLY,
@@ -455,7 +455,7 @@ class InboundFilter:
             self._outbox.send_early((sender, reply + self._signature))
 
     def _on_probe_reply(self, sender: NodeId, fields: list[object]) -> None:
-        counts = self._members.counts(sender, messages.take_number(fields, 2))
+        counts = self._members.counts(sender, messages.take_replica_number(fields, 2))
         probe = messages.decode_probe(fields)
         if self._is_about_my_leadership(probe.term) and counts:
             self._reads.confirm(sender, probe.round)
@@ -478,7 +478,7 @@ class InboundFilter:
             self.report(term, f"stepped down: {source} is in a later term")
         self._core.step_down(term)
 
-    def _tell_term(self, peer: NodeId) -> None:
+    def _send_term(self, peer: NodeId) -> None:
         # Tells a deposed leader or a late candidate the current term.
         message = (messages.TERM, self._group_id, self._core.term)
         self._outbox.send_synced((peer, message))

@@ -48,6 +48,6 @@ class LegacyReplicaRepair:
             return
         if core.term == known[1]:
             self.election_wanted = True
-        elif self._replication.all_have_answered:
+        elif self._replication.all_replied_in_term:
             target = (messages.LEARN_TARGET, self._group_id, core.term, arrival)
             self._outbox.send_early((sender, (*target, self._log.last_index)))

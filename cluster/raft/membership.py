@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 _NEVER: Final = 1 << 61
 
 
-def _tell_nobody() -> None:
+def _ignore_change() -> None:
     """The default `on_change` callback, which ignores a change of configuration."""
 
 
@@ -34,7 +34,7 @@ class Membership:
         self, config: GroupConfig, applied: Configuration | None, entries: "Sequence[RaftLogEntry]"
     ) -> None:
         self.own = ReplicaId(config.node_id, config.replica_number)
-        self.on_change: Callable[[], None] = _tell_nobody
+        self.on_change: Callable[[], None] = _ignore_change
         self.linked: set[NodeId] = set()
         """All connected nodes, whether they have a replica or not."""
         self.current = applied or founding_configuration(config.replicas)
@@ -47,7 +47,7 @@ class Membership:
         """The nodes of the voters, except this node."""
         self.majority = 0
         """The quorum size: len(voters) // 2 + 1."""
-        self.votes = False
+        self.is_voter = False
         """Whether `current` names this replica, by node and replica number, as a voter."""
         self.named_from = _NEVER
         """The log index from which all configurations include this replica; `_NEVER` if the current
@@ -91,7 +91,7 @@ class Membership:
         self.voters = tuple(self._numbers)
         self.peers = tuple([node for node in self.voters if node != self.own.node])
         self.majority = len(self.voters) // 2 + 1
-        self.votes = self.counts(self.own.node, self.own.number)
+        self.is_voter = self.counts(self.own.node, self.own.number)
         is_named = current.names(self.own)
         self.named_from = min(self.named_from, current.entry) if is_named else _NEVER
         self.on_change()

@@ -218,7 +218,7 @@ def _check_configuration(data: bytes, index: int, term: int) -> None:
         )
 
 
-def take_number(fields: list[object], count: int) -> int:
+def take_replica_number(fields: list[object], count: int) -> int:
     """Removes and returns the replica's number, which may follow `count` fields of a reply."""
     return _number(fields.pop()) if len(fields) == count + 1 else FOUNDING
 

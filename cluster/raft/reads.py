@@ -58,7 +58,7 @@ class ReadIndex:
         self._quick: tuple[NodeId, ...] = ()
         """The followers that made up the last majority."""
 
-    def count_anew(self, majority: int) -> None:
+    def reset_acks(self, majority: int) -> None:
         """Forgets all confirmations, since the voters have changed."""
         self._majority, self._quick = majority, ()
         for current in self._rounds:
@@ -76,7 +76,7 @@ class ReadIndex:
         """The latest round that waits for replies; 0 if there is none."""
         return self._rounds[-1].number if self._rounds else 0
 
-    def followers_to_ask(self, connected: tuple[NodeId, ...]) -> tuple[NodeId, ...]:
+    def followers_to_probe(self, connected: tuple[NodeId, ...]) -> tuple[NodeId, ...]:
         """The followers that a new round asks first."""
         quick = self._quick
         is_enough = len(quick) + 1 == self._majority and all(peer in connected for peer in quick)

@@ -79,9 +79,9 @@ class Replication:
         identifies its send."""
         self._now = 0.0
         self._timing = timing
-        self.follow_members()
+        self.sync_with_members()
 
-    def follow_members(self) -> None:
+    def sync_with_members(self) -> None:
         """Adds and removes follower records after the configuration has changed."""
         members, known = self._members, self._followers
         numbers = {each.node: each.number for each in members.current.voters}
@@ -102,12 +102,12 @@ class Replication:
         if nodes == self._expected:
             return False
         self._expected = nodes
-        self.follow_members()
+        self.sync_with_members()
         return True
 
     def begin_term(self, now: float) -> None:
         self._now, self._followers = now, {}
-        self.follow_members()
+        self.sync_with_members()
 
     def peer_connected(self, peer: NodeId) -> None:
         follower = self._followers.get(peer)
@@ -117,9 +117,11 @@ class Replication:
         # Messages in flight on the old connection are lost, but acknowledgements still count.
         follower.forget_in_flight()
         follower.resets_after = self._sequence
-        follower.is_content = follower.rests = follower.has_told = False
-        if follower.acked:
-            follower.next = follower.acked + 1
+        follower.last_append_succeeded = follower.is_quiescent = follower.replied_on_connection = (
+            False
+        )
+        if follower.match_index:
+            follower.next_index = follower.match_index + 1
 
     def peer_disconnected(self, peer: NodeId) -> None:
         if peer in self._followers:
@@ -130,42 +132,50 @@ class Replication:
         best = 0 if self._needed else durable_index
         if self._needed == 1:
             for follower in self._voters:
-                if follower.acked > best:
-                    best = follower.acked
+                if follower.match_index > best:
+                    best = follower.match_index
             return min(best, durable_index)
         for follower in self._voters:
-            index, count = min(follower.acked, durable_index), 0
+            index, count = min(follower.match_index, durable_index), 0
             for other in self._voters:
-                if other.acked >= index:
+                if other.match_index >= index:
                     count += 1
             if index > best and count >= self._needed:
                 best = index
         return best
 
-    def look_around(
-        self, now: float, node_heartbeats: "NodeHeartbeats", *, may_rest: bool
+    def update_activity(
+        self, now: float, node_heartbeats: "NodeHeartbeats", *, may_quiesce: bool
     ) -> float:
         """Updates each follower's contact times and quiescence. Returns the time of the last
         contact with a quorum."""
         last, self._now = self._log.last_index, now
         for follower in self._followers.values():
-            if follower.has_replied or follower.rests:
-                follower.heard_at, follower.has_replied = now, False
-            if follower.was_probed:
-                follower.probed_at, follower.was_probed = now, False
-            is_done = follower.is_content and follower.acked == last and follower.applied == last
-            follower.rests = may_rest and is_done and node_heartbeats.is_alive(follower.node)
-        return self._by_majority([follower.heard_at for follower in self._voters])
+            if follower.has_new_reply or follower.is_quiescent:
+                follower.last_contact_at, follower.has_new_reply = now, False
+            if follower.has_new_probe_reply:
+                follower.probe_replied_at, follower.has_new_probe_reply = now, False
+            is_done = (
+                follower.last_append_succeeded
+                and follower.match_index == last
+                and follower.applied_index == last
+            )
+            follower.is_quiescent = (
+                may_quiesce and is_done and node_heartbeats.is_alive(follower.node)
+            )
+        return self._by_majority([follower.last_contact_at for follower in self._voters])
 
     def on_probe_reply(self, peer: NodeId) -> None:
         follower = self._followers.get(peer)
         if follower is not None:
-            follower.was_probed = True
+            follower.has_new_probe_reply = True
 
     @property
-    def followed_at(self) -> float:
+    def quorum_contact_at(self) -> float:
         """The time at which a quorum last replied to an append or a probe."""
-        return self._by_majority([max(each.heard_at, each.probed_at) for each in self._voters])
+        return self._by_majority(
+            [max(each.last_contact_at, each.probe_replied_at) for each in self._voters]
+        )
 
     def _by_majority(self, times: list[float]) -> float:
         if len(times) < self._needed:
@@ -173,50 +183,58 @@ class Replication:
         return sorted(times)[-self._needed] if self._needed else self._now
 
     @property
-    def all_rest(self) -> bool:
+    def all_quiescent(self) -> bool:
         """Whether all connected followers are quiescent, and form a quorum with the leader."""
-        return len(self.connected) >= self._needed and all(each.rests for each in self._linked)
+        return len(self.connected) >= self._needed and all(
+            each.is_quiescent for each in self._linked
+        )
 
-    def disturb(self, peer: NodeId) -> None:
+    def unquiesce(self, peer: NodeId) -> None:
         """Resumes heartbeats to a follower whose message suggests that it has lost its leader."""
         follower = self._followers.get(peer)
         if follower is not None:
-            follower.is_content = False
+            follower.last_append_succeeded = False
 
-    def number_of(self, peer: NodeId) -> int:
+    def replica_number_of(self, peer: NodeId) -> int:
         """The replica number that `peer` last reported; UNKNOWN if the peer is disconnected or
         unresponsive."""
         follower = self._followers.get(peer)
-        if follower is None or not follower.has_told or peer not in self._members.linked:
+        if (
+            follower is None
+            or not follower.replied_on_connection
+            or peer not in self._members.linked
+        ):
             return UNKNOWN
-        if follower.has_replied or follower.rests:
-            return follower.number
+        if follower.has_new_reply or follower.is_quiescent:
+            return follower.replica_number
         quiet_s = _QUIET_S + self._timing.commit_s(self._now)
-        return follower.number if self._now - follower.heard_at < quiet_s else UNKNOWN
+        return (
+            follower.replica_number if self._now - follower.last_contact_at < quiet_s else UNKNOWN
+        )
 
     def counts(self, peer: NodeId) -> bool:
         """Whether the replica on a node votes, by its last reply."""
         follower = self._followers.get(peer)
-        return follower is not None and follower.votes
+        return follower is not None and follower.is_voter
 
-    def acked(self, peer: NodeId) -> int:
+    def match_index(self, peer: NodeId) -> int:
         follower = self._followers.get(peer)
-        return 0 if follower is None else follower.acked
+        return 0 if follower is None else follower.match_index
 
     def any_lacks(self, index: int) -> bool:
         """Whether a connected follower has not acknowledged this entry."""
-        return any(follower.acked < index for follower in self._linked)
+        return any(follower.match_index < index for follower in self._linked)
 
-    def level(self, peer: NodeId) -> int:
+    def applied_index_of(self, peer: NodeId) -> int:
         """The last entry that `peer` has both synced and applied, by its last reply."""
         follower = self._followers.get(peer)
-        return 0 if follower is None else min(follower.acked, follower.applied)
+        return 0 if follower is None else min(follower.match_index, follower.applied_index)
 
     @property
-    def all_have_answered(self) -> bool:
+    def all_replied_in_term(self) -> bool:
         """Whether every follower has replied since this replica became leader, so that none is in a
         later term."""
-        return all(follower.answered for follower in self._followers.values())
+        return all(follower.replied_in_term for follower in self._followers.values())
 
     @property
     def needing_snapshot(self) -> list[NodeId]:
@@ -228,9 +246,9 @@ class Replication:
         follower = self._followers.get(peer)
         if follower is None:
             return False
-        return follower.needs_snapshot or follower.next <= self._log.last_index
+        return follower.needs_snapshot or follower.next_index <= self._log.last_index
 
-    def on_reply(self, peer: NodeId, reply: AppendReply, number: int) -> None:
+    def on_reply(self, peer: NodeId, reply: AppendReply, replica_number: int) -> None:
         """Handles a reply of the current term, by the replica with this number.
 
         Raises MalformedMessageError for a reply that only a follower with a lost log can send. Such
@@ -239,13 +257,13 @@ class Replication:
         follower = self._followers.get(peer)
         if follower is None:
             return
-        if number != follower.number:
-            follower.number = number
+        if replica_number != follower.replica_number:
+            follower.replica_number = replica_number
             self._begin(follower)
             follower.resets_after = reply.sequence - 1
             self._sort()
-        follower.answered = follower.has_told = True
-        follower.applied = reply.applied_index
+        follower.replied_in_term = follower.replied_on_connection = True
+        follower.applied_index = reply.applied_index
         index = reply.next_index - 1
         if reply.success:
             if index > self._log.last_index:
@@ -255,13 +273,13 @@ class Replication:
                 )
             self._acknowledge(follower, index)
         elif self._is_reset(follower, reply):
-            if index < follower.acked:
+            if index < follower.match_index:
                 raise MalformedMessageError(
-                    f"node {peer} had synced entry {follower.acked} and now asks for"
+                    f"node {peer} had synced entry {follower.match_index} and now asks for"
                     f" {reply.next_index}: its disk lost acknowledged entries"
                 )
-            self._go_back(follower, reply.next_index)
-        follower.has_replied, follower.is_content = True, reply.success
+            self._rewind_next_index(follower, reply.next_index)
+        follower.has_new_reply, follower.last_append_succeeded = True, reply.success
 
     def on_progress(self, peer: NodeId, reply: AppendReply) -> None:
         """Handles the reply of a replica that `legacy_repair.py` repairs: it advances, but its
@@ -269,11 +287,11 @@ class Replication:
         follower = self._followers.get(peer)
         if follower is None:
             return
-        follower.answered, follower.acked = True, 0
+        follower.replied_in_term, follower.match_index = True, 0
         if reply.success:
             self._received(follower, reply.next_index - 1)
         elif self._is_reset(follower, reply):
-            self._go_back(follower, reply.next_index)
+            self._rewind_next_index(follower, reply.next_index)
 
     def send(self, commit: int, term: int, *, heartbeat: bool) -> list[Outgoing]:
         """All messages that may be sent now: new entries within the windows, and heartbeats.
@@ -284,41 +302,43 @@ class Replication:
         shared: list[_AppendBatch] = []
         self._sequence += 1
         for follower in self._linked:
-            if not heartbeat and follower.next > self._log.last_index:
+            if not heartbeat and follower.next_index > self._log.last_index:
                 continue
             peer = follower.node
             last_index = (
-                self._log.last_index if follower.votes else self._learners_end(commit, term)
+                self._log.last_index
+                if follower.is_voter
+                else self._last_index_for_learners(commit, term)
             )
-            due = heartbeat and not follower.rests
+            due = heartbeat and not follower.is_quiescent
             sent = 0
-            if follower.next <= self._log.base_index:
-                follower.needs_snapshot = follower.number != UNKNOWN
-                follower.next = self._log.base_index + 1
+            if follower.next_index <= self._log.base_index:
+                follower.needs_snapshot = follower.replica_number != UNKNOWN
+                follower.next_index = self._log.base_index + 1
                 follower.forget_in_flight()
             # All groups share the connection: without capacity, a later acknowledgement or tick
             # continues.
             while (
-                follower.next <= last_index
+                follower.next_index <= last_index
                 and not follower.needs_snapshot
-                and follower.number != UNKNOWN
+                and follower.replica_number != UNKNOWN
                 and follower.in_flight_bytes < self._window_bytes
                 and sent < _TURN_BYTES
                 and self._has_capacity(peer)
             ):
-                batch = self._batch(shared, follower.next, last_index, commit, term)
+                batch = self._batch(shared, follower.next_index, last_index, commit, term)
                 outgoing.append((peer, batch.message))
                 follower.in_flight.append((batch.last, batch.size))
                 follower.in_flight_bytes += batch.size
                 sent += batch.size
-                follower.next = batch.last + 1
+                follower.next_index = batch.last + 1
                 due = False
             if due:
-                message = self._encode(follower.next, [], commit, term)
+                message = self._encode(follower.next_index, [], commit, term)
                 outgoing.append((peer, message))
         return outgoing
 
-    def _learners_end(self, commit: int, term: int) -> int:
+    def _last_index_for_learners(self, commit: int, term: int) -> int:
         """The last index to send to a learner: the commit index, until this leader's term and
         configuration are committed. A candidate with another configuration may need the learner's
         vote, which a learner with a longer log would refuse without ever campaigning itself."""
@@ -332,8 +352,8 @@ class Replication:
         members, followers = self._members, self._followers.values()
         self._linked = [each for each in followers if each.node in members.linked]
         for follower in followers:
-            follower.votes = members.counts(follower.node, follower.number)
-        self._voters = [each for each in followers if each.votes]
+            follower.is_voter = members.counts(follower.node, follower.replica_number)
+        self._voters = [each for each in followers if each.is_voter]
         self.connected = tuple([node for node in members.peers if node in members.linked])
 
     def _batch(
@@ -362,15 +382,15 @@ class Replication:
         return APPEND, self._group_id, term, self._sequence, commit, first - 1, previous_term, flat
 
     def _acknowledge(self, follower: FollowerProgress, index: int) -> None:
-        if index > follower.acked:
-            follower.acked = index
+        if index > follower.match_index:
+            follower.match_index = index
         self._received(follower, index)
 
     def _received(self, follower: FollowerProgress, index: int) -> None:
         if index >= self._log.base_index:
             follower.needs_snapshot = False
-        if index >= follower.next:
-            follower.next = min(index, self._log.last_index) + 1
+        if index >= follower.next_index:
+            follower.next_index = min(index, self._log.last_index) + 1
         in_flight = follower.in_flight
         while in_flight and in_flight[0][0] <= index:
             follower.in_flight_bytes -= in_flight.popleft()[1]
@@ -378,10 +398,10 @@ class Replication:
     def _is_reset(self, follower: FollowerProgress, reply: AppendReply) -> bool:
         return reply.reset and reply.sequence > follower.resets_after
 
-    def _go_back(self, follower: FollowerProgress, next_index: int) -> None:
+    def _rewind_next_index(self, follower: FollowerProgress, next_index: int) -> None:
         # The log's first entry is the same everywhere, so never go back below it.
         least = max(self._log.base_index, 1) + 1
-        follower.next = min(max(next_index, least), self._log.last_index + 1)
+        follower.next_index = min(max(next_index, least), self._log.last_index + 1)
         follower.needs_snapshot = next_index <= self._log.base_index
         follower.resets_after = self._sequence
         follower.forget_in_flight()

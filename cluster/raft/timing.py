@@ -67,22 +67,22 @@ class LatencyTracker:
         self._sync_s = max(seconds, (self._recent_sync_s(now) + seconds) / 2)
         self._synced_at, self._syncing_since = now, inf
 
-    def tell(self, now: float) -> list[object]:
+    def encode_report(self, now: float) -> list[object]:
         echoes = [[node, _micros(now + peer.offset_s)] for node, peer in self._peers.items()]
         return [_micros(now), _micros(self.own_sync_s(now)), echoes]
 
-    def hear(self, teller: NodeId, own: NodeId, told: object, now: float) -> None:
+    def receive_report(self, sender: NodeId, own: NodeId, reported: object, now: float) -> None:
         """Records a latency report from a peer's `encode_report`. Raises MalformedMessageError."""
-        match told:
+        match reported:
             case [int(clock), int(sync), list(echoes), *_] if 0 <= clock < _CLOCK_MAX:
-                peer = self._peers.get(teller) or _PeerLatency()
+                peer = self._peers.get(sender) or _PeerLatency()
                 for echo in cast("list[object]", echoes):
                     node, reading = _echo(echo)
                     if node == own:
                         peer.round_trips.append(_within(now - reading / _MICRO, ROUND_TRIP_MAX_S))
                 peer.offset_s = clock / _MICRO - now
                 peer.sync_s = _within(sync / _MICRO, SYNC_MAX_S)
-                self._peers[teller] = peer
+                self._peers[sender] = peer
                 self._find_farthest()
             case _:
                 raise MalformedMessageError("malformed peer timing message")
@@ -95,7 +95,7 @@ class LatencyTracker:
 
     # --- estimates ---
 
-    def is_told_by(self, node: NodeId) -> bool:
+    def has_report_from(self, node: NodeId) -> bool:
         """Whether a peer has sent a latency report, as all releases from 0.13.0 on do."""
         return node in self._peers
 
@@ -121,8 +121,8 @@ class LatencyTracker:
         A slow disk does not count if the majority can do without it.
         """
         nodes = tuple(self._peers) if peers is None else peers
-        told = sorted([self._peers[node].sync_s for node in nodes if node in self._peers])
-        needed = told[: (len(nodes) + 1) // 2]
+        reported = sorted([self._peers[node].sync_s for node in nodes if node in self._peers])
+        needed = reported[: (len(nodes) + 1) // 2]
         return self.round_trip_s + 2 * max([self.own_sync_s(now), *needed])
 
     def _recent_sync_s(self, now: float) -> float:

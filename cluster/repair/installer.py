@@ -190,7 +190,7 @@ class SnapshotInstaller:
             return
         if incoming.info.last_index <= partition.group.commit_index:
             # The log has advanced meanwhile, and this node's own snapshot may be newer.
-            transfer.received_in_vain()
+            transfer.discard_received()
             return
 
         def published(_: None) -> None:
@@ -236,7 +236,7 @@ class SnapshotInstaller:
         if partition.is_stopped:
             return
         if info.last_index <= partition.group.commit_index:
-            partition.transfer.received_in_vain()
+            partition.transfer.discard_received()
             return
         partition.transition(ReplicaStatus.INSTALLING)
         _set_log_to(number, self._wal.group(number), info)

@@ -265,10 +265,10 @@ class ReplicaRepairer:
         partition, replica = rejected.partition, rejected.partition.replica
 
         def is_stored() -> bool:
-            return replica.stored_index >= rejected.index and replica.sliced is None
+            return replica.flushed_index >= rejected.index and replica.sliced is None
 
         if not is_stored():
-            partition.store()
+            partition.flush()
             self._request_turn(partition.partition_id)
         is_late = self._calls.now() >= rejected.stops_at + _STORE_S
         return is_stored() or is_late or partition.disk_full or partition.is_stopped

@@ -70,7 +70,7 @@ class Scrubber:
         if is_due and not self._check_snapshot(partition.partition_id):
             return True
         return (
-            partition.look_roughly(partial(self._check, partition.replica.backing, until)) is True
+            partition.read_flushed(partial(self._check, partition.replica.backing, until)) is True
         )
 
     def _check(self, store: Store, until: float, _applied: ReadTransaction) -> bool:

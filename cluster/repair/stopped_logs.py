@@ -84,6 +84,6 @@ class StoppedLogs:
         latest, log = partition.snapshots.latest, self._wal.group(partition.partition_id)
         held = 0 if latest is None else latest.last_index
         checkpoint = self._checkpoint_of(partition.partition_id)
-        covered = min(partition.replica.stored_index, checkpoint or held)
+        covered = min(partition.replica.flushed_index, checkpoint or held)
         bases = (min(covered, held), covered) if partition.snapshots.is_kept else (covered,)
         return sorted({max(log.base_index, each) for each in bases})

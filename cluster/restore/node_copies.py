@@ -244,11 +244,11 @@ class NodeDirectoryRestorer:
         advance(replica.applied_index)
         _apply(states, copy, note["committed"], advance)
         if "post" not in note:
-            replica.store()
+            replica.flush()
             note = _write_note(path, {**note, "post": last_post(replica)})
         self._sure_posts[number] = note["post"]
         _apply(states, copy, copy.end, advance)
-        replica.store()
+        replica.flush()
         unconfirmed = copy.end - note["committed"]
         return PartitionCopyLogEnd(
             number, copy.node.node_id, copy.end, replica.stamp_ms, unconfirmed
@@ -311,7 +311,7 @@ def _apply(
         apply_all(replica, entries)
         unkept += sum(len(each.data) for each in entries)
         if unkept >= KEEP_EVERY_BYTES:
-            replica.store()
+            replica.flush()
             unkept = 0
         advance(len(entries))
 
@@ -352,7 +352,7 @@ def _failing_entry(
         for entries in copy.batches(replica.applied_index, failure.last):
             for entry in entries:
                 apply_all(replica, [entry])
-                replica.store()
+                replica.flush()
     except Exception:
         if replica.failure is None:
             raise

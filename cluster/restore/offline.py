@@ -137,7 +137,7 @@ class OfflineRequestExecutor:
     def changing(self, number: int) -> Iterator[Context]:
         """Lets the block change a state as the handler of a command would."""
         states = self.states
-        states.replicas[number].store()
+        states.replicas[number].flush()
         states.replicas[number].abandon()
         context = Context(number, self.partition_count)
         machine = StateMachine(RULES, context)
@@ -181,11 +181,11 @@ class OfflineRequestExecutor:
     def _deliver(self, source: int, target: int) -> None:
         """The target skips posts that it had before the restore point. Causes are stored before
         effects, as an interrupted restore continues with the stores."""
-        self.states.replicas[source].store()
+        self.states.replicas[source].flush()
         with self.states.replicas[source].view() as (txn, _):
             numbers, posts = read_batch(txn, target, 0, _PAGE_BYTES)
         arrived = self.apply(target, (DELIVER, 0, 0, 0, source, numbers, posts))[1]
-        self.states.replicas[target].store()
+        self.states.replicas[target].flush()
         self.apply(source, (DELIVERED, 0, 0, 0, target, cast(int, arrived)))
 
     async def _follow_events(self) -> None:

@@ -115,7 +115,7 @@ def _found(old: OfflineRequestExecutor, made: ScratchPartitionStores) -> Offline
 
 def _copy_control(states: ScratchPartitionStores, made: ScratchPartitionStores) -> None:
     if CONTROL in states.replicas:
-        states.replicas[CONTROL].store()
+        states.replicas[CONTROL].flush()
         path = made.folder / "control.snapshot"
         with path.open("wb") as file:
             states.stores[CONTROL].copy_to(file.fileno())

@@ -103,18 +103,18 @@ class ScratchPartitionStores:
         count = self.partition_count
         machine = new_machine(partition=number, partition_count=count)
         most = max(_UNSTORED_BYTES_LEAST, _UNSTORED_BYTES_MAX // count)
-        replica = Replica(self.stores[number], machine, unstored_bytes_max=most)
+        replica = Replica(self.stores[number], machine, unflushed_bytes_max=most)
         self.replicas[number] = replica
         return replica
 
     def store(self) -> None:
         """Makes the stores show everything that was applied. Raises StoreFull."""
         for replica in self.replicas.values():
-            replica.store()
+            replica.flush()
 
     def change(self, number: int, change: Callable[[WriteTransaction], None]) -> None:
         """Writes rows without an entry; the partition has a new replica afterwards."""
-        self.replicas[number].store()
+        self.replicas[number].flush()
         self.replicas[number].abandon()
         with self.stores[number].write() as txn:
             change(txn)

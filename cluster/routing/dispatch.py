@@ -447,7 +447,7 @@ class Dispatcher(CallOwner):
         consumes, local = CONSUMES.get(call.code), self._partitions.get(call.partition)
         if consumes is None:
             return False
-        return local is None or local.look(partial(consumes, call.args)) is not False
+        return local is None or local.read_applied(partial(consumes, call.args)) is not False
 
     def _follow_routes(self, now: float) -> None:
         """Takes back the calls whose route has got a successor, or has ended."""

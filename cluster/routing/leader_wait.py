@@ -281,7 +281,7 @@ class LeaderBlockingCall(Waiter):
             return False
         if self._asked.code == REDIS_TAKE and partition.level < SCRIPTS:
             return False  # The attempt is refused, which tells the client why.
-        return partition.look(partial(finds, self._args)) is False
+        return partition.read_applied(partial(finds, self._args)) is False
 
     def _may_fail(self) -> bool:
         """The workers of a busy queue send the same call together, so one look serves them all."""
@@ -291,7 +291,7 @@ class LeaderBlockingCall(Waiter):
         waiting, index = partition.waiting, partition.group.applied_index
         if waiting.checked_at == index and waiting.checked == self.topics:
             return False
-        found = partition.look(partial(fails, self._args))
+        found = partition.read_applied(partial(fails, self._args))
         if found is False:
             waiting.checked, waiting.checked_at = self.topics, index
         return found is True

@@ -206,7 +206,7 @@ class ApiKeySync:
         if partition.replica.applied_index == self._read_at:
             return
         self._read_at = partition.replica.applied_index
-        table = partition.look(partial(self._reader.read, former.version))
+        table = partition.read_applied(partial(self._reader.read, former.version))
         if table is None:
             return
         digests = {each.digest for each in table.keys}

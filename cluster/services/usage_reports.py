@@ -84,11 +84,11 @@ class UsageReports:
 
     def _look(self, partition: Partition, watch: _ReplicaUsage, now: float) -> None:
         replica, leads = partition.replica, partition.group.is_ready
-        if partition.partition_id in self._usage.hurried:
-            self._usage.hurried.remove(partition.partition_id)
+        if partition.partition_id in self._usage.needing_recount:
+            self._usage.needing_recount.remove(partition.partition_id)
             watch.hurry_until = now + _HURRY_S
         if now < watch.hurry_until:
-            partition.store()
+            partition.flush()
         meter, limited = replica.meter, replica.quotas.namespaces
         last, metered = meter.last, (meter.last, meter.index, replica.quotas.changes)
         if last is not None and watch.metered != metered:
@@ -114,7 +114,7 @@ class UsageReports:
             watch.index = replica.applied_index
             watch.unread, watch.full = list(replica.quotas.queues), []
         if watch.unread:
-            partition.look(partial(_read_queues, watch, replica.quotas.queues))
+            partition.read_applied(partial(_read_queues, watch, replica.quotas.queues))
         if not watch.unread:
             self._report(partition, watch, _OF_QUEUES, watch.index, watch.full)
 

@@ -60,24 +60,24 @@ class GarbageCollector:
     ) -> None:
         """Deletes garbage, including rows of the GARBAGE table, in an entry whose commands touched
         about `work` rows."""
-        room = ROWS_PER_ENTRY + ROWS_PER_ROW * work
-        while self._any and room > 0:
+        budget = ROWS_PER_ENTRY + ROWS_PER_ROW * work
+        while self._any and budget > 0:
             heap = next(iter(txn.scan(Table.GARBAGE, b"")), None)
             if heap is None:
                 self._any = False
                 return
             last = unseal(Table.GARBAGE, *heap)
             table = Table(heap[0][0])
-            rows = self._first_rows(txn, heap[0], last, room)
+            rows = self._first_rows(txn, heap[0], last, budget)
             for key, row in rows:
                 yield_points.step()
                 txn.delete(table, key)
                 if table in self._also:
                     self._also[table](txn, key, row)
-            room -= len(rows)
-            if room > 0:
+            budget -= len(rows)
+            if budget > 0:
                 txn.delete(Table.GARBAGE, heap[0])
-                room -= 1
+                budget -= 1
 
     def _first_rows(
         self, txn: ReadTransaction, heap: bytes, last: bytes, most: int

@@ -13,7 +13,7 @@ from cluster.state.checksum import seal
 from cluster.state.fields import ROW_KEY_AT
 from cluster.state.packing import pack
 from cluster.state.store import KEY_BYTES_MAX, Table, WriteTransaction
-from cluster.state.yield_points import NO_YIELD_POINTS, PART, YieldPoints, sort_resting
+from cluster.state.yield_points import NO_YIELD_POINTS, PART, YieldPoints, sort_yielding
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -105,7 +105,7 @@ class _TableChanges:
         keys = [key for key, value in self.old.items() if value is not None]
         keys.extend(self.new)
         if len(keys) > MANY_ROWS:
-            return sort_resting(keys, yield_points)
+            return sort_yielding(keys, yield_points)
         keys.sort()
         return keys
 

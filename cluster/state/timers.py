@@ -91,7 +91,7 @@ class Timers:
         if at_ms < self._earliest_ms:
             self._earliest_ms = at_ms
 
-    def foretell(self, context: BaseStateMachineContext, at_ms: int, topic: bytes) -> None:
+    def announce_wakeup(self, context: BaseStateMachineContext, at_ms: int, topic: bytes) -> None:
         """Records that a timer at `at_ms` will produce work for a call that is blocked on
         `topic`."""
         if at_ms <= context.stamp_ms + OPENING_MS and len(self.openings) < _OPENINGS_MAX:

@@ -34,14 +34,14 @@ class YieldPoints:
     that callback, which returns when the task may continue, or raises to cancel it; see
     `cluster/partition/slices.py`."""
 
-    __slots__ = ("command", "left", "meter", "position", "rest")
+    __slots__ = ("command", "left", "maybe_yield", "meter", "position")
 
     def __init__(
-        self, rest: Callable[[], None] | None = None, meter: MemoryMeter | None = None
+        self, maybe_yield: Callable[[], None] | None = None, meter: MemoryMeter | None = None
     ) -> None:
         self.meter = meter or MemoryMeter()
         self.left = STEPS
-        self.rest = rest
+        self.maybe_yield = maybe_yield
         self.command = self.position = 0
         """The task's position, for error reports: the command within a log entry, and the Redis
         command within a request."""
@@ -52,15 +52,17 @@ class YieldPoints:
             self.offer()
 
     def offer(self) -> None:
-        self.left, rest = STEPS, self.rest
-        if rest is not None:
-            rest()
+        self.left, maybe_yield = STEPS, self.maybe_yield
+        if maybe_yield is not None:
+            maybe_yield()
 
 
 NO_YIELD_POINTS: Final = YieldPoints()
 
 
-def sort_resting(keys: list[bytes], yield_points: YieldPoints, part: int = 4 * PART) -> list[bytes]:
+def sort_yielding(
+    keys: list[bytes], yield_points: YieldPoints, part: int = 4 * PART
+) -> list[bytes]:
     """Sorts distinct keys incrementally, with a yield point after each step."""
     merged: list[bytes] = []
     for run in sort_in_steps(keys, part):

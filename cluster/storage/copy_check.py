@@ -80,7 +80,7 @@ class StateFileCopyVerifier:
             return
         with self._lock:
             # The first attempt may meet a child that has exited.
-            answer = self._ask(path) or self._ask(path)
+            answer = self._check_in_child(path) or self._check_in_child(path)
         if not answer:
             self._raise_if_closed()
             logger.warning(
@@ -104,7 +104,7 @@ class StateFileCopyVerifier:
         if self._is_closed:
             raise InterruptedError("the node is stopping")
 
-    def _ask(self, path: Path) -> bytes:
+    def _check_in_child(self, path: Path) -> bytes:
         """Has the child process check a file. Returns its JSON response line; empty if the child
         has failed."""
         answer = b""

@@ -92,9 +92,9 @@ class DiskFailed(Exception):
     """The disk has failed: nobody knows what it holds. Stop the node."""
 
     def __init__(self, path: str | os.PathLike[str], what: str, error: Exception) -> None:
-        told = error.strerror if isinstance(error, OSError) else None
+        reported = error.strerror if isinstance(error, OSError) else None
         super().__init__(
-            f"{os.fspath(path)} could not be {what}: {told or error}."
+            f"{os.fspath(path)} could not be {what}: {reported or error}."
             " Check the disk, then restart the node"
         )
 
@@ -138,19 +138,19 @@ def sync_path(path: str | os.PathLike[str]) -> None:
 def free_bytes(folder: str | os.PathLike[str]) -> int | None:
     """The free space available to this process on the folder's file system; None if unknown."""
     try:
-        told = os.statvfs(folder)
+        reported = os.statvfs(folder)
     except OSError:
         return None
-    return told.f_bavail * told.f_frsize if told.f_blocks or told.f_bavail else None
+    return reported.f_bavail * reported.f_frsize if reported.f_blocks or reported.f_bavail else None
 
 
 def volume_bytes(folder: str | os.PathLike[str]) -> int:
     """The total size of the folder's file system; 0 if unknown."""
     try:
-        told = os.statvfs(folder)
+        reported = os.statvfs(folder)
     except OSError:
         return 0
-    return told.f_blocks * told.f_frsize
+    return reported.f_blocks * reported.f_frsize
 
 
 class DirectoryInUse(Exception):
@@ -177,11 +177,11 @@ class DiskFile:
         if written == len(data):
             return
         # A nearly full disk or a signal can cut a write short; only the next call tells which.
-        rest = memoryview(data)[written:]
-        while rest:
+        remainder = memoryview(data)[written:]
+        while remainder:
             offset += written
-            written = os.pwrite(self._descriptor, rest, offset)
-            rest = rest[written:]
+            written = os.pwrite(self._descriptor, remainder, offset)
+            remainder = remainder[written:]
 
     def reserve(self, nbytes: int) -> bool:
         return allocate(self._descriptor, nbytes)

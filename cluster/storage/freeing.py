@@ -21,8 +21,8 @@ def close_file(file: FileIO) -> None:
     The last close of a deleted file frees its space, which takes most of a second for a gigabyte.
     """
     if not file.closed:
-        told = os.fstat(file.fileno())
-        if not told.st_nlink and told.st_size >= LARGE_BYTES:
+        reported = os.fstat(file.fileno())
+        if not reported.st_nlink and reported.st_size >= LARGE_BYTES:
             Thread(target=file.close, name="flo-free", daemon=True).start()
         else:
             file.close()

@@ -146,28 +146,28 @@ class RaftLogEntries:
 
     def read(self, lo: int, hi: int, max_bytes: int | None) -> list[RaftLogEntry]:
         """Return the entries from `lo` up to, not including, `hi`; see `GroupLog.entries`."""
-        room = _NO_LIMIT if max_bytes is None else max_bytes
+        budget = _NO_LIMIT if max_bytes is None else max_bytes
         if lo >= self._tail_first:
-            return self._from_memory(lo, hi, room)
+            return self._from_memory(lo, hi, budget)
         stop = min(hi, self._tail_first)
-        found = self._from_disk(lo, stop, room)
+        found = self._from_disk(lo, stop, budget)
         if len(found) == stop - lo and hi > stop:
-            room -= sum(len(entry.data) for entry in found)
-            found += self._from_memory(stop, hi, room, at_least_one=False)
+            budget -= sum(len(entry.data) for entry in found)
+            found += self._from_memory(stop, hi, budget, at_least_one=False)
         return found
 
     def _from_memory(
-        self, lo: int, hi: int, room: int, *, at_least_one: bool = True
+        self, lo: int, hi: int, budget: int, *, at_least_one: bool = True
     ) -> list[RaftLogEntry]:
         entries = self._tail[lo - self._tail_first : hi - self._tail_first]
         for position, entry in enumerate(entries):
-            room -= len(entry.data)
-            if room < 0 and (position or not at_least_one):
+            budget -= len(entry.data)
+            if budget < 0 and (position or not at_least_one):
                 return entries[:position]
         return entries
 
-    def _from_disk(self, lo: int, hi: int, room: int) -> list[RaftLogEntry]:
-        end = self._index.end_within(lo, hi, room)
+    def _from_disk(self, lo: int, hi: int, budget: int) -> list[RaftLogEntry]:
+        end = self._index.end_within(lo, hi, budget)
         found: list[RaftLogEntry] = []
         while lo < end:
             sequence, extents = self._index.adjacent(lo, end)

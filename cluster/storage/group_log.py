@@ -221,11 +221,11 @@ class GroupLog:
         either place, but until the new copy is synced they do not count in `durable_index`. Raises
         as `entries` does.
         """
-        count, room = self.last_index - base_index, self.move_bytes_max
-        room -= count * ENTRY.size
-        entries = self.entries(base_index + 1, self.last_index + 1, room) if room > 0 else []
+        count, budget = self.last_index - base_index, self.move_bytes_max
+        budget -= count * ENTRY.size
+        entries = self.entries(base_index + 1, self.last_index + 1, budget) if budget > 0 else []
         nbytes = sum([len(entry.data) for entry in entries])
-        if len(entries) < count or nbytes > room:
+        if len(entries) < count or nbytes > budget:
             return False
         self.compact(base_index)
         if entries:

@@ -33,7 +33,7 @@ _FULL_CODES = (*NO_SPACE, errno.EFBIG)
 _FULL = [os.strerror(code) for code in _FULL_CODES]
 _DISK_ERROR = os.strerror(errno.EIO)
 _ACCESS_CODES = (errno.ENODEV, errno.EMFILE, errno.ENFILE, errno.EACCES)
-_ROOM_BYTES = 1 << 20
+_PROBE_BYTES = 1 << 20
 
 
 def means_full(error: BaseException, folder: Path) -> bool:
@@ -70,7 +70,7 @@ def _has_capacity(folder: Path) -> bool:
     path = folder / "room.tmp"
     try:
         with path.open("wb", buffering=0) as file:
-            return file.write(bytes(_ROOM_BYTES)) == _ROOM_BYTES
+            return file.write(bytes(_PROBE_BYTES)) == _PROBE_BYTES
     except OSError as error:
         return error.errno not in _FULL_CODES
     finally:

@@ -368,7 +368,7 @@ class LmdbStore:
     def can_slice(self) -> bool:
         """Whether a flush may be split into several commits. That needs a checkpoint, to undo a
         partial flush after a crash."""
-        return self.checkpoints.has_any and not self.is_merging and not self._trust.is_disowned
+        return self.checkpoints.has_any and not self.is_merging and not self._trust.is_untrusted
 
     def begin_slices(self) -> None:
         """Begins a flush in several commits. Until `write` commits the last, reads, copies and
@@ -530,7 +530,7 @@ class LmdbStore:
             with self._begin_whole() as txn, self.read_ahead.sequential():
                 self._env.copyfd(descriptor, compact=True, txn=txn)
         except lmdb.IncompatibleError as leak:
-            self._trust.disown()
+            self._trust.mark_untrusted()
             raise CorruptState(
                 "the counts of used and free pages do not add up to the file's page count"
             ) from leak
@@ -569,7 +569,7 @@ class LmdbStore:
             if not has_checkpoint(self.path):
                 self._sync()
                 self._trust.declare_clean()
-            elif not self.checkpoints.is_current and not self._trust.is_disowned:
+            elif not self.checkpoints.is_current and not self._trust.is_untrusted:
                 self.checkpoints.begin(0)()
         except (OSError, SyncFailed) as error:
             _log.error(
@@ -617,7 +617,7 @@ class LmdbStore:
                     "the node then resumes automatically"
                 ) from error
             if means_broken_disk(error):
-                self._trust.disown()
+                self._trust.mark_untrusted()
                 raise DiskFailed(self._file, "written", error) from error
         self.note_damage(error)
 
@@ -625,9 +625,9 @@ class LmdbStore:
         """Called with the error that ended any transaction: damaged content is not opened again.
         Raises `CorruptState` in place of errors of LMDB."""
         if isinstance(error, CorruptState):
-            self._trust.disown()
+            self._trust.mark_untrusted()
         elif isinstance(error, DAMAGE):
-            self._trust.disown()
+            self._trust.mark_untrusted()
             raise CorruptState(f"LMDB: {error}") from error
 
     def lengthen(self) -> None:
@@ -651,7 +651,7 @@ class LmdbStore:
                         sync_path(self._file)
                 except (lmdb.Error, SyncFailed) as error:
                     self._sync_error = error
-                    self._trust.disown()
+                    self._trust.mark_untrusted()
             if self._sync_error is not None:
                 raise SyncFailed(self._file, self._sync_error) from self._sync_error
 

@@ -15,7 +15,7 @@ from cluster.state.fields import ROW_KEY_AT
 from cluster.state.overlay import Overlay
 from cluster.state.packing import pack_large, unpack
 from cluster.state.store import Table
-from cluster.state.yield_points import sort_resting
+from cluster.state.yield_points import sort_yielding
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -108,7 +108,7 @@ def _split(changes: Overlay, yield_points: YieldPoints) -> Iterator[list[Change]
 def _in_order(changes: Overlay, yield_points: YieldPoints) -> Iterator[Change]:
     """Yields the changes in key order, so that merging a part copies few pages. Deletes come first:
     they free space, and the old rows of a long key would fail verification beside its new ones."""
-    keys = [sort_resting(changes.changed(table), yield_points) for table in _TABLES]
+    keys = [sort_yielding(changes.changed(table), yield_points) for table in _TABLES]
     for is_delete in (True, False):
         for number, table in enumerate(_TABLES):
             for key in keys[number]:

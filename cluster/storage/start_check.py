@@ -20,7 +20,7 @@ NODE_BUDGET: Final = 2_000_000
 """The budget of the page check at startup, for all states of a node. A row or a child pointer costs
 1, about half a microsecond."""
 _PAGE_COST: Final = 32
-_TELL_EVERY_LEAVES: Final = 1 << 18
+_LOG_EVERY_LEAVES: Final = 1 << 18
 
 
 def check_pages(walk: TreeWalker, budget: int | None) -> list[DamagedRange]:
@@ -64,7 +64,7 @@ def _check_leaves(
     before, lacking, rows = [b"", b""], 0, 0
     overflow_count = 0
     for count, (number, low, high) in enumerate(walk.places(tree, None), 1):
-        if count % _TELL_EVERY_LEAVES == 0:
+        if count % _LOG_EVERY_LEAVES == 0:
             _log.info("table %s: %d of %d pages are checked", table.name, count, tree.leaves)
         try:
             leaf = walk.leaf(number, low, high)

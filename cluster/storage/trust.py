@@ -133,7 +133,7 @@ class IntegrityMarkers:
         self._clean = path / _CLEAN
         self._data = path / _DATA
         self._is_clean = False
-        self.is_disowned = False
+        self.is_untrusted = False
         self.lacked_boot_id = False
         """Whether content was discarded only because the boot id cannot be read."""
 
@@ -191,13 +191,13 @@ class IntegrityMarkers:
 
     def declare_clean(self) -> None:
         """Marks the content as clean, after LMDB was synced and closed."""
-        if not self._is_clean and not self.is_disowned:
+        if not self._is_clean and not self.is_untrusted:
             _write_synced(self._clean, self._boot_id or "")
 
-    def disown(self) -> None:
+    def mark_untrusted(self) -> None:
         """Records that the state may be damaged, so that the next start replaces it. A state with a
         checkpoint may be the only copy, and is replaced only if it can be rebuilt."""
-        self.is_disowned = True
+        self.is_untrusted = True
         self._is_clean = False
         self._clean.unlink(missing_ok=True)
         self._boot.unlink(missing_ok=True)

@@ -131,7 +131,7 @@ class LogBuffer:
             raise WalFailed
         nbytes = len(record) + len(data)
         if self._bytes + nbytes > self._batch_bytes_max:
-            self._make_room(nbytes)
+            self._start_batch_for(nbytes)
         self._parts.append(record)
         if data:
             self._parts.append(data)
@@ -150,7 +150,7 @@ class LogBuffer:
         """Ensure that the next `nbytes` of records go into a single batch. Raises as `add` does."""
         self.check()
         if self._bytes + nbytes > self._batch_bytes_max:
-            self._make_room(nbytes)
+            self._start_batch_for(nbytes)
 
     def note_commit(self, group: GroupLog) -> None:
         """Record the commit index of `group` in the next batch that is written for other
@@ -173,7 +173,7 @@ class LogBuffer:
         self._touched = []
         return ticket
 
-    def _make_room(self, nbytes: int) -> None:
+    def _start_batch_for(self, nbytes: int) -> None:
         if nbytes > self._batch_bytes_max:
             raise ValueError(
                 f"a record of {nbytes} bytes is over batch_bytes_max {self._batch_bytes_max}"

@@ -27,7 +27,7 @@ _CHECKED_FROM: Final = 8
 SEGMENT_HEADER: Final = struct.Struct("<4sIHQQ")
 BATCH_HEADER: Final = struct.Struct("<4sIQQIIII")  # ..., the fields of BatchHeader but the first
 _BATCH_PREFIX: Final = struct.Struct("<4sI")
-_BATCH_REST: Final = struct.Struct("<QQIIII")
+_BATCH_FIELDS: Final = struct.Struct("<QQIIII")
 
 _NAME: Final = re.compile(r"wal-([0-9a-f]{16})\.segment")
 UNFINISHED_SUFFIX: Final = ".new"
@@ -84,8 +84,8 @@ def unpack_segment_header(segment: bytes) -> SegmentHeader | None:
     if len(segment) < SEGMENT_HEADER.size:
         return None
     magic, crc, version, sequence, first_number = SEGMENT_HEADER.unpack_from(segment)
-    rest = memoryview(segment)[_CHECKED_FROM : SEGMENT_HEADER.size]
-    if magic != SEGMENT_MAGIC or crc != crc32(rest):
+    remainder = memoryview(segment)[_CHECKED_FROM : SEGMENT_HEADER.size]
+    if magic != SEGMENT_MAGIC or crc != crc32(remainder):
         return None
     return SegmentHeader(version, sequence, first_number)
 
@@ -95,9 +95,11 @@ def pack_batch_header(
 ) -> tuple[bytes, int]:
     """Return the header for a payload, and its `crc`; see `BatchHeader`."""
     nbytes, payload_crc = len(payload), crc32(payload)
-    rest = _BATCH_REST.pack(number, sequence, previous_end, nbytes, payload_crc, previous_crc)
-    crc = crc32(rest)
-    return _BATCH_PREFIX.pack(BATCH_MAGIC, crc) + rest, crc
+    remainder = _BATCH_FIELDS.pack(
+        number, sequence, previous_end, nbytes, payload_crc, previous_crc
+    )
+    crc = crc32(remainder)
+    return _BATCH_PREFIX.pack(BATCH_MAGIC, crc) + remainder, crc
 
 
 def unpack_batch_header(data: bytes, offset: int) -> BatchHeader | None:

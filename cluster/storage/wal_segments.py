@@ -33,7 +33,7 @@ _SPARES_MAX = 2
 
 # While the disk is full, `wants_segment` returns true only once in this many calls, to avoid a busy
 # loop.
-_ASKS_PER_RETRY = 64
+_CALLS_PER_RETRY = 64
 
 
 class SegmentPool:
@@ -62,7 +62,7 @@ class SegmentPool:
         self._last = last  # the highest sequence that has a file
         self._given_up_before = oldest
         self._lock = threading.Lock()
-        self._asked = 0
+        self._calls_while_full = 0
         self._mean_batch_bytes = 0
 
     def note_batch(self, nbytes: int) -> None:
@@ -84,8 +84,8 @@ class SegmentPool:
             return False
         if not self.disk_full:
             return True
-        self._asked += 1
-        return self._asked % _ASKS_PER_RETRY == 0
+        self._calls_while_full += 1
+        return self._calls_while_full % _CALLS_PER_RETRY == 0
 
     def prepare(self) -> None:
         """Create one segment unless one is ready. A full disk sets `disk_full` and raises

@@ -23,7 +23,7 @@ WRITTEN_BYTES_MAX: Final = 32 << 20
 grow by it."""
 _WRITTEN_BYTES_LEAST: Final = 2 << 20
 _TIGHT_EVERY_S: Final = 1.0
-_LOOK_EVERY_S: Final = 0.1
+_CHECK_EVERY_S: Final = 0.1
 _RETRY_S: Final = 1.0
 
 
@@ -55,7 +55,7 @@ class CheckpointScheduler:
         self._writing: int | None = None
         self._begun_at: dict[int, float] = {}
         self._retry_at: dict[int, float] = {}
-        self._look_at = 0.0
+        self._check_at = 0.0
         self._is_stopped = False
 
     @property
@@ -75,16 +75,16 @@ class CheckpointScheduler:
     def want(self, number: int) -> None:
         """Asks for a checkpoint of what is stored, since the log needs it."""
         self._queue[number] = True
-        self._go_on()
+        self._advance()
 
     def tick(self) -> None:
         now = self._clock.monotonic()
-        if now >= self._look_at:
-            self._look_at = now + _LOOK_EVERY_S
+        if now >= self._check_at:
+            self._check_at = now + _CHECK_EVERY_S
             for number in self._partitions:
                 if number not in self._queue and self._is_due(number, now):
                     self._queue[number] = False
-            self._go_on()
+            self._advance()
 
     def stop(self) -> None:
         self._is_stopped = True
@@ -98,7 +98,7 @@ class CheckpointScheduler:
         if checkpoints is None:
             return None
         replica = partition.replica
-        if checkpoints.index >= replica.stored_index and not replica.merge_needs_checkpoint:
+        if checkpoints.index >= replica.flushed_index and not replica.merge_needs_checkpoint:
             return None
         return checkpoints if self._clock.monotonic() >= self._retry_at.get(number, 0.0) else None
 
@@ -118,7 +118,7 @@ class CheckpointScheduler:
         is_old = number not in self._begun_at or now >= self._begun_at[number] + every_s
         return needs_pages or is_old or not checkpoints.index
 
-    def _go_on(self) -> None:
+    def _advance(self) -> None:
         while self._queue and self._writing is None and not self._is_stopped:
             number = next(iter(self._queue))
             checkpoints = self._outdated(number)
@@ -130,7 +130,7 @@ class CheckpointScheduler:
     def _begin(self, number: int, checkpoints: Checkpoints) -> None:
         replica = self._partitions[number].replica
         try:
-            write = checkpoints.begin(replica.stored_index)
+            write = checkpoints.begin(replica.flushed_index)
         except OSError as error:
             self._failed(number, error)
             return
@@ -155,7 +155,7 @@ class CheckpointScheduler:
         else:
             self._is_stopped = True
             self._on_failure(error)
-        self._go_on()
+        self._advance()
 
     def _failed(self, number: int, error: OSError) -> None:
         if number not in self._retry_at:

@@ -51,7 +51,7 @@ class PeerClocks:
         self._clock = clock
         self._samples: dict[NodeId, deque[int]] = {}
 
-    def heard(self, node_id: NodeId, wall_ms: int) -> None:
+    def add_sample(self, node_id: NodeId, wall_ms: int) -> None:
         """Notes what a peer's clock showed when it sent this."""
         samples = self._samples.setdefault(node_id, deque(maxlen=_SAMPLES))
         samples.append(wall_ms - self._clock.wall_ms())

@@ -103,7 +103,7 @@ class Compaction:
         try:
             if not self._jobs.is_busy and self._clock.monotonic() >= self._jobs.next_check_at:
                 self._update_limits()
-            self._guard.look(busy=self._jobs.is_busy or self._checkpointing.is_awaited)
+            self._guard.check(busy=self._jobs.is_busy or self._checkpointing.is_awaited)
             if not self._jobs.is_busy and not self._start_install():
                 self._start_job()
         except WalFailed:
@@ -180,7 +180,7 @@ class Compaction:
         state_bytes = kept_bytes = self._host.state_bytes()
         if len(kept) < len(self._partitions):
             kept_bytes = sum([space_of(each).live_bytes for each in kept])
-        short = self._log_bound.look(kept_bytes)
+        short = self._log_bound.update(kept_bytes)
         long = self._log_bound.longer(short, state_bytes // 2)
         self._guard.follow(long)
         short = min(short, self.disk_limits.log_bytes)
@@ -227,9 +227,9 @@ class Compaction:
             partition = self._partitions[number]
             latest = partition.snapshots.latest
             if (latest is None or latest.last_index < index) and self._may_copy(number):
-                partition.store()
+                partition.flush()
                 # On a full disk the copy would lack the entry.
-                if partition.replica.stored_index >= index:
+                if partition.replica.flushed_index >= index:
                     self._take(number, partition)
 
     def _bound_log(self) -> None:
@@ -272,7 +272,7 @@ class Compaction:
         checkpoint, is_kept = self._checkpointing.index_of(number), partition.snapshots.is_kept
         is_kept = is_kept and not partition.damage  # A degraded replica takes no snapshot.
         # As far as it goes: under fast writes, `index` could stay ahead of every snapshot.
-        covered = min(index, replica.stored_index, checkpoint or held, held if is_kept else index)
+        covered = min(index, replica.flushed_index, checkpoint or held, held if is_kept else index)
         if covered > log.base_index:
             log.compact(covered)
             self._drop_snapshot(number, partition)
@@ -281,10 +281,10 @@ class Compaction:
             return False
         # It could also stay ahead of every store that takes several turns.
         index = min(index, self._awaited.pop(number, index))
-        stores = index > replica.stored_index
+        stores = index > replica.flushed_index
         if stores:
-            partition.store()
-            if index > replica.stored_index:
+            partition.flush()
+            if index > replica.flushed_index:
                 self._awaited[number] = index
                 return False
             self._jobs.next_check_at = 0.0
@@ -313,7 +313,7 @@ class Compaction:
                 partition.stop_damaged(str(error))
 
         # A copy only has what is stored, not the changes in memory.
-        partition.store()
+        partition.flush()
         if partition.is_stopped:
             return
         self._jobs.run(partition.snapshots.take, copied, number, failed)

@@ -31,7 +31,7 @@ class HolePunchScheduler:
         self._passes: dict[int, tuple[int, float]] = {}
         """The count of checkpoints and the time at which the last one was queued."""
 
-    def look(self) -> None:
+    def check(self) -> None:
         """Queues the states that may have new free pages."""
         if self.queue or not self.is_supported:
             return

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 BEGINS_AFTER_S: Final = 5.0
 """Longer than changes wait to be stored."""
-LOOK_EVERY_S: Final = 1.0
+CHECK_EVERY_S: Final = 1.0
 
 
 class IdleDetector:
@@ -19,7 +19,7 @@ class IdleDetector:
         self._clock = clock
         self._turns = -1
         self._begins_at = 0.0
-        self._look_at = 0.0
+        self._check_at = 0.0
         self.spares_tick = False
         """Whether the present tick may leave out its looks at all replicas."""
 
@@ -28,6 +28,6 @@ class IdleDetector:
         now = self._clock.monotonic()
         if has_work or turns != self._turns:
             self._turns, self._begins_at = turns, now + BEGINS_AFTER_S
-        self.spares_tick = self._begins_at <= now < self._look_at
+        self.spares_tick = self._begins_at <= now < self._check_at
         if not self.spares_tick:
-            self._look_at = now + LOOK_EVERY_S
+            self._check_at = now + CHECK_EVERY_S

@@ -19,7 +19,7 @@ STATES_MAX: Final = 4
 """The longest log, as a multiple of the states."""
 LONG_BYTES_MAX: Final = 8 << 30
 """Nor does speed make it longer than this, since a start reads all of it."""
-ROOM_SHARES: Final = 8
+FREE_SPACE_SHARES: Final = 8
 """A longer log takes one of so many shares of its disk's space. At the hard limits of
 `LogSizeGuard`, half of that space is still free."""
 _MEAN_OVER_S: Final = 5.0
@@ -60,10 +60,10 @@ class LogSizeLimit:
         # A start may find a log that was written quickly: it is no reason to refuse writes.
         was_long = wal.bytes_in_use > least
         self._bytes_per_s = float(STATES_MAX * SNAPSHOT_BYTES_PER_S) if was_long else 0.0
-        self._looked_at = clock.monotonic()
+        self._checked_at = clock.monotonic()
         self._sequence = wal.last_sequence_before(keep_bytes=0)
 
-    def look(self, state_bytes: int) -> int:
+    def update(self, state_bytes: int) -> int:
         """The limit in bytes, if states of this size keep a snapshot."""
         self._measure()
         usual = max(self._least, state_bytes // 2)
@@ -75,15 +75,17 @@ class LogSizeLimit:
         if wanted <= usual:
             return usual
         room = (self._free_bytes() or 0) // self._member_count + self._wal.bytes_in_use
-        return max(usual, min(wanted, LONG_BYTES_MAX // self._member_count, room // ROOM_SHARES))
+        return max(
+            usual, min(wanted, LONG_BYTES_MAX // self._member_count, room // FREE_SPACE_SHARES)
+        )
 
     def _measure(self) -> None:
         """Updates a moving mean of the log's speed, by the segments that were filled."""
         now = self._clock.monotonic()
-        seconds = now - self._looked_at
+        seconds = now - self._checked_at
         if seconds <= 0:
             return
         sequence = max(self._sequence, self._wal.last_sequence_before(keep_bytes=0))
         bytes_per_s = (sequence - self._sequence) * self._wal.segment_bytes / seconds
         self._bytes_per_s += (bytes_per_s - self._bytes_per_s) * (1 - exp(-seconds / _MEAN_OVER_S))
-        self._looked_at, self._sequence = now, sequence
+        self._checked_at, self._sequence = now, sequence

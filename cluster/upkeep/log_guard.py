@@ -23,7 +23,7 @@ logger = logging.getLogger("flo.snapshot")
 REFUSE_AT = 3
 HOLD_BACK_AT = 4
 """Multiples of the limit."""
-_ROOM_BYTES = 1 << 20
+_PROBE_BYTES = 1 << 20
 """A log with less free space counts as full: about the largest batch of one message."""
 
 
@@ -42,7 +42,7 @@ class LogSizeGuard:
         time to get there."""
         self.bound = max(bound, min(self.bound, self._wal.bytes_in_use))
 
-    def look(self, *, busy: bool) -> None:
+    def check(self, *, busy: bool) -> None:
         """`busy`: a snapshot or a checkpoint is being written, or segments are being deleted.
 
         Raises WalFailed.
@@ -53,13 +53,13 @@ class LogSizeGuard:
         refuses = in_use > REFUSE_AT * self.bound
         if refuses != self._refuses:
             self._refuses = refuses
-            self._tell(in_use, busy=busy)
-        full = not wal.holds_back and not wal.has_capacity(_ROOM_BYTES)
+            self._log_change(in_use, busy=busy)
+        full = not wal.holds_back and not wal.has_capacity(_PROBE_BYTES)
         for partition in self._partitions.values():
             partition.log_too_long = refuses
             partition.log_full = full
 
-    def _tell(self, in_use: int, *, busy: bool) -> None:
+    def _log_change(self, in_use: int, *, busy: bool) -> None:
         if not self._refuses:
             logger.warning("write-ahead log is %d bytes: accepting writes again", in_use)
             return

@@ -71,7 +71,7 @@ class UsageScanScheduler:
             is_due = not meter.track_only(frozenset(quotas.namespaces)) or is_due
         if is_due or meter.wants_store:
             meter.wants_store = False
-            partition.store()
+            partition.flush()
         if is_due:
             meter.scan = UsageScan(meter.index, self._clock.wall_ms(), frozenset(quotas.namespaces))
 

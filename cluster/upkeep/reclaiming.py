@@ -25,11 +25,11 @@ NODE_BYTES_MIN: Final = 64 << 20
 """What a node's states must have lost together before it compacts them unasked."""
 STATE_BYTES_MIN: Final = 1 << 20
 """No state is compacted for less."""
-_ASKED_SHARE: Final = 20
+_REQUESTED_SHARE: Final = 20
 """On request, one of so many bytes of a state must be free."""
 _SPARE_BYTES: Final = 64 << 20
 """Left to the log, beside the copies."""
-_LOOK_EVERY_S: Final = 1.0
+_CHECK_EVERY_S: Final = 1.0
 _RETRY_S: Final = 60.0
 _DRAIN_S: Final = 1.0
 """For open transactions to end."""
@@ -94,7 +94,7 @@ class SpaceReclaimer:
         self._shrunk_at: dict[int, float] = {}
         self._queue: list[int] = []
         self._work: _CompactionJob | None = None
-        self._look_at = 0.0
+        self._check_at = 0.0
         self._retry_at = 0.0
 
     @property
@@ -115,15 +115,15 @@ class SpaceReclaimer:
 
     def tick(self) -> None:
         now = self._clock.monotonic()
-        if now >= self._look_at:
-            self._look_at = now + _LOOK_EVERY_S
-            self._look(now)
+        if now >= self._check_at:
+            self._check_at = now + _CHECK_EVERY_S
+            self._check(now)
         if self._work is None and self._queue:
             self._begin(self._queue.pop(0))
         if self._work is not None:
-            self._go_on(self._work, now)
+            self._advance(self._work, now)
 
-    def _look(self, now: float) -> None:
+    def _check(self, now: float) -> None:
         shrunk_at: dict[int, float] = {}
         lost = lost_for_long = 0
         for number, partition in self._partitions.items():
@@ -165,7 +165,7 @@ class SpaceReclaimer:
         else:
             self._work = _CompactionJob(partition, space.state_bytes)
 
-    def _go_on(self, work: _CompactionJob, now: float) -> None:
+    def _advance(self, work: _CompactionJob, now: float) -> None:
         partition, number = work.partition, work.partition.partition_id
         present, snapshots = self._partitions.get(number), partition.snapshots
         if work.is_retired:
@@ -243,4 +243,4 @@ class SpaceReclaimer:
 
 def _has_waste(space: SpaceUsage) -> bool:
     waste = max(space.state_bytes, space.snapshot_bytes) - space.live_bytes
-    return waste >= max(STATE_BYTES_MIN, space.state_bytes // _ASKED_SHARE)
+    return waste >= max(STATE_BYTES_MIN, space.state_bytes // _REQUESTED_SHARE)

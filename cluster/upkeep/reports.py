@@ -83,7 +83,7 @@ class PeerStatusReports:
         self._versions: dict[NodeId, str] = {}
         """Of nodes that have sent a report, also after they have gone."""
         self._reports: dict[NodeId, PeerStatusReport] = {}
-        self._heard_at: dict[NodeId, float] = {}
+        self._last_contact_at: dict[NodeId, float] = {}
         self._lost_at: dict[NodeId, float] = {}
         self._connected: set[NodeId] = set()
         self._joins: dict[NodeId, int] = {}
@@ -104,23 +104,23 @@ class PeerStatusReports:
         self._connected.add(node_id)
         self._joins[node_id] = self.joins(node_id) + 1
         self.refused_by.discard(node_id)
-        self._heard_at[node_id] = self._clock.monotonic()
+        self._last_contact_at[node_id] = self._clock.monotonic()
         # The other side shall not have to wait for the next interval.
         self._next_at = 0.0
 
     def disconnected(self, node_id: NodeId) -> None:
         self._connected.discard(node_id)
         self._reports.pop(node_id, None)
-        self._heard_at[node_id] = self._lost_at[node_id] = self._clock.monotonic()
+        self._last_contact_at[node_id] = self._lost_at[node_id] = self._clock.monotonic()
 
     def forget(self, is_removed: Callable[[NodeId], bool]) -> None:
         """Forgets removed nodes, and with them their releases."""
-        for node_id in {*self._levels, *self._heard_at, *self.refused_by}:
+        for node_id in {*self._levels, *self._last_contact_at, *self.refused_by}:
             if is_removed(node_id):
                 self._levels.pop(node_id, None)
                 self._versions.pop(node_id, None)
                 self._reports.pop(node_id, None)
-                self._heard_at.pop(node_id, None)
+                self._last_contact_at.pop(node_id, None)
                 self._lost_at.pop(node_id, None)
                 self._joins.pop(node_id, None)
                 self.refused_by.discard(node_id)
@@ -136,11 +136,11 @@ class PeerStatusReports:
         self._next_at, self._soonest_at = now + interval_s, now + interval_s / _SOONER
         return [each for each in self._connected if self._levels.get(each, 0) >= SINCE_LEVEL]
 
-    def hurry(self) -> None:
+    def report_now(self) -> None:
         """Makes the next report due now."""
         self._next_at = 0.0
 
-    def tell_soon(self) -> None:
+    def report_soon(self) -> None:
         """Brings the next report forward; it may be called at any rate."""
         self._next_at = min(self._next_at, self._soonest_at)
 
@@ -176,7 +176,7 @@ class PeerStatusReports:
         ):
             raise MalformedMessageError("a peer's status report has fields of a wrong type")
         now = self._clock.monotonic()
-        self._heard_at[node_id] = now
+        self._last_contact_at[node_id] = now
         self._versions[node_id] = version
         vitals, traffic = [*message[5:], None, None][:2]
         self._reports[node_id] = PeerStatusReport(
@@ -215,7 +215,7 @@ class PeerStatusReports:
 
     def silent_s(self, node_id: NodeId) -> float | None:
         """Seconds since a node was last heard; None if it was not since this node's start."""
-        at = self._heard_at.get(node_id)
+        at = self._last_contact_at.get(node_id)
         return None if at is None else self._clock.monotonic() - at
 
     def lost_s(self, node_id: NodeId) -> float | None:

@@ -32,12 +32,12 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("flo.storage")
 
-_LOOK_EVERY_S: Final = 0.1
+_CHECK_EVERY_S: Final = 0.1
 _COMPACT_EVERY_S: Final = 15.0
 _GROWTH_MAX: Final = {SPACE_FULL: WORK, SPACE_CRITICAL: NONE}
 _COPIES: Final = 3
 """Disk space for each byte of a command: in the log, and in half-empty pages."""
-_STORES_PER_RESERVE: Final = 128
+_FLUSHES_PER_RESERVE: Final = 128
 """Each small change may copy a page, so a store can take many times its size."""
 _BUDGETS_PER_HEADROOM: Final = 64
 """The same for the stores of all partitions, each of which keeps the pages of two."""
@@ -83,28 +83,28 @@ class DiskReserve:
         self._limits = parts.compaction.disk_limits
         self._punching = HolePunchScheduler(parts.groups, clock)
         self._snapshots = SpareSnapshots(parts.groups, wal, self._limits.without_snapshot)
-        self._look_at = self._compact_at = 0.0
+        self._check_at = self._compact_at = 0.0
 
     def tick(self, *, is_idle: bool) -> None:
         if self._punching.queue:
             self._punching.step()
-        if self._limits.is_tight or (not is_idle and self._clock.monotonic() >= self._look_at):
-            self.look()
+        if self._limits.is_tight or (not is_idle and self._clock.monotonic() >= self._check_at):
+            self.check()
 
-    def look(self) -> None:
-        self._look_at = self._clock.monotonic() + _LOOK_EVERY_S
+    def check(self) -> None:
+        self._check_at = self._clock.monotonic() + _CHECK_EVERY_S
         marks = self._measure()
         if marks is None:
             return
         pressure = marks.pressure(was_full=self.marks is None or self.pressure in _GROWTH_MAX)
         if pressure != self.pressure:
             self._report(pressure, marks)
-        self._snapshots.look(marks, self._parts.is_replaceable)
+        self._snapshots.check(marks, self._parts.is_replaceable)
         self.marks, self.pressure = marks, pressure
         self._limit_admission(marks)
         self._parts.storing.limit_to(
             marks.headroom // _BUDGETS_PER_HEADROOM,
-            tight_bytes=marks.reserve // _STORES_PER_RESERVE if marks.is_tight else 0,
+            tight_bytes=marks.reserve // _FLUSHES_PER_RESERVE if marks.is_tight else 0,
         )
         if marks.is_tight or self._limits.is_tight:
             self._save_space(marks)
@@ -128,7 +128,7 @@ class DiskReserve:
         for partition in self._parts.groups.values():
             latest = partition.snapshots.latest
             snapshots += 0 if latest is None else latest.size
-            unstored += 0 if partition.is_stopped else partition.replica.unstored_bytes
+            unstored += 0 if partition.is_stopped else partition.replica.unflushed_bytes
         return DiskSpaceWatermarks(
             free=free - unstored,
             data=self._parts.state_bytes() + unstored + snapshots,
@@ -164,14 +164,14 @@ class DiskReserve:
         parts, now = self._parts, self._clock.monotonic()
         parts.checkpointing.tight_bytes = marks.reserve // 8 if marks.is_tight else 0
         parts.reclaiming.spare_bytes = min(parts.reclaiming.spare_bytes, marks.reserve // 4)
-        self._punching.look()
+        self._punching.check()
         needs_copies = self.pressure in _GROWTH_MAX and not self._punching.is_supported
         if needs_copies and now >= self._compact_at:
             self._compact_at = now + _COMPACT_EVERY_S
             parts.reclaiming.compact_all()
 
     def _report(self, pressure: str, marks: DiskSpaceWatermarks) -> None:
-        self._reports.hurry()
+        self._reports.report_now()
         folder = self._config.data_dir
         if pressure in _GROWTH_MAX and self.pressure not in _GROWTH_MAX:
             logger.error(

@@ -35,7 +35,7 @@ class SpareSnapshots:
         self._given_up = given_up
         self._checking: tuple[Partition, PinnedLmdbSnapshot, Future[None]] | None = None
 
-    def look(self, marks: "DiskSpaceWatermarks", is_replaceable: "Callable[[int], bool]") -> None:
+    def check(self, marks: "DiskSpaceWatermarks", is_replaceable: "Callable[[int], bool]") -> None:
         if self._checking is not None:
             if not self._checking[2].done():
                 return

@@ -12,7 +12,7 @@ from cluster.storage.wal_config import WalConfig
 
 RESERVE_BYTES_MAX: Final = 1 << 30
 _RESERVE_SHARES: Final = 5
-_STORE_BYTES: Final = 8 << 20
+_FLUSH_BYTES: Final = 8 << 20
 _SEGMENTS_PER_VOLUME: Final = 64
 
 
@@ -43,7 +43,7 @@ class DiskSpaceWatermarks(NamedTuple):
     @property
     def reserve(self) -> int:
         share = min(self.capacity // _RESERVE_SHARES, RESERVE_BYTES_MAX)
-        return max(share, self.segment + _STORE_BYTES)
+        return max(share, self.segment + _FLUSH_BYTES)
 
     @property
     def shortest_log(self) -> int:

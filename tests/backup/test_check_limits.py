@@ -120,7 +120,7 @@ async def test_keep_checks_only_the_files_of_a_set_that_had_its_trial(
 
 
 async def test_a_snapshot_that_was_given_up_repairs_as_long_as_it_exists(tmp_path, monkeypatch):
-    monkeypatch.setattr("cluster.upkeep.spare_snapshots.SpareSnapshots.look", lambda *_: None)
+    monkeypatch.setattr("cluster.upkeep.spare_snapshots.SpareSnapshots.check", lambda *_: None)
     async with cluster_of(tmp_path, partition_count=1) as node:
         await node.put(VALUES)
         await node.compact()
@@ -137,7 +137,7 @@ async def test_a_damaged_free_list_that_punching_finds_is_repaired(tmp_path):
     async with cluster_of(tmp_path, partition_count=1) as node:
         await node.put(VALUES)
         partition = node.groups(1)[0]
-        partition.store()
+        partition.flush()
         path, size = partition.replica.backing.path / "data.mdb", os.sysconf("SC_PAGE_SIZE")
         with path.open("r+b") as file:
             os.pwrite(

@@ -169,7 +169,7 @@ async def test_due_work_that_needs_a_damaged_row_blocks_no_other_rows(
                 assert (await client.kv.incr("visits")).value == count
                 partition = node.groups(1)[0]
                 last = partition.group.last_index
-                assert partition.look_at_time()
+                assert partition.schedule_time_entry()
                 partition._proposing.run()
                 assert partition.group.last_index == last, "no empty entries for deferred work"
                 if work == "cleanup":
@@ -241,7 +241,7 @@ async def test_acknowledged_writes_that_cannot_be_stored_are_still_served(tmp_pa
             await client.kv.incr("visits")
             await client.kv.put("key", b"its history grows beside the damage")
         for count in (2, 3):
-            await until(lambda: node.groups(1)[0].replica.is_unstorable)
+            await until(lambda: node.groups(1)[0].replica.is_unflushable)
             async with node.client(**PATIENT) as client:
                 assert (await client.kv.incr("visits")).value == count
             await node.kill()
@@ -280,7 +280,7 @@ async def test_a_replica_that_differs_spoils_no_restore_point(tmp_path, odd):
         before = replica.applied_index
         await cluster.put(VALUES)
         await until(lambda: replica.applied_index > before)
-        replica.store()
+        replica.flush()
         async with following(cluster, backups) as follower:
             await follower.step()
         await cluster.create(backups)

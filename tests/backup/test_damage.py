@@ -270,7 +270,7 @@ async def test_replay_finds_a_follower_whose_state_differs_from_its_leaders(tmp_
             await cluster.put({"late": IN_LOG})
             await until(lambda: all(each.applied_index > before for each in replicas))
             for replica in replicas:
-                replica.store()
+                replica.flush()
 
         with tapped(
             once(

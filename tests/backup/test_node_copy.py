@@ -77,7 +77,7 @@ def old(original, tmp_path):
 async def counted(nodes, partition):
     """The counter, once all posts have arrived."""
     partitions = nodes.nodes[1]._core.partitions.values()
-    await until(lambda: not any(each.look(read_count) for each in partitions))
+    await until(lambda: not any(each.read_applied(read_count) for each in partitions))
     async with client_of(nodes) as client:
         return (await client.kv.incr(COUNTERS[partition])).value - 1
 
@@ -146,7 +146,9 @@ async def test_an_unconfirmed_post_arrives_once(old, tmp_path, delivered, total)
         append(wal.group(0), posting(counting(1, 1)), commits=True)
         append(wal.group(0), posting(counting(1, 10)))
     async with restored([old[1]], tmp_path / "probe", 3, start=[1]) as nodes:
-        numbers, _ = nodes.nodes[1]._core.partitions[0].look(lambda txn: read_batch(txn, 1, 0, 999))
+        numbers, _ = (
+            nodes.nodes[1]._core.partitions[0].read_applied(lambda txn: read_batch(txn, 1, 0, 999))
+        )
     with log_of(old[1]) as wal:
         assert len(numbers) == 2
         posts = counting(1, 1) + counting(1, delivered)

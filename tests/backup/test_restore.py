@@ -227,7 +227,7 @@ async def test_a_lost_disk_is_repaired_in_a_restored_cluster(old, tmp_path):
         await until(
             lambda: (
                 sum(
-                    each.group.members.votes and each.group.members.own.number > 0
+                    each.group.members.is_voter and each.group.members.own.number > 0
                     for each in parts.groups.values()
                 )
                 == 3

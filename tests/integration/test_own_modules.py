@@ -105,7 +105,7 @@ def test_workers_of_a_restore_leave_the_project_out():
 def test_the_checker_of_copies_leaves_the_project_out(tmp_path):
     (tmp_path / "copy").write_bytes(b"damaged" * 4096)
     with closing(StateFileCopyVerifier()) as checker:
-        assert checker._ask(tmp_path / "copy"), "the child has answered"
+        assert checker._check_in_child(tmp_path / "copy"), "the child has answered"
 
 
 @pytest.mark.usefixtures("project_on_the_path")

@@ -33,7 +33,7 @@ def has_pop(txn):
 
 
 def is_kept(leader):
-    return leader._core.partitions[0].look(has_pop)
+    return leader._core.partitions[0].read_applied(has_pop)
 
 
 async def popping(node, leader, *, reads):
@@ -81,7 +81,7 @@ async def test_the_same_holds_with_tls(tmp_path, new_loop):
         await until(lambda: all(each.level == NEWEST for each in partitions))
 
         def keeps():
-            return any(each.look(has_pop) for each in partitions)
+            return any(each.read_applied(has_pop) for each in partitions)
 
         for ending, left in (("command", 0), ("close", 0), ("reset", 1)):
             async with node.connect() as (reader, writer):

@@ -101,7 +101,7 @@ async def test_its_files_stay_until_one_intact_replica_answers(nodes, caplog):
 async def test_damage_is_repaired_while_the_node_runs_and_again(nodes, caplog):
     for _ in range(2):
         partition = nodes.running[3].partitions[0]
-        partition.look(lambda _: unseal(Table.KV, b"key", b"damaged"))
+        partition.read_applied(lambda _: unseal(Table.KV, b"key", b"damaged"))
         assert partition.stop_reason
         parts = nodes.running[3]._parts
         nodes.running[3]._advice.log_stopped(

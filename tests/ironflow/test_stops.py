@@ -25,7 +25,9 @@ def held_runs(served):
     async def count():
         partitions = served.node._core.partitions.values()
         return sum(
-            run.state == RunState.HELD for each in partitions for run in each.look(_unfinished)
+            run.state == RunState.HELD
+            for each in partitions
+            for run in each.read_applied(_unfinished)
         )
 
     return asyncio.run_coroutine_threadsafe(count(), served.loop).result()

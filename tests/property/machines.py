@@ -34,7 +34,7 @@ class ReplicaMachine(RuleBasedStateMachine):
 
     @rule()
     def store(self):
-        self.bench.replica.store()
+        self.bench.replica.flush()
 
 
 class BatchMachine(ReplicaMachine):
@@ -69,7 +69,7 @@ class BatchMachine(ReplicaMachine):
         self._run(batch)
         before = self.bench.replica.digest()
         with pytest.raises(StoreFull):
-            self.bench.replica.store()
+            self.bench.replica.flush()
         assert self.bench.replica.digest() == before
         self.bench.store.full = False
 

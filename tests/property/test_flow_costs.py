@@ -65,7 +65,7 @@ def cost_behind(waiting, rules, costs):
         partition.ask(wire.RunTaskReport(NS, task.run, task.task, 1, b"w", NextRunAction.COMPLETE))
         partition.ask(start(number))
         partition.wait(100)
-        partition.replica.store()
+        partition.replica.flush()
         total += costs
     return total
 

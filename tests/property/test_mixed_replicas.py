@@ -54,7 +54,7 @@ class Leader(Bench):
         if not rng.randrange(30):
             self.audit()
         if not rng.randrange(30):
-            self.replica.store()
+            self.replica.flush()
         return answers
 
     def audit(self):
@@ -127,11 +127,11 @@ def follow(leader, store, rng, one_in):
         if not rng.randrange(one_in):
             replica.thaw()
             store.full = not rng.randrange(3)
-            end = rng.pick(replica.store, replica.store, replica.close, replica.abandon)
+            end = rng.pick(replica.flush, replica.flush, replica.close, replica.abandon)
             with suppress(StoreFull):
                 end()
             store.full = False
-            if end != replica.store:
+            if end != replica.flush:
                 replica = Replica(store, new_machine())
     replica.close()
     assert Replica(store, new_machine()).digest() == leader.digests[len(log)]

@@ -71,7 +71,7 @@ def test_limit_of_unstored_changes_does_not_matter(steps: Steps, group: int, mos
     log = build_log(steps)
     whole = replay(MemoryStore(), log, 1)
     with pytest.MonkeyPatch.context() as patched:
-        patched.setattr(module, "UNSTORED_BYTES_MAX", most)
+        patched.setattr(module, "UNFLUSHED_BYTES_MAX", most)
         assert replay(MemoryStore(), log, group) == whole
 
 
@@ -84,8 +84,8 @@ def test_time_of_storing_does_not_matter(steps: Steps, group: int, data: st.Data
     results: list[list[Result]] = []
     for start, end in pieces(stored, len(log)):
         results += apply(replica, log[start:end], group)
-        replica.store()
-        assert replica.stored_index == end
+        replica.flush()
+        assert replica.flushed_index == end
     assert (replica.digest(), results) == replay(MemoryStore(), log, 1)
     replica.abandon()
     assert Replica(store, new_machine()).digest() == replica.digest()
@@ -113,10 +113,10 @@ def test_crashes_do_not_matter(steps: Steps, group: int, data: st.DataObject) ->
     crashes = data.draw(st.lists(st.tuples(st.integers(0, len(log)), st.booleans()), max_size=6))
     for until, is_stored in [*crashes, (len(log), False)]:
         start = replica.applied_index
-        assert start == replica.stored_index
+        assert start == replica.flushed_index
         assert apply(replica, log[start:until], group) == results[start:until]
         if is_stored:
-            replica.store()
+            replica.flush()
         last = replica.digest()
         replica.abandon()
         store.close()
@@ -134,18 +134,18 @@ def test_full_disks_do_not_matter(steps: Steps, group: int, most: int, data: st.
     replica = Replica(store, new_machine())
     results: list[list[Result]] = []
     with pytest.MonkeyPatch.context() as patched:
-        patched.setattr(module, "UNSTORED_BYTES_MAX", most)
+        patched.setattr(module, "UNFLUSHED_BYTES_MAX", most)
         while len(results) < len(log):
             start = len(results)
             store.full = start in full
-            if store.full and replica.stored_index < start:
+            if store.full and replica.flushed_index < start:
                 with pytest.raises(StoreFull):
-                    replica.store()
+                    replica.flush()
             try:
                 results += replica.apply(log[start : start + group], log[-1].index)
             except StoreFull:
                 assert store.full
-                assert replica.unstored_bytes >= most
+                assert replica.unflushed_bytes >= most
                 store.full = False
                 results += replica.apply(log[start : start + group], log[-1].index)
     assert (replica.digest(), results) == whole

@@ -63,7 +63,7 @@ def queues_of(bench):
 
 
 def scanned(bench):
-    bench.replica.store()
+    bench.replica.flush()
     return finish(UsageScan(0, 0, frozenset()), bench.replica)
 
 
@@ -89,7 +89,7 @@ def test_queues_of_an_earlier_level_get_their_bytes_while_they_are_used(seed):
     assert 0 < len(counted) <= backfill.ROWS_PER_ENTRY
     for now in range(12):
         bench.run(*[queue_command(rng) for _ in range(5)], at_ms=now * 3)
-        rng.choice([bench.crash, bench.restart, bench.replica.store])()
+        rng.choice([bench.crash, bench.restart, bench.replica.flush])()
     for _, queue, messages in queues_of(bench):
         assert (queue.uncounted, queue.nbytes) == (0, sum(each.size for each in messages))
         assert queue.held_bytes == sum(each.size for each in messages if each.state != DEAD)
@@ -122,7 +122,7 @@ def test_a_scan_during_writes_ends_with_the_sums_of_a_new_one(seed):
     for now in range(12):
         bench.run(*[any_command(rng) for _ in range(30)], at_ms=now)
         if now % 3 != 1:
-            bench.replica.store()
+            bench.replica.flush()
         with bench.store.read() as txn:
             scan.step(txn)
     assert scan.is_done
@@ -159,7 +159,7 @@ def test_chunked_strings_count_with_their_length():
         ("FLUSHDB", 0),
     ):
         bench(command)
-        bench.replica.store()
+        bench.replica.flush()
         assert nbytes <= sum(scan.totals[DATABASE]) <= 1.02 * nbytes
 
 

@@ -339,7 +339,7 @@ def test_stored_deletions_are_the_same_however_often_a_replica_restarts():
         keys = [b"%d" % rng.randrange(99) * rng.choice((1, 2000)) for _ in range(rng.randrange(99))]
         for each in benches:
             each.run(*[command for key in keys for command in (put(key, b""), delete(key))])
-        rng.choice((benches[0].restart, benches[0].crash, benches[0].replica.store))()
+        rng.choice((benches[0].restart, benches[0].crash, benches[0].replica.flush))()
     assert benches[0].replica.digest() == benches[1].replica.digest()
     benches[0].restart()
     restarted, steady = (each.replica.recent.gone for each in benches)

@@ -181,7 +181,7 @@ def old_leaders_are_not_told(patch: pytest.MonkeyPatch) -> None:
     def tell(self: InboundFilter, peer: NodeId) -> None:
         pass
 
-    patch.setattr(InboundFilter, "_tell_term", tell)
+    patch.setattr(InboundFilter, "_send_term", tell)
 
 
 def reads_without_confirmation(patch: pytest.MonkeyPatch) -> None:
@@ -190,8 +190,8 @@ def reads_without_confirmation(patch: pytest.MonkeyPatch) -> None:
     def init(self: ReadIndex, node_id: NodeId, majority: int) -> None:
         build(self, node_id, 1)
 
-    build, count_anew = ReadIndex.__init__, ReadIndex.count_anew
-    patch.setattr(ReadIndex, "count_anew", lambda self, _majority: count_anew(self, 1))
+    build, reset_acks = ReadIndex.__init__, ReadIndex.reset_acks
+    patch.setattr(ReadIndex, "reset_acks", lambda self, _majority: reset_acks(self, 1))
     patch.setattr(ReadIndex, "__init__", init)
 
 

@@ -68,7 +68,7 @@ class Restored:
         """A copy in which all pending posts were delivered, as after a restore."""
         copy = Restored(self._partition_count)
         for number, replica in self.replicas.items():
-            replica.store()
+            replica.flush()
             copy.load(number, replica.backing.dump())
         for source, replica in self.replicas.items():
             with replica.view() as (txn, _):

@@ -22,7 +22,9 @@ def _unchecked_reconfiguration(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(
         reconfiguration,
         "_has_caught_up",
-        lambda group, each, mark: each == group.members.own or group.level_of(each.node) >= mark,
+        lambda group, each, mark: (
+            each == group.members.own or group.applied_index_of(each.node) >= mark
+        ),
     )
 
 

@@ -58,7 +58,7 @@ def test_sums_stay_exact_and_a_refused_write_is_not_applied(seed):
         run.execute()
         for node in run.world.nodes.values():
             for partition in node.parts.partitions.values():
-                partition.store()
+                partition.flush()
                 if scan := partition.replica.meter.last:
                     assert tracked_sums(scan) == recount(partition.replica, scan)
                     met["with runs"] += any(each[-1] for each in tracked_sums(scan).values())

@@ -116,8 +116,8 @@ class World:
         for me, other in ends:
             self.nodes[me].handler.on_connected(other, address_of(other))
         for me, other in ends if self.setup.tells_timing else ():
-            told = self.nodes[other].handler.timing.tell(self.clock.now)
-            self.nodes[me].handler.timing.hear(other, me, told, self.clock.now)
+            told = self.nodes[other].handler.timing.encode_report(self.clock.now)
+            self.nodes[me].handler.timing.receive_report(other, me, told, self.clock.now)
 
     def _shake_hands(self, a: NodeId, b: NodeId) -> bool:
         """Both present their identities, and then each hears the verdict of the other."""

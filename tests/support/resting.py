@@ -9,5 +9,5 @@ def rest_everywhere(patch: pytest.MonkeyPatch, *, steps: int = 0, store_bytes: i
     patch.setattr("cluster.state.overlay.MANY_ROWS", 4)
     patch.setattr("cluster.partition.slices.FIRST_SLICE_S", -1.0)
     patch.setattr("cluster.partition.slices.SLICE_S", -1.0)
-    patch.setattr("cluster.partition.replica.LONG_STORE_BYTES", store_bytes)
+    patch.setattr("cluster.partition.replica.LONG_FLUSH_BYTES", store_bytes)
     patch.setattr("cluster.primitives.redis.scripts.stopwatch.SAMPLE_S", 0.0)

@@ -70,7 +70,7 @@ class Disk:
 
     def store(self) -> None:
         """As a running node does from time to time."""
-        self.data.replicas[0].store()
+        self.data.replicas[0].flush()
 
     def checkpoint(self, meanwhile: Callable[[], None] = lambda: None) -> None:
         self.data.note_level(CHECKPOINTS)

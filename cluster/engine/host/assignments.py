@@ -93,7 +93,7 @@ class AssignmentTracker:
         for number, partition in self._parts.partitions.items():
             index = partition.replica.applied_index
             if self._read_at.get(number) != index and self._has_turn(number):
-                is_called = partition.look(needs_engine)
+                is_called = partition.read_applied(needs_engine)
                 if is_called:
                     return True
                 if is_called is not None:
@@ -106,7 +106,7 @@ class AssignmentTracker:
             return True
         index, known = partition.replica.applied_index, self._suspected.get(number)
         if known is None or (known[0] != index and self._has_turn(number)):
-            found = partition.look_roughly(_finds_suspect)
+            found = partition.read_flushed(_finds_suspect)
             if found is None:
                 return True
             known = self._suspected[number] = index, found

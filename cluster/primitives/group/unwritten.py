@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from cluster.state.store import WriteTransaction
 
 FRESH_MAX: Final = 2048
-"""Limit for a partition, as `unstored_bytes` counts an entry only when it is written."""
+"""Limit for a partition, as `unflushed_bytes` counts an entry only when it is written."""
 _TABLES: Final[tuple[Table, ...]] = (Table.GROUP_PENDING, Table.TIMERS)
 
 

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from cluster.state.store import WriteTransaction
 
 UNWRITTEN_MAX: Final = 2048
-"""Limit for a partition, as `unstored_bytes` counts a lease only when it is written."""
+"""Limit for a partition, as `unflushed_bytes` counts a lease only when it is written."""
 
 
 class LeaseWriteBuffer(DeferredRowInserts):

@@ -76,7 +76,7 @@ def _write(context: Context, txn: WriteTransaction, key: bytes, review: Review) 
     row = (review.full, review.stage, review.last_stage, review.cursor, at_ms)
     txn.put(_LANES, key, seal(key, pack(row)))
     context.timers.add(txn, at_ms, LANE_TIMER, key)
-    context.timers.foretell(context, at_ms, review.full)
+    context.timers.announce_wakeup(context, at_ms, review.full)
 
 
 def after_rise(context: Context, txn: WriteTransaction) -> None:

@@ -227,7 +227,7 @@ def write_lane(context: Context, lane: FlowControlState) -> None:
         if at_ms:
             context.timers.insert(txn, at_ms, LANE_TIMER, key)
             if lane.queues:
-                context.timers.foretell(context, at_ms, lane.queues[0].topic)
+                context.timers.announce_wakeup(context, at_ms, lane.queues[0].topic)
         lane.at_ms = at_ms
     if not is_used and not at_ms:
         txn.delete(_LANES, key)
@@ -276,7 +276,7 @@ def enqueue(context: Context, function: Function, run: Run) -> bool:
         queue = LaneQueue(run.queue, _NO_QUEUE)
         queue.topic = _topic_of(run)
         if not lane.queues and 0 < lane.next_ms == lane.at_ms:
-            context.timers.foretell(context, lane.at_ms, queue.topic)
+            context.timers.announce_wakeup(context, lane.at_ms, queue.topic)
         lane.queues.append(queue)
     if queue.count == queue.ready and queue.ready < capacity(function.rules, lane, needs):
         queue.edge = max(queue.edge, order)

@@ -117,7 +117,7 @@ async def test_a_node_with_filters_follows_the_events_of_those_without(tmp_path,
         async with nodes.client() as client:
             home = client.runs._gateway.home(b"{t}") % PARTITIONS
             able = next(node for node in nodes.running if home not in nodes.leads(node))
-            nodes.running[able]._reports.hurry()
+            nodes.running[able]._reports.report_now()
             others = [core._reports for node, core in nodes.running.items() if node != able]
             await until(
                 lambda: all(it.of(able) and it.of(able).vitals.has_filters for it in others)

@@ -41,7 +41,7 @@ class Doomed:
         self.runs = Runs(client)
 
     def stored(self, run):
-        return self.core.partitions[slot_of_id(run)].look(lambda txn: read_run(txn, run))
+        return self.core.partitions[slot_of_id(run)].read_applied(lambda txn: read_run(txn, run))
 
     async def end_leases(self, *runs):
         """They have 1,000 s, so that only this ends them."""

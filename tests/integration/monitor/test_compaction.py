@@ -30,7 +30,7 @@ async def fill_and_purge(nodes, client):
     async def all_have(is_right):
         for each in nodes.running.values():
             for partition in each.partitions.values():
-                partition.store()
+                partition.flush()
         return all([is_right(await live_bytes(nodes, node)) for node in nodes.running])
 
     await asyncio.gather(*(client.kv.put(f"kept-{at}", str(at)) for at in range(20)))

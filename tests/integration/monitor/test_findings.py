@@ -195,7 +195,7 @@ async def test_replica_learning(three: Watched) -> None:
         assert found["advice"].startswith("keep the other nodes running")
         await three.start(2)
     await three.ready()
-    assert all(each.group.members.votes for each in three.running[3].partitions.values())
+    assert all(each.group.members.is_voter for each in three.running[3].partitions.values())
 
 
 @pytest.mark.nightly
@@ -364,7 +364,7 @@ async def test_no_boot_id(one: Watched, fault: pytest.MonkeyPatch, tmp_path: Pat
 
     fault.setattr("flo._util.system._BOOT_ID_PATH", tmp_path / "hidden")
     # Only a state without a checkpoint needs the boot id.
-    fault.setattr("cluster.upkeep.checkpointing.CheckpointScheduler._go_on", lambda _: None)
+    fault.setattr("cluster.upkeep.checkpointing.CheckpointScheduler._advance", lambda _: None)
     await one.start(1)
     await one.ready()
     assert await one.findings("no_boot_id") == []
@@ -420,7 +420,7 @@ async def test_replica_stopped(one: Watched, caplog: pytest.LogCaptureFixture) -
         """The first damage is repaired by the node itself."""
         for number, partition in one.running[1].partitions.items():
             if not partition.stop_reason:
-                partition.store()
+                partition.flush()
                 path = one.data_dir(1) / "state" / f"{number:04d}" / "data.mdb"
                 with path.open("r+b") as file:
                     for place in re.finditer(value, file.read()):
@@ -503,7 +503,7 @@ async def test_copy_restarting(
 ) -> None:
     def discard(installer, number: int, incoming) -> None:
         incoming.discard()
-        installer._partitions[number].transfer.received_in_vain()
+        installer._partitions[number].transfer.discard_received()
 
     await three.stop(3)
     await write(three, 3 * LOG_BYTES_MAX // VALUE_BYTES)

@@ -41,7 +41,7 @@ async def leader_of(nodes, number=0):
 def add_row(nodes, node, number=0, value=SEALED):
     """Stores a row that no entry has written."""
     replica = parts(nodes, node).groups[number].replica
-    replica.store()
+    replica.flush()
     replica._reading.close()
     with replica.backing.write() as txn:
         txn.put(Table.LISTENS, STRAY, value)

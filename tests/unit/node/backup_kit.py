@@ -131,7 +131,7 @@ class Alone(Stepped):
         answers = [self.start(KvPut(NAMESPACE, b"%d" % each, value)) for each in range(count)]
         self.settle()
         assert all(each and hasattr(each[0], "version") for each in answers)
-        self.partition.store()
+        self.partition.flush()
 
     def close(self):
         self.parts.backups.stop()

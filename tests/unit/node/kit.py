@@ -101,7 +101,7 @@ class FakeGroup:
     def counts(self, peer: NodeId) -> bool:
         return peer in self.members.peers
 
-    def level_of(self, peer: NodeId) -> int:
+    def applied_index_of(self, peer: NodeId) -> int:
         return self.levels.get(peer, 0)
 
     def transfer_leadership(self, peer: NodeId) -> bool:

@@ -45,7 +45,7 @@ class Runs:
         return self.cluster.nodes[1 + number % 2].partitions[number]
 
     def audit(self):
-        return [run for number in range(4) for run in self.partition(number).look(audit)]
+        return [run for number in range(4) for run in self.partition(number).read_applied(audit)]
 
     def advance(self, seconds):
         """Lets time pass in one jump, and has each partition notice it."""

@@ -122,7 +122,7 @@ class Scene:
 
     def jobs(self):
         self.cluster.settle()
-        room = self.partition._commands._room
+        room = self.partition._commands._byte_budget
         assert self.partition.unanswered == room.taken == room.large_taken == 0
         return sorted(each.decode() for each in self.ask("LRANGE jobs 0 -1"))
 
@@ -183,7 +183,7 @@ def test_a_command_behind_a_long_entry_counts_as_queued(scene):
     (deferred,) = commands.deferred.values()
     assert commands.has(*deferred.command[1:3])
     assert commands.give_up()[1] == [deferred.waiter]
-    assert commands._room.taken == 0
+    assert commands._byte_budget.taken == 0
     scene.cluster.settle()
 
 

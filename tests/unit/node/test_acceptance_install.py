@@ -104,7 +104,7 @@ def test_row_12_failed_install_acknowledges_nothing(
         teller = put(leader, b"needs both")
         run(world, pair, 900)
         assert refused
-        acked = leader.group._replication.acked(behind)
+        acked = leader.group._replication.match_index(behind)
         assert acked <= world.nodes[behind].log.last_index
         assert world.nodes[behind].log.last_index < leader.log.base_index
         assert leader.group.commit_index == committed
@@ -177,7 +177,7 @@ def test_installing_leaves_acknowledged_entries_that_follow_the_snapshot_in_the_
     world.deliver(second.node_id, leader.node_id, 1)
     leader.run_callbacks()
     assert leader.replica.applied_index == committed + 1
-    leader.partition.store()
+    leader.partition.flush()
     info = leader.snapshots.take().publish(leader.group.term)
     incoming = first.snapshots.receive(info)
     incoming.write(leader.snapshots.content)

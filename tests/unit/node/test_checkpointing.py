@@ -38,9 +38,9 @@ def fill(keeper, bounds):
 
 def stored(keeper):
     keeper.write(8192, 0)
-    keeper.node.partitions[0].store()
+    keeper.node.partitions[0].flush()
     keeper.tick(2)
-    return keeper.node.partitions[0].replica.stored_index
+    return keeper.node.partitions[0].replica.flushed_index
 
 
 def test_the_log_stays_short_without_a_snapshot_however_large_the_state_is(keeper):
@@ -79,7 +79,7 @@ def test_a_slow_copy_does_not_delay_checkpoints(keeper):
     keeper.compaction.want_snapshot(0, stored(keeper))
     keeper.look()
     keeper.write(8192, 0)
-    keeper.node.partitions[0].store()
+    keeper.node.partitions[0].flush()
     keeper.cluster.clock.advance(EVERY_S)
     keeper.look()
     assert keeper.compaction.is_busy

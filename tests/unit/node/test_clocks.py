@@ -74,7 +74,7 @@ def test_what_was_before_the_start_has_no_name_until_a_clock_is_seen_to_be_wrong
     clock.advance(0.5)
     watch.tick()
     assert watch.ahead[0].node_id == 0
-    peers.heard(2, clock.wall_now_ms + HOUR_MS)
+    peers.add_sample(2, clock.wall_now_ms + HOUR_MS)
     clock.advance(0.5)
     watch.tick()
     assert watch.ahead[0].node_id == 2
@@ -95,8 +95,8 @@ def test_the_clock_that_most_others_disagree_with_is_wrong(
     watched = Watched(leader=2)
     for node_id, offset_ms in offsets.items():
         # The first sample was on its way for longer than any difference.
-        watched.peers.heard(node_id, watched.clock.wall_now_ms + offset_ms - 2 * HOUR_MS)
-        watched.peers.heard(node_id, watched.clock.wall_now_ms + offset_ms)
+        watched.peers.add_sample(node_id, watched.clock.wall_now_ms + offset_ms - 2 * HOUR_MS)
+        watched.peers.add_sample(node_id, watched.clock.wall_now_ms + offset_ms)
     watched.check()
     watched.check()
     assert watched.watch.wrong == wrong

@@ -63,22 +63,22 @@ def cold(monkeypatch):
 
 
 def get(node, count=ROWS):
-    node.partition.look(lambda txn: [txn.get(Table.KV, b"key") for _ in range(count)])
+    node.partition.read_applied(lambda txn: [txn.get(Table.KV, b"key") for _ in range(count)])
 
 
 def scan(node):
-    node.partition.look(lambda txn: list(txn.scan(Table.KV, b"")))
+    node.partition.read_applied(lambda txn: list(txn.scan(Table.KV, b"")))
 
 
 def store(node):
-    node.partition.store()
+    node.partition.flush()
 
 
 @pytest.mark.parametrize("work", [get, scan, store])
 def test_a_leader_stays_during_two_seconds_of_slow_rows(cold, monkeypatch, work):
     node, terms = cold.nodes[1], cold.terms()
-    monkeypatch.setattr(node.partition.replica, "unstored_bytes_max", 1 << 20)
-    node.parts.storing._stored_at[0] = cold.world.clock.now
+    monkeypatch.setattr(node.partition.replica, "unflushed_bytes_max", 1 << 20)
+    node.parts.storing._flushed_at[0] = cold.world.clock.now
     cold.propose(ROWS)
     cold.run(0.2)
     if work is not store:

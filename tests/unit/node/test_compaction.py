@@ -182,7 +182,7 @@ def test_log_whose_beginning_no_snapshot_holds_gets_one_at_once(
     keeper.write(2 * BOUND, 0)
     keeper.tick()
     keeper.write(1 << 14, 0)
-    assert keeper.node.partitions[0].replica.unstored_bytes
+    assert keeper.node.partitions[0].replica.unflushed_bytes
     snapshots = keeper.snapshots(0)
     assert snapshots.latest is not None
     snapshots.latest = None
@@ -273,7 +273,7 @@ def test_log_keeps_what_a_full_state_has_yet_to_apply(
     keeper: Keeper, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A received snapshot has these entries, but it was not installed."""
-    monkeypatch.setattr(replica, "UNSTORED_BYTES_MAX", 1)
+    monkeypatch.setattr(replica, "UNFLUSHED_BYTES_MAX", 1)
     keeper.write(1 << 14, 0)
     partition = keeper.node.partitions[0]
     applied = partition.group.applied_index
@@ -303,8 +303,8 @@ def test_log_keeps_what_a_full_state_has_yet_to_apply(
 
 def stores_never(monkeypatch: pytest.MonkeyPatch) -> None:
     """Unless somebody asks for it."""
-    monkeypatch.setattr(storing, "STORE_EVERY_S", 1e9)
-    monkeypatch.setattr(replica, "UNSTORED_BYTES_MAX", 1 << 30)
+    monkeypatch.setattr(storing, "FLUSH_EVERY_S", 1e9)
+    monkeypatch.setattr(replica, "UNFLUSHED_BYTES_MAX", 1 << 30)
 
 
 def test_snapshot_holds_what_was_applied_though_nothing_had_stored_it(
@@ -314,7 +314,7 @@ def test_snapshot_holds_what_was_applied_though_nothing_had_stored_it(
     keeper = Keeper()
     keeper.write(2 * BOUND, 0)
     partition = keeper.node.partitions[0]
-    assert partition.replica.stored_index == 0
+    assert partition.replica.flushed_index == 0
     keeper.look()
     latest = keeper.snapshots(0).latest
     assert latest is not None
@@ -330,20 +330,20 @@ def test_log_keeps_what_is_not_stored(monkeypatch: pytest.MonkeyPatch, *, full: 
     for each in (keeper, ahead):
         each.write(2 * BOUND, 0)
     partition = keeper.node.partitions[0]
-    ahead.node.partitions[0].store()
+    ahead.node.partitions[0].flush()
     info = ahead.snapshots(0).take().publish(1)
     assert info.last_index == partition.group.applied_index
-    assert partition.replica.stored_index == 0
+    assert partition.replica.flushed_index == 0
     keeper.snapshots(0).adopt(info, ahead.snapshots(0).content)
     keeper.node.stores[0].full = full
     for _ in range(40):
         keeper.tick(1)
-        assert keeper.base(0) <= partition.replica.stored_index
+        assert keeper.base(0) <= partition.replica.flushed_index
     assert partition.disk_full == full
     assert (keeper.base(0) == 0) == full
     keeper.node.stores[0].full = False
     keeper.tick(60)
-    assert 0 < keeper.base(0) <= partition.replica.stored_index
+    assert 0 < keeper.base(0) <= partition.replica.flushed_index
     assert partition.stop_reason is None
 
 

@@ -44,7 +44,7 @@ class State:
         for index in range(self.replica.applied_index + 1, self.replica.applied_index + 1 + count):
             batch = [put(b"key %d" % n, b"%d" % index) for n in range(10)]
             self.replica.apply([commands_entry(index, START_MS + index, *batch)], index)
-            self.replica.store()
+            self.replica.flush()
 
     def close(self) -> None:
         self.replica.close()
@@ -276,7 +276,7 @@ def test_a_level_is_noted_before_a_received_snapshot_counts(state, snapshots, tm
     """Otherwise an older program could open it after a crash."""
     state.write(2)
     state.replica.apply([level_entry(3, NEWEST)], 3)
-    state.replica.store()
+    state.replica.flush()
     info = snapshots.take().publish(1)
     content = snapshots.path_of(info).read_bytes()
     noted = []

@@ -24,9 +24,9 @@ from tests.unit.node.run_kit import NS, call, done, receive
 
 
 def test_only_the_engine_takes_its_runs_and_sees_their_last_step(runs):
-    assert not runs.partition(1).look(needs_engine)
+    assert not runs.partition(1).read_applied(needs_engine)
     runs.rule(b"w", engine=True, version=4)
-    assert runs.partition(1).look(needs_engine)
+    assert runs.partition(1).read_applied(needs_engine)
     run, _ = runs.start(b"w"), runs.start()
     assert runs.take(b"w") == ()
     ((namespace, task),) = take(runs)
@@ -188,7 +188,9 @@ def test_cancels_that_an_entry_has_no_room_for_come_by_post(runs, monkeypatch):
     cancels = tuple(engine.RunDeliverEvent(NS, run, None, b"01", b"why") for run in started)
     runs.ask(engine.SystemKeysCommit(NS, 1, posts=cancels))
     runs.advance(1)
-    assert runs.partition(1).look(lambda txn: txn.get(Table.META, b"in\x00\x01")), "no delivery"
+    assert runs.partition(1).read_applied(lambda txn: txn.get(Table.META, b"in\x00\x01")), (
+        "no delivery"
+    )
     assert {runs.state(run) for run in started} == {RunState.CANCELLED}
 
 

@@ -49,7 +49,7 @@ def check_the_other_works(cluster):
 @pytest.mark.parametrize("kind", [*KINDS, CorruptState, UnknownCommand])
 def test_an_exception_of_a_command(cluster, monkeypatch, kind):
     partition = cluster.nodes[1].partitions[0]
-    entry, stored = partition.group.last_index + 1, partition.replica.stored_index
+    entry, stored = partition.group.last_index + 1, partition.replica.flushed_index
     with monkeypatch.context() as patch:
         patch.setitem(RULES.handlers, PUT, raising(kind(7)))
         cluster.start(KvPut(b"ns", KEYS[0], b"fails"))
@@ -58,7 +58,7 @@ def test_an_exception_of_a_command(cluster, monkeypatch, kind):
     assert entry_in(partition.stop_reason) == entry
     check_the_other_works(cluster)
     partition.replica.close()
-    assert partition.replica.stored_index == stored, "half an entry is never stored"
+    assert partition.replica.flushed_index == stored, "half an entry is never stored"
 
 
 def test_an_exception_while_its_answer_is_made(cluster, monkeypatch):
@@ -74,8 +74,8 @@ def test_an_exception_while_its_answer_is_made(cluster, monkeypatch):
 
 
 USES = {
-    "store": lambda cluster, partition: partition.store(),
-    "look": lambda cluster, partition: partition.look(lambda _: 1),
+    "store": lambda cluster, partition: partition.flush(),
+    "look": lambda cluster, partition: partition.read_applied(lambda _: 1),
     "digest": lambda cluster, partition: partition.digest(),
     "read": lambda cluster, partition: (cluster.start(KvGet(b"ns", KEYS[0])), cluster.settle()),
 }
@@ -86,8 +86,8 @@ USES = {
 @pytest.mark.parametrize("kind", KINDS[:3])
 def test_an_exception_when_changes_become_rows(cluster, monkeypatch, kind, use):
     partition = cluster.nodes[1].partitions[0]
-    partition.store()
-    first = partition.replica.stored_index + 1
+    partition.flush()
+    first = partition.replica.flushed_index + 1
     for _ in range(2):
         cluster.run(KvPut(b"ns", KEYS[0], b"applied"))
     with monkeypatch.context() as patch:
@@ -107,7 +107,7 @@ def test_an_exception_when_rows_are_stored(cluster, monkeypatch, step):
     partition = cluster.nodes[1].partitions[0]
     with monkeypatch.context() as patch:
         patch.setattr(Overlay, step, raising(struct.error(7)))
-        partition.store()
+        partition.flush()
     assert entry_in(partition.stop_reason) is not None
     check_the_other_works(cluster)
 
@@ -116,7 +116,7 @@ def test_a_disk_that_fails_is_no_fault_of_an_entry(cluster, monkeypatch):
     failed = DiskFailed("data.mdb", "written", OSError(5, "Input/output error"))
     monkeypatch.setattr(cluster.nodes[1].stores[0], "write", raising(failed))
     with pytest.raises(DiskFailed):
-        cluster.nodes[1].partitions[0].store()
+        cluster.nodes[1].partitions[0].flush()
 
 
 @pytest.mark.parametrize(

@@ -24,7 +24,7 @@ def test_a_post_arrives_and_the_dequeue_that_it_wakes_is_refused(runs):
     runs.advance(1)
     assert blocked.answer == FROZEN
     assert len(runs.ask(QueuePeek(NS, KEYS[0], 5)).messages) == 1
-    assert runs.partition(1).look(posts.read_targets) == []
+    assert runs.partition(1).read_applied(posts.read_targets) == []
 
 
 def test_a_partial_freeze_is_completed_and_no_late_order_undoes_it(runs):

@@ -43,7 +43,7 @@ def freeze(node):
 def old_readers(node):
     """Transactions that keep LMDB from reusing pages, other than those of checkpoints."""
     while node.partition.replica.sliced is not None:
-        node.partition.store_slice()
+        node.partition.flush_slice()
     store = node.partition.replica.backing
     env = store._env
     rows = [line.split()[-1] for line in env.readers().splitlines()[1:]]
@@ -64,7 +64,7 @@ def test_it_stays_the_same_while_entries_are_applied_and_stored(node):
         steps += 1
         node.ask(KvDelete(NAMESPACE, b"not stored"))
         node.ask(KvPut(NAMESPACE, b"%d" % (KEYS - steps), b"changed"))
-        node.partition.store()
+        node.partition.flush()
         node.step()
     assert steps > 3
     assert digest == expected != node.partition.replica.digest().encode()

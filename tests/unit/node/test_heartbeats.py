@@ -152,7 +152,7 @@ def test_the_next_pulse_omits_a_replica_that_has_stopped_in_its_sleep(delay_s):
     idle.nodes[old].partition.transition(ReplicaStatus.FAILED, StopCause("stopped"))
     idle.world.check = lambda: None
     idle.run(0.12)
-    assert not node_heartbeats.vouches(old, 0, term)
+    assert not node_heartbeats.confirms_leader(old, 0, term)
 
 
 def test_a_leader_whose_followers_have_stopped_resigns_after_a_read():

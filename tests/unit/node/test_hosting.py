@@ -100,7 +100,7 @@ def test_replica_is_deleted_and_returns_with_another_id(four: Four) -> None:
     four.plan(1, 2, 3)
     four.arrive(1, 2, 3)
     assert first.group.members.own.number
-    assert first.group.members.votes
+    assert first.group.members.is_voter
 
 
 def test_node_without_a_replica_knows_the_leader_by_its_pulse(four: Four) -> None:
@@ -164,7 +164,9 @@ def test_emptied_founder_gives_up_its_replicas_and_gets_new_ones(four: Four) -> 
     four.until(
         lambda: (
             len(third.partitions) == 2
-            and all(each.serves and each.group.members.votes for each in third.partitions.values())
+            and all(
+                each.serves and each.group.members.is_voter for each in third.partitions.values()
+            )
         )
     )
     assert all(third.directory.replica_numbers.values())

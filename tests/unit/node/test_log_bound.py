@@ -3,7 +3,7 @@
 import pytest
 
 from cluster.upkeep import log_bound
-from cluster.upkeep.log_bound import LONG_BYTES_MAX, ROOM_SHARES, STATES_MAX, LogSizeLimit
+from cluster.upkeep.log_bound import FREE_SPACE_SHARES, LONG_BYTES_MAX, STATES_MAX, LogSizeLimit
 from tests.support.builds import interpreted_only
 from tests.unit.node.compaction_kit import BOUND, Keeper
 from tests.unit.node.kit import ManualClock
@@ -31,8 +31,8 @@ class Written:
         for _ in range(int(10 * seconds)):
             self._written += mib_per_s * MIB / 10
             self._clock.advance(0.1)
-            self._bound.look(state_bytes)
-        return self._bound.look(state_bytes)
+            self._bound.update(state_bytes)
+        return self._bound.update(state_bytes)
 
 
 @pytest.mark.parametrize(
@@ -59,13 +59,13 @@ def test_log_becomes_short_again_when_writes_are_slow() -> None:
 
 
 def test_long_log_needs_free_space() -> None:
-    assert Written(free=(ROOM_SHARES - 1) * GIB, in_use=GIB).bound_after(30, 100) == GIB
+    assert Written(free=(FREE_SPACE_SHARES - 1) * GIB, in_use=GIB).bound_after(30, 100) == GIB
     assert Written(free=GIB).bound_after(30, 100) == GIB // 2
     assert Written(free=None).bound_after(30, 100) == GIB // 2
 
 
 def test_members_of_a_machine_share_the_free_space() -> None:
-    assert Written(free=2 * ROOM_SHARES * GIB, members=2).bound_after(30, 100) == GIB
+    assert Written(free=2 * FREE_SPACE_SHARES * GIB, members=2).bound_after(30, 100) == GIB
 
 
 def test_start_allows_the_long_log_that_it_finds() -> None:

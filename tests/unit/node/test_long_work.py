@@ -9,7 +9,7 @@ from cluster.primitives.redis.running import homes
 from cluster.primitives.table import new_machine
 from cluster.routing.deadline_extension import EXTENSION_MAX_S
 from cluster.state.packing import unpack_arrays
-from cluster.state.yield_points import YieldPoints, sort_resting
+from cluster.state.yield_points import YieldPoints, sort_yielding
 from cluster.storage.wal_config import WalConfig
 from flo.wire.messages.core import CallContext
 from flo.wire.messages.redis import DATABASES, TAGGED, RedisRead
@@ -119,16 +119,16 @@ def test_nobody_sees_half_an_entry_and_other_partitions_go_on(cluster, partition
     other.send("INCR k")
     turn_until(cluster, lambda: other.replies[-1] == 1)
     assert client.replies == reader.replies == writer.replies == []
-    assert partition.look(bool) is partition.digest() is None
-    assert partition.look_roughly(bool)
-    stored = partition.replica.stored_index
-    partition.store()
-    assert partition.replica.stored_index == stored
+    assert partition.read_applied(bool) is partition.digest() is None
+    assert partition.read_flushed(bool)
+    stored = partition.replica.flushed_index
+    partition.flush()
+    assert partition.replica.flushed_index == stored
     cluster.settle()
     assert client.replies == [list(range(1, COUNT + 1))]
     assert int(reader.replies[0]) >= COUNT
     assert writer.replies == [COUNT + 1]
-    assert partition.replica.stored_index > stored
+    assert partition.replica.flushed_index > stored
 
 
 @pytest.mark.parametrize(
@@ -141,8 +141,8 @@ def test_a_long_read_sees_one_state_while_writes_and_stores_go_on(cluster, parti
     turn_until(cluster, lambda: partition.leads_long_work)
     writer.send(["SREM", "s", *MEMBERS[:20]])
     turn_until(cluster, lambda: writer.replies[-1] == 20)
-    partition.store()
-    turn_until(cluster, lambda: partition.replica.stored_index == partition.replica.applied_index)
+    partition.flush()
+    turn_until(cluster, lambda: partition.replica.flushed_index == partition.replica.applied_index)
     assert not reader.replies
     cluster.settle()
     assert set(reader.replies[0]) == set(MEMBERS)
@@ -171,11 +171,11 @@ def test_a_store_waits_for_a_script_that_rests_in_a_scan(cluster, partition):
     client.send(["EVAL", "return redis.call('sunionstore', 't', 's')", 0])
     turn_until(cluster, lambda: partition.leads_long_work)
     applied = partition.replica.applied_index
-    partition.store()
-    assert partition.replica.stored_index < applied
+    partition.flush()
+    assert partition.replica.flushed_index < applied
     cluster.settle()
     assert client.replies[-1] == COUNT
-    assert partition.replica.stored_index >= applied
+    assert partition.replica.flushed_index >= applied
 
 
 @pytest.mark.parametrize("node", [1, 2])
@@ -226,7 +226,7 @@ def test_a_long_store_on_a_full_disk_is_repeated(cluster, partition):
     cluster.nodes[1].stores[HOME].full = False
     cluster.tick(1.0)
     assert not partition.disk_full
-    assert partition.replica.stored_index == partition.replica.applied_index
+    assert partition.replica.flushed_index == partition.replica.applied_index
 
 
 @pytest.mark.parametrize("count", [0, 1, 7, 8, 9, 500])
@@ -234,7 +234,7 @@ def test_a_sort_with_rests_sorts(count):
     rng = Random(count)
     keys = [rng.randbytes(8) for _ in range(count)]
     for given in (keys, sorted(keys), sorted(keys, reverse=True)):
-        assert sort_resting(given, YieldPoints(), part=8) == sorted(keys)
+        assert sort_yielding(given, YieldPoints(), part=8) == sorted(keys)
 
 
 def test_arrays_are_unpacked_with_rests_and_anything_else_is_refused():
@@ -262,16 +262,16 @@ def test_a_read_of_many_streams_rests(cluster, partition, block):
     assert len(partition.waiting) == 0
 
 
-@pytest.mark.parametrize("is_resting", [True, False])
-def test_a_blocking_read_of_many_streams_misses_no_record(cluster, partition, is_resting):
+@pytest.mark.parametrize("is_suspended", [True, False])
+def test_a_blocking_read_of_many_streams_misses_no_record(cluster, partition, is_suspended):
     reader = Connection(cluster).send(["XREAD", "BLOCK", 0, "STREAMS", *STREAMS, *[0] * COUNT])
     turn_until(cluster, lambda: partition._reads.long.count)
     turn(cluster)
-    if not is_resting:
+    if not is_suspended:
         cluster.settle()
     writer = Connection(cluster).send(["XADD", STREAMS[0], "1-0", "f", "v"])
     turn_until(cluster, lambda: writer.replies)
-    assert partition._reads.long.count or not is_resting
+    assert partition._reads.long.count or not is_suspended
     cluster.settle()
     assert reader.replies == [[[STREAMS[0], [[b"1-0", [b"f", b"v"]]]]]]
     assert len(partition.waiting) == 0

@@ -33,7 +33,7 @@ class Deleted:
         keys = [b"%d" % each for each in range(ROWS)]
         self.replica._changes.put_all(Table.LISTENS, [(key, seal(key, b"")) for key in keys])
         node.ask(KvPut(NAMESPACE, b"key", b"1"))
-        self.replica.store()
+        self.replica.flush()
         for key in keys:
             self.replica._changes.delete_known(Table.LISTENS, key)
         self.entry = self.replica.applied_index + 1
@@ -48,7 +48,7 @@ def test_the_digest_of_a_backup_rests_among_changed_rows(node):
     while state.replica.is_frozen:
         digests.tick()
         node.ask(KvPut(NAMESPACE, b"key", b"3"))
-        state.replica.store()
+        state.replica.flush()
         digests.tell(RestorePointDigestRequest(1, 0, state.entry), told.append)
     assert told[:3] == [(0, b"")] * 3
     assert told[-1] == (0, expected)
@@ -65,7 +65,7 @@ def test_the_digest_of_a_comparison_rests_among_changed_rows(node, is_applied):
     while not told:
         digests.tick()
         node.ask(KvPut(NAMESPACE, b"key", b"3"))
-        state.replica.store()
+        state.replica.flush()
         ticks += 1
     assert ticks > 2
     assert told == [expected]
@@ -90,7 +90,7 @@ def test_a_rejected_state_is_set_aside_after_a_sliced_store(node, tmp_path, diff
     for number in range(8):
         node.ask(KvPut(NAMESPACE, b"%d" % number, bytes(200_000)))
     if not differs:
-        partition.store_slice()
+        partition.flush_slice()
     node.parts.repairs.replace(partition, (), "for this test", differs=differs)
     assert replica.sliced is not None
     assert not partition.stop_reason

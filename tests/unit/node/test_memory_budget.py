@@ -112,9 +112,9 @@ def test_one_large_entry_is_applied_at_a_time_even_without_memory(cluster, memor
     memory.claim_for_link("link", MIB, list)
     clients, most = [send(cluster, ["SADD", "set", *ITEMS], number) for number in range(4)], 0
     for _ in range(2000):
-        waiting = {each: each._replica.unstored_bytes for each in memory.large_entries[2:]}
+        waiting = {each: each._replica.unflushed_bytes for each in memory.large_entries[2:]}
         turn(cluster)
-        assert all(each._replica.unstored_bytes == was for each, was in waiting.items())
+        assert all(each._replica.unflushed_bytes == was for each, was in waiting.items())
         most = max(most, len(waiting))
         if all(each.replies for each in clients):
             break
@@ -346,7 +346,7 @@ def test_the_buffers_of_a_large_store_are_freed_at_its_checkpoint(tmp_path, monk
 
     store = LmdbStore(tmp_path, boot_id="boot")
     monkeypatch.setattr("tests.unit.node.small_cluster.MemoryStore", lambda: store)
-    monkeypatch.setattr("cluster.partition.replica.LONG_STORE_BYTES", 10_000)
+    monkeypatch.setattr("cluster.partition.replica.LONG_FLUSH_BYTES", 10_000)
     monkeypatch.setattr("cluster.partition.applying.BUFFERED_BYTES_MAX", 10_000)
     cluster = SmallCluster(owners=(1,), nodes=(1,), wal_config=WalConfig(segment_bytes=8 * MIB))
     partition, before = cluster.nodes[1].partitions[0], store._env
@@ -359,10 +359,10 @@ def test_the_buffers_of_a_large_store_are_freed_at_its_checkpoint(tmp_path, monk
         cluster.clock.advance(3)
         cluster.settle()
     assert store._env is before
-    checkpoint(partition.replica.stored_index)
+    checkpoint(partition.replica.flushed_index)
     cluster.settle()
     if is_late:
-        partition.store()
+        partition.flush()
     assert store._env is not before
     assert Connection(cluster)("RPUSH list last", WHOLE) == [*ITEMS, b"last"]
     partition.replica.close()

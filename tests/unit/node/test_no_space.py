@@ -64,7 +64,7 @@ def alone() -> Alone:
 @pytest.fixture
 def stores_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
     """No more than one entry is applied above what is stored."""
-    monkeypatch.setattr(replica, "UNSTORED_BYTES_MAX", 1)
+    monkeypatch.setattr(replica, "UNFLUSHED_BYTES_MAX", 1)
 
 
 # The log
@@ -147,13 +147,13 @@ def test_full_disk_is_noticed_when_the_state_is_stored(
     assert alone.put(9).outcomes == [Reason.WRITES_STOPPED]
     assert alone.get().outcomes == [0]
     applied = alone.partition.replica.applied_index
-    assert alone.partition.replica.stored_index == 0
+    assert alone.partition.replica.flushed_index == 0
     alone.node.stores[0].full = False
     for _ in range(100):
         alone.cluster.tick()
     assert not alone.partition.disk_full
     assert caplog.text.count("resumed applying") == 1
-    assert alone.partition.replica.stored_index == applied
+    assert alone.partition.replica.flushed_index == applied
     assert alone.put(9).outcomes == [0]
 
 
@@ -161,13 +161,13 @@ def test_full_disk_is_asked_again_only_after_a_while(alone: Alone) -> None:
     alone.put()
     store = alone.node.stores[0]
     store.full = True
-    alone.partition.store()
+    alone.partition.flush()
     assert alone.partition.disk_full
     store.full = False
-    alone.partition.store()
+    alone.partition.flush()
     assert alone.partition.disk_full
     alone.cluster.clock.advance(0.5)
-    alone.partition.store()
+    alone.partition.flush()
     assert not alone.partition.disk_full
 
 
@@ -175,7 +175,7 @@ def test_state_is_stored_before_more_is_applied_on_a_disk_that_was_full(alone: A
     """Another leader may send entries while the disk is full."""
     alone.put()
     alone.node.stores[0].full = True
-    alone.partition.store()
+    alone.partition.flush()
     applied = alone.partition.replica.applied_index
     alone.partition.group.propose(encode_entry(1, []))
     for _ in range(100):

@@ -27,13 +27,15 @@ def test_a_repeated_report_posts_once(runs):
     assert runs.report(task, NextRunAction.GO_ON, 4, posts=increments).reason == Reason.STALE_REPORT
     assert [count_of(runs, key) for key in KEYS.values()] == [2] * 4
     runs.advance(1)
-    assert runs.partition(1).look(posts.read_targets) == []
+    assert runs.partition(1).read_applied(posts.read_targets) == []
 
 
 def test_a_new_postman_repeats_deliveries_without_effect(runs):
     runs.report(runs.held(), posts=(KvIncr(NS, KEYS[0]),) * 600)
     node, before = runs.cluster.nodes[2], runs.partition(0).commands_applied
-    type(node.outbox_relay)(node.partitions, node.dispatcher, runs.cluster.clock, 4096).look_at(1)
+    type(node.outbox_relay)(
+        node.partitions, node.dispatcher, runs.cluster.clock, 4096
+    ).deliver_from(1)
     runs.cluster.settle()
     assert runs.partition(0).commands_applied > before
     assert count_of(runs, KEYS[0]) == 600

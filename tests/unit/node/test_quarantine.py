@@ -48,7 +48,7 @@ def _apply_unlogged(path):
     with closing(open_data(replace(_config(path), replication=None))) as data:
         for index in (1, 2):
             data.replicas[0].apply([commands_entry(index, START_MS, put(b"key", b"value"))], index)
-        data.replicas[0].store()
+        data.replicas[0].flush()
 
 
 LOSSES = {

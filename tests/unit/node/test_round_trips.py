@@ -9,12 +9,12 @@ from cluster.raft.timing import LatencyTracker
 def test_a_node_is_distant_after_a_minute_and_until_it_is_near_again():
     timing = LatencyTracker()
     watch = PeerLatencyMonitor(timing)
-    timing.hear(2, 1, [0, 0, [[1, 0]]], 0.001)
-    timing.hear(3, 1, [0, 0, [[1, 0]]], 0.150)
+    timing.receive_report(2, 1, [0, 0, [[1, 0]]], 0.001)
+    timing.receive_report(3, 1, [0, 0, [[1, 0]]], 0.150)
     assert watch.look(1.0, NodeHealth()) == NodeHealth()
     vitals = watch.look(1.0 + LASTING_S, NodeHealth())
     assert vitals == NodeHealth(distant=(3,), round_trip_ms=150) == vitals_of(vitals.document())
-    timing.hear(3, 1, [0, 0, [[1, 0]]], 0.002)
+    timing.receive_report(3, 1, [0, 0, [[1, 0]]], 0.002)
     assert watch.look(2.0 + LASTING_S, vitals) == NodeHealth()
 
 

@@ -221,10 +221,10 @@ def test_a_deferred_leave_spares_the_call_of_the_next_round(monkeypatch, level, 
     runs.report(first, NextRunAction.GO_ON, **calling)
     runs.report(first, NextRunAction.CONTINUE, 2)
     runs.report(runs.take(b"parent")[0], **calling)
-    assert runs.partition(1).look(posts.read_count) == 1
-    runs.cluster.nodes[2].outbox_relay.look_at(1)
+    assert runs.partition(1).read_applied(posts.read_count) == 1
+    runs.cluster.nodes[2].outbox_relay.deliver_from(1)
     runs.cluster.settle()
     runs.advance(1)
-    assert runs.partition(1).look(posts.read_count) == 0
+    assert runs.partition(1).read_applied(posts.read_count) == 0
     assert runs.state(child.run) == state
     runs.audit()

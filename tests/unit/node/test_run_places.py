@@ -151,6 +151,6 @@ def test_a_run_wakes_its_worker_behind_others_that_wait(sticky):
 
 
 def test_an_idle_lane_forgets_its_worker(sticky):
-    assert sticky.partition(1).look(lambda txn: keys_of(txn, Table.LANES))
+    assert sticky.partition(1).read_applied(lambda txn: keys_of(txn, Table.LANES))
     sticky.advance(3600)
-    assert not sticky.partition(1).look(lambda txn: keys_of(txn, Table.LANES))
+    assert not sticky.partition(1).read_applied(lambda txn: keys_of(txn, Table.LANES))

@@ -37,7 +37,7 @@ def find(runs, *tags, **fields):
 
 
 def index_rows(runs):
-    return runs.partition(1).look(lambda txn: len(list(txn.scan(Table.LISTED, b"\xff"))))
+    return runs.partition(1).read_applied(lambda txn: len(list(txn.scan(Table.LISTED, b"\xff"))))
 
 
 @pytest.fixture
@@ -70,7 +70,7 @@ def test_a_run_without_tags_has_no_more_rows_or_fields(runs):
 def test_each_tag_counts_as_usage(runs):
     runs.start(**tagged(b"a", b"b"))
     runs.start(**tagged(b"a.b"))
-    two, one = (runs.partition(1).look(partial(weigh_run, run=run)) for run in runs.audit())
+    two, one = (runs.partition(1).read_applied(partial(weigh_run, run=run)) for run in runs.audit())
     assert two - one == ITEM_BYTES
 
 

@@ -114,7 +114,7 @@ def test_announcements_give_way_to_starts(runs, monkeypatch):
     monkeypatch.setattr(runs.cluster.nodes[1 + ELSEWHERE % 2].outbox_relay, "_writer", _Silent())
     for _ in range(40):
         runs.start(slot=ELSEWHERE)
-    assert source.look(posts.read_count) == 3
+    assert source.read_applied(posts.read_count) == 3
 
 
 class _Silent:

@@ -175,7 +175,7 @@ def test_no_limit_waits_for_the_review_of_new_rules(runs, monkeypatch):
     assert len(taken(runs, 8)) == 8
     runs.rule(key=b"k", concurrency=1)
     assert taken(runs) == []
-    assert any(len(key) == 8 for key in runs.partition(1).look(lanes_of))
+    assert any(len(key) == 8 for key in runs.partition(1).read_applied(lanes_of))
 
 
 def lanes_of(txn):
@@ -272,7 +272,7 @@ def test_the_rows_agree_and_every_run_ends_however_the_rules_change(runs, monkey
         runs.rule(settings=settings, **any_rules(rng), **later_rules(rng))
         for _ in range(40):
             stir(runs, rng, started, held)
-            runs.partition(1).look(audit)
+            runs.partition(1).read_applied(audit)
     drain(runs, started)
 
 
@@ -340,7 +340,7 @@ def test_the_rows_agree_while_the_level_rises(monkeypatch, seed):
         if step == 80:
             raise_level(runs)
         stir(runs, rng, started, held)
-        runs.partition(1).look(audit)
+        runs.partition(1).read_applied(audit)
     drain(runs, started)
 
 

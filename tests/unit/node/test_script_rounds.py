@@ -62,7 +62,7 @@ def test_the_partitions_of_a_node_take_turns_with_their_scripts(cluster):
         client.send(LONG)
     for turns in range(1, 5):
         turn(cluster)
-        assert sum(each._rounds.is_resting for each in numbers) == turns
+        assert sum(each._rounds.is_suspended for each in numbers) == turns
     cluster.clock.step_s = 0.0
     cluster.settle()
     assert [client.replies[-1] for client in clients] == [1] * 4

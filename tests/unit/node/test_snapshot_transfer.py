@@ -505,7 +505,7 @@ def test_refused_snapshot_is_not_sent_again_before_there_is_another(ends: Ends) 
 
 def test_snapshot_that_was_not_needed_any_more_is_no_reason_for_another(ends: Ends) -> None:
     ends.run()
-    ends.receiver.received_in_vain()
+    ends.receiver.discard_received()
     assert not ends.sender.wants_snapshot
     assert ends.sender.needed_from == BASE
 

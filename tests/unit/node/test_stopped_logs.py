@@ -13,14 +13,14 @@ from tests.unit.node.small_cluster import WAL
 BUG = error_cause(KeyError(7))
 
 
-def stopped(why, *, unstored_bytes=16 << 10, has_peers=True):
+def stopped(why, *, unflushed_bytes=16 << 10, has_peers=True):
     """Partition 1 has more than a batch of entries before its checkpoint."""
     keeper = Keeper()
     keeper.has_checkpoints, keeper.has_peers = True, has_peers
     keeper.write(2 * WAL.batch_bytes_max, 1)
-    keeper.node.partitions[1].store()
+    keeper.node.partitions[1].flush()
     keeper.tick()
-    keeper.write(unstored_bytes, 1)
+    keeper.write(unflushed_bytes, 1)
     keeper.node.partitions[1].transition(ReplicaStatus.FAILED, why)
     return keeper
 
@@ -53,7 +53,7 @@ def test_a_kept_snapshot_keeps_its_entries_if_they_fit():
     keeper = Keeper()
     keeper.has_checkpoints = True
     keeper.write(16 << 10, 1)
-    keeper.node.partitions[1].store()
+    keeper.node.partitions[1].flush()
     keeper.tick()
     keeper.node.partitions[1].transition(ReplicaStatus.FAILED, BUG)
     fill(keeper, 4)
@@ -65,7 +65,7 @@ def test_a_kept_snapshot_keeps_its_entries_if_they_fit():
     ("why", "is_replaced"), [(BUG, True), (error_cause(InvariantBrokenError(7)), False)]
 )
 def test_with_too_many_entries_it_gets_a_copy_once_another_node_leads(why, is_replaced):
-    keeper = stopped(why, unstored_bytes=2 * WAL.batch_bytes_max)
+    keeper = stopped(why, unflushed_bytes=2 * WAL.batch_bytes_max)
     fill(keeper, 3)
     partition, logs = keeper.node.partitions[1], keeper.stopped_logs
     assert keeper.base(1) == 0

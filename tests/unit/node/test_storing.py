@@ -7,12 +7,12 @@ import pytest
 
 from cluster.backup.streamed import StreamedSnapshots
 from cluster.config.node import Limits
-from cluster.partition.replica import WHOLE_STORE_BYTES
+from cluster.partition.replica import WHOLE_FLUSH_BYTES
 from cluster.partition.storing import (
     APPLY_S_MAX,
-    BUSY_STORE_EVERY_S,
+    BUSY_FLUSH_EVERY_S,
+    FLUSH_EVERY_S,
     PARTITION_BYTES,
-    STORE_EVERY_S,
     WAIT_S,
 )
 from cluster.primitives.usage.meter import SOON
@@ -74,13 +74,13 @@ class Many:
 @pytest.mark.parametrize("size", [1, 5, 40])
 def test_each_partition_stores_regularly_and_few_in_one_tick(size):
     many = Many(size)
-    many.tick(round(10 * STORE_EVERY_S / TICK_S))
+    many.tick(round(10 * FLUSH_EVERY_S / TICK_S))
     assert many.most <= size / 16 + 1
     for times in many.at.values():
         gaps = [after - before for before, after in pairwise(times)]
         assert len(gaps) >= 6
-        assert min(gaps) >= STORE_EVERY_S
-        assert max(gaps) <= STORE_EVERY_S + 20 * TICK_S
+        assert min(gaps) >= FLUSH_EVERY_S
+        assert max(gaps) <= FLUSH_EVERY_S + 20 * TICK_S
 
 
 def test_slow_partitions_store_one_per_tick():
@@ -96,7 +96,7 @@ class OnDisk:
     def __init__(self, folder, monkeypatch, size, limits=None):
         self.files = []
         monkeypatch.setattr(small_cluster, "MemoryStore", lambda: self.open(folder))
-        monkeypatch.setattr("cluster.partition.applying.STORE_SLICE_S", -1.0)
+        monkeypatch.setattr("cluster.partition.applying.FLUSH_SLICE_S", -1.0)
         wal = replace(WAL, segment_bytes=8 * MIB)
         self.cluster = SmallCluster(owners=(1,) * size, nodes=(1,), limits=limits, wal_config=wal)
         self.node = self.cluster.nodes[1]
@@ -123,7 +123,7 @@ class OnDisk:
 
     @property
     def unstored(self):
-        return sum(each.unstored_bytes for each in self.replicas)
+        return sum(each.unflushed_bytes for each in self.replicas)
 
 
 @pytest.fixture
@@ -165,7 +165,7 @@ def test_a_node_with_many_keys_keeps_fewer_changes(on_disk, monkeypatch):
     node = on_disk(1)
     (replica,) = node.replicas
     node.put(2 * MIB)
-    replica.store()
+    replica.flush()
     for _ in range(2):
         node.cluster.tick(TICK_S)
     while replica.sliced is None:
@@ -180,7 +180,7 @@ def test_records_are_stored_in_small_batches_without_slices(on_disk):
     for _ in range(5 * MIB // len(VALUE)):
         node.cluster.run(StreamAppend(b"ns", b"stream", (StreamItem(VALUE),)))
         assert replica.sliced is None
-        sizes.append(replica.unstored_bytes)
+        sizes.append(replica.unflushed_bytes)
     stored = [before for before, after in pairwise(sizes) if after < before]
     assert len(stored) == 2
     assert all(2 * MIB <= nbytes < 2 * MIB + 2 * len(VALUE) for nbytes in stored)
@@ -201,31 +201,31 @@ def test_a_store_that_is_late_catches_up_before_more_is_applied(on_disk):
 
 def test_many_changes_wait_longer_while_more_come(on_disk):
     node = on_disk(1)
-    node.put(2 * WHOLE_STORE_BYTES)
+    node.put(2 * WHOLE_FLUSH_BYTES)
     (replica,), clock = node.replicas, node.cluster.clock
-    stored, begun = replica.stored_index, clock.now
+    stored, begun = replica.flushed_index, clock.now
     while replica.sliced is None:
         node.cluster.run(KvPut(b"ns", b"key", b"value"))
         node.cluster.tick(0.1)
-    assert replica.stored_index == stored
-    assert BUSY_STORE_EVERY_S - 0.2 <= clock.now - begun <= BUSY_STORE_EVERY_S + 0.2
+    assert replica.flushed_index == stored
+    assert BUSY_FLUSH_EVERY_S - 0.2 <= clock.now - begun <= BUSY_FLUSH_EVERY_S + 0.2
 
 
 def test_ticks_alone_store_many_changes_when_no_more_come(on_disk):
     node = on_disk(2)
-    node.put(4 * WHOLE_STORE_BYTES)
-    for _ in range(round(STORE_EVERY_S / TICK_S) + 30):
+    node.put(4 * WHOLE_FLUSH_BYTES)
+    for _ in range(round(FLUSH_EVERY_S / TICK_S) + 30):
         node.cluster.tick(TICK_S)
-    assert all(each.stored_index == each.applied_index for each in node.replicas)
+    assert all(each.flushed_index == each.applied_index for each in node.replicas)
     assert not node.node.storing.is_behind
 
 
 def test_entries_that_took_long_to_apply_are_stored_early(on_disk):
     node = on_disk(2)
     node.check_all()
-    node.put(4 * WHOLE_STORE_BYTES)
+    node.put(4 * WHOLE_FLUSH_BYTES)
     quick, slow = node.replicas
-    quick.unstored_apply_s, slow.unstored_apply_s = APPLY_S_MAX * 0.4, APPLY_S_MAX * 0.7
+    quick.unflushed_apply_s, slow.unflushed_apply_s = APPLY_S_MAX * 0.4, APPLY_S_MAX * 0.7
     for _ in range(4):
         node.cluster.tick(TICK_S)
     assert (quick.sliced, slow.sliced.index) == (None, slow.applied_index)
@@ -236,18 +236,18 @@ def test_as_many_partitions_store_early_as_a_quick_start_needs(on_disk):
     node.check_all()
     for number, replica in enumerate(node.replicas):
         node.put(partition=number)
-        replica.unstored_apply_s = APPLY_S_MAX * (0.6 + number / 10)
+        replica.unflushed_apply_s = APPLY_S_MAX * (0.6 + number / 10)
     for _ in range(2):
         node.check_all()
-    assert [each.unstored_bytes > 0 for each in node.replicas] == [True, False, False, False]
+    assert [each.unflushed_bytes > 0 for each in node.replicas] == [True, False, False, False]
 
 
 @pytest.fixture
 def two_stores(on_disk):
     """The second partition stores for the budget. The first has many changes too, and is old."""
     node = on_disk(2)
-    node.put(WHOLE_STORE_BYTES * 5 // 4, partition=0)
-    node.cluster.clock.advance(BUSY_STORE_EVERY_S)
+    node.put(WHOLE_FLUSH_BYTES * 5 // 4, partition=0)
+    node.cluster.clock.advance(BUSY_FLUSH_EVERY_S)
     node.node.storing.limit_to(6 * MIB, tight_bytes=0)
     while node.replicas[1].sliced is None:
         node.put(partition=1)
@@ -272,7 +272,7 @@ def test_a_store_that_holds_up_another_ends_without_further_changes_or_ticks(two
     if cause == "wait":
         node.cluster.clock.advance(WAIT_S)
     else:
-        old.unstored_apply_s = APPLY_S_MAX
+        old.unflushed_apply_s = APPLY_S_MAX
     node.check_all()
     node.node.request_turn(1)
     node.cluster.settle()
@@ -283,28 +283,28 @@ def test_a_store_that_holds_up_another_ends_without_further_changes_or_ticks(two
 
 def test_a_streamed_backup_waits_for_a_sliced_store(on_disk):
     node = on_disk(1)
-    node.put(3 * WHOLE_STORE_BYTES)
+    node.put(3 * WHOLE_FLUSH_BYTES)
     partition, (replica,) = node.node.partitions[0], node.replicas
     streamed, least = StreamedSnapshots(node.node.wal, node.cluster.clock), replica.applied_index
     assert streamed.take(partition, least) is None
     assert replica.sliced is not None
     while replica.sliced is not None:
         node.put()
-    node.put(2 * WHOLE_STORE_BYTES)
+    node.put(2 * WHOLE_FLUSH_BYTES)
     assert until_sync(lambda: streamed.take(partition, least)).last_index == least
     streamed.stop()
 
 
 def test_a_store_that_somebody_asks_for_needs_no_further_changes_or_ticks(on_disk):
     node = on_disk(1)
-    node.put(3 * WHOLE_STORE_BYTES)
+    node.put(3 * WHOLE_FLUSH_BYTES)
     partition, (replica,) = node.node.partitions[0], node.replicas
-    partition.store()
+    partition.flush()
     assert replica.sliced is not None
     assert not partition.is_idle
     node.node.request_turn(0)
     node.cluster.settle()
-    assert replica.stored_index == replica.applied_index
+    assert replica.flushed_index == replica.applied_index
 
 
 def test_a_busy_partition_stores_by_itself_and_holds_up_no_other(on_disk, monkeypatch):
@@ -312,28 +312,28 @@ def test_a_busy_partition_stores_by_itself_and_holds_up_no_other(on_disk, monkey
     node = on_disk(2)
     client = Connection(node.cluster)
     client(["SADD", "s", *range(300)])
-    idle, busy = sorted(node.node.partitions.values(), key=lambda it: it.replica.unstored_bytes)
+    idle, busy = sorted(node.node.partitions.values(), key=lambda it: it.replica.unflushed_bytes)
     other = idle.replica
-    node.put(6 * WHOLE_STORE_BYTES)
-    node.cluster.clock.advance(BUSY_STORE_EVERY_S)
+    node.put(6 * WHOLE_FLUSH_BYTES)
+    node.cluster.clock.advance(BUSY_FLUSH_EVERY_S)
     rest_everywhere(monkeypatch, store_bytes=PARTITION_BYTES)
-    node.node.storing._store(busy)
+    node.node.storing._flush(busy)
     sliced = busy.replica.sliced
     client.send(["EVAL", "for i = 1, 9 do redis.call('sunionstore', 't', 's') end return 8", 0])
     node.node.callbacks.popleft()()
-    while sliced.share_done < 1 or other.stored_index < other.applied_index:
+    while sliced.share_done < 1 or other.flushed_index < other.applied_index:
         assert busy.leads_long_work
         node.node.storing.tick()
         node.node.callbacks.popleft()()
     assert busy.replica.sliced is sliced
     node.cluster.settle()
     assert client.replies[-1] == 8
-    assert busy.replica.stored_index >= sliced.index
+    assert busy.replica.flushed_index >= sliced.index
 
 
 def test_one_scan_of_usage_has_the_changes_of_a_sliced_store(on_disk):
     node = on_disk(1)
-    node.put(3 * WHOLE_STORE_BYTES)
+    node.put(3 * WHOLE_FLUSH_BYTES)
     (replica,), metering = node.replicas, node.node.parts.metering
     metering.want(SOON)
     while replica.meter.last is None:
@@ -349,7 +349,7 @@ def test_a_snapshot_is_taken_though_the_log_grows_during_each_store(on_disk, mon
     taken, compaction = [], node.node.parts.compaction
     monkeypatch.setattr(compaction, "_take", lambda *_: taken.append(True))
     for _ in range(2):
-        node.put(2 * WHOLE_STORE_BYTES)
+        node.put(2 * WHOLE_FLUSH_BYTES)
         compaction._compact(0, partition, wal.group(0).last_index)
         node.cluster.tick()
     assert taken
@@ -357,15 +357,15 @@ def test_a_snapshot_is_taken_though_the_log_grows_during_each_store(on_disk, mon
 
 def test_near_the_disk_reserve_stores_are_small_and_whole(on_disk):
     node = on_disk(1)
-    node.put(3 * WHOLE_STORE_BYTES)
+    node.put(3 * WHOLE_FLUSH_BYTES)
     (replica,) = node.replicas
-    node.node.partitions[0].store_slice()
+    node.node.partitions[0].flush_slice()
     assert replica.sliced is not None
     node.node.storing.limit_to(0, tight_bytes=MIB // 4)
     for _ in range(40):
         node.put()
         assert replica.sliced is None
-        assert replica.unstored_bytes < MIB // 4 + 2 * len(VALUE)
+        assert replica.unflushed_bytes < MIB // 4 + 2 * len(VALUE)
 
 
 def test_applied_changes_are_stored_within_the_interval() -> None:
@@ -373,10 +373,10 @@ def test_applied_changes_are_stored_within_the_interval() -> None:
     for number in range(20):
         cluster.run(KvPut(b"ns", b"%d" % number, b"value"))
     replicas = [partition.replica for partition in cluster.nodes[1].partitions.values()]
-    assert any(replica.stored_index < replica.applied_index for replica in replicas)
-    for _ in range(round(STORE_EVERY_S / TICK_S) + 5):
+    assert any(replica.flushed_index < replica.applied_index for replica in replicas)
+    for _ in range(round(FLUSH_EVERY_S / TICK_S) + 5):
         cluster.tick(TICK_S)
-    assert all(replica.stored_index == replica.applied_index for replica in replicas)
+    assert all(replica.flushed_index == replica.applied_index for replica in replicas)
 
 
 def test_broken_partition_is_left_as_it_is() -> None:
@@ -384,13 +384,13 @@ def test_broken_partition_is_left_as_it_is() -> None:
     for number in range(20):
         cluster.run(KvPut(b"ns", b"%d" % number, b"value"))
     broken, other = cluster.nodes[1].partitions.values()
-    before = broken.replica.stored_index
+    before = broken.replica.flushed_index
     assert before < broken.replica.applied_index
     broken.is_stopped = True
     for _ in range(200):
         cluster.tick(TICK_S)
-    assert broken.replica.stored_index == before
-    assert other.replica.stored_index == other.replica.applied_index
+    assert broken.replica.flushed_index == before
+    assert other.replica.flushed_index == other.replica.applied_index
 
 
 def test_corruption_found_while_storing_stops_only_this_replica(
@@ -409,4 +409,4 @@ def test_corruption_found_while_storing_stops_only_this_replica(
         cluster.tick(TICK_S)
     assert damaged.stop_reason == "CorruptState: for this test"
     assert other.stop_reason is None
-    assert other.replica.stored_index == other.replica.applied_index
+    assert other.replica.flushed_index == other.replica.applied_index

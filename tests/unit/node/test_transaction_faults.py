@@ -65,7 +65,7 @@ def begin(cluster: SmallCluster) -> int:
 def fill_disk(cluster: SmallCluster, monkeypatch: pytest.MonkeyPatch) -> None:
     """What is committed from now on waits to be applied."""
     ok(cluster, KvPut(NS, B, b"not stored yet"))
-    monkeypatch.setattr(replica, "UNSTORED_BYTES_MAX", 1)
+    monkeypatch.setattr(replica, "UNFLUSHED_BYTES_MAX", 1)
     cluster.nodes[1].stores[0].full = True
 
 
@@ -223,10 +223,10 @@ class TestBounds:
         assert refused(cluster.run(KvGet(NS, A, txn=txn))) is Reason.TXN_TOO_LARGE
 
     def test_transactions_of_a_node_share_a_byte_budget(self, cluster: SmallCluster) -> None:
-        room = TransactionBudget().room
+        room = TransactionBudget().byte_budget
         assert room.bytes_max == 64 << 20
         budget = home(cluster).transactions._budget
-        budget.room.bytes_max = 3 * 1600
+        budget.byte_budget.bytes_max = 3 * 1600
         opened = [begin(cluster) for _ in range(4)]
         for txn in opened[:3]:
             ok(cluster, KvPut(NS, A, bytes(1000), txn=txn))
@@ -238,7 +238,7 @@ class TestBounds:
         ok(cluster, KvPut(NS, A, bytes(1000), txn=opened[3]))
         for txn in opened[1:]:
             committed(cluster, txn)
-        assert budget.room.taken == 0
+        assert budget.byte_budget.taken == 0
 
     def test_a_turn_ends_after_a_while(
         self, cluster: SmallCluster, monkeypatch: pytest.MonkeyPatch

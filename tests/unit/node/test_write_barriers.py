@@ -174,7 +174,7 @@ def test_a_leader_with_a_full_disk_refuses_and_all_go_on(calm, what):
     else:
         node.stores[1].full = True
         calm.ask(put(1))
-        leader.store()
+        leader.flush()
     refusal = calm.ask(RestorePointCreate())
     assert refusal.reason is Reason.WRITES_STOPPED
     assert "the disk of node 2 is full" in refusal.message

@@ -169,7 +169,7 @@ class Member:
 
     def acknowledged_by(self, peer: NodeId) -> int:
         """As leader: the last entry that `peer` has synced, as far as it told."""
-        return cast("Replication", self.group._replication).acked(peer)
+        return cast("Replication", self.group._replication).match_index(peer)
 
     @property
     def terms(self) -> list[int]:

@@ -65,7 +65,7 @@ def test_state_keeps_the_last_one_and_is_not_opened_if_that_is_damaged() -> None
     replica = Replica(store, new_machine())
     assert replica.configuration is None
     replica.apply([RaftLogEntry(1, 1, bytes([CONFIGURATION_KIND]) + encode_configuration(ONE))], 1)
-    replica.store()
+    replica.flush()
     replica.abandon()
     again = Replica(store, new_machine())
     assert again.configuration == ONE

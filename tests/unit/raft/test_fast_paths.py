@@ -101,7 +101,9 @@ def leader_counts_its_copy_before_the_sync(self):
 
 
 def one_follower_is_a_majority(self, durable_index):
-    return min(max((each.acked for each in self._voters), default=durable_index), durable_index)
+    return min(
+        max((each.match_index for each in self._voters), default=durable_index), durable_index
+    )
 
 
 @pytest.mark.parametrize(

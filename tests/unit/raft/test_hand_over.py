@@ -123,14 +123,14 @@ def test_leader_knows_who_has_the_log_and_not_the_state() -> None:
     cluster = Cluster()
     leader = cluster.elect(1)
     cluster.run()
-    before = leader.group.level_of(3)
+    before = leader.group.applied_index_of(3)
     cluster[3].applies = False
     leader.propose(*(b"%d" % number for number in range(20)))
     cluster.run(rounds=20)
     last = leader.log.last_index
     assert leader.acknowledged_by(3) == last
-    assert leader.group.level_of(3) == before < last
-    assert leader.group.level_of(2) == last
+    assert leader.group.applied_index_of(3) == before < last
+    assert leader.group.applied_index_of(2) == last
     cluster[3].applies = True
     cluster.run(rounds=20)
-    assert leader.group.level_of(3) == last
+    assert leader.group.applied_index_of(3) == last

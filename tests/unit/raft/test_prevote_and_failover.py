@@ -132,7 +132,7 @@ def test_each_failed_election_doubles_the_timeout_until_a_leader_is_heard() -> N
         election.voted(0.0, 1)
         assert not election.is_due(0.99 * backoff * config.election_min_s)
         assert election.is_due(backoff * config.election_max_s)
-    election.heard_leader(-10.0)
+    election.note_leader_contact(-10.0)
     election.voted(0.0, 1)
     assert election.is_due(config.election_max_s)
 

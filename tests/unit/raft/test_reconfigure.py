@@ -41,7 +41,7 @@ def test_new_leader_first_commits_an_entry_of_its_term() -> None:
         cluster.disconnect(1, other)
     cluster[1].reconfigure((1, 2, 3, 4, 5))
     cluster.run((1, 5), ticking=[1])
-    assert cluster[5].group.members.votes
+    assert cluster[5].group.members.is_voter
     second = just_elected(cluster, 2, (2, 3, 4))
     cluster.run((2, 3), ticking=())
     assert refused(second, ReconfigurationStep(founders(2, 3, 4), ()))

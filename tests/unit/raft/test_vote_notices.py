@@ -11,7 +11,7 @@ def standing():
     """Node 1 stands and has not synced its vote. Node 2 tells its timing, node 3 does not."""
     cluster = Cluster()
     candidate = cluster[1]
-    candidate.group.timing.hear(2, 1, [0, 0, []], 0.0)
+    candidate.group.timing.receive_report(2, 1, [0, 0, []], 0.0)
     candidate.tick()
     candidate.turn()
     cluster.deliver(1, 2)

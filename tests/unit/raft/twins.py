@@ -176,7 +176,7 @@ class Events:
 
     def _campaign(self, member, _leader):
         if not member.group.is_leader:
-            member.group._inbound._stand("the test wants it")
+            member.group._inbound._start_election("the test wants it")
 
     def _reconfigure(self, member, leader):
         """One voter comes or goes; all other nodes are learners."""

@@ -42,7 +42,7 @@ def test_deferred_cleanup_resumes_alike_with_and_without_a_restart() -> None:
             bench.restart()
         bench.run(at_ms=1 + DEAD_MS)
         assert times(bench) == []
-        bench.replica.store()
+        bench.replica.flush()
         dumps.append(bench.store.dump())
     assert dumps[0] == dumps[1]
 

@@ -25,7 +25,7 @@ def filled(count: int) -> Bench:
     bench = Bench()
     bench.rise()
     bench.run(kit.append(*[b"x"] * count), kit.join(b"one"))
-    bench.replica.store()
+    bench.replica.flush()
     return bench
 
 
@@ -62,7 +62,7 @@ def test_a_short_lease_leaves_the_store_nothing_to_delete(monkeypatch):
         deletes = count_calls(monkeypatch, type(txn), "delete")
     ids = [(START_MS, sequence) for sequence in taken(bench, 5)]
     bench.run(kit.touch(*ids, extend_ms=7), kit.ack(*ids))
-    bench.replica.store()
+    bench.replica.flush()
     assert not deletes
 
 
@@ -74,7 +74,7 @@ def test_a_record_that_is_done_at_once_never_gets_a_row(monkeypatch):
     bench.run(
         kit.ack((START_MS, 0)), kit.settle(kit.report((START_MS, 1), 1, DeliveryOutcome.DONE))
     )
-    bench.replica.store()
+    bench.replica.flush()
     assert not inserts
 
 

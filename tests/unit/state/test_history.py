@@ -271,12 +271,12 @@ class TestAfterARestart:
         bench.run(put(b"a", b"1"), delete(b"a"))
         memory.full = True
         with pytest.raises(StoreFull):
-            bench.replica.store()
+            bench.replica.flush()
         bench.run(put(b"a", b"2"))
         memory.full = False
         for _ in range(2):
             bench.run(delete(b"a"), put(b"a", b"3"))
-            bench.replica.store()
+            bench.replica.flush()
             bench.restart()
         assert values(bench) == [b"3", b"3", b"2", b"1"]
 
@@ -325,7 +325,7 @@ class TestTransactions:
         bench.run(put(b"a", bytes(1000)), put(b"b", bytes(1000)))
         context = Context()
         context.one_revision = True
-        bench.replica.store()
+        bench.replica.flush()
         with bench.store.write() as txn:
             context.txn = overlay = Overlay(txn)
             for command in (put(b"a", b"1"), delete(b"b"), put(b"b", b"2")):

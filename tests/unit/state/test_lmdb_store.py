@@ -151,21 +151,21 @@ class TestFullDisk:
         small = commands_entry(1, START_MS, put(b"a", b"1"))
         large = commands_entry(2, START_MS, put(b"b", bytes(self.MAP_BYTES)))
         replica.apply([small], 1)
-        replica.store()
+        replica.flush()
         replica.apply([large], 2)
         digest = replica.digest()
         for _ in range(2):
             with pytest.raises(StoreFull):
-                replica.store()
-            assert (replica.applied_index, replica.stored_index) == (2, 1)
+                replica.flush()
+            assert (replica.applied_index, replica.flushed_index) == (2, 1)
             assert replica.digest() == digest
         replica.close()
         store.close()
         roomier = LmdbStore(path, growth_bytes=8 * self.MAP_BYTES, boot_id=BOOT)
         replica = Replica(roomier, new_machine())
         assert replica.apply([large], 2) == [[(0, 2)]]
-        replica.store()
-        assert (replica.stored_index, replica.digest()) == (2, digest)
+        replica.flush()
+        assert (replica.flushed_index, replica.digest()) == (2, digest)
         replica.close()
         roomier.close()
 
@@ -202,7 +202,7 @@ class TestReaders:
         bench = Bench(store)
         for number in range(500):
             bench.run(put(b"a", b"%d" % number * 400))
-            bench.replica.store()
+            bench.replica.flush()
             assert bench.value(b"a") == b"%d" % number * 400
         bench.replica.close()
         store.close()

@@ -31,16 +31,16 @@ def with_messages(count: int) -> QueueBench:
     bench.rise()
     for first in range(0, count, 100):
         bench.one(batch(*[(b"", 0, 0, None)] * min(100, count - first)))
-    bench.replica.store()
+    bench.replica.flush()
     return bench
 
 
 def bytes_of_writing(bench: QueueBench) -> int:
     """The size of the rows that a scan makes."""
     with bench.read() as txn:
-        before = bench.replica.unstored_bytes
+        before = bench.replica.unflushed_bytes
         txn.scan(Table.TIMERS, b"")
-        return bench.replica.unstored_bytes - before
+        return bench.replica.unflushed_bytes - before
 
 
 @pytest.mark.parametrize("end", [ack(1), settle((1, 1, DeliveryOutcome.DONE, None))])
@@ -56,7 +56,7 @@ def test_the_end_of_one_lease_writes_no_other(end: Command) -> None:
 def test_the_end_of_a_stored_lease_writes_no_other() -> None:
     bench = with_messages(2)
     bench.take()
-    bench.replica.store()
+    bench.replica.flush()
     bench.run(dequeue(), ack(1))
     assert bytes_of_writing(bench) > 0
 
@@ -69,7 +69,7 @@ def test_a_read_finds_it_also_where_an_earlier_lease_was_deleted() -> None:
             found = rows.get_pending(txn, LIVE_ID, 1)
         assert found is not None
         assert (found.state, found.deliveries) == (LEASED, deliveries)
-        bench.replica.store()
+        bench.replica.flush()
 
 
 def test_it_ends_in_time() -> None:

@@ -38,7 +38,7 @@ def test_a_small_change_writes_one_chunk(command, where):
     bench(["SET", "b", bytes(1_000_000)], **where)
     bench.restart()
     bench(command, **where)
-    assert CHUNK_BYTES // 2 < bench.replica.unstored_bytes < 2 * CHUNK_BYTES
+    assert CHUNK_BYTES // 2 < bench.replica.unflushed_bytes < 2 * CHUNK_BYTES
 
 
 def test_a_transaction_takes_thousands_of_small_commands():

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from cluster.partition import replica as module
-from cluster.partition.replica import UNSTORED_BYTES_MAX, Replica
+from cluster.partition.replica import UNFLUSHED_BYTES_MAX, Replica
 from cluster.primitives.kv.keyspace import PIECE_BYTES
 from cluster.primitives.table import new_machine
 from cluster.state.errors import CorruptState, StoreFull, UnknownCommand
@@ -117,11 +117,11 @@ class TestStore:
         bench = Bench()
         bench.run(put(b"a", b"1"))
         assert bench.value(b"a") == b"1"
-        assert (bench.replica.applied_index, bench.replica.stored_index) == (1, 0)
-        assert bench.replica.unstored_bytes > 0
-        bench.replica.store()
+        assert (bench.replica.applied_index, bench.replica.flushed_index) == (1, 0)
+        assert bench.replica.unflushed_bytes > 0
+        bench.replica.flush()
         assert bench.value(b"a") == b"1"
-        assert (bench.replica.stored_index, bench.replica.unstored_bytes) == (1, 0)
+        assert (bench.replica.flushed_index, bench.replica.unflushed_bytes) == (1, 0)
 
     def test_a_store_has_all_of_an_entry_or_nothing(self) -> None:
         bench = Bench()
@@ -130,34 +130,34 @@ class TestStore:
             with bench.store.read() as txn:
                 assert len(list(txn.scan(Table.KV, b""))) == count
                 assert (txn.get(Table.META, b"state") is not None) == bool(count)
-            bench.replica.store()
+            bench.replica.flush()
 
     def test_store_without_changes_writes_nothing(self) -> None:
         store = MemoryStore()
         bench = Bench(store)
         bench.run(put(b"a", b"1"))
-        bench.replica.store()
+        bench.replica.flush()
         store.full = True
-        bench.replica.store()
+        bench.replica.flush()
 
     def test_entries_without_effect_are_stored_as_well(self) -> None:
         """They are applied only once, after any kind of stop."""
         bench = Bench()
         bench.replica.apply([noop_entry(1)], 1)
         bench.restart()
-        assert (bench.replica.applied_index, bench.replica.stored_index) == (1, 1)
+        assert (bench.replica.applied_index, bench.replica.flushed_index) == (1, 1)
 
     @pytest.mark.parametrize("stored", range(8))
     def test_unstored_entries_are_applied_again_after_a_crash(self, stored: int) -> None:
         store = MemoryStore()
         replica = Replica(store, new_machine())
         results = replica.apply(story()[:stored], 7) if stored else []
-        replica.store()
+        replica.flush()
         results += replica.apply(story()[stored:], 7) if stored < 7 else []
         digest = replica.digest()
         replica.abandon()
         again = Replica(store, new_machine())
-        assert again.applied_index == again.stored_index == stored
+        assert again.applied_index == again.flushed_index == stored
         if stored < 7:
             assert again.apply(story()[stored:], 7) == results[stored:]
         assert again.digest() == digest
@@ -189,7 +189,7 @@ class TestStore:
         with pytest.raises(AssertionError, match="stopped"):
             replica.apply(story()[1:], 7)
         with pytest.raises(AssertionError, match="stopped"):
-            replica.store()
+            replica.flush()
 
 
 class TestMuchThatIsNotStored:
@@ -198,43 +198,43 @@ class TestMuchThatIsNotStored:
     ) -> None:
         bench = Bench()
         bench.run(put(b"a", b"1"))
-        monkeypatch.setattr(module, "UNSTORED_BYTES_MAX", bench.replica.unstored_bytes + 1)
+        monkeypatch.setattr(module, "UNFLUSHED_BYTES_MAX", bench.replica.unflushed_bytes + 1)
         bench.run(put(b"b", b"1"))
-        assert bench.replica.stored_index == 0
+        assert bench.replica.flushed_index == 0
         bench.run(put(b"c", b"1"))
-        assert (bench.replica.applied_index, bench.replica.stored_index) == (3, 2)
+        assert (bench.replica.applied_index, bench.replica.flushed_index) == (3, 2)
 
     def test_unstored_changes_are_limited(self) -> None:
         bench = Bench()
-        value = bytes(UNSTORED_BYTES_MAX // 10)
+        value = bytes(UNFLUSHED_BYTES_MAX // 10)
         most = 0
         for number in range(40):
             bench.run(put(b"%d" % number, value))
-            most = max(most, bench.replica.unstored_bytes)
-        assert 0.9 * UNSTORED_BYTES_MAX < most < 1.2 * UNSTORED_BYTES_MAX
-        assert bench.replica.stored_index > 20
+            most = max(most, bench.replica.unflushed_bytes)
+        assert 0.9 * UNFLUSHED_BYTES_MAX < most < 1.2 * UNFLUSHED_BYTES_MAX
+        assert bench.replica.flushed_index > 20
 
     def test_results_in_memory_count_too(self) -> None:
         """Each dequeue removes a row and leaves its message in a result."""
-        bench, size = Bench(), UNSTORED_BYTES_MAX // 8
+        bench, size = Bench(), UNFLUSHED_BYTES_MAX // 8
         session = bench.one(open_session(7))[1]
         assert isinstance(session, int)
         bench.run(configure(DELIVERY_CONSUME), *[enqueue(bytes(size))] * 4)
-        bench.replica.store()
+        bench.replica.flush()
         for sequence in range(1, 5):
             bench.run(within(Triple(session, sequence, 1), dequeue()))
-        assert bench.replica.unstored_bytes > 4 * size
+        assert bench.replica.unflushed_bytes > 4 * size
 
     def test_apply_stops_when_unstored_changes_reach_the_limit(
         self, monkeypatch: pytest.MonkeyPatch
     ) -> None:
-        monkeypatch.setattr(module, "UNSTORED_BYTES_MAX", 1)
+        monkeypatch.setattr(module, "UNFLUSHED_BYTES_MAX", 1)
         log = [commands_entry(index, START_MS, put(b"a", b"%d" % index)) for index in range(1, 8)]
         replica, whole = (Replica(MemoryStore(), new_machine()) for _ in range(2))
         results: list[list[Result]] = []
         for count in range(1, 8):
             results += replica.apply(log[count - 1 :], 7)
-            assert (replica.applied_index, replica.stored_index) == (count, count - 1)
+            assert (replica.applied_index, replica.flushed_index) == (count, count - 1)
         monkeypatch.undo()
         assert results == whole.apply(log, 7)
         assert replica.digest() == whole.digest()
@@ -249,14 +249,14 @@ class TestFullDisk:
         digest = replica.digest()
         for index in range(3, 8):
             with pytest.raises(StoreFull):
-                replica.store()
-            assert (replica.applied_index, replica.stored_index) == (index - 1, 0)
+                replica.flush()
+            assert (replica.applied_index, replica.flushed_index) == (index - 1, 0)
             assert replica.digest() == digest
             replica.apply(story()[index - 1 : index], 7)
             digest = replica.digest()
         store.full = False
-        replica.store()
-        assert (replica.stored_index, replica.digest()) == (7, digest)
+        replica.flush()
+        assert (replica.flushed_index, replica.digest()) == (7, digest)
         replica.abandon()
         whole = Replica(MemoryStore(), new_machine())
         whole.apply(story(), 7)
@@ -265,7 +265,7 @@ class TestFullDisk:
     def test_nothing_is_applied_when_changes_must_be_stored_first(
         self, monkeypatch: pytest.MonkeyPatch
     ) -> None:
-        monkeypatch.setattr(module, "UNSTORED_BYTES_MAX", 1)
+        monkeypatch.setattr(module, "UNFLUSHED_BYTES_MAX", 1)
         store = MemoryStore()
         replica = Replica(store, new_machine())
         replica.apply(story()[:1], 2)
@@ -299,7 +299,7 @@ class TestUnknown:
         store = MemoryStore()
         replica = Replica(store, new_machine())
         replica.apply(story(), 7)
-        replica.store()
+        replica.flush()
         before = replica.digest()
         with pytest.raises(UnknownCommand):
             replica.apply(
@@ -310,7 +310,7 @@ class TestUnknown:
         with pytest.raises(AssertionError, match="stopped"), replica.view():
             pass
         with pytest.raises(AssertionError, match="stopped"):
-            replica.store()
+            replica.flush()
         replica.close()
         again = Replica(store, new_machine())
         assert (again.applied_index, again.digest()) == (7, before)

@@ -49,7 +49,7 @@ def test_a_call_packs_each_record_once_and_scans_for_no_caller(monkeypatch):
         wire.RunTaskReport(NS, PARENT, take(bench), 1, b"w", int(NextRunAction.WAIT), **waits),
     )
     apply(bench, wire.RunTaskReport(NS, CHILD, take(bench), 1, b"w", int(NextRunAction.COMPLETE)))
-    bench.replica.store()
+    bench.replica.flush()
     assert (len(packed), unpacked, scans) == (2, [], [])
     with bench.store.read() as txn:
         assert record.read_run(txn, PARENT).state == RunState.READY

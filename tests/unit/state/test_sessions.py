@@ -179,18 +179,18 @@ class TestFloor:
         monkeypatch.setattr(Overlay, "insert", watched)
         passed = within(Triple(1, 8, 8), incr(b"a"))
         bench.run(*(within(Triple(1, each, 1), incr(b"a")) for each in order), passed, passed)
-        bench.replica.store()
+        bench.replica.flush()
         assert written.count(Table.RESULTS) == 1
         written.clear()
         bench.run(within(Triple(1, 9, 9), incr(b"a")), within(Triple(1, 9, 10), incr(b"a")))
-        bench.replica.store()
+        bench.replica.flush()
         assert Table.RESULTS not in written
         assert rows(bench, Table.RESULTS) == []
         for sequence in range(10, 20):
             bench.run(within(Triple(1, sequence, sequence), incr(b"a")))
             with bench.replica.view(whole=False):
                 pass
-        bench.replica.store()
+        bench.replica.flush()
         assert written.count(Table.RESULTS) == 1, "later entries have passed the others"
 
 

@@ -33,7 +33,7 @@ def merging(request, tmp_path):
     replica = Replica(store, new_machine())
     first = commands_entry(2, START_MS, *[put(key, b"old") for key in keys[:200]])
     replica.apply([level_entry(1, NEWEST), first], 2)
-    replica.store()
+    replica.flush()
     changes = [rng.choice((put(key, b"new"), delete(key))) for key in rng.choices(keys, k=600)]
     replica.apply([commands_entry(3, START_MS, *changes)], 3)
     digest = replica.digest()
@@ -58,11 +58,11 @@ def test_each_step_and_each_crash_leave_the_same_state(merging, tmp_path, monkey
         checkpoint(store)
         free[:], steps = [100, 100], steps + 1  # Space for one part.
         with suppress(StoreMerging):
-            replica.store()
+            replica.flush()
         assert replica.digest() == digest
         crashed = LmdbStore(shutil.copytree(store.path, tmp_path / str(steps)), boot_id=None)
         restarted = Replica(crashed, new_machine())
-        assert (restarted.stored_index, restarted.digest()) == (3, digest)
+        assert (restarted.flushed_index, restarted.digest()) == (3, digest)
         restarted.close()
         assert not crashed.is_merging
         for each in (store, crashed):

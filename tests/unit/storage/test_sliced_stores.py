@@ -40,10 +40,10 @@ class Slicing:
         self.bench.rise()
         self.model.rise()
         self.write(300)
-        self.replica.store()
+        self.replica.flush()
         self.checkpoint()
         self.write(50)
-        self.replica.store()
+        self.replica.flush()
         self.before = self.applied_rows()
         self.write(900)
 
@@ -59,7 +59,7 @@ class Slicing:
 
     def slice(self):
         """True while the store continues."""
-        self.replica.store_slice(lambda: False)
+        self.replica.flush_slice(lambda: False)
         return self.replica.sliced is not None
 
     def begin(self):
@@ -67,7 +67,7 @@ class Slicing:
             assert self.slice()
 
     def checkpoint(self):
-        self.store.checkpoints.begin(self.replica.stored_index)()
+        self.store.checkpoints.begin(self.replica.flushed_index)()
         self.store.checkpoints.end(is_durable=True)
 
     def copy_of_files(self):
@@ -78,7 +78,7 @@ class Slicing:
         """Starts from the files as a crash leaves them; returns the entry that they had."""
         with closing(LmdbStore(self.copy_of_files(), boot_id="boot")) as store:
             replica = Replica(store, new_machine())
-            index = replica.stored_index
+            index = replica.flushed_index
             for entry in self.bench.log[index:]:
                 replica.apply([entry], entry.index)
             assert replica.digest() == self.model.replica.digest()
@@ -97,7 +97,7 @@ def slicing(request, tmp_path):
 @pytest.mark.parametrize("slicing", SEEDS, indirect=True)
 def test_entries_are_applied_between_slices_and_a_crash_there_loses_none(slicing):
     replica, slices = slicing.replica, 0
-    before, frozen, after = replica.stored_index, replica.applied_index, slicing.applied_rows()
+    before, frozen, after = replica.flushed_index, replica.applied_index, slicing.applied_rows()
     while slicing.slice():
         slices += 1
         slicing.write(20)
@@ -107,10 +107,10 @@ def test_entries_are_applied_between_slices_and_a_crash_there_loses_none(slicing
             assert rows_of(txn) == slicing.before
         if slices == 3:
             slicing.checkpoint()
-        assert replica.stored_index == before
+        assert replica.flushed_index == before
         assert slicing.restart() == (before if slices >= 3 else before - 1)
     assert slices > 5
-    assert replica.stored_index == frozen
+    assert replica.flushed_index == frozen
     with slicing.store.read() as txn:
         assert rows_of(txn) == after
         list(checked_rows(txn))
@@ -143,7 +143,7 @@ def test_digests_and_long_reads_that_begin_between_slices_outlast_the_store(slic
     with replica.copy(NO_YIELD_POINTS) as copy:
         while slicing.slice():
             slicing.write(5)
-        replica.store()
+        replica.flush()
         assert rows_of(copy) == rows
     assert list(digest_steps(*replica.pinned, asked, checks_free_pages=True))[-1] == of_range
     while not (found := replica.digest_frozen()):
@@ -226,14 +226,14 @@ def test_a_full_disk_between_slices_loses_nothing(slicing, monkeypatch, has_spac
             slicing.slice()
         assert not replica.needs_slices
         with pytest.raises(StoreFull):
-            replica.store()
+            replica.flush()
         assert replica.digest() == slicing.model.replica.digest()
-    assert (replica.stored_index == frozen) == has_space_for_parts
+    assert (replica.flushed_index == frozen) == has_space_for_parts
     slicing.checkpoint()
-    assert slicing.restart() == replica.stored_index
-    while replica.stored_index < replica.applied_index:
+    assert slicing.restart() == replica.flushed_index
+    while replica.flushed_index < replica.applied_index:
         with suppress(StoreMerging):
-            replica.store()
+            replica.flush()
     with slicing.store.read() as txn:
         assert rows_of(txn) == slicing.applied_rows()
     assert replica.can_slice
@@ -255,7 +255,7 @@ def test_slices_give_their_space_back_if_the_rest_does_not_fit(slicing, monkeypa
     def size_after_failure():
         with monkeypatch.context() as full, pytest.raises(StoreFull):  # noqa: PT012
             full.setattr(VerifiedTable, "put_all", refuse)
-            replica.store()
+            replica.flush()
         assert replica.digest() == slicing.model.replica.digest()
         assert slicing.restart() == slicing.store.checkpoints.index
         return file.stat().st_size
@@ -266,7 +266,7 @@ def test_slices_give_their_space_back_if_the_rest_does_not_fit(slicing, monkeypa
         assert size_after_failure() > size, "the state is being read"
         assert rows_of(copy) == slicing.applied_rows()
     assert size_after_failure() == size
-    replica.store()
+    replica.flush()
     with slicing.store.read() as txn:
         assert rows_of(txn) == slicing.applied_rows()
         list(checked_rows(txn))
@@ -277,7 +277,7 @@ def test_slices_give_their_space_back_if_the_rest_does_not_fit(slicing, monkeypa
 
 def test_slices_can_be_undone_if_they_began_during_a_checkpoint(slicing):
     store = slicing.store
-    write = store.checkpoints.begin(slicing.replica.stored_index)
+    write = store.checkpoints.begin(slicing.replica.flushed_index)
     slicing.begin()
     write()
     store.checkpoints.end(is_durable=True)
@@ -289,11 +289,11 @@ def test_slices_can_be_undone_if_they_began_during_a_checkpoint(slicing):
 
 def test_a_checkpoint_that_fails_between_slices_can_be_repeated(slicing):
     slicing.begin()
-    slicing.store.checkpoints.begin(slicing.replica.stored_index)
+    slicing.store.checkpoints.begin(slicing.replica.flushed_index)
     slicing.store.checkpoints.end(is_durable=False)
     assert slicing.slice()
     slicing.checkpoint()
-    assert slicing.restart() == slicing.replica.stored_index
+    assert slicing.restart() == slicing.replica.flushed_index
 
 
 def test_slices_make_no_checkpoint_due_in_a_state_that_once_had_pending_changes(slicing):

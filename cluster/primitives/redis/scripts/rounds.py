@@ -77,7 +77,7 @@ class ScriptBatchExecution:
         self._partition = applied.posts.partition
         self._partition_count = applied.posts.partition_count
         self._context = context = Context(self._partition, self._partition_count)
-        context.yield_points.rest = self._watch.rest
+        context.yield_points.maybe_yield = self._watch.rest
         context.yield_points.meter = self._watch.meter
         self.yield_points = context.yield_points
         context.txn = Overlay(txn, context.yield_points)
