@@ -26,7 +26,7 @@ from flo.exceptions import (
     LockNotAcquiredError,
     NotFoundError,
 )
-from flo.functions._runtime.refusals import check_lock
+from flo.functions._runtime.durable.refusals import check_lock
 from flo.kv import KVOperations
 from flo.types import GetOptions, GetResult, KVExpireOptions, PutOptions, WaitFor
 from flo.wire.messages.core import KvExpire

@@ -10,9 +10,9 @@ from typing import Any, TypeAlias, cast
 from flo._validation.names import encode_key
 from flo.client import FloClient
 from flo.exceptions import RunFailedError, ValidationError
-from flo.functions._runtime.checking import ReplayCheck
-from flo.functions._runtime.given_events import recorded, start_by
-from flo.functions._runtime.in_memory import InMemoryGateway, InMemoryRun
+from flo.functions._runtime.determinism.checking import ReplayCheck
+from flo.functions._runtime.testing.given_events import recorded, start_by
+from flo.functions._runtime.testing.in_memory import InMemoryGateway, InMemoryRun
 from flo.functions._sourcing.log import public
 from flo.functions._store import event_records
 from flo.functions._store.event_records import data_of

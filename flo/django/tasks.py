@@ -24,7 +24,7 @@ from flo.django import _results as results
 from flo.django._client import get_client
 from flo.django._framework import backends, base, exceptions, signals
 from flo.exceptions import NonRetryableError, NotFoundError, ValidationError
-from flo.functions._runtime.steps import is_permanent
+from flo.functions._runtime.durable.steps import is_permanent
 from flo.functions.app import App
 from flo.functions.current import current_run
 from flo.sync import FloClient

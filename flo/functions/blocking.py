@@ -16,8 +16,8 @@ from typing import Any, NoReturn, ParamSpec, TypeVar, cast, overload
 
 from flo.argument_types import Duration
 from flo.exceptions import ValidationError
-from flo.functions._runtime import saga, steps
-from flo.functions._runtime.replay import Replay
+from flo.functions._runtime.durable import saga, steps
+from flo.functions._runtime.durable.replay import Replay
 from flo.functions._store.gateway import UNSET_PRIORITY
 from flo.functions.app import Function, In, Out
 from flo.functions.context import Context as AsyncContext

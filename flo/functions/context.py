@@ -15,9 +15,9 @@ from typing import Any, NoReturn, ParamSpec, TypeAlias, TypeVar, overload
 from flo._validation.checks import within
 from flo.argument_types import Duration
 from flo.exceptions import ValidationError
-from flo.functions._runtime import refusals, saga, steps
-from flo.functions._runtime.fingerprints import mark_of_call, mark_of_values
-from flo.functions._runtime.replay import Replay
+from flo.functions._runtime.determinism.fingerprints import mark_of_call, mark_of_values
+from flo.functions._runtime.durable import refusals, saga, steps
+from flo.functions._runtime.durable.replay import Replay
 from flo.functions._store import topics
 from flo.functions._store.arguments import backoff_ms, id_of, name_of, span_ms
 from flo.functions._store.event_records import event_name, listen_of, new_event

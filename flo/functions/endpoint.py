@@ -14,8 +14,8 @@ from flo.functions.worker import check_app, new_worker_id
 
 if TYPE_CHECKING:
     from flo.client import FloClient
-    from flo.functions._runtime.ownership import FunctionOwnership
-    from flo.functions._runtime.push_handler import PushRoute
+    from flo.functions._runtime.definitions.ownership import FunctionOwnership
+    from flo.functions._runtime.push.push_handler import PushRoute
 
 
 class FunctionEndpoint:
@@ -81,8 +81,8 @@ class FunctionEndpoint:
             async with endpoint.lifespan():
                 pass  # as in FastAPI(lifespan=endpoint.lifespan)
         """
-        from flo.functions._runtime import lifespan
-        from flo.functions._runtime.endpoint_presence import present
+        from flo.functions._runtime.push.endpoint_presence import present
+        from flo.functions._runtime.user_code import lifespan
 
         try:
             await self._open()
@@ -111,15 +111,15 @@ class FunctionEndpoint:
     def _routed(self) -> "PushRoute":
         if self._route is None:
             # Imported late: most programs only start runs.
-            from flo.functions._runtime.push_handler import PushRoute
+            from flo.functions._runtime.push.push_handler import PushRoute
 
             gateway = self._client.runs._gateway
             self._route = PushRoute(gateway, self._app, self._signing_key, self._open)
         return self._route
 
     async def _announce(self) -> "FunctionOwnership":
-        from flo.functions._runtime.blocked import BlockedRuns, unblock_untried
-        from flo.functions._runtime.ownership import FunctionOwnership
+        from flo.functions._runtime.definitions.ownership import FunctionOwnership
+        from flo.functions._runtime.worker.blocked import BlockedRuns, unblock_untried
 
         await self._open()
         gateway, functions = self._client.runs._gateway, list(self._app.functions.values())

@@ -34,7 +34,7 @@ from flo.functions._history.edits import head_of
 from flo.functions._history.entries import entry_of, marks_of
 from flo.functions._history.excerpts import latest_steps
 from flo.functions._history.past import past_of
-from flo.functions._runtime.branches import current
+from flo.functions._runtime.durable.branches import current
 from flo.functions._search.filters import unix_ms
 from flo.functions._store.arguments import name_of, span_ms
 from flo.functions._store.event_records import is_of_event

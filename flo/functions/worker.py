@@ -16,7 +16,7 @@ from flo.functions.app import App
 from flo.wire.run_terms import READS_LARGE, WORKER_LABELS_MAX
 
 if TYPE_CHECKING:
-    from flo.functions._runtime.monitor import TaskMonitor
+    from flo.functions._runtime.worker.monitor import TaskMonitor
 
 CONCURRENCY_MAX = 10_000
 
@@ -90,7 +90,7 @@ class FunctionWorker(BaseWorker):
         Example:
             await client.new_worker(app).announce()
         """
-        from flo.functions._runtime.ownership import FunctionOwnership
+        from flo.functions._runtime.definitions.ownership import FunctionOwnership
 
         await FunctionOwnership(
             self._gateway, self._app.functions.values(), self._id
@@ -99,8 +99,8 @@ class FunctionWorker(BaseWorker):
             await ProjectionRepository(self._gateway).define(projection._definition)
 
     async def _work(self) -> None:
-        from flo.functions._runtime import lifespan
-        from flo.functions._runtime.failure_handlers import searching
+        from flo.functions._runtime.task.failure_handlers import searching
+        from flo.functions._runtime.user_code import lifespan
 
         async with (
             lifespan.entered(self._app._lifespan) as self._state,
@@ -110,8 +110,8 @@ class FunctionWorker(BaseWorker):
 
     def _new_worker_loop(self) -> WorkerLoopInterface:
         # Imported late: most programs only start runs.
-        from flo.functions._runtime.host import WorkerRuntime
-        from flo.functions._runtime.loop import WorkerLoop
+        from flo.functions._runtime.worker.host import WorkerRuntime
+        from flo.functions._runtime.worker.loop import WorkerLoop
 
         host = WorkerRuntime(self._gateway, self._id, self._concurrency)
         host.state = self._state

@@ -59,8 +59,8 @@ async def repartitioned(nodes, client, directory):
 
 @pytest.mark.parametrize("moved", [imported, repartitioned])
 async def test_moved_runs_go_on_as_they_would_have(tmp_path, monkeypatch, moved):
-    monkeypatch.setattr("flo.functions._runtime.blocked._PAUSE_MS", 3_600_000)
-    monkeypatch.setattr("flo.functions._runtime.blocked.LOOK_EVERY_S", 0.05)
+    monkeypatch.setattr("flo.functions._runtime.worker.blocked._PAUSE_MS", 3_600_000)
+    monkeypatch.setattr("flo.functions._runtime.worker.blocked.LOOK_EVERY_S", 0.05)
     log = []
     async with running(tmp_path / "old") as nodes, client_of(nodes) as old:
         ids = await leave_runs(old, log)

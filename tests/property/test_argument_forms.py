@@ -13,15 +13,15 @@ from uuid import UUID
 import pydantic
 import pytest
 
-from flo.functions._runtime import argument_forms
-from flo.functions._runtime.argument_forms import (
+from flo.functions._runtime.determinism import argument_forms
+from flo.functions._runtime.determinism.argument_forms import (
     CACHED_VALUES_MAX,
     CHUNK_ITEMS,
     HEAD_ITEMS,
     FormCache,
     form_of,
 )
-from flo.functions._runtime.fingerprints import mark_of_call
+from flo.functions._runtime.determinism.fingerprints import mark_of_call
 from flo.functions.secret_types import NO_SECRETS
 from tests.support.first_argument_forms import first_form_of
 

@@ -10,7 +10,7 @@ import pytest
 from cluster.testing import ClockedNode
 from flo import ActionInvokeOptions, App
 from flo._worker import priorities, rotation
-from flo.functions._runtime import loop
+from flo.functions._runtime.worker import loop
 from tests.support.cases import for_each
 from tests.support.waiting import until
 

@@ -10,7 +10,7 @@ import pytest
 
 from cluster.testing import ClockedNode
 from flo import App, Context
-from flo.functions._runtime.fingerprints import mark_of_values
+from flo.functions._runtime.determinism.fingerprints import mark_of_values
 from flo.functions._store.argument_digests import digests_of
 from flo.functions._store.step_fingerprints import PAGE_STEPS, StepFingerprints
 from flo.wire.run_terms import HISTORY_BYTES_MAX

@@ -71,7 +71,7 @@ async def test_a_run_is_blocked_through_an_upgrade_and_an_old_worker_ends_it(
                 cluster.level_wait_s = 0
                 await cluster.restart(1, PRESENT)
                 await cluster.reach(NEWEST)
-                monkeypatch.setattr("flo.functions._runtime.blocked._PAUSE_MS", 3_600_000)
+                monkeypatch.setattr("flo.functions._runtime.worker.blocked._PAUSE_MS", 3_600_000)
                 await seen(run, rests)
             await working
             assert "delayed,blocked" in await cluster.flo("run", "ls")

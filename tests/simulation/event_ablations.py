@@ -8,7 +8,7 @@ import pytest
 
 from cluster.engine import followers_events, schedules
 from cluster.primitives.runs import event_listeners, lanes, steps
-from flo.functions._runtime.early_events import EarlyEvents
+from flo.functions._runtime.task.early_events import EarlyEvents
 from flo.functions._store import system_keys as _system
 from flo.functions._store.events import CURSOR, TRIGGERS
 from flo.functions._store.schedules import ScheduleState

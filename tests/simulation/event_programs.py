@@ -14,8 +14,8 @@ from cluster.engine.workflows import deploy
 from cluster.engine.workflows.definition import parse
 from cluster.engine.workflows.interpreter import Interpreter
 from flo.exceptions import ConflictError, ServerError
-from flo.functions._runtime import registration as _announcing
-from flo.functions._runtime.journal import Journal, TaskOutcome
+from flo.functions._runtime.definitions import registration as _announcing
+from flo.functions._runtime.task.journal import Journal, TaskOutcome
 from flo.functions._store.event_records import Event, listen_of
 from flo.functions._store.followers import TriggerRegistryEntry, stream_slot
 from flo.functions._store.gateway import Gateway
@@ -34,7 +34,7 @@ from tests.simulation.event_ledger import Emit, EventLedger, Serving, Span, Wait
 from tests.simulation.programs import LostError, Program
 
 if TYPE_CHECKING:
-    from flo.functions._runtime.host import WorkerRuntime
+    from flo.functions._runtime.worker.host import WorkerRuntime
 
 _EVENTS = (*[names.OPEN, names.WORK] * 2, *[names.PAID] * 3, names.STOP)
 _PARSED = parse(names.DEFINITION)

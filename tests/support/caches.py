@@ -3,9 +3,9 @@
 import asyncio
 from random import Random
 
-from flo.functions._runtime.attempt import FunctionRunAttempt
-from flo.functions._runtime.host import WorkerRuntime
-from flo.functions._runtime.run_cache import RunCache
+from flo.functions._runtime.task.attempt import FunctionRunAttempt
+from flo.functions._runtime.worker.host import WorkerRuntime
+from flo.functions._runtime.worker.run_cache import RunCache
 from flo.wire.run_terms import READS_LARGE, TAKE_MAX
 
 

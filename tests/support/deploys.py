@@ -2,8 +2,8 @@
 
 import asyncio
 
-from flo.functions._runtime.attempt import FunctionRunAttempt
-from flo.functions._runtime.host import WorkerRuntime
+from flo.functions._runtime.task.attempt import FunctionRunAttempt
+from flo.functions._runtime.worker.host import WorkerRuntime
 from flo.wire.messages.run import RunTaskPoll, ServedFunction
 from flo.wire.run_terms import TAKE_MAX
 

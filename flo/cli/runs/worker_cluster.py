@@ -11,7 +11,7 @@ from flo.cli.runs.worker_leases import LeaseRenewer
 from flo.cli.runs.worker_state import TICK_S, AppRegistrationInfo, LeaseRow, SharedMemoryField
 from flo.client import FloClient
 from flo.exceptions import FloError
-from flo.functions._runtime.presence import WorkerRegistration
+from flo.functions._runtime.worker.presence import WorkerRegistration
 
 _CONNECT_EVERY_S = 0.25
 _UNSERVED_S = 10.0

@@ -20,12 +20,12 @@ from flo.cli.runs.worker_state import (
     SupervisorCommand,
     WorkerSharedMemory,
 )
-from flo.functions._runtime.attempt import FunctionRunAttempt
-from flo.functions._runtime.host import WorkerRuntime
-from flo.functions._runtime.presence import LocalWorkerRegistration
-from flo.functions._runtime.replay import Replay
-from flo.functions._runtime.stopped_code import StoppedCode
-from flo.functions._runtime.timed_out import GRACE_S, TaskTimeouts
+from flo.functions._runtime.durable.replay import Replay
+from flo.functions._runtime.interruption.stopped_code import StoppedCode
+from flo.functions._runtime.interruption.timed_out import GRACE_S, TaskTimeouts
+from flo.functions._runtime.task.attempt import FunctionRunAttempt
+from flo.functions._runtime.worker.host import WorkerRuntime
+from flo.functions._runtime.worker.presence import LocalWorkerRegistration
 from flo.functions.app import App
 
 _logger = logging.getLogger("flo.worker")

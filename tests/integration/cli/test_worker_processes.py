@@ -107,7 +107,7 @@ async def program_that_blocks():
 
 @app.function(concurrency=1)
 def exclusive():
-    flo.functions._runtime.stopped_code.GRACE_S = 1
+    flo.functions._runtime.interruption.stopped_code.GRACE_S = 1
     return overlaps() or subprocess.run(PROGRAM, shell=True).returncode
 
 @app.function(attempts=1, lease="5s", timeout=1)

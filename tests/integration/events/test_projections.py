@@ -9,7 +9,7 @@ import pytest
 
 import flo
 from flo import App, Event, NotFoundError, RequestTimeoutError, ValidationError
-from flo.functions._runtime import projection_runner as runner
+from flo.functions._runtime.projections import projection_runner as runner
 from flo.functions._sourcing import projection_rows as rows
 from flo.functions._store import system_keys as system
 from flo.functions._store.event_records import encode_event, new_event
@@ -177,7 +177,7 @@ async def test_code_that_runs_again_gets_the_events_as_they_are_stored(client):
 
 
 async def test_async_code_that_only_computes_lets_the_worker_renew_its_lease(client, monkeypatch):
-    monkeypatch.setattr("flo.functions._runtime.projection_fold._TURN_S", 0)
+    monkeypatch.setattr("flo.functions._runtime.projections.projection_fold._TURN_S", 0)
     app, turns = App(edition=2), []
 
     @app.projection(on="order.*", initial=list)

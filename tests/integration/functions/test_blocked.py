@@ -9,7 +9,7 @@ import pytest
 import flo.testing
 from flo import App, Context, NonRetryableError, StepError, ValidationError
 from flo.functions._history.reasons import reasons
-from flo.functions._runtime import blocked
+from flo.functions._runtime.worker import blocked
 from tests.integration.functions.kit import PATIENCE_S, error_of, in_state, seen
 from tests.support.deploys import serve_ready
 from tests.support.editions import both_editions

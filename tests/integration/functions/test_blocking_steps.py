@@ -7,8 +7,8 @@ import pytest
 
 import flo.sync
 from flo import Context
-from flo.functions._runtime import stalls
-from flo.functions._runtime.journal import Journal
+from flo.functions._runtime.task.journal import Journal
+from flo.functions._runtime.worker import stalls
 from tests.integration.functions.kit import PATIENCE_S
 
 STEPS = 4

@@ -10,7 +10,7 @@ import pytest
 
 import flo.sync
 from flo import Context, ValidationError, current_run
-from flo.functions._runtime import run_cache
+from flo.functions._runtime.worker import run_cache
 from flo.wire.messages.run import RunDetails, RunTaskReport
 from flo.wire.messages.run_ids import format_id
 from flo.wire.run_terms import NextRunAction

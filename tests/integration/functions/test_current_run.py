@@ -9,7 +9,7 @@ from datetime import timedelta
 import pytest
 
 from flo import App, Context, Progress, current_run
-from flo.functions._runtime import progress_writer
+from flo.functions._runtime.task import progress_writer
 from flo.testing import record
 from tests.integration.functions.kit import PATIENCE_S, seen
 from tests.support.waiting import until

@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from flo import App, Context, Failure, ValidationError
-from flo.functions._runtime import failure_handlers
-from flo.functions._runtime.failure_handlers import _FailedRunScan
+from flo.functions._runtime.task import failure_handlers
+from flo.functions._runtime.task.failure_handlers import _FailedRunScan
 from flo.testing import record
 from flo.wire.messages.run import RunTaskPoll, ServedFunction
 from tests.integration.functions.kit import PATIENCE_S, error_of

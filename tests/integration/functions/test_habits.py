@@ -11,7 +11,7 @@ import pytest
 import flo.sync
 import flo.testing
 from flo import App, Context, RunFailedError, StepError
-from flo.functions._runtime.branches import BranchTree
+from flo.functions._runtime.durable.branches import BranchTree
 from tests.integration.functions.kit import PATIENCE_S, error_of, in_state
 from tests.support.waiting import until
 

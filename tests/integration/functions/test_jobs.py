@@ -18,7 +18,7 @@ from flo import (
     RequestTimeoutError,
     ValidationError,
 )
-from flo.functions._runtime import presence as _presence
+from flo.functions._runtime.worker import presence as _presence
 from flo.functions._store import leases
 from tests.integration.functions.kit import error_of, in_state
 from tests.support.editions import both_editions

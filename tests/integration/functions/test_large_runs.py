@@ -122,7 +122,7 @@ async def test_a_long_map_is_replayed_rarely_and_a_retry_keeps_its_children(
     node, client, app, count, monkeypatch
 ):
     if count < STEPS_MAX:
-        monkeypatch.setattr("flo.functions._runtime.journal.LONG_MAP_STEPS", 1000)
+        monkeypatch.setattr("flo.functions._runtime.task.journal.LONG_MAP_STEPS", 1000)
     calls, replays, failing = Counter(), [], {count - 150}
 
     @app.function
@@ -169,7 +169,7 @@ async def test_a_map_that_began_below_level_20_goes_on_after_an_import(
 
     with monkeypatch.context() as patch:
         patch.setattr(taking, "LARGE_RUNS", 99)
-        patch.setattr("flo.functions._runtime.map_limits.check_size", lambda *_: None)
+        patch.setattr("flo.functions._runtime.durable.map_limits.check_size", lambda *_: None)
         run = await client.start(parent)
         await serve_ready(client, parent)
     node.serve(app, concurrency=200)

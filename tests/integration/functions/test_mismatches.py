@@ -11,7 +11,8 @@ import flo.sync
 import flo.testing
 from flo import App, StepError, ValidationError
 from flo.cli import main
-from flo.functions._runtime import checking, replay
+from flo.functions._runtime.determinism import checking
+from flo.functions._runtime.durable import replay
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.step_fingerprints import StepFingerprints
 from flo.wire.messages.run import RunTaskReport

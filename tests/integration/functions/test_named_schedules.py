@@ -9,7 +9,7 @@ from click.testing import CliRunner
 from cluster.testing import ClockedNode
 from flo import App, NotFoundError, ServerError, ValidationError, current_run
 from flo.cli import main
-from flo.functions._runtime import registration
+from flo.functions._runtime.definitions import registration
 from flo.functions._store import named_schedules
 from flo.functions._store.gateway import Gateway
 from flo.functions._store.named_schedules import ScheduleQuery, find

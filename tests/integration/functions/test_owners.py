@@ -7,7 +7,8 @@ import logging
 import pytest
 
 from flo import App, ConflictError, FloClient, NotFoundError
-from flo.functions._runtime import live_workers, ownership, presence, registration
+from flo.functions._runtime.definitions import live_workers, ownership, registration
+from flo.functions._runtime.worker import presence
 from flo.functions._store.endpoints import endpoint_of
 from flo.wire.messages.worker import WorkerHeartbeat, WorkerProcess, WorkerRegister
 from flo.wire.messages.worker_apps import with_app

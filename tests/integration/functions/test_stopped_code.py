@@ -6,8 +6,9 @@ import pytest
 
 from flo import App, Context, current_run
 from flo._util.process_tree import age_s
-from flo.functions._runtime import attempt, stopped_code
-from flo.functions._runtime.timed_out import TaskTimeouts
+from flo.functions._runtime.interruption import stopped_code
+from flo.functions._runtime.interruption.timed_out import TaskTimeouts
+from flo.functions._runtime.task import attempt
 from flo.functions._store import leases
 from flo.wire.run_terms import NextRunAction
 from tests.integration.functions.kit import PATIENCE_S, error_of, serving

@@ -356,7 +356,7 @@ async def test_a_retry_keeps_the_steps_of_a_run_that_had_nothing_to_undo(node, c
 
 
 def test_a_test_of_an_endless_run_ends_with_an_error(app, monkeypatch):
-    monkeypatch.setattr("flo.functions._runtime.in_memory._CONTINUATIONS_MAX", 5)
+    monkeypatch.setattr("flo.functions._runtime.testing.in_memory._CONTINUATIONS_MAX", 5)
     numbers = set()
 
     @app.function

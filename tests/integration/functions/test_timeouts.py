@@ -9,7 +9,8 @@ import pytest
 
 import flo.sync
 from flo import App, Context, StepError
-from flo.functions._runtime import attempt, timed_out
+from flo.functions._runtime.interruption import timed_out
+from flo.functions._runtime.task import attempt
 from flo.wire.run_terms import NextRunAction
 from tests.integration.functions.kit import PATIENCE_S, error_of, seen, serving
 from tests.support.waiting import until

@@ -5,7 +5,12 @@ import asyncio
 import pytest
 
 from flo import Context
-from flo.functions._runtime.tracebacks import BYTES_MAX, after_step, format_error, format_step
+from flo.functions._runtime.user_code.tracebacks import (
+    BYTES_MAX,
+    after_step,
+    format_error,
+    format_step,
+)
 from tests.integration.functions.kit import error_of, seen
 
 

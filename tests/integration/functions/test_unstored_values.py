@@ -9,7 +9,8 @@ import pytest
 
 import flo.sync
 from flo import App, Context, NonRetryableError
-from flo.functions._runtime import journal, replay
+from flo.functions._runtime.durable import replay
+from flo.functions._runtime.task import journal
 from flo.wire import run_terms
 from tests.integration.functions.kit import PATIENCE_S, error_of, in_state, seen, serving
 from tests.support.builds import interpreted_only

@@ -565,7 +565,7 @@ async def test_function_unserved(one: Watched, monkeypatch: pytest.MonkeyPatch) 
 
 async def test_runs_blocked(one: Watched, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("cluster.monitor.functions.PASS_EVERY_S", 0.05)
-    monkeypatch.setattr("flo.functions._runtime.blocked._PAUSE_MS", 3_600_000)
+    monkeypatch.setattr("flo.functions._runtime.worker.blocked._PAUSE_MS", 3_600_000)
     app, replays = App(edition=2), []
 
     @app.function
@@ -595,7 +595,7 @@ async def test_a_blocked_run_holds_up_its_schedule(
     one: Watched, monkeypatch: pytest.MonkeyPatch, settings: dict, holds_up: bool
 ) -> None:
     monkeypatch.setattr("cluster.monitor.functions.PASS_EVERY_S", 0.05)
-    monkeypatch.setattr("flo.functions._runtime.blocked._PAUSE_MS", 3_600_000)
+    monkeypatch.setattr("flo.functions._runtime.worker.blocked._PAUSE_MS", 3_600_000)
     app, replays, told = App(edition=2), [], []
 
     @app.function(every="1s", **settings)

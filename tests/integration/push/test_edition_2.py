@@ -37,7 +37,7 @@ async def deploy(client, port, log):
 
 
 async def test_a_mismatch_blocks_until_a_deploy_or_an_accept(client, deploy, log, monkeypatch):
-    monkeypatch.setattr("flo.functions._runtime.blocked._PAUSE_MS", 3_600_000)
+    monkeypatch.setattr("flo.functions._runtime.worker.blocked._PAUSE_MS", 3_600_000)
     runs = [await waiting(client, "order") for _ in range(2)]
     await deploy(has_fee=True)
     for run in runs:
@@ -52,8 +52,8 @@ async def test_a_mismatch_blocks_until_a_deploy_or_an_accept(client, deploy, log
 
 
 async def test_a_run_that_an_old_instance_blocks_again_still_ends(client, port, log, monkeypatch):
-    monkeypatch.setattr("flo.functions._runtime.blocked._PAUSE_MS", 3_600_000)
-    monkeypatch.setattr("flo.functions._runtime.blocked.LOOK_EVERY_S", 0.02)
+    monkeypatch.setattr("flo.functions._runtime.worker.blocked._PAUSE_MS", 3_600_000)
+    monkeypatch.setattr("flo.functions._runtime.worker.blocked.LOOK_EVERY_S", 0.02)
     old, new = (
         client.new_endpoint(shop(log, has_fee=has_fee), url=port.url, unsigned=True)
         for has_fee in (True, False)

@@ -182,7 +182,7 @@ async def test_older_code_at_the_url_refuses_the_run(client, app, port, name, la
 
 
 async def test_an_announcement_lets_blocked_runs_go_on(node, client, port, monkeypatch):
-    monkeypatch.setattr("flo.functions._runtime.blocked._PAUSE_MS", 3_600_000)
+    monkeypatch.setattr("flo.functions._runtime.worker.blocked._PAUSE_MS", 3_600_000)
     app, is_broken = App(edition=2), False
 
     @app.function

@@ -6,7 +6,7 @@ import pytest
 
 import flo.sync
 from flo import App, Context, NonRetryableError, RunFailedError, StepError, ValidationError
-from flo.functions._runtime import attempt as _attempt
+from flo.functions._runtime.task import attempt as _attempt
 from flo.testing import record, run
 
 

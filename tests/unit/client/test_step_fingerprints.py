@@ -13,8 +13,8 @@ from uuid import uuid4
 import pydantic
 import pytest
 
-from flo.functions._runtime.argument_forms import TEXT_MAX, VALUES_MAX
-from flo.functions._runtime.fingerprints import is_same_code, mark_of_call
+from flo.functions._runtime.determinism.argument_forms import TEXT_MAX, VALUES_MAX
+from flo.functions._runtime.determinism.fingerprints import is_same_code, mark_of_call
 from flo.functions._store.step_fingerprints import PLAIN, StepFingerprint, StepFingerprints
 from flo.functions.secret_types import NO_SECRETS
 from flo.wire.messages.run_memos import MARKS_BYTES_MAX, join_memo, split_memo

@@ -1,6 +1,6 @@
 """Which ended runs cost a read for their unread messages."""
 
-from flo.functions._runtime.unread_checks import SAMPLES_PER_S, UnreadMessageChecks
+from flo.functions._runtime.worker.unread_checks import SAMPLES_PER_S, UnreadMessageChecks
 
 
 def admitted(checks, function):

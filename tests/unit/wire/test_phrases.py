@@ -9,7 +9,7 @@ from cluster.protocols.resp import errors as redis_errors
 from cluster.state.errors import CorruptState
 from cluster.util.failure import DAMAGED, ApplyFailure
 from flo.exceptions import StepError, ValidationError
-from flo.functions._runtime.time_limits import TIMEOUT_ERROR
+from flo.functions._runtime.interruption.time_limits import TIMEOUT_ERROR
 from flo.functions._store.values import Codec
 from flo.wire import phrases
 from flo.wire.messages.access import READ

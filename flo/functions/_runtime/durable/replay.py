@@ -1,0 +1,742 @@
+"""Runs a durable function for one task: shows it the ends of its steps in their order, stores new
+steps, and notices when it can only wait."""
+
+import asyncio
+import logging
+from collections.abc import Callable, Coroutine, Sequence
+from contextlib import suppress
+from heapq import heappop, heappush
+from typing import TYPE_CHECKING, Any, NoReturn
+
+from flo.exceptions import ValidationError
+from flo.functions._editions import WorkerPolicy
+from flo.functions._runtime.determinism.matching import ReplayMismatch, StepMatcher
+from flo.functions._runtime.determinism.progress import path_of
+from flo.functions._runtime.durable import operator_waits
+from flo.functions._runtime.durable.branches import Branch, BranchActivity, BranchTree, current
+from flo.functions._runtime.durable.refusals import reject
+from flo.functions._runtime.task.journal import (
+    GO_ON,
+    Journal,
+    JournalStepEntry,
+    TaskOutcome,
+    blocked,
+)
+from flo.functions._runtime.worker.host import ConcurrencySlot, WorkerRuntime
+from flo.functions._store.gateway import BLOCK_MS
+from flo.functions._store.step_fingerprints import StepFingerprint
+from flo.functions._store.step_ids import UNDO
+from flo.functions._store.values import describe
+from flo.functions.outbox import UnsentMessage
+from flo.functions.secret_types import NO_SECRETS
+from flo.functions.upcasters import Upcasters
+from flo.wire.messages.run import NewStep, RunDetails, Step, Task
+from flo.wire.messages.run_ids import format_id
+from flo.wire.messages.run_sagas import WIND_DOWN_STEPS
+from flo.wire.run_terms import LARGE_STEPS_MAX, STEPS_MAX, NextRunAction, StepKind, StepStatus
+
+if TYPE_CHECKING:
+    from types import FrameType
+
+    from flo.functions._runtime.durable.saga import Compensation
+    from flo.functions._runtime.task.received_events import TriggeringEvent
+
+CHECKPOINT_S = 0.05
+"""How long a new step stays unreported while the function continues."""
+_LOOK_S = 0.5
+"""Between looks at branches that wait for something unknown, and at a pause."""
+_CALM_PASSES = 4
+"""Passes of the loop in which the end of a task reaches those that gather it, and that is seen."""
+_PASSES_MAX = 1000
+"""A branch that spins on `sleep(0)` holds up the others for no more passes."""
+_LATE_PAUSE_S = 1.0
+CATCH_UP_S = 5.0
+"""How long new work waits for branches that await something unknown before stored steps."""
+_CATCH_UP_IDLE_S = 60.0
+"""The same for open waits, whose ends are not shown meanwhile."""
+_ASK_S = 1.0
+"""Between the checkpoints by which a saga learns that it was cancelled or has timed out."""
+_WIND_DOWN_S = 300.0
+"""How long its running steps may take after that."""
+_NO_UPCASTERS = Upcasters()
+_STOPPED = TaskOutcome(NextRunAction.RELEASE)
+_NO_ROOM = ValidationError(f"the run has more than {LARGE_STEPS_MAX} steps: start a new run")
+
+_logger = logging.getLogger("flo.worker")
+
+
+class _ParkedBranch:
+    """A branch that waits until `need` of the entries have ended, or one has failed."""
+
+    __slots__ = ("branch", "entries", "future", "is_pooled", "need", "new_id")
+
+    def __init__(
+        self, branch: Branch, entries: Sequence[JournalStepEntry] = (), need: int | None = None
+    ) -> None:
+        self.branch = branch
+        self.entries = entries
+        self.need = need or 1
+        self.is_pooled = need is not None
+        self.new_id = b""
+        self.future: asyncio.Future[int] = asyncio.get_running_loop().create_future()
+
+    def resume(self, turn: int) -> None:
+        if not self.future.done():
+            self.branch.tree.loose.add(self.branch)
+            self.future.set_result(turn)
+
+
+def _turn_of(entries: Sequence[JournalStepEntry], need: int) -> int:
+    """The turn with which such a wait is over; 0 if it is not."""
+    if len(entries) == 1:
+        return entries[0].turn
+    ended = sorted((each.turn, each.step.status) for each in entries if each.turn)
+    for count, (turn, status) in enumerate(ended, 1):
+        if count == need or status != StepStatus.DONE:
+            return turn
+    return 0
+
+
+class Replay:
+    """`drive` runs in the worker's task; branches call the other methods."""
+
+    # Without slots, CPython gives each instance of more than 30 attributes a slow dict.
+    __slots__ = (
+        "__weakref__",
+        "_alarm",
+        "_beginning",
+        "_doubts",
+        "_ending",
+        "_finishes_steps",
+        "_has_retried",
+        "_held_up_s",
+        "_is_paused",
+        "_loop",
+        "_must_ask",
+        "_must_sync",
+        "_needs_next_task",
+        "_news",
+        "_ready",
+        "_resting",
+        "_slot",
+        "_timer",
+        "_waiting",
+        "_watch",
+        "cancelled",
+        "encode_input",
+        "failure",
+        "has_received",
+        "has_searched",
+        "host",
+        "is_cacheable",
+        "is_sealed",
+        "journal",
+        "matcher",
+        "policy",
+        "refusal",
+        "running",
+        "searched_frame",
+        "secrets",
+        "task",
+        "tree",
+        "trigger",
+        "undos",
+        "unstored_s",
+        "upcasters",
+        "verify_input",
+        "withheld",
+    )
+
+    def __init__(
+        self,
+        host: WorkerRuntime,
+        task: Task,
+        journal: Journal,
+        slot: ConcurrencySlot,
+        policy: WorkerPolicy,
+    ) -> None:
+        self.policy = policy
+        self.host = host
+        self.task = task
+        self.journal = journal
+        self.matcher = StepMatcher(task.run, journal, policy)
+        self.secrets = NO_SECRETS
+        self.encode_input: Callable[[object], bytes] | None = None
+        self.verify_input: Callable[[object, bytes], None] | None = None
+        self.trigger: TriggeringEvent | None = None
+        self.upcasters = _NO_UPCASTERS
+        self.tree = BranchTree(self.wake)
+        self.running = 0
+        """Steps whose code runs."""
+        self.unstored_s = 0.0
+        """When the first step began whose end is not stored yet, by `perf_counter`; or 0."""
+        self.cancelled: list[asyncio.Future[Any]] = []
+        """The branches that were alive at the end."""
+        self.undos: dict[bytes, Compensation] = {}
+        self.has_searched = False
+        """The code of all branches was searched for `ctx.compensate`."""
+        self.searched_frame: FrameType | None = None
+        """The latest one that was searched for it, with its callers."""
+        self.failure: TaskOutcome | None = None
+        """A saga has failed for good, so its branches begin nothing new."""
+        if task.step_count > LARGE_STEPS_MAX and journal.rollback is None:
+            self.failure = TaskOutcome(NextRunAction.FAIL, describe(_NO_ROOM))
+        self.is_sealed = False
+        """Its rollback has begun: the code runs only to register the undos, and stores nothing."""
+        self.withheld: list[tuple[NewStep, UnsentMessage | None]] = []
+        """The new values and posts of a sealed replay. They are stored if a new undo follows."""
+        self.refusal: ValidationError | None = None
+        """Why a strict run fails without a rollback."""
+        self.has_received = False
+        self.is_cacheable = False
+        """If the run can only wait, `drive` may leave its code alive."""
+        self._resting: dict[asyncio.Future[Any], Any] | None = None
+        """While it stays so between two tasks: what each branch awaits."""
+        self._slot = slot
+        self._loop = asyncio.get_running_loop()
+        self._news: asyncio.Future[None] | None = None
+        self._ending: TaskOutcome | None = None
+        self._finishes_steps = False
+        """The code is closed, but the ends of its running steps are still stored."""
+        self._waiting: set[_ParkedBranch] = set()
+        """Their turn is not known yet."""
+        self._ready: list[tuple[int, int, _ParkedBranch]] = []
+        self._beginning: list[_ParkedBranch] = []
+        """They want to do something new."""
+        self._timer: asyncio.TimerHandle | None = None
+        self._watch: asyncio.Task[RunDetails] | None = None
+        self._alarm: asyncio.TimerHandle | None = None
+        self._must_ask = False
+        self._must_sync = False
+        self._is_paused = False
+        self._has_retried = False
+        self._needs_next_task = False
+        """A step waits for the throttle, so the task ends when the running steps have ended."""
+        self._held_up_s: float | None = None
+        self._doubts: list[tuple[JournalStepEntry, str]] = []
+
+    # --- for branches ---
+
+    def branch(self) -> Branch:
+        branch = current.get()
+        if branch is None or branch.tree is not self.tree:
+            raise ValidationError(
+                "ctx is used inside a step, or outside of its function: a replay would skip this"
+                " call. Let the step return a value, and use ctx after it"
+            )
+        branch.uses_context = True
+        return branch
+
+    def named_branch(self) -> Branch:
+        """The present branch, for a use of its path."""
+        branch = self.branch()
+        if branch.is_shuffled:
+            self.refuse(
+                ValidationError(
+                    "asyncio.as_completed starts coroutines in a different order in each replay, "
+                    "so they would get each other's steps: pass it tasks from asyncio.create_task"
+                )
+            )
+        return branch
+
+    def late_pause_s(self) -> float:
+        """How long a call after the end of the task waits before it raises. Without a pause, a loop
+        that catches everything would block the worker for ever."""
+        branch = self.branch()
+        branch.late_calls += 1
+        if branch.late_calls == STEPS_MAX:
+            _logger.error(
+                "run %s catches CancelledError in a loop, and so stays in the worker's memory:"
+                " catch Exception there, not BaseException",
+                format_id(self.task.run),
+            )
+        return _LATE_PAUSE_S if branch.late_calls >= STEPS_MAX else 0
+
+    def check_open(self) -> None:
+        if self.tree.is_closed:
+            raise asyncio.CancelledError
+
+    def ask(self, step_id: bytes, mark: StepFingerprint) -> None:
+        """Gives a new step its mark, or compares that of the stored one. May end the task."""
+        if not self.tree.is_closed and (mismatch := self.matcher.compare(step_id, mark)):
+            self._block_for(mismatch)
+
+    def add(self, step: NewStep, unsent: UnsentMessage | None = None) -> JournalStepEntry:
+        if self._finishes_steps and step.kind in (StepKind.STEP, StepKind.TRY):
+            self.wake()
+            return self.journal.add(step)
+        self.check_open()
+        if self.is_sealed:
+            raise asyncio.CancelledError
+        if self._doubts and (reason := self.doubted()):
+            self.block(reason)
+        if (count := self.journal.count) >= STEPS_MAX and count >= self.journal.steps_max:
+            self._exceed(self.journal.steps_max)
+        self._sync_soon()
+        return self.journal.add(step, unsent)
+
+    def _exceed(self, steps_max: int) -> None:
+        """Fails the run. A saga first stores what it has begun, and its rollback has room."""
+        journal, error = self.journal, too_many_steps(self.journal.count + 1, steps_max)
+        if journal.rollback is not None:
+            return
+        is_saga = journal.undos or journal.expects_undo
+        if not is_saga or journal.count >= steps_max + WIND_DOWN_STEPS:
+            self.refuse(error)
+        self.failure = self.failure or TaskOutcome(NextRunAction.FAIL, describe(error))
+
+    def finish(self, step: NewStep, *, stored_first: bool = False) -> JournalStepEntry:
+        """Adds a step that has ended."""
+        entry = self.add(step)
+        if self.journal.is_guarded and (step.ms or 0) > 1000 * CHECKPOINT_S:
+            stored_first = True  # A cancel during a long step shall prevent the next one.
+        if self._waiting or self.journal.has_waits or stored_first:
+            # A wait may have ended meanwhile. Only the log knows what later replays will see first.
+            self._must_sync = True
+        else:
+            self.journal.give_turn(entry)
+        return entry
+
+    def may_begin(self) -> bool:
+        """Whether `begin` would return at once."""
+        tree = self.tree
+        if self._doubts or self.matcher.is_behind:
+            return False
+        if tree.is_closed or (tree.size > 1 and self.task.step_count > 0):
+            return False
+        if self.journal.needs_guard:
+            return False
+        return self._slot.is_taken and not (self._is_leaving or self.failure)
+
+    def is_checkpoint_overdue(self) -> bool:
+        """Whether ended steps are unstored while code blocks the event loop. The next step may
+        block it too, so it must wait for the checkpoint, which also tells of a cancel."""
+        return bool(self.unstored_s) and self.host.stalls.endangers(self.unstored_s)
+
+    def may_see(self, entry: JournalStepEntry) -> bool:
+        """Whether `until` would return at once."""
+        return entry.turn > 0 and self.tree.size == 1 and not self.tree.is_closed
+
+    async def begin(self, new_id: bytes) -> None:
+        """Returns when the branch may do something new: after all stored ends were shown, one of
+        which may cancel it."""
+        if self.tree.is_closed and (pause_s := self.late_pause_s()):
+            await asyncio.sleep(pause_s)
+        self.check_open()
+        if not self.may_begin():
+            await self.begin_later(new_id)
+
+    async def begin_later(self, new_id: bytes) -> None:
+        """Like `begin`, but always lets the driver act first."""
+        parked = _ParkedBranch(self.branch())
+        parked.new_id = new_id
+        self._beginning.append(parked)
+        await self._park(parked)
+        if self._doubts and (reason := self.doubted()):
+            self.block(reason)
+
+    async def pass_throttle(self, new_id: bytes, pause: JournalStepEntry) -> None:
+        """Returns if this task may retry a step. The throttle counts takes, so each task gets one
+        retry, whose pause must have ended before the take."""
+        is_counted = isinstance(pause.step, Step) and pause.step.order <= self.task.order
+        if self._has_retried or not is_counted:
+            self._needs_next_task = True
+            await self.begin_later(new_id)
+        self._has_retried = True
+
+    async def until(self, entries: Sequence[JournalStepEntry], need: int | None = None) -> int:
+        """Waits for one entry, or until `need` pooled ones have ended or one of them has failed.
+        Returns the turn of that end."""
+        self.check_open()
+        turn = _turn_of(entries, need or 1)
+        if turn and self.tree.size == 1:
+            return turn
+        parked = _ParkedBranch(self.branch(), entries, need)
+        if turn:
+            heappush(self._ready, (turn, id(parked), parked))
+        else:
+            self._waiting.add(parked)
+        try:
+            return await self._park(parked)
+        except asyncio.CancelledError:
+            self._waiting.discard(parked)
+            self.abandon(entries)
+            raise
+
+    def abandon(self, entries: Sequence[JournalStepEntry]) -> None:
+        if not self.tree.is_closed:
+            for entry in entries:
+                self.journal.abandon(entry)
+            self._sync_soon()
+
+    def refuse(self, error: ValidationError) -> NoReturn:
+        """Fails the run in a way that its code cannot catch."""
+        self.end(TaskOutcome(NextRunAction.FAIL, describe(error)))
+        raise asyncio.CancelledError
+
+    def block(self, reason: str) -> NoReturn:
+        """Ends the task without failing the run, which waits for code that can replay it."""
+        self.end(blocked(reason))
+        raise asyncio.CancelledError
+
+    def continue_as_new(self, value: object) -> NoReturn:
+        self.check_open()
+        assert self.encode_input is not None, (
+            "continue_as_new must be called from the function's own code"
+        )
+        data = self.encode_input(value)
+        if self.matcher.is_behind and self.block_if_behind(has_ended=True):
+            raise asyncio.CancelledError  # The next round would repeat the stored steps.
+        if self.verify_input is not None:
+            try:
+                self.verify_input(value, data)
+            except ValidationError as error:
+                reject(self, error)
+        if not self.failure:
+            for _, _, parked in self._ready:
+                self.abandon(parked.entries)
+            self.journal.abandon_unread()
+        self.end(TaskOutcome(NextRunAction.CONTINUE, data))
+        raise asyncio.CancelledError
+
+    def doubt(self, entry: JournalStepEntry, reason: str) -> None:
+        """Notes a message or event that the code cannot read. If the run has gone on after it, the
+        code must take the same way now: else an earlier task could read it."""
+        progress, path = self.journal.progress, self.branch().path
+        for later in () if progress is None else progress.after(entry):
+            if path.startswith(path_of(later.step.id)):
+                self._doubts.append((later, reason))
+                return
+
+    def doubted(self) -> str | None:
+        """Why the code has left the way that the run took after such a message."""
+        stored = self.journal.stored
+        self._doubts = [each for each in self._doubts if each[0].step.id in stored]
+        return self._doubts[0][1] if self._doubts else None
+
+    def ahead(self) -> list[JournalStepEntry]:
+        """What the run has stored beyond the point at which the code is now."""
+        progress = self.journal.progress
+        if progress is None:
+            return []
+        return progress.ahead({each for *_, parked in self._ready for each in parked.entries})
+
+    def end(self, ending: TaskOutcome) -> None:
+        """Ends the task. Nothing that the code does from now on has an effect."""
+        if self._ending is None:
+            if self.matcher.is_behind:
+                self.journal.discard()
+            self._ending = ending
+            self.tree.is_closed = True
+            self.wake()
+
+    def end_after_steps(self, ending: TaskOutcome) -> None:
+        """Like `end`, but running steps may finish: a rollback must know of their effects."""
+        self._finishes_steps = self._ending is None and self.running > 0
+        self.end(ending)
+
+    def interrupt(self, ending: TaskOutcome) -> None:
+        """Like `end`, also while steps may finish."""
+        self._finishes_steps = False
+        self.end(ending)
+        self.wake()
+
+    def cut_off(self) -> NoReturn:
+        """Ends this branch of a sealed replay, and those that join it. The others may still have
+        stored ends to see, and undos to register."""
+        path, in_steps = self.branch().path, {parked.branch for *_, parked in self._ready}
+        for each in self.tree.branches.values():
+            each.is_cut_off |= path.startswith(each.path) and each not in in_steps
+        raise asyncio.CancelledError
+
+    def block_if_behind(self, *, has_ended: bool = False) -> bool:
+        """For code that has come to rest, or to its end. Returns whether it has blocked the run."""
+        new_ids = [each.new_id for each in self._beginning if not each.future.done()]
+        paths = self.tree.paths() | ({b"": False} if has_ended else {})
+        mismatch = self.matcher.unasked(new_ids + self.journal.unsent_ids, paths)
+        if mismatch is None:
+            self.matcher.go_ahead()
+        else:
+            self._block_for(mismatch)
+        return mismatch is not None
+
+    def _block_for(self, mismatch: ReplayMismatch) -> None:
+        if cause := self.doubted():
+            # Shortened, since a reason has a size limit and ends with the remedy.
+            mismatch = mismatch._replace(text=f"{cause:.300}; {mismatch.text}")
+        with suppress(asyncio.CancelledError):
+            self.block(self.matcher.reason(mismatch))
+        self.matcher.record(mismatch)
+
+    def wake(self, _cause: object = None) -> None:
+        if self._news is not None and not self._news.done():
+            self._news.set_result(None)
+
+    async def _park(self, parked: _ParkedBranch) -> int:
+        self.tree.hold(parked.branch)
+        self.wake()
+        try:
+            turn = await parked.future
+        finally:
+            self.tree.loose.add(parked.branch)
+        self.check_open()
+        return turn
+
+    # --- for the worker ---
+
+    async def drive(self, root: Coroutine[Any, Any, None] | None) -> TaskOutcome:
+        """Runs `root`, which calls `end`, until the task is over; after `resume` the code that is
+        there. Raises what checkpoints raise."""
+        if root is not None:
+            self.tree.plant(root)
+        if self.journal.is_guarded:
+            self._heed_stop()
+        try:
+            await asyncio.sleep(0)
+            while self._ending is None:
+                activity = await self._calm()
+                if not self.tree.is_closed:
+                    await self._act(activity)
+            if self._finishes_steps:
+                await self._await_steps()
+            return self._ending
+        finally:
+            if self._resting is None:
+                self.close()
+            if self._timer is not None:
+                self._timer.cancel()
+            if self._alarm is not None:
+                self._alarm.cancel()
+            self._end_watch()
+
+    async def _await_steps(self) -> None:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_WIND_DOWN_S):
+                while self.running and self._finishes_steps:
+                    self._news = self._loop.create_future()
+                    await asyncio.wait([self._news], timeout=_LOOK_S)
+
+    def close(self) -> None:
+        """Cancels the code."""
+        self._finishes_steps = False
+        self.cancelled, self.searched_frame, self._resting = self.tree.close(), None, None
+
+    @property
+    def is_resting(self) -> bool:
+        """Whether the code has outlasted its task."""
+        return self._resting is not None
+
+    @property
+    def has_stirred(self) -> bool:
+        """Whether resting code has gone on by itself, as after an `asyncio.timeout`."""
+        awaited = self.tree.awaited()
+        return awaited != self._resting or any(it is None or it.done() for it in awaited.values())
+
+    def resume(self, task: Task, slot: ConcurrencySlot, *, must_read: bool) -> None:
+        """Opens resting code for the next task. Unless it `must_read` them, the journal has the
+        ends of its waits."""
+        self.task, self._slot = task, slot
+        self._resting = self._ending = self._timer = self._alarm = None
+        self._must_sync, self.tree.is_closed = must_read, False
+        self.unstored_s, self._has_retried = 0.0, False
+        self._note_turns()
+
+    def _suspend(self) -> None:
+        """Resting code is closed like any other, so what it does between tasks has no effect."""
+        self.end(TaskOutcome(NextRunAction.WAIT, amount=self._least()))
+        is_wanted = self.is_cacheable and (self.policy.cached_runs or self.journal.has_long_map)
+        if is_wanted and not (self._doubts or self.journal.marks.inserted):
+            self._resting = self.tree.awaited()
+
+    @property
+    def _is_leaving(self) -> bool:
+        if self._is_paused or self._needs_next_task:
+            return True
+        return self.host.stopping or self.journal.timeouts.forbids_work
+
+    async def _calm(self) -> BranchActivity:
+        """Lets the branches run until each of them waits."""
+        calm = 0
+        for _ in range(_PASSES_MAX):
+            activity = self.tree.activity()
+            calm = 0 if activity is BranchActivity.RUNNABLE else calm + 1
+            if calm > (_CALM_PASSES if self.tree.has_forked else 0) or self.tree.is_closed:
+                return activity
+            await asyncio.sleep(0)
+        return BranchActivity.FOREIGN
+
+    async def _act(self, activity: BranchActivity) -> None:
+        """Does the most urgent thing, or waits for news."""
+        is_idle = not self.running and activity is not BranchActivity.THREAD
+        may_begin = self._beginning and not self._is_leaving and not self.failure
+        if self.matcher.is_behind:
+            await self._catch_up(activity)
+        elif may_begin and not self._ready and self.journal.needs_guard:
+            self._must_ask = True
+            await self._sync()
+        elif may_begin and not self._ready and self.is_checkpoint_overdue():
+            await self._sync()
+        elif (self._ready or may_begin) and activity is not BranchActivity.THREAD:
+            await self._resume()
+        elif self._must_sync:
+            await self._sync()
+        elif self.failure and is_idle:
+            await self._wind_down(self.failure, activity)
+        elif not is_idle or not (self._waiting or self._beginning):
+            await self._listen()
+        elif self._wait_for_operator():
+            return
+        elif activity is BranchActivity.JOINED and not (self._beginning or self._is_paused):
+            self._suspend()
+        elif self._is_leaving:
+            self.end(TaskOutcome(NextRunAction.RELEASE))
+        else:
+            # The run cannot sleep, but the children that it waits for may need its concurrency
+            # slot.
+            self._slot.leave()
+            await self._listen()
+
+    def _wait_for_operator(self) -> bool:
+        """Blocks the run if one of its branches does so. The others have come to rest."""
+        waits = (each.entries[0] for each in self._waiting if each.entries)
+        if ending := operator_waits.outcome(self.journal, self.task.run, waits):
+            self.end(ending)
+        return ending is not None
+
+    async def _catch_up(self, activity: BranchActivity) -> None:
+        """Shows the stored ends, and does nothing else."""
+        if self._ready and activity is not BranchActivity.THREAD:
+            await self._resume()
+            return
+        has_work = self.journal.has_news or any(not it.future.done() for it in self._beginning)
+        is_overdue, now_s = False, self._loop.time()
+        if activity is BranchActivity.FOREIGN and (has_work or self._waiting):
+            self._held_up_s = self._held_up_s or now_s
+            is_overdue = now_s - self._held_up_s >= (CATCH_UP_S if has_work else _CATCH_UP_IDLE_S)
+        if activity is BranchActivity.JOINED or is_overdue:
+            self.block_if_behind()
+            return
+        self._news = self._loop.create_future()
+        await asyncio.wait([self._news], timeout=CHECKPOINT_S)
+
+    async def _wind_down(self, failure: TaskOutcome, activity: BranchActivity) -> None:
+        """Ends the code of a failed saga, unless a branch may still register an undo."""
+        if self.is_sealed:
+            is_behind = any(not each.startswith(UNDO) for each in self.journal.stored)
+            if is_behind and activity is BranchActivity.FOREIGN:
+                await self._listen()
+                return
+        elif self._is_paused:
+            failure = TaskOutcome(NextRunAction.RELEASE)
+        elif any(each.step.kind == StepKind.CALL for one in self._waiting for each in one.entries):
+            failure = TaskOutcome(NextRunAction.WAIT, amount=self._least())
+        self.end(failure)
+
+    async def _resume(self) -> None:
+        if not self._slot.is_taken:
+            await self._slot.take()
+        elif self._ready:
+            turn, _, parked = heappop(self._ready)
+            parked.resume(turn)
+        else:
+            beginning, self._beginning = self._beginning, []
+            for parked in beginning:
+                parked.resume(0)
+
+    def _least(self) -> int | None:
+        """How many pooled waits must end before some branch can continue."""
+        pools = [each for each in self._waiting if each.is_pooled]
+        missing = [each.need - sum(entry.turn > 0 for entry in each.entries) for each in pools]
+        return min(missing, default=None)
+
+    async def _listen(self) -> None:
+        self._news = self._loop.create_future()
+        if not self._waiting:
+            await self._news
+            return
+        if self._watch is None:
+            self._sync_soon()
+        look = self._loop.call_later(_LOOK_S, self.wake)
+        try:
+            await self._news
+        finally:
+            look.cancel()
+
+    def _sync_soon(self) -> None:
+        if self._timer is None:
+            self._timer = self._loop.call_later(CHECKPOINT_S, self._sync_now)
+
+    def _sync_now(self) -> None:
+        self._must_sync = True
+        self.wake()
+
+    async def _sync(self) -> None:
+        """Makes a checkpoint, and learns which waits have ended."""
+        if self._is_paused or (self.running and (self.journal.has_news or self._must_ask)):
+            # A report would end the task of a paused run in the middle of a step.
+            summary = (await self.journal.read()).summary
+            self._is_paused = summary is not None and bool(summary.paused)
+        if self._timer is not None:
+            self._timer.cancel()
+        self._timer, self._must_sync = None, False
+        self._end_watch()
+        if self._is_paused or self.tree.is_closed:
+            self._timer = self._loop.call_later(_LOOK_S, self._sync_now)
+            return
+        if self.journal.has_news or self._must_ask:
+            self._must_ask = False
+            await self.journal.report(GO_ON)
+            if self.journal.is_guarded or self.journal.is_stopped:
+                self._heed_stop()
+            self.journal.settle_reported()
+            self._note_turns()
+        if not self.journal.has_news:
+            self.unstored_s = 0.0
+        if not self._waiting:
+            return
+        change = await self.journal.refresh()
+        self._note_turns()
+        if self._waiting and not self._ready:
+            self._watch = self._loop.create_task(self.journal.read(None, change, BLOCK_MS))
+            self._watch.add_done_callback(self._watched)
+
+    def _note_turns(self) -> None:
+        """Makes the branches ready whose waits are over."""
+        for parked in list(self._waiting):
+            if turn := _turn_of(parked.entries, parked.need):
+                self._waiting.remove(parked)
+                heappush(self._ready, (turn, id(parked), parked))
+
+    def _heed_stop(self) -> None:
+        """Winds a saga down that the cluster has stopped, or asks again later."""
+        if self.is_sealed or self.failure is _STOPPED:
+            return
+        if self._alarm is not None:
+            self._alarm.cancel()
+        if self.journal.is_stopped:
+            self.failure = _STOPPED
+            self._alarm = self._loop.call_later(_WIND_DOWN_S, self.end, _STOPPED)
+        else:
+            self._alarm = self._loop.call_later(_ASK_S, self.checkpoint_now)
+
+    def checkpoint_now(self) -> None:
+        """Also without a new step."""
+        self._must_ask = True
+        self._sync_now()
+
+    def _watched(self, watch: asyncio.Task[RunDetails]) -> None:
+        if not watch.cancelled():
+            watch.exception()  # The next read raises it again.
+            self._sync_now()
+
+    def _end_watch(self) -> None:
+        if self._watch is not None:
+            self._watch.cancel()
+            self._watch = None
+
+
+def too_many_steps(count: int, most: int) -> ValidationError:
+    return ValidationError(
+        f"the run would have {count} steps: at most {most} allowed. Do more in each step, or "
+        "restart with ctx.continue_as_new"
+    )
