@@ -504,7 +504,7 @@ class SimNode:
         return partial(self.callbacks.append, cancel)
 
 
-def is_being_replaced(partition):
+def is_being_replaced(partition: "Partition") -> bool:
     """A replica that awaits a copy for an error does not count: the injected fault has no cause."""
     replacing = ReplicaStatus.INSTALLING, ReplicaStatus.AWAITING_COPY, ReplicaStatus.REBUILDING
     return partition.status in replacing and not partition.stop_cause.text
