@@ -19,7 +19,7 @@ _SETUPS = {
     "streams": "with three nodes and `sync_interval: always`",
     "redis": "with one replica, `appendfsync always`, and `WAIT 1` after each write",
 }
-_COMPARED = ("put", "many-keys", "ycsb", "get", "queues", "streams", "redis", "interpreted")
+_COMPARED = ("put", "many-keys", "ycsb", "get", "queues", "appends", "streams", "redis", "interpreted")
 _LABELS = {
     "ycsb-a": "YCSB A",
     "ycsb-b": "YCSB B",
@@ -55,17 +55,25 @@ class Figures(NamedTuple):
 
 
 def headline(figures: Figures) -> Iterator[str]:
-    def served(part: str) -> tuple[str, str]:
-        ours, theirs = next(
+    def pair_of(part: str) -> tuple[Row, Row]:
+        return next(
             pair for pair in figures.pairs(part) if pair[0]["outstanding"] == _HEADLINE_OUTSTANDING
         )
+
+    def served(part: str) -> tuple[str, str]:
+        ours, theirs = pair_of(part)
         # Rounded from the figure in the page's table.
         return f"{ours['ops_s']:,.0f}", f"{float(_ratio(theirs)):.1f}"
+
+    def p99(part: str) -> str:
+        ours, theirs = pair_of(part)
+        return f"{ours['p99_ms']:.1f} ms for {part}s ({_ratio(theirs, 'p99_ms')} times etcd's)"
 
     puts, gets, interpreted = map(served, ("put", "get", "interpreted"))
     yield _text(
         f"Compiled nodes served {puts[0]} puts or {gets[0]} gets per second, {puts[1]} and "
-        f"{gets[1]} times as many as etcd; interpreted nodes served {interpreted[0]} puts. Three "
+        f"{gets[1]} times as many as etcd. Their p99 latency was {p99('put')} and {p99('get')}. "
+        f"Interpreted nodes served {interpreted[0]} puts per second. Three "
         f"nodes and the load shared {figures.machine['cores']} cores, with "
         f"{_HEADLINE_OUTSTANDING} operations in flight."
     )

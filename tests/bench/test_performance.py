@@ -65,17 +65,20 @@ def clone(tmp_path, monkeypatch):
 
 
 def check_headline(root):
-    rows, name = {}, ""
+    rows, p99, name = {}, {}, ""
     for line in (root / page.PAGE).read_text().splitlines():
         if len(cells := [each.strip() for each in line.split("|")[1:-1]]) == 6:
             name = cells[0] or name
             rows[name, cells[1]] = cells[2], cells[3].split()[0]
+            p99[name, cells[1]] = f"{cells[4]} ms for {name[:3]}s ({cells[5]} times etcd's)"
     (puts, put_ratio), (gets, get_ratio), (interpreted, _) = (
         rows[f"{name} / etcd", "64"] for name in ("put", "get", "put, interpreted")
     )
     assert (
         f"served {puts} puts or {gets} gets per second, {float(put_ratio):.1f} and "
-        f"{float(get_ratio):.1f} times as many as etcd; interpreted nodes served {interpreted} puts"
+        f"{float(get_ratio):.1f} times as many as etcd. Their p99 latency was "
+        f"{p99['put / etcd', '64']} and {p99['get / etcd', '64']}. "
+        f"Interpreted nodes served {interpreted} puts"
     ) in " ".join((root / page.README).read_text().split())
 
 
