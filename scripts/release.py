@@ -47,7 +47,7 @@ def plan_release(root: Path, *, with_backup: bool = False) -> Plan:
     if not re.fullmatch(r"\d+\.\d+\.\d+\.dev\d+", dev_version):
         raise ReleaseError(f"{_VERSION} has {dev_version}: give it the form 1.2.3.dev0")
     level = runpy.run_path(str(root / "cluster" / "levels.py"))["LEVELS"][-1]
-    newest = max(version, level.release, *pinned, key=lambda each: [*map(int, each.split("."))])
+    newest = max(version, level.release, *pinned, key=lambda each: [*map(int, each.split(".")[:3])])
     if newest != version:
         raise ReleaseError(f"{version} is older than {newest}: raise the version in {_VERSION}")
     if f"\n## {version} (unreleased)\n" not in (root / "CHANGELOG.md").read_text():

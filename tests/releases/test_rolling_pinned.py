@@ -12,11 +12,15 @@ from tests.support.old_release import PINNED, PRESENT, pinned_release, release_i
 NODES = (1, 2, 3)
 VERSIONS = [each for each in PINNED if (0, 17) < version_key(each) < version_key(__version__)]
 RISING = next(each for each in VERSIONS if version_key(each) < version_key(release_of(NEWEST)))
-"""CI takes the newest release from which the level rises."""
+
+
+def _id(version):
+    """CI takes the newest release, and the newest from which the level rises."""
+    return version if version == RISING else release_id(version, VERSIONS[0])
 
 
 @pytest.mark.early
-@pytest.mark.parametrize("version", VERSIONS, ids=lambda each: release_id(each, RISING))
+@pytest.mark.parametrize("version", VERSIONS, ids=_id)
 async def test_nodes_are_upgraded_go_back_and_rise(version, request, tmp_path):
     old = pinned_release(version, request)
     level = max(each.number for each in LEVELS if version_key(each.release) <= version_key(version))

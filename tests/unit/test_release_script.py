@@ -38,7 +38,11 @@ def git(tmp_path, monkeypatch):
 @pytest.fixture
 def repository(tmp_path, git):
     def make(changes):
-        files = {WRITE: "", PAST: "", "tests/promises/releases.json": '{"0.9.0": "abc"}'}
+        files = {
+            WRITE: "",
+            PAST: "",
+            "tests/promises/releases.json": '{"0.9.0": "abc", "0.8.1.dev0": "def"}',
+        }
         for name, text in (files | version("0.10.0.dev0") | level("0.10.0") | changes).items():
             if text is not None:
                 (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
