@@ -23,8 +23,8 @@ FAST     := $(filter-out $(BUILT)0,$(CURRENT))
 CHECKED  := .apart/checked
 IN_CHECKED = PYTHONPATH=$(CURDIR)/$(CHECKED) $(abspath $(BIN))
 # Half as many again as there are processors, since most tests wait for disks and elections. Idle workers go on with
-# what is left of others.
-WORKERS ?= $(shell expr \( 3 \* `getconf _NPROCESSORS_ONLN` + 1 \) / 2)
+# what is left of others. At most 8, since each one starts clusters that share the memory and one disk.
+WORKERS ?= $(shell cores=`getconf _NPROCESSORS_ONLN`; echo $$((cores > 5 ? 8 : (3 * cores + 1) / 2)))
 PARALLEL = --numprocesses $(WORKERS) --dist worksteal
 # If pytest finds the plugins itself, each worker rewrites the assertions of their packages, Flo's among them.
 PLUGINS  = --disable-plugin-autoload -p xdist -p asyncio -p timeout -p hypothesispytest -p flo.pytest_plugin

@@ -80,6 +80,8 @@ def run_jobs(jobs: list[tuple[str, str]], seed: int | None, arguments: list[str]
         if subprocess.run(command, check=False).returncode:
             has_failed = True
             result = f"FAILED: make test-all SHARDS={shard} BUILD={build} SEED={progress.seed}"
+            if arguments:
+                result += f" ARGS={shlex.quote(shlex.join(arguments))}"
         else:
             progress.passed.append(name)
             progress.store()

@@ -19,7 +19,7 @@ jobs:
       matrix:
         python: ["3.11", "3.14"]
     runs-on: ubuntu-24.04
-    timeout-minutes: 45
+    timeout-minutes: 60
     container:
       # Debian 12 has Redis 7.0, with which the tests compare answers.
       image: python:${{ matrix.python }}-bookworm

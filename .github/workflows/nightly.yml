@@ -30,7 +30,7 @@ jobs:
       matrix:
         include: ${{ fromJSON(needs.list.outputs.shards) }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 40
+    timeout-minutes: 180
     container:
       image: python:3.11-bookworm
       options: --init --privileged
@@ -51,7 +51,18 @@ jobs:
           cache: false
       - if: matrix.shard == 'bench'
         run: GOBIN=/usr/local/bin go install github.com/nats-io/nats-server/v2@v2.15.1
-      - run: make test-all SHARDS=${{ matrix.shard }} BUILD=${{ matrix.build }}
+      # The long tests of deploy/ need these, which Debian 12 lacks or has in old versions.
+      - if: matrix.shard == 'docs'
+        working-directory: /usr/local/bin
+        run: |
+          curl -fsSLO https://dl.k8s.io/release/v1.34.1/bin/linux/amd64/kubectl
+          curl -fsSLO https://dl.k8s.io/release/v1.34.1/bin/linux/amd64/kube-apiserver
+          curl -fsSLo docker-compose https://github.com/docker/compose/releases/download/v2.39.4/docker-compose-linux-x86_64
+          chmod +x kubectl kube-apiserver docker-compose
+      # Seven chaos runs last 15 minutes each, and too many at once would starve their nodes.
+      - if: matrix.shard == 'chaos'
+        run: echo WORKERS=2 >> "$GITHUB_ENV"
+      - run: make test-all SHARDS=${{ matrix.shard }} BUILD=${{ matrix.build }} ARGS=--long
 
   # Users get the newest dependencies, not the locked ones.
   newest-dependencies:

@@ -19,7 +19,17 @@ _SETUPS = {
     "streams": "with three nodes and `sync_interval: always`",
     "redis": "with one replica, `appendfsync always`, and `WAIT 1` after each write",
 }
-_COMPARED = ("put", "many-keys", "ycsb", "get", "queues", "appends", "streams", "redis", "interpreted")
+_COMPARED = (
+    "put",
+    "many-keys",
+    "ycsb",
+    "get",
+    "queues",
+    "appends",
+    "streams",
+    "redis",
+    "interpreted",
+)
 _LABELS = {
     "ycsb-a": "YCSB A",
     "ycsb-b": "YCSB B",

@@ -86,6 +86,17 @@ def test_a_result_does_not_outlive_a_change(more, edited):
     assert len(calls()) == 1
 
 
+def test_the_command_that_repeats_a_long_shard_is_long_too(monkeypatch, capsys):
+    monkeypatch.setenv("FAILING", "*--long")
+    assert run_shards.main(["web", "--build=compiled", "--seed=1", "--", "--long"]) == 1
+    assert "SHARDS=web BUILD=compiled SEED=1 ARGS=--long\n" in capsys.readouterr().out
+
+
+def test_the_nightly_workflow_runs_the_long_tests():
+    workflow = (ROOT / ".github/workflows/nightly.yml").read_text()
+    assert re.search(r"run: make test-all .* ARGS=--long", workflow)
+
+
 def test_an_unknown_shard_is_refused_with_the_known_ones(capsys):
     with pytest.raises(SystemExit, match="2"):
         run_shards.main(["resp"])

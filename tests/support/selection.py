@@ -3,6 +3,7 @@
 Files outside the selection are not imported.
 """
 
+import os
 from collections import Counter
 from contextlib import suppress
 from importlib import import_module
@@ -11,6 +12,7 @@ import pytest
 
 from tests.support import tiers
 from tests.support.file_tables import TESTS, has_file
+from tests.support.guarantees import is_in_table
 from tests.support.shards import SHARDS, shard_of
 
 _CPU_BOUND = {"property": "**", "simulation": "**", "unit": "**"}
@@ -62,6 +64,20 @@ def pytest_collection_modifyitems(config, items):
         config.hook.pytest_deselected(items=others)
         items[:] = interleaved(selected)
     items.sort(key=lambda item: item.get_closest_marker("early") is None)
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_runtest_makereport(item):
+    """In CI, the test of a guarantee may be neither skipped nor expected to fail."""
+    report = yield
+    tier = item.config.getoption("--tier")
+    if report.skipped and tier and os.environ.get("CI") and is_in_table(item):
+        reason = str(report.longrepr)
+        if tiers.INTERPRETED_REASON not in reason:
+            vars(report).pop("wasxfail", None)
+            report.outcome = "failed"
+            report.longrepr = f"guarantees.toml names this test, so it must pass: {reason}"
+    return report
 
 
 def interleaved(items):

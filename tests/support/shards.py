@@ -1,4 +1,5 @@
-"""The parts of `make test-all`, by area. Each takes at most 15 minutes on two cores.
+"""The parts of `make test-all`, by area. Each takes at most 15 minutes on two cores, without
+`--long`.
 
 A file belongs to the first shard that has it. `file_tables.py` explains the tables.
 """
@@ -9,7 +10,7 @@ SHARDS = {
     "packaging": {
         "docs": "links site",
         "integration": "build dependency_ranges gate make type_errors",
-        "unit": "constraints release_script test_imports tidy tiers version",
+        "unit": "constraints guarantees release_script test_imports tidy tiers version",
     },
     "unit": {"property": "**", "unit": "**"},
     "simulation": {"simulation": "**"},

@@ -1,15 +1,18 @@
 """Which command runs a test. Every test is in exactly one tier.
 
     quick      `make test`: needs only Python, and all of it takes under 4 minutes
-    extended   `.ci/run` adds these, within 30 minutes; a file that no table has is extended
+    extended   `.ci/run` adds these, within 40 minutes; a file that no table has is extended
     nightly    only `make test-all` runs these
 
 The marks `extended` and `nightly` move a test to that later tier, or with `after=N` all but its
 first N cases. The extended tests of `COMPILED_ONLY` run on one build in CI, and on both at night.
 `file_tables.py` explains the tables.
+
+A test that `guarantees.toml` names stays in CI, whatever `NIGHTLY` and the mark `nightly` say.
 """
 
 from tests.support.file_tables import has_file
+from tests.support.guarantees import is_in_table, patterns_in
 
 TIERS = ("quick", "extended", "nightly")
 INTERPRETED_REASON = "only interpreted: "
@@ -154,11 +157,12 @@ def tier_of_file(path):
 def tier_of(item, case):
     """`case` counts the cases of a parametrized test, from 0."""
     found = [tier_of_file(item.path)]
-    for mark in item.iter_markers():
-        if mark.name in TIERS and case >= mark.kwargs.get("after", 0):
-            found.append(mark.name)
-        elif mark.name == "long":
-            found.append("nightly")
+    marks = {each.name for each in item.iter_markers() if case >= each.kwargs.get("after", 0)}
+    found += marks.intersection(TIERS)
+    if "nightly" in found and is_in_table(item):
+        found = ["extended"]
+    if "long" in marks:
+        found.append("nightly")
     if any(name.startswith(_EXTENDED_FIXTURES) for name in item.fixturenames):
         found.append("extended")
     # CI runs programs and nodes of the newest release (see `release_id`), but the data of all.
@@ -171,6 +175,8 @@ def may_have(path, tier):
     """Whether a file must be imported to find all tests of a tier, or of "compiled"."""
     if tier == "compiled":
         return has_file(COMPILED, path)
+    if tier == "extended" and patterns_in(path):
+        return True
     return TIERS.index(tier_of_file(path)) <= TIERS.index(tier)
 
 
