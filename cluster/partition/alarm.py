@@ -1,4 +1,4 @@
-"""Runs a timer on time that is due before the next tick, such as that of a short sleep.
+"""Wakes a leader for state machine timers that are due before the next tick, such as a short sleep.
 
 A throttle counts from one take to the next, so every delay lowers its rate. A blocked take is
 therefore proposed in the same entry as the timer that serves it.
@@ -21,7 +21,8 @@ CallLater: TypeAlias = "Callable[[float, Callable[[], None]], object]"
 
 
 class WakeupTimer:
-    """Watches one partition from its creation on."""
+    """Sets event loop timers for one partition, so that its leader proposes an entry as soon as a
+    state machine timer is due."""
 
     def __init__(
         self, partition: Partition, turns: WalSyncAndSendLoop, call_later: CallLater

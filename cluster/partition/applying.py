@@ -1,4 +1,4 @@
-"""Applies committed entries to a replica, and stores the changes on disk from time to time."""
+"""Applies committed entries to a replica, and flushes the changes to its store."""
 
 import logging
 from typing import TYPE_CHECKING, Final
@@ -23,16 +23,18 @@ logger = logging.getLogger("flo.partition")
 _APPLY_S: Final = 0.02
 """Time limit for applying in one turn: heartbeats and other partitions wait meanwhile."""
 _FIRST_SLICES: Final = 3
-"""Longer than that, so that ordinary entries do not rest."""
+"""The length of the first time slice, in units of `FIRST_SLICE_S`. It exceeds `_APPLY_S`, so that
+ordinary entries do not yield."""
 LARGE_ENTRY_BYTES = 16 << 20
-"""A node applies and stores one entry at a time whose `MemoryMeter` is above this."""
+"""An entry whose `MemoryMeter` exceeds this size is large. A node applies and flushes only one
+large entry at a time."""
 BUFFERED_BYTES_MAX = 40 << 20
-"""After a store of more changes, LMDB's buffers are freed."""
+"""LMDB's page buffers are freed after a flush larger than this."""
 FLUSH_SLICE_S = 0.0015
-"""Time for the rows of one slice of a store; their commit takes about as long."""
+"""Time limit for writing the rows of one flush slice; their commit takes about as long again."""
 _CHECKPOINT_WAIT_S: Final = 3.0
 _AGAIN_S: Final = 0.5
-"""Delay before storing is tried again after the disk was full."""
+"""Delay before retrying a flush that found the disk full."""
 _MERGE_AGAIN_S: Final = 0.01
 _MAP_FULL: Final = (
     b"the partition has outgrown its memory map on the leader: restart that node, see `flo doctor`"
@@ -43,15 +45,16 @@ class EntryApplier:
     """Applies the entries of one partition. While the disk is full, it applies nothing and loses
     nothing.
 
-    A long entry, and the store of its changes, run in slices. While they rest, the state is half
-    changed: nothing may read it.
+    A long entry, and the flush of its changes, run in slices. While they are suspended, the state
+    is half changed: nothing may read it.
     """
 
     disk_full = False
-    """True while the state cannot be stored; committed entries then wait to be applied."""
+    """True while a flush lacks space; committed entries then wait to be applied."""
     map_full = False
-    """Whether the cause is the state's memory map, and not the disk."""
+    """Whether the flush lacks space in LMDB's memory map, not on the disk. Implies `disk_full`."""
     _again_at = 0.0
+    """While `disk_full`, nothing is applied or flushed before this time."""
     _retried_at = 0.0
 
     def __init__(
@@ -65,12 +68,17 @@ class EntryApplier:
         limits: "Limits",
         large_entries: list[object] | None = None,
     ) -> None:
-        """`large_entries` is that of the node's `MemoryBudget`."""
+        """`large_entries` is the node's queue of appliers with a large entry, from its
+        `MemoryBudget`."""
         self._large_entries = [] if large_entries is None else large_entries
         self.pace = FlushPace()
-        """Replaced by that of the node."""
+        """Back-pressure from flushing on applying. The node replaces it with its shared
+        instance."""
         self._is_large = False
+        """True exactly while this applier is in `_large_entries`, of which only the first may
+        run."""
         self._has_buffers = False
+        """Whether LMDB's page buffers of a large flush still have to be freed."""
         self._partition_id = partition_id
         self._group = group
         self._log = log
@@ -80,11 +88,12 @@ class EntryApplier:
         self._slices = TimeSlicer(clock, _FIRST_SLICES)
         replica.yield_points.maybe_yield = self._maybe_yield
         self._entries: list[RaftLogEntry] = []
+        """The committed entries being applied. Empty while the sliced work is only a flush."""
         self._results: list[list[Result]] = []
         self._until = 0.0
         self._has_time = lambda: not self._slices.was_suspended and clock.monotonic() < self._until
         self._replay_end = log.last_index if log.last_index > replica.applied_index else 0
-        """The last entry that the log had at the start; 0 once that index is applied."""
+        """The log's last index at startup, where replay ends; 0 once that index is applied."""
         replica.progress.note_replay(is_on=self._replay_end > 0)
         log.note_applied(replica.applied_index)
 
@@ -94,22 +103,22 @@ class EntryApplier:
 
     @property
     def refusal(self) -> "Result":
-        """For calls that cannot run while the state cannot be stored."""
+        """The error result for requests that cannot run while a flush lacks space."""
         return (Reason.WRITES_STOPPED, _MAP_FULL) if self.map_full else (Reason.WRITES_STOPPED,)
 
     @property
     def is_in_entry(self) -> bool:
-        """Whether the suspended work is an entry, and not a long store."""
+        """Whether the suspended work is an entry, and not a long flush."""
         return self._slices.is_suspended and bool(self._entries)
 
     @property
     def has_long_work(self) -> bool:
-        """Whether `run` has to continue with it in the next turn."""
+        """Whether suspended work or a long flush needs `run` in the next turn."""
         return self._slices.is_suspended or (self._replica.has_long_flush and not self._must_wait)
 
     @property
     def awaits_flush(self) -> bool:
-        """Whether to apply nothing in this turn, so that a store of any partition catches up."""
+        """Whether applying must skip this turn, so that the node's late flush can catch up."""
         return self.pace.is_late and self._replica.unflushed_bytes > WHOLE_FLUSH_BYTES
 
     def run(self) -> "list[tuple[RaftLogEntry, list[Result]]]":
@@ -141,7 +150,8 @@ class EntryApplier:
         return [(entries[place], each) for place, each in enumerate(results)]
 
     def drop(self) -> None:
-        """Ends suspended work. The replica is unusable then, and its log has the entries."""
+        """Aborts a suspended entry or flush. That leaves the replica unusable; its log still has
+        the entries."""
         self._slices.drop()
         self._end_large()
 
@@ -177,7 +187,7 @@ class EntryApplier:
         if self.disk_full or not entries:
             nbytes = replica.unflushed_bytes
             if nbytes > BUFFERED_BYTES_MAX:
-                self._has_buffers = True  # Also if the store raises.
+                self._has_buffers = True  # Also if the flush raises.
             self._retried_at = self._clock.monotonic()
             replica.flush()
             if nbytes > BUFFERED_BYTES_MAX:
@@ -190,14 +200,15 @@ class EntryApplier:
             self.pace.grown_bytes += max(0, replica.unflushed_bytes - nbytes)
 
     def _await_checkpoint(self) -> None:
-        """Buffers can be freed only at a checkpoint, and the next large entry needs the memory."""
+        """Yields until a checkpoint covers the flush, or a timeout. LMDB's buffers can be freed
+        only then, and the next large entry needs the memory."""
         until = self._clock.monotonic() + _CHECKPOINT_WAIT_S
         while self._replica.awaits_checkpoint and self._clock.monotonic() < until:
             self._slices.pause()
 
     def flush(self, *, may_end: bool = True) -> None:
-        """Stores applied changes, or a slice of them if they are many; unless the disk was full a
-        moment ago, or that is for `run`. `may_end` is for `Replica.flush_slice`."""
+        """Flushes the applied changes, or one slice if they are many. Does nothing shortly after a
+        full disk, or while `run` has long work. `may_end` is passed to `Replica.flush_slice`."""
         if self._must_wait or self.has_long_work:
             return
         if self._has_buffers:

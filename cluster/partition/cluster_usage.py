@@ -1,4 +1,4 @@
-"""What a node knows of the limited namespaces and queues in all partitions."""
+"""A node's view of the cluster-wide usage of namespaces and queues that have quotas."""
 
 from __future__ import annotations
 
@@ -20,16 +20,20 @@ if TYPE_CHECKING:
     from cluster.state.commands import Result
 
 _TOLERANCE: Final = 100
-"""Together, the leaders may leave this fraction of a limit uncounted."""
+"""Together, the leaders may leave 1/`_TOLERANCE` of a quota uncounted."""
 _CEILING_EXTRA_BYTES: Final = 1 << 20
 
 
 class ClusterUsage:
+    """Sums the usage that partitions report, and refuses commands that exceed a quota."""
+
     def __init__(self, partition_count: int) -> None:
         self.full_queues: dict[int, dict[bytes, tuple[int, ...]]] = {}
-        """By partition and full key: messages, bytes, and their limits."""
+        """The full queues, by partition and key: their messages, their bytes, and the limits of
+        both."""
         self.needing_recount: set[int] = set()
-        """Partitions that have accepted so much that they should count it now."""
+        """Partitions that have admitted so much new data that their usage should be recounted
+        now."""
         self._partition_count = partition_count
         self._shares: dict[int, dict[bytes, int]] = {}
         self._sums: dict[bytes, tuple[int, int]] = {}
@@ -55,15 +59,17 @@ class ClusterUsage:
                 self._full_at.pop(namespace, None)
 
     def is_over_ceiling(self, namespace: bytes) -> bool:
-        """Whether a full namespace has doubled since: a Redis producer may look like a consumer.
-        The limit itself is no measure, as it may have been set far below a backlog."""
+        """Whether a namespace has doubled in size since it became full. This stops Redis producers
+        that look like consumers. The quota is no baseline, as it may have been set far below a
+        backlog."""
         used, count = self._sums.get(namespace, (0, 0))
         if count < self._partition_count:
             return False
         return used > 2 * self._full_at.setdefault(namespace, used) + _CEILING_EXTRA_BYTES
 
     def is_full(self, quotas: Quotas, namespace: bytes) -> bool:
-        """Until all partitions have reported, as after a restart, the stored verdict holds."""
+        """Whether a namespace has reached its quota. Until all partitions have reported, as after a
+        restart, a namespace that is stored as full stays full."""
         limit = quotas.namespaces.get(namespace)
         if limit is None:
             return False
@@ -73,7 +79,8 @@ class ClusterUsage:
     def admit(
         self, partition: int, quotas: Quotas, command: Sequence[Any], size: int
     ) -> Result | None:
-        """The refusal if a command may add no data."""
+        """Checks a command against the quotas; returns a refusal if it may add no data, else
+        None."""
         if quotas.namespaces:
             for namespace in grown_namespaces(command):
                 refusal = self._admit(partition, quotas, namespace, size)

@@ -1,4 +1,4 @@
-"""Expands results that the state machine keeps in a short form into full answers."""
+"""Expands results that the state machine keeps in a short form into full responses."""
 
 from __future__ import annotations
 
@@ -17,7 +17,8 @@ if TYPE_CHECKING:
 EXPANSIONS: dict[object, Expansion] = {
     code: each.expand for code, each in COMMANDS.items() if each.expand is not None
 }
-"""By command code. Only successful results are expanded.
+"""The functions that turn a stored short result into its response, by command code. Only successful
+results are expanded.
 
 The result stored for a sequence number may belong to another command; an expansion returns such a
 result unchanged.

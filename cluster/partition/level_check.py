@@ -1,7 +1,7 @@
 """Refuses a command that the partition's level does not allow.
 
-Clients do not try again after that. So the leader first makes a read, which shows that it has not
-been replaced by one that raised the level.
+Clients do not retry this refusal. So the leader first makes a linearizable read, which shows that
+it has not been replaced by a leader that raised the level.
 """
 
 from __future__ import annotations
@@ -20,7 +20,8 @@ if TYPE_CHECKING:
 
 
 class FeatureLevelCheckWaiter(Waiter):
-    """`refusal` tells why the command is refused by now, if it is."""
+    """Confirms leadership with a read, then refuses a command that needs a higher level. `refusal`
+    repeats the level check, and returns None if the command is allowed by now."""
 
     def __init__(self, refusal: Callable[[], Result | None], waiter: Waiter) -> None:
         self._refusal = refusal

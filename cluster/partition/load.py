@@ -1,4 +1,5 @@
-"""How long the commands of a partition wait, and what it refuses for lack of room."""
+"""Load statistics of a partition: how long commands wait, and which requests are refused as
+overload."""
 
 from typing import TYPE_CHECKING, Final
 
@@ -19,19 +20,21 @@ _NAME_BYTES: Final = 64
 
 
 class PartitionLoadStats:
-    """Counts since the start of a replica."""
+    """Counters of answered commands and refused requests since the replica started."""
 
     __slots__ = ("_names", "answered", "refused", "waited_s")
 
     def __init__(self) -> None:
         self.answered = 0
+        """The number of commands that this replica proposed and applied as leader."""
         self.waited_s = 0.0
-        """Commands that this leader proposed and applied, and the sum of the times in between."""
+        """The total time from proposing to applying, over all `answered` commands."""
         self.refused = 0
         self._names: dict[bytes, int] = {}
 
     def refuse(self, waiter: "Waiter", code: object, args: "Sequence[object]") -> None:
-        """Tells a waiter that too much is queued."""
+        """Refuses a request with SHARD_BUSY, counts it, and samples its key, queue or stream
+        name."""
         self.refused += 1
         if self.refused % _STRIDE == 0 and code in _NAMED and len(args) > ARG_NAME_AT:
             namespace, name = args[ARG_NAMESPACE_AT], args[ARG_NAME_AT]
@@ -40,7 +43,7 @@ class PartitionLoadStats:
         waiter.on_result((Reason.SHARD_BUSY,))
 
     def take_busiest(self, most: int) -> list[bytes]:
-        """The names that stand out among those refused since the last call."""
+        """The keys, queues and streams that were refused most often since the last call."""
         names, self._names = self._names, {}
         least = max(2, sum(names.values()) // 10)
         ranked = sorted((-count, name) for name, count in names.items() if count >= least)

@@ -1,6 +1,6 @@
-"""Reads that take longer than a slice. Each runs again, in slices, on a copy of the state, so
-entries are applied and stored meanwhile. One that outgrows the memory budget is dropped, and begins
-again when there is capacity: no half-built reply waits for another."""
+"""Reads that take longer than a time slice. Each runs again, in slices, on a copy of the state, so
+entries are applied and flushed meanwhile. A read that outgrows the memory budget is dropped, and
+begins again when there is capacity: no half-built reply waits for another."""
 
 from __future__ import annotations
 
@@ -28,19 +28,21 @@ if TYPE_CHECKING:
     from cluster.util.memory_budget import MemoryBudget
 
 _RUNNING_MAX: Final = 4
-"""Of a partition. Each has a reply in progress, and keeps the store from reusing pages."""
+"""Maximum number of running long reads per partition. Each holds a partial reply, and keeps the
+store from reusing pages."""
 MEMORY_WAIT_S = 10.0
-"""A read that has found no memory for so long is refused."""
+"""A read that has waited this long for memory is refused."""
 _RETRIES_MAX: Final = 16
-"""Waiting reads that one turn looks at, besides the oldest."""
+"""How many reads that wait for memory are retried per turn, besides the oldest."""
 
 
 class ReadTooLongError(Exception):
-    """Ends the first attempt of a read."""
+    """Aborts a read that has exceeded its first time slice, so that it restarts as a long read."""
 
 
 class FirstReadAttempt:
-    """Set `until` to None before each read that counts its steps in `yield_points`."""
+    """The time limit of a read's first attempt: `yield_points` raises `ReadTooLongError` after one
+    slice. Set `until` to None before each read."""
 
     __slots__ = ("_clock", "until", "yield_points")
 
@@ -75,24 +77,27 @@ class LongRead:
         self.args = args
         self.waiter = waiter
         self.by_stamp = by_stamp
-        """Whether expiry is judged by the applied time."""
+        """Whether expiry is judged by the last applied entry's timestamp, instead of the clock."""
         self.result: Result | None = None
-        """None if the read needs an entry with the current time."""
+        """The result of the finished read; None if it must wait for a log entry with the current
+        time."""
         self.meter = MemoryMeter()
         self.wanted = 0
+        """The bytes of memory to claim before running, estimated from an earlier attempt."""
         self.reply_bytes = 0
-        """What an earlier attempt has shown that it needs, to run and for its reply."""
+        """The size of the reply in an earlier attempt; 0 if unknown."""
         self.waits_until = 0.0
 
 
 def is_shared(code: int, args: Sequence[object]) -> bool:
-    """Whether a read has the commands of several clients. If it is large, it gets `NOT_YET`, and
-    they come again one by one: the small ones must not wait with it."""
+    """Whether a Redis read batches the commands of several clients. A large batch gets `NOT_YET`,
+    and its commands are retried singly, so that small reads do not wait for a large one."""
     return code == REDIS_READ and is_joined(cast(bytes, args[ARG_COMMANDS_AT]))
 
 
 class LongReadScheduler:
-    """`run` runs a read, and sets its result."""
+    """Runs a partition's long reads in time slices, round-robin, within the memory budget. The
+    callback `run` executes a read and sets its result."""
 
     def __init__(
         self, clock: Clock, run: Callable[[LongRead, YieldPoints], None], memory: MemoryBudget
@@ -103,13 +108,15 @@ class LongReadScheduler:
         self._queued: deque[LongRead] = deque()
         self._running: deque[tuple[LongRead, TimeSlicer]] = deque()
         self._waiting: list[LongRead] = []
-        """For memory. They ask again with every turn, and each tick brings one."""
+        """The reads that wait for memory, sorted by deadline. They are retried in every turn, and
+        each tick causes a turn."""
         self._retry_at = 0
         self.count = 0
+        """The number of reads in `_queued`, `_running` and `_waiting` together."""
 
     @property
     def can_advance(self) -> bool:
-        """Whether another turn would help at once."""
+        """Whether a long read can run or time out now, so that another turn is needed."""
         return self.count > len(self._waiting) or self._has_overdue()
 
     def add(self, read: LongRead) -> None:
@@ -120,7 +127,7 @@ class LongReadScheduler:
         self.count += 1
 
     def advance(self, *, may_begin: bool) -> LongRead | None:
-        """Runs a slice of one of them; returns that one if it has ended."""
+        """Runs one slice of one long read; returns the read if it has ended."""
         running = self._running
         begun = self._take_next() if may_begin and len(running) < _RUNNING_MAX else None
         if begun is not None:
@@ -158,7 +165,7 @@ class LongReadScheduler:
         return False
 
     def take_all(self) -> list[LongRead]:
-        """Ends them without a result."""
+        """Cancels all long reads, and returns them without results."""
         reads = [read for read, _ in self._running] + list(self._queued) + self._waiting
         self._queued.clear()
         self._waiting = []

@@ -1,7 +1,8 @@
-"""Delivers the posts of the partitions that this node leads, as a client would.
+"""Delivers the outbox messages (posts) of the partitions that this node leads to their target
+partitions, as a client would.
 
-A row goes only when its target has said that it has the post, and a target skips what it has. So
-the outbox relay needs no state that lasts: that of a new leader begins with the first row.
+An outbox row is deleted only after its target has acknowledged it, and a target skips duplicates.
+So the relay needs no durable state: a new leader begins with the first row.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ if TYPE_CHECKING:
     from cluster.util.clock import Clock
 
 _AGAIN_S: Final = 0.1
-"""The pause after a refusal, and between two removals of delivered rows."""
+"""Interval for retrying refused deliveries, and for deleting delivered outbox rows."""
 
 
 class CommandDispatcher(Protocol):
@@ -39,13 +40,14 @@ class CommandDispatcher(Protocol):
 
 
 class _RelayRoute:
-    """The way from one partition to another; one delivery is in progress at a time."""
+    """The progress of outbox delivery from one partition to another; one delivery is in progress at
+    a time."""
 
     def __init__(self, source: int, target: int) -> None:
         self.source = source
         self.target = target
         self.arrived = 0
-        """The number of the last post that the target is known to have."""
+        """The number of the last outbox message that the target has acknowledged."""
         self.removed = 0
         self.is_delivering = False
         self.is_removing = False
@@ -60,20 +62,21 @@ class OutboxRelay:
         clock: Clock,
         bytes_max: int,
     ) -> None:
-        """`bytes_max`: what a log entry holds."""
+        """`bytes_max` limits the size of a delivery, which must fit in one log entry."""
         self._bytes_max = bytes_max
         self._partitions = partitions
         self._writer = writer
         self._clock = clock
         self._routes: dict[int, dict[int, _RelayRoute]] = {}
-        """By source and target, for the partitions that may have rows."""
+        """Delivery progress by source and target, for the partitions that may have outbox rows."""
         self._round_at = 0.0
 
     def deliver_from(self, source: int) -> None:
-        """Delivers what is new. Call it when a partition has a new row or a new leader."""
+        """Delivers the pending outbox rows of partition `source`. Call it after a new row or a
+        change of leader."""
         partition = self._partitions.get(source)
         if partition is not None and partition.is_changing:
-            self._routes.setdefault(source, {})  # So `tick` looks again.
+            self._routes.setdefault(source, {})  # So `tick` checks again.
             return
         targets = None
         if partition is not None and partition.group.is_leader:
@@ -88,7 +91,7 @@ class OutboxRelay:
             self._deliver(routes[target])
 
     def tick(self) -> None:
-        """Repeats refused deliveries, and removes the rows of those that have arrived."""
+        """Retries refused deliveries, and deletes acknowledged outbox rows."""
         if not self._routes or self._clock.monotonic() < self._round_at:
             return
         self._round_at = self._clock.monotonic() + _AGAIN_S

@@ -1,8 +1,8 @@
 """One replica of a partition: its Raft group, its state, and the requests waiting for them.
 
 All commands that arrive in one turn become one log entry, unless they wait for a round of scripts.
-Each waiter gets exactly one of: a result, `not_leader` (nothing was appended), or `unknown` (the
-command may or may not be applied).
+Each waiter gets exactly one of: `on_result`, `on_not_leader` (nothing was appended), or
+`on_unknown` (the command may or may not be applied).
 """
 
 import logging
@@ -64,39 +64,52 @@ _FOLLOWER_BACKLOG_MAX: Final = 128
 """Committed entries that a follower may leave unapplied between two ticks."""
 _HOUSEKEEPING_MS: Final = 1000
 _AWAKE_MS: Final = 1200
-"""A leader stays awake for so long before an event is due; asleep, it has a tick each second."""
+"""A leader gets every tick from this long before a key's expiry event is due. Asleep, it gets only
+one tick per second."""
 _T = TypeVar("_T")
 
 
 class Partition:
-    """Takes commands and reads, and tells their waiters the outcome."""
+    """One replica of a partition: accepts commands and reads, drives its Raft group, and reports
+    each outcome to the request's waiter."""
 
     takes_part = True
-    """False while this node may hold other data than its peers know: the replica then exchanges no
-    messages, and its state is not read."""
+    """Whether the replica participates in its Raft group. False while this node's data may differ
+    from what its peers remember: the replica then exchanges no messages, and its state is not
+    read."""
     is_stopped = False
     """True unless `status` is RUNNING or DEGRADED; an attribute, since every request reads it."""
     damage = ""
-    """What is damaged in the state. Empty while the replica is RUNNING, and never if DEGRADED."""
+    """A description of the state's damage. Empty while the replica is RUNNING, and never if
+    DEGRADED."""
     log_full = False
+    """Whether the write-ahead log has no space. Set by `LogSizeGuard`."""
     log_too_long = False
-    """Set by `LogSizeGuard`: the write-ahead log has no space, or exceeds its limit."""
+    """Whether the write-ahead log is so far above its limit that commands are refused. Set by
+    `LogSizeGuard`."""
     is_held = False
-    """Set for a moment by a cut (`cluster/backup/write_barriers.py`): commands stay queued."""
+    """True while a backup's write barrier (`cluster/backup/write_barriers.py`) pauses proposals;
+    commands stay queued."""
     is_asleep = False
-    """True while only a message, a call or news of the node heartbeats can give this replica
-    work."""
+    """Whether the replica skips most ticks, because only a message, a request or a change in the
+    node heartbeats can give it work."""
     commands_applied = 0
     """Commands applied since the node started, for the status document."""
     _status = ReplicaStatus.RUNNING
+    """The replica's status. Only `transition` changes it, and never back to RUNNING."""
     _stop_cause = NO_CAUSE
     _apply_due = True
+    """Whether a follower applies committed entries in its next turn. Every tick sets it."""
     _is_flush_pending = False
+    """Whether a requested flush is postponed or unfinished; each turn then continues it."""
     _before_ms = 0
-    """The applied time before the entries that are being applied."""
+    """The state's timestamp before the entries that are being applied."""
     _before_revision = 0
     _led_term = 0
+    """`group.leads_term` as of the last leadership check; 0 if not the leader. Unanswered commands,
+    blocked calls and open transactions end when it changes."""
     _leader_seen: "NodeId" = 0
+    """The leader that was last reported to `on_leader`; 0 for none."""
 
     def __init__(
         self,
@@ -135,9 +148,10 @@ class Partition:
         self.on_leader: Callable[[int, NodeId], None] = partition_defaults.ignore_leader_change
         """Called with (partition, leader) when this replica learns of a leader, or of none (0)."""
         self.refuse_new = partition_defaults.refuse_nothing
-        """Called with (partition, command); returns a refusal if the level forbids it so far."""
+        """Called with (partition, command); returns a refusal if the partition's feature level does
+        not allow the command yet."""
         self.on_events: Callable[[list[Batch], int], None] = partition_defaults.drop_events
-        """Called with the keyspace events of applied entries, and the number of dropped ones."""
+        """Called with the keyspace events of applied entries, and the number of dropped events."""
         self._clock = clock
         self._limits = limits
         self.stamps = LeaderTimestamps(clock)
@@ -212,7 +226,8 @@ class Partition:
             self._reads.add(code, args, waiter)
 
     def abandon(self, waiter: Waiter) -> bool:
-        """Refuses a command that is not proposed yet, or a long read; false for anything else."""
+        """Cancels the request of a client that has left, if it is an unproposed command or a long
+        read. Returns whether it was cancelled."""
         found = self._commands.remove(waiter) or self._rounds.withdraw(waiter)
         if found is None and not self._reads.cancel_long(waiter):
             return False
@@ -250,13 +265,13 @@ class Partition:
             self.load.refuse(waiter, code, args)
 
     def read_applied(self, read: "Callable[[ReadTransaction], _T]") -> _T | None:
-        """What `read` finds in the applied state; None if this replica must not be read, also
-        while it `is_changing`."""
+        """Calls `read` on the applied state. Returns None if the replica must not be read, as while
+        it `is_changing`."""
         return None if self.is_changing else self.read_flushed(read)
 
     def read_flushed(self, read: "Callable[[ReadTransaction], _T]") -> _T | None:
-        """As `read_applied`, but meanwhile it reads the stored state, which is a few seconds
-        older."""
+        """Calls `read` on the applied state or, while that `is_changing`, on the flushed state,
+        which is a few seconds older. Returns None if the replica must not be read."""
         if not self.serves:
             return None
         try:
@@ -274,8 +289,7 @@ class Partition:
             return None
 
     def digest(self) -> str | None:
-        """That of the applied state; None if this replica has stopped, as for a snapshot, or
-        `is_changing`."""
+        """The digest of the applied state; None if the replica is stopped or `is_changing`."""
         try:
             return None if self.is_stopped or self.is_changing else self.replica.digest()
         except Exception as error:
@@ -362,7 +376,8 @@ class Partition:
                 self._fail(error)
 
     def apply_and_answer(self) -> bool:
-        """Applies committed entries and answers; true when there is more to do at once."""
+        """Applies committed entries and answers their commands and due reads; true when there is
+        more to do at once."""
         if self.is_stopped:
             return False
         try:
@@ -391,16 +406,19 @@ class Partition:
 
     @property
     def is_changing(self) -> bool:
-        """True during a long entry, and the store of its changes."""
+        """Whether a long entry or its flush is suspended, so that the applied state must not be
+        read."""
         return self.applying.is_suspended
 
     @property
     def leads_long_work(self) -> bool:
-        """Whether calls wait for work that continues here in slices."""
+        """Whether this replica is the leader, and has time-sliced work in progress that delays
+        requests."""
         return not self.is_asleep and self.group.is_leader and self._has_long_work
 
     def long_work_cause(self) -> tuple[Waiter, int] | None:
-        """The request for which writes wait, and the position of its running Redis command."""
+        """The waiter of the long request that is delaying writes, and the position of its running
+        Redis command; None if there is no such request."""
         if self._rounds.is_suspended:
             return self._rounds.cause()
         if not self.applying.is_in_entry:
@@ -421,12 +439,13 @@ class Partition:
 
     @property
     def serves(self) -> bool:
-        """Whether its state may be read, and it learns who leads: a new copy has to catch up."""
+        """Whether the replica's state may be read, and it learns who leads. A newly added replica
+        has to catch up first."""
         return self.takes_part and not self.is_stopped and self.group.is_named
 
     @property
     def disk_full(self) -> bool:
-        """True while the state cannot be stored; committed entries then wait to be applied."""
+        """True while a flush lacks space; committed entries then wait to be applied."""
         return self.applying.disk_full
 
     @property
@@ -452,12 +471,13 @@ class Partition:
 
     @property
     def has_scripts(self) -> bool:
-        """Whether proposing would begin with a slice of a round."""
+        """Whether the next proposal would first run Redis scripts."""
         return bool(self._commands.scripted) and self._needs_entry()
 
     @property
     def repeats_scripts(self) -> bool:
-        """Whether scripts run again because an entry has come between them and their effects."""
+        """Whether Redis scripts are being rerun because another entry was appended before their
+        effects."""
         return self._rounds.is_repeating
 
     def _needs_entry(self) -> bool:
@@ -522,8 +542,8 @@ class Partition:
         return self._apply_due or applying.has_long_work
 
     def _has_backlog(self) -> bool:
-        """One entry runs a limited number of timers, and removes a limited number of expired keys.
-        True if it has left some that calls may wait for: the next entry follows at once."""
+        """Whether due timers or expired keys remain that calls may wait for. One entry handles a
+        limited number of them, so the next entry must follow at once."""
         replica = self.replica
         if replica.timers_due_ms <= replica.stamp_ms:
             return True
@@ -539,14 +559,14 @@ class Partition:
 
     @property
     def can_flush(self) -> bool:
-        """Whether nothing keeps it from storing a slice now."""
+        """Whether the replica can flush a slice of its applied changes now."""
         is_busy = self._rounds.is_suspended or self.applying.has_long_work
         return not (is_busy or self.is_stopped or self.disk_full or self.replica.is_unflushable)
 
     def flush(self) -> None:
-        """Stores applied changes on disk, if that is possible now; else after the long work. Many
-        take a slice in each of the next turns. If a store is in progress, only that is finished:
-        `flushed_index` tells what is stored."""
+        """Flushes the applied changes to the store, now or after suspended work. A large flush
+        takes one slice per turn. If a flush is in progress, only that one is finished: check
+        `flushed_index` for the result."""
         self._is_flush_pending = not self.is_stopped and (
             self._rounds.is_suspended or self.is_changing
         )
@@ -558,7 +578,8 @@ class Partition:
         self.is_asleep = self.is_asleep and not self._is_flush_pending
 
     def flush_slice(self) -> None:
-        """As `flush`, if it `can_flush`, but the caller continues."""
+        """Flushes one slice of the applied changes; the caller schedules the next. Requires
+        `can_flush`."""
         self._flush()
         self._is_flush_pending = self._is_flush_pending and self.replica.sliced is not None
 
@@ -569,9 +590,9 @@ class Partition:
             self._fail_or_raise(error)
 
     def schedule_time_entry(self, *, is_urgent: bool = False) -> bool:
-        """Has an empty entry carry the time if something is due: at once if calls are blocked
-        or an event is due, else after `_HOUSEKEEPING_MS`, as any command does it too. True if
-        something is due."""
+        """Schedules an empty entry that advances the state's time, if a timer or expiry is due: at
+        once if calls are blocked or an event is due, else after `_HOUSEKEEPING_MS`, since any
+        command advances the time too. Returns whether anything is due."""
         self._proposing.time_due = False
         if self.is_stopped or not self.group.accepts_proposals or not self.group.is_ready:
             return False
@@ -586,7 +607,8 @@ class Partition:
     # --- leadership ---
 
     def _notice_leadership(self) -> None:
-        """Tells every waiter when this replica's leadership ended or began anew."""
+        """Detects a change of leadership, ends the requests of the former term, and calls
+        `on_leader`."""
         if self.group.leads_term != self._led_term:
             self._reads.refuse_lost()
             self._led_term = self.group.leads_term
@@ -658,11 +680,12 @@ class Partition:
         self._give_up_all()
 
     def stop_damaged(self, damage: str) -> None:
-        """Stops this replica for damage that was found outside of it."""
+        """Stops this replica for damage that another component has found in its state."""
         self._report_fault(damage_cause(damage), damage)
 
     def stop(self) -> None:
-        """Ends what holds files or transactions of the store, since the node stops."""
+        """Ends snapshot transfers and long work at shutdown, since they hold files or store
+        transactions."""
         self.transfer.close()
         if self._has_long_work:
             self.transition(ReplicaStatus.CLOSED, StopCause("the node is stopping"))
@@ -673,8 +696,8 @@ class Partition:
         self._report_fault(cause, str(error) if isinstance(error, CorruptState) else "")
 
     def _report_fault(self, cause: StopCause, damage: str) -> None:
-        """Stops the replica for a fault. One that is stopped already keeps its status, so that its
-        repair continues; only damage overrides FAILED, since damage can be repaired."""
+        """Stops the replica for a fault. A replica that is stopped already keeps its status, so
+        that its repair continues; only damage overrides FAILED, since damage can be repaired."""
         self.damage = damage or self.damage
         is_damage = cause.error_type is CorruptState
         if not self.is_stopped or (is_damage and self._status is ReplicaStatus.FAILED):

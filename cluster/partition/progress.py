@@ -1,6 +1,6 @@
 """Counts the rows that a replica reads from its store or writes to it.
 
-In a state larger than memory, each row may wait for the disk. One entry, query or store cannot be
+In a state larger than memory, each row may wait for the disk. One entry, query or flush cannot be
 split over turns, so the node sends its node heartbeats from within it; see `Ticker.keep_alive`.
 """
 
@@ -15,14 +15,14 @@ from cluster.state.store import ReadTransaction, Table, WriteTransaction
 from cluster.util.read_ahead import ReadAhead
 
 _ROW_BYTES: Final = 4096
-"""A row costs a page, besides its value."""
+"""The bytes counted for each row in addition to its value: one page."""
 _STEP_ROWS: Final = 16
 _STEP_BYTES: Final = _STEP_ROWS * _ROW_BYTES
 _value_of: Final = itemgetter(1)
 
 
 class RowCounter:
-    """Tells `read_ahead` and calls `on_step` after every few pages."""
+    """Counts accessed rows; after every few pages it updates `read_ahead` and calls `on_step`."""
 
     __slots__ = ("_left", "_read_ahead", "_rows", "on_step")
 
@@ -56,7 +56,7 @@ class RowCounter:
             self._read_ahead.note_replay(is_on=is_on)
 
     def sequential(self) -> AbstractContextManager[None]:
-        """Surrounds a read of all rows."""
+        """A context manager for a scan of all rows, which informs the read-ahead."""
         return nullcontext() if self._read_ahead is None else self._read_ahead.sequential()
 
     def counted(self, rows: Iterable[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, bytes]]:

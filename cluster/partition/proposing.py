@@ -1,4 +1,4 @@
-"""Makes log entries of a leader's queued commands."""
+"""Turns a leader's queued commands into log entries."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 logger = logging.getLogger("flo.partition")
 
 WHOLE_BYTES_MAX = LARGE_BYTES
-"""A longer payload is staged."""
+"""The largest payload that is proposed as one entry; a larger one is staged in parts."""
 
 _DEFERRALS = (
     (
@@ -62,7 +62,7 @@ class Proposer:
 
     @property
     def is_needed(self) -> bool:
-        """Whether `run` has something to do now."""
+        """Whether the leader has an entry to propose, or scripts to run, now."""
         staging = self._commands.staging
         if staging is not None:
             return staging.has_capacity
@@ -107,13 +107,15 @@ class Proposer:
                 return
 
     def _overtake(self) -> None:
-        """Proposes one entry of small commands for each advance of a large one."""
+        """Proposes one entry of small commands between the parts of a large staged command."""
         batch = self._commands.next_small_batch()
         if batch.commands or self._reads.need_entry or self.time_due:
             self._propose(batch, self._stamps.now_ms(), False)
 
     def _propose(self, batch: CommandBatch, stamp_ms: int, is_old: bool) -> bool:
-        """False if no further entry can be proposed now. A time that `is_old` serves no read."""
+        """Proposes a batch; false if no further entry can be proposed now. `is_old` means that
+        `stamp_ms` is from an earlier turn, so the entry does not serve reads that need the current
+        time."""
         commands, reads = self._commands, self._reads
         self.time_due = self.time_due and is_old
         try:
@@ -149,7 +151,8 @@ class Proposer:
         return True
 
     def _screen(self, batch: CommandBatch, stamp_ms: int) -> int | None:
-        """The `DEFER_` flags of the entry; None if there is none to propose."""
+        """Removes the commands that need a damaged row from the batch. Returns the entry's
+        `DEFER_*` flags, or None if no entry is to be proposed."""
         screening = DamagedRowFilter(self._replica, self._group.config.group_id, stamp_ms)
         if not screening.screen(batch):
             for waiter in self._reads.take_needing_entry():
@@ -171,8 +174,8 @@ class Proposer:
                 logger.error("partition %d: %s: run `flo doctor` for repair steps", number, effect)
 
     def _stage(self, staging: StagedBatch) -> bool:
-        """True once all of it is in the log. Unless it `may_be_overtaken`, other commands wait
-        meanwhile."""
+        """Proposes the next parts of a large batch; true once the whole batch is in the log. Unless
+        it `may_be_overtaken`, other commands wait meanwhile."""
         commands, batch = self._commands, staging.batch
         try:
             if self._applying.disk_full:

@@ -13,11 +13,12 @@ if TYPE_CHECKING:
 
 _COMMANDS_FIRST, _COMMANDS_LEAST = 4096, 256
 _BYTES_FIRST, _BYTES_LEAST = 4 << 20, 1 << 20
-"""Limits before anything was measured, and lower bounds for slow partitions."""
+"""The queue limits before the first measurement, and their lower bounds for slow partitions."""
 
 
 class AdaptiveQueueLimit:
-    """Current limits of one partition. They never exceed `commands_max` and `bytes_max`."""
+    """Limits on the number and bytes of a partition's waiting requests, adapted to its throughput.
+    They never exceed `commands_max` and `bytes_max`."""
 
     __slots__ = ("_bytes", "_bytes_max", "_commands", "_commands_max", "_wait_s")
 
@@ -30,7 +31,7 @@ class AdaptiveQueueLimit:
 
     @classmethod
     def of(cls, limits: "Limits") -> "AdaptiveQueueLimit":
-        """Creates it with the configured limits of a partition."""
+        """Creates a queue limit from the node's settings."""
         return cls(
             commands_max=limits.partition_commands_max,
             bytes_max=limits.partition_bytes_max,

@@ -1,8 +1,9 @@
-"""Linearizable reads of one replica, from arrival to answer.
+"""Linearizable reads of one replica, from arrival to response.
 
 A read requests a read index, waits until it is confirmed and applied, and is then answered from the
 state. If it finds a key that has expired by the clock but not by the applied time, it waits for an
-entry that carries the current time, and runs again. So does a long one; see `long_reads.py`.
+entry that carries the current time, and runs again. A read that exceeds its time slice also runs
+again; see `long_reads.py`.
 """
 
 import logging
@@ -61,14 +62,15 @@ DAMAGED_ROW: Final[Result] = (
 _OVERLAY_BUGS: Final = (*BUGS, AssertionError, CorruptState, RuntimeError, StoreFull)
 
 _READS_PER_TURN: Final = 512
+"""Maximum number of reads that a partition answers in one turn."""
 _BYTES_PER_TURN: Final = 4 << 20
 _ANSWER_S: Final = 0.02
-"""Limits of one turn: reads, bytes of responses, and time. Other partitions and the sockets come
-next."""
+"""Time limit for answering a partition's reads in one turn, so that other partitions and the
+sockets get to run."""
 
 
 class Waiter(Protocol):
-    """Receives the outcome of a command or read: exactly one of these is called."""
+    """Receives the outcome of a command or read: exactly one of its methods is called."""
 
     __slots__ = ()
 
@@ -107,7 +109,8 @@ class _PendingRead:
         self.args = args
         self.waiter = waiter
         self.call = call
-        """Set for a call of a transaction, which may run only in `term`."""
+        """The waiter, if this is a call within a transaction; such a call may run only in
+        `term`."""
         self.term = term
 
     @property
@@ -116,7 +119,7 @@ class _PendingRead:
 
 
 class _ConfirmedReads:
-    """Reads that may be answered once `applied_at` is applied."""
+    """Reads that may be answered once the log index `applied_at` is applied."""
 
     __slots__ = ("applied_at", "by_stamp", "reads", "requested_at", "waiting")
 
@@ -135,8 +138,8 @@ class _ConfirmedReads:
         the applied time, not by the clock."""
         self.requested_at = requested_at
         self.waiting = waiting
-        """Reads that were unanswered at `asked_at`; 0 for reads that `AdaptiveQueueLimit` does not
-        measure."""
+        """The number of unanswered reads at `requested_at`; 0 if `AdaptiveQueueLimit` does not
+        measure this batch."""
 
 
 class _UnconfirmedReads:
@@ -151,7 +154,7 @@ class _UnconfirmedReads:
 
 
 class PartitionReads:
-    """The reads of one partition. `waiting` counts those that have no response yet."""
+    """Queues the reads of one partition, confirms them with a read index, and answers them."""
 
     def __init__(
         self,
@@ -167,6 +170,8 @@ class PartitionReads:
     ) -> None:
         self._memory = memory
         self.waiting = 0
+        """The number of unanswered reads. Each is in exactly one of `_new`, `_unconfirmed`,
+        `_confirmed`, `_behind_clock` and `long`."""
         self._transactions = transactions
         self.served = 0
         """Reads answered since the node started, for the status document."""
@@ -177,12 +182,17 @@ class PartitionReads:
         self._clock = clock
         self._queue_limit = AdaptiveQueueLimit.of(limits)
         self._new: list[_PendingRead] = []
+        """Reads for which no read index has been requested yet."""
         self._unconfirmed: dict[int, _UnconfirmedReads] = {}
+        """Reads that wait for a quorum to confirm their read index, by request token."""
         self._confirmed: list[_ConfirmedReads] = []
+        """Reads with a confirmed read index, which wait until an entry is applied."""
         self._behind_clock: list[_PendingRead] = []
+        """Reads that need an entry with the current time, which has not been proposed yet."""
         self._first_try = FirstReadAttempt(clock)
         self.long = LongReadScheduler(clock, self._run_long, memory)
         self._token = 0
+        """The token of the latest read index request. It only increases."""
         self._calls: Counter[object] = Counter()
         """Number of waiting calls of each transaction."""
 
@@ -223,7 +233,7 @@ class PartitionReads:
 
     @property
     def need_entry(self) -> bool:
-        """Whether reads wait until an entry carries the current time."""
+        """Whether any read waits for the proposal of a log entry with the current time."""
         return bool(self._behind_clock)
 
     def wait_for_entry(self, index: int) -> None:
@@ -289,7 +299,8 @@ class PartitionReads:
         return bool(remainder) or len(self._new) > new
 
     def serve_long(self, *, may_begin: bool) -> None:
-        """Runs a slice of a long read. One that has begun does not need the applied state."""
+        """Runs one slice of a long read. A read that has begun has its own copy of the state, so it
+        continues even without `may_begin`."""
         read = self.long.advance(may_begin=may_begin)
         if read is None:
             return
@@ -338,8 +349,8 @@ class PartitionReads:
         self._refuse(lost)
 
     def read_applied(self, code: int, args: Sequence[object], txn: "ReadTransaction") -> Result:
-        """Reads the applied state of this replica, however old it is. Raises CorruptState. A long
-        read has the result `()`, and is for `add_long`."""
+        """Reads the applied state of this replica, however old it is. Raises CorruptState. Returns
+        `()` if the read takes too long; pass it to `add_long` then."""
         self._first_try.until = None
         try:
             return self.query(self._view(txn, self._replica.stamp_ms, None), code, args)
@@ -443,8 +454,8 @@ class PartitionReads:
         return []
 
     def _defers(self, read: _PendingRead, nbytes: int, by_stamp: bool) -> bool:
-        """False if a large result may be delivered. Only Redis clients wait for capacity: the
-        others retry after a refusal."""
+        """Postpones or refuses a read whose large result cannot be delivered now; false if it can.
+        Only Redis clients wait for memory: other clients retry after a refusal."""
         if is_shared(read.code, read.args):
             self._notify([read], partial(_notify_call, result=NOT_YET))
         elif read.call is not None or self._memory.has_capacity_for_reply(nbytes):
@@ -469,7 +480,7 @@ class PartitionReads:
             notify(read.waiter)
 
     def _end(self, read: _PendingRead) -> None:
-        """Removes a read from the counts of waiting ones."""
+        """Removes a read from the counts of unanswered reads."""
         self.waiting -= 1
         if read.call is not None:
             number = read.args[TRANSACT_TXN_AT]

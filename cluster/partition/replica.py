@@ -45,13 +45,15 @@ if TYPE_CHECKING:
 logger = logging.getLogger("flo.partition")
 
 UNFLUSHED_BYTES_MAX = 8 << 20
-"""Limit of applied changes kept in memory, unless they can be stored in slices."""
+"""Limit of applied changes kept in memory, unless they can be flushed in slices."""
 WHOLE_FLUSH_BYTES = 1 << 20
-"""More changes are stored in slices, if possible."""
+"""The largest flush that is done in one commit; larger flushes are sliced, if possible."""
 LONG_FLUSH_BYTES = 10 << 20
-"""More changes, of one entry or without slices, are stored in one commit with yield points."""
+"""A flush above this size is one commit that yields, if a single entry made the changes or they
+cannot be flushed in slices."""
 _UNFINISHED_BYTES_MAX: Final = 256 << 10
-"""After so many bytes of entries, what they left in the context becomes rows, which count."""
+"""After this many bytes of entries, the state machine writes its cached changes as rows, so that
+they count as unflushed bytes."""
 _TABLES: Final = list(Table)
 _IN_ORDER: Final = [
     Table.QUEUE_BODY,
@@ -88,8 +90,8 @@ def _digest_steps(txn: ReadTransaction) -> Iterator[str]:
 
 
 class _ReadScope:
-    """A block that reads the applied state. At its end, `reading` turns LMDB's errors about a
-    damaged file into `CorruptState`."""
+    """A context manager for reading the applied state. On exit, `reading` turns LMDB's errors about
+    a damaged file into `CorruptState`."""
 
     __slots__ = ("changes", "reading", "stamp_ms")
 
@@ -114,10 +116,10 @@ class _ReadScope:
 
 
 class Replica(StoredState):
-    """Applies committed entries in memory, and stores the changes from time to time.
+    """Applies committed entries in memory, and flushes the changes to the store from time to time.
 
-    Changes that are not stored yet are still in the log, and are applied again after a crash. So a
-    row that changes often is written to the store once, and a short-lived one never.
+    Unflushed changes are still in the log, and are applied again after a crash. So a row that
+    changes often is written to the store once, and a short-lived one never.
     """
 
     def __init__(
@@ -130,31 +132,39 @@ class Replica(StoredState):
     ) -> None:
         super().__init__(store, machine, read_ahead)
         self.on_part: Callable[[], None] | None = None
-        """Called for each part of a large batch."""
+        """Called after applying each PART entry of a large batch."""
         self.unflushed_bytes_max = unflushed_bytes_max
-        """Beyond it, `apply` first stores in one commit."""
+        """Once the unflushed changes reach this size, `apply` first flushes them in one commit."""
         self.notifier: KeyspaceEventCollector = cast("Context", machine.context).notifier
         self.damage_at_start = ""
         self.quotas: Quotas = cast("Context", machine.context).quotas
         self._frozen: Iterator[str] | None = None
+        """The remaining steps of the digest of the state at `_freeze_at`; None until that entry is
+        applied, and after `thaw`."""
         self._freeze_at = 0
+        """The index whose state is kept for a digest; 0 for none. `apply` returns after this
+        entry."""
         self._frozen_yield_points = NO_YIELD_POINTS
         self._freezing = ExitStack()
         self.pinned: tuple[Overlay, ReadTransaction] | None = None
-        """A copy of the unstored changes, and the stored state below them."""
+        """The state that `pin` has retained: a copy of the unflushed changes, and a read
+        transaction of the store. None if nothing is pinned."""
         self._pin_at = 0
+        """The index whose state is to be pinned; 0 for none. `apply` returns after this entry."""
         self._pinned_yield_points = NO_YIELD_POINTS
         self._pinning = ExitStack()
 
     @property
     def needs_slices(self) -> bool:
-        """Whether the next step of storing should be `flush_slice`."""
+        """Whether flushing should use `flush_slice`: the changes are many, or a sliced flush is in
+        progress."""
         is_much = self.sliced is not None or self._changes.nbytes > WHOLE_FLUSH_BYTES
         return is_much and self.can_slice
 
     @property
     def has_adjacent_changes(self) -> bool:
-        """Whether most newer changes are at the ends of queues and streams."""
+        """Whether most changes since the last flush began are at the ends of queues and streams,
+        where rows share pages."""
         return 4 * self._changes.count_rows(_IN_ORDER) > 3 * self._changes.count_rows(_TABLES)
 
     @property
@@ -171,7 +181,7 @@ class Replica(StoredState):
 
     @property
     def level(self) -> int:
-        """The level of the last LEVEL entry, which decides what commands do; see
+        """The feature level from the last LEVEL entry, which decides what commands do; see
         `cluster/levels.py`."""
         return self._machine.level
 
@@ -182,7 +192,7 @@ class Replica(StoredState):
 
     @property
     def configuration(self) -> Configuration | None:
-        """That of the last configuration entry; None before the first."""
+        """The Raft membership in the last applied configuration entry; None before the first."""
         with self.view(whole=False) as (txn, _):
             data = read_configuration(txn)
         return None if data is None else decode_configuration(data)
@@ -195,7 +205,8 @@ class Replica(StoredState):
 
     @property
     def openings(self) -> dict[tuple[int, bytes], int]:
-        """See `Timers.openings`."""
+        """The number of blocked calls that timers will wake, by time and topic; see
+        `Timers.openings`."""
         return self._machine.context.timers.openings
 
     @property
@@ -205,7 +216,8 @@ class Replica(StoredState):
 
     @property
     def events_due_ms(self) -> int:
-        """The earliest time at which a key expires, if watchers or subscribers are told of that."""
+        """The earliest time at which a key expires, if watchers or subscribers are to be notified
+        of it."""
         earliest_ms = cast("Context", self._machine.context).expiry.earliest_ms
         return earliest_ms if self.recent.watched.count else self.notifier.due_ms(earliest_ms)
 
@@ -227,23 +239,25 @@ class Replica(StoredState):
         return cast("Context", self._machine.context).unconfirmed_ends
 
     def recall(self, session: int, sequence: int) -> Result | None:
-        """What a session knows of one of its commands; see `SessionTable.recall`."""
+        """The stored result of a session's command, if any; see `SessionTable.recall`."""
         return self._machine.context.sessions.recall(session, sequence, self.stamp_ms)
 
     def begin_round(
         self, txn: ReadTransaction, stamp_ms: int, maybe_yield: Callable[[], None] | None = None
     ) -> ScriptBatchExecution:
-        """A round of scripts above the applied state, which `view` has given as `txn`."""
+        """Begins a batch of Redis scripts on the applied state; `txn` must come from `view`."""
         return ScriptBatchExecution(
             cast("Context", self._machine.context), txn, stamp_ms, maybe_yield
         )
 
     def listen(self, *, listening: bool) -> None:
-        """Sets whether calls are blocked here; see `Context.listening`."""
+        """Tells the state machine whether any call is blocked waiting for data; see
+        `Context.listening`."""
         self._machine.listen(listening=listening)
 
     def take_touched(self) -> dict[bytes, int]:
-        """Topics that were touched since the last call of this method; see `Context.touch`."""
+        """Removes and returns the topics that may have new data for blocked calls; see
+        `Context.touch`."""
         return self._machine.take_touched()
 
     def apply(
@@ -258,7 +272,7 @@ class Replica(StoredState):
         `durable_index` is the last entry that this node's own log has synced. Entries beyond it are
         not applied: after a crash the state could hold changes that the log lacks.
 
-        Raises `StoreFull` with nothing applied if changes had to be stored first and there was no
+        Raises `StoreFull` with nothing applied if changes had to be flushed first and there was no
         space; call it again with the same entries later. After any other error the replica is
         unusable, since its memory and its store may differ; `failure` names the entry.
         """
@@ -297,8 +311,8 @@ class Replica(StoredState):
         return results
 
     def freeze_at(self, index: int, yield_points: YieldPoints = NO_YIELD_POINTS) -> None:
-        """Once this entry is applied, the state after it is kept for `digest_frozen`, until `thaw`.
-        The store reuses no pages meanwhile."""
+        """Retains the state as of entry `index`, once that is applied, for `digest_frozen`. The
+        store reuses no pages until `thaw`."""
         self.thaw()
         self._freeze_at, self._frozen_yield_points = index, yield_points
 
@@ -307,7 +321,8 @@ class Replica(StoredState):
         return self._frozen is not None
 
     def digest_frozen(self) -> str:
-        """Takes a short step; the last one returns the digest, all others ""."""
+        """Hashes the next part of the frozen state. Returns the digest when it is complete, else
+        ""."""
         assert self._frozen is not None, "the state must be frozen before its digest is computed"
         return next(self._frozen)
 
@@ -324,7 +339,7 @@ class Replica(StoredState):
         self.pinned = changes, self._pinning.enter_context(self._store.read())
 
     def pin_at(self, index: int, yield_points: YieldPoints) -> None:
-        """Calls `pin` once this entry is applied."""
+        """Calls `pin` once entry `index` is applied."""
         self._pin_at, self._pinned_yield_points = index, yield_points
 
     def unpin(self) -> None:
@@ -332,8 +347,8 @@ class Replica(StoredState):
         self._pinning.close()
 
     def flush(self) -> None:
-        """Writes the applied changes to the store, in one transaction; first the rest of a sliced
-        store, in another.
+        """Writes the applied changes to the store, in one transaction. A sliced flush in progress
+        is finished first.
 
         Raises `StoreFull` if there is no space; reads still see the changes, and they stay in
         memory.
@@ -341,7 +356,7 @@ class Replica(StoredState):
         self._flush_all(self.yield_points if self.has_long_flush else NO_YIELD_POINTS)
 
     def close(self) -> None:
-        """Stores the remaining changes if possible (the log has them too), and closes the
+        """Flushes the remaining changes if possible (the log has them too), and closes the
         replica."""
         if self._usable:
             try:
@@ -362,10 +377,11 @@ class Replica(StoredState):
         self._reading.close()
 
     def view(self, *, whole: bool = True) -> _ReadScope:
-        """The applied state and its time in unix milliseconds. The block must not await.
+        """A context manager for the applied state and its time in unix milliseconds. The block must
+        not await.
 
-        Unless it is `whole`, the rows of sessions and of the state machine's numbers may be older:
-        no query reads them, and they change with every entry.
+        Without `whole`, the rows of sessions and of the state machine's counters may be stale: no
+        query reads them, and they change with every entry.
         """
         assert self._usable, "this replica stopped at an error and must be reopened"
         self._finish(whole=whole)
@@ -373,8 +389,8 @@ class Replica(StoredState):
 
     @contextmanager
     def copy(self, yield_points: YieldPoints) -> Generator[ReadTransaction]:
-        """The applied state, as `view(whole=False)`, for a block during which entries are applied
-        and stored."""
+        """A copy of the applied state, as in `view(whole=False)`, which stays valid while further
+        entries are applied and flushed."""
         with self.view(whole=False):
             yield self._changes.copy(yield_points)
 

@@ -35,17 +35,19 @@ if TYPE_CHECKING:
     from cluster.util.clock import Clock
 
 KEYS_MAX: Final = 1024
+"""Maximum number of reserved keys per partition."""
 DELAYED_MAX: Final = 1024
+"""Maximum number of delayed commands per partition."""
 DELAYED_BYTES_MAX: Final = 4 << 20
-"""All three are limits of a partition."""
+"""Maximum total size of the delayed commands of a partition."""
 COMMANDS_MAX: Final = 32_768
-"""A reservation ends after so many commands: a delayed one makes its session keep the results of
-all later ones, and that has room for twice as many."""
+"""A reservation ends after this many commands. A delayed command makes its session keep the results
+of all later commands, and a session holds twice this many."""
 _WRITES: Final = frozenset((PUT, DELETE, INCR, JSON_SET, JSON_DELETE))
-"""A new time to live is no conflict."""
+"""The commands that conflict with a key's reservation. Changing only its time to live does not."""
 
 _Name: TypeAlias = tuple[bytes, bytes]
-"""Namespace and key."""
+"""A reserved key, as (namespace, key)."""
 
 
 class _DelayedCommand:
@@ -66,15 +68,17 @@ class _Reservation:
         self.names = names
         self.ends_at = ends_at
         self.number = number
-        """Of the command that made it."""
+        """The partition's count of commands when this reservation was made; lower is older."""
         self.delayed: list[_DelayedCommand] = []
 
 
 class KeyReservations:
-    """The reservations of one partition. A write waits for at most one of them."""
+    """The keys that starving transactions have reserved in one partition, and the writes that they
+    delay. A write waits for at most one reservation."""
 
     def __init__(self, clock: Clock, submit: Callable[[Command, int, Waiter], None]) -> None:
-        """`submit` offers its command to `takes` again, which declines it."""
+        """`submit` queues a command in the partition. It calls `takes` again, which then returns
+        false."""
         self.is_active = False
         self._clock = clock
         self._submit = submit
@@ -86,8 +90,8 @@ class KeyReservations:
         self._passing: Waiter | None = None
 
     def takes(self, command: Command, size: int, waiter: Waiter) -> bool:
-        """Whether it has delayed or submitted the command. It must see all commits, and while it
-        `is_active` all commands."""
+        """Intercepts a command; true if it was delayed or submitted here. Call it for every commit,
+        and for every command while `is_active`."""
         if waiter is self._passing:
             return False
         duration_ms = _duration_ms(command)
@@ -115,7 +119,8 @@ class KeyReservations:
                 self._end(each)
 
     def give_up(self) -> list[Waiter]:
-        """Forgets all, and returns the waiters of the delayed commands, which did not run."""
+        """Drops all reservations, and returns the waiters of the delayed commands, which did not
+        run."""
         waiters = [delayed.waiter for each in self._all for delayed in each.delayed]
         self._all, self._by_name, self.is_active = [], {}, False
         self._delayed = self._delayed_bytes = 0
@@ -139,7 +144,8 @@ class KeyReservations:
         self._pass(asked)
 
     def _own(self, command: Command) -> _Reservation | None:
-        """That of the command's session, of which it expects a key."""
+        """The reservation that the command's own session holds on a key whose version the command
+        checks."""
         for name in _expected(command):
             found = self._by_name.get(name)
             if found is not None and found.session == command[SESSION_AT]:
@@ -147,7 +153,8 @@ class KeyReservations:
         return None
 
     def _oldest(self, names: list[_Name]) -> _Reservation | None:
-        """So all copies of a command wait for the same one."""
+        """The oldest reservation on any of these keys, so that all retries of a command wait for
+        the same reservation."""
         found = [self._by_name[name] for name in names if name in self._by_name]
         return min(found, key=lambda each: each.number) if found else None
 
@@ -183,7 +190,7 @@ class KeyReservations:
 
 
 def _duration_ms(command: Command) -> int:
-    """0 for anything but a reservation."""
+    """The duration of the reservation that a command requests; 0 if it requests none."""
     fields: Any = command
     if (
         fields[CODE_AT] != COMMIT

@@ -41,17 +41,20 @@ _BUSY: Final[Result] = (int(Reason.SHARD_BUSY),)
 
 
 class DamagedRowFilter:
-    """For one entry, with the time `stamp_ms`."""
+    """Dry-runs the commands of one entry at the time `stamp_ms`, and refuses those that need a
+    damaged row."""
 
     def __init__(self, replica: Replica, partition: int, stamp_ms: int) -> None:
         self._replica = replica
         self._partition = partition
         self._stamp_ms = stamp_ms
         self.deferred = 0
-        """After `screen`, the `DEFER_` flags that the entry needs."""
+        """The `DEFER_*` flags that `screen` has chosen, so that the entry skips timers or cleanup
+        that need a damaged row."""
 
     def screen(self, batch: CommandBatch) -> bool:
-        """Answers and removes the commands that cannot be applied. False if no entry can."""
+        """Refuses and removes the commands that cannot be applied. False if even an empty entry
+        would fail."""
         if self._replica.level < DEFERRED_WORK:
             return self._remove_failing(batch)
         if not self._fails(batch.commands):
@@ -86,7 +89,8 @@ class DamagedRowFilter:
             self._refuse(batch.commands.pop(first), batch.waiters.pop(first), refusal)
 
     def _refuse(self, command: Command, waiter: Waiter, refusal: Result) -> None:
-        """The retry of an applied command gets its result, unless that has to be read from rows."""
+        """Refuses a command. A retry of an applied command gets its stored result instead, unless
+        that has to be read from rows."""
         session, sequence = cast(int, command[SESSION_AT]), cast(int, command[SEQUENCE_AT])
         is_kept = session != 0 and command[CODE_AT] not in EXPANSIONS
         known = self._replica.recall(session, sequence) if is_kept else None
@@ -110,7 +114,7 @@ class DamagedRowFilter:
                 for command, result in zip(commands, results, strict=True):
                     if command[CODE_AT] in EXPANSIONS and result[STATUS_AT] == 0:
                         EXPANSIONS[command[CODE_AT]](changes, result)
-                # Storing a row needs its page, even if the command has not read it.
+                # Flushing a row needs its page, even if the command has not read it.
                 for table, key in changes.changed_keys():
                     txn.get(table, key)
         except Exception as error:

@@ -1,7 +1,8 @@
-"""Runs a leader's rounds of scripts; see `cluster/primitives/redis/scripts/rounds.py`.
+"""Runs a leader's Redis scripts in batches, called rounds; see
+`cluster/primitives/redis/scripts/rounds.py`.
 
 A round runs in slices, so heartbeats, reads and other partitions continue during a long script. It
-may rest within a scan: the replica must not store meanwhile.
+may yield within a scan: the replica must not flush meanwhile.
 """
 
 from __future__ import annotations
@@ -32,12 +33,13 @@ logger = logging.getLogger("flo.partition")
 
 _REQUESTS_MAX: Final = 512
 LONG_WAIT_S: Final = 1.0
-"""A client that closes after a longer wait behind long work has given its command up."""
+"""If a client disconnects after its script was queued for longer than this, the script is cancelled
+even if it is running."""
 
 
 class ScriptBatchScheduler:
-    """The rounds of one partition. A round needs all of the log applied, and nothing else proposed
-    until its end."""
+    """Runs the queued Redis scripts of one partition in batches (rounds), whose effects become one
+    log entry. A round needs all of the log applied, and nothing else proposed until its end."""
 
     def __init__(
         self,
@@ -50,23 +52,28 @@ class ScriptBatchScheduler:
         self._memory = memory
         self._has_claim = False
         self._wanted = 0
-        """After a round was dropped for lack of memory, what the next one claims first."""
+        """The bytes of memory that the next round of scripts claims first, after one was dropped
+        for lack of memory; else 0."""
         self.commands = commands
         self.group = group
         self.space: DiskSpaceAdmission | None = None
         self.stamp_ms = 0
-        """The time of the latest round."""
+        """The timestamp at which the latest round of scripts runs, and which its entry must
+        carry."""
         self.has_lost_work = False
-        """Whether a round was dropped since the last one reached the log."""
+        """Whether a round of scripts was discarded since the last one reached the log."""
         self._replica = replica
         self._slices = TimeSlicer(clock)
         self._index = 0
-        """The entry after which it runs."""
+        """The log's last index when the round of scripts began. The round is dropped if another
+        entry follows."""
         self._effects: list[Command] = []
-        """Of the first requests that wait, which stay in `commands` until the round has ended."""
+        """The effects of the scripts that this round has run. They belong to the first requests in
+        `commands.scripted`, which stay there until the round ends."""
         self._nbytes = 0
         self._failure: Result = ()
-        """The result of the request after those, if it has met a bug or damage."""
+        """The error result of the request that ended the round with a bug or a damaged row; else
+        empty."""
         self._clock = clock
         self._began_at = 0.0
         self._yield_points = NO_YIELD_POINTS
@@ -86,13 +93,13 @@ class ScriptBatchScheduler:
 
     @property
     def was_suspended(self) -> bool:
-        """Whether the latest round took several turns, so that its time is too old for other
-        commands."""
+        """Whether the latest round of scripts took several turns, so that its timestamp is too old
+        for other commands."""
         return self._slices.was_suspended
 
     @property
     def is_repeating(self) -> bool:
-        """Whether another entry would make scripts begin anew once more."""
+        """Whether discarded scripts are being rerun; another log entry would discard them again."""
         return self.has_lost_work and (self.is_due or self.commands.staging is not None)
 
     @property
@@ -100,7 +107,8 @@ class ScriptBatchScheduler:
         return self.group.applied_index == self.group.last_index
 
     def run(self, now_ms: int) -> CommandBatch | None:
-        """Runs a slice. After the last one it returns the entry to propose, with `stamp_ms`."""
+        """Runs one time slice of the queued scripts. After the last slice, returns the batch to
+        propose with `stamp_ms`; else None."""
         if self._index != self.group.last_index:
             self.drop()  # A backup or a new level has added an entry.
         slices = self._slices
@@ -132,7 +140,7 @@ class ScriptBatchScheduler:
         self._memory.release(self)
 
     def drop(self) -> None:
-        """Ends the round in progress, if any, without a trace."""
+        """Discards the batch of Redis scripts in progress, if any. Its requests stay queued."""
         if self._slices.is_suspended:
             self.has_lost_work = True
             self._slices.drop()
@@ -140,14 +148,16 @@ class ScriptBatchScheduler:
             self._release()
 
     def cause(self) -> tuple[Waiter, int]:
-        """The request at which the round is suspended, and its running command's position."""
+        """The waiter of the request whose script is suspended, and the position of its running
+        Redis command."""
         return sender_of(
             self.commands.scripted[len(self._effects)].waiter
         ), self._yield_points.position
 
     def withdraw(self, waiter: Waiter) -> Waiter | None:
-        """As `UnansweredCommands.remove`, for a request with scripts. One that began without a long
-        wait runs to its end: it is the long work, and a retry would take as long."""
+        """Removes a request with scripts and returns its waiter, or None. A running script that
+        began without a long wait is not removed: it is itself the cause of the delay, and a retry
+        would take as long."""
         scripted, done = self.commands.scripted, len(self._effects)
         place = next((at for at, e in enumerate(scripted) if sender_of(e.waiter) is waiter), -1)
         if place < 0:
@@ -155,8 +165,8 @@ class ScriptBatchScheduler:
         if self.is_suspended and place <= done:
             if place == done and self._began_at - scripted[place].at <= LONG_WAIT_S:
                 return None
-            # The later ones have seen its changes. The finished ones get a round of their own, so
-            # that they cannot make the long one begin anew once more.
+            # Later scripts have seen this request's changes. The finished requests get a round of
+            # their own, so that they cannot restart the long script again.
             self._slices.drop()
             self._release()
             self._requests_max = (done if place == done else done - 1) or _REQUESTS_MAX

@@ -1,6 +1,6 @@
-"""A store of many changes as a series of short commits.
+"""A flush of many changes as a series of short commits.
 
-Rows that share a page must be stored together, or the page is written for each. So stores are
+Rows that share a page must be flushed together, or the page is written for each. So flushes are
 large, and the event loop continues between their slices. `cluster/storage/DESIGN.md` says why
 nobody sees a state between two slices.
 """
@@ -24,13 +24,15 @@ if TYPE_CHECKING:
     from cluster.storage.lmdb_store import LmdbStore
 
 BATCH_ROWS = 256
-"""A slice has as many batches as its time allows, and at least one."""
+"""Maximum rows per write batch. A flush slice writes as many batches as its time allows, and at
+least one."""
 _BATCH_BYTES: Final = 256 << 10
 _SORTED_AT_ONCE: Final = 8192
 
 
 class SlicedFlush:
-    """Writes `changes`, which end with the entry `index` and must stay as they are."""
+    """A flush in several short commits. `changes` cover the entries up to `index`, and must not be
+    modified meanwhile."""
 
     def __init__(
         self, changes: Overlay, index: int, store: LmdbStore, meter: UsageMeter, rows: RowCounter
@@ -51,7 +53,8 @@ class SlicedFlush:
         return self._written_count / self._row_count
 
     def write_slice(self, has_time: Callable[[], bool]) -> bool:
-        """True if no rows are left: `write_remainder` must follow. Raises `StoreFull`."""
+        """Commits rows while `has_time` allows. True if no rows are left: `write_remainder` must
+        follow. Raises `StoreFull`."""
         has_more = self._take()
         while has_more and not self._uncommitted and has_time():
             has_more = self._take()
@@ -68,7 +71,8 @@ class SlicedFlush:
         return not has_more
 
     def write_remainder(self, txn: WriteTransaction, yield_points: YieldPoints) -> None:
-        """Writes what no slice has committed, again if `txn` is rolled back. Raises `StoreFull`."""
+        """Writes the rows that no slice has committed. It can be repeated if `txn` is rolled back.
+        Raises `StoreFull`."""
         while self._take():
             yield_points.offer()
         for at in range(len(self._uncommitted)):
@@ -80,8 +84,8 @@ class SlicedFlush:
         self.changes.write_rows(txn, table, keys)
 
     def _take(self) -> bool:
-        """Adds the next batch to the uncommitted ones, or takes a step of sorting; false at the
-        end."""
+        """Adds the next batch of keys to `_uncommitted`, or takes a step of sorting; false when no
+        keys are left."""
         batch = next(self._batches, None)
         if batch is not None and batch[1]:
             self._meter.compare(self.changes, batch[0], batch[1], NO_YIELD_POINTS)
@@ -99,7 +103,8 @@ class SlicedFlush:
                         yield table, run[at : at + size]
 
     def _passes(self, table: Table) -> list[list[bytes]]:
-        """The old rows of a long key go first: they would fail verification beside its new ones."""
+        """The changed keys of a table, grouped in the order of writing. Deleted rows of long keys
+        go first: they would fail verification beside the new rows."""
         keys = self.changes.changed(table)
         if table != Table.LONG:
             return [keys]

@@ -1,6 +1,8 @@
-"""Runs work that may be long in slices: it returns to the turn from any depth, and continues later.
+"""Runs work that may be long in time slices: it yields to the event loop from any call depth, and
+is resumed later.
 
-The work runs in a greenlet. A thread keeps its idle ones, so short work pays for two switches only.
+The work runs in a greenlet. A thread keeps its idle greenlets, so short work pays for two switches
+only.
 """
 
 from __future__ import annotations
@@ -17,13 +19,15 @@ if TYPE_CHECKING:
 
 FIRST_SLICE_S = 0.01
 SLICE_S = 0.005
-"""A write to another partition needs several turns on each of two nodes, and each has a slice."""
+"""The length of each time slice after the first. It is short because a write to another partition
+needs several turns on each of two nodes, and each turn runs a slice."""
 _IDLE_MAX: Final = 4
 _threads: Final = threading.local()
 
 
 class TimeSlicer:
-    """One piece of work at a time. What it raises comes out of `start` or `resume`."""
+    """Runs one task at a time in time slices. The task's exceptions propagate from `start` or
+    `resume`."""
 
     __slots__ = ("_clock", "_first_slices", "_until", "_worker", "is_suspended", "was_suspended")
 
@@ -32,7 +36,8 @@ class TimeSlicer:
         self._clock = clock
         self._first_slices = first_slices
         self._until: float | None = None
-        """None until the work offers to yield, so that short work reads no clock."""
+        """The deadline of the current slice. None until the first `maybe_yield`, so that short work
+        reads no clock."""
         self._worker: greenlet | None = None
         self.is_suspended = False
         self.was_suspended = False
@@ -70,7 +75,8 @@ class TimeSlicer:
             worker.throw()
 
     def maybe_yield(self) -> None:
-        """The work calls this often. It does nothing outside of the work."""
+        """Suspends the work if its time slice has run out. Does nothing when called from outside
+        the work."""
         worker = self._worker
         if worker is None or worker is not getcurrent():
             return
@@ -82,11 +88,11 @@ class TimeSlicer:
 
     @property
     def is_inside(self) -> bool:
-        """Whether the caller is the work."""
+        """Whether the caller runs inside the time-sliced work's greenlet."""
         return self._worker is getcurrent()
 
     def pause(self) -> None:
-        """Ends the slice, whatever the time. Only the work may call it."""
+        """Suspends the work unconditionally. Call it only from inside the work."""
         self.is_suspended = self.was_suspended = True
         _turn().switch()
 

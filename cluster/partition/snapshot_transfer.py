@@ -31,23 +31,24 @@ if TYPE_CHECKING:
 logger = logging.getLogger("flo.snapshot")
 
 _OFFER_AGAIN_S = 1.0
-"""The offer is repeated when a response is overdue by so long."""
+"""A snapshot is offered again when the follower's reply is overdue by this long."""
 _JITTER_S = 0.01
 
 
 class TransferConfig(NamedTuple):
-    """Sizes in bytes."""
+    """The chunk and window sizes of snapshot transfers."""
 
     piece_bytes: int = 256 << 10
     window_bytes: int = 1 << 20
     """Bytes in flight to one follower, at first."""
     growth_max: int = 16
-    """The window grows to at most so many times that."""
+    """The send window grows to at most this multiple of `window_bytes`."""
 
 
 class _SendWindow:
-    """Doubles with each round trip until pieces queue up on the way, and shrinks while they do:
-    the link also carries entries and node heartbeats, which would wait behind them."""
+    """The limit on snapshot bytes in flight. It doubles with each round trip until pieces queue up
+    on the way, and shrinks while they do: the link also carries entries and node heartbeats, which
+    would wait behind them."""
 
     __slots__ = ("_config", "_fastest_s", "_sent", "nbytes")
 
@@ -56,7 +57,7 @@ class _SendWindow:
         self._config = config
         self._fastest_s = inf
         self._sent: deque[tuple[int, float]] = deque()
-        """The end and the time of each piece in flight."""
+        """The end offset and the send time of each unacknowledged piece."""
 
     def sent(self, end: int, now: float) -> None:
         self._sent.append((end, now))
@@ -74,7 +75,7 @@ class _SendWindow:
 
 
 class _OutgoingTransfer:
-    """The transfer to one follower."""
+    """The progress of sending a snapshot to one follower."""
 
     __slots__ = (
         "answered",
@@ -89,15 +90,19 @@ class _OutgoingTransfer:
         self.window = _SendWindow(config)
         self.source = source
         self.next_offset = 0
+        """The offset of the next piece to send. Unless `answered` is None, answered <= next_offset
+        <= the snapshot's size."""
         self.answered: int | None = None
         """Bytes that the follower has confirmed; None until it answers the offer."""
         self.was_fully_received = False
+        """Whether the last reply confirmed the whole snapshot. A lower offset after that means that
+        the installation failed."""
         self.last_contact_at = now
 
 
 class SnapshotSender:
-    """The leader's side. `has_capacity` tells whether the connection to a peer can take more data
-    now."""
+    """Sends the leader's snapshot to the followers that need it. `has_capacity` tells whether the
+    connection to a peer can take more data now."""
 
     def __init__(
         self,
@@ -118,13 +123,15 @@ class SnapshotSender:
         self._has_capacity = has_capacity
         self._config = config
         self._sending: dict[NodeId, _OutgoingTransfer] = {}
+        """The transfers in progress, by follower. Each keeps its snapshot open until it is
+        removed."""
         self.starts: dict[NodeId, int] = {}
         """How often each follower has confirmed the first piece of a snapshot."""
 
     @property
     def needed_from(self) -> int | None:
-        """The log must keep all entries after this one, for a follower that is receiving a
-        snapshot."""
+        """The lowest last index of the snapshots being sent, or None. The log must keep all later
+        entries."""
         return min((each.source.info.last_index for each in self._sending.values()), default=None)
 
     def progress(self) -> dict[NodeId, tuple[int, int]]:
@@ -137,7 +144,8 @@ class SnapshotSender:
         return found
 
     def advance(self) -> list[Outgoing]:
-        """Messages that may be sent now. Raises OSError when the snapshot cannot be read."""
+        """The snapshot messages that may be sent now. Raises OSError when the snapshot cannot be
+        read."""
         needing = self._group.needing_snapshot
         if not needing and not self._sending:
             return []
@@ -244,7 +252,8 @@ class SnapshotSender:
 
 
 class SnapshotReceiver:
-    """The follower's side. `on_complete` is called once for each complete snapshot."""
+    """Receives a snapshot from the leader. `on_complete` is called once for each complete
+    snapshot."""
 
     def __init__(
         self,
@@ -257,6 +266,8 @@ class SnapshotReceiver:
         self._on_complete = on_complete
         self._incoming: IncomingSnapshot | None = None
         self._complete = False
+        """Whether `_incoming` was passed to `on_complete`. No other snapshot is accepted until
+        `give_up`."""
 
     @property
     def progress(self) -> tuple[int, int]:
@@ -298,7 +309,7 @@ class SnapshotReceiver:
         self._incoming, self._complete = None, False
 
     def close(self) -> None:
-        """Discards an incomplete snapshot. A complete one now belongs to its installation."""
+        """Discards an incomplete snapshot. A complete snapshot is left to the installer."""
         if not self._complete:
             self.give_up()
 
@@ -317,7 +328,8 @@ class SnapshotReceiver:
 
 
 class SnapshotTransfer:
-    """Both sides for one partition. Disk errors end a transfer, not the replica."""
+    """Sends and receives the snapshots of one partition. Disk errors end a transfer, not the
+    replica."""
 
     def __init__(
         self,
@@ -341,12 +353,13 @@ class SnapshotTransfer:
         )
         self._receiver = SnapshotReceiver(group, snapshots, on_complete)
         self.outgoing: list[Outgoing] = []
+        """Snapshot pieces and replies that wait for `take`."""
         self.damaged_copies = 0
         """How many of the received snapshots had damaged rows."""
 
     @property
     def needed_from(self) -> int | None:
-        """See `SnapshotSender.needed_from`."""
+        """The index after which the log must keep its entries for snapshots being sent, or None."""
         return self._sender.needed_from
 
     @property
@@ -356,22 +369,22 @@ class SnapshotTransfer:
 
     @property
     def received(self) -> tuple[int, int]:
-        """See `SnapshotReceiver.progress`."""
+        """The received bytes and the size of the incoming snapshot; zeros if there is none."""
         return self._receiver.progress
 
     @property
     def sent(self) -> dict[NodeId, tuple[int, int]]:
-        """See `SnapshotSender.progress`."""
+        """The confirmed bytes and the snapshot's size, for each follower that needs a snapshot."""
         return self._sender.progress()
 
     @property
     def starts(self) -> dict[NodeId, int]:
-        """See `SnapshotSender.starts`."""
+        """How many snapshot transfers each follower has begun to receive."""
         return self._sender.starts
 
     @property
     def wants_snapshot(self) -> bool:
-        """See `SnapshotSender.wants_snapshot`."""
+        """Whether the newest snapshot is unusable, so that a new one must be taken."""
         return self._sender.wants_snapshot
 
     def snapshot_damaged(self) -> None:
@@ -402,7 +415,8 @@ class SnapshotTransfer:
             logger.error("partition %d: cannot send a snapshot: %s", self._partition_id, error)
 
     def take(self) -> list[Outgoing]:
-        """Messages that depend on nothing in this node's log, so they may leave before the sync."""
+        """Removes and returns the queued snapshot messages. They depend on nothing in this node's
+        log, so they may be sent before the sync."""
         outgoing, self.outgoing = self.outgoing, []
         return outgoing
 

@@ -60,7 +60,8 @@ _EMPTY_REPLIES: Final = (b"$-1", b"*-1", b"*0", b"~0", b"_", b":0", b"-")
 
 
 class DiskBudget:
-    """What the partitions of a node know about disks; `cluster.upkeep.reserve` sets it."""
+    """The disk space available for new data, shared by a node's partitions;
+    `cluster.upkeep.reserve` updates it."""
 
     __slots__ = ("full", "left")
 
@@ -68,11 +69,12 @@ class DiskBudget:
         self.left = 1 << 60
         """Bytes of new data that may be admitted before the disk is measured again."""
         self.full: dict[NodeId, int] = {}
-        """The nodes at their reserve, with the highest growth that each has space for."""
+        """The nodes whose disks are down to their reserve, each with the highest growth class
+        (`WORK` or `NONE`) of commands that it still has space for."""
 
 
 class DiskSpaceAdmission:
-    """That of one partition."""
+    """Admits or refuses the commands of one partition, by free disk space and quotas."""
 
     def __init__(
         self,
@@ -89,12 +91,14 @@ class DiskSpaceAdmission:
         self._commands = commands
         self._read = read
         self._credit: dict[bytes, int] = {}
-        """By namespace, the bytes that Redis consumers may write for what they have taken."""
+        """By namespace, the bytes that Redis consumers may write despite a full disk or quota,
+        earned by popping data."""
         self._queued_deletes = 0
-        """Rows that the commands for the next entry delete by name."""
+        """The number of rows that the queued Redis commands delete by name."""
 
     def growth_max(self, size: int = 0) -> int:
-        """The highest growth that a reachable majority has space for."""
+        """The highest growth class of commands (`NONE`, `WORK` or `DATA`) that a reachable majority
+        has disk space for."""
         budget, members = self.budget, self.group.members
         own, most = members.own.node, DATA
         if budget.full:
@@ -108,7 +112,8 @@ class DiskSpaceAdmission:
         return bool(self._replica.quotas.namespaces) or bool(self.usage.full_queues)
 
     def judge(self, command: Command, size: int) -> tuple[int, Refused]:
-        """The highest growth that a command may have, and its result if it has more."""
+        """The highest growth class that disk space and quotas allow a command, and the refusal to
+        send if it exceeds that."""
         most = self.growth_max(size)
         if most == DATA and self.has_limits:
             refusal = self.usage.admit(self.number, self._replica.quotas, command, size)
@@ -138,7 +143,8 @@ class DiskSpaceAdmission:
             self._commands.load.refuse(waiter, command[CODE_AT], command[NAMESPACE_AT:NAMES_END])
 
     def may_have_run(self, command: Sequence[Any]) -> bool:
-        """Whether a copy has run or still may, or its session cannot tell."""
+        """Whether an earlier attempt of this command has run or still may, or its session cannot
+        rule that out."""
         session, sequence = command[SESSION_AT], command[SEQUENCE_AT]
         if not session:
             return False
@@ -146,7 +152,8 @@ class DiskSpaceAdmission:
         return is_known or self._commands.has(session, sequence)
 
     def note_applied(self, commands: Sequence[Any], results: Sequence[Any]) -> None:
-        """Credits Redis takes: many consumers record a job elsewhere after they have popped it."""
+        """Grants write credit for applied Redis pops: many consumers record a job elsewhere after
+        they have popped it."""
         for command, result in zip(commands, results, strict=True):
             is_redis = command[CODE_AT] in (REDIS_WRITE, REDIS_TAKE, EFFECTS)
             if not is_redis or result[:CONTENT_AT] != (0, REPLIES):
@@ -174,8 +181,8 @@ class DiskSpaceAdmission:
     def _submit_redis(
         self, command: tuple[Any, ...], size: int, waiter: Waiter, most: int, *, refusal: Refused
     ) -> None:
-        """A pipeline may join commands of several clients, so each is judged by itself. Those that
-        get no reply are sent again."""
+        """Queues or refuses the leading commands of a Redis pipeline. It may join commands of
+        several clients, so each is judged separately. Commands that get no reply are sent again."""
         namespace, commands = command[NAMESPACE_AT], decode(command[REDIS_COMMANDS_AT]) or ()
         flags = command[REDIS_FLAGS_AT]
         units = [commands] if flags & ATOMIC else [(words,) for words in commands]
@@ -206,8 +213,9 @@ class DiskSpaceAdmission:
             self._refuse(command, size, waiter, refusal if count == len(units) else replies)
 
     def _flushable(self, units: Sequence[Sequence[Words]]) -> int:
-        """How many of them the next entry may have. Each deleted row may copy a page, and below
-        `PENDING_CHANGES` an entry whose pages do not fit stops its partition."""
+        """How many of these Redis commands or transactions the next entry may hold and still be
+        flushed. Each deleted row may copy a page, and below level `PENDING_CHANGES` an entry whose
+        pages do not fit stops its partition."""
         if self._replica.level >= PENDING_CHANGES:
             return len(units)
         if not (self._commands.are_queued or self._commands.deferred):
@@ -220,8 +228,8 @@ class DiskSpaceAdmission:
         return len(units)
 
     def _must_take(self, namespace: bytes, commands: Sequence[Words]) -> bool:
-        """Whether a transaction is admitted only for a take, which may find nothing. It then
-        runs like a script, and is judged by its effects."""
+        """Whether a Redis transaction is admitted only because it has a pop, which may find
+        nothing. It then runs like a script, and is judged by its effects."""
         if self._replica.level < LARGE_REDIS or not redis.is_consuming(commands):
             return False
         others = [words for words in commands if redis.name_of(words) not in redis.TAKES]
@@ -247,7 +255,8 @@ class DiskSpaceAdmission:
 
 
 class _DuplicateCheckWaiter(Waiter):
-    """Waits for the read before a refusal."""
+    """Waits for a linearizable read, then refuses a command for lack of space, unless an earlier
+    attempt of it may have run."""
 
     def __init__(
         self,

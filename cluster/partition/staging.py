@@ -1,7 +1,8 @@
 """Puts a large batch into the log in parts, each as soon as earlier ones are committed.
 
-The log and the links of a node serve all its partitions, which so wait for one window at most.
-Nothing takes effect before the JOIN entry: if the leader changes earlier, the batch has not run.
+The log and the links of a node serve all its partitions, which therefore wait for one window at
+most. Nothing takes effect before the JOIN entry: if the leader changes earlier, the batch has not
+run.
 """
 
 from __future__ import annotations
@@ -22,14 +23,15 @@ if TYPE_CHECKING:
 
 PART_BYTES = 256 << 10
 _WINDOW: Final = 4
-"""Entries that are not committed."""
+"""Parts are proposed only while the log has fewer uncommitted entries than this."""
 OVERTAKEN: Final[frozenset[object]] = frozenset((START, ORIGIN_START, REPORT, DELIVER))
-"""Later commands may pass a large one of these. Its sender waits for the response before it sends
-anything that depends on it."""
+"""Codes of commands that later commands may overtake while they are staged in parts. Their sender
+waits for the response before it sends anything that depends on them."""
 
 
 class StagedBatch:
-    """`payload` is that of a single entry with the time `stamp_ms`."""
+    """A large batch that is being proposed as PART entries and a final JOIN entry. `payload` is its
+    encoding as a single entry with the time `stamp_ms`."""
 
     def __init__(
         self, group: RaftGroup, batch: CommandBatch, payload: bytes, stamp_ms: int
@@ -37,7 +39,8 @@ class StagedBatch:
         self.batch = batch
         self.stamp_ms = stamp_ms
         self.is_round = batch.commands[0][CODE_AT] == EFFECTS
-        """Effects must find the time and the state of their round."""
+        """Whether the batch holds the effects of scripts, which must be applied at the time and on
+        the state that the scripts saw."""
         self.may_be_overtaken = len(batch.commands) == 1 and batch.commands[0][CODE_AT] in OVERTAKEN
         self._group = group
         self._payload = payload
@@ -51,12 +54,13 @@ class StagedBatch:
 
     @property
     def is_outdated(self) -> bool:
-        """Whether a backup or a new level has added an entry since the round."""
+        """Whether the staged effects of scripts are stale, because a backup or a new level has
+        added an entry since the scripts ran."""
         return self.is_round and self._index != self._group.last_index
 
     def advance(self, now_ms: int) -> LogPosition | None:
-        """Proposes what the window allows; returns the position of the JOIN entry if that was among
-        it. Raises what `RaftGroup.propose` raises."""
+        """Proposes as many parts as the window allows; returns the position of the JOIN entry once
+        that is proposed, else None. Raises what `RaftGroup.propose` raises."""
         while self._at < len(self._payload):
             if not self.has_capacity:
                 return None

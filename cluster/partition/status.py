@@ -15,7 +15,8 @@ from cluster.util.failure import DAMAGED, ApplyFailure, described
 
 
 class ReplicaStatus(Enum):
-    """A replica serves requests and sends messages only while it is RUNNING or DEGRADED."""
+    """The lifecycle state of a replica. It serves requests and sends messages only while it is
+    RUNNING or DEGRADED."""
 
     RUNNING = auto()
     DEGRADED = auto()

@@ -38,12 +38,13 @@ if TYPE_CHECKING:
 logger = logging.getLogger("flo.partition")
 
 UNFLUSHABLE_BYTES_MAX: Final = 64 << 20
-"""Of changes that a degraded replica keeps in memory, because damage prevents their store."""
+"""Maximum size of the changes that a degraded replica keeps in memory when damage prevents their
+flush."""
 
 
 def reported(store: Store, error: Exception) -> Exception:
-    """Ends a read of `store` with an error of the replica's long read. The store notes damage;
-    LMDB's errors about it are returned as `CorruptState`, all others as they are."""
+    """Reports an error from the replica's long-lived read transaction to `store`, which records
+    damage. Returns `CorruptState` for LMDB's corruption errors, and any other error unchanged."""
     reading = store.read()
     reading.__enter__()
     try:
@@ -54,26 +55,37 @@ def reported(store: Store, error: Exception) -> Exception:
 
 
 class StoredState:
-    """A store, and the changes in memory above it. `Replica` makes the changes."""
+    """A replica's store, and the overlay of applied changes that are not flushed to it yet.
+    `Replica` makes the changes."""
 
     def __init__(self, store: Store, machine: StateMachine, read_ahead: ReadAhead | None) -> None:
         self.progress = RowCounter(read_ahead)
         self._store = store
         self.may_slice = False
-        """Set by whoever calls `flush_slice` often enough."""
+        """Whether sliced flushes are allowed. Set by the scheduler, which must then call
+        `flush_slice` often enough."""
         self.sliced: SlicedFlush | None = None
-        """The store in progress. Its changes are between the newer ones and the stored state."""
+        """The sliced flush in progress, or None. Reads see its changes below `_changes` and above
+        the store."""
         self.unflushed_apply_s = 0.0
-        """The time that the caller of `apply` has added since a store last began."""
+        """The time spent applying entries since the last flush began, which estimates their replay
+        time. The caller of `apply` adds to it."""
         self._lacked_space = False
+        """True from a `StoreFull` until a complete flush succeeds. No slice is written
+        meanwhile."""
         self._bytes_before_entry = 0
         self._machine = machine
         self._usable = True
+        """False while the state is being changed or flushed, and permanently after a fatal error or
+        closing. `apply`, `view` and flushes assert it."""
         self.is_unflushable = False
+        """Whether damage has made a degraded replica's flush fail. Changes then stay in memory, up
+        to `UNFLUSHABLE_BYTES_MAX`."""
         self.is_degraded = False
-        """Whether it runs on a damaged state; see `cluster/repair/degrading.py`."""
+        """Whether the replica runs on a damaged state; see `cluster/repair/degrading.py`."""
         self.failure: ApplyFailure | None = None
-        """Set by the first exception that an entry has caused, whatever its type."""
+        """The first exception that an entry has caused, whatever its type, with the entry's index.
+        It is never reset."""
         if isinstance(store, LmdbStore):
             store.load_pending()
         with store.read() as stored:
@@ -81,29 +93,36 @@ class StoredState:
             machine.load(txn)
             read_configuration(txn)  # Damage that is found now makes a start rebuild the state.
         self.flushed_index = machine.applied_index
-        """The last entry whose changes are in the store."""
+        """The index of the last entry whose changes are all in the store. It never decreases, and
+        flushed_index <= applied_index."""
         self.meter = UsageMeter(self.flushed_index)
         self.uncheckpointed_bytes = 0
-        """Size of the changes that were stored since the last checkpoint began."""
+        """Size of the changes that were flushed since the last checkpoint began."""
         self._written_back_index = self._finished_index = machine.applied_index
+        """The applied index up to which the context's cached rows are in the overlay.
+        `_finished_index` also covers sessions and counters, and is never higher."""
         self._reading = ExitStack()
         self.yield_points = machine.context.yield_points
-        """While `apply` or `flush` rests, the state must not be read."""
+        """The points at which `apply` and `flush` may yield. While either is suspended, the state
+        must not be read."""
         self._changes = Overlay(self._begin_read(), self.yield_points)
+        """The overlay with the changes after `flushed_index`, or after `sliced.index` during a
+        sliced flush."""
 
     @property
     def applied_index(self) -> int:
-        """The last applied entry; reads see its changes."""
+        """The index of the last applied entry; reads see its changes."""
         return self._machine.applied_index
 
     @property
     def backing(self) -> Store:
-        """Its store, to ask about the files; the content is read through `view`."""
+        """The underlying store, for information about its files. Read the applied state through
+        `view`."""
         return self._store
 
     @property
     def unflushed_bytes(self) -> int:
-        """Approximate memory taken by changes that are not stored yet."""
+        """Approximate memory taken by changes that are not flushed yet."""
         sliced = self.sliced
         return self._changes.nbytes + (0 if sliced is None else sliced.changes.nbytes)
 
@@ -125,12 +144,13 @@ class StoredState:
 
     @property
     def awaits_checkpoint(self) -> bool:
-        """Whether the store has checkpoints, and the newest lacks a stored entry."""
+        """Whether the store has checkpoints, and the newest lacks a flushed entry."""
         store = self._store
         return isinstance(store, LmdbStore) and 0 < store.checkpoints.index < self.flushed_index
 
     def tolerates(self, error: Exception) -> bool:
-        """Whether an error of a read fails only that read: it is damage, of a degraded replica."""
+        """Whether an error fails only the read that raised it, which is so for damage in a degraded
+        replica."""
         store = self._store
         if not (self.is_degraded and self._usable):
             return False
@@ -151,14 +171,15 @@ class StoredState:
         raise error
 
     def _fail_to_flush(self, error: Exception) -> NoReturn:
-        """The same for the entries that are not stored yet, unless the disk is the cause."""
+        """Raises an error of a flush, and records it as a failure of the unflushed entries unless
+        the disk or damage caused it."""
         if self.failure is None and not isinstance(error, (CorruptState, *DISK_ERRORS)):
             self.failure = ApplyFailure(error, self.flushed_index + 1, self._machine.applied_index)
         raise error
 
     def flush_slice(self, has_time: Callable[[], bool], *, may_end: bool = True) -> None:
-        """Begins or continues a store that `needs_slices`. Only its beginning and its end disturb
-        open scans. Raises `StoreFull`, after which only `flush` continues it."""
+        """Begins or continues a sliced flush. Only its beginning and its end disturb open scans.
+        Raises `StoreFull`, after which only `flush` continues it."""
         assert self._usable, "this replica stopped at an error and must be reopened"
         sliced = self.sliced or self._begin_slices()
         if sliced is None:
@@ -224,7 +245,8 @@ class StoredState:
         self.sliced, self._usable = None, True
 
     def _undo_slices(self, sliced: SlicedFlush) -> None:
-        """No checkpoint can free their pages, and pending changes may fit into that space."""
+        """Rolls back the committed slices of a flush that ran out of space. No checkpoint can free
+        their pages, and pending changes may fit into that space."""
         store, changes = cast("LmdbStore", self._store), sliced.changes
         self._reading.close()
         is_undone = store.undo_slices()
@@ -279,7 +301,8 @@ class StoredState:
         write: Callable[[WriteTransaction, YieldPoints], None],
         yield_points: YieldPoints,
     ) -> None:
-        """Commits what `write` writes, or without space for that `changes` as pending ones."""
+        """Runs `write` in a transaction of the store. If space runs out, saves `changes` in the
+        smaller form of pending changes, where possible."""
         store = self._store
         try:
             with store.write() as txn:
@@ -302,7 +325,8 @@ class StoredState:
         store.write_pending(changes, yield_points)
 
     def _merge(self) -> None:
-        """Advances the merge of pending changes, if any. Raises `StoreFull` unless that ends it."""
+        """Merges some of the pending changes, saved on a nearly full disk, into their tables.
+        Raises `StoreFull` while any remain."""
         store = self._store
         if not isinstance(store, LmdbStore) or not store.is_merging:
             return
@@ -323,7 +347,7 @@ class StoredState:
             )
 
     def free_buffers(self) -> bool:
-        """See `LmdbStore.free_buffers`; false if it should be tried again later."""
+        """Frees LMDB's page buffers after a large flush; false if that should be retried later."""
         store = self._store
         if not isinstance(store, LmdbStore) or self.is_degraded:
             return True
@@ -337,7 +361,8 @@ class StoredState:
         return is_freed
 
     def _finish(self, *, whole: bool = True) -> None:
-        """Makes rows of what applied entries have left in the context; `whole`: as in `view`."""
+        """Writes the state machine's cached changes to the overlay as rows; with `whole`, also its
+        sessions and counters."""
         machine = self._machine
         index = machine.applied_index
         if index == (self._finished_index if whole else self._written_back_index):

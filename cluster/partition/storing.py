@@ -1,8 +1,8 @@
-"""Decides when each partition of a node stores its applied changes on disk.
+"""Decides when each partition of a node flushes its applied changes to its store.
 
-The more changes a store has, the more of them share a page. So partitions collect changes until
-the node's budget is used, and then the largest collection is stored. Its slices keep pace with the
-changes that are applied meanwhile. One such store runs at a time, and partitions whose changes are
+The more changes a flush has, the more of them share a page. So partitions collect changes until the
+node's budget is used, and then the largest collection is flushed. Its slices keep pace with the
+changes that are applied meanwhile. One such flush runs at a time, and partitions whose changes are
 old wait for it in order.
 """
 
@@ -23,49 +23,58 @@ FLUSH_EVERY_S = 3.0
 """Approximate time that changes stay in memory only. A longer time merges more changes into one
 write; a shorter one leaves less to apply again after a crash."""
 BUSY_FLUSH_EVERY_S: Final = 10.0
-"""The same while a partition has many changes, and gets more."""
+"""The flush interval of a partition that has many unflushed changes and is still applying
+entries."""
 MACHINE_BYTES: Final = 64 << 20
-"""The budget for unstored changes. Up to a quarter more is used while a store is in progress."""
+"""A machine's memory budget for unflushed changes. Up to a quarter more is used while a flush is in
+progress."""
 PARTITION_BYTES: Final = 24 << 20
-"""More would slow down scans, which keep the changed keys sorted."""
+"""A partition is flushed when its unflushed changes reach this size. More would slow down scans,
+which keep the changed keys sorted."""
 APPLY_S_MAX: Final = 1.5
-"""Of all unstored entries, which a start after a crash applies again."""
+"""Limit on the total time spent applying a node's unflushed entries, which a restart after a crash
+must replay."""
 MANY_KEYS_BYTES = 512 << 20
-"""With more keys, elements and runs, few changes share a page, and a start after a power cut reads
-one from the disk for each. A store then begins at an eighth of the budget."""
+"""When a node's keys, elements and runs exceed this size, flushes begin at an eighth of the budget.
+Few changes share a page then, and replay after a power cut reads a page from disk for each."""
 _BYTES_LEAST: Final = 256 << 10
-"""What each partition may collect, however many there are."""
+"""The minimum share of the budget for unflushed changes that a partition gets, however many
+partitions there are."""
 _UNSLICED_BYTES: Final = 2 << 20
-"""Limit for a state that must be stored in one commit, which takes up to 30 ms."""
+"""Limit of unflushed changes for a state that must be flushed in one commit, which takes up to 30
+ms."""
 _CHECK_BYTES: Final = 8 << 10
 """The budget is checked whenever applied changes have grown by this much for each partition."""
 _LAG_MAX: Final = 0.125
-"""The share by which a store may be late before applying waits for it."""
+"""The fraction by which a sliced flush may fall behind schedule before applying waits for it."""
 WAIT_S: Final = 2.0
-"""Once a partition has waited so long, the stores before its own have a slice in every turn."""
+"""Once a partition has waited this long to flush, the flushes ahead of it write a slice in every
+turn."""
 _CHECKS_PER_ROUND: Final = 16
-"""Every partition is checked once in this many ticks, which an idle node has in a second."""
+"""Every partition is checked for a due flush once in this many ticks, which an idle node has in a
+second."""
 _WORK_S: Final = 0.005
 """Time limit of one tick; the remaining partitions are checked in the next ones."""
 
 
 class FlushPace:
-    """Shared by the partitions of a node."""
+    """Back-pressure from flushing on applying, shared by the partitions of a node."""
 
     __slots__ = ("grown_bytes", "is_late")
 
     def __init__(self) -> None:
         self.grown_bytes = 0
-        """By how much applying has increased the unstored changes since the start."""
+        """The total bytes that applying has added to the unflushed changes since startup. It never
+        decreases."""
         self.is_late = False
-        """Whether partitions with many changes must apply nothing until a store has caught up."""
+        """Whether partitions with many changes must apply nothing until a flush has caught up."""
 
 
 class StateFlushScheduler:
-    """Call `after_turn` and `tick`. Each tick checks the age of a few partitions, so that they do
-    not all store at once.
+    """Schedules the flushes of a node's partitions by size and age. Call `after_turn` and `tick`.
+    Each tick checks the age of a few partitions, so that they do not all flush at once.
 
-    A partition whose changes exceed its limit stores them without being told; see `Replica.apply`.
+    A partition whose changes exceed its limit flushes them by itself; see `Replica.apply`.
     """
 
     def __init__(
@@ -73,31 +82,37 @@ class StateFlushScheduler:
     ) -> None:
         self.pace = FlushPace()
         self.is_behind = False
-        """Whether the last tick has left work for the next."""
+        """Whether the last tick has left flushes or checks for the next tick."""
         self._partitions = partitions
         self._clock = clock
         self._memory_bytes = self._bytes_max = bytes_max
         self._tight_bytes = 0
         self._has_many_keys = False
         self._least_bytes = UNFLUSHED_BYTES_MAX
-        """What each partition may collect in any case."""
+        """The unflushed bytes that each partition may hold even when the node's budget is used
+        up."""
         self._turn: list[int] = []
         self._flushed_at: dict[int, float] = {}
         self._seen: dict[int, int] = {}
-        """By partition, the applied index when its age was last checked."""
+        """By partition, the applied index when the age of its unflushed changes was last
+        checked."""
         self._check_at_bytes = 0
         self._flushing: Partition | None = None
+        """The one partition whose sliced flush this scheduler is pacing, or None."""
         self._waiting: dict[int, float] = {}
-        """The partitions that wait for that store to end, in order, and since when."""
+        """The partitions that wait to begin a sliced flush, in order, each with the time when it
+        began to wait."""
         self._has_waited = False
-        """Whether the latest store was of one of them. They alternate with those for the budget."""
+        """Whether the latest flush was of a partition from `_waiting`. Such flushes alternate with
+        those that the memory budget forces."""
         self._begun_at_bytes = 0
         self._within_bytes = 1
-        """The store in progress ends before applied changes have grown by this much."""
+        """The sliced flush in progress should end before applied changes have grown by this
+        much."""
 
     def limit_to(self, bytes_max: int, *, tight_bytes: int) -> None:
-        """Lowers the budget to what the disk has space for. With `tight_bytes`, each partition
-        stores so much at most, and in one commit."""
+        """Lowers the budget for unflushed changes to what the disk has space for. With
+        `tight_bytes`, each partition flushes at that size at the latest, and in one commit."""
         self._bytes_max = min(self._memory_bytes, bytes_max)
         if tight_bytes or self._tight_bytes:
             self._tight_bytes = tight_bytes
@@ -117,7 +132,8 @@ class StateFlushScheduler:
         self._set_limits()
 
     def tick(self) -> None:
-        """Stores the changes of the next few partitions, except those that stored recently."""
+        """Advances the sliced flush in progress, and flushes the next few partitions unless they
+        were flushed recently."""
         now = begun = self._clock.monotonic()
         if self._flushing is not None:
             self._write_slice(self._flushing)
@@ -139,7 +155,7 @@ class StateFlushScheduler:
 
     @property
     def _is_taken(self) -> bool:
-        """Whether a further sliced store has to wait."""
+        """Whether a sliced flush is running or queued, so that another has to wait."""
         return self._flushing is not None or bool(self._waiting)
 
     def _is_old(self, partition: Partition, now: float) -> bool:
@@ -149,13 +165,14 @@ class StateFlushScheduler:
         age_s = now - self._flushed_at.get(number, 0.0)
         if not replica.needs_slices:
             return age_s >= FLUSH_EVERY_S
-        # The limits of namespaces count what is stored.
+        # Namespace quotas count only flushed data.
         is_urgent = is_quiet or bool(replica.quotas.namespaces)
         wait_s = FLUSH_EVERY_S if is_urgent else max(FLUSH_EVERY_S, BUSY_FLUSH_EVERY_S)
         return age_s >= wait_s
 
     def _keep_budget(self) -> None:
-        """Stores the largest changes if they, or all together, are too many."""
+        """Flushes the partition with the most unflushed changes, if it or the node is over its
+        budget."""
         total = most = 0
         largest: Partition | None = None
         for partition in self._partitions.values():
@@ -169,7 +186,8 @@ class StateFlushScheduler:
             self._flush(largest)
 
     def _limit_replay(self) -> None:
-        """Makes the changes that took longest to apply count as old, until the rest is quick."""
+        """Bounds the replay time after a crash: marks the partitions whose unflushed entries took
+        longest to apply as due, until the others total less than `APPLY_S_MAX`."""
         running = [each for each in self._partitions.values() if not each.is_stopped]
         self._has_many_keys = sum([each.replica.key_bytes for each in running]) > MANY_KEYS_BYTES
         times = [(each.replica.unflushed_apply_s, each.partition_id) for each in running]
@@ -215,7 +233,8 @@ class StateFlushScheduler:
         partition.flush_slice()
 
     def _write_slice(self, partition: Partition) -> None:
-        """A partition that is busy holds up no other: it continues by itself."""
+        """Writes the next slice of a partition's flush. A busy partition is left to finish by
+        itself, so that it delays no other."""
         if partition.replica.sliced is not None and partition.can_flush:
             partition.flush_slice()
         elif partition.replica.sliced is not None:
@@ -225,7 +244,7 @@ class StateFlushScheduler:
         self.pace.is_late = self._flushing is not None and self._lag(partition) > _LAG_MAX
 
     def _lag(self, partition: Partition) -> float:
-        """The share of the store that is overdue."""
+        """The fraction of a partition's sliced flush that is behind schedule."""
         sliced = partition.replica.sliced
         if sliced is None:
             return 1.0
@@ -233,7 +252,8 @@ class StateFlushScheduler:
         return due - sliced.share_done
 
     def _set_limits(self) -> None:
-        """Tells the replicas when to store by themselves, in one commit."""
+        """Sets the size of unflushed changes at which each replica flushes by itself, in one
+        commit."""
         partitions = self._partitions.values()
         share = max(_BYTES_LEAST, self._memory_bytes // max(1, len(partitions)))
         least = self._least_bytes = min(share, _UNSLICED_BYTES, self._tight_bytes or share)

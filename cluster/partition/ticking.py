@@ -1,4 +1,4 @@
-"""Gives ticks to the partitions that are awake, and sends this node's heartbeats."""
+"""Ticks the partitions that are not asleep, and sends this node's heartbeats."""
 
 from threading import get_ident
 from typing import TYPE_CHECKING, Final
@@ -14,10 +14,11 @@ if TYPE_CHECKING:
     from cluster.util.clock import Clock
 
 _SLEEP_S: Final = 1.0
-"""A sleeping partition is looked at after so long, as something in its state may have expired."""
+"""Tick interval of a sleeping partition, in whose state something may have expired."""
 _OVERDUE_S: Final = 0.12
 BUSY_MAX_S: Final = 5.0
-"""A node that has had no tick for so long falls silent, so that others take its partitions."""
+"""A node that has had no tick for this long stops sending heartbeats, so that other nodes take over
+its partitions."""
 
 
 class Ticker:
@@ -37,11 +38,12 @@ class Ticker:
         self._ticked_at = self._heartbeat_sent_at = self._woke_at = clock.monotonic()
         self._kept_alive_at = self._heartbeat_sent_at
         self._thread = 0
-        """That of the event loop, from the first node heartbeat on."""
+        """The id of the event loop's thread; 0 until the first node heartbeat."""
         self._node_heartbeat = b""
         self._node_heartbeat_of = self._idle_of = -1
-        """The count of turns when the node heartbeat was made, and when all partitions were idle.
-        Both hold until the next turn, or until all partitions are woken."""
+        """The turn counts at which the cached node heartbeat was built, and at which all partitions
+        were found idle. Both results hold until the next turn, or until all partitions are
+        woken."""
 
     @property
     def is_idle(self) -> bool:
@@ -81,8 +83,9 @@ class Ticker:
         self._send_node_heartbeat()
 
     def _keep_leader(self, group: "RaftGroup") -> None:
-        """A leader steps down unless its probes are answered. So a busy one asks, and a busy
-        follower answers unasked. Round 0 confirms no read."""
+        """Keeps a group's leader from stepping down for unanswered probes while this node is busy:
+        a leader sends probes, and a follower sends an unsolicited reply. Their round 0 confirms no
+        read."""
         number = group.config.group_id
         if group.is_leader:
             for node in group.members.peers:

@@ -10,7 +10,8 @@ from typing import Final
 from cluster.util.clock import Clock
 
 _CATCHING_UP_MS: Final = 500
-"""Milliseconds per second while the time is ahead of the clock."""
+"""The rate of a partition's time while it is ahead of the wall clock, in milliseconds per
+second."""
 
 
 class LeaderTimestamps:
@@ -30,10 +31,11 @@ class LeaderTimestamps:
             self._last_at = now
 
     def adopt(self, stamp_ms: int) -> None:
-        """Notes a new timestamp of another leader, also one below this replica's own reckoning.
+        """Notes a new timestamp of another leader, even if it is below this replica's own estimate.
 
-        That may rest on an entry which was never committed, or count an outage which a restarted
-        leader has not counted. Time would then leap when this replica leads, and end leases early.
+        The estimate may be based on an entry which was never committed, or count an outage which a
+        restarted leader has not counted. Time would then leap when this replica leads, and end
+        leases early.
         """
         self._last_ms = stamp_ms
         self._last_at = self._clock.monotonic()

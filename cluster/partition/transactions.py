@@ -54,20 +54,21 @@ TXN_ROLLBACK = 0x112
 TXN_DO = 0x10110
 TXN_READ = 0x10111
 TXN_COMMIT_ASKED = 0x10112
-"""The last three are internal codes, outside the range of the wire protocol."""
+"""A client's request to commit. Like `TXN_DO` and `TXN_READ`, it is an internal code, outside the
+range of the wire protocol."""
 
 BYTES_MAX = 1 << 20
 """Maximum size of keys and values in the operations of one transaction."""
 OPEN_MAX = 1024
-"""Open transactions of one node."""
+"""Maximum number of open transactions per node."""
 OPEN_BYTES_MAX = 64 << 20
 """Memory for all open transactions of a node, with `_OPERATION_BYTES` for each operation."""
 _OPERATION_BYTES = 512
 IDLE_S = 60.0
 
 PROPOSE = 1006
-"""Internal result: the operations that follow are to be proposed; the level comes last. Only a
-`TransactionCommitProposer` gets it, so it is never stored or sent."""
+"""Internal result: `(PROPOSE, operations, level)` asks the caller to propose a transaction's
+commit. Only a `TransactionCommitProposer` gets it, so it is never stored or sent."""
 
 MOVING: Result = (1005,)
 """Internal result: leadership is being transferred, so the client must ask the next leader."""
@@ -101,11 +102,12 @@ _FIELDS: dict[int, tuple[type | tuple[type, ...], ...]] = {
     TXN_READ: (bytes, int, int, bytes),  # namespace, transaction, code of the query, key
 }
 
-# In those arguments; the detail is the posts, the command or the code of the query.
+# Indexes into the arguments of `_FIELDS`; the detail is the posts, the command or the code of the
+# query.
 CALL_TXN_AT: Final = 1
 CALL_DETAIL_AT: Final = 2
 
-# `Partition.transact` puts code, session and sequence number before them.
+# `Partition.transact` puts code, session and sequence number before the arguments.
 TRANSACT_TXN_AT: Final = 4
 TRANSACT_DETAIL_AT: Final = 5
 TRANSACT_KEY_AT: Final = 6
@@ -146,7 +148,7 @@ class TransactionBudget:
 
 
 class _OpenTransaction:
-    """One transaction."""
+    """An uncommitted transaction in the leader's memory: its operations and their responses."""
 
     __slots__ = (
         "answers",
@@ -163,15 +165,15 @@ class _OpenTransaction:
         self.namespace = namespace
         self.used_at = now
         self.commits = 0
-        """Commits in progress. A repeated commit must get the outcome, not "unknown
-        transaction"."""
+        """The number of commit attempts in progress. A repeated commit must get the outcome, not
+        "unknown transaction"."""
         self.operations: list[tuple[Item, ...]] = []
         self.nbytes = 0
         self.written = 0
         self.taken = 0
         """Bytes taken from the node's budget."""
         self.answers: dict[tuple[int, int], Result] = {}
-        """Answers by session and sequence number, so that a repeated operation does not run
+        """Responses by session and sequence number, so that a repeated operation does not run
         twice."""
 
 
@@ -248,7 +250,7 @@ class OpenTransactions:
         return code == TXN_ROLLBACK or (code == TXN_DO and _is_plain_put(args[TRANSACT_DETAIL_AT]))
 
     def reopen(self, txn_id: int) -> bool:
-        """Notes that a commit did not run; true if another one is in progress. If not, the
+        """Notes that a commit did not run; true if another attempt is in progress. If not, the
         transaction is open again."""
         entry = self._open.get(txn_id)
         if entry is None:
@@ -337,12 +339,12 @@ class _TransactionKeyView:
     __slots__ = ("_context", "_key", "_namespace", "written")
 
     def __init__(self, entry: _OpenTransaction, view: ReadView, key: bytes) -> None:
-        """Raises `_TransactionLimitError` if values have grown beyond the limit since, and
-        `ClockBehindError`."""
+        """Replays the transaction's operations on `key`. Raises `ClockBehindError`, and
+        `_TransactionLimitError` if their values now exceed the limit."""
         find(view, entry.namespace, key)
         self._namespace, self._key = entry.namespace, key
         self.written = 0
-        """Bytes of values written."""
+        """The bytes of values that the transaction has written to this key."""
         self._context = context = Context()
         context.txn = Overlay(view.txn)
         context.stamp_ms = view.now_ms
@@ -394,7 +396,8 @@ def _outcome(view: ReadView, namespace: bytes, txn_id: int, recalled: Result | N
     """The response to the commit of a transaction that is not open.
 
     Outcomes are deleted by the applied time, which a clock can move on between two attempts. So
-    only the session can prove that no earlier attempt has committed: `recalled` is what it knows.
+    only the session can prove that no earlier attempt has committed: `recalled` is its stored
+    result.
     """
     known = read_outcome(view.txn, txn_id)
     if known is not None:

@@ -1,4 +1,4 @@
-"""The order of a turn, the only place where a node syncs its log and sends messages to peers.
+"""The turn loop, which orders a node's log syncs, Raft messages and responses to clients.
 
 A turn handles everything that has arrived since the last one:
 
@@ -12,6 +12,9 @@ A turn handles everything that has arrived since the last one:
 
 A fast disk is synced on the event loop. A slow one, or much data, is synced in a thread: steps 4
 to 7 follow when it returns, and meanwhile turns continue with work that needs no disk.
+
+Messages that do not depend on the log, such as node heartbeats, keep-alive probes (`ticking.py`)
+and forwarded calls, are also sent outside of turns.
 """
 
 import logging
@@ -39,7 +42,8 @@ _STUCK_S: Final = 2.0
 _WRITE_AGAIN_S: Final = 0.5
 """Delay before a write that failed for lack of space is tried again."""
 LOOP_SYNC_BYTES_MAX: Final = 2 << 20
-"""More is synced in a thread on any disk: short syncs of small writes say nothing about it."""
+"""The largest write that is synced on the event loop. Larger writes use a thread on any disk, since
+fast syncs of small writes do not predict their duration."""
 _WORK_S: Final = 0.02
 """Time limit for beginning scripts in one turn, and for applying; the remaining partitions follow
 in the next one."""
@@ -98,7 +102,8 @@ class SyncPolicy:
 
 
 class WalSyncAndSendLoop:
-    """Runs the turns of one node. Other code asks for a turn with `request`."""
+    """Runs the turns of one node: propose, send, sync the log, apply, respond. Other code asks for
+    a turn with `request`."""
 
     def __init__(
         self,
@@ -120,13 +125,18 @@ class WalSyncAndSendLoop:
         self._call_soon_threadsafe = call_soon_threadsafe
         self._on_failure = on_failure
         self._requested: dict[Partition, None] = {}
+        """The partitions of the next turn, in order of request."""
         self._covered: dict[Partition, None] = {}
         """Partitions whose records are in the sync in progress."""
         self._waiting: dict[Partition, None] = {}
-        """Partitions whose records came later and wait for the next sync."""
+        """Partitions whose records wait for the next sync."""
         self._scheduled = False
+        """Whether `_run` is queued on the event loop; it is queued at most once."""
         self._stopped = False
+        """Set by `stop` or by a failure, and never cleared: no further turn runs."""
         self._in_flight: PendingWalSync | None = None
+        """The sync that is running in a thread, or None. No turn begins another meanwhile, and
+        `_found_no_space` is None."""
         self._in_flight_since = 0.0
         self._found_no_space: PendingWalSync | None = None
         """Records that could not be written for lack of space; they must be written before any
@@ -138,9 +148,9 @@ class WalSyncAndSendLoop:
         self.on_answered: Callable[[], None] | None = None
         """Called at the end of a turn, to write its responses before the event loop polls again."""
         self.after_turn: Callable[[], None] | None = None
-        """Called after that, for work that no client waits for."""
+        """Called at the end of a turn, after `on_answered`, for work that no client waits for."""
         self.count = 0
-        """Turns so far."""
+        """The number of turns since the node started."""
 
     def request(self, partition: "Partition") -> None:
         """Notes that `partition` has work; a turn runs before the event loop polls again."""
@@ -150,8 +160,8 @@ class WalSyncAndSendLoop:
             self._call_soon(self._run)
 
     def tick(self) -> None:
-        """Tries again what found no space: records, and the log's next segment. No turn may come
-        for that, as the node refuses writes meanwhile."""
+        """Retries log writes and the creation of the next segment after a full disk. Nothing else
+        may trigger a turn then, as the node refuses writes."""
         if not self._stopped:
             self._prepare_segment()
         if self._found_no_space is not None and self._clock.monotonic() >= self._write_again_at:
@@ -241,7 +251,7 @@ class WalSyncAndSendLoop:
             self._network.send_packed(node, packed)
 
     def _sync(self, news: "dict[Partition, None]") -> None:
-        """Syncs buffered records, here or in a thread."""
+        """Syncs buffered records, on the event loop or in a thread."""
         if self._in_flight is not None:
             self._waiting.update(news)
             return

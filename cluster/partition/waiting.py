@@ -7,7 +7,7 @@ is parked again in its old place. If it ends without taking anything, the next t
 call in line; the ending call never does so itself. A call that was refused temporarily is held, and
 retried with a tick.
 
-A Redis pop queues in the line of each key that it waits for.
+A Redis pop queues under each key that it waits for.
 """
 
 from __future__ import annotations
@@ -23,35 +23,37 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 _RETRIES_PER_TICK: Final = 256
-"""Held calls that one tick retries: if one is refused, most are."""
+"""Maximum number of temporarily refused calls that one tick retries: if one is refused again, most
+are."""
 
 
 class BlockingCall(Protocol):
-    """A call that may be blocked."""
+    """A request that may wait at the leader for data, such as a blocking dequeue."""
 
     is_write: bool
     ticket: int
-    """Its place in the order of arrival; 0 until it is parked for the first time."""
+    """The call's position in the order of arrival; 0 until it first blocks."""
     wait_until: float
     """Deadline in monotonic seconds."""
 
     @property
     def topics(self) -> tuple[bytes, ...]:
-        """The topic it waits for, then wider topics that also wake it. The last but one, or the
-        only one, identifies the line in which it queues."""
+        """The topic that the call waits for, then wider topics that also wake it. The last but one,
+        or the only one, identifies its wait queue."""
         ...
 
     def woken(self, line: bytes) -> None:
-        """Tries again, as there may be data. If this call takes nothing, it must have the next one
-        in `line` woken (`wake_later`)."""
+        """Retries the call, as there may be data. If it takes nothing, it must have the next call
+        in the wait queue `line` woken (`wake_later`)."""
         ...
 
     def again(self) -> None:
-        """Tries again some time after a refusal."""
+        """Retries the call some time after a temporary refusal."""
         ...
 
     def stays(self) -> None:
-        """Notes that it still waits at the next tick, which most calls of a busy queue do not."""
+        """Called if the call is still blocked at the next tick, which most calls of a busy queue
+        are not."""
         ...
 
     def wait_over(self) -> None:
@@ -65,7 +67,7 @@ class BlockingCall(Protocol):
 
 
 class _WaitEntry:
-    """One stay of a call, from `park` or `hold` until it leaves."""
+    """The registration of a blocked call, from `park` or `hold` until it is woken or ends."""
 
     __slots__ = ("call", "is_left", "own", "ticket", "wider")
 
@@ -74,7 +76,7 @@ class _WaitEntry:
         self.ticket = ticket
         self.is_left = False
         self.own: tuple[bytes, ...] = ()
-        """The topics that it is parked under; none if it is held."""
+        """The topics that the call is parked under; empty if it is held for a retry."""
         self.wider: tuple[bytes, ...] = ()
 
 
@@ -84,26 +86,33 @@ class BlockedCalls:
     def __init__(self, most: int) -> None:
         self._most = most
         self.watchers: dict[bytes, Callable[[], None]] = {}
-        """Called whenever their topic is touched. They do not count as blocked calls."""
+        """Callbacks by topic, called whenever an entry touches the topic. They do not count as
+        blocked calls."""
         self.is_early = False
         """True while calls are woken for data that is not applied yet."""
         self.checked: tuple[bytes, ...] = ()
         self.checked_at = 0
-        """A call with the topics `checked` could not fail at this applied index."""
+        """The applied index at which a call with the topics `checked` was found unable to fail, so
+        that equal calls skip the check."""
         self._tickets = 0
         self._pushes = 0
         self._parked: dict[bytes, list[_WaitEntry]] = {}
+        """The wait queue of each topic, sorted by ticket and never empty."""
         self._followers: dict[bytes, set[bytes]] = {}
-        """For each wider topic, the topics to wake with it."""
+        """For each topic that covers several narrower ones, the narrower topics with parked calls,
+        which it wakes too."""
         self._members: dict[BlockingCall, _WaitEntry] = {}
+        """All blocked calls. Each is either in `_parked` or in `_held`."""
         self._held: dict[_WaitEntry, None] = {}
-        """Members that were refused temporarily, and so queue under no topic."""
+        """Calls that were refused temporarily; they wait for a retry, under no topic."""
         self._owed: dict[bytes, int] = {}
-        """Calls to wake with the next tick, by topic."""
+        """The number of calls to wake with the next tick, by topic."""
         self._recent: dict[_WaitEntry, None] = {}
-        """Members since the last tick. Most calls of a busy queue are gone by the next."""
+        """Calls that have blocked since the last tick, and are not in the deadline heap yet. Most
+        calls of a busy queue end before the next tick."""
         self._ends: list[tuple[float, int, _WaitEntry]] = []
-        """The others, in a heap by deadline. It may hold ended calls until it is rebuilt."""
+        """A heap, by deadline, of the calls that were still blocked at a tick. It may hold ended
+        calls until it is rebuilt."""
 
     def __len__(self) -> int:
         return len(self._members)
@@ -157,23 +166,24 @@ class BlockedCalls:
                 self._wake_followers(topic, served)
 
     def wake_early(self, announced: dict[bytes, int]) -> None:
-        """Wakes calls for what commands will bring that are about to be proposed. All lines
-        share it, since each woken call costs a command."""
+        """Wakes calls for the data of commands that are about to be proposed. All wait queues share
+        the announced count, since each woken call costs a command."""
         self.is_early = True
         self.wake(announced)
         self.is_early = False
 
     def has_any(self, topic: bytes) -> bool:
-        """Whether a call is parked under this topic. Held calls and those being tried do not count:
-        there may be data that they have not seen."""
+        """Whether a call is waiting under this topic. Calls that await a retry or are running do
+        not count: there may be data that they have not seen."""
         return topic in self._parked
 
     def wake_later(self, topic: bytes) -> None:
-        """Has the next tick wake another call, as one was woken and took nothing."""
+        """Schedules a wake-up on `topic` for the next tick, because a woken call took nothing."""
         self._owed[topic] = self._owed.get(topic, 0) + 1
 
     def tick(self, now: float) -> None:
-        """Ends overdue calls, retries held ones, and wakes those noted by `wake_later`."""
+        """Ends the calls that have timed out, retries temporarily refused calls, and runs the
+        wake-ups of `wake_later`."""
         self._end_overdue(now)
         for place in list(islice(self._held, _RETRIES_PER_TICK)):
             if not place.is_left:
@@ -183,7 +193,7 @@ class BlockedCalls:
         self.wake(owed)
 
     def cancel(self, call: BlockingCall) -> None:
-        """Removes a call that is over."""
+        """Removes a blocked call that has ended."""
         place = self._members.get(call)
         if place is not None:
             self._leave(place)
@@ -245,7 +255,7 @@ class BlockedCalls:
                 place.call.wait_over()
 
     def _wake_followers(self, topic: bytes, served: int) -> None:
-        """Wakes the calls for which `topic` is a wider one."""
+        """Wakes the calls parked under the narrower topics that `topic` covers."""
         lines: dict[bytes, list[_WaitEntry]] = {}
         # Sorted, so that a simulation is reproducible.
         for follower in sorted(self._followers[topic]):
@@ -258,7 +268,8 @@ class BlockedCalls:
             self._wake_first(sorted(places, key=_ticket_of), served, line)
 
     def _wake_first(self, parked: list[_WaitEntry], served: int, line: bytes) -> None:
-        """Wakes calls of one line, which are either all reads or all writes."""
+        """Wakes the calls of one wait queue: all if they are reads, or the first `served` if they
+        are writes."""
         woken: list[_WaitEntry] = []
         for place in parked:
             if place.is_left:
@@ -283,7 +294,8 @@ class BlockedCalls:
 
 
 def _line_of(call: BlockingCall) -> bytes:
-    """Among calls woken by a wider topic, those of one line share what is served."""
+    """The topic that identifies a call's wait queue. When a wider topic wakes calls, those in one
+    queue compete for the same data."""
     topics = call.topics
     return topics[0] if topics[0].startswith(STREAM_READS) else topics[-2]
 

@@ -29,12 +29,14 @@ if TYPE_CHECKING:
 _OVERHEAD_BYTES: Final = 64
 """Approximate overhead of a command in the log."""
 _PACED_BYTES_MAX: Final = 384 << 10
-"""What a Redis request counts at most for `AdaptiveQueueLimit`, whose limit may fall to 1 MiB and
-stay there."""
+"""The most bytes that one Redis request counts towards `AdaptiveQueueLimit`, whose limit may fall
+to 1 MiB and stay there."""
 _SCRIPT_WAIT_FACTOR: Final = 4
-"""Times `partition_wait_s`. By default a call ends a second later, which a script may take."""
+"""A queued script is refused after this multiple of `partition_wait_s`. By default its call times
+out a second later, and a script may take that second."""
 _LONG_WAIT_S: Final = 60.0
-"""Behind long work, which extends the calls by twice as much."""
+"""How long a script may stay queued behind long work, which extends the deadlines of calls by twice
+as much."""
 
 
 def notify_refused(waiters: "list[Waiter]", error: Exception) -> None:
@@ -59,7 +61,7 @@ class CommandBatch:
 
 
 class ScriptCommand:
-    """A command that waits for a round of scripts, or is deferred."""
+    """A queued Redis command that waits for its scripts to run, or for a long entry to end."""
 
     __slots__ = ("at", "command", "size", "waiter")
 
@@ -88,12 +90,14 @@ class ProposedCommands:
         self.commands = batch.commands
         self.waiters = batch.waiters
         self.expansions = expansions
-        """For results that are stored in a short form: how to make the response."""
+        """For each command, the function that expands its stored short result into the response;
+        None if no command has one."""
         self.nbytes = nbytes
         self.at = at
         self.waiting = waiting
         self.waiting_bytes = waiting_bytes
-        """Bytes in the log when these commands were proposed, including them."""
+        """The bytes of proposed but unapplied commands when this entry was proposed, including its
+        own."""
 
 
 class _LargeCommandWaiter(Waiter):
@@ -119,7 +123,7 @@ class _LargeCommandWaiter(Waiter):
 
 
 def sender_of(waiter: Waiter) -> Waiter:
-    """The waiter that was submitted with a command."""
+    """The waiter that was submitted with a command, without any `_LargeCommandWaiter` around it."""
     return waiter.waiter if isinstance(waiter, _LargeCommandWaiter) else waiter
 
 
@@ -134,24 +138,34 @@ class UnansweredCommands:
         self._queue_limit = AdaptiveQueueLimit.of(limits)
         self.load = PartitionLoadStats()
         self._queue: list[Command] = []
+        """The commands that are ready to be proposed, in order. `_waiters` and `_sizes` are
+        parallel lists, and `_queue_bytes` is the sum of `_sizes`."""
         self._waiters: list[Waiter] = []
         self._sizes: list[int] = []
         self._queue_bytes = 0
         self.scripted: deque[ScriptCommand] = deque()
+        """The commands with Redis scripts, in order of arrival. Each stays here until its round
+        ends."""
         self.defers = False
+        """Whether new Redis writes go to `deferred`; true while a long entry is applied or
+        flushed."""
         self.deferred: dict[Waiter, ScriptCommand] = {}
-        """Redis commands that have come during a long entry. In the log they would wait as long,
-        and could not be withdrawn. Other commands continue: a lease's renewal needs its time."""
+        """Redis commands that are held back while a long entry is applied. In the log they would
+        wait as long, and could not be withdrawn. Other commands continue: a lease's renewal needs a
+        prompt timestamp."""
         self._scripted_bytes = 0
-        """Of `scripted` and `deferred`."""
+        """The total size of the commands in `scripted` and `deferred`."""
         self.long_work_at = -inf
-        """When the partition was last seen at long work."""
+        """The time of the last tick at which the partition had time-sliced work in progress."""
         self._in_log: PendingProposals[ProposedCommands] = PendingProposals()
+        """The batches that this leader has proposed and not applied yet. `_in_log_commands` and
+        `_in_log_bytes` are their totals."""
         self._in_log_commands = 0
         self._in_log_bytes = 0
         self._large_bytes = 0
+        """The total size of the large commands whose waiters have no outcome yet."""
         self.staging: StagedBatch | None = None
-        """The batch that is on its way into the log."""
+        """The large batch that is being proposed in parts, or None."""
 
     def __len__(self) -> int:
         staged = 0 if self.staging is None else len(self.staging.batch.waiters)
@@ -164,7 +178,7 @@ class UnansweredCommands:
         return bool(self._queue)
 
     def has(self, session: int, sequence: int) -> bool:
-        """Whether such a command is queued or in the log."""
+        """Whether a command with this session and sequence number is queued or in the log."""
         staged = [] if self.staging is None else self.staging.batch.commands
         deferred = [each.command for each in self.deferred.values()]
         in_log = [each.commands for each in self._in_log.waiters]
@@ -175,7 +189,7 @@ class UnansweredCommands:
         return False
 
     def announced(self) -> dict[bytes, int]:
-        """The topics that the queued commands will most likely touch."""
+        """The topics of blocked calls for which the queued commands will probably bring data."""
         return announced_by(self._queue)
 
     def add(self, command: "Command", size: int, waiter: "Waiter") -> bool:
@@ -206,8 +220,9 @@ class UnansweredCommands:
         return True
 
     def _allows_large(self, size: int, paced: int) -> bool:
-        """`AdaptiveQueueLimit` sees only `paced` of its bytes. It would refuse all of them unless
-        the partition is idle, and then refuse all other commands."""
+        """Whether a large command may be queued. Only `paced` of its bytes count towards
+        `AdaptiveQueueLimit`, which would otherwise admit it only to an idle partition, and then
+        refuse all other commands."""
         fits = not self._large_bytes or self._large_bytes + size <= self._limits.partition_bytes_max
         nbytes = self._queue_bytes + self._scripted_bytes + self._in_log_bytes + paced
         return (
@@ -226,7 +241,8 @@ class UnansweredCommands:
         return self.remove(waiter) is not None
 
     def remove(self, waiter: "Waiter") -> "Waiter | None":
-        """The same, for a caller that tells the returned waiter the outcome."""
+        """Removes the queued command of `waiter`. Returns the waiter that the caller must notify,
+        or None if the command is not queued."""
         deferred = self.deferred.pop(waiter, None) if self.deferred else None
         if deferred is not None:
             self._scripted_bytes -= deferred.size
@@ -254,7 +270,8 @@ class UnansweredCommands:
             self._queue_bytes += each.size
 
     def waiter_at(self, index: int, place: int) -> "Waiter | None":
-        """That of a command in an entry which this leader has proposed."""
+        """The waiter of command number `place` in entry `index`; None unless this leader proposed
+        it."""
         proposed = self._in_log.peek(index)
         if proposed is None or place >= len(proposed.waiters):
             return None
@@ -271,8 +288,8 @@ class UnansweredCommands:
         return CommandBatch(commands, waiters, nbytes)
 
     def next_small_batch(self) -> CommandBatch:
-        """Like `next_batch`, but needs no staging: it passes large commands that allow it, and ends
-        before any other."""
+        """Takes a batch of queued commands that is small enough for a single entry. It skips large
+        commands that may be overtaken, and ends before any other large command."""
         limits, batch = self._limits, CommandBatch([], [], 0)
         room = min(limits.batch_bytes_max, LARGE_BYTES // 2)
         passed: list[int] = []
@@ -295,7 +312,8 @@ class UnansweredCommands:
         return batch
 
     def has_capacity_for(self, count: int, nbytes: int) -> bool:
-        """Whether so many effects, of so many bytes, may get another one, whose size is unknown."""
+        """Whether a batch with the effects of `count` scripts, of `nbytes` in total, can take those
+        of another script, whose size is unknown."""
         limits = self._limits
         return count < limits.batch_commands_max and 4 * nbytes < limits.batch_bytes_max
 
@@ -316,8 +334,9 @@ class UnansweredCommands:
         return scripted.waiter
 
     def refuse_overdue_scripts(self, now: float) -> None:
-        """`AdaptiveQueueLimit` cannot foresee how long scripts take. Those of calls that have timed
-        out would keep all later ones waiting until these time out too."""
+        """Refuses scripts that have been queued too long. `AdaptiveQueueLimit` cannot foresee how
+        long scripts take, and the scripts of timed-out calls would delay all later calls until
+        these time out too."""
         oldest = now - _SCRIPT_WAIT_FACTOR * self._limits.partition_wait_s
         if self.long_work_at > oldest:
             oldest = min(oldest, now - _LONG_WAIT_S)
@@ -326,7 +345,8 @@ class UnansweredCommands:
             self.load.refuse(self.drop_scripted(), code, ())
 
     def fill(self, batch: CommandBatch, nbytes: int) -> None:
-        """Adds the queue to a batch of effects with so many bytes, if it all fits."""
+        """Adds all queued commands to a batch that has `nbytes` of script effects, if they all
+        fit."""
         limits, count = self._limits, len(batch.commands) + len(self._queue)
         is_short = nbytes + self._queue_bytes <= limits.batch_bytes_max
         if is_short and count <= limits.batch_commands_max and not self._large_bytes:

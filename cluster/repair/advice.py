@@ -25,7 +25,8 @@ _JOIN_MAX = 3
 
 
 class PeerReplicaAvailability(NamedTuple):
-    """What the other nodes have, of the partitions in which this one votes."""
+    """Whether the other nodes have the data, and a majority, of all partitions in which this node
+    votes."""
 
     have_data: bool
     have_majority: bool
@@ -33,8 +34,8 @@ class PeerReplicaAvailability(NamedTuple):
 
 
 class RepairAdvice:
-    """Repair instructions, as shell commands. `command` is the one that starts this node. Where
-    `others_of` knows nothing, the members are those of the settings."""
+    """Repair instructions, as shell commands. `command` starts this node. If `others_of` has no
+    result, the members are taken from the settings."""
 
     def __init__(
         self,
@@ -50,7 +51,8 @@ class RepairAdvice:
         self._told: set[Partition] = set()
 
     def how_to_repair(self, state_of: int | None = None) -> str:
-        """`state_of` is set when only the state of this partition is damaged."""
+        """The repair instructions for this node. `state_of` names a partition if only its state is
+        damaged."""
         data_dir, command = self._config.data_dir, self._command
         lines = ["Nothing was deleted. Stop this node if it runs."]
         if state_of is not None:
@@ -90,8 +92,9 @@ class RepairAdvice:
         return "\n".join(lines)
 
     def _start_empty(self, others: PeerReplicaAvailability) -> str:
-        """Without these options, a node that has founded the cluster alone would found another
-        one, and one that has joined would get a new id."""
+        """The command that starts this node with an empty data directory. Without the added
+        options, a node that bootstrapped the cluster alone would create another cluster, and a node
+        that joined would get a new id."""
         config, command = self._config, self._command
         if config.member:
             return command  # It joins through member 0, and its address tells its id.

@@ -31,7 +31,8 @@ logger = logging.getLogger("flo.snapshot")
 
 
 class DegradedReplicaRestarter:
-    """Call `tick` often. `reopen` loads a stopped replica's stored state again, `voters` returns
+    """Restarts damaged replicas as degraded, and stops them for repair once a peer has an intact
+    copy. Call `tick` often. `reopen` loads a stopped replica's stored state again, `voters` returns
     the other voters of a partition."""
 
     def __init__(
@@ -57,7 +58,8 @@ class DegradedReplicaRestarter:
         self._reopen = reopen
         self._request_turn = request_turn
         self._attempts: dict[int, tuple[Partition, int | None]] = {}
-        """A stopped replica, with the LSN at which its log is durable; None if it stays stopped."""
+        """By partition, the stopped replica and the LSN that must be durable before it is reopened;
+        the LSN is None if it stays stopped."""
         self._intact_since: dict[int, float] = {}
         """By degraded partition, since when another voter reports an intact replica."""
 

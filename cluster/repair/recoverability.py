@@ -25,13 +25,14 @@ if TYPE_CHECKING:
 
 
 def others_of(config: "NodeConfig") -> PeerReplicaAvailability | None:
-    """By the members in the data directory; None if that has none, or they cannot be read."""
+    """Whether the other nodes could replace this node's data, by the membership document in its
+    data directory; None if that is missing or unreadable."""
     document: MembershipDocument | None = None
     with suppress(DataDirectoryError):
         document = read_members(config.data_dir)
     if document is None:
         return None
-    # The directory of member 0 has those of the other members in it.
+    # The directory of member 0 contains the directories of the other members.
     own = {config.node_id} if config.member else set(document.siblings(config.node_id))
     voted = [each for each in document.plan.values() if not own.isdisjoint(each.voters)]
     others = [each for at, each in document.nodes.items() if at not in own]

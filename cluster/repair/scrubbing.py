@@ -25,9 +25,10 @@ _STEP_ROWS: Final = 4096
 
 
 class Scrubber:
-    """Call `tick` often. Time and order are random, so that replicas do not stop together, and
-    restarts leave no partition out. `works` tells whether a peer's replica is running.
-    `check_snapshot` starts the check of a kept snapshot, or returns false for another attempt."""
+    """Verifies the stored rows of a node's replicas in the background. Call `tick` often. Time and
+    order are random, so that replicas do not stop together, and restarts leave no partition out.
+    `works` tells whether a peer's replica is running. `check_snapshot` starts the check of a kept
+    snapshot, or returns false for another attempt."""
 
     def __init__(
         self,
@@ -60,7 +61,8 @@ class Scrubber:
             self._after = 0, b""
 
     def _go_on(self, partition: Partition | None, until: float) -> bool:
-        """Whether rows are left. Damage stops the replica, so the others must be there."""
+        """Verifies the next rows of a partition; returns whether rows are left. It waits until all
+        peer replicas run, since finding damage stops this replica."""
         if partition is None or partition.damage:
             return False
         peers = partition.group.members.peers

@@ -1,4 +1,4 @@
-"""The files of states that a comparison has rejected.
+"""The files of states that a comparison between replicas has rejected.
 
 state/NNNN/differs          the state must not be used; the file names the nodes that agreed
 state/set-aside-NNNN.mdb    the last state of partition NNNN that was replaced after a comparison
@@ -26,8 +26,8 @@ _MARK: Final = "differs"
 
 
 def set_aside(data_dir: Path, number: int) -> None:
-    """Gives the state's file a second name, which outlasts its replacement. Raises OSError and
-    SyncFailed."""
+    """Preserves a rejected state file under a hard link, which outlasts its replacement. Raises
+    OSError and SyncFailed."""
     state = state_folder(data_dir, number) / "data.mdb"
     kept = data_dir / "state" / f"set-aside-{number:04d}.mdb"
     if not state.exists() or (kept.exists() and kept.samefile(state)):
@@ -54,7 +54,8 @@ def set_aside_bytes(data_dir: Path) -> int:
 
 
 def mark(data_dir: Path, number: int, sources: tuple[NodeId, ...]) -> None:
-    """Raises OSError and SyncFailed."""
+    """Durably marks a state as differing from the replicas on the nodes `sources`. Raises OSError
+    and SyncFailed."""
     folder = state_folder(data_dir, number)
     if folder.exists():
         (folder / _MARK).write_text(" ".join(map(str, sources)))
@@ -63,7 +64,8 @@ def mark(data_dir: Path, number: int, sources: tuple[NodeId, ...]) -> None:
 
 
 def read_mark(data_dir: Path, number: int) -> tuple[NodeId, ...] | None:
-    """The nodes that agreed; None if the state has no mark."""
+    """The nodes whose replicas agreed with each other when this state was marked as differing; None
+    if it has no mark."""
     with suppress(OSError):
         text = (state_folder(data_dir, number) / _MARK).read_bytes()
         return tuple(map(int, re.findall(rb"\d{1,5}", text)))
@@ -71,6 +73,7 @@ def read_mark(data_dir: Path, number: int) -> tuple[NodeId, ...] | None:
 
 
 def unmark(data_dir: Path, number: int) -> None:
-    """If this fails, the next start repairs the state once more."""
+    """Removes the mark of a differing state. If this fails, the next start repairs the state once
+    more."""
     with suppress(OSError):
         (state_folder(data_dir, number) / _MARK).unlink()

@@ -1,4 +1,4 @@
-"""Keeps a replica that an error has stopped from holding the node's log.
+"""Keeps a replica that an error has stopped from blocking the compaction of the node's log.
 
 Segments are released in order, so its few last entries would hold all later ones. They are written
 again at the end of the log, in one batch: a crash leaves either the old copy or the new one. If
@@ -38,7 +38,8 @@ class StoppedLogs:
         self._unmovable: dict[int, Partition] = {}
 
     def move(self, partition: Partition) -> None:
-        """Moves the entries of a stopped replica, if that is possible now. Raises WalFailed."""
+        """Rewrites the entries of a stopped replica at the end of the log, if that is possible now.
+        Raises WalFailed."""
         number = partition.partition_id
         log = self._wal.group(number)
         action = rules.when_holding_log(partition.status, has_damage=bool(partition.damage))
@@ -61,8 +62,8 @@ class StoppedLogs:
             )
 
     def ask_for_copies(self, node_heartbeats: NodeHeartbeats) -> None:
-        """Has a peer's state replace a replica whose entries cannot move, once the partition works
-        without it. It keeps its vote, and the entries after that state."""
+        """Requests a peer's state for each stopped replica whose entries cannot be moved, once the
+        partition works without it. The replica keeps its vote, and the entries after that state."""
         for number, partition in list(self._unmovable.items()):
             peers, cause = node_heartbeats.peers.items(), partition.stop_cause
             is_led = any(
@@ -79,8 +80,8 @@ class StoppedLogs:
         self._unmovable.pop(number, None)
 
     def _bases(self, partition: Partition) -> list[int]:
-        """After which entries its log may begin, the best first. A kept snapshot is of use only
-        with all later entries, but the next start takes a new one."""
+        """The candidate base indexes for a stopped replica's moved log, the best first. A kept
+        snapshot is of use only with all later entries, but the next start takes a new one."""
         latest, log = partition.snapshots.latest, self._wal.group(partition.partition_id)
         held = 0 if latest is None else latest.last_index
         checkpoint = self._checkpoint_of(partition.partition_id)

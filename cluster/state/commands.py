@@ -22,8 +22,10 @@ if TYPE_CHECKING:
 ENTRY_VERSION: Final = 1
 
 DEFER_CLEANUP: Final = 0x10
+"""A flag in the entry version: the entry leaves the cleanup of expired and deleted data to later
+entries."""
 DEFER_TIMERS: Final = 0x20
-"""Flags in the entry version: the entry leaves this work to later ones."""
+"""A flag in the entry version: the entry leaves due timers to later entries."""
 _DEFER_ALL: Final = DEFER_CLEANUP | DEFER_TIMERS
 
 OPEN_SESSION: Final = 0xF001
@@ -39,12 +41,12 @@ NAMESPACE_AT: Final = 4
 NAME_AT: Final = 5
 NAMES_END: Final = 6
 
-# The same in the arguments alone, as reads and blocked calls have them.
+# Namespace and name in the arguments alone, as reads and blocked calls have them.
 ARG_NAMESPACE_AT: Final = 0
 ARG_NAME_AT: Final = 1
 ARG_NAMES_END: Final = 2
 
-# The same in a nested command, such as a post or an operation of a commit: `[code, ...arguments]`.
+# Indexes in a nested command, such as a post or an operation of a commit: `[code, ...arguments]`.
 NESTED_ARGUMENTS_AT: Final = 1
 NESTED_NAMESPACE_AT: Final = 1
 NESTED_NAME_AT: Final = 2
@@ -54,16 +56,18 @@ NESTED_SHIFT: Final = 3
 Item: TypeAlias = "int | bytes | Sequence[Item] | None"
 """Type of the fields of commands and results; sequences are decoded to tuples."""
 Command: TypeAlias = tuple[Item, ...]
-"""code, session, sequence, floor, then the arguments in the operation's layout"""
+"""A command's fields: code, session, sequence, floor, then the arguments in the operation's
+layout."""
 DecodedCommand: TypeAlias = tuple[int, int, int, int, *tuple[Item, ...]]
 """A command whose first four fields were checked."""
 OpenSessionCommand: TypeAlias = tuple[int, int, int, int, int]
-"""token: 64 random bits chosen by the client; the same token gets the same session"""
+"""The command that opens a session. Its argument is a token of 64 random bits chosen by the client;
+the same token gets the same session."""
 TOKEN_AT: Final = 4
 
 Result: TypeAlias = tuple[Item, ...]
-"""`(0, ...)` is success, anything else a refusal: a `Reason` value or one of those below. If a
-reason has several causes, a text follows it."""
+"""A command's result. `(0, ...)` is success, anything else a refusal: a `Reason` value or a status
+code of this module. If a reason has several causes, a text follows it."""
 STATUS_AT: Final = 0
 
 SESSION_UNKNOWN: Final = 1001
@@ -73,23 +77,24 @@ BELOW_FLOOR: Final = 1002
 """The client no longer waits for this sequence number. The command did not run now, but an earlier
 copy may have."""
 EMPTY: Final = 1003
-"""There was nothing to take, and nothing changed. This result is not stored, so the same sequence
-number can run again when there is data."""
+"""The status of a dequeue or pop that found no data and changed nothing. This result is not stored,
+so the same sequence number can run again when there is data."""
 GROUP_LOCKED: Final = 1004
 """The exclusive group has its maximum of standby consumers."""
 FROZEN: Final = 1005
 """The partition is frozen. This result is not stored, so the command can run after the freeze."""
 QUEUE_FULL: Final = 1010
-"""Followed by namespace and name, the unit, the limit, the usage, and what was to be added."""
+"""The status for a queue at its limit. It is followed by namespace and name, the unit, the limit,
+the usage, and the amount that was to be added."""
 OVER_LIMIT: Final = 1011
-"""The leader did not propose the command because of a limit, which a text names."""
+"""The leader did not propose the command because of a quota; a text that names it follows."""
 CONSUMED: Final = b"consumed"
 """Marks a result whose messages were deleted from their queue, so that only the result has them."""
 REPLIES: Final = b"replies"
-"""Marks a result with the replies of Redis commands, which may be long too."""
+"""Marks a result with the replies of Redis commands, which may be large."""
 MARK_AT: Final = 1
 CONTENT_AT: Final = 2
-"""A marked result is `(0, mark, content)`."""
+"""The index of the content in a result of the form `(0, mark, content)`."""
 
 _Entry: TypeAlias = tuple[int, int, tuple[DecodedCommand, ...]]
 
@@ -100,12 +105,12 @@ def encode_entry(stamp_ms: int, commands: Sequence[Command], deferred: int = 0) 
 
 
 def entry_head(stamp_ms: int, deferred: int = 0) -> bytes:
-    """What precedes the array of commands in a payload."""
+    """The bytes of an entry's payload before its array of commands: version and timestamp."""
     return encode_entry(stamp_ms, (), deferred)[:-1]
 
 
 def deferred_by(payload: bytes) -> int:
-    """The `DEFER_` flags of a payload that `decode_entry` accepts."""
+    """The `DEFER_CLEANUP` and `DEFER_TIMERS` flags of a payload that `decode_entry` accepts."""
     return payload[1] & _DEFER_ALL
 
 

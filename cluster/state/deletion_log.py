@@ -18,10 +18,11 @@ if TYPE_CHECKING:
 
 ROW_PREFIX: Final = b"gone"
 LONG_BYTES: Final = 256
-"""A key counts once more for every so many bytes, which limits the space too."""
+"""A deleted key counts as one more key for every this many bytes of its length, which bounds the
+size of a row."""
 _KEYS_PER_ROW: Final = 64
 _SLOTS: Final = 129
-"""The full rows hold as many keys as a `ChangeBuffer`."""
+"""The number of rows in the ring. Its full rows hold as many keys as a `ChangeBuffer`."""
 _UNKNOWN: Final = -1
 _NUMBER_AT: Final = 0
 _FLOOR_AT: Final = 1
@@ -30,7 +31,7 @@ _KEYS_AT: Final = 3
 
 
 class DeletionLog:
-    """Off until `begin` or `load`."""
+    """A stored ring of the latest key deletions. It is inactive until `begin` or `load`."""
 
     __slots__ = ("_keys", "_number", "_row", "_unwritten", "is_on")
 

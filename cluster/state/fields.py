@@ -8,7 +8,7 @@ from cluster.state.commands import CODE_AT, NESTED_ARGUMENTS_AT
 
 
 class Field(Protocol):
-    """One field of a command."""
+    """The validator of one field of a command."""
 
     def allows(self, value: object) -> bool:
         """Whether a command with this value may be written to the log."""
@@ -29,7 +29,7 @@ class Number(NamedTuple):
 
 
 class Bytes(NamedTuple):
-    """At most `most` bytes."""
+    """A byte string of at most `most` bytes."""
 
     most: int
     optional: bool = False
@@ -41,14 +41,14 @@ class Bytes(NamedTuple):
 
 
 class Flag(NamedTuple):
-    """True or false."""
+    """A boolean field."""
 
     def allows(self, value: object) -> bool:
         return type(value) is bool
 
 
 class ListOf(NamedTuple):
-    """At most `most` items; each is a list or tuple with exactly these fields."""
+    """A list of at most `most` items; each is a list or tuple with exactly these fields."""
 
     fields: tuple[Field, ...]
     most: int
@@ -74,8 +74,8 @@ class SequenceOf(NamedTuple):
 
 
 class CommandListField(NamedTuple):
-    """At most `most` commands without session, sequence number and floor: a code, then arguments
-    in its layout."""
+    """A list of at most `most` commands without session, sequence number and floor: a code, then
+    arguments in its layout."""
 
     layouts: dict[object, tuple[Field, ...]]
     most: int
@@ -118,12 +118,13 @@ I64 = Number(-(2**63), 2**63 - 1)
 OPTIONAL_U64 = Number(0, 2**64 - 1, optional=True)
 FLAG = Flag()
 ANY_BYTES = Bytes(1 << 62)
-"""For reads, which find nothing if a name is too long."""
+"""A byte string of any length. Reads use it for names, since an overlong name just finds
+nothing."""
 ANY_INT = Number(-(2**63), 2**64 - 1)
 NAME = Bytes(4096)
 VALUE = Bytes(1 << 31)
 HEAD: Layout = (U64, U64, U64, U64)
-"""code, session, sequence, floor"""
+"""The layout of every command's first fields: code, session, sequence, floor."""
 
 # A row as the scan of a table yields it.
 ROW_KEY_AT: Final = 0

@@ -56,11 +56,12 @@ class OperationHandlers(NamedTuple):
     timers: dict[int, TimerHandler]
     """Handlers by timer kind."""
     rows_of: Callable[[DecodedCommand], int]
-    """Approximate number of further rows that a command may touch."""
+    """Estimates how many additional rows a command may touch."""
     runs_frozen: Callable[[DecodedCommand], bool]
     """Whether a command also runs in a frozen partition."""
     before_timers: int = 0
-    """The code of commands that begin an entry, and must find the state that the last one left."""
+    """The code of the commands that run at the start of an entry, before its timers, because they
+    must see the state that the previous entry left."""
 
 
 _STATE_KEY: Final = b"state"
@@ -95,7 +96,7 @@ def write_configuration(txn: WriteTransaction, entry: bytes) -> None:
 
 def skip_numbers(txn: WriteTransaction, count: int, *, session: int = 0, version: int = 0) -> None:
     """Makes the next version and the next id of a stored state higher by `count`. Ids of sessions
-    count on from `session` if it is given, and versions from `version` if that is higher. Only for
+    continue from `session` if it is given, and versions from `version` if that is higher. Only for
     a state that a new cluster begins with."""
     applied_index, stamp_ms, revision, last_session, last_id, buried = _read_state(txn)
     revision = max(revision + count, version)
@@ -127,6 +128,7 @@ class StateMachine:
         newest_level: int = NEWEST,
     ) -> None:
         self.applied_index = 0
+        """The index of the last applied entry. `apply` accepts only the next index."""
         self._handlers, self._field_counts = rules.handlers, rules.field_counts
         self._timers, self._before_timers = rules.timers, rules.before_timers
         self._rows_of = rules.rows_of
@@ -137,7 +139,8 @@ class StateMachine:
 
     @property
     def context(self) -> BaseStateMachineContext:
-        """To be read between entries; only they change it."""
+        """The context that command handlers work on. Read it only between entries; only entries
+        change it."""
         return self._context
 
     @property
@@ -147,7 +150,8 @@ class StateMachine:
 
     @property
     def level(self) -> int:
-        """Decides what commands do and write: see `cluster/levels.py`."""
+        """The partition's feature level, which decides what commands do and write; see
+        `cluster/levels.py`."""
         return self._context.level
 
     @property
@@ -172,12 +176,12 @@ class StateMachine:
 
     @property
     def unfinished_bytes(self) -> int:
-        """Size of the entries since the last `finish`, and of their large results: a measure of
-        what only the memory of the context has."""
+        """Size of the entries since the last `finish`, and of their large results: a measure of the
+        cached changes that are not written as rows yet."""
         return self._applied_bytes + self._context.sessions.kept_bytes
 
     def listen(self, *, listening: bool) -> None:
-        """Sets whether calls are blocked on topics; see `Context.listening`."""
+        """Sets whether any call is blocked waiting for data; see `Context.listening`."""
         self._context.listening = listening
 
     def take_touched(self) -> dict[bytes, int]:

@@ -46,17 +46,19 @@ RESULTS_BYTES_MAX = 16 << 20
 either, new commands of the session are refused."""
 _LARGE_RESULT_BYTES: Final = 1 << 20
 LARGE_RESULTS_BYTES_MAX = 256 << 20
-"""From level 19 on, results above the first size have this further room. All Redis clients of a
-node share a session, which one reply would fill."""
+"""From level 19 on, a session's additional capacity for results above `_LARGE_RESULT_BYTES`. All
+Redis clients of a node share a session, which one reply would otherwise fill."""
 _IN_ROW: Final = b"in row"
-"""Once it has a row, a large result is only `(0, _IN_ROW, size, index of the row)` in memory."""
+"""Marks the placeholder `(0, _IN_ROW, size, index of the row)`, which replaces a large result in
+memory once its row is written."""
 PURGE_ROWS_MAX: Final = 256
 """Rows of expired sessions that one log entry may delete."""
 
 HIDDEN_TOKEN: Final = 1 << 63
-"""In a token: from level `ACCESS` on, its session gets an id that nobody can guess."""
+"""The bit of a session token that requests an unguessable session id, from level `ACCESS` on."""
 HIDDEN_ID: Final = 1 << 31
-"""In such an id. Other ids have a count in their lower half, which stays below this."""
+"""The bit that is set in every unguessable session id. Other ids have a counter in their lower
+half, which stays below it."""
 
 _SESSION_KEY: Final = Struct(">Q")
 _SESSION_ROW: Final = Struct("<QQQ")  # token, floor, last_stamp_ms
@@ -88,8 +90,7 @@ def _index_of(row: _SessionRow) -> int:
 
 
 class _Session:
-    """One session. `results` are the stored results by sequence number. `rows` groups them by
-    entry, in the order in which the floor passes them; `ran` is the row of the current entry."""
+    """A client session, with the stored results that deduplicate its commands."""
 
     __slots__ = (
         "floor",
@@ -108,16 +109,24 @@ class _Session:
         self.id = session_id
         self.token = token
         self.floor = floor
+        """The lowest sequence number that the client still waits for. It never decreases."""
         self.last_stamp_ms = last_stamp_ms
         self.results: dict[int, Result] = {}
+        """The stored results, by sequence number."""
         self.rows: list[_SessionRow] = []
+        """The sequence numbers of the results, grouped by log entry. Until the session expires, the
+        rows are sorted by `last`; every `last` >= `floor`."""
         self.ran: _SessionRow | None = None
+        """The row of the entry that is being applied; None between entries."""
         self.nbytes = 0
+        """The total size of the messages and replies in `results`. `large_bytes` is the part in
+        results above `_LARGE_RESULT_BYTES`."""
         self.large_bytes = 0
         self.is_changed = False
+        """Whether the session is in `SessionTable._changed`, to be written by the next `finish`."""
 
     def count(self, nbytes: int, sign: int) -> None:
-        """Adds or takes away the size of a result."""
+        """Adds a result's size to the session's totals, or subtracts it if `sign` is -1."""
         self.nbytes += sign * nbytes
         if nbytes > _LARGE_RESULT_BYTES:
             self.large_bytes += sign * nbytes
@@ -131,7 +140,8 @@ class _Session:
             rows.append(row)
 
     def unload_large(self, index: int, results: dict[int, Result]) -> None:
-        """Called with the content of a row that has been written."""
+        """Replaces large results in memory by references to their row, which must have been
+        written."""
         for sequence, result in results.items():
             nbytes = _bytes_in(result)
             if nbytes > _LARGE_RESULT_BYTES:
@@ -160,22 +170,23 @@ class SessionTable:
         self._results_max = results_max
         self._stamp_ms = 0
         self.keeps_large = False
-        """Whether the level allows `LARGE_RESULTS_BYTES_MAX`."""
+        """Whether the partition's level gives sessions the extra capacity for large results
+        (`LARGE_RESULTS_BYTES_MAX`)."""
         self._clear()
 
     def _clear(self) -> None:
         self._sessions: dict[int, _Session] = {}
         self._tokens: dict[int, int] = {}
-        # (stamp, session), one for each. The stamp may be older than the session's own: it is
-        # updated only when it reaches the top, which keeps `admit` cheap.
+        # A heap with one (stamp, session) for each session. The stamp may be older than the
+        # session's own: it is updated only when it reaches the top, which keeps `admit` cheap.
         self._idle: list[tuple[int, int]] = []
         self._changed: dict[int, _Session] = {}
         self._ran: list[_Session] = []  # sessions with results in this entry
-        self._latest: _Session | None = None  # the next command is likely to be of the same
+        self._latest: _Session | None = None  # the next command is likely from this session
         self._index = 0
         self._written_index = 0  # rows of later entries are in memory only
         self.kept_bytes = 0
-        """Of the messages and replies in results since the last `finish`."""
+        """The size of the messages and replies in the results stored since the last `finish`."""
 
     def load(self, txn: ReadTransaction, last_session: int) -> None:
         """Reloads everything from the store. Raises `CorruptState`."""
@@ -185,7 +196,7 @@ class SessionTable:
             session_id = _SESSION_KEY.unpack(key)[0]
             session = _Session(session_id, *_SESSION_ROW.unpack(unseal(Table.SESSIONS, key, row)))
             self._sessions[session_id] = session
-            self._tokens[session.token] = session_id  # of two, the later one, as in `open`
+            self._tokens[session.token] = session_id  # the later session wins, as in `open`
             self._idle.append((session.last_stamp_ms, session_id))
         heapify(self._idle)
         for key, row in txn.scan(Table.RESULTS, b""):
@@ -211,7 +222,7 @@ class SessionTable:
         self._written_index = max(self._written_index, index)
 
     def begin(self, txn: WriteTransaction, index: int, stamp_ms: int) -> None:
-        """Called at the start of a log entry."""
+        """Sets the transaction, index and time of the log entry that is about to be applied."""
         self._txn = txn
         self._index = index
         self._stamp_ms = stamp_ms
@@ -251,8 +262,9 @@ class SessionTable:
         return cast("dict[int, Result]", unpack(unseal(Table.RESULTS, key, row)))[sequence]
 
     def recall(self, session_id: int, sequence: int, stamp_ms: int) -> Result | None:
-        """Like `admit` at the applied time `stamp_ms`, but changes nothing. None proves that the
-        command has not run. A large result may lack its content."""
+        """Looks up a command's stored result or session error at the applied time `stamp_ms`, and
+        changes nothing. None proves that the command has not run. A large result may lack its
+        content."""
         session = self._sessions.get(session_id)
         if session is None or stamp_ms - session.last_stamp_ms >= SESSION_IDLE_MS:
             return _UNKNOWN
@@ -297,7 +309,8 @@ class SessionTable:
         return 0, session_id
 
     def _hidden_id(self, token: int) -> int:
-        """62 bits, so that compiled code keeps it in a machine word."""
+        """Derives an unused, unguessable session id from a token. It has 62 bits, so that compiled
+        code keeps it in a machine word."""
         digest = _SESSION_ROW.pack(token, self.last_session, 0)
         while True:
             digest = blake2b(digest, digest_size=8).digest()
@@ -416,7 +429,7 @@ def _bytes_in(result: Result) -> int:
 def _base(token: int) -> int:
     """The first session number of a partition, made from a random token.
 
-    A client may outlive its cluster, for example when the data is deleted and the cluster founded
-    anew. Its old session ids must be unknown there, not those of another client.
+    A client may outlive its cluster, for example when the data is deleted and the cluster
+    bootstrapped again. Its old session ids must be unknown there, not those of another client.
     """
     return token >> 32 << 32

@@ -17,10 +17,10 @@ if TYPE_CHECKING:
 logger = logging.getLogger("flo.snapshot")
 
 EVERY_S: Final = 10.0
-"""Limits what a start has to apply again."""
+"""The checkpoint interval of a changing state. It limits the replay at a restart."""
 WRITTEN_BYTES_MAX: Final = 32 << 20
-"""Shared by all states of a machine. Replaced pages are reused only after a checkpoint, so files
-grow by it."""
+"""The bytes that all states of a machine may write between checkpoints. Replaced pages are reused
+only after a checkpoint, so the files grow by this much."""
 _WRITTEN_BYTES_LEAST: Final = 2 << 20
 _TIGHT_EVERY_S: Final = 1.0
 _CHECK_EVERY_S: Final = 0.1
@@ -28,7 +28,8 @@ _RETRY_S: Final = 1.0
 
 
 class CheckpointScheduler:
-    """Call `tick` often; it does not block. `checkpoints_of` returns None below the level."""
+    """Schedules the checkpoints of a node's states. Call `tick` often; it does not block.
+    `checkpoints_of` returns None below level `CHECKPOINTS`."""
 
     def __init__(
         self,
@@ -42,7 +43,8 @@ class CheckpointScheduler:
         member_count: int = 1,
     ) -> None:
         self.tight_bytes = 0
-        """Set while the disk is nearly full: what all states may write between checkpoints."""
+        """The bytes that all states may write between checkpoints while the disk is nearly full;
+        else 0."""
         self._member_count = member_count
         self._partitions = partitions
         self._checkpoints_of = checkpoints_of
@@ -51,29 +53,34 @@ class CheckpointScheduler:
         self._call_soon_threadsafe = call_soon_threadsafe
         self._on_failure = on_failure
         self._queue: dict[int, bool] = {}
-        """The partitions that are due, in order, and whether the log waits for each."""
+        """The partitions that are due for a checkpoint, in order, and whether log compaction waits
+        for each."""
         self._writing: int | None = None
+        """The partition whose checkpoint is being written, or None. It stays in `_queue` until the
+        write ends."""
         self._begun_at: dict[int, float] = {}
         self._retry_at: dict[int, float] = {}
+        """By partition, the earliest retry of a failed checkpoint. A success removes the entry."""
         self._check_at = 0.0
         self._is_stopped = False
 
     @property
     def is_awaited(self) -> bool:
-        """Whether the log waits for a checkpoint that is queued or being written."""
+        """Whether log compaction waits for a checkpoint that is queued or being written."""
         return any(self._queue.values())
 
     def index_of(self, number: int) -> int | None:
-        """The last entry in a state's checkpoint; 0 before the first, None below the level."""
+        """The last index that a partition's checkpoint covers; 0 before the first, None below level
+        `CHECKPOINTS`."""
         checkpoints = self._checkpoints_of(number)
         return None if checkpoints is None else checkpoints.index
 
     def uses(self, number: int) -> bool:
-        """Whether the thread works on a state, which must then stay open."""
+        """Whether a partition's checkpoint is being written; its store must then stay open."""
         return self._writing == number
 
     def want(self, number: int) -> None:
-        """Asks for a checkpoint of what is stored, since the log needs it."""
+        """Requests a checkpoint of a partition's flushed state, for log compaction."""
         self._queue[number] = True
         self._advance()
 
@@ -90,7 +97,8 @@ class CheckpointScheduler:
         self._is_stopped = True
 
     def _outdated(self, number: int) -> Checkpoints | None:
-        """Those of a running replica that has stored something since its last one."""
+        """A running replica's `Checkpoints`, if it needs a new checkpoint and no retry delay
+        applies; else None."""
         partition = self._partitions.get(number)
         if partition is None or partition.is_stopped:
             return None

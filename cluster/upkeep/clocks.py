@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from cluster.util.clock import Clock
 
 TOLERANCE_MS = 1000
-"""Smaller differences between clocks are no finding."""
+"""Clock skew up to this is not reported."""
 _CHECK_EVERY_S = 0.5
 _SAMPLES = 2
 
@@ -27,7 +27,7 @@ class RaftLeaderView(Protocol):
 
 
 class PartitionClockView(Protocol):
-    """The part of `Partition` that has a time."""
+    """The part of `Partition` that clock skew detection uses."""
 
     @property
     def group(self) -> RaftLeaderView: ...
@@ -52,24 +52,25 @@ class PeerClocks:
         self._samples: dict[NodeId, deque[int]] = {}
 
     def add_sample(self, node_id: NodeId, wall_ms: int) -> None:
-        """Notes what a peer's clock showed when it sent this."""
+        """Records a peer's clock offset, from the wall time at which it sent a message."""
         samples = self._samples.setdefault(node_id, deque(maxlen=_SAMPLES))
         samples.append(wall_ms - self._clock.wall_ms())
 
     def forget(self, node_id: NodeId) -> None:
-        """Notes a lost connection: the clock may be set before the next one."""
+        """Drops the samples of a disconnected peer, whose clock may be set before it reconnects."""
         self._samples.pop(node_id, None)
 
     @property
     def offsets_ms(self) -> dict[NodeId, int]:
-        """For each connected peer of release 0.4.0 or newer."""
-        # The way here makes a clock seem late, so the highest of several samples is the best one.
+        """How far each connected peer's clock is ahead of this node's. Releases before 0.4.0 do not
+        report it."""
+        # Network delay makes a clock seem late, so the highest of several samples is the best one.
         return {node_id: max(samples) for node_id, samples in self._samples.items()}
 
 
 class ClockSkewMonitor:
-    """Tells whose clock is wrong. For findings: `wrong` are the clocks that differ now, `ahead` the
-    partitions whose time has still to be caught up with.
+    """Detects nodes with a skewed clock (`wrong`), and partitions whose time is still ahead of this
+    node's clock (`ahead`).
 
     Call `tick` often; it checks twice a second.
     """
@@ -82,11 +83,11 @@ class ClockSkewMonitor:
         peers: PeerClocks,
     ) -> None:
         self.ahead: dict[int, PartitionClockSkew] = {}
-        """By partition."""
+        """The skew of each partition whose time is ahead of this node's clock."""
         self.wrong: dict[NodeId, int] = {}
         """By node, the milliseconds that its clock is ahead of the others; behind, if negative."""
         self.machine_ids: Mapping[NodeId, NodeId] = {}
-        """Nodes with the same one share a clock, which counts once."""
+        """The machine of each node. Nodes on one machine share a clock, which counts once."""
         self._node_id = node_id
         self._partitions = partitions
         self._clock = clock
@@ -94,11 +95,11 @@ class ClockSkewMonitor:
         self._checked_at = clock.monotonic()
         self._checked_ms = clock.wall_ms()
         self._on_time: set[int] = set()
-        """Partitions whose time was right at some check."""
+        """Partitions whose time was within the tolerance at an earlier check."""
 
     @property
     def offsets_ms(self) -> dict[NodeId, int]:
-        """See `PeerClocks.offsets_ms`."""
+        """How far each connected peer's clock is ahead of this node's."""
         return self._peers.offsets_ms
 
     def tick(self) -> None:
@@ -140,7 +141,7 @@ class ClockSkewMonitor:
         self.wrong = wrong
 
     def _culprit(self, partition: int, leader: NodeId, jump_ms: float) -> NodeId:
-        """Whose clock brought a partition ahead of this node's clock."""
+        """The node whose clock put a partition's time ahead of this node's clock; 0 if unknown."""
         if jump_ms < -TOLERANCE_MS or self.wrong.get(self._node_id, 0) < 0:
             return self._node_id
         if self.wrong.get(leader, 0) > 0:

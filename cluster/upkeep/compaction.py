@@ -37,11 +37,11 @@ if TYPE_CHECKING:
 logger = logging.getLogger("flo.snapshot")
 
 _MOVE_AT = 2
-"""The multiple of the log's limit at which the entries of stopped replicas move; below the
-`REFUSE_AT` of `LogSizeGuard`."""
+"""The multiple of the log's limit at which the entries of stopped replicas are rewritten at the
+log's end; below the `REFUSE_AT` of `LogSizeGuard`."""
 _CHECK_EVERY_S = 0.1
-"""Interval for checking all partitions, of which a node may have a thousand; after a job it checks
-at once."""
+"""Interval for checking all partitions, of which a node may have a thousand; after a job they are
+checked at once."""
 
 
 class Compaction:
@@ -83,7 +83,7 @@ class Compaction:
         # The log may be from a time when this member had the whole budget.
         self._guard = LogSizeGuard(wal, partitions, log_bytes_max * member_count)
         self._wanted: dict[int, int] = {}
-        """By partition, an entry that a backup wants the snapshot to have."""
+        """By partition, the index that a requested snapshot must cover."""
         self._awaited: dict[int, int] = {}
         """By partition, the entry that must be flushed before the log can be compacted."""
 
@@ -135,7 +135,8 @@ class Compaction:
         return self._read_snapshot(partition, self._partitions[partition].snapshots.check)
 
     def _read_snapshot(self, number: int, job: Callable[[], None]) -> bool:
-        """Starts a job, unless one is running. A snapshot that it finds damaged is replaced."""
+        """Starts a job that reads a partition's snapshot; false if another job is running. A
+        snapshot that it finds damaged is replaced."""
         transfer = self._partitions[number].transfer
 
         def failed(error: Exception) -> None:
@@ -168,7 +169,7 @@ class Compaction:
     # --- the log ---
 
     def _update_limits(self) -> None:
-        """Decides which snapshots stay, and sets the log's limit."""
+        """Decides which partitions keep a snapshot, and sets the log's size limit."""
         kept: list[Partition] = []
         for number, partition in self._partitions.items():
             has_space = number not in self.disk_limits.without_snapshot
@@ -188,7 +189,8 @@ class Compaction:
         self._bound = long if self.retention.wants_long_log(short, long) else short
 
     def _drop_snapshot(self, number: int, partition: Partition) -> None:
-        """Deletes a snapshot that is not kept, if it is unused or the log does not continue it."""
+        """Deletes a temporary snapshot if it is unused, the disk is nearly full, or the log no
+        longer has the entries after it."""
         snapshots = partition.snapshots
         latest = snapshots.latest
         if latest is None or snapshots.is_kept or partition.is_stopped:
@@ -208,8 +210,8 @@ class Compaction:
                 logger.error("partition %d: cannot delete its snapshot: %s", number, error)
 
     def _take_missing(self) -> bool:
-        """Takes a snapshot that is kept or that a follower needs, if the newest one is lost,
-        damaged, or older than the start of the log."""
+        """Takes a snapshot for a partition that keeps one permanently or has a follower that needs
+        one, if its newest is lost, damaged, or older than the start of the log."""
         for number, partition in self._partitions.items():
             latest = partition.snapshots.latest
             held = latest.last_index if latest is not None else 0
@@ -261,8 +263,8 @@ class Compaction:
             self._jobs.run(wal.release, lambda _: None)
 
     def _compact(self, number: int, partition: Partition, index: int) -> bool:
-        """Takes a step towards a log that begins after `index`. True if it took long or began a
-        job: other work on the event loop then runs before the next partition's step."""
+        """Takes a step towards compacting a partition's log up to `index`. True if it took long or
+        began a job: other work on the event loop then runs before the next partition's step."""
         log, replica, latest = (
             self._wal.group(number),
             partition.replica,
@@ -271,7 +273,8 @@ class Compaction:
         held = 0 if latest is None else latest.last_index
         checkpoint, is_kept = self._checkpointing.index_of(number), partition.snapshots.is_kept
         is_kept = is_kept and not partition.damage  # A degraded replica takes no snapshot.
-        # As far as it goes: under fast writes, `index` could stay ahead of every snapshot.
+        # Compact as far as possible now: under fast writes, `index` could stay ahead of every
+        # snapshot.
         covered = min(index, replica.flushed_index, checkpoint or held, held if is_kept else index)
         if covered > log.base_index:
             log.compact(covered)
@@ -279,7 +282,7 @@ class Compaction:
             self._jobs.next_check_at = 0.0
             self._request_turn(number)
             return False
-        # It could also stay ahead of every store that takes several turns.
+        # `index` could also stay ahead of every flush that takes several turns.
         index = min(index, self._awaited.pop(number, index))
         stores = index > replica.flushed_index
         if stores:
@@ -312,7 +315,7 @@ class Compaction:
             if isinstance(error, CorruptState) and not partition.is_stopped:
                 partition.stop_damaged(str(error))
 
-        # A copy only has what is stored, not the changes in memory.
+        # A copy only has what is flushed, not the changes in memory.
         partition.flush()
         if partition.is_stopped:
             return

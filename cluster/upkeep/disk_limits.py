@@ -1,4 +1,5 @@
-"""What the free disk space allows compaction to do; `reserve` sets it."""
+"""The size limits for log and snapshots that follow from the free disk space; `DiskReserve` sets
+them."""
 
 from typing import TYPE_CHECKING
 
@@ -14,12 +15,12 @@ class DiskLimits:
     def __init__(self) -> None:
         self.log_bytes = _ANY
         self.long_log_bytes = _ANY
-        """While a replica or a backup needs old entries."""
+        """The log's size limit while a replica or a backup needs old entries."""
         self.is_tight = False
         self.snapshot_bytes = _ANY
-        """The largest snapshot that leaves the reserve alone."""
+        """The size of the largest snapshot that fits without using the disk reserve."""
         self.urgent_snapshot_bytes = _ANY
-        """The largest that may be written at all."""
+        """The size limit for an urgent snapshot, which may use part of the disk reserve."""
         self.without_snapshot: set[int] = set()
         """Partitions that would keep a snapshot, and have no space for it."""
 

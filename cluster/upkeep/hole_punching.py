@@ -17,11 +17,13 @@ logger = logging.getLogger("flo.snapshot")
 
 _STEP_S: Final = 0.005
 _AGAIN_S: Final = 10.0
-"""Another reader than the checkpoint may have held pages."""
+"""Interval for punching holes again without a new checkpoint, since a reader may have held pages
+the last time."""
 
 
 class HolePunchScheduler:
-    """Goes over the free pages of a state after each of its checkpoints."""
+    """Returns the free pages of each state file to the file system, after each of its
+    checkpoints."""
 
     def __init__(self, partitions: "Mapping[int, Partition]", clock: "Clock") -> None:
         self.is_supported = True
@@ -29,7 +31,8 @@ class HolePunchScheduler:
         self._partitions = partitions
         self._clock = clock
         self._passes: dict[int, tuple[int, float]] = {}
-        """The count of checkpoints and the time at which the last one was queued."""
+        """By partition, its checkpoint count and the time when it was last queued for hole
+        punching."""
 
     def check(self) -> None:
         """Queues the states that may have new free pages."""
@@ -69,7 +72,8 @@ class HolePunchScheduler:
                     self.is_supported, self.queue = False, []
 
     def _store_of(self, number: int) -> LmdbStore | None:
-        """None while a write transaction may be open, which uses free pages."""
+        """A partition's store, if holes may be punched in it. None if the replica is stopped or
+        damaged, or may have an open write transaction, which uses free pages."""
         partition = self._partitions.get(number)
         if partition is None or partition.is_stopped or partition.damage or partition.is_changing:
             return None

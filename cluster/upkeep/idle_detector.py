@@ -1,7 +1,7 @@
-"""Spares an idle node most of its looks at all replicas.
+"""Lets an idle node skip most periodic checks of its replicas.
 
-Only turns change what replicas hold. Some seconds after the last one everything is stored and
-compacted, and one look a second finds what else may happen, such as damage that a read has met.
+Only turns change what replicas hold. Some seconds after the last turn everything is flushed and
+compacted, and one check a second finds what else may happen, such as damage that a read has met.
 """
 
 from typing import TYPE_CHECKING, Final
@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from cluster.util.clock import Clock
 
 BEGINS_AFTER_S: Final = 5.0
-"""Longer than changes wait to be stored."""
+"""A node is idle after this long without a turn. It exceeds the flush interval."""
 CHECK_EVERY_S: Final = 1.0
 
 
@@ -21,10 +21,11 @@ class IdleDetector:
         self._begins_at = 0.0
         self._check_at = 0.0
         self.spares_tick = False
-        """Whether the present tick may leave out its looks at all replicas."""
+        """Whether the current tick may skip its checks of all replicas."""
 
     def tick(self, turns: int, *, has_work: bool) -> None:
-        """`turns`: how many have run so far. `has_work`: whether a job waits for the next tick."""
+        """Updates `spares_tick`. `turns` is the node's turn count, and `has_work` whether a job
+        waits for the next tick."""
         now = self._clock.monotonic()
         if has_work or turns != self._turns:
             self._turns, self._begins_at = turns, now + BEGINS_AFTER_S

@@ -14,19 +14,20 @@ if TYPE_CHECKING:
     from cluster.util.clock import Clock
 
 SNAPSHOT_BYTES_PER_S: Final = 16 << 20
-"""What snapshots may write without a longer log."""
+"""The write rate that snapshots may cause before the log's limit is raised to make them rarer."""
 STATES_MAX: Final = 4
-"""The longest log, as a multiple of the states."""
+"""The log's highest size limit, as a multiple of the total size of the states."""
 LONG_BYTES_MAX: Final = 8 << 30
-"""Nor does speed make it longer than this, since a start reads all of it."""
+"""Fast writes or lagging replicas raise the log's limit to at most this size, since a restart reads
+the whole log."""
 FREE_SPACE_SHARES: Final = 8
-"""A longer log takes one of so many shares of its disk's space. At the hard limits of
+"""A raised log limit is at most the available disk space divided by this. At the hard limits of
 `LogSizeGuard`, half of that space is still free."""
 _MEAN_OVER_S: Final = 5.0
 
 
 class LogSizes(Protocol):
-    """The part of `Wal` that tells its size."""
+    """The part of `Wal` that reports its size."""
 
     @property
     def segment_bytes(self) -> int: ...
@@ -38,7 +39,8 @@ class LogSizes(Protocol):
 
 
 class LogSizeLimit:
-    """The limit of the log: `least`, or half the size of the states, or more while writes are fast.
+    """The size limit of the log: `least`, or half the size of the states, or more while writes are
+    fast.
 
     `free_bytes` tells the free space of the disk, or None if that is unknown. The logs of
     `member_count` members share it.
@@ -64,14 +66,16 @@ class LogSizeLimit:
         self._sequence = wal.last_sequence_before(keep_bytes=0)
 
     def update(self, state_bytes: int) -> int:
-        """The limit in bytes, if states of this size keep a snapshot."""
+        """Measures the write rate, and returns the log's size limit. `state_bytes` is the size of
+        the states that keep a snapshot."""
         self._measure()
         usual = max(self._least, state_bytes // 2)
         wanted = int(state_bytes * min(self._bytes_per_s / SNAPSHOT_BYTES_PER_S, float(STATES_MAX)))
         return self.longer(usual, wanted)
 
     def longer(self, usual: int, wanted: int) -> int:
-        """A limit between these two, as far as the disk has space."""
+        """Raises the log's size limit from `usual` towards `wanted`, as far as the disk has
+        space."""
         if wanted <= usual:
             return usual
         room = (self._free_bytes() or 0) // self._member_count + self._wal.bytes_in_use

@@ -21,8 +21,10 @@ if TYPE_CHECKING:
 logger = logging.getLogger("flo.snapshot")
 
 REFUSE_AT = 3
+"""The multiple of the log's limit above which this node refuses writes."""
 HOLD_BACK_AT = 4
-"""Multiples of the limit."""
+"""The multiple of the log's limit above which entries from other leaders are refused too, while a
+snapshot or checkpoint is being written."""
 _PROBE_BYTES = 1 << 20
 """A log with less free space counts as full: about the largest batch of one message."""
 
@@ -32,18 +34,19 @@ class LogSizeGuard:
 
     def __init__(self, wal: "Wal", partitions: "dict[int, Partition]", bound: int) -> None:
         self.bound = bound
-        """The limit in bytes; see `follow`."""
+        """The log's size limit in bytes, which `follow` updates."""
         self._wal = wal
         self._partitions = partitions
         self._refuses = False
 
     def follow(self, bound: int) -> None:
-        """Adopts the limit of compaction, but a lower one only as the log shrinks: compaction needs
-        time to get there."""
+        """Adopts compaction's size limit for the log. A lower limit takes effect only as the log
+        shrinks, since compaction needs time."""
         self.bound = max(bound, min(self.bound, self._wal.bytes_in_use))
 
     def check(self, *, busy: bool) -> None:
-        """`busy`: a snapshot or a checkpoint is being written, or segments are being deleted.
+        """Refuses or accepts writes according to the log's size. `busy`: a snapshot or a checkpoint
+        is being written, or segments are being deleted.
 
         Raises WalFailed.
         """

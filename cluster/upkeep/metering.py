@@ -22,8 +22,8 @@ logger = logging.getLogger("flo.node")
 _TICK_S: Final = 0.004
 _TICK_ROWS: Final = 2048
 _PAUSE_PER_ROW_S: Final = {SOON: 50e-6, LAZILY: 1e-3}
-"""Between two scans, for each row and partition. A row takes about 5 us, so repeated scans take
-10 % or 0.5 % of a core."""
+"""The delay between two usage scans, per row and partition, by urgency. A row takes about 5 us, so
+repeated scans take 10 % or 0.5 % of a core."""
 _AFTER_DAMAGE_S: Final = 60.0
 
 
@@ -35,7 +35,7 @@ class UsageScanScheduler:
         self._ended_at: dict[int, float] = {}
 
     def want(self, urgency: int) -> None:
-        """Asks for new scans of the changed partitions that this node leads."""
+        """Requests new usage scans of the changed partitions that this node leads."""
         for partition in self._partitions.values():
             meter = partition.replica.meter
             is_old = meter.last is None or meter.last.index < partition.replica.applied_index
@@ -78,7 +78,7 @@ class UsageScanScheduler:
     def _advance(self, partition: Partition, scan: UsageScan, until: float) -> None:
         meter, number = partition.replica.meter, partition.partition_id
         if not scan.rows:
-            scan.index = meter.index  # The store that it has asked for may have taken slices.
+            scan.index = meter.index  # The flush before the scan may have taken slices.
         try:
             with partition.replica.backing.read() as txn:
                 damage = self._read(txn, scan, until)
@@ -97,7 +97,8 @@ class UsageScanScheduler:
             self._ended_at[number] = self._clock.monotonic()
 
     def _read(self, txn: ReadTransaction, scan: UsageScan, until: float) -> CorruptState | None:
-        """A damaged row that no client has asked for is left to the scrubber."""
+        """Advances a usage scan by one tick's worth of rows. Damage is returned, not raised: a
+        damaged row that no client has asked for is left to the scrubber."""
         most = scan.rows + _TICK_ROWS
         try:
             if not scan.rows:

@@ -22,21 +22,24 @@ logger = logging.getLogger("flo.snapshot")
 
 SHRUNK_FOR_S: Final = 15.0
 NODE_BYTES_MIN: Final = 64 << 20
-"""What a node's states must have lost together before it compacts them unasked."""
+"""The total bytes by which a node's states must have shrunk before their files are compacted
+automatically."""
 STATE_BYTES_MIN: Final = 1 << 20
-"""No state is compacted for less."""
+"""The least reclaimable space for which a state file is compacted."""
 _REQUESTED_SHARE: Final = 20
-"""On request, one of so many bytes of a state must be free."""
+"""A requested compaction skips a state file unless at least 1/`_REQUESTED_SHARE` of it is free."""
 _SPARE_BYTES: Final = 64 << 20
-"""Left to the log, beside the copies."""
+"""Disk space that must remain for the log, besides the copies that compacting a state makes."""
 _CHECK_EVERY_S: Final = 1.0
 _RETRY_S: Final = 60.0
 _DRAIN_S: Final = 1.0
-"""For open transactions to end."""
+"""How long a leader waits for open transactions to end before it transfers leadership."""
 _NEW_LEADER_S: Final = 0.25
-"""A new leader stays so long: the former one may have handed over to compact its own state."""
+"""How long a new leader waits before it transfers leadership: the former leader may have handed
+over to compact its own state."""
 _SWITCH_S: Final = 15.0
-"""For another replica to lead, and for backups and transfers to end."""
+"""How long a state's compaction waits for another replica to lead, and for backups and snapshot
+transfers to end."""
 
 
 class StateInstaller(Protocol):
@@ -48,7 +51,7 @@ class StateInstaller(Protocol):
 
 
 class _CompactionJob:
-    """The compaction of one replica."""
+    """The progress of compacting one replica's state file."""
 
     def __init__(self, partition: "Partition", state_bytes: int) -> None:
         self.partition = partition
@@ -62,7 +65,8 @@ class _CompactionJob:
 
 
 class SpaceReclaimer:
-    """Compacts one state at a time. Call `tick` often; it does not block.
+    """Rewrites state files that have much free space, one at a time. Call `tick` often; it does not
+    block.
 
     `hand_over` begins a transfer of leadership, and returns whether any replica can take it.
     """
@@ -81,16 +85,18 @@ class SpaceReclaimer:
         self.free_bytes = free_bytes
         self.spare_bytes = _SPARE_BYTES
         self.problem = ""
-        """Why a state was left as it is, since the last round began."""
+        """Why a state's compaction was last skipped in the current round; empty if none was."""
         self.lacking_bytes = 0
-        """How much more free space that state needs, if that is the reason."""
+        """The additional free disk space that a skipped compaction needs; 0 if space was not the
+        reason."""
         self._partitions = partitions
         self._compaction = compaction
         self._installer = installer
         self._clock = clock
         self._hand_over = hand_over
         self._peaks: dict[int, int] = {}
-        """The most live bytes of each state. Pages that overwrites keep reusing are no loss."""
+        """The peak live bytes of each state. Shrinkage is measured from it, since free pages that
+        overwrites keep reusing are not wasted."""
         self._shrunk_at: dict[int, float] = {}
         self._queue: list[int] = []
         self._work: _CompactionJob | None = None
@@ -99,11 +105,11 @@ class SpaceReclaimer:
 
     @property
     def left(self) -> int:
-        """The states that wait or are being compacted."""
+        """The number of states that are queued for compaction or being compacted."""
         return len(self._queue) + (self._work is not None)
 
     def compact_all(self) -> None:
-        """Begins a round with every state that is worth it, or adds them to the present round."""
+        """Queues every state with enough reclaimable space for compaction."""
         if not self.left:
             self._begin_round([])
         taken = {*self._queue, -1 if self._work is None else self._work.partition.partition_id}
@@ -206,8 +212,9 @@ class SpaceReclaimer:
             self._skip(partition, why)
 
     def _may_stop(self, work: _CompactionJob, waited_s: float, now: float) -> bool:
-        """Whether another replica leads, or none can. The transfer holds writes up, so it is tried
-        once in each term: a peer that compacts too may hand the leadership back."""
+        """Whether the replica may stop for the file swap: another replica leads, or none can. A
+        leader begins a leadership transfer. That delays writes, so it is tried once per term: a
+        peer that also compacts may hand the leadership back."""
         partition, group = work.partition, work.partition.group
         if not group.is_leader:
             return bool(group.leader)

@@ -12,8 +12,8 @@ class ReplicaHost(Protocol):
         ...
 
     def is_replaceable(self, partition: int) -> bool:
-        """Whether a state has checkpoints, and a peer's copy can replace it after damage. Others
-        keep a snapshot."""
+        """Whether a state has checkpoints, and a peer's copy can replace it after damage. Other
+        states keep a snapshot."""
         ...
 
     def state_bytes(self) -> int:
@@ -21,8 +21,8 @@ class ReplicaHost(Protocol):
         ...
 
     def reopen_from_snapshot(self, partition: int) -> None:
-        """Replaces a state by the newest snapshot, or by nothing if the log has everything. Blocks;
-        the partition is stopped meanwhile."""
+        """Replaces a state by the newest snapshot, or by an empty state if the log is complete.
+        Blocks; the partition is stopped meanwhile."""
         ...
 
     def replace(self, partition: int) -> None:

@@ -1,8 +1,8 @@
-"""What nodes tell each other about themselves, so that each can tell an operator about all of them.
+"""Status reports between nodes, so that each node can show an operator the whole cluster.
 
-Every node sends a report to all connected ones every few seconds: its release, the state of its
+Every node sends a report to all connected peers every few seconds: its release, the state of its
 replicas, its vitals, and how many requests it has answered. Nothing depends on it but what
-operators see, a hand-over that one has asked for, who stands in for an engine that is down,
+operators see, a hand-over that an operator has requested, who stands in for an engine that is down,
 where Sentinel clients are sent, and whether a majority has disk space for new data.
 """
 
@@ -23,11 +23,12 @@ if TYPE_CHECKING:
     from cluster.util.clock import Clock
 
 REPORT = 64
-"""The kind of the message. Nodes below `SINCE_LEVEL` do not know it."""
+"""The peer message kind of a status report. Nodes below `SINCE_LEVEL` do not know it."""
 SINCE_LEVEL = 6
 _EVERY_S = 2.0
 _PARTITIONS_PER_INTERVAL = 128
-"""A report costs a few microseconds per partition, so with many of them they are less frequent."""
+"""The report interval grows by `_EVERY_S` for every this many partitions, since each costs a few
+microseconds."""
 _SOONER = 20
 _ROWS_MAX = 65_535
 _TEXT_MAX = 500
@@ -56,9 +57,10 @@ COLUMNS = (
     "copied_bytes",
     "copy_bytes",
 )
-"""The fields of a row, as in the status document. Later releases may only add some at the end."""
+"""The fields of a replica's row in a report, as in the status document. Later releases may only add
+some at the end."""
 _COLUMNS_MIN = 18
-"""Those of the releases before 0.12.0."""
+"""The fewest columns of a valid row, as sent by releases before 0.12.0."""
 
 
 class PeerStatusReport(NamedTuple):
@@ -68,20 +70,21 @@ class PeerStatusReport(NamedTuple):
     build: str
     upgrade: str | None
     rows: list[list[object]]
-    """One per replica, with `COLUMNS`."""
+    """One row per replica, with the fields of `COLUMNS`."""
     vitals: NodeHealth = NodeHealth()
     traffic: tuple[int, ...] = ()
-    """The counters of `cluster.monitor.rates`. Nodes before 0.6.0 tell neither."""
+    """The request counters of `cluster.monitor.rates`. Nodes before 0.6.0 send neither these nor
+    `vitals`."""
 
 
 class PeerStatusReports:
-    """The reports of the other nodes, and when each was last there."""
+    """The latest status report of each peer, and the time of the last contact with it."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._levels: dict[NodeId, int] = {}
         self._versions: dict[NodeId, str] = {}
-        """Of nodes that have sent a report, also after they have gone."""
+        """The version of each node that has sent a report; kept after it disconnects."""
         self._reports: dict[NodeId, PeerStatusReport] = {}
         self._last_contact_at: dict[NodeId, float] = {}
         self._lost_at: dict[NodeId, float] = {}
@@ -90,12 +93,12 @@ class PeerStatusReports:
         self._next_at = self._soonest_at = 0.0
         self._differ_since: float | None = None
         self.refused_by: set[NodeId] = set()
-        """Nodes that do not accept this one."""
+        """Peers that refuse this node's connections."""
 
     # --- connections ---
 
     def knows(self, node_id: NodeId, level: int) -> None:
-        """Notes the highest level that a node's program knows."""
+        """Records the highest feature level that a peer supports."""
         if self._levels.get(node_id) != level:
             self._versions.pop(node_id, None)
         self._levels[node_id] = level
@@ -114,7 +117,7 @@ class PeerStatusReports:
         self._last_contact_at[node_id] = self._lost_at[node_id] = self._clock.monotonic()
 
     def forget(self, is_removed: Callable[[NodeId], bool]) -> None:
-        """Forgets removed nodes, and with them their releases."""
+        """Drops all records of removed nodes, including their versions."""
         for node_id in {*self._levels, *self._last_contact_at, *self.refused_by}:
             if is_removed(node_id):
                 self._levels.pop(node_id, None)
@@ -188,7 +191,7 @@ class PeerStatusReports:
             _numbers(traffic),
         )
 
-    # --- asking ---
+    # --- queries ---
 
     def has_running_replica(self, node_id: NodeId, partition: int) -> bool:
         report = self.of(node_id)
@@ -202,7 +205,7 @@ class PeerStatusReports:
         return self._reports.get(node_id)
 
     def space(self) -> dict[NodeId, str]:
-        """`NodeHealth.space` of the connected nodes."""
+        """The disk pressure (`NodeHealth.space`) that each connected peer has reported."""
         return {node: report.vitals.space for node, report in self._reports.items()}
 
     def joins(self, node_id: NodeId) -> int:
@@ -214,7 +217,8 @@ class PeerStatusReports:
         return self._levels.get(node_id, 0) >= SINCE_LEVEL and node_id not in self._reports
 
     def silent_s(self, node_id: NodeId) -> float | None:
-        """Seconds since a node was last heard; None if it was not since this node's start."""
+        """Seconds since the last contact with a peer; None if there was none since this node
+        started."""
         at = self._last_contact_at.get(node_id)
         return None if at is None else self._clock.monotonic() - at
 
@@ -224,12 +228,13 @@ class PeerStatusReports:
         return None if at is None else self._clock.monotonic() - at
 
     def version(self, node_id: NodeId) -> str | None:
-        """What a node ran when it was last connected: exactly, or the release that its level
-        tells."""
+        """The version that a peer ran when it was last connected: as reported, or else inferred
+        from its level."""
         return self._versions.get(node_id) or release_of(self._levels.get(node_id, 0)) or None
 
     def releases_differ_s(self, own_version: str) -> float:
-        """For how long this node has known one of another release."""
+        """For how many seconds this node has known of a peer that runs another release; 0 if none
+        does."""
         own = release(own_version)
         others = [self.version(each) for each in self._levels]
         now = self._clock.monotonic()

@@ -38,9 +38,11 @@ _GROWTH_MAX: Final = {SPACE_FULL: WORK, SPACE_CRITICAL: NONE}
 _COPIES: Final = 3
 """Disk space for each byte of a command: in the log, and in half-empty pages."""
 _FLUSHES_PER_RESERVE: Final = 128
-"""Each small change may copy a page, so a store can take many times its size."""
+"""On a nearly full disk, a flush is limited to the reserve divided by this. Each small change may
+copy a page, so a flush can take many times its size."""
 _BUDGETS_PER_HEADROOM: Final = 64
-"""The same for the stores of all partitions, each of which keeps the pages of two."""
+"""A node's unflushed changes are limited to the disk's headroom divided by this. A flush can take
+many times its size, and each partition keeps the pages of two flushes."""
 
 
 class DiskConsumers(Protocol):
@@ -62,7 +64,8 @@ class DiskConsumers(Protocol):
 
 
 class DiskReserve:
-    """Call `tick` often."""
+    """Measures the free disk space, and derives the limits for admission, flushes and compaction.
+    Call `tick` often."""
 
     def __init__(
         self,

@@ -1,5 +1,6 @@
-"""What a node keeps although its checkpoints make it unnecessary: entries that an absent replica or
-a backup will ask for, snapshots that were used a moment ago, and the newest entries in memory."""
+"""Decides what a node retains although its checkpoints make it unnecessary: entries that an absent
+replica or a backup will ask for, snapshots that were used a moment ago, and the newest entries in
+memory."""
 
 from __future__ import annotations
 
@@ -14,11 +15,12 @@ if TYPE_CHECKING:
     from cluster.util.clock import Clock
 
 SNAPSHOT_S: Final = 60.0
+"""How long a temporary snapshot is retained after its last use."""
 BACKUP_S: Final = 900.0
-"""Both count from the last use."""
+"""How long log entries are retained for a backup after its last request."""
 _FRESH_S: Final = 3.0
 CACHED_S: Final = 15.0
-"""An applied entry stays in memory for once or twice as long."""
+"""Interval of log cache eviction. An applied entry stays in memory for one to two intervals."""
 
 
 class Retention:
@@ -27,7 +29,7 @@ class Retention:
         self._partitions = partitions
         self._clock = clock
         self._absent: dict[NodeId, int] = {}
-        """The log's newest full segment when a node was first missed."""
+        """For each unreachable node, the log's newest full segment when it became unreachable."""
         self._backed_up: dict[int, int] = {}
         """By partition, the last entry that a backup has."""
         self._backup_until = 0.0
@@ -35,7 +37,8 @@ class Retention:
         self._evict_at = 0.0
 
     def evict_old_entries(self) -> None:
-        """Otherwise a light load would fill the caches for hours with entries that nobody reads."""
+        """Periodically evicts old entries from the log's caches, which a light load would otherwise
+        fill for hours with entries that nobody reads."""
         now = self._clock.monotonic()
         if now >= self._evict_at:
             self._evict_at = now + CACHED_S
@@ -43,7 +46,7 @@ class Retention:
                 self._wal.group(number).evict_old()
 
     def note_backup(self, number: int, index: int) -> None:
-        """A backup will ask for the entries after this one."""
+        """Records that a backup will ask for a partition's entries after `index`."""
         now = self._clock.monotonic()
         if now >= self._backup_until:
             self._backed_up.clear()
@@ -59,8 +62,9 @@ class Retention:
         return now >= self._used_at.setdefault(number, now) + SNAPSHOT_S
 
     def needed_from(self, partition: Partition) -> int | None:
-        """The last entry of a snapshot that is being sent, or that somebody is about to use. It is
-        useless without the later entries, of which many may have come while it was written."""
+        """The last index of a snapshot that is being sent or about to be used, or None. The
+        snapshot is useless without the later entries, of which many may have come while it was
+        written."""
         snapshots, sent = partition.snapshots, partition.transfer.needed_from
         latest = snapshots.latest
         if sent is not None or latest is None or snapshots.is_kept:
@@ -70,7 +74,8 @@ class Retention:
         return latest.last_index if is_fresh else None
 
     def wants_long_log(self, short_bytes: int, long_bytes: int) -> bool:
-        """Whether somebody needs entries that a log of the first size lacks."""
+        """Whether a replica or a backup needs entries that a log limited to `short_bytes` would
+        drop."""
         wal = self._wal
         if self._awaits_node():
             return True
@@ -80,8 +85,9 @@ class Retention:
         return any(self._is_needed(each, last) for each in self._partitions.values())
 
     def _awaits_node(self) -> bool:
-        """Followers wait too, since they may lead when it returns. Once the log has lost what a
-        node has missed, that node needs copies anyway."""
+        """Whether an unreachable node could still catch up from this log. Followers retain entries
+        too, since they may lead when it returns. Once the entries that it missed are gone, it needs
+        snapshots anyway."""
         wal = self._wal
         newest = wal.last_sequence_before(keep_bytes=0)
         absent: dict[NodeId, int] = {}

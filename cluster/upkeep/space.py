@@ -1,4 +1,4 @@
-"""How much of a replica's files its data need."""
+"""The disk usage of a replica: its file sizes, and how much of that is live data."""
 
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -10,14 +10,15 @@ if TYPE_CHECKING:
 
 class SpaceUsage(NamedTuple):
     state_bytes: int = 0
-    """The file of the state, which never shrinks by itself."""
+    """The size of the state file, which never shrinks by itself."""
     live_bytes: int = 0
-    """The pages of it that hold data."""
+    """The size of the state file's pages that hold data."""
     snapshot_bytes: int = 0
 
 
 def space_of(partition: "Partition") -> SpaceUsage:
-    """Zeros for a stopped replica, whose store another thread may be replacing."""
+    """The disk usage of a replica. Zeros for a stopped replica, whose store another thread may be
+    replacing."""
     store, latest = partition.replica.backing, partition.snapshots.latest
     if partition.is_stopped or not isinstance(store, LmdbStore):
         return SpaceUsage()

@@ -1,4 +1,4 @@
-"""Gives up the snapshots that replicas without peers keep, while the disk cannot hold new ones.
+"""Stops keeping recovery snapshots for replicas without peers, while the disk cannot hold new ones.
 
 Otherwise their log could never be shortened again. A state becomes the only copy only after all its
 rows were checked.
@@ -25,7 +25,8 @@ logger = logging.getLogger("flo.snapshot")
 
 
 class SpareSnapshots:
-    """`given_up` is `DiskLimits.without_snapshot`."""
+    """Decides which replicas go without a snapshot for lack of disk space. It records them in
+    `given_up`, which is `DiskLimits.without_snapshot`."""
 
     def __init__(
         self, partitions: "Mapping[int, Partition]", wal: "Wal", given_up: set[int]

@@ -1,4 +1,4 @@
-"""How much of a disk a node keeps free, and how close it is to that.
+"""The disk space that a node keeps in reserve, and the headroom left above it.
 
 All sizes follow from what the node could have: its own files and the free space. Other people's
 files on a shared disk therefore do not count.
@@ -17,7 +17,8 @@ _SEGMENTS_PER_VOLUME: Final = 64
 
 
 def fitted(config: WalConfig, volume_bytes: int) -> WalConfig:
-    """With smaller segments for a small volume, unless their size was chosen."""
+    """The log's configuration with smaller segments for a small volume, unless their size was set
+    explicitly."""
     if not volume_bytes or config.segment_bytes != WalConfig().segment_bytes:
         return config
     mebibytes = max(volume_bytes // _SEGMENTS_PER_VOLUME >> 20, (config.write_bytes_max >> 20) + 1)
@@ -25,12 +26,12 @@ def fitted(config: WalConfig, volume_bytes: int) -> WalConfig:
 
 
 class DiskSpaceWatermarks(NamedTuple):
-    """One measurement, in bytes."""
+    """One measurement of a node's disk usage, and the thresholds derived from it, in bytes."""
 
     free: int
-    """Less the applied changes that are not stored yet."""
+    """The free disk space, minus the applied changes that are not flushed yet."""
     data: int
-    """States and snapshots."""
+    """The total size of the node's states and snapshots."""
     log: int
     segment: int
     log_limit: int
@@ -47,18 +48,21 @@ class DiskSpaceWatermarks(NamedTuple):
 
     @property
     def shortest_log(self) -> int:
-        """Kept for replicas that restart, since a full disk has no space for snapshots."""
+        """The log size that is retained even on a full disk, so that restarted replicas can catch
+        up: there is no space for snapshots then."""
         return min(self.log_limit, max(3 * self.segment, self.reserve // 4))
 
     @property
     def headroom(self) -> int:
-        """What the data may still grow by. The log gives way, unless something holds it."""
+        """The bytes by which the data may grow before it reaches the reserve. This includes space
+        that compacting the log can free, but is capped in case the log cannot shrink."""
         with_short_log = self.free + self.log - self.shortest_log - self.segment
         return min(with_short_log - self.reserve, 2 * self.free - self.reserve)
 
     @property
     def is_tight(self) -> bool:
-        """Whether saving space is worth more work."""
+        """Whether the headroom is below the reserve, so that the node does extra work to save disk
+        space."""
         return self.headroom < self.reserve
 
     @property
@@ -66,7 +70,8 @@ class DiskSpaceWatermarks(NamedTuple):
         return self.shortest_log + max(0, self.headroom) // 4
 
     def pressure(self, *, was_full: bool) -> str:
-        """`NodeHealth.space`."""
+        """The disk pressure for `NodeHealth.space`: critical, full, low, or empty for none.
+        `was_full` adds hysteresis."""
         if self.free < self.reserve // 4:
             return SPACE_CRITICAL
         if self.headroom < (self.reserve // 4 if was_full else 0):

@@ -1,9 +1,9 @@
-"""Runs the engine as a child process; `main.py` is the other side.
+"""Runs the engine as a child process; `cluster/engine/main.py` is the child's side.
 
-They share a socket, the child's stdin, for the messages of `ipc.py`. The node sends each partition
-assignment and, once the API is called, the keys and the listening socket. The child sends
-heartbeats, what `key_copy.py` has to tell, and the sockets of its client. The end of the node's
-messages tells the child to stop.
+Node and child share a socket, the child's stdin, for the messages of `ipc.py`. The node sends each
+partition assignment and, once the API is called, the keys and the listening socket. The child sends
+heartbeats, the messages of `ApiKeyReplica` (`key_replica.py`), and the sockets of its client. The
+end of the node's messages tells the child to stop.
 """
 
 import asyncio
@@ -35,7 +35,7 @@ _LOOK_S = 0.01
 
 
 class SubprocessEngine:
-    """Implements `RunningEngine`."""
+    """An engine that runs in a child process. Implements `RunningEngine`."""
 
     def __init__(self, site: "NodeInfo") -> None:
         self._site = site
@@ -78,7 +78,7 @@ class SubprocessEngine:
             self._process.kill()
 
     async def stop(self) -> None:
-        # Before its first heartbeat it has taken no run.
+        # Before its first heartbeat the child has taken no run.
         has_begun = self._line is not None and self._line.has_begun
         kill_at = self._loop.time() + (STOP_S if has_begun else 0)
         if self._line is not None:
@@ -89,8 +89,9 @@ class SubprocessEngine:
             await asyncio.sleep(_LOOK_S)
 
     def _keep(self, command: list[str], theirs: socket.socket) -> None:
-        """In a thread, as a start takes a while. The thread lives as long as the child, since the
-        kernel kills the child when the thread that started it ends."""
+        """Starts the child and waits for its exit. Runs in a thread, as a start takes a while. The
+        thread lives as long as the child, since the kernel kills the child when the thread that
+        started it ends."""
         # The child inherits this, so a signal to the whole group cannot hit it before it is ready.
         signal.pthread_sigmask(signal.SIG_BLOCK, (signal.SIGINT, signal.SIGTERM))
         try:
@@ -105,7 +106,7 @@ class SubprocessEngine:
 
 
 class _ChildSocket:
-    """The node's end of the shared socket."""
+    """The node's end of the socket to the engine's process."""
 
     def __init__(self, site: "NodeInfo", ours: socket.socket) -> None:
         ours.setblocking(False)
@@ -130,12 +131,13 @@ class _ChildSocket:
         return was_heard
 
     def finish(self) -> None:
-        """Tells the child to stop, which may still open connections."""
+        """Tells the child to stop, by closing the sending direction. The child may still open
+        connections."""
         with suppress(OSError):
             self._socket.shutdown(socket.SHUT_WR)
 
     def close(self) -> None:
-        """When the child has ended."""
+        """Reads the remaining messages and closes the socket, after the child has exited."""
         while self._read():  # It may have left records for the audit.
             pass
         self._loop.remove_reader(self._socket.fileno())
@@ -174,7 +176,8 @@ class _ChildSocket:
             given.close()
 
     def _send(self) -> None:
-        """A child that does not read gets only the latest partition assignment afterwards."""
+        """Sends the pending assignment, the API keys and the listening socket. A child that does
+        not read gets only the latest partition assignment afterwards."""
         if self._assignment is not None and self._outbox.is_empty:
             bound_s = self._assignment.outage_bound_s
             self._outbox.put({"duty": self._assignment[:3], "outage_bound_s": bound_s})
@@ -205,6 +208,6 @@ def _command(site: "NodeInfo") -> list[str]:
         "origins": site.config.http.origins,
         "hosts": site.config.host_names,
     }
-    # With the node's own path, it imports the same packages, wherever they came from.
+    # With the node's own path, the child imports the same packages, wherever they came from.
     program = f"import sys; sys.path[:] = sys.argv[2:]; import {MODULE} as m; m.main(sys.argv[1])"
     return [sys.executable, "-P", "-c", program, json.dumps(settings), *server_path()]
