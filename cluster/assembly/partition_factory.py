@@ -84,7 +84,7 @@ class PartitionFactory:
             limits=self._limits,
             has_capacity=devices.network.has_capacity,
             transfer_config=self._transfer_config,
-            room=self.commands_budget,
+            byte_budget=self.commands_budget,
             transaction_budget=self._transaction_budget,
             memory=self.memory,
         )

@@ -123,11 +123,11 @@ class Partition:
         limits: "Limits",
         has_capacity: Callable[[NodeId], bool] = lambda _peer: True,
         transfer_config: TransferConfig | None = None,
-        room: ByteBudget | None = None,
+        byte_budget: ByteBudget | None = None,
         transaction_budget: TransactionBudget | None = None,
         memory: MemoryBudget | None = None,
     ) -> None:
-        """`room`: the byte budget for waiting commands, shared by all partitions of the node."""
+        """`byte_budget` limits the waiting commands of all partitions of the node together."""
         self.partition_id = partition_id
         self.group = group
         self.replica = replica
@@ -165,8 +165,8 @@ class Partition:
             limits=limits,
             large_entries=memory.large_entries,
         )
-        room = room or ByteBudget(limits.calls_bytes_max)
-        self._commands = UnansweredCommands(limits, clock, room)
+        byte_budget = byte_budget or ByteBudget(limits.calls_bytes_max)
+        self._commands = UnansweredCommands(limits, clock, byte_budget)
         self.withdraw = self._commands.withdraw
         self.load = self._commands.load
         self.waiting = BlockedCalls(limits.partition_waiting_max)

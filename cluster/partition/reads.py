@@ -119,19 +119,19 @@ class _PendingRead:
 
 
 class _ConfirmedReads:
-    """Reads that may be answered once the log index `applied_at` is applied."""
+    """Reads that may be answered once the log index `read_index` is applied."""
 
-    __slots__ = ("applied_at", "by_stamp", "reads", "requested_at", "waiting")
+    __slots__ = ("by_stamp", "read_index", "reads", "requested_at", "waiting")
 
     def __init__(
         self,
-        applied_at: int,
+        read_index: int,
         reads: list[_PendingRead],
         by_stamp: bool,
         requested_at: float = 0.0,
         waiting: int = 0,
     ) -> None:
-        self.applied_at = applied_at
+        self.read_index = read_index
         self.reads = reads
         self.by_stamp = by_stamp
         """True if an entry with the current time was proposed for these reads: expiry is judged by
@@ -282,7 +282,7 @@ class PartitionReads:
         due: list[_ConfirmedReads] = []
         later: list[_ConfirmedReads] = []
         for each in self._confirmed:
-            is_due = each.applied_at <= applied or (answers_all and not each.by_stamp)
+            is_due = each.read_index <= applied or (answers_all and not each.by_stamp)
             (due if is_due else later).append(each)
         remainder: list[_ConfirmedReads] = []
         new = len(self._new)  # A response adds one if the level forbids a transaction's commit.

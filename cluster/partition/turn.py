@@ -187,10 +187,10 @@ class WalSyncAndSendLoop:
         if self._stopped:
             return
         self.count += 1
-        news, self._requested = self._requested, {}
+        requested, self._requested = self._requested, {}
         until = self._clock.monotonic() + _WORK_S
         try:
-            for partition in news:
+            for partition in requested:
                 is_late = partition.has_scripts and self._clock.monotonic() > until
                 if is_late:
                     self.request(partition)  # Now, so that it comes before those that have run.
@@ -201,8 +201,8 @@ class WalSyncAndSendLoop:
                 if early:
                     self._queue(early, partition)
             self._network.flush()
-            self._sync(news)
-            self._finish(news)
+            self._sync(requested)
+            self._finish(requested)
             self._prepare_segment()
         except Exception as error:
             # A failed sync may have dropped the data, so never sync again: stop. Any other
@@ -250,14 +250,14 @@ class WalSyncAndSendLoop:
                 last = message
             self._network.send_packed(node, packed)
 
-    def _sync(self, news: "dict[Partition, None]") -> None:
+    def _sync(self, requested: "dict[Partition, None]") -> None:
         """Syncs buffered records, on the event loop or in a thread."""
         if self._in_flight is not None:
-            self._waiting.update(news)
+            self._waiting.update(requested)
             return
         again = self._found_no_space
         if again is not None and self._clock.monotonic() < self._write_again_at:
-            self._waiting.update(news)
+            self._waiting.update(requested)
             return
         ticket = again or self._wal.seal()
         if ticket is None:
@@ -266,7 +266,7 @@ class WalSyncAndSendLoop:
             self._in_flight, self._found_no_space = ticket, None
             self._in_flight_since = self._clock.monotonic()
             self._timing.sync_begins(self._in_flight_since)
-            self._covered = {**self._waiting, **news}
+            self._covered = {**self._waiting, **requested}
             # A ticket that is tried again lacks the records that have come since.
             self._waiting = dict(self._covered) if self._wal.has_unwritten else {}
             future = self._executor.submit(self._timed_sync, ticket)
@@ -275,7 +275,7 @@ class WalSyncAndSendLoop:
         try:
             seconds = self._timed_sync(ticket)
         except WalFull:
-            self._keep(ticket, news)
+            self._keep(ticket, requested)
         else:
             self.policy.took(seconds)
             self._timing.sync_ended(self._clock.monotonic(), seconds)

@@ -91,21 +91,21 @@ class BlockedCalls:
         self.is_early = False
         """True while calls are woken for data that is not applied yet."""
         self.checked: tuple[bytes, ...] = ()
-        self.checked_at = 0
+        self.checked_index = 0
         """The applied index at which a call with the topics `checked` was found unable to fail, so
         that equal calls skip the check."""
         self._tickets = 0
         self._pushes = 0
         self._parked: dict[bytes, list[_WaitEntry]] = {}
         """The wait queue of each topic, sorted by ticket and never empty."""
-        self._followers: dict[bytes, set[bytes]] = {}
+        self._subtopics: dict[bytes, set[bytes]] = {}
         """For each topic that covers several narrower ones, the narrower topics with parked calls,
         which it wakes too."""
-        self._members: dict[BlockingCall, _WaitEntry] = {}
+        self._calls: dict[BlockingCall, _WaitEntry] = {}
         """All blocked calls. Each is either in `_parked` or in `_held`."""
         self._held: dict[_WaitEntry, None] = {}
         """Calls that were refused temporarily; they wait for a retry, under no topic."""
-        self._owed: dict[bytes, int] = {}
+        self._due_wakeups: dict[bytes, int] = {}
         """The number of calls to wake with the next tick, by topic."""
         self._recent: dict[_WaitEntry, None] = {}
         """Calls that have blocked since the last tick, and are not in the deadline heap yet. Most
@@ -115,7 +115,7 @@ class BlockedCalls:
         calls until it is rebuilt."""
 
     def __len__(self) -> int:
-        return len(self._members)
+        return len(self._calls)
 
     def park(self, call: BlockingCall) -> bool:
         """Keeps a call until it is woken, cancelled or timed out; false when too many calls wait.
@@ -137,7 +137,7 @@ class BlockedCalls:
             else:
                 insort(line, place, key=_ticket_of)
         for each in place.wider:
-            self._followers.setdefault(each, set()).add(topics[0])
+            self._subtopics.setdefault(each, set()).add(topics[0])
         return True
 
     def hold(self, call: BlockingCall) -> bool:
@@ -156,14 +156,14 @@ class BlockedCalls:
         for topic, watcher in self.watchers.items():
             if topic in touched:
                 watcher()
-        if not self._members:
+        if not self._calls:
             return
         for topic, served in touched.items():
             line = self._parked.get(topic)
             if line is not None:
                 self._wake_first(line, served, topic)
-            if topic in self._followers:
-                self._wake_followers(topic, served)
+            if topic in self._subtopics:
+                self._wake_subtopics(topic, served)
 
     def wake_early(self, announced: dict[bytes, int]) -> None:
         """Wakes calls for the data of commands that are about to be proposed. All wait queues share
@@ -179,7 +179,7 @@ class BlockedCalls:
 
     def wake_later(self, topic: bytes) -> None:
         """Schedules a wake-up on `topic` for the next tick, because a woken call took nothing."""
-        self._owed[topic] = self._owed.get(topic, 0) + 1
+        self._due_wakeups[topic] = self._due_wakeups.get(topic, 0) + 1
 
     def tick(self, now: float) -> None:
         """Ends the calls that have timed out, retries temporarily refused calls, and runs the
@@ -189,24 +189,24 @@ class BlockedCalls:
             if not place.is_left:
                 self._leave(place)
                 place.call.again()
-        owed, self._owed = self._owed, {}
-        self.wake(owed)
+        due, self._due_wakeups = self._due_wakeups, {}
+        self.wake(due)
 
     def cancel(self, call: BlockingCall) -> None:
         """Removes a blocked call that has ended."""
-        place = self._members.get(call)
+        place = self._calls.get(call)
         if place is not None:
             self._leave(place)
 
     def take_all(self) -> list[BlockingCall]:
         """Removes and returns all calls in order of arrival, when leadership ends."""
-        places = sorted(self._members.values(), key=_ticket_of)
+        places = sorted(self._calls.values(), key=_ticket_of)
         self._parked.clear()
-        self._followers.clear()
-        self._members.clear()
+        self._subtopics.clear()
+        self._calls.clear()
         self._held.clear()
         self._ends.clear()
-        self._owed.clear()
+        self._due_wakeups.clear()
         self._recent.clear()
         for place in places:
             place.is_left, place.call.ticket = True, 0
@@ -215,17 +215,17 @@ class BlockedCalls:
     def _enter(self, call: BlockingCall) -> _WaitEntry | None:
         ticket = call.ticket
         if not ticket:
-            if len(self._members) >= self._most:
+            if len(self._calls) >= self._most:
                 return None
             self._tickets += 1
             ticket = call.ticket = self._tickets
-        place = self._members[call] = _WaitEntry(call, ticket)
+        place = self._calls[call] = _WaitEntry(call, ticket)
         self._recent[place] = None
         return place
 
     def _leave(self, place: _WaitEntry) -> None:
         place.is_left = True
-        del self._members[place.call]
+        del self._calls[place.call]
         if place in self._recent:
             del self._recent[place]
         if not place.own:
@@ -238,7 +238,7 @@ class BlockedCalls:
                 line.pop(0 if line[0] is place else bisect_left(line, place.ticket, key=_ticket_of))
 
     def _end_overdue(self, now: float) -> None:
-        if len(self._ends) > 2 * len(self._members):
+        if len(self._ends) > 2 * len(self._calls):
             self._ends = [end for end in self._ends if not end[2].is_left]
             heapify(self._ends)
         for place in self._recent:
@@ -254,13 +254,13 @@ class BlockedCalls:
                 self._leave(place)
                 place.call.wait_over()
 
-    def _wake_followers(self, topic: bytes, served: int) -> None:
+    def _wake_subtopics(self, topic: bytes, served: int) -> None:
         """Wakes the calls parked under the narrower topics that `topic` covers."""
         lines: dict[bytes, list[_WaitEntry]] = {}
         # Sorted, so that a simulation is reproducible.
-        for follower in sorted(self._followers[topic]):
-            places = self._parked[follower]
-            line = topic if self.is_early else _line_of(places[0].call)
+        for subtopic in sorted(self._subtopics[topic]):
+            places = self._parked[subtopic]
+            line = topic if self.is_early else _queue_of(places[0].call)
             lines.setdefault(line, []).extend(
                 places[:served] if places[0].call.is_write else places
             )
@@ -287,13 +287,13 @@ class BlockedCalls:
     def _forget(self, topic: bytes, wider: tuple[bytes, ...]) -> None:
         del self._parked[topic]
         for each in wider:
-            followers = self._followers[each]
-            followers.discard(topic)
-            if not followers:
-                del self._followers[each]
+            subtopics = self._subtopics[each]
+            subtopics.discard(topic)
+            if not subtopics:
+                del self._subtopics[each]
 
 
-def _line_of(call: BlockingCall) -> bytes:
+def _queue_of(call: BlockingCall) -> bytes:
     """The topic that identifies a call's wait queue. When a wider topic wakes calls, those in one
     queue compete for the same data."""
     topics = call.topics

@@ -179,8 +179,8 @@ class SnapshotInstaller:
         elif action is Action.COPY:
             logger.warning("partition %d: %s", number, AWAITS_COPY)
             partition.transition(ReplicaStatus.AWAITING_COPY, partition.stop_cause)
-        elif action is Action.DEGRADE:
-            self._not_rebuilt[number] = partition  # `DegradedReplicaRestarter` continues.
+        if action in (Action.COPY, Action.DEGRADE):
+            self._not_rebuilt[number] = partition  # `DegradedReplicaRestarter` reads it.
 
     def _publish_received(self, number: int, incoming: IncomingSnapshot) -> None:
         partition = self._partitions[number]

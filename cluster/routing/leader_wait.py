@@ -289,11 +289,11 @@ class LeaderBlockingCall(Waiter):
         if fails is None:
             return False
         waiting, index = partition.waiting, partition.group.applied_index
-        if waiting.checked_at == index and waiting.checked == self.topics:
+        if waiting.checked_index == index and waiting.checked == self.topics:
             return False
         found = partition.read_applied(partial(fails, self._args))
         if found is False:
-            waiting.checked, waiting.checked_at = self.topics, index
+            waiting.checked, waiting.checked_index = self.topics, index
         return found is True
 
     def _try(self) -> None:

@@ -123,7 +123,7 @@ class ClockSkewMonitor:
             known = self.ahead.get(number)
             if known is None or not known.node_id:
                 # The clocks of the other nodes are known a second later.
-                node_id = self._culprit(number, partition.group.leader, jump_ms)
+                node_id = self._skewed_node(number, partition.group.leader, jump_ms)
             else:
                 node_id = known.node_id
             self.ahead[number] = PartitionClockSkew(node_id, ahead_ms)
@@ -140,7 +140,7 @@ class ClockSkewMonitor:
         }
         self.wrong = wrong
 
-    def _culprit(self, partition: int, leader: NodeId, jump_ms: float) -> NodeId:
+    def _skewed_node(self, partition: int, leader: NodeId, jump_ms: float) -> NodeId:
         """The node whose clock put a partition's time ahead of this node's clock; 0 if unknown."""
         if jump_ms < -TOLERANCE_MS or self.wrong.get(self._node_id, 0) < 0:
             return self._node_id

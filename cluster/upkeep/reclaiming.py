@@ -61,7 +61,7 @@ class _CompactionJob:
         self.term = partition.group.term
         self.hand_over_at = 0.0
         self.handed_over_term = 0
-        self.is_retired = False
+        self.is_installing = False
 
 
 class SpaceReclaimer:
@@ -174,7 +174,7 @@ class SpaceReclaimer:
     def _advance(self, work: _CompactionJob, now: float) -> None:
         partition, number = work.partition, work.partition.partition_id
         present, snapshots = self._partitions.get(number), partition.snapshots
-        if work.is_retired:
+        if work.is_installing:
             if present is not partition or not self._installer.installs(number):
                 self._end(work, present)
         elif present is not partition or partition.is_stopped:
@@ -201,7 +201,7 @@ class SpaceReclaimer:
             work.staged_at = now
         is_in_use = partition.replica.is_frozen or partition.transfer.is_active
         if not is_in_use and self._may_stop(work, now - work.staged_at, now):
-            work.is_retired = True
+            work.is_installing = True
             self._installer.reinstall(partition.partition_id)
         elif now - work.staged_at >= _SWITCH_S:
             why = (

@@ -58,7 +58,7 @@ def take(client, kind):
 
 async def until_parked(leader, kind):
     def is_parked():
-        calls = leader._core.partitions[0].waiting._members
+        calls = leader._core.partitions[0].waiting._calls
         return any("b'x'" in repr(each._args) for each in calls)
 
     await until(is_parked, f"the take of the {kind} waits")

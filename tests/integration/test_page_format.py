@@ -12,8 +12,8 @@ from cluster.restore.restoring import RestoreRequest, restore
 from cluster.restore.verifying import TrialRestoreVerifier
 from flo import FloClient, FloError
 from flo._backup.files import BackupError, DamagedError, quiet
+from tests.support.lmdb_formats import build_with, set_data_version
 from tests.support.ports import free_base_port
-from tests.unit.storage.test_lmdb_format import build_with, set_data_version
 
 REFUSAL = "unknown LMDB page format"
 

@@ -102,8 +102,6 @@ Field: TypeAlias = (
 Row: TypeAlias = "tuple[Field, ...]"
 Place: TypeAlias = "tuple[Field, ...]"
 """The first fields of a row; empty for the start."""
-QUEUE_VISIBILITY_MS_AT: Final = 4
-PENDING_DEAD_AT: Final = 12
 
 # Indexes in all rows and places, then in the rows of each kind.
 ROW_KIND_AT: Final = 0
@@ -120,6 +118,7 @@ FIELD_FIELD_AT: Final = 4
 FIELD_VALUE_AT: Final = 5
 ELEMENT_POSITION_AT: Final = 4
 ELEMENT_VALUE_AT: Final = 5
+QUEUE_VISIBILITY_MS_AT: Final = 4
 QUEUE_FIRST_PAUSE_MS_AT: Final = 7
 MESSAGE_PAYLOAD_AT: Final = 10
 MESSAGE_EXCUSED_COUNT_AT: Final = 11
@@ -139,6 +138,7 @@ PENDING_ID_AT: Final = 4
 PENDING_STATE_AT: Final = 5
 PENDING_CONSUMER_AT: Final = 9
 PENDING_EXCUSED_COUNT_AT: Final = 10
+PENDING_DEAD_AT: Final = 12
 
 
 PLACE_FIELDS: dict[int, int] = {

@@ -403,8 +403,7 @@ async def test_data_damaged(one: Watched, monkeypatch: pytest.MonkeyPatch) -> No
     await one.start(1)
     async with one.client() as client:
         await client.kv.put("key", "value")
-    monkeypatch.setattr(one.running[1]._parts.compaction, "_notice_damage", lambda: None)
-    monkeypatch.setattr(one.running[1]._parts.compaction, "cannot_rebuild", lambda _: True)
+    monkeypatch.setattr(one.running[1]._parts.installer, "cannot_rebuild", lambda _: True)
     one.running[1].partitions[0].stop_damaged("for this test")
     async with one.finding("data_damaged", "has damaged data in partition 0") as found:
         assert "--salvage" in found["advice"]

@@ -7,17 +7,7 @@ import pytest
 
 from cluster.storage.lmdb_format import format_problem
 from cluster.storage.lmdb_store import LmdbStore, read_copy
-
-
-def build_with(monkeypatch, version):
-    """Makes `lmdb` look like a build against the system's library."""
-    monkeypatch.setattr(lmdb, "version", lambda: version)
-
-
-def set_data_version(file, version):
-    data = bytearray(file.read_bytes())
-    data[20] = data[int.from_bytes(data[40:44], "little") + 20] = version
-    file.write_bytes(data)
+from tests.support.lmdb_formats import build_with, set_data_version
 
 
 @pytest.fixture
