@@ -26,12 +26,14 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from cluster.config.node import NodeConfig
+    from cluster.monitor.recovery import Recovery
 
 logger = logging.getLogger("flo.node")
 
 EXIT_FAILED = 3
 EXIT_REMOVED = 5
 """Service managers do not start the node again after it."""
+_RECOVERY_POLL_S = 0.1
 _COLLECT_AFTER_OBJECTS = 20_000
 """With Python's 700, the collector would walk through the requests in progress again and again."""
 
@@ -44,6 +46,10 @@ class Embedding(Protocol):
         ...
 
     def report_failure(self, error: Exception) -> None: ...
+
+    def report_recovery(self, recovery: "Recovery | None") -> None:
+        """Called before the node is announced, and then until `recovery` is None."""
+        ...
 
 
 def run(
@@ -125,6 +131,8 @@ async def _run(
         f"flo node ready: id {node.config.node_id}, clients {shared}{clients}, peers {peers}, data"
         f" {config.data_dir}, {build()}",
     )
+    if embedding is not None:
+        _report_recovery(node, embedding)
     notify("READY=1")
     failure = await ended
     notify("STOPPING=1")
@@ -137,6 +145,13 @@ async def _run(
     if failure is not None:
         raise failure
     return 0
+
+
+def _report_recovery(node: NodeCore, embedding: Embedding) -> None:
+    recovery = node.monitor.recovery.current()
+    embedding.report_recovery(recovery)
+    if recovery is not None and not node.monitor.is_stopping:
+        asyncio.get_running_loop().call_later(_RECOVERY_POLL_S, _report_recovery, node, embedding)
 
 
 def _call_soon(loop: asyncio.AbstractEventLoop, callback: "Callable[[], None]") -> None:

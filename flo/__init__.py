@@ -23,6 +23,7 @@ from flo._lazy import lazy_attributes as _lazy_attributes
 
 # A public name is in this table, in the imports for type checkers, and in `__all__`.
 _EXPORTS = {
+    "flo._readiness": "Readiness",
     "flo._rpc.health": "ClientHealth NodeHealth",
     "flo._rpc.observer": """CallFinished CallRetried ClientEvent ClientObserver Connected
         ConnectFailed Disconnected MessageHandled RecordHandled""",
@@ -108,6 +109,7 @@ _EXPORTS = {
 }
 
 if TYPE_CHECKING:
+    from flo._readiness import Readiness
     from flo._rpc.health import ClientHealth, NodeHealth
     from flo._rpc.observer import (
         CallFinished,
@@ -502,6 +504,7 @@ __all__ = [
     "QueueWorkerOptions",
     "Ran",
     "RateLimitedError",
+    "Readiness",
     "Reason",
     "RecordHandled",
     "RequestTimeoutError",

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, cast, overload
 from flo._embedded.protocol import OpenerKind
 from flo._export.exporter import export_objects
 from flo._export.importer import import_objects
+from flo._readiness import Readiness, check_readiness
 from flo._rpc.auth import checked_key, connector_of
 from flo._rpc.caller import RpcCaller, timeout_s
 from flo._rpc.endpoints import asks_for_tls, parse_endpoint, parse_endpoints
@@ -209,7 +210,8 @@ class FloClient:
                 `cluster`, `id`, `join`, `peer_listen` and `secret_file` connect it to peers.
                 Other tables are dicts, such as `limits={"value_bytes_max": "1500KiB"}`. `linger_s`
                 is how many seconds the node stays after the last opener (default 5, or 60 with
-                peers).
+                peers). `recovery_wait_s` is how long a member that starts without its data waits
+                for it, before it continues with a warning (default 25).
 
         Raises:
             ValidationError: An option is invalid, or conflicts with that of another opener.
@@ -432,6 +434,29 @@ class FloClient:
         else:
             answer = await caller.call_node(parse_endpoint(node), request, timeout_ms=timeout_ms)
         return _status_object(cast(ClusterStatus, answer).document)
+
+    async def readiness(self, *, local: bool = False, wait: Duration = 0) -> Readiness:
+        """Tells whether every planned replica votes and has caught up, as `flo cluster wait` does.
+
+        After replacing a node, stop no other one until this is true. A positive result for the
+        cluster needs a new report from every node, which takes about 2 seconds.
+
+        Args:
+            local: Check only the node that responds, such as that of an opened directory. This
+                suits a readiness probe: it takes one request, and stays true while the node has
+                its leaders, also if it receives further replicas.
+            wait: Seconds to wait for a positive result (default 0).
+
+        Returns:
+            A `Readiness`, which is false and has `issues` if something is missing, or if no node
+            responds.
+
+        Example:
+            print((await client.readiness(wait="1m")).ready)  # True
+        """
+        self._open_caller()
+        wait_s = span_ms("wait", wait) / 1000
+        return await check_readiness(self.cluster_status, local=local, wait_s=wait_s)
 
     async def export(
         self,

@@ -302,6 +302,12 @@ class NodeHealth(NamedTuple):
     damaged_folders: str = ""
     """The paths of its `damaged-N` folders."""
     damaged_folder_bytes: int = 0
+    unready: tuple[int, ...] = ()
+    """The planned partitions without a ready replica on this node."""
+    incoming: tuple[int, ...] = ()
+    """The `unready` partitions that a new plan has added after the node was ready."""
+    plan_revision: int = -1
+    """The revision of the plan that `unready` refers to; -1 for a release before 0.19.0."""
 
     def last_backup(self) -> dict[str, int | None] | None:
         """For the status document."""
@@ -315,6 +321,8 @@ class NodeHealth(NamedTuple):
             **self._asdict(),
             "missing": list(self.missing),
             "behind": list(self.behind),
+            "unready": list(self.unready),
+            "incoming": list(self.incoming),
             "uncopied": list(self.uncopied),
             "damaged": list(self.damaged),
             "degraded": list(self.degraded),
@@ -385,7 +393,8 @@ def vitals_of(document: object) -> NodeHealth:
     told = _fields(document, NodeHealth())
     of_nodes = ("missing", "distant", "duplicates")
     of_damage = ("damaged", "degraded", "differing")
-    for name in (*of_nodes, *of_damage, "behind", "uncopied", "frozen", "full_maps"):
+    of_plan = ("uncopied", "unready", "incoming")
+    for name in (*of_nodes, *of_damage, *of_plan, "behind", "frozen", "full_maps"):
         told[name] = tuple(each for each in _items(told, name) if type(each) is int)
     told["busy"] = tuple(
         BusyPartition(**_fields(each, BusyPartition())) for each in _items(told, "busy")

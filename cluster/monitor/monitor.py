@@ -13,7 +13,9 @@ from cluster.monitor.disk import DiskMonitor
 from cluster.monitor.function_metrics import FinishedRunCounts
 from cluster.monitor.functions import FunctionMonitor
 from cluster.monitor.rates import RateSample, RequestRateHistory, traffic_of
+from cluster.monitor.readiness import ReplicaReadiness
 from cluster.monitor.readings import MetricValues
+from cluster.monitor.recovery import RecoveryMonitor
 from cluster.monitor.replicas import (
     OverloadMonitor,
     RebalanceStallMonitor,
@@ -78,6 +80,9 @@ class NodeMonitor:
         self._copies = SnapshotStallMonitor(sources)
         self._restarts = SnapshotLoopMonitor(sources.parts.partitions)
         self._plan = RebalanceStallMonitor(sources)
+        self._readiness = ReplicaReadiness(sources, self._level)
+        lacks_replicas = self._parts.members.learns_control or bool(self._plan.lacking())
+        self.recovery = RecoveryMonitor(sources, self._readiness, lacks_replicas=lacks_replicas)
         self._busy = OverloadMonitor(sources)
         self._hold_ups = SlowCommandMonitor(sources.in_flight)
         self._rates = RequestRateHistory()
@@ -94,7 +99,7 @@ class NodeMonitor:
     def _refreshed(self, vitals: "NodeHealth") -> "NodeHealth":
         partitions = self._parts.partitions
         frozen = [each for each in sorted(self._led()) if partitions[each].replica.refuses_writes]
-        vitals = vitals._replace(frozen=tuple(frozen))
+        vitals = self._readiness.describe(vitals)._replace(frozen=tuple(frozen))
         unresolved = self._sources.parts.comparisons.participant.unresolved
         vitals = vitals._replace(differing=tuple(sorted(unresolved)))
         if self._parts.reserve is not None:

@@ -43,13 +43,16 @@ class Opener:
     ) -> None:
         self.pid = os.getpid()
         self.opened: Future[None] = Future()
-        """Done when the node serves, or after `START_WAIT_S`. After an error the thread ends."""
+        """Done when the node serves and has its data, or when the wait for either has expired.
+        After an error the thread ends."""
         self.opened.set_running_or_notify_cancel()  # No waiter can cancel it for the others.
         self.problem = ""
         """Why the node does not serve."""
         self._directory = directory
         self._folder = directory / FOLDER
         self._may_bootstrap = kind is not OpenerKind.COMMAND
+        self._awaits_recovery = kind is not OpenerKind.COMMAND  # `flo doctor` must not wait.
+        self._began_at = time.monotonic()
         self._request = OpenRequest(
             version=__version__,
             pid=self.pid,
@@ -181,15 +184,31 @@ class Opener:
                     f"the node of {self._directory} has failed: {report['error']}"
                 )
             self._waits_at_close = report.get("waits_at_close", self._waits_at_close)
+            wait_s = START_WAIT_S
             if report["state"] == "ready":
                 self.problem = f"the node of {self._directory} is restarting"
-                self._note_opened()
-            self._connection.settimeout(None if self.opened.done() else START_WAIT_S)
+                wait_s = self._note_ready(report)
+            self._connection.settimeout(None if self.opened.done() else wait_s)
             try:
                 report = reader.read()
             except TimeoutError:
-                _logger.warning("%s", self.problem)
-                self._note_opened()
+                if report["state"] != "ready":
+                    _logger.warning("%s", self.problem)
+                    self._note_opened()
+
+    def _note_ready(self, report: NodeReport) -> float:
+        """Completes the opening, or returns how long it still waits for the member's data."""
+        if "recovery" in report and self._awaits_recovery and not self.opened.done():
+            left_s = self._began_at + report["recovery_wait_s"] - time.monotonic()
+            if left_s > 0:
+                return left_s
+            _logger.warning(
+                "the node of %s does not have its data yet: %s. Stop no other member until"
+                " `flo cluster wait` has ended",
+                *(self._directory, report["recovery"]),
+            )
+        self._note_opened()
+        return 0.0
 
     def _note_opened(self) -> None:
         if not self.opened.done():

@@ -49,6 +49,10 @@ class NodeReport(TypedDict):
     error: NotRequired[str]
     waits_at_close: NotRequired[bool]
     """The connection of the last opener ends only with the node."""
+    recovery: NotRequired[str]
+    """With `ready`: why the member does not have its data yet."""
+    recovery_wait_s: NotRequired[float]
+    """How long after its beginning an `open` waits for a report without `recovery`."""
 
 
 def own_cgroup() -> str:

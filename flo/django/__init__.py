@@ -13,6 +13,7 @@ from django.db import transaction
 
 from flo.argument_types import Duration
 from flo.django._client import get_client, open_at_startup
+from flo.django._readiness import ready
 from flo.exceptions import ValidationError
 from flo.functions._store.gateway import is_strict, verify_input
 from flo.functions._store.tags import decode_tags, tags_of
@@ -20,7 +21,7 @@ from flo.functions.app import Function, In
 from flo.sync import FloClient
 from flo.wire.run_terms import DEFAULT_PRIORITY
 
-__all__ = ["get_client", "open_at_startup", "start_on_commit"]
+__all__ = ["get_client", "open_at_startup", "ready", "start_on_commit"]
 
 
 def start_on_commit(

@@ -9,6 +9,7 @@ from copy import copy
 from os import PathLike
 from typing import TYPE_CHECKING, Any, overload
 
+from flo._readiness import Readiness
 from flo._rpc.health import ClientHealth
 from flo._rpc.observer import ClientObserver
 from flo._rpc.transport import Connector
@@ -165,7 +166,8 @@ class FloClient:
                 `cluster`, `id`, `join`, `peer_listen` and `secret_file` connect it to peers.
                 Other tables are dicts, such as `limits={"value_bytes_max": "1500KiB"}`. `linger_s`
                 is how many seconds the node stays after the last opener (default 5, or 60 with
-                peers).
+                peers). `recovery_wait_s` is how long a member that starts without its data waits
+                for it, before it continues with a warning (default 25).
 
         Raises:
             ValidationError: An option is invalid, or conflicts with that of another opener.
@@ -322,6 +324,27 @@ class FloClient:
             print(status["partition_count"], "partitions")  # 8 partitions
         """
         return self._runner.run(self._wrapped.cluster_status(node, timeout_ms=timeout_ms))
+
+    def readiness(self, *, local: bool = False, wait: Duration = 0) -> Readiness:
+        """Tells whether every planned replica votes and has caught up, as `flo cluster wait` does.
+
+        After replacing a node, stop no other one until this is true. A positive result for the
+        cluster needs a new report from every node, which takes about 2 seconds.
+
+        Args:
+            local: Check only the node that responds, such as that of an opened directory. This
+                suits a readiness probe: it takes one request, and stays true while the node has
+                its leaders, also if it receives further replicas.
+            wait: Seconds to wait for a positive result (default 0).
+
+        Returns:
+            A `Readiness`, which is false and has `issues` if something is missing, or if no node
+            responds.
+
+        Example:
+            print((client.readiness(wait="1m")).ready)  # True
+        """
+        return self._runner.run(self._wrapped.readiness(local=local, wait=wait))
 
     def export(
         self,

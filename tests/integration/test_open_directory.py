@@ -1,7 +1,6 @@
 """`FloClient.open`: processes share the node of a directory."""
 
 import gc
-import json
 import os
 import shutil
 import signal
@@ -21,6 +20,7 @@ from flo._embedded.protocol import MessageReader
 from flo._util.unix_sockets import connect_private
 from flo.cli.embedded.openers import SIGTERM_WAIT_S
 from flo.sync import FloClient
+from tests.integration.opened_kit import HOLDER, SMALL, data, flo_command, hold, is_running, pid_of
 from tests.support.live_files import read_each
 from tests.support.ports import free_base_port
 from tests.support.prerequisites import require
@@ -28,28 +28,8 @@ from tests.support.processes import child_environment
 from tests.support.systems import linux_only
 from tests.support.waiting import TIMEOUT_S, until_sync
 
+__all__ = ["data", "hold"]
 pytestmark = linux_only
-
-SMALL = {"partitions": 1, "timeout_ms": 60_000}
-HOLDER = """
-import json, sys
-from flo.sync import FloClient
-client = FloClient.open(sys.argv[1], **json.loads(sys.argv[2]))
-print(client.kv.incr("opens").value, flush=True)
-sys.stdin.read()
-"""
-
-
-def pid_of(directory):
-    with suppress(FileNotFoundError, ValueError):
-        return int((directory / "embedded" / "node.pid").read_text())
-    return None
-
-
-def is_running(pid):
-    with suppress(FileNotFoundError, ProcessLookupError):
-        return Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0] != "Z"
-    return False
 
 
 def log_of(directory):
@@ -62,46 +42,6 @@ def tcp_ports_of(pid):
     rows = [row.split() for each in tables if each.exists() for row in each.read_text().split("\n")]
     listening = [row for row in rows if row[3:4] == ["0A"] and f"socket:[{row[9]}]" in own]
     return {int(row[1].rpartition(":")[2], 16) for row in listening}
-
-
-@pytest.fixture
-def data(tmp_path, monkeypatch):
-    monkeypatch.setattr(opener, "START_WAIT_S", TIMEOUT_S)
-    yield tmp_path / "data"
-    for path in tmp_path.rglob("node.pid"):
-        pid = pid_of(path.parents[1])
-        with suppress(OSError):
-            if str(tmp_path).encode() in Path(f"/proc/{pid}/cmdline").read_bytes():
-                os.kill(pid, signal.SIGKILL)
-
-
-@pytest.fixture
-def hold(data):
-    """Starts a process that opens the directory, increments a counter and prints it."""
-    with ExitStack() as stack:
-
-        def start(program=HOLDER, **options):
-            process = subprocess.Popen(
-                [sys.executable, "-c", program, data, json.dumps(SMALL | options)],
-                stdin=subprocess.PIPE,
-                stdout=subprocess.PIPE,
-                text=True,
-                env=child_environment(),
-            )
-            stack.enter_context(process)
-            stack.callback(process.kill)
-            return process
-
-        yield start
-
-
-def flo_command(*arguments, **variables):
-    return subprocess.run(
-        [sys.executable, "-m", "flo.cli", "--timeout", "60s", *map(str, arguments)],
-        capture_output=True,
-        text=True,
-        env=child_environment(**variables),
-    )
 
 
 async def test_clients_share_a_private_node_that_ends_with_the_last_one(data):

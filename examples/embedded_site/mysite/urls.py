@@ -4,7 +4,7 @@ from django.http import JsonResponse
 from django.urls import path
 from django.views.decorators.http import require_GET, require_POST
 
-from flo.django import get_client
+from flo.django import get_client, ready
 from mysite.tasks import send_mail
 
 SUM_MAX = 200_000_000
@@ -35,6 +35,7 @@ def busy(request, count):
 
 
 urlpatterns = [
+    path("ready", ready),
     path("notes", add_note),
     path("notes/list", first_page, {"stream": "notes"}),
     path("mails", start_mail),

@@ -213,9 +213,10 @@ def upgrade(settings: Settings, /, **flags: bool) -> None:
 @global_options
 @pass_settings
 def wait_command(settings: Settings, *, leaders: bool) -> None:
-    """Wait until the cluster has finished all planned replica moves.
+    """Wait until every planned replica votes and has caught up.
 
-    It returns when all replicas are in place and all removals have ended. There is no time limit
+    It returns when all replicas are in place, also those of a replaced disk, and all removals have
+    ended. It waits for a node that is down, until that is back or removed. There is no time limit
     unless --timeout is given; the exit code is 3 if that expires. Interrupting the command does not
     stop the changes.
 
@@ -228,7 +229,9 @@ def wait_command(settings: Settings, *, leaders: bool) -> None:
     """
 
     async def work(client: FloClient) -> int:
-        follower = ClusterPoller(client, WaitTarget(plan=True, leaders=leaders, level=True))
+        follower = ClusterPoller(
+            client, WaitTarget(plan=True, leaders=leaders, level=True, ready=True)
+        )
         if not await follow(settings, follower) or follower.state is None:
             return EXIT_FAILED
         nodes = [each.node for each in follower.state.nodes]

@@ -39,6 +39,8 @@ class WaitTarget(NamedTuple):
     """A node that is to be removed, and one that is to lead nothing."""
     siblings: tuple[int, ...] = ()
     """The nodes on its machine, if the same is asked of them."""
+    ready: bool = False
+    """Every planned replica votes and has caught up."""
 
 
 class RemainingWork(NamedTuple):
@@ -111,6 +113,13 @@ class ClusterPoller:
 
     async def look(self) -> RemainingWork | None:
         """None at the goal. Raises FloError if the first look fails, or the key is refused."""
+        left = await self._left_of_change()
+        if left is not None or not self._goal.ready:
+            return left
+        issues = (await self._client.readiness()).issues
+        return RemainingWork(len(issues), "; ".join(issues)) if issues else None
+
+    async def _left_of_change(self) -> RemainingWork | None:
         goal, state = self._goal, await self._read()
         if state is None:
             return RemainingWork(0, "no node answers")

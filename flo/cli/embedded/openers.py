@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from math import inf
 from pathlib import Path
 from threading import Lock
+from typing import TYPE_CHECKING
 
 from flo._embedded import protocol
 from flo._embedded.protocol import MessageReader, NodeReport, OpenRequest, encode
@@ -23,6 +24,9 @@ from flo._version import __version__
 from flo.cli.config.errors import ConfigurationError
 from flo.cli.embedded import settings as node_settings
 from flo.cli.embedded.settings import NodeSettings
+
+if TYPE_CHECKING:
+    from cluster.monitor.recovery import Recovery
 
 SIGTERM_WAIT_S = 30.0
 """The time that gunicorn gives its workers to finish."""
@@ -60,6 +64,7 @@ class OpenerServer:
         self._lock = Lock()
         self._connections: list[_OpenerConnection] = []
         self._report = NodeReport(state="starting")
+        self._recovery: Recovery | None = None
         self._linger_s = 0.0
         self._idle_since = inf
         self._stop_at = self._exit_at = inf
@@ -100,7 +105,13 @@ class OpenerServer:
             if not is_ready:
                 self._note_stop()
             elif self._exit_at == inf:
-                self._announce(NodeReport(state="ready", waits_at_close=not self._linger_s))
+                self._announce_ready()
+
+    def report_recovery(self, recovery: "Recovery | None") -> None:
+        with self._lock:
+            has_changed, self._recovery = recovery != self._recovery, recovery
+            if has_changed and self._report["state"] == "ready":
+                self._announce_ready()
 
     def report_failure(self, error: Exception) -> None:
         self._end_with(NodeReport(state="failed", error=str(error)))
@@ -229,6 +240,14 @@ class OpenerServer:
     def _note_stop(self) -> None:
         self._report = NodeReport(state="stopping")
         self._exit_at = min(self._exit_at, time.monotonic() + STOP_TIMEOUT_S)
+
+    def _announce_ready(self) -> None:
+        report = NodeReport(state="ready", waits_at_close=not self._linger_s)
+        if self._recovery is not None:
+            wait_s = node_settings.recovery_wait_s(self.settings.result())
+            report["recovery"] = self._recovery.problem
+            report["recovery_wait_s"] = wait_s if self._recovery.is_advancing else 0.0
+        self._announce(report)
 
     def _announce(self, report: NodeReport) -> None:
         self._report = report

@@ -24,7 +24,12 @@ NodeSettings: TypeAlias = dict[str, Value]
 
 _LINGER = Setting("node", "linger_s", ValueType.SECONDS, None, "", least=0, most=86_400)
 _LINGER_ALONE_S, _LINGER_WITH_PEERS_S = 5.0, 60.0
-_ROWS = {row.place: row for row in (*settings_of(NODE_TABLES), _LINGER)}
+_RECOVERY_WAIT = Setting(
+    "node", "recovery_wait_s", ValueType.SECONDS, None, "", least=0, most=86_400
+)
+_RECOVERY_WAIT_S = 25.0
+"""Less than the 30 s after which gunicorn kills a worker that has not started."""
+_ROWS = {row.place: row for row in (*settings_of(NODE_TABLES), _LINGER, _RECOVERY_WAIT)}
 _UNAVAILABLE = {
     "node.data_dir": "pass the directory as the first argument",
     "node.processes": "an embedded node is one process; use `flo node` for more",
@@ -70,6 +75,11 @@ def linger_s(settings: NodeSettings) -> float:
     """How long the node stays after its last opener."""
     default = _LINGER_WITH_PEERS_S if has_peers(settings) else _LINGER_ALONE_S
     return float(settings.get(_LINGER.place, default))
+
+
+def recovery_wait_s(settings: NodeSettings) -> float:
+    """How long `open` waits for the data of a member that has started without it."""
+    return float(settings.get(_RECOVERY_WAIT.place, _RECOVERY_WAIT_S))
 
 
 def differences(running: NodeSettings, wanted: NodeSettings) -> str:

@@ -19,6 +19,8 @@ MOVING = REACHED._replace(moving=(STEP,))
 @pytest.fixture
 def cluster():
     with ServedCluster(2) as served:
+        for node in served.cluster.nodes:
+            node.status = {"node_id": 1, "nodes": []}
         yield served.cluster
 
 
@@ -105,6 +107,15 @@ def test_a_node_that_may_lack_the_newest_plan_ends_no_wait(run, cluster):
     waited = run("cluster", "wait", "--timeout", "1s")
     assert waited.exit_code == 3
     assert "not done after 1s: the control partition has no leader" in waited.stderr
+
+
+def test_a_reached_plan_ends_no_wait_while_a_replica_is_not_ready(run, cluster):
+    play(cluster, answering(REACHED))
+    for node in cluster.nodes:
+        node.status["vitals"] = {"unready": [5], "plan_revision": 0}
+    waited = run("cluster", "wait", "--timeout", "1s")
+    assert waited.exit_code == 3
+    assert "not done after 1s: node 1 has no ready replica of partition 5" in waited.stderr
 
 
 def test_nodes_of_an_earlier_release_are_passed_over_or_named(run, cluster):

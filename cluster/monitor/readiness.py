@@ -1,0 +1,63 @@
+"""Decides which of the replicas that the plan gives this node are not ready.
+
+A replica is *ready* if a committed configuration has its replica id in the planned role, it runs
+with a leader, and it has caught up. Only its own node can tell: to the others, a node that has lost
+its disk still has a voter. `flo/_readiness.py` combines the verdicts of all nodes.
+"""
+
+from typing import TYPE_CHECKING
+
+from cluster.control.topology import CONTROL
+
+if TYPE_CHECKING:
+    from cluster.findings.cluster_view import NodeHealth
+    from cluster.monitor.replicas import ReplicaLagMonitor
+    from cluster.monitor.sources import MonitoredComponents
+
+
+class ReplicaReadiness:
+    def __init__(self, sources: "MonitoredComponents", lag: "ReplicaLagMonitor") -> None:
+        self._sources = sources
+        self._lag = lag
+        self._was_ready = False
+        """Whether all planned replicas were ready at some time since the node's start."""
+
+    def describe(self, vitals: "NodeHealth") -> "NodeHealth":
+        """`vitals` with the present verdict."""
+        unready = self.unready()
+        return vitals._replace(
+            unready=tuple(unready),
+            incoming=tuple([at for at in unready if self._was_ready and not self._has_role(at)]),
+            plan_revision=self._sources.topology.document.version,
+        )
+
+    def unready(self) -> list[int]:
+        """The planned partitions without a ready replica on this node."""
+        topology, now = self._sources.topology, self._sources.clock.monotonic()
+        plan = topology.document.plan
+        planned = [at for at in sorted(plan) if topology.node_id in plan[at].nodes]
+        found = [at for at in planned if not self._is_ready(at, now)]
+        if found:
+            self._lag.look(now)  # Its last sample may be a second old.
+            found = [at for at in found if not self._is_ready(at, now)]
+        self._was_ready = self._was_ready or not found
+        return found
+
+    def _is_ready(self, number: int, now: float) -> bool:
+        parts = self._sources.parts
+        partition = parts.groups.get(number)
+        if partition is None:  # Clusters of early levels have no control partition.
+            return number == CONTROL and not parts.members.learns_control
+        if not (partition.serves and self._has_role(number) and self._lag.has_leader(partition)):
+            return False
+        if number == CONTROL:
+            return not parts.router.admission.gate.is_behind
+        return self._lag.is_level(number, now)
+
+    def _has_role(self, number: int) -> bool:
+        topology, partition = self._sources.topology, self._sources.parts.groups.get(number)
+        if partition is None or not partition.group.is_named:
+            return False
+        committed, own = topology.configurations[number], partition.group.members.own
+        must_vote = topology.node_id in topology.document.plan[number].voters
+        return own in committed.voters or (not must_vote and own in committed.learners)
