@@ -302,6 +302,8 @@ class NodeHealth(NamedTuple):
     damaged_folders: str = ""
     """The paths of its `damaged-N` folders."""
     damaged_folder_bytes: int = 0
+    bootstraps_alone: bool = False
+    """Whether its settings would make it bootstrap a new cluster on an empty directory."""
     unready: tuple[int, ...] = ()
     """The planned partitions without a ready replica on this node."""
     incoming: tuple[int, ...] = ()

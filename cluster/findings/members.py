@@ -214,3 +214,20 @@ def upgrade_awaited(known: ClusterView) -> list[FindingDetails]:
                 yield FindingDetails(f"{sentence}, and the upgrade is held", advice, (node,))
 
     return by_partition(known, look)
+
+
+def join_missing(known: ClusterView) -> list[FindingDetails]:
+    """The members of a single machine share a disk, so none of them outlives the first."""
+    if len(known.machines) < 2:
+        return []
+    return [
+        FindingDetails(
+            f"node {each.node} has no `join` setting: after the loss of its disk it could bootstrap"
+            " a second, empty cluster, whose writes would be lost",
+            f"restart node {each.node} with the peer addresses of other nodes in `--join`; it keeps"
+            " its data",
+            (each.node,),
+        )
+        for each in known.nodes
+        if each.vitals.bootstraps_alone
+    ]

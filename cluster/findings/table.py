@@ -37,6 +37,7 @@ from cluster.findings.functions import (
 from cluster.findings.maps import outgrown
 from cluster.findings.members import (
     copies_waiting,
+    join_missing,
     machines_needed,
     no_control_leader,
     no_spare,
@@ -241,6 +242,14 @@ TABLE: tuple[FindingRule, ...] = (
         "the loss of one machine would cost a partition its majority",
         machines_needed,
         "use three machines or more, and three or five replicas",
+    ),
+    FindingRule(
+        "join_missing",
+        "advisory",
+        "a node's settings would bootstrap a second cluster after the loss of its disk",
+        join_missing,
+        "restart the node with the peer addresses of other nodes in `--join`",
+        is_lasting=True,
     ),
     FindingRule(
         "partition_overloaded",

@@ -119,7 +119,7 @@ class NodeMonitor:
         if now < self._next_look:
             return
         self._next_look = now + LOOK_EVERY_S
-        describe = self._parts.describe
+        describe, config = self._parts.describe, self._sources.config
         self._level.look(now)
         self._lacking()
         vitals = self._plan.look(now, self._access.look(describe.vitals))
@@ -130,6 +130,7 @@ class NodeMonitor:
         describe.vitals = self._disk.look(now, vitals)._replace(
             log_too_long=any(each.log_too_long for each in self._parts.partitions.values()),
             rests=self.is_stopping or now < self._rests_until,
+            bootstraps_alone=len(config.members) == 1 and not config.join,
             duplicates=self._parts.duplicates.found(),
             behind=self._level.behind(now),
             busy=self._busy.look(now),

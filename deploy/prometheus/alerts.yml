@@ -182,6 +182,15 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: the loss of one machine would cost a partition its majority"
           description: "Run `flo doctor`. To do: use three machines or more, and three or five replicas."
+      - alert: FloJoinMissing
+        expr: max by (job, code) (flo_findings{code="join_missing"}) > 0
+        for: 5m
+        labels:
+          severity: advisory
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: a node's settings would bootstrap a second cluster after the loss of its disk"
+          description: "Run `flo doctor`. To do: restart the node with the peer addresses of other nodes in `--join`."
       - alert: FloPartitionOverloaded
         expr: max by (job, code) (flo_findings{code="partition_overloaded"}) > 0
         for: 5m

@@ -8,8 +8,10 @@ from tests.docs.operations import Step, found_three, machines_for, run_story, se
 from tests.docs.pages import ROOT
 
 PAGE = ROOT / "docs" / "operate" / "membership.md"
+ALONE = "flo node --listen 10.0.0.1:9000 --data-dir /var/lib/flo --secret-file /etc/flo/secret"
 STORIES: dict[str, list[Step]] = {
     "begun by one node": [
+        lambda machines: machines.start_all([ALONE]),
         "membership: From one node to three",
         "membership: Add a node",
         "membership: More replicas",

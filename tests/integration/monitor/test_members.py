@@ -175,6 +175,31 @@ async def test_machine_needed(tmp_path: Path) -> None:
             await nodes.order("cluster", "set", "replication=3")
 
 
+async def test_join_missing(tmp_path: Path, caplog) -> None:
+    async with Watched(tmp_path, 1, joining=2) as nodes:
+        await nodes.start(1)
+        await write(nodes, 6)
+        assert await nodes.findings("join_missing") == []
+        await nodes.start(2, 3)
+        await nodes.order("cluster", "wait")
+        join = [nodes.peers[2], nodes.peers[3]]
+        async with nodes.finding("join_missing", "node 1 has no `join`", at=2):
+            await nodes.stop(1)
+            await nodes.start(1, join=join)
+            await nodes.order("cluster", "wait")
+
+        await nodes.stop(1, 2, 3)
+        shutil.rmtree(nodes.data_dir(1))
+        caplog.clear()
+        async with asyncio.TaskGroup() as group:
+            emptied = group.create_task(nodes.start(1, join=join))
+            await until(lambda: "not joined after" in caplog.text)
+            assert not emptied.done(), "it serves nothing without its peers"
+            await nodes.start(2, 3)
+        await nodes.order("cluster", "wait")
+        await check_written(nodes, 6)
+
+
 async def test_no_control_leader(three: Watched) -> None:
     await three.order("cluster", "drain", "1")
     await three.stop(2, 3)
