@@ -1,7 +1,7 @@
 """Wakes a leader for state machine timers that are due before the next tick, such as a short sleep.
 
-A throttle counts from one take to the next, so every delay lowers its rate. A blocked take is
-therefore proposed in the same entry as the timer that serves it.
+A throttle measures the interval between two dequeues, so every delay lowers its rate. A blocked
+dequeue is therefore proposed in the same entry as the timer that serves it.
 """
 
 from __future__ import annotations

@@ -21,17 +21,19 @@ if TYPE_CHECKING:
 logger = logging.getLogger("flo.partition")
 
 _APPLY_S: Final = 0.02
-"""Time limit for applying in one turn: heartbeats and other partitions wait meanwhile."""
+"""Time limit for applying a partition's entries in one Raft loop iteration: heartbeats and other
+partitions wait meanwhile."""
 _FIRST_SLICES: Final = 3
-"""The length of the first time slice, in units of `FIRST_SLICE_S`. It exceeds `_APPLY_S`, so that
-ordinary entries do not yield."""
+"""How long applying may run before it first yields to the event loop, in units of `FIRST_SLICE_S`.
+It exceeds `_APPLY_S`, so that ordinary entries do not yield."""
 LARGE_ENTRY_BYTES = 16 << 20
-"""An entry whose `MemoryMeter` exceeds this size is large. A node applies and flushes only one
-large entry at a time."""
+"""An entry counts as large if applying it takes more memory than this, by the estimate of
+`MemoryMeter`. A node applies and flushes only one large entry at a time."""
 BUFFERED_BYTES_MAX = 40 << 20
 """LMDB's page buffers are freed after a flush larger than this."""
 FLUSH_SLICE_S = 0.0015
-"""Time limit for writing the rows of one flush slice; their commit takes about as long again."""
+"""Time limit for writing the rows of one commit, when a flush is split into several LMDB commits.
+Committing takes about as long again."""
 _CHECKPOINT_WAIT_S: Final = 3.0
 _AGAIN_S: Final = 0.5
 """Delay before retrying a flush that found the disk full."""
@@ -45,8 +47,8 @@ class EntryApplier:
     """Applies the entries of one partition. While the disk is full, it applies nothing and loses
     nothing.
 
-    A long entry, and the flush of its changes, run in slices. While they are suspended, the state
-    is half changed: nothing may read it.
+    A slow entry, and the flush of its changes, run in time slices. While they are suspended, the
+    state is half changed: nothing may read it.
     """
 
     disk_full = False
@@ -75,8 +77,8 @@ class EntryApplier:
         """Back-pressure from flushing on applying. The node replaces it with its shared
         instance."""
         self._is_large = False
-        """True exactly while this applier is in `_large_entries`, of which only the first may
-        run."""
+        """Whether this applier is in the node's queue for entries that need much memory
+        (`_large_entries`). Only the first in that queue may run."""
         self._has_buffers = False
         """Whether LMDB's page buffers of a large flush still have to be freed."""
         self._partition_id = partition_id
@@ -88,7 +90,7 @@ class EntryApplier:
         self._slices = TimeSlicer(clock, _FIRST_SLICES)
         replica.yield_points.maybe_yield = self._maybe_yield
         self._entries: list[RaftLogEntry] = []
-        """The committed entries being applied. Empty while the sliced work is only a flush."""
+        """The committed entries being applied. Empty while only a flush is running."""
         self._results: list[list[Result]] = []
         self._until = 0.0
         self._has_time = lambda: not self._slices.was_suspended and clock.monotonic() < self._until
@@ -108,22 +110,26 @@ class EntryApplier:
 
     @property
     def is_in_entry(self) -> bool:
-        """Whether the suspended work is an entry, and not a long flush."""
+        """Whether applying has yielded to the event loop in the middle of an entry, as opposed to a
+        flush."""
         return self._slices.is_suspended and bool(self._entries)
 
     @property
     def has_long_work(self) -> bool:
-        """Whether suspended work or a long flush needs `run` in the next turn."""
+        """Whether `run` must be called again soon, to resume a suspended entry or flush, or to
+        begin a large flush."""
         return self._slices.is_suspended or (self._replica.has_long_flush and not self._must_wait)
 
     @property
     def awaits_flush(self) -> bool:
-        """Whether applying must skip this turn, so that the node's late flush can catch up."""
+        """Whether applying must pause, because this partition has many unflushed changes and the
+        node's current flush is behind schedule."""
         return self.pace.is_late and self._replica.unflushed_bytes > WHOLE_FLUSH_BYTES
 
     def run(self) -> "list[tuple[RaftLogEntry, list[Result]]]":
-        """Applies as many committed entries as fit in a turn; returns them with their results. Long
-        work comes first, and its entries are returned after its last slice."""
+        """Applies as many committed entries as its time limit allows; returns them with their
+        results. A suspended entry or flush is resumed first. Entries are returned only once they
+        are fully applied."""
         slices = self._slices
         if not slices.is_suspended and not self._take_work():
             return []
@@ -207,8 +213,12 @@ class EntryApplier:
             self._slices.pause()
 
     def flush(self, *, may_end: bool = True) -> None:
-        """Flushes the applied changes, or one slice if they are many. Does nothing shortly after a
-        full disk, or while `run` has long work. `may_end` is passed to `Replica.flush_slice`."""
+        """Flushes the applied changes to the store; if they are many, commits only the next
+        portion.
+
+        Does nothing shortly after a full disk, or while `run` has an entry or a large flush to
+        finish. Without `may_end`, the last of several commits is postponed.
+        """
         if self._must_wait or self.has_long_work:
             return
         if self._has_buffers:

@@ -59,9 +59,9 @@ class ClusterUsage:
                 self._full_at.pop(namespace, None)
 
     def is_over_ceiling(self, namespace: bytes) -> bool:
-        """Whether a namespace has doubled in size since it became full. This stops Redis producers
-        that look like consumers. The quota is no baseline, as it may have been set far below a
-        backlog."""
+        """Whether a namespace has doubled in size since it reached its quota. Then even the writes
+        that Redis consumers need are refused, since producers can use the same commands. The quota
+        is no baseline, as it may have been set far below a backlog."""
         used, count = self._sums.get(namespace, (0, 0))
         if count < self._partition_count:
             return False

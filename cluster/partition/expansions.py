@@ -17,8 +17,8 @@ if TYPE_CHECKING:
 EXPANSIONS: dict[object, Expansion] = {
     code: each.expand for code, each in COMMANDS.items() if each.expand is not None
 }
-"""The functions that turn a stored short result into its response, by command code. Only successful
-results are expanded.
+"""The functions that build a full client response from the compact result that the state machine
+stores, by command code. Only successful results are expanded.
 
 The result stored for a sequence number may belong to another command; an expansion returns such a
 result unchanged.

@@ -1,4 +1,4 @@
-"""Refuses a command that the partition's level does not allow.
+"""Refuses a command that the partition's feature level does not allow.
 
 Clients do not retry this refusal. So the leader first makes a linearizable read, which shows that
 it has not been replaced by a leader that raised the level.
@@ -20,8 +20,8 @@ if TYPE_CHECKING:
 
 
 class FeatureLevelCheckWaiter(Waiter):
-    """Confirms leadership with a read, then refuses a command that needs a higher level. `refusal`
-    repeats the level check, and returns None if the command is allowed by now."""
+    """Confirms leadership with a read, then refuses a command that needs a higher feature level.
+    `refusal` repeats the level check, and returns None if the command is allowed by now."""
 
     def __init__(self, refusal: Callable[[], Result | None], waiter: Waiter) -> None:
         self._refusal = refusal

@@ -28,12 +28,12 @@ if TYPE_CHECKING:
     from cluster.util.memory_budget import MemoryBudget
 
 _RUNNING_MAX: Final = 4
-"""Maximum number of running long reads per partition. Each holds a partial reply, and keeps the
-store from reusing pages."""
+"""Maximum number of slow reads that a partition runs concurrently, in time slices. Each holds a
+partial reply, and keeps the store from reusing pages."""
 MEMORY_WAIT_S = 10.0
 """A read that has waited this long for memory is refused."""
 _RETRIES_MAX: Final = 16
-"""How many reads that wait for memory are retried per turn, besides the oldest."""
+"""How many reads that wait for memory are retried in one scheduling step, besides the oldest."""
 
 
 class ReadTooLongError(Exception):
@@ -42,7 +42,7 @@ class ReadTooLongError(Exception):
 
 class FirstReadAttempt:
     """The time limit of a read's first attempt: `yield_points` raises `ReadTooLongError` after one
-    slice. Set `until` to None before each read."""
+    time slice. Set `until` to None before each read."""
 
     __slots__ = ("_clock", "until", "yield_points")
 
@@ -79,8 +79,8 @@ class LongRead:
         self.by_stamp = by_stamp
         """Whether expiry is judged by the last applied entry's timestamp, instead of the clock."""
         self.result: Result | None = None
-        """The result of the finished read; None if it must wait for a log entry with the current
-        time."""
+        """The result of the finished read; None if it must be retried after a new log entry has
+        advanced the state's clock, for example to expire a key."""
         self.meter = MemoryMeter()
         self.wanted = 0
         """The bytes of memory to claim before running, estimated from an earlier attempt."""
@@ -108,15 +108,16 @@ class LongReadScheduler:
         self._queued: deque[LongRead] = deque()
         self._running: deque[tuple[LongRead, TimeSlicer]] = deque()
         self._waiting: list[LongRead] = []
-        """The reads that wait for memory, sorted by deadline. They are retried in every turn, and
-        each tick causes a turn."""
+        """The reads that wait for memory, sorted by deadline. They are retried in every Raft loop
+        iteration, so at least once per tick."""
         self._retry_at = 0
         self.count = 0
         """The number of reads in `_queued`, `_running` and `_waiting` together."""
 
     @property
     def can_advance(self) -> bool:
-        """Whether a long read can run or time out now, so that another turn is needed."""
+        """Whether any time-sliced read can run or time out now, so that `advance` should be called
+        again."""
         return self.count > len(self._waiting) or self._has_overdue()
 
     def add(self, read: LongRead) -> None:
@@ -127,7 +128,7 @@ class LongReadScheduler:
         self.count += 1
 
     def advance(self, *, may_begin: bool) -> LongRead | None:
-        """Runs one slice of one long read; returns the read if it has ended."""
+        """Runs one time slice of one slow read; returns the read if it has ended."""
         running = self._running
         begun = self._take_next() if may_begin and len(running) < _RUNNING_MAX else None
         if begun is not None:

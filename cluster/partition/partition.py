@@ -1,8 +1,8 @@
 """One replica of a partition: its Raft group, its state, and the requests waiting for them.
 
-All commands that arrive in one turn become one log entry, unless they wait for a round of scripts.
-Each waiter gets exactly one of: `on_result`, `on_not_leader` (nothing was appended), or
-`on_unknown` (the command may or may not be applied).
+All commands that arrive in one Raft loop iteration become one log entry, unless they wait for Redis
+scripts to run. Each waiter gets exactly one of: `on_result`, `on_not_leader` (nothing was
+appended), or `on_unknown` (the command may or may not be applied).
 """
 
 import logging
@@ -64,8 +64,8 @@ _FOLLOWER_BACKLOG_MAX: Final = 128
 """Committed entries that a follower may leave unapplied between two ticks."""
 _HOUSEKEEPING_MS: Final = 1000
 _AWAKE_MS: Final = 1200
-"""A leader gets every tick from this long before a key's expiry event is due. Asleep, it gets only
-one tick per second."""
+"""This long before a key's expiry notification is due, an idle leader returns from one tick per
+second to the full tick rate."""
 _T = TypeVar("_T")
 
 
@@ -99,9 +99,11 @@ class Partition:
     """The replica's status. Only `transition` changes it, and never back to RUNNING."""
     _stop_cause = NO_CAUSE
     _apply_due = True
-    """Whether a follower applies committed entries in its next turn. Every tick sets it."""
+    """Whether a follower should apply its committed entries at the next opportunity. Followers
+    apply in batches: every tick sets this flag."""
     _is_flush_pending = False
-    """Whether a requested flush is postponed or unfinished; each turn then continues it."""
+    """Whether a requested flush is postponed or unfinished; each Raft loop iteration then continues
+    it."""
     _before_ms = 0
     """The state's timestamp before the entries that are being applied."""
     _before_revision = 0
@@ -266,12 +268,13 @@ class Partition:
 
     def read_applied(self, read: "Callable[[ReadTransaction], _T]") -> _T | None:
         """Calls `read` on the applied state. Returns None if the replica must not be read, as while
-        it `is_changing`."""
+        an entry is half applied."""
         return None if self.is_changing else self.read_flushed(read)
 
     def read_flushed(self, read: "Callable[[ReadTransaction], _T]") -> _T | None:
-        """Calls `read` on the applied state or, while that `is_changing`, on the flushed state,
-        which is a few seconds older. Returns None if the replica must not be read."""
+        """Calls `read` on the applied state or, while an entry or its flush is half done, on the
+        flushed state, which is a few seconds older. Returns None if the replica must not be
+        read."""
         if not self.serves:
             return None
         try:
@@ -289,7 +292,8 @@ class Partition:
             return None
 
     def digest(self) -> str | None:
-        """The digest of the applied state; None if the replica is stopped or `is_changing`."""
+        """The digest of the applied state; None if the replica is stopped or in the middle of an
+        entry or its flush."""
         try:
             return None if self.is_stopped or self.is_changing else self.replica.digest()
         except Exception as error:
@@ -300,7 +304,8 @@ class Partition:
     # --- a turn, in this order ---
 
     def step(self, sender: NodeId, message: list[object]) -> bool:
-        """Handles a Raft or snapshot message from a peer; true if it needs a turn."""
+        """Handles a Raft or snapshot message from a peer; true if the Raft loop must then process
+        this partition."""
         self.is_asleep = False
         if self.is_stopped:
             return False
@@ -318,7 +323,7 @@ class Partition:
 
     def tick(self) -> bool:
         """Runs Raft's timers, the timeouts of calls, and work that a follower has postponed; true
-        if it needs a turn."""
+        if the Raft loop must then process this partition."""
         self._apply_due, is_idle = True, False
         if not self.is_stopped:
             try:
@@ -406,19 +411,19 @@ class Partition:
 
     @property
     def is_changing(self) -> bool:
-        """Whether a long entry or its flush is suspended, so that the applied state must not be
-        read."""
+        """Whether applying or flushing a slow entry has yielded to the event loop halfway, so that
+        the applied state must not be read."""
         return self.applying.is_suspended
 
     @property
     def leads_long_work(self) -> bool:
-        """Whether this replica is the leader, and has time-sliced work in progress that delays
-        requests."""
+        """Whether this replica is the leader, and is running a slow task in time slices, such as a
+        script or a large entry, which delays requests."""
         return not self.is_asleep and self.group.is_leader and self._has_long_work
 
     def long_work_cause(self) -> tuple[Waiter, int] | None:
-        """The waiter of the long request that is delaying writes, and the position of its running
-        Redis command; None if there is no such request."""
+        """Identifies the slow request that is delaying writes: its waiter, and the index of the
+        running Redis command within the request. None if there is no such request."""
         if self._rounds.is_suspended:
             return self._rounds.cause()
         if not self.applying.is_in_entry:
@@ -439,8 +444,8 @@ class Partition:
 
     @property
     def serves(self) -> bool:
-        """Whether the replica's state may be read, and it learns who leads. A newly added replica
-        has to catch up first."""
+        """Whether the replica's state may be read, and the replica is kept informed of the current
+        leader. A newly added replica has to catch up first."""
         return self.takes_part and not self.is_stopped and self.group.is_named
 
     @property
@@ -559,14 +564,15 @@ class Partition:
 
     @property
     def can_flush(self) -> bool:
-        """Whether the replica can flush a slice of its applied changes now."""
+        """Whether applied changes can be written to the store now: no script, entry or large flush
+        is in the way, and neither a stop, a full disk nor damage prevents it."""
         is_busy = self._rounds.is_suspended or self.applying.has_long_work
         return not (is_busy or self.is_stopped or self.disk_full or self.replica.is_unflushable)
 
     def flush(self) -> None:
-        """Flushes the applied changes to the store, now or after suspended work. A large flush
-        takes one slice per turn. If a flush is in progress, only that one is finished: check
-        `flushed_index` for the result."""
+        """Flushes the applied changes to the store, now or after a suspended script or entry has
+        finished. A large flush is split into several commits, one per Raft loop iteration. If a
+        flush is in progress, only that one is finished: check `flushed_index` for the result."""
         self._is_flush_pending = not self.is_stopped and (
             self._rounds.is_suspended or self.is_changing
         )
@@ -578,8 +584,8 @@ class Partition:
         self.is_asleep = self.is_asleep and not self._is_flush_pending
 
     def flush_slice(self) -> None:
-        """Flushes one slice of the applied changes; the caller schedules the next. Requires
-        `can_flush`."""
+        """Commits the next portion of the applied changes to the store; the caller schedules the
+        rest. Requires `can_flush`."""
         self._flush()
         self._is_flush_pending = self._is_flush_pending and self.replica.sliced is not None
 
@@ -684,8 +690,8 @@ class Partition:
         self._report_fault(damage_cause(damage), damage)
 
     def stop(self) -> None:
-        """Ends snapshot transfers and long work at shutdown, since they hold files or store
-        transactions."""
+        """Ends snapshot transfers and suspended time-sliced tasks at shutdown, since they hold
+        files or store transactions."""
         self.transfer.close()
         if self._has_long_work:
             self.transition(ReplicaStatus.CLOSED, StopCause("the node is stopping"))

@@ -1,7 +1,8 @@
 """Counts the rows that a replica reads from its store or writes to it.
 
 In a state larger than memory, each row may wait for the disk. One entry, query or flush cannot be
-split over turns, so the node sends its node heartbeats from within it; see `Ticker.keep_alive`.
+split over Raft loop iterations, so the node sends its node heartbeats from within it; see
+`Ticker.keep_alive`.
 """
 
 from collections.abc import Callable, Iterable, Iterator

@@ -26,7 +26,8 @@ if TYPE_CHECKING:
 logger = logging.getLogger("flo.partition")
 
 WHOLE_BYTES_MAX = LARGE_BYTES
-"""The largest payload that is proposed as one entry; a larger one is staged in parts."""
+"""The largest payload that is proposed as one entry; a larger one is split across several
+entries."""
 
 _DEFERRALS = (
     (
@@ -107,15 +108,16 @@ class Proposer:
                 return
 
     def _overtake(self) -> None:
-        """Proposes one entry of small commands between the parts of a large staged command."""
+        """Proposes one entry of small commands while a large command is being appended in chunks,
+        so that they need not wait for it."""
         batch = self._commands.next_small_batch()
         if batch.commands or self._reads.need_entry or self.time_due:
             self._propose(batch, self._stamps.now_ms(), False)
 
     def _propose(self, batch: CommandBatch, stamp_ms: int, is_old: bool) -> bool:
         """Proposes a batch; false if no further entry can be proposed now. `is_old` means that
-        `stamp_ms` is from an earlier turn, so the entry does not serve reads that need the current
-        time."""
+        `stamp_ms` was taken in an earlier Raft loop iteration, so the entry does not serve reads
+        that need the current time."""
         commands, reads = self._commands, self._reads
         self.time_due = self.time_due and is_old
         try:
@@ -174,8 +176,9 @@ class Proposer:
                 logger.error("partition %d: %s: run `flo doctor` for repair steps", number, effect)
 
     def _stage(self, staging: StagedBatch) -> bool:
-        """Proposes the next parts of a large batch; true once the whole batch is in the log. Unless
-        it `may_be_overtaken`, other commands wait meanwhile."""
+        """Proposes the next chunks of a batch that is split across several entries; true once the
+        whole batch is in the log. Other commands wait meanwhile, unless the batch allows reordering
+        (`may_be_overtaken`)."""
         commands, batch = self._commands, staging.batch
         try:
             if self._applying.disk_full:

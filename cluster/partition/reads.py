@@ -62,11 +62,11 @@ DAMAGED_ROW: Final[Result] = (
 _OVERLAY_BUGS: Final = (*BUGS, AssertionError, CorruptState, RuntimeError, StoreFull)
 
 _READS_PER_TURN: Final = 512
-"""Maximum number of reads that a partition answers in one turn."""
+"""Maximum number of reads that a partition answers in one Raft loop iteration."""
 _BYTES_PER_TURN: Final = 4 << 20
 _ANSWER_S: Final = 0.02
-"""Time limit for answering a partition's reads in one turn, so that other partitions and the
-sockets get to run."""
+"""Time limit for answering a partition's reads in one Raft loop iteration, so that other partitions
+and the sockets get to run."""
 
 
 class Waiter(Protocol):
@@ -134,8 +134,8 @@ class _ConfirmedReads:
         self.read_index = read_index
         self.reads = reads
         self.by_stamp = by_stamp
-        """True if an entry with the current time was proposed for these reads: expiry is judged by
-        the applied time, not by the clock."""
+        """Whether these reads judge key expiry by the last applied entry's timestamp instead of the
+        clock. True if an entry with the current time was proposed for them."""
         self.requested_at = requested_at
         self.waiting = waiting
         """The number of unanswered reads at `requested_at`; 0 if `AdaptiveQueueLimit` does not
@@ -188,7 +188,8 @@ class PartitionReads:
         self._confirmed: list[_ConfirmedReads] = []
         """Reads with a confirmed read index, which wait until an entry is applied."""
         self._behind_clock: list[_PendingRead] = []
-        """Reads that need an entry with the current time, which has not been proposed yet."""
+        """Reads that found data which has expired by the clock, but not yet by the log's
+        timestamps. They need an entry with the current time, which has not been proposed yet."""
         self._first_try = FirstReadAttempt(clock)
         self.long = LongReadScheduler(clock, self._run_long, memory)
         self._token = 0
@@ -265,7 +266,7 @@ class PartitionReads:
 
     def serve(self, stopped: Result | None) -> bool:
         """Answers reads whose index is confirmed and applied; true when some are left for the next
-        turn. `stopped` is the refusal while nothing can be applied."""
+        call. `stopped` is the refusal while nothing can be applied."""
         for ready in self._group.take_reads():
             for token in ready.tokens:
                 asked = self._unconfirmed.pop(token)
@@ -299,8 +300,8 @@ class PartitionReads:
         return bool(remainder) or len(self._new) > new
 
     def serve_long(self, *, may_begin: bool) -> None:
-        """Runs one slice of a long read. A read that has begun has its own copy of the state, so it
-        continues even without `may_begin`."""
+        """Runs one time slice of a slow read. A read that has begun has its own copy of the state,
+        so it continues even without `may_begin`."""
         read = self.long.advance(may_begin=may_begin)
         if read is None:
             return
@@ -405,7 +406,8 @@ class PartitionReads:
             return (Reason.INTERNAL,)
 
     def _answer(self, due: list[_ConfirmedReads]) -> list[_ConfirmedReads]:
-        """Answers as many reads as one turn allows; returns the others."""
+        """Answers confirmed reads up to a limit of time, count and bytes; returns the remaining
+        reads."""
         now_ms = self._stamps.now_ms()
         until: float = self._clock.monotonic() + _ANSWER_S
         reads_left, bytes_left = _READS_PER_TURN, _BYTES_PER_TURN

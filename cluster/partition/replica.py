@@ -45,12 +45,13 @@ if TYPE_CHECKING:
 logger = logging.getLogger("flo.partition")
 
 UNFLUSHED_BYTES_MAX = 8 << 20
-"""Limit of applied changes kept in memory, unless they can be flushed in slices."""
+"""Limit of applied changes kept in memory, unless they can be flushed in several short commits."""
 WHOLE_FLUSH_BYTES = 1 << 20
-"""The largest flush that is done in one commit; larger flushes are sliced, if possible."""
+"""The largest flush that is done in one commit; larger flushes are split into several commits, if
+possible."""
 LONG_FLUSH_BYTES = 10 << 20
-"""A flush above this size is one commit that yields, if a single entry made the changes or they
-cannot be flushed in slices."""
+"""Above this size, a flush yields to the event loop while it writes its single commit. This applies
+if one entry made the changes, or if they cannot be split into several commits."""
 _UNFINISHED_BYTES_MAX: Final = 256 << 10
 """After this many bytes of entries, the state machine writes its cached changes as rows, so that
 they count as unflushed bytes."""
@@ -132,15 +133,16 @@ class Replica(StoredState):
     ) -> None:
         super().__init__(store, machine, read_ahead)
         self.on_part: Callable[[], None] | None = None
-        """Called after applying each PART entry of a large batch."""
+        """Called after applying each log entry that carries one chunk of an oversized batch (a PART
+        entry)."""
         self.unflushed_bytes_max = unflushed_bytes_max
         """Once the unflushed changes reach this size, `apply` first flushes them in one commit."""
         self.notifier: KeyspaceEventCollector = cast("Context", machine.context).notifier
         self.damage_at_start = ""
         self.quotas: Quotas = cast("Context", machine.context).quotas
         self._frozen: Iterator[str] | None = None
-        """The remaining steps of the digest of the state at `_freeze_at`; None until that entry is
-        applied, and after `thaw`."""
+        """An iterator that incrementally hashes the state as of entry `_freeze_at`; None until that
+        entry is applied, and after `thaw`."""
         self._freeze_at = 0
         """The index whose state is kept for a digest; 0 for none. `apply` returns after this
         entry."""
@@ -156,8 +158,8 @@ class Replica(StoredState):
 
     @property
     def needs_slices(self) -> bool:
-        """Whether flushing should use `flush_slice`: the changes are many, or a sliced flush is in
-        progress."""
+        """Whether the flush should be split into several commits (`flush_slice`): the changes are
+        many, or such a flush is in progress."""
         is_much = self.sliced is not None or self._changes.nbytes > WHOLE_FLUSH_BYTES
         return is_much and self.can_slice
 
@@ -205,8 +207,8 @@ class Replica(StoredState):
 
     @property
     def openings(self) -> dict[tuple[int, bytes], int]:
-        """The number of blocked calls that timers will wake, by time and topic; see
-        `Timers.openings`."""
+        """The number of blocked requests that upcoming timers will wake, by due time and wait key
+        (such as a queue's name)."""
         return self._machine.context.timers.openings
 
     @property
@@ -256,8 +258,8 @@ class Replica(StoredState):
         self._machine.listen(listening=listening)
 
     def take_touched(self) -> dict[bytes, int]:
-        """Removes and returns the topics that may have new data for blocked calls; see
-        `Context.touch`."""
+        """Removes and returns the wait keys (such as queue names) that may have new data, with
+        about how many blocked requests each can serve."""
         return self._machine.take_touched()
 
     def apply(
@@ -321,8 +323,8 @@ class Replica(StoredState):
         return self._frozen is not None
 
     def digest_frozen(self) -> str:
-        """Hashes the next part of the frozen state. Returns the digest when it is complete, else
-        ""."""
+        """Hashes the next part of the state that `freeze_at` has retained. Returns the digest when
+        it is complete, else ""."""
         assert self._frozen is not None, "the state must be frozen before its digest is computed"
         return next(self._frozen)
 
@@ -339,7 +341,8 @@ class Replica(StoredState):
         self.pinned = changes, self._pinning.enter_context(self._store.read())
 
     def pin_at(self, index: int, yield_points: YieldPoints) -> None:
-        """Calls `pin` once entry `index` is applied."""
+        """Arranges for a read-only view of the state to be retained as `pinned` once entry `index`
+        is applied."""
         self._pin_at, self._pinned_yield_points = index, yield_points
 
     def unpin(self) -> None:
@@ -347,8 +350,8 @@ class Replica(StoredState):
         self._pinning.close()
 
     def flush(self) -> None:
-        """Writes the applied changes to the store, in one transaction. A sliced flush in progress
-        is finished first.
+        """Writes the applied changes to the store, in one transaction. A multi-commit flush in
+        progress is finished first.
 
         Raises `StoreFull` if there is no space; reads still see the changes, and they stay in
         memory.

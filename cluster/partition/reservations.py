@@ -41,8 +41,9 @@ DELAYED_MAX: Final = 1024
 DELAYED_BYTES_MAX: Final = 4 << 20
 """Maximum total size of the delayed commands of a partition."""
 COMMANDS_MAX: Final = 32_768
-"""A reservation ends after this many commands. A delayed command makes its session keep the results
-of all later commands, and a session holds twice this many."""
+"""A transaction's lock on its keys ends after the partition has received this many commands. While
+the lock delays a command, that command's session must store the results of all later ones, and it
+can store twice this many."""
 _WRITES: Final = frozenset((PUT, DELETE, INCR, JSON_SET, JSON_DELETE))
 """The commands that conflict with a key's reservation. Changing only its time to live does not."""
 
@@ -77,8 +78,8 @@ class KeyReservations:
     delay. A write waits for at most one reservation."""
 
     def __init__(self, clock: Clock, submit: Callable[[Command, int, Waiter], None]) -> None:
-        """`submit` queues a command in the partition. It calls `takes` again, which then returns
-        false."""
+        """`submit` queues a command in the partition. It re-enters `takes`, which lets that command
+        through."""
         self.is_active = False
         self._clock = clock
         self._submit = submit
@@ -90,8 +91,9 @@ class KeyReservations:
         self._passing: Waiter | None = None
 
     def takes(self, command: Command, size: int, waiter: Waiter) -> bool:
-        """Intercepts a command; true if it was delayed or submitted here. Call it for every commit,
-        and for every command while `is_active`."""
+        """Checks a command against the keys that transactions have reserved. True if this method
+        has delayed or submitted it, so that the caller must not. Call it for every commit, and for
+        every command while `is_active`."""
         if waiter is self._passing:
             return False
         duration_ms = _duration_ms(command)

@@ -52,28 +52,30 @@ class ScriptBatchScheduler:
         self._memory = memory
         self._has_claim = False
         self._wanted = 0
-        """The bytes of memory that the next round of scripts claims first, after one was dropped
-        for lack of memory; else 0."""
+        """The bytes of memory that the next batch of Redis scripts claims first, after one was
+        dropped for lack of memory; else 0."""
         self.commands = commands
         self.group = group
         self.space: DiskSpaceAdmission | None = None
         self.stamp_ms = 0
-        """The timestamp at which the latest round of scripts runs, and which its entry must
+        """The timestamp at which the latest batch of Redis scripts runs, and which its entry must
         carry."""
         self.has_lost_work = False
-        """Whether a round of scripts was discarded since the last one reached the log."""
+        """Whether the effects of a batch of Redis scripts were discarded, and no batch has reached
+        the log since."""
         self._replica = replica
         self._slices = TimeSlicer(clock)
         self._index = 0
-        """The log's last index when the round of scripts began. The round is dropped if another
-        entry follows."""
+        """The log's last index when the current batch of Redis scripts began. The batch is dropped
+        if another entry follows."""
         self._effects: list[Command] = []
-        """The effects of the scripts that this round has run. They belong to the first requests in
-        `commands.scripted`, which stay there until the round ends."""
+        """The writes of the Redis scripts that the current batch has run, as commands for the log.
+        They belong to the first requests in `commands.scripted`, which stay there until the batch
+        ends."""
         self._nbytes = 0
         self._failure: Result = ()
-        """The error result of the request that ended the round with a bug or a damaged row; else
-        empty."""
+        """The error result of the request that ended the batch of Redis scripts with a bug or a
+        damaged row; else empty."""
         self._clock = clock
         self._began_at = 0.0
         self._yield_points = NO_YIELD_POINTS
@@ -93,8 +95,8 @@ class ScriptBatchScheduler:
 
     @property
     def was_suspended(self) -> bool:
-        """Whether the latest round of scripts took several turns, so that its timestamp is too old
-        for other commands."""
+        """Whether the latest batch of Redis scripts yielded to the event loop, so that its
+        timestamp is too old for other commands."""
         return self._slices.was_suspended
 
     @property

@@ -1,8 +1,8 @@
 """A flush of many changes as a series of short commits.
 
 Rows that share a page must be flushed together, or the page is written for each. So flushes are
-large, and the event loop continues between their slices. `cluster/storage/DESIGN.md` says why
-nobody sees a state between two slices.
+large, and the event loop continues between their commits (slices). `cluster/storage/DESIGN.md` says
+why nobody sees a state between two slices.
 """
 
 from __future__ import annotations
@@ -24,8 +24,8 @@ if TYPE_CHECKING:
     from cluster.storage.lmdb_store import LmdbStore
 
 BATCH_ROWS = 256
-"""Maximum rows per write batch. A flush slice writes as many batches as its time allows, and at
-least one."""
+"""Maximum rows per write batch. Each commit of an incremental flush writes as many batches as its
+time allows, and at least one."""
 _BATCH_BYTES: Final = 256 << 10
 _SORTED_AT_ONCE: Final = 8192
 
@@ -71,8 +71,8 @@ class SlicedFlush:
         return not has_more
 
     def write_remainder(self, txn: WriteTransaction, yield_points: YieldPoints) -> None:
-        """Writes the rows that no slice has committed. It can be repeated if `txn` is rolled back.
-        Raises `StoreFull`."""
+        """Writes the rows that the flush's earlier commits have not written. It can be repeated if
+        `txn` is rolled back. Raises `StoreFull`."""
         while self._take():
             yield_points.offer()
         for at in range(len(self._uncommitted)):
@@ -84,8 +84,8 @@ class SlicedFlush:
         self.changes.write_rows(txn, table, keys)
 
     def _take(self) -> bool:
-        """Adds the next batch of keys to `_uncommitted`, or takes a step of sorting; false when no
-        keys are left."""
+        """Selects the next batch of changed keys to write, or does one step of sorting them; false
+        when no keys are left."""
         batch = next(self._batches, None)
         if batch is not None and batch[1]:
             self._meter.compare(self.changes, batch[0], batch[1], NO_YIELD_POINTS)
@@ -103,8 +103,9 @@ class SlicedFlush:
                         yield table, run[at : at + size]
 
     def _passes(self, table: Table) -> list[list[bytes]]:
-        """The changed keys of a table, grouped in the order of writing. Deleted rows of long keys
-        go first: they would fail verification beside the new rows."""
+        """The changed keys of a table, grouped in the order of writing. For keys that span several
+        rows, deletions go first: the old rows would fail checksum verification beside the new
+        ones."""
         keys = self.changes.changed(table)
         if table != Table.LONG:
             return [keys]

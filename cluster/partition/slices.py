@@ -19,8 +19,9 @@ if TYPE_CHECKING:
 
 FIRST_SLICE_S = 0.01
 SLICE_S = 0.005
-"""The length of each time slice after the first. It is short because a write to another partition
-needs several turns on each of two nodes, and each turn runs a slice."""
+"""How long a resumed task may run before it yields to the event loop again. It is short because a
+write to another partition needs several Raft loop iterations on each of two nodes, and each
+iteration resumes the task."""
 _IDLE_MAX: Final = 4
 _threads: Final = threading.local()
 
@@ -32,7 +33,7 @@ class TimeSlicer:
     __slots__ = ("_clock", "_first_slices", "_until", "_worker", "is_suspended", "was_suspended")
 
     def __init__(self, clock: Clock, first_slices: int = 1) -> None:
-        """The first slice is as long as `first_slices` times `FIRST_SLICE_S`."""
+        """A task may run for `first_slices` times `FIRST_SLICE_S` before it first yields."""
         self._clock = clock
         self._first_slices = first_slices
         self._until: float | None = None

@@ -266,8 +266,8 @@ class SnapshotReceiver:
         self._on_complete = on_complete
         self._incoming: IncomingSnapshot | None = None
         self._complete = False
-        """Whether `_incoming` was passed to `on_complete`. No other snapshot is accepted until
-        `give_up`."""
+        """Whether the incoming snapshot is fully received and was handed over for installation. No
+        other snapshot is accepted until `give_up`."""
 
     @property
     def progress(self) -> tuple[int, int]:
@@ -406,7 +406,7 @@ class SnapshotTransfer:
             self.failed(error)
 
     def advance(self) -> None:
-        """Prepares the messages to send; called in every turn."""
+        """Queues the snapshot chunks that may be sent now; called in every Raft loop iteration."""
         try:
             self.outgoing += self._sender.advance()
         except OSError as error:

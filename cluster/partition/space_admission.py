@@ -69,8 +69,8 @@ class DiskBudget:
         self.left = 1 << 60
         """Bytes of new data that may be admitted before the disk is measured again."""
         self.full: dict[NodeId, int] = {}
-        """The nodes whose disks are down to their reserve, each with the highest growth class
-        (`WORK` or `NONE`) of commands that it still has space for."""
+        """The nodes whose disks are nearly full, each with the commands that it still has space
+        for: those that finish accepted work (`WORK`), or only those that add no data (`NONE`)."""
 
 
 class DiskSpaceAdmission:
@@ -97,8 +97,8 @@ class DiskSpaceAdmission:
         """The number of rows that the queued Redis commands delete by name."""
 
     def growth_max(self, size: int = 0) -> int:
-        """The highest growth class of commands (`NONE`, `WORK` or `DATA`) that a reachable majority
-        has disk space for."""
+        """Which commands a reachable majority has disk space for: all (`DATA`), those that finish
+        accepted work (`WORK`), or only those that add no data (`NONE`)."""
         budget, members = self.budget, self.group.members
         own, most = members.own.node, DATA
         if budget.full:
@@ -112,8 +112,9 @@ class DiskSpaceAdmission:
         return bool(self._replica.quotas.namespaces) or bool(self.usage.full_queues)
 
     def judge(self, command: Command, size: int) -> tuple[int, Refused]:
-        """The highest growth class that disk space and quotas allow a command, and the refusal to
-        send if it exceeds that."""
+        """What disk space and quotas allow a command to add: anything (`DATA`), what finishes
+        accepted work (`WORK`), or nothing (`NONE`). Also returns the refusal to send if it adds
+        more."""
         most = self.growth_max(size)
         if most == DATA and self.has_limits:
             refusal = self.usage.admit(self.number, self._replica.quotas, command, size)
@@ -214,8 +215,8 @@ class DiskSpaceAdmission:
 
     def _flushable(self, units: Sequence[Sequence[Words]]) -> int:
         """How many of these Redis commands or transactions the next entry may hold and still be
-        flushed. Each deleted row may copy a page, and below level `PENDING_CHANGES` an entry whose
-        pages do not fit stops its partition."""
+        flushed. Each deleted row may copy a page, and below the feature level `PENDING_CHANGES` an
+        entry whose pages do not fit stops its partition."""
         if self._replica.level >= PENDING_CHANGES:
             return len(units)
         if not (self._commands.are_queued or self._commands.deferred):
@@ -228,8 +229,9 @@ class DiskSpaceAdmission:
         return len(units)
 
     def _must_take(self, namespace: bytes, commands: Sequence[Words]) -> bool:
-        """Whether a Redis transaction is admitted only because it has a pop, which may find
-        nothing. It then runs like a script, and is judged by its effects."""
+        """Whether a Redis transaction may write despite a lack of space only because it also pops
+        data. The pop may find nothing, so the leader first runs such a transaction like a script,
+        and admits it by its actual effects."""
         if self._replica.level < LARGE_REDIS or not redis.is_consuming(commands):
             return False
         others = [words for words in commands if redis.name_of(words) not in redis.TAKES]

@@ -1,8 +1,8 @@
-"""Puts a large batch into the log in parts, each as soon as earlier ones are committed.
+"""Puts a large batch into the log in chunks, each as soon as earlier ones are committed.
 
-The log and the links of a node serve all its partitions, which therefore wait for one window at
-most. Nothing takes effect before the JOIN entry: if the leader changes earlier, the batch has not
-run.
+The log and the links of a node serve all its partitions, which therefore wait for a few chunks at
+most. Nothing takes effect before the final JOIN entry: if the leader changes earlier, the batch has
+not run.
 """
 
 from __future__ import annotations
@@ -23,10 +23,12 @@ if TYPE_CHECKING:
 
 PART_BYTES = 256 << 10
 _WINDOW: Final = 4
-"""Parts are proposed only while the log has fewer uncommitted entries than this."""
+"""The chunks of an oversized batch are proposed only while the log has fewer uncommitted entries
+than this."""
 OVERTAKEN: Final[frozenset[object]] = frozenset((START, ORIGIN_START, REPORT, DELIVER))
-"""Codes of commands that later commands may overtake while they are staged in parts. Their sender
-waits for the response before it sends anything that depends on them."""
+"""Codes of the commands that may be reordered: while a large one is appended to the log in chunks,
+later commands may run first. Its sender waits for the response before it sends anything that
+depends on it."""
 
 
 class StagedBatch:
@@ -54,13 +56,16 @@ class StagedBatch:
 
     @property
     def is_outdated(self) -> bool:
-        """Whether the staged effects of scripts are stale, because a backup or a new level has
-        added an entry since the scripts ran."""
+        """Whether this batch holds writes of Redis scripts that are stale, because another log
+        entry (for a backup or a new feature level) was appended since the scripts ran."""
         return self.is_round and self._index != self._group.last_index
 
     def advance(self, now_ms: int) -> LogPosition | None:
-        """Proposes as many parts as the window allows; returns the position of the JOIN entry once
-        that is proposed, else None. Raises what `RaftGroup.propose` raises."""
+        """Proposes the next chunks of an oversized batch, as far as flow control allows. Returns
+        the log position of the final JOIN entry once that is proposed, else None.
+
+        Raises what `RaftGroup.propose` raises.
+        """
         while self._at < len(self._payload):
             if not self.has_capacity:
                 return None

@@ -1,5 +1,5 @@
-"""How a replica's applied changes get from memory into its store: in one commit, in slices, or on a
-nearly full disk as pending changes."""
+"""How a replica's applied changes get from memory into its store: in one commit, in several, or on
+a nearly full disk as compressed chunks that are merged into the tables later."""
 
 from __future__ import annotations
 
@@ -62,17 +62,17 @@ class StoredState:
         self.progress = RowCounter(read_ahead)
         self._store = store
         self.may_slice = False
-        """Whether sliced flushes are allowed. Set by the scheduler, which must then call
-        `flush_slice` often enough."""
+        """Whether a flush may be split into several commits. Set by the scheduler, which must then
+        call `flush_slice` often enough."""
         self.sliced: SlicedFlush | None = None
-        """The sliced flush in progress, or None. Reads see its changes below `_changes` and above
-        the store."""
+        """The multi-commit flush in progress, or None. Reads look at the newer changes first, then
+        at this flush's changes, then at the store."""
         self.unflushed_apply_s = 0.0
         """The time spent applying entries since the last flush began, which estimates their replay
         time. The caller of `apply` adds to it."""
         self._lacked_space = False
-        """True from a `StoreFull` until a complete flush succeeds. No slice is written
-        meanwhile."""
+        """True from a `StoreFull` until a complete flush succeeds. Flushes are not split into
+        several commits meanwhile."""
         self._bytes_before_entry = 0
         self._machine = machine
         self._usable = True
@@ -99,15 +99,16 @@ class StoredState:
         self.uncheckpointed_bytes = 0
         """Size of the changes that were flushed since the last checkpoint began."""
         self._written_back_index = self._finished_index = machine.applied_index
-        """The applied index up to which the context's cached rows are in the overlay.
-        `_finished_index` also covers sessions and counters, and is never higher."""
+        """The applied index up to which the state machine's cached changes were written to the
+        in-memory overlay as rows. `_finished_index` also covers sessions and counters, and is never
+        higher."""
         self._reading = ExitStack()
         self.yield_points = machine.context.yield_points
         """The points at which `apply` and `flush` may yield. While either is suspended, the state
         must not be read."""
         self._changes = Overlay(self._begin_read(), self.yield_points)
-        """The overlay with the changes after `flushed_index`, or after `sliced.index` during a
-        sliced flush."""
+        """The in-memory overlay with the applied changes that are neither flushed nor part of a
+        multi-commit flush in progress."""
 
     @property
     def applied_index(self) -> int:
@@ -178,8 +179,9 @@ class StoredState:
         raise error
 
     def flush_slice(self, has_time: Callable[[], bool], *, may_end: bool = True) -> None:
-        """Begins or continues a sliced flush. Only its beginning and its end disturb open scans.
-        Raises `StoreFull`, after which only `flush` continues it."""
+        """Writes the next commit of a flush that is split into several, beginning one if necessary.
+        Only its beginning and its end invalidate open scans. Raises `StoreFull`, after which only
+        `flush` continues it."""
         assert self._usable, "this replica stopped at an error and must be reopened"
         sliced = self.sliced or self._begin_slices()
         if sliced is None:
@@ -245,8 +247,8 @@ class StoredState:
         self.sliced, self._usable = None, True
 
     def _undo_slices(self, sliced: SlicedFlush) -> None:
-        """Rolls back the committed slices of a flush that ran out of space. No checkpoint can free
-        their pages, and pending changes may fit into that space."""
+        """Rolls back the commits of a multi-commit flush that ran out of disk space. No checkpoint
+        can free their pages, and a compressed form of the changes may fit into that space."""
         store, changes = cast("LmdbStore", self._store), sliced.changes
         self._reading.close()
         is_undone = store.undo_slices()
@@ -301,8 +303,8 @@ class StoredState:
         write: Callable[[WriteTransaction, YieldPoints], None],
         yield_points: YieldPoints,
     ) -> None:
-        """Runs `write` in a transaction of the store. If space runs out, saves `changes` in the
-        smaller form of pending changes, where possible."""
+        """Runs `write` in a transaction of the store. If space runs out, saves `changes` as
+        compressed chunks to be merged into the tables later, where possible."""
         store = self._store
         try:
             with store.write() as txn:
@@ -325,8 +327,8 @@ class StoredState:
         store.write_pending(changes, yield_points)
 
     def _merge(self) -> None:
-        """Merges some of the pending changes, saved on a nearly full disk, into their tables.
-        Raises `StoreFull` while any remain."""
+        """Merges some of the changes that were saved in compressed form on a nearly full disk into
+        their tables. Raises `StoreFull` while any remain."""
         store = self._store
         if not isinstance(store, LmdbStore) or not store.is_merging:
             return

@@ -1,7 +1,7 @@
 """Decides when each partition of a node flushes its applied changes to its store.
 
 The more changes a flush has, the more of them share a page. So partitions collect changes until the
-node's budget is used, and then the largest collection is flushed. Its slices keep pace with the
+node's budget is used, and then the largest collection is flushed. Its commits keep pace with the
 changes that are applied meanwhile. One such flush runs at a time, and partitions whose changes are
 old wait for it in order.
 """
@@ -35,8 +35,9 @@ APPLY_S_MAX: Final = 1.5
 """Limit on the total time spent applying a node's unflushed entries, which a restart after a crash
 must replay."""
 MANY_KEYS_BYTES = 512 << 20
-"""When a node's keys, elements and runs exceed this size, flushes begin at an eighth of the budget.
-Few changes share a page then, and replay after a power cut reads a page from disk for each."""
+"""When a node's stored keys, collection elements and workflow runs exceed this size, flushes begin
+at an eighth of the memory budget. Few changes share a page then, and replay after a power cut reads
+a page from disk for each."""
 _BYTES_LEAST: Final = 256 << 10
 """The minimum share of the budget for unflushed changes that a partition gets, however many
 partitions there are."""
@@ -44,12 +45,14 @@ _UNSLICED_BYTES: Final = 2 << 20
 """Limit of unflushed changes for a state that must be flushed in one commit, which takes up to 30
 ms."""
 _CHECK_BYTES: Final = 8 << 10
-"""The budget is checked whenever applied changes have grown by this much for each partition."""
+"""The memory budget for unflushed changes is checked whenever applied changes have grown by this
+much for each partition."""
 _LAG_MAX: Final = 0.125
-"""The fraction by which a sliced flush may fall behind schedule before applying waits for it."""
+"""How far a multi-commit flush may fall behind schedule, as a fraction of its rows, before applying
+entries pauses for it."""
 WAIT_S: Final = 2.0
-"""Once a partition has waited this long to flush, the flushes ahead of it write a slice in every
-turn."""
+"""Once a partition has waited this long to flush, the flushes ahead of it speed up to one commit
+per Raft loop iteration."""
 _CHECKS_PER_ROUND: Final = 16
 """Every partition is checked for a due flush once in this many ticks, which an idle node has in a
 second."""
@@ -98,16 +101,16 @@ class StateFlushScheduler:
         checked."""
         self._check_at_bytes = 0
         self._flushing: Partition | None = None
-        """The one partition whose sliced flush this scheduler is pacing, or None."""
+        """The one partition whose multi-commit flush this scheduler is pacing, or None."""
         self._waiting: dict[int, float] = {}
-        """The partitions that wait to begin a sliced flush, in order, each with the time when it
-        began to wait."""
+        """The partitions that wait to begin a multi-commit flush, in order, each with the time when
+        it began to wait."""
         self._has_waited = False
-        """Whether the latest flush was of a partition from `_waiting`. Such flushes alternate with
-        those that the memory budget forces."""
+        """Whether the latest flush was of a partition that had queued for it. Such flushes
+        alternate with those that the memory budget forces."""
         self._begun_at_bytes = 0
         self._within_bytes = 1
-        """The sliced flush in progress should end before applied changes have grown by this
+        """The multi-commit flush in progress should end before applied changes have grown by this
         much."""
 
     def limit_to(self, bytes_max: int, *, tight_bytes: int) -> None:
@@ -132,8 +135,8 @@ class StateFlushScheduler:
         self._set_limits()
 
     def tick(self) -> None:
-        """Advances the sliced flush in progress, and flushes the next few partitions unless they
-        were flushed recently."""
+        """Writes the next commit of the flush in progress, and flushes the next few partitions
+        unless they were flushed recently."""
         now = begun = self._clock.monotonic()
         if self._flushing is not None:
             self._write_slice(self._flushing)
@@ -155,7 +158,7 @@ class StateFlushScheduler:
 
     @property
     def _is_taken(self) -> bool:
-        """Whether a sliced flush is running or queued, so that another has to wait."""
+        """Whether a multi-commit flush is running or queued, so that another has to wait."""
         return self._flushing is not None or bool(self._waiting)
 
     def _is_old(self, partition: Partition, now: float) -> bool:
@@ -233,8 +236,8 @@ class StateFlushScheduler:
         partition.flush_slice()
 
     def _write_slice(self, partition: Partition) -> None:
-        """Writes the next slice of a partition's flush. A busy partition is left to finish by
-        itself, so that it delays no other."""
+        """Writes the next commit of a partition's multi-commit flush. A busy partition is left to
+        finish by itself, so that it delays no other."""
         if partition.replica.sliced is not None and partition.can_flush:
             partition.flush_slice()
         elif partition.replica.sliced is not None:
@@ -244,7 +247,9 @@ class StateFlushScheduler:
         self.pace.is_late = self._flushing is not None and self._lag(partition) > _LAG_MAX
 
     def _lag(self, partition: Partition) -> float:
-        """The fraction of a partition's sliced flush that is behind schedule."""
+        """How far a partition's multi-commit flush is behind schedule: the fraction of its rows
+        that should be written by now to keep up with new changes, minus the fraction that is
+        written."""
         sliced = partition.replica.sliced
         if sliced is None:
             return 1.0

@@ -1,4 +1,5 @@
-"""Ticks the partitions that are not asleep, and sends this node's heartbeats."""
+"""Runs the periodic timers of the partitions, less often for idle ones, and sends this node's
+heartbeats."""
 
 from threading import get_ident
 from typing import TYPE_CHECKING, Final
@@ -14,7 +15,8 @@ if TYPE_CHECKING:
     from cluster.util.clock import Clock
 
 _SLEEP_S: Final = 1.0
-"""Tick interval of a sleeping partition, in whose state something may have expired."""
+"""The reduced tick interval of an idle partition. It still needs ticks, since keys or timers in its
+state may expire."""
 _OVERDUE_S: Final = 0.12
 BUSY_MAX_S: Final = 5.0
 """A node that has had no tick for this long stops sending heartbeats, so that other nodes take over
@@ -41,9 +43,9 @@ class Ticker:
         """The id of the event loop's thread; 0 until the first node heartbeat."""
         self._node_heartbeat = b""
         self._node_heartbeat_of = self._idle_of = -1
-        """The turn counts at which the cached node heartbeat was built, and at which all partitions
-        were found idle. Both results hold until the next turn, or until all partitions are
-        woken."""
+        """The Raft loop's iteration count when the heartbeat message was cached; `_idle_of` is the
+        count when all partitions were found idle. Both results hold until the next iteration, or
+        until all partitions are ticked."""
 
     @property
     def is_idle(self) -> bool:
@@ -84,8 +86,8 @@ class Ticker:
 
     def _keep_leader(self, group: "RaftGroup") -> None:
         """Keeps a group's leader from stepping down for unanswered probes while this node is busy:
-        a leader sends probes, and a follower sends an unsolicited reply. Their round 0 confirms no
-        read."""
+        a leader sends probes, and a follower sends an unsolicited reply. Both carry the ReadIndex
+        round 0, which confirms no read."""
         number = group.config.group_id
         if group.is_leader:
             for node in group.members.peers:

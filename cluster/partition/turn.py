@@ -1,6 +1,6 @@
-"""The turn loop, which orders a node's log syncs, Raft messages and responses to clients.
+"""The Raft loop, which orders a node's log syncs, Raft messages and responses to clients.
 
-A turn handles everything that has arrived since the last one:
+Each iteration, called a turn, handles everything that has arrived since the last one:
 
     1  propose               every partition with new commands or messages
     2  send early messages   they depend on nothing in this node's log
@@ -45,17 +45,18 @@ LOOP_SYNC_BYTES_MAX: Final = 2 << 20
 """The largest write that is synced on the event loop. Larger writes use a thread on any disk, since
 fast syncs of small writes do not predict their duration."""
 _WORK_S: Final = 0.02
-"""Time limit for beginning scripts in one turn, and for applying; the remaining partitions follow
-in the next one."""
+"""Time limit for starting Redis scripts in one Raft loop iteration, and separately for applying
+entries. The remaining partitions follow in the next iteration."""
 
 
 class PeerSender(Protocol):
-    """The part of the peer network that turns and ticks use."""
+    """The interface through which the Raft loop and the ticker send messages to other nodes."""
 
     def connected(self, node_id: "NodeId") -> bool: ...
 
     def send_packed(self, node_id: "NodeId", packed: bytes) -> bool:
-        """Queues a packed message for this turn; false when the peer is not connected."""
+        """Queues an encoded message until the next `flush`; false when the peer is not
+        connected."""
         ...
 
     def flush(self) -> None:
@@ -102,8 +103,8 @@ class SyncPolicy:
 
 
 class WalSyncAndSendLoop:
-    """Runs the turns of one node: propose, send, sync the log, apply, respond. Other code asks for
-    a turn with `request`."""
+    """Runs the iterations (turns) of a node's Raft loop: propose, send, sync the log, apply,
+    respond. Other code asks for a turn with `request`."""
 
     def __init__(
         self,
@@ -125,7 +126,7 @@ class WalSyncAndSendLoop:
         self._call_soon_threadsafe = call_soon_threadsafe
         self._on_failure = on_failure
         self._requested: dict[Partition, None] = {}
-        """The partitions of the next turn, in order of request."""
+        """The partitions that the next loop iteration will process, in order of request."""
         self._covered: dict[Partition, None] = {}
         """Partitions whose records are in the sync in progress."""
         self._waiting: dict[Partition, None] = {}
@@ -133,9 +134,9 @@ class WalSyncAndSendLoop:
         self._scheduled = False
         """Whether `_run` is queued on the event loop; it is queued at most once."""
         self._stopped = False
-        """Set by `stop` or by a failure, and never cleared: no further turn runs."""
+        """Set by `stop` or by a failure, and never cleared: the loop runs no further iteration."""
         self._in_flight: PendingWalSync | None = None
-        """The sync that is running in a thread, or None. No turn begins another meanwhile, and
+        """The sync that is running in a thread, or None. No other sync begins meanwhile, and
         `_found_no_space` is None."""
         self._in_flight_since = 0.0
         self._found_no_space: PendingWalSync | None = None
@@ -146,14 +147,17 @@ class WalSyncAndSendLoop:
         self._executor = executor
         self.policy = SyncPolicy()
         self.on_answered: Callable[[], None] | None = None
-        """Called at the end of a turn, to write its responses before the event loop polls again."""
+        """Called at the end of each iteration, to write its client responses before the event loop
+        polls again."""
         self.after_turn: Callable[[], None] | None = None
-        """Called at the end of a turn, after `on_answered`, for work that no client waits for."""
+        """Called at the end of each iteration, after `on_answered`, for work that no client waits
+        for."""
         self.count = 0
-        """The number of turns since the node started."""
+        """The number of Raft loop iterations since the node started."""
 
     def request(self, partition: "Partition") -> None:
-        """Notes that `partition` has work; a turn runs before the event loop polls again."""
+        """Notes that `partition` has work; an iteration of the Raft loop runs before the event loop
+        polls again."""
         self._requested[partition] = None
         if not self._scheduled and not self._stopped:
             self._scheduled = True
@@ -161,7 +165,7 @@ class WalSyncAndSendLoop:
 
     def tick(self) -> None:
         """Retries log writes and the creation of the next segment after a full disk. Nothing else
-        may trigger a turn then, as the node refuses writes."""
+        may trigger a loop iteration then, as the node refuses writes."""
         if not self._stopped:
             self._prepare_segment()
         if self._found_no_space is not None and self._clock.monotonic() >= self._write_again_at:
@@ -178,8 +182,8 @@ class WalSyncAndSendLoop:
         return self._clock.monotonic() - self._in_flight_since > stuck_s
 
     def stop(self) -> None:
-        """Prevents further turns. A sync in progress ends in its thread, and its result is
-        ignored."""
+        """Prevents further loop iterations. A sync in progress ends in its thread, and its result
+        is ignored."""
         self._stopped = True
 
     def _run(self) -> None:
@@ -282,8 +286,8 @@ class WalSyncAndSendLoop:
             self._wal.complete(ticket)
 
     def _keep(self, ticket: "PendingWalSync", covered: "dict[Partition, None]") -> None:
-        """Keeps records that found no space. The next tick after the delay requests a turn, which
-        tries again."""
+        """Saves log records that could not be written because the disk is full, so that a later
+        tick retries the write."""
         self._found_no_space = ticket
         self._write_again_at = self._clock.monotonic() + _WRITE_AGAIN_S
         self._waiting = {**covered, **self._waiting}

@@ -1,11 +1,11 @@
 """Calls that are blocked at the leader until there is data for them.
 
-A call that found nothing is parked under its topic. Each applied entry reports the topics it
-touched, and about how many calls it can serve. That wakes all parked reads, and as many writes
-(which take something away) as can be served, in order of arrival. A woken call that finds nothing
-is parked again in its old place. If it ends without taking anything, the next tick wakes the next
-call in line; the ending call never does so itself. A call that was refused temporarily is held, and
-retried with a tick.
+A call that found nothing is parked under its topic: a wait key, such as a queue's name. Each
+applied entry reports the topics it touched, and about how many calls it can serve. That wakes all
+parked reads, and as many writes (which take something away) as can be served, in order of arrival.
+A woken call that finds nothing is parked again in its old place. If it ends without taking
+anything, the next tick wakes the next waiting call; the ending call never does so itself. A call
+that was refused temporarily is held, and retried with a tick.
 
 A Redis pop queues under each key that it waits for.
 """
@@ -38,13 +38,13 @@ class BlockingCall(Protocol):
 
     @property
     def topics(self) -> tuple[bytes, ...]:
-        """The topic that the call waits for, then wider topics that also wake it. The last but one,
-        or the only one, identifies its wait queue."""
+        """The call's wait keys: first what it waits for, such as a queue's name, then broader keys
+        that also wake it. The last but one, or the only one, identifies its wait queue."""
         ...
 
     def woken(self, line: bytes) -> None:
-        """Retries the call, as there may be data. If it takes nothing, it must have the next call
-        in the wait queue `line` woken (`wake_later`)."""
+        """Retries the blocked call, as data may have arrived. If it consumes nothing, it must pass
+        the wakeup on to the next call in the wait queue `line`, with `wake_later`."""
         ...
 
     def again(self) -> None:
@@ -52,8 +52,8 @@ class BlockingCall(Protocol):
         ...
 
     def stays(self) -> None:
-        """Called if the call is still blocked at the next tick, which most calls of a busy queue
-        are not."""
+        """Notifies the call that it is still blocked at the first tick after it began to wait. Most
+        calls on a busy queue end sooner."""
         ...
 
     def wait_over(self) -> None:
@@ -76,7 +76,8 @@ class _WaitEntry:
         self.ticket = ticket
         self.is_left = False
         self.own: tuple[bytes, ...] = ()
-        """The topics that the call is parked under; empty if it is held for a retry."""
+        """The wait keys (such as queue names) under which the blocked call is queued; empty if it
+        only waits for a retry."""
         self.wider: tuple[bytes, ...] = ()
 
 
@@ -86,27 +87,30 @@ class BlockedCalls:
     def __init__(self, most: int) -> None:
         self._most = most
         self.watchers: dict[bytes, Callable[[], None]] = {}
-        """Callbacks by topic, called whenever an entry touches the topic. They do not count as
-        blocked calls."""
+        """Callbacks by wait key (such as a queue's name), called whenever an applied entry signals
+        that key. They do not count as blocked calls."""
         self.is_early = False
-        """True while calls are woken for data that is not applied yet."""
+        """True while blocked calls are being woken ahead of time, for data that the next log entry
+        will bring."""
         self.checked: tuple[bytes, ...] = ()
         self.checked_index = 0
-        """The applied index at which a call with the topics `checked` was found unable to fail, so
-        that equal calls skip the check."""
+        """The applied index at which a blocking call with the wait keys `checked` was found not to
+        fail, for example on a key of the wrong type. Equal calls skip that check at this index."""
         self._tickets = 0
         self._pushes = 0
         self._parked: dict[bytes, list[_WaitEntry]] = {}
-        """The wait queue of each topic, sorted by ticket and never empty."""
+        """The blocked calls for each wait key (such as a queue's name), in order of arrival. No
+        list is empty."""
         self._subtopics: dict[bytes, set[bytes]] = {}
-        """For each topic that covers several narrower ones, the narrower topics with parked calls,
-        which it wakes too."""
+        """Maps each broad wait key to the specific wait keys under it that have blocked calls. A
+        wakeup on the broad key wakes those calls too."""
         self._calls: dict[BlockingCall, _WaitEntry] = {}
         """All blocked calls. Each is either in `_parked` or in `_held`."""
         self._held: dict[_WaitEntry, None] = {}
-        """Calls that were refused temporarily; they wait for a retry, under no topic."""
+        """Calls that were refused temporarily; they wait for a retry, not for data."""
         self._due_wakeups: dict[bytes, int] = {}
-        """The number of calls to wake with the next tick, by topic."""
+        """The number of blocked calls to wake with the next tick, by wait key (such as a queue's
+        name)."""
         self._recent: dict[_WaitEntry, None] = {}
         """Calls that have blocked since the last tick, and are not in the deadline heap yet. Most
         calls of a busy queue end before the next tick."""
@@ -142,8 +146,8 @@ class BlockedCalls:
 
     def hold(self, call: BlockingCall) -> bool:
         """Keeps a call that was refused temporarily, to retry it with a tick; false when too many
-        calls wait. It keeps its place, but queues under no topic, since it has not seen whether
-        there is data."""
+        calls wait. It keeps its place in the order of arrival, but joins no wait queue, since it
+        has not seen whether there is data."""
         place = self._enter(call)
         if place is None:
             return False
@@ -151,8 +155,8 @@ class BlockedCalls:
         return True
 
     def wake(self, touched: dict[bytes, int]) -> None:
-        """Wakes calls after entries touched these topics; the values tell about how many can be
-        served."""
+        """Wakes blocked calls after entries were applied. `touched` maps each wait key with new
+        data, such as a queue's name, to about how many calls the data can serve."""
         for topic, watcher in self.watchers.items():
             if topic in touched:
                 watcher()
@@ -166,19 +170,21 @@ class BlockedCalls:
                 self._wake_subtopics(topic, served)
 
     def wake_early(self, announced: dict[bytes, int]) -> None:
-        """Wakes calls for the data of commands that are about to be proposed. All wait queues share
-        the announced count, since each woken call costs a command."""
+        """Wakes blocked calls ahead of time, for data that commands about to be proposed will
+        bring. `announced` limits the woken consumers per wait key, across all wait queues under it,
+        since each costs a command in the log."""
         self.is_early = True
         self.wake(announced)
         self.is_early = False
 
     def has_any(self, topic: bytes) -> bool:
-        """Whether a call is waiting under this topic. Calls that await a retry or are running do
-        not count: there may be data that they have not seen."""
+        """Whether a call is blocked on this wait key, such as a queue's name. Calls that await a
+        retry or are running do not count: there may be data that they have not seen."""
         return topic in self._parked
 
     def wake_later(self, topic: bytes) -> None:
-        """Schedules a wake-up on `topic` for the next tick, because a woken call took nothing."""
+        """Schedules the next call that is blocked on the wait key `topic` to be woken at the next
+        tick, because a woken call consumed nothing."""
         self._due_wakeups[topic] = self._due_wakeups.get(topic, 0) + 1
 
     def tick(self, now: float) -> None:
@@ -255,7 +261,8 @@ class BlockedCalls:
                 place.call.wait_over()
 
     def _wake_subtopics(self, topic: bytes, served: int) -> None:
-        """Wakes the calls parked under the narrower topics that `topic` covers."""
+        """Propagates a wakeup from the broad wait key `topic` to the calls that are blocked on the
+        specific keys under it."""
         lines: dict[bytes, list[_WaitEntry]] = {}
         # Sorted, so that a simulation is reproducible.
         for subtopic in sorted(self._subtopics[topic]):
@@ -294,8 +301,8 @@ class BlockedCalls:
 
 
 def _queue_of(call: BlockingCall) -> bytes:
-    """The topic that identifies a call's wait queue. When a wider topic wakes calls, those in one
-    queue compete for the same data."""
+    """The key of the wait queue that a blocked call belongs to. Calls with the same key compete for
+    the same data, so a wakeup serves them in order of arrival."""
     topics = call.topics
     return topics[0] if topics[0].startswith(STREAM_READS) else topics[-2]
 

@@ -29,14 +29,14 @@ if TYPE_CHECKING:
 _OVERHEAD_BYTES: Final = 64
 """Approximate overhead of a command in the log."""
 _PACED_BYTES_MAX: Final = 384 << 10
-"""The most bytes that one Redis request counts towards `AdaptiveQueueLimit`, whose limit may fall
-to 1 MiB and stay there."""
+"""The most bytes that one Redis request counts towards the partition's adaptive limit on queued
+bytes, which may fall to 1 MiB and stay there."""
 _SCRIPT_WAIT_FACTOR: Final = 4
 """A queued script is refused after this multiple of `partition_wait_s`. By default its call times
 out a second later, and a script may take that second."""
 _LONG_WAIT_S: Final = 60.0
-"""How long a script may stay queued behind long work, which extends the deadlines of calls by twice
-as much."""
+"""How long a Redis script may stay queued while its partition runs a slow script or entry. Request
+deadlines are then extended by twice this time."""
 
 
 def notify_refused(waiters: "list[Waiter]", error: Exception) -> None:
@@ -61,7 +61,8 @@ class CommandBatch:
 
 
 class ScriptCommand:
-    """A queued Redis command that waits for its scripts to run, or for a long entry to end."""
+    """A queued Redis command that waits for its scripts to run, or for a slow log entry to be
+    applied."""
 
     __slots__ = ("at", "command", "size", "waiter")
 
@@ -90,8 +91,8 @@ class ProposedCommands:
         self.commands = batch.commands
         self.waiters = batch.waiters
         self.expansions = expansions
-        """For each command, the function that expands its stored short result into the response;
-        None if no command has one."""
+        """For each command, the function that builds the client's response from the state machine's
+        compact result; None if no command has one."""
         self.nbytes = nbytes
         self.at = at
         self.waiting = waiting
@@ -101,7 +102,8 @@ class ProposedCommands:
 
 
 class _LargeCommandWaiter(Waiter):
-    """The waiter of a large command, whose bytes are counted apart until its outcome."""
+    """Wraps the waiter of a large command, to count the command's bytes in a separate budget until
+    its outcome is known."""
 
     def __init__(self, commands: "UnansweredCommands", size: int, waiter: Waiter) -> None:
         self._commands = commands
@@ -144,15 +146,15 @@ class UnansweredCommands:
         self._sizes: list[int] = []
         self._queue_bytes = 0
         self.scripted: deque[ScriptCommand] = deque()
-        """The commands with Redis scripts, in order of arrival. Each stays here until its round
-        ends."""
+        """The commands with Redis scripts, in order of arrival. Each stays here until its whole
+        batch of scripts has run."""
         self.defers = False
-        """Whether new Redis writes go to `deferred`; true while a long entry is applied or
-        flushed."""
+        """Whether new Redis writes are held back instead of proposed; true while a slow log entry
+        is applied or flushed."""
         self.deferred: dict[Waiter, ScriptCommand] = {}
-        """Redis commands that are held back while a long entry is applied. In the log they would
-        wait as long, and could not be withdrawn. Other commands continue: a lease's renewal needs a
-        prompt timestamp."""
+        """Redis commands that are held back while a slow log entry is applied. In the log they
+        would wait as long, and could not be withdrawn. Other commands continue: a lease's renewal
+        needs a prompt timestamp."""
         self._scripted_bytes = 0
         """The total size of the commands in `scripted` and `deferred`."""
         self.long_work_at = -inf
@@ -165,7 +167,7 @@ class UnansweredCommands:
         self._large_bytes = 0
         """The total size of the large commands whose waiters have no outcome yet."""
         self.staging: StagedBatch | None = None
-        """The large batch that is being proposed in parts, or None."""
+        """The oversized batch that is being appended to the log in chunks, or None."""
 
     def __len__(self) -> int:
         staged = 0 if self.staging is None else len(self.staging.batch.waiters)
@@ -189,7 +191,8 @@ class UnansweredCommands:
         return False
 
     def announced(self) -> dict[bytes, int]:
-        """The topics of blocked calls for which the queued commands will probably bring data."""
+        """The wait keys of blocked requests (such as queue names) for which the queued commands
+        will probably bring data, each with a count."""
         return announced_by(self._queue)
 
     def add(self, command: "Command", size: int, waiter: "Waiter") -> bool:
@@ -288,8 +291,8 @@ class UnansweredCommands:
         return CommandBatch(commands, waiters, nbytes)
 
     def next_small_batch(self) -> CommandBatch:
-        """Takes a batch of queued commands that is small enough for a single entry. It skips large
-        commands that may be overtaken, and ends before any other large command."""
+        """Dequeues small commands for a single log entry. It skips large commands whose type allows
+        later commands to run first, and stops at any other large command."""
         limits, batch = self._limits, CommandBatch([], [], 0)
         room = min(limits.batch_bytes_max, LARGE_BYTES // 2)
         passed: list[int] = []
@@ -318,7 +321,8 @@ class UnansweredCommands:
         return count < limits.batch_commands_max and 4 * nbytes < limits.batch_bytes_max
 
     def move_scripted(self, batch: CommandBatch, effects: "Command") -> None:
-        """Takes the oldest command with scripts, and adds its effects to the batch."""
+        """Dequeues the oldest Redis script request, and adds the writes that its scripts produced
+        (`effects`) to the batch."""
         scripted = self.scripted.popleft()
         self._scripted_bytes -= scripted.size
         batch.commands.append(effects)
@@ -326,7 +330,8 @@ class UnansweredCommands:
         batch.nbytes += scripted.size
 
     def drop_scripted(self, place: int = 0) -> "Waiter":
-        """Removes a command with scripts, by default the oldest; the caller tells its waiter."""
+        """Dequeues a Redis script request, by default the oldest. Returns its waiter, which the
+        caller must notify."""
         scripted = self.scripted[place]
         del self.scripted[place]
         self._scripted_bytes -= scripted.size

@@ -42,7 +42,7 @@ class ConsensusCore:
         self._read_back()
 
     def receive(self, sender: NodeId, message: Mapping[str, object]) -> None:
-        """Handles a message that has passed the receive filter."""
+        """Passes a peer's Raft message, which `InboundFilter` has validated, to pysyncobj."""
         self._library._SyncObj__raftCommitIndex = self.commit_index
         use_clock(self._clock.monotonic)
         try:

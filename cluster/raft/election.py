@@ -40,11 +40,11 @@ class Election:
     ) -> None:
         self._members = members
         self.is_leader_confirmed = False
-        """Whether node heartbeats confirmed the leader at the last `watch`. While true, the
-        election deadline is ignored."""
+        """Whether, at the last check, the leader's node was alive and its heartbeats claimed this
+        group's leadership. While true, the election deadline is ignored."""
         self._is_silent = False
-        """Whether the leader's node was silent at the last `watch`; never true together with
-        `is_leader_confirmed`."""
+        """Whether the leader's node had stopped sending messages at the last check; never true
+        together with `is_leader_confirmed`."""
         self._node_heartbeats = node_heartbeats
         self.timing = node_heartbeats.timing
         self._group_id = config.group_id
@@ -66,8 +66,9 @@ class Election:
         self._voted_for: NodeId = 0
         """The candidate of the election in progress; 0 if there is none."""
         self._result_soonest = self._result_latest = 0.0
-        """When the election in progress times out, before adding disk and network latency: the
-        first time applies to the pre-votes of peers, the second to this replica's own."""
+        """The two deadlines of the election in progress, before adding disk and network latency.
+        Until `_result_soonest` this replica refuses pre-votes; until `_result_latest` it starts
+        none."""
         self._leader_contact_at = -inf
         self._has_withdrawn_prevote = False
 

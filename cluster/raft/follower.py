@@ -78,8 +78,8 @@ class FollowerProgress:
         """The applied index in the follower's last reply of this term. It may exceed
         `match_index`."""
         self.resets_after = sequence
-        """The leader's send sequence number at the last rewind or reconnect. Rejections of appends
-        up to this number are stale, and ignored."""
+        """The sequence number of the last append sent before `next_index` was moved back or the
+        follower reconnected. Rejections of appends up to this number are stale, and ignored."""
         self.needs_snapshot = False
         """Whether the follower needs entries that were compacted away. While true, it gets
         heartbeats but no entries."""

@@ -220,7 +220,8 @@ class RaftGroup:
     # --- output, in the order of a turn ---
 
     def advance(self) -> None:
-        """Handles inputs since the last turn: counts acknowledgements, sends probes and entries."""
+        """On a leader, advances the commit index, and queues ReadIndex probes, new entries and due
+        heartbeats for sending."""
         if not self.is_leader:
             return
         self._count()
@@ -480,7 +481,8 @@ class RaftGroup:
             self._outbox.send_early((self._transfer_to, message))
 
     def _force_election(self) -> None:
-        """Makes the most advanced follower the leader, as `legacy_repair.py` needs an election."""
+        """Transfers leadership to the most advanced follower. A replica of an old release that lost
+        its disk can be repaired only by a newly elected leader; see `legacy_repair.py`."""
         self._legacy_repair.election_wanted = False
         best = max(self._replication.connected, key=self.applied_index_of, default=0)
         if not self._transfer_to and self.applied_index_of(best):

@@ -32,11 +32,12 @@ logger = logging.getLogger("flo.raft")
 
 _LOG_IS_BEHIND: Final = "its log is behind this node's"
 _LEVEL_AGAIN_S: Final = 1.0
-"""Delay before entries are accepted again after a level could not be recorded."""
+"""How long a follower refuses entries after it failed to record a new feature level on disk."""
 
 
 class _DeferredVote(NamedTuple):
-    """A vote cast on a VOTE_NOTICE, whose reply is withheld until the real vote request arrives."""
+    """A vote cast on a candidate's advance notice (VOTE_NOTICE), whose reply is withheld until the
+    real vote request arrives."""
 
     candidate: NodeId
     request: messages.VoteRequest
@@ -71,9 +72,11 @@ class InboundFilter:
         self._signature: tuple[object, ...] = (config.replica_number,) * bool(config.replica_number)
         """The suffix of this replica's replies: its replica number, or nothing if that is 0."""
         self._candidate = 0
-        """The number of the replica whose vote request the core handles."""
+        """The replica number of the candidate whose vote request is being handled; the vote echoes
+        it."""
         self._notice: messages.VoteRequest | None = None
-        """The VOTE_NOTICE that the core is handling, if any."""
+        """The advance copy of a vote request (VOTE_NOTICE) that is being handled, if any. A vote
+        granted meanwhile is withheld until the real request arrives."""
         self._held_vote: _DeferredVote | None = None
         self._clock = clock
         self._wal = wal
@@ -87,7 +90,8 @@ class InboundFilter:
         """A copy of the group's applied index, for append replies."""
         self._note_level = note_level
         self._take_from = 0.0
-        """No entries are accepted before this time, since a level could not be recorded."""
+        """No entries are accepted before this time, since a new feature level could not be recorded
+        on disk."""
         self._core: ConsensusCore
         self._voters: set[tuple[int, NodeId]] = set()
         self._handling: messages.Append | None = None
@@ -111,12 +115,14 @@ class InboundFilter:
         }
 
     def attach(self, core: "ConsensusCore") -> None:
-        """Sets the core, which needs this object to be constructed first."""
+        """Connects the consensus core. It is no constructor argument, since the core is built after
+        this filter."""
         self._core = core
         self._legacy_repair.attach(core)
 
     def step(self, sender: NodeId, message: list[object]) -> bool:
-        """See `RaftGroup.step`."""
+        """Validates and dispatches a peer's Raft message. Returns false if no further work is
+        needed before the next tick. Raises as `RaftGroup.step` does."""
         head = message[0] if message else None
         if type(head) is not int:
             raise MalformedMessageError(f"unknown message kind {head!r}")
@@ -215,7 +221,8 @@ class InboundFilter:
         )
 
     def core_sends(self, peer: NodeId, message: Mapping[str, object]) -> None:
-        """Converts a message of the core into one of this protocol."""
+        """Translates an outgoing pysyncobj message (append reply, vote request or vote) to the wire
+        format, and queues it for `peer`."""
         kind, group, term = message["type"], self._group_id, message.get("term")
         own = self._members.own.number
         if kind == "next_node_idx":

@@ -36,13 +36,17 @@ SNAPSHOT_REPLY: Final = 12
 APPEND_PROGRESS: Final = 13
 LEARN: Final = 14
 LEARN_TARGET: Final = 15
-"""APPEND_PROGRESS, LEARN and LEARN_TARGET serve releases before 0.12.0: see `legacy_repair.py`."""
+"""The message that tells a replica with a lost disk which log index it must reach before it votes
+again. Like APPEND_PROGRESS and LEARN, it serves only releases before 0.12.0: see
+`legacy_repair.py`."""
 
 NODE_HEARTBEAT: Final = 16
 """One heartbeat for all groups of two nodes. It lists each group that the sender leads, with its
 term."""
 VOTE_NOTICE: Final = 17
-"""Announces a VOTE with the same fields. Sent only to peers that send latency reports."""
+"""An advance copy of a vote request, sent before the candidate has synced its own vote, so that the
+voter can sync in parallel. Sent only to peers that send latency reports, as older releases do not
+know it."""
 
 KINDS: Final = frozenset((*range(APPEND, LEARN_TARGET + 1), VOTE_NOTICE))
 SNAPSHOT_KINDS: Final = (SNAPSHOT, SNAPSHOT_REPLY)

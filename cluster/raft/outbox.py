@@ -71,7 +71,8 @@ class Outbox:
         return self._wal.lsn if unsynced else 0
 
     def send_after(self, lsn: int, outgoing: Outgoing) -> None:
-        """Like `send_synced`, for a message that was made when `needed_lsn` returned `lsn`."""
+        """Queues a message to be sent once the write-ahead log is durable up to `lsn`, an earlier
+        result of `needed_lsn`."""
         self._gated.append((lsn, outgoing))
 
     def take_early(self) -> list[Outgoing]:

@@ -25,8 +25,9 @@ _ENTRIES_MAX: Final = 16_384
 bytes they hold."""
 
 _TURN_BYTES: Final = 512 << 10
-"""Bytes for one follower in one turn (the last message may exceed it): reading a whole window back
-from disk would delay all other work. The next acknowledgement continues."""
+"""The most bytes of entries sent to one follower at a time (the last message may exceed it):
+reading a whole window back from disk would delay all other work. The next acknowledgement
+continues."""
 
 _QUIET_S: Final = 1.0
 """A follower counts as unresponsive when its reply is overdue by this time."""
@@ -63,13 +64,14 @@ class Replication:
         self._has_capacity = has_capacity
         self._members = members
         self._expected: tuple[NodeId, ...] = ()
-        """Planned nodes that get appends even if the configuration does not name them yet."""
+        """Nodes that are due to get a replica. They get appends even if the configuration does not
+        name them yet."""
         self._followers: dict[NodeId, FollowerProgress] = {}
         """The progress of each configured or expected node, never of this node."""
         self._linked: list[FollowerProgress] = []
-        """The members of `_followers` whose nodes are connected."""
+        """The progress records of the followers whose nodes are connected."""
         self._voters: list[FollowerProgress] = []
-        """The members of `_followers` with `is_voter`, connected or not."""
+        """The progress records of the voting followers, connected or not."""
         self._needed = 0
         """The number of followers that form a quorum with the leader: majority - 1."""
         self.connected: tuple[NodeId, ...] = ()
@@ -282,8 +284,9 @@ class Replication:
         follower.has_new_reply, follower.last_append_succeeded = True, reply.success
 
     def on_progress(self, peer: NodeId, reply: AppendReply) -> None:
-        """Handles the reply of a replica that `legacy_repair.py` repairs: it advances, but its
-        entries do not count."""
+        """Handles an append reply from a replica of an old release that is recovering from a lost
+        disk (`legacy_repair.py`). Replication to it continues, but it does not count towards a
+        quorum."""
         follower = self._followers.get(peer)
         if follower is None:
             return

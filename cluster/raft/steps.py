@@ -78,8 +78,9 @@ def _may_vote(
     fit: Collection[ReplicaId],
     answering: Collection[ReplicaId],
 ) -> bool:
-    """Whether the learner `new` may be promoted. If its machine has a voter already, it gets two
-    votes for one step, so the group must be healthy and have its planned size."""
+    """Whether the learner `new` may be promoted. A machine that has a voter already would hold two
+    votes until the next membership change, so the group must be healthy and have its planned
+    size."""
     old = goal.doubled(voters | {new}) - {new}
     if not old:
         return True

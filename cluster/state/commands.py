@@ -2,8 +2,9 @@
 
 An entry is msgpack `[entry_version, stamp_ms, [command, ...]]`; without commands it only carries
 the current time. A command is `[code, session, sequence, floor, ...arguments]` with the operation
-code of the wire protocol. Session 0 means that the command is not deduplicated. Old entries must
-stay readable, so a layout never changes: a new one gets a new code or a new entry version.
+code of the wire protocol. `floor` is the lowest sequence number that the client still waits for.
+Session 0 means that the command is not deduplicated. Old entries must stay readable, so a layout
+never changes: a new one gets a new code or a new entry version.
 
 Commands and rows are plain tuples, since named ones are slow to create. A constant that ends in
 `_AT` is the index of a field. It is a `Final` literal, which mypy and mypyc treat as the number.
@@ -51,13 +52,14 @@ NESTED_ARGUMENTS_AT: Final = 1
 NESTED_NAMESPACE_AT: Final = 1
 NESTED_NAME_AT: Final = 2
 NESTED_SHIFT: Final = 3
-"""An argument's index in a command, minus its index in a nested one."""
+"""How many positions earlier an argument is in a command that is nested in another, since nested
+commands omit the three session fields."""
 
 Item: TypeAlias = "int | bytes | Sequence[Item] | None"
 """Type of the fields of commands and results; sequences are decoded to tuples."""
 Command: TypeAlias = tuple[Item, ...]
-"""A command's fields: code, session, sequence, floor, then the arguments in the operation's
-layout."""
+"""A command's fields: operation code, session id, sequence number, the lowest sequence number that
+the client still waits for (floor), then the operation's arguments."""
 DecodedCommand: TypeAlias = tuple[int, int, int, int, *tuple[Item, ...]]
 """A command whose first four fields were checked."""
 OpenSessionCommand: TypeAlias = tuple[int, int, int, int, int]
@@ -94,7 +96,7 @@ REPLIES: Final = b"replies"
 """Marks a result with the replies of Redis commands, which may be large."""
 MARK_AT: Final = 1
 CONTENT_AT: Final = 2
-"""The index of the content in a result of the form `(0, mark, content)`."""
+"""The index of the messages or Redis replies in a result tuple `(0, type tag, content)`."""
 
 _Entry: TypeAlias = tuple[int, int, tuple[DecodedCommand, ...]]
 

@@ -28,8 +28,8 @@ class BaseStateMachineContext:
     *stamp*), the only clock of the state machine. `revision` counts the changes of keys and is the
     version of the latest one. `level` decides what commands do: see `cluster/levels.py`.
 
-    `touched` has the topics for which data may have arrived since it was last read, with about how
-    many blocked calls each can serve. It is not part of the state.
+    `touched` has the wait keys (topics), such as queue names, for which data may have arrived since
+    it was last read, with about how many blocked calls each can serve. It is not part of the state.
     """
 
     __slots__ = (
@@ -51,7 +51,8 @@ class BaseStateMachineContext:
     txn: WriteTransaction
 
     def __init__(self, drops: Mapping[Table, Drop]) -> None:
-        """`drops`: functions that delete further rows together with a garbage row, by table."""
+        """`drops` has, by table, the callback that deletes a row's dependent rows when that row is
+        garbage-collected."""
         self.sessions = SessionTable()
         self.freeze = WriteFreeze()
         self.timers = Timers()
@@ -66,7 +67,7 @@ class BaseStateMachineContext:
         """The yield points at which long commands let the event loop run."""
         self.touched: dict[bytes, int] = {}
         self.listening = False
-        """Whether any client calls are blocked on this partition. If not, topics that only wake
+        """Whether any client calls are blocked on this partition. If not, wakeups that only concern
         reads need not be recorded, since reads block only between entries."""
 
     # --- what the state machine calls; a subclass adds its own part ---
@@ -117,8 +118,8 @@ class BaseStateMachineContext:
         self.sessions.end()
 
     def flush(self, txn: WriteTransaction) -> None:
-        """Writes what handlers have changed in memory only, once for all entries since the last
-        call. It is called before anything but a command reads the state."""
+        """Writes the changes that commands have cached in memory to `txn`, once for all entries
+        since the last call. It is called before anything but a command reads the state."""
 
     # --- what handlers call ---
 
@@ -128,5 +129,6 @@ class BaseStateMachineContext:
         return self.last_id
 
     def touch(self, topic: bytes, count: int) -> None:
-        """Notes that about `count` more calls blocked on `topic` can be served."""
+        """Signals new data for the wait key `topic`, such as a queue's name: about `count` more
+        requests that are blocked on it can be served."""
         self.touched[topic] = self.touched.get(topic, 0) + count

@@ -18,11 +18,12 @@ if TYPE_CHECKING:
 
 ROW_PREFIX: Final = b"gone"
 LONG_BYTES: Final = 256
-"""A deleted key counts as one more key for every this many bytes of its length, which bounds the
-size of a row."""
+"""Each row of the deletion log holds a limited number of keys. A key counts once more for every
+this many bytes of its length, which bounds the row's size."""
 _KEYS_PER_ROW: Final = 64
 _SLOTS: Final = 129
-"""The number of rows in the ring. Its full rows hold as many keys as a `ChangeBuffer`."""
+"""The number of rows in the stored ring buffer of deleted keys. Its full rows together hold as many
+keys as the in-memory `ChangeBuffer`."""
 _UNKNOWN: Final = -1
 _NUMBER_AT: Final = 0
 _FLOOR_AT: Final = 1
@@ -39,10 +40,12 @@ class DeletionLog:
         self.is_on = False
         self._number = 0
         self._row: list[Any] = []
-        """The newest row, which is not full."""
+        """The newest row of the ring buffer, to which deleted keys are appended until it is
+        full."""
         self._keys = 0
         self._unwritten: dict[int, list[Any]] = {}
-        """Changed rows by slot."""
+        """The changed rows that are not written to the store yet, by their slot in the ring
+        buffer."""
 
     def begin(self, txn: WriteTransaction, revision: int) -> None:
         """Replaces what is stored with an empty log of the deletions after `revision`."""
@@ -91,7 +94,7 @@ class DeletionLog:
             self._begin_row(self._number + 1, revision)
 
     def flush(self, txn: WriteTransaction) -> None:
-        """Writes the rows that have changed."""
+        """Writes the newly recorded key deletions to `txn`, as rows of the ring buffer."""
         for slot, row in self._unwritten.items():
             key = _key_of(slot)
             txn.put(Table.META, key, seal(key, pack(row)))

@@ -25,8 +25,8 @@ class StoreFull(Exception):
 
 
 class StoreMerging(StoreFull):
-    """The store accepts no writes until its pending changes are merged; each attempt continues the
-    merge."""
+    """The store accepts no writes until the changes that it saved in compressed form, on a nearly
+    full disk, are merged into its tables; each attempt continues the merge."""
 
 
 class MapFull(StoreFull):

@@ -74,8 +74,8 @@ class SequenceOf(NamedTuple):
 
 
 class CommandListField(NamedTuple):
-    """A list of at most `most` commands without session, sequence number and floor: a code, then
-    arguments in its layout."""
+    """Validates a list of at most `most` nested commands. Each is an operation code and its
+    arguments, without the session fields."""
 
     layouts: dict[object, tuple[Field, ...]]
     most: int
@@ -124,7 +124,8 @@ ANY_INT = Number(-(2**63), 2**64 - 1)
 NAME = Bytes(4096)
 VALUE = Bytes(1 << 31)
 HEAD: Layout = (U64, U64, U64, U64)
-"""The layout of every command's first fields: code, session, sequence, floor."""
+"""The layout of every command's first fields: operation code, session id, sequence number, and the
+lowest sequence number that the client still waits for (floor)."""
 
 # A row as the scan of a table yields it.
 ROW_KEY_AT: Final = 0

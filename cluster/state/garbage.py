@@ -22,8 +22,9 @@ Drop: TypeAlias = "Callable[[WriteTransaction, bytes, bytes], None]"
 
 ROWS_PER_ENTRY = 256
 ROWS_PER_ROW = 4
-"""Limits on rows that one log entry deletes: a base, and so many for each row that its commands
-touch. Commands cannot create more garbage than that, so the backlog does not grow."""
+"""Garbage collection per log entry deletes at most `ROWS_PER_ENTRY` rows, plus this many for each
+row that the entry's commands touch. Commands cannot create more garbage than that, so the backlog
+does not grow."""
 
 
 class GarbageCollector:
@@ -82,7 +83,8 @@ class GarbageCollector:
     def _first_rows(
         self, txn: ReadTransaction, heap: bytes, last: bytes, most: int
     ) -> list[tuple[bytes, bytes]]:
-        """The first rows of a garbage range; with their values only if `also` needs them."""
+        """The first `most` rows of a key range that is to be deleted. Values are included only if a
+        callback needs them to delete dependent rows."""
         table, first = Table(heap[0]), heap[1:]
         rows: list[tuple[bytes, bytes]] = []
         for key, row in txn.scan(table, first):
@@ -100,5 +102,6 @@ def last_of_garbage(txn: ReadTransaction, table: Table, first: bytes) -> bytes:
 
 
 def is_garbage(txn: ReadTransaction, table: Table, prefix: bytes) -> bool:
-    """Whether `GarbageCollector.add` has marked this very prefix, and rows of it may be left."""
+    """Whether exactly this key prefix is queued for garbage collection, so that some of its rows
+    may still exist."""
     return txn.get(Table.GARBAGE, bytes((table,)) + prefix) is not None

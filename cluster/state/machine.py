@@ -77,7 +77,8 @@ def read_applied_index(txn: ReadTransaction) -> int:
 
 
 def read_level(txn: ReadTransaction) -> tuple[int, str]:
-    """The level of a stored state, and the first release that knows it. Raises `CorruptState`."""
+    """The feature level of a stored state, and the first release that knows it. Raises
+    `CorruptState`."""
     row = txn.get(Table.META, LEVEL_KEY)
     return (FIRST, "") if row is None else decode_level(unseal(Table.META, LEVEL_KEY, row))
 
@@ -185,8 +186,8 @@ class StateMachine:
         self._context.listening = listening
 
     def take_touched(self) -> dict[bytes, int]:
-        """Removes and returns the topics for which data may have arrived, with about how many
-        blocked calls each can serve."""
+        """Removes and returns the wait keys (such as queue names) for which data may have arrived,
+        with about how many blocked calls each can serve."""
         touched, self._context.touched = self._context.touched, {}
         return touched
 
@@ -215,8 +216,8 @@ class StateMachine:
         return results
 
     def raise_level(self, txn: WriteTransaction, entry: bytes) -> None:
-        """Applies the content of a LEVEL entry; the level never decreases. The caller then calls
-        `apply`."""
+        """Applies the content of a LEVEL entry; the partition's feature level never decreases. The
+        caller then calls `apply`."""
         level, release = decode_level(entry)
         before = self._context.level
         if level > before:
@@ -237,7 +238,8 @@ class StateMachine:
         self._context.sessions.keeps_large = level >= LARGE_REDIS
 
     def finish(self, txn: WriteTransaction) -> None:
-        """Writes rows that change with most entries, once for all entries since the last call."""
+        """Writes the cached changes, sessions, counters and applied index to `txn`. They change
+        with most entries, so they are written once for all entries since the last call."""
         context = self._context
         context.flush(txn)
         context.sessions.finish(txn)

@@ -44,12 +44,13 @@ _insort: Final = insort
 
 
 class DeferredRowInserts(Protocol):
-    """New rows that their owner keeps decoded, since most are deleted before anybody reads them."""
+    """A buffer of new rows, such as a queue's leases, that are encoded and inserted only when a
+    read or a flush needs them. Most are deleted before that, which saves the work."""
 
     __slots__ = ()
 
     def write(self, txn: WriteTransaction) -> None:
-        """Inserts the deferred rows into `txn`, and drops them from memory."""
+        """Encodes the buffered rows, inserts them into `txn`, and empties the buffer."""
         ...
 
 
@@ -72,27 +73,31 @@ class _TableChanges:
     def __init__(self) -> None:
         self.old: dict[bytes, bytes | None] = {}
         """Written rows that may exist in the underlying state; None marks a deletion. Keys are
-        never removed, which keeps `skips` valid."""
+        never removed, so that the ranges which scans skip (`skips`) stay valid."""
         self.new: dict[bytes, bytes] = {}
         """Inserted rows. Invariant: each key is absent from the underlying state, or deleted in
         `old`. So deleting such a row needs no tombstone."""
         self.drafts: dict[bytes, tuple[object, ...]] = {}
-        """The fields of the rows that are `_DRAFTED` in `old`."""
+        """The field values of the rows that are encoded lazily, by key. `old` holds the placeholder
+        `_DRAFTED` for each."""
         self.late: list[DeferredRowInserts] | None = None
-        """The sources of deferred inserts into this table; see `Overlay.insert_later`."""
+        """The buffers of new rows that are inserted into this table only when needed; see
+        `Overlay.insert_later`."""
         self.keys: list[bytes] | None = None
-        """The sorted keys of `new` and of the undeleted rows of `old`; None until a scan needs
-        them."""
+        """The sorted keys of all inserted or updated rows that are not deleted; None until a scan
+        needs them."""
         self.unscanned = 0
-        """The number of updates of `keys` since the last scan, weighted by its length."""
+        """The cost of maintaining the sorted key list since a scan last used it: the number of
+        updates, weighted by the list's length."""
         self.skips: dict[bytes, bytes | None] = {}
         """Maps a changed key of the underlying state to the next unchanged key, or to None at the
         end. It lets scans skip deleted rows, which a queue has at its front."""
         self.skips_back: dict[bytes, bytes | None] = {}
         self.gap_start: bytes | None = None
         self.gap_end: tuple[bytes, bytes] | None = None
-        """Caches the first unchanged underlying row from `gap_start` on; None if there is none. So
-        scans of short-lived rows do not read the store each time."""
+        """Caches the store's first row from the key `gap_start` on that the overlay has not
+        changed; None if there is none. So scans of short-lived rows do not read the store each
+        time."""
 
     def sorted_keys(self, yield_points: YieldPoints) -> list[bytes]:
         self.unscanned = 0
@@ -187,7 +192,8 @@ class Overlay(WriteTransaction):
         return frozen
 
     def changed(self, table: Table) -> list[bytes]:
-        """The keys of the written and deleted rows of a table without `DeferredRowInserts`."""
+        """The keys of the written and deleted rows of a table. Rows that are still buffered for a
+        lazy insert (`insert_later`) are not included."""
         changes = self._changes_of(table)
         if changes is None:
             return []
@@ -276,8 +282,9 @@ class Overlay(WriteTransaction):
             changes.add_key(key)
 
     def draft(self, table: Table, key: bytes, fields: tuple[object, ...]) -> None:
-        """Puts a short row of sealed msgpack, which is encoded only when its bytes are needed. The
-        fields must be as `unpack` would return them, and the key must not come from `insert`."""
+        """Puts a short row as a tuple of fields, which is encoded (msgpack with a checksum) only
+        when its bytes are needed. The fields must be as `unpack` would return them, and the key
+        must not come from `insert`."""
         changes = self._change(table)
         assert key not in changes.new, (
             "a newly inserted row cannot be replaced by a row whose encoding is deferred"
@@ -286,16 +293,18 @@ class Overlay(WriteTransaction):
         changes.drafts[key] = fields
 
     def drafted(self, table: Table, key: bytes) -> tuple[object, ...] | None:
-        """The fields of a row that `draft` has written to this overlay; None for other rows."""
+        """The field values of a row that this overlay holds unencoded (see `draft`); None for other
+        rows."""
         changes = self._changes_of(table)
         if changes is None or changes.old.get(key) is not _DRAFTED:
             return None
         return changes.drafts[key]
 
     def insert_later(self, rows: DeferredRowInserts, tables: tuple[Table, ...]) -> None:
-        """Registers deferred inserts into `tables`. They are written before their absence could be
-        observed: at a scan, a `get` that misses, a copy or `write_to`. Only their owner may change
-        or delete such a row without reading it first."""
+        """Registers a buffer of new rows that are inserted into `tables` lazily. They are written
+        before their absence could be observed: at a scan, a `get` that misses, a copy or
+        `write_to`. Only the code that buffers them may change or delete such a row without reading
+        it first."""
         for table in tables:
             changes = self._change(table)
             if changes.late is None:
@@ -304,7 +313,8 @@ class Overlay(WriteTransaction):
                 changes.late.append(rows)
 
     def write_late(self) -> None:
-        """Writes all `DeferredRowInserts` now."""
+        """Inserts all rows that were buffered for a lazy insert (`insert_later`) into the overlay
+        now."""
         for changes in self._tables:
             if changes is not None:
                 self._write_late(changes)
@@ -386,7 +396,8 @@ class Overlay(WriteTransaction):
         return found
 
     def release(self, yield_points: YieldPoints) -> None:
-        """Frees many changes step by step; `begin_anew` must follow."""
+        """Frees the overlay's changes row by row, yielding to the event loop in between.
+        `begin_anew` must follow."""
         for changes in self._tables:
             if changes is not None:
                 changes.keys = None
@@ -402,7 +413,8 @@ class Overlay(WriteTransaction):
         self._below = below
 
     def lowest(self) -> Overlay:
-        """The frozen overlay under this overlay if there is one, else this overlay."""
+        """The overlay that lies directly on the store: the read-only overlay under this one (see
+        `freeze`), or else this one."""
         below = self._below
         return below if isinstance(below, Overlay) else self
 

@@ -18,7 +18,8 @@ _NUMBER_BYTES: Final = 4
 
 
 def numbered(number: int, data: bytes) -> bytes:
-    """The content of a PART entry with its number, or of a JOIN entry with the count of parts."""
+    """Prefixes `data` with a number, for a payload that is split across log entries: the chunk's
+    index in a PART entry, or the count of chunks in the final JOIN entry."""
     return number.to_bytes(_NUMBER_BYTES, "big") + data
 
 
@@ -32,12 +33,14 @@ def stage_part(txn: WriteTransaction, content: bytes) -> None:
 
 
 def joined_bytes(txn: WriteTransaction, content: bytes) -> int:
-    """About the size of what `join_parts` will return."""
+    """Estimates the size of a payload that was split across log entries, before its chunks are
+    reassembled."""
     return int.from_bytes(content[:_NUMBER_BYTES], "big") * len(txn.get(Table.META, _key(0)) or b"")
 
 
 def join_parts(txn: WriteTransaction, content: bytes) -> bytes:
-    """The payload of a JOIN entry: its own bytes, then the parts. Raises `CorruptState`."""
+    """Reassembles a payload that was split across log entries: the bytes of the final JOIN entry,
+    then the stored chunks, which are deleted. Raises `CorruptState`."""
     pieces = [content[_NUMBER_BYTES:]]
     for number in range(int.from_bytes(content[:_NUMBER_BYTES], "big")):
         key = _key(number)

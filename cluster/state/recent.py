@@ -17,8 +17,8 @@ if TYPE_CHECKING:
     from cluster.state.store import ReadTransaction
 
 MOVED: Final = b"w"
-"""The topic that wakes all watches after every few thousand deletions, so that their clients get a
-newer cursor. Another replica could not resume from a cursor that is older than its buffer."""
+"""The signal that wakes all key watches after every few thousand deletions, so that their clients
+get a newer cursor. Another replica could not resume from a cursor that is older than its buffer."""
 CHANGES_MAX: Final = 8192
 """Changes that a `ChangeBuffer` remembers."""
 _SCANS_PER_SORT: Final = 16
@@ -115,7 +115,8 @@ class RecentKeyChanges:
         self.last = revision
         """The revision of the latest change."""
         self.moved = 0
-        """The revision at which the topic `MOVED` last woke all watches."""
+        """The revision at which all key watches were last woken to give their clients a newer
+        cursor."""
 
     def load_deletions(self, txn: ReadTransaction) -> None:
         """Refills the buffer of deleted keys from the stored deletion log. Raises
@@ -126,7 +127,8 @@ class RecentKeyChanges:
             self.gone.add(revision, full)
 
     def inherit(self, later: RecentKeyChanges) -> None:
-        """Takes the changes up to `last` from a later state of the same partition."""
+        """Copies the history of key changes, up to this state's own revision, from a later state of
+        the same partition."""
         self.written = later.written.until(self.last)
         if not self.deletions.is_on:
             self.gone = later.gone.until(self.last)

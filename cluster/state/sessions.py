@@ -49,8 +49,8 @@ LARGE_RESULTS_BYTES_MAX = 256 << 20
 """From level 19 on, a session's additional capacity for results above `_LARGE_RESULT_BYTES`. All
 Redis clients of a node share a session, which one reply would otherwise fill."""
 _IN_ROW: Final = b"in row"
-"""Marks the placeholder `(0, _IN_ROW, size, index of the row)`, which replaces a large result in
-memory once its row is written."""
+"""The tag of the placeholder `(0, _IN_ROW, size, index of the row)`, which replaces a large command
+result in memory once that result is written to the store."""
 PURGE_ROWS_MAX: Final = 256
 """Rows of expired sessions that one log entry may delete."""
 
@@ -114,16 +114,18 @@ class _Session:
         self.results: dict[int, Result] = {}
         """The stored results, by sequence number."""
         self.rows: list[_SessionRow] = []
-        """The sequence numbers of the results, grouped by log entry. Until the session expires, the
-        rows are sorted by `last`; every `last` >= `floor`."""
+        """The sequence numbers of the stored results, grouped by log entry. Until the session
+        expires, the groups are sorted by their highest number, which is never below `floor`."""
         self.ran: _SessionRow | None = None
-        """The row of the entry that is being applied; None between entries."""
+        """The sequence numbers of this session's commands that have run in the entry being applied;
+        None between entries."""
         self.nbytes = 0
         """The total size of the messages and replies in `results`. `large_bytes` is the part in
         results above `_LARGE_RESULT_BYTES`."""
         self.large_bytes = 0
         self.is_changed = False
-        """Whether the session is in `SessionTable._changed`, to be written by the next `finish`."""
+        """Whether the session has changed since it was last written, and so is listed in
+        `SessionTable._changed`."""
 
     def count(self, nbytes: int, sign: int) -> None:
         """Adds a result's size to the session's totals, or subtracts it if `sign` is -1."""
@@ -132,7 +134,8 @@ class _Session:
             self.large_bytes += sign * nbytes
 
     def add_row(self, row: _SessionRow) -> None:
-        """Adds the row of an entry, whose results must be in `results` already."""
+        """Records which of the session's commands ran in one log entry. Their results must be in
+        `results` already."""
         rows = self.rows
         if rows and row.last < rows[-1].last:
             insort(rows, row, key=_last_of)
@@ -148,7 +151,7 @@ class _Session:
                 self.results[sequence] = (0, _IN_ROW, nbytes, index)
 
     def forget(self, row: _SessionRow) -> None:
-        """Drops the results of a row."""
+        """Drops the stored results of the session's commands that ran in one log entry (`row`)."""
         results = self.results
         for sequence in row.sequences:
             if self.nbytes:
@@ -170,7 +173,7 @@ class SessionTable:
         self._results_max = results_max
         self._stamp_ms = 0
         self.keeps_large = False
-        """Whether the partition's level gives sessions the extra capacity for large results
+        """Whether the partition's feature level gives sessions the extra capacity for large results
         (`LARGE_RESULTS_BYTES_MAX`)."""
         self._clear()
 
@@ -186,7 +189,8 @@ class SessionTable:
         self._index = 0
         self._written_index = 0  # rows of later entries are in memory only
         self.kept_bytes = 0
-        """The size of the messages and replies in the results stored since the last `finish`."""
+        """The size of the messages and replies in the results stored since the sessions were last
+        written (`finish`)."""
 
     def load(self, txn: ReadTransaction, last_session: int) -> None:
         """Reloads everything from the store. Raises `CorruptState`."""
@@ -263,8 +267,8 @@ class SessionTable:
 
     def recall(self, session_id: int, sequence: int, stamp_ms: int) -> Result | None:
         """Looks up a command's stored result or session error at the applied time `stamp_ms`, and
-        changes nothing. None proves that the command has not run. A large result may lack its
-        content."""
+        changes nothing. None proves that the command has not run. A large result may be only a
+        placeholder for its row in the store."""
         session = self._sessions.get(session_id)
         if session is None or stamp_ms - session.last_stamp_ms >= SESSION_IDLE_MS:
             return _UNKNOWN
@@ -319,7 +323,8 @@ class SessionTable:
                 return session_id
 
     def end(self) -> None:
-        """Called after an entry's commands: closes their rows and removes expired sessions."""
+        """Called after an entry's commands: records in each session which of its commands ran, and
+        removes expired sessions."""
         while self._ran:
             session = self._ran.pop()
             row, session.ran = session.ran, None
@@ -405,7 +410,8 @@ class SessionTable:
 
 
 def lacks_content(result: Result) -> bool:
-    """Whether a result of `SessionTable.recall` is only a reference to its row."""
+    """Whether a stored command result is only a placeholder, as its large content was moved from
+    memory to the store."""
     return len(result) == 4 and result[MARK_AT] is _IN_ROW
 
 

@@ -19,7 +19,8 @@ if TYPE_CHECKING:
 KEY_BYTES_MAX: Final = 500
 """Maximum length of a table key (LMDB's own limit is 511)."""
 PIECE_BYTES: Final = 480
-"""Longer keys of KV continue in LONG; see `cluster.primitives.kv.keyspace`."""
+"""The bytes of a user key that one row's key holds. A longer key is split, and continues in the
+table LONG; see `cluster.primitives.kv.keyspace`."""
 UNFINISHED_KEY: Final = b"unfinished"
 """The key of a META row that exists only while a flush is partly committed."""
 

@@ -27,14 +27,15 @@ TIMERS_PER_ENTRY: Final = 256
 
 SOON: Final = b"a"
 SOON_MS: Final = 20
-"""A handler may signal the topic `SOON` for a timer that is due within this time; see
-`cluster.partition.alarm`."""
+"""For a timer that is due within this time, a command may send the signal `SOON`, so that the
+leader runs it on time instead of at the next tick; see `cluster.partition.alarm`."""
 
 OPENING: Final = b"\x00o"
-"""The topic by which `Timers.announce_wakeup` signals an upcoming wakeup of blocked calls."""
+"""The signal from the state machine to the leader that a timer will soon make data available to
+blocked requests. The leader then sets an event loop timer for that moment."""
 OPENING_MS: Final = 2000
-"""Wakeups are announced at most this far ahead. For later timers the regular tick suffices, as it
-is late by at most 1% of this time."""
+"""A timer that will unblock a request gets an exact event loop timer only if it is due within this
+time. For later timers the regular tick suffices, as it is late by at most 1% of this time."""
 _OPENINGS_MAX: Final = 1024
 
 NEVER_MS: Final = 2**64 - 1
@@ -53,8 +54,8 @@ class Timers:
         self._to_run: set[bytes] = set()
         """Timers due in this entry that have not run yet; their rows are deleted already."""
         self.openings: dict[tuple[int, bytes], int] = {}
-        """The number of blocked calls that timers will wake, by time and topic. It is not
-        replicated state; `cluster.partition.alarm` consumes it."""
+        """The number of blocked calls that timers will wake, by due time and wait key (such as a
+        queue's name). It is not replicated state; `cluster.partition.alarm` consumes it."""
 
     @property
     def earliest_ms(self) -> int:
@@ -86,14 +87,14 @@ class Timers:
             self._earliest_ms = at_ms
 
     def expect(self, at_ms: int) -> None:
-        """Notes the time of a timer whose row `insert_timer` writes later, as one of
-        `DeferredRowInserts`."""
+        """Updates the earliest due time for a new timer whose row is not written yet;
+        `insert_timer` writes it later."""
         if at_ms < self._earliest_ms:
             self._earliest_ms = at_ms
 
     def announce_wakeup(self, context: BaseStateMachineContext, at_ms: int, topic: bytes) -> None:
-        """Records that a timer at `at_ms` will produce work for a call that is blocked on
-        `topic`."""
+        """Records that a timer at `at_ms` will produce work for a call that is blocked on the wait
+        key `topic`, such as a queue's name."""
         if at_ms <= context.stamp_ms + OPENING_MS and len(self.openings) < _OPENINGS_MAX:
             self.openings[at_ms, topic] = self.openings.get((at_ms, topic), 0) + 1
         context.touch(OPENING, 1)
@@ -137,7 +138,8 @@ class Timers:
 
 
 def insert_timer(txn: WriteTransaction, at_ms: int, kind: int, what: bytes) -> None:
-    """Writes the row of a timer that was announced with `Timers.expect`."""
+    """Writes a timer's row to the table TIMERS. Its due time must have been registered with
+    `Timers.expect`."""
     key = _key_of(at_ms, kind, what)
     txn.insert(Table.TIMERS, key, seal(key, b""))
 

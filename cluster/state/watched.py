@@ -16,11 +16,12 @@ if TYPE_CHECKING:
 
 PREFIX_TOPIC: Final = b"p"
 SET_TOPIC: Final = b"w"
-"""The first byte of the wakeup topic of a watch set; `PREFIX_TOPIC` is its equivalent for a single
-prefix."""
+"""The first byte of the wait key on which a request for a whole set of key watches blocks;
+`PREFIX_TOPIC` is its equivalent for a watch of a single prefix."""
 WATCHES_MAX = 200_000
-"""Limit on the sum of the prefixes, the sets and their members. A watch in a set mostly has a
-prefix of its own, and so counts twice; a long prefix counts several times."""
+"""Limit on a replica's total of watched key prefixes, clients' watch sets, and watches in those
+sets. A watch in a set mostly has a prefix of its own, and so counts twice; a long prefix counts
+several times."""
 SWEEP_S: Final = 10.0
 """The interval between sweeps. Prefixes and watch sets are dropped after one or two intervals
 without use."""
@@ -67,8 +68,8 @@ class WatchedPrefix:
         self.begun = begun
         self.written: PrefixChanges | None = None
         self.gone: PrefixChanges | None = None
-        """The deletions under the prefix; like `written`, None until the first such change after
-        the revision `begun`."""
+        """The recent deletions of keys under the prefix; `written` has the writes. Each is None
+        until the first such change since watching began."""
         self.members: dict[SetMember, None] = {}
 
     def changes(self, is_gone: bool) -> PrefixChanges:
@@ -83,7 +84,8 @@ class WatchedPrefix:
 
 
 class SetMember:
-    """One watch in a set."""
+    """One watch of a key or prefix, among those that a client polls with a single request
+    (`WatchSet`)."""
 
     __slots__ = ("at_once", "number", "owner", "place", "prefix")
 
@@ -92,8 +94,8 @@ class SetMember:
         self.number = number
         self.prefix = prefix
         self.place: Place | None = None
-        """The watch's cursor, valid while the member is in `ready`; None starts at the next
-        change."""
+        """The watch's cursor, valid while the watch may have undelivered changes
+        (`WatchSet.ready`); None starts at the next change."""
         self.at_once = False
         """Whether the watch gets a response even if nothing has changed."""
 
@@ -109,7 +111,7 @@ class WatchSet:
         """The sequence number of the latest request that has added or removed members."""
         self.members: dict[int, SetMember] = {}
         self.ready: dict[SetMember, None] = {}
-        """Members that may have changes. All others are up to date."""
+        """The watches that may have changes to deliver. All others are up to date."""
         self.is_used = True
 
 
@@ -121,9 +123,10 @@ class WatchedPrefixes:
         self._names: list[bytes] = []
         """The keys of `prefixes`, sorted."""
         self._loose: dict[bytes, bool] = {}
-        """Prefixes that may be in no set, and whether they were used since the last sweep."""
+        """The watched prefixes that may belong to no client's watch set, and so may be dropped,
+        each with whether it was used since the last cleanup."""
         self.sets: dict[bytes, WatchSet] = {}
-        """The watch sets, by their wakeup topic."""
+        """The clients' sets of watches, by the wait key on which each set's request blocks."""
         self.count = 0
         """The total of prefixes (weighted by length), sets and members, which `WATCHES_MAX`
         limits."""
@@ -174,7 +177,8 @@ class WatchedPrefixes:
     def match(
         self, changes: list[tuple[int, bytes]], is_gone: bool, hit: dict[WatchedPrefix, None]
     ) -> None:
-        """Notes changes under the prefixes that they match, and adds those to `hit`."""
+        """Records each key change under the watched prefixes that match its key, and adds those
+        prefixes to `hit`."""
         for revision, full in changes:
             for name in prefixes_in(self._names, full + b"\x00"):
                 prefix = self.prefixes[name]

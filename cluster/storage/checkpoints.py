@@ -65,18 +65,20 @@ class LmdbCheckpoints:
         self._commit_bytes = 0
         self._next_index = 0
         self._whole_id: int | None = None
-        """During a sliced flush, the id of the last LMDB commit before it; otherwise None."""
+        """While a flush is split into several LMDB commits, the id of the last commit before that
+        flush; otherwise None."""
         self._whole_record = b""
         self._whole_pin: lmdb.Transaction[bytes] | None = None
-        """A read transaction that pins the commit `_whole_id`, unless a checkpoint pins it."""
+        """A read transaction that keeps the last consistent state from being overwritten during a
+        multi-commit flush, unless a checkpoint does so."""
 
     @property
     def has_any(self) -> bool:
         return not self._is_first
 
     def begin_slices(self) -> None:
-        """Pins the current commit, which checkpoints use until `end_slices` ends the sliced flush.
-        Raises OSError."""
+        """Begins a flush in several commits: holds the current, consistent version open, so that
+        checkpoints use it until `end_slices`. Raises OSError."""
         if not self.is_current:
             self._whole_record = record_of(self._env, self._data)
             self._whole_pin = self._env.begin()
@@ -93,21 +95,22 @@ class LmdbCheckpoints:
 
     @property
     def is_current(self) -> bool:
-        """Whether the newest checkpoint covers the last commit, ignoring an unfinished sliced
-        flush."""
+        """Whether the newest checkpoint covers the last commit, ignoring the commits of an
+        unfinished flush."""
         last = self._env.info()["last_txnid"] if self._whole_id is None else self._whole_id
         return not self._is_first and self._pins[0].id() == last
 
     def can_reopen(self, closable: int = 0) -> bool:
         """Whether the LMDB environment can be reopened: the checkpoint is current, and the only
-        readers are its pin and `closable` transactions that the caller will close."""
+        readers are the checkpoint's own read transaction and `closable` transactions that the
+        caller will close."""
         readers = [line.rpartition(" ")[2] for line in self._env.readers().splitlines()]
         is_in_use = sum([each.isdigit() for each in readers]) != 1 + closable
         return self.is_current and not is_in_use
 
     def move_to(self, env: lmdb.Environment) -> None:
-        """Pins the checkpoint in a reopened environment. Call it after `can_reopen`, before the
-        next write."""
+        """Switches to a reopened LMDB environment, and opens the read transaction that keeps the
+        checkpoint's pages from reuse. Call it after `can_reopen`, before the next write."""
         self._env, self._pins = env, [env.begin()]
 
     def committed(self, grown_bytes: int) -> None:

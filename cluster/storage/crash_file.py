@@ -37,7 +37,8 @@ class CrashFile:
         self._path = data_dir / NAME
         self._descriptor: int | None = None
         self._target: Callable[[], object] | None = None
-        """A weak reference to the handler's file, which ends when the handler is replaced."""
+        """A weak reference to the file object that was given to `faulthandler`. It dies if other
+        code redirects `faulthandler`, which `close` must then leave enabled."""
         self._found = b""
         with suppress(OSError), self._path.open("rb") as file:
             self._found = file.read(16 * _BYTES).strip(b"\x00")

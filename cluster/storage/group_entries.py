@@ -59,8 +59,8 @@ class RaftLogEntries:
         return self._index.first_sequence
 
     def add(self, entry: RaftLogEntry, offset: int) -> None:
-        """Append an entry whose term is already recorded in `runs`. `offset` is the position of its
-        data among the records of the open WAL batch."""
+        """Append an entry whose term is already recorded in the index of terms (`runs`). `offset`
+        is the position of its data among the records of the open WAL batch."""
         self._tail.append(entry)
         nbytes = len(entry.data)
         if nbytes and entry.data[0] == CONFIGURATION_KIND:
@@ -69,8 +69,8 @@ class RaftLogEntries:
         self._index.add(offset, entry.data)
 
     def place(self, records: WalLocation) -> None:
-        """Fix the disk positions of the newest entries, whose batch's records begin at
-        `records`."""
+        """Record the disk positions of newly appended entries, once it is known that the records of
+        their WAL batch begin at `records`."""
         self._index.place(records)
 
     def truncate_from(self, index: int) -> None:
@@ -104,7 +104,7 @@ class RaftLogEntries:
         self._tail_bytes = 0
 
     def skip_until(self, last_index: int) -> None:
-        """Note that the entries after the base up to `last_index` are in no segment any more."""
+        """During recovery, skip the entries up to `last_index`, whose WAL segments were deleted."""
         self._tail_first = last_index + 1
         self._index = EntryIndex(last_index + 1)
 

@@ -119,7 +119,8 @@ class GroupLog:
 
     @property
     def hard_state_durable(self) -> bool:
-        """Whether the last `set_hard_state` is durable, ignoring noted commit indexes."""
+        """Whether the last `set_hard_state` is durable, ignoring later advances of the commit index
+        (`note_commit`)."""
         return self._hard_state_lsn <= self._buffer.durable_lsn
 
     def set_hard_state(self, hard_state: HardState) -> None:

@@ -235,10 +235,11 @@ class LmdbStore:
         self._live_bytes: int | None = None
         self._key_bytes: int | None = None
         self.is_merging = False
-        """Whether the file may have pending changes. It is then neither written nor copied."""
+        """Whether the file may hold compressed changes, saved on a nearly full disk, that are not
+        merged into the tables yet. It then accepts no other writes, and is not copied."""
         self.is_between_slices = False
-        """Whether a sliced flush is in progress, so that the last commit may be incomplete; see
-        `begin_slices`."""
+        """Whether a flush that is split into several commits is in progress, so that the last
+        commit may be an inconsistent state."""
         self._whole_for_copy: lmdb.Transaction[bytes] | None = None
         self._pending: Overlay | None = None
         self._merge_count = 0
@@ -320,8 +321,8 @@ class LmdbStore:
 
     @property
     def is_complete(self) -> bool:
-        """Whether the last commit is a consistent state: no merge or sliced flush is in
-        progress."""
+        """Whether the last commit is a consistent state: no flush or merge of changes is only
+        partly committed."""
         return not self.is_merging and not self.is_between_slices
 
     def pin(self) -> PinnedLmdbSnapshot:
@@ -384,7 +385,8 @@ class LmdbStore:
         return _WriteTxnContext(self, self._tables, is_slice=True)
 
     def end_slices(self) -> None:
-        """Ends a sliced flush, if any. Called after a commit that leaves a consistent state."""
+        """Ends a flush that was split into several commits, if any. Called after a commit that
+        leaves a consistent state."""
         if self.is_between_slices:
             self.checkpoints.end_slices()
             with self._copies_lock:
@@ -394,9 +396,9 @@ class LmdbStore:
                 unused.abort()
 
     def undo_slices(self) -> bool:
-        """Rolls back the commits since `begin_slices`, which frees their disk space. Returns false,
-        without an effect, while the state is read or copied, or its checkpoint is older. Raises
-        `DiskFailed`."""
+        """Rolls back the commits of an unfinished multi-commit flush, which frees their disk space.
+        Returns false, without an effect, while the state is read or copied, or its checkpoint is
+        older. Raises `DiskFailed`."""
         with self._copies_lock:
             if self._copies or self._reader is None or self._reader.is_in_use:
                 return False
@@ -430,8 +432,8 @@ class LmdbStore:
         self._set_pending(pending)
 
     def load_pending(self) -> None:
-        """Makes reads show the pending changes of a file that was just opened. Raises
-        `CorruptState`, also for a partly committed flush."""
+        """After opening the file, makes reads see the changes that it holds in compressed form, not
+        yet merged into the tables. Raises `CorruptState`, also for a partly committed flush."""
         with self.read() as txn:
             refuse_unfinished(txn)
             pending = pending_changes.read_parts(verified_reads(txn))
@@ -439,9 +441,9 @@ class LmdbStore:
             self._set_pending(pending)
 
     def merge_some(self) -> bool:
-        """Merges a few parts of the pending changes; true when none is left. After using half of
-        the free disk space it waits for a checkpoint, which frees the replaced pages. Raises
-        `StoreFull`."""
+        """Merges a few compressed chunks of changes, saved on a nearly full disk, into the tables;
+        true when none is left. After using half of the free disk space it waits for a checkpoint,
+        which frees the replaced pages. Raises `StoreFull`."""
         if self.checkpoints.is_current:
             self._free_bytes_min = self._free_bytes() // 2
         for _ in range(_PARTS_PER_STEP):
@@ -450,8 +452,8 @@ class LmdbStore:
         return not self.is_merging
 
     def merge_all(self) -> None:
-        """Merges all pending changes at once. It replaces `load_pending` for a copy without
-        checkpoints, which may be damaged."""
+        """Merges all changes that were saved in compressed form into the tables at once. It
+        replaces `load_pending` for a copy without checkpoints, which may be damaged."""
         with self.read() as txn:
             pages = txn.stored_rows() if isinstance(txn, LmdbReadTransaction) else None
             refuse_unfinished(txn if pages is None else pages)
@@ -461,8 +463,8 @@ class LmdbStore:
 
     @property
     def merge_needs_checkpoint(self) -> bool:
-        """Whether a checkpoint is needed to free the pages that a merge has replaced, although the
-        applied index is unchanged."""
+        """Whether a checkpoint is needed to free the pages that were replaced by merging compressed
+        changes into the tables, although the applied index is unchanged."""
         return self._merge_count > 0 and not self.checkpoints.is_current
 
     def _merge_part(self) -> None:
@@ -559,7 +561,8 @@ class LmdbStore:
         """Takes a final checkpoint and closes the store. A store without checkpoints is synced and
         marked as clean instead.
 
-        If that fails, or between slices, the next start finds it as after a power cut.
+        If that fails, or a flush is only partly committed, the next start recovers the store as
+        after a power cut.
         """
         if self.is_between_slices:
             self.discard()

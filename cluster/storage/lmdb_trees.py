@@ -35,7 +35,8 @@ END: Final = b"\xff" * 512
 """Sorts after every key."""
 _DEPTH_MAX: Final = 32
 _FREE_FLAGS: Final = 0x08
-"""Integer keys. The higher flags of the free list are those of the environment."""
+"""The expected flags of LMDB's free-list B-tree: MDB_INTEGERKEY. The higher bits of that field hold
+the environment's flags."""
 _TREE_FLAGS: Final = 0x7F
 _RECENT_PAGES: Final = 64
 
@@ -163,7 +164,7 @@ class TreeWalker:
 
 
 class PageRows(RawRowScanner):
-    """The rows of `tables`, read from checked pages."""
+    """Scans the rows of an LMDB file's tables by parsing and validating its pages, without LMDB."""
 
     def __init__(self, walk: TreeWalker, tables: dict[bytes, BTreeRecord]) -> None:
         self._walk = walk

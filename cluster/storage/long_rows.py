@@ -1,4 +1,5 @@
-"""Verifies rows of the table LONG, whose checksums also cover the earlier pieces of their keys.
+"""Verifies the rows of keys that are too long for LMDB, and are split into pieces in the table
+LONG. Each row's checksum also covers the earlier pieces of its key.
 `cluster.primitives.kv.keyspace` has the layout."""
 
 from __future__ import annotations
@@ -25,8 +26,9 @@ class LongRowVerifier:
         self._paths: dict[bytes, int] = {}
 
     def note(self, table: Table, key: bytes, value: bytes) -> None:
-        """Caches the path CRC of the child that an inner trie row points to. Called for rows that
-        are read or written."""
+        """If this row is an inner node of the trie that stores long keys, caches the CRC of the key
+        prefix up to its child, for verifying the child's rows. Called for rows that are read or
+        written."""
         if not _is_inner(table, key):
             return
         child = unseal(table, key, value)
@@ -58,8 +60,8 @@ class LongRowVerifier:
         return True
 
     def _find_path(self, txn: ReadTransaction, child: bytes) -> int | None:
-        """Computes the CRC of the path to the trie node `child` by scanning LONG and KV; None if no
-        path is found."""
+        """Computes the CRC of the key prefix that leads to `child`, a node of the trie that stores
+        long keys, by scanning the tables LONG and KV. None if the node is unreachable."""
         for table in (Table.LONG, Table.KV):
             for key, value in txn.scan(table, b""):
                 if _is_inner(table, key) and unseal(table, key, value) == child:

@@ -34,15 +34,15 @@ _TABLES: Final = list(Table)
 
 
 def saves_space(changes: Overlay) -> bool:
-    """Whether `changes` would take less space as compressed parts: they fill several parts, and
-    their rows are smaller than a page on average."""
+    """Whether `changes` would take less disk space as compressed chunks than written into their
+    tables: they fill several chunks, and their rows are smaller than a page on average."""
     count = sum([len(changes.changed(table)) for table in _TABLES])
     return count > _PART_ROWS and changes.nbytes < count * _ROW_BYTES_MAX
 
 
 def write_parts(txn: WriteTransaction, changes: Overlay, yield_points: YieldPoints) -> Overlay:
-    """Writes `changes` as compressed rows of META. Returns an overlay that shows them, as
-    `read_parts` does."""
+    """Saves `changes` as compressed chunks in the table META, to be merged into their own tables
+    later. Returns an overlay through which reads see them."""
     pending = Overlay(txn)
     for number, part in enumerate(_split(changes, yield_points)):
         key = _PREFIX + number.to_bytes(4, "big")
@@ -52,8 +52,9 @@ def write_parts(txn: WriteTransaction, changes: Overlay, yield_points: YieldPoin
 
 
 def read_parts(txn: ReadTransaction) -> Overlay | None:
-    """Loads the pending changes into an overlay, which shows the merged state at this or any later
-    step of the merge. None if nothing is pending."""
+    """Loads the changes that were saved as compressed chunks, and are not merged into their tables
+    yet, into an overlay for reads; None if there are none. The overlay stays valid while the merge
+    proceeds."""
     pending = Overlay(txn)
     for key, row in _stored(txn):
         _add(pending, key, _decode(key, row))
@@ -65,8 +66,8 @@ def has_parts(txn: ReadTransaction | RawRowScanner) -> bool:
 
 
 def merge_part(txn: WriteTransaction) -> bool:
-    """Merges the first part of the pending changes into the tables, and deletes it; true if more
-    parts are left."""
+    """Takes the first compressed chunk of changes that a flush saved on a nearly full disk, writes
+    its rows to their tables, and deletes the chunk. True if more chunks are left."""
     part_key, row = next(_stored(txn))
     for table, key, value in _decode(part_key, row):
         if value is None:
@@ -106,8 +107,9 @@ def _split(changes: Overlay, yield_points: YieldPoints) -> Iterator[list[Change]
 
 
 def _in_order(changes: Overlay, yield_points: YieldPoints) -> Iterator[Change]:
-    """Yields the changes in key order, so that merging a part copies few pages. Deletes come first:
-    they free space, and the old rows of a long key would fail verification beside its new ones."""
+    """Yields the changes in key order, so that merging a chunk of them copies few pages. Deletes
+    come first: they free space, and the old rows of a long key would fail verification beside its
+    new ones."""
     keys = [sort_yielding(changes.changed(table), yield_points) for table in _TABLES]
     for is_delete in (True, False):
         for number, table in enumerate(_TABLES):

@@ -42,7 +42,8 @@ class PinnedLmdbSnapshot:
         return self._threads.submit(self._check)
 
     def measure(self) -> Future[tuple[int, bytes]]:
-        """Checks all rows, and computes the size and the digest of the copy."""
+        """Checks all rows, and computes the size and the digest that a compacted copy of the state
+        will have."""
         return self._threads.submit(self._measure)
 
     def read(self, count: int) -> bytes:

@@ -37,13 +37,14 @@ COMMANDS_KIND: Final = 0
 NOOP_KIND: Final = 1
 """First byte of the empty entry with which a leader opens its term."""
 LEVEL_KIND: Final = 4
-"""First byte of an entry that raises the partition's level: see `cluster/levels.py`. (2 and 3 have
-other meanings in the consensus library, so peers must never send them.)"""
+"""First byte of an entry that raises the partition's feature level: see `cluster/levels.py`. (2 and
+3 have other meanings in the consensus library, so peers must never send them.)"""
 CONFIGURATION_KIND: Final = 5
 """First byte of an entry that names the group's replicas: see `cluster/raft/configuration.py`."""
 PART_KIND: Final = 6
 JOIN_KIND: Final = 7
-"""From level 19 on: first bytes of the entries of a large batch, see `cluster/state/parts.py`."""
+"""First byte of the entry that completes a batch which is split across several entries; `PART_KIND`
+marks its chunks. Used from feature level 19 on; see `cluster/state/parts.py`."""
 
 GROUP_ID_MAX: Final = 0xFFFF
 

@@ -44,7 +44,8 @@ def write_sealed(
 
 
 def read_sealed(path: Path) -> dict[str, object]:
-    """The content of a file. After the checksum was verified, its shape needs no further checks.
+    """Reads a checksummed JSON file, and returns its content. After the checksum was verified, its
+    shape needs no further checks.
 
     Raises DataDirectoryError.
     """

@@ -234,8 +234,9 @@ class VerifiedTable:
         return key
 
     def _check_beyond(self, cursor: lmdb.Cursor[bytes], key: bytes, side: int) -> None:
-        """Checks that `key` is in order with the next row on `side`, in place of a checksum: a
-        damaged key that misleads a search is not. Leaves the cursor where it is."""
+        """Checks that `key` sorts correctly against the previous (-1) or next (1) row, for a row
+        whose checksum is not verified. A damaged key that misleads a search would be out of order.
+        Leaves the cursor where it is."""
         if side > 0:
             is_in_order = cursor.key() > key and cursor.prev() if cursor.next() else cursor.last()
         else:

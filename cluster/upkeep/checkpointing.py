@@ -70,8 +70,8 @@ class CheckpointScheduler:
         return any(self._queue.values())
 
     def index_of(self, number: int) -> int | None:
-        """The last index that a partition's checkpoint covers; 0 before the first, None below level
-        `CHECKPOINTS`."""
+        """The last index that a partition's checkpoint covers; 0 before the first, None below the
+        feature level `CHECKPOINTS`."""
         checkpoints = self._checkpoints_of(number)
         return None if checkpoints is None else checkpoints.index
 

@@ -4,9 +4,10 @@ The log can drop entries that a state's checkpoint covers, and its snapshot if i
 the log exceeds its limit (`log_bound`, `retention`), the partitions that need its oldest segments
 are compacted, after a new checkpoint or snapshot if the last one is too old; then these segments
 are released. The log stays just below its limit: so the few released segments are reused, and one
-snapshot serves several rounds.
+snapshot serves several compactions.
 
-All decisions are made on the event loop, between turns. `SnapshotJobs` runs the blocking work.
+All decisions are made on the event loop, between Raft loop iterations. `SnapshotJobs` runs the
+blocking work.
 """
 
 from __future__ import annotations
@@ -37,8 +38,9 @@ if TYPE_CHECKING:
 logger = logging.getLogger("flo.snapshot")
 
 _MOVE_AT = 2
-"""The multiple of the log's limit at which the entries of stopped replicas are rewritten at the
-log's end; below the `REFUSE_AT` of `LogSizeGuard`."""
+"""When the shared log exceeds this multiple of its size limit, the entries of stopped replicas are
+copied to its end, so that old segments can be freed. It is below `REFUSE_AT`, where writes are
+refused."""
 _CHECK_EVERY_S = 0.1
 """Interval for checking all partitions, of which a node may have a thousand; after a job they are
 checked at once."""
@@ -210,8 +212,8 @@ class Compaction:
                 logger.error("partition %d: cannot delete its snapshot: %s", number, error)
 
     def _take_missing(self) -> bool:
-        """Takes a snapshot for a partition that keeps one permanently or has a follower that needs
-        one, if its newest is lost, damaged, or older than the start of the log."""
+        """Takes a new snapshot of a partition whose newest snapshot is lost, damaged, or older than
+        the start of its log, if a follower or local recovery needs one."""
         for number, partition in self._partitions.items():
             latest = partition.snapshots.latest
             held = latest.last_index if latest is not None else 0

@@ -22,7 +22,7 @@ class DiskLimits:
         self.urgent_snapshot_bytes = _ANY
         """The size limit for an urgent snapshot, which may use part of the disk reserve."""
         self.without_snapshot: set[int] = set()
-        """Partitions that would keep a snapshot, and have no space for it."""
+        """Partitions that should retain a snapshot for recovery, but lack the disk space for it."""
 
     def fits_snapshot(self, partition: "Partition", *, is_urgent: bool = True) -> bool:
         most = self.urgent_snapshot_bytes if is_urgent else self.snapshot_bytes

@@ -1,7 +1,8 @@
 """Lets an idle node skip most periodic checks of its replicas.
 
-Only turns change what replicas hold. Some seconds after the last turn everything is flushed and
-compacted, and one check a second finds what else may happen, such as damage that a read has met.
+Only the Raft loop changes what replicas hold. Some seconds after its last iteration everything is
+flushed and compacted, and one check a second finds what else may happen, such as damage that a read
+has met.
 """
 
 from typing import TYPE_CHECKING, Final
@@ -10,7 +11,8 @@ if TYPE_CHECKING:
     from cluster.util.clock import Clock
 
 BEGINS_AFTER_S: Final = 5.0
-"""A node is idle after this long without a turn. It exceeds the flush interval."""
+"""A node counts as idle once its Raft loop has had no work for this long, which exceeds the flush
+interval."""
 CHECK_EVERY_S: Final = 1.0
 
 
@@ -24,8 +26,9 @@ class IdleDetector:
         """Whether the current tick may skip its checks of all replicas."""
 
     def tick(self, turns: int, *, has_work: bool) -> None:
-        """Updates `spares_tick`. `turns` is the node's turn count, and `has_work` whether a job
-        waits for the next tick."""
+        """Decides whether the node is idle, so that this tick may skip its checks (`spares_tick`).
+        `turns` counts the Raft loop's iterations; `has_work` is whether a job waits for the next
+        tick."""
         now = self._clock.monotonic()
         if has_work or turns != self._turns:
             self._turns, self._begins_at = turns, now + BEGINS_AFTER_S

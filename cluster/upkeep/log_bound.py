@@ -21,8 +21,8 @@ LONG_BYTES_MAX: Final = 8 << 30
 """Fast writes or lagging replicas raise the log's limit to at most this size, since a restart reads
 the whole log."""
 FREE_SPACE_SHARES: Final = 8
-"""A raised log limit is at most the available disk space divided by this. At the hard limits of
-`LogSizeGuard`, half of that space is still free."""
+"""The log's size limit is raised to at most the available disk space divided by this. Even when the
+log overshoots as far as `LogSizeGuard` allows, half of that space is still free."""
 _MEAN_OVER_S: Final = 5.0
 
 

@@ -26,7 +26,8 @@ HOLD_BACK_AT = 4
 """The multiple of the log's limit above which entries from other leaders are refused too, while a
 snapshot or checkpoint is being written."""
 _PROBE_BYTES = 1 << 20
-"""A log with less free space counts as full: about the largest batch of one message."""
+"""The log counts as full if it cannot take this many more bytes: about the largest batch of entries
+in one message."""
 
 
 class LogSizeGuard:

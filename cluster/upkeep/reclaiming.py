@@ -85,7 +85,8 @@ class SpaceReclaimer:
         self.free_bytes = free_bytes
         self.spare_bytes = _SPARE_BYTES
         self.problem = ""
-        """Why a state's compaction was last skipped in the current round; empty if none was."""
+        """Why a state file was last skipped in the current compaction pass over the partitions;
+        empty if none was."""
         self.lacking_bytes = 0
         """The additional free disk space that a skipped compaction needs; 0 if space was not the
         reason."""

@@ -8,7 +8,8 @@ class ReplicaHost(Protocol):
 
     @property
     def can_rebuild(self) -> bool:
-        """Whether `reopen_from_snapshot` also replaces a damaged state that has no snapshot."""
+        """Whether a damaged state can be rebuilt from the log alone, without a snapshot; see
+        `reopen_from_snapshot`."""
         ...
 
     def is_replaceable(self, partition: int) -> bool:

@@ -23,7 +23,8 @@ if TYPE_CHECKING:
     from cluster.util.clock import Clock
 
 REPORT = 64
-"""The peer message kind of a status report. Nodes below `SINCE_LEVEL` do not know it."""
+"""The peer message kind of a status report. Nodes below the feature level `SINCE_LEVEL` do not know
+it."""
 SINCE_LEVEL = 6
 _EVERY_S = 2.0
 _PARTITIONS_PER_INTERVAL = 128
