@@ -1,7 +1,8 @@
 """Wakes a leader for state machine timers that are due before the next tick, such as a short sleep.
 
-A throttle measures the interval between two dequeues, so every delay lowers its rate. A blocked
-dequeue is therefore proposed in the same entry as the timer that serves it.
+A rate limiter built on a queue measures the interval between two dequeues, so every delay lowers
+its rate. A blocked dequeue is therefore proposed in the same entry as the timer that makes its
+message available.
 """
 
 from __future__ import annotations

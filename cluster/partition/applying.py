@@ -24,8 +24,9 @@ _APPLY_S: Final = 0.02
 """Time limit for applying a partition's entries in one Raft loop iteration: heartbeats and other
 partitions wait meanwhile."""
 _FIRST_SLICES: Final = 3
-"""How long applying may run before it first yields to the event loop, in units of `FIRST_SLICE_S`.
-It exceeds `_APPLY_S`, so that ordinary entries do not yield."""
+"""How long applying entries may run before it first yields to the event loop, as a multiple of the
+usual first time slice. It exceeds the time budget for applying in one loop iteration, so that
+ordinary entries do not yield."""
 LARGE_ENTRY_BYTES = 16 << 20
 """An entry counts as large if applying it takes more memory than this, by the estimate of
 `MemoryMeter`. A node applies and flushes only one large entry at a time."""
@@ -70,12 +71,12 @@ class EntryApplier:
         limits: "Limits",
         large_entries: list[object] | None = None,
     ) -> None:
-        """`large_entries` is the node's queue of appliers with a large entry, from its
-        `MemoryBudget`."""
+        """`large_entries` is a node-wide queue in which partitions wait to apply an entry that
+        needs much memory, so that only one does so at a time."""
         self._large_entries = [] if large_entries is None else large_entries
         self.pace = FlushPace()
-        """Back-pressure from flushing on applying. The node replaces it with its shared
-        instance."""
+        """Tracks whether flushing to disk lags behind, in which case applying pauses. The node
+        replaces this default with one `FlushPace` for all its partitions."""
         self._is_large = False
         """Whether this applier is in the node's queue for entries that need much memory
         (`_large_entries`). Only the first in that queue may run."""

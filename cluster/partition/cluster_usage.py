@@ -29,18 +29,20 @@ class ClusterUsage:
 
     def __init__(self, partition_count: int) -> None:
         self.full_queues: dict[int, dict[bytes, tuple[int, ...]]] = {}
-        """The full queues, by partition and key: their messages, their bytes, and the limits of
-        both."""
+        """The queues that have reached their quota. Maps partition and queue key to (message count,
+        bytes, message limit, byte limit)."""
         self.needing_recount: set[int] = set()
         """Partitions that have admitted so much new data that their usage should be recounted
         now."""
         self._partition_count = partition_count
         self._shares: dict[int, dict[bytes, int]] = {}
         self._sums: dict[bytes, tuple[int, int]] = {}
-        """By namespace: its bytes, and the number of partitions that have reported them."""
+        """Maps each namespace to its stored bytes, summed over partitions, and the number of
+        partitions in that sum."""
         self._accepted: dict[int, dict[bytes, int]] = {}
         self._full_at: dict[bytes, int] = {}
-        """By full namespace, its bytes when this node first found it full."""
+        """Maps each namespace that is over its quota to its stored bytes when this node first
+        noticed that."""
 
     def set_share(self, partition: int, share: dict[bytes, int]) -> None:
         self._accepted.pop(partition, None)
@@ -59,9 +61,10 @@ class ClusterUsage:
                 self._full_at.pop(namespace, None)
 
     def is_over_ceiling(self, namespace: bytes) -> bool:
-        """Whether a namespace has doubled in size since it reached its quota. Then even the writes
-        that Redis consumers need are refused, since producers can use the same commands. The quota
-        is no baseline, as it may have been set far below a backlog."""
+        """Whether a namespace has doubled in size since it was found over quota. Until then, Redis
+        job consumers may still write to finish their jobs; the ceiling stops producers that use the
+        same commands. It is not a multiple of the quota, which may have been set far below an
+        existing backlog."""
         used, count = self._sums.get(namespace, (0, 0))
         if count < self._partition_count:
             return False
@@ -91,7 +94,9 @@ class ClusterUsage:
         return None
 
     def _admit(self, partition: int, quotas: Quotas, namespace: bytes, size: int) -> Result | None:
-        """Refuses new data for a full namespace, or notes its approximate size."""
+        """Returns a refusal if the namespace is over quota. Otherwise counts the write's `size`,
+        and requests a new usage measurement when such writes may have used much of the remaining
+        quota."""
         limit = quotas.namespaces.get(namespace)
         if limit is None:
             return None
@@ -106,7 +111,8 @@ class ClusterUsage:
         return None
 
     def _refuse_enqueues(self, partition: int, posts: Sequence[Any]) -> Result | None:
-        """A refusal if a commit has messages for a full queue of another partition."""
+        """Returns a refusal if a transaction would enqueue messages to a full queue on another
+        partition; else None."""
         for full, items in enqueued_by(posts).items():
             namespace, _, name = full[2:].partition(b"\x00")
             home = partition_of(namespace, name, self._partition_count)

@@ -28,7 +28,8 @@ result unchanged.
 def expand_all(
     replica: Replica, expansions: Sequence[Expansion | None] | None, results: list[Result]
 ) -> list[Result]:
-    """The responses to the commands of an entry, made from their stored results."""
+    """Builds the client responses for an applied entry. Some results hold only references, such as
+    the sequence numbers of leased messages; their content is read from the state here."""
     if expansions is None:
         return results
     with replica.view(whole=False) as (txn, _):

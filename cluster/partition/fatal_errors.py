@@ -21,7 +21,7 @@ entry causes (`Replica.failure`) stops its replica too."""
 
 
 def log_stop(partition: int, error: BaseException, failure: ApplyFailure | None) -> StopCause:
-    """Logs that an error stops a replica, and returns the cause."""
+    """Logs the error that stops a replica, and returns it as a `StopCause` for status reports."""
     cause = error_cause(error, failure)
     logger.critical(
         "partition %d: this replica stops, and the node's other replicas continue: %s. Nothing "

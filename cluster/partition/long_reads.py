@@ -37,12 +37,14 @@ _RETRIES_MAX: Final = 16
 
 
 class ReadTooLongError(Exception):
-    """Aborts a read that has exceeded its first time slice, so that it restarts as a long read."""
+    """Aborts a read that has exceeded its first time slice, so that it restarts as a background
+    task that yields to the event loop between slices."""
 
 
 class FirstReadAttempt:
-    """The time limit of a read's first attempt: `yield_points` raises `ReadTooLongError` after one
-    time slice. Set `until` to None before each read."""
+    """Limits how long a read may block the event loop. A query that runs with this object's
+    `yield_points` gets `ReadTooLongError` after one time slice. Reset the deadline `until` to None
+    before each read."""
 
     __slots__ = ("_clock", "until", "yield_points")
 
@@ -77,27 +79,31 @@ class LongRead:
         self.args = args
         self.waiter = waiter
         self.by_stamp = by_stamp
-        """Whether expiry is judged by the last applied entry's timestamp, instead of the clock."""
+        """Whether this read judges key expiry by the last applied entry's timestamp instead of the
+        clock."""
         self.result: Result | None = None
         """The result of the finished read; None if it must be retried after a new log entry has
         advanced the state's clock, for example to expire a key."""
         self.meter = MemoryMeter()
         self.wanted = 0
-        """The bytes of memory to claim before running, estimated from an earlier attempt."""
+        """The bytes to reserve from the node's memory budget before this read runs, estimated from
+        an attempt that was aborted for lack of memory."""
         self.reply_bytes = 0
-        """The size of the reply in an earlier attempt; 0 if unknown."""
+        """The size of the reply that an earlier run of this read discarded for lack of memory; else
+        0. The read runs again when that much is free."""
         self.waits_until = 0.0
 
 
 def is_shared(code: int, args: Sequence[object]) -> bool:
-    """Whether a Redis read batches the commands of several clients. A large batch gets `NOT_YET`,
-    and its commands are retried singly, so that small reads do not wait for a large one."""
+    """Whether a Redis read batches the commands of several clients. If such a batch proves large,
+    it is refused, and the node that sent it retries each command separately, so that small reads do
+    not wait for a large one."""
     return code == REDIS_READ and is_joined(cast(bytes, args[ARG_COMMANDS_AT]))
 
 
 class LongReadScheduler:
-    """Runs a partition's long reads in time slices, round-robin, within the memory budget. The
-    callback `run` executes a read and sets its result."""
+    """Runs the reads that are too slow for one event loop iteration: in time slices, round-robin,
+    within the memory budget. The callback `run` executes a read and sets its result."""
 
     def __init__(
         self, clock: Clock, run: Callable[[LongRead, YieldPoints], None], memory: MemoryBudget
@@ -112,7 +118,8 @@ class LongReadScheduler:
         iteration, so at least once per tick."""
         self._retry_at = 0
         self.count = 0
-        """The number of reads in `_queued`, `_running` and `_waiting` together."""
+        """The number of unfinished time-sliced reads: not yet started, running, or waiting for
+        memory."""
 
     @property
     def can_advance(self) -> bool:
@@ -166,7 +173,7 @@ class LongReadScheduler:
         return False
 
     def take_all(self) -> list[LongRead]:
-        """Cancels all long reads, and returns them without results."""
+        """Cancels all unfinished time-sliced reads, and returns them without results."""
         reads = [read for read, _ in self._running] + list(self._queued) + self._waiting
         self._queued.clear()
         self._waiting = []

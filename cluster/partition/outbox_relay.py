@@ -27,7 +27,7 @@ _AGAIN_S: Final = 0.1
 
 
 class CommandDispatcher(Protocol):
-    """The part of the dispatcher that the outbox relay uses."""
+    """The interface through which `OutboxRelay` sends a write command to a partition's leader."""
 
     def write(
         self,
@@ -62,7 +62,8 @@ class OutboxRelay:
         clock: Clock,
         bytes_max: int,
     ) -> None:
-        """`bytes_max` limits the size of a delivery, which must fit in one log entry."""
+        """`bytes_max` limits a batch of outbox messages sent to another partition, which must fit
+        in one log entry."""
         self._bytes_max = bytes_max
         self._partitions = partitions
         self._writer = writer

@@ -74,14 +74,14 @@ class Partition:
     each outcome to the request's waiter."""
 
     takes_part = True
-    """Whether the replica participates in its Raft group. False while this node's data may differ
-    from what its peers remember: the replica then exchanges no messages, and its state is not
-    read."""
+    """Whether the replica participates in its Raft group. False while the node may have lost votes
+    or entries that it once acknowledged, as after a disk replacement: the replica then exchanges no
+    messages, and its state is not read."""
     is_stopped = False
     """True unless `status` is RUNNING or DEGRADED; an attribute, since every request reads it."""
     damage = ""
-    """A description of the state's damage. Empty while the replica is RUNNING, and never if
-    DEGRADED."""
+    """A description of the corruption found in the replica's state. It is always empty in status
+    RUNNING, and never empty in DEGRADED."""
     log_full = False
     """Whether the write-ahead log has no space. Set by `LogSizeGuard`."""
     log_too_long = False
@@ -228,8 +228,8 @@ class Partition:
             self._reads.add(code, args, waiter)
 
     def abandon(self, waiter: Waiter) -> bool:
-        """Cancels the request of a client that has left, if it is an unproposed command or a long
-        read. Returns whether it was cancelled."""
+        """Cancels the request of a client that has left, if it is an unproposed command or a slow
+        read that runs in time slices. Returns whether it was cancelled."""
         found = self._commands.remove(waiter) or self._rounds.withdraw(waiter)
         if found is None and not self._reads.cancel_long(waiter):
             return False
@@ -243,7 +243,8 @@ class Partition:
         args: Sequence[object],
         waiter: CancellableResultWaiter,
     ) -> None:
-        """Runs a call of a transaction that is open here; see `cluster.partition.transactions`."""
+        """Handles a client's transaction request (begin, read, write, commit or rollback) on the
+        leader; see `cluster.partition.transactions`."""
         if code == TXN_COMMIT_ASKED:
             waiter = TransactionCommitProposer(self.transactions, args, triple, self.submit, waiter)
         args = (code, *triple[:2], *args)
@@ -272,9 +273,9 @@ class Partition:
         return None if self.is_changing else self.read_flushed(read)
 
     def read_flushed(self, read: "Callable[[ReadTransaction], _T]") -> _T | None:
-        """Calls `read` on the applied state or, while an entry or its flush is half done, on the
-        flushed state, which is a few seconds older. Returns None if the replica must not be
-        read."""
+        """Calls `read` on the applied state. While time-sliced applying or flushing is suspended
+        midway, it uses the state on disk instead, which is a few seconds older. Returns None if the
+        replica is not serving, or the read meets damage."""
         if not self.serves:
             return None
         try:
@@ -481,8 +482,8 @@ class Partition:
 
     @property
     def repeats_scripts(self) -> bool:
-        """Whether Redis scripts are being rerun because another entry was appended before their
-        effects."""
+        """Whether the leader is rerunning Redis scripts, because another log entry was appended
+        before their writes could be proposed and may have changed what they read."""
         return self._rounds.is_repeating
 
     def _needs_entry(self) -> bool:
@@ -596,9 +597,12 @@ class Partition:
             self._fail_or_raise(error)
 
     def schedule_time_entry(self, *, is_urgent: bool = False) -> bool:
-        """Schedules an empty entry that advances the state's time, if a timer or expiry is due: at
-        once if calls are blocked or an event is due, else after `_HOUSEKEEPING_MS`, since any
-        command advances the time too. Returns whether anything is due."""
+        """Schedules an empty log entry to advance the state machine's clock, if a timer or key
+        expiry is due. Returns whether any is due.
+
+        Unless `is_urgent` is set or a client is waiting or watching, the entry is delayed by
+        `_HOUSEKEEPING_MS`, since any command advances that clock too.
+        """
         self._proposing.time_due = False
         if self.is_stopped or not self.group.accepts_proposals or not self.group.is_ready:
             return False

@@ -1,8 +1,8 @@
-"""Counts the rows that a replica reads from its store or writes to it.
+"""Keeps a node's heartbeats going during slow store access, by calling back every few rows.
 
-In a state larger than memory, each row may wait for the disk. One entry, query or flush cannot be
-split over Raft loop iterations, so the node sends its node heartbeats from within it; see
-`Ticker.keep_alive`.
+In a state larger than memory, each row may wait for the disk. An entry, query or flush can then
+block the event loop for long before it ends or, if it is time-sliced, next yields. So the callback
+sends heartbeats from within that work; see `Ticker.keep_alive`.
 """
 
 from collections.abc import Callable, Iterable, Iterator
@@ -16,14 +16,16 @@ from cluster.state.store import ReadTransaction, Table, WriteTransaction
 from cluster.util.read_ahead import ReadAhead
 
 _ROW_BYTES: Final = 4096
-"""The bytes counted for each row in addition to its value: one page."""
+"""The estimated disk I/O for accessing a row, in addition to its value: each row may be on a
+different page."""
 _STEP_ROWS: Final = 16
 _STEP_BYTES: Final = _STEP_ROWS * _ROW_BYTES
 _value_of: Final = itemgetter(1)
 
 
 class RowCounter:
-    """Counts accessed rows; after every few pages it updates `read_ahead` and calls `on_step`."""
+    """Counts accessed rows to estimate disk I/O. Every few pages it calls `on_step`, which lets a
+    busy node send heartbeats, and reports to `read_ahead`, which tunes the kernel's read-ahead."""
 
     __slots__ = ("_left", "_read_ahead", "_rows", "on_step")
 
@@ -57,7 +59,8 @@ class RowCounter:
             self._read_ahead.note_replay(is_on=is_on)
 
     def sequential(self) -> AbstractContextManager[None]:
-        """A context manager for a scan of all rows, which informs the read-ahead."""
+        """A context manager that marks a full sequential scan, which benefits from the kernel's
+        read-ahead."""
         return nullcontext() if self._read_ahead is None else self._read_ahead.sequential()
 
     def counted(self, rows: Iterable[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, bytes]]:

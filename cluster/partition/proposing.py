@@ -115,9 +115,9 @@ class Proposer:
             self._propose(batch, self._stamps.now_ms(), False)
 
     def _propose(self, batch: CommandBatch, stamp_ms: int, is_old: bool) -> bool:
-        """Proposes a batch; false if no further entry can be proposed now. `is_old` means that
-        `stamp_ms` was taken in an earlier Raft loop iteration, so the entry does not serve reads
-        that need the current time."""
+        """Proposes a batch as one log entry with the timestamp `stamp_ms`; false if no further
+        entry can be proposed now. `is_old` means that the timestamp is from an earlier loop
+        iteration, and so too old for reads that wait for a key's expiry to be committed."""
         commands, reads = self._commands, self._reads
         self.time_due = self.time_due and is_old
         try:
@@ -153,8 +153,9 @@ class Proposer:
         return True
 
     def _screen(self, batch: CommandBatch, stamp_ms: int) -> int | None:
-        """Removes the commands that need a damaged row from the batch. Returns the entry's
-        `DEFER_*` flags, or None if no entry is to be proposed."""
+        """Removes the commands that need a damaged row from the batch. Returns flags that make the
+        log entry skip timers or cleanup that need such a row, or None if no entry is to be
+        proposed."""
         screening = DamagedRowFilter(self._replica, self._group.config.group_id, stamp_ms)
         if not screening.screen(batch):
             for waiter in self._reads.take_needing_entry():

@@ -13,7 +13,8 @@ if TYPE_CHECKING:
 
 _COMMANDS_FIRST, _COMMANDS_LEAST = 4096, 256
 _BYTES_FIRST, _BYTES_LEAST = 4 << 20, 1 << 20
-"""The queue limits before the first measurement, and their lower bounds for slow partitions."""
+"""The initial and the minimum value of the adaptive limit on a partition's queued bytes. The pair
+above does the same for the number of queued commands."""
 
 
 class AdaptiveQueueLimit:

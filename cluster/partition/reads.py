@@ -46,9 +46,9 @@ if TYPE_CHECKING:
 logger = logging.getLogger("flo.partition")
 
 TRANSACT: Final = 0x10100
-"""Code of a call within a transaction, from a `CancellableResultWaiter`. It uses a read index
-although it may write: this replica must still lead, and its state must include every commit that
-was answered."""
+"""The internal operation code that sends a transaction's request through the linearizable read
+path. Even a write may need that: this replica must still lead, and its state must include every
+acknowledged commit."""
 
 BUGS: Final = (ArithmeticError, AttributeError, LookupError, TypeError, ValueError)
 """Exceptions that only a bug raises."""
@@ -109,8 +109,8 @@ class _PendingRead:
         self.args = args
         self.waiter = waiter
         self.call = call
-        """The waiter, if this is a call within a transaction; such a call may run only in
-        `term`."""
+        """The cancellable result callback of a transaction's request, which may run only in `term`;
+        None for an ordinary read."""
         self.term = term
 
     @property
@@ -138,8 +138,8 @@ class _ConfirmedReads:
         clock. True if an entry with the current time was proposed for them."""
         self.requested_at = requested_at
         self.waiting = waiting
-        """The number of unanswered reads at `requested_at`; 0 if `AdaptiveQueueLimit` does not
-        measure this batch."""
+        """The number of unanswered reads when this batch requested its read index, used to adapt
+        the read queue's limit to throughput; 0 if the batch is not sampled."""
 
 
 class _UnconfirmedReads:
@@ -195,7 +195,8 @@ class PartitionReads:
         self._token = 0
         """The token of the latest read index request. It only increases."""
         self._calls: Counter[object] = Counter()
-        """Number of waiting calls of each transaction."""
+        """Maps each transaction id to the number of its requests that wait in the read path. Later
+        requests must not overtake them."""
 
     @property
     def has_capacity(self) -> bool:
@@ -212,7 +213,8 @@ class PartitionReads:
             self._new.append(_PendingRead(code, args, waiter))
 
     def transact_at_once(self, args: Sequence[object], waiter: CancellableResultWaiter) -> bool:
-        """Answers a call of a transaction without a read index; false when it needs one."""
+        """Answers a transaction's request at once if the response does not depend on stored data,
+        as for a begin. Returns false if it must take the linearizable read path instead."""
         if not self._group.is_ready or not self._transactions.needs_no_read(args):
             return False
         if self._calls[args[TRANSACT_TXN_AT]]:
@@ -234,7 +236,8 @@ class PartitionReads:
 
     @property
     def need_entry(self) -> bool:
-        """Whether any read waits for the proposal of a log entry with the current time."""
+        """Whether a read has met an expired key, and waits for a new log entry whose timestamp
+        commits that expiry."""
         return bool(self._behind_clock)
 
     def wait_for_entry(self, index: int) -> None:
@@ -243,7 +246,8 @@ class PartitionReads:
         self._confirmed.append(_ConfirmedReads(index, behind, by_stamp=True))
 
     def take_needing_entry(self) -> list[Waiter]:
-        """Removes the reads for which no entry could be proposed; the caller answers them."""
+        """Removes the reads that need a new log entry to commit a key's expiry, and returns their
+        waiters. The caller answers them, having failed to propose that entry."""
         reads, self._behind_clock = self._behind_clock, []
         for read in reads:
             self._end(read)
@@ -300,8 +304,8 @@ class PartitionReads:
         return bool(remainder) or len(self._new) > new
 
     def serve_long(self, *, may_begin: bool) -> None:
-        """Runs one time slice of a slow read. A read that has begun has its own copy of the state,
-        so it continues even without `may_begin`."""
+        """Runs one time slice of a slow read. `may_begin` allows a new read to start; one that has
+        started has its own copy of the state, and continues regardless."""
         read = self.long.advance(may_begin=may_begin)
         if read is None:
             return
@@ -313,7 +317,8 @@ class PartitionReads:
         read.waiter.on_result(read.result)
 
     def cancel_long(self, waiter: Waiter) -> bool:
-        """Ends the long read of `waiter`, if it has one; the caller answers it."""
+        """Cancels the time-sliced read of `waiter`, and returns whether it had one. The caller
+        sends the response."""
         is_cancelled = self.long.cancel(waiter)
         if is_cancelled:
             self.waiting -= 1
@@ -333,8 +338,8 @@ class PartitionReads:
             self._refuse(self._unconfirmed.pop(token).reads)
 
     def refuse_waiting_for_entry(self) -> None:
-        """Refuses reads that wait for an entry with the current time: after a loss of leadership it
-        may never be committed."""
+        """Refuses the reads that wait for a log entry to commit a key's expiry. After a loss of
+        leadership, that entry may never be committed."""
         waiting = [each for each in self._confirmed if each.by_stamp]
         self._confirmed = [each for each in self._confirmed if not each.by_stamp]
         behind, self._behind_clock = self._behind_clock, []

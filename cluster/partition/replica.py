@@ -53,8 +53,8 @@ LONG_FLUSH_BYTES = 10 << 20
 """Above this size, a flush yields to the event loop while it writes its single commit. This applies
 if one entry made the changes, or if they cannot be split into several commits."""
 _UNFINISHED_BYTES_MAX: Final = 256 << 10
-"""After this many bytes of entries, the state machine writes its cached changes as rows, so that
-they count as unflushed bytes."""
+"""The bytes of applied entries after which the state machine encodes its cached records and session
+results as rows. Only rows count towards the memory limit for unflushed changes."""
 _TABLES: Final = list(Table)
 _IN_ORDER: Final = [
     Table.QUEUE_BODY,
@@ -91,8 +91,8 @@ def _digest_steps(txn: ReadTransaction) -> Iterator[str]:
 
 
 class _ReadScope:
-    """A context manager for reading the applied state. On exit, `reading` turns LMDB's errors about
-    a damaged file into `CorruptState`."""
+    """A context manager for reading the applied state. It wraps the store's read transaction, which
+    on exit turns LMDB's errors about a damaged file into `CorruptState`."""
 
     __slots__ = ("changes", "reading", "stamp_ms")
 
@@ -141,18 +141,19 @@ class Replica(StoredState):
         self.damage_at_start = ""
         self.quotas: Quotas = cast("Context", machine.context).quotas
         self._frozen: Iterator[str] | None = None
-        """An iterator that incrementally hashes the state as of entry `_freeze_at`; None until that
-        entry is applied, and after `thaw`."""
+        """An iterator that incrementally hashes a point-in-time copy of the state, to compare
+        replicas; None while there is no such copy."""
         self._freeze_at = 0
-        """The index whose state is kept for a digest; 0 for none. `apply` returns after this
-        entry."""
+        """The log index at which to take a point-in-time copy of the state, which is hashed to
+        compare replicas; 0 for none. `apply` returns after this entry."""
         self._frozen_yield_points = NO_YIELD_POINTS
         self._freezing = ExitStack()
         self.pinned: tuple[Overlay, ReadTransaction] | None = None
         """The state that `pin` has retained: a copy of the unflushed changes, and a read
         transaction of the store. None if nothing is pinned."""
         self._pin_at = 0
-        """The index whose state is to be pinned; 0 for none. `apply` returns after this entry."""
+        """The log index at which to hold a read snapshot of the state open for an integrity check;
+        0 for none. `apply` returns after this entry."""
         self._pinned_yield_points = NO_YIELD_POINTS
         self._pinning = ExitStack()
 
@@ -183,13 +184,14 @@ class Replica(StoredState):
 
     @property
     def level(self) -> int:
-        """The feature level from the last LEVEL entry, which decides what commands do; see
-        `cluster/levels.py`."""
+        """The partition's feature level: the version of the state machine's behaviour, which is
+        raised through the log after an upgrade; see `cluster/levels.py`."""
         return self._machine.level
 
     @property
     def refuses_writes(self) -> bool:
-        """Whether `flo cluster freeze` is in force."""
+        """Whether an operator has made the partition read-only for clients, with
+        `flo cluster freeze`."""
         return self._machine.context.freeze.is_on
 
     @property
@@ -213,7 +215,8 @@ class Replica(StoredState):
 
     @property
     def timers_due_ms(self) -> int:
-        """The earliest time at which a timer of a message or record runs, unix milliseconds."""
+        """When the state machine's next timer is due, such as a message's delay or lease timeout,
+        in unix milliseconds."""
         return self._machine.timers_due_ms
 
     @property
@@ -313,8 +316,8 @@ class Replica(StoredState):
         return results
 
     def freeze_at(self, index: int, yield_points: YieldPoints = NO_YIELD_POINTS) -> None:
-        """Retains the state as of entry `index`, once that is applied, for `digest_frozen`. The
-        store reuses no pages until `thaw`."""
+        """Requests a point-in-time copy of the state as of entry `index`, to be hashed and compared
+        with other replicas. The store reuses no pages until `thaw` releases the copy."""
         self.thaw()
         self._freeze_at, self._frozen_yield_points = index, yield_points
 
@@ -323,8 +326,8 @@ class Replica(StoredState):
         return self._frozen is not None
 
     def digest_frozen(self) -> str:
-        """Hashes the next part of the state that `freeze_at` has retained. Returns the digest when
-        it is complete, else ""."""
+        """Hashes the next part of the point-in-time copy of the state, for comparison with other
+        replicas. Returns the digest when it is complete, else ""."""
         assert self._frozen is not None, "the state must be frozen before its digest is computed"
         return next(self._frozen)
 
@@ -392,8 +395,8 @@ class Replica(StoredState):
 
     @contextmanager
     def copy(self, yield_points: YieldPoints) -> Generator[ReadTransaction]:
-        """A copy of the applied state, as in `view(whole=False)`, which stays valid while further
-        entries are applied and flushed."""
+        """Yields a copy of the applied state that stays valid while further entries are applied and
+        flushed. Its session and counter rows, which no query reads, may be stale."""
         with self.view(whole=False):
             yield self._changes.copy(yield_points)
 
@@ -404,8 +407,9 @@ class Replica(StoredState):
             return "".join(_digest_steps(self._changes))
 
     def _payload(self, entry: RaftLogEntry) -> bytes:
-        """The encoded commands of an entry. Other kinds of entries have none; they are applied
-        here."""
+        """Returns the encoded commands of a log entry, reassembling a batch that spans several
+        entries. An entry without commands, such as a membership change, is applied as a side
+        effect, and yields empty bytes."""
         data = entry.data
         kind = data[0]
         if kind == COMMANDS_KIND:

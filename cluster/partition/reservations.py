@@ -37,15 +37,16 @@ if TYPE_CHECKING:
 KEYS_MAX: Final = 1024
 """Maximum number of reserved keys per partition."""
 DELAYED_MAX: Final = 1024
-"""Maximum number of delayed commands per partition."""
+"""The maximum number of commands per partition that may wait for keys locked by transactions."""
 DELAYED_BYTES_MAX: Final = 4 << 20
-"""Maximum total size of the delayed commands of a partition."""
+"""The maximum total size of a partition's commands that wait for keys locked by transactions."""
 COMMANDS_MAX: Final = 32_768
 """A transaction's lock on its keys ends after the partition has received this many commands. While
-the lock delays a command, that command's session must store the results of all later ones, and it
-can store twice this many."""
+the lock delays a command, its client session cannot discard the results of later commands, since
+they are acknowledged in order. A session holds twice this many results."""
 _WRITES: Final = frozenset((PUT, DELETE, INCR, JSON_SET, JSON_DELETE))
-"""The commands that conflict with a key's reservation. Changing only its time to live does not."""
+"""The commands that must wait while a transaction has locked their key. Changing only the key's
+time to live need not wait."""
 
 _Name: TypeAlias = tuple[bytes, bytes]
 """A reserved key, as (namespace, key)."""
@@ -69,7 +70,8 @@ class _Reservation:
         self.names = names
         self.ends_at = ends_at
         self.number = number
-        """The partition's count of commands when this reservation was made; lower is older."""
+        """Orders transactions' key locks by age: the partition's command count when this lock was
+        taken."""
         self.delayed: list[_DelayedCommand] = []
 
 
@@ -78,8 +80,8 @@ class KeyReservations:
     delay. A write waits for at most one reservation."""
 
     def __init__(self, clock: Clock, submit: Callable[[Command, int, Waiter], None]) -> None:
-        """`submit` queues a command in the partition. It re-enters `takes`, which lets that command
-        through."""
+        """`submit` queues a command in the partition once it need not wait for a key lock. The
+        partition then offers the command to this object again, which does not delay it twice."""
         self.is_active = False
         self._clock = clock
         self._submit = submit
@@ -146,8 +148,8 @@ class KeyReservations:
         self._pass(asked)
 
     def _own(self, command: Command) -> _Reservation | None:
-        """The reservation that the command's own session holds on a key whose version the command
-        checks."""
+        """Returns the lock that the command's own session holds on any key whose version the
+        command checks, or None."""
         for name in _expected(command):
             found = self._by_name.get(name)
             if found is not None and found.session == command[SESSION_AT]:
@@ -192,7 +194,8 @@ class KeyReservations:
 
 
 def _duration_ms(command: Command) -> int:
-    """The duration of the reservation that a command requests; 0 if it requests none."""
+    """Returns how long a transaction's command asks to lock its keys against other writers; 0 if it
+    asks for no lock."""
     fields: Any = command
     if (
         fields[CODE_AT] != COMMIT

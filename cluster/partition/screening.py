@@ -49,12 +49,12 @@ class DamagedRowFilter:
         self._partition = partition
         self._stamp_ms = stamp_ms
         self.deferred = 0
-        """The `DEFER_*` flags that `screen` has chosen, so that the entry skips timers or cleanup
-        that need a damaged row."""
+        """Flags for the log entry about to be proposed, which make it skip timers (`DEFER_TIMERS`)
+        or cleanup (`DEFER_CLEANUP`) that would read a damaged row."""
 
     def screen(self, batch: CommandBatch) -> bool:
-        """Refuses and removes the commands that cannot be applied. False if even an empty entry
-        would fail."""
+        """Refuses the commands that would read a damaged row, and removes them from the batch.
+        Returns false if even an empty entry would read one, through its timers or cleanup."""
         if self._replica.level < DEFERRED_WORK:
             return self._remove_failing(batch)
         if not self._fails(batch.commands):
@@ -89,8 +89,8 @@ class DamagedRowFilter:
             self._refuse(batch.commands.pop(first), batch.waiters.pop(first), refusal)
 
     def _refuse(self, command: Command, waiter: Waiter, refusal: Result) -> None:
-        """Refuses a command. A retry of an applied command gets its stored result instead, unless
-        that has to be read from rows."""
+        """Refuses a command that needs a damaged row. A retry of an already applied command gets
+        its cached result instead, unless building that response requires reading the store."""
         session, sequence = cast(int, command[SESSION_AT]), cast(int, command[SEQUENCE_AT])
         is_kept = session != 0 and command[CODE_AT] not in EXPANSIONS
         known = self._replica.recall(session, sequence) if is_kept else None

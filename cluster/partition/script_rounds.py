@@ -52,8 +52,8 @@ class ScriptBatchScheduler:
         self._memory = memory
         self._has_claim = False
         self._wanted = 0
-        """The bytes of memory that the next batch of Redis scripts claims first, after one was
-        dropped for lack of memory; else 0."""
+        """The bytes to reserve from the node's memory budget before rerunning Redis scripts that
+        were aborted for lack of memory; else 0."""
         self.commands = commands
         self.group = group
         self.space: DiskSpaceAdmission | None = None
@@ -101,7 +101,8 @@ class ScriptBatchScheduler:
 
     @property
     def is_repeating(self) -> bool:
-        """Whether discarded scripts are being rerun; another log entry would discard them again."""
+        """Whether Redis scripts are being rerun because a log entry may have changed what they read
+        before their writes were proposed. Another entry would invalidate them again."""
         return self.has_lost_work and (self.is_due or self.commands.staging is not None)
 
     @property
@@ -150,16 +151,16 @@ class ScriptBatchScheduler:
             self._release()
 
     def cause(self) -> tuple[Waiter, int]:
-        """The waiter of the request whose script is suspended, and the position of its running
-        Redis command."""
+        """Identifies the suspended script that is holding up the partition: returns its request's
+        waiter, and the index of the running Redis command in that request."""
         return sender_of(
             self.commands.scripted[len(self._effects)].waiter
         ), self._yield_points.position
 
     def withdraw(self, waiter: Waiter) -> Waiter | None:
-        """Removes a request with scripts and returns its waiter, or None. A running script that
-        began without a long wait is not removed: it is itself the cause of the delay, and a retry
-        would take as long."""
+        """Cancels a queued or running Redis script request, and returns its waiter; None if it was
+        not cancelled. A running script that was queued for at most `LONG_WAIT_S` continues: it is
+        slow in itself, so a retry would take as long."""
         scripted, done = self.commands.scripted, len(self._effects)
         place = next((at for at, e in enumerate(scripted) if sender_of(e.waiter) is waiter), -1)
         if place < 0:

@@ -31,8 +31,8 @@ _SORTED_AT_ONCE: Final = 8192
 
 
 class SlicedFlush:
-    """A flush in several short commits. `changes` cover the entries up to `index`, and must not be
-    modified meanwhile."""
+    """Writes a replica's in-memory changes to LMDB in several short commits. `changes` cover the
+    entries up to `index`, and must not be modified meanwhile."""
 
     def __init__(
         self, changes: Overlay, index: int, store: LmdbStore, meter: UsageMeter, rows: RowCounter

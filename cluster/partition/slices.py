@@ -42,7 +42,8 @@ class TimeSlicer:
         self._worker: greenlet | None = None
         self.is_suspended = False
         self.was_suspended = False
-        """Whether the latest work took several slices."""
+        """Whether the latest task exceeded its time slice, and so yielded to the event loop at
+        least once."""
 
     def start(self, work: Callable[[], None]) -> bool:
         """Runs the first slice; true if the work is done."""

@@ -93,7 +93,8 @@ class _OutgoingTransfer:
         """The offset of the next piece to send. Unless `answered` is None, answered <= next_offset
         <= the snapshot's size."""
         self.answered: int | None = None
-        """Bytes that the follower has confirmed; None until it answers the offer."""
+        """The snapshot bytes that the follower has acknowledged; None until it answers the message
+        that opens the transfer."""
         self.was_fully_received = False
         """Whether the last reply confirmed the whole snapshot. A lower offset after that means that
         the installation failed."""

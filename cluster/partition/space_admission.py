@@ -1,9 +1,10 @@
-"""Refuses commands that grow the data while a partition's disks are at their reserve, or their
-namespace is at its limit.
+"""Refuses commands that grow the data while a partition's disks are nearly full, or their namespace
+is at its quota.
 
 A refusal says "not applied", which must also be true of earlier copies of the command. So the
-leader first makes a read, which shows that it knows all committed entries, and then asks the
-session. A repetition is proposed as usual: it gets the stored result and adds nothing.
+leader first makes a read, which shows that it knows all committed entries, and then looks the
+command up in its client session. A retry of an applied command is proposed as usual: it gets the
+stored result and adds nothing.
 """
 
 from __future__ import annotations
@@ -69,8 +70,8 @@ class DiskBudget:
         self.left = 1 << 60
         """Bytes of new data that may be admitted before the disk is measured again."""
         self.full: dict[NodeId, int] = {}
-        """The nodes whose disks are nearly full, each with the commands that it still has space
-        for: those that finish accepted work (`WORK`), or only those that add no data (`NONE`)."""
+        """Maps each node whose disk is nearly full to the writes that it still allows: those that
+        consumers need to finish existing jobs (`WORK`), or only those that add no data (`NONE`)."""
 
 
 class DiskSpaceAdmission:
@@ -91,14 +92,16 @@ class DiskSpaceAdmission:
         self._commands = commands
         self._read = read
         self._credit: dict[bytes, int] = {}
-        """By namespace, the bytes that Redis consumers may write despite a full disk or quota,
-        earned by popping data."""
+        """Maps each namespace to the bytes that Redis consumers may write despite a full disk or
+        quota, earned by popping data."""
         self._queued_deletes = 0
-        """The number of rows that the queued Redis commands delete by name."""
+        """The approximate number of keys and elements that queued Redis delete commands list as
+        arguments. It is limited because deleting needs disk space for copied pages."""
 
     def growth_max(self, size: int = 0) -> int:
-        """Which commands a reachable majority has disk space for: all (`DATA`), those that finish
-        accepted work (`WORK`), or only those that add no data (`NONE`)."""
+        """Which commands a reachable majority has disk space for: all (`DATA`), those that
+        consumers need to finish existing jobs, such as leases and results (`WORK`), or only those
+        that add no data (`NONE`)."""
         budget, members = self.budget, self.group.members
         own, most = members.own.node, DATA
         if budget.full:
@@ -112,9 +115,9 @@ class DiskSpaceAdmission:
         return bool(self._replica.quotas.namespaces) or bool(self.usage.full_queues)
 
     def judge(self, command: Command, size: int) -> tuple[int, Refused]:
-        """What disk space and quotas allow a command to add: anything (`DATA`), what finishes
-        accepted work (`WORK`), or nothing (`NONE`). Also returns the refusal to send if it adds
-        more."""
+        """What disk space and quotas allow a command to add: anything (`DATA`), what consumers need
+        to finish existing jobs (`WORK`), or nothing (`NONE`). Also returns the refusal to send if
+        it adds more."""
         most = self.growth_max(size)
         if most == DATA and self.has_limits:
             refusal = self.usage.admit(self.number, self._replica.quotas, command, size)
@@ -153,8 +156,9 @@ class DiskSpaceAdmission:
         return is_known or self._commands.has(session, sequence)
 
     def note_applied(self, commands: Sequence[Any], results: Sequence[Any]) -> None:
-        """Grants write credit for applied Redis pops: many consumers record a job elsewhere after
-        they have popped it."""
+        """Credits a namespace with the bytes that applied Redis commands have popped. Its consumers
+        may write that much despite a full disk or quota, since many record a job elsewhere after
+        popping it."""
         for command, result in zip(commands, results, strict=True):
             is_redis = command[CODE_AT] in (REDIS_WRITE, REDIS_TAKE, EFFECTS)
             if not is_redis or result[:CONTENT_AT] != (0, REPLIES):
@@ -182,8 +186,9 @@ class DiskSpaceAdmission:
     def _submit_redis(
         self, command: tuple[Any, ...], size: int, waiter: Waiter, most: int, *, refusal: Refused
     ) -> None:
-        """Queues or refuses the leading commands of a Redis pipeline. It may join commands of
-        several clients, so each is judged separately. Commands that get no reply are sent again."""
+        """Queues the leading commands of a Redis pipeline, or refuses them for lack of disk space
+        or quota. A pipeline may mix several clients' commands, so each is judged separately. The
+        sending node resubmits those that get no reply."""
         namespace, commands = command[NAMESPACE_AT], decode(command[REDIS_COMMANDS_AT]) or ()
         flags = command[REDIS_FLAGS_AT]
         units = [commands] if flags & ATOMIC else [(words,) for words in commands]
@@ -214,9 +219,10 @@ class DiskSpaceAdmission:
             self._refuse(command, size, waiter, refusal if count == len(units) else replies)
 
     def _flushable(self, units: Sequence[Sequence[Words]]) -> int:
-        """How many of these Redis commands or transactions the next entry may hold and still be
-        flushed. Each deleted row may copy a page, and below the feature level `PENDING_CHANGES` an
-        entry whose pages do not fit stops its partition."""
+        """Returns how many of `units` (Redis commands or transactions) the next log entry may hold
+        without its flush overfilling the disk. Each deleted row may copy a page, and a flush that
+        does not fit stops the partition. Partitions upgraded to `PENDING_CHANGES` can split such a
+        flush, and have no limit."""
         if self._replica.level >= PENDING_CHANGES:
             return len(units)
         if not (self._commands.are_queued or self._commands.deferred):
@@ -229,9 +235,9 @@ class DiskSpaceAdmission:
         return len(units)
 
     def _must_take(self, namespace: bytes, commands: Sequence[Words]) -> bool:
-        """Whether a Redis transaction may write despite a lack of space only because it also pops
-        data. The pop may find nothing, so the leader first runs such a transaction like a script,
-        and admits it by its actual effects."""
+        """Whether a Redis transaction is admissible on a full disk or quota only if its pop frees
+        data to offset its writes. The pop may find nothing, so the leader first runs such a
+        transaction like a script, and admits it by its actual effects."""
         if self._replica.level < LARGE_REDIS or not redis.is_consuming(commands):
             return False
         others = [words for words in commands if redis.name_of(words) not in redis.TAKES]

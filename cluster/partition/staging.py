@@ -26,9 +26,9 @@ _WINDOW: Final = 4
 """The chunks of an oversized batch are proposed only while the log has fewer uncommitted entries
 than this."""
 OVERTAKEN: Final[frozenset[object]] = frozenset((START, ORIGIN_START, REPORT, DELIVER))
-"""Codes of the commands that may be reordered: while a large one is appended to the log in chunks,
-later commands may run first. Its sender waits for the response before it sends anything that
-depends on it."""
+"""The operation codes of commands that later commands may overtake, while a large one is appended
+to the log in chunks. This is safe because the large command's client awaits the response before it
+sends anything that depends on it."""
 
 
 class StagedBatch:

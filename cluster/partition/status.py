@@ -58,7 +58,8 @@ class StopCause:
     """A description for people. No decision parses it."""
     error_type: type[BaseException] | None = None
     entry: int | None = None
-    """The index of the log entry that raised the error; 0 if it was one of several entries."""
+    """The index of the log entry that raised the error; 0 if it is unknown which of several entries
+    did, and None if no entry did."""
 
 
 NO_CAUSE: Final = StopCause()
@@ -69,8 +70,8 @@ def damage_cause(damage: str) -> StopCause:
 
 
 def error_cause(error: BaseException, failure: ApplyFailure | None = None) -> StopCause:
-    """The cause for an exception. An entry's `failure` takes precedence, since `error` may only be
-    its consequence."""
+    """Builds the record of why a replica stopped. `failure`, an error recorded while applying log
+    entries, takes precedence, since `error` may only be its consequence."""
     if failure is None:
         return StopCause(described(error), type(error))
     entry = failure.last if failure.first == failure.last else 0
@@ -78,7 +79,8 @@ def error_cause(error: BaseException, failure: ApplyFailure | None = None) -> St
 
 
 def describe_stop(status: ReplicaStatus, cause: StopCause) -> str:
-    """The field `broken` of a stopped replica in status reports, which earlier releases parse."""
+    """Returns the text that explains why a replica is stopped. Status reports carry it in the field
+    `broken`, and earlier releases parse it."""
     if status is ReplicaStatus.INSTALLING:
         return "a snapshot is being installed"
     if status is ReplicaStatus.REBUILDING:

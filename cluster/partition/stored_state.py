@@ -99,9 +99,9 @@ class StoredState:
         self.uncheckpointed_bytes = 0
         """Size of the changes that were flushed since the last checkpoint began."""
         self._written_back_index = self._finished_index = machine.applied_index
-        """The applied index up to which the state machine's cached changes were written to the
-        in-memory overlay as rows. `_finished_index` also covers sessions and counters, and is never
-        higher."""
+        """The applied index up to which the state machine's cache of decoded records has been
+        encoded into rows, so that reads see them. `_finished_index` is the same mark for sessions
+        and counters too, and is never higher."""
         self._reading = ExitStack()
         self.yield_points = machine.context.yield_points
         """The points at which `apply` and `flush` may yield. While either is suspended, the state
@@ -172,8 +172,9 @@ class StoredState:
         raise error
 
     def _fail_to_flush(self, error: Exception) -> NoReturn:
-        """Raises an error of a flush, and records it as a failure of the unflushed entries unless
-        the disk or damage caused it."""
+        """Re-raises an error from a flush. Unless the disk or corruption caused it, it first
+        records the range of unflushed log entries as the suspected cause, for the stopped replica's
+        report."""
         if self.failure is None and not isinstance(error, (CorruptState, *DISK_ERRORS)):
             self.failure = ApplyFailure(error, self.flushed_index + 1, self._machine.applied_index)
         raise error

@@ -36,8 +36,8 @@ APPLY_S_MAX: Final = 1.5
 must replay."""
 MANY_KEYS_BYTES = 512 << 20
 """When a node's stored keys, collection elements and workflow runs exceed this size, flushes begin
-at an eighth of the memory budget. Few changes share a page then, and replay after a power cut reads
-a page from disk for each."""
+at an eighth of the usual memory limit for unflushed changes. Few changes share a page then, and
+replay after a power cut reads a page from disk for each change."""
 _BYTES_LEAST: Final = 256 << 10
 """The minimum share of the budget for unflushed changes that a partition gets, however many
 partitions there are."""
@@ -45,8 +45,8 @@ _UNSLICED_BYTES: Final = 2 << 20
 """Limit of unflushed changes for a state that must be flushed in one commit, which takes up to 30
 ms."""
 _CHECK_BYTES: Final = 8 << 10
-"""The memory budget for unflushed changes is checked whenever applied changes have grown by this
-much for each partition."""
+"""The memory limit for unflushed changes is checked whenever the node's total has grown by this
+many bytes times the partition count (at least 8)."""
 _LAG_MAX: Final = 0.125
 """How far a multi-commit flush may fall behind schedule, as a fraction of its rows, before applying
 entries pauses for it."""
@@ -54,10 +54,11 @@ WAIT_S: Final = 2.0
 """Once a partition has waited this long to flush, the flushes ahead of it speed up to one commit
 per Raft loop iteration."""
 _CHECKS_PER_ROUND: Final = 16
-"""Every partition is checked for a due flush once in this many ticks, which an idle node has in a
-second."""
+"""The number of ticks in which every partition is checked once for a due flush. On an idle node,
+they take about a second."""
 _WORK_S: Final = 0.005
-"""Time limit of one tick; the remaining partitions are checked in the next ones."""
+"""The time that one tick may spend finding and running due flushes. The remaining partitions wait
+for later ticks."""
 
 
 class FlushPace:
@@ -85,7 +86,7 @@ class StateFlushScheduler:
     ) -> None:
         self.pace = FlushPace()
         self.is_behind = False
-        """Whether the last tick has left flushes or checks for the next tick."""
+        """Whether the last tick ended before it had found and run all due flushes."""
         self._partitions = partitions
         self._clock = clock
         self._memory_bytes = self._bytes_max = bytes_max
@@ -97,7 +98,7 @@ class StateFlushScheduler:
         self._turn: list[int] = []
         self._flushed_at: dict[int, float] = {}
         self._seen: dict[int, int] = {}
-        """By partition, the applied index when the age of its unflushed changes was last
+        """Maps each partition to its applied index when the age of its unflushed changes was last
         checked."""
         self._check_at_bytes = 0
         self._flushing: Partition | None = None
@@ -106,16 +107,18 @@ class StateFlushScheduler:
         """The partitions that wait to begin a multi-commit flush, in order, each with the time when
         it began to wait."""
         self._has_waited = False
-        """Whether the latest flush was of a partition that had queued for it. Such flushes
-        alternate with those that the memory budget forces."""
+        """Whether the latest flush went to a partition that had been waiting its turn to flush. The
+        flag makes such flushes alternate with those forced by the memory limit, so that neither
+        kind starves."""
         self._begun_at_bytes = 0
         self._within_bytes = 1
-        """The multi-commit flush in progress should end before applied changes have grown by this
-        much."""
+        """Paces the running multi-commit flush: it should finish before the node's partitions
+        together have applied this many bytes of changes since it began."""
 
     def limit_to(self, bytes_max: int, *, tight_bytes: int) -> None:
-        """Lowers the budget for unflushed changes to what the disk has space for. With
-        `tight_bytes`, each partition flushes at that size at the latest, and in one commit."""
+        """Lowers the budget for unflushed changes to what the disk has space for. `tight_bytes` is
+        0 unless the disk is nearly full; each partition then flushes at that size at the latest,
+        and in one commit."""
         self._bytes_max = min(self._memory_bytes, bytes_max)
         if tight_bytes or self._tight_bytes:
             self._tight_bytes = tight_bytes

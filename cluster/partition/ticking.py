@@ -43,9 +43,9 @@ class Ticker:
         """The id of the event loop's thread; 0 until the first node heartbeat."""
         self._node_heartbeat = b""
         self._node_heartbeat_of = self._idle_of = -1
-        """The Raft loop's iteration count when the heartbeat message was cached; `_idle_of` is the
-        count when all partitions were found idle. Both results hold until the next iteration, or
-        until all partitions are ticked."""
+        """The Raft loop iteration for which the cached heartbeat message is valid; `_idle_of` is
+        the one in which all partitions were found idle. Ticking all partitions invalidates both
+        (-1)."""
 
     @property
     def is_idle(self) -> bool:

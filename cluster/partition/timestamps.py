@@ -10,8 +10,8 @@ from typing import Final
 from cluster.util.clock import Clock
 
 _CATCHING_UP_MS: Final = 500
-"""The rate of a partition's time while it is ahead of the wall clock, in milliseconds per
-second."""
+"""How fast log timestamps advance while they are ahead of the wall clock, in milliseconds per
+second. They cannot go back, so they slow down until the clock catches up."""
 
 
 class LeaderTimestamps:
@@ -23,7 +23,8 @@ class LeaderTimestamps:
         self._last_at = clock.monotonic()
 
     def follow(self, stamp_ms: int) -> None:
-        """Notes a timestamp of the state; later ones will not be lower."""
+        """Records a log entry's timestamp as a lower bound for the entries that this replica
+        proposes next."""
         now = self._clock.monotonic()
         # Resetting `_last_at` at every timestamp would lose a fraction of a millisecond each time.
         if stamp_ms > self._continued_ms(now):
@@ -41,8 +42,8 @@ class LeaderTimestamps:
         self._last_at = self._clock.monotonic()
 
     def now_ms(self) -> int:
-        """The timestamp for an entry proposed now. It is never lower than one passed to
-        `follow` since the last `adopt`."""
+        """Returns the timestamp for an entry proposed now: the wall clock, but never less than a
+        timestamp recorded since this replica last adopted another leader's time."""
         return max(self._clock.wall_ms(), self._continued_ms(self._clock.monotonic()))
 
     @property

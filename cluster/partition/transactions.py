@@ -6,8 +6,8 @@ condition is refused immediately. At the commit, the accepted operations become 
 tests every condition again. A new leader does not know the transaction's id, unless it was
 committed.
 
-Only the operations are kept, not their effects, since other clients commit meanwhile: each call
-repeats the transaction's operations on its key, on the present state.
+Only the operations are kept, not their effects, since other clients commit meanwhile: a request for
+a key first replays the transaction's earlier operations on that key against the current state.
 """
 
 from __future__ import annotations
@@ -54,8 +54,8 @@ TXN_ROLLBACK = 0x112
 TXN_DO = 0x10110
 TXN_READ = 0x10111
 TXN_COMMIT_ASKED = 0x10112
-"""A client's request to commit. Like `TXN_DO` and `TXN_READ`, it is an internal code, outside the
-range of the wire protocol."""
+"""The internal operation code with which a node passes a client's commit request to the leader. The
+leader turns it into the commit command for the log. It is outside the wire protocol's range."""
 
 BYTES_MAX = 1 << 20
 """Maximum size of keys and values in the operations of one transaction."""
@@ -67,8 +67,9 @@ _OPERATION_BYTES = 512
 IDLE_S = 60.0
 
 PROPOSE = 1006
-"""Internal result: `(PROPOSE, operations, level)` asks the caller to propose a transaction's
-commit. Only a `TransactionCommitProposer` gets it, so it is never stored or sent."""
+"""The status with which `OpenTransactions.run` tells its caller to propose a commit to Raft. The
+transaction's operations and the partition's feature level follow it. Only a
+`TransactionCommitProposer` gets it, so it is never stored or sent."""
 
 MOVING: Result = (1005,)
 """Internal result: leadership is being transferred, so the client must ask the next leader."""
@@ -114,11 +115,12 @@ TRANSACT_KEY_AT: Final = 6
 
 
 TRANSACTION_CALLS: Final = frozenset(_FIELDS)
-"""Codes that `Partition.transact` accepts."""
+"""The operation codes of a transaction's requests: begin, read, write, commit and rollback."""
 
 
 def is_transaction_call(code: int, args: Sequence[object]) -> bool:
-    """Whether a call from another node is well-formed and known to this version."""
+    """Whether a transaction request (such as begin or commit) forwarded by another node is
+    well-formed and known to this version."""
     if code == TXN_COMMIT_ASKED and len(args) == 3:
         namespace, txn_id, posts = args
         return POSTS.allows(posts) and is_transaction_call(code, (namespace, txn_id))
@@ -171,7 +173,8 @@ class _OpenTransaction:
         self.nbytes = 0
         self.written = 0
         self.taken = 0
-        """Bytes taken from the node's budget."""
+        """The bytes that this transaction's buffered operations hold of the node's memory budget
+        for open transactions."""
         self.answers: dict[tuple[int, int], Result] = {}
         """Responses by session and sequence number, so that a repeated operation does not run
         twice."""
@@ -192,13 +195,13 @@ class OpenTransactions:
         return len(self._open)
 
     def run(self, view: ReadView, term: int, args: Sequence[object], recall: Recall) -> Result:
-        """Runs one call, whose code and arguments `is_transaction_call` has accepted.
+        """Runs one validated transaction request: begin, read, write, commit or rollback.
 
         `args` are the code, session and sequence number, and the arguments. The caller has a read
         index confirmed in `term`, in which this replica still leads, so `view` includes every
-        commit that was answered. TXN_COMMIT_ASKED returns PROPOSE with the operations, or the
-        outcome of an earlier commit. Raises `ClockBehindError`, as a read does, with nothing
-        changed.
+        commit that was answered. A commit request returns the status PROPOSE with the operations to
+        append to the log, or the outcome of an earlier commit. Raises `ClockBehindError`, as a read
+        does, with nothing changed.
         """
         code, session, sequence, namespace, what = cast(
             "tuple[int, int, int, bytes, int]", args[:TRANSACT_DETAIL_AT]
@@ -250,8 +253,8 @@ class OpenTransactions:
         return code == TXN_ROLLBACK or (code == TXN_DO and _is_plain_put(args[TRANSACT_DETAIL_AT]))
 
     def reopen(self, txn_id: int) -> bool:
-        """Notes that a commit did not run; true if another attempt is in progress. If not, the
-        transaction is open again."""
+        """Records that an attempt to commit a transaction was not applied. Returns whether another
+        attempt is in progress; if none is, the transaction accepts operations again."""
         entry = self._open.get(txn_id)
         if entry is None:
             return False
@@ -327,7 +330,7 @@ class OpenTransactions:
 
 
 class _TransactionLimitError(Exception):
-    """The transaction writes more than `WRITTEN_MAX`."""
+    """The values that a transaction writes exceed `WRITTEN_MAX` bytes in total."""
 
 
 class _TransactionKeyView:
@@ -339,8 +342,9 @@ class _TransactionKeyView:
     __slots__ = ("_context", "_key", "_namespace", "written")
 
     def __init__(self, entry: _OpenTransaction, view: ReadView, key: bytes) -> None:
-        """Replays the transaction's operations on `key`. Raises `ClockBehindError`, and
-        `_TransactionLimitError` if their values now exceed the limit."""
+        """Replays the transaction's operations on `key` in an overlay above the committed state.
+        Raises `ClockBehindError`, and `_TransactionLimitError` if the values that they write now
+        exceed `WRITTEN_MAX` bytes."""
         find(view, entry.namespace, key)
         self._namespace, self._key = entry.namespace, key
         self.written = 0
@@ -380,7 +384,7 @@ def _is_plain_put(operation: object) -> bool:
 def make_id(partition_id: int, term: int, counter: int) -> int:
     """The id of a transaction: partition (16 bits), term (24 bits), counter (24 bits).
 
-    Permanent ids have a slot in place of the partition, see `flo.wire.routing.slot_of`.
+    Ids of stored objects name a hash slot instead of a partition; see `flo.wire.routing.slot_of`.
     Transactions end with their leader at the latest, and clients of the first release read the
     partition from these ids.
     """
@@ -393,11 +397,11 @@ def partition_of_id(txn_id: int) -> int:
 
 
 def _outcome(view: ReadView, namespace: bytes, txn_id: int, recalled: Result | None) -> Result:
-    """The response to the commit of a transaction that is not open.
+    """Returns the response to a commit request for a transaction that is no longer open: the
+    outcome of its earlier commit, or "unknown transaction".
 
-    Outcomes are deleted by the applied time, which a clock can move on between two attempts. So
-    only the session can prove that no earlier attempt has committed: `recalled` is its stored
-    result.
+    Stored outcomes expire, and a clock jump can expire one between two attempts. So only the client
+    session can prove that no earlier attempt has committed: `recalled` is its cached result.
     """
     known = read_outcome(view.txn, txn_id)
     if known is not None:

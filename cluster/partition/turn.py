@@ -150,8 +150,8 @@ class WalSyncAndSendLoop:
         """Called at the end of each iteration, to write its client responses before the event loop
         polls again."""
         self.after_turn: Callable[[], None] | None = None
-        """Called at the end of each iteration, after `on_answered`, for work that no client waits
-        for."""
+        """A callback for work that no client waits for. It runs at the end of each Raft loop
+        iteration, after the responses."""
         self.count = 0
         """The number of Raft loop iterations since the node started."""
 

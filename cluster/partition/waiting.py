@@ -38,8 +38,10 @@ class BlockingCall(Protocol):
 
     @property
     def topics(self) -> tuple[bytes, ...]:
-        """The call's wait keys: first what it waits for, such as a queue's name, then broader keys
-        that also wake it. The last but one, or the only one, identifies its wait queue."""
+        """The keys whose wakeups retry this call. The first names exactly what it waits for, such
+        as a queue; any others are shared with calls that wait for related data. A Redis pop queues
+        under all its keys, and any other call under the first. For a wakeup on a shared key,
+        `_queue_of` decides which calls compete."""
         ...
 
     def woken(self, line: bytes) -> None:
@@ -52,8 +54,9 @@ class BlockingCall(Protocol):
         ...
 
     def stays(self) -> None:
-        """Notifies the call that it is still blocked at the first tick after it began to wait. Most
-        calls on a busy queue end sooner."""
+        """Called if the call is still blocked at the first tick after it began to wait, so that it
+        can report its resolved arguments to its sender for a retry. Most calls on a busy queue end
+        sooner."""
         ...
 
     def wait_over(self) -> None:
@@ -90,22 +93,24 @@ class BlockedCalls:
         """Callbacks by wait key (such as a queue's name), called whenever an applied entry signals
         that key. They do not count as blocked calls."""
         self.is_early = False
-        """True while blocked calls are being woken ahead of time, for data that the next log entry
-        will bring."""
+        """True while blocked calls are being woken for writes that are about to be proposed, so
+        that a dequeue can follow its enqueue in the same log entry."""
         self.checked: tuple[bytes, ...] = ()
         self.checked_index = 0
-        """The applied index at which a blocking call with the wait keys `checked` was found not to
-        fail, for example on a key of the wrong type. Equal calls skip that check at this index."""
+        """The applied index at which a blocking call was last validated, for example against keys
+        of the wrong type; `checked` holds what it waits for. Until the index changes, calls that
+        wait for the same skip validation."""
         self._tickets = 0
         self._pushes = 0
         self._parked: dict[bytes, list[_WaitEntry]] = {}
         """The blocked calls for each wait key (such as a queue's name), in order of arrival. No
         list is empty."""
         self._subtopics: dict[bytes, set[bytes]] = {}
-        """Maps each broad wait key to the specific wait keys under it that have blocked calls. A
-        wakeup on the broad key wakes those calls too."""
+        """An index for calls that wait on several keys but are queued only under their first. Maps
+        each further key to those first keys, so that a wakeup on it finds the calls."""
         self._calls: dict[BlockingCall, _WaitEntry] = {}
-        """All blocked calls. Each is either in `_parked` or in `_held`."""
+        """Maps each blocked call to its queue entry. A call waits either for data (`_parked`) or
+        for a retry after a temporary refusal (`_held`)."""
         self._held: dict[_WaitEntry, None] = {}
         """Calls that were refused temporarily; they wait for a retry, not for data."""
         self._due_wakeups: dict[bytes, int] = {}
@@ -170,9 +175,9 @@ class BlockedCalls:
                 self._wake_subtopics(topic, served)
 
     def wake_early(self, announced: dict[bytes, int]) -> None:
-        """Wakes blocked calls ahead of time, for data that commands about to be proposed will
-        bring. `announced` limits the woken consumers per wait key, across all wait queues under it,
-        since each costs a command in the log."""
+        """Wakes blocked calls for writes that are about to be proposed, so that both can share a
+        log entry. `announced` maps each wait key, such as a queue's name, to the most consumers to
+        wake in total, since each costs a command in the log."""
         self.is_early = True
         self.wake(announced)
         self.is_early = False
@@ -261,8 +266,8 @@ class BlockedCalls:
                 place.call.wait_over()
 
     def _wake_subtopics(self, topic: bytes, served: int) -> None:
-        """Propagates a wakeup from the broad wait key `topic` to the calls that are blocked on the
-        specific keys under it."""
+        """Wakes the calls that also wait on `topic` but are queued under another key: all readers,
+        and up to `served` of each group of competing consumers."""
         lines: dict[bytes, list[_WaitEntry]] = {}
         # Sorted, so that a simulation is reproducible.
         for subtopic in sorted(self._subtopics[topic]):
@@ -275,8 +280,9 @@ class BlockedCalls:
             self._wake_first(sorted(places, key=_ticket_of), served, line)
 
     def _wake_first(self, parked: list[_WaitEntry], served: int, line: bytes) -> None:
-        """Wakes the calls of one wait queue: all if they are reads, or the first `served` if they
-        are writes."""
+        """Wakes the calls of one wait queue in order. Reads consume nothing, so all are woken. Of
+        consuming calls, such as dequeues, only `served` are: as many as the new data can
+        satisfy."""
         woken: list[_WaitEntry] = []
         for place in parked:
             if place.is_left:

@@ -30,10 +30,11 @@ _OVERHEAD_BYTES: Final = 64
 """Approximate overhead of a command in the log."""
 _PACED_BYTES_MAX: Final = 384 << 10
 """The most bytes that one Redis request counts towards the partition's adaptive limit on queued
-bytes, which may fall to 1 MiB and stay there."""
+bytes. That limit may fall to 1 MiB, which one large request would otherwise fill."""
 _SCRIPT_WAIT_FACTOR: Final = 4
-"""A queued script is refused after this multiple of `partition_wait_s`. By default its call times
-out a second later, and a script may take that second."""
+"""How long a Redis script may stay queued before it is refused, as a multiple of the usual queueing
+time limit `partition_wait_s`. By default this leaves a script one second to run before its request
+times out."""
 _LONG_WAIT_S: Final = 60.0
 """How long a Redis script may stay queued while its partition runs a slow script or entry. Request
 deadlines are then extended by twice this time."""
@@ -57,7 +58,8 @@ class CommandBatch:
         self.commands = commands
         self.waiters = waiters
         self.nbytes = nbytes
-        """Size of the commands plus the cost of applying them, in bytes; see `work_of`."""
+        """The batch's weight for size limits: the commands' bytes, plus a surcharge for those that
+        are slow to apply, such as a fixed amount per row touched; see `work_of`."""
 
 
 class ScriptCommand:
@@ -125,7 +127,8 @@ class _LargeCommandWaiter(Waiter):
 
 
 def sender_of(waiter: Waiter) -> Waiter:
-    """The waiter that was submitted with a command, without any `_LargeCommandWaiter` around it."""
+    """Returns the result callback that was submitted with a command, without the wrapper that
+    accounts for a large command's memory."""
     return waiter.waiter if isinstance(waiter, _LargeCommandWaiter) else waiter
 
 
@@ -156,9 +159,12 @@ class UnansweredCommands:
         would wait as long, and could not be withdrawn. Other commands continue: a lease's renewal
         needs a prompt timestamp."""
         self._scripted_bytes = 0
-        """The total size of the commands in `scripted` and `deferred`."""
+        """The total size of the queued Redis scripts, and of the Redis commands held back while a
+        slow log entry is applied."""
         self.long_work_at = -inf
-        """The time of the last tick at which the partition had time-sliced work in progress."""
+        """The time of the last tick at which the partition was busy with a task that spans event
+        loop iterations. Scripts queued behind such a task may wait longer before they are
+        refused."""
         self._in_log: PendingProposals[ProposedCommands] = PendingProposals()
         """The batches that this leader has proposed and not applied yet. `_in_log_commands` and
         `_in_log_bytes` are their totals."""
@@ -191,8 +197,8 @@ class UnansweredCommands:
         return False
 
     def announced(self) -> dict[bytes, int]:
-        """The wait keys of blocked requests (such as queue names) for which the queued commands
-        will probably bring data, each with a count."""
+        """Maps each wait key, such as a queue's name, to the number of queued commands that will
+        probably add data for it. It is used to wake blocked consumers early."""
         return announced_by(self._queue)
 
     def add(self, command: "Command", size: int, waiter: "Waiter") -> bool:
@@ -223,9 +229,9 @@ class UnansweredCommands:
         return True
 
     def _allows_large(self, size: int, paced: int) -> bool:
-        """Whether a large command may be queued. Only `paced` of its bytes count towards
-        `AdaptiveQueueLimit`, which would otherwise admit it only to an idle partition, and then
-        refuse all other commands."""
+        """Whether a large command of `size` bytes fits the partition's and the node's queue limits.
+        Only `paced` bytes count towards the throughput-based limit, which would otherwise admit the
+        command only to an idle partition, and then refuse all others."""
         fits = not self._large_bytes or self._large_bytes + size <= self._limits.partition_bytes_max
         nbytes = self._queue_bytes + self._scripted_bytes + self._in_log_bytes + paced
         return (
@@ -315,8 +321,8 @@ class UnansweredCommands:
         return batch
 
     def has_capacity_for(self, count: int, nbytes: int) -> bool:
-        """Whether a batch with the effects of `count` scripts, of `nbytes` in total, can take those
-        of another script, whose size is unknown."""
+        """Whether the next log entry, which already holds `nbytes` of writes from `count` Redis
+        scripts, has room for one more script's writes, whose size is not yet known."""
         limits = self._limits
         return count < limits.batch_commands_max and 4 * nbytes < limits.batch_bytes_max
 
@@ -350,8 +356,8 @@ class UnansweredCommands:
             self.load.refuse(self.drop_scripted(), code, ())
 
     def fill(self, batch: CommandBatch, nbytes: int) -> None:
-        """Adds all queued commands to a batch that has `nbytes` of script effects, if they all
-        fit."""
+        """Adds all queued commands to a batch that holds `nbytes` of writes from Redis scripts, if
+        together they stay within a log entry's size and count limits."""
         limits, count = self._limits, len(batch.commands) + len(self._queue)
         is_short = nbytes + self._queue_bytes <= limits.batch_bytes_max
         if is_short and count <= limits.batch_commands_max and not self._large_bytes:
@@ -361,7 +367,8 @@ class UnansweredCommands:
             batch.nbytes += others.nbytes
 
     def refused(self, batch: CommandBatch) -> None:
-        """Releases the budget of a batch that was not proposed; the caller tells its waiters."""
+        """Returns the bytes of a batch that was not proposed to the node's memory budget for
+        pending commands. The caller notifies its waiters."""
         self._byte_budget.give(batch.nbytes)
 
     def proposed(self, batch: CommandBatch, position: "LogPosition") -> None:

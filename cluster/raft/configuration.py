@@ -6,7 +6,8 @@ from typing import Final, NamedTuple
 from cluster.raft.types import NodeId
 
 FOUNDING: Final = 0
-"""The replica number of all replicas that are created when a cluster is bootstrapped."""
+"""The replica number of the replicas created at cluster bootstrap. A replica created later gets a
+random number, which tells it from its predecessor on the same node."""
 NUMBER_BITS: Final = 61
 
 _HEAD: Final = Struct("<QQQHH")  # term, index, plan, voters, learners
@@ -15,7 +16,7 @@ _REPLICA: Final = Struct("<HQ")
 
 class ReplicaId(NamedTuple):
     """Identifies a replica by its node and replica number. A replica whose data was lost or deleted
-    is recreated with a new, random number."""
+    is recreated with a new, random number, which tells it from its predecessor on the node."""
 
     node: NodeId
     number: int

@@ -12,10 +12,11 @@ if TYPE_CHECKING:
 
 
 class ConsensusCore:
-    """Passes clock and messages to pysyncobj, and caches its term, role, leader and commit index.
+    """Wraps the Raft library pysyncobj: passes it clock and messages, and caches its term, role,
+    leader and commit index.
 
-    The library decides on terms, votes, and logs that differ. While a leader only appends, and its
-    followers only follow, nobody calls it.
+    The library handles terms, votes and log conflicts. Ordinary appends and their acknowledgements
+    bypass it.
     """
 
     def __init__(

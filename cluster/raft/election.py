@@ -55,7 +55,8 @@ class Election:
         self._round = 0
         """The number of the latest pre-vote round. It never decreases."""
         self._first_round = 0
-        """The first round of the current pre-vote; at most `_round`."""
+        """The round number with which the current pre-vote began. Each retry of the requests is a
+        new round, and grants from rounds before this one are ignored."""
         self._prevote_term = 0
         """This replica's term when the current pre-vote began. Grants count only in that term."""
         self._granted: dict[NodeId, int] | None = None
@@ -121,7 +122,9 @@ class Election:
             self.restart_deadline(now)
 
     def watch(self, now: float, leader: NodeId, term: int) -> None:
-        """Updates the election deadline from the node heartbeats of the leader's node."""
+        """Updates the election deadline when the liveness of the leader's node changes. If its
+        heartbeats have stopped, this replica campaigns soon; any other change restarts the
+        timer."""
         is_leader_confirmed = self._node_heartbeats.confirms_leader(leader, self._group_id, term)
         is_silent = self._node_heartbeats.is_silent(leader)
         if is_leader_confirmed != self.is_leader_confirmed or is_silent != self._is_silent:
@@ -210,8 +213,9 @@ class Election:
             self._deadline = now + self._config.election_min_s / 2 + 2 * self.timing.round_trip_s
 
     def awaits_result(self, now: float, requester: NodeId) -> bool:
-        """Whether a pre-vote must be refused because an election is in progress. It is over if its
-        candidate asks again."""
+        """Whether to refuse a pre-vote because the candidate that this replica voted for may still
+        win. That candidate's own pre-vote is exempt, since it shows that the election has
+        failed."""
         return requester != self._voted_for and self._is_electing(now, self._result_soonest)
 
     def has_live_leader(self, now: float, leader: NodeId, term: int) -> bool:

@@ -28,7 +28,8 @@ class ElectionEventLogger:
     def __init__(self, clock: "Clock") -> None:
         self._clock = clock
         self._pending: dict[tuple[int, str], list[tuple[int, int]]] = {}
-        """Partitions with their terms, by log level and event."""
+        """Election events that wait to be logged. Maps each (log level, event) to the (partition,
+        term) pairs that will share one line."""
         self._flush_at = 0.0
 
     def add(self, partition: int, term: int, event: str, level: int = logging.INFO) -> None:

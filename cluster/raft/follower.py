@@ -6,7 +6,8 @@ from typing import Final
 from cluster.raft.types import NodeId
 
 UNKNOWN: Final = -1
-"""The replica number of a follower that has not reported its own yet."""
+"""A placeholder until a follower reports its replica number, which tells a recreated replica from
+its predecessor on the same node."""
 
 
 class FollowerProgress:
@@ -37,11 +38,12 @@ class FollowerProgress:
     def __init__(self, node: NodeId, replica_number: int) -> None:
         self.node = node
         self.replica_number = replica_number
-        """The number of the replica that all other fields describe. While it is UNKNOWN, the
-        follower gets heartbeats but no entries."""
+        """Identifies which incarnation of the follower this record describes: a replica that is
+        recreated on the same node gets a new number. While it is UNKNOWN, the follower gets
+        heartbeats but no entries."""
         self.is_voter = False
-        """Whether the newest configuration names this node and replica number as a voter. Only
-        voters count towards a quorum."""
+        """Whether the newest configuration names this follower as a voter, and not just an earlier
+        replica on its node. Only voters count towards a quorum."""
         self.begin(1, 0.0, 0)
 
     def begin(self, next_index: int, now: float, sequence: int) -> None:
@@ -60,8 +62,8 @@ class FollowerProgress:
         self.has_new_reply = False
         """Whether an append reply has arrived since the last tick, which clears the flag."""
         self.last_append_succeeded = False
-        """Whether the last append reply on this connection was a success, and no election or term
-        message has followed it."""
+        """Whether the follower's last append reply on this connection was a success. Cleared when
+        the follower seems to have lost its leader, as when it requests a pre-vote."""
         self.is_quiescent = False
         """Whether node heartbeats replace this follower's per-group heartbeats. Implies that at the
         last tick its node was alive, `last_append_succeeded` held, and match_index == applied_index
@@ -69,8 +71,9 @@ class FollowerProgress:
         self.replied_in_term = False
         """Whether the follower has replied to an append in this leader's term."""
         self.replied_on_connection = False
-        """Whether the follower has replied to an append on the current connection, which confirms
-        `replica_number`. Implies `replied_in_term`."""
+        """Whether the follower has replied to an append on the current connection, so that the
+        leader knows whether the replica was recreated while disconnected. Implies
+        `replied_in_term`."""
         self.match_index = 0
         """The highest index that the follower has acknowledged as durable in this term. It never
         decreases, except that a legacy repair resets it to 0."""

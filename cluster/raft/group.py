@@ -52,9 +52,10 @@ class RaftGroup:
     applied; it never exceeds the log's last index, nor precedes its base.
 
     `has_capacity` tells whether the connection to a peer can take more entries. `configuration` is
-    the last one that it has applied. A follower calls `note_level` before it accepts an entry that
-    raises the level; while that returns false, it accepts none. Without `node_heartbeats`,
-    per-group heartbeats never stop. The replicas of a node share an `election_log`.
+    the last one that it has applied. A follower calls `note_level` to persist the new feature level
+    (the cluster's format version) before it accepts an entry that raises it; while that returns
+    false, it accepts none. Without `node_heartbeats`, per-group heartbeats never stop. The replicas
+    of a node share an `election_log`.
     """
 
     def __init__(
@@ -136,8 +137,9 @@ class RaftGroup:
         return LogPosition(term, self._core.append(kind.to_bytes(1, "big") + payload, term))
 
     def reconfigure(self, step: ReconfigurationStep, plan: int) -> None:
-        """Appends a configuration entry, which is in force at once. Raises NotNowError unless
-        `may_reconfigure`, at most one voter comes or goes, and this one stays; and LogFullError."""
+        """Appends a membership change to the log; it takes effect at once. Raises NotNowError
+        unless `may_reconfigure` holds, at most one voter is added or removed, and this leader
+        remains a voter. Raises LogFullError if the log has no space."""
         members = self.members
         is_safe = members.is_one_step(step.voters) and members.own in step.voters
         if not self.may_reconfigure or not is_safe:
@@ -313,8 +315,8 @@ class RaftGroup:
 
     @property
     def elections(self) -> tuple[int, bool]:
-        """The number of elections that this replica has started, and whether the previous term's
-        leader asked it to take over."""
+        """A pair: the number of elections that this replica has started, and whether the previous
+        term's leader asked it to take over."""
         return self._inbound.elections, self._inbound.timeout_now_term == self._core.term - 1
 
     @property

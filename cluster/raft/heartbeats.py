@@ -18,12 +18,14 @@ SILENCE_TIMEOUT_S: Final = 0.38
 """A node counts as silent after this time, plus a round trip, without a message from it."""
 _SILENCE_TIMEOUT_MAX_S: Final = 1.0
 _PAUSE_DECAY: Final = 0.01
-"""Seconds by which a remembered pause shrinks in a second."""
+"""The decay rate, in seconds per second, of a peer's longest recent heartbeat gap. That gap
+lengthens the timeout after which the peer is presumed dead."""
 _STEP_MAX_S: Final = 0.1
 """The most that one tick adds to a peer's silence, so that a pause of this node is not blamed on
 its peers."""
 _LATE_S: Final = 0.15
-"""A replica grants pre-votes this long before its own silence timeout for the leader expires."""
+"""The allowance for noticing a dead leader later than other followers do. A replica grants
+pre-votes this many seconds before its own timeout for the leader's heartbeats expires."""
 
 
 class _PeerHeartbeatState:
@@ -62,8 +64,8 @@ class NodeHeartbeats:
     def __init__(
         self, timing: LatencyTracker | None = None, timeout_s: float = ELECTION_TIMEOUT_S
     ) -> None:
-        """The silence timeout grows by as much as the election timeout `timeout_s` exceeds its
-        default."""
+        """`timeout_s` is the election timeout. Any excess over its default is added to the time
+        after which a peer without heartbeats is presumed dead."""
         self._silence_timeout_min_s = SILENCE_TIMEOUT_S + (timeout_s - ELECTION_TIMEOUT_S)
         self.timing = timing or LatencyTracker()
         self.peers: dict[NodeId, _PeerHeartbeatState] = {}
@@ -72,7 +74,8 @@ class NodeHeartbeats:
         """Set when a peer's liveness or the groups that it leads have changed; the ticker clears
         it."""
         self.is_waiting = False
-        """A node heartbeat is overdue, so time should be measured in short ticks."""
+        """Whether a peer's heartbeat is overdue. This node then ticks more often, to detect the
+        failure promptly."""
 
     def connected(self, node: NodeId) -> None:
         self.peers[node] = _PeerHeartbeatState()

@@ -70,10 +70,11 @@ class InboundFilter:
         self._group_id = config.group_id
         self._members = members
         self._signature: tuple[object, ...] = (config.replica_number,) * bool(config.replica_number)
-        """The suffix of this replica's replies: its replica number, or nothing if that is 0."""
+        """The suffix of this replica's replies: its replica number, by which peers tell a recreated
+        replica from its predecessor on the node. Empty if the number is 0."""
         self._candidate = 0
         """The replica number of the candidate whose vote request is being handled; the vote echoes
-        it."""
+        it, so that a replica recreated on the candidate's node cannot count that vote."""
         self._notice: messages.VoteRequest | None = None
         """The advance copy of a vote request (VOTE_NOTICE) that is being handled, if any. A vote
         granted meanwhile is withheld until the real request arrives."""

@@ -22,16 +22,17 @@ class LegacyReplicaRepair:
         self, group_id: int, *, log: "GroupLog", outbox: "Outbox", replication: "Replication"
     ) -> None:
         self.election_wanted = False
-        """As leader: true if a replica under repair needs a leader that was elected after the
-        repair began."""
+        """Whether this leader should hand over leadership so that a follower that lost its disk can
+        be repaired. Only a leader elected after the repair began is sure to have every committed
+        entry that the follower had acknowledged."""
         self._group_id = group_id
         self._log = log
         self._outbox = outbox
         self._replication = replication
         self._core: ConsensusCore
         self._arrivals: dict[NodeId, tuple[int, int]] = {}
-        """By node, the id of its latest repair attempt, and the term in which that was first
-        seen."""
+        """Maps each node that is recovering from a lost disk (`--repair`) to the id of its latest
+        attempt, and the term in which this replica first saw that id."""
 
     def attach(self, core: "ConsensusCore") -> None:
         self._core = core

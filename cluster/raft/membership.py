@@ -1,7 +1,8 @@
-"""Who belongs to a group: the newest configuration in its log, committed or not.
+"""Tracks a Raft group's membership: the newest configuration in its log, committed or not.
 
-Every replica answers every request. Whoever counts the responses ignores replicas that its own
-newest configuration does not name as voters. So an empty disk can harm nothing.
+Any replica answers vote and append requests, but only replies from the voters of the requester's
+newest configuration count. A replica recreated on an empty disk has a new id, so it cannot vote or
+acknowledge in its predecessor's place.
 """
 
 from typing import TYPE_CHECKING, Final
@@ -48,7 +49,8 @@ class Membership:
         self.majority = 0
         """The quorum size: len(voters) // 2 + 1."""
         self.is_voter = False
-        """Whether `current` names this replica, by node and replica number, as a voter."""
+        """Whether the newest configuration names this replica as a voter, and not just an earlier
+        replica on the same node."""
         self.named_from = _NEVER
         """The log index from which all configurations include this replica; `_NEVER` if the current
         configuration does not."""

@@ -4,8 +4,9 @@ Every message but a node heartbeat starts with (kind, group). Received messages 
 `decode_*` function, which checks their shape and ranges. Entries carry our bytes, never pickle, and
 the core's code-version or membership entries are refused.
 
-Replies end with the number of the replica that gives them. A bootstrap replica leaves it out, so
-releases that know no others understand it.
+Replies end with the sender's replica number, which tells a recreated replica from its predecessor
+on the node. Replicas created at bootstrap omit it, for compatibility with releases that have no
+such numbers.
 """
 
 from typing import Final, NamedTuple, TypeGuard
@@ -54,7 +55,8 @@ SNAPSHOT_KINDS: Final = (SNAPSHOT, SNAPSHOT_REPLY)
 _INDEX_BITS: Final = 62
 _DIGEST_BYTES: Final = 16
 _SNAPSHOT_BYTES_MAX: Final = 1 << 40
-"""Maximum size of an LMDB map."""
+"""The largest snapshot size that a message may announce. A snapshot is an LMDB file, so it cannot
+exceed the largest LMDB map."""
 _ENTRY_KINDS: Final = (
     COMMANDS_KIND,
     NOOP_KIND,
@@ -125,8 +127,9 @@ class AppendReply:
 
 
 class VoteRequest(NamedTuple):
-    """A vote request. In a pre-vote, `term` is the one in which the candidate would campaign; in
-    a vote, `round` is the number of the candidate's replica."""
+    """A request for a vote or pre-vote. In a pre-vote, `term` is the term in which the candidate
+    would campaign, and `round` numbers the attempt. A real vote reuses `round` for the candidate's
+    replica number, which tells a recreated replica from its predecessor on the node."""
 
     term: int
     last_index: int
@@ -135,8 +138,8 @@ class VoteRequest(NamedTuple):
 
 
 class VoteReply(NamedTuple):
-    """A granted vote. It names the candidate's replica number, since a recreated replica on the
-    same node may campaign in the same term."""
+    """A granted vote. `candidate` and `voter` are replica numbers, which tell a recreated replica
+    from its predecessor on the node: both may campaign in the same term."""
 
     term: int
     candidate: int
@@ -150,7 +153,8 @@ class PrevoteReply(NamedTuple):
 
 
 class LeadershipProbe:
-    """Asks whether the sender still leads `term`; the reply echoes both numbers."""
+    """A leader's request that a follower confirm its leadership. The reply echoes `term` and
+    `round`, the probe's sequence number."""
 
     __slots__ = ("round", "term")
 
@@ -223,7 +227,8 @@ def _check_configuration(data: bytes, index: int, term: int) -> None:
 
 
 def take_replica_number(fields: list[object], count: int) -> int:
-    """Removes and returns the replica's number, which may follow `count` fields of a reply."""
+    """Pops the optional field after a reply's first `count` fields: the number that tells a
+    recreated replica from its predecessor on the node. Returns 0 (`FOUNDING`) if it is absent."""
     return _number(fields.pop()) if len(fields) == count + 1 else FOUNDING
 
 
@@ -269,7 +274,8 @@ def decode_node_heartbeat(fields: list[object]) -> dict[int, int]:
 
 
 def decode_learn(fields: list[object]) -> int:
-    """Decodes a LEARN message to the id of the sender's repair attempt."""
+    """Decodes a LEARN message, with which a node before release 0.12.0 asks the leader to restore
+    it after a lost disk. Returns the id of that attempt."""
     (arrival,) = _numbers(fields, 1)
     return arrival
 

@@ -51,12 +51,14 @@ class ReadIndex:
         """Reads that belong to no round yet. A read never joins a round that began before it
         arrived."""
         self._rounds: deque[_ReadIndexRound] = deque()
-        """The open rounds, by ascending number. The `acks` of each begin with this node, and have
-        no duplicates."""
+        """The rounds of leadership probes whose reads have not been released yet, oldest first.
+        Each round's `acks` begin with this node, and have no duplicates."""
         self._number = 0
-        """The number of the latest round. It is never reset, and no round has the number 0."""
+        """The sequence number of the latest round of leadership probes, which matches replies to
+        their round. It is never reset, and no round has the number 0."""
         self._quick: tuple[NodeId, ...] = ()
-        """The followers that made up the last majority."""
+        """The followers whose replies formed the quorum of the last leadership check. The next
+        check probes them first."""
 
     def reset_acks(self, majority: int) -> None:
         """Forgets all confirmations, since the voters have changed."""
@@ -77,7 +79,8 @@ class ReadIndex:
         return self._rounds[-1].number if self._rounds else 0
 
     def followers_to_probe(self, connected: tuple[NodeId, ...]) -> tuple[NodeId, ...]:
-        """The followers that a new round asks first."""
+        """Returns the followers to probe first when confirming leadership for a read: those of the
+        last quorum if they are connected and still suffice, else all connected ones."""
         quick = self._quick
         is_enough = len(quick) + 1 == self._majority and all(peer in connected for peer in quick)
         return quick if is_enough else connected

@@ -1,9 +1,9 @@
 """A leader's record of its followers, and the entries it sends them.
 
 The consensus core would send without limit, move its next index back on every acknowledgement, and
-answer a reset once per outstanding message. Here each follower has a
-window of unacknowledged bytes, an acknowledgement only moves forward, and a reset counts only if it
-answers a message sent after the last accepted reset.
+resend once for every rejected append (a "reset"). Here each follower has a window of unacknowledged
+bytes, an acknowledgement only moves forward, and a reset counts only if it answers a message sent
+after the last accepted reset.
 """
 
 from collections.abc import Callable
@@ -67,7 +67,8 @@ class Replication:
         """Nodes that are due to get a replica. They get appends even if the configuration does not
         name them yet."""
         self._followers: dict[NodeId, FollowerProgress] = {}
-        """The progress of each configured or expected node, never of this node."""
+        """Maps each other node to its replication progress. It covers the configuration's nodes,
+        and those that are about to join it (see `expect`)."""
         self._linked: list[FollowerProgress] = []
         """The progress records of the followers whose nodes are connected."""
         self._voters: list[FollowerProgress] = []
@@ -99,8 +100,9 @@ class Replication:
         self._sort()
 
     def expect(self, nodes: tuple[NodeId, ...]) -> bool:
-        """Sets further nodes to replicate to, whose replies reveal their replica numbers. Returns
-        whether the set has changed."""
+        """Sets the nodes to replicate to even before they are in the configuration. Their replies
+        reveal the replica ids under which they can be added. Returns whether the set has
+        changed."""
         if nodes == self._expected:
             return False
         self._expected = nodes
@@ -198,8 +200,8 @@ class Replication:
             follower.last_append_succeeded = False
 
     def replica_number_of(self, peer: NodeId) -> int:
-        """The replica number that `peer` last reported; UNKNOWN if the peer is disconnected or
-        unresponsive."""
+        """The replica number that `peer` last reported, which tells a recreated replica from its
+        predecessor on the node; UNKNOWN if the peer is disconnected or unresponsive."""
         follower = self._followers.get(peer)
         if (
             follower is None
@@ -215,7 +217,7 @@ class Replication:
         )
 
     def counts(self, peer: NodeId) -> bool:
-        """Whether the replica on a node votes, by its last reply."""
+        """Whether the replica on node `peer` is a voter, and so counts towards a quorum."""
         follower = self._followers.get(peer)
         return follower is not None and follower.is_voter
 
@@ -251,7 +253,8 @@ class Replication:
         return follower.needs_snapshot or follower.next_index <= self._log.last_index
 
     def on_reply(self, peer: NodeId, reply: AppendReply, replica_number: int) -> None:
-        """Handles a reply of the current term, by the replica with this number.
+        """Handles a follower's append reply of the current term. A changed `replica_number` means
+        that the follower was recreated, so its progress starts over.
 
         Raises MalformedMessageError for a reply that only a follower with a lost log can send. Such
         a follower must not be counted again, and must not stop its leader either.

@@ -11,12 +11,13 @@ class TargetConfiguration(NamedTuple):
     replica ids."""
 
     replicas: tuple[ReplicaId, ...]
-    """The replicas on the planned nodes, in order of preference."""
+    """The replicas that the group should end up with, in the placement plan's order of
+    preference."""
     voters: frozenset[ReplicaId]
     """The members of `replicas` that should be voters."""
     voter_count: int
-    """The planned number of voters. It exceeds len(voters) while a planned voter has not reported
-    its replica number."""
+    """The number of voters that the group should end up with. It exceeds len(voters) while the
+    leader has not yet learned the id of a future voter."""
     machines: tuple[tuple[int, ...], ...] = ()
     """The node ids of each machine that runs several nodes."""
 
@@ -43,8 +44,9 @@ def next_configuration(
     """The next configuration on the way to `goal`; it keeps the current voters if no change is safe
     now.
 
-    `fit` are those of the `answering` replicas that have caught up, the leader among them.
-    `is_copying`: a planned node that can be reached has no fit replica yet.
+    `answering` are the replicas that respond to the leader, and `fit` those of them that have
+    caught up, including the leader. `is_copying` means that a reachable node that should hold a
+    replica has not caught up yet.
     """
     voters = frozenset(current.voters)
     stay, doubled = _step(voters, goal), goal.doubled(voters)
@@ -78,9 +80,9 @@ def _may_vote(
     fit: Collection[ReplicaId],
     answering: Collection[ReplicaId],
 ) -> bool:
-    """Whether the learner `new` may be promoted. A machine that has a voter already would hold two
-    votes until the next membership change, so the group must be healthy and have its planned
-    size."""
+    """Whether the learner `new` may be promoted to voter. This is restricted only if another node
+    on the same machine is a voter: losing the machine would then cost two votes, so the group must
+    be healthy and have its target size."""
     old = goal.doubled(voters | {new}) - {new}
     if not old:
         return True

@@ -48,7 +48,8 @@ class NotLeaderError(Exception):
 
 
 class NotNowError(Exception):
-    """A configuration would break a rule of `RaftGroup.reconfigure`; nothing was appended."""
+    """A membership change was refused as unsafe at present, for example because the previous one is
+    not committed. Nothing was appended; see `RaftGroup.reconfigure`."""
 
 
 class LogFullError(Exception):
@@ -78,7 +79,8 @@ class GroupConfig:
     leader_fallback_s: float = 1.0
     """A leader that heard no majority for this long steps down."""
     failover_step_s: float = 0.05
-    """A follower of rank r campaigns r steps after the connection to the leader broke."""
+    """The delay between the followers' campaigns after they lose the leader, which avoids split
+    votes. They campaign in the order of the voter list."""
     prevote_retry_s: tuple[float, float] = (0.05, 0.1)
     window_bytes: int = 8 << 20
     """Unacknowledged bytes per follower."""

@@ -1,4 +1,5 @@
-"""A stored state that can be read in order even if its pages are damaged."""
+"""Provides a reader that scans a possibly corrupt state file safely, by validating each page before
+LMDB reads it."""
 
 from collections.abc import Iterator
 

@@ -26,7 +26,8 @@ DEFER_CLEANUP: Final = 0x10
 """A flag in the entry version: the entry leaves the cleanup of expired and deleted data to later
 entries."""
 DEFER_TIMERS: Final = 0x20
-"""A flag in the entry version: the entry leaves due timers to later entries."""
+"""A flag in a log entry's format version byte: applying the entry runs no due timers, such as lease
+timeouts, and leaves them to later entries."""
 _DEFER_ALL: Final = DEFER_CLEANUP | DEFER_TIMERS
 
 OPEN_SESSION: Final = 0xF001
@@ -61,7 +62,8 @@ Command: TypeAlias = tuple[Item, ...]
 """A command's fields: operation code, session id, sequence number, the lowest sequence number that
 the client still waits for (floor), then the operation's arguments."""
 DecodedCommand: TypeAlias = tuple[int, int, int, int, *tuple[Item, ...]]
-"""A command whose first four fields were checked."""
+"""A command tuple from a log entry: four validated integers (operation code, session id, sequence
+number, and the session's lowest unacknowledged sequence number), then the arguments."""
 OpenSessionCommand: TypeAlias = tuple[int, int, int, int, int]
 """The command that opens a session. Its argument is a token of 64 random bits chosen by the client;
 the same token gets the same session."""
@@ -82,14 +84,17 @@ EMPTY: Final = 1003
 """The status of a dequeue or pop that found no data and changed nothing. This result is not stored,
 so the same sequence number can run again when there is data."""
 GROUP_LOCKED: Final = 1004
-"""The exclusive group has its maximum of standby consumers."""
+"""The result code for a consumer that cannot join an exclusive consumer group, where one consumer
+is active at a time, because too many already wait to take over."""
 FROZEN: Final = 1005
-"""The partition is frozen. This result is not stored, so the command can run after the freeze."""
+"""The result code for a write to a partition that an operator has made read-only. It is not cached
+in the client's session, so a retry can succeed after the freeze."""
 QUEUE_FULL: Final = 1010
 """The status for a queue at its limit. It is followed by namespace and name, the unit, the limit,
 the usage, and the amount that was to be added."""
 OVER_LIMIT: Final = 1011
-"""The leader did not propose the command because of a quota; a text that names it follows."""
+"""The result code for a command that the leader refused because of a quota. The result's second
+field is a message that names the quota."""
 CONSUMED: Final = b"consumed"
 """Marks a result whose messages were deleted from their queue, so that only the result has them."""
 REPLIES: Final = b"replies"
@@ -112,7 +117,8 @@ def entry_head(stamp_ms: int, deferred: int = 0) -> bytes:
 
 
 def deferred_by(payload: bytes) -> int:
-    """The `DEFER_CLEANUP` and `DEFER_TIMERS` flags of a payload that `decode_entry` accepts."""
+    """Returns the flags with which a valid encoded log entry postpones cleanup (`DEFER_CLEANUP`) or
+    due timers (`DEFER_TIMERS`) to later entries."""
     return payload[1] & _DEFER_ALL
 
 

@@ -1,4 +1,5 @@
-"""The part of the command context that does not depend on primitives."""
+"""The base class of the context passed to command handlers. It holds what all data types share,
+such as the transaction, the time, sessions and timers."""
 
 from __future__ import annotations
 
@@ -62,13 +63,14 @@ class BaseStateMachineContext:
         self.revision = 0
         self.last_id = 0
         self.recent = RecentKeyChanges()
-        """The latest changes of keys. Only its log of deletions is part of the state."""
+        """The buffers of recently written and deleted keys, which serve watches. Only the deletions
+        are also persisted."""
         self.yield_points = YieldPoints()
         """The yield points at which long commands let the event loop run."""
         self.touched: dict[bytes, int] = {}
         self.listening = False
-        """Whether any client calls are blocked on this partition. If not, wakeups that only concern
-        reads need not be recorded, since reads block only between entries."""
+        """Whether any client calls are blocked on this partition. If not, handlers need not record
+        which blocked reads to wake: no read can begin to wait while an entry is being applied."""
 
     # --- what the state machine calls; a subclass adds its own part ---
 
@@ -79,8 +81,8 @@ class BaseStateMachineContext:
 
     @property
     def buried(self) -> int:
-        """The number of tombstones, which is stored with the state machine's counters; 0 unless a
-        subclass overrides it."""
+        """The number of tombstones of deleted keys, which is stored with the state machine's
+        counters; 0 unless a subclass overrides it."""
         return 0
 
     def load(self, txn: ReadTransaction, last_session: int, buried: int) -> None:
@@ -95,7 +97,8 @@ class BaseStateMachineContext:
         self.garbage.load(txn)
 
     def found(self, txn: WriteTransaction) -> None:
-        """Called when a partition of a newly bootstrapped cluster gets its first feature level."""
+        """A hook that writes the defaults of a newly bootstrapped (founded) cluster. It is called
+        when the partition gets its first feature level."""
 
     def rise(self, txn: WriteTransaction, before: int) -> None:
         """Called when the partition's feature level has risen from `before`."""
@@ -113,8 +116,9 @@ class BaseStateMachineContext:
         *,
         cleans_up: bool = True,
     ) -> None:
-        """Called after an entry's commands; `rows_of` returns about how many rows a command
-        touched. Idle sessions are removed even without `cleans_up`."""
+        """Finishes a log entry after its commands have run, and removes idle sessions. If
+        `cleans_up` is set, subclasses also remove expired data, in proportion to the rows that the
+        commands touched, which `rows_of` estimates."""
         self.sessions.end()
 
     def flush(self, txn: WriteTransaction) -> None:

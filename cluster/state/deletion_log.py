@@ -1,8 +1,9 @@
 """The latest deleted and expired keys, stored so that watches continue after a restart.
 
 Each META row is one slot of a ring: `[number, floor, revision, full key, revision, full key ...]`.
-With the rows after it, it has all deletions after the revision `floor`. Rows depend only on the
-sequence of deletions, not on when they are written.
+`number` counts the rows, and a full key includes its namespace. A row and its successors hold all
+deletions after the revision `floor`. Rows depend only on the sequence of deletions, not on when
+they are written.
 """
 
 from __future__ import annotations

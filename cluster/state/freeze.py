@@ -33,8 +33,9 @@ class WriteFreeze:
         self.serial, self.is_on = _ROW.unpack(body)
 
     def order(self, txn: WriteTransaction, serial: int, *, is_on: bool) -> Result:
-        """Applies a freeze or unfreeze command, unless its serial number is stale. Returns the
-        serial number and flag now in force."""
+        """Applies a command that blocks or unblocks client writes to the partition, unless its
+        serial number is stale. The result has the current serial number, and whether writes are now
+        blocked."""
         if serial > self.serial:
             self.serial, self.is_on = serial, is_on
             txn.put(Table.META, FREEZE_KEY, seal(FREEZE_KEY, _ROW.pack(serial, is_on)))

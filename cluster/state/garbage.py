@@ -22,14 +22,15 @@ Drop: TypeAlias = "Callable[[WriteTransaction, bytes, bytes], None]"
 
 ROWS_PER_ENTRY = 256
 ROWS_PER_ROW = 4
-"""Garbage collection per log entry deletes at most `ROWS_PER_ENTRY` rows, plus this many for each
-row that the entry's commands touch. Commands cannot create more garbage than that, so the backlog
-does not grow."""
+"""How many obsolete rows, such as those of a purged queue, a log entry may delete for each row that
+its commands touch, on top of a fixed allowance. Commands cannot create more garbage than that, so
+the backlog does not grow."""
 
 
 class GarbageCollector:
-    """The GARBAGE table: `table (1 byte) + first key -> last key` marks a range, both ends
-    included; an empty last key means all keys that begin with the first.
+    """Deletes obsolete key ranges, such as a purged queue's rows, a few rows per log entry. In the
+    GARBAGE table, `table (1 byte) + first key -> last key` marks a range, both ends included; an
+    empty last key means all keys that begin with the first.
 
     `also` has functions that delete further rows together with a row, by table.
     """
@@ -42,7 +43,7 @@ class GarbageCollector:
 
     @property
     def pending(self) -> bool:
-        """Whether garbage is left."""
+        """Whether any key ranges may still await incremental deletion."""
         return self._any
 
     def load(self, txn: ReadTransaction) -> None:
@@ -59,8 +60,9 @@ class GarbageCollector:
     def collect(
         self, txn: WriteTransaction, work: int = 0, yield_points: YieldPoints = NO_YIELD_POINTS
     ) -> None:
-        """Deletes garbage, including rows of the GARBAGE table, in an entry whose commands touched
-        about `work` rows."""
+        """Deletes some rows of the key ranges marked as obsolete, and the marker of each emptied
+        range. The row limit grows linearly with `work`, the approximate number of rows that the log
+        entry's commands touched."""
         budget = ROWS_PER_ENTRY + ROWS_PER_ROW * work
         while self._any and budget > 0:
             heap = next(iter(txn.scan(Table.GARBAGE, b"")), None)
@@ -95,7 +97,8 @@ class GarbageCollector:
 
 
 def last_of_garbage(txn: ReadTransaction, table: Table, first: bytes) -> bytes:
-    """The last key of the garbage range that begins at `first`; empty once its rows are deleted."""
+    """Returns the last key of the range that begins at `first` and is marked for incremental
+    deletion; empty once its rows are deleted."""
     key = bytes((table,)) + first
     row = txn.get(Table.GARBAGE, key)
     return b"" if row is None else unseal(Table.GARBAGE, key, row)

@@ -48,7 +48,8 @@ if TYPE_CHECKING:
 
 
 class OperationHandlers(NamedTuple):
-    """The operations of the primitives, which the state machine does not know itself."""
+    """The registry of command and timer handlers through which the data types (keys, queues,
+    streams and so on) plug into the state machine."""
 
     handlers: dict[int, Callable[..., Result]]
     """Command handlers by code, called with the context and the command."""
@@ -56,12 +57,13 @@ class OperationHandlers(NamedTuple):
     timers: dict[int, TimerHandler]
     """Handlers by timer kind."""
     rows_of: Callable[[DecodedCommand], int]
-    """Estimates how many additional rows a command may touch."""
+    """Estimates how many rows a command touches beyond the few that any command does. The cleanup
+    allowed per log entry grows with it."""
     runs_frozen: Callable[[DecodedCommand], bool]
-    """Whether a command also runs in a frozen partition."""
+    """Tells whether a command may run even while an operator has made the partition read-only."""
     before_timers: int = 0
-    """The code of the commands that run at the start of an entry, before its timers, because they
-    must see the state that the previous entry left."""
+    """The operation code whose commands run before a log entry's timers. They carry the writes of
+    Redis scripts, and so must see the state that the previous entry left."""
 
 
 _STATE_KEY: Final = b"state"
@@ -96,9 +98,10 @@ def write_configuration(txn: WriteTransaction, entry: bytes) -> None:
 
 
 def skip_numbers(txn: WriteTransaction, count: int, *, session: int = 0, version: int = 0) -> None:
-    """Makes the next version and the next id of a stored state higher by `count`. Ids of sessions
-    continue from `session` if it is given, and versions from `version` if that is higher. Only for
-    a state that a new cluster begins with."""
+    """Advances a stored state's counters for key versions and object ids by `count`, so that a
+    restored cluster does not reuse numbers that its predecessor issued. Session ids continue from
+    `session` if it is given, and versions from `version` if that is higher. Only for a new
+    cluster's initial state."""
     applied_index, stamp_ms, revision, last_session, last_id, buried = _read_state(txn)
     revision = max(revision + count, version)
     numbers = (revision, session or last_session, last_id + count)
@@ -167,18 +170,20 @@ class StateMachine:
 
     @property
     def timers_due_ms(self) -> int:
-        """The earliest time at which a timer of a message or record runs, unix milliseconds."""
+        """When the next timer is due, such as a message's delay or lease timeout, in unix
+        milliseconds."""
         return self._context.timers.earliest_ms
 
     @property
     def recent(self) -> RecentKeyChanges:
-        """The latest changes of keys."""
+        """The buffers of the last few thousand written and deleted keys, which serve watches."""
         return self._context.recent
 
     @property
     def unfinished_bytes(self) -> int:
-        """Size of the entries since the last `finish`, and of their large results: a measure of the
-        cached changes that are not written as rows yet."""
+        """An estimate of the memory held by cached records and session results that are not yet
+        encoded as rows: the size of the entries applied since they last were, plus their large
+        results."""
         return self._applied_bytes + self._context.sessions.kept_bytes
 
     def listen(self, *, listening: bool) -> None:

@@ -73,16 +73,16 @@ class _TableChanges:
     def __init__(self) -> None:
         self.old: dict[bytes, bytes | None] = {}
         """Written rows that may exist in the underlying state; None marks a deletion. Keys are
-        never removed, so that the ranges which scans skip (`skips`) stay valid."""
+        never removed, because scans cache runs of overridden keys (`skips`) to jump over them."""
         self.new: dict[bytes, bytes] = {}
-        """Inserted rows. Invariant: each key is absent from the underlying state, or deleted in
-        `old`. So deleting such a row needs no tombstone."""
+        """Newly inserted rows. Invariant: each key is absent from the underlying state, or already
+        has a tombstone in this overlay. So deleting such a row needs no new tombstone."""
         self.drafts: dict[bytes, tuple[object, ...]] = {}
         """The field values of the rows that are encoded lazily, by key. `old` holds the placeholder
         `_DRAFTED` for each."""
         self.late: list[DeferredRowInserts] | None = None
-        """The buffers of new rows that are inserted into this table only when needed; see
-        `Overlay.insert_later`."""
+        """Buffers of new rows whose insertion is deferred until a read or flush could miss them.
+        Most are deleted before then, which saves the work; see `Overlay.insert_later`."""
         self.keys: list[bytes] | None = None
         """The sorted keys of all inserted or updated rows that are not deleted; None until a scan
         needs them."""
@@ -95,9 +95,9 @@ class _TableChanges:
         self.skips_back: dict[bytes, bytes | None] = {}
         self.gap_start: bytes | None = None
         self.gap_end: tuple[bytes, bytes] | None = None
-        """Caches the store's first row from the key `gap_start` on that the overlay has not
-        changed; None if there is none. So scans of short-lived rows do not read the store each
-        time."""
+        """The cached result of the last seek in the underlying store: the first (key, value) at or
+        after the sought key, `gap_start`, that the overlay has not changed; None if there is none.
+        So scans of short-lived rows do not read the store each time."""
 
     def sorted_keys(self, yield_points: YieldPoints) -> list[bytes]:
         self.unscanned = 0
@@ -171,7 +171,7 @@ class Overlay(WriteTransaction):
         """The changes by table number; None for a table that was not touched."""
         self.long_keys: set[bytes] = set()
         """The changed user keys that are so long that they span several rows, none of which has the
-        whole key."""
+        whole key. Usage accounting needs them to measure the change in size."""
 
     @property
     def below(self) -> ReadTransaction:
@@ -214,8 +214,9 @@ class Overlay(WriteTransaction):
         return copy
 
     def above(self, below: ReadTransaction) -> Overlay:
-        """A read-only view of this overlay's changes on top of another state, which may differ from
-        the present one only in changed rows. No change may come from `insert`."""
+        """Returns a read-only view of this overlay's changes on top of another base, `below`. The
+        two bases may differ only in rows that the overlay overrides. The overlay must hold no row
+        written with `insert`, which assumes that the base lacks the key."""
         shared = Overlay(below)
         shared._tables = self._tables
         return shared
@@ -282,9 +283,9 @@ class Overlay(WriteTransaction):
             changes.add_key(key)
 
     def draft(self, table: Table, key: bytes, fields: tuple[object, ...]) -> None:
-        """Puts a short row as a tuple of fields, which is encoded (msgpack with a checksum) only
-        when its bytes are needed. The fields must be as `unpack` would return them, and the key
-        must not come from `insert`."""
+        """Puts a small value as a tuple of fields, which is encoded (msgpack with a checksum) only
+        when its bytes are needed. The fields must be as `unpack` would return them, and the row
+        must not have been added to this overlay with `insert`."""
         changes = self._change(table)
         assert key not in changes.new, (
             "a newly inserted row cannot be replaced by a row whose encoding is deferred"
@@ -396,8 +397,8 @@ class Overlay(WriteTransaction):
         return found
 
     def release(self, yield_points: YieldPoints) -> None:
-        """Frees the overlay's changes row by row, yielding to the event loop in between.
-        `begin_anew` must follow."""
+        """Frees the overlay's changes row by row, yielding to the event loop in between. This
+        leaves the overlay inconsistent, so the caller must then reset it with `begin_anew`."""
         for changes in self._tables:
             if changes is not None:
                 changes.keys = None
@@ -409,7 +410,8 @@ class Overlay(WriteTransaction):
                     yield_points.step()
 
     def move_to(self, below: ReadTransaction) -> None:
-        """Reads from another transaction, which must show the same state."""
+        """Switches the overlay to another underlying transaction, which must show the same
+        state."""
         self._below = below
 
     def lowest(self) -> Overlay:
@@ -480,7 +482,8 @@ class Overlay(WriteTransaction):
     def _unchanged(
         self, table: Table, changes: _TableChanges, start: bytes, step: int
     ) -> Iterator[tuple[bytes, bytes]]:
-        """Unchanged rows of `below`, beginning with `start`; backwards if `step` is -1."""
+        """Yields the underlying store's rows that this overlay has neither overwritten nor deleted,
+        from the key `start` on; backwards if `step` is -1."""
         old, skips = changes.old, changes.skips if step > 0 else changes.skips_back
         run: list[bytes] = []  # the changed keys since the last unchanged one
         at: bytes | None = start
@@ -513,7 +516,8 @@ def delete_known(txn: WriteTransaction, table: Table, key: bytes) -> None:
 
 
 def note_long_key(txn: WriteTransaction, full: bytes) -> None:
-    """Records a changed multi-row key in `Overlay.long_keys`, if `txn` is an overlay."""
+    """Records, for usage accounting, a change to a key that is too long for LMDB and so spans
+    several rows. Does nothing unless `txn` is an overlay."""
     if isinstance(txn, Overlay) and full not in txn.long_keys:
         txn.long_keys.add(full)
         txn.nbytes += len(full)

@@ -1,6 +1,8 @@
-"""The parts of a payload that is too long for one log entry; see `cluster/partition/staging.py`.
+"""Stores and reassembles the parts of a payload that is too long for one log entry; see
+`cluster/partition/staging.py`.
 
-They wait in rows, so that checkpoints, snapshots and backups need not know of them.
+The parts are kept as ordinary rows of the state until the last one is applied, so that checkpoints,
+snapshots and backups need not know of them.
 """
 
 from __future__ import annotations

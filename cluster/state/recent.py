@@ -17,10 +17,11 @@ if TYPE_CHECKING:
     from cluster.state.store import ReadTransaction
 
 MOVED: Final = b"w"
-"""The signal that wakes all key watches after every few thousand deletions, so that their clients
-get a newer cursor. Another replica could not resume from a cursor that is older than its buffer."""
+"""The wakeup key that makes all key watches respond after every few thousand deletions, so that
+their clients get a newer cursor. Replicas remember only recent deletions, so after a failover an
+old cursor could not be resumed."""
 CHANGES_MAX: Final = 8192
-"""Changes that a `ChangeBuffer` remembers."""
+"""The default maximum number of key changes that a `ChangeBuffer` holds."""
 _SCANS_PER_SORT: Final = 16
 
 
@@ -46,7 +47,8 @@ class ChangeBuffer:
         return changes[0][0] if len(changes) == self._most else self._begun
 
     def add(self, revision: int, full: bytes) -> None:
-        """Notes a change of a full key. Revisions never decrease."""
+        """Records that the key `full`, which includes its namespace, changed at `revision`.
+        Revisions never decrease."""
         self._changes.append((revision, full))
         if len(full) >= LONG_BYTES:
             for _ in range(len(full) // LONG_BYTES):
@@ -140,7 +142,8 @@ class RecentKeyChanges:
             self.deletions.add(revision, full)
 
     def end_entry(self, revision: int, touched: dict[bytes, int]) -> None:
-        """Matches the changes up to `revision` with the watched prefixes."""
+        """Wakes the watches whose prefixes match a key that the just applied log entry changed, by
+        adding their wakeup keys to `touched`. `revision` is the entry's last revision."""
         before, self.last = self.last, revision
         watched = self.watched
         if revision == before or not watched.count:
@@ -154,8 +157,8 @@ class RecentKeyChanges:
             watched.wake(hit, before, touched)
 
     def floor(self, name: bytes, is_gone: bool) -> int:
-        """The revision after which all deletions (`is_gone`) or all writes under the watched prefix
-        `name` are known."""
+        """Returns the revision after which this replica has a complete record of changes under the
+        watched prefix `name`. `is_gone` selects deletions instead of writes."""
         floor = self.gone.floor if is_gone else self.written.floor
         prefix = self.watched.prefixes.get(name)
         if prefix is None:
@@ -164,9 +167,10 @@ class RecentKeyChanges:
         return min(floor, prefix.begun if changes is None else changes.floor)
 
     def since(self, revision: int, name: bytes, is_gone: bool) -> dict[bytes, int]:
-        """The keys under the prefix `name` that were deleted (`is_gone`) or written after
-        `revision`, each with its latest revision. `revision` must not be below `floor`. If `name`
-        denotes a single key, the result may include longer keys."""
+        """Maps each key under the prefix `name` that changed after `revision` to its latest
+        revision. `is_gone` selects deletions instead of writes. The recorded history must reach
+        back to `revision`; see `floor`. If `name` denotes a single key, the result may include
+        longer keys."""
         prefix = self.watched.prefixes.get(name)
         if prefix is not None and revision >= prefix.begun:
             changes = prefix.gone if is_gone else prefix.written
@@ -180,8 +184,9 @@ class RecentKeyChanges:
     def _match(
         self, buffer: ChangeBuffer, is_gone: bool, before: int, hit: dict[WatchedPrefix, None]
     ) -> bool:
-        """Matches the buffer's changes after the revision `before` with the watched prefixes;
-        returns whether it had any."""
+        """Records each key change in `buffer` after the revision `before` under the watched
+        prefixes that it matches, and adds those to `hit`. Returns whether `buffer` had any changes
+        after `before`."""
         changes = buffer.after(before)
         if not changes:
             return False

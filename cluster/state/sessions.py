@@ -42,12 +42,13 @@ SESSION_IDLE_MS: Final = 600_000
 SESSIONS_MAX: Final = 100_000
 RESULTS_MAX: Final = 65_536
 RESULTS_BYTES_MAX = 16 << 20
-"""Limits per session: number of stored results, and bytes of messages or replies in them. Beyond
-either, new commands of the session are refused."""
+"""The most bytes of queue messages and Redis replies that a session may cache for retries. Beyond
+this, or the above limit on the number of results, its new commands are refused."""
 _LARGE_RESULT_BYTES: Final = 1 << 20
 LARGE_RESULTS_BYTES_MAX = 256 << 20
-"""From level 19 on, a session's additional capacity for results above `_LARGE_RESULT_BYTES`. All
-Redis clients of a node share a session, which one reply would otherwise fill."""
+"""The extra bytes that a session may use to cache large results for retries, once the cluster is
+upgraded to feature level 19. All Redis clients of a node share a session, which one reply would
+otherwise fill."""
 _IN_ROW: Final = b"in row"
 """The tag of the placeholder `(0, _IN_ROW, size, index of the row)`, which replaces a large command
 result in memory once that result is written to the store."""
@@ -55,7 +56,8 @@ PURGE_ROWS_MAX: Final = 256
 """Rows of expired sessions that one log entry may delete."""
 
 HIDDEN_TOKEN: Final = 1 << 63
-"""The bit of a session token that requests an unguessable session id, from level `ACCESS` on."""
+"""The bit of a session token that requests an unguessable session id instead of a sequential one.
+It is ignored until the cluster is upgraded to support access control (`levels.ACCESS`)."""
 HIDDEN_ID: Final = 1 << 31
 """The bit that is set in every unguessable session id. Other ids have a counter in their lower
 half, which stays below it."""
@@ -114,14 +116,15 @@ class _Session:
         self.results: dict[int, Result] = {}
         """The stored results, by sequence number."""
         self.rows: list[_SessionRow] = []
-        """The sequence numbers of the stored results, grouped by log entry. Until the session
-        expires, the groups are sorted by their highest number, which is never below `floor`."""
+        """The session's rows in the RESULTS table: one per log entry, with the sequence numbers of
+        its cached results. Until the session expires, they are sorted by their highest number, and
+        rows that the client has fully acknowledged are removed."""
         self.ran: _SessionRow | None = None
         """The sequence numbers of this session's commands that have run in the entry being applied;
         None between entries."""
         self.nbytes = 0
-        """The total size of the messages and replies in `results`. `large_bytes` is the part in
-        results above `_LARGE_RESULT_BYTES`."""
+        """The total size of the queue messages and Redis replies in the results that this session
+        caches for retries. `large_bytes` is the part in results above `_LARGE_RESULT_BYTES`."""
         self.large_bytes = 0
         self.is_changed = False
         """Whether the session has changed since it was last written, and so is listed in
@@ -189,8 +192,8 @@ class SessionTable:
         self._index = 0
         self._written_index = 0  # rows of later entries are in memory only
         self.kept_bytes = 0
-        """The size of the messages and replies in the results stored since the sessions were last
-        written (`finish`)."""
+        """The bytes of queue messages and Redis replies cached for retries since sessions were last
+        written as rows. It helps decide when to write them again."""
 
     def load(self, txn: ReadTransaction, last_session: int) -> None:
         """Reloads everything from the store. Raises `CorruptState`."""
@@ -313,8 +316,9 @@ class SessionTable:
         return 0, session_id
 
     def _hidden_id(self, token: int) -> int:
-        """Derives an unused, unguessable session id from a token. It has 62 bits, so that compiled
-        code keeps it in a machine word."""
+        """Derives an unused session id, which other clients cannot guess, from the random token in
+        the request that opens the session. It has 62 bits, so that compiled code keeps it in a
+        machine word."""
         digest = _SESSION_ROW.pack(token, self.last_session, 0)
         while True:
             digest = blake2b(digest, digest_size=8).digest()
@@ -338,7 +342,8 @@ class SessionTable:
             self._purge()
 
     def finish(self, txn: WriteTransaction) -> None:
-        """Writes the sessions that changed since the last time, and their new results."""
+        """Writes to `txn` the sessions that have changed since the previous call, and their new
+        results."""
         for session in self._changed.values():
             session.is_changed = False
             key = _SESSION_KEY.pack(session.id)

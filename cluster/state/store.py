@@ -22,7 +22,8 @@ PIECE_BYTES: Final = 480
 """The bytes of a user key that one row's key holds. A longer key is split, and continues in the
 table LONG; see `cluster.primitives.kv.keyspace`."""
 UNFINISHED_KEY: Final = b"unfinished"
-"""The key of a META row that exists only while a flush is partly committed."""
+"""The key of a marker row in the metadata table. A flush that spans several LMDB commits keeps it
+there until the last one, to show that the state is incomplete."""
 
 
 class Table(IntEnum):
@@ -123,14 +124,16 @@ class RawRowScanner(Protocol):
 
 
 class FileReadTransaction(ReadTransaction):
-    """A transaction that reads a file."""
+    """A read transaction on an on-disk store, which also offers ways to read that detect
+    corruption."""
 
     __slots__ = ()
 
     @abstractmethod
     def stored_rows(self) -> RawRowScanner | None:
-        """A page-checking scanner that is valid as long as this transaction; None if the file's
-        structure cannot be checked."""
+        """Returns a scanner of raw (key, value) rows that checks each B-tree page for corruption.
+        It is valid as long as this transaction. Returns None if the file's structure cannot be
+        checked."""
 
     @abstractmethod
     def verified(self) -> WriteTransaction:

@@ -27,8 +27,8 @@ TIMERS_PER_ENTRY: Final = 256
 
 SOON: Final = b"a"
 SOON_MS: Final = 20
-"""For a timer that is due within this time, a command may send the signal `SOON`, so that the
-leader runs it on time instead of at the next tick; see `cluster.partition.alarm`."""
+"""A command that sets a timer due within this many milliseconds may ask the leader for a precise
+wakeup, so that the timer does not wait for the next tick; see `cluster.partition.alarm`."""
 
 OPENING: Final = b"\x00o"
 """The signal from the state machine to the leader that a timer will soon make data available to

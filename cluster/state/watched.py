@@ -16,20 +16,22 @@ if TYPE_CHECKING:
 
 PREFIX_TOPIC: Final = b"p"
 SET_TOPIC: Final = b"w"
-"""The first byte of the wait key on which a request for a whole set of key watches blocks;
-`PREFIX_TOPIC` is its equivalent for a watch of a single prefix."""
+"""The first byte of the key that wakes a client's long poll for several key watches at once.
+`PREFIX_TOPIC` is its equivalent for a poll of a single prefix."""
 WATCHES_MAX = 200_000
-"""Limit on a replica's total of watched key prefixes, clients' watch sets, and watches in those
-sets. A watch in a set mostly has a prefix of its own, and so counts twice; a long prefix counts
-several times."""
+"""Bounds a replica's memory for key watches. Each watched prefix, each watch set (the watches that
+a client polls with one request) and each watch in a set counts as one. A long prefix takes more
+memory, and counts several times."""
 SWEEP_S: Final = 10.0
-"""The interval between sweeps. Prefixes and watch sets are dropped after one or two intervals
-without use."""
+"""The interval between cleanups of abandoned key watches. They are dropped after one or two
+intervals without use."""
 _KEYS_MAX: Final = 128
 """The maximum number of written keys, and of deleted keys, that a watched prefix buffers."""
 
 Place: TypeAlias = "tuple[int, int, int, bytes | None]"
-"""A watch's cursor; see `cluster.primitives.kv.watch`."""
+"""A key watch's position in a partition's change history: three revisions that say which deletions
+and writes the client has seen, and the last key of a listing in progress. See
+`cluster.primitives.kv.watch`."""
 
 
 class PrefixChanges:
@@ -94,10 +96,11 @@ class SetMember:
         self.number = number
         self.prefix = prefix
         self.place: Place | None = None
-        """The watch's cursor, valid while the watch may have undelivered changes
-        (`WatchSet.ready`); None starts at the next change."""
+        """The position in the partition's change history up to which the client has been informed.
+        It is valid only while the watch may have undelivered changes. None means that only future
+        changes are wanted."""
         self.at_once = False
-        """Whether the watch gets a response even if nothing has changed."""
+        """Whether the client's poll reports this watch at once, even if no key has changed."""
 
 
 class WatchSet:
@@ -108,7 +111,8 @@ class WatchSet:
     def __init__(self, topic: bytes) -> None:
         self.topic = topic
         self.sequence = 0
-        """The sequence number of the latest request that has added or removed members."""
+        """The sequence number of the client's latest request that added watches to this set or
+        removed some."""
         self.members: dict[int, SetMember] = {}
         self.ready: dict[SetMember, None] = {}
         """The watches that may have changes to deliver. All others are up to date."""
@@ -121,15 +125,17 @@ class WatchedPrefixes:
     def __init__(self) -> None:
         self.prefixes: dict[bytes, WatchedPrefix] = {}
         self._names: list[bytes] = []
-        """The keys of `prefixes`, sorted."""
+        """The watched key prefixes, sorted, so that a binary search finds those that match a
+        changed key."""
         self._loose: dict[bytes, bool] = {}
-        """The watched prefixes that may belong to no client's watch set, and so may be dropped,
-        each with whether it was used since the last cleanup."""
+        """The candidates for the next cleanup: prefixes that may have no watch left. Maps each to
+        whether it was used since the last cleanup."""
         self.sets: dict[bytes, WatchSet] = {}
-        """The clients' sets of watches, by the wait key on which each set's request blocks."""
+        """Maps the key that wakes each client's long poll to the set of key watches that the poll
+        covers."""
         self.count = 0
-        """The total of prefixes (weighted by length), sets and members, which `WATCHES_MAX`
-        limits."""
+        """The total that `WATCHES_MAX` limits: watched prefixes (weighted by length), clients' sets
+        of watches, and the watches in those sets."""
         self._sweep_at = 0.0
 
     def use(self, name: bytes, revision: int) -> WatchedPrefix | None:
@@ -146,7 +152,8 @@ class WatchedPrefixes:
         return prefix
 
     def open_set(self, topic: bytes) -> WatchSet | None:
-        """Creates an empty watch set; None if `WATCHES_MAX` is reached."""
+        """Creates an empty set for the key watches that a client polls with one request. Returns
+        None if the replica's limit on watches is reached."""
         if self.count >= WATCHES_MAX:
             return None
         self.count += 1
@@ -154,8 +161,9 @@ class WatchedPrefixes:
         return opened
 
     def add(self, owner: WatchSet, number: int, name: bytes, revision: int) -> SetMember | None:
-        """Adds or replaces a watch in a set, and marks it as ready. None if `WATCHES_MAX` is
-        reached."""
+        """Adds or replaces a watch on the prefix `name` in the client's set `owner`, and marks it
+        to be checked for changes at the next poll. Returns the watch, or None if the replica's
+        limit on watches is reached."""
         has_room = number in owner.members or self.count < WATCHES_MAX
         self.remove(owner, number)
         prefix = self.use(name, revision) if has_room else None
@@ -186,8 +194,9 @@ class WatchedPrefixes:
                 hit[prefix] = None
 
     def miss(self, is_gone: bool, floor: int, hit: dict[WatchedPrefix, None]) -> None:
-        """Marks the changes of every watched prefix as unknown up to the revision `floor`, after
-        the change buffer has overflowed."""
+        """Discards every watched prefix's history of deletions (if `is_gone`) or writes up to the
+        revision `floor`, because one log entry changed more keys than are remembered. Watches with
+        older cursors must then rescan their keys."""
         for prefix in self.prefixes.values():
             changes = prefix.changes(is_gone)
             changes.floor, changes.keys = floor, {}
@@ -234,8 +243,8 @@ class WatchedPrefixes:
 def prefixes_in(names: list[bytes], key: bytes) -> list[bytes]:
     """The items of the sorted list `names` that are prefixes of `key`, longest first.
 
-    Every prefix of the key is also one of the last name that does not sort after it. So each step
-    finds a prefix, or shortens the key to what the two have in common.
+    Each step takes the greatest remaining name <= `key`. Any other match must be a prefix of that
+    name too. So the name either matches, or `key` can be cut to the prefix that the two share.
     """
     found: list[bytes] = []
     end = bisect_right(names, key)

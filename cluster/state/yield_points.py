@@ -10,8 +10,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
 STEPS = 256
-"""The number of steps between two yield points. A step takes a few microseconds: a row, or 4
-KiB."""
+"""The units of work that a long task does between two chances to yield to the event loop. A unit
+takes a few microseconds: processing one row, or 4 KiB of data."""
 PART: Final = 4096
 """The number of very cheap items that a loop may process without a yield point."""
 
@@ -43,8 +43,8 @@ class YieldPoints:
         self.left = STEPS
         self.maybe_yield = maybe_yield
         self.command = self.position = 0
-        """The task's position, for error reports: the command within a log entry, and the Redis
-        command within a request."""
+        """Two indexes for error reports: `command` is that of the running command within its log
+        entry, and `position` that of the running Redis command within its request."""
 
     def step(self, count: int = 1) -> None:
         self.left -= count

@@ -23,7 +23,8 @@ if TYPE_CHECKING:
 NAME: Final = "checkpoint"
 _MAGIC: Final = b"FCP1"
 _META_BYTES: Final = 240
-"""LMDB 0.9 uses 152 bytes of a meta page."""
+"""The number of bytes of each LMDB meta page that a checkpoint saves. It covers the 152 that LMDB
+0.9 uses."""
 _CRC_BYTES: Final = 4
 # magic, page size, LMDB's transaction id, both meta pages
 _BODY: Final = Struct(f"<4sIQ12x{_META_BYTES}s{_META_BYTES}s")

@@ -24,7 +24,8 @@ from flo._util.server_check import server_path
 logger = logging.getLogger("flo.snapshot")
 
 SMALL_BYTES, SMALL_ROWS = 4 << 20, 5000
-"""A file within both limits is checked in the calling thread."""
+"""The size and row count up to which a state file is checked for corruption in the calling thread.
+Larger files are checked in a child process."""
 PAGE_SIZES = (4096, 8192, 16384, 32768)
 META_FORMAT = bytes.fromhex("dec0efbe01000000")
 _STEP_ROWS = 4096

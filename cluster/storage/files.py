@@ -1,8 +1,8 @@
 """The interface between the log and the disk: a flat directory of files; with the POSIX
 implementation.
 
-The log uses only these two small interfaces, so that a simulation can use
-their `MemoryStorage` instead and decide what survives a crash.
+The log uses only the interfaces `File` and `Storage`, so that a simulation can substitute in-memory
+files and decide what survives a crash.
 """
 
 from __future__ import annotations

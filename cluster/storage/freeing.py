@@ -12,7 +12,8 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 LARGE_BYTES = 4 << 20
-"""Freeing a smaller file takes a few milliseconds at most."""
+"""The size from which a deleted file's blocks are freed in a background thread. Freeing a smaller
+file takes a few milliseconds at most."""
 
 
 def close_file(file: FileIO) -> None:

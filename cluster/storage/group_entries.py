@@ -48,7 +48,8 @@ class RaftLogEntries:
         all that are not durable."""
         self._tail_first = 1
         self._tail_bytes = 0
-        """The size of the data in `_tail`, plus `ENTRY_OVERHEAD_BYTES` per entry."""
+        """The memory used by the cache of the newest log entries: their data, plus
+        `ENTRY_OVERHEAD_BYTES` each."""
         self._tail_bytes_max = tail_bytes_max
         self._old_until = 0
         self._index = EntryIndex()
@@ -69,8 +70,8 @@ class RaftLogEntries:
         self._index.add(offset, entry.data)
 
     def place(self, records: WalLocation) -> None:
-        """Record the disk positions of newly appended entries, once it is known that the records of
-        their WAL batch begin at `records`."""
+        """Record the disk positions of newly appended entries. `records` is the segment and offset
+        at which the records of their WAL batch begin."""
         self._index.place(records)
 
     def truncate_from(self, index: int) -> None:

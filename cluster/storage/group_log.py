@@ -70,11 +70,14 @@ class GroupLog:
         self.first_index = 1
         """The index of the first entry; always base_index + 1."""
         self.last_index = self.last_term = self.durable_index = 0
-        """`durable_index` is the last entry that is synced and was not truncated since. Invariant:
-        durable_index <= last_index; it is below `base_index` only until a reset is durable."""
+        """`last_index` and `last_term` identify the log's newest entry, synced or not.
+        `durable_index` is the last entry that is synced and was not truncated since. Invariant:
+        durable_index <= last_index; `durable_index` is below `base_index` only until a reset is
+        durable."""
         self._hard_state = self._sealed_hard_state = self._durable_hard_state = (0, 0, 0)
-        """(term, vote, commit): the latest, the last handed to the writer, and the last synced.
-        Until a `drop`, the term never decreases, and a vote never changes within its term."""
+        """Raft's latest (term, vote, commit). The other two attributes hold the value last passed
+        to the WAL writer, and the value last synced. Unless the group is deleted, the term never
+        decreases, and a vote never changes within its term."""
         self._hard_state_lsn = 0
         self._sealed_index = 0
         """What `durable_index` becomes when the current WAL write completes; at most
@@ -197,11 +200,10 @@ class GroupLog:
     def reset(self, base_index: int, base_term: int) -> None:
         """Buffer the replacement of the whole log by a snapshot; the log is empty afterwards.
 
-        `last_index` and `last_term` become `base_index` and `base_term` at once. Until the ticket
-        that covers this is complete, a restart finds the old log, and `durable_index` is at most
-        the former `base_index`. Term and vote stay; commit is raised to at least `base_index`,
-        which must not be below the former one, nor below an entry that is both committed and
-        durable.
+        `last_index` and `last_term` become `base_index` and `base_term` at once. Until this change
+        is synced to the WAL, a restart finds the old log, and `durable_index` is at most the former
+        `base_index`. Term and vote stay; commit is raised to at least `base_index`, which must not
+        be below the former one, nor below an entry that is both committed and durable.
         """
         kept = max(self.base_index, min(self.commit, self.durable_index))
         assert base_index >= kept, (
@@ -212,7 +214,8 @@ class GroupLog:
 
     @property
     def move_bytes_max(self) -> int:
-        """The maximum size of the entries that `move_to_end` can move, including their headers."""
+        """The most bytes of entries, including headers, that can be rewritten at the end of the WAL
+        to free their old segments."""
         return self._buffer.batch_bytes_max - TRUNCATE.size
 
     def move_to_end(self, base_index: int) -> bool:

@@ -36,7 +36,8 @@ class HolePuncher:
         self._tables = tables
         self._file = file
         self._after = 0, 0
-        """The cursor of the current pass over the free list: a transaction id and a page number."""
+        """Where hole punching resumes in LMDB's list of free pages: the id of the transaction that
+        freed the last handled range, and the first page after that range."""
 
     def punch(self, has_time: Callable[[], bool]) -> bool:
         """Continues punching holes for free pages; true when the pass is complete. Raises

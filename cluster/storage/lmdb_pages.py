@@ -110,7 +110,8 @@ class Page:
         self.sizes: list[int] = []
         """In a leaf, the size of each value; in a branch, the page number of each child."""
         self.large: dict[int, int] = {}
-        """The first overflow page, by the position of its row."""
+        """Maps the index of each row whose value is too large for this page to the first overflow
+        page of that value."""
         ends = self._read_nodes(kind, row_flags)
         if [upper, *sorted(ends)] != [*starts, len(data)]:
             raise bad_page(number, "has B-tree nodes that overlap or are not in its index")

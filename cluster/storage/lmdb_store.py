@@ -203,14 +203,14 @@ def _nothing() -> None:
 
 
 class LmdbStore:
-    """A `cluster.state.store.Store` in a directory of its own.
+    """Stores a replica's state in an LMDB file, in a directory of its own.
 
-    `boot_id` is the result of `read_boot_id`; with None, only content with a checkpoint or from a
-    clean stop is kept. Other content is replaced, with a warning in the log, by what `begin_anew`
-    returns: a file from `copy_to`, or None for an empty store. If it raises, nothing is deleted.
-    `source` is such a file, or that of a closed store, and replaces any content; with
-    `moves_source` it is moved, not copied. Raises OSError, and `CorruptState` when files that
-    should be intact are not.
+    `boot_id` identifies the current boot of the operating system, since a reboot may lose unsynced
+    writes; with None, only content with a checkpoint or from a clean stop is kept. Other content is
+    replaced, with a warning in the log, by what the callback `begin_anew` returns: a snapshot file,
+    or None for an empty store. If it raises, nothing is deleted. `source` is such a file, or that
+    of a closed store, and replaces any content; with `moves_source` it is moved, not copied. Raises
+    OSError, and `CorruptState` when files that should be intact are not.
 
     The file may grow by `growth_bytes` while it is open. Its map is never resized, since that kills
     the process under a reader.
@@ -452,8 +452,9 @@ class LmdbStore:
         return not self.is_merging
 
     def merge_all(self) -> None:
-        """Merges all changes that were saved in compressed form into the tables at once. It
-        replaces `load_pending` for a copy without checkpoints, which may be damaged."""
+        """Merges into the tables all changes that a flush had stored compressed for lack of disk
+        space. Use it instead of `load_pending` on a copied state file, which has no checkpoints and
+        may be damaged."""
         with self.read() as txn:
             pages = txn.stored_rows() if isinstance(txn, LmdbReadTransaction) else None
             refuse_unfinished(txn if pages is None else pages)
@@ -463,8 +464,9 @@ class LmdbStore:
 
     @property
     def merge_needs_checkpoint(self) -> bool:
-        """Whether a checkpoint is needed to free the pages that were replaced by merging compressed
-        changes into the tables, although the applied index is unchanged."""
+        """Whether a checkpoint is needed to free pages although no new entry was applied. This
+        happens when changes that a flush stored compressed, for lack of disk space, are later
+        merged into the tables."""
         return self._merge_count > 0 and not self.checkpoints.is_current
 
     def _merge_part(self) -> None:
@@ -507,8 +509,8 @@ class LmdbStore:
 
     @property
     def key_bytes(self) -> int:
-        """Size of the pages of the tables that commands read at random: keys, collection elements
-        and runs."""
+        """The total size of the tables that commands read at random: those of key-value pairs,
+        Redis collection elements and workflow runs."""
         if self._key_bytes is None:
             try:
                 self._key_bytes = self._tables.live_bytes(_KEY_TABLES)
@@ -583,7 +585,8 @@ class LmdbStore:
             self._close_env()
 
     def begin_write(self) -> None:
-        """Called by a write transaction before it begins."""
+        """Prepares the store for a write transaction: removes the clean-shutdown marker, and
+        creates any missing tables."""
         self._trust.revoke()
         self.end_write()
         # Not at the start: the store of an earlier release must open on a full disk too.
@@ -634,8 +637,9 @@ class LmdbStore:
             raise CorruptState(f"LMDB: {error}") from error
 
     def lengthen(self) -> None:
-        """Extends the file to its last page after a commit, and updates the size estimates. LMDB
-        does not write trailing free pages, but `_check_length` relies on the length."""
+        """Extends the file to its last page after a commit, and invalidates the cached table sizes.
+        LMDB does not write trailing free pages, but a short file would look truncated when it is
+        next opened."""
         used, self._live_bytes, self._key_bytes = self.used_bytes, None, None
         self.checkpoints.committed(used - self._length)
         self._length = used

@@ -139,7 +139,8 @@ class LmdbReadTransaction(FileReadTransaction):
 
 
 class LmdbWriteTransaction(LmdbReadTransaction):
-    """An uncommitted state: see `cluster.state.store.WriteTransaction`."""
+    """An LMDB write transaction, which adds puts and deletes to the read methods. It implements
+    `cluster.state.store.WriteTransaction`."""
 
     __slots__ = ()
 

@@ -126,8 +126,9 @@ class TreeWalker:
     def places(
         self, tree: BTreeRecord, start: bytes | None, *, is_free_list: bool = False
     ) -> Iterator[tuple[int, bytes, bytes]]:
-        """The number of each leaf with the bounds of its keys; reads only branches. Without a
-        `start` it notes the pages as used."""
+        """Yields the page number and key bounds of each B-tree leaf from the key `start` on,
+        reading only branch pages. With None it walks the whole tree, and records each page as
+        referenced, for the consistency check."""
         stack = [(tree.root, tree.depth, b"", END)] if tree.depth else []
         while stack:
             number, depth, low, high = stack.pop()

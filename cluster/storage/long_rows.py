@@ -1,6 +1,6 @@
-"""Verifies the rows of keys that are too long for LMDB, and are split into pieces in the table
-LONG. Each row's checksum also covers the earlier pieces of its key.
-`cluster.primitives.kv.keyspace` has the layout."""
+"""Verifies the rows of keys that exceed LMDB's key size limit. Such a key is split into a chain of
+pieces, one row each, which continues in the table LONG. Each row's checksum also covers the earlier
+pieces of its key. `cluster.primitives.kv.keyspace` has the layout."""
 
 from __future__ import annotations
 

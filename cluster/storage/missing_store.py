@@ -19,7 +19,8 @@ if TYPE_CHECKING:
 
 
 class PlaceholderStore(ReadTransaction):
-    """A read-only `Store` that contains only the feature level. Its replica must never run."""
+    """A read-only stand-in for a store that is too damaged to open, until a peer's copy replaces
+    it. It holds only the format version (feature level), so its replica must stay stopped."""
 
     def __init__(self, level: int, damage: str) -> None:
         self.damage = damage

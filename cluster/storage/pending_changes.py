@@ -1,7 +1,8 @@
 """Changes that are committed to a state, but not yet merged into its tables.
 
-A changed row copies its page, so scattered changes may need more space than the disk has. As
-compressed *parts* in META they need little, and each part is then merged by a commit of its own.
+A changed row copies its page, so scattered changes may need more space than the disk has. Stored as
+compressed chunks (*parts*) in the metadata table, they need little, and each part is then merged by
+a commit of its own.
 """
 
 from __future__ import annotations

@@ -9,10 +9,11 @@ from pathlib import Path
 from typing import cast
 
 FIRST_FORMAT = 5
-"""Format of the first release, which reads no other."""
+"""The oldest format version of the checksummed JSON files in a data directory. The first release
+reads no other."""
 LEVEL_FORMAT = 6
-"""The file format whose content also names the feature level that a reader must support: see
-`cluster/levels.py`."""
+"""The format version of checksummed JSON files that also state which feature level, and so which
+release, a reader needs; see `cluster/levels.py`."""
 
 Fsync = Callable[[int], None]
 

@@ -24,10 +24,11 @@ _LOG_EVERY_LEAVES: Final = 1 << 18
 
 
 def check_pages(walk: TreeWalker, budget: int | None) -> list[DamagedRange]:
-    """Returns the ranges of damaged leaves, and raises `CorruptState` for other damage.
+    """Checks the B-tree pages of a state file. Returns the key ranges of damaged leaves, and raises
+    `CorruptState` for other damage.
 
-    Small tables come first. Of one that exceeds the budget only the branches are checked, or only
-    the root. Without a budget everything is read, large values too.
+    `budget` limits the work. Small tables come first; of a table that exceeds the remaining budget,
+    only the branches or the root are checked. With None everything is read, large values too.
     """
     trees = walk.tables()
     costs = [(_cost(trees[name]), at) for at, name in enumerate(NAMES) if name in trees]

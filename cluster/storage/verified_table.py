@@ -1,9 +1,9 @@
-"""Reads and writes of one table that a damaged key cannot mislead.
+"""Reads and writes one LMDB table, and detects corrupt keys that misdirect a B-tree search.
 
 A search ends between two adjacent rows. If both match their checksums and the key sorts between
-them, the key does not exist, and that is where it belongs. A damaged key that hides a row or
-misleads the search is one of the two; a damaged key of a branch leads to two that do not enclose
-the key.
+them, the key does not exist, and that is where it belongs. If a corrupt leaf key misdirected the
+search, one of those rows fails its checksum. If a corrupt branch key did, the wanted key does not
+sort between them.
 """
 
 from __future__ import annotations
@@ -75,7 +75,8 @@ class VerifiedTable:
         self._large = known.large[table]
         self._damaged = [each for each in known.damaged if each.table == table]
         self._low = self._high = b""
-        """The last gap that was verified: there is no row between these keys."""
+        """`_low` and `_high` are the exclusive bounds of the key range that was last verified to
+        contain no row."""
 
     def get(self, key: bytes) -> bytes | None:
         if self._damaged:
@@ -194,8 +195,8 @@ class VerifiedTable:
     def _fill_gap(
         self, cursor: lmdb.Cursor[bytes], rows: list[tuple[bytes, bytes]], at: int
     ) -> int:
-        """Bulk-inserts the rows from position `at` on, while they ascend within the last verified
-        gap. Returns the position of the first unwritten row."""
+        """Bulk-inserts `rows[at:]` as long as their keys ascend within the key range last verified
+        to be empty. Returns the index of the first unwritten row."""
         last, high = rows[at - 1][ROW_KEY_AT], self._high
         keys = [last]
         for position in range(at, len(rows)):

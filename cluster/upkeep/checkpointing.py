@@ -28,8 +28,9 @@ _RETRY_S: Final = 1.0
 
 
 class CheckpointScheduler:
-    """Schedules the checkpoints of a node's states. Call `tick` often; it does not block.
-    `checkpoints_of` returns None below level `CHECKPOINTS`."""
+    """Schedules the checkpoints of a node's states. Call `tick` often; it does not block. The
+    callback `checkpoints_of` returns a partition's checkpoint manager, or None if the partition has
+    not been upgraded to use checkpoints."""
 
     def __init__(
         self,
@@ -60,7 +61,8 @@ class CheckpointScheduler:
         write ends."""
         self._begun_at: dict[int, float] = {}
         self._retry_at: dict[int, float] = {}
-        """By partition, the earliest retry of a failed checkpoint. A success removes the entry."""
+        """Maps each partition to the earliest time to retry a failed checkpoint. A success removes
+        the entry."""
         self._check_at = 0.0
         self._is_stopped = False
 
@@ -97,8 +99,8 @@ class CheckpointScheduler:
         self._is_stopped = True
 
     def _outdated(self, number: int) -> Checkpoints | None:
-        """A running replica's `Checkpoints`, if it needs a new checkpoint and no retry delay
-        applies; else None."""
+        """Returns the checkpoint manager of partition `number` if its replica is running, needs a
+        new checkpoint, and is not waiting to retry a failed one; else None."""
         partition = self._partitions.get(number)
         if partition is None or partition.is_stopped:
             return None

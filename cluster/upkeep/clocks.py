@@ -37,10 +37,12 @@ class PartitionClockView(Protocol):
 
 
 class PartitionClockSkew(NamedTuple):
-    """The time of a partition is ahead of this node's clock, and goes at half speed."""
+    """A record of how far a partition's log timestamps are ahead of this node's clock. They advance
+    at half speed until the clock catches up."""
 
     node_id: NodeId
-    """The node whose clock was wrong; 0 if that was before this node started."""
+    """The node whose wrong clock put the partition's timestamps ahead; 0 if the skew arose before
+    this node started."""
     ahead_ms: int
 
 
@@ -83,9 +85,11 @@ class ClockSkewMonitor:
         peers: PeerClocks,
     ) -> None:
         self.ahead: dict[int, PartitionClockSkew] = {}
-        """The skew of each partition whose time is ahead of this node's clock."""
+        """Maps each partition whose log timestamps are ahead of this node's clock to the skew in
+        milliseconds and the node that caused it."""
         self.wrong: dict[NodeId, int] = {}
-        """By node, the milliseconds that its clock is ahead of the others; behind, if negative."""
+        """Maps each node with a skewed clock to the milliseconds that its clock is ahead of the
+        others; behind, if negative."""
         self.machine_ids: Mapping[NodeId, NodeId] = {}
         """The machine of each node. Nodes on one machine share a clock, which counts once."""
         self._node_id = node_id

@@ -49,8 +49,9 @@ checked at once."""
 class Compaction:
     """Compacts the log of a node, and takes snapshots. Call `tick` often; it does not block.
 
-    `start_install` may start a job that has priority, and returns whether it had work.
-    `move_stopped` gets each stopped replica whose entries keep the log from shrinking.
+    The callback `start_install` may begin installing a received snapshot, which has priority, and
+    returns whether it had work. `move_stopped` is called to relocate the entries of a stopped
+    replica that keep the log from shrinking.
     """
 
     def __init__(
@@ -85,9 +86,10 @@ class Compaction:
         # The log may be from a time when this member had the whole budget.
         self._guard = LogSizeGuard(wal, partitions, log_bytes_max * member_count)
         self._wanted: dict[int, int] = {}
-        """By partition, the index that a requested snapshot must cover."""
+        """Maps each partition to the index that a requested snapshot must cover."""
         self._awaited: dict[int, int] = {}
-        """By partition, the entry that must be flushed before the log can be compacted."""
+        """Maps each partition to the index of the entry that must be flushed before the log can be
+        compacted."""
 
     @property
     def is_busy(self) -> bool:
@@ -151,7 +153,8 @@ class Compaction:
         return is_free
 
     def uses(self, partition: int) -> bool:
-        """Whether a job of another thread works on a replica."""
+        """Whether a background snapshot or checkpoint job is working on this partition's
+        replica."""
         return self._jobs.uses(partition) or self._checkpointing.uses(partition)
 
     def forget(self, partition: int) -> None:

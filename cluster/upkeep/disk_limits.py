@@ -20,7 +20,8 @@ class DiskLimits:
         self.snapshot_bytes = _ANY
         """The size of the largest snapshot that fits without using the disk reserve."""
         self.urgent_snapshot_bytes = _ANY
-        """The size limit for an urgent snapshot, which may use part of the disk reserve."""
+        """The size limit for a snapshot that cannot be put off. Such a snapshot may use part of the
+        disk space that is otherwise kept free."""
         self.without_snapshot: set[int] = set()
         """Partitions that should retain a snapshot for recovery, but lack the disk space for it."""
 

@@ -31,8 +31,8 @@ class HolePunchScheduler:
         self._partitions = partitions
         self._clock = clock
         self._passes: dict[int, tuple[int, float]] = {}
-        """By partition, its checkpoint count and the time when it was last queued for hole
-        punching."""
+        """Maps each partition to its checkpoint count and the time, both as of when its state file
+        was last queued to have free pages returned to the file system."""
 
     def check(self) -> None:
         """Queues the states that may have new free pages."""

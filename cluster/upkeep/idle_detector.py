@@ -1,8 +1,8 @@
 """Lets an idle node skip most periodic checks of its replicas.
 
-Only the Raft loop changes what replicas hold. Some seconds after its last iteration everything is
-flushed and compacted, and one check a second finds what else may happen, such as damage that a read
-has met.
+Only the Raft loop changes what replicas hold. Once that loop has been idle for some seconds,
+everything is flushed and compacted, and one check a second suffices to notice other events, such as
+a read that found corruption.
 """
 
 from typing import TYPE_CHECKING, Final
@@ -23,7 +23,8 @@ class IdleDetector:
         self._begins_at = 0.0
         self._check_at = 0.0
         self.spares_tick = False
-        """Whether the current tick may skip its checks of all replicas."""
+        """Whether this tick may skip the replicas' periodic maintenance, because the node is idle
+        and has run it within the last second."""
 
     def tick(self, turns: int, *, has_work: bool) -> None:
         """Decides whether the node is idle, so that this tick may skip its checks (`spares_tick`).

@@ -1,8 +1,8 @@
 """Decides how large a node's log may be before it is compacted.
 
-Each time the log has been written over once, the states that keep a snapshot are copied. So a
-longer log means fewer copies, but it takes space, and more time at a start. It is therefore long
-only while it is written quickly: then the copies would compete with it for the disk.
+A replica that keeps a recovery snapshot needs a new copy of its state before its log entries can be
+dropped. So a longer log means fewer copies, but it takes space, and more time at a start. It is
+therefore long only while it is written quickly: then the copies would compete with it for the disk.
 """
 
 from math import exp
@@ -16,7 +16,8 @@ if TYPE_CHECKING:
 SNAPSHOT_BYTES_PER_S: Final = 16 << 20
 """The write rate that snapshots may cause before the log's limit is raised to make them rarer."""
 STATES_MAX: Final = 4
-"""The log's highest size limit, as a multiple of the total size of the states."""
+"""The upper bound of the WAL's adaptive size limit, as a multiple of the total size of the node's
+partition data."""
 LONG_BYTES_MAX: Final = 8 << 30
 """Fast writes or lagging replicas raise the log's limit to at most this size, since a restart reads
 the whole log."""
@@ -42,8 +43,8 @@ class LogSizeLimit:
     """The size limit of the log: `least`, or half the size of the states, or more while writes are
     fast.
 
-    `free_bytes` tells the free space of the disk, or None if that is unknown. The logs of
-    `member_count` members share it.
+    `free_bytes` tells the free space of the disk, or None if that is unknown. `member_count` is the
+    number of nodes on this machine whose logs share that disk.
     """
 
     def __init__(

@@ -23,8 +23,9 @@ logger = logging.getLogger("flo.snapshot")
 REFUSE_AT = 3
 """The multiple of the log's limit above which this node refuses writes."""
 HOLD_BACK_AT = 4
-"""The multiple of the log's limit above which entries from other leaders are refused too, while a
-snapshot or checkpoint is being written."""
+"""The multiple of the WAL's size limit above which a node refuses not only client writes but also
+the entries that it receives as a follower. This applies only while a snapshot or checkpoint is
+being written."""
 _PROBE_BYTES = 1 << 20
 """The log counts as full if it cannot take this many more bytes: about the largest batch of entries
 in one message."""
@@ -35,7 +36,8 @@ class LogSizeGuard:
 
     def __init__(self, wal: "Wal", partitions: "dict[int, Partition]", bound: int) -> None:
         self.bound = bound
-        """The log's size limit in bytes, which `follow` updates."""
+        """The WAL size limit in force, in bytes. It rises with the adaptive limit at once, but
+        falls only as fast as the WAL shrinks."""
         self._wal = wal
         self._partitions = partitions
         self._refuses = False

@@ -22,8 +22,9 @@ logger = logging.getLogger("flo.node")
 _TICK_S: Final = 0.004
 _TICK_ROWS: Final = 2048
 _PAUSE_PER_ROW_S: Final = {SOON: 50e-6, LAZILY: 1e-3}
-"""The delay between two usage scans, per row and partition, by urgency. A row takes about 5 us, so
-repeated scans take 10 % or 0.5 % of a core."""
+"""The pause between two scans that measure storage usage, per row and partition, for urgent
+(`SOON`) and background (`LAZILY`) requests. A row takes about 5 us, so repeated scans take 10 % or
+0.5 % of a core."""
 _AFTER_DAMAGE_S: Final = 60.0
 
 
@@ -35,7 +36,8 @@ class UsageScanScheduler:
         self._ended_at: dict[int, float] = {}
 
     def want(self, urgency: int) -> None:
-        """Requests new usage scans of the changed partitions that this node leads."""
+        """Requests a new measurement of storage usage for each partition that this node leads and
+        that has changed since it was last measured."""
         for partition in self._partitions.values():
             meter = partition.replica.meter
             is_old = meter.last is None or meter.last.index < partition.replica.applied_index

@@ -4,7 +4,8 @@ from typing import Protocol
 
 
 class ReplicaHost(Protocol):
-    """The owner of the partitions' states."""
+    """The interface through which maintenance tasks query, replace and reopen the state stores of a
+    node's replicas."""
 
     @property
     def can_rebuild(self) -> bool:

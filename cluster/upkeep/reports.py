@@ -1,9 +1,10 @@
 """Status reports between nodes, so that each node can show an operator the whole cluster.
 
 Every node sends a report to all connected peers every few seconds: its release, the state of its
-replicas, its vitals, and how many requests it has answered. Nothing depends on it but what
-operators see, a hand-over that an operator has requested, who stands in for an engine that is down,
-where Sentinel clients are sent, and whether a majority has disk space for new data.
+replicas, its health metrics, and how many requests it has answered. Nothing depends on it but what
+operators see, a hand-over that an operator has requested, which node takes over for a workflow
+engine process that is down, where Sentinel clients are sent, and whether a majority has disk space
+for new data.
 """
 
 from __future__ import annotations
@@ -23,8 +24,8 @@ if TYPE_CHECKING:
     from cluster.util.clock import Clock
 
 REPORT = 64
-"""The peer message kind of a status report. Nodes below the feature level `SINCE_LEVEL` do not know
-it."""
+"""The message type of a status report between nodes. Old releases, whose feature level is below
+`SINCE_LEVEL`, do not know it."""
 SINCE_LEVEL = 6
 _EVERY_S = 2.0
 _PARTITIONS_PER_INTERVAL = 128
@@ -58,10 +59,11 @@ COLUMNS = (
     "copied_bytes",
     "copy_bytes",
 )
-"""The fields of a replica's row in a report, as in the status document. Later releases may only add
-some at the end."""
+"""The fields that a node reports to its peers about each of its replicas, named as in the JSON
+status output. Later releases may only add some at the end."""
 _COLUMNS_MIN = 18
-"""The fewest columns of a valid row, as sent by releases before 0.12.0."""
+"""The fewest fields per replica that a peer's status report may have. Releases before 0.12.0 send
+this many."""
 
 
 class PeerStatusReport(NamedTuple):
@@ -74,8 +76,8 @@ class PeerStatusReport(NamedTuple):
     """One row per replica, with the fields of `COLUMNS`."""
     vitals: NodeHealth = NodeHealth()
     traffic: tuple[int, ...] = ()
-    """The request counters of `cluster.monitor.rates`. Nodes before 0.6.0 send neither these nor
-    `vitals`."""
+    """The counts of client requests that the peer has answered; see `cluster.monitor.rates`. Nodes
+    before 0.6.0 send neither these nor health metrics (`vitals`)."""
 
 
 class PeerStatusReports:
@@ -118,7 +120,8 @@ class PeerStatusReports:
         self._last_contact_at[node_id] = self._lost_at[node_id] = self._clock.monotonic()
 
     def forget(self, is_removed: Callable[[NodeId], bool]) -> None:
-        """Drops all records of removed nodes, including their versions."""
+        """Forgets the nodes that were removed from the cluster, including which release they
+        ran."""
         for node_id in {*self._levels, *self._last_contact_at, *self.refused_by}:
             if is_removed(node_id):
                 self._levels.pop(node_id, None)
@@ -206,7 +209,8 @@ class PeerStatusReports:
         return self._reports.get(node_id)
 
     def space(self) -> dict[NodeId, str]:
-        """The disk pressure (`NodeHealth.space`) that each connected peer has reported."""
+        """Maps each connected peer to its reported disk space status: low, full, critical, or "" if
+        it has enough."""
         return {node: report.vitals.space for node, report in self._reports.items()}
 
     def joins(self, node_id: NodeId) -> int:
@@ -229,8 +233,8 @@ class PeerStatusReports:
         return None if at is None else self._clock.monotonic() - at
 
     def version(self, node_id: NodeId) -> str | None:
-        """The version that a peer ran when it was last connected: as reported, or else inferred
-        from its level."""
+        """The release that a peer ran when it was last connected: as reported, or else inferred
+        from the newest feature level that it supports."""
         return self._versions.get(node_id) or release_of(self._levels.get(node_id, 0)) or None
 
     def releases_differ_s(self, own_version: str) -> float:

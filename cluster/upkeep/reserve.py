@@ -1,7 +1,7 @@
-"""Keeps a reserve of disk space, in which consumers and deletes can empty a full cluster.
+"""Keeps some disk space free, so that consumers and deletes can still run and drain a full cluster.
 
-It measures the disk, tells leaders what they may admit, and has the node save space as the reserve
-comes near. `cluster/storage/DESIGN.md` has the reasons.
+It measures the disk, tells leaders which writes they may admit, and makes the node save space as
+free space falls towards that reserve. `cluster/storage/DESIGN.md` has the reasons.
 """
 
 from __future__ import annotations
@@ -36,7 +36,8 @@ _CHECK_EVERY_S: Final = 0.1
 _COMPACT_EVERY_S: Final = 15.0
 _GROWTH_MAX: Final = {SPACE_FULL: WORK, SPACE_CRITICAL: NONE}
 _COPIES: Final = 3
-"""Disk space for each byte of a command: in the log, and in half-empty pages."""
+"""The estimated bytes of disk space used per byte of a command: one in the WAL, and two in LMDB,
+whose pages may be half empty."""
 _FLUSHES_PER_RESERVE: Final = 128
 """On a nearly full disk, a flush is limited to the reserve divided by this. Each small change may
 copy a page, so a flush can take many times its size."""

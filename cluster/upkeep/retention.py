@@ -31,7 +31,7 @@ class Retention:
         self._absent: dict[NodeId, int] = {}
         """For each unreachable node, the log's newest full segment when it became unreachable."""
         self._backed_up: dict[int, int] = {}
-        """By partition, the last entry that a backup has."""
+        """Maps each partition to the index of its last log entry that is backed up."""
         self._backup_until = 0.0
         self._used_at: dict[int, float] = {}
         self._evict_at = 0.0
@@ -62,9 +62,9 @@ class Retention:
         return now >= self._used_at.setdefault(number, now) + SNAPSHOT_S
 
     def needed_from(self, partition: Partition) -> int | None:
-        """The last index of a snapshot that is being sent or about to be used, or None. The
-        snapshot is useless without the later entries, of which many may have come while it was
-        written."""
+        """Returns the index after which log entries must be retained because a snapshot that ends
+        there is being sent or about to be used; else None. Its receiver needs the later entries to
+        catch up."""
         snapshots, sent = partition.snapshots, partition.transfer.needed_from
         latest = snapshots.latest
         if sent is not None or latest is None or snapshots.is_kept:

@@ -47,7 +47,7 @@ class SnapshotJobs:
         self._on_failure = on_failure
         self._partition = _NO_PARTITION
         self._retry_at: dict[int, float] = {}
-        """By partition, the earliest time of the next attempt after a failed job."""
+        """Maps each partition to the earliest time of the next attempt after a failed job."""
 
     def uses(self, partition: int) -> bool:
         return self.is_busy and self._partition == partition

@@ -1,7 +1,7 @@
 """Stops keeping recovery snapshots for replicas without peers, while the disk cannot hold new ones.
 
-Otherwise their log could never be shortened again. A state becomes the only copy only after all its
-rows were checked.
+Otherwise the WAL could never be compacted past their old snapshots. The live state file is then the
+only copy of the data, so all its rows are verified first.
 """
 
 import logging
@@ -25,8 +25,8 @@ logger = logging.getLogger("flo.snapshot")
 
 
 class SpareSnapshots:
-    """Decides which replicas go without a snapshot for lack of disk space. It records them in
-    `given_up`, which is `DiskLimits.without_snapshot`."""
+    """Decides which replicas stop keeping a recovery snapshot for lack of disk space. It adds their
+    partition ids to `given_up`, a set that it shares with log compaction."""
 
     def __init__(
         self, partitions: "Mapping[int, Partition]", wal: "Wal", given_up: set[int]

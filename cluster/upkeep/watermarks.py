@@ -35,7 +35,8 @@ class DiskSpaceWatermarks(NamedTuple):
     log: int
     segment: int
     log_limit: int
-    """The setting `log_bytes_max`."""
+    """The configured WAL size limit (`log_bytes_max`), which caps the reduced limit that applies
+    when disk space is short."""
 
     @property
     def capacity(self) -> int:
@@ -70,8 +71,8 @@ class DiskSpaceWatermarks(NamedTuple):
         return self.shortest_log + max(0, self.headroom) // 4
 
     def pressure(self, *, was_full: bool) -> str:
-        """The disk pressure for `NodeHealth.space`: critical, full, low, or empty for none.
-        `was_full` adds hysteresis."""
+        """Classifies the free disk space for health reports: critical, full, low, or "" if there is
+        enough. `was_full` adds hysteresis."""
         if self.free < self.reserve // 4:
             return SPACE_CRITICAL
         if self.headroom < (self.reserve // 4 if was_full else 0):
