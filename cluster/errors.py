@@ -18,6 +18,14 @@ class LogLostError(DataDamagedError):
     """The node has provably lost entries or votes, so its replicas must not vote again."""
 
 
+class LogBrokenError(LogLostError):
+    """The log has a gap or a damaged batch before its end."""
+
+
+class LogEndLostError(LogLostError):
+    """The log is readable, but ends before entries that were synced."""
+
+
 class NodeFailedError(Exception):
     """The node had to stop; acknowledged writes are not lost."""
 

@@ -38,7 +38,13 @@ from cluster.control.key_file import load_keys, store_keys
 from cluster.control.keyring import Keyring
 from cluster.control.placement import PlacementError
 from cluster.control.topology import CONTROL
-from cluster.errors import DataDamagedError, LogLostError, StartError
+from cluster.errors import (
+    DataDamagedError,
+    LogBrokenError,
+    LogEndLostError,
+    LogLostError,
+    StartError,
+)
 from cluster.levels import ACCESS, CHECKPOINTS, MEMBERS, NEWEST
 from cluster.partition.replica import Replica
 from cluster.primitives.checking import checked_rows
@@ -66,7 +72,7 @@ from cluster.storage.trust import (
     take_second_kill,
 )
 from cluster.storage.wal import Wal
-from cluster.storage.wal_errors import WalDamaged
+from cluster.storage.wal_errors import WalDamaged, WalEndLost
 from cluster.storage.wal_format import segment_sequence
 from cluster.upkeep.watermarks import fitted
 from cluster.util.address_space import growth_bytes
@@ -117,6 +123,7 @@ class OpenNodeStorage:
                 self.replicas[number] = self._open_undamaged(number)
                 # The directory has a lower level if it was restored from an old backup.
                 self.directory.note_level(self.replicas[number].level)
+            self.wal.set_stale_aside()  # Only now have the states been checked against the bases.
             # Every log begins with one entry that no leader wrote.
             had_leader = any(self.wal.group(number).last_index > 1 for number in numbers)
             is_first = self.directory.is_founder and not self.directory.generation
@@ -126,7 +133,8 @@ class OpenNodeStorage:
                 self.directory.record_bootstrap(NEWEST)
         except WalDamaged as damage:
             self.close()
-            raise LogLostError(damage.describe(str(self._path / "wal"))) from damage
+            kind = LogEndLostError if isinstance(damage, WalEndLost) else LogBrokenError
+            raise kind(damage.describe(str(self._path / "wal"))) from damage
         except (DirectoryInUse, SyncFailed, UnknownCommand, DataDirectoryError) as reason:
             self.close()
             raise StartError(str(reason)) from reason

@@ -15,7 +15,7 @@ from cluster.control.directory_files import (
     state_folder,
 )
 from cluster.control.spare_files import restore_from_spares
-from cluster.errors import LogLostError, StartError
+from cluster.errors import LogEndLostError, LogLostError, StartError
 from cluster.repair.node_quarantine import is_interrupted, set_aside
 from cluster.repair.recoverability import can_be_repaired
 from cluster.storage.lmdb_format import format_problem
@@ -51,8 +51,10 @@ def open_data(config: "NodeConfig", loss: str = "") -> OpenNodeStorage:
             try:
                 return _open_whole(config)
             except LogLostError as lost:
+                if not can_be_repaired(data_dir):
+                    raise
                 loss = str(lost)
-        if not can_be_repaired(data_dir):
+        elif not can_be_repaired(data_dir):
             raise LogLostError(loss)
         _set_aside(data_dir, loss)
     except DataDirectoryError as error:
@@ -76,7 +78,7 @@ def _open_whole(config: "NodeConfig") -> OpenNodeStorage:
         applied, last = replica.applied_index, data.wal.group(number).last_index
         if applied > last:
             data.close()
-            raise LogLostError(
+            raise LogEndLostError(
                 f"{state_folder(config.data_dir, number)} has applied entry {applied}, and the log"
                 f" ends at {last}: the log has lost entries that were synced"
             )

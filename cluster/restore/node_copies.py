@@ -249,10 +249,14 @@ class NodeDirectoryRestorer:
         self._sure_posts[number] = note["post"]
         _apply(states, copy, copy.end, advance)
         replica.flush()
-        unconfirmed = copy.end - note["committed"]
-        return PartitionCopyLogEnd(
-            number, copy.node.node_id, copy.end, replica.stamp_ms, unconfirmed
-        )
+        end = max(copy.end, note["committed"])
+        if end > copy.end:
+            self._warn(
+                f"the log of {copy.node.path} ends before the state of {_named([number])}: writes "
+                "after that state's checkpoint are missing"
+            )
+        unconfirmed = end - note["committed"]
+        return PartitionCopyLogEnd(number, copy.node.node_id, end, replica.stamp_ms, unconfirmed)
 
     def _refuse_missing(self, missing: Sequence[int] = ()) -> None:
         missing = missing or [number for number, copies in self._copies.items() if not copies]

@@ -17,7 +17,7 @@ from cluster.control.document import MembershipDocument, founding_document
 from cluster.control.topology import CONTROL
 from cluster.levels import ACCESS, FIRST
 from cluster.storage.files import LOCK_NAME, Bytes, DiskFile, File
-from cluster.storage.log_marks import marked_batch
+from cluster.storage.log_marks import marked_batch, marked_sequence
 from cluster.storage.sealed_files import DataDirectoryError, read_sealed
 from cluster.storage.wal import Wal
 from cluster.storage.wal_config import WalConfig
@@ -86,17 +86,22 @@ class NodeFiles:
 
     @cached_property
     def readable_log(self) -> tuple[Wal | None, str]:
-        """The log up to its first damage, and what that is."""
-        try:
-            wal = self.open_log()
-        except BackupError as error:
-            with suppress(BackupError):
-                if isinstance(damage := error.__cause__, WalDamaged):
-                    return self.open_log((damage.file, damage.offset)), str(error)
-            return None, str(error)
-        return wal, f"the log of {self.path} is truncated" * (
-            wal.last_batch < marked_batch(self.path)
-        )
+        """The log up to its first damage, and a description of the damage."""
+        end: tuple[str, int] | None = None
+        trouble = ""
+        while True:
+            try:
+                wal = self.open_log(end)
+                break
+            except BackupError as error:
+                # The error names the last damage, so there may be more before it.
+                damage, trouble = error.__cause__, trouble or str(error)
+                place = (damage.file, damage.offset) if isinstance(damage, WalDamaged) else None
+                if place is None or (end is not None and place >= end):
+                    return None, trouble
+                end = place
+        is_short = wal.last_batch < marked_batch(self.path)
+        return wal, trouble or f"the log of {self.path} is truncated" * is_short
 
     def open_log(self, end: tuple[str, int] | None = None) -> Wal:
         """Reads all of it, or up to a file and an offset. Raises BackupError."""
@@ -104,7 +109,12 @@ class NodeFiles:
         tail_bytes = _TAILS_BYTES // len(self.partitions or [0])
         config = WalConfig(groups_max=PARTITIONS_MAX + 1, tail_bytes=tail_bytes, warn_bytes=1 << 62)
         try:
-            wal = Wal.open(_ReadOnlyStorage(folder, end), config, where=str(folder))
+            wal = Wal.open(
+                _ReadOnlyStorage(folder, end),
+                config,
+                where=str(folder),
+                marked_sequence=marked_sequence(self.path),
+            )
         except (WalDamaged, OSError) as error:
             raise BackupError(self.trouble(error)) from error
         self._stack.callback(wal.close)

@@ -48,6 +48,7 @@ class OfflineReplicaReader:
         is_alone = (len(founding.zones) if number == CONTROL else founding.replication) == 1
         is_alone = is_alone and not node.has_changed and not log.configurations
         self.committed = self.last if is_alone else max(self.committed, index)
+        self._is_alone = is_alone
         self._own = ReplicaId(node.node_id, node.held.numbers[number])
         if self.last <= 1:  # Every log begins with an entry that no leader wrote.
             is_new = self._own.number != FOUNDING
@@ -98,6 +99,8 @@ class OfflineReplicaReader:
                 if self.base <= replica.applied_index <= self.end:
                     return replica
                 if replica.applied_index > self.end:
+                    if self._is_alone and self.end == self.last:
+                        return replica  # The log has lost its end, and nothing has more.
                     lack = too_late
             except CorruptState as damage:
                 lack = lack if self._snapshot else f"{own} is damaged: {damage}"

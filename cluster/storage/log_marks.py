@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import logging
 import os
-from contextlib import suppress
 from struct import Struct
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -153,10 +152,20 @@ def open_marks(data_dir: Path) -> WalSyncPositions:
 
 def marked_batch(data_dir: Path) -> int:
     """The last batch that the log of a stopped node should have; 0 if that is unknown."""
-    data = b""
-    with suppress(OSError):
-        data = (data_dir / MARKS_FILE).read_bytes()
+    data = _read(data_dir)
     return max(_unpack(data, _END_SLOT)[1], _unpack(data, _DIRECTORY_SLOT)[2])
+
+
+def marked_sequence(data_dir: Path) -> int:
+    """The segment of a stopped node's last synced batch; 0 if that is unknown."""
+    return _unpack(_read(data_dir), _END_SLOT)[2]
+
+
+def _read(data_dir: Path) -> bytes:
+    try:
+        return (data_dir / MARKS_FILE).read_bytes()
+    except OSError:
+        return b""
 
 
 def _unpack(data: bytes, slot: int) -> tuple[bytes, int, int, int]:

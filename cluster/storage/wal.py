@@ -16,7 +16,7 @@ from cluster.storage.wal_buffer import LogBuffer, PendingWalSync, WritePosition
 from cluster.storage.wal_errors import WalDamaged, WalFull
 from cluster.storage.wal_format import BATCH_HEADER, UNFINISHED_SUFFIX, segment_name
 from cluster.storage.wal_reader import LogReader
-from cluster.storage.wal_recovery import check_end, recover, settle_tail, trim_unused
+from cluster.storage.wal_recovery import check_end, list_segments, recover, settle_tail, trim_unused
 from cluster.storage.wal_replay import WalReplayer
 from cluster.storage.wal_segments import SegmentPool
 from cluster.storage.wal_writer import SegmentWriter
@@ -27,12 +27,14 @@ if TYPE_CHECKING:
     from cluster.storage.log_marks import WalSyncPositions
     from cluster.storage.wal_buffer import WriteBatch
     from cluster.storage.wal_config import WalConfig
+    from cluster.storage.wal_recovery import RecoveryResult
 
 _LOG = logging.getLogger("flo.storage")
 
 # Part of a segment that is reserved for votes and truncations while the disk is full, as these
 # cannot wait.
 _RESERVED_FRACTION = 16
+_STALE_SUFFIX = ".stale"
 
 
 class Wal:
@@ -45,7 +47,12 @@ class Wal:
     """
 
     def __init__(
-        self, storage: Storage, config: WalConfig, where: str, marks: WalSyncPositions | None = None
+        self,
+        storage: Storage,
+        config: WalConfig,
+        where: str,
+        marks: WalSyncPositions | None,
+        marked_sequence: int,
     ) -> None:
         """Read the log in `storage`; use `open`."""
         self.holds_back = False
@@ -62,6 +69,8 @@ class Wal:
         self._ticket: PendingWalSync | None = None
         """The write between `seal` and `complete`, called a ticket. At most one is in progress."""
         self._synced_sequence = 0  # the segment of the newest batch that is durable
+        self._stale: list[int] = []
+        """The segments before the log's first, which recovery has skipped."""
         self._warned = False
         self.written_lsn = 0
         """The last record that was written, synced or not. Invariant: durable_lsn <= written_lsn <=
@@ -69,7 +78,7 @@ class Wal:
         self._reader = LogReader(storage)
         self._buffer = LogBuffer(config, self._groups, WritePosition(0, 0, 0, 1), self._ends)
         storage.sync_directory()
-        self._recover()
+        self._recover(marked_sequence if marks is None else marks.sequence)
 
     @classmethod
     def open(
@@ -79,15 +88,37 @@ class Wal:
         *,
         where: str = "its directory",
         marks: WalSyncPositions | None = None,
+        marked_sequence: int = 0,
     ) -> Wal:
         """Open the log in `storage`, creating it if there is none. Blocks, as it reads the whole
         log.
 
         The records found are durable when this returns; a batch torn by a crash is cut off. `where`
         is the directory, for messages. Raises `OSError`, and `WalDamaged` with nothing changed on
-        disk. With `marks`, a log that has provably lost its end is damaged too.
+        disk. With `marks`, a log that has provably lost its end is damaged too. Stale segments are
+        skipped only before the one that `marks` names, or without them `marked_sequence`.
         """
-        return cls(storage, config, where, marks)
+        return cls(storage, config, where, marks, marked_sequence)
+
+    def set_stale_aside(self) -> None:
+        """Rename the segments that `open` has skipped. They are not deleted: if a node has run on
+        this copy between two updates, only they have its writes. Raises `OSError`."""
+        if not self._stale:
+            return
+        taken = set(self._storage.list())
+        for sequence in self._stale:
+            name = target = segment_name(sequence)
+            while target in taken:
+                target += _STALE_SUFFIX
+            self._storage.rename(name, target)
+        self._storage.sync_directory()
+        _LOG.warning(
+            "%s: the log is complete without the segments up to %s, and does not continue them. "
+            "They are now named *%s, and can be deleted. This is usual in a copy that was updated "
+            "without deleting files; otherwise check the disk",
+            *(self._where, segment_name(self._stale[-1]), _STALE_SUFFIX),
+        )
+        self._stale = []
 
     @property
     def damage(self) -> str:
@@ -320,14 +351,31 @@ class Wal:
         self._groups[group_id] = group
         return group
 
-    def _recover(self) -> None:
+    def _replay(self, marked_sequence: int) -> RecoveryResult:
+        """Rebuild the groups from the segments after the last break in the log. These must begin
+        no later than the marked segment, and have every entry after each group's base."""
+        found = sequences = list_segments(self._storage)
+        last_break: WalDamaged | None = None
+        while True:
+            self._groups.clear()
+            replay = WalReplayer(self._groups, self._new_group)
+            try:
+                recovered = recover(self._storage, sequences, replay)
+                replay.finish()
+            except WalDamaged as damage:
+                last_break = damage
+                sequences = [each for each in sequences if segment_name(each) > damage.file]
+                if not sequences or sequences[0] > marked_sequence:
+                    raise
+            except BadRecord as error:
+                raise last_break or WalDamaged(segment_name(sequences[0]), 0, str(error)) from error
+            else:
+                self._stale = found[: len(found) - len(sequences)]
+                return recovered
+
+    def _recover(self, marked_sequence: int) -> None:
         storage, config = self._storage, self._config
-        replay = WalReplayer(self._groups, self._new_group)
-        recovered = recover(storage, replay)
-        try:
-            replay.finish()
-        except BadRecord as error:
-            raise WalDamaged(segment_name(min(recovered.ends)), 0, str(error)) from error
+        recovered = self._replay(marked_sequence)
         if self._marks is not None:
             check_end(storage, recovered, self._marks)
             if recovered.torn is not None:

@@ -22,6 +22,10 @@ class WalDamaged(Exception):
         return f"{folder}/{self.file} is damaged at byte {self.offset}: {self.reason}"
 
 
+class WalEndLost(WalDamaged):
+    """The log is intact as far as it goes, but its end is missing."""
+
+
 class WalFull(OSError):
     """The disk has no space for a WAL batch. Nothing is lost: the write may be retried."""
 

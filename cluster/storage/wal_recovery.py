@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from cluster.storage.files import DiskFile
 from cluster.storage.records import BadRecord
-from cluster.storage.wal_errors import WalDamaged
+from cluster.storage.wal_errors import WalDamaged, WalEndLost
 from cluster.storage.wal_format import (
     BATCH_HEADER,
     BATCH_MAGIC,
@@ -67,10 +67,13 @@ class RecoveryResult(NamedTuple):
 
 
 def list_segments(storage: Storage) -> list[int]:
-    """Return the sequences of all segments; raises `WalDamaged` if there is a gap."""
-    sequences = [
-        sequence for name in storage.list() if (sequence := segment_sequence(name)) is not None
-    ]
+    """Return the sequences of all segment files, in order."""
+    return [sequence for name in storage.list() if (sequence := segment_sequence(name)) is not None]
+
+
+def recover(storage: Storage, sequences: list[int], replay: Replay) -> RecoveryResult:
+    """Pass every batch of these segments to `replay`, in order; changes no file. Raises
+    `WalDamaged`."""
     for previous, sequence in pairwise(sequences):
         if sequence != previous + 1:
             raise WalDamaged(
@@ -78,12 +81,6 @@ def list_segments(storage: Storage) -> list[int]:
                 0,
                 f"the file is missing, although the later segment {segment_name(sequence)} exists",
             )
-    return sequences
-
-
-def recover(storage: Storage, replay: Replay) -> RecoveryResult:
-    """Pass every batch of the log to `replay`, in order; changes no file. Raises `WalDamaged`."""
-    sequences = list_segments(storage)
     scan = _SegmentScanner(replay, oldest=sequences[0] if sequences else 1)
     for sequence in sequences:
         scan.segment(sequence, _read(storage, sequence))
@@ -92,34 +89,34 @@ def recover(storage: Storage, replay: Replay) -> RecoveryResult:
 
 
 def check_end(storage: Storage, recovered: RecoveryResult, marks: WalSyncPositions) -> None:
-    """Raises `WalDamaged` if the log has lost its end in a way that no crash explains. A segment
+    """Raises `WalEndLost` if the log has lost its end in a way that no crash explains. A segment
     has its full size, durably, before its first batch, and `marks` records only synced batches."""
     tail, torn = recovered.tail, recovered.torn
     if torn is not None and recovered.is_cut:
-        raise WalDamaged(segment_name(torn.sequence), torn.offset, "the file ends within a batch")
+        raise WalEndLost(segment_name(torn.sequence), torn.offset, "the file ends within a batch")
     # An earlier release may have continued the log, and left the marks as they were.
     if marks.batch and marks.sequence >= tail.sequence:
         name = segment_name(marks.sequence)
         if name not in storage.list():
-            raise WalDamaged(
+            raise WalEndLost(
                 name, 0, "the file is missing, although the log had been written to it"
             )
         file = storage.open(name)
         size = file.size()
         file.close()
         if size < marks.segment_bytes:
-            raise WalDamaged(
+            raise WalEndLost(
                 name, size, f"the file is truncated: it had {marks.segment_bytes} bytes"
             )
     last = segment_name(tail.sequence or 1)
     if tail.number < marks.batch:
         reason = f"the log ends with batch {tail.number}, but batch {marks.batch} had been synced"
-        raise WalDamaged(last, tail.end, reason)
+        raise WalEndLost(last, tail.end, reason)
     if marks.reported_batch:
         reason = (
             f"the log has lost batch {marks.reported_batch}, which another node knows to be synced"
         )
-        raise WalDamaged(last, tail.end, reason)
+        raise WalEndLost(last, tail.end, reason)
 
 
 def trim_unused(storage: Storage, recovered: RecoveryResult, config: WalConfig) -> None:
