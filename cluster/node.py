@@ -137,7 +137,7 @@ class NodeCore:
             with suppress(DataDirectoryError):
                 config = settled(config)[0]
             advice = RepairAdvice(config, self._command, others_of, founding_options(config))
-            raise StartError(f"{error}.\n{advice.how_to_repair(error.partition)}") from error
+            raise StartError(f"{error}.\n{advice.after_refusal(error)}") from error
         self.config = self._data.config
         self._advice = RepairAdvice(
             self.config, self._command, others_of, founding_options(self.config)

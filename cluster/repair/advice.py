@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 from cluster.control.directory_files import state_folder
+from cluster.errors import DataDamagedError, LogEndLostError, LogLostError
 from cluster.partition.status import ReplicaStatus
 from cluster.repair.rules import can_spare_voter
 from cluster.storage.wal_errors import WalDamaged
@@ -49,6 +50,29 @@ class RepairAdvice:
         self._config = config
         self._command = command
         self._told: set[Partition] = set()
+
+    def after_refusal(self, error: DataDamagedError) -> str:
+        """The advice for a refused start. A single node that has lost data gets the one
+        command that accepts the loss."""
+        config = self._config
+        others = None if self._others_of is None else self._others_of(config)
+        has_peers = bool(others.addresses if others else config.join or config.members[1:])
+        # A state may be rebuilt, and a log that is missing entirely may only be unmounted.
+        may_be_whole = error.partition is not None or type(error) is LogLostError
+        if has_peers or config.member or may_be_whole:
+            return self.how_to_repair(error.partition)
+        source = config.data_dir.resolve()
+        target = _free_sibling(source, "restored")
+        salvage = "" if isinstance(error, LogEndLostError) else " --salvage"
+        return (
+            "Nothing was deleted. No other node has this node's data. If this is a copy of a "
+            "running node, stop that node and copy it again. Otherwise restore an intact copy of "
+            "the damaged file, or a backup, or accept that acknowledged writes may be lost:\n"
+            f"  flo restore {_quoted(source)} --data-dir {_quoted(target)}{salvage}\n"
+            f"Then use {target} as the data directory."
+            + " It is outside the mounted volume, so move it to durable storage first."
+            * os.path.ismount(source)
+        )
 
     def how_to_repair(self, state_of: int | None = None) -> str:
         """The repair instructions for this node. `state_of` names a partition if only its state is
@@ -129,11 +153,16 @@ class RepairAdvice:
         )
 
 
-def _move_away(path: Path) -> str:
-    target, number = path.with_name(f"{path.name}.damaged"), 1
+def _free_sibling(path: Path, suffix: str) -> Path:
+    target, number = path.with_name(f"{path.name}.{suffix}"), 1
     while target.exists():
         number += 1
-        target = path.with_name(f"{path.name}.damaged-{number}")
+        target = path.with_name(f"{path.name}.{suffix}-{number}")
+    return target
+
+
+def _move_away(path: Path) -> str:
+    target = _free_sibling(path, "damaged")
     if os.path.ismount(path):
         # A mount point cannot be renamed.
         return f"  mkdir {_quoted(target)} && mv {_quoted(path)}/* {_quoted(target)}"

@@ -178,7 +178,8 @@ async def test_a_node_that_is_alone_is_not_told_to_learn_from_others(tmp_path: P
         _flip(min((cluster.directory / "node-1" / "wal").glob("*.segment")), 2000)
         said = cluster.refuses_to_start(1)
         assert "No other node has this node's data" in said
-        assert not _commands(said)
+        folder = (cluster.directory / "node-1").resolve()
+        assert _commands(said) == [f"flo restore {folder} --data-dir {folder}.restored --salvage"]
 
 
 def _flip(path: Path, offset: int) -> None:

@@ -13,6 +13,8 @@ from cluster.storage.wal import Wal
 from cluster.storage.wal_errors import WalDamaged
 from tests.unit.storage.wal_kit import SMALL, append, extend, forget, state, sync
 
+pytestmark = pytest.mark.extended
+
 
 @pytest.fixture(autouse=True)
 def _without_syncs(monkeypatch):
