@@ -44,6 +44,7 @@ def format_problem(path: Path | None = None) -> str:
             "unknown LMDB page format: Flo reads LMDB's pages itself, and knows LMDB 0.9 and 1.0, "
             f"but the lmdb package was built with LMDB {'.'.join(map(str, version))}. Install its "
             "wheel, which includes 0.9: pip install --force-reinstall --only-binary lmdb 'lmdb<4'"
+            ". If the present library has written data, first run `flo export` with Flo 0.18"
         )
     for file in [] if path is None else _state_files(path):
         if _has_unknown_format(file, known):

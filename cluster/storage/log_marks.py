@@ -38,7 +38,8 @@ class WalSyncPosition(NamedTuple):
     start_id: int
     """Random for each start of the node."""
     first: int
-    """The last batch that the node's WAL had when the node started."""
+    """The number of the last batch in the described node's WAL at that node's startup, where its
+    current run began."""
     last: int
 
 
@@ -57,11 +58,12 @@ class WalSyncPositions:
         self.batch: int = end[1]
         self.sequence: int = end[2]
         self.segment_bytes: int = end[3]
-        """The size of the segment `sequence`, which holds `batch`, this node's last synced
-        batch."""
+        """The file size of the WAL segment that holds this node's last synced batch, recorded to
+        detect truncation."""
         self._accepted_location: int = directory[1]
         self.reported_batch: int = directory[2]
-        """Unless 0, a batch that a peer knows of, and that this directory has lost."""
+        """Evidence of lost WAL data: the number of a batch that, according to a peer, this node
+        once synced but no longer has; else 0."""
         self.peers: dict[bytes, WalSyncPosition] = {}
         self._slots: dict[bytes, int] = {}
         for slot in range(_FIRST_PEER_SLOT, len(data) // _SLOT_BYTES):
@@ -72,7 +74,8 @@ class WalSyncPositions:
 
     @property
     def is_copy(self) -> bool:
-        """Whether the file was copied since `accept_location`."""
+        """Whether this file is a copy: its inode differs from the one that `accept_location`
+        recorded in it."""
         return self._accepted_location not in (0, self._location)
 
     def accept_location(self) -> None:
@@ -151,7 +154,8 @@ def open_marks(data_dir: Path) -> WalSyncPositions:
 
 
 def marked_batch(data_dir: Path) -> int:
-    """The last batch that the log of a stopped node should have; 0 if that is unknown."""
+    """Returns the number of the last WAL batch that a stopped node is known to have synced,
+    according to its `log.marks` file; 0 if unknown."""
     data = _read(data_dir)
     return max(_unpack(data, _END_SLOT)[1], _unpack(data, _DIRECTORY_SLOT)[2])
 
@@ -169,7 +173,9 @@ def _read(data_dir: Path) -> bytes:
 
 
 def _unpack(data: bytes, slot: int) -> tuple[bytes, int, int, int]:
-    """Decodes one slot of `log.marks`. A missing or damaged slot yields an empty key and zeros."""
+    """Decodes one fixed-size record of `log.marks`, the file of WAL sync positions, into a peer's
+    directory id and three integers, whose meaning depends on the slot. A missing or damaged slot
+    yields an empty key and zeros."""
     start = slot * _SLOT_BYTES
     fields = data[start : start + _FIELDS.size]
     crc = data[start + _FIELDS.size : start + _SLOT_BYTES]

@@ -27,8 +27,8 @@ class WalReplayGroupLog(GroupLog):
         self._learn_last_term(head.last_term)
 
     def restore_next_head(self, head: RaftGroupHeader) -> None:
-        """Check the group's header in a later segment; raises `BadRecord` if it contradicts the
-        replayed state."""
+        """Check the summary of the group's Raft state with which a later WAL segment begins; raises
+        `BadRecord` if it contradicts the records replayed so far."""
         if self._unknown_last and self.last_index == self._unknown_last:
             self._unknown_last = 0
             self._learn_last_term(head.last_term)
@@ -90,7 +90,8 @@ class WalReplayGroupLog(GroupLog):
         self._forget_until(base_index, base_term)
 
     def restore_reset(self, base_index: int, base_term: int) -> None:
-        """Repeat a reset from the log; raises `BadRecord` when it is below the present base."""
+        """Replay a WAL record that replaced the group's log by a snapshot at `base_index`. Raises
+        `BadRecord` if the log is already compacted beyond that index."""
         if base_index < self.base_index:
             raise BadRecord(
                 f"the log of group {self.group_id} is reset to {base_index}, before its "

@@ -156,10 +156,11 @@ def ignore_level(_level: int) -> None:
 
 
 class DiskSnapshots:
-    """`Snapshots` in a folder. `copy_state` writes a copy of the state to a file descriptor.
+    """Stores a replica's snapshots as files in a folder. `copy_state` writes a copy of the state to
+    a file descriptor.
 
-    `note_level` is called with the level of a received snapshot before it is published; it may
-    raise.
+    `note_level` is called with the feature level (format version) of a received snapshot before it
+    is published; it may raise.
     """
 
     def __init__(
@@ -213,8 +214,9 @@ class DiskSnapshots:
 
     @property
     def is_movable(self) -> bool:
-        """Whether the newest snapshot can be renamed to become the state file: it is not kept, not
-        being sent, and not hard-linked, as it is among restored directories. Raises OSError."""
+        """Whether the newest snapshot can be renamed to become the state file: it is not retained
+        for recovery, not being sent, and has no other hard link (a restore shares one file among
+        data directories). Raises OSError."""
         latest = self.latest
         if self.is_kept or latest is None:
             return False

@@ -1,12 +1,14 @@
 """Decides whether the content of a store is intact when it is opened again.
 
-Content with a checkpoint returns to it, however its process ended. A state has none below level
-17, and for a moment after it was created or copied; snapshot and log can then rebuild it.
+A store with a checkpoint is rolled back to that checkpoint, however its process ended. A state has
+none until its cluster is upgraded to feature level 17, and for a moment after it was created or
+copied; snapshot and log can then rebuild it.
 
-Such content is intact if it was written under the current boot id (the file `boot`): only an
-operating-system crash loses unsynced data. Content that was synced and closed (`clean`) is intact
-whatever the boot id. A disk can break these rules, for example a thin-provisioned volume without
-space, where writes fail after the store has made them. So the content is not trusted either if
+Content without a checkpoint is intact if it was written under the current boot id (the file
+`boot`): only an operating-system crash loses unsynced data. Content that was synced and closed
+(`clean`) is intact whatever the boot id. A disk can break these rules, for example a
+thin-provisioned volume without space, where writes fail after the store has made them. So the
+content is not trusted either if
 
 - a sync reports that writes were lost, or damage was found in it (`distrust`);
 - the process died while it opened the content (`opening`): LMDB reads it through a memory map, and
@@ -94,10 +96,11 @@ def take_second_kill(folder: Path) -> bool:
 
 @contextmanager
 def opening(folder: Path) -> Generator[None]:
-    """Keeps a marker file while a state is opened and checked, so that `killed_by` detects a crash.
+    """Keeps a marker file while a state is opened and checked, so that the next start can tell that
+    opening it crashed the process.
 
-    The mark is not synced: it outlives the process, and a crash of the operating system has its own
-    rules.
+    The marker is not synced: it need only outlive the process, since a crash of the operating
+    system is detected by the boot id.
     """
     mark = folder / (_OPENING_AGAIN if killed_by(folder) else _OPENING)
     with suppress(OSError):  # A new state has no folder yet, and a full disk no space.
@@ -112,8 +115,9 @@ def opening(folder: Path) -> Generator[None]:
 
 @contextmanager
 def outside_lmdb(folder: Path) -> Generator[None]:
-    """Removes the markers of `opening` during a long check that does not use LMDB, so that a kill
-    meanwhile is not blamed on damage."""
+    """Temporarily removes the marker files that detect a crash while a state is being opened. Used
+    around a long check that does not call LMDB, so that a kill meanwhile is not blamed on
+    damage."""
     marks = [folder / name for name in (_OPENING, _OPENING_AGAIN) if (folder / name).exists()]
     for mark in marks:
         mark.unlink()
@@ -135,7 +139,8 @@ class IntegrityMarkers:
         self._is_clean = False
         self.is_untrusted = False
         self.lacked_boot_id = False
-        """Whether content was discarded only because the boot id cannot be read."""
+        """Whether the state file was discarded after an unclean stop only because the boot id is
+        unreadable, so that a reboot, which loses unsynced writes, could not be ruled out."""
 
     def prepare(
         self,
@@ -147,8 +152,9 @@ class IntegrityMarkers:
         """Prepares the state file before LMDB opens it: rolls it back to its checkpoint. Without a
         checkpoint, replaces a file that may not be intact, and records the boot id.
 
-        `begin_anew` returns what replaces it, None for nothing; if it raises, the content stays. If
-        a crash interrupts the replacement by `source`, the content counts as not intact.
+        The callback `begin_anew` returns the replacement file, or None to start empty; if it
+        raises, the content stays. `source`, if given, is a file that replaces the content in any
+        case. If a crash interrupts that, the content counts as not intact.
         """
         _create(self._path)
         (self._path / _SUSPECT).unlink(missing_ok=True)

@@ -56,7 +56,8 @@ class Wal:
     ) -> None:
         """Read the log in `storage`; use `open`."""
         self.holds_back = False
-        """Set by the owner to make `has_capacity` return false although the disk has space."""
+        """Back-pressure for an overlong log: while `LogSizeGuard` sets this flag, `has_capacity`
+        returns false although the disk has space."""
         self.segment_bytes = config.segment_bytes
         self._storage = storage
         self._config = config
@@ -67,7 +68,8 @@ class Wal:
         self._ends: dict[int, int] = {}
         """The end offset of each segment in use, by ascending sequence number without gaps."""
         self._ticket: PendingWalSync | None = None
-        """The write between `seal` and `complete`, called a ticket. At most one is in progress."""
+        """The batches that are being written and synced, from `seal` until `complete`; else None.
+        At most one such write is in progress."""
         self._synced_sequence = 0  # the segment of the newest batch that is durable
         self._stale: list[int] = []
         """The segments before the log's first, which recovery has skipped."""
@@ -152,13 +154,14 @@ class Wal:
 
     @property
     def has_unwritten(self) -> bool:
-        """Whether there are records for `seal`; a noted commit index alone does not count."""
+        """Whether buffered records wait to be written; a new commit index alone does not count."""
         return self._buffer.has_unwritten
 
     def seal(self) -> PendingWalSync | None:
         """Take the buffered records of all groups, `None` when there are none.
 
-        Pass the ticket to `write_and_sync` and then to `complete`; only one may be in progress.
+        Pass the returned write to `write_and_sync` and then to `complete`; only one may be in
+        progress.
         """
         self._buffer.check()
         assert self._ticket is None, "the previous log write is not complete"
@@ -170,7 +173,7 @@ class Wal:
         loop thread buffers more.
 
         Raises `WalFull` for lack of space, and `OSError`. After a failed write nothing is lost, and
-        the same ticket may be passed again. After a failed sync, the log is unusable.
+        the call may be repeated with the same argument. After a failed sync, the log is unusable.
         """
         self._buffer.check()
         assert ticket is self._ticket, "this log write is not the one in progress"
@@ -245,7 +248,7 @@ class Wal:
         return self._buffer.free_bytes - reserved >= needed
 
     def needs_segment(self) -> bool:
-        """Whether to call `prepare_next_segment`; cheap enough to ask in each turn.
+        """Whether to call `prepare_next_segment`; cheap enough to ask in each Raft loop iteration.
 
         True when the current segment is more than half full and no other one is ready or being
         created. While the disk is full, it is true only from time to time.
@@ -283,8 +286,8 @@ class Wal:
         return next(iter(self._ends.values()), 0) > self.segment_bytes
 
     def keep_one_spare(self, *, is_on: bool) -> None:
-        """Sets whether `release` recycles only one segment, to leave more disk space to the state
-        files."""
+        """Sets whether only one freed WAL segment is kept for reuse and the others are deleted, to
+        leave more disk space to the state files."""
         self._pool.keeps_one_spare = is_on
 
     def last_sequence_before(self, *, keep_bytes: int) -> int:
@@ -305,8 +308,9 @@ class Wal:
         """Mark the oldest segments that no group needs for release; return whether `release` has
         work.
 
-        It checks every group, so call it from a timer and not in each turn. A segment can only go
-        after a later one has a synced batch, and the records that freed it are durable.
+        It checks every group, so call it from a timer and not in each Raft loop iteration. A
+        segment can only go after a later one has a synced batch, and the records that freed it are
+        durable.
         """
         self._buffer.check()
         needed = (group.needed_sequence for group in self._groups.values())

@@ -122,10 +122,11 @@ class LogBuffer:
             raise WalFailed
 
     def add(self, group: GroupLog, record: bytes, data: bytes = b"") -> int:
-        """Buffer one record of `group`, which must apply its effect only after this returns.
+        """Buffer one record of `group`. The group must update its in-memory state only after this
+        returns.
 
-        Returns the offset of `data` among the records of its batch, without the heads. Raises
-        `WalFailed`, and `ValueError` for a record that is too large for a batch.
+        Returns the offset of `data` among the records of its batch, not counting group headers.
+        Raises `WalFailed`, and `ValueError` for a record that is too large for a batch.
         """
         if self.failed:
             raise WalFailed

@@ -15,7 +15,8 @@ class WalConfig:
     """Sizes of the log; raises `ValueError` when they do not fit together."""
 
     segment_bytes: int = 32 << 20
-    """Size of a new segment. Larger ones need fewer switches, but more reading at a start."""
+    """Size of a new WAL segment file. Larger segments roll over less often, but take longer to read
+    at startup."""
 
     tail_bytes: int = 4 << 20
     """Memory for the newest entries of each group; older ones are read from the segments."""
@@ -50,7 +51,8 @@ class WalConfig:
 
     @property
     def write_bytes_max(self) -> int:
-        """Maximum size of one write: a batch with all headers, heads and commit records."""
+        """Maximum size of one write: a batch with its segment and batch headers, and a header and a
+        commit record for every group."""
         heads = self.groups_max * (HEAD.size + COMMIT.size)
         return SEGMENT_HEADER.size + BATCH_HEADER.size + heads + self.batch_bytes_max
 

@@ -70,7 +70,8 @@ class RaftTermRanges:
         return self._terms[self._run(index)]
 
     def start_of(self, index: int) -> int:
-        """Return the start of the run that contains an entry of the log; this may be the base."""
+        """Return the first index that has the same term as entry `index`, going back no further
+        than the log's compaction point."""
         return self._starts[self._run(index)]
 
     def _run(self, index: int) -> int:
@@ -94,10 +95,9 @@ class EntryExtent:
 
 
 class EntryIndex:
-    """The extent of each entry of a group, in 12 bytes, so that it is read without the rest of its
-    batch. An entry is added with its offset among the records of the open batch, and is placed when
-    that batch gets its position.
-    """
+    """Maps each log entry of a group to its offset, length and checksum in the WAL (12 bytes), so
+    that it can be read without the rest of its batch. A new entry's offset is relative to its
+    batch, until `place` supplies the batch's position on disk."""
 
     __slots__ = ("_crcs", "_first", "_lengths", "_offsets", "_sequences", "_starts", "placed_last")
 

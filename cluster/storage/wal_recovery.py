@@ -199,7 +199,8 @@ class _SegmentScanner:
             )
 
     def _header(self, sequence: int, data: bytes) -> SegmentHeader | None:
-        """Return the header; `None` for a segment without one, or with one of a former use."""
+        """Return a WAL segment's header; `None` if it has none, or is a recycled file that still
+        has its old header."""
         header = unpack_segment_header(data)
         if header is None or header.sequence < sequence:
             return None
@@ -271,7 +272,8 @@ class _SegmentScanner:
         self._next_number = header.number + 1
 
     def _unused(self, sequence: int, data: bytes) -> None:
-        """Check a segment without a valid header, which may be unused."""
+        """Scan a WAL segment that has no valid header for batches, to tell a file that was never
+        written from a damaged one."""
         self._bad = WalLocation(sequence, 0)
         self._search(sequence, data, 0)
 

@@ -25,7 +25,8 @@ write as one folio, all of which a later write and sync must process."""
 _ZEROS = bytes(_FILL_BYTES)
 
 _LARGE_BATCH_BYTES = 128 << 10
-"""With batches of this mean size, filling a segment costs more than it saves their few syncs."""
+"""The mean batch size from which new WAL segments are no longer pre-filled with zeros. Pre-filling
+speeds up syncs, but large batches need too few syncs to repay it."""
 
 # More spares would take space from the state machines. With fewer, most new segments would have to
 # be filled with zero bytes although old ones could be reused.

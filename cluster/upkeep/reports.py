@@ -1,10 +1,10 @@
 """Status reports between nodes, so that each node can show an operator the whole cluster.
 
 Every node sends a report to all connected peers every few seconds: its release, the state of its
-replicas, its health metrics, and how many requests it has answered. Nothing depends on it but what
-operators see, a hand-over that an operator has requested, which node takes over for a workflow
-engine process that is down, where Sentinel clients are sent, and whether a majority has disk space
-for new data.
+replicas, its health metrics, and how many requests it has answered. Raft does not depend on it.
+Reports serve status and readiness, repair's decisions to degrade or set data aside, hand-overs that
+an operator has requested, the stand-in for a workflow engine that is down, Sentinel's answers, and
+the check that a majority has disk space for new data.
 """
 
 from __future__ import annotations
