@@ -33,7 +33,7 @@ logger = logging.getLogger("flo.node")
 EXIT_FAILED = 3
 EXIT_REMOVED = 5
 """Service managers do not start the node again after it."""
-_RECOVERY_POLL_S = 0.1
+_RECOVERY_POLL_S, _IDLE_POLL_S = 0.1, 1.0
 _COLLECT_AFTER_OBJECTS = 20_000
 """With Python's 700, the collector would walk through the requests in progress again and again."""
 
@@ -48,7 +48,7 @@ class Embedding(Protocol):
     def report_failure(self, error: Exception) -> None: ...
 
     def report_recovery(self, recovery: "Recovery | None") -> None:
-        """Called before the node is announced, and then until `recovery` is None."""
+        """Called before the node is announced, and then regularly."""
         ...
 
 
@@ -148,10 +148,11 @@ async def _run(
 
 
 def _report_recovery(node: NodeCore, embedding: Embedding) -> None:
+    """Repeats itself, since a running node may find that it has lost its data."""
     recovery = node.monitor.recovery.current()
     embedding.report_recovery(recovery)
-    if recovery is not None and not node.monitor.is_stopping:
-        asyncio.get_running_loop().call_later(_RECOVERY_POLL_S, _report_recovery, node, embedding)
+    pause_s = _IDLE_POLL_S if recovery is None else _RECOVERY_POLL_S
+    asyncio.get_running_loop().call_later(pause_s, _report_recovery, node, embedding)
 
 
 def _call_soon(loop: asyncio.AbstractEventLoop, callback: "Callable[[], None]") -> None:

@@ -12,6 +12,8 @@ from typing import Any
 from flo.exceptions import FloError
 from flo.wire.messages.member import CONTROL
 
+STATUS_TIMEOUT_MS = 2000
+"""The time limit of a local check, so that probes do not occupy all workers of a web server."""
 _POLL_S = 0.2
 _REPORT_WAIT_S = 30.0
 """Nodes report every 2 s, and every 18 s with 1,024 replicas."""

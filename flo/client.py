@@ -9,6 +9,7 @@ import socket
 from collections.abc import AsyncGenerator, Iterable, Mapping, Sequence
 from contextlib import nullcontext
 from dataclasses import replace
+from functools import partial
 from math import inf
 from os import PathLike
 from time import perf_counter
@@ -17,7 +18,7 @@ from typing import TYPE_CHECKING, Any, cast, overload
 from flo._embedded.protocol import OpenerKind
 from flo._export.exporter import export_objects
 from flo._export.importer import import_objects
-from flo._readiness import Readiness, check_readiness
+from flo._readiness import STATUS_TIMEOUT_MS, Readiness, check_readiness
 from flo._rpc.auth import checked_key, connector_of
 from flo._rpc.caller import RpcCaller, timeout_s
 from flo._rpc.endpoints import asks_for_tls, parse_endpoint, parse_endpoints
@@ -443,8 +444,8 @@ class FloClient:
 
         Args:
             local: Check only the node that responds, such as that of an opened directory. This
-                suits a readiness probe: it takes one request, and stays true while the node has
-                its leaders, also if it receives further replicas.
+                suits a readiness probe: it takes one request of at most 2 s, and stays true while
+                the node has its leaders, also if it receives further replicas.
             wait: Seconds to wait for a positive result (default 0).
 
         Returns:
@@ -456,7 +457,8 @@ class FloClient:
         """
         self._open_caller()
         wait_s = span_ms("wait", wait) / 1000
-        return await check_readiness(self.cluster_status, local=local, wait_s=wait_s)
+        read_status = partial(self.cluster_status, timeout_ms=STATUS_TIMEOUT_MS if local else None)
+        return await check_readiness(read_status, local=local, wait_s=wait_s)
 
     async def export(
         self,

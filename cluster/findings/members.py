@@ -224,8 +224,8 @@ def join_missing(known: ClusterView) -> list[FindingDetails]:
         FindingDetails(
             f"node {each.node} has no `join` setting: after the loss of its disk it could bootstrap"
             " a second, empty cluster, whose writes would be lost",
-            f"restart node {each.node} with the peer addresses of other nodes in `--join`; it keeps"
-            " its data",
+            f"restart node {each.node} with the peer addresses of other nodes in `--join`, or in"
+            " `join` of an opened directory; it keeps its data",
             (each.node,),
         )
         for each in known.nodes

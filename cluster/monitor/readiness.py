@@ -8,6 +8,7 @@ its disk still has a voter. `flo/_readiness.py` combines the verdicts of all nod
 from typing import TYPE_CHECKING
 
 from cluster.control.topology import CONTROL
+from cluster.levels import ACCESS
 
 if TYPE_CHECKING:
     from cluster.findings.cluster_view import NodeHealth
@@ -19,15 +20,21 @@ class ReplicaReadiness:
     def __init__(self, sources: "MonitoredComponents", lag: "ReplicaLagMonitor") -> None:
         self._sources = sources
         self._lag = lag
-        self._was_ready = False
-        """Whether all planned replicas were ready at some time since the node's start."""
+        self._ready_as_founder: bool | None = None
+        """The directory's `is_founder` when all planned replicas were last ready; None if they
+        never were. An emptied node may lead its own new replicas, before it gives them up."""
+
+    @property
+    def was_ready(self) -> bool:
+        """Whether this node has had all its planned replicas since it last lost any."""
+        return self._ready_as_founder == self._sources.data.directory.is_founder
 
     def describe(self, vitals: "NodeHealth") -> "NodeHealth":
         """`vitals` with the present verdict."""
         unready = self.unready()
         return vitals._replace(
             unready=tuple(unready),
-            incoming=tuple([at for at in unready if self._was_ready and not self._has_role(at)]),
+            incoming=tuple([at for at in unready if self.was_ready and not self._has_role(at)]),
             plan_revision=self._sources.topology.document.version,
         )
 
@@ -40,14 +47,16 @@ class ReplicaReadiness:
         if found:
             self._lag.look(now)  # Its last sample may be a second old.
             found = [at for at in found if not self._is_ready(at, now)]
-        self._was_ready = self._was_ready or not found
+        if not found:
+            self._ready_as_founder = self._sources.data.directory.is_founder
         return found
 
     def _is_ready(self, number: int, now: float) -> bool:
         parts = self._sources.parts
         partition = parts.groups.get(number)
         if partition is None:  # Clusters of early levels have no control partition.
-            return number == CONTROL and not parts.members.learns_control
+            is_early = self._sources.data.directory.level < ACCESS
+            return number == CONTROL and is_early and not parts.members.learns_control
         if not (partition.serves and self._has_role(number) and self._lag.has_leader(partition)):
             return False
         if number == CONTROL:
@@ -58,6 +67,11 @@ class ReplicaReadiness:
         topology, partition = self._sources.topology, self._sources.parts.groups.get(number)
         if partition is None or not partition.group.is_named:
             return False
-        committed, own = topology.configurations[number], partition.group.members.own
+        members = partition.group.members
         must_vote = topology.node_id in topology.document.plan[number].voters
-        return own in committed.voters or (not must_vote and own in committed.learners)
+        # The others can commit a promotion before this replica has the entries up to it.
+        applied = members.at(partition.group.applied_index)
+        return all(
+            members.own in each.voters or (not must_vote and members.own in each.learners)
+            for each in (topology.configurations[number], applied)
+        )

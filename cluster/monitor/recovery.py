@@ -26,16 +26,16 @@ class RecoveryMonitor:
         self._contact_at: float | None = None
         data = sources.data
         # An empty founder learns only from its peers whether it founds a cluster or has lost data.
-        self._is_over = not (data.is_new if data.directory.is_founder else lacks_replicas)
+        self._began_empty = data.is_new if data.directory.is_founder else lacks_replicas
 
     def current(self) -> Recovery | None:
         """None if the member has started with its data, founds a cluster, or has become ready."""
+        if not self._began_empty or self._readiness.was_ready or not self._readiness.unready():
+            return None
         sources, now = self._sources, self._sources.clock.monotonic()
         peers = sources.topology.peer_addresses()
         is_linked = any(sources.network.connected(node) for node in peers)
-        is_founding = sources.data.directory.is_founder and (is_linked or not peers)
-        self._is_over = self._is_over or is_founding or not self._readiness.unready()
-        if self._is_over:
+        if sources.data.directory.is_founder and (is_linked or not peers):
             return None
         if is_linked or sources.reports.refused_by or self._contact_at is None:
             self._contact_at = now

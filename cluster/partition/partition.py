@@ -172,7 +172,7 @@ class Partition:
         self.withdraw = self._commands.withdraw
         self.load = self._commands.load
         self.waiting = BlockedCalls(limits.partition_waiting_max)
-        """Blocked calls: they found nothing and wait for data."""
+        """The requests that wait for data, such as a blocking dequeue on an empty queue."""
         transaction_budget = transaction_budget or TransactionBudget()
         self.transactions = OpenTransactions(partition_id, clock, transaction_budget)
         self._reserved = KeyReservations(clock, self.submit)

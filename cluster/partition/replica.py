@@ -250,7 +250,8 @@ class Replica(StoredState):
     def begin_round(
         self, txn: ReadTransaction, stamp_ms: int, maybe_yield: Callable[[], None] | None = None
     ) -> ScriptBatchExecution:
-        """Begins a batch of Redis scripts on the applied state; `txn` must come from `view`."""
+        """Creates the context in which a leader runs Redis scripts, and collects their writes for
+        one log entry. `txn` must read the applied state (see `view`)."""
         return ScriptBatchExecution(
             cast("Context", self._machine.context), txn, stamp_ms, maybe_yield
         )

@@ -123,8 +123,8 @@ class KeyReservations:
                 self._end(each)
 
     def give_up(self) -> list[Waiter]:
-        """Drops all reservations, and returns the waiters of the delayed commands, which did not
-        run."""
+        """Releases all key locks of transactions. Returns the waiters of the commands that were
+        waiting for those locks, and have not run."""
         waiters = [delayed.waiter for each in self._all for delayed in each.delayed]
         self._all, self._by_name, self.is_active = [], {}, False
         self._delayed = self._delayed_bytes = 0

@@ -94,7 +94,7 @@ class TimeSlicer:
         return self._worker is getcurrent()
 
     def pause(self) -> None:
-        """Suspends the work unconditionally. Call it only from inside the work."""
+        """Makes the time-sliced task yield to the event loop now. Only that task may call it."""
         self.is_suspended = self.was_suspended = True
         _turn().switch()
 

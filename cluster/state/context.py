@@ -101,7 +101,7 @@ class BaseStateMachineContext:
         when the partition gets its first feature level."""
 
     def rise(self, txn: WriteTransaction, before: int) -> None:
-        """Called when the partition's feature level has risen from `before`."""
+        """A hook that converts stored data after the feature level has risen from `before`."""
 
     def begin_entry(self, txn: WriteTransaction, index: int, stamp_ms: int) -> None:
         """Called before an entry is applied."""

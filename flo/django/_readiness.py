@@ -15,6 +15,7 @@ def ready(request: HttpRequest) -> JsonResponse:
 
     Use it as the readiness check of deploys, so that the next instance is replaced only after this
     one has its data. It needs no login, so the reasons go to the log and not into the response.
+    Without an opened directory, it checks the node that responds.
 
     Args:
         request: Passed by Django, and not used.

@@ -333,8 +333,8 @@ class FloClient:
 
         Args:
             local: Check only the node that responds, such as that of an opened directory. This
-                suits a readiness probe: it takes one request, and stays true while the node has
-                its leaders, also if it receives further replicas.
+                suits a readiness probe: it takes one request of at most 2 s, and stays true while
+                the node has its leaders, also if it receives further replicas.
             wait: Seconds to wait for a positive result (default 0).
 
         Returns:

@@ -13,7 +13,7 @@ from tests.integration.nodes_here import NodesHere
 from tests.integration.opened_kit import data, flo_command, hold, is_running, pid_of
 from tests.support.ports import free_base_port
 from tests.support.systems import linux_only
-from tests.support.waiting import TIMEOUT_S, until_sync
+from tests.support.waiting import TIMEOUT_S, until, until_sync
 
 __all__ = ["data", "hold"]
 pytestmark = linux_only
@@ -51,6 +51,23 @@ async def test_nodes_lose_nothing(tmp_path, rounds):
                 assert await client.readiness(wait=TIMEOUT_S)
                 assert has_all_votes(nodes, node)
             assert {key: (await client.kv.get(key)).value for key in written} == written
+
+
+async def test_an_emptied_first_node_is_not_ready_for_having_led_alone(tmp_path):
+    async with NodesHere(tmp_path, founders=1) as nodes:
+        await nodes.start(1, 2, 3)
+        async with FloClient(nodes.endpoints) as client:
+            assert await client.readiness(wait=TIMEOUT_S)
+        await nodes.stop(2, 3)
+        await nodes.lose_disk(1)
+        await nodes.start(1)
+        first = nodes.running[1]
+        await until(lambda: not first.monitor._readiness.unready())
+        await nodes.start(2)  # Without node 3 there is no majority that could add new replicas.
+        await until(lambda: not first._data.directory.is_founder)
+        vitals = first._parts.describe._own_vitals()
+        assert (len(vitals.unready), vitals.incoming) == (3, ())
+        assert first.monitor.recovery.current() is not None
 
 
 class Instances:

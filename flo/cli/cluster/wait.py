@@ -117,7 +117,9 @@ class ClusterPoller:
         if left is not None or not self._goal.ready:
             return left
         issues = (await self._client.readiness()).issues
-        return RemainingWork(len(issues), "; ".join(issues)) if issues else None
+        if issues:
+            return RemainingWork(len(issues), "; ".join(issues))
+        return await self._left_of_change()  # A node may have joined meanwhile.
 
     async def _left_of_change(self) -> RemainingWork | None:
         goal, state = self._goal, await self._read()
