@@ -163,7 +163,7 @@ class Overlay(WriteTransaction):
         self.begin_anew(below)
 
     def begin_anew(self, below: ReadTransaction) -> None:
-        """Drops all changes and reads from `below`."""
+        """Empties the overlay, and makes `below` its underlying state."""
         self._below = below
         self.nbytes = 0
         """Approximate memory taken by the changes."""

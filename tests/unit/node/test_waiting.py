@@ -195,7 +195,7 @@ class TestWaiting:
             call = Sleeper(str(number), b"t%d" % number, b"s")
             waiting.park(call)
             waiting.cancel(call)
-        size = sum(len(getattr(waiting, name)) for name in ("_ends", "_parked", "_followers"))
+        size = sum(len(getattr(waiting, name)) for name in ("_ends", "_parked", "_subtopics"))
         assert size < 1500
 
     def test_calls_move_to_a_new_leader_in_order(self) -> None:
