@@ -15,6 +15,7 @@ from cluster.state.fields import HEAD, CommandListField, ListOf, Number, Sequenc
 from flo._export.documents import _BY_NUMBER
 from flo.wire.messages import export, export_runs, run
 from flo.wire.messages.export import ExportRowKind
+from flo.wire.messages.stream import StreamId
 from flo.wire.runs import run_shapes as shapes
 from flo.wire.shapes import Int, ListShape, NamedTupleShape
 
@@ -86,6 +87,8 @@ def test_posts_have_steps_and_data_where_the_level_check_looks():
 def test_the_field_of_a_request_arrives_at_its_index(code, field, value, at):
     kind = next(kind for kind, operation in REQUESTS.items() if operation.code == code)
     fields = dict.fromkeys(kind._fields, b"ab") | kind._field_defaults | {field: value}
+    if code == group.GROUP_CLAIM:  # Compiled code checks the types.
+        fields |= {"min_idle_ms": 0, "start": StreamId(0, 0)}
     assert COMMANDS[code].arguments(kind(**fields)).index(value) == at - ARGUMENTS_AT
 
 
