@@ -69,6 +69,11 @@ _CHANGES_OF_20 = [
     "a partition can answer a scan with only the key of a large value",
 ]
 
+_CHANGES_OF_21 = [
+    "a partition continues after all its voters return from older copies, and an entry then raises "
+    "its versions and tokens",
+]
+
 LEVELS: tuple[Level, ...] = (
     Level(3, "0.1.0", "A log without a LEVEL entry; founding.json has format 5."),
     Level(
@@ -157,6 +162,7 @@ LEVELS: tuple[Level, ...] = (
         " HyperLogLog, GEO, SORT with patterns, keyspace notifications.",
     ),
     Level(20, "0.18.0", "; ".join(_CHANGES_OF_20) + "."),
+    Level(21, "0.19.0", "; ".join(_CHANGES_OF_21) + "."),
 )
 """All levels that this program knows, in order."""
 
@@ -310,6 +316,9 @@ WITHHELD_VALUES: Final = 20
 
 BARRED_CHANNELS: Final = 20
 """From this level on every leader takes the channels that a Redis script must not publish to."""
+
+ROLLBACKS: Final = 21
+"""From this level on a partition continues after all its voters return from older copies."""
 
 _NUMBER_BYTES = 2
 _FOUNDS = 1 << 15
