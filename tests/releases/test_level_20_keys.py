@@ -5,7 +5,7 @@ from collections import Counter
 
 import pytest
 
-from cluster.levels import KEY_ORDER
+from cluster.levels import KEY_ORDER, NEWEST
 from flo import (
     FloClient,
     FloError,
@@ -64,7 +64,7 @@ async def test_keys_stay_in_order_and_none_is_ignored(release_0_17, tmp_path):
                 await cluster.restart(node, PRESENT)
                 await refuses_keys(client)
             await cluster.flo("cluster", "upgrade", "--now", "--wait")
-            await cluster.reach(KEY_ORDER)
+            await cluster.reach(NEWEST)
             await append("stalled", range(3, 6))
             await append("first", range(1))
             await until(lambda: "first" in done)
