@@ -51,6 +51,8 @@ from cluster.raft.types import InvariantBrokenError
 from cluster.repair.advice import RepairAdvice
 from cluster.repair.degrading import DegradedReplicaRestarter
 from cluster.repair.recoverability import others_have_majority, others_of
+from cluster.repair.rollback import RollbackRecovery
+from cluster.repair.rollback_files import plan_divergence
 from cluster.repair.scrubbing import Scrubber
 from cluster.routing import draining
 from cluster.routing.isolation import Isolation
@@ -58,6 +60,7 @@ from cluster.routing.turn_delay import TurnDelay
 from cluster.storage.sealed_files import DataDirectoryError
 from cluster.util.addresses import Address
 from cluster.util.clock import Clock, SystemClock
+from flo.wire.crc import crc32
 from flo.wire.dialects import DIALECTS
 
 if TYPE_CHECKING:
@@ -204,26 +207,37 @@ class NodeCore:
             await asyncio.shield(self._restarting)
 
     def _check_log(self) -> None:
-        """Restarts the node without its data if its log has lost entries, or is damaged and
-        `rules.after_log_damage` allows that."""
-        loss, damage = self._marks.loss, self._data.wal.damage
-        if not loss and damage and self._others_have_majority():
-            loss = damage
-        if loss and not (self._failed or self._is_stopping):
+        """Restarts the node if it has to renew its identity, or to set data aside."""
+        if self._failed or self._is_stopping:
+            return
+        if self._marks.fork:
+            self._fail(StartError(self._marks.fork))
+            return
+        damage = self._data.wal.damage
+        damage = damage if damage and self._others_have_majority() else ""
+        if self._marks.loss:
+            logger.error(
+                "%s. It keeps its data, and has no vote until it is up to date", self._marks.loss
+            )
+        if damage or self._marks.loss or self._rollback.diverged:
             self._failed = True
-            self._restarting = self._loop.create_task(self._restart(loss), name="flo node restart")
+            self._restarting = self._loop.create_task(
+                self._restart(damage), name="flo node restart"
+            )
 
     async def _restart(self, loss: str) -> None:
         try:
             self.before_restart()
             await self._network.close()
             await self._close()
+            if self._rollback.diverged and not loss:
+                plan_divergence(self.config.data_dir, self._rollback.diverged)
             self._open(loss)
             self._failed = False
             await self.start()
             self._is_closed = self._has_ended_waits = False
             if not self._failed:
-                logger.info("this node has restarted without its data")
+                logger.info("this node has restarted%s", " without its data" if loss else "")
                 self.after_restart()
         except Exception as error:
             self._failed = False
@@ -280,26 +294,9 @@ class NodeCore:
             takeover_wait_s=config.limits.takeover_wait_s,
             election_timeout_s=config.election_timeout_s,
         )
-        address = "" if config.listen == NO_ADDRESS else str(config.client_address)
         start_id = secrets.randbits(62) | 1
-        identity = partial(own_identity, data.directory, address, start_id=start_id)
-        first, *other_founders = data.directory.founding.zones
-        self._network = PeerNetwork(
-            PeerConfig(
-                identity=identity(),
-                listen=self._peer_listen(topology),
-                peers=topology.peer_addresses(),
-                secret=config.secret,
-                # A closed link starts elections, so it must outlast every allowed pause.
-                dead_after_s=4 * config.election_timeout_s,
-                first_node=0 if other_founders else first,
-                socket_folder=socket_folder(config),
-            ),
-            handler,
-            addresses_of=topology.addresses_of,
-            news=handler.news.tell,
-            identity=identity,
-        )
+        self._assemble_network(topology, start_id)
+        data.marks.note_address(1 + crc32(str(config.own.address).encode()))
         devices, incarnation = self._new_devices(), data.directory.incarnation
         self._marks = SyncPositionGossip(data.marks, incarnation, start_id, topology, devices)
         handler.marks = self._marks
@@ -317,12 +314,45 @@ class NodeCore:
             )
         except InvariantBrokenError as error:
             raise StartError(f"the data in {config.data_dir} cannot be used: {error}") from error
+        self._rollback = RollbackRecovery(
+            topology,
+            self._parts.groups,
+            data,
+            devices,
+            handler=handler,
+            request_turn=self._parts.request_turn,
+            lacking=self._parts.upgrade.lacking,
+        )
         self._parts.keep_reserve()
         self._network.memory = self.router.admission.memory
         self._network.memory.spill_folder = config.data_dir
         self._network.on_part = self._parts.dispatcher.note_transfer
         self._follow_members(topology, handler)
         self._watch(topology, handler)
+
+    def _assemble_network(self, topology: Topology, start_id: int) -> None:
+        config, data, handler = self.config, self._data, self._handler
+        self._addresses = AddressBook(data.directory, topology, config, is_copy=data.marks.is_copy)
+        address = "" if config.listen == NO_ADDRESS else str(config.client_address)
+        identity = partial(own_identity, data.directory, address, start_id=start_id)
+        first, *other_founders = data.directory.founding.zones
+        self._network = PeerNetwork(
+            PeerConfig(
+                identity=identity(),
+                listen=self._peer_listen(topology),
+                peers=topology.peer_addresses(),
+                secret=config.secret,
+                # A closed link starts elections, so it must outlast every allowed pause.
+                dead_after_s=4 * config.election_timeout_s,
+                first_node=0 if other_founders else first,
+                socket_folder=socket_folder(config),
+            ),
+            handler,
+            addresses_of=self._addresses.addresses_of,
+            news=handler.news.tell,
+            identity=identity,
+        )
+        self._network.seeds_for = self._addresses.seeds_for
 
     def _peer_listen(self, topology: Topology) -> Address | None:
         """None for a node that accepts no peers. Raises StartError if it has some."""
@@ -358,7 +388,6 @@ class NodeCore:
         def follow() -> None:
             self._network.follow(topology.document.nodes, topology.document.is_removed)
 
-        self._addresses = AddressBook(self._data.directory, topology)
         follow()
         topology.on_document.append(follow)
         registry, access = self._parts.members.registry, self._parts.access
@@ -529,6 +558,9 @@ class NodeCore:
         late_s = self._clock.monotonic() - self._tick_due
         self._schedule_tick()
         self._marks.tick()
+        for node in list(self._handler.rejected):
+            self._network.disconnect(node, "the peer may run on a copy of a data directory")
+        self._rollback.tick(delays_elections=self._marks.delays_elections)
         self._check_log()
         self._parts.tick()
         if self.certificates is not None:

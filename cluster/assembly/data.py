@@ -2,7 +2,7 @@
 
 founding.json, peers.json    the node's identity, and the peers it knows
 replicas.json, members.json  its replicas and the cluster's members, once they have changed
-addresses.json               where other nodes have moved (`cluster/control/address_book.py`)
+addresses.json, dialing.json where other nodes have moved (`cluster/control/address_book.py`)
 identity.json                the identity of the cluster (`cluster/membership/cluster_identity.py`)
 keys.json                    the API keys last in force (`cluster/control/key_file.py`)
 keyring.json                 keys of functions' secrets (`cluster/control/keyring.py`)
@@ -13,6 +13,7 @@ crash                        the stack of a crash (`cluster/storage/crash_file.p
 log.marks                    how far it has been synced (`cluster/storage/log_marks.py`)
 *.spare.json                 copies (`cluster/control/spare_files.py`)
 damaged-N/, set-aside.json   data that had lost entries (`cluster/repair/node_quarantine.py`)
+diverged*, rolled-back.txt   after a return to older copies (`cluster/repair/rollback_files.py`)
 wal/                         the log of all partitions
 state/NNNN/                  the LMDB state of partition NNNN; 65535 is the control partition
 snapshots/NNNN/              its snapshot, if it has one (`cluster/storage/snapshots.py`)
@@ -50,6 +51,7 @@ from cluster.partition.replica import Replica
 from cluster.primitives.checking import checked_rows
 from cluster.primitives.table import new_machine
 from cluster.repair.installer import restore_point
+from cluster.repair.rollback_files import set_diverged_aside
 from cluster.state.errors import CorruptState, StoreFull, UnknownCommand
 from cluster.storage.checkpoint_file import has_checkpoint
 from cluster.storage.copy_check import StateFileCopyVerifier
@@ -114,7 +116,7 @@ class OpenNodeStorage:
         self.keyring = Keyring(config.secret, config.encryption_key)
         try:
             self.keyring.keep_in(self._path, lambda: self.directory.level < ACCESS)
-            self.wal = self._open_wal(config)
+            self._open_wal(config)
             numbers = self.directory.open_partitions
             self._remove_leftovers(numbers)
             self._growth_bytes = growth_bytes(count + 1, _stored_bytes(self._path))
@@ -259,7 +261,7 @@ class OpenNodeStorage:
     def store_keys(self, table: "ApiKeyTable") -> None:
         store_keys(self._path, table)
 
-    def _open_wal(self, config: "NodeConfig") -> Wal:
+    def _open_wal(self, config: "NodeConfig") -> None:
         data_dir = config.data_dir
         folder = data_dir / "wal"
         if (data_dir / INITIALIZED).exists() and not _has_segments(folder):
@@ -277,7 +279,18 @@ class OpenNodeStorage:
         share = volume_bytes(folder) // config.member_count
         sizes = fitted(replace(config.wal, groups_max=groups_max), share)
         self.marks = open_marks(data_dir)
-        return Wal.open(self._storage, sizes, where=str(folder), marks=self.marks)
+        if self.marks.reported_batch:
+            self._renew_identity()
+        self.wal = Wal.open(self._storage, sizes, where=str(folder), marks=self.marks)
+        set_diverged_aside(self.directory, self.wal, sizes)
+
+    def _renew_identity(self) -> None:
+        """For a directory that a peer has proved to be outdated. A crash repeats it."""
+        for number in self.directory.open_partitions:
+            set_full_check(state_folder(self._path, number), is_needed=True)
+        self.directory.renew_identity()
+        self.marks.note_lost(0)
+        self.marks.sync()
 
     def state_bytes(self) -> int:
         """Size of the live data of all partitions."""

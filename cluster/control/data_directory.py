@@ -18,7 +18,7 @@ checksum. For damaged files, see `spare_files.py` and `cluster/assembly/lost_log
 """
 
 import secrets
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -54,6 +54,7 @@ from cluster.control.directory_files import read_founding as read_founding
 from cluster.control.document import CONTROL, MembershipDocument
 from cluster.control.spare_files import SPARES, update_spare
 from cluster.levels import ACCESS, FIRST, MEMBERS, NEWEST
+from cluster.raft.configuration import RENEWED_BITS
 from cluster.storage.sealed_files import (
     DataDirectoryError,
     Fsync,
@@ -294,6 +295,22 @@ class DataDirectory:
                 self._write(PEERS_FILE, {})
                 self._peers = {}
             self._hold(local_replicas.LocalReplicas({}, is_founder=False))
+
+    def renew_replicas(self, partitions: Iterable[int]) -> None:
+        """Gives replicas that have forgotten entries new ids. Raises DataDirectoryError."""
+        with self._held_lock:
+            numbers = dict(self.held.numbers)
+            for at in numbers.keys() & partitions:
+                numbers[at] ^= 1 + secrets.randbelow((1 << RENEWED_BITS) - 1)
+            self._hold(self.held._replace(numbers=numbers, is_founder=False))
+
+    def renew_identity(self) -> None:
+        """Makes an outdated directory a later one of its node, of which no peer expects a vote or
+        an entry. It keeps its data. Raises DataDirectoryError."""
+        self.renew_replicas(self.held.numbers)
+        with self._level_lock:
+            self.incarnation = secrets.token_hex(16)
+            self._write_founding(self.level)
 
     def mark_removed(self) -> None:
         """Records that the cluster has removed this node. Raises DataDirectoryError."""

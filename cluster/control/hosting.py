@@ -158,7 +158,7 @@ class ReplicaManager:
             return False  # Its state may have had a later configuration.
         committed = topology.configurations[number]
         is_newest = committed.entry > 0 and not members.current.is_after(committed)
-        return is_newest and not committed.names(members.own)
+        return is_newest and not committed.names_ancestor(members.own)
 
     def _count_copies(self, now: float) -> int:
         for number, (before, at) in list(self._copies.items()):

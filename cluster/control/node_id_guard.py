@@ -43,3 +43,7 @@ class NodeIdGuard:
         if node_id in self._holders:
             free_at = self._clock.monotonic() + self._wait_s
             self._holders[node_id] = self._holders[node_id][0], free_at
+
+    def release(self, node_id: NodeId) -> None:
+        """Frees the id of a directory that cannot return as it was."""
+        self._holders.pop(node_id, None)

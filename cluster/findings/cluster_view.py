@@ -310,6 +310,10 @@ class NodeHealth(NamedTuple):
     """The `unready` partitions that a new plan has added after the node was ready."""
     plan_revision: int = -1
     """The revision of the plan that `unready` refers to; -1 for a release before 0.19.0."""
+    outdated: bool = False
+    """Whether it has returned from an older copy, and has replicas that wait for their votes."""
+    rollback_files: str = ""
+    """The paths of its `rolled-back.txt` and `diverged-N`."""
 
     def last_backup(self) -> dict[str, int | None] | None:
         """For the status document."""

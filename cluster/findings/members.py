@@ -231,3 +231,17 @@ def join_missing(known: ClusterView) -> list[FindingDetails]:
         for each in known.nodes
         if each.vitals.bootstraps_alone
     ]
+
+
+def rolled_back(known: ClusterView) -> list[FindingDetails]:
+    return [
+        FindingDetails(
+            "the cluster has continued from older copies of its data, so acknowledged writes may"
+            f" be lost: see {each.vitals.rollback_files} on node {each.node}",
+            "check your application's latest writes, then delete these files; `flo restore"
+            " --salvage` reads the writes in a `diverged-N` folder",
+            (each.node,),
+        )
+        for each in known.nodes
+        if each.vitals.rollback_files
+    ]

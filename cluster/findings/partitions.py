@@ -32,7 +32,8 @@ def no_leader(known: ClusterView) -> list[FindingDetails]:
     if len(known.nodes) == 1 and known.nodes[0].vitals.learns_keys:
         return by_partition(known, _rejoining)
     moved_aside = {each.node for each in known.nodes if each.vitals.damaged_folders}
-    return by_partition(known, lambda each: _no_leader(each, moved_aside))
+    outdated = {each.node for each in known.nodes if each.vitals.outdated}
+    return by_partition(known, lambda each: _no_leader(each, moved_aside, outdated))
 
 
 def _rejoining(partition: PartitionView) -> Iterable[FindingDetails]:
@@ -46,8 +47,13 @@ def _rejoining(partition: PartitionView) -> Iterable[FindingDetails]:
         )
 
 
-def _no_leader(partition: PartitionView, moved_aside: set[int]) -> Iterable[FindingDetails]:
+def _no_leader(
+    partition: PartitionView, moved_aside: set[int], outdated: set[int]
+) -> Iterable[FindingDetails]:
     if partition.has_leader:
+        return
+    if partition.lost and outdated.issuperset(partition.lost):
+        yield _awaits_all_voters(partition)
         return
     able = len(partition.replicas) + len(partition.untold)
     if not partition.size:
@@ -87,6 +93,16 @@ def _no_leader(partition: PartitionView, moved_aside: set[int]) -> Iterable[Find
         )
     else:
         yield FindingDetails("no leader: an election is in progress", "wait a few seconds")
+
+
+def _awaits_all_voters(partition: PartitionView) -> FindingDetails:
+    step = f"start {listed('node', partition.away)}" if partition.away else "wait a few seconds"
+    return FindingDetails(
+        f"no leader: {listed('node', partition.lost)} returned from an older copy of the data",
+        f"{step}: the partition continues once all its voters run Flo 0.19.0 or newer on their"
+        f" data. If one is lost permanently, {_way_out(len(partition.lost))}",
+        partition.away or partition.lost,
+    )
 
 
 def _lost(partition: PartitionView) -> str:

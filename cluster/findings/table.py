@@ -41,6 +41,7 @@ from cluster.findings.members import (
     machines_needed,
     no_control_leader,
     no_spare,
+    rolled_back,
     upgrade_awaited,
     zones_needed,
     zones_shared,
@@ -249,6 +250,14 @@ TABLE: tuple[FindingRule, ...] = (
         "a node's settings would bootstrap a second cluster after the loss of its disk",
         join_missing,
         "restart the node with the peer addresses of other nodes in `--join`",
+        is_lasting=True,
+    ),
+    FindingRule(
+        "rolled_back",
+        "advisory",
+        "the cluster has continued from older copies of its data, so writes may be lost",
+        rolled_back,
+        "check the latest writes, then delete the named files",
         is_lasting=True,
     ),
     FindingRule(

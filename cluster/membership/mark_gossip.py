@@ -1,10 +1,10 @@
 """Nodes remember how far each other's logs have been synced, and so detect an old copy of a data
 directory (`cluster/storage/log_marks.py`).
 
-    [MARKS, [incarnation, start id, first batch, last batch], ...]
+    [MARKS, [incarnation, start id, first batch, last batch, address, batch of the move], ...]
 
-The first message on a link has all marks that its sender knows. So a node learns that it has lost
-entries before it handles any Raft message of a peer that can prove it.
+The first message on a link has all marks that its sender knows, the sender's own first. So both
+nodes learn that one of them has lost entries, or is a clone, before they handle any other message.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ import logging
 from math import inf
 from typing import TYPE_CHECKING, Final
 
+from cluster.membership.duplicates import CLONE_ADVICE, Arrival
 from cluster.raft.heartbeats import NODE_HEARTBEAT_S
 from cluster.raft.messages import MalformedMessageError
 from cluster.storage.log_marks import PEERS_MAX, WalSyncPosition
@@ -52,7 +53,14 @@ class SyncPositionGossip:
         self._marks = marks
         self._topology = topology
         self._devices = devices
-        self._own = WalSyncPosition(bytes.fromhex(incarnation), start_id, marks.batch, marks.batch)
+        self._own = WalSyncPosition(
+            bytes.fromhex(incarnation),
+            start_id,
+            marks.batch,
+            marks.batch,
+            marks.address,
+            marks.moved_at,
+        )
         self._readers: dict[NodeId, bytes] = {}
         self._heard = {topology.node_id}
         self._wait_until = inf
@@ -62,6 +70,10 @@ class SyncPositionGossip:
         self.delays_elections = marks.batch > 0
         self.loss = ""
         """The proof that this node has lost entries, once a peer has given it."""
+        self.fork = ""
+        """The same if another directory with its identity has written those entries."""
+        self.outdated: set[NodeId] = set()
+        """The connected peers that have lost entries."""
         if not marks.is_copy or not self.delays_elections:
             marks.accept_location()
 
@@ -83,6 +95,23 @@ class SyncPositionGossip:
 
     def disconnected(self, node_id: NodeId) -> None:
         self._readers.pop(node_id, None)
+        self.outdated.discard(node_id)
+
+    def arrival(self, sender: NodeId, message: list[object]) -> Arrival:
+        """Judges a peer by the first message of its link. Raises MalformedMessageError."""
+        marks = {each.incarnation: each for each in map(_mark_of, message[1:])}
+        known = {**self._marks.peers, self._own.incarnation: self._own}
+        incarnation = self._readers.get(sender, b"")
+        mark, before = marks.pop(incarnation, None), known.get(incarnation)
+        if mark is None or (before is not None and not mark.is_elsewhere(before)):
+            return Arrival.USUAL
+        running = {self._own.incarnation, *self._readers.values()} & marks.keys() & known.keys()
+        for told, present in [(marks[each], known[each]) for each in running]:
+            if told.is_elsewhere(present) and told.last > present.moved_at:
+                return Arrival.CLONE  # It has met a running node's double.
+        if before is None:
+            return Arrival.USUAL
+        return Arrival.MOVED if mark.moved_at >= before.last else Arrival.CLONE
 
     def receive(self, sender: NodeId, message: list[object]) -> None:
         """Raises MalformedMessageError."""
@@ -115,7 +144,13 @@ class SyncPositionGossip:
 
     def _check(self, sender: NodeId, mark: WalSyncPosition) -> None:
         own = self._own
-        if mark.start_id != own.start_id and mark.last > own.first:
+        if mark.is_elsewhere(own):
+            if mark.last > own.moved_at:
+                self.fork = (
+                    f"node {sender} knows a later state of this node's data directory, at another"
+                    f" address: this directory is an outdated copy. {CLONE_ADVICE}"
+                )
+        elif mark.start_id != own.start_id and mark.last > own.first:
             self._marks.note_lost(mark.last)
             self.loss = (
                 f"node {sender} knows that this node had synced batch {mark.last} of its log, but "
@@ -134,16 +169,23 @@ class SyncPositionGossip:
         else:
             # A start that has lost batches must not replace the proof of that.
             continues = mark.start_id == known.start_id or mark.first >= known.last
-            is_news = continues and mark.last > known.last
+            if mark.is_elsewhere(known):
+                # Only a node itself can tell that it has moved while it is connected.
+                is_connected = mark.incarnation in self._readers.values()
+                continues = mark.moved_at >= known.last and is_direct == is_connected
+            if is_direct and not continues:
+                self.outdated.add(sender)
+            has_moved = is_direct and mark.address != known.address
+            is_news = continues and (mark.last > known.last or has_moved)
         if is_news:
             self._marks.note_peer(mark)
-        if not is_direct:
+        if not is_direct and not (known is not None and mark.is_elsewhere(known)):
             for node_id, incarnation in self._readers.items():
                 if incarnation == mark.incarnation:
                     self._send(node_id, mark)
 
     def _end_delay(self) -> None:
-        if self.delays_elections and not self.loss:
+        if self.delays_elections and not (self.loss or self.fork):
             has_all = self._heard.issuperset(self._topology.document.nodes)
             if has_all or self._devices.clock.monotonic() >= self._wait_until:
                 self.delays_elections = False
@@ -155,7 +197,8 @@ class SyncPositionGossip:
 
 def _mark_of(row: object) -> WalSyncPosition:
     match row:
-        case [bytes(incarnation), int(start_id), int(first), int(last), *_]:
+        case [bytes(incarnation), int(start_id), int(first), int(last), *more]:
             if len(incarnation) == _INCARNATION_BYTES and start_id >= 0 and 0 <= first <= last:
-                return WalSyncPosition(incarnation, start_id, first, last)
+                place = [each for each in more[:2] if type(each) is int and each >= 0]
+                return WalSyncPosition(incarnation, start_id, first, last, *place)
     raise MalformedMessageError("malformed log position message")

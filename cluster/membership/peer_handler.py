@@ -13,7 +13,7 @@ from cluster.membership.configuration_gossip import CONFIGURATIONS, Configuratio
 from cluster.membership.duplicates import DuplicateNodeDetector
 from cluster.membership.gossip import NEWS, PeerGossip
 from cluster.membership.inbox import PeerMessageQueue
-from cluster.membership.mark_gossip import MARKS, SyncPositionGossip
+from cluster.membership.mark_gossip import MARKS, SINCE_LEVEL, SyncPositionGossip
 from cluster.raft.configuration import FOUNDING
 from cluster.raft.heartbeats import NodeHeartbeats
 from cluster.raft.messages import (
@@ -86,6 +86,10 @@ class NodePeerHandler:
         self.duplicates = DuplicateNodeDetector(clock, self.node_heartbeats)
         self.marks: SyncPositionGossip | None = None
         self._has_lost_entries = False
+        self._unjudged: set[NodeId] = set()
+        """The connected peers that may be clones; nothing but their first marks is read."""
+        self.rejected: set[NodeId] = set()
+        """Those of them that are not admitted. The node closes their links."""
         self.broadcast = QueryBroadcaster(clock, self.timing)
         self.calls = NodeToNodeRpc(clock)
         self._partitions: Mapping[int, LocalPartition] = {}
@@ -145,6 +149,8 @@ class NodePeerHandler:
         identity = self.linked[node_id] = self._verified[node_id]
         if self.marks is not None:
             self.marks.connected(node_id, identity.incarnation, identity.level)
+            if identity.level >= SINCE_LEVEL:
+                self._unjudged.add(node_id)
         self._places.connected(identity)
         self._upgrade.is_awaited |= not identity.is_founder
         try:
@@ -166,7 +172,8 @@ class NodePeerHandler:
             self.configurations.connected(node_id)
         self._forwarding.routes.connected(node_id)
         self.find_who_takes_part()
-        self._topology.learn_address(node_id, client_address)
+        if node_id not in self._unjudged:
+            self._topology.learn_address(node_id, client_address)
         for number, partition in self._partitions.items():
             partition.group.peer_connected(node_id)
             if number in self._takes_part:
@@ -177,6 +184,10 @@ class NodePeerHandler:
         self.inbox.forget(node_id)
         self.linked.pop(node_id, None)
         self._places.disconnected(node_id)
+        if node_id in self.rejected or (self.marks is not None and node_id in self.marks.outdated):
+            self._places.release(node_id)
+        self._unjudged.discard(node_id)
+        self.rejected.discard(node_id)
         self.duplicates.disconnected(node_id)
         if self.marks is not None:
             self.marks.disconnected(node_id)
@@ -220,8 +231,10 @@ class NodePeerHandler:
 
     def _take(self, node_id: "NodeId", message: list[object]) -> None:
         kind = cast(int, message[0])  # The link has checked it.
+        if node_id in self._unjudged and not (kind == MARKS and self._admit(node_id, message)):
+            return
         if kind in KINDS:
-            if not self._ignores(kind):
+            if not self._ignores(node_id, kind):
                 self._step(node_id, message)
             return
         if kind == NODE_HEARTBEAT:
@@ -239,7 +252,7 @@ class NodePeerHandler:
             return
         if kind == MARKS and self.marks is not None:
             self.marks.receive(node_id, message)
-            self._has_lost_entries = bool(self.marks.loss)
+            self._has_lost_entries = bool(self.marks.loss or self.marks.fork)
             return
         if kind == NEWS:
             self.news.hear(node_id, message)
@@ -258,12 +271,25 @@ class NodePeerHandler:
             return
         raise MalformedMessageError(f"unexpected message of kind {kind!r}")
 
-    def _ignores(self, kind: int) -> bool:
+    def _admit(self, node_id: "NodeId", marks: list[object]) -> bool:
+        if self.marks is None or node_id in self.rejected:
+            return False
+        identity = self.linked[node_id]
+        if not self.duplicates.admits(identity, self.marks.arrival(node_id, marks)):
+            self.rejected.add(node_id)
+            return False
+        self._unjudged.remove(node_id)
+        self._topology.learn_address(node_id, identity.client_address)
+        return True
+
+    def _ignores(self, node_id: "NodeId", kind: int) -> bool:
         """Without pre-votes, a replica neither starts an election nor helps to start one."""
-        if self._has_lost_entries:
-            return True
         marks = self.marks
-        return kind in (PREVOTE, PREVOTE_REPLY) and marks is not None and marks.delays_elections
+        if marks is None:
+            return False
+        if self._has_lost_entries or node_id in marks.outdated:
+            return True
+        return kind in (PREVOTE, PREVOTE_REPLY) and marks.delays_elections
 
     def _step(self, node_id: "NodeId", message: list[object]) -> None:
         number = message[1] if len(message) > 1 else None

@@ -11,6 +11,7 @@ from cluster.findings.disks import SLOW_SYNC_S
 from cluster.gate.counts import BOUNDS_S
 from cluster.partition.status import ReplicaStatus
 from cluster.repair.node_quarantine import damaged_folders
+from cluster.repair.rollback_files import rollback_files
 from cluster.repair.state_quarantine import set_aside_bytes
 from cluster.storage.files import free_bytes
 from cluster.storage.lmdb_store import LmdbStore
@@ -101,6 +102,7 @@ class DiskMonitor:
             snapshot_bytes=self.snapshot_bytes(),
             full_in_s=full_in_s(list(self._free)),
             slow_syncs_percent=self._slow_percent(),
+            rollback_files=", ".join(map(_text_of, rollback_files(self._folder)[:_NAMED_MAX])),
             lacked_boot_id=self._lacked_boot_id,
         )
 

@@ -131,6 +131,7 @@ class NodeMonitor:
             log_too_long=any(each.log_too_long for each in self._parts.partitions.values()),
             rests=self.is_stopping or now < self._rests_until,
             bootstraps_alone=len(config.members) == 1 and not config.join,
+            outdated=any(each.group.members.is_outdated for each in self._parts.groups.values()),
             duplicates=self._parts.duplicates.found(),
             behind=self._level.behind(now),
             busy=self._busy.look(now),

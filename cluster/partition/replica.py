@@ -22,6 +22,7 @@ from cluster.storage.records import (
     LEVEL_KIND,
     NOOP_KIND,
     PART_KIND,
+    RENUMBER_KIND,
 )
 
 if TYPE_CHECKING:
@@ -429,6 +430,8 @@ class Replica(StoredState):
             self._machine.raise_level(self._changes, data[1:])
         elif kind == CONFIGURATION_KIND:
             write_configuration(self._changes, data[1:])
+        elif kind == RENUMBER_KIND:
+            self._machine.renumber(self._changes, data[1:])
         elif kind == NOOP_KIND:
             drop_parts(self._changes)  # Of the former leader.
         else:

@@ -68,6 +68,8 @@ class RefusalCode(IntEnum):
     """The refusing node cannot accept a peer now."""
     REMOVED = 7
     """The cluster has removed the refused node."""
+    NOT_SOUGHT = 8
+    """The dialer is trying addresses for another node; this is no error."""
 
 
 class PeerRefusal(NamedTuple):

@@ -105,6 +105,8 @@ class PeerNetwork:
         """Counts large messages. Replace it before `start`."""
         self.on_guest: OnGuest | None = None
         """Answers nodes that ask to join."""
+        self.seeds_for: Callable[[int], Sequence[Address]] = lambda _node_id: ()
+        """Further addresses to try for a peer, at which any node may answer."""
         self.on_part: Callable[[int], None] = tell_nobody
         """See `FramedPeerConnection.on_part`."""
         self._tick_timer: Timer | None = None
@@ -177,6 +179,10 @@ class PeerNetwork:
         for node_id, link in self._links.items():
             if is_removed(node_id):
                 link.drop(_REMOVED)
+
+    def disconnect(self, node_id: int, reason: str) -> None:
+        if self.connected(node_id):
+            self._links[node_id].drop(reason)
 
     @property
     def listen_address(self) -> Address:
@@ -344,6 +350,9 @@ class PeerNetwork:
         if is_higher and refused is not None and refused.code == RefusalCode.WRONG_NODE:
             # Releases before 0.4.0 want to dial themselves.
             return
+        verdicts = [each.code for each in (refused, handshake.refused_by_us) if each is not None]
+        if RefusalCode.NOT_SOUGHT in verdicts:
+            return
         if handshake.awaits_trust:
             self._rejections[link.expected_id] += 1
         source, trouble, reason = failure_of(link)
@@ -353,13 +362,15 @@ class PeerNetwork:
         elif self._troubles.report(source, trouble) and refused is not None:
             self._handler.on_refused(handshake.peer.node_id, refused)
 
-    def _new_link(self, expected_id: int, is_local: bool = False) -> FramedPeerConnection:
+    def _new_link(
+        self, expected_id: int, is_local: bool = False, *, is_seed: bool = False
+    ) -> FramedPeerConnection:
         handshake = Handshake(
             HandshakeRole.DIALER if expected_id else HandshakeRole.ACCEPTOR,
             self._identity(),
             secret=self._config.secret or b"",
             nonce=secrets.token_bytes(NONCE_BYTES),
-            verify=partial(self._verify, expected_id),
+            verify=partial(self._verify, expected_id, is_seed),
             certificate=self._certificate,
             rejections=self._rejections[expected_id],
             is_local=is_local,
@@ -373,7 +384,11 @@ class PeerNetwork:
             memory=self.memory,
         )
 
-    def _verify(self, expected_id: int, identity: PeerIdentity) -> PeerRefusal | None:
+    def _verify(
+        self, expected_id: int, is_seed: bool, identity: PeerIdentity
+    ) -> PeerRefusal | None:
+        if is_seed and identity.node_id != expected_id:
+            return PeerRefusal(RefusalCode.NOT_SOUGHT, f"the dialer looks for node {expected_id}")
         if identity.node_id == GUEST:
             is_welcome = self.on_guest is not None and not expected_id
             return (
@@ -398,13 +413,14 @@ class PeerNetwork:
         known = self._links.get(node_id)
         if known is not None:
             return known
-        addresses = self._addresses_of(node_id)
+        seeds = self.seeds_for(node_id)
+        addresses = [*self._addresses_of(node_id), *seeds]
         if not addresses:
             return None
         address = addresses[self._failed_dials[node_id] % len(addresses)]
         self._failed_dials[node_id] += 1
         local = None if self._local is None else self._local.connect(node_id)
-        link = self._new_link(node_id, local is not None)
+        link = self._new_link(node_id, local is not None, is_seed=address in seeds)
         connected = False
         try:
             async with asyncio.timeout(self._config.connect_timeout_s):

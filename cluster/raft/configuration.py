@@ -1,5 +1,6 @@
 """Configurations: which replicas of a group vote, and which only keep a copy."""
 
+from collections.abc import Callable
 from struct import Struct
 from typing import Final, NamedTuple
 
@@ -9,6 +10,9 @@ FOUNDING: Final = 0
 """The replica number of the replicas created at cluster bootstrap. A replica created later gets a
 random number, which tells it from its predecessor on the same node."""
 NUMBER_BITS: Final = 61
+RENEWED_BITS: Final = 31
+"""A replica that has forgotten entries draws these low bits of its number again, and so loses its
+vote. The other bits tell it from a replica that began on an empty disk."""
 
 _HEAD: Final = Struct("<QQQHH")  # term, index, plan, voters, learners
 _REPLICA: Final = Struct("<HQ")
@@ -20,6 +24,10 @@ class ReplicaId(NamedTuple):
 
     node: NodeId
     number: int
+
+    def descends_from(self, other: "ReplicaId") -> bool:
+        """Whether this is the same replica, possibly under a renewed id."""
+        return self.node == other.node and (self.number ^ other.number) >> RENEWED_BITS == 0
 
 
 class Configuration(NamedTuple):
@@ -43,8 +51,23 @@ class Configuration(NamedTuple):
     def names(self, replica: ReplicaId) -> bool:
         return replica in self.voters or replica in self.learners
 
+    def names_ancestor(self, replica: ReplicaId) -> bool:
+        """Like `names`, but also true if the replica has renewed its id since."""
+        return any(replica.descends_from(each) for each in self.voters + self.learners)
+
     def is_after(self, other: "Configuration") -> bool:
         return (self.term, self.entry) > (other.term, other.entry)
+
+
+class RecoveryElection(NamedTuple):
+    """An election that needs the votes of all `voters`, whatever the configuration says."""
+
+    term: int
+    voters: tuple[ReplicaId, ...]
+    plan: int
+    entries: tuple[bytes, ...]
+    """What the winner appends, before the configuration that names `voters` and `plan`."""
+    on_won: Callable[[], None]
 
 
 def founding_configuration(nodes: tuple[NodeId, ...]) -> Configuration:

@@ -11,7 +11,7 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from cluster.raft import messages
-from cluster.raft.configuration import Configuration, encode_configuration
+from cluster.raft.configuration import Configuration, RecoveryElection, encode_configuration
 from cluster.raft.core import ConsensusCore
 from cluster.raft.election import Election
 from cluster.raft.election_log import ElectionEventLogger
@@ -81,7 +81,7 @@ class RaftGroup:
         self._log = log
         self._clock = clock
         self._heartbeat_due = False
-        self._next_heartbeat = self._next_probe = self._transfer_until = 0.0
+        self._next_heartbeat = self._next_probe = self._transfer_until = self._recover_from = 0.0
         self._node_heartbeats = node_heartbeats or NodeHeartbeats()
         self._transfer_to = 0
         """The target of a leadership transfer, which blocks proposals; always 0 on a non-leader."""
@@ -148,6 +148,15 @@ class RaftGroup:
             )
         new = Configuration(step.voters, step.learners, plan, self.term, self.last_index + 1)
         self.propose(encode_configuration(new), CONFIGURATION_KIND)
+
+    def recover(self, election: RecoveryElection) -> None:
+        """Campaigns for the votes of replicas that have forgotten entries, which **may lose
+        committed entries**. Does nothing while an earlier such election can still be won."""
+        now = self._clock.monotonic()
+        if now >= self._recover_from and not self.is_leader and election.term > self.term:
+            commit_s = self.timing.commit_s(now, self.members.peers)
+            self._recover_from = now + self.config.election_max_s + 4 * commit_s
+            self._inbound.start_recovery(election)
 
     def read(self, token: Token) -> None:
         """Requests a read index; the token is returned by `take_reads` or `take_lost_reads`.

@@ -10,9 +10,16 @@ from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 from cluster.findings.rows import listed
 from cluster.raft import messages
+from cluster.raft.configuration import (
+    Configuration,
+    RecoveryElection,
+    ReplicaId,
+    encode_configuration,
+)
 from cluster.raft.election import LogEnd
 from cluster.raft.messages import MalformedMessageError
-from cluster.raft.types import InvariantBrokenError, NodeId, Role
+from cluster.raft.types import InvariantBrokenError, LogDivergedError, NodeId, Role
+from cluster.storage.records import CONFIGURATION_KIND
 
 if TYPE_CHECKING:
     from cluster.raft.core import ConsensusCore
@@ -95,6 +102,8 @@ class InboundFilter:
         on disk."""
         self._core: ConsensusCore
         self._voters: set[tuple[int, NodeId]] = set()
+        self._recovery: RecoveryElection | None = None
+        self._missing_votes: set[ReplicaId] = set()
         self._handling: messages.Append | None = None
         self._verified = (0, 0)
         """(term, index): up to this index the log agrees with that of the term's leader."""
@@ -190,6 +199,9 @@ class InboundFilter:
     def _compare(self, sender: NodeId, append: messages.Append) -> None:
         if self._core.is_leader:
             self.report(append.term, f"stepped down: node {sender} is the new leader")
+        self._check_committed(append.term, append.prev_index, append.prev_term)
+        for _, index, term in append.entries:
+            self._check_committed(append.term, index, term)
         self._handling = append
         self._core.receive(
             sender,
@@ -206,6 +218,15 @@ class InboundFilter:
         truncation, self._journal.truncation = self._journal.truncation, None
         if truncation is not None:
             self._report_truncation(sender, truncation)
+
+    def _check_committed(self, leader_term: int, index: int, term: int) -> None:
+        """Raises LogDivergedError if the leader's entry at `index` is not the committed one."""
+        if index <= self._journal.committed:
+            own = self._log.term_at(index)
+            if (term > self._log.base_term) if own is None else (term != own):
+                raise LogDivergedError(
+                    f"the leader of term {leader_term} contradicts committed entry {index}"
+                )
 
     def _report_truncation(self, leader: NodeId, truncation: "Truncation") -> None:
         first, last, terms, new_term = truncation
@@ -366,7 +387,12 @@ class InboundFilter:
 
     def _on_vote_reply(self, sender: NodeId, fields: list[object]) -> None:
         term, candidate, voter = messages.decode_vote_reply(fields)
-        if candidate != self._members.own.number or not self._members.counts(sender, voter):
+        if candidate != self._members.own.number:
+            return
+        if self._recovery is not None and term == self._recovery.term:
+            self._count_recovery_vote(self._recovery, ReplicaId(sender, voter))
+            return
+        if not self._members.counts(sender, voter):
             return
         if term != self._core.term or (term, sender) in self._voters:
             return  # The core counts messages, not voters.
@@ -377,6 +403,33 @@ class InboundFilter:
         if self._core.is_leader and not was_leader:
             voters = sorted([self._config.node_id, *[node for _, node in self._voters]])
             self.report(term, f"won the election with the votes of {listed('node', voters)}")
+
+    def start_recovery(self, election: RecoveryElection) -> None:
+        own = self._members.own
+        self.report(election.term, "started an election that needs all voters: too few are intact")
+        self._recovery, self._missing_votes = election, set(election.voters)
+        if election.term - 1 > self._core.term:
+            self._core.step_down(election.term - 1)
+        self._core.campaign(tuple([each.node for each in election.voters if each != own]))
+        self._count_recovery_vote(election, own)
+
+    def _count_recovery_vote(self, election: RecoveryElection, voter: ReplicaId) -> None:
+        """The core, to which a majority is enough, gets no vote until all have arrived."""
+        core, term = self._core, election.term
+        if voter not in self._missing_votes or term != core.term:
+            return
+        self._missing_votes.remove(voter)
+        if self._missing_votes:
+            return
+        for each in election.voters:
+            if each != self._members.own:
+                core.receive(each.node, {"type": "response_vote", "term": term})
+        if core.is_leader:
+            for data in election.entries:
+                core.append(data, term)
+            new = Configuration(election.voters, (), election.plan, term, self._log.last_index + 1)
+            core.append(bytes([CONFIGURATION_KIND]) + encode_configuration(new), term)
+            election.on_won()
 
     def _on_prevote(self, sender: NodeId, fields: list[object]) -> None:
         vote = messages.decode_vote(fields)

@@ -59,6 +59,11 @@ class Membership:
             if entry.index > self.current.entry:
                 self.added(entry.data)
 
+    @property
+    def is_outdated(self) -> bool:
+        """Whether the configuration names this replica only by an id that it has given up."""
+        return not self.current.names(self.own) and self.current.names_ancestor(self.own)
+
     def counts(self, node: NodeId, number: int) -> bool:
         """Whether the responses of this replica count towards a majority."""
         return self._numbers.get(node, -1) == number

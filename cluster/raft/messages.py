@@ -20,6 +20,7 @@ from cluster.storage.records import (
     LEVEL_KIND,
     NOOP_KIND,
     PART_KIND,
+    RENUMBER_KIND,
 )
 
 APPEND: Final = 1
@@ -64,6 +65,7 @@ _ENTRY_KINDS: Final = (
     CONFIGURATION_KIND,
     PART_KIND,
     JOIN_KIND,
+    RENUMBER_KIND,
 )
 
 

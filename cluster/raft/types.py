@@ -60,6 +60,10 @@ class InvariantBrokenError(Exception):
     """An invariant of Raft or of our log is broken: this replica must stop."""
 
 
+class LogDivergedError(InvariantBrokenError):
+    """The leader lacks an entry that this replica knows to be committed: disks have lost it."""
+
+
 @dataclass(frozen=True)
 class GroupConfig:
     """The Raft settings of one replica of one partition. Times are in seconds.

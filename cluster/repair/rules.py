@@ -8,16 +8,17 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from enum import Enum, auto
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from cluster.partition.status import ReplicaStatus
 from cluster.raft.types import InvariantBrokenError
 from cluster.storage.wal_errors import WalDamaged, WalFailed
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Sequence
+    from collections.abc import Callable, Collection, Iterable, Sequence
 
     from cluster.partition.status import StopCause
+    from cluster.raft.configuration import Configuration, ReplicaId
     from cluster.raft.types import NodeId
 
 INTACT_FOR_S: Final = 10.0
@@ -185,7 +186,7 @@ def can_spare_voter(voter_count: int) -> bool:
 
 
 def after_lost_entries(planned_voters: Iterable[int], *, is_member: bool) -> Action:
-    """Decides for a node that has provably lost synced entries, and so must not vote again.
+    """Decides for a node whose own files show a loss of synced entries: it must not vote again.
     `planned_voters` has a count for each partition in which the node may have a vote."""
     is_replaceable = is_member and all(can_spare_voter(count) for count in planned_voters)
     return Action.SET_ASIDE if is_replaceable else Action.ASK_OPERATOR
@@ -199,3 +200,69 @@ def after_log_damage(partitions: Iterable[Voters]) -> Action:
         for each in partitions
     )
     return Action.SET_ASIDE if is_dispensable else Action.WAIT
+
+
+# --- voters that have returned from older copies ---
+
+
+class EntryMark(NamedTuple):
+    term: int
+    entry: int
+    checksum: int | None
+    """None if the entry was compacted."""
+
+
+class ReplicaFacts(NamedTuple):
+    """What a replica that runs on intact data tells about itself."""
+
+    replica: ReplicaId
+    term: int
+    is_leader: bool
+    committed: EntryMark
+    last: EntryMark
+
+
+def newest(logged: Configuration, heard: Configuration) -> Configuration:
+    return heard if heard.is_after(logged) else logged
+
+
+def without_leader(
+    own: ReplicaFacts, others: Sequence[ReplicaFacts], configuration: Configuration
+) -> tuple[ReplicaId, ...]:
+    """The voters of the recovery election that this replica has to start; none if it must wait.
+
+    A replica that has forgotten entries has no vote, with one exception: no majority is intact, and
+    every voter is present. Then the newest log wins, also that of a learner.
+    """
+    found = [own, *others]
+    best = max(found, key=lambda each: (each.last.term, each.last.entry, -each.replica.node))
+    voters = configuration.voters
+    present = [it.replica for voter in voters for it in found if it.replica.descends_from(voter)]
+    if best is not own or len(present) < len(voters) or any(each.is_leader for each in found):
+        return ()
+    intact = [(each.last.term, each.last.entry) for each in found if each.replica in voters]
+    # A majority elects nobody while it lacks the entry that has made it one.
+    can_elect = 2 * len(intact) > len(voters) and max(intact) >= (
+        configuration.term,
+        configuration.entry,
+    )
+    if can_elect or len(intact) == len(voters):
+        return ()
+    return tuple(dict.fromkeys([*present, own.replica]))
+
+
+def may_diverge(other: ReplicaFacts, newest_at: Callable[[int], EntryMark]) -> bool:
+    """Whether a replica may have committed entries that the newest log lacks. `newest_at` describes
+    the entry of that log which is nearest to an index.
+
+    Voters that have forgotten a term can use it again, so equal terms do not prove equal entries.
+    """
+    for mark in (other.committed, other.last):
+        same = newest_at(mark.entry)
+        has_checksums = mark.checksum is not None and same.checksum is not None
+        if has_checksums and (mark.term, mark.entry) == (same.term, same.entry) and mark != same:
+            return True
+    committed, nearest = other.committed, newest_at(other.committed.entry)
+    return committed.term > 0 and (
+        nearest.entry < committed.entry or nearest.term != committed.term
+    )

@@ -16,10 +16,10 @@ from cluster.control.key_file import store_keys
 from cluster.control.keyring import FILE as KEYRING
 from cluster.control.topology import CONTROL
 from cluster.levels import ACCESS
-from cluster.primitives.transfer.commands import VERSIONS_APART
 from cluster.restore.states import ScratchPartitionStores
 from cluster.state.freeze import FREEZE_KEY
 from cluster.state.machine import CONFIGURATION_KEY, skip_numbers
+from cluster.state.renumbering import VERSIONS_APART, first_session, first_version
 from cluster.state.store import Table
 from cluster.storage.files import DiskStorage, sync_path
 from cluster.storage.records import HardState
@@ -89,17 +89,6 @@ def write_directories(
     return cluster_id
 
 
-def first_version(revision: int, at_ms: int, now_us: int) -> int:
-    """Where the versions of a partition continue, which had `revision` at the time `at_ms`.
-
-    Versions are fencing tokens, so they must exceed those of the original cluster and of earlier
-    restores, of which a backup knows nothing. No partition issues one in each microsecond, so the
-    clock is ahead of them all. The second term covers a slow clock, and versions that an import has
-    put ahead of it.
-    """
-    return max(now_us, revision + VERSIONS_APART + max(0, now_us - at_ms * 1000))
-
-
 def _write_snapshots(
     states: ScratchPartitionStores, number: int, paths: list[Path]
 ) -> SnapshotInfo:
@@ -113,8 +102,8 @@ def _write_snapshots(
     try:
         with store.write() as txn:
             # What clients remember from after the restore point must name nothing else: versions,
-            # tasks, and sessions, whose ids count in their lower half.
-            session = (1 + secrets.randbits(30)) << 32
+            # tasks, and sessions.
+            session = first_session(secrets.randbits(30))
             skip_numbers(txn, VERSIONS_APART, session=session, version=version)
             # The former replicas would be the only voters. The row of members may stay: it names
             # the former cluster's id, so nodes ignore it.

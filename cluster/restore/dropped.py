@@ -17,6 +17,7 @@ from cluster.storage.records import (
     LEVEL_KIND,
     NOOP_KIND,
     PART_KIND,
+    RENUMBER_KIND,
     RaftLogEntry,
 )
 from flo.wire.registry import OPS
@@ -26,7 +27,7 @@ _NAMES = {code: op.name for code, op in OPS.items()} | {
     DELIVERED: "post.delivered",
     EFFECTS: "redis.script",
 }
-_WITHOUT_COMMANDS = (NOOP_KIND, LEVEL_KIND, CONFIGURATION_KIND, PART_KIND)
+_WITHOUT_COMMANDS = (NOOP_KIND, LEVEL_KIND, CONFIGURATION_KIND, PART_KIND, RENUMBER_KIND)
 
 
 class DroppedLogTail(NamedTuple):

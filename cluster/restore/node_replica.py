@@ -65,7 +65,9 @@ class OfflineReplicaReader:
         replica = self._first_state(states)
         # A new replica is complete once it has the entry that names it.
         known = [decode_configuration(each.data[1:]) for each in self._log.configurations]
-        is_named = any(each and each.names(self._own) for each in (replica.configuration, *known))
+        is_named = any(
+            each and each.names_ancestor(self._own) for each in (replica.configuration, *known)
+        )
         if not is_named and self._own.number != FOUNDING:
             raise BackupError(f"{self.node.path} {_UNFINISHED}")
         return replica

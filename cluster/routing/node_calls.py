@@ -25,6 +25,8 @@ METRICS: Final = 3
 HAND_OVER: Final = 4
 NEW_CURSOR: Final = 5
 USAGE: Final = 12
+LOG_ENDS: Final = 20
+DIVERGED: Final = 21
 """Subjects."""
 
 ANSWER_BYTES_MAX: Final = 8 << 20

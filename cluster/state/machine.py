@@ -35,6 +35,7 @@ from cluster.state.commands import (
 )
 from cluster.state.deletion_log import DeletionLog
 from cluster.state.errors import UnknownCommand
+from cluster.state.renumbering import RENUMBER_ENTRY, VERSIONS_APART, first_version
 from cluster.state.store import Table
 
 if TYPE_CHECKING:
@@ -235,6 +236,17 @@ class StateMachine:
             txn.put(Table.META, LEVEL_KEY, seal(LEVEL_KEY, entry))
             if founds(entry):
                 self._context.found(txn)
+
+    def renumber(self, txn: WriteTransaction, entry: bytes) -> None:
+        """Applies the content of a RENUMBER entry, which does for a running partition what
+        `skip_numbers` does for a restored one. The caller then calls `apply`."""
+        context = self._context
+        now_us, context.sessions.last_session = RENUMBER_ENTRY.unpack(entry)
+        at_ms = context.stamp_ms or now_us // 1000
+        context.revision = first_version(context.revision, at_ms, now_us)
+        context.last_id += VERSIONS_APART
+        context.recent.begin(context.revision)  # Watches start over.
+        context.recent.deletions.begin(txn, context.revision)
 
     def _set_level(self, level: int, release: str) -> None:
         if level > self._newest_level:

@@ -23,7 +23,7 @@ logger = logging.getLogger("flo.storage")
 
 MARKS_FILE: Final = "log.marks"
 PEERS_MAX: Final = 1024
-_FIELDS: Final = Struct("<16sQQQ20x")
+_FIELDS: Final = Struct("<16sQQQQQ4x")
 _CRC: Final = Struct("<I")
 _SLOT_BYTES: Final = 64
 _END_SLOT: Final = 0
@@ -41,6 +41,13 @@ class WalSyncPosition(NamedTuple):
     """The number of the last batch in the described node's WAL at that node's startup, where its
     current run began."""
     last: int
+    address: int = 0
+    """A hash of the node's peer address; 0 if unknown."""
+    moved_at: int = 0
+    """The last batch in its WAL when it first started at that address."""
+
+    def is_elsewhere(self, other: WalSyncPosition) -> bool:
+        return self.address != other.address and self.address != 0 and other.address != 0
 
 
 class WalSyncPositions:
@@ -64,13 +71,15 @@ class WalSyncPositions:
         self.reported_batch: int = directory[2]
         """Evidence of lost WAL data: the number of a batch that, according to a peer, this node
         once synced but no longer has; else 0."""
+        self.address: int = directory[4]
+        self.moved_at: int = directory[5]
         self.peers: dict[bytes, WalSyncPosition] = {}
         self._slots: dict[bytes, int] = {}
         for slot in range(_FIRST_PEER_SLOT, len(data) // _SLOT_BYTES):
-            incarnation, start_id, first, last = _unpack(data, slot)
-            if incarnation:
-                self.peers[incarnation] = WalSyncPosition(incarnation, start_id, first, last)
-                self._slots[incarnation] = slot
+            mark = WalSyncPosition(*_unpack(data, slot))
+            if mark.incarnation:
+                self.peers[mark.incarnation] = mark
+                self._slots[mark.incarnation] = slot
 
     @property
     def is_copy(self) -> bool:
@@ -81,16 +90,25 @@ class WalSyncPositions:
     def accept_location(self) -> None:
         if self._accepted_location != self._location:
             self._accepted_location = self._location
-            self._write(_DIRECTORY_SLOT, b"", self._location, self.reported_batch, 0)
+            self._write_directory()
+
+    def note_address(self, address: int) -> None:
+        """Records this node's address before the log is written. After a move it forgets those of
+        its peers, since the whole cluster may have moved."""
+        if address != self.address:
+            for mark in list(self.peers.values()):
+                self.note_peer(mark._replace(address=0))
+            self.address, self.moved_at = address, self.batch
+            self._write_directory()
 
     def note_synced(self, batch: int, sequence: int, segment_bytes: int) -> None:
         """Records this node's last synced batch. Called by the thread that has synced the log."""
         self.batch, self.sequence, self.segment_bytes = batch, sequence, segment_bytes
-        self._write(_END_SLOT, b"", batch, sequence, segment_bytes)
+        self._write(_END_SLOT, b"", (batch, sequence, segment_bytes, 0, 0))
 
     def note_lost(self, batch: int) -> None:
         self.reported_batch = batch
-        self._write(_DIRECTORY_SLOT, b"", self._accepted_location, batch, 0)
+        self._write_directory()
 
     def note_peer(self, mark: WalSyncPosition) -> None:
         """Records a peer's synced position. Beyond `PEERS_MAX` peers, the least recently updated is
@@ -103,7 +121,8 @@ class WalSyncPositions:
             slots = set(range(_FIRST_PEER_SLOT, _FIRST_PEER_SLOT + len(self._slots) + 1))
             self._slots[key] = min(slots - set(self._slots.values()))
         self.peers[key] = mark
-        self._write(self._slots[key], key, mark.start_id, mark.first, mark.last)
+        numbers = mark.start_id, mark.first, mark.last, mark.address, mark.moved_at
+        self._write(self._slots[key], key, numbers)
 
     def sync(self) -> None:
         """Syncs the file of positions if it has changed. Blocks; may run in any thread."""
@@ -119,9 +138,13 @@ class WalSyncPositions:
             self._file.close()
             self._file = None
 
-    def _write(self, slot: int, key: bytes, first: int, second: int, third: int) -> None:
+    def _write_directory(self) -> None:
+        numbers = self._accepted_location, self.reported_batch, 0, self.address, self.moved_at
+        self._write(_DIRECTORY_SLOT, b"", numbers)
+
+    def _write(self, slot: int, key: bytes, numbers: tuple[int, int, int, int, int]) -> None:
         if self._file is not None:
-            fields = _FIELDS.pack(key, first, second, third)
+            fields = _FIELDS.pack(key, *numbers)
             try:
                 self._file.write_at(slot * _SLOT_BYTES, fields + _CRC.pack(crc32(fields)))
             except OSError as error:
@@ -172,14 +195,13 @@ def _read(data_dir: Path) -> bytes:
         return b""
 
 
-def _unpack(data: bytes, slot: int) -> tuple[bytes, int, int, int]:
+def _unpack(data: bytes, slot: int) -> tuple[bytes, int, int, int, int, int]:
     """Decodes one fixed-size record of `log.marks`, the file of WAL sync positions, into a peer's
-    directory id and three integers, whose meaning depends on the slot. A missing or damaged slot
+    directory id and five integers, whose meaning depends on the slot. A missing or damaged slot
     yields an empty key and zeros."""
     start = slot * _SLOT_BYTES
     fields = data[start : start + _FIELDS.size]
     crc = data[start + _FIELDS.size : start + _SLOT_BYTES]
     if crc != _CRC.pack(crc32(fields)):
-        return b"", 0, 0, 0
-    key, first, second, third = _FIELDS.unpack(fields)
-    return key, first, second, third
+        return b"", 0, 0, 0, 0, 0
+    return _FIELDS.unpack(fields)

@@ -45,6 +45,9 @@ PART_KIND: Final = 6
 JOIN_KIND: Final = 7
 """First byte of the entry that completes a batch which is split across several entries; `PART_KIND`
 marks its chunks. Used from feature level 19 on; see `cluster/state/parts.py`."""
+RENUMBER_KIND: Final = 8
+"""First byte of an entry that raises versions and ids above those of lost entries. Used from
+feature level 21 on; see `cluster/state/renumbering.py`."""
 
 GROUP_ID_MAX: Final = 0xFFFF
 

@@ -112,11 +112,6 @@ def check_end(storage: Storage, recovered: RecoveryResult, marks: WalSyncPositio
     if tail.number < marks.batch:
         reason = f"the log ends with batch {tail.number}, but batch {marks.batch} had been synced"
         raise WalEndLost(last, tail.end, reason)
-    if marks.reported_batch:
-        reason = (
-            f"the log has lost batch {marks.reported_batch}, which another node knows to be synced"
-        )
-        raise WalEndLost(last, tail.end, reason)
 
 
 def trim_unused(storage: Storage, recovered: RecoveryResult, config: WalConfig) -> None:

@@ -12,8 +12,8 @@ import pytest
 from cluster.config.node import NodeConfig
 from cluster.control.data_directory import read_founding
 from cluster.control.topology import CONTROL
-from cluster.restore.directories import first_version
 from cluster.restore.starts import client_addresses
+from cluster.state.renumbering import first_version
 from cluster.util.addresses import parse_members
 from flo import FloError
 from flo.functions._store import secrets as _secrets

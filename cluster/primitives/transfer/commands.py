@@ -24,6 +24,7 @@ from cluster.primitives.transfer.import_runs import finish_runs
 from cluster.primitives.transfer.import_streams import import_stream
 from cluster.primitives.transfer.marks import forget_marks
 from cluster.primitives.transfer.members import import_members
+from cluster.state.renumbering import VERSIONS_APART as VERSIONS_APART
 from flo.wire.counters import COUNTER_BYTES
 from flo.wire.messages.export import (
     ELEMENT_KINDS,
@@ -53,9 +54,6 @@ if TYPE_CHECKING:
     from cluster.primitives.kv.retained_versions import RetainedVersions
     from cluster.primitives.transfer.layouts import ImportCommand
     from cluster.state.commands import Result
-
-VERSIONS_APART = 1_000_000_000
-"""Difference between the versions of imported keys and the exported ones."""
 
 
 def restore(context: Context, command: ImportCommand) -> Result:

@@ -33,6 +33,7 @@ from cluster.storage.records import (
     LEVEL_KIND,
     NOOP_KIND,
     PART_KIND,
+    RENUMBER_KIND,
     RaftLogEntry,
 )
 from flo.wire.status import Reason
@@ -91,6 +92,8 @@ class SalvageLogReplayer:
             drop_parts(txn)
         elif kind == LEVEL_KIND:
             self.machine.raise_level(txn, content)
+        elif kind == RENUMBER_KIND:
+            self.machine.renumber(txn, content)
         elif kind == JOIN_KIND:
             try:
                 payload = join_parts(txn, content)

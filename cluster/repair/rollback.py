@@ -1,0 +1,179 @@
+"""Gives a partition a leader again after a majority of its voters has returned from older copies.
+
+A node asks its peers about each of its partitions that has no leader. The replica with the newest
+log then acts on `rules.without_leader`.
+"""
+
+from __future__ import annotations
+
+import logging
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final, cast
+
+from cluster.levels import ROLLBACKS, encode_level, release_of
+from cluster.partition.status import ReplicaStatus
+from cluster.raft.configuration import RecoveryElection, ReplicaId
+from cluster.raft.types import LogDivergedError
+from cluster.repair import rules
+from cluster.repair.rollback_files import record_rollback
+from cluster.repair.rules import EntryMark, ReplicaFacts
+from cluster.routing.node_calls import DIVERGED, LOG_ENDS
+from cluster.state.renumbering import RENUMBER_ENTRY, first_session
+from cluster.storage.records import LEVEL_KIND, RENUMBER_KIND
+from cluster.storage.wal_errors import WalDamaged
+from flo.wire.crc import crc32
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
+    from cluster.control.devices import NodeEnvironment, NodeStorage
+    from cluster.control.topology import Topology
+    from cluster.membership.peer_handler import NodePeerHandler
+    from cluster.partition.partition import Partition
+    from cluster.raft.types import NodeId
+    from cluster.routing.node_calls import Answer, Parts
+
+logger = logging.getLogger("flo.node")
+
+_ASK_EVERY_S: Final = 0.5
+_ANSWER_S: Final = 5.0
+_TERMS_APART: Final = 1_000_000
+"""The lost part of the history has had fewer elections."""
+
+
+class RollbackRecovery:
+    """Call `tick` often. `lacking` tells why the cluster cannot go to a level."""
+
+    def __init__(
+        self,
+        topology: Topology,
+        groups: Mapping[int, Partition],
+        data: NodeStorage,
+        devices: NodeEnvironment,
+        *,
+        handler: NodePeerHandler,
+        request_turn: Callable[[int], None],
+        lacking: Callable[[int], str | None],
+    ) -> None:
+        self._topology = topology
+        self._groups = groups
+        self._data = data
+        self._devices = devices
+        self._handler = handler
+        self._request_turn = request_turn
+        self._lacking = lacking
+        self._ask_at = 0.0
+        self._leaderless: set[int] = set()
+        self._unanswered: set[NodeId] = set()
+        self._found: dict[int, list[ReplicaFacts]] = {}
+        self._named_diverged: set[int] = set()
+        self.diverged: set[int] = set()
+        """The partitions whose replicas here have committed entries that the newest log lacks. The
+        node restarts to set them aside."""
+        handler.calls.serve[LOG_ENDS] = self._answer
+        handler.calls.serve[DIVERGED] = self._hear_diverged
+
+    def tick(self, *, delays_elections: bool) -> None:
+        now = self._devices.clock.monotonic()
+        if now < self._ask_at:
+            return
+        self._ask_at = now + _ASK_EVERY_S
+        self.diverged = self._named_diverged | {
+            at
+            for at, each in self._groups.items()
+            if each.stop_cause.error_type is LogDivergedError
+        }
+        before, self._leaderless = self._leaderless, set(filter(self._needs_leader, self._groups))
+        numbers = tuple(sorted(before & self._leaderless))
+        if numbers and not (self._unanswered or delays_elections):
+            calls, self._found = self._handler.calls, {at: [] for at in numbers}
+            for node in calls.peers():
+                if calls.call(node, LOG_ENDS, numbers, _ANSWER_S, partial(self._answered, node)):
+                    self._unanswered.add(node)
+
+    def _needs_leader(self, number: int) -> bool:
+        """Whether a partition has no leader, although the nodes of all its voters are connected."""
+        group, linked = self._groups[number].group, self._handler.linked
+        peers = self._handler.node_heartbeats.peers.values()
+        if group.is_leader or any(number in each.leads for each in peers):
+            return False
+        voters = rules.newest(group.members.current, self._topology.configurations[number]).voters
+        return all(each.node in linked or each.node == self._topology.node_id for each in voters)
+
+    def _answer(self, numbers: Parts, answer: Answer) -> None:
+        answer(tuple([self._facts_of(cast("int", number)) for number in numbers]))
+
+    def _facts_of(self, number: int) -> ReplicaFacts | None:
+        """None unless the replica runs on intact data."""
+        partition = self._groups.get(number)
+        if partition and partition.takes_part and partition.status is ReplicaStatus.RUNNING:
+            group = partition.group
+            with suppress(OSError, WalDamaged):
+                ends = [self._mark_at(number, at) for at in (group.commit_index, group.last_index)]
+                return ReplicaFacts(group.members.own, group.term, group.is_leader, *ends)
+        return None
+
+    def _mark_at(self, number: int, index: int) -> EntryMark:
+        """Describes the entry of this node's log that is nearest to `index`."""
+        log = self._data.wal.group(number)
+        index = min(max(index, log.base_index), log.last_index)
+        checksum = crc32(log.entries(index, index + 1)[0].data) if index > log.base_index else None
+        return EntryMark(log.term_at(index) or 0, index, checksum)
+
+    def _answered(self, node: NodeId, rows: Parts) -> None:
+        for found, row in zip(self._found.values(), cast("Any", rows), strict=False):
+            if row is not None:
+                replica, term, is_leader, committed, last, *_ = row
+                ends = EntryMark(*committed), EntryMark(*last)
+                found.append(ReplicaFacts(ReplicaId(*replica), term, is_leader, *ends))
+        self._unanswered.remove(node)
+        if not self._unanswered:
+            for number, others in self._found.items():
+                with suppress(OSError, WalDamaged):  # The node repairs a damaged log.
+                    self._decide(number, others)
+
+    def _decide(self, number: int, others: list[ReplicaFacts]) -> None:
+        own, topology, data = self._facts_of(number), self._topology, self._data
+        if own is None or (data.directory.level < ROLLBACKS and self._lacking(ROLLBACKS)):
+            return
+        group = self._groups[number].group
+        newest = rules.newest(group.members.current, topology.configurations[number])
+        voters = rules.without_leader(own, others, newest)
+        if not voters:
+            return
+        diverged = [it for it in others if rules.may_diverge(it, partial(self._mark_at, number))]
+        for each in diverged:
+            self._handler.calls.tell_all(DIVERGED, (number, *each.replica))
+        if diverged or not data.can_note_level(ROLLBACKS):
+            return
+        known_term = max([each.term for each in (own, *others)])
+        election = RecoveryElection(
+            term=1 + max(known_term, max(own.last.term, newest.term) + _TERMS_APART),
+            voters=voters,
+            plan=min(newest.plan, topology.document.plan_version),
+            entries=self._first_entries(),
+            on_won=partial(self._report, number, own.last.entry),
+        )
+        group.recover(election)
+        self._request_turn(number)
+
+    def _first_entries(self) -> tuple[bytes, ...]:
+        now_us, rng = self._devices.clock.wall_ms() * 1000, self._devices.rng
+        numbers = RENUMBER_ENTRY.pack(now_us, first_session(rng.getrandbits(30)))
+        level = encode_level(ROLLBACKS, release_of(ROLLBACKS))
+        return bytes([LEVEL_KIND]) + level, bytes([RENUMBER_KIND]) + numbers
+
+    def _report(self, number: int, index: int) -> None:
+        text = (
+            f"partition {number} continues from entry {index} of node {self._topology.node_id},"
+            " since no majority of its voters had current data: later writes may be lost"
+        )
+        logger.error("%s", text)
+        record_rollback(self._data.directory.path, self._devices.clock.wall_ms(), text)
+
+    def _hear_diverged(self, parts: Parts, _answer: Answer) -> None:
+        number, node, replica_number = cast("tuple[int, int, int]", parts)
+        partition = self._groups.get(number)
+        if partition is not None and partition.group.members.own == (node, replica_number):
+            self._named_diverged.add(number)
