@@ -429,6 +429,7 @@ class InboundFilter:
                 core.append(data, term)
             new = Configuration(election.voters, (), election.plan, term, self._log.last_index + 1)
             core.append(bytes([CONFIGURATION_KIND]) + encode_configuration(new), term)
+            self._replication.begin_term(self._clock.monotonic())  # With the new ids.
             election.on_won()
 
     def _on_prevote(self, sender: NodeId, fields: list[object]) -> None:

@@ -31,8 +31,10 @@ if TYPE_CHECKING:
     from cluster.control.topology import Topology
     from cluster.membership.peer_handler import NodePeerHandler
     from cluster.partition.partition import Partition
+    from cluster.raft.group import RaftGroup
     from cluster.raft.types import NodeId
     from cluster.routing.node_calls import Answer, Parts
+    from cluster.storage.group_log import GroupLog
 
 logger = logging.getLogger("flo.node")
 
@@ -40,6 +42,18 @@ _ASK_EVERY_S: Final = 0.5
 _ANSWER_S: Final = 5.0
 _TERMS_APART: Final = 1_000_000
 """The lost part of the history has had fewer elections."""
+
+
+def entry_mark(log: GroupLog, index: int) -> EntryMark:
+    """Describes the entry that is nearest to `index`. Raises OSError and WalDamaged."""
+    index = min(max(index, log.base_index), log.last_index)
+    checksum = crc32(log.entries(index, index + 1)[0].data) if index > log.base_index else None
+    return EntryMark(log.term_at(index) or 0, index, checksum)
+
+
+def replica_facts(group: RaftGroup, log: GroupLog) -> ReplicaFacts:
+    committed, last = entry_mark(log, group.commit_index), entry_mark(log, group.last_index)
+    return ReplicaFacts(group.members.own, group.term, group.is_leader, committed, last)
 
 
 class RollbackRecovery:
@@ -108,18 +122,9 @@ class RollbackRecovery:
         """None unless the replica runs on intact data."""
         partition = self._groups.get(number)
         if partition and partition.takes_part and partition.status is ReplicaStatus.RUNNING:
-            group = partition.group
             with suppress(OSError, WalDamaged):
-                ends = [self._mark_at(number, at) for at in (group.commit_index, group.last_index)]
-                return ReplicaFacts(group.members.own, group.term, group.is_leader, *ends)
+                return replica_facts(partition.group, self._data.wal.group(number))
         return None
-
-    def _mark_at(self, number: int, index: int) -> EntryMark:
-        """Describes the entry of this node's log that is nearest to `index`."""
-        log = self._data.wal.group(number)
-        index = min(max(index, log.base_index), log.last_index)
-        checksum = crc32(log.entries(index, index + 1)[0].data) if index > log.base_index else None
-        return EntryMark(log.term_at(index) or 0, index, checksum)
 
     def _answered(self, node: NodeId, rows: Parts) -> None:
         for found, row in zip(self._found.values(), cast("Any", rows), strict=False):
@@ -142,7 +147,8 @@ class RollbackRecovery:
         voters = rules.without_leader(own, others, newest)
         if not voters:
             return
-        diverged = [it for it in others if rules.may_diverge(it, partial(self._mark_at, number))]
+        newest_at = partial(entry_mark, data.wal.group(number))
+        diverged = [each for each in others if rules.may_diverge(each, newest_at)]
         for each in diverged:
             self._handler.calls.tell_all(DIVERGED, (number, *each.replica))
         if diverged or not data.can_note_level(ROLLBACKS):

@@ -68,7 +68,7 @@ class OfflineReplicaReader:
         is_named = any(
             each and each.names_ancestor(self._own) for each in (replica.configuration, *known)
         )
-        if not is_named and self._own.number != FOUNDING:
+        if not is_named and not self._own.descends_from(ReplicaId(self._own.node, FOUNDING)):
             raise BackupError(f"{self.node.path} {_UNFINISHED}")
         return replica
 

@@ -191,6 +191,15 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: a node's settings would bootstrap a second cluster after the loss of its disk"
           description: "Run `flo doctor`. To do: restart the node with the peer addresses of other nodes in `--join`."
+      - alert: FloRolledBack
+        expr: max by (job, code) (flo_findings{code="rolled_back"}) > 0
+        for: 5m
+        labels:
+          severity: advisory
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: the cluster has continued from older copies of its data, so writes may be lost"
+          description: "Run `flo doctor`. To do: check the latest writes, then delete the named files."
       - alert: FloPartitionOverloaded
         expr: max by (job, code) (flo_findings{code="partition_overloaded"}) > 0
         for: 5m

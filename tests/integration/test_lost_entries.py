@@ -57,12 +57,15 @@ async def _control_has_entries(nodes):
     await until(lambda: all(map(has_applied, nodes.running.values())))
 
 
-async def _repaired(nodes, node):
-    await until((nodes.data_dir(node) / "damaged-1").exists, "its files are moved aside")
+async def _repaired(nodes, node, *, keeps_data=False):
+    if keeps_data:
+        await until(lambda: not nodes.running[node]._data.directory.is_founder, "it is exposed")
+    else:
+        await until((nodes.data_dir(node) / "damaged-1").exists, "its files are moved aside")
     await until(lambda: not nodes.running[node]._is_closed, "it has restarted")
     await plan_reached(nodes)
     await all_level(nodes)
-    assert len(list(nodes.data_dir(node).parent.glob("node-*/damaged-*"))) == 1
+    assert len(list(nodes.data_dir(node).parent.glob("node-*/damaged-*"))) == (not keeps_data)
 
 
 @pytest.mark.nightly(after=2)
@@ -97,7 +100,7 @@ async def test_writes_survive_a_forgetful_and_a_lagging_node(tmp_path, order, lo
                     await client.kv.get("late-0", timeout_ms=2500)
         await nodes.start(order[2])
         await check_written(nodes, 6, tag="late")
-        await _repaired(nodes, 2)
+        await _repaired(nodes, 2, keeps_data=loss != "cut")
         await nodes.stop(1)
         await check_written(nodes, 6, tag="late")
 
@@ -114,7 +117,7 @@ async def test_the_client_of_an_embedded_node_outlasts_its_restart(tmp_path):
         _roll_back(nodes.data_dir(2), copy)
         await nodes.start(2)
         client, counts = nodes.client(2), [1]
-        while len(counts) < 5 or not (nodes.data_dir(2) / "damaged-1").exists():
+        while len(counts) < 5 or nodes.running[2]._core._data.directory.is_founder:
             counts.append((await client.kv.incr("count", timeout_ms=30_000)).value)
             assert len(counts) < 10_000
         assert counts == list(range(1, len(counts) + 1))
@@ -219,22 +222,19 @@ async def test_a_single_node_refuses_to_start_and_is_restored_with_a_warning(tmp
 
 
 @pytest.mark.nightly
-async def test_an_old_copy_of_one_of_two_voters_stops_for_good(tmp_path):
+async def test_an_old_copy_of_one_of_two_voters_catches_up(tmp_path):
     async with NodesHere(tmp_path, 2) as nodes:
         for node in (1, 2):
             nodes.settings[node]["replication"] = 2
         await nodes.start(1, 2)
         await write(nodes, 6)
         copy = await _copy(nodes, 2)
-        await write(nodes, 6)
+        await write(nodes, 6, tag="late")
         await nodes.stop(2)
         _roll_back(nodes.data_dir(2), copy)
         await nodes.start(2)
-        await until(lambda: nodes.failures, "it stops")
-        assert "flo restore" in str(nodes.failures[0])
-        await nodes.stop(2, 1)
-        with pytest.raises(StartError, match="another node knows"):
-            await nodes.start(2)
+        await _repaired(nodes, 2, keeps_data=True)
+        await check_written(nodes, 6, tag="late")
 
 
 @interpreted_only("it replaces a method of the data")

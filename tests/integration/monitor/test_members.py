@@ -13,6 +13,7 @@ from cluster.assembly.data import OpenNodeStorage
 from cluster.control.document import MembershipDocument
 from cluster.levels import LEVELS, MEMBERS
 from cluster.membership.registry import MembershipEdit
+from cluster.repair.rollback_files import record_rollback
 from tests.integration.kit import eventually
 from tests.integration.monitor.watched import Watched
 from tests.integration.nodes_here import check_written, write
@@ -260,3 +261,10 @@ async def test_upgrade_awaited(tmp_path: Path) -> None:
             assert nodes.issues(3)
             await nodes.carry_out(found["advice"])
         await nodes.ready()
+
+
+@pytest.mark.nightly
+async def test_rolled_back(three: Watched) -> None:
+    record_rollback(three.data_dir(1), 0, "partition 0 continues")
+    async with three.finding("rolled_back", "rolled-back.txt on node 1"):
+        (three.data_dir(1) / "rolled-back.txt").unlink()

@@ -421,7 +421,7 @@ CASES = [
         "function_name_shared",
         "workers of different apps take the runs of a function; affected: clean in",
     ),
-    (_nodes(vitals=NodeHealth(rollback_files="/d/diverged-1")), "rolled_back", "/d/diverged-1 on"),
+    (_nodes(vitals=NodeHealth(rollback_files="/d/diverged-1")), "rolled_back", "the cluster has"),
     (_nodes(vitals=NodeHealth(bootstraps_alone=True)), "join_missing", "node 3 has no `join`"),
     (
         _nodes(vitals=NodeHealth(legacy_key=True)),

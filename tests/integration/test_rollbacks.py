@@ -1,0 +1,225 @@
+"""Clusters on copies of their directories: general rollbacks, clones and new addresses."""
+
+import asyncio
+import shutil
+
+import pytest
+
+from cluster.assembly.data import OpenNodeStorage
+from flo import FloClient, FloError
+from tests.backup.restore_kit import flo
+from tests.integration.nodes_here import (
+    NodesHere,
+    all_level,
+    check_written,
+    nodes_here,
+    plan_reached,
+    write,
+)
+from tests.support.waiting import until
+
+
+async def snapshot(nodes, *copied):
+    """Copies these nodes at one moment, and lets the cluster go beyond it."""
+    await nodes.stop(*copied)
+    for node in copied:
+        shutil.copytree(nodes.data_dir(node), copy_of(nodes, node))
+    await nodes.start(*copied)
+    await write(nodes, 6, tag=f"after{copied[0]}")
+    await all_level(nodes)
+    own = [nodes.running[node]._marks._own for node in copied]
+    peers = [core._data.marks.peers for node, core in nodes.running.items() if node not in copied]
+    await until(lambda: all(it[each.incarnation].last > each.first for it in peers for each in own))
+
+
+def copy_of(nodes, node):
+    return nodes.data_dir(node).with_name(f"copy-{node}")
+
+
+def place_copies(nodes, target, *copied):
+    for node in copied:
+        shutil.rmtree(target.data_dir(node), ignore_errors=True)
+        shutil.copytree(copy_of(nodes, node), target.data_dir(node))
+
+
+async def version_of_put(nodes):
+    async with FloClient(nodes.endpoints, timeout_ms=30_000) as client:
+        return (await client.kv.put("probe", "x")).version
+
+
+async def recovered(nodes):
+    await until(lambda: any(nodes.data_dir(1).parent.glob("node-*/rolled-back.txt")))
+    await plan_reached(nodes)
+    await all_level(nodes)
+
+
+async def doctor_says(nodes, words):
+    async with asyncio.timeout(30):
+        while words not in " ".join(
+            (await asyncio.to_thread(flo, "doctor", "--host", nodes.endpoints)).stdout.split()
+        ):
+            await asyncio.sleep(0.1)
+
+
+@pytest.fixture
+def short_wait(monkeypatch):
+    monkeypatch.setattr("cluster.membership.mark_gossip.COPY_WAIT_S", 0.2)
+
+
+@pytest.mark.nightly(after=1)
+@pytest.mark.parametrize(("count", "moves"), [(3, False), (3, True), (5, False)])
+async def test_all_nodes_return_from_copies_of_different_moments(tmp_path, count, moves):
+    async with (
+        nodes_here(tmp_path, founders=count) as nodes,
+        NodesHere(tmp_path / "moved", count) as moved,
+    ):
+        await write(nodes, 6)
+        await plan_reached(nodes)
+        for node in nodes.founders:
+            await snapshot(nodes, node)
+        lost_version = await version_of_put(nodes)
+        await nodes.stop_all()
+        target = moved if moves else nodes
+        place_copies(nodes, target, *nodes.founders)
+        await target.start(*nodes.founders)
+        await recovered(target)
+        await check_written(target, 6)
+        await check_written(target, 6, tag="after2")
+        assert await version_of_put(target) > lost_version
+        assert not [*tmp_path.rglob("damaged-*"), *tmp_path.rglob("diverged-*")]
+        await target.stop(count)
+        await write(target, 6)
+
+
+@pytest.mark.nightly
+@pytest.mark.usefixtures("short_wait")
+async def test_nothing_is_served_without_all_voters_and_a_restore_reads_their_data(tmp_path):
+    async with nodes_here(tmp_path) as nodes:
+        await write(nodes, 6)
+        await plan_reached(nodes)
+        await snapshot(nodes, 1)
+        await nodes.stop_all()
+        place_copies(nodes, nodes, 1)
+        await nodes.start(1, 2)
+        await doctor_says(nodes, "start node 3: the partition continues once all its voters")
+        shutil.rmtree(nodes.data_dir(3))
+        await nodes.start(3)
+        await doctor_says(nodes, "stop all nodes and")
+        async with FloClient(nodes.endpoints) as client:
+            with pytest.raises(FloError):
+                await client.kv.get("key-0", timeout_ms=3000)
+    new = tmp_path / "new/node-1"
+    ran = await asyncio.to_thread(flo, "restore", nodes.data_dir(1), "--data-dir", new)
+    assert ran.exit_code == 0, ran.stderr
+    async with nodes_here(new.parent, founders=1) as nodes:
+        await check_written(nodes, 6)
+
+
+@pytest.mark.usefixtures("short_wait")
+async def test_the_writes_of_a_second_history_are_kept_aside(tmp_path):
+    async with nodes_here(tmp_path) as nodes:
+        await write(nodes, 6)
+        await plan_reached(nodes)
+        await snapshot(nodes, 1, 2)
+        terms = {at: each.group.term for at, each in nodes.running[3].partitions.items()}
+        await nodes.stop_all()
+        place_copies(nodes, nodes, 1, 2)
+        for node in (1, 2):  # Their history wins.
+            with_terms_above(nodes.config(node), terms)
+        await nodes.start(1, 2)
+        await write(nodes, 6, tag="second")
+        await nodes.start(3)
+        await recovered(nodes)
+        await check_written(nodes, 6)
+        await check_written(nodes, 6, tag="second")
+        await doctor_says(nodes, "node-3/diverged-1")
+    new, aside = tmp_path / "new/node-1", list(nodes.data_dir(3).glob("diverged-*"))
+    ran = await asyncio.to_thread(flo, "restore", "--salvage", *aside, "--data-dir", new)
+    assert new.exists(), ran.stderr
+    async with nodes_here(new.parent, founders=1) as nodes:
+        await check_written(nodes, 6, tag="after1")
+
+
+def with_terms_above(config, terms):
+    data = OpenNodeStorage(config)
+    for number, term in terms.items():
+        log = data.wal.group(number)
+        log.set_hard_state(log.hard_state._replace(term=term + 10, voted_for=0))
+    data.wal.sync_now()
+    data.close()
+
+
+async def production_and_copies(nodes, clone):
+    """A change of members has stored the addresses."""
+    for option in ("--wait", "--undo"):
+        words = "cluster", "drain", "2", option, "--host", nodes.endpoints
+        assert (await asyncio.to_thread(flo, *words)).exit_code == 0
+    await plan_reached(nodes)
+    await snapshot(nodes, 2, 3)
+    place_copies(nodes, clone, 2, 3)
+    await clone.start(2, 3)
+    await write(clone, 100, tag="clone")
+
+
+@pytest.mark.nightly
+@pytest.mark.usefixtures("short_wait")
+async def test_a_clone_with_its_own_list_never_dials_the_original(tmp_path):
+    async with nodes_here(tmp_path) as nodes, NodesHere(tmp_path / "clone") as clone:
+        await production_and_copies(nodes, clone)
+        await clone.stop(2, 3)
+        await clone.start(2, 3)
+        for core in clone.running.values():
+            await until(lambda core=core: core._network._failed_dials[1] > 2)
+        assert not nodes.running[1]._handler.duplicates._refused
+        assert not clone.failures
+
+
+@pytest.mark.usefixtures("short_wait")
+async def test_a_clone_that_reaches_the_original_is_refused(tmp_path):
+    async with nodes_here(tmp_path) as nodes, NodesHere(tmp_path / "clone") as clone:
+        await production_and_copies(nodes, clone)
+        incarnations = [core._data.directory.incarnation for core in nodes.running.values()]
+        await clone.stop(3)
+        await nodes.stop(3)
+        await clone.start(3, members=clone.members.replace(clone.peers[1], nodes.peers[1]))
+        first = nodes.running[1]
+        await until(lambda: first._handler.duplicates._barred and 3 not in first._handler.linked)
+        assert first._parts._topology.client_addresses[3] == nodes.endpoint(3)
+        await nodes.start(3)
+        await write(nodes, 6)
+        await all_level(nodes)
+        await check_written(nodes, 6, tag="after2")
+        assert incarnations == [each._data.directory.incarnation for each in nodes.running.values()]
+
+
+@pytest.mark.nightly
+async def test_an_outdated_copy_at_another_address_names_its_way_out(tmp_path):
+    async with nodes_here(tmp_path) as nodes:
+        await write(nodes, 6)
+        await snapshot(nodes, 3)
+        await nodes.stop(3)
+        place_copies(nodes, nodes, 3)
+        members = nodes.members.replace(nodes.peers[3], nodes.peers[4])
+        nodes.settings[3].update(members=members, peer_listen=nodes.peers[4])
+        await nodes.start(3)
+        await until(lambda: nodes.failures)
+        assert "start the node on an empty directory" in str(nodes.failures.pop())
+        await nodes.lose_disk(3)
+        await nodes.start(3)
+        await until(lambda: not nodes.running[3]._data.directory.is_founder)
+        await plan_reached(nodes)
+
+
+async def test_all_addresses_change_and_join_names_the_new_ones(tmp_path, caplog):
+    async with nodes_here(tmp_path, 1, 2, 3, founders=1) as nodes:
+        await write(nodes, 6)
+        await plan_reached(nodes)
+        await nodes.stop_all()
+        caplog.clear()
+        join = [nodes.peers[node] for node in (4, 5, 6)]
+        for node, address in enumerate(join, 1):
+            await nodes.start(node, members=(), peer_listen=address, join=join)
+        topology = nodes.running[1]._parts._topology
+        await until(lambda: [each.address for each in topology.document.nodes.values()] == join)
+        await check_written(nodes, 6)
+        assert "refuses this node" not in caplog.text
