@@ -49,6 +49,7 @@ from cluster.protocols.resp.in_flight import InFlightRequests
 from cluster.protocols.resp.sentinel_events import SentinelEvents
 from cluster.raft.types import InvariantBrokenError
 from cluster.repair.advice import RepairAdvice
+from cluster.repair.control_versions import ControlVersions
 from cluster.repair.degrading import DegradedReplicaRestarter
 from cluster.repair.recoverability import others_have_majority, others_of
 from cluster.repair.rollback import RollbackRecovery
@@ -296,7 +297,8 @@ class NodeCore:
         )
         start_id = secrets.randbits(62) | 1
         self._assemble_network(topology, start_id)
-        data.marks.note_address(1 + crc32(str(config.own.address).encode()))
+        address_hash = 1 + crc32(str(config.own.address).encode())
+        data.marks.note_address(bytes.fromhex(data.directory.incarnation), address_hash)
         devices, incarnation = self._new_devices(), data.directory.incarnation
         self._marks = SyncPositionGossip(data.marks, incarnation, start_id, topology, devices)
         handler.marks = self._marks
@@ -396,6 +398,13 @@ class NodeCore:
         directory, machine = self._data.directory, self.config.machine
         join_handler = JoinHandler(
             topology, directory, registry, access, handler.linked, machine=machine
+        )
+        self._control_versions = ControlVersions(
+            topology.document,
+            access.gate.table,
+            self._parts.groups,
+            registry,
+            self._parts.dispatcher,
         )
         self._network.on_guest = join_handler.receive
         self._identity = IdentityManager(
@@ -561,6 +570,8 @@ class NodeCore:
         for node in list(self._handler.rejected):
             self._network.disconnect(node, "the peer may run on a copy of a data directory")
         self._rollback.tick(delays_elections=self._marks.delays_elections)
+        if not self._data.directory.is_founder:  # No founder has set a replica aside.
+            self._control_versions.tick(self._tick_due)
         self._check_log()
         self._parts.tick()
         if self.certificates is not None:

@@ -31,6 +31,12 @@ _OPEN_S: Final = 30.0
 """A snapshot stays readable for so long after its last read, even if a newer one replaces it."""
 
 
+def _has_state(partition: Partition) -> bool:
+    """After a general rollback, an outdated replica may be the only source for a damaged one."""
+    is_outdated = partition.group.members.is_outdated and not partition.group.leader
+    return partition.serves or (is_outdated and not partition.is_stopped)
+
+
 class ReplicaReader:
     """Call `tick` often."""
 
@@ -51,7 +57,7 @@ class ReplicaReader:
         def serve(asked: AtNode, tell: Tell) -> None:
             partition = self._groups.get(asked.partition)
             where = f"partition {asked.partition} on node {asked.node}"
-            if partition is None or not partition.serves:
+            if partition is None or not _has_state(partition):
                 result = refused(Reason.SHARD_BUSY, f"{where} has no working replica")
             else:
                 try:

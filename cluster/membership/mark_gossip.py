@@ -3,8 +3,9 @@ directory (`cluster/storage/log_marks.py`).
 
     [MARKS, [incarnation, start id, first batch, last batch, address, batch of the move], ...]
 
-The first message on a link has all marks that its sender knows, the sender's own first. So both
-nodes learn that one of them has lost entries, or is a clone, before they handle any other message.
+The first message on a link has all marks that its sender knows, its own first, which ends with a
+list of its marks at former addresses. So both nodes learn that one of them has lost entries, or is
+a clone, before they handle any other message.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ import logging
 from math import inf
 from typing import TYPE_CHECKING, Final
 
-from cluster.membership.duplicates import CLONE_ADVICE, Arrival
+from cluster.membership.duplicates import CLONE_ADVICE, Arrival, judge_arrival
 from cluster.raft.heartbeats import NODE_HEARTBEAT_S
 from cluster.raft.messages import MalformedMessageError
 from cluster.storage.log_marks import PEERS_MAX, WalSyncPosition
@@ -62,6 +63,8 @@ class SyncPositionGossip:
             marks.moved_at,
         )
         self._readers: dict[NodeId, bytes] = {}
+        self._admitted: dict[NodeId, bytes] = {}
+        """The incarnations of the connected peers whose marks have been accepted."""
         self._heard = {topology.node_id}
         self._wait_until = inf
         self._send_at = self._sync_at = 0.0
@@ -91,30 +94,30 @@ class SyncPositionGossip:
             self._heard.add(node_id)
             return
         self._readers[node_id] = bytes.fromhex(incarnation)
-        self._send(node_id, self._own, *self._marks.peers.values())
+        own = [*self._own, [list(each) for each in self._marks.moves]]
+        self._devices.network.send(node_id, [MARKS, own, *map(list, self._marks.peers.values())])
 
     def disconnected(self, node_id: NodeId) -> None:
         self._readers.pop(node_id, None)
+        self._admitted.pop(node_id, None)
         self.outdated.discard(node_id)
 
-    def arrival(self, sender: NodeId, message: list[object]) -> Arrival:
+    def arrival(self, message: list[object]) -> Arrival:
         """Judges a peer by the first message of its link. Raises MalformedMessageError."""
-        marks = {each.incarnation: each for each in map(_mark_of, message[1:])}
-        known = {**self._marks.peers, self._own.incarnation: self._own}
-        incarnation = self._readers.get(sender, b"")
-        mark, before = marks.pop(incarnation, None), known.get(incarnation)
-        if mark is None or (before is not None and not mark.is_elsewhere(before)):
-            return Arrival.USUAL
-        running = {self._own.incarnation, *self._readers.values()} & marks.keys() & known.keys()
-        for told, present in [(marks[each], known[each]) for each in running]:
-            if told.is_elsewhere(present) and told.last > present.moved_at:
-                return Arrival.CLONE  # It has met a running node's double.
-        if before is None:
-            return Arrival.USUAL
-        return Arrival.MOVED if mark.moved_at >= before.last else Arrival.CLONE
+        match message:
+            case [_, [_, _, _, _, _, _, list(moves), *_] as own, *others]:
+                return judge_arrival(
+                    _mark_of(own),
+                    [_mark_of(each) for each in moves],
+                    [_mark_of(each) for each in others],
+                    known={**self._marks.peers, self._own.incarnation: self._own},
+                    running={self._own.incarnation, *self._admitted.values()},
+                )
+        return Arrival.USUAL
 
     def receive(self, sender: NodeId, message: list[object]) -> None:
         """Raises MalformedMessageError."""
+        self._admitted[sender] = self._readers.get(sender, b"")
         for mark in map(_mark_of, message[1:]):
             if mark.incarnation == self._own.incarnation:
                 self._check(sender, mark)
@@ -171,7 +174,7 @@ class SyncPositionGossip:
             continues = mark.start_id == known.start_id or mark.first >= known.last
             if mark.is_elsewhere(known):
                 # Only a node itself can tell that it has moved while it is connected.
-                is_connected = mark.incarnation in self._readers.values()
+                is_connected = mark.incarnation in self._admitted.values()
                 continues = mark.moved_at >= known.last and is_direct == is_connected
             if is_direct and not continues:
                 self.outdated.add(sender)
@@ -191,8 +194,8 @@ class SyncPositionGossip:
                 self.delays_elections = False
                 self._marks.accept_location()
 
-    def _send(self, node_id: NodeId, *marks: WalSyncPosition) -> None:
-        self._devices.network.send(node_id, [MARKS, *map(list, marks)])
+    def _send(self, node_id: NodeId, mark: WalSyncPosition) -> None:
+        self._devices.network.send(node_id, [MARKS, list(mark)])
 
 
 def _mark_of(row: object) -> WalSyncPosition:

@@ -275,7 +275,7 @@ class NodePeerHandler:
         if self.marks is None or node_id in self.rejected:
             return False
         identity = self.linked[node_id]
-        if not self.duplicates.admits(identity, self.marks.arrival(node_id, marks)):
+        if not self.duplicates.admits(identity, self.marks.arrival(marks)):
             self.rejected.add(node_id)
             return False
         self._unjudged.remove(node_id)

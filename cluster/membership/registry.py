@@ -170,7 +170,7 @@ class MembershipStore:
             if tried.after == before or change.is_dry:
                 outcome.append(tried)
                 return Done()
-            after = tried.after._replace(version=before.version + 1)
+            after = tried.after._replace(version=max(before.version + 1, tried.after.version))
             value = after.encode()
             if len(value) > DATA_BYTES_MAX:
                 return _TOO_LARGE

@@ -30,6 +30,7 @@ from cluster.control.directory_files import (
 from cluster.control.key_file import KEYS_FILE
 from cluster.control.spare_files import SPARES
 from cluster.levels import MEMBERS
+from cluster.repair.rollback_files import DIVERGED_PLAN
 from cluster.storage.log_marks import MARKS_FILE
 from cluster.storage.sealed_files import (
     DataDirectoryError,
@@ -46,7 +47,7 @@ _PREFIX: Final = "damaged-"
 _FOLDERS: Final = ("wal", "state", "snapshots")
 _MOVED: Final = (
     *(PEERS_FILE, local_replicas.FILE, local_replicas.REPAIR_FILE, SPARES[FOUNDING_FILE]),
-    *(*_FOLDERS, MARKS_FILE, INITIALIZED),
+    *(*_FOLDERS, MARKS_FILE, INITIALIZED, DIVERGED_PLAN),
 )
 _COPIED: Final = (FOUNDING_FILE, MEMBERS_FILE, KEYS_FILE, keyring.FILE)
 """Both the node and `flo restore` need these."""

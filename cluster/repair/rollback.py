@@ -51,9 +51,9 @@ def entry_mark(log: GroupLog, index: int) -> EntryMark:
     return EntryMark(log.term_at(index) or 0, index, checksum)
 
 
-def replica_facts(group: RaftGroup, log: GroupLog) -> ReplicaFacts:
+def replica_facts(group: RaftGroup, log: GroupLog, stamp_ms: int = 0) -> ReplicaFacts:
     committed, last = entry_mark(log, group.commit_index), entry_mark(log, group.last_index)
-    return ReplicaFacts(group.members.own, group.term, group.is_leader, committed, last)
+    return ReplicaFacts(group.members.own, group.term, group.is_leader, committed, last, stamp_ms)
 
 
 class RollbackRecovery:
@@ -123,15 +123,17 @@ class RollbackRecovery:
         partition = self._groups.get(number)
         if partition and partition.takes_part and partition.status is ReplicaStatus.RUNNING:
             with suppress(OSError, WalDamaged):
-                return replica_facts(partition.group, self._data.wal.group(number))
+                return replica_facts(
+                    partition.group, self._data.wal.group(number), partition.replica.stamp_ms
+                )
         return None
 
     def _answered(self, node: NodeId, rows: Parts) -> None:
         for found, row in zip(self._found.values(), cast("Any", rows), strict=False):
             if row is not None:
-                replica, term, is_leader, committed, last, *_ = row
+                replica, term, is_leader, committed, last, stamp_ms, *_ = row
                 ends = EntryMark(*committed), EntryMark(*last)
-                found.append(ReplicaFacts(ReplicaId(*replica), term, is_leader, *ends))
+                found.append(ReplicaFacts(ReplicaId(*replica), term, is_leader, *ends, stamp_ms))
         self._unanswered.remove(node)
         if not self._unanswered:
             for number, others in self._found.items():
@@ -148,7 +150,12 @@ class RollbackRecovery:
         if not voters:
             return
         newest_at = partial(entry_mark, data.wal.group(number))
-        diverged = [each for each in others if rules.may_diverge(each, newest_at)]
+        older = [
+            it for it in others if not newest.names(it.replica) and it.stamp_ms <= own.stamp_ms
+        ]
+        diverged = [
+            it for it in others if rules.may_diverge(it, newest_at, is_older_copy=it in older)
+        ]
         for each in diverged:
             self._handler.calls.tell_all(DIVERGED, (number, *each.replica))
         if diverged or not data.can_note_level(ROLLBACKS):

@@ -12,6 +12,7 @@ import os
 import shutil
 from contextlib import closing, suppress
 from datetime import UTC, datetime
+from functools import partial
 from itertools import count
 from typing import TYPE_CHECKING, Final, cast
 
@@ -19,12 +20,12 @@ from cluster.control import keyring, local_replicas
 from cluster.control.directory_files import FOUNDING_FILE, MEMBERS_FILE
 from cluster.control.key_file import KEYS_FILE
 from cluster.storage.files import DiskStorage, sync_path
-from cluster.storage.sealed_files import copy_sealed, read_sealed, write_sealed
+from cluster.storage.sealed_files import DataDirectoryError, copy_sealed, read_sealed, write_sealed
 from cluster.storage.wal import Wal
 from flo._util.system import sync_file
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Callable, Iterable
     from pathlib import Path
 
     from cluster.control.data_directory import DataDirectory
@@ -33,7 +34,7 @@ if TYPE_CHECKING:
 logger = logging.getLogger("flo.node")
 
 _RECORD: Final = "rolled-back.txt"
-_PLAN_FILE: Final = "diverged.json"
+DIVERGED_PLAN: Final = "diverged.json"
 _PREFIX: Final = "diverged-"
 _COPIED: Final = (FOUNDING_FILE, MEMBERS_FILE, KEYS_FILE, keyring.FILE, local_replicas.FILE)
 
@@ -54,32 +55,23 @@ def plan_divergence(data_dir: Path, numbers: Iterable[int]) -> None:
     """Makes the next start set these replicas aside. Raises DataDirectoryError."""
     names = (f"{_PREFIX}{number}" for number in count(1))
     name = next(each for each in names if not os.path.lexists(data_dir / each))
-    write_sealed(data_dir / _PLAN_FILE, {"folder": name, "partitions": sorted(numbers)}, sync_file)
+    write_sealed(
+        data_dir / DIVERGED_PLAN, {"folder": name, "partitions": sorted(numbers)}, sync_file
+    )
 
 
 def set_diverged_aside(directory: DataDirectory, wal: Wal, config: WalConfig) -> None:
     """Replaces the planned replicas by empty ones with renewed ids. Call it before any state is
     opened. Raises OSError, SyncFailed and DataDirectoryError."""
     path = directory.path
-    if not (path / _PLAN_FILE).exists():
+    if not (path / DIVERGED_PLAN).exists():
         return
-    plan = read_sealed(path / _PLAN_FILE)
+    plan = read_sealed(path / DIVERGED_PLAN)
     folder, numbers = path / cast("str", plan["folder"]), cast("list[int]", plan["partitions"])
     parts = [f"{kind}/{number:04d}" for kind in ("state", "snapshots") for number in numbers]
     parts = [each for each in parts if (path / each).exists()]
     if not folder.exists():
-        partial = path / f"{_PREFIX}part"
-        shutil.rmtree(partial, ignore_errors=True)
-        partial.mkdir()
-        for name in _COPIED:
-            if (path / name).exists():
-                copy_sealed(path / name, partial / name, sync_file)
-        for name in parts:
-            shutil.copytree(path / name, partial / name, copy_function=_link_or_copy)
-        _copy_logs(wal, numbers, partial / "wal", config)
-        for each in [*partial.rglob("*"), partial]:
-            sync_path(each)
-        partial.rename(folder)
+        _fill(folder, parts, partial(_copy_logs, wal, numbers, config))
     sync_path(path)
     directory.renew_replicas(numbers)
     for name in parts:
@@ -88,13 +80,34 @@ def set_diverged_aside(directory: DataDirectory, wal: Wal, config: WalConfig) ->
     for number in numbers:
         wal.group(number).drop()
     wal.sync_now()
-    (path / _PLAN_FILE).unlink()
+    (path / DIVERGED_PLAN).unlink()
     sync_path(path)
     logger.error(
         "the replicas of partitions %s may have writes that the cluster has lost: they are now in"
         " %s, which `flo restore --salvage` reads",
         *(", ".join(map(str, numbers)), folder),
     )
+
+
+def _fill(folder: Path, parts: list[str], copy_logs: Callable[[Path], None]) -> None:
+    path, unfinished = folder.parent, folder.with_name(f"{_PREFIX}part")
+    shutil.rmtree(unfinished, ignore_errors=True)
+    try:
+        unfinished.mkdir()
+        for name in _COPIED:
+            if (path / name).exists():
+                copy_sealed(path / name, unfinished / name, sync_file)
+        for name in parts:
+            shutil.copytree(path / name, unfinished / name, copy_function=_link_or_copy)
+        copy_logs(unfinished / "wal")
+    except OSError as error:
+        raise DataDirectoryError(
+            f"cannot keep diverged replicas in {folder}: {error}. Free as much space as"
+            f" {path / 'wal'} uses, then start the node again"
+        ) from error
+    for each in [*unfinished.rglob("*"), unfinished]:
+        sync_path(each)
+    unfinished.rename(folder)
 
 
 def _link_or_copy(source: str, target: str) -> None:
@@ -104,7 +117,7 @@ def _link_or_copy(source: str, target: str) -> None:
         shutil.copyfile(source, target)
 
 
-def _copy_logs(wal: Wal, numbers: list[int], folder: Path, config: WalConfig) -> None:
+def _copy_logs(wal: Wal, numbers: list[int], config: WalConfig, folder: Path) -> None:
     with (
         closing(DiskStorage(str(folder))) as storage,
         closing(Wal.open(storage, config, where=str(folder))) as copy,

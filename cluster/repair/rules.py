@@ -220,6 +220,8 @@ class ReplicaFacts(NamedTuple):
     is_leader: bool
     committed: EntryMark
     last: EntryMark
+    stamp_ms: int
+    """The time of the last applied entry."""
 
 
 def newest(logged: Configuration, heard: Configuration) -> Configuration:
@@ -240,6 +242,8 @@ def without_leader(
     present = [it.replica for voter in voters for it in found if it.replica.descends_from(voter)]
     if best is not own or len(present) < len(voters) or any(each.is_leader for each in found):
         return ()
+    if not own.last.term:
+        return ()  # All have set their entries aside, for a winner that is absent now.
     intact = [(each.last.term, each.last.entry) for each in found if each.replica in voters]
     # A majority elects nobody while it lacks the entry that has made it one.
     can_elect = 2 * len(intact) > len(voters) and max(intact) >= (
@@ -251,11 +255,14 @@ def without_leader(
     return tuple(dict.fromkeys([*present, own.replica]))
 
 
-def may_diverge(other: ReplicaFacts, newest_at: Callable[[int], EntryMark]) -> bool:
+def may_diverge(
+    other: ReplicaFacts, newest_at: Callable[[int], EntryMark], *, is_older_copy: bool
+) -> bool:
     """Whether a replica may have committed entries that the newest log lacks. `newest_at` describes
     the entry of that log which is nearest to an index.
 
     Voters that have forgotten a term can use it again, so equal terms do not prove equal entries.
+    If the newest log is compacted too far to tell, an older copy is taken to be merely behind.
     """
     for mark in (other.committed, other.last):
         same = newest_at(mark.entry)
@@ -263,6 +270,8 @@ def may_diverge(other: ReplicaFacts, newest_at: Callable[[int], EntryMark]) -> b
         if has_checksums and (mark.term, mark.entry) == (same.term, same.entry) and mark != same:
             return True
     committed, nearest = other.committed, newest_at(other.committed.entry)
+    if nearest.entry > committed.entry and is_older_copy:
+        return committed.term > nearest.term
     return committed.term > 0 and (
         nearest.entry < committed.entry or nearest.term != committed.term
     )

@@ -23,12 +23,14 @@ logger = logging.getLogger("flo.storage")
 
 MARKS_FILE: Final = "log.marks"
 PEERS_MAX: Final = 1024
+MOVES_MAX: Final = 64
 _FIELDS: Final = Struct("<16sQQQQQ4x")
 _CRC: Final = Struct("<I")
 _SLOT_BYTES: Final = 64
 _END_SLOT: Final = 0
 _DIRECTORY_SLOT: Final = 1
 _FIRST_PEER_SLOT: Final = 2
+_FIRST_MOVE_SLOT: Final = _FIRST_PEER_SLOT + PEERS_MAX
 
 
 class WalSyncPosition(NamedTuple):
@@ -59,7 +61,7 @@ class WalSyncPositions:
         self._location = location
         self._has_warned = False
         self.is_dirty = False
-        nbytes = (_FIRST_PEER_SLOT + PEERS_MAX) * _SLOT_BYTES
+        nbytes = (_FIRST_MOVE_SLOT + MOVES_MAX) * _SLOT_BYTES
         data = b"" if file is None else file.read_at(0, nbytes)
         end, directory = _unpack(data, _END_SLOT), _unpack(data, _DIRECTORY_SLOT)
         self.batch: int = end[1]
@@ -73,11 +75,15 @@ class WalSyncPositions:
         once synced but no longer has; else 0."""
         self.address: int = directory[4]
         self.moved_at: int = directory[5]
+        self.moves: list[WalSyncPosition] = []
+        """This directory's last mark at each of its former addresses, oldest first."""
         self.peers: dict[bytes, WalSyncPosition] = {}
         self._slots: dict[bytes, int] = {}
         for slot in range(_FIRST_PEER_SLOT, len(data) // _SLOT_BYTES):
             mark = WalSyncPosition(*_unpack(data, slot))
-            if mark.incarnation:
+            if mark.incarnation and slot >= _FIRST_MOVE_SLOT:
+                self.moves.append(mark)
+            elif mark.incarnation:
                 self.peers[mark.incarnation] = mark
                 self._slots[mark.incarnation] = slot
 
@@ -92,14 +98,22 @@ class WalSyncPositions:
             self._accepted_location = self._location
             self._write_directory()
 
-    def note_address(self, address: int) -> None:
+    def note_address(self, incarnation: bytes, address: int) -> None:
         """Records this node's address before the log is written. After a move it forgets those of
         its peers, since the whole cluster may have moved."""
-        if address != self.address:
-            for mark in list(self.peers.values()):
-                self.note_peer(mark._replace(address=0))
-            self.address, self.moved_at = address, self.batch
-            self._write_directory()
+        if address == self.address:
+            return
+        for mark in list(self.peers.values()):
+            self.note_peer(mark._replace(address=0))
+        if self.address:
+            left = WalSyncPosition(incarnation, 0, 0, self.batch, self.address, self.moved_at)
+            self.moves = [*self.moves, left][-MOVES_MAX:]
+        for slot, mark in enumerate(self.moves, _FIRST_MOVE_SLOT):
+            self._write_mark(slot, mark)
+        self.address, self.moved_at = address, self.batch
+        self._write_directory()
+        if self.moves:
+            self.sync()
 
     def note_synced(self, batch: int, sequence: int, segment_bytes: int) -> None:
         """Records this node's last synced batch. Called by the thread that has synced the log."""
@@ -121,8 +135,7 @@ class WalSyncPositions:
             slots = set(range(_FIRST_PEER_SLOT, _FIRST_PEER_SLOT + len(self._slots) + 1))
             self._slots[key] = min(slots - set(self._slots.values()))
         self.peers[key] = mark
-        numbers = mark.start_id, mark.first, mark.last, mark.address, mark.moved_at
-        self._write(self._slots[key], key, numbers)
+        self._write_mark(self._slots[key], mark)
 
     def sync(self) -> None:
         """Syncs the file of positions if it has changed. Blocks; may run in any thread."""
@@ -137,6 +150,10 @@ class WalSyncPositions:
         if self._file is not None:
             self._file.close()
             self._file = None
+
+    def _write_mark(self, slot: int, mark: WalSyncPosition) -> None:
+        numbers = mark.start_id, mark.first, mark.last, mark.address, mark.moved_at
+        self._write(slot, mark.incarnation, numbers)
 
     def _write_directory(self) -> None:
         numbers = self._accepted_location, self.reported_batch, 0, self.address, self.moved_at

@@ -8,6 +8,7 @@ import pytest
 from cluster.assembly.data import OpenNodeStorage
 from flo import FloClient, FloError
 from tests.backup.restore_kit import flo
+from tests.integration.kit import eventually
 from tests.integration.nodes_here import (
     NodesHere,
     all_level,
@@ -54,11 +55,11 @@ async def recovered(nodes):
 
 
 async def doctor_says(nodes, words):
-    async with asyncio.timeout(30):
-        while words not in " ".join(
-            (await asyncio.to_thread(flo, "doctor", "--host", nodes.endpoints)).stdout.split()
-        ):
-            await asyncio.sleep(0.1)
+    async def says():
+        ran = await asyncio.to_thread(flo, "doctor", "--host", nodes.endpoints)
+        return words in " ".join(ran.stdout.split())
+
+    await eventually(f"doctor says: {words}", says)
 
 
 @pytest.fixture
@@ -121,15 +122,7 @@ async def test_the_writes_of_a_second_history_are_kept_aside(tmp_path):
         await write(nodes, 6)
         await plan_reached(nodes)
         await snapshot(nodes, 1, 2)
-        terms = {at: each.group.term for at, each in nodes.running[3].partitions.items()}
-        await nodes.stop_all()
-        place_copies(nodes, nodes, 1, 2)
-        for node in (1, 2):  # Their history wins.
-            with_terms_above(nodes.config(node), terms)
-        await nodes.start(1, 2)
-        await write(nodes, 6, tag="second")
-        await nodes.start(3)
-        await recovered(nodes)
+        await second_history(nodes)
         await check_written(nodes, 6)
         await check_written(nodes, 6, tag="second")
         await doctor_says(nodes, "node-3/diverged-1")
@@ -138,6 +131,73 @@ async def test_the_writes_of_a_second_history_are_kept_aside(tmp_path):
     assert new.exists(), ran.stderr
     async with nodes_here(new.parent, founders=1) as nodes:
         await check_written(nodes, 6, tag="after1")
+
+
+@pytest.mark.nightly
+@pytest.mark.usefixtures("short_wait")
+async def test_keys_and_members_of_a_lost_history_do_not_outrank_the_cluster(tmp_path):
+    async with nodes_here(tmp_path) as nodes:
+        for name in ("kept", "revoked"):
+            await order(nodes, "key", "create", name, "--allow", "admin", "--keep-open")
+        await snapshot(nodes, 1, 2)
+        await order(nodes, "key", "remove", "revoked")
+        await order(nodes, "cluster", "drain", "2", "--wait")
+        await second_history(nodes)
+        for core in nodes.running.values():
+            await until(lambda core=core: core._parts.access.gate.table.version == 4)
+            assert [each.name for each in core._parts.access.gate.table.keys] == ["kept"]
+            assert not core._parts._topology.draining
+        await check_written(nodes, 6, tag="second")
+
+
+@pytest.mark.nightly
+async def test_the_newest_copy_gets_its_damaged_state_from_an_older_one(tmp_path):
+    async with nodes_here(tmp_path) as nodes:
+        await write(nodes, 1000)
+        for node in (1, 2):
+            await snapshot(nodes, node)
+        await nodes.stop_all()
+        place_copies(nodes, nodes, 1, 2)
+        shutil.rmtree(nodes.data_dir(3) / "state/0000")
+        await nodes.start(1, 2, 3)
+        await recovered(nodes)
+        await check_written(nodes, 6, tag="after2")
+
+
+@pytest.mark.nightly
+async def test_two_nodes_move_while_the_third_is_down(tmp_path):
+    async with nodes_here(tmp_path) as nodes:
+        await write(nodes, 6)
+        await plan_reached(nodes)
+        await nodes.stop(3)
+        for first in (4, 6):
+            await nodes.stop_all()
+            members = f"1={nodes.peers[first]},2={nodes.peers[first + 1]},3={nodes.peers[3]}"
+            for node in (1, 2):
+                await nodes.start(node, members=members, peer_listen=nodes.peers[first + node - 1])
+            await write(nodes, 6)
+        await nodes.start(3, members=members)
+        await until(lambda: len(nodes.running[3]._marks._admitted) == 2)
+        await all_level(nodes)
+
+
+async def order(nodes, *words):
+    ran = await asyncio.to_thread(flo, *words, "--host", nodes.endpoints)
+    assert ran.exit_code == 0, ran.stderr
+
+
+async def second_history(nodes):
+    """Nodes 1 and 2 continue from their copies, in higher terms, before node 3 returns."""
+    terms = {at: each.group.term for at, each in nodes.running[3]._parts.groups.items()}
+    await nodes.stop_all()
+    place_copies(nodes, nodes, 1, 2)
+    for node in (1, 2):
+        with_terms_above(nodes.config(node), terms)
+    await nodes.start(1, 2)
+    await write(nodes, 6, tag="second")
+    await until(lambda: all(each.group.leader for each in nodes.running[1]._parts.groups.values()))
+    await nodes.start(3)
+    await recovered(nodes)
 
 
 def with_terms_above(config, terms):
@@ -152,8 +212,7 @@ def with_terms_above(config, terms):
 async def production_and_copies(nodes, clone):
     """A change of members has stored the addresses."""
     for option in ("--wait", "--undo"):
-        words = "cluster", "drain", "2", option, "--host", nodes.endpoints
-        assert (await asyncio.to_thread(flo, *words)).exit_code == 0
+        await order(nodes, "cluster", "drain", "2", option)
     await plan_reached(nodes)
     await snapshot(nodes, 2, 3)
     place_copies(nodes, clone, 2, 3)

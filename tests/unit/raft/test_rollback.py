@@ -94,15 +94,28 @@ def test_a_second_history_is_found(reuses_term):
     assert (cluster[1].group.term == cluster[3].group.term) == reuses_term
     facts = [replica_facts(cluster[node].group, cluster[node].log) for node in (2, 3)]
     newest_at = partial(entry_mark, cluster[1].log)
-    assert [rules.may_diverge(each, newest_at) for each in facts] == [False, True]
+    assert [rules.may_diverge(each, newest_at, is_older_copy=False) for each in facts] == [
+        False,
+        True,
+    ]
     if not reuses_term:
         cluster.connect(1, 3)
         with pytest.raises(LogDivergedError):
             cluster.run()
 
 
+@pytest.mark.parametrize(
+    ("term", "is_older_copy", "expected"),
+    [(2, True, False), (4, True, True), (2, False, True), (3, False, False)],
+)
+def test_entries_below_the_newest_log_are_judged_by_term(term, is_older_copy, expected):
+    end, base = rules.EntryMark(term, 10, 7), rules.EntryMark(3, 50, None)
+    other = rules.ReplicaFacts(None, term, False, end, end, 0)
+    assert rules.may_diverge(other, lambda _: base, is_older_copy=is_older_copy) == expected
+
+
 class History:
-    """Random faults and writes. `committed` is the longest sequence that any replica has applied."""
+    """Random faults and writes. `committed` is the longest sequence that a replica has applied."""
 
     def __init__(self, seed):
         self.rng = Random(seed)
@@ -150,6 +163,7 @@ class History:
 def test_random_rollbacks_keep_what_precedes_the_oldest_copy(first_seed):
     for seed in range(first_seed, first_seed + 20):
         history = History(seed)
+        history.cluster.elect(1)
         for _ in range(2):
             for _ in range(15):
                 history.step()
