@@ -20,7 +20,6 @@ from cluster.services.multi_step import MultiStepExecution, ask
 from flo.wire.messages.core import Done
 from flo.wire.messages.engine import SystemKeyChange, SystemKeysCommit, SystemKeysRead
 from flo.wire.messages.run import ExpectedVersion
-from flo.wire.run_terms import ITEMS_MAX
 from flo.wire.status import Refusal
 
 if TYPE_CHECKING:
@@ -35,6 +34,7 @@ if TYPE_CHECKING:
     from cluster.services.multi_step import Script
 
 _AGAIN_S: Final = 1.0
+_WRITES_MAX: Final = 256
 
 
 class ControlVersions:
@@ -103,5 +103,5 @@ def _intersect(own: ApiKeyTable, stored: ApiKeyTable) -> Script[Answer]:
     writes.append(SystemKeyChange(keys.HEAD, keys.encoded(head._asdict())))
     expected = ExpectedVersion(keys.HEAD, 0 if row is None else row.version)
     # If they do not fit, the next check writes the rest.
-    yield from ask(SystemKeysCommit(keys.NAMESPACE, 0, (expected,), tuple(writes[:ITEMS_MAX])))
+    yield from ask(SystemKeysCommit(keys.NAMESPACE, 0, (expected,), tuple(writes[:_WRITES_MAX])))
     return Done()
