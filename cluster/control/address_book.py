@@ -76,7 +76,8 @@ class AddressBook:
         if has_moved and given and given.isdisjoint([*stored, *self._saved.get("given", ())]):
             self._retired |= stored
             logger.info("the settings name only new peer addresses: stored ones are not dialed")
-        if has_moved or self._retired:
+        is_any_unknown = not all(map(self.addresses_of, nodes))
+        if has_moved or self._retired or is_any_unknown:
             self._seeds = tuple([each for each in config.join if each != own])
         self._save_settings()
 
