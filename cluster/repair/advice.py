@@ -62,7 +62,9 @@ class RepairAdvice:
         if has_peers or config.member or may_be_whole:
             return self.how_to_repair(error.partition)
         source = config.data_dir.resolve()
-        target = _free_sibling(source, "restored")
+        # Beside a mount point, the data would be outside its volume.
+        is_volume = os.path.ismount(source)
+        target = _free_name(source / "restored" if is_volume else Path(f"{source}.restored"))
         salvage = "" if isinstance(error, LogEndLostError) else " --salvage"
         return (
             "Nothing was deleted. No other node has this node's data. If this is a copy of a "
@@ -70,8 +72,6 @@ class RepairAdvice:
             "the damaged file, or a backup, or accept that acknowledged writes may be lost:\n"
             f"  flo restore {_quoted(source)} --data-dir {_quoted(target)}{salvage}\n"
             f"Then use {target} as the data directory."
-            + " It is outside the mounted volume, so move it to durable storage first."
-            * os.path.ismount(source)
         )
 
     def how_to_repair(self, state_of: int | None = None) -> str:
@@ -153,16 +153,16 @@ class RepairAdvice:
         )
 
 
-def _free_sibling(path: Path, suffix: str) -> Path:
-    target, number = path.with_name(f"{path.name}.{suffix}"), 1
+def _free_name(path: Path) -> Path:
+    target, number = path, 1
     while target.exists():
         number += 1
-        target = path.with_name(f"{path.name}.{suffix}-{number}")
+        target = path.with_name(f"{path.name}-{number}")
     return target
 
 
 def _move_away(path: Path) -> str:
-    target = _free_sibling(path, "damaged")
+    target = _free_name(path.with_name(f"{path.name}.damaged"))
     if os.path.ismount(path):
         # A mount point cannot be renamed.
         return f"  mkdir {_quoted(target)} && mv {_quoted(path)}/* {_quoted(target)}"

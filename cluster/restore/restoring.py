@@ -155,8 +155,12 @@ def _check(request: RestoreRequest) -> bool:
         raise RequestError("--drop-runs needs --partitions: otherwise all runs are restored")
     if request.processes is not None and request.partitions is None:
         raise RequestError("--processes needs --partitions: other restores use one process")
+    target = Path(os.path.realpath(request.data_dir))
     for each in request.sources:
-        if Path(os.path.realpath(request.data_dir)).is_relative_to(os.path.realpath(each)):
+        source = Path(os.path.realpath(each))
+        # A volume that is mounted as the data directory has no other place.
+        is_in_volume = target.parent == source and os.path.ismount(source)
+        if target.is_relative_to(source) and not (is_in_volume and FOUNDING in names_in(each)):
             raise RequestError(
                 f"--data-dir is within {each}, a source of the restore: choose another directory"
             )

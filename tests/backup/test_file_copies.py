@@ -218,3 +218,14 @@ async def test_an_opened_directory_names_a_command_for_the_shell(images, tmp_pat
     async with FloClient.open(tmp_path / "it's a copy.restored-2", linger_s=0) as client:
         for write in range(images[-3].writes - KEYS, images[-3].writes):
             assert (await client.kv.get(f"key-{write % KEYS}")).value == _value(write)
+
+
+async def test_a_mounted_directory_is_restored_within_its_volume(images, tmp_path, monkeypatch):
+    volume = _update(tmp_path / "volume", images[-3])
+    shutil.copyfile(images[-1].path / "log.marks", volume / "log.marks")
+    monkeypatch.setattr(os.path, "ismount", lambda path: Path(path) == volume)
+    with pytest.raises(StartError) as refused:
+        await _check(volume, KEYS)
+    restored, _ = await _run(_command(refused.value))
+    assert restored == volume / "restored"
+    await _check(restored, images[-3].writes)

@@ -107,9 +107,9 @@ def restore_command(
     """Create a new cluster from a backup, or from the data directories of nodes.
 
     DIR is a backup, or the data directory of a stopped node. With several data directories, the
-    most up-to-date copy of each partition is used. DIR is never changed. After an interruption, the
-    same command resumes; pass --at if the backup still grows. It prints the commands that start the
-    new nodes.
+    most up-to-date copy of each partition is used. No file in DIR changes. After an interruption,
+    the same command resumes; pass --at if the backup still grows. It prints the commands that start
+    the new nodes.
 
     \b
     JSON: {"cluster_id", "at_ms", "partitions", "replication", "manifest",
