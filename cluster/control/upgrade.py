@@ -46,6 +46,9 @@ class UpgradableRaftGroup(Protocol):
     @property
     def is_ready(self) -> bool: ...
 
+    @property
+    def is_named(self) -> bool: ...
+
     def propose(self, payload: bytes, kind: int) -> LogPosition: ...
 
 
@@ -159,8 +162,10 @@ class UpgradeCoordinator:
         return where and _after_upgrade(release_of(level), where)
 
     def pending(self) -> str | None:
-        """Why partitions of this node are still below the newest level; None if none is."""
-        levels = [each.replica.level for at, each in self._partitions.items() if at != CONTROL]
+        """Why partitions of this node are still below the newest level; None if none is. A
+        replica that is stopped or still being copied may not have its partition's level."""
+        own = [each for at, each in self._partitions.items() if at != CONTROL]
+        levels = [each.replica.level for each in own if each.group.is_named and not each.is_stopped]
         if min(levels, default=self._newest) >= self._newest:
             return None
         level = self._levels[-1]

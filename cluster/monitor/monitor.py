@@ -91,8 +91,9 @@ class NodeMonitor:
         """Those in progress, by content type and namespaces."""
         self._issues: list[str] = []
         self._issues_until = 0.0
-        self._is_complete = False
-        """Whether it has had all its planned replicas, at any time since its start."""
+        self._complete_as_founder: bool | None = None
+        """The directory's `is_founder` when it had all its planned replicas; None if it never had.
+        An emptied first node has them all until it gives up its own cluster."""
         self._told_version = 0
         self._parts.describe.refreshed = self._refreshed
 
@@ -215,12 +216,14 @@ class NodeMonitor:
     def _lacking(self) -> list[int]:
         """The planned replicas that a start waits for. Later ones do not count: a removal gives
         all other nodes new copies at once, and a load balancer would be left without any."""
-        if self._is_complete:
+        is_founder = self._sources.data.directory.is_founder
+        if self._complete_as_founder == is_founder:
             return []
         lacking = self._plan.lacking()
         # Until then it may not know the plan, or that its bootstrap replicas replace lost ones.
-        is_sure = all(each.takes_part for each in self._parts.groups.values())
-        self._is_complete = not lacking and is_sure and not self._parts.members.learns_control
+        is_sure = all(each.takes_part and each.serves for each in self._parts.groups.values())
+        if not lacking and is_sure and not self._parts.members.learns_control:
+            self._complete_as_founder = is_founder
         return lacking
 
     def _unready(self, now: float) -> dict[int, str]:

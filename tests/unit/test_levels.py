@@ -178,6 +178,8 @@ def test_a_level_that_could_not_be_noted_does_not_count(tmp_path, founded):
 class Group(FakeGroup):
     """Keeps what is proposed."""
 
+    is_named = True
+
     def __init__(self):
         super().__init__(1, (1, 2, 3))
         self.term = 1
