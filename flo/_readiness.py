@@ -89,6 +89,11 @@ def _of_replicas(report: Mapping[str, Any], *, local: bool) -> Iterator[str]:
         unready = set(vitals["unready"]) - set(vitals["incoming"] if local else ())
     if unready:
         yield f"node {report['node_id']} has no ready replica of {_partitions(sorted(unready))}"
+    for node in vitals.get("unmet", ()):
+        yield (
+            f"node {report['node_id']} has joined as a further member, and has not reached node"
+            f" {node}: start node {node}, or run `flo cluster remove {node}` if it is gone for good"
+        )
 
 
 def _seems_ready(row: Mapping[str, Any]) -> bool:

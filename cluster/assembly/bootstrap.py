@@ -3,6 +3,7 @@
 import asyncio
 import logging
 import os
+from collections.abc import Callable
 from contextlib import closing, suppress
 from dataclasses import replace
 from typing import Final
@@ -10,8 +11,10 @@ from typing import Final
 from cluster.assembly.former_cluster import check_not_second_cluster
 from cluster.config.node import NO_ADDRESS, NodeConfig
 from cluster.control.bootstrap_config import DEFAULT_PARTITION_COUNT, BootstrapParameters
+from cluster.control.changes import id_of_joined
 from cluster.control.data_directory import DataDirectory
 from cluster.control.directory_files import (
+    NEW_MEMBER_FILE,
     JoiningNodeDirectory,
     is_founded,
     read_founding,
@@ -20,6 +23,7 @@ from cluster.control.directory_files import (
 from cluster.control.joining import (
     JOIN_RESPONSE,
     REFUSED,
+    STILL_LINKED,
     JoinRequest,
     JoinResponse,
     join_response_of,
@@ -27,10 +31,11 @@ from cluster.control.joining import (
 from cluster.control.placement import effective_replication
 from cluster.errors import NodeRemovedError, StartError, removed_message
 from cluster.levels import MEMBERS, NEWEST, release_of
+from cluster.monitor.recovery import Recovery
 from cluster.peers.identity import PeerIdentity
 from cluster.peers.join_connections import GUEST, OutgoingJoin
 from cluster.peers.secret import secret_fingerprint
-from cluster.storage.sealed_files import DataDirectoryError
+from cluster.storage.sealed_files import DataDirectoryError, write_sealed
 from cluster.util.addresses import (
     Address,
     Member,
@@ -40,6 +45,7 @@ from cluster.util.addresses import (
 )
 from cluster.util.listening import listen, stop_listening
 from cluster.util.system_memory import memory_bytes
+from flo._util.system import sync_file
 
 logger = logging.getLogger("flo.node")
 
@@ -47,13 +53,15 @@ RESTORING: Final = "restore.part"
 _PAUSE_FIRST_S: Final = 0.1
 _PAUSE_MAX_S: Final = 1.0
 _TELL_EVERY_S: Final = 10.0
+_CONTACT_S: Final = 10.0
+"""Openers wait no longer for a join while no peer responds."""
 _HANG_UPS_MAX: Final = 3
 """A node that stops or is crowded hangs up as well, but not so often in a row."""
 
 
-async def join(config: NodeConfig) -> None:
+async def join(config: NodeConfig, report: Callable[[Recovery], None] | None = None) -> None:
     """Creates the data directory of a node that joins, unless it exists. Asks until the cluster
-    answers; it may be cancelled at any point. Raises StartError."""
+    answers, and tells `report` why it waits; it may be cancelled. Raises StartError."""
     if not config.join or is_founded(config.data_dir):
         return
     _check_settings(config)
@@ -62,8 +70,10 @@ async def join(config: NodeConfig) -> None:
     await check_address_free(config.peer_listen, "--peer-listen")
     try:
         with closing(JoiningNodeDirectory(config.data_dir)) as directory:
-            join_response = await _JoinClient(config, directory.incarnation).until_answered()
+            join_response = await _JoinClient(config, directory.incarnation).until_answered(report)
             directory.complete(join_response)
+            if id_of_joined(join_response.document, directory.incarnation):
+                write_sealed(config.data_dir / NEW_MEMBER_FILE, {}, sync_file)
     except DataDirectoryError as error:
         raise StartError(str(error)) from error
     logger.info("this node has joined the cluster as node %d", join_response.node_id)
@@ -191,10 +201,15 @@ class _JoinClient:
         ).to_message()
         self._hang_ups = dict.fromkeys(self._addresses, 0)
         self._told: dict[Address, tuple[str, float]] = {}
+        self._now = asyncio.get_running_loop().time
+        self._answered_at = self._now()
+        # A silent link is closed after four election timeouts.
+        self._link_wait_s = 4 * config.election_timeout_s + config.limits.takeover_wait_s
+        self._linked_since: dict[Address, float] = {}
 
-    async def until_answered(self) -> JoinResponse:
+    async def until_answered(self, report: Callable[[Recovery], None] | None) -> JoinResponse:
         logger.info("asking %s to let this node join", ", ".join(map(str, self._addresses)))
-        now = asyncio.get_running_loop().time
+        now = self._now
         begun_at, pause_s = now(), _PAUSE_FIRST_S
         while True:
             for address in self._addresses:
@@ -206,6 +221,10 @@ class _JoinClient:
                     self._told[address] = outcome, now() + _TELL_EVERY_S
                     waited_s = now() - begun_at
                     logger.warning("not joined after %.0f s: %s: %s", waited_s, address, outcome)
+            if report is not None:
+                is_heard = now() < self._answered_at + _CONTACT_S
+                problem = "its peers have not let it join yet" if is_heard else "no peer responds"
+                report(Recovery(problem, is_heard))
             await asyncio.sleep(pause_s)
             pause_s = min(2 * pause_s, _PAUSE_MAX_S)
 
@@ -226,6 +245,10 @@ class _JoinClient:
         answer = visit.answer
         if answer is not None:
             text = str(answer[1]) if len(answer) > 1 else ""
+            now = self._answered_at = self._now()
+            is_linked = answer[2:] == [STILL_LINKED]
+            if is_linked and now < self._linked_since.setdefault(address, now) + self._link_wait_s:
+                return text
             if answer[0] == REFUSED:
                 raise StartError(f"cannot join {address}: {text}")
             return join_response_of(text) if answer[0] == JOIN_RESPONSE else text

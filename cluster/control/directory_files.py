@@ -32,6 +32,8 @@ FOUNDING_FILE: Final = "founding.json"
 PEERS_FILE: Final = "peers.json"
 MEMBERS_FILE: Final = "members.json"
 INITIALIZED: Final = "initialized"
+NEW_MEMBER_FILE: Final = "new-member"
+"""Exists from a join with a new id until the node has met all earlier members."""
 _JOINING_FILE: Final = "joining.json"
 _LOCK_FILE: Final = "lock"
 # Files that an interrupted first start, or the file system, leaves in a directory without data.

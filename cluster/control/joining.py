@@ -18,6 +18,8 @@ JOIN_RESPONSE: Final = 2
 WAIT: Final = 3
 """The same question may get another response later, or from another node."""
 REFUSED: Final = 4
+STILL_LINKED: Final = "linked"
+"""After the text of REFUSED: the member to replace has an open link, but may just have died."""
 
 
 class JoinRequest(NamedTuple):

@@ -308,6 +308,8 @@ class NodeHealth(NamedTuple):
     """The planned partitions without a ready replica on this node."""
     incoming: tuple[int, ...] = ()
     """The `unready` partitions that a new plan has added after the node was ready."""
+    unmet: tuple[int, ...] = ()
+    """The earlier members that it has not met since it joined with a new id."""
     plan_revision: int = -1
     """The revision of the plan that `unready` refers to; -1 for a release before 0.19.0."""
     outdated: bool = False
@@ -329,6 +331,7 @@ class NodeHealth(NamedTuple):
             "behind": list(self.behind),
             "unready": list(self.unready),
             "incoming": list(self.incoming),
+            "unmet": list(self.unmet),
             "uncopied": list(self.uncopied),
             "damaged": list(self.damaged),
             "degraded": list(self.degraded),
@@ -397,7 +400,7 @@ def vitals_of(document: object) -> NodeHealth:
     """Reads `NodeHealth.document`. What a node of another release leaves out, adds, or tells in
     another form is passed over."""
     told = _fields(document, NodeHealth())
-    of_nodes = ("missing", "distant", "duplicates")
+    of_nodes = ("missing", "distant", "duplicates", "unmet")
     of_damage = ("damaged", "degraded", "differing")
     of_plan = ("uncopied", "unready", "incoming")
     for name in (*of_nodes, *of_damage, *of_plan, "behind", "frozen", "full_maps"):

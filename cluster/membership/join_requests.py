@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from cluster.control import changes
 from cluster.control.changes import ChangeRefused
 from cluster.control.document import ACTIVE, LEAVING, NodeRecord
-from cluster.control.joining import REFUSED, WAIT, JoinResponse, join_request_of
+from cluster.control.joining import REFUSED, STILL_LINKED, WAIT, JoinResponse, join_request_of
 from cluster.levels import MACHINES, MEMBERS, release_of
 from cluster.membership.registry import MembershipEdit
 from cluster.storage.sealed_files import DataDirectoryError
@@ -148,7 +148,8 @@ class JoinHandler:
         own_id, document = self._topology.node_id, self._topology.document
         if node == own_id or node in self._linked:
             remedy = "leave out --id" if join_request.node_id else "give this node its own address"
-            return [REFUSED, f"node {node} is running: stop it first, or {remedy}"]
+            text = f"node {node} is running: stop it first, or {remedy}"
+            return [REFUSED, text] if node == own_id else [REFUSED, text, STILL_LINKED]
         if join_request.member and node not in document.siblings(own_id):
             problem = f"node {node}, which this member would replace, belongs to another machine"
             return [REFUSED, f"{problem}: run `flo cluster remove {node}` first"]

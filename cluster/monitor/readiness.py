@@ -5,8 +5,10 @@ with a leader, and it has caught up. Only its own node can tell: to the others, 
 its disk still has a voter. `flo/_readiness.py` combines the verdicts of all nodes.
 """
 
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from cluster.control.directory_files import NEW_MEMBER_FILE
 from cluster.control.topology import CONTROL
 from cluster.levels import ACCESS
 
@@ -20,6 +22,8 @@ class ReplicaReadiness:
     def __init__(self, sources: "MonitoredComponents", lag: "ReplicaLagMonitor") -> None:
         self._sources = sources
         self._lag = lag
+        self._new_member_file = sources.data.directory.path / NEW_MEMBER_FILE
+        self._is_new_member = self._new_member_file.exists()
         self._ready_as_founder: bool | None = None
         """The directory's `is_founder` when all planned replicas were last ready; None if they
         never were. An emptied node may lead its own new replicas, before it gives them up."""
@@ -35,6 +39,7 @@ class ReplicaReadiness:
         return vitals._replace(
             unready=tuple(unready),
             incoming=tuple([at for at in unready if self.was_ready and not self._has_role(at)]),
+            unmet=tuple(self._unmet()) if self._is_new_member else (),
             plan_revision=self._sources.topology.document.version,
         )
 
@@ -50,6 +55,18 @@ class ReplicaReadiness:
         if not found:
             self._ready_as_founder = self._sources.data.directory.is_founder
         return found
+
+    def _unmet(self) -> list[int]:
+        """A new member may be meant to replace one of these, which keeps its votes. Only that
+        member's return or removal tells. Later absences do not count."""
+        topology, upgrade = self._sources.topology, self._sources.parts.upgrade
+        earlier = [node for node in sorted(topology.document.nodes) if node < topology.node_id]
+        unmet = [node for node in earlier if not upgrade.level_of(node)]
+        if not unmet:
+            self._is_new_member = False
+            with suppress(OSError):
+                self._new_member_file.unlink()
+        return unmet
 
     def _is_ready(self, number: int, now: float) -> bool:
         parts = self._sources.parts

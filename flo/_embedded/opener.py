@@ -29,7 +29,7 @@ from flo.exceptions import ConnectionFailedError, FloError, ValidationError
 ANSWER_S = STOP_TIMEOUT_S + 10
 """For the first response, which may have to wait until a former node has stopped."""
 START_WAIT_S = 10.0
-"""A start can take longer, as when a node joins. It then continues, and calls wait for it."""
+"""A start can take longer, as with a long log. It then continues, and calls wait for it."""
 _FIRST_ATTEMPTS = 3
 
 _logger = logging.getLogger("flo")
@@ -187,19 +187,24 @@ class Opener:
             wait_s = START_WAIT_S
             if report["state"] == "ready":
                 self.problem = f"the node of {self._directory} is restarting"
-                wait_s = self._note_ready(report)
+            is_recovering = "recovery" in report and self._awaits_recovery
+            if is_recovering:
+                wait_s = self._recovery_left_s(report)
+            elif report["state"] == "ready":
+                self._note_opened()
             self._connection.settimeout(None if self.opened.done() else wait_s)
             try:
                 report = reader.read()
             except TimeoutError:
-                if report["state"] != "ready":
+                if not is_recovering:
                     _logger.warning("%s", self.problem)
                     self._note_opened()
 
-    def _note_ready(self, report: NodeReport) -> float:
+    def _recovery_left_s(self, report: NodeReport) -> float:
         """Completes the opening, or returns how long it still waits for the member's data."""
-        if "recovery" in report and self._awaits_recovery and not self.opened.done():
-            left_s = self._began_at + report["recovery_wait_s"] - time.monotonic()
+        if not self.opened.done():
+            least_s = 0 if report["state"] == "ready" else START_WAIT_S
+            left_s = self._began_at + max(least_s, report["recovery_wait_s"]) - time.monotonic()
             if left_s > 0:
                 return left_s
             _logger.warning(

@@ -44,13 +44,16 @@ class OpenRequest(TypedDict):
     is_reconnect: bool
 
 
+NodeState = Literal["starting", "ready", "stopping", "refused", "failed"]
+
+
 class NodeReport(TypedDict):
-    state: Literal["starting", "ready", "stopping", "refused", "failed"]
+    state: NodeState
     error: NotRequired[str]
     waits_at_close: NotRequired[bool]
     """The connection of the last opener ends only with the node."""
     recovery: NotRequired[str]
-    """With `ready`: why the member does not have its data yet."""
+    """With `starting` or `ready`: why the member does not have its data yet."""
     recovery_wait_s: NotRequired[float]
     """How long after its beginning an `open` waits for a report without `recovery`."""
 

@@ -105,13 +105,13 @@ class OpenerServer:
             if not is_ready:
                 self._note_stop()
             elif self._exit_at == inf:
-                self._announce_ready()
+                self._announce_recovery("ready")
 
     def report_recovery(self, recovery: "Recovery | None") -> None:
         with self._lock:
             has_changed, self._recovery = recovery != self._recovery, recovery
-            if has_changed and self._report["state"] == "ready":
-                self._announce_ready()
+            if has_changed and self._report["state"] in ("starting", "ready"):
+                self._announce_recovery(self._report["state"])
 
     def report_failure(self, error: Exception) -> None:
         self._end_with(NodeReport(state="failed", error=str(error)))
@@ -241,8 +241,8 @@ class OpenerServer:
         self._report = NodeReport(state="stopping")
         self._exit_at = min(self._exit_at, time.monotonic() + STOP_TIMEOUT_S)
 
-    def _announce_ready(self) -> None:
-        report = NodeReport(state="ready", waits_at_close=not self._linger_s)
+    def _announce_recovery(self, state: protocol.NodeState) -> None:
+        report = NodeReport(state=state, waits_at_close=not self._linger_s)
         if self._recovery is not None:
             wait_s = node_settings.recovery_wait_s(self.settings.result())
             report["recovery"] = self._recovery.problem
