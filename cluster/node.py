@@ -69,6 +69,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from cluster.config.node import NodeConfig
+    from cluster.monitor.recovery import Recovery
     from cluster.partition.partition import Partition
     from cluster.services.router import Router
 
@@ -120,12 +121,12 @@ class NodeCore:
         self._tick_due = 0.0
         self.certificates: Certificates | None = None
 
-    async def join(self) -> None:
+    async def join(self, report: "Callable[[Recovery], None] | None" = None) -> None:
         """Lets a new node join its cluster, however long that takes; it may be cancelled. Does
         nothing for other nodes. Raises StartError."""
         self._read_certificates()
         prepare_directory(self.config.data_dir)
-        await join(self.config)
+        await join(self.config, report)
 
     def open(self) -> None:
         """Opens the data directory, which may take long; a new node must `join` first. Raises

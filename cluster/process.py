@@ -48,7 +48,7 @@ class Embedding(Protocol):
     def report_failure(self, error: Exception) -> None: ...
 
     def report_recovery(self, recovery: "Recovery | None") -> None:
-        """Called before the node is announced, and then regularly."""
+        """Called while the node joins, before it is announced, and then regularly."""
         ...
 
 
@@ -110,7 +110,7 @@ async def _run(
     node = NodeCore(
         config, on_failure=end, command=command, engine=SubprocessEngine, owner_socket=owner_socket
     )
-    await node.join()
+    await node.join(None if embedding is None else embedding.report_recovery)
     node.open()
     signals.tell(lambda: _call_soon(loop, lambda: end(None)))
     await node.start()
