@@ -1,14 +1,18 @@
 """The command and environment of the containers, run on machines of their own."""
 
+import json
 import re
+import shlex
+import shutil
 
 import pytest
 import yaml
 
 from tests.access.certificates import Authority
-from tests.deploy.kit import DEPLOY, PATIENCE_S, compose, image, manifests
+from tests.deploy.kit import DEPLOY, PATIENCE_S, compose, image, manifests, output_of
 from tests.deploy.machines import network
 from tests.support.prerequisites import require_program
+from tests.support.recipes import recipe, shell_environment
 
 SECRET = b"0123456789abcdef" * 4 + b"\n"
 NAMESPACE = "shop"
@@ -131,6 +135,81 @@ def test_a_further_pod_joins(net):
     told = (f'"client_address": "flo-3.flo.{NAMESPACE}.svc:9000"', '"zone-0"', '"zone-3"')
     key = create_key(pods[3], "admin", "admin")
     pods[0].until(*status, FLO_KEY=key, printed=lambda text: all(each in text for each in told))
+
+
+class Kubectl:
+    """Imitates what the recovery recipe uses. A command in a pod has only that pod's volume."""
+
+    def __init__(self, statefulset, pods):
+        self._statefulset, self._pods = statefulset, {each.name: each for each in pods}
+        self.nodes = dict(zip(self._pods, start(pods), strict=True))
+
+    def run(self, script):
+        for line in re.findall(
+            r"^for .*?^done$|^[^\n]+", script.replace("\\\n", ""), re.MULTILINE | re.DOTALL
+        ):
+            match shlex.split(line):
+                case ["kubectl", "patch", "statefulset", "flo", *options]:
+                    local = ("--kubeconfig=/dev/null", "patch", "--local", "-f-", "-ojson")
+                    kubectl, before = require_program("kubectl"), json.dumps(self._statefulset)
+                    self._statefulset = json.loads(
+                        output_of(kubectl, *local, *options, input=before)
+                    )
+                case ["kubectl", "delete", "--now", *names]:
+                    self._delete(names)
+                case ["kubectl", "rollout", "status", "statefulset/flo"]:
+                    for each in self._pods.values():
+                        each.until(*READY)
+                case _:
+                    shell = ("bash", "-o", "pipefail", "-ec", self._exec_function() + line)
+                    output_of(*shell, env=shell_environment(), timeout=PATIENCE_S)
+
+    def _delete(self, names):
+        (container,) = self._statefulset["spec"]["template"]["spec"]["containers"]
+        deleted = [each for name, each in self._pods.items() if f"pod/{name}" in names]
+        for each in deleted:
+            self.nodes[each.name].terminate()
+            self.nodes[each.name].wait(PATIENCE_S)
+            if f"pvc/data-{each.name}" in names:
+                shutil.rmtree(each.path("/var/lib/flo"))
+                each.path("/var/lib/flo").mkdir()
+        for each in deleted:
+            self.nodes[each.name] = each.start(*container.get("command", image()["ENTRYPOINT"]))
+
+    def _exec_function(self):
+        mount = 'mount -t tmpfs none /var/lib; mkdir /var/lib/flo; mount --bind "$0" /var/lib/flo'
+        enter = ("unshare", "--mount", "--net", "sh", "-ec", f'{mount}; cd /; exec env "$@"')
+        cases = ""
+        for name, each in self._pods.items():
+            variables = map("=".join, each.environment.items())
+            command = shlex.join([*enter, str(each.path("/var/lib/flo")), *variables])
+            cases += f'"exec {name} --"*) {command} "${{@:4}}" < /dev/null;; '
+            cases += f'"exec -i {name} --"*) {command} "${{@:5}}";; '
+        return f'kubectl() {{ case "$*" in {cases} *) exit 64;; esac; }}\n'
+
+
+@pytest.mark.parametrize("variant", ["base", pytest.param("processes", marks=pytest.mark.long)])
+def test_the_manual_restores_three_pods_from_the_last_volume(net, variant):
+    statefulset = manifests(variant)["StatefulSet", "flo"]
+    secrets = {"flo": {"cluster-secret": SECRET}}
+    pods = [pod(net, statefulset, n, secrets, zone=f"zone-{n}") for n in range(3)]
+    for each in pods:
+        net.publish(each, f"{each.name}.flo.{NAMESPACE}.svc")
+    kubectl = Kubectl(statefulset, pods)
+    pods[0].until(*READY)
+    key, flo = create_key(pods[0], "admin", "admin"), ("flo", "--host", "localhost:9000")
+    pods[0].until(*flo, "kv", "set", "greeting", "hello", FLO_KEY=key)
+    pods[0].run(*flo, "cluster", "wait", FLO_KEY=key)
+    for name in ("flo-1", "flo-2"):
+        kubectl.nodes[name].terminate()
+
+    for script in recipe("Kubernetes"):
+        kubectl.run(script)
+
+    pods[0].run(*flo, "cluster", "wait", FLO_KEY=key)
+    kubectl.nodes["flo-0"].terminate()
+    kubectl.nodes["flo-0"].wait(PATIENCE_S)
+    assert pods[2].until(*flo, "kv", "get", "greeting", FLO_KEY=key).strip() == "hello"
 
 
 @pytest.mark.long
