@@ -69,7 +69,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from cluster.config.node import NodeConfig
-    from cluster.monitor.recovery import Recovery
     from cluster.partition.partition import Partition
     from cluster.services.router import Router
 
@@ -121,7 +120,7 @@ class NodeCore:
         self._tick_due = 0.0
         self.certificates: Certificates | None = None
 
-    async def join(self, report: "Callable[[Recovery], None] | None" = None) -> None:
+    async def join(self, report: "Callable[[str, bool], None] | None" = None) -> None:
         """Lets a new node join its cluster, however long that takes; it may be cancelled. Does
         nothing for other nodes. Raises StartError."""
         self._read_certificates()

@@ -6,6 +6,7 @@ import gc
 import logging
 import sys
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Protocol, TextIO
 
 import uvloop
@@ -13,6 +14,7 @@ import uvloop
 from cluster.assembly.status import build
 from cluster.engine.host.child import SubprocessEngine
 from cluster.errors import NodeFailedError, NodeRemovedError, StartError
+from cluster.monitor.recovery import Recovery
 from cluster.node import NodeCore
 from cluster.util.log_lines import is_json, log_to_stderr
 from cluster.util.system_memory import anonymous_bytes, memory_bytes, release_regularly
@@ -26,7 +28,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from cluster.config.node import NodeConfig
-    from cluster.monitor.recovery import Recovery
 
 logger = logging.getLogger("flo.node")
 
@@ -110,7 +111,7 @@ async def _run(
     node = NodeCore(
         config, on_failure=end, command=command, engine=SubprocessEngine, owner_socket=owner_socket
     )
-    await node.join(None if embedding is None else embedding.report_recovery)
+    await node.join(None if embedding is None else partial(_report_join, embedding))
     node.open()
     signals.tell(lambda: _call_soon(loop, lambda: end(None)))
     await node.start()
@@ -145,6 +146,10 @@ async def _run(
     if failure is not None:
         raise failure
     return 0
+
+
+def _report_join(embedding: Embedding, problem: str, is_advancing: bool) -> None:
+    embedding.report_recovery(Recovery(problem, is_advancing))
 
 
 def _report_recovery(node: NodeCore, embedding: Embedding) -> None:

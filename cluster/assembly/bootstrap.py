@@ -31,7 +31,6 @@ from cluster.control.joining import (
 from cluster.control.placement import effective_replication
 from cluster.errors import NodeRemovedError, StartError, removed_message
 from cluster.levels import MEMBERS, NEWEST, release_of
-from cluster.monitor.recovery import Recovery
 from cluster.peers.identity import PeerIdentity
 from cluster.peers.join_connections import GUEST, OutgoingJoin
 from cluster.peers.secret import secret_fingerprint
@@ -59,9 +58,10 @@ _HANG_UPS_MAX: Final = 3
 """A node that stops or is crowded hangs up as well, but not so often in a row."""
 
 
-async def join(config: NodeConfig, report: Callable[[Recovery], None] | None = None) -> None:
+async def join(config: NodeConfig, report: Callable[[str, bool], None] | None = None) -> None:
     """Creates the data directory of a node that joins, unless it exists. Asks until the cluster
-    answers, and tells `report` why it waits; it may be cancelled. Raises StartError."""
+    answers, and tells `report` why it waits and whether peers respond; it may be cancelled.
+    Raises StartError."""
     if not config.join or is_founded(config.data_dir):
         return
     _check_settings(config)
@@ -207,7 +207,7 @@ class _JoinClient:
         self._link_wait_s = 4 * config.election_timeout_s + config.limits.takeover_wait_s
         self._linked_since: dict[Address, float] = {}
 
-    async def until_answered(self, report: Callable[[Recovery], None] | None) -> JoinResponse:
+    async def until_answered(self, report: Callable[[str, bool], None] | None) -> JoinResponse:
         logger.info("asking %s to let this node join", ", ".join(map(str, self._addresses)))
         now = self._now
         begun_at, pause_s = now(), _PAUSE_FIRST_S
@@ -224,7 +224,7 @@ class _JoinClient:
             if report is not None:
                 is_heard = now() < self._answered_at + _CONTACT_S
                 problem = "its peers have not let it join yet" if is_heard else "no peer responds"
-                report(Recovery(problem, is_heard))
+                report(problem, is_heard)
             await asyncio.sleep(pause_s)
             pause_s = min(2 * pause_s, _PAUSE_MAX_S)
 
