@@ -1,1 +1,1 @@
-"""`flo bench damage`: seeded trials with a damaged file on one of three nodes."""
+"""`flo bench damage`: seeded trials with a damaged file, or with a sequence of incidents."""

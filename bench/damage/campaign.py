@@ -2,7 +2,7 @@
 
 import asyncio
 import shutil
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Coroutine, Iterable
 from contextlib import closing
 from itertools import groupby
 from pathlib import Path
@@ -12,7 +12,8 @@ from typing import NamedTuple
 
 from bench.damage.baseline import prepare
 from bench.damage.nodes import TrialNodes
-from bench.damage.results import TrialResult
+from bench.damage.results import SequenceResult, TrialResult
+from bench.damage.sequence import run_sequence
 from bench.damage.trial import PATIENCE_S, FileDamageTrial
 from flo import FloError
 
@@ -37,7 +38,28 @@ async def run_campaign(
         for number, group in groups:
             await _run_group(number, list(group), plan, report)
 
-    jobs = [asyncio.create_task(work()) for _ in range(plan.jobs)]
+    await _run_jobs(work, plan.jobs)
+
+
+async def run_sequences(
+    seeds: Iterable[int],
+    plan: CampaignPlan,
+    report: Callable[[SequenceResult], None],
+    *,
+    may_mount: bool,
+) -> None:
+    left = iter(seeds)
+
+    async def work() -> None:
+        for seed in left:
+            with TemporaryDirectory(prefix="flo-damage-", dir=plan.directory) as parent:
+                report(await run_sequence(seed, Path(parent), plan.failures, may_mount=may_mount))
+
+    await _run_jobs(work, plan.jobs)
+
+
+async def _run_jobs(work: Callable[[], Coroutine[None, None, None]], count: int) -> None:
+    jobs = [asyncio.create_task(work()) for _ in range(count)]
     try:
         await asyncio.gather(*jobs)
     finally:

@@ -21,6 +21,7 @@ from bench.installation import NODE_PYTHON
 from cluster import Node, NodeConfig
 from cluster.config.limits import Limits
 from cluster.errors import NodeFailedError, StartError
+from cluster.membership import mark_gossip
 from cluster.process import EXIT_FAILED
 from cluster.storage.wal_config import WalConfig
 
@@ -57,10 +58,16 @@ def embed_node(settings: dict[str, Any]) -> None:
     """Runs a `Node` until SIGTERM or the end of the campaign."""
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(message)s")
     try:
-        uvloop.run(_serve(NodeConfig(**settings, limits=_LIMITS, wal=_WAL)))
+        uvloop.run(_serve(NodeConfig(**{"limits": _LIMITS, "wal": _WAL} | settings)))
     except (StartError, NodeFailedError) as error:
         print(error, file=sys.stderr)
         sys.exit(EXIT_FAILED)
+
+
+def embed_clone(settings: dict[str, Any]) -> None:
+    """As `embed_node`, but a copied directory votes after 1 s without all its peers, not 30 s."""
+    vars(mark_gossip)["COPY_WAIT_S"] = 1.0
+    embed_node(settings)
 
 
 async def _serve(config: NodeConfig) -> None:

@@ -82,3 +82,34 @@ def table(results: Sequence[TrialResult]) -> str:
         " and the lagging node served before the intact one had started."
     )
     return "\n".join([*(f"| {' | '.join(row)} |" for row in rows), "", total])
+
+
+@dataclass(frozen=True)
+class SequenceResult:
+    seed: int
+    nodes: int
+    disk_used: float
+    """The used share of the fullest disk before the first incident; 0 without a size limit."""
+    incidents: list[str]
+    """Those that have begun."""
+    writes: int
+    seconds: float
+    failure: str
+
+    def __str__(self) -> str:
+        return (
+            f"seed {self.seed}, {self.nodes} nodes, {self.disk_used:.0%} full, {self.seconds:.0f}"
+            f" s: {', '.join(self.incidents)}: {self.failure or 'healthy'}"
+        )
+
+
+def sequence_table(results: Sequence[SequenceResult]) -> str:
+    """Markdown. A failure counts for the last incident of its sequence."""
+    begun = Counter(name for each in results for name in each.incidents)
+    failed = Counter(name for each in results if each.failure for name in each.incidents[-1:])
+    rows = [f"| {name} | {begun[name]} | {failed[name]} |" for name in sorted(begun)]
+    total = (
+        f"{sum(not each.failure for each in results):,} of {len(results):,} sequences ended"
+        f" healthy, with {sum(each.writes for each in results):,} acknowledged writes."
+    )
+    return "\n".join(["| incident | count | failed |", "| --- | --- | --- |", *rows, "", total])

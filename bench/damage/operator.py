@@ -1,0 +1,86 @@
+"""An operator who runs `flo` commands, and does only what they, the logs or the manual say."""
+
+import json
+import shutil
+import time
+from typing import Any
+
+from bench.damage import disks
+from bench.damage.deployment import Deployment
+
+_ENLARGED_BYTES = disks.DISK_BYTES * 9 // 8
+"""Enough for writes to resume, and far too little for a second copy of the data."""
+
+
+class NoRecovery(Exception):
+    """The operator has no instruction that helps."""
+
+
+class Operator:
+    def __init__(self, nodes: Deployment) -> None:
+        self._nodes = nodes
+        self._log = nodes.directory / "commands.log"
+        self.output = ""
+        """Of the last command."""
+        self.findings: dict[str, str] = {}
+        """Doctor's last sentences, by code."""
+
+    def note(self, text: str) -> None:
+        with self._log.open("a") as file:
+            print(time.strftime("%X"), text, file=file)
+
+    async def succeeds(self, *words: object) -> bool:
+        self.note(" ".join(map(str, ("flo", *words))))
+        start = self._log.stat().st_size
+        code = await self._nodes.flo(*words, "--host", self._nodes.hosts(*self._nodes.ids))
+        self.output = self._log.read_bytes()[start:].decode().strip()
+        return code == 0
+
+    async def run(self, *words: object) -> None:
+        if not await self.succeeds(*words):
+            raise NoRecovery(f"`flo {' '.join(map(str, words))}` failed: {self.output}")
+
+    async def repeat(self, *words: object) -> None:
+        while not await self.succeeds(*words):
+            await self._restart_ended_nodes()
+            await self._ask_doctor()
+
+    async def wait(self) -> None:
+        await self.repeat("cluster", "wait", "--timeout", "5s")
+
+    async def make_healthy(self) -> None:
+        """Follows doctor's advice after a repair, so that no repair gains space from it."""
+        nodes = self._nodes
+        while not await self._ask_doctor():
+            if "disk_full" in self.findings and nodes.disk_bytes:
+                self.note("enlarges the disks")
+                nodes.disk_bytes = _ENLARGED_BYTES
+                for node in nodes.ids:
+                    disks.mount(nodes.data_dir(node), nodes.disk_bytes)
+            await self.wait()
+        for path in nodes.set_aside():
+            self.note(f"deletes {path}")
+            if path.is_dir():
+                shutil.rmtree(path)
+            else:
+                path.unlink()
+
+    async def _ask_doctor(self) -> bool:
+        is_healthy = await self.succeeds("doctor", "--json")
+        lines = [line for line in self.output.splitlines() if line.startswith("{")]
+        report: dict[str, Any] = json.loads(lines[-1]) if lines else {}
+        self.findings = {each["code"]: each["sentence"] for each in report.get("findings", ())}
+        return is_healthy
+
+    async def _restart_ended_nodes(self) -> None:
+        nodes = self._nodes
+        for node in nodes.ids:
+            if (code := nodes.exit_code(node)) is None:
+                continue
+            last_words = (nodes.directory / f"node-{node}.log").read_text()[-800:]
+            self.note(f"node {node} has ended with code {code}")
+            if "Rebuild this node from the others" in last_words:
+                nodes.replace_disk(node)
+            elif code > 0:  # Not a crash of LMDB on a damaged page, which the next start repairs.
+                raise NoRecovery(f"node {node} has ended with code {code}: {last_words}")
+            await nodes.start(node)
