@@ -22,6 +22,7 @@ _PRELOADED = (
     *("cluster.restore.restoring", "flo.cli.backup.commands", "flo.cli.backup.restore"),
     *("flo.cli.cluster.commands", "cluster.restore.verifying", "encodings.idna", "_strptime"),
     *("cryptography.x509", "cryptography.hazmat.backends.openssl.backend", "lmdb._envid"),
+    *("flo.cli.cluster.doctor", "cluster.assembly.takeover"),
 )
 
 

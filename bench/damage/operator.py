@@ -43,7 +43,7 @@ class Operator:
     async def repeat(self, *words: object) -> None:
         while not await self.succeeds(*words):
             await self._restart_ended_nodes()
-            await self._ask_doctor()
+            await self.ask_doctor()
 
     async def wait(self) -> None:
         await self.repeat("cluster", "wait", "--timeout", "5s")
@@ -51,7 +51,7 @@ class Operator:
     async def make_healthy(self) -> None:
         """Follows doctor's advice after a repair, so that no repair gains space from it."""
         nodes = self._nodes
-        while not await self._ask_doctor():
+        while not await self.ask_doctor():
             if "disk_full" in self.findings and nodes.disk_bytes:
                 self.note("enlarges the disks")
                 nodes.disk_bytes = _ENLARGED_BYTES
@@ -65,7 +65,7 @@ class Operator:
             else:
                 path.unlink()
 
-    async def _ask_doctor(self) -> bool:
+    async def ask_doctor(self) -> bool:
         is_healthy = await self.succeeds("doctor", "--json")
         lines = [line for line in self.output.splitlines() if line.startswith("{")]
         report: dict[str, Any] = json.loads(lines[-1]) if lines else {}

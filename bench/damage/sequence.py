@@ -18,19 +18,20 @@ from bench.damage.operator import NoRecovery, Operator
 from bench.damage.results import SequenceResult
 from bench.damage.trial import PATIENCE_S
 from bench.damage.writers import MESSAGE_BYTES, Writers
-from flo import FloError
+from flo import FloError, UnavailableError
 
 
 class SequencePlan(NamedTuple):
     nodes: int
     replication: int
-    disk_used: float
+    backlog: float
+    """As a share of one disk."""
     incidents: Sequence[Callable[[Incidents], Awaitable[None]]]
 
 
 FIXED = (
     SequencePlan(3, 3, 0.2, [Incidents.rolling_replacement]),
-    SequencePlan(3, 3, 0.65, [Incidents.lost_disk, Incidents.one_rollback]),
+    SequencePlan(3, 3, 0.6, [Incidents.lost_disk, Incidents.one_rollback]),
     SequencePlan(3, 3, 0.05, [Incidents.general_rollback, Incidents.general_rollback_in_place]),
     SequencePlan(3, 3, 0.05, [Incidents.clone]),
     SequencePlan(3, 3, 0.05, [Incidents.grow_or_shrink, Incidents.new_addresses]),
@@ -49,8 +50,8 @@ def plan_of(seed: int) -> SequencePlan:
         return FIXED[seed]
     rng = Random(f"plan {seed}")
     nodes, replication = rng.choice(((3, 3), (3, 3), (3, 3), (5, 3), (5, 5)))
-    disk_used = rng.choice((0.05, 0.05, 0.3, 0.55, 0.7, 0.8))
-    return SequencePlan(nodes, replication, disk_used, rng.choices(_DRAWN, k=rng.randint(2, 4)))
+    backlog = rng.choice((0.05, 0.05, 0.3, 0.5, 0.65, 0.8))
+    return SequencePlan(nodes, replication, backlog, rng.choices(_DRAWN, k=rng.randint(2, 4)))
 
 
 async def run_sequence(
@@ -66,7 +67,7 @@ async def run_sequence(
     with closing(nodes):
         try:
             async with asyncio.timeout(PATIENCE_S):
-                used = await _prepare(nodes, operator, writers, plan.disk_used)
+                used = await _prepare(nodes, operator, writers, plan.backlog)
             for incident in plan.incidents:
                 names.append(incident.__name__.replace("_", " "))
                 operator.note(f"incident: {names[-1]}")
@@ -94,13 +95,13 @@ async def _prepare(nodes: Deployment, operator: Operator, writers: Writers, shar
     await operator.wait()
     async with nodes.client(*nodes.ids) as client:
         await writers.check(client)
-        while max(writers.backlog * MESSAGE_BYTES / DISK_BYTES, nodes.disk_used()) < share:
+        while writers.backlog * MESSAGE_BYTES < share * DISK_BYTES:
             try:
                 await writers.add_to_backlog(client)
-            except FloError as error:
-                if "space" not in str(error):
-                    raise
-                break
+            except UnavailableError:
+                await asyncio.sleep(1)  # Compaction of the log may free space.
+                if not await operator.ask_doctor() and "disk_full" in operator.findings:
+                    break
     await operator.wait()
     return nodes.disk_used()
 
