@@ -12,6 +12,7 @@ from bench.damage import child, disks
 from bench.damage.image import empty
 from bench.damage.nodes import POLL_S, TrialNodes
 from cluster.config.limits import Limits
+from cluster.control.directory_files import FOUNDING_FILE, read_founding_file
 from cluster.held_ports import HOST, HeldPorts
 from cluster.storage.wal_config import WalConfig
 
@@ -97,8 +98,13 @@ class Deployment(TrialNodes):
         self._signal(signal.SIGCONT, *targets)
 
     def set_aside(self) -> list[Path]:
-        patterns = ("damaged-*", "state/set-aside-*.mdb")
+        patterns = ("damaged-*", "diverged-*", "rolled-back.txt", "state/set-aside-*.mdb")
         return [path for n in self.ids for each in patterns for path in self.data_dir(n).glob(each)]
+
+    def incarnations(self) -> list[object]:
+        """A node takes a new one when it gives up its data or its votes."""
+        files = [self.data_dir(node) / FOUNDING_FILE for node in self.ids]
+        return [read_founding_file(each)["incarnation"] for each in files]
 
     def close(self) -> None:
         super().close()

@@ -78,6 +78,7 @@ class Incidents:
         restarted, outlasts_restart = copied[0], self._rng.random() < 0.5
         for option in ("--wait", "--undo"):  # A change of members stores the addresses.
             await self._operator.repeat("cluster", "drain", restarted, option)
+        incarnations = nodes.incarnations()
         with closing(nodes.clone(self._new_folder("clone"))) as clone:
             self._operator.note(f"nodes {copied} are cloned, and node {restarted} restarts")
             await nodes.snapshot({node: clone.data_dir(node) for node in copied})
@@ -89,8 +90,8 @@ class Incidents:
                 clone.kill(*copied)
             await nodes.start(restarted)
             await self._operator.wait()
-        if paths := nodes.set_aside():
-            raise WrongAnswer(f"the clone made an original set data aside: {paths[0]}")
+        if nodes.set_aside() or nodes.incarnations() != incarnations:
+            raise WrongAnswer("the clone made an original give up its data or its votes")
 
     async def new_addresses(self) -> None:
         await self._writers.stop()

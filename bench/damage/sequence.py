@@ -18,7 +18,7 @@ from bench.damage.operator import NoRecovery, Operator
 from bench.damage.results import SequenceResult
 from bench.damage.trial import PATIENCE_S
 from bench.damage.writers import MESSAGE_BYTES, Writers
-from flo import FloError, UnavailableError
+from flo import FloError
 
 
 class SequencePlan(NamedTuple):
@@ -95,11 +95,10 @@ async def _prepare(nodes: Deployment, operator: Operator, writers: Writers, shar
     await operator.wait()
     async with nodes.client(*nodes.ids) as client:
         await writers.check(client)
-        while writers.backlog * MESSAGE_BYTES < share * DISK_BYTES:
+        while len(writers.backlog) * MESSAGE_BYTES < share * DISK_BYTES:
             try:
                 await writers.add_to_backlog(client)
-            except UnavailableError:
-                await asyncio.sleep(1)  # Compaction of the log may free space.
+            except FloError:
                 if not await operator.ask_doctor() and "disk_full" in operator.findings:
                     break
     await operator.wait()

@@ -27,7 +27,8 @@ class Writers:
     def __init__(self) -> None:
         self.keys: list[str] = []
         """Acknowledged, in that order. Each is written once, with itself as its value."""
-        self.writes = self.backlog = 0
+        self.backlog: set[int] = set()
+        self.writes = 0
         self._highest: dict[str, int] = {}
         self._numbers = count()
         self._tasks: list[asyncio.Task[None]] = []
@@ -44,8 +45,9 @@ class Writers:
                 raise result
 
     async def add_to_backlog(self, client: FloClient) -> None:
-        await client.queue.enqueue("backlog", _message(self.backlog))
-        self.backlog += 1
+        number = next(self._numbers)
+        await client.queue.enqueue("backlog", b"%d%b" % (number, _PADDING), timeout_ms=2000)
+        self.backlog.add(number)
 
     async def check(self, client: FloClient) -> None:
         """Reads every key, then writes and takes a lock in each partition. Call `stop` first."""
@@ -67,15 +69,12 @@ class Writers:
                 self._check_rise(f"the token of lock {tag}", lock.token)
 
     async def consume_backlog(self, client: FloClient) -> None:
-        number = 0
+        missing = {b"%d" % number for number in self.backlog}
         while messages := (await client.queue.dequeue("backlog", 16)).messages:
-            for each in messages:
-                if each.payload != _message(number):
-                    raise WrongAnswer(f"message {number} of the backlog is lost or changed")
-                number += 1
+            missing -= {each.payload.removesuffix(_PADDING) for each in messages}
             await client.queue.ack("backlog", [each.seq for each in messages])
-        if number != self.backlog:
-            raise WrongAnswer(f"the backlog has {number} of {self.backlog} messages")
+        if missing:
+            raise WrongAnswer(f"{len(missing)} of {len(self.backlog)} messages are lost or changed")
 
     async def _run(self, hosts: str, tag: str) -> None:
         while True:
@@ -97,7 +96,3 @@ class Writers:
         if number <= self._highest.get(what, 0):
             raise WrongAnswer(f"{what} went from {self._highest[what]} to {number}")
         self._highest[what] = number
-
-
-def _message(number: int) -> bytes:
-    return b"%d %b" % (number, _PADDING)

@@ -82,5 +82,5 @@ async def test_the_writers_notice_each_kind_of_loss(tmp_path):
             await writers.check(node.client())
         with pytest.raises(WrongAnswer, match="the token"):
             await writers.take_locks(node.client())
-        with pytest.raises(WrongAnswer, match="0 of 1 messages"):
+        with pytest.raises(WrongAnswer, match="1 of 1 messages"):
             await writers.consume_backlog(node.client())
