@@ -1,12 +1,15 @@
 """An operator who runs `flo` commands, and does only what they, the logs or the manual say."""
 
 import json
+import re
 import shutil
 import time
+from pathlib import Path
 from typing import Any
 
 from bench.damage import disks
 from bench.damage.deployment import Deployment
+from bench.damage.model import WrongAnswer
 
 _ENLARGED_BYTES = disks.DISK_BYTES * 9 // 8
 """Enough for writes to resume, and far too little for a second copy of the data."""
@@ -44,6 +47,8 @@ class Operator:
         while not await self.succeeds(*words):
             await self._restart_ended_nodes()
             await self.ask_doctor()
+            named = " ".join(re.findall(r"`rm -r (.*?)`", self.output))
+            self._delete([path for path in self._nodes.set_aside() if str(path) in named])
 
     async def wait(self) -> None:
         await self.repeat("cluster", "wait", "--timeout", "5s")
@@ -58,12 +63,14 @@ class Operator:
                 for node in nodes.ids:
                     disks.mount(nodes.data_dir(node), nodes.disk_bytes)
             await self.wait()
-        for path in nodes.set_aside():
-            self.note(f"deletes {path}")
-            if path.is_dir():
-                shutil.rmtree(path)
-            else:
-                path.unlink()
+        if paths := nodes.set_aside():
+            await self.compare_replicas()
+            self._delete(paths)
+
+    async def compare_replicas(self) -> None:
+        await self.run("cluster", "verify")
+        if "repaired" in self.output:
+            raise WrongAnswer(f"replicas differed: {self.output}")
 
     async def ask_doctor(self) -> bool:
         is_healthy = await self.succeeds("doctor", "--json")
@@ -71,6 +78,14 @@ class Operator:
         report: dict[str, Any] = json.loads(lines[-1]) if lines else {}
         self.findings = {each["code"]: each["sentence"] for each in report.get("findings", ())}
         return is_healthy
+
+    def _delete(self, paths: list[Path]) -> None:
+        for path in paths:
+            self.note(f"deletes {path}")
+            if path.is_dir():
+                shutil.rmtree(path)
+            else:
+                path.unlink()
 
     async def _restart_ended_nodes(self) -> None:
         nodes = self._nodes

@@ -114,9 +114,7 @@ async def _check_recovery(nodes: Deployment, operator: Operator, writers: Writer
 
 
 async def _check_end(nodes: Deployment, operator: Operator, writers: Writers) -> None:
-    await operator.run("cluster", "verify")
-    if "repaired" in operator.output:
-        raise WrongAnswer(f"replicas differed: {operator.output}")
+    await operator.compare_replicas()
     async with nodes.client(*nodes.ids) as client:
         await writers.consume_backlog(client)
     await operator.make_healthy()
