@@ -113,6 +113,7 @@ class TrialNodes:
     def _spawn(self, name: str, function: Callable[[Any], None], argument: object) -> BaseProcess:
         log = self.directory / f"{name}.log"
         process = self._context.Process(target=child.run, args=(log, function, argument))
+        process.daemon = True  # An interrupted campaign must not wait for it.
         process.start()
         return process
 
