@@ -34,7 +34,9 @@ FIXED = (
     SequencePlan(3, 3, 0.6, [Incidents.lost_disk, Incidents.one_rollback]),
     SequencePlan(3, 3, 0.05, [Incidents.general_rollback, Incidents.general_rollback_in_place]),
     SequencePlan(3, 3, 0.05, [Incidents.clone]),
-    SequencePlan(3, 3, 0.05, [Incidents.grow_or_shrink, Incidents.new_addresses]),
+    SequencePlan(
+        3, 3, 0.05, [Incidents.new_addresses, Incidents.grow_or_shrink, Incidents.new_addresses]
+    ),
 )
 """The first seeds. Each depends on one rule of recovery."""
 _DRAWN = (

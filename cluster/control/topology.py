@@ -131,6 +131,10 @@ class Topology:
             return
         known = self.told_addresses if node_id == teller else self._hearsay
         known[node_id] = addresses[:ADDRESSES_MAX]
+        # The first document has no addresses, and `join` does not say whose its addresses are.
+        if node_id in self.document.nodes and addresses and node_id not in self.peer_addresses():
+            self._list_members()
+            self.version += 1
 
     def learn_address(self, node_id: NodeId, client_address: str) -> None:
         """Stores the client address that a peer tells when it connects."""
@@ -138,15 +142,19 @@ class Topology:
             self.client_addresses[node_id] = client_address
             self.version += 1
 
+    def _list_members(self) -> None:
+        nodes = self.document.nodes
+        found = {node: self.addresses_of(node) for node in nodes}
+        self.members = tuple(
+            [Member(node, each[0], nodes[node].zone) for node, each in found.items() if each]
+        )
+
     def _follow(self, document: MembershipDocument) -> None:
         self.document, nodes = document, document.nodes
         self.draining = frozenset([at for at, each in nodes.items() if each.state != ACTIVE])
         machines = dict.fromkeys([document.siblings(node) for node in nodes])
         self.machines = tuple([each for each in machines if len(each) > 1])
-        found = {node: self.addresses_of(node) for node in nodes}
-        self.members = tuple(
-            [Member(node, each[0], nodes[node].zone) for node, each in found.items() if each]
-        )
+        self._list_members()
         for node in {*self.client_addresses, *self.told_addresses, *self._hearsay}:
             if document.is_removed(node) and node != self.node_id:
                 self.client_addresses.pop(node, None)
