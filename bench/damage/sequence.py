@@ -16,9 +16,11 @@ from bench.damage.incidents import Incidents
 from bench.damage.model import WrongAnswer
 from bench.damage.operator import NoRecovery, Operator
 from bench.damage.results import SequenceResult
-from bench.damage.trial import PATIENCE_S
 from bench.damage.writers import MESSAGE_BYTES, Writers
 from flo import FloError
+
+PATIENCE_S = 180.0
+"""For one incident, which may replace five nodes on a busy machine."""
 
 
 class SequencePlan(NamedTuple):

@@ -17,7 +17,7 @@ TAGS = [
 ]
 """A key prefix for each partition."""
 CLONE_KEYS = [f"{tag}clone" for tag in TAGS]
-_PAUSE_S = 0.15
+_PAUSE_S = 0.25
 _PADDING = Random(0).randbytes(MESSAGE_BYTES)
 
 
@@ -45,9 +45,11 @@ class Writers:
                 raise result
 
     async def add_to_backlog(self, client: FloClient) -> None:
-        number = next(self._numbers)
-        await client.queue.enqueue("backlog", b"%d%b" % (number, _PADDING), timeout_ms=2000)
-        self.backlog.add(number)
+        async def add(number: int) -> None:
+            await client.queue.enqueue("backlog", b"%d%b" % (number, _PADDING), timeout_ms=3000)
+            self.backlog.add(number)
+
+        await asyncio.gather(*[add(next(self._numbers)) for _ in range(4)])
 
     async def check(self, client: FloClient) -> None:
         """Reads every key, then writes and takes a lock in each partition. Call `stop` first."""

@@ -36,7 +36,7 @@ def new_node(directory):
     return Node(NodeConfig(directory, listen=listen, peer_listen=peers, partition_count=PARTITIONS))
 
 
-@pytest.mark.timeout(400)
+@pytest.mark.timeout(600)
 def test_the_fixed_sequences_end_healthy(tmp_path):
     printed, rows = sequences(tmp_path, seed=0, trials=len(FIXED))
     assert [row["failure"] for row in rows] == [""] * len(FIXED)
@@ -82,5 +82,5 @@ async def test_the_writers_notice_each_kind_of_loss(tmp_path):
             await writers.check(node.client())
         with pytest.raises(WrongAnswer, match="the token"):
             await writers.take_locks(node.client())
-        with pytest.raises(WrongAnswer, match="1 of 1 messages"):
+        with pytest.raises(WrongAnswer, match="4 of 4 messages"):
             await writers.consume_backlog(node.client())
