@@ -57,8 +57,9 @@ def exec_flo(arguments: Sequence[str]) -> None:
 def embed_node(settings: dict[str, Any]) -> None:
     """Runs a `Node` until SIGTERM or the end of the campaign."""
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(message)s")
+    settings = {"limits": _LIMITS, "wal": _WAL, **settings}
     try:
-        uvloop.run(_serve(NodeConfig(**{"limits": _LIMITS, "wal": _WAL} | settings)))
+        uvloop.run(_serve(NodeConfig(**settings)))
     except (StartError, NodeFailedError) as error:
         print(error, file=sys.stderr)
         sys.exit(EXIT_FAILED)
