@@ -24,6 +24,7 @@ import logging
 import os
 import shutil
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -53,6 +54,7 @@ from cluster.primitives.table import new_machine
 from cluster.repair.installer import restore_point
 from cluster.repair.rollback_files import set_diverged_aside
 from cluster.state.errors import CorruptState, StoreFull, UnknownCommand
+from cluster.storage import files
 from cluster.storage.checkpoint_file import has_checkpoint
 from cluster.storage.copy_check import StateFileCopyVerifier
 from cluster.storage.crash_file import CrashFile
@@ -346,10 +348,26 @@ class OpenNodeStorage:
         source = snapshots.path_of(verified) if verified else self._begin_anew(number, intact=True)
         if source is None:
             distrust(folder)
-        if source is None or not snapshots.is_movable:
+            return None
+        return self._move_snapshot(number, source)
+
+    def _lacks_space_to_copy(self, number: int) -> bool:
+        """Whether a replica's snapshot must become its state, even if it should be kept."""
+        latest = self.snapshots[number].latest
+        if latest is None or self.directory.level < CHECKPOINTS:
+            return False
+        free = files.free_bytes(self._path)
+        return free is not None and free < latest.size + 2 * self.wal.segment_bytes
+
+    def _move_snapshot(self, number: int, source: Path) -> Path | None:
+        """Makes the verified snapshot the state file, or returns it if it has to be copied."""
+        snapshots = self.snapshots[number]
+        if self._lacks_space_to_copy(number):
+            snapshots.is_kept = False
+        if not snapshots.is_movable:
             return source
         try:
-            move_in(folder, source)
+            move_in(state_folder(self._path, number), source)
         except OSError as error:
             if error.errno != errno.EXDEV:
                 raise
@@ -395,6 +413,13 @@ class OpenNodeStorage:
         folder = state_folder(self._path, number)
         if killed_by(folder) or is_suspect(folder):
             self._suspect(number, folder)
+        is_durable = has_checkpoint(folder) and (folder / "data.mdb").exists()
+        if not is_durable and self._lacks_space_to_copy(number):
+            with suppress(SnapshotDamaged):
+                self._begin_anew(number, intact=True)
+                # The store would copy the snapshot. An empty state is replaced below, by a move.
+                (folder / "data.mdb").unlink(missing_ok=True)
+                distrust(folder)
         damage: CorruptState | None = None
         try:
             replica = self._open_store(number, None, checks=True)
@@ -410,6 +435,10 @@ class OpenNodeStorage:
                 self._check_rebuild(number, damage)
             distrust(folder)
             replica = self._open_store(number, None)
+        return self._replace_outdated(number, replica)
+
+    def _replace_outdated(self, number: int, replica: Replica) -> Replica:
+        """Replaces a state that is older than the log by the snapshot."""
         snapshots = self.snapshots[number]
         latest = snapshots.latest
         applied_index = replica.applied_index
@@ -432,7 +461,9 @@ class OpenNodeStorage:
         )
         replica.abandon()
         self._forget_store(number)
-        return self._open_store(number, source)
+        replica = self._open_store(number, self._move_snapshot(number, source))
+        self._moved.discard(number)
+        return replica
 
     def _check_pages(self, number: int, store: LmdbStore) -> None:
         """Raises CorruptState, unless only leaves are damaged and this is the only copy."""

@@ -47,7 +47,7 @@ class ReplicaReader:
         self._wal = wal
         self._compaction = compaction
         self._clock = clock
-        self._streamed = StreamedSnapshots(wal, clock)
+        self._streamed = StreamedSnapshots(compaction.pins, clock)
         self._open: dict[tuple[int, bytes], tuple[OutgoingSnapshot, float]] = {}
         """By partition and digest, with the time of the last read; the oldest first."""
 

@@ -1,115 +1,65 @@
-"""Snapshots for backups that the disk has no space for: they are read straight from the state."""
+"""Snapshots for backups and repairs that the disk has no space for: they are read straight from the
+state."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.state.errors import CorruptState
-from cluster.storage.lmdb_store import LmdbStore
-from cluster.storage.snapshots import SnapshotInfo
-
 if TYPE_CHECKING:
     from cluster.partition.partition import Partition
-    from cluster.storage.pinned_state import PinnedLmdbSnapshot
-    from cluster.storage.wal import Wal
+    from cluster.storage.pinned_snapshot import PinnedSnapshot
+    from cluster.storage.snapshots import SnapshotInfo
+    from cluster.upkeep.pins import Pins
     from cluster.util.clock import Clock
 
-_IDLE_S: Final = 30.0
 _FINISHED_S: Final = 2.0
-"""For a repeated read of the last piece."""
-
-
-class _SnapshotStream:
-    def __init__(self, partition: Partition, state: PinnedLmdbSnapshot, term: int) -> None:
-        self.partition = partition
-        self.state = state
-        self.index, self.term = partition.replica.flushed_index, term
-        self.measured = state.measure()
-        self.info: SnapshotInfo | None = None
-        self.offset, self.piece = 0, b""
-        """Of the last read."""
-        self.until = 0.0
-
-    @property
-    def is_finished(self) -> bool:
-        return self.info is not None and self.offset + len(self.piece) == self.info.size
+"""For a repeated read of the last pieces."""
 
 
 class StreamedSnapshots:
-    """One for each partition, which is read once and in order. Call `tick` often."""
+    """One for each partition, which is read once and roughly in order. Call `tick` often."""
 
-    def __init__(self, wal: Wal, clock: Clock) -> None:
-        self._wal = wal
+    def __init__(self, pins: Pins, clock: Clock) -> None:
+        self._pins = pins
         self._clock = clock
-        self._streams: dict[int, _SnapshotStream] = {}
+        self._streams: dict[int, PinnedSnapshot] = {}
+        self._used_at: dict[int, float] = {}
 
     def prepares(self, number: int) -> bool:
-        return number in self._streams and self._streams[number].info is None
+        stream = self._streams.get(number)
+        return stream is not None and stream.is_open and not stream.furthest
 
     def take(self, partition: Partition, least: int) -> SnapshotInfo | None:
         """A snapshot with this entry; None while it is prepared, or another one is being read.
         Raises OSError."""
         number = partition.partition_id
-        stream = self._streams.get(number) or self._begin(partition, least)
-        if stream is None or stream.piece or stream.index < least:
+        stream = self._streams.get(number) or self._pins.pin(partition, least)
+        if stream is None:
             return None
-        stream.until = self._clock.monotonic() + _IDLE_S
-        if stream.measured.done():
-            try:
-                stream.info = SnapshotInfo(stream.index, stream.term, *stream.measured.result())
-            except (OSError, CorruptState) as error:
-                self._close(number)
-                if isinstance(error, CorruptState) and stream.partition is partition:
-                    partition.stop_damaged(str(error))
+        self._streams[number], self._used_at[number] = stream, self._clock.monotonic()
+        if not stream.is_open:
+            del self._streams[number]
+            if (error := stream.measured.exception()) is not None:
                 raise OSError(f"the replica's state cannot be copied: {error}") from error
-        return stream.info
+        is_ready = self.prepares(number) and stream.is_verified and stream.index >= least
+        return stream.info if is_ready else None
 
     def read(self, number: int, digest: bytes, offset: int, count: int) -> bytes | None:
-        """None for another snapshot, or out of order. Raises OSError."""
+        """None for another snapshot, or far out of order. Raises OSError."""
         stream = self._streams.get(number)
-        if stream is None or stream.info is None or stream.info.digest != digest:
+        if stream is None or not (stream.is_open and stream.is_verified):
             return None
-        if offset == stream.offset + len(stream.piece) and not stream.is_finished:
-            stream.offset, stream.piece = offset, stream.state.read(count)
-        elif offset != stream.offset:
+        if stream.info.digest != digest or offset > stream.info.size or not stream.is_near(offset):
             return None
-        stream.until = self._clock.monotonic() + (_FINISHED_S if stream.is_finished else _IDLE_S)
-        return stream.piece
+        self._used_at[number] = self._clock.monotonic()
+        return stream.read(offset, count)
 
     def tick(self) -> None:
-        """A state that cannot be stored needs the pinned pages more than the backup does."""
         for number, stream in list(self._streams.items()):
-            partition = stream.partition
-            if (
-                partition.is_stopped
-                or partition.disk_full
-                or self._clock.monotonic() > stream.until
-            ):
-                self._close(number)
+            has_ended = stream.is_finished or not stream.is_open
+            if has_ended and self._clock.monotonic() > self._used_at[number] + _FINISHED_S:
+                self._streams.pop(number).close()
 
     def stop(self) -> None:
-        for number in list(self._streams):
-            self._close(number)
-
-    def _begin(self, partition: Partition, least: int) -> _SnapshotStream | None:
-        replica = partition.replica
-        if replica.flushed_index < least or replica.sliced is not None:
-            partition.flush()
-        store, index = replica.backing, replica.flushed_index
-        term = self._wal.group(partition.partition_id).term_at(index)
-        if (
-            partition.is_stopped
-            or index < least
-            or term is None
-            or not isinstance(store, LmdbStore)
-        ):
-            return None
-        if not store.is_complete:
-            return None
-        stream = self._streams[partition.partition_id] = _SnapshotStream(
-            partition, store.pin(), term
-        )
-        return stream
-
-    def _close(self, number: int) -> None:
-        self._streams.pop(number).state.close()
+        while self._streams:
+            self._streams.popitem()[1].close()

@@ -190,6 +190,7 @@ class Partition:
         self.space = DiskSpaceAdmission(group, replica, self._commands, self.read)
         self._rounds.space = self.space
         self._proposing = Proposer(self._rounds, self._reads, self.stamps, self.applying, replica)
+        self.throttle = self._proposing.throttle
 
     # --- requests ---
 

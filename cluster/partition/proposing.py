@@ -10,6 +10,7 @@ from cluster.partition.reads import DAMAGED_ROW
 from cluster.partition.screening import DamagedRowFilter
 from cluster.partition.staging import StagedBatch
 from cluster.partition.waiting_commands import notify_refused
+from cluster.partition.write_throttle import WriteThrottle
 from cluster.raft.types import LogFullError, NotLeaderError
 from cluster.state.commands import DEFER_CLEANUP, DEFER_TIMERS, encode_entry
 from cluster.util.byte_budget import LARGE_BYTES
@@ -52,6 +53,7 @@ class Proposer:
     ) -> None:
         self.time_due = False
         """True when a timer or expiry is due: an entry has to carry the current time."""
+        self.throttle = WriteThrottle()
         self._group = rounds.group
         self._commands = rounds.commands
         self._reads = reads
@@ -67,6 +69,8 @@ class Proposer:
         staging = self._commands.staging
         if staging is not None:
             return staging.has_capacity
+        if self.throttle.balance < 0:
+            return False
         if self._replica.is_degraded and not self._may_screen:
             return False
         if self._commands.scripted:
@@ -102,7 +106,7 @@ class Proposer:
                 return
             rounds.has_lost_work = False
         while commands.are_queued or self._reads.need_entry or self.time_due:
-            if self._replica.is_degraded and not self._may_screen:
+            if self.throttle.balance < 0 or (self._replica.is_degraded and not self._may_screen):
                 return
             if not self._propose(commands.next_batch(), self._stamps.now_ms(), False):
                 return
@@ -128,6 +132,7 @@ class Proposer:
                 commands.refused(batch)
                 return False
             payload = encode_entry(stamp_ms, batch.commands, deferred)
+            self.throttle.charge(len(payload), len(batch.commands))
             is_long = len(payload) > WHOLE_BYTES_MAX and commands.staging is None
             if is_long and self._replica.level >= LARGE_REDIS:
                 commands.staging = StagedBatch(self._group, batch, payload, stamp_ms)

@@ -3,7 +3,8 @@
 If the leader's log no longer holds the entries that a follower needs, it sends the newest snapshot
 in pieces, with a window. A transfer begins with an offer, which is a piece without data. The
 follower answers each piece with the offset it wants next. So a transfer resumes after a lost
-connection, and starts over when the leader or its snapshot has changed.
+connection, and starts over when the leader or its snapshot has changed. A leader without space
+for a snapshot file sends the same bytes from a pinned state (`cluster.upkeep.pins`).
 
 A snapshot holds committed entries only, whoever sends it, so terms are not needed for safety. They
 are checked to ignore messages of former leaders.
@@ -17,6 +18,7 @@ from math import inf
 from typing import TYPE_CHECKING, NamedTuple
 
 from cluster.raft import messages
+from cluster.storage.pinned_snapshot import PinnedSnapshot
 from cluster.storage.snapshots import SnapshotInfo
 
 if TYPE_CHECKING:
@@ -100,6 +102,11 @@ class _OutgoingTransfer:
         the installation failed."""
         self.last_contact_at = now
 
+    @property
+    def has_lost_pin(self) -> bool:
+        is_closed = isinstance(self.source, PinnedSnapshot) and not self.source.is_open
+        return is_closed and not self.was_fully_received
+
 
 class SnapshotSender:
     """Sends the leader's snapshot to the followers that need it. `has_capacity` tells whether the
@@ -128,6 +135,12 @@ class SnapshotSender:
         removed."""
         self.starts: dict[NodeId, int] = {}
         """How often each follower has confirmed the first piece of a snapshot."""
+        self.next_pin: PinnedSnapshot | None = None
+        """The snapshot for the next waiting follower, while it is being verified."""
+
+    @property
+    def has_waiting_follower(self) -> bool:
+        return any(peer not in self._sending for peer in self._group.needing_snapshot)
 
     @property
     def needed_from(self) -> int | None:
@@ -148,6 +161,8 @@ class SnapshotSender:
         """The snapshot messages that may be sent now. Raises OSError when the snapshot cannot be
         read."""
         needing = self._group.needing_snapshot
+        if self.next_pin is not None and not (self.next_pin.is_open and self.has_waiting_follower):
+            self._close_next_pin()
         if not needing and not self._sending:
             return []
         for peer in self._sending.keys() - set(needing):
@@ -176,10 +191,15 @@ class SnapshotSender:
                 peer,
                 sending.source.info,
             )
-            self.wants_snapshot = True
-            self.close()
+            if isinstance(sending.source, PinnedSnapshot):
+                del self._sending[peer]
+            else:
+                self.wants_snapshot = True
+                self.close()
             return
         sending.was_fully_received = reply.offset == size
+        if sending.was_fully_received and isinstance(sending.source, PinnedSnapshot):
+            sending.source.close()
         if reply.offset and sending.answered == 0:
             self.starts[peer] = self.starts.get(peer, 0) + 1
         # A follower that was restarted has lost what it received.
@@ -196,6 +216,12 @@ class SnapshotSender:
         for sending in self._sending.values():
             sending.source.close()
         self._sending.clear()
+        self._close_next_pin()
+
+    def _close_next_pin(self) -> None:
+        if self.next_pin is not None:
+            self.next_pin.close()
+            self.next_pin = None
 
     def _advance(self, peer: NodeId) -> list[Outgoing]:
         now = self._clock.monotonic()
@@ -208,11 +234,12 @@ class SnapshotSender:
             )
             self._sending.pop(peer).source.close()
             sending = None
-        if sending is None:
+        if sending is None or sending.has_lost_pin:
+            self._sending.pop(peer, None)
             return self._offer_newest(peer, now)
         if now - sending.last_contact_at > _OFFER_AGAIN_S + self._group.timing.round_trip_s:
             sending.answered, sending.last_contact_at = None, now
-            return [self._piece(peer, sending, 0)]
+            return [self._piece(peer, sending, b"")]
         outgoing: list[Outgoing] = []
         size = sending.source.info.size
         while (
@@ -221,22 +248,29 @@ class SnapshotSender:
             and sending.next_offset - sending.answered < sending.window.nbytes
             and self._has_capacity(peer)
         ):
-            outgoing.append(self._piece(peer, sending, self._config.piece_bytes))
+            data = sending.source.read(sending.next_offset, self._config.piece_bytes)
+            if not data and isinstance(sending.source, PinnedSnapshot):
+                break  # It has not reached the offset yet.
+            outgoing.append(self._piece(peer, sending, data))
             sending.window.sent(sending.next_offset, now)
         return outgoing
 
     def _offer_newest(self, peer: NodeId, now: float) -> list[Outgoing]:
         latest = self._snapshots.latest
-        if self.wants_snapshot or latest is None or latest.last_index < self._log.base_index:
+        source: OutgoingSnapshot
+        if self.next_pin is not None and self.next_pin.is_verified:
+            source, self.next_pin = self.next_pin, None
+        elif self.wants_snapshot or latest is None or latest.last_index < self._log.base_index:
             return []
-        sending = self._sending[peer] = _OutgoingTransfer(self._snapshots.open(), now, self._config)
-        logger.info("sending node %d the snapshot of entry %d", peer, latest.last_index)
-        return [self._piece(peer, sending, 0)]
+        else:
+            source = self._snapshots.open()
+        sending = self._sending[peer] = _OutgoingTransfer(source, now, self._config)
+        logger.info("sending node %d the snapshot of entry %d", peer, source.info.last_index)
+        return [self._piece(peer, sending, b"")]
 
-    def _piece(self, peer: NodeId, sending: _OutgoingTransfer, count: int) -> Outgoing:
+    def _piece(self, peer: NodeId, sending: _OutgoingTransfer, data: bytes) -> Outgoing:
         info = sending.source.info
-        offset = sending.next_offset if count else 0
-        data = sending.source.read(offset, count) if count else b""
+        offset = sending.next_offset if data else 0
         sending.next_offset = offset + len(data)
         message = (
             messages.SNAPSHOT,
@@ -387,6 +421,14 @@ class SnapshotTransfer:
     def wants_snapshot(self) -> bool:
         """Whether the newest snapshot is unusable, so that a new one must be taken."""
         return self._sender.wants_snapshot
+
+    @property
+    def wants_pin(self) -> bool:
+        """Whether a follower waits for a snapshot, and none is being verified for it."""
+        return self._sender.next_pin is None and self._sender.has_waiting_follower
+
+    def add_pin(self, pin: PinnedSnapshot) -> None:
+        self._sender.next_pin = pin
 
     def snapshot_damaged(self) -> None:
         """Tells the sender that the newest snapshot is unusable."""

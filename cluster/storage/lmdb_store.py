@@ -41,7 +41,7 @@ from cluster.storage.lmdb_errors import (
 )
 from cluster.storage.lmdb_format import engine_version
 from cluster.storage.lmdb_tables import LmdbReadTransaction, LmdbWriteTransaction, Tables
-from cluster.storage.pinned_state import PinnedLmdbSnapshot
+from cluster.storage.pinned_state import LEAKED_PAGES, PinnedLmdbSnapshot
 from cluster.storage.start_check import check_pages
 from cluster.storage.trust import IntegrityMarkers, needs_full_check, outside_lmdb, set_full_check
 from cluster.util.address_space import MORE_ADDRESS_SPACE, map_bytes_for
@@ -330,7 +330,7 @@ class LmdbStore:
         at the latest."""
         assert self.is_complete, "cannot pin the state for copying while its tables are incomplete"
         self._pinned = [each for each in self._pinned if not each.is_closed]
-        self._pinned.append(PinnedLmdbSnapshot(self._tables))
+        self._pinned.append(PinnedLmdbSnapshot(self._tables, self._sync))
         return self._pinned[-1]
 
     def _close_env(self) -> None:
@@ -535,9 +535,7 @@ class LmdbStore:
                 self._env.copyfd(descriptor, compact=True, txn=txn)
         except lmdb.IncompatibleError as leak:
             self._trust.mark_untrusted()
-            raise CorruptState(
-                "the counts of used and free pages do not add up to the file's page count"
-            ) from leak
+            raise CorruptState(LEAKED_PAGES) from leak
         except lmdb.Error as error:
             self.note_damage(error)
             code = errno.ENOSPC if means_full(error, self.path) else errno.EIO

@@ -13,22 +13,30 @@ from hashlib import blake2b
 from threading import Lock
 from typing import TYPE_CHECKING, BinaryIO, Final
 
+import lmdb
+
 from cluster.primitives.checking import checked_rows
+from cluster.state.errors import CorruptState
+from cluster.storage.lmdb_errors import DAMAGE
 from cluster.storage.lmdb_tables import LmdbReadTransaction
 from flo.wire.messages.backup import DIGEST_BYTES
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from cluster.storage.lmdb_tables import Tables
 
+LEAKED_PAGES: Final = "the counts of used and free pages do not add up to the file's page count"
 _READ_BYTES: Final = 1 << 20
 
 
 class PinnedLmdbSnapshot:
     """A read-only view of a state's last commit. LMDB reuses no pages until `close`, which any
-    thread may call. The other methods must not overlap; their futures fail with `CorruptState` or
-    OSError."""
+    thread may call. The other methods must not overlap; their futures fail with `CorruptState`,
+    OSError, or the error of `sync`, which syncs the state file."""
 
-    def __init__(self, tables: Tables) -> None:
+    def __init__(self, tables: Tables, sync: Callable[[], None]) -> None:
+        self._sync = sync
         self.is_closed = False
         self._tables = tables
         self._txn = tables.env.begin()
@@ -59,6 +67,11 @@ class PinnedLmdbSnapshot:
                 raise OSError(errno.EIO, f"cannot copy the state: {error}") from error
             return data
 
+    def rewind(self) -> None:
+        """Makes the next `read` start a new copy."""
+        with self._lock:
+            self._end_copy()
+
     def close(self) -> None:
         with self._closing:
             if not self.is_closed:
@@ -73,11 +86,20 @@ class PinnedLmdbSnapshot:
             self._raise_if_closed()
 
     def _measure(self) -> tuple[int, bytes]:
-        self._check()
         size, digest = 0, blake2b(digest_size=DIGEST_BYTES)
-        while data := self.read(_READ_BYTES):
-            size += len(data)
-            digest.update(data)
+        try:
+            self._check()
+            while data := self.read(_READ_BYTES):
+                size += len(data)
+                digest.update(data)
+        except (lmdb.Error, OSError) as error:
+            cause = error.__cause__ or error
+            if isinstance(cause, lmdb.IncompatibleError):
+                raise CorruptState(LEAKED_PAGES) from error
+            if isinstance(cause, DAMAGE):
+                raise CorruptState(f"LMDB: {cause}") from error
+            raise
+        self._sync()  # Only a sync reports writes that the disk has lost.
         return size, digest.digest()
 
     def _write(self, descriptor: int) -> None:

@@ -21,6 +21,7 @@ from cluster.storage.wal_errors import WalFailed
 from cluster.upkeep.disk_limits import DiskLimits
 from cluster.upkeep.log_bound import LogSizeLimit
 from cluster.upkeep.log_guard import LogSizeGuard
+from cluster.upkeep.pins import Pins
 from cluster.upkeep.retention import Retention
 from cluster.upkeep.space import space_of
 
@@ -76,6 +77,7 @@ class Compaction:
         self._checkpointing = checkpointing
         self.disk_limits = DiskLimits()
         self.retention = Retention(wal, partitions, clock)
+        self.pins = Pins(wal, clock)
         self._clock = clock
         self._jobs = jobs
         self._request_turn = request_turn
@@ -97,13 +99,14 @@ class Compaction:
 
     @property
     def has_work(self) -> bool:
-        return self._jobs.is_busy or bool(self._wanted)
+        return self._jobs.is_busy or bool(self._wanted) or self.pins.has_work
 
     def tick(self) -> None:
         """Starts the next job, if none is running."""
         if self._jobs.is_stopped:
             return
         self.retention.evict_old_entries()
+        self.pins.tick(2 * self._guard.bound)
         try:
             if not self._jobs.is_busy and self._clock.monotonic() >= self._jobs.next_check_at:
                 self._update_limits()
@@ -216,16 +219,20 @@ class Compaction:
 
     def _take_missing(self) -> bool:
         """Takes a new snapshot of a partition whose newest snapshot is lost, damaged, or older than
-        the start of its log, if a follower or local recovery needs one."""
+        the start of its log, if a follower or local recovery needs one. Without ample
+        space, a follower gets a pinned state instead."""
         for number, partition in self._partitions.items():
             latest = partition.snapshots.latest
             held = latest.last_index if latest is not None else 0
             is_needed = partition.snapshots.is_kept or bool(partition.group.needing_snapshot)
             missing = is_needed and held < self._wal.group(number).base_index
             is_due = (missing or partition.transfer.wants_snapshot) and self._may_copy(number)
-            if is_due and self.disk_limits.fits_snapshot(partition):
+            if not is_due:
+                continue
+            if self.disk_limits.fits_snapshot(partition, is_urgent=partition.snapshots.is_kept):
                 self._take(number, partition)
                 return True
+            self.pins.pin_for_follower(partition)
         return False
 
     def _take_wanted(self) -> None:
@@ -255,6 +262,8 @@ class Compaction:
             needed_from = self.retention.needed_from(partition)
             most = 2 * min(self._guard.bound, self.disk_limits.long_log_bytes)
             if needed_from is not None and index > needed_from and in_use <= most:
+                continue
+            if self.pins.holds_entry(partition, index) and in_use <= 2 * self._guard.bound:
                 continue
             if self.disk_limits.is_tight:
                 index = min(index, partition.group.applied_index)

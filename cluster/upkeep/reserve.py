@@ -153,7 +153,7 @@ class DiskReserve:
         budget.left = (marks.free - marks.reserve // 4) // _COPIES - self._parts.waiting_bytes
 
     def _limit_compaction(self, marks: DiskSpaceWatermarks) -> None:
-        limits = self._limits
+        limits, self._parts.compaction.pins.marks = self._limits, marks
         is_critical = self.pressure == SPACE_CRITICAL
         is_critical = is_critical or (marks.is_tight and self._wal.has_oversized_segment)
         limits.is_tight = marks.is_tight

@@ -285,7 +285,8 @@ def test_a_streamed_backup_waits_for_a_sliced_store(on_disk):
     node = on_disk(1)
     node.put(3 * WHOLE_FLUSH_BYTES)
     partition, (replica,) = node.node.partitions[0], node.replicas
-    streamed, least = StreamedSnapshots(node.node.wal, node.cluster.clock), replica.applied_index
+    streamed = StreamedSnapshots(node.node.parts.compaction.pins, node.cluster.clock)
+    least = replica.applied_index
     assert streamed.take(partition, least) is None
     assert replica.sliced is not None
     while replica.sliced is not None:

@@ -1,0 +1,97 @@
+"""A snapshot that is read from a pinned state, and has no file."""
+
+from __future__ import annotations
+
+import errno
+from typing import TYPE_CHECKING, Protocol, runtime_checkable
+
+from cluster.storage.snapshots import SnapshotInfo
+
+if TYPE_CHECKING:
+    from concurrent.futures import Future
+
+RECENT_BYTES = 17 << 20
+"""The bytes that stay in memory for retransmission: more than a sender has in flight."""
+STEP_BYTES = 4 << 20
+"""The most that one read skips."""
+
+
+class PinnedState(Protocol):
+    """See `cluster.storage.pinned_state.PinnedLmdbSnapshot`."""
+
+    is_closed: bool
+
+    def measure(self) -> Future[tuple[int, bytes]]: ...
+
+    def read(self, count: int) -> bytes: ...
+
+    def rewind(self) -> None: ...
+
+    def close(self) -> None: ...
+
+
+@runtime_checkable
+class PinnableStore(Protocol):
+    @property
+    def is_complete(self) -> bool: ...
+
+    def pin(self) -> PinnedState: ...
+
+
+class PinnedSnapshot:
+    """An `OutgoingSnapshot` of the state after entry `index`, readable once `is_verified`."""
+
+    def __init__(self, state: PinnedState, index: int, term: int) -> None:
+        self.index = index
+        self.measured = state.measure()
+        self.furthest = 0
+        """The highest offset that reads have reached."""
+        self._term = term
+        self._state = state
+        self._recent = bytearray()
+        self._end = 0
+        """The offset at which `_recent` ends, and the state's copy continues."""
+
+    @property
+    def is_open(self) -> bool:
+        return not self._state.is_closed
+
+    @property
+    def is_verified(self) -> bool:
+        return self.measured.done() and self.measured.exception() is None
+
+    @property
+    def is_finished(self) -> bool:
+        return self.furthest > 0 and self.furthest == self.info.size
+
+    @property
+    def info(self) -> SnapshotInfo:
+        return SnapshotInfo(self.index, self._term, *self.measured.result(0))
+
+    def is_near(self, offset: int) -> bool:
+        """Whether one `read` reaches this offset."""
+        return self._end - len(self._recent) <= offset <= self._end + STEP_BYTES
+
+    def read(self, offset: int, count: int) -> bytes:
+        """The copy is sequential, so a distant offset takes several calls, of which all but the
+        last return b"". Raises OSError."""
+        if offset < self._end - len(self._recent):
+            self._state.rewind()
+            self._recent, self._end = bytearray(), 0
+        end = offset + count if self.is_near(offset) else self._end + STEP_BYTES
+        missing = min(end, self.info.size) - self._end
+        if missing > 0:
+            data = self._state.read(missing)
+            if len(data) < missing:
+                raise OSError(errno.EIO, "the copy of the state has ended early")
+            self._recent += data
+            self._end += missing
+            self.furthest = max(self.furthest, self._end)
+        start = offset - self._end + len(self._recent)
+        piece = bytes(self._recent[start : start + count])
+        del self._recent[:-RECENT_BYTES]
+        return piece
+
+    def close(self) -> None:
+        self._state.close()
+        self._recent.clear()
