@@ -36,6 +36,7 @@ from cluster.primitives.runs.posts import POSTED
 from cluster.raft.types import GroupConfig
 from cluster.repair.installer import SnapshotInstaller
 from cluster.repair.peer_copy import ReplicaRepairer
+from cluster.repair.space_freeing import RepairSpaceFreer
 from cluster.repair.stopped_logs import StoppedLogs
 from cluster.routing.cursor_cache import CursorCache
 from cluster.routing.dispatch import Dispatcher
@@ -220,7 +221,8 @@ class NodeAssembly:
             on_failure=self._on_failure,
             member_count=config.member_count,
         )
-        jobs = SnapshotJobs(
+        self.space_freer: RepairSpaceFreer | None = None
+        jobs = self._jobs = SnapshotJobs(
             clock=clock,
             executor=devices.snapshot_executor,
             call_soon_threadsafe=devices.call_soon_threadsafe,
@@ -490,6 +492,15 @@ class NodeAssembly:
         reports, wal = self._handler.reports, self._data.wal
         self.reserve = DiskReserve(self._config, self, wal, reports, clock=self._clock)
         self.reserve.check()
+        self.space_freer = RepairSpaceFreer(
+            self._topology,
+            self,
+            self.backups.calls,
+            self._data,
+            self._config.data_dir,
+            installer=self.installer,
+            jobs=self._jobs,
+        )
 
     @property
     def waiting_bytes(self) -> int:
@@ -540,6 +551,8 @@ class NodeAssembly:
                 self.reclaiming.tick()
                 self.checkpointing.tick()
                 self.installer.tick()
+                if self.space_freer is not None:
+                    self.space_freer.tick()
                 self.compaction.tick()
                 self._stopped_logs.ask_for_copies(self._handler.node_heartbeats)
                 self.repairs.tick()

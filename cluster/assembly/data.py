@@ -52,6 +52,7 @@ from cluster.partition.replica import Replica
 from cluster.primitives.checking import checked_rows
 from cluster.primitives.table import new_machine
 from cluster.repair.installer import restore_point
+from cluster.repair.node_quarantine import finish_deletions
 from cluster.repair.rollback_files import set_diverged_aside
 from cluster.state.errors import CorruptState, StoreFull, UnknownCommand
 from cluster.storage import files
@@ -114,6 +115,7 @@ class OpenNodeStorage:
         except (DataDirectoryError, PlacementError) as refused:
             raise StartError(str(refused)) from refused
         self._partition_count = count = self.directory.founding.partition_count
+        finish_deletions(self._path)
         self._crash = self._watch_crashes()
         self.keyring = Keyring(config.secret, config.encryption_key)
         try:
@@ -326,6 +328,14 @@ class OpenNodeStorage:
         source = None if is_in_place else self._prepare_state(number)
         self.replicas[number] = self._open_store(number, source)
         self._moved.discard(number)
+
+    def delete_state(self, number: int) -> None:
+        """See `cluster.control.devices.NodeStorage`."""
+        if number in self.replicas:
+            self.replicas[number].abandon()
+        self._forget_store(number)
+        self.snapshots[number].remove()
+        (state_folder(self._path, number) / "data.mdb").unlink(missing_ok=True)
 
     def reopen_degraded(self, number: int) -> None:
         """Opens a damaged state again, as a start does; it must not be in use. Raises OSError,

@@ -37,6 +37,8 @@ class StreamedSnapshots:
         if stream is None:
             return None
         self._streams[number], self._used_at[number] = stream, self._clock.monotonic()
+        if stream.index < least and stream.is_verified and not stream.furthest:
+            stream.close()  # Whoever asked for it can use the next one too.
         if not stream.is_open:
             del self._streams[number]
             if (error := stream.measured.exception()) is not None:

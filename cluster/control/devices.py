@@ -99,6 +99,11 @@ class NodeStorage(Protocol):
 
     def reopen_from_snapshot(self, number: int) -> None: ...
 
+    def delete_state(self, number: int) -> None:
+        """Deletes the state file and the snapshot of a stopped replica. A start treats that as
+        damage. Blocks. Raises OSError."""
+        ...
+
     def create_replica(self, number: int, replica_number: int) -> None:
         """Adds an empty replica, whose log is empty on disk, and at last records its id in the
         directory. Blocks. Raises OSError, DataDirectoryError and DiskFailed."""

@@ -302,6 +302,11 @@ class NodeHealth(NamedTuple):
     damaged_folders: str = ""
     """The paths of its `damaged-N` folders."""
     damaged_folder_bytes: int = 0
+    repair_lacks_bytes: int = 0
+    repair_awaits_majority: bool = False
+    """Whether old files stay only until a majority has verified its states."""
+    blocking_files: str = ""
+    """The paths that an operator must delete for a repair, quoted for a shell."""
     bootstraps_alone: bool = False
     """Whether its settings would make it bootstrap a new cluster on an empty directory."""
     unready: tuple[int, ...] = ()

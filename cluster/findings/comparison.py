@@ -25,5 +25,5 @@ def set_aside(known: ClusterView) -> list[FindingDetails]:
             (each.node,),
         )
         for each in known.nodes
-        if each.vitals.set_aside_bytes
+        if each.vitals.set_aside_bytes and not each.vitals.repair_lacks_bytes
     ]

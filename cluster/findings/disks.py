@@ -92,6 +92,34 @@ def no_room_to_compact(known: ClusterView) -> list[FindingDetails]:
     ]
 
 
+def repair_lacks_space(known: ClusterView) -> list[FindingDetails]:
+    return [
+        FindingDetails(
+            f"node {each.node} needs {size(each.vitals.repair_lacks_bytes)} more disk space to "
+            "receive a replica",
+            _space_remedy(each.node, each.vitals),
+            (each.node,),
+        )
+        for each in known.nodes
+        if each.vitals.repair_lacks_bytes
+    ]
+
+
+def _space_remedy(node: int, vitals: NodeHealth) -> str:
+    if vitals.blocking_files:
+        return (
+            f"on node {node}, run `rm -r {vitals.blocking_files}`. A majority has verified its "
+            "data, but these files may hold writes that it lacks: to keep those, first copy the "
+            "files to another disk"
+        )
+    if vitals.repair_awaits_majority:
+        return (
+            f"keep the other nodes running: node {node} deletes its old files once a majority "
+            "without it, on Flo 0.19.0 or newer, has verified its data. Otherwise enlarge its disk"
+        )
+    return f"free space on the disk of node {node}, or enlarge it"
+
+
 def _use(vitals: NodeHealth) -> str:
     return (
         f"{vitals.data_dir} has {size(vitals.state_bytes)} of state, {size(vitals.log_bytes)} of"
@@ -132,10 +160,10 @@ def damaged_files(known: ClusterView) -> list[FindingDetails]:
         FindingDetails(
             f"node {each.node} keeps {size(each.vitals.damaged_folder_bytes)} of files that it "
             f"moved aside after losing log entries: {each.vitals.damaged_folders}",
-            "check its disk, and delete them once the cluster is healthy; until then "
-            "`flo restore` may need them",
+            "check its disk, and delete them once `flo cluster verify` finds all replicas intact; "
+            "until then `flo restore` may need them",
             (each.node,),
         )
         for each in known.nodes
-        if each.vitals.damaged_folders
+        if each.vitals.damaged_folders and not each.vitals.repair_lacks_bytes
     ]

@@ -24,6 +24,7 @@ from cluster.findings.disks import (
     low,
     no_boot_id,
     no_room_to_compact,
+    repair_lacks_space,
     slow_syncs,
 )
 from cluster.findings.functions import (
@@ -212,8 +213,7 @@ TABLE: tuple[FindingRule, ...] = (
         "warning",
         "a replica transfer has made no progress for a minute, or its target node is unreachable",
         _copies,
-        "start the node; free space for a snapshot on both nodes, and check the network between"
-        " them",
+        "start the node; free space for the replica on it, and check the network between the nodes",
     ),
     FindingRule(
         "copy_restarting",
@@ -491,6 +491,13 @@ TABLE: tuple[FindingRule, ...] = (
         "free space for two copies of the partition's data",
     ),
     FindingRule(
+        "repair_lacks_space",
+        "advisory",
+        "a node has too little free disk space to receive a replica",
+        repair_lacks_space,
+        "run the command that `flo doctor` names, if any; otherwise start all nodes, or free space",
+    ),
+    FindingRule(
         "state_set_aside",
         "advisory",
         "a node keeps a state file that was replaced because it differed from the other replicas",
@@ -503,7 +510,7 @@ TABLE: tuple[FindingRule, ...] = (
         "advisory",
         "a node keeps the files that it moved aside after losing log entries",
         damaged_files,
-        "check the node's disk, and delete its `damaged-N` folders once the cluster is healthy",
+        "check the node's disk, and delete its `damaged-N` folders once all replicas are intact",
         is_lasting=True,
     ),
     FindingRule(

@@ -54,7 +54,8 @@ def _stalled(leader: int, copy: StalledSnapshot) -> FindingDetails:
         return FindingDetails(
             f"the replica transfer to node {copy.node} has stalled: node {leader} has no snapshot "
             "to send",
-            f"the log of node {leader} says why; its disk needs space for a snapshot",
+            f"the log of node {leader} says why; the disk of node {copy.node} needs space for a "
+            "snapshot",
             (leader, copy.node),
         )
     how_far = f" at {size(copy.sent_bytes)} of {size(copy.size_bytes)}" if copy.sent_bytes else ""

@@ -84,10 +84,13 @@ class DiskMonitor:
         damaged = tuple(number for number, each in groups.items() if each.damage)
         degraded = tuple(n for n in damaged if groups[n].status is ReplicaStatus.DEGRADED)
         vitals = vitals._replace(damaged=damaged, degraded=degraded)
+        freer, lacked_space = self._sources.parts.space_freer, bool(vitals.repair_lacks_bytes)
+        vitals = vitals if freer is None else freer.describe(vitals)
+        if lacked_space and not vitals.repair_lacks_bytes:
+            vitals = self._with_damaged_folders(vitals)
         if now < self._next_look:
             return vitals
         self._next_look = now + EVERY_S
-        vitals = vitals._replace(set_aside_bytes=set_aside_bytes(self._folder))
         vitals = self._with_damaged_folders(vitals)
         free = free_bytes(self._folder)
         if free is not None:
@@ -112,6 +115,7 @@ class DiskMonitor:
         self._damaged_bytes = {each: known.get(each) or _used_bytes(each) for each in folders}
         names = ", ".join(map(_text_of, folders[:_NAMED_MAX]))
         return vitals._replace(
+            set_aside_bytes=set_aside_bytes(self._folder),
             damaged_folders=names + " and others" * (len(folders) > _NAMED_MAX),
             damaged_folder_bytes=sum(self._damaged_bytes.values()),
         )

@@ -544,7 +544,7 @@ class Partition:
         # After the responses: an entry may have data for a call that an earlier one left waiting.
         self.waiting.wake(self.replica.take_touched())
         if self._has_backlog():
-            self._proposing.time_due = group.accepts_proposals and group.is_ready
+            self.request_entry()
         self._apply_due = group.commit_index > group.applied_index
         return self._apply_due or applying.has_long_work
 
@@ -596,6 +596,10 @@ class Partition:
             self.applying.flush(may_end=may_end)
         except Exception as error:
             self._fail_or_raise(error)
+
+    def request_entry(self) -> None:
+        """Makes a leader propose an entry in the next Raft loop iteration, even an empty one."""
+        self._proposing.time_due = self.group.accepts_proposals and self.group.is_ready
 
     def schedule_time_entry(self, *, is_urgent: bool = False) -> bool:
         """Schedules an empty log entry to advance the state machine's clock, if a timer or key

@@ -9,6 +9,8 @@ and returns last, so earlier releases refuse the directory in between.
 import errno
 import os
 import secrets
+import shutil
+from collections.abc import Iterable
 from contextlib import suppress
 from itertools import count
 from pathlib import Path
@@ -31,6 +33,7 @@ from cluster.control.key_file import KEYS_FILE
 from cluster.control.spare_files import SPARES
 from cluster.levels import MEMBERS
 from cluster.repair.rollback_files import DIVERGED_PLAN
+from cluster.storage.files import sync_path
 from cluster.storage.log_marks import MARKS_FILE
 from cluster.storage.sealed_files import (
     DataDirectoryError,
@@ -44,6 +47,7 @@ from flo._util.system import sync_file
 
 _PLAN_FILE: Final = "set-aside.json"
 _PREFIX: Final = "damaged-"
+_DELETING: Final = "deleting-"
 _FOLDERS: Final = ("wal", "state", "snapshots")
 _MOVED: Final = (
     *(PEERS_FILE, local_replicas.FILE, local_replicas.REPAIR_FILE, SPARES[FOUNDING_FILE]),
@@ -75,13 +79,33 @@ def is_interrupted(directory: Path) -> bool:
     return os.path.lexists(directory / _PLAN_FILE)
 
 
-def damaged_folders(directory: Path) -> list[Path]:
+def damaged_folders(directory: Path, prefix: str = _PREFIX) -> list[Path]:
     """With those that have stayed on the volume of the log, the states or the snapshots."""
     found: list[Path] = []
     for parent in ("", *_FOLDERS):
         with suppress(OSError):
-            found += (directory / parent).glob(f"{_PREFIX}[0-9]*")
+            found += (directory / parent).glob(f"{prefix}[0-9]*")
     return sorted(found)
+
+
+def delete_set_aside(paths: Iterable[Path]) -> None:
+    """Renames folders first, so that a crash leaves no part of one that `flo restore` would read.
+    Raises OSError and SyncFailed."""
+    renamed: list[Path] = []
+    for path in paths:
+        if path.is_dir() and not path.is_symlink():
+            renamed.append(path.rename(path.with_name(_DELETING + path.name)))
+        else:
+            path.unlink(missing_ok=True)
+        sync_path(path.parent)
+    for path in renamed:
+        shutil.rmtree(path)
+
+
+def finish_deletions(directory: Path) -> None:
+    """Completes an interrupted `delete_set_aside`."""
+    for path in damaged_folders(directory, _DELETING + _PREFIX):
+        shutil.rmtree(path, ignore_errors=True)
 
 
 def _free_name(directory: Path) -> str:

@@ -1,7 +1,7 @@
 """Replaces a damaged or differing state by a peer's snapshot, which it reads as a backup does.
 
 The replica keeps its id, votes and log, so to Raft it has only been stopped for a while. Its files
-stay until the snapshot is complete, synced and verified.
+stay until the snapshot is complete, synced and verified, unless `space_freeing` needs their space.
 """
 
 from __future__ import annotations
@@ -42,6 +42,8 @@ _HAND_OVER_S: Final = 1.0
 _STORE_S: Final = 3.0
 """The longest time for which a rejected replica continues after that, to store its changes."""
 _REFUSED_MAX_S: Final = 5.0
+_NO_SPACE_S: Final = 60.0
+"""The pause while the last snapshot would still not fit. The next one may be smaller."""
 _FORGET_S: Final = 3600.0
 _RETRY_S: Final = 1.0
 _BACKOFF_MAX_S: Final = 300.0
@@ -309,6 +311,8 @@ class ReplicaRepairer:
         sources = self._sources(number)
         if not sources or now < attempts.next_at or self._installer.receives(number):
             return
+        if partition.snapshots.lacking_bytes() and now < attempts.next_at + _NO_SPACE_S:
+            return
         if self._record(number):
             node = sources[(attempts.copies + attempts.refusals) % len(sources)]
             self._download = _SnapshotDownload(partition, node, self._calls)
@@ -335,7 +339,9 @@ class ReplicaRepairer:
     def _end(self, download: _SnapshotDownload) -> None:
         """Backs off also after a success: the disk may damage the new state too."""
         attempts = self._attempts[download.partition.partition_id]
-        if download.incoming is None:
+        if download.incoming is None and download.partition.snapshots.lacking_bytes():
+            pause_s = _POLL_S  # The source is not at fault, and stays the first choice.
+        elif download.incoming is None:
             pause_s = min(_POLL_S * (1 << min(attempts.refusals, 16)), _REFUSED_MAX_S)
             attempts.refusals += 1
         else:

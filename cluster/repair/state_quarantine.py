@@ -47,6 +47,13 @@ def set_aside(data_dir: Path, number: int) -> None:
     logger.warning("partition %d: the replaced state is set aside as %s", number, kept)
 
 
+def set_aside_files(data_dir: Path) -> dict[int, Path]:
+    """By partition."""
+    paths = sorted((data_dir / "state").glob("set-aside-*.mdb"))
+    numbers = {each.stem.removeprefix("set-aside-"): each for each in paths}
+    return {int(number): each for number, each in numbers.items() if number.isdecimal()}
+
+
 def set_aside_bytes(data_dir: Path) -> int:
     with suppress(OSError):
         return sum([each.stat().st_size for each in (data_dir / "state").glob("set-aside-*.mdb")])

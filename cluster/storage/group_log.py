@@ -38,6 +38,7 @@ class GroupLog:
 
     __slots__ = (
         "_buffer",
+        "_compacted_terms",
         "_durable_hard_state",
         "_entries",
         "_freeing_lsn",
@@ -78,6 +79,8 @@ class GroupLog:
         """Raft's latest (term, vote, commit). The other two attributes hold the value last passed
         to the WAL writer, and the value last synced. Unless the group is deleted, the term never
         decreases, and a vote never changes within its term."""
+        self._compacted_terms: dict[int, int] = {}
+        """The index of each term's last entry that this process has compacted."""
         self._hard_state_lsn = 0
         self._sealed_index = 0
         """What `durable_index` becomes when the current WAL write completes; at most
@@ -194,6 +197,10 @@ class GroupLog:
             f"{self.base_index}..{self.durable_index}"
         )
         base_term = self._entries.runs.term_at(base_index)
+        self._compacted_terms[self.base_term], index = self.base_index, base_index
+        while index > self.base_index:
+            self._compacted_terms[self._entries.runs.term_at(index)] = index
+            index = self._entries.runs.start_of(index) - 1
         self._add_freeing(BASE.pack(COMPACT_KIND, self.group_id, base_index, base_term))
         self._forget_until(base_index, base_term)
 
@@ -267,6 +274,12 @@ class GroupLog:
             return None
         return self._entries.runs.term_at(index)
 
+    def has_had(self, index: int, term: int) -> bool:
+        """Whether an entry that a leader wrote is in the log, or is known to be compacted. A later
+        entry of the same term proves that, since one leader wrote both."""
+        last = self.base_index if term == self.base_term else self._compacted_terms.get(term, 0)
+        return index <= last or self.term_at(index) == term
+
     def first_index_of_term_run(self, index: int) -> int:
         """Return the first index of the run of equal terms that entry `index` is in."""
         self._check_range(index, index + 1)
@@ -335,6 +348,7 @@ class GroupLog:
 
     def _start_over(self, base_index: int, base_term: int) -> None:
         self._entries.start_over(base_index, base_term)
+        self._compacted_terms.clear()
         # Entries of the old log on disk no longer count, except up to its base, which is in a
         # snapshot.
         self.durable_index = min(self.durable_index, self.base_index)

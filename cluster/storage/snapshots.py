@@ -11,14 +11,17 @@ replicas that are far behind, and rebuilds a damaged state.
 
 from __future__ import annotations
 
+import errno
 import os
 import re
+from contextlib import suppress
 from hashlib import blake2b
 from shutil import copyfile
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from cluster.state.errors import CorruptState
 from cluster.state.machine import read_applied_index, read_level
+from cluster.storage import files
 from cluster.storage.copy_check import check_copy
 from cluster.storage.files import NO_SPACE, sync_path
 from cluster.storage.freeing import close_file, delete_file
@@ -107,6 +110,12 @@ class Snapshots(Protocol):
 
     is_kept: bool
     """Whether the replica keeps a snapshot, and the log since, to rebuild its state from."""
+    refused: SnapshotInfo | None
+    """The last incoming snapshot that did not fit on the disk, until one is complete."""
+
+    def lacking_bytes(self, margin: int = 0) -> int:
+        """The space that `refused` lacks now, if `margin` bytes are to stay free; else 0."""
+        ...
 
     @property
     def latest(self) -> SnapshotInfo | None:
@@ -177,6 +186,8 @@ class DiskSnapshots:
         self.folder = folder
         self.note_level = note_level
         self.is_kept = True
+        self.refused: SnapshotInfo | None = None
+        self._incoming_path = folder / f"incoming{_UNFINISHED}"
         self.is_staged = False
         self._sources: list[OutgoingSnapshotFile] = []
         self.staged_path = folder / f"staged{_UNFINISHED}"
@@ -224,7 +235,20 @@ class DiskSnapshots:
         return not is_read and self.path_of(latest).stat().st_nlink == 1
 
     def receive(self, info: SnapshotInfo) -> IncomingSnapshotFile:
-        return IncomingSnapshotFile(self, self.folder / f"incoming{_UNFINISHED}", info)
+        if self._lacking(info.size):  # An attempt would take the space of the log and the states.
+            self.refused = info
+            raise _named(OSError(errno.ENOSPC, os.strerror(errno.ENOSPC)), self._incoming_path)
+        return IncomingSnapshotFile(self, self._incoming_path, info)
+
+    def lacking_bytes(self, margin: int = 0) -> int:
+        refused = self.refused
+        return 0 if refused is None else self._lacking(refused.size + margin)
+
+    def _lacking(self, nbytes: int) -> int:
+        with suppress(OSError):
+            nbytes -= self._incoming_path.stat().st_size
+        free = files.free_bytes(self.folder)
+        return 0 if free is None else max(0, nbytes - free)
 
     def stage(self) -> None:
         source = self.verified_path(with_rows=True)
@@ -336,7 +360,11 @@ class IncomingSnapshotFile:
         try:
             self.received += os.pwrite(self._file.fileno(), data, self.received)
         except OSError as error:
+            if error.errno in NO_SPACE:
+                self._snapshots.refused = self.info
             raise _named(error, self.path) from error
+        if self.received >= self.info.size:
+            self._snapshots.refused = None
 
     def publish(self) -> None:
         self._file.close()

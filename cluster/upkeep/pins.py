@@ -24,7 +24,7 @@ logger = logging.getLogger("flo.snapshot")
 STALLED_S = 30.0
 """A verified pin is dropped when its reader has made no progress for so long."""
 _RETRY_MAX_S: Final = 60.0
-_PARTITIONS_MAX: Final = 4
+_PINS_MAX: Final = 4
 """Followers wait while so many states are pinned, since each pin takes threads and memory."""
 _DURATION_MIN_S: Final = 5.0
 _RATE_MIN: Final = 64 << 10
@@ -71,9 +71,12 @@ class Pins:
     def has_work(self) -> bool:
         return bool(self._pinned)
 
-    @property
-    def is_verifying(self) -> bool:
-        return any(not pin.measured.done() for each in self._pinned.values() for pin in each.pins)
+    def may_pin(self, partition: Partition) -> bool:
+        """False while another state is being verified, and for a while after a dropped pin."""
+        pins = [pin for each in self._pinned.values() for pin in each.pins]
+        is_busy = not all(pin.measured.done() for pin in pins)
+        retry_at, _ = self._retries.get(partition.partition_id, (0.0, 0.0))
+        return not is_busy and self._clock.monotonic() >= retry_at
 
     def pin(self, partition: Partition, least: int) -> PinnedSnapshot | None:
         """Begins to verify a snapshot that has entry `least`; None until that entry is flushed."""
@@ -93,10 +96,8 @@ class Pins:
 
     def pin_for_follower(self, partition: Partition) -> None:
         """Passes a pinned snapshot to a leader's transfer, if a follower waits for one."""
-        retry_at, _ = self._retries.get(partition.partition_id, (0.0, 0.0))
-        count = sum([bool(each.pins) for each in self._pinned.values()])
-        is_busy = self.is_verifying or count >= _PARTITIONS_MAX
-        if partition.transfer.wants_pin and not is_busy and self._clock.monotonic() >= retry_at:
+        count = sum([len(each.pins) for each in self._pinned.values()])
+        if partition.transfer.wants_pin and count < _PINS_MAX and self.may_pin(partition):
             pin = self.pin(partition, partition.group.base_index)
             if pin is not None:
                 partition.transfer.add_pin(pin)

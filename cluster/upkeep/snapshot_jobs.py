@@ -21,7 +21,7 @@ _T = TypeVar("_T")
 
 _RETRY_S = 5.0
 """Delay after a failed job, for example for lack of space."""
-_NO_PARTITION = -1
+NO_PARTITION = -1
 
 
 class SnapshotJobs:
@@ -45,7 +45,7 @@ class SnapshotJobs:
         self._executor = executor
         self._call_soon_threadsafe = call_soon_threadsafe
         self._on_failure = on_failure
-        self._partition = _NO_PARTITION
+        self._partition = NO_PARTITION
         self._retry_at: dict[int, float] = {}
         """Maps each partition to the earliest time of the next attempt after a failed job."""
 
@@ -62,7 +62,7 @@ class SnapshotJobs:
         self,
         job: Callable[[], _T],
         done: Callable[[_T], None],
-        number: int = _NO_PARTITION,
+        number: int = NO_PARTITION,
         failed: Callable[[Exception], None] | None = None,
     ) -> None:
         """Starts a job for partition `number`. `failed` gets errors of the disk and damage; any
@@ -93,5 +93,5 @@ class SnapshotJobs:
 
 
 def _what_failed(number: int, error: Exception) -> str:
-    what = "deleting log segments" if number == _NO_PARTITION else f"partition {number}: snapshot"
+    what = "deleting old files" if number == NO_PARTITION else f"partition {number}: snapshot"
     return f"{what}: {error}"

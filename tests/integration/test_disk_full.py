@@ -11,6 +11,7 @@ import pytest
 
 from bench.harness.local_cluster import LocalCluster
 from flo import ConnectionFailedError, FloClient
+from tests.integration import tight_repair_scenarios
 from tests.integration.disk_full_scenarios import CASES
 from tests.integration.kit import eventually
 from tests.integration.small_disks import may_mount
@@ -26,8 +27,19 @@ _TIMEOUT_S = 600
 def test_a_full_disk_refuses_writes_and_service_returns_by_itself(
     tmp_path: Path, case: str
 ) -> None:
+    _run_scenario("disk_full_scenarios", case, tmp_path)
+
+
+@pytest.mark.nightly
+@pytest.mark.timeout(_TIMEOUT_S + 30)
+@pytest.mark.parametrize("case", tight_repair_scenarios.CASES)
+def test_a_repair_needs_no_spare_disk(tmp_path: Path, case: str) -> None:
+    _run_scenario("tight_repair_scenarios", case, tmp_path)
+
+
+def _run_scenario(module: str, case: str, tmp_path: Path) -> None:
     require(may_mount(tmp_path), "the right to mount a tmpfs in a namespace of its own (root)")
-    command = [sys.executable, "-m", "tests.integration.disk_full_scenarios", case, str(tmp_path)]
+    command = [sys.executable, "-m", f"tests.integration.{module}", case, str(tmp_path)]
     with subprocess.Popen(
         ["unshare", "--mount", *command],
         stdout=subprocess.PIPE,

@@ -6,9 +6,12 @@ from random import Random
 
 import pytest
 
+from cluster.storage import pinned_snapshot
+from cluster.upkeep.disk_limits import DiskLimits
 from tests.simulation.faults import UPKEEP
 from tests.simulation.plan import SIZES, Event, plan_of
 from tests.simulation.shrink import run_of
+from tests.support.memory_store import MemoryPin
 
 
 def compacted(caplog, plan):
@@ -37,6 +40,19 @@ def repaired(caplog, plan):
 @pytest.mark.parametrize("size", [3, 5])
 def test_damaged_states_are_replaced(caplog, size):
     assert sum(repaired(caplog, plan_of(seed, size)) for seed in (2, 4, 6))
+
+
+@pytest.mark.nightly(after=1)
+@pytest.mark.parametrize("first", range(2, 42, 4))
+def test_the_guarantees_hold_without_space_for_snapshots(caplog, monkeypatch, first):
+    measured, measure = [], MemoryPin.measure
+    monkeypatch.setattr(MemoryPin, "measure", lambda pin: measured.append(pin) or measure(pin))
+    monkeypatch.setattr(DiskLimits, "fits_snapshot", lambda *_, is_urgent=True: is_urgent)
+    monkeypatch.setattr(pinned_snapshot, "RECENT_BYTES", 1000)
+    monkeypatch.setattr(pinned_snapshot, "STEP_BYTES", 1000)
+    for seed in range(first, first + 4):
+        repaired(caplog, plan_of(seed, 3 if seed % 3 else 5))
+    assert measured
 
 
 def test_damage_with_a_fresh_seed(caplog, fresh_or_named_seed):

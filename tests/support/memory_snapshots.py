@@ -27,6 +27,7 @@ class MemorySnapshots:
         self.latest: SnapshotInfo | None = None
         self.content = b""
         self.is_kept = True
+        self.refused: SnapshotInfo | None = None
         self.is_staged = False
         self.failures = 0
         """Number of next operations that fail because the disk is full."""
@@ -44,6 +45,9 @@ class MemorySnapshots:
     def receive(self, info: SnapshotInfo) -> MemoryIncoming:
         self.use_disk()
         return MemoryIncoming(self, info)
+
+    def lacking_bytes(self, margin: int = 0) -> int:
+        return 0
 
     def stage(self) -> None:
         self.use_disk()

@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right, insort
+from concurrent.futures import Future
 from contextlib import contextmanager
+from hashlib import blake2b
 from heapq import merge
+from io import BytesIO
 from typing import TYPE_CHECKING, cast
 
 from cluster.state.errors import StoreFull
@@ -137,6 +140,28 @@ class MemoryCheckpoints:
             self.index = self.durable[0]
 
 
+class MemoryPin:
+    """See `cluster.storage.pinned_snapshot.PinnedState`."""
+
+    def __init__(self, content: bytes) -> None:
+        self.is_closed = False
+        self._copy = BytesIO(content)
+        self.read = self._copy.read
+
+    def measure(self) -> Future[tuple[int, bytes]]:
+        content = self._copy.getvalue()
+        measured: Future[tuple[int, bytes]] = Future()
+        measured.set_result((len(content), blake2b(content, digest_size=16).digest()))
+        return measured
+
+    def rewind(self) -> None:
+        self._copy.seek(0)
+
+    def close(self) -> None:
+        self.is_closed = True
+        self._copy.close()
+
+
 class MemoryStore:
     """A `Store` in memory.
 
@@ -146,9 +171,13 @@ class MemoryStore:
 
     def __init__(self) -> None:
         self.full = False
+        self.is_complete = True
         self._tables = [_Rows({}, []) for _ in Table]
         self._readers = 0
         self.checkpoints = MemoryCheckpoints(self)
+
+    def pin(self) -> MemoryPin:
+        return MemoryPin(self.dump())
 
     def rolled_back(self) -> MemoryStore:
         """What a start finds of its checkpoint; an empty store without one."""

@@ -14,6 +14,7 @@ from cluster.peers.packing import array_header, pack_message, unpack_messages
 from cluster.raft import messages
 from cluster.raft.messages import MalformedMessageError
 from cluster.raft.types import NodeId, Outgoing
+from cluster.storage.pinned_snapshot import PinnedSnapshot
 from cluster.storage.snapshots import (
     DiskSnapshots,
     IncomingSnapshot,
@@ -24,7 +25,7 @@ from cluster.storage.snapshots import (
     Snapshots,
 )
 from tests.support.memory_snapshots import MemoryIncoming, MemorySnapshots
-from tests.support.memory_store import MemoryStore
+from tests.support.memory_store import MemoryPin, MemoryStore
 from tests.unit.raft.kit import Cluster, Message, numbered
 
 CONFIG = TransferConfig(piece_bytes=100, window_bytes=300, growth_max=1)
@@ -602,3 +603,39 @@ class FullIncoming:
     def discard(self) -> None:
         self._disk.discarded += 1
         self._inner.discard()
+
+
+@pytest.mark.parametrize("fault", ["none", "lost pieces", "link", "restart", "dropped", "damaged"])
+def test_a_pinned_state_arrives_and_is_released(ends, monkeypatch, fault):
+    monkeypatch.setattr("cluster.storage.pinned_snapshot.RECENT_BYTES", 150)
+    monkeypatch.setattr("cluster.storage.pinned_snapshot.STEP_BYTES", 150)
+    pins = []
+
+    def run(rounds):
+        for _ in range(rounds):
+            if ends.sender.wants_pin:
+                pins.append(PinnedSnapshot(MemoryPin(CONTENT), BASE, 1))
+                ends.sender.add_pin(pins[-1])
+            ends.round()
+
+    run(4)
+    assert 0 < ends.receiver.received[0] < len(CONTENT)
+    if fault == "lost pieces":
+        ends.lead()
+        ends.to_follower.clear()
+    elif fault == "link":
+        ends.break_link()
+    elif fault == "restart":
+        ends.restart_follower()
+    elif fault == "dropped":
+        pins[0].close()
+    elif fault == "damaged":
+        run(40)
+        ends.completed.clear()
+        ends.receiver.discard_received()
+    ends.cluster.clock.advance(2)
+    run(40)
+    assert [content_of(each) for each in ends.completed] == [CONTENT]
+    assert len(pins) == (1 if fault in ("none", "lost pieces") else 2)
+    assert not any(each.is_open for each in pins)
+    assert ends.sender.needed_from == BASE

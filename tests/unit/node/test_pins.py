@@ -1,0 +1,88 @@
+"""The limits on what a pinned state costs."""
+
+import pytest
+
+from cluster.upkeep.pins import STALLED_S, write_rate
+from cluster.upkeep.watermarks import DiskSpaceWatermarks
+from flo.wire.messages.core import KvPut
+from flo.wire.routing import partition_of
+from tests.unit.node.small_cluster import SmallCluster
+
+MIB = 1 << 20
+VALUE = bytes(20_000)
+
+
+def _marks(free, capacity=300 * MIB):
+    return DiskSpaceWatermarks(free, capacity - free, 0, 8 * MIB, 16 * MIB)
+
+
+class Pinned:
+    """A node whose partition 0 is pinned."""
+
+    def __init__(self, free):
+        self.cluster = SmallCluster(owners=(1, 1), nodes=(1,))
+        self.keys = {partition_of(b"ns", b"%d" % at, 2): b"%d" % at for at in range(20)}
+        self.put(0)
+        self.partition = self.cluster.nodes[1].partitions[0]
+        self.pins = self.cluster.nodes[1].parts.compaction.pins
+        self.pins.marks = _marks(free)
+        self.pin = self.pins.pin(self.partition, self.partition.replica.applied_index)
+        self.tick()
+
+    def put(self, number):
+        answers = self.cluster.start(KvPut(b"ns", self.keys[number], VALUE))
+        self.cluster.settle()
+        return answers
+
+    def tick(self, seconds=0.02):
+        self.cluster.tick(seconds)
+        self.pins.tick(1 << 40)
+
+
+def test_only_the_writers_of_the_pinned_partition_wait():
+    node, done = Pinned(free=20 * MIB), 0
+    last = node.put(0)
+    for _ in range(50):
+        node.tick()
+        assert node.put(1).given
+        if last.given:
+            assert type(last.answer) is type(node.put(1).answer)
+            last, done = node.put(0), done + 1
+    assert 3 <= done <= 6
+    node.pin.close()
+    node.tick()
+    assert all(node.put(0).given for _ in range(10))
+
+
+@pytest.mark.parametrize("duration_s", [10, 3600])
+def test_writers_stay_out_of_the_reserve(duration_s):
+    free, capacity = 20 << 30, 100 << 30
+    for age_s in range(duration_s):
+        free -= write_rate(_marks(free, capacity), 1 << 60, age_s)
+    assert _marks(free, capacity).reserve < free < 10 << 30
+
+
+def test_a_pin_lasts_while_its_reader_advances():
+    node = Pinned(free=100 * MIB)
+    for offset in (0, 10, 20, 0):
+        assert node.pin.is_open
+        assert node.pins.holds_entry(node.partition, node.pin.index + 1)
+        node.pin.read(offset, 10)
+        node.tick()
+        node.tick(0.6 * STALLED_S)
+    assert not node.pin.is_open
+    node.tick()
+    assert not node.pins.holds_entry(node.partition, node.pin.index + 1)
+    assert not node.pins.may_pin(node.partition)
+    node.tick(3)
+    assert node.pins.may_pin(node.partition)
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "stays"), [(100, 20, True), (100, 14, False), (10, 9, True), (10, 4, False)]
+)
+def test_a_pin_is_dropped_before_it_fills_the_disk(before, after, stays):
+    node = Pinned(free=before * MIB)
+    node.pins.marks = _marks(after * MIB)
+    node.tick()
+    assert node.pin.is_open == stays
