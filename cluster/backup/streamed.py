@@ -34,16 +34,16 @@ class StreamedSnapshots:
         Raises OSError."""
         number = partition.partition_id
         stream = self._streams.get(number) or self._pins.pin(partition, least)
-        if stream is None:
+        if stream is None or stream.furthest:
             return None
         self._streams[number], self._used_at[number] = stream, self._clock.monotonic()
-        if stream.index < least and stream.is_verified and not stream.furthest:
+        if stream.index < least and stream.is_verified:
             stream.close()  # Whoever asked for it can use the next one too.
         if not stream.is_open:
             del self._streams[number]
             if (error := stream.measured.exception()) is not None:
                 raise OSError(f"the replica's state cannot be copied: {error}") from error
-        is_ready = self.prepares(number) and stream.is_verified and stream.index >= least
+        is_ready = stream.is_open and stream.is_verified and stream.index >= least
         return stream.info if is_ready else None
 
     def read(self, number: int, digest: bytes, offset: int, count: int) -> bytes | None:

@@ -18,6 +18,8 @@ from cluster.util.failure import DAMAGED, entry_in
 AWAITS_COPY = "its state is damaged; it gets a copy from the other replicas"
 """Begins the reason of a replica that has stopped; the damage follows. Released nodes and command
 lines match it in reports, so it must not change."""
+LACKS_SPACE = "its disk has no space for two states, so it has deleted the outdated one for a copy"
+"""Follows `AWAITS_COPY` for a replica without damage."""
 SALVAGE = (
     "restore a backup, or stop the nodes and save all readable data with"
     " `flo restore DIR... --salvage --data-dir NEW`"
@@ -145,7 +147,7 @@ def stopped(partition: PartitionView) -> Iterable[FindingDetails]:
         if each.broken is not None:
             sentence = f"the replica on node {each.node} has stopped"
             yield FindingDetails(
-                f"{sentence}: {each.broken}",
+                f"{sentence}: {LACKS_SPACE if each.broken.endswith(LACKS_SPACE) else each.broken}",
                 _after_stop(partition.number, each.node, each.broken, left >= partition.majority),
                 (each.node,),
                 redacted=f"{sentence}: {CAUSE_HIDDEN}",  # The cause may quote a key.
@@ -167,6 +169,8 @@ def degraded(known: ClusterView) -> list[FindingDetails]:
 
 def _after_stop(number: int, node: int, reason: str, has_majority: bool) -> str:
     entry = entry_in(reason)
+    if reason.endswith(LACKS_SPACE):
+        return "keep all other nodes running until the copy is complete"
     if awaits_copy(reason) and has_majority:
         return f"keep all other nodes running, and check the disk of node {node}"
     if awaits_copy(reason) and entry is None:

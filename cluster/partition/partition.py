@@ -49,6 +49,7 @@ from flo.wire.status import Reason
 if TYPE_CHECKING:
     from cluster.config.node import Limits
     from cluster.partition.replica import Replica
+    from cluster.partition.write_throttle import WriteThrottle
     from cluster.primitives.kv.notifier import Batch
     from cluster.raft.group import RaftGroup
     from cluster.raft.types import Outgoing
@@ -190,7 +191,6 @@ class Partition:
         self.space = DiskSpaceAdmission(group, replica, self._commands, self.read)
         self._rounds.space = self.space
         self._proposing = Proposer(self._rounds, self._reads, self.stamps, self.applying, replica)
-        self.throttle = self._proposing.throttle
 
     # --- requests ---
 
@@ -475,6 +475,10 @@ class Partition:
         return self._reads.served
 
     # --- proposing ---
+
+    @property
+    def throttle(self) -> "WriteThrottle":
+        return self._proposing.throttle
 
     @property
     def has_scripts(self) -> bool:

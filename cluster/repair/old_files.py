@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from cluster.control.directory_files import state_folder
 from cluster.repair.node_quarantine import damaged_folders
+from cluster.repair.rollback_files import rollback_files
 from cluster.repair.state_quarantine import read_mark, set_aside_files
 from cluster.storage.wal_commits import last_commits
 
@@ -16,7 +17,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 NO_ENTRY = 0, 0
-_UNREPLICATED = ("*.stale", "set-aside-*.mdb", "differs", "diverged-*")
+_UNREPLICATED = ("*.stale", "set-aside-*.mdb", "differs")
 """Files that stand for data which is not in the log of their folder."""
 
 
@@ -34,12 +35,16 @@ class Candidate(NamedTuple):
     """The partition whose current state they are; None for files that were set aside."""
 
 
+def set_aside_paths(data_dir: Path) -> list[Path]:
+    return [*_folders(data_dir), *set_aside_files(data_dir).values()]
+
+
 def set_aside_candidates(data_dir: Path) -> Iterator[Candidate]:
     """Blocks, since it reads the end of each log."""
-    folders = damaged_folders(data_dir)
+    folders = _folders(data_dir)
     for name in sorted({each.name for each in folders}):
         paths = tuple([each for each in folders if each.name == name])
-        commits = last_commits(data_dir / name)
+        commits = None if name.startswith("diverged-") else last_commits(data_dir / name)
         states = [each.name for each in (data_dir / name / "state").glob("*")]
         unknown = dict.fromkeys(map(int, filter(str.isdecimal, states)), NO_ENTRY)
         has_more = any(any(path.rglob(each)) for path in paths for each in _UNREPLICATED)
@@ -59,6 +64,10 @@ def state_candidate(data_dir: Path, number: int) -> Candidate:
     own = [state / "data.mdb", *(data_dir / "snapshots" / state.name).glob("*.snapshot")]
     differs = bool(paths) and read_mark(data_dir, number) is not None
     return Candidate(paths, _used_bytes(data_dir, own), {number: NO_ENTRY}, not differs, number)
+
+
+def _folders(data_dir: Path) -> list[Path]:
+    return damaged_folders(data_dir) + [each for each in rollback_files(data_dir) if each.is_dir()]
 
 
 def _is_current(data_dir: Path, number: int, link: Path) -> bool:

@@ -8,13 +8,19 @@ import shlex
 from typing import TYPE_CHECKING, Final
 
 from cluster.findings.cluster_view import SPACE_CRITICAL
+from cluster.findings.partitions import LACKS_SPACE
 from cluster.levels import CHECKPOINTS
 from cluster.partition.status import ReplicaStatus, StopCause
 from cluster.repair.majority_check import MajorityCheck, MajorityCheckResponder, VerifyRequest
-from cluster.repair.node_quarantine import damaged_folders, delete_set_aside
-from cluster.repair.old_files import NO_ENTRY, Candidate, set_aside_candidates, state_candidate
+from cluster.repair.node_quarantine import delete_set_aside
+from cluster.repair.old_files import (
+    NO_ENTRY,
+    Candidate,
+    set_aside_candidates,
+    set_aside_paths,
+    state_candidate,
+)
 from cluster.repair.space_rules import OldFiles, SpaceAction, when_space_lacks
-from cluster.repair.state_quarantine import set_aside_files
 from cluster.upkeep.snapshot_jobs import NO_PARTITION
 
 if TYPE_CHECKING:
@@ -65,8 +71,12 @@ class RepairSpaceFreer:
         self._checks: dict[tuple[int, tuple[int, int]], MajorityCheck] = {}
 
     def describe(self, vitals: NodeHealth) -> NodeHealth:
+        """Names only the largest candidate, since that may be enough."""
         blocking = [each for action, each in self._waiting if action is SpaceAction.ASK_OPERATOR]
-        paths = shlex.join([str(path) for each in blocking for path in each.paths])
+        largest = max(
+            [each for _, each in self._waiting], key=lambda each: each.nbytes, default=None
+        )
+        paths = shlex.join(map(str, largest.paths)) if largest and largest in blocking else ""
         return vitals._replace(
             repair_lacks_bytes=self._lacking_bytes,
             repair_awaits_majority=any(each is SpaceAction.VERIFY for each, _ in self._waiting),
@@ -106,7 +116,7 @@ class RepairSpaceFreer:
 
     def _list_set_aside(self) -> bool:
         """False while `_set_aside` is outdated."""
-        paths = [*damaged_folders(self._data_dir), *set_aside_files(self._data_dir).values()]
+        paths = set_aside_paths(self._data_dir)
 
         def listed(candidates: list[Candidate]) -> None:
             self._listed, self._set_aside, self._checks = paths, candidates, {}
@@ -161,8 +171,7 @@ class RepairSpaceFreer:
         else:
             partition, what = self._parts.groups[number], f"the old state of partition {number}"
             if not partition.is_stopped:
-                cause = StopCause("The disk has no space for both the old and the new state")
-                partition.transition(ReplicaStatus.AWAITING_COPY, cause)
+                partition.transition(ReplicaStatus.AWAITING_COPY, StopCause(LACKS_SPACE))
                 self._parts.request_turn(number)
         logger.warning(
             "deleting %s: a repair needs the space, and a majority has verified its data",

@@ -145,7 +145,7 @@ groups:
           page: "false"
         annotations:
           summary: "{{ $labels.job }}: a replica transfer has made no progress for a minute, or its target node is unreachable"
-          description: "Run `flo doctor`. To do: start the node; free space for a snapshot on both nodes, and check the network between them."
+          description: "Run `flo doctor`. To do: start the node; free space for the replica on it, and check the network between the nodes."
       - alert: FloCopyRestarting
         expr: max by (job, code) (flo_findings{code="copy_restarting"}) > 0
         for: 5m
@@ -470,6 +470,15 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: a node has too little free disk space to compact its state and reclaim deleted data"
           description: "Run `flo doctor`. To do: free space for two copies of the partition's data."
+      - alert: FloRepairLacksSpace
+        expr: max by (job, code) (flo_findings{code="repair_lacks_space"}) > 0
+        for: 5m
+        labels:
+          severity: advisory
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: a node has too little free disk space to receive a replica"
+          description: "Run `flo doctor`. To do: run the command that `flo doctor` names, if any; otherwise start all nodes, or free space."
       - alert: FloStateSetAside
         expr: max by (job, code) (flo_findings{code="state_set_aside"}) > 0
         for: 5m
@@ -487,7 +496,7 @@ groups:
           page: "false"
         annotations:
           summary: "{{ $labels.job }}: a node keeps the files that it moved aside after losing log entries"
-          description: "Run `flo doctor`. To do: check the node's disk, and delete its `damaged-N` folders once the cluster is healthy."
+          description: "Run `flo doctor`. To do: check the node's disk, and delete its `damaged-N` folders once all replicas are intact."
       - alert: FloKeyFileComment
         expr: max by (job, code) (flo_findings{code="key_file_comment"}) > 0
         for: 5m

@@ -167,8 +167,6 @@ async def _run(cluster, case, is_at_reserve):
             while not await _has_caught_up(cluster):
                 assert cluster.processes[3].poll() is None, cluster.log_of(3)
         assert words in cluster.log_of(3)
-        print(
-            used, time.time() - t0, backlog.turns - turns, len(backlog.kept), file=sys.stderr
         assert backlog.turns > turns
         writer.cancel()
         assert not any("no space for the state" in cluster.log_of(node) for node in (1, 2))

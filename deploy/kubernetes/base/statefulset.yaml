@@ -121,6 +121,6 @@ spec:
         accessModes: [ReadWriteOnce]
         resources:
           requests:
-            # Four times the data: 8 partitions of 4 GB. An existing StatefulSet refuses another
+            # For 8 partitions of 4 GB, and compactions. An existing StatefulSet refuses another
             # size; see docs/reference/limits/operations.md#kubernetes.
             storage: 128Gi

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from cluster.partition.status import ReplicaStatus
+from cluster.repair import node_quarantine
 from cluster.repair.space_freeing import RepairSpaceFreer
 from cluster.storage import files
 from cluster.storage.files import DiskStorage
@@ -207,6 +208,7 @@ async def _lose_identity(nodes, monkeypatch):
     return nodes.data_dir(3) / "damaged-1"
 
 
+@pytest.mark.nightly
 async def test_files_whose_entries_the_majority_has_are_deleted(three, number, monkeypatch, caplog):
     folder = await _lose_identity(three, monkeypatch)
     folder.with_name("diverged-1").mkdir()
@@ -217,12 +219,14 @@ async def test_files_whose_entries_the_majority_has_are_deleted(three, number, m
 
 
 @pytest.mark.nightly
-@pytest.mark.parametrize("doubt", ["no log", "another entry", "stale segments"])
+@pytest.mark.parametrize("doubt", ["no log", "another entry", "stale segments", "diverged"])
 async def test_other_files_need_the_operator(three, number, monkeypatch, doubt):
     folder = await _lose_identity(three, monkeypatch)
     wal = folder.with_name("wal")
     if doubt == "no log":
         shutil.rmtree(wal)
+    elif doubt == "diverged":
+        folder = node_quarantine.set_aside(folder.parent).rename(folder.with_name("diverged-1"))
     elif doubt == "stale segments":
         (wal / "wal-0000000000000001.segment.stale").touch()
     else:

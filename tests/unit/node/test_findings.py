@@ -310,7 +310,7 @@ CASES = [
         "partition 1: the last replica comparison",
     ),
     (_nodes(vitals=MOVED_ASIDE), "damaged_files_kept", "node 3 keeps 2.0 KiB of files"),
-    (_nodes(vitals=NodeHealth(repair_lacks_bytes=2048)), "repair_lacks_space", "needs 2.0 KiB"),
+    (_nodes(vitals=NodeHealth(repair_lacks_bytes=2048)), "repair_lacks_space", "node 3 needs 2.0"),
     (_nodes(vitals=NodeHealth(set_aside_bytes=2048)), "state_set_aside", "node 3 keeps 2.0 KiB"),
     (
         _nodes(

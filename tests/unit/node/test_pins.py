@@ -2,6 +2,7 @@
 
 import pytest
 
+from cluster.backup.streamed import StreamedSnapshots
 from cluster.upkeep.pins import STALLED_S, write_rate
 from cluster.upkeep.watermarks import DiskSpaceWatermarks
 from flo.wire.messages.core import KvPut
@@ -60,6 +61,21 @@ def test_writers_stay_out_of_the_reserve(duration_s):
     for age_s in range(duration_s):
         free -= write_rate(_marks(free, capacity), 1 << 60, age_s)
     assert _marks(free, capacity).reserve < free < 10 << 30
+
+
+@pytest.mark.parametrize("is_read", [False, True])
+def test_an_unused_stream_does_not_keep_the_next_reader_waiting(is_read):
+    node = Pinned(free=100 * MIB)
+    streams = StreamedSnapshots(node.pins, node.cluster.clock)
+    first = streams.take(node.partition, 1)
+    if is_read:
+        assert len(streams.read(0, first.digest, 0, first.size)) == first.size
+    node.put(0)
+    for _ in range(4):
+        node.tick(1)
+        streams.tick()
+        second = streams.take(node.partition, first.last_index + 1)
+    assert second.last_index > first.last_index
 
 
 def test_a_pin_lasts_while_its_reader_advances():

@@ -633,7 +633,7 @@ def test_a_pinned_state_arrives_and_is_released(ends, monkeypatch, fault):
         run(40)
         ends.completed.clear()
         ends.receiver.discard_received()
-    ends.cluster.clock.advance(2)
+    ends.cluster.clock.now += 2
     run(40)
     assert [content_of(each) for each in ends.completed] == [CONTENT]
     assert len(pins) == (1 if fault in ("none", "lost pieces") else 2)

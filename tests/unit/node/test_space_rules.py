@@ -18,7 +18,7 @@ from cluster.repair.space_rules import (
 )
 from cluster.storage.files import DiskStorage
 from cluster.storage.log_marks import MARKS_FILE, marked_sequence, open_marks
-from cluster.storage.records import HardState, RaftLogEntry
+from cluster.storage.records import HardState
 from cluster.storage.wal import Wal
 from cluster.storage.wal_commits import last_commits
 from cluster.storage.wal_config import WalConfig
@@ -77,7 +77,7 @@ def log(tmp_path):
         for index in range(1, 30):
             term = 1 + index // 10
             wal.group(0).set_hard_state(HardState(term, 0, index - 1))
-            wal.group(0).append([RaftLogEntry(index, term, bytes(300))])
+            wal.group(0).append(index, term, bytes(300))
             wal.sync_now()
         yield wal.group(0)
 
