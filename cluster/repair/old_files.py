@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from contextlib import suppress
+from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 from cluster.control.directory_files import state_folder
@@ -14,7 +15,6 @@ from cluster.storage.wal_commits import last_commits
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
-    from pathlib import Path
 
 NO_ENTRY = 0, 0
 _UNREPLICATED = ("*.stale", "set-aside-*.mdb", "differs")
@@ -79,9 +79,9 @@ def _is_current(data_dir: Path, number: int, link: Path) -> bool:
 def _used_bytes(data_dir: Path, paths: Iterable[Path]) -> int:
     total = 0
     for path in paths:
-        for each in [path, *[f"{at}/{name}" for at, _, names in os.walk(path) for name in names]]:
+        for each in [path, *[Path(at, name) for at, _, names in os.walk(path) for name in names]]:
             with suppress(OSError):
-                found = os.lstat(each)
+                found = each.lstat()
                 if found.st_dev == (data_dir / "snapshots").stat().st_dev:
                     total += 512 * found.st_blocks
     return total

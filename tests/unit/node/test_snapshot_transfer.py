@@ -609,6 +609,7 @@ class FullIncoming:
 def test_a_pinned_state_arrives_and_is_released(ends, monkeypatch, fault):
     monkeypatch.setattr("cluster.storage.pinned_snapshot.RECENT_BYTES", 150)
     monkeypatch.setattr("cluster.storage.pinned_snapshot.STEP_BYTES", 150)
+    ends.snapshots.remove()
     pins = []
 
     def run(rounds):
