@@ -97,6 +97,9 @@ class Deployment(TrialNodes):
             disks.overwrite(target, self.data_dir(node))
         self._signal(signal.SIGCONT, *targets)
 
+    def log(self, node: int) -> str:
+        return (self.directory / f"node-{node}.log").read_text()
+
     def set_aside(self) -> list[Path]:
         patterns = ("damaged-*", "diverged-*", "rolled-back.txt", "state/set-aside-*.mdb")
         return [path for n in self.ids for each in patterns for path in self.data_dir(n).glob(each)]

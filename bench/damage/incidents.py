@@ -90,6 +90,9 @@ class Incidents:
                 clone.kill(*copied)
             await nodes.start(restarted)
             await self._operator.wait()
+        logs = "".join(map(nodes.log, nodes.ids))
+        if any(clone.hosts(node) in logs for node in copied):
+            raise WrongAnswer("the clone dialed an original, which its settings do not name")
         if nodes.set_aside() or nodes.incarnations() != incarnations:
             raise WrongAnswer("the clone made an original give up its data or its votes")
 

@@ -92,7 +92,7 @@ class Operator:
         for node in nodes.ids:
             if (code := nodes.exit_code(node)) is None:
                 continue
-            last_words = (nodes.directory / f"node-{node}.log").read_text()[-800:]
+            last_words = nodes.log(node)[-800:]
             self.note(f"node {node} has ended with code {code}")
             if "Rebuild this node from the others" in last_words:
                 nodes.replace_disk(node)
