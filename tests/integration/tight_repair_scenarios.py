@@ -81,7 +81,7 @@ def _flip(path, offsets):
 async def lost_disk(cluster, _backlog):
     for each in list(cluster.path().iterdir()):
         shutil.rmtree(each) if each.is_dir() else each.unlink()
-    return "installing the snapshot"
+    return None
 
 
 async def lagging_follower(_cluster, backlog):
@@ -166,7 +166,8 @@ async def _run(cluster, case, is_at_reserve):
         async with asyncio.timeout(REPAIR_S):
             while not await _has_caught_up(cluster):
                 assert cluster.processes[3].poll() is None, cluster.log_of(3)
-        assert words in cluster.log_of(3)
+        log = cluster.log_of(3)
+        assert words in log if words else "deleting" not in log
         assert backlog.turns > turns
         writer.cancel()
         assert not any("no space for the state" in cluster.log_of(node) for node in (1, 2))
