@@ -105,7 +105,7 @@ class SyncPositionGossip:
     def arrival(self, message: list[object]) -> Arrival:
         """Judges a peer by the first message of its link. Raises MalformedMessageError."""
         match message:
-            case [_, [_, _, _, _, _, _, list(moves), *_] as own, *others]:
+            case [kind, [_, _, _, _, _, _, list(moves), *_] as own, *others] if kind == MARKS:
                 return judge_arrival(
                     _mark_of(own),
                     [_mark_of(each) for each in moves],

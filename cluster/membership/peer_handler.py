@@ -87,7 +87,7 @@ class NodePeerHandler:
         self.marks: SyncPositionGossip | None = None
         self._has_lost_entries = False
         self._unjudged: set[NodeId] = set()
-        """The connected peers that may be clones; nothing but their first marks is read."""
+        """The connected peers that may be clones; their first message decides."""
         self.rejected: set[NodeId] = set()
         """Those of them that are not admitted. The node closes their links."""
         self.broadcast = QueryBroadcaster(clock, self.timing)
@@ -231,7 +231,7 @@ class NodePeerHandler:
 
     def _take(self, node_id: "NodeId", message: list[object]) -> None:
         kind = cast(int, message[0])  # The link has checked it.
-        if node_id in self._unjudged and not (kind == MARKS and self._admit(node_id, message)):
+        if node_id in self._unjudged and not self._admit(node_id, message):
             return
         if kind in KINDS:
             if not self._ignores(node_id, kind):
@@ -271,11 +271,11 @@ class NodePeerHandler:
             return
         raise MalformedMessageError(f"unexpected message of kind {kind!r}")
 
-    def _admit(self, node_id: "NodeId", marks: list[object]) -> bool:
+    def _admit(self, node_id: "NodeId", first: list[object]) -> bool:
         if self.marks is None or node_id in self.rejected:
             return False
         identity = self.linked[node_id]
-        if not self.duplicates.admits(identity, self.marks.arrival(marks)):
+        if not self.duplicates.admits(identity, self.marks.arrival(first)):
             self.rejected.add(node_id)
             return False
         self._unjudged.remove(node_id)

@@ -253,6 +253,8 @@ class SnapshotSender:
                 break  # It has not reached the offset yet.
             outgoing.append(self._piece(peer, sending, data))
             sending.window.sent(sending.next_offset, now)
+            if len(outgoing) > 1 and isinstance(sending.source, PinnedSnapshot):
+                break  # Its reads block the event loop. The next reply continues.
         return outgoing
 
     def _offer_newest(self, peer: NodeId, now: float) -> list[Outgoing]:

@@ -160,6 +160,9 @@ class SimData:
         if CONTROL not in self.replicas:
             self._node.open_replica(CONTROL)
 
+    def delete_state(self, number: int) -> None:
+        raise AssertionError(f"no simulated repair lacks space, as that of {number} does")
+
     def create_replica(self, number: int, replica_number: int) -> None:
         self.detach_replica(number)()
         self._node.open_replica(number)
