@@ -84,10 +84,16 @@ class ControlVersions:
 
 
 def _superseding(own: MembershipDocument, stored: MembershipDocument) -> MembershipDocument:
-    if stored.version > own.version or stored == own:
+    if stored.version > own.version or _without_addresses(stored) == _without_addresses(own):
         return stored
     plan_version = max(own.plan_version, stored.plan_version)
     return stored._replace(version=own.version + 1, plan_version=plan_version)
+
+
+def _without_addresses(document: MembershipDocument) -> MembershipDocument:
+    """Each node corrects its own address."""
+    nodes = {node: record._replace(address="") for node, record in document.nodes.items()}
+    return document._replace(nodes=nodes)
 
 
 def _intersect(own: ApiKeyTable, stored: ApiKeyTable) -> Script[Answer]:

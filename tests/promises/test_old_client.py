@@ -114,4 +114,7 @@ def test_old_commands_print_the_same_json_with_present_nodes(old, request, tmp_p
     with led_cluster(tmp_path) as nodes:
         found = list(broken(promised, listed(pinned_release(old, request).source, nodes.endpoints)))
     # A restore runs the state machine itself, so no release restores a backup of a later level.
-    assert [each for each in found if not each.startswith("answers: restore: ")] == []
+    # From 0.18.0 on, `backup check` makes a trial restore.
+    has_trial = tuple(map(int, old.split(".")[:2])) >= (0, 18)
+    restoring = ("answers: restore: ", *["answers: backup check: "] * has_trial)
+    assert [each for each in found if not each.startswith(restoring)] == []
