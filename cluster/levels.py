@@ -72,6 +72,7 @@ _CHANGES_OF_20 = [
 _CHANGES_OF_21 = [
     "a partition continues after all its voters return from older copies, and an entry then raises "
     "its versions and tokens",
+    "a run can free its concurrency slot during a backoff",
 ]
 
 LEVELS: tuple[Level, ...] = (
@@ -319,6 +320,9 @@ BARRED_CHANNELS: Final = 20
 
 ROLLBACKS: Final = 21
 """From this level on a partition continues after all its voters return from older copies."""
+
+RELEASED_BACKOFFS: Final = 21
+"""From this level on a run can free its place in a lane during a backoff."""
 
 _NUMBER_BYTES = 2
 _FOUNDS = 1 << 15

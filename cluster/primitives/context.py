@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final
 
-from cluster.levels import FLOW_CONTROL, LARGE_REDIS, QUOTAS
+from cluster.levels import FLOW_CONTROL, LARGE_REDIS, QUOTAS, RELEASED_BACKOFFS
 from cluster.primitives.group.rows import Group, decode_group, drop_entry_timer
 from cluster.primitives.group.unwritten import UnackedEntryWriteBuffer
 from cluster.primitives.kv.bounds import COUNTED_BYTES_MAX, HistoryLimits
@@ -173,7 +173,7 @@ class Context(BaseStateMachineContext):
             self.is_indexing = zset_sweep.begin(txn)
         if before < QUOTAS <= self.level:
             self.is_backfilling = backfill.begin(txn)
-        if before < FLOW_CONTROL <= self.level:
+        if before < FLOW_CONTROL <= self.level or before < RELEASED_BACKOFFS <= self.level:
             lane_reviews.after_rise(self, txn)
 
     def begin_entry(self, txn: WriteTransaction, index: int, stamp_ms: int) -> None:

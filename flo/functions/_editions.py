@@ -32,6 +32,8 @@ class WorkerPolicy(NamedTuple):
     inherit_priority: bool = False
     cached_runs: int = 0
     compare_arguments: bool = True
+    release_waiting: bool | None = False
+    """None: only for a job whose limit is above 1, and so promises no order."""
 
 
 class Edition(NamedTuple):
@@ -61,6 +63,7 @@ _EDITIONS = {
             "overlap": False,
             "coalesce": True,
             "inherit_priority": True,
+            "release_waiting": None,
         },
     ),
 }

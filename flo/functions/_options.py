@@ -117,16 +117,11 @@ def check_cache(function: str, cached_runs: int, *, is_job: bool, is_async: bool
         )
 
 
-def check_rules(function: str, rules: RunSchedulingRules, *, is_job: bool, spread: bool) -> None:
+def check_rules(function: str, rules: RunSchedulingRules, *, spread: bool) -> None:
     if spread and rules.has_lanes:
         raise ValidationError(
             f"{function} is spread over partitions, so limits across its runs cannot be enforced: "
             "remove either spread, or concurrency, debounce and throttle"
-        )
-    if is_job and rules.release_waiting:
-        raise ValidationError(
-            f"{function} is a job, which is never suspended: remove release_waiting, or add a "
-            "`ctx: Context` parameter"
         )
 
 

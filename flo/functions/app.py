@@ -106,7 +106,9 @@ class Function(Generic[In, Out]):
         self._encoded_name = name_of("function name", name)
         self._settings = settings
         self._spread = spread
-        self._rules = rules
+        self._has_context, self._parameter = _parameters_of(code, name)
+        # A job has this option in `about`, which every level accepts.
+        self._rules = rules if self._has_context else rules._replace(release_waiting=False)
         self._on = on
         self._filter = on_filter
         self._schedule = schedule and schedule.ruled(policy.overlap, policy.coalesce)
@@ -123,9 +125,8 @@ class Function(Generic[In, Out]):
         about: dict[str, object] = {"app": app, "version": version, "spread": spread}
         causes = {"on": on, "every": schedule and (schedule.cron or schedule.interval_ms / 1000)}
         causes["filter"] = on_filter
-        about |= _read_by_cluster(policy, rules, throttle_per_s)
+        about |= _read_by_cluster(policy, rules, throttle_per_s, is_job=not self._has_context)
         self._about = json.dumps(about | {k: v for k, v in causes.items() if v}).encode()
-        self._has_context, self._parameter = _parameters_of(code, name)
         # Below a decorator, the code that uses the context decides which kind it gets.
         layers = (code, inspect.unwrap(code)) if self._has_context else (code,)
         self._is_async = any(map(inspect.iscoroutinefunction, layers))
@@ -134,7 +135,7 @@ class Function(Generic[In, Out]):
                 f"{name} declares secrets: add a `ctx: Context` parameter to read them"
             )
         check_cache(name, policy.cached_runs, is_job=not self._has_context, is_async=self._is_async)
-        check_rules(name, rules, is_job=not self._has_context, spread=spread)
+        check_rules(name, rules, spread=spread)
         if schedule is not None:
             check_name(self._encoded_name)
             if self._needs_input:
@@ -182,11 +183,13 @@ class Function(Generic[In, Out]):
 
 
 def _read_by_cluster(
-    policy: WorkerPolicy, rules: RunSchedulingRules, throttle_per_s: int
+    policy: WorkerPolicy, rules: RunSchedulingRules, throttle_per_s: int, *, is_job: bool
 ) -> dict[str, int]:
     keeps_place = int(policy.waits_for_timed_out and rules.concurrency > 0)
     options = {"keep_failed_ms": policy.keep_failed_ms, "keeps_place": keeps_place}
     options["throttle_per_s"] = throttle_per_s
+    releases = rules.concurrency > 1 if policy.release_waiting is None else rules.release_waiting
+    options["release_backoff"] = int(is_job and releases)
     return {name: value for name, value in options.items() if value}
 
 
@@ -303,7 +306,7 @@ class _FunctionDecorator(Protocol):
         on_failure: Callable[..., object] | None = ...,
         cached_runs: int = ...,
         throttle_retries: bool = ...,
-        release_waiting: bool = ...,
+        release_waiting: bool | None = ...,
     ) -> "_FunctionDecorator": ...
 
 
@@ -487,13 +490,13 @@ class App:
         on_failure: Callable[..., object] | None = None,
         cached_runs: int = 0,
         throttle_retries: bool = False,
-        release_waiting: bool = False,
+        release_waiting: bool | None = False,
     ) -> object:
         """A decorator that adds a function to the app, with or without options.
 
         Durations are seconds, a `timedelta`, or text such as "5m". The signature shows the defaults
-        of edition 1. Edition 2 has attempts=20, backoff=(1, "5m"), keep_failed="14d" and
-        overlap=False, and enables `compensate_on_cancel`, `early_events`, `coalesce` and
+        of edition 1. Edition 2 has attempts=20, backoff=(1, "5m"), keep_failed="14d", overlap=False
+        and release_waiting=None, and enables `compensate_on_cancel`, `early_events`, `coalesce` and
         `inherit_priority`.
 
         A `key` or `cancel_on` field that the input's type lacks raises ValidationError when the
@@ -541,8 +544,9 @@ class App:
                 memory, to continue them without a replay; up to 100,000, or 1,000 for a `def`. The
                 `finally` blocks of such a run execute when it ends or leaves the cache. Default 0.
             throttle_retries: `throttle` also counts and delays each retry.
-            release_waiting: A suspended run does not count towards `concurrency`. When it wakes, it
-                gets the next free slot before runs that have not begun.
+            release_waiting: A suspended run, or a job in a backoff, does not count towards
+                `concurrency`. When it wakes, it gets the next free slot before runs that have not
+                begun. None enables this only for a job with `concurrency` above 1.
 
         Returns:
             The `Function`, or a decorator if `code` is omitted.
@@ -580,7 +584,7 @@ class App:
                 throttle,
                 key,
                 throttle_retries=throttle_retries,
-                release_waiting=release_waiting,
+                release_waiting=bool(release_waiting),
             ),
             throttle_per_s=per_second_of(throttle),
             on=(patterns := patterns_of(on)),
@@ -601,6 +605,7 @@ class App:
                 inherit_priority=bool(inherit_priority),
                 cached_runs=within("cached_runs", cached_runs, 0, CACHED_RUNS_MAX),
                 compare_arguments=bool(compare_arguments),
+                release_waiting=release_waiting,
             ),
         )
         add = partial(self._add, make, name, on_failure)

@@ -156,7 +156,7 @@ _FUNCTION = record(
     ),
     **dict.fromkeys(("concurrency", "debounce_ms", "throttle_ms"), nullable(INTEGER)),
     throttle_retries=told(FLAG, "Whether the throttle also counts retries."),
-    release_waiting=told(FLAG, "Whether a suspended run frees its concurrency slot."),
+    release_waiting=told(FLAG, "Whether a suspended run, or a job in a backoff, frees its slot."),
     actor_key=told(
         nullable(TEXT), "A second input field: one run at a time executes for each of its values."
     ),
@@ -230,7 +230,7 @@ def _function(parts: list[FunctionInfo]) -> Document:
         "debounce_ms": rules.debounce_ms or None,
         "throttle_ms": rules.throttle_ms or None,
         "throttle_retries": bool(rules.throttle_retries),
-        "release_waiting": bool(rules.release_waiting),
+        "release_waiting": "release_waiting" in info.limits,
         "actor_key": text_of(rules.actor_key) or None,
     }
 

@@ -52,7 +52,8 @@ class Run:
 
 
 class Model:
-    def __init__(self, rules, *, has_demands):
+    def __init__(self, rules, *, has_demands, releases_backoff):
+        self.releases_backoff = releases_backoff
         self._has_demands = has_demands
         self.rules = rules
         self.runs = {}
@@ -182,6 +183,11 @@ class Model:
         if waits and self.rules.release_waiting:
             run.has_slot = False
 
+    def back_off(self, run, now_ms, ms):
+        self.end_task(run, now_ms + ms, is_retry=True)
+        if ms and self.releases_backoff:
+            run.has_slot = False
+
     def give_back(self, run, due_ms):
         run.task, run.due_ms = None, due_ms
         if run.is_paused and self.rules.release_paused:
@@ -192,7 +198,7 @@ class Model:
         run.is_paused = not run.is_paused
         if run.task is None and self.rules.release_paused:
             is_early = not run.is_paused and run.due_ms > now_ms and not run.is_new
-            waits = run.is_waiting and self.rules.release_waiting
+            waits = self.rules.release_waiting if run.is_waiting else self.releases_backoff
             run.has_slot = None if is_early and not waits else False
 
     def rise(self, ready, now_ms):
@@ -213,6 +219,7 @@ class Model:
         self._passed.clear()
         rules = self.rules
         may_release = rules.release_paused or rules.release_waiting or rules.throttle_retries
+        may_release |= self.releases_backoff
         for run in self.runs.values():
             if run.task:
                 self.end_task(run, now_ms)
@@ -220,5 +227,6 @@ class Model:
                 run.has_slot = False
             else:
                 run.is_retry = None
-                is_free = run.is_waiting and run.due_ms > now_ms and rules.release_waiting
+                releases = rules.release_waiting if run.is_waiting else self.releases_backoff
+                is_free = run.due_ms > now_ms and releases
                 run.has_slot = False if is_free else None if may_release else run.has_slot or None

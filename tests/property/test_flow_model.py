@@ -54,9 +54,11 @@ class Play:
             sticky_ms=300 * (seed % 7 == 5),
         )
         rules = rules if self.is_old else rules._replace(**self.later_rules)
-        self.model = Model(rules, has_demands=self.has_demands)
+        releases = seed % 4 == 2
+        self.about = b'{"release_backoff": 1}' if releases else b""
+        self.model = Model(rules, has_demands=self.has_demands, releases_backoff=releases)
         self.model.is_judging = not self.is_old
-        self.partition = Partition(FLOW_CONTROL - self.is_old)
+        self.partition = Partition() if releases else Partition(FLOW_CONTROL - self.is_old)
         self.numbers, self.failed, self.receiving = count(), [], set()
         self.change_rules()
 
@@ -158,7 +160,7 @@ class Play:
             del limits["concurrency"]
         model.change_rules(self.now_ms, **limits)
         assert self.partition.ask(
-            FunctionDefineWithRules(NS, 0, b"f", 0, SETTINGS, b"", model.rules)
+            FunctionDefineWithRules(NS, 0, b"f", 0, SETTINGS, self.about, model.rules)
         )
 
     # --- workers ---
@@ -194,7 +196,7 @@ class Play:
                 self.failed += [run] * (what == "fail")
             elif what == "again":
                 self.tell(run, NextRunAction.AGAIN, amount=ms - 1)
-                model.end_task(run, self.now_ms + ms - 1, is_retry=True)
+                model.back_off(run, self.now_ms, ms - 1)
             elif what == "release":
                 self.tell(run, NextRunAction.RELEASE)
                 model.give_back(run, self.now_ms)

@@ -12,7 +12,7 @@ from hashlib import blake2b
 from typing import TYPE_CHECKING, Final
 
 from cluster.levels import FLOW_CONTROL
-from cluster.primitives.runs import early_lanes, lanes, rows
+from cluster.primitives.runs import early_lanes, lanes, options, rows
 from cluster.primitives.runs.functions import line_key
 from cluster.primitives.runs.inputs import value_at
 from cluster.primitives.runs.lanes import (
@@ -212,15 +212,26 @@ def count_retry(context: Context, run: Run) -> None:
             move(context, run, READY)
 
 
+def _retries_outside(context: Context, function: Function, run: Run) -> bool:
+    """Whether a run has failed, and is to wait for its next attempt without a place."""
+    return run.failures > 0 and options.releases_backoff(context, function.about)
+
+
+def _waits_outside(context: Context, function: Function, run: Run) -> bool:
+    if run.state == DELAYED and run.due_ms and not run.queue and not run.blocked:
+        return _retries_outside(context, function, run)
+    return run.state == WAITING and function.rules.release_waiting
+
+
 def step_aside(context: Context, run: Run) -> None:
-    """Frees the place of a paused or waiting run without a task, if its function says so. A paused
-    run stops asking for one."""
+    """Frees the place of a run that is paused, waiting or in a backoff, if its function says so. A
+    paused run stops asking for one."""
     if run.state == HELD or run.gate not in (INSIDE, QUEUED, ASKING):
         return
     function = function_of(context, run)
     rules, is_asking = function.rules, run.gate != INSIDE and context.level >= FLOW_CONTROL
-    if (run.paused and (rules.release_paused or is_asking)) or (
-        run.state == WAITING and rules.release_waiting
+    if (run.paused and (rules.release_paused or is_asking)) or _waits_outside(
+        context, function, run
     ):
         if run.gate == QUEUED:
             move(context, run, READY)
@@ -240,7 +251,7 @@ def come_back(context: Context, function: Function, run: Run) -> None:
     """Has a resumed run ask for a place. One that waits, and finds none, asks when it wakes."""
     if run.state == READY:
         advance(context, run)
-    elif run.state != WAITING or not function.rules.release_waiting:
+    elif not _waits_outside(context, function, run):
         _take_free_place(context, function, run, yields=False)
 
 
@@ -263,7 +274,8 @@ def adopt(context: Context, function: Function, run: Run, data: bytes) -> None:
         run.gate = BEFORE  # Its timer asks, when the run that has the place has been imported too.
         move(context, run, DELAYED, run.created_ms)
         return
-    if was_queued or (state == READY and not has_begun(run)):
+    is_released = state != WAITING and _retries_outside(context, function, run)
+    if was_queued or (state == READY and (is_released or not has_begun(run))):
         advance(context, run)
         return
     may_be_outside = (rules.release_paused and (run.paused or state != READY)) or (
@@ -271,7 +283,7 @@ def adopt(context: Context, function: Function, run: Run, data: bytes) -> None:
     )
     if not has_begun(run) and state == DELAYED:
         run.gate = BEFORE
-    elif may_be_outside:
+    elif may_be_outside or is_released:
         run.gate = OUTSIDE
     else:
         _enter(context, run, actor_of(context, function, run))

@@ -1,4 +1,4 @@
-"""Applies new rules, or level 20, to the lanes and runs that exist, a few in each entry.
+"""Applies new rules, or a new level, to the lanes and runs that exist, a few in each entry.
 
 The review of a function has a row `function's number -> Review` in LANES, and a timer for its
 next step. No limit waits for it, as a take checks what it finds. After the level has risen, the
@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from cluster.primitives.kv import keyspace
-from cluster.primitives.runs import flow_control, lanes, rows, turns
+from cluster.primitives.runs import flow_control, lanes, options, rows, turns
 from cluster.primitives.runs.lanes import LANE_BYTES, LANE_TIMER
 from cluster.primitives.runs.moves import move, save
 from cluster.primitives.runs.record import (
@@ -81,25 +81,34 @@ def _write(context: Context, txn: WriteTransaction, key: bytes, review: Review) 
 
 def after_rise(context: Context, txn: WriteTransaction) -> None:
     if next(iter(txn.scan(_LANES, b"")), None) is not None:
+        unfinished = read_review(txn, UPGRADE)
+        if unfinished is not None:
+            context.timers.remove(txn, unfinished.at_ms, LANE_TIMER, UPGRADE)
         _write(context, txn, UPGRADE, Review((b"", 0, 0, b"", 0)))
 
 
 def after_change(
-    context: Context, full: bytes, function: Function, before: RunSchedulingRules
+    context: Context, full: bytes, function: Function, before: RunSchedulingRules, about: bytes
 ) -> None:
-    """For a function that has been defined anew."""
+    """For a function that has been defined anew. `about` is the former one too."""
     rules = function.rules
     if rules.key != before.key:
         function.passed = 0
     has, had = flow_control.has_lanes(context, rules), flow_control.has_lanes(context, before)
-    if has and (not had or _placing(rules) != _placing(before)):
+    if has and (
+        not had or _placing(context, rules, function.about) != _placing(context, before, about)
+    ):
         _begin(context, full, function, _RUNS)
     elif had and (not has or _limits(rules) != _limits(before)):
         _begin(context, full, function, _STATES)
 
 
-def _placing(rules: RunSchedulingRules) -> tuple[object, ...]:
-    releases = (rules.release_paused, rules.release_waiting)
+def _placing(context: Context, rules: RunSchedulingRules, about: bytes) -> tuple[object, ...]:
+    releases = (
+        rules.release_paused,
+        rules.release_waiting,
+        options.releases_backoff(context, about),
+    )
     return rules.key, rules.actor_key, flow_control.reserves(rules), releases
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.levels import DEPLOYS
+from cluster.levels import DEPLOYS, RELEASED_BACKOFFS
 from cluster.primitives.runs.inputs import value_at
 from flo.wire.limits import TTL_MS_MAX
 
@@ -19,6 +19,8 @@ LOST_LEASES_MAX: Final = b"lost_leases_max"
 """A run that has lost so many leases in a row has no attempt left."""
 KEEPS_PLACE: Final = b"keeps_place"
 """1 if workers tell when the code of a stopped run has ended: see `stopped_code`."""
+RELEASE_BACKOFF: Final = b"release_backoff"
+"""1 if a run frees its place in its lane until its next attempt is due."""
 THROTTLE_PER_S: Final = b"throttle_per_s"
 """The rate of a throttle whose `throttle_ms` was rounded up: see `lanes.span_for`."""
 
@@ -30,6 +32,10 @@ def option(context: Context, function: Function, name: bytes) -> int:
     if context.level < DEPLOYS or name not in function.about:
         return 0
     return number_in(function.about, name)
+
+
+def releases_backoff(context: Context, about: bytes) -> bool:
+    return context.level >= RELEASED_BACKOFFS and number_in(about, RELEASE_BACKOFF) > 0
 
 
 def number_in(about: bytes, name: bytes) -> int:

@@ -78,6 +78,7 @@ def _define(
         if rules.engine:
             system.call_engine(context.txn)
     elif mode == FunctionDefineMode.REPLACE or function.deleted:
+        former_about = function.about
         function.settings, function.about, function.deleted = (
             FunctionRunSettings(*settings),
             about,
@@ -87,7 +88,7 @@ def _define(
         function.revision += 1
         context.functions.changed(full, function)
         if context.level >= FLOW_CONTROL:
-            lane_reviews.after_change(context, full, function, before)
+            lane_reviews.after_change(context, full, function, before, former_about)
         elif before.concurrency and not 0 < rules.concurrency <= before.concurrency:
             early_lanes.widen(context, function)
     return 0, (describe_function(name, function),), False

@@ -155,12 +155,12 @@ def _import_function(context: Context, marks: bytes, row: Fields, *, replace: bo
     ):
         return THERE
     elif replace or function.deleted:
+        before, former_about = function.rules, function.about
         function.settings, function.about, function.deleted = settings, about, False
-        before = function.rules
         function.revision, function.rules = max(function.revision + 1, revision), rules
         context.functions.changed(full, function)
         if context.level >= FLOW_CONTROL:
-            lane_reviews.after_change(context, full, function, before)
+            lane_reviews.after_change(context, full, function, before, former_about)
         else:
             early_lanes.widen(context, function)
     else:

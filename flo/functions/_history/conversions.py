@@ -157,6 +157,9 @@ def function_of(parts: list[wire.FunctionInfo]) -> FunctionInfo:
     """Sums up a function over its partitions."""
     about = UNKNOWN.decode(parts[0].about, "about")
     app = about.get("app") if isinstance(about, dict) else None
+    rules = parts[0].rules
+    if isinstance(about, dict) and about.get("release_backoff"):
+        rules = rules._replace(release_waiting=True)
     return FunctionInfo(
         name=text_of(parts[0].name),
         app=app if isinstance(app, str) else None,
@@ -167,6 +170,6 @@ def function_of(parts: list[wire.FunctionInfo]) -> FunctionInfo:
         limits={
             name: text_of(value) if isinstance(value, bytes) else value
             for name in _LIMITS
-            if (value := getattr(parts[0].rules, name))
+            if (value := getattr(rules, name))
         },
     )

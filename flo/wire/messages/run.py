@@ -33,8 +33,8 @@ class FunctionDefine(NamedTuple):
     mode: int = 0
     settings: FunctionRunSettings = FunctionRunSettings()
     about: bytes = b""
-    """A JSON object. The state machine reads only `keep_failed_ms`, `lost_leases_max` and
-    `keeps_place`."""
+    """A JSON object. The state machine reads only `keep_failed_ms`, `lost_leases_max`,
+    `keeps_place`, `release_backoff` and `throttle_per_s`."""
 
 
 class FunctionList(NamedTuple):

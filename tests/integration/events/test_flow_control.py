@@ -3,7 +3,7 @@
 import asyncio
 from dataclasses import dataclass
 
-from flo import Context, RetryAfterError
+from flo import App, Context, RetryAfterError
 from flo.functions._history.reasons import reasons
 
 
@@ -70,6 +70,20 @@ async def test_runs_that_await_approval_can_free_their_slots(node, client, app):
     assert [(await run.status()).state for run in runs] == ["waiting"] * 3
     await runs[2].send("approval", "yes")
     assert await runs[2].result(30) == "yes"
+
+
+async def test_failing_jobs_do_not_stop_the_others(node, client):
+    app = App(edition=2)
+
+    @app.function(concurrency=2, backoff=("1h", "1h"))
+    async def divide(number: int) -> float:
+        return 1 / number
+
+    node.serve(app)
+    runs = [await client.start(divide, number) for number in (0, 0, 4)]
+    assert await runs[-1].result(30) == 0.25
+    (listed,) = await client.runs.functions()
+    assert listed.limits == {"concurrency": 2, "release_waiting": True}
 
 
 async def test_a_throttle_can_count_the_retries_of_a_step(node, client, app):

@@ -76,7 +76,6 @@ def test_options_become_rules():
         ({"key": "number"}, "Order has no field 'number'"),
         ({"throttle_retries": True}, "needs a rate"),
         ({"release_waiting": True}, "set concurrency="),
-        ({"release_waiting": True, "concurrency": 1}, "is a job"),
         ({"debounce": ("1m", "5s")}, "longest wait"),
         ({"throttle": 10}, "a number of runs and a period"),
         ({"throttle": (2000, 1)}, "1,000 runs a second"),

@@ -59,7 +59,7 @@ class Runs:
                 wire.FunctionDefine(NS, slot, name, settings=wire.FunctionRunSettings(**settings))
             )
 
-    def rule(self, name=b"f", settings=None, **rules):
+    def rule(self, name=b"f", settings=None, about=b"", **rules):
         for slot in range(4):
             body = FunctionDefineWithRules(
                 NS,
@@ -67,7 +67,7 @@ class Runs:
                 name,
                 0,
                 settings or wire.FunctionRunSettings(),
-                b"",
+                about,
                 RunSchedulingRules(**rules),
             )
             answer = self.ask(body)

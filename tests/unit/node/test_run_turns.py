@@ -268,8 +268,9 @@ def test_the_rows_agree_and_every_run_ends_however_the_rules_change(runs, monkey
     rng, started, held = Random(seed), [], []
     monkeypatch.setattr(lane_reviews, "ROWS_PER_STEP", rng.choice((1, 256)))
     settings = wire.FunctionRunSettings(lease_ms=3000, keep_ms=0)
-    for _ in range(6):
-        runs.rule(settings=settings, **any_rules(rng), **later_rules(rng))
+    for turn in range(6):
+        about = b'{"release_backoff": %d}' % (turn % 2)
+        runs.rule(settings=settings, about=about, **any_rules(rng), **later_rules(rng))
         for _ in range(40):
             stir(runs, rng, started, held)
             runs.partition(1).read_applied(audit)
