@@ -35,6 +35,7 @@ from cluster.partition.timestamps import LeaderTimestamps
 from cluster.partition.transactions import TXN_COMMIT_ASKED, OpenTransactions, TransactionBudget
 from cluster.partition.waiting import BlockedCalls
 from cluster.partition.waiting_commands import UnansweredCommands
+from cluster.primitives.runs.forecasts import is_limited
 from cluster.primitives.table import SINCE
 from cluster.raft.messages import SNAPSHOT_KINDS, MalformedMessageError
 from cluster.raft.types import InvariantBrokenError, NodeId
@@ -172,7 +173,7 @@ class Partition:
         self._commands = UnansweredCommands(limits, clock, byte_budget)
         self.withdraw = self._commands.withdraw
         self.load = self._commands.load
-        self.waiting = BlockedCalls(limits.partition_waiting_max)
+        self.waiting = BlockedCalls(limits.partition_waiting_max, self._is_limited)
         """The requests that wait for data, such as a blocking dequeue on an empty queue."""
         transaction_budget = transaction_budget or TransactionBudget()
         self.transactions = OpenTransactions(partition_id, clock, transaction_budget)
@@ -493,6 +494,9 @@ class Partition:
 
     def _needs_entry(self) -> bool:
         return not self.is_held and self._proposing.is_needed
+
+    def _is_limited(self, topic: bytes) -> bool:
+        return self.read_applied(partial(is_limited, topic)) is True
 
     def _propose(self) -> None:
         if len(self.waiting) and not self._rounds.is_suspended:  # Or each slice would wake more.

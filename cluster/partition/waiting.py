@@ -17,6 +17,7 @@ from heapq import heapify, heappop, heappush
 from itertools import islice
 from typing import TYPE_CHECKING, Final, Protocol
 
+from cluster.partition.sharing import Taker, share
 from cluster.primitives.redis.topics import POPS, STREAM_READS
 
 if TYPE_CHECKING:
@@ -87,8 +88,12 @@ class _WaitEntry:
 class BlockedCalls:
     """The blocked calls of one replica; only a leader has any."""
 
-    def __init__(self, most: int) -> None:
+    def __init__(self, most: int, is_limited: Callable[[bytes], bool] | None = None) -> None:
         self._most = most
+        self._is_limited = is_limited
+        """Whether a wait key may get less data than is announced for it."""
+        self.takers: list[Taker] = []
+        """A woken call adds itself here to share the data with the others of that wakeup."""
         self.watchers: dict[bytes, Callable[[], None]] = {}
         """Callbacks by wait key (such as a queue's name), called whenever an applied entry signals
         that key. They do not count as blocked calls."""
@@ -173,6 +178,9 @@ class BlockedCalls:
                 self._wake_first(line, served, topic)
             if topic in self._subtopics:
                 self._wake_subtopics(topic, served)
+        if self.takers:
+            takers, self.takers = self.takers, []
+            share(takers, touched)
 
     def wake_early(self, announced: dict[bytes, int]) -> None:
         """Wakes blocked calls for writes that are about to be proposed, so that both can share a
@@ -277,6 +285,9 @@ class BlockedCalls:
                 places[:served] if places[0].call.is_write else places
             )
         for line, places in lines.items():
+            is_batch = self.is_early and 1 < len(places) < served
+            if is_batch and self._is_limited is not None and self._is_limited(topic):
+                continue  # Only the applied entry tells how much there is to share.
             self._wake_first(sorted(places, key=_ticket_of), served, line)
 
     def _wake_first(self, parked: list[_WaitEntry], served: int, line: bytes) -> None:

@@ -99,6 +99,9 @@ class Operation(NamedTuple):
     takes_turns: bool = False
     """If true, all calls blocked on a topic wait for the same data, so a later call must queue
     behind them."""
+    shares: bool = False
+    """If true, calls that are woken together share the data: the leader lowers the number at
+    `rows_at` in their commands."""
     finds: Callable[[Sequence[object], ReadTransaction], bool] | None = None
     """Whether a command with these arguments would find something. If not, a blocking call is
     parked without a log entry."""

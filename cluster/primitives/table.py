@@ -89,6 +89,12 @@ SINCE: Final = {
 """The level that a partition needs before a command may be written to its log."""
 FINDS: Final = {code: each.finds for code, each in COMMANDS.items() if each.finds}
 """See `Operation.finds`."""
+SHARED_LIMIT_AT: Final = {
+    code: each.rows_at - ARGUMENTS_AT
+    for code, each in COMMANDS.items()
+    if each.shares and each.rows_at
+}
+"""The index of the limit among the arguments; see `Operation.shares`."""
 FAILS: Final = {code: each.fails for code, each in COMMANDS.items() if each.fails}
 """See `Operation.fails`."""
 AFTER_WAITING: Final = {

@@ -12,9 +12,17 @@ from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 
 from cluster.levels import SCRIPTS
 from cluster.partition.reads import Waiter
+from cluster.partition.sharing import Taker
 from cluster.primitives.redis.waits import RESTING_BYTES
 from cluster.primitives.sizes import bytes_of
-from cluster.primitives.table import AFTER_WAITING, FAILS, FINDS, takes_turns, topics_of
+from cluster.primitives.table import (
+    AFTER_WAITING,
+    FAILS,
+    FINDS,
+    SHARED_LIMIT_AT,
+    takes_turns,
+    topics_of,
+)
 from cluster.state.commands import EMPTY
 from flo.wire.messages.redis import REDIS_AWAIT, REDIS_TAKE
 from flo.wire.status import Reason
@@ -206,6 +214,9 @@ class LeaderBlockingCall(Waiter):
         elif not self._partition.waiting.is_early and self._is_in_vain():
             self._woken_for = b""
             self._park()
+        elif self._asked.code in SHARED_LIMIT_AT:
+            limit: Any = self._args[SHARED_LIMIT_AT[self._asked.code]]
+            self._partition.waiting.takers.append(Taker(self.topics, limit, self._take))
         else:
             self._try()
 
@@ -296,12 +307,20 @@ class LeaderBlockingCall(Waiter):
             waiting.checked, waiting.checked_index = self.topics, index
         return found is True
 
-    def _try(self) -> None:
+    def _take(self, limit: int) -> None:
+        if self._is_over:
+            self._pass_on()
+        else:
+            at = SHARED_LIMIT_AT[self._asked.code]
+            self._try((*self._args[:at], limit, *self._args[at + 1 :]))
+
+    def _try(self, args: tuple[object, ...] = ()) -> None:
+        """`args` replace those of a command for this attempt."""
         partition, asked = self._partition, self._asked
         if self.is_write:
             session, sequence, floor = asked.triple
             head: tuple[object, ...] = (asked.code, session, sequence, floor)
-            command: Any = head + self._args  # A cast would be a call.
+            command: Any = head + (args or self._args)  # A cast would be a call.
             partition.submit(command, self._size, self)
         else:
             if self._size > RESTING_BYTES and asked.code == REDIS_AWAIT and self.wait_until > 0:

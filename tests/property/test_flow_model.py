@@ -102,7 +102,8 @@ class Play:
         replica.take_touched()
         action()
         if is_parked and replica is self.partition.replica and partition.finds(body):
-            assert replica.take_touched().keys() & set(partition.topics_of(body)), "nobody is woken"
+            woken = {topic for topic, count in replica.take_touched().items() if count > 0}
+            assert woken & set(partition.topics_of(body)), "nobody is woken"
 
     def some(self, is_wanted=lambda _: True):
         found = [run for run in self.model.runs.values() if is_wanted(run)]

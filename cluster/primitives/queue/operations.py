@@ -222,6 +222,7 @@ QUEUE_OPERATIONS = (
         wait_ms=_wait_ms,
         waits_for=_topics,
         takes_turns=True,
+        shares=True,
         consumes=consumes,
         rows_at=layouts.DEQUEUE_COUNT_AT,
         expand=expand,

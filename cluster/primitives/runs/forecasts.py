@@ -7,8 +7,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from cluster.primitives.objects import read_object
 from cluster.primitives.runs import layouts
-from cluster.primitives.runs.functions import ENGINE_TOPIC, function_key
+from cluster.primitives.runs.functions import ENGINE_TOPIC, FUNCTIONS, decode_function, function_key
 from cluster.primitives.runs.layouts import ANSWER, ORIGIN_CHILD, ORIGIN_START, START_CHILD
 from cluster.state.commands import CODE_AT, NAMESPACE_AT, NESTED_SHIFT
 from flo.wire.messages.engine_terms import MARK, WORKFLOW
@@ -19,9 +20,16 @@ from flo.wire.runs.run_ops import START
 if TYPE_CHECKING:
     from cluster.primitives.operation import Topics
     from cluster.primitives.runs.layouts import Fields
+    from cluster.state.store import ReadTransaction
 
 _COMPLETE: Final = int(NextRunAction.COMPLETE)
 _FOR_ENGINE: Final[Topics] = (ENGINE_TOPIC,)
+
+
+def is_limited(topic: bytes, txn: ReadTransaction) -> bool:
+    """Whether a limit of concurrency may hold back some of the runs forecast for a topic."""
+    function = read_object(txn, topic, decode_function) if topic.startswith(FUNCTIONS) else None
+    return function is not None and function.rules.concurrency > 0
 
 
 def of_start(command: Fields) -> Topics:

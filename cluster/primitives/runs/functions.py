@@ -41,6 +41,8 @@ _ONLY: Final = int(CrashedRunFilter.ONLY)
 _STATES: Final = len(RunState)
 NO_RULES: Final = RunSchedulingRules()
 _RULES_CANCEL_ON_AT: Final = 8
+FUNCTIONS: Final = b"\x00f"
+"""Begins each `function_key`."""
 ENGINE_TOPIC: Final = b"\x00fengine"
 """That of takes which wait for runs of the engine."""
 WORKER_TOPIC: Final = b"\x00w"

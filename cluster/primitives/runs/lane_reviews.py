@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from cluster.primitives.kv import keyspace
 from cluster.primitives.runs import flow_control, lanes, options, rows, turns
+from cluster.primitives.runs.functions import FUNCTIONS
 from cluster.primitives.runs.lanes import LANE_BYTES, LANE_TIMER
 from cluster.primitives.runs.moves import move, save
 from cluster.primitives.runs.record import (
@@ -41,7 +42,6 @@ PAUSE_MS: Final = 20
 _ROW_COST: Final = 4096
 """What a row takes of an entry's capacity for consequences, which all reviews share."""
 _LANES: Final = Table.LANES
-_FUNCTIONS: Final = b"\x00f"
 
 _OFFERS: Final = 0
 """The first stage: each lane offers what it may."""
@@ -144,7 +144,7 @@ def _upgrade(context: Context, review: Review) -> None:
     for _ in range(ROWS_PER_STEP):
         if context.posts.room <= 0:
             break
-        found = next(iter(keyspace.scan(txn, _FUNCTIONS, review.cursor)), None)
+        found = next(iter(keyspace.scan(txn, FUNCTIONS, review.cursor)), None)
         if found is None:
             txn.delete(_LANES, UPGRADE)
             return

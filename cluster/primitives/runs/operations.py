@@ -273,6 +273,7 @@ RUN_OPERATIONS = (
     _operation(ops.TAKE, shapes.TAKE, shapes.TASKS, taking.take)._replace(
         empty=wire.LeasedTasks(()),
         waits_for=_take_topics,
+        shares=True,
         finds=taking.finds,
         rows_at=layouts.TAKE_LIMIT_AT,
         expand=taking.expand,

@@ -202,6 +202,9 @@ def _join_lane(context: Context, function: Function, run: Run, data: bytes) -> N
     rules, now_ms = function.rules, context.stamp_ms
     run.lane, run.gate = lanes.key_of(function, data), BEFORE
     due_ms = run.due_ms
+    if not due_ms and not run.by_engine and context.level >= FLOW_CONTROL:
+        # `_create` has counted it among the runs that waiting takes share. Now its lane does that.
+        context.touch(function_key(run.namespace, run.function), -1)
     if rules.debounce_ms:
         lane = lanes.read_lane(context.txn, run.lane)
         first_ms = lane.first_ms or now_ms
