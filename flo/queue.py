@@ -23,7 +23,7 @@ from flo._validation.checks import (
     within_if_given,
 )
 from flo._validation.names import decode_key, encode_key, encode_namespace, encode_prefix
-from flo._validation.queue_items import item_of, messages_of, steps_of
+from flo._validation.queue_items import item_of, messages_of, page_of, read_cursor, steps_of
 from flo._worker.acks import QueueAcknowledger
 from flo._worker.consuming import LeasedMessageBuffer
 from flo._worker.leases import LEASE_MS
@@ -60,6 +60,7 @@ from flo.wire.messages import queue as wire
 from flo.wire.messages.core import Body, Deleted, Result
 from flo.wire.messages.outcomes import CANNOT_KEEP, KEEPS_NONE, DeliveryOutcome
 from flo.wire.messages.usage import QueueSetLimits, QueueUsageRead, QueueUsageResult
+from flo.wire.status import Reason
 
 _FOLLOW_BLOCK_MS = 30_000
 
@@ -362,11 +363,14 @@ class QueueOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> DequeueResult:
-        """Lists the dead letters, oldest first.
+        """Lists one page of dead letters, oldest first.
+
+        The result's `cursor` leads to the next page, even after a requeue. Nodes before 0.19.0
+        return only the first page.
 
         Args:
             queue: The queue's name.
-            options: `limit` (1 to 1,000, default 100) and `namespace`.
+            options: `limit` (1 to 1,000, default 100), `cursor` and `namespace`.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
 
         Example:
@@ -375,8 +379,16 @@ class QueueOperations:
         """
         options = options_of(options, DlqListOptions)
         namespace, name = self._place(queue, options.namespace)
-        body = wire.QueueDlqList(namespace, name, limit_of(options.limit))
-        return messages_of(await self._read(body, name, timeout_ms))
+        body = wire.QueueDlqPage(
+            namespace, name, limit_of(options.limit), read_cursor(options.cursor)
+        )
+        try:
+            return page_of(await self._read(body, name, timeout_ms))
+        except ServerError as error:
+            if error.reason is not Reason.UNKNOWN_OP or body.cursor:
+                raise
+        first = wire.QueueDlqList(namespace, name, body.limit)
+        return messages_of(await self._read(first, name, timeout_ms))
 
     async def dlq_requeue(
         self,

@@ -134,10 +134,12 @@ class DlqListOptions:
     Attributes:
         namespace: Overrides the client's namespace.
         limit: Maximum number of dead letters, 1 to 1,000 (default 100).
+        cursor: The previous page's cursor. Default: the first page.
     """
 
     namespace: str | None = None
     limit: int = 100
+    cursor: bytes | None = None
 
 
 @dataclass
@@ -228,9 +230,14 @@ class Message:
 
 @dataclass
 class DequeueResult:
-    """The `messages` from `queue.dequeue`, `queue.peek` or `queue.dlq_list`; possibly none."""
+    """The `messages` from `queue.dequeue`, `queue.peek` or `queue.dlq_list`; possibly none.
+
+    Attributes:
+        cursor: Continues a `dlq_list`; None on its last page.
+    """
 
     messages: list[Message] = field(default_factory=list[Message])
+    cursor: bytes | None = field(default=None, compare=False, repr=False)
 
 
 @dataclass

@@ -14,6 +14,7 @@ from flo.wire.messages import queue as wire
 from flo.wire.messages.core import Result
 
 _DEDUP_KEY_BYTES_MAX = 255
+_CURSOR_BYTES = 8
 
 
 def item_of(item: QueueItem) -> wire.QueueItem:
@@ -47,6 +48,22 @@ def messages_of(result: Result) -> DequeueResult:
             for sequence, payload, at_ms, deliveries, priority, token in found
         ]
     )
+
+
+def page_of(result: Result) -> DequeueResult:
+    """Converts a page of dead letters."""
+    messages, cursor = cast(wire.DeadLetterPage, result)
+    page = messages_of(wire.QueueMessages(messages))
+    page.cursor = cursor.to_bytes(_CURSOR_BYTES) if cursor else None
+    return page
+
+
+def read_cursor(cursor: object) -> int:
+    if cursor is None:
+        return 0
+    if not isinstance(cursor, bytes) or len(cursor) not in (0, _CURSOR_BYTES):
+        raise ValidationError("invalid cursor: pass that of the previous page of dead letters")
+    return int.from_bytes(cursor)
 
 
 def _size_of(item: wire.QueueItem) -> int:

@@ -274,11 +274,14 @@ class QueueOperations:
         *,
         timeout_ms: Duration | None = None,
     ) -> DequeueResult:
-        """Lists the dead letters, oldest first.
+        """Lists one page of dead letters, oldest first.
+
+        The result's `cursor` leads to the next page, even after a requeue. Nodes before 0.19.0
+        return only the first page.
 
         Args:
             queue: The queue's name.
-            options: `limit` (1 to 1,000, default 100) and `namespace`.
+            options: `limit` (1 to 1,000, default 100), `cursor` and `namespace`.
             timeout_ms: Time limit in milliseconds, including retries. Default: the client's.
 
         Example:

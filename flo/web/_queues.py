@@ -26,7 +26,7 @@ from flo.web._inputs import (
     ListInput,
     NameInput,
 )
-from flo.web._route import ALL, FORCE, LIMIT, PAGE, PAUSE, PREFIX, WAIT, RawBody, Request, Routes
+from flo.web._route import ALL, FORCE, PAGE, PAUSE, PREFIX, WAIT, RawBody, Request, Routes
 from flo.web._rows import rows_after
 from flo.web._schemas import FLAG, INTEGER, TEXT, array, nullable, page, record, told, value, words
 from flo.wire.limits import (
@@ -309,12 +309,13 @@ async def purge(request: Request) -> Document:
 @routes.add(
     "GET /v1/queues/{queue}/dead",
     "Lists a queue's dead letters, oldest first.",
-    query=(LIMIT,),
-    answer=_MESSAGES,
+    query=PAGE,
+    answer=page("messages", _MESSAGE),
 )
 async def list_dead_messages(request: Request) -> Document:
-    options = DlqListOptions(None, request.args["limit"])
-    return _messages(await request.client.queue.dlq_list(request.names[0], options))
+    options = DlqListOptions(None, request.args["limit"], request.args["cursor"])
+    found = await request.client.queue.dlq_list(request.names[0], options)
+    return {**_messages(found), "cursor": cursor_of(found.cursor)}
 
 
 @routes.add(

@@ -35,7 +35,8 @@ NEEDS = {
     "read": """kv.get kv.mget kv.scan kv.history kv.json_get kv.exists kv.ttl kv.watch stream.read
         kv.watch_set
         stream.info stream.list stream.group_pending stream.group_info stream.group_dlq_list
-        stream.group_list queue.dlq_list queue.stats queue.peek queue.list function.list run.get
+        stream.group_list queue.dlq_list queue.dlq_page
+        queue.stats queue.peek queue.list function.list run.get
         run.search
         run.result run.list run.notes event.paths event.listeners engine.read action.status
         action.list action.list_runs worker.list workflow.status workflow.history workflow.list_runs

@@ -7,6 +7,7 @@ from hypothesis import strategies as st
 from flo.wire import Body, Deleted, Done, Result
 from flo.wire.messages.outcomes import DeliveryOutcome, RetryBackoff, SettleResult
 from flo.wire.messages.queue import (
+    DeadLetterPage,
     Enqueued,
     EnqueuedBatch,
     MessageOutcomeReport,
@@ -15,6 +16,7 @@ from flo.wire.messages.queue import (
     QueueDelete,
     QueueDequeue,
     QueueDlqList,
+    QueueDlqPage,
     QueueDlqPurge,
     QueueDlqRequeue,
     QueueDlqRequeueDelayed,
@@ -93,6 +95,7 @@ V1_ONLY: st.SearchStrategy[Body] = st.one_of(
         _OPTIONAL_MS,
         st.none() | st.integers(1, 0xFFFF),
     ),
+    st.builds(QueueDlqPage, _NAMESPACES, _QUEUES, st.integers(1, 1000), _U64),
     st.builds(QueueSettle, _NAMESPACES, _QUEUES, _REPORTS),
     st.builds(QueueSetRetries, _NAMESPACES, _QUEUES, _RETRIES, st.integers(0, 2)),
     st.builds(QueueDlqRequeueDelayed, _NAMESPACES, _QUEUES, _DELAYS, st.none() | _SEQUENCES),
@@ -145,6 +148,10 @@ V1_EXCHANGES: st.SearchStrategy[tuple[Body, Result]] = st.one_of(
     st.tuples(st.just(QueueDlqPurge(b"default", b"q")), st.builds(QueuePurgeResult, _U64)),
     st.tuples(st.just(QueuePurge(b"default", b"q")), st.builds(QueuePurgeResult, _U64)),
     st.tuples(st.just(QueueDelete(b"default", b"q")), st.builds(Deleted, st.booleans())),
+    st.tuples(
+        st.just(QueueDlqPage(b"default", b"q")),
+        st.builds(DeadLetterPage, st.lists(_DETAILED, max_size=9).map(tuple), _U64),
+    ),
     st.tuples(st.just(QueueStats(b"default", b"q")), _SUMMARIES),
     st.tuples(
         st.just(QueueList(b"default")),
@@ -178,6 +185,7 @@ TRIED: set[type[Body]] = {
 }
 TRIED_V1: set[type[Body]] = {
     QueueDelete,
+    QueueDlqPage,
     QueueTouch,
     QueueEnqueueBatch,
     QueueDlqPurge,

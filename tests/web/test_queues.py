@@ -67,6 +67,21 @@ def test_dead_letters(api, sdk):
     assert ok(api.delete(f"{AT}/dead")) == {"removed": 3}
 
 
+def test_pages_of_dead_letters_outlast_requeues(api, sdk):
+    seqs = sdk.queue.enqueue_batch("a/b", [b"x" * 200_000] * 7 + [b"small"] * 3)
+    while take(api, "?count=10&visibility=1h"):
+        pass
+    for seq in reversed(seqs):
+        ok(api.post(f"{AT}/nack", json={"seqs": [seq], "dead": True}))
+    first = ok(api.get(f"{AT}/dead?limit=2"))
+    ok(api.post(f"{AT}/requeue", json={"seqs": [9, 8]}))
+    second = ok(api.get(f"{AT}/dead?cursor={first['cursor']}"))
+    third = ok(api.get(f"{AT}/dead?limit=2&cursor={second['cursor']}"))
+    pages = [[each["seq"] for each in page["messages"]] for page in (first, second, third)]
+    assert (pages, third["cursor"]) == ([[10, 9], [7, 6, 5, 4, 3], [2, 1]], None)
+    refused(api.get(f"{AT}/dead?cursor=abcd"), 400)
+
+
 def test_what_the_console_shows_of_queues(api, sdk):
     for name in ("a/b", "a/bc", "z"):
         sdk.queue.enqueue_batch(name, [b"1", b"2"])

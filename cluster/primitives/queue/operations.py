@@ -26,6 +26,7 @@ from cluster.state.fields import (
 from flo.wire.limits import (
     QUEUE_BATCH_ITEMS_MAX,
     QUEUE_COUNT_MAX,
+    QUEUE_DLQ_LIMIT_MAX,
     QUEUE_SEQUENCES_MAX,
     TTL_MS_MAX,
 )
@@ -55,6 +56,7 @@ _NamedBody: TypeAlias = (
     | wire.QueueNack
     | wire.QueueTouch
     | wire.QueueDlqList
+    | wire.QueueDlqPage
     | wire.QueueDlqRequeue
     | wire.QueueDlqPurge
     | wire.QueuePurge
@@ -135,6 +137,11 @@ def _enqueued_batch(result: Result) -> WireResult:
 def _messages(result: Result) -> WireResult:
     rows = cast("Iterable[tuple[Any, ...]]", result[1])
     return build(wire.QueueMessages, (tuple([_message(tuple(row)) for row in rows]),))
+
+
+def _dead_letter_page(result: Result) -> WireResult:
+    _, rows, cursor = cast("tuple[int, Iterable[tuple[Any, ...]], int]", tuple(result))
+    return wire.DeadLetterPage(tuple([_message(tuple(row)) for row in rows]), cursor)
 
 
 def _message(row: tuple[Any, ...]) -> wire.QueueMessage:
@@ -272,6 +279,13 @@ QUEUE_OPERATIONS = (
     _read(queries.QUEUE_DLQ_LIST, _PAGE, queries.dlq_list, _dlq_list_arguments, _messages)._replace(
         bounded=True
     ),
+    _read(
+        queries.QUEUE_DLQ_PAGE,
+        (ANY_BYTES, ANY_BYTES, Number(1, QUEUE_DLQ_LIMIT_MAX), U64, ANY_INT),
+        queries.dlq_page,
+        _fields,
+        _dead_letter_page,
+    )._replace(bounded=True),
     _read(queries.QUEUE_STATS, (ANY_BYTES, ANY_BYTES), queries.stats, _fields, _summary),
     # namespace, prefix, after, limit; sent to all partitions
     Operation(

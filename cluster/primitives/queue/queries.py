@@ -15,6 +15,7 @@ QUEUE_DLQ_LIST = 0x176
 QUEUE_STATS = 0x17B
 QUEUE_PEEK = 0x17C
 QUEUE_LIST = 0x198
+QUEUE_DLQ_PAGE = 0xF015
 
 
 def peek(view: ReadView, args: Sequence[object]) -> Result:
@@ -29,6 +30,13 @@ def dlq_list(view: ReadView, args: Sequence[object]) -> Result:
     view.check_timers()
     namespace, name, count, max_bytes = cast("tuple[bytes, bytes, int, int]", tuple(args))
     return reads.list_dead(view.txn, namespace, name, count=count, max_bytes=max_bytes)
+
+
+def dlq_page(view: ReadView, args: Sequence[object]) -> Result:
+    """`(0, messages, cursor)`"""
+    view.check_timers()
+    namespace, name, count, cursor, most = cast("tuple[bytes, bytes, int, int, int]", tuple(args))
+    return reads.page_of_dead(view.txn, namespace, name, count=count, cursor=cursor, max_bytes=most)
 
 
 def stats(view: ReadView, args: Sequence[object]) -> Result:

@@ -118,6 +118,22 @@ def list_dead(
     return _page(txn, queue, scan, count=count, max_bytes=max_bytes)
 
 
+def page_of_dead(
+    txn: ReadTransaction, namespace: bytes, name: bytes, *, count: int, cursor: int, max_bytes: int
+) -> Result:
+    """`(0, messages, cursor)`. A cursor is a `death`, so it outlasts requeues and purges."""
+    queue = _find(txn, namespace, name)
+    if queue is None or not queue.dead:
+        return 0, (), 0
+    scan = partial(rows.scan_dead, txn, queue.queue_id, cursor)
+    found = list(islice(only_fitting(islice(scan(), LOOKED_MAX), max_bytes), count + 1))
+    if not found:
+        return refuse_large(list(islice(scan(), 1)), max_bytes) or (0, (), 0)
+    chosen = choose(found, count, min(max_bytes, PAGE_BYTES_MAX))
+    following = found[len(chosen)].death if len(found) > len(chosen) else 0
+    return 0, _with_bodies(txn, queue, chosen), following
+
+
 def stats(txn: ReadTransaction, namespace: bytes, name: bytes) -> Listed:
     """Counts and delivery mode of a queue; all 0 if it does not exist."""
     queue = _find(txn, namespace, name)
@@ -161,13 +177,17 @@ def _page(
     chosen = choose(fitting, count, min(max_bytes, PAGE_BYTES_MAX))
     if not chosen:
         return refuse_large(list(islice(scan(), 1)), max_bytes) or (0, ())
+    return 0, _with_bodies(txn, queue, chosen)
+
+
+def _with_bodies(txn: ReadTransaction, queue: Queue, chosen: list[Message]) -> tuple[Answered, ...]:
     messages: list[Answered] = []
     for each in chosen:
         body = rows.get_body(txn, queue.queue_id, each.sequence)
         messages.append(
             (each.sequence, body.payload, body.enqueued_at_ms, each.attempts, body.priority)
         )
-    return 0, tuple(messages)
+    return tuple(messages)
 
 
 def _listed(name: bytes, queue: Queue) -> Listed:

@@ -377,10 +377,10 @@ def has_dead(txn: ReadTransaction, queue_id: int, death: int) -> bool:
     return is_purged or txn.get(Table.QUEUE_DEAD, _pair(queue_id, death)) is not None
 
 
-def scan_dead(txn: ReadTransaction, queue_id: int) -> Iterator[Message]:
-    """Dead letters, oldest first."""
-    prefix = _pack_id(queue_id)
-    for key, row in txn.scan(Table.QUEUE_DEAD, _pair(queue_id, _first_death(txn, queue_id))):
+def scan_dead(txn: ReadTransaction, queue_id: int, start: int = 0) -> Iterator[Message]:
+    """Dead letters, oldest first, from the one whose `death` is `start`."""
+    prefix, first = _pack_id(queue_id), max(start, _first_death(txn, queue_id))
+    for key, row in txn.scan(Table.QUEUE_DEAD, _pair(queue_id, first)):
         if not key.startswith(prefix):
             return
         yield _decode_dead(_PAIR.unpack(key)[1], key, row)

@@ -10,7 +10,7 @@ from flo.cli.common.parameters import SEQUENCE, duration_option
 from flo.cli.common.settings import Settings, global_options, pass_settings
 from flo.cli.queue.messages import print_asked, print_messages
 from flo.client import FloClient
-from flo.queue_types import DlqListOptions, DlqRequeueOptions
+from flo.queue_types import DlqListOptions, DlqRequeueOptions, Message
 from flo.wire.limits import QUEUE_DLQ_LIMIT_MAX
 
 
@@ -31,7 +31,7 @@ def dlq_group() -> None:
     "--limit",
     default=100,
     show_default=True,
-    type=click.IntRange(1, QUEUE_DLQ_LIMIT_MAX),
+    type=click.IntRange(1),
     metavar="N",
     help="Maximum number of results to print.",
 )
@@ -50,8 +50,19 @@ def list_letters(settings: Settings, queue: str, limit: int) -> None:
     """
 
     async def work(client: FloClient) -> int:
-        found = await client.queue.dlq_list(queue, DlqListOptions(limit=limit))
-        return print_messages(settings, queue, found.messages, "dead letters")
+        letters: list[Message] = []
+        options = DlqListOptions()
+        while len(letters) < limit:
+            options.limit = min(limit - len(letters), QUEUE_DLQ_LIMIT_MAX)
+            page = await client.queue.dlq_list(queue, options)
+            letters += page.messages
+            options.cursor = page.cursor
+            if page.cursor is None:
+                break
+        code = print_messages(settings, queue, letters, "dead letters")
+        if settings.output_format != "json":
+            output.print_more(limit, "dead letters", more=options.cursor is not None)
+        return code
 
     with_client(settings, work)
 

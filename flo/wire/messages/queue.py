@@ -144,6 +144,15 @@ class QueueDlqList(NamedTuple):
     limit: int | None = None
 
 
+class QueueDlqPage(NamedTuple):
+    """Lists dead letters from the `cursor` of the previous page, or from the oldest."""
+
+    namespace: bytes
+    queue: bytes
+    limit: int = 100
+    cursor: int = 0
+
+
 class QueueDlqRequeue(NamedTuple):
     """Returns dead letters to their queue, with a delivery count of 0. Unknown ones are ignored."""
 
@@ -259,6 +268,13 @@ class QueueMessages(NamedTuple):
     messages: tuple[QueueMessage, ...]
 
 
+class DeadLetterPage(NamedTuple):
+    """Dead letters, oldest first. `cursor` is 0 on the last page."""
+
+    messages: tuple[QueueMessage, ...]
+    cursor: int = 0
+
+
 class QueuePurgeResult(NamedTuple):
     """How many messages were removed from where they were."""
 
@@ -294,6 +310,7 @@ QueueBody: TypeAlias = (
     | QueueSettle
     | QueueSetRetries
     | QueueDlqList
+    | QueueDlqPage
     | QueueDlqRequeue
     | QueueDlqRequeueDelayed
     | QueueDlqPurge
@@ -309,6 +326,7 @@ QueueResult: TypeAlias = (
     | EnqueuedBatch
     | SettleResult
     | QueueMessages
+    | DeadLetterPage
     | QueuePurgeResult
     | QueueSummary
     | QueueListing

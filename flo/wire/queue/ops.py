@@ -6,6 +6,7 @@ from flo.wire.codec.op import KEY_READ, KEY_WRITE, Op, OpTraits, messages, row
 from flo.wire.messages.core import Deleted, Done
 from flo.wire.messages.outcomes import SettleResult
 from flo.wire.messages.queue import (
+    DeadLetterPage,
     Enqueued,
     EnqueuedBatch,
     QueueAck,
@@ -13,6 +14,7 @@ from flo.wire.messages.queue import (
     QueueDelete,
     QueueDequeue,
     QueueDlqList,
+    QueueDlqPage,
     QueueDlqPurge,
     QueueDlqRequeue,
     QueueDlqRequeueDelayed,
@@ -124,6 +126,12 @@ ROWS: tuple[Op, ...] = (
         "queue.dlq_requeue_after",
         KEY_WRITE,
         messages(QueueDlqRequeueDelayed, QueuePurgeResult, queue_settle.DLQ_REQUEUE_AFTER, None),
+    ),
+    row(
+        0xF015,
+        "queue.dlq_page",
+        KEY_READ,
+        messages(QueueDlqPage, DeadLetterPage, queue_settle.DLQ_PAGE, None),
     ),
     row(0xF038, "queue.delete", KEY_WRITE, messages(QueueDelete, Deleted, queue_own.DELETE, None)),
 )

@@ -207,14 +207,14 @@ def _decode_messages_v1(data: bytes, _request: QueueBody) -> QueueMessages:
     )
 
 
-def _encode_messages_v2(result: QueueMessages) -> bytes:
+def encode_messages_v2(result: QueueMessages) -> bytes:
     parts = [u32(len(result.messages))]
     for message in result.messages:
         parts += (u64(message.sequence), b32(message.payload), _encode_details(message))
     return b"".join(parts)
 
 
-def _decode_messages_v2(data: bytes, _request: QueueBody) -> QueueMessages:
+def decode_messages_v2(data: bytes, _request: QueueBody) -> QueueMessages:
     reader = Reader(data)
     return QueueMessages(
         tuple(
@@ -302,7 +302,7 @@ DEQUEUE_V1: Codec[QueueDequeue, QueueMessages] = Codec(
     encode_detailed=_encode_messages_in_full,
 )
 DEQUEUE_V2: Codec[QueueDequeue, QueueMessages] = Codec(
-    partial(_decode_dequeue, _v2), _encode_dequeue, _encode_messages_v2, _decode_messages_v2
+    partial(_decode_dequeue, _v2), _encode_dequeue, encode_messages_v2, decode_messages_v2
 )
 PEEK_V1: Codec[QueuePeek, QueueMessages] = Codec(
     partial(_decode_peek, _v1),
@@ -312,7 +312,7 @@ PEEK_V1: Codec[QueuePeek, QueueMessages] = Codec(
     encode_extended=_encode_messages_to_us,
 )
 PEEK_V2: Codec[QueuePeek, QueueMessages] = Codec(
-    partial(_decode_peek, _v2), _encode_peek, _encode_messages_v2, _decode_messages_v2
+    partial(_decode_peek, _v2), _encode_peek, encode_messages_v2, decode_messages_v2
 )
 DLQ_LIST_V1: Codec[QueueDlqList, QueueMessages] = Codec(
     partial(_decode_dlq_list, _v1),
@@ -322,7 +322,7 @@ DLQ_LIST_V1: Codec[QueueDlqList, QueueMessages] = Codec(
     encode_extended=_encode_messages_to_us,
 )
 DLQ_LIST_V2: Codec[QueueDlqList, QueueMessages] = Codec(
-    partial(_decode_dlq_list, _v2), _encode_dlq_list, _encode_messages_v2, _decode_messages_v2
+    partial(_decode_dlq_list, _v2), _encode_dlq_list, encode_messages_v2, decode_messages_v2
 )
 # Codecs without a name for the revision are the same in both.
 ACK: Codec[QueueAck, Done] = Codec(_decode_ack, _encode_sequences, _encode_done, _decode_done)

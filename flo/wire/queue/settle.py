@@ -1,4 +1,4 @@
-"""The outcomes of a queue's deliveries, its pauses after failures, and the return of dead letters.
+"""The outcomes of a queue's deliveries, its pauses after failures, and its dead letters.
 
 They are in v1 frames. Key: the queue.
 
@@ -7,6 +7,8 @@ They are in v1 frames. Key: the queue.
     set retries        value   first_ms:u32 max_ms:u32
     dlq requeue after  value   delay_ms:u64, then count:u32 (sequence:u64)*; without them all
                        answer  count:u64
+    dlq page           value   limit:u32 cursor:u64
+                       answer  cursor:u64, then messages as in v2 (`sdk.py`)
 """
 
 from __future__ import annotations
@@ -17,7 +19,13 @@ from typing import TYPE_CHECKING, Final
 from flo.wire.codec.base import Codec
 from flo.wire.codec.payload import DecodedRequestPayload
 from flo.wire.fields import Reader, optional_u32, u8, u32, u64
-from flo.wire.limits import QUEUE_SEQUENCES_MAX, check_delay_ms, check_queue, check_range
+from flo.wire.limits import (
+    QUEUE_DLQ_LIMIT_MAX,
+    QUEUE_SEQUENCES_MAX,
+    check_delay_ms,
+    check_queue,
+    check_range,
+)
 from flo.wire.messages.core import Done
 from flo.wire.messages.outcomes import (
     SettleResult,
@@ -28,12 +36,16 @@ from flo.wire.messages.outcomes import (
     write_retries,
 )
 from flo.wire.messages.queue import (
+    DeadLetterPage,
     MessageOutcomeReport,
+    QueueDlqPage,
     QueueDlqRequeueDelayed,
+    QueueMessages,
     QueuePurgeResult,
     QueueSetRetries,
     QueueSettle,
 )
+from flo.wire.queue.sdk import decode_messages_v2, encode_messages_v2
 from flo.wire.tuples import build
 
 if TYPE_CHECKING:
@@ -99,6 +111,32 @@ def _encode_requeue_after(request: QueueDlqRequeueDelayed) -> DecodedRequestPayl
     return DecodedRequestPayload(request.namespace, request.queue, value)
 
 
+def _decode_dlq_page(payload: DecodedRequestPayload, _value_bytes_max: int) -> QueueDlqPage:
+    check_queue(payload.namespace, payload.key)
+    reader = Reader(payload.value)
+    request = QueueDlqPage(payload.namespace, payload.key, reader.u32(), reader.u64())
+    reader.finish()
+    check_range("number of messages", request.limit, least=1, most=QUEUE_DLQ_LIMIT_MAX)
+    return request
+
+
+def _encode_dlq_page(request: QueueDlqPage) -> DecodedRequestPayload:
+    value = u32(request.limit) + u64(request.cursor)
+    return DecodedRequestPayload(request.namespace, request.queue, value)
+
+
+def _encode_letters(page: DeadLetterPage) -> bytes:
+    return u64(page.cursor) + encode_messages_v2(QueueMessages(page.messages))
+
+
+def _decode_letters(data: bytes, request: QueueDlqPage) -> DeadLetterPage:
+    reader = Reader(data)
+    cursor = reader.u64()
+    return DeadLetterPage(
+        decode_messages_v2(reader.bytes_of(reader.left), request).messages, cursor
+    )
+
+
 def _encode_count(purged: QueuePurgeResult) -> bytes:
     return u64(purged.removed)
 
@@ -126,4 +164,7 @@ SET_RETRIES: Codec[QueueSetRetries, Done] = Codec(
 )
 DLQ_REQUEUE_AFTER: Codec[QueueDlqRequeueDelayed, QueuePurgeResult] = Codec(
     _decode_requeue_after, _encode_requeue_after, _encode_count, _decode_count
+)
+DLQ_PAGE: Codec[QueueDlqPage, DeadLetterPage] = Codec(
+    _decode_dlq_page, _encode_dlq_page, _encode_letters, _decode_letters
 )

@@ -96,6 +96,16 @@ def test_dead_letters(live: Live) -> None:
     assert empty == {"queue": "mail", "messages": []}
 
 
+def test_dead_letters_beyond_one_page(live: Live) -> None:
+    seqs = [str(seq) for seq in range(1, 1101)]
+    live.text("queue", "enqueue", "mail", *seqs)
+    for start in range(0, len(seqs), 100):
+        live.text("queue", "dequeue", "mail", "--count", "100")
+        live.text("queue", "nack", "mail", *seqs[start : start + 100], "--dlq")
+    assert live.text("queue", "dlq", "list", "mail", "--limit", "5000").split()[::2] == seqs
+    assert "more than 100 dead letters" in live("queue", "dlq", "list", "mail").stderr
+
+
 def test_purges(live: Live) -> None:
     live.text("queue", "enqueue", "mail", "one", "two", "three")
     live.text("queue", "dequeue", "mail")

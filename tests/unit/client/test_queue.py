@@ -28,6 +28,7 @@ from flo import (
 )
 from flo._validation.batches import BATCH_BYTES_MAX, BATCH_ITEMS_MAX
 from flo._validation.payloads import BYTES_MAX
+from flo.exceptions import ServerError
 from flo.wire.messages import core as base
 from flo.wire.messages import queue as wire
 from flo.wire.messages.outcomes import KEEPS_MAX, DeliveryOutcome, RetryBackoff, SettleResult
@@ -110,6 +111,9 @@ async def test_what_becomes_of_messages(there: Scripted) -> None:
 
 async def test_looking_on(there: Scripted) -> None:
     there.answers |= dict.fromkeys((wire.QueuePeek, wire.QueueDlqList), ANSWER)
+    there.answers[wire.QueueDlqPage] = Refusal(Reason.UNKNOWN_OP, Ran.NO, "an earlier release")
+    with pytest.raises(ServerError, match="an earlier release"):
+        await there.client.queue.dlq_list("mail", DlqListOptions(cursor=bytes(7) + b"\1"))
     assert await there.client.queue.peek("mail", 3, PeekOptions("other")) == TAKEN
     assert there.last() == wire.QueuePeek(b"other", MAIL, 3)
     assert await there.client.queue.dlq_list("mail") == TAKEN

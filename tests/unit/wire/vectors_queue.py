@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from flo.wire import Body, Deleted, Done, Refusal, Result
 from flo.wire.messages.outcomes import DeliveryOutcome, RetryBackoff, SettleResult
 from flo.wire.messages.queue import (
+    DeadLetterPage,
     Enqueued,
     EnqueuedBatch,
     MessageOutcomeReport,
@@ -15,6 +16,7 @@ from flo.wire.messages.queue import (
     QueueDelete,
     QueueDequeue,
     QueueDlqList,
+    QueueDlqPage,
     QueueDlqPurge,
     QueueDlqRequeue,
     QueueDlqRequeueDelayed,
@@ -185,6 +187,14 @@ def _messages(_vector: Vector, ok: Json) -> Result:
     return QueueMessages(tuple(_message(as_dict(row)) for row in as_list(rows)))
 
 
+def _dlq_page(vector):
+    return QueueDlqPage(*_names(vector), vector.args["limit"], vector.args["cursor"])
+
+
+def _letters(vector, ok):
+    return DeadLetterPage(_messages(vector, ok).messages, ok["cursor"])
+
+
 def _message(row: Args) -> QueueMessage:
     """The v1 SDK shows sequence and payload alone."""
     fields = {name.lower(): value for name, value in row.items()}
@@ -236,6 +246,7 @@ REQUESTS: dict[str, Callable[[Vector], Body]] = {
     "queue.nack": _nack,
     "queue.touch": _touch,
     "queue.dlq_list": _dlq_list,
+    "queue.dlq_page": _dlq_page,
     "queue.dlq_requeue": _dlq_requeue,
     "queue.dlq_purge": _dlq_purge,
     "queue.delete": _delete,
@@ -257,6 +268,7 @@ RESULTS: dict[str, Callable[[Vector, Json], Result | Refusal]] = {
     "queue.nack": _done,
     "queue.touch": _done,
     "queue.dlq_list": _messages,
+    "queue.dlq_page": _letters,
     "queue.dlq_requeue": _done,
     "queue.dlq_purge": _purged,
     "queue.delete": _deleted,

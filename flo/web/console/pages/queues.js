@@ -24,7 +24,7 @@ import {
 import { entered, Glimpse, searchable, ValueField } from "../value.js";
 import { html } from "../vendor/standalone.module.js";
 
-/** How far into a queue the API can look. */
+/** The most messages of one request. Only dead letters have further pages. */
 const LOOK_MAX = { messages: 100, dead: 1000 };
 
 const enqueue = (queue) =>
@@ -156,14 +156,14 @@ function List({ route }) {
   `;
 }
 
-function Messages({ route, queue, tab, data: { info, messages } }) {
+function Messages({ route, queue, tab, data: { info, messages, cursor } }) {
   const isDead = tab === "dead";
   const total = isDead ? info.dead : info.ready;
-  const { rows, next } = pageOf(
-    route,
-    messages,
-    (message) => `${message.seq} ${searchable(bytesIn(message, "payload"))}`,
-  );
+  const textOf = (message) => `${message.seq} ${searchable(bytesIn(message, "payload"))}`;
+  const wanted = (route.query.filter ?? "").toLowerCase();
+  const { rows, next } = isDead
+    ? { rows: messages.filter((each) => textOf(each).toLowerCase().includes(wanted)), next: cursor }
+    : pageOf(route, messages, textOf);
   const columns = [
     { title: "Seq", cell: ({ seq }) => seq },
     {
@@ -196,6 +196,7 @@ function Messages({ route, queue, tab, data: { info, messages } }) {
     }
     ${
       !next &&
+      !(isDead && route.query.cursor) &&
       messages.length > 0 &&
       total > messages.length &&
       html`<p class="foot">
@@ -208,19 +209,18 @@ function Messages({ route, queue, tab, data: { info, messages } }) {
 
 function Queue({ route, queue }) {
   const tab = route.query.tab === "dead" ? "dead" : "messages";
-  const reach = route.query.filter
-    ? Infinity
-    : (Math.abs(parseInt(route.query.cursor)) || 0) + PAGE + 1;
-  const limit = Math.min(reach, LOOK_MAX[tab]);
+  const cursor = tab === "dead" ? route.query.cursor : undefined;
+  const reach = tab === "dead" ? PAGE : (Math.abs(parseInt(route.query.cursor)) || 0) + PAGE + 1;
+  const limit = Math.min(route.query.filter ? Infinity : reach, LOOK_MAX[tab]);
   const live = useLive(
     async (get) => {
       const info = await find(get, "queue", queue, { details: true });
-      const { messages } = info ? await get(path`queues/${queue}/${tab}`, { limit }) : {};
+      const page = info ? await get(path`queues/${queue}/${tab}`, { limit, cursor }) : {};
       // Nodes before 0.18.0 cannot answer this.
       const usage = info && (await get(path`queues/${queue}/usage`).catch(() => null));
-      return { info, messages, tab, usage };
+      return { info, ...page, tab, usage };
     },
-    [tab, limit],
+    [tab, limit, cursor],
   );
   const rateOf = useRates(live.at);
   const info = live.data?.info;
