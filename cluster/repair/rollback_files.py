@@ -43,6 +43,9 @@ def record_rollback(data_dir: Path, at_ms: int, text: str) -> None:
     """If the disk is full, only the node's log has the text."""
     with suppress(OSError), (data_dir / _RECORD).open("a") as file:
         file.write(f"{datetime.fromtimestamp(at_ms // 1000, UTC).isoformat()} {text}\n")
+        file.flush()
+        sync_file(file.fileno())
+        sync_path(data_dir)
 
 
 def rollback_files(data_dir: Path) -> list[Path]:

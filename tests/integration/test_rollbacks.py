@@ -2,14 +2,17 @@
 
 import asyncio
 import shutil
+from contextlib import closing
 
 import pytest
 
 from cluster.assembly.data import OpenNodeStorage
+from cluster.repair import rollback_files
 from flo import FloClient, FloError
 from tests.backup.restore_kit import flo
 from tests.integration.kit import eventually
 from tests.integration.nodes_here import (
+    PARTITIONS,
     NodesHere,
     all_level,
     check_written,
@@ -179,6 +182,32 @@ async def test_two_nodes_move_while_the_third_is_down(tmp_path):
         await nodes.start(3, members=members)
         await until(lambda: len(nodes.running[3]._marks._admitted) == 2)
         await all_level(nodes)
+
+
+@pytest.mark.nightly
+async def test_a_crash_while_replicas_are_set_aside_loses_nothing(tmp_path, monkeypatch):
+    async with nodes_here(tmp_path) as nodes:
+        await write(nodes, 6)
+        await all_level(nodes)
+    config, folder, images = nodes.config(3), nodes.data_dir(3), []
+
+    def keep_image(_path):
+        images.append(shutil.copytree(folder, tmp_path / f"image-{len(images)}"))
+
+    rollback_files.plan_divergence(folder, range(PARTITIONS))
+    with monkeypatch.context() as patch:
+        patch.setattr(rollback_files, "sync_path", keep_image)
+        OpenNodeStorage(config).close()
+    assert len(images) > 10
+    for image in images:
+        shutil.rmtree(folder)
+        image.rename(folder)
+        with closing(OpenNodeStorage(config)) as data:
+            assert not any(data.wal.group(number).last_index for number in range(PARTITIONS))
+        (aside,) = folder.glob("diverged*")
+        await asyncio.to_thread(flo, "restore", "--salvage", aside, "--data-dir", image / "node-1")
+        async with nodes_here(image, founders=1) as restored:
+            await check_written(restored, 6)
 
 
 async def order(nodes, *words):
