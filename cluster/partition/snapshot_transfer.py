@@ -248,13 +248,11 @@ class SnapshotSender:
             and sending.next_offset - sending.answered < sending.window.nbytes
             and self._has_capacity(peer)
         ):
-            data = sending.source.read(sending.next_offset, self._config.piece_bytes)
-            if not data and isinstance(sending.source, PinnedSnapshot):
-                break  # It has not reached the offset yet.
-            outgoing.append(self._piece(peer, sending, data))
+            source, offset, count = sending.source, sending.next_offset, self._config.piece_bytes
+            if isinstance(source, PinnedSnapshot) and not source.prefetch(offset, count):
+                break
+            outgoing.append(self._piece(peer, sending, source.read(offset, count)))
             sending.window.sent(sending.next_offset, now)
-            if len(outgoing) > 1 and isinstance(sending.source, PinnedSnapshot):
-                break  # Its reads block the event loop. The next reply continues.
         return outgoing
 
     def _offer_newest(self, peer: NodeId, now: float) -> list[Outgoing]:

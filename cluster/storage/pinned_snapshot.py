@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 RECENT_BYTES = 17 << 20
 """The bytes that stay in memory for retransmission: more than a sender has in flight."""
 STEP_BYTES = 4 << 20
-"""The most that one read skips."""
+"""The size of one read ahead, and the most that a blocking read skips."""
 
 
 class PinnedState(Protocol):
@@ -24,6 +24,8 @@ class PinnedState(Protocol):
     def measure(self) -> Future[tuple[int, bytes]]: ...
 
     def read(self, count: int) -> bytes: ...
+
+    def read_ahead(self, count: int) -> Future[bytes]: ...
 
     def rewind(self) -> None: ...
 
@@ -51,6 +53,7 @@ class PinnedSnapshot:
         self._recent = bytearray()
         self._end = 0
         """The offset at which `_recent` ends, and the state's copy continues."""
+        self._ahead: Future[bytes] | None = None
 
     @property
     def is_open(self) -> bool:
@@ -72,25 +75,37 @@ class PinnedSnapshot:
         """Whether one `read` reaches this offset."""
         return self._end - len(self._recent) <= offset <= self._end + STEP_BYTES
 
+    def prefetch(self, offset: int, count: int) -> bool:
+        """Reads ahead in a thread, and returns whether `read` has these bytes without blocking. The
+        copy is sequential, so a distant offset takes several calls. Raises OSError."""
+        size = self.info.size
+        if self._ahead is not None and self._ahead.done():
+            ahead, self._ahead = self._ahead, None
+            self._append(ahead.result(), min(STEP_BYTES, size - self._end))
+            self.furthest = max(self.furthest, min(offset, self._end))
+        if self._ahead is None:
+            if offset < self._end - len(self._recent):
+                self._state.rewind()
+                self._recent, self._end = bytearray(), 0
+            if self._end < min(offset + count + STEP_BYTES, size):
+                self._ahead = self._state.read_ahead(min(STEP_BYTES, size - self._end))
+        return self._end - len(self._recent) <= offset and min(offset + count, size) <= self._end
+
     def read(self, offset: int, count: int) -> bytes:
-        """The copy is sequential, so a distant offset takes several calls, of which all but the
-        last return b"". Raises OSError."""
-        if offset < self._end - len(self._recent):
-            self._state.rewind()
-            self._recent, self._end = bytearray(), 0
-        end = offset + count if self.is_near(offset) else self._end + STEP_BYTES
-        missing = min(end, self.info.size) - self._end
-        if missing > 0:
-            data = self._state.read(missing)
-            if len(data) < missing:
-                raise OSError(errno.EIO, "the copy of the state has ended early")
-            self._recent += data
-            self._end += missing
-            self.furthest = max(self.furthest, self._end)
+        """For an offset that `prefetch` or else `is_near` has accepted. Raises OSError."""
+        end = min(offset + count, self.info.size)
+        if end > self._end:
+            self._append(self._state.read(end - self._end), end - self._end)
+        self.furthest = max(self.furthest, end)
         start = offset - self._end + len(self._recent)
-        piece = bytes(self._recent[start : start + count])
-        del self._recent[:-RECENT_BYTES]
-        return piece
+        return bytes(self._recent[start : start + count])
+
+    def _append(self, data: bytes, expected: int) -> None:
+        if len(data) < expected:
+            raise OSError(errno.EIO, "the copy of the state has ended early")
+        del self._recent[: -RECENT_BYTES - STEP_BYTES]
+        self._recent += data
+        self._end += expected
 
     def close(self) -> None:
         self._state.close()

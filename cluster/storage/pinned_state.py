@@ -28,6 +28,7 @@ if TYPE_CHECKING:
 
 LEAKED_PAGES: Final = "the counts of used and free pages do not add up to the file's page count"
 _READ_BYTES: Final = 1 << 20
+_PIPE_BYTES: Final = 64 << 10
 
 
 class PinnedLmdbSnapshot:
@@ -67,6 +68,12 @@ class PinnedLmdbSnapshot:
                 raise OSError(errno.EIO, f"cannot copy the state: {error}") from error
             return data
 
+    def read_ahead(self, count: int) -> Future[bytes]:
+        """Like `read`, in a thread."""
+        with self._lock:
+            self._raise_if_closed()
+            return self._threads.submit(self._read_in_pieces, count)
+
     def rewind(self) -> None:
         """Makes the next `read` start a new copy."""
         with self._lock:
@@ -80,6 +87,13 @@ class PinnedLmdbSnapshot:
                     self._end_copy()
                 self._threads.shutdown()
                 self._txn.abort()
+
+    def _read_in_pieces(self, count: int) -> bytes:
+        """`close` waits for only one piece."""
+        data = bytearray()
+        while len(data) < count and (piece := self.read(min(count - len(data), _PIPE_BYTES))):
+            data += piece
+        return bytes(data)
 
     def _check(self) -> None:
         for _ in checked_rows(LmdbReadTransaction(self._txn, self._tables)):

@@ -154,6 +154,11 @@ class MemoryPin:
         measured.set_result((len(content), blake2b(content, digest_size=16).digest()))
         return measured
 
+    def read_ahead(self, count: int) -> Future[bytes]:
+        ahead: Future[bytes] = Future()
+        ahead.set_result(self._copy.read(count))
+        return ahead
+
     def rewind(self) -> None:
         self._copy.seek(0)
 

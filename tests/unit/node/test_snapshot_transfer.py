@@ -615,7 +615,9 @@ def test_a_pinned_state_arrives_and_is_released(ends, monkeypatch, fault):
     def run(rounds):
         for _ in range(rounds):
             if ends.sender.wants_pin:
-                pins.append(PinnedSnapshot(MemoryPin(CONTENT), BASE, 1))
+                state = MemoryPin(CONTENT)
+                del state.read  # It would block the event loop.
+                pins.append(PinnedSnapshot(state, BASE, 1))
                 ends.sender.add_pin(pins[-1])
             ends.round()
 
