@@ -73,6 +73,7 @@ _CHANGES_OF_21 = [
     "a partition continues after all its voters return from older copies, and an entry then raises "
     "its versions and tokens",
     "a run can free its concurrency slot during a backoff",
+    "a node can move any number of entries to the end of its log",
 ]
 
 LEVELS: tuple[Level, ...] = (
@@ -320,6 +321,9 @@ BARRED_CHANNELS: Final = 20
 
 ROLLBACKS: Final = 21
 """From this level on a partition continues after all its voters return from older copies."""
+
+COPIED_ENTRIES: Final = 21
+"""From this level on a node's log can have records that copy an entry."""
 
 RELEASED_BACKOFFS: Final = 21
 """From this level on a run can free its place in a lane during a backoff."""

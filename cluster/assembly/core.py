@@ -238,7 +238,9 @@ class NodeAssembly:
             request_turn=self.request_turn,
             has_peers=lambda number: bool(self._topology.peers_of(number)),
         )
-        self._stopped_logs = StoppedLogs(data.wal, self.checkpointing.index_of, self.request_turn)
+        self._stopped_logs = StoppedLogs(
+            data.wal, self.checkpointing.index_of, self.request_turn, lambda: data.directory.level
+        )
         self.compaction = Compaction(
             wal=data.wal,
             partitions=self.groups,

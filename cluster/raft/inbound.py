@@ -304,7 +304,7 @@ class InboundFilter:
         self._outbox.send_synced((peer, reply + self._signature))
 
     def _has_capacity(self, nbytes: int, now: float) -> bool:
-        return now >= self._take_from and self._wal.has_capacity(nbytes)
+        return now >= self._take_from and not self._log.is_full and self._wal.has_capacity(nbytes)
 
     def _first_to_resend(self, prev_index: int, term: int) -> int:
         """The next entry to request after entry `prev_index` turned out to have another term.

@@ -37,8 +37,6 @@ class Action(Enum):
     """Restart the replica on its damaged state."""
     TRUNCATE_AND_DEGRADE = auto()
     """Remove the failed entry and all later ones from the log, then restart degraded."""
-    MOVE_LOG = auto()
-    """Write the replica's entries again at the end of the node's log, which frees old segments."""
     SET_ASIDE = auto()
     """Move all data of the node aside, and rejoin as after the loss of its disk."""
     ASK_OPERATOR = auto()
@@ -155,11 +153,9 @@ def while_degraded(peer_intact_for_s: float) -> Action:
 # --- a stopped replica that keeps the node's log from shrinking ---
 
 
-def when_holding_log(status: ReplicaStatus, *, has_damage: bool) -> Action:
-    """Moves the entries of a stopped replica only if no repair can begin, since a repair relies on
-    which entries are durable."""
-    is_final = status in (ReplicaStatus.FAILED, ReplicaStatus.CLOSED)
-    return Action.MOVE_LOG if is_final and not has_damage else Action.WAIT
+def may_compact_stopped(status: ReplicaStatus, *, has_damage: bool) -> bool:
+    """A stopped replica's checkpoint replaces its entries only if no repair can need them."""
+    return status in (ReplicaStatus.FAILED, ReplicaStatus.CLOSED) and not has_damage
 
 
 def after_unmovable_log(cause: StopCause, *, peer_leads: bool) -> Action:

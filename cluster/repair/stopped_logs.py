@@ -1,8 +1,8 @@
-"""Keeps a replica that an error has stopped from blocking the compaction of the node's log.
+"""Keeps a replica that has stopped, or cannot commit, from blocking the compaction of the log.
 
-Segments are released in order, so its few last entries would hold all later ones. They are written
-again at the end of the log, in one batch: a crash leaves either the old copy or the new one. If
-they are too many, the replica is repaired like a damaged one.
+Segments are released in order, so its entries would hold all later ones. They are written again at
+the end of the log. Below the level `COPIED_ENTRIES` they must fit in one batch. A failed replica
+whose entries cannot be moved is repaired like a damaged one.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING
 
+from cluster.levels import COPIED_ENTRIES
 from cluster.partition.status import ReplicaStatus
 from cluster.repair import rules
 from cluster.repair.rules import Action
@@ -31,35 +32,37 @@ class StoppedLogs:
         wal: Wal,
         checkpoint_of: Callable[[int], int | None],
         request_turn: Callable[[int], None],
+        level: Callable[[], int],
     ) -> None:
+        self._level = level
         self._wal = wal
         self._checkpoint_of = checkpoint_of
         self._request_turn = request_turn
         self._unmovable: dict[int, Partition] = {}
 
-    def move(self, partition: Partition) -> None:
-        """Rewrites the entries of a stopped replica at the end of the log, if that is possible now.
-        Raises WalFailed."""
+    def move(self, partition: Partition) -> bool:
+        """Rewrites a batch of a replica's entries at the end of the log; false if that is not
+        possible now. Raises WalFailed."""
         number = partition.partition_id
-        log = self._wal.group(number)
-        action = rules.when_holding_log(partition.status, has_damage=bool(partition.damage))
-        if action is not Action.MOVE_LOG or number in self._unmovable:
-            return
-        if log.durable_index < log.last_index or not self._wal.has_capacity(log.move_bytes_max):
-            return
+        log, in_steps = self._wal.group(number), self._level() >= COPIED_ENTRIES
+        has_space = self._wal.has_capacity(min(log.nbytes, log.move_bytes_max))
+        if number in self._unmovable or not log.can_move or not has_space:
+            return False
+        *better, last = self._bases(partition)
         try:
-            is_moved = any(log.move_to_end(base) for base in self._bases(partition))
+            is_moved = any(map(log.move_to_end, better)) or log.move_to_end(last, in_steps=in_steps)
             problem = "they do not fit in one batch"
         except (OSError, WalDamaged) as error:
             is_moved, problem = False, str(error)
         if is_moved:
             self._request_turn(number)
-        else:
+        elif partition.status is ReplicaStatus.FAILED:
             self._unmovable[number] = partition
             logger.error(
                 "partition %d has stopped, and its entries keep the log from shrinking: %s",
                 *(number, problem),
             )
+        return is_moved
 
     def ask_for_copies(self, node_heartbeats: NodeHeartbeats) -> None:
         """Requests a peer's state for each stopped replica whose entries cannot be moved, once the
@@ -83,6 +86,8 @@ class StoppedLogs:
         """The candidate base indexes for a stopped replica's moved log, the best first. A kept
         snapshot is of use only with all later entries, but the next start takes a new one."""
         latest, log = partition.snapshots.latest, self._wal.group(partition.partition_id)
+        if not rules.may_compact_stopped(partition.status, has_damage=bool(partition.damage)):
+            return [log.base_index]
         held = 0 if latest is None else latest.last_index
         checkpoint = self._checkpoint_of(partition.partition_id)
         covered = min(partition.replica.flushed_index, checkpoint or held)

@@ -59,6 +59,17 @@ class RaftLogEntries:
         """The oldest segment with an entry that is still in the log, 0 for none."""
         return self._index.first_sequence
 
+    @property
+    def nbytes(self) -> int:
+        return self._index.nbytes
+
+    @property
+    def next_index(self) -> int:
+        return self._tail_first + len(self._tail)
+
+    def empty_copy(self) -> RaftLogEntries:
+        return RaftLogEntries(self._reader, tail_bytes_max=self._tail_bytes_max)
+
     def add(self, entry: RaftLogEntry, offset: int) -> None:
         """Append an entry whose term is already recorded in the index of terms (`runs`). `offset`
         is the position of its data among the records of the open WAL batch."""

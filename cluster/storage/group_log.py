@@ -8,6 +8,7 @@ from cluster.storage.group_entries import RaftLogEntries
 from cluster.storage.records import (
     BASE,
     COMPACT_KIND,
+    COPY_KIND,
     DROP,
     DROP_KIND,
     ENTRY,
@@ -39,6 +40,9 @@ class GroupLog:
     __slots__ = (
         "_buffer",
         "_compacted_terms",
+        "_copy",
+        "_copy_lsn",
+        "_copy_missing",
         "_durable_hard_state",
         "_entries",
         "_freeing_lsn",
@@ -56,6 +60,7 @@ class GroupLog:
         "first_index",
         "group_id",
         "head",
+        "is_full",
         "last_index",
         "last_term",
         "touched",
@@ -85,15 +90,21 @@ class GroupLog:
         self._sealed_index = 0
         """What `durable_index` becomes when the current WAL write completes; at most
         `last_index`."""
+        self.is_full = False
+        """Set while the replica cannot apply its entries, and must accept no further ones."""
 
         self._buffer = buffer
         self._entries = RaftLogEntries(reader, tail_bytes_max=tail_bytes_max)
         self._freeing_lsn = 0  # the last record that removed entries from the log
         self._needed_before = 0  # the oldest segment needed until that record is durable
+        self._copy: RaftLogEntries | None = None
+        """The entries that an unfinished move has written. Removing any entry cancels the move."""
+        self._copy_lsn = 0  # the last record of a moved entry
 
         # Used only while the log is read at a start.
         self._missing_last = 0  # entries up to here are in deleted segments
         self._unknown_last = 0  # the last entry, if its term was in a deleted segment
+        self._copy_missing = 0  # as `_missing_last`, for `_copy`
 
         # Used by the buffer only.
         self.touched = False
@@ -155,11 +166,11 @@ class GroupLog:
     def note_applied(self, index: int) -> None:
         """Note the last applied entry: later ones stay longer in memory."""
         self._entries.applied_index = index
-        self._entries.evict(self.durable_index)
+        self._entries.evict(self._readable_index)
 
     def evict_old(self) -> None:
         """Drop from memory the applied entries that were durable at the previous call too."""
-        self._entries.evict_old(self.durable_index)
+        self._entries.evict_old(self._readable_index)
 
     def append(self, index: int, term: int, data: bytes) -> None:
         """Buffer the next entry: `index` must follow the last one, `term` must not be lower.
@@ -196,6 +207,9 @@ class GroupLog:
             f"cannot compact the log up to entry {base_index}: it is outside "
             f"{self.base_index}..{self.durable_index}"
         )
+        if self._copy_lsn > self._buffer.durable_lsn:
+            # Only entries of earlier batches can be compacted, so this ends the open one.
+            self._buffer.keep_together(self._buffer.batch_bytes_max)
         base_term = self._entries.runs.term_at(base_index)
         self._compacted_terms[self.base_term], index = self.base_index, base_index
         while index > self.base_index:
@@ -220,30 +234,53 @@ class GroupLog:
         self._start_over(base_index, base_term)
 
     @property
+    def nbytes(self) -> int:
+        """The size of the entries, including their headers."""
+        return self._entries.nbytes + (self.last_index - self.base_index) * ENTRY.size
+
+    @property
     def move_bytes_max(self) -> int:
-        """The most bytes of entries, including headers, that can be rewritten at the end of the WAL
-        to free their old segments."""
+        """The most bytes of entries, including headers, that can be moved in one step."""
         return self._buffer.batch_bytes_max - TRUNCATE.size
 
-    def move_to_end(self, base_index: int) -> bool:
-        """`compact`, and buffer the remaining entries again, which frees their old segments.
+    @property
+    def can_move(self) -> bool:
+        """Whether all entries are durable, and so is the last step of a move."""
+        return self._readable_index == self.last_index
 
-        Returns false, and changes nothing, unless they fit in one batch. A restart finds them in
-        either place, but until the new copy is synced they do not count in `durable_index`. Raises
-        as `entries` does.
+    @property
+    def is_moving(self) -> bool:
+        return self._copy is not None
+
+    def move_to_end(self, base_index: int, *, in_steps: bool = False) -> bool:
+        """`compact`, and buffer the remaining entries again, which frees their old segments. They
+        stay durable throughout. Requires `can_move`, and raises as `entries` does.
+
+        If they exceed one batch, it returns false and changes nothing. With `in_steps` it buffers
+        about one batch instead, and must be called again while `is_moving`.
         """
-        count, budget = self.last_index - base_index, self.move_bytes_max
-        budget -= count * ENTRY.size
-        entries = self.entries(base_index + 1, self.last_index + 1, budget) if budget > 0 else []
-        nbytes = sum([len(entry.data) for entry in entries])
-        if len(entries) < count or nbytes > budget:
+        assert self.can_move, f"group {self.group_id} has entries that are not durable"
+        lo, budget = base_index + 1, self.move_bytes_max
+        if base_index == self.base_index:
+            if self.nbytes > budget and not in_steps:
+                return False
+            lo = lo if self._copy is None else self._copy.next_index
+        entries = self.entries(lo, min(self.last_index + 1, lo + budget // ENTRY.size), budget)
+        nbytes = sum([ENTRY.size + len(entry.data) for entry in entries])
+        fits = len(entries) == self.last_index - base_index and nbytes <= budget
+        if not fits and not in_steps:
             return False
         self.compact(base_index)
-        if entries:
-            self._buffer.keep_together(TRUNCATE.size + count * ENTRY.size + nbytes)
-            self.truncate_from(base_index + 1)
-            for entry in entries:
-                self.append(entry.index, entry.term, entry.data)
+        if fits and entries:  # Every release can read this form.
+            self._buffer.keep_together(TRUNCATE.size + nbytes)
+            self._buffer.add(self, TRUNCATE.pack(TRUNCATE_KIND, self.group_id, lo))
+        kind = ENTRY_KIND if fits else COPY_KIND
+        for entry in entries:
+            record = ENTRY.pack(kind, self.group_id, entry.index, entry.term, len(entry.data))
+            offset = self._buffer.add(self, record, entry.data)
+            self._copy_lsn = self._buffer.lsn
+            self._keep_segments()
+            self._add_copy(entry, offset)
         return True
 
     def drop(self) -> None:
@@ -303,6 +340,8 @@ class GroupLog:
         """Note that the records buffered since the last call are in a batch whose records begin at
         the WAL position `records`."""
         self._entries.place(records)
+        if self._copy is not None:
+            self._copy.place(records)
         self.head = self._make_head()
 
     def on_sealed(self) -> None:
@@ -316,7 +355,14 @@ class GroupLog:
         # that were dropped, but not their replacements.
         self.durable_index = self._sealed_index
         self._durable_hard_state = self._sealed_hard_state
-        self._entries.evict(self.durable_index)
+        self._entries.evict(self._readable_index)
+        if self._copy is not None:
+            self._copy.evict(self._readable_index)
+
+    @property
+    def _readable_index(self) -> int:
+        """Entries up to here may leave memory. Moved ones are not at their new positions yet."""
+        return self.durable_index if self._copy_lsn <= self._buffer.durable_lsn else 0
 
     @property
     def needed_sequence(self) -> int:
@@ -334,7 +380,22 @@ class GroupLog:
         self.last_index = index
         self._entries.add(RaftLogEntry(index, term, data), offset)
 
+    def _add_copy(self, entry: RaftLogEntry, offset: int) -> None:
+        copy = self._copy
+        if copy is None:
+            copy = self._copy = self._entries.empty_copy()
+            copy.start_over(self.base_index, self.base_term)
+            copy.skip_until(entry.index - 1)
+            self._copy_missing = entry.index - 1 if entry.index > self.first_index else 0
+        copy.runs.append(entry.index, entry.term)
+        copy.add(entry, offset)
+        if entry.index == self.last_index:
+            copy.applied_index = self._entries.applied_index
+            self._entries, self._copy, self.last_term = copy, None, entry.term
+            self._missing_last = self._unknown_last = self._copy_missing
+
     def _drop_from(self, index: int) -> None:
+        self._copy = None
         self._entries.truncate_from(index)
         self.last_index = index - 1
         self.last_term = self._entries.runs.last_term
@@ -367,10 +428,15 @@ class GroupLog:
     def _set_base(self, base_index: int, base_term: int) -> None:
         self.base_index, self.base_term = base_index, base_term
         self.first_index = base_index + 1
+        self._copy = None
         self._set_commit(max(self.commit, base_index))
 
     def _add_freeing(self, record: bytes) -> None:
         self._buffer.add(self, record)
+        self._keep_segments()
+
+    def _keep_segments(self) -> None:
+        """The group needs its present segments until the last buffered record is durable."""
         if self._freeing_lsn <= self._buffer.durable_lsn:
             self._needed_before = self._entries.oldest_sequence
         self._freeing_lsn = self._buffer.lsn

@@ -22,6 +22,7 @@ COMPACT_KIND: Final = 6
 RESET_KIND: Final = 7
 HEAD_KIND: Final = 8
 DROP_KIND: Final = 9
+COPY_KIND: Final = 10  # an entry that the log has already; from feature level 21 on
 
 ENTRY: Final = struct.Struct("<BHQQI")  # kind, group, index, term, length; the data follow
 TRUNCATE: Final = struct.Struct("<BHQ")  # kind, group, index
@@ -95,6 +96,7 @@ class EntryRecord(NamedTuple):
     term: int
     data: "memoryview"  # noqa: UP037 - mypyc would look for the name in this module
     offset: int  # of the data, in the payload of the batch
+    is_copy: bool
 
 
 class TruncateRecord(NamedTuple):
@@ -164,14 +166,15 @@ def decode_records(payload: memoryview) -> Iterator[Record]:
     end = len(payload)
     while position < end:
         kind = payload[position]
-        if kind == ENTRY_KIND:
+        if kind in (ENTRY_KIND, COPY_KIND):
             _check_fits(payload, position, ENTRY)
             _, group_id, index, term, nbytes = ENTRY.unpack_from(payload, position)
             start = position + ENTRY.size
             position = start + nbytes
             if position > end:
                 raise BadRecord(f"entry {index} of group {group_id} is longer than its batch")
-            yield EntryRecord(group_id, index, term, payload[start:position], start)
+            data = payload[start:position]
+            yield EntryRecord(group_id, index, term, data, start, kind == COPY_KIND)
         else:
             record, layout = _decode_fixed(kind, payload, position)
             position += layout.size

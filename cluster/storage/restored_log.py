@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from cluster.storage.group_log import GroupLog
-from cluster.storage.records import BadRecord, HardState, RaftGroupHeader
+from cluster.storage.records import BadRecord, HardState, RaftGroupHeader, RaftLogEntry
 
 if TYPE_CHECKING:
     from cluster.storage.wal_index import WalLocation
@@ -59,6 +59,16 @@ class WalReplayGroupLog(GroupLog):
                 f"{self.group_id} follows entry {self.last_index} of term {self.last_term}"
             )
         self._add(index, term, data, offset)
+
+    def restore_copy(self, index: int, term: int, data: bytes, offset: int) -> None:
+        """Restore a moved entry; raises `BadRecord` when it is out of order. The first entries of
+        a move may have been in deleted segments."""
+        lowest, highest = self.first_index, max(self.first_index, self._missing_last + 1)
+        if self._copy is not None:
+            lowest = highest = self._copy.next_index
+        if not lowest <= index <= min(highest, self.last_index):
+            raise BadRecord(f"the copy of entry {index} in group {self.group_id} is out of order")
+        self._add_copy(RaftLogEntry(index, term, data), offset)
 
     def restore_truncation(self, index: int) -> None:
         """Repeat a truncation from the log; raises `BadRecord` when there is nothing to

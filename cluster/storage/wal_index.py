@@ -99,11 +99,21 @@ class EntryIndex:
     that it can be read without the rest of its batch. A new entry's offset is relative to its
     batch, until `place` supplies the batch's position on disk."""
 
-    __slots__ = ("_crcs", "_first", "_lengths", "_offsets", "_sequences", "_starts", "placed_last")
+    __slots__ = (
+        "_crcs",
+        "_first",
+        "_lengths",
+        "_offsets",
+        "_sequences",
+        "_starts",
+        "nbytes",
+        "placed_last",
+    )
 
     def __init__(self, first_index: int = 1) -> None:
         self._first = first_index
         self.placed_last = first_index - 1
+        self.nbytes = 0
         self._offsets = array("I")
         self._lengths = array("I")
         self._crcs = array("I")
@@ -120,6 +130,7 @@ class EntryIndex:
         """Add the next entry."""
         self._offsets.append(offset)
         self._lengths.append(len(data))
+        self.nbytes += len(data)
         self._crcs.append(crc32(data))
 
     def place(self, records: WalLocation) -> None:
@@ -141,6 +152,7 @@ class EntryIndex:
         self._first = min(self._first, index)
         self.placed_last = min(self.placed_last, index - 1)
         keep = index - self._first
+        self.nbytes -= sum(self._lengths[keep:])
         for each in (self._offsets, self._lengths, self._crcs):
             del each[keep:]
         keep = bisect_left(self._starts, index)
@@ -151,6 +163,7 @@ class EntryIndex:
         """Forget the entries before `index`, which must all have disk positions."""
         if index <= self._first:
             return
+        self.nbytes -= sum(self._lengths[: index - self._first])
         for each in (self._offsets, self._lengths, self._crcs):
             del each[: index - self._first]
         self._first = index

@@ -82,6 +82,8 @@ def _restore(
     | CommitRecord,
 ) -> None:
     match record:
+        case EntryRecord() if record.is_copy:
+            group.restore_copy(record.entry_index, record.term, bytes(record.data), record.offset)
         case EntryRecord():
             group.restore_entry(record.entry_index, record.term, bytes(record.data), record.offset)
         case HardStateRecord():

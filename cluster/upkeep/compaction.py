@@ -39,9 +39,10 @@ if TYPE_CHECKING:
 logger = logging.getLogger("flo.snapshot")
 
 _MOVE_AT = 2
-"""When the shared log exceeds this multiple of its size limit, the entries of stopped replicas are
+"""When the shared log exceeds this multiple of its size limit, the entries of stalled replicas are
 copied to its end, so that old segments can be freed. It is below `REFUSE_AT`, where writes are
-refused."""
+refused. For both, the size of these entries is added to the limit: so a move frees more than it
+writes, and has room to finish."""
 _CHECK_EVERY_S = 0.1
 """Interval for checking all partitions, of which a node may have a thousand; after a job they are
 checked at once."""
@@ -51,7 +52,7 @@ class Compaction:
     """Compacts the log of a node, and takes snapshots. Call `tick` often; it does not block.
 
     The callback `start_install` may begin installing a received snapshot, which has priority, and
-    returns whether it had work. `move_stopped` is called to relocate the entries of a stopped
+    returns whether it had work. `move_stopped` is called to relocate the entries of a stalled
     replica that keep the log from shrinking.
     """
 
@@ -66,7 +67,7 @@ class Compaction:
         jobs: SnapshotJobs,
         request_turn: Callable[[int], None],
         start_install: Callable[[], bool],
-        move_stopped: Callable[[Partition], None],
+        move_stopped: Callable[[Partition], bool],
         log_bytes_max: int,
         free_bytes: Callable[[], int | None] = lambda: None,
         member_count: int = 1,
@@ -83,6 +84,9 @@ class Compaction:
         self._request_turn = request_turn
         self._start_install = start_install
         self._move_stopped = move_stopped
+        self._free_bytes = free_bytes
+        self._stalled: set[int] = set()
+        """The partitions that need old segments, and that no checkpoint or snapshot can help."""
         self._log_bound = LogSizeLimit(wal, clock, log_bytes_max, free_bytes, member_count)
         self._bound = log_bytes_max
         # The log may be from a time when this member had the whole budget.
@@ -163,6 +167,7 @@ class Compaction:
     def forget(self, partition: int) -> None:
         """Drops the work that waits for a deleted replica."""
         self._wanted.pop(partition, None)
+        self._stalled.discard(partition)
         self._awaited.pop(partition, None)
         self._jobs.reset_backoff(partition)
 
@@ -180,6 +185,8 @@ class Compaction:
         """Decides which partitions keep a snapshot, and sets the log's size limit."""
         kept: list[Partition] = []
         for number, partition in self._partitions.items():
+            log = self._wal.group(number)
+            log.is_full = partition.applying.map_full and log.nbytes > self._bound
             has_space = number not in self.disk_limits.without_snapshot
             partition.snapshots.is_kept = has_space and not self._host.is_replaceable(number)
             if partition.snapshots.is_kept:
@@ -191,10 +198,46 @@ class Compaction:
             kept_bytes = sum([space_of(each).live_bytes for each in kept])
         short = self._log_bound.update(kept_bytes)
         long = self._log_bound.longer(short, state_bytes // 2)
-        self._guard.follow(long)
+        guarded = long
         short = min(short, self.disk_limits.log_bytes)
         long = min(long, self.disk_limits.long_log_bytes)
         self._bound = long if self.retention.wants_long_log(short, long) else short
+        self._guard.follow(guarded + self._find_stalled())
+
+    def _find_stalled(self) -> int:
+        """Updates `_stalled`; returns the size of their entries, unless these can still grow."""
+        wal, nbytes = self._wal, 0
+        self._stalled.clear()
+        if wal.bytes_in_use <= self._bound:
+            return 0
+        last = wal.last_sequence_before(keep_bytes=self._bound - wal.segment_bytes)
+        for number, partition in self._partitions.items():
+            index = wal.group(number).compaction_index(last)
+            if index is None:
+                continue
+            cannot_apply = partition.is_stopped or partition.applying.map_full
+            if cannot_apply or index > partition.group.commit_index:
+                self._stalled.add(number)
+                nbytes += wal.group(number).nbytes
+            elif partition.damage:
+                self._stalled.add(number)
+        return nbytes
+
+    def _move_stalled(self) -> None:
+        """Moves about one batch of entries, if the log is long enough."""
+        logs, moved = [self._wal.group(number) for number in sorted(self._stalled)], 0
+        nbytes = sum([log.nbytes for log in logs])
+        if not logs or self._wal.bytes_in_use <= _MOVE_AT * (self._bound + nbytes):
+            return
+        free = self._free_bytes()
+        for log in logs:
+            # Half a copy frees nothing.
+            fits = free is None or log.is_moving or log.nbytes <= max(free, log.move_bytes_max)
+            if fits and self._move_stopped(self._partitions[log.group_id]):
+                self._jobs.next_check_at = 0.0
+                moved += log.nbytes
+                if moved >= log.move_bytes_max:
+                    return
 
     def _drop_snapshot(self, number: int, partition: Partition) -> None:
         """Deletes a temporary snapshot if it is unused, the disk is nearly full, or the log no
@@ -251,11 +294,10 @@ class Compaction:
         in_use = wal.bytes_in_use
         if in_use <= bound:
             return
+        self._move_stalled()
         last = wal.last_sequence_before(keep_bytes=bound - wal.segment_bytes)
         for number, partition in self._partitions.items():
             index = wal.group(number).compaction_index(last)
-            if index is not None and partition.is_stopped and in_use > _MOVE_AT * bound:
-                self._move_stopped(partition)
             if index is None or not self._may_work_on(number):
                 continue
             # A slow or stuck reader of a snapshot must not make the log grow without limit.
@@ -265,7 +307,7 @@ class Compaction:
                 continue
             if self.pins.holds_entry(partition, index) and in_use <= 2 * self._guard.bound:
                 continue
-            if self.disk_limits.is_tight:
+            if self.disk_limits.is_tight or number in self._stalled:
                 index = min(index, partition.group.applied_index)
             if index > partition.group.applied_index:
                 # The state needs these entries, even if a received snapshot covers them: a full

@@ -1,10 +1,10 @@
 """Keeps the log from growing without limit while old segments cannot be deleted.
 
 Compaction normally keeps the log within its limit. It cannot while a snapshot takes long or finds
-no space, or while a partition needs old entries because it has no majority, or has stopped and
-`stopped_logs` cannot move them. Above three times the limit, this node refuses writes to partitions
-that it leads. Raft's own entries, and those of other leaders, are still accepted, so that accepted
-writes are committed and applied, and a snapshot can follow.
+no space, or while `stopped_logs` cannot move the entries of a stalled replica. Above three times
+the limit, this node refuses writes to partitions that it leads. Raft's own entries, and those of
+other leaders, are still accepted, so that accepted writes are committed and applied, and a snapshot
+can follow.
 
 Above four times the limit, entries of other leaders are refused too, but only while a snapshot or a
 checkpoint is being written. This ends without help from other nodes; any other work might need the

@@ -16,7 +16,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from cluster.storage.records import HardState, RaftLogEntry
+from cluster.storage.records import ENTRY, HardState, RaftLogEntry
 from cluster.storage.wal import Wal
 from cluster.storage.wal_config import WalConfig
 from cluster.storage.wal_format import segment_name
@@ -72,6 +72,7 @@ class History:
         self.ticket: PendingWalSync | None = None
         self.sealed_lsn = 0
         self.boundaries = {0}
+        self.moved: dict[int, int] = {}
         self.dropped: dict[int, int] = {}
         self.wal = Wal.open(self.storage, config)
 
@@ -106,6 +107,8 @@ class History:
         group, state = self.wal.group(group_id), self.states[-1][group_id]
         if base_index == state.base[0]:
             return
+        if self.moved.get(group_id, 0) > self.wal.durable_lsn:
+            self.boundaries.add(self.wal.lsn)
         group.compact(base_index)
         base = state.position(base_index)
         assert base is not None
@@ -132,6 +135,17 @@ class History:
         self._record(group_id, GroupState())
         self._check_base(group_id)
         self.dropped[group_id] = self.wal.lsn
+
+    def move(self, group_id: int, amount: int) -> None:
+        """One step of a move; none of its records changes what the group has."""
+        group = self.wal.group(group_id)
+        if group.can_move:
+            group.move_to_end(group.base_index, in_steps=amount % 8 > 0)
+            assert group.durable_index == group.last_index
+            self.moved[group_id] = self.wal.lsn
+            group.note_applied(group.last_index)
+            self.states += self.states[-1:] * (self.wal.lsn + 1 - len(self.states))
+            self.read()
 
     def is_dropping(self, group_id: int) -> bool:
         return self.dropped.get(group_id, 0) > self.wal.durable_lsn
@@ -259,7 +273,7 @@ class History:
                 *(other for other in noted if other > commit and is_cut),
             ]
         self.states = [found]
-        self.dropped = {}
+        self.dropped, self.moved = {}, {}
         self.boundaries = {0}
         self.sealed_lsn = 0
         self.ticket = None
@@ -267,6 +281,7 @@ class History:
     def _found(self, group_id: int) -> GroupState:
         group = self.wal.group(group_id)
         entries = group.entries(group.first_index, group.last_index + 1)
+        assert group.nbytes == sum(ENTRY.size + len(each.data) for each in entries)
         base = group.base_index, group.base_term
         term, voted_for, _ = group.hard_state
         return GroupState(tuple(entries), base, term, voted_for)
@@ -301,6 +316,7 @@ _ACTIONS = (
     "compact",
     "reset",
     "drop",
+    "move",
 )
 _WHOLE_LOG = (
     *("seal", "write", "complete", "sync", "sync", "prepare"),
@@ -416,3 +432,52 @@ def test_a_crash_at_every_operation_on_the_disk(config: WalConfig, mode: Crash) 
         history.crash(Crash.SYNCED, 0)
     assert crashes > 15
     assert crashes < 400, "the script came to its end"
+
+
+@pytest.mark.parametrize("seed", range(examples(30)))
+def test_moves_among_other_changes_and_crashes(seed: int) -> None:
+    random = Random(seed)
+    steps = [("append", 1, random.randrange(200)) for _ in range(12)]
+    for _ in range(150):
+        steps += [("sync", 0, 0), ("move", 1, 1)]
+        if random.random() < 0.3:
+            action = random.choice((*["append"] * 5, "hard_state", "truncate", "compact"))
+            steps.append((action, 1, random.randrange(200)))
+        steps += [("plan", 0, 0), ("release", 0, 0)]
+        if random.random() < 0.3:
+            steps.append(random.choice((("crash", 0, seed % 3), ("fail", random.randrange(6), 0))))
+    _run(CRAMPED, steps, seed)
+
+
+def _move_and_compact(history: History) -> None:
+    """Ends by releasing the first segments of the copy, while the group needs the later ones."""
+    group = history.wal.group(1)
+    history.move(1, 1)
+    while group.is_moving:
+        history.sync()
+        history.move(1, 1)
+    for amount in (0, 7):
+        history.compact(1, amount)
+        history.sync()
+        history.plan()
+        history.release()
+
+
+@pytest.mark.parametrize("mode", list(Crash))
+def test_a_crash_at_every_operation_of_a_move(mode: Crash) -> None:
+    for after in range(400):
+        history = History(CRAMPED, seed=after)
+        for turn in range(10):
+            history.hard_state(1, turn)
+            history.append(1, 100)
+        history.sync()
+        old = history.storage.list()[0]
+        history.storage.fail(Operation.ANY, after=after)
+        with suppress(OSError):
+            _move_and_compact(history)
+            break
+        history.crash(mode, after % 2)
+        _move_and_compact(history)
+        assert old not in history.storage.list()
+        history.crash(Crash.SYNCED, 0)
+    assert 20 < after < 399

@@ -4,6 +4,7 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from cluster.config.node import Limits
+from cluster.levels import NEWEST
 from cluster.primitives.kv.layouts import PUT
 from cluster.primitives.view import Result
 from cluster.raft.types import NodeId
@@ -42,6 +43,7 @@ class Keeper:
     can_rebuild = False
     has_checkpoints = False
     has_peers = False
+    level = NEWEST
 
     def __init__(
         self, partitions: int = 2, *, log_bytes_max: int = BOUND, free_bytes: int | None = None
@@ -81,7 +83,7 @@ class Keeper:
             has_peers=lambda _: self.has_peers,
         )
         self.stopped_logs = StoppedLogs(
-            self.node.wal, self.checkpointing.index_of, self.node.request_turn
+            self.node.wal, self.checkpointing.index_of, self.node.request_turn, lambda: self.level
         )
         self.compaction = Compaction(
             wal=self.node.wal,

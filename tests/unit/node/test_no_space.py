@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 import pytest
 
 from cluster.config.node import Limits
+from cluster.levels import COPIED_ENTRIES
 from cluster.partition import replica
 from cluster.primitives.kv.layouts import PUT
 from cluster.primitives.kv.queries import GET
@@ -243,8 +244,9 @@ def test_partition_that_has_stopped_is_named_when_it_holds_the_log(
 ) -> None:
     keeper = Keeper()
     keeper.write(WAL.segment_bytes, 1)
+    keeper.level = COPIED_ENTRIES - 1
     keeper.node.partitions[1].stop_damaged("for this test")
-    over(keeper, 3)
+    over(keeper, 4)
     keeper.tick()
     assert put_in(keeper).outcomes == [Reason.SHARD_BUSY]
     assert "Stopped partitions still need the segments: [1]. Repair this node" in caplog.text
@@ -273,12 +275,10 @@ def test_entries_of_other_leaders_are_refused_only_during_a_job() -> None:
     keeper = Keeper()
     keeper.executor.slow = True
     over(keeper, 4)
-    for partition in keeper.node.partitions.values():
-        partition.is_stopped = True
+    keeper.compaction._jobs.next_check_at = float("inf")
     keeper.look()
     assert keeper.node.wal.has_capacity(1000), "nothing is being done about it"
-    for partition in keeper.node.partitions.values():
-        partition.is_stopped = False
+    keeper.compaction._jobs.next_check_at = 0.0
     keeper.look()  # begins a snapshot
     keeper.look()
     assert keeper.executor.has_jobs

@@ -102,11 +102,11 @@ def test_a_second_damaged_snapshot_makes_a_follower_ask_other_peers():
     assert rules.after_damaged_snapshots(2, is_replaceable=True) is Action.COPY
 
 
-def test_no_entries_move_during_a_repair():
+def test_no_entries_are_compacted_during_a_repair():
     moved = {
         (status, has_damage)
         for status, has_damage in product(ReplicaStatus, BOTH)
-        if rules.when_holding_log(status, has_damage=has_damage) is Action.MOVE_LOG
+        if rules.may_compact_stopped(status, has_damage=has_damage)
     }
     assert moved == {(ReplicaStatus.FAILED, False), (ReplicaStatus.CLOSED, False)}
 

@@ -1,10 +1,11 @@
-"""A replica that an error has stopped does not hold the log of the other partitions."""
+"""A replica that has stopped does not hold the log of the other partitions."""
 
 from types import SimpleNamespace
 
 import pytest
 
 from cluster.findings.partitions import awaits_copy
+from cluster.levels import COPIED_ENTRIES
 from cluster.partition.status import ReplicaStatus, error_cause
 from cluster.raft.types import InvariantBrokenError
 from tests.unit.node.compaction_kit import BOUND, Keeper
@@ -66,6 +67,7 @@ def test_a_kept_snapshot_keeps_its_entries_if_they_fit():
 )
 def test_with_too_many_entries_it_gets_a_copy_once_another_node_leads(why, is_replaced):
     keeper = stopped(why, unflushed_bytes=2 * WAL.batch_bytes_max)
+    keeper.level = COPIED_ENTRIES - 1
     fill(keeper, 3)
     partition, logs = keeper.node.partitions[1], keeper.stopped_logs
     assert keeper.base(1) == 0
@@ -74,3 +76,31 @@ def test_with_too_many_entries_it_gets_a_copy_once_another_node_leads(why, is_re
     logs.ask_for_copies(heartbeats(0, 1))
     assert awaits_copy(partition.stop_reason) == is_replaced
     assert partition.stop_reason.endswith(why.text)
+
+
+@pytest.mark.parametrize("nbytes", [16 << 10, BOUND // 2, 3 * BOUND])
+def test_a_damaged_replica_keeps_all_its_entries_and_the_others_take_writes(nbytes):
+    keeper = Keeper()
+    keeper.write(nbytes, 1)
+    keeper.node.partitions[1].stop_damaged("for this test")
+    wal, log = keeper.node.wal, keeper.node.wal.group(1)
+    before = log.entries(1, log.last_index + 1), log.hard_state
+    limit = 3 * (BOUND + log.nbytes)
+    for _ in range(4 * limit // BOUND):
+        keeper.write(BOUND // 2, 0)
+        keeper.tick(100)
+        assert not keeper.node.partitions[0].log_too_long
+        assert keeper.log_bytes <= limit
+    assert (log.entries(1, log.durable_index + 1), log.hard_state) == before
+    lsn = wal.lsn
+    keeper.tick()
+    assert wal.lsn == lsn, "an idle node moves nothing"
+
+
+def test_no_move_begins_without_space_for_all_entries():
+    keeper = Keeper(free_bytes=WAL.segment_bytes // 2)
+    keeper.write(WAL.segment_bytes, 1)
+    keeper.node.partitions[1].stop_damaged("for this test")
+    fill(keeper, 3)
+    log = keeper.node.wal.group(1)
+    assert (log.needed_sequence, log.is_moving) == (1, False)
