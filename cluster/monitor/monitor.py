@@ -24,6 +24,7 @@ from cluster.monitor.replicas import (
     SnapshotStallMonitor,
 )
 from cluster.monitor.round_trips import PeerLatencyMonitor
+from cluster.monitor.serving import routing_issues
 from cluster.monitor.slow_commands import SlowCommandMonitor
 from cluster.monitor.survey import SizeScanner, SizeScanResult
 from cluster.monitor.work import WorkloadMonitor
@@ -191,13 +192,22 @@ class NodeMonitor:
 
     # --- readiness ---
 
-    def issues(self) -> list[str]:
-        """Why the node is not ready, a sentence each."""
+    def serving_issues(self) -> list[str]:
+        """Why clients should use another node, a sentence each."""
+        return self._refusing() or routing_issues(self._sources)
+
+    def _refusing(self) -> list[str]:
         if self.is_stopping or self._is_closed():
             return [_STOPPING]
         is_learning = self._parts.members.learns_control
         if is_learning or self._parts.router.admission.gate.is_behind:
             return ["this node is catching up with the cluster's API keys"]
+        return []
+
+    def issues(self) -> list[str]:
+        """Why the node is not ready, a sentence each."""
+        if refusing := self._refusing():
+            return refusing
         now = self._clock.monotonic()
         if now >= self._issues_until:
             self._issues, self._issues_until = self._find_issues(now), now + _ISSUES_GOOD_S

@@ -26,6 +26,7 @@ from flo.wire.messages.access import ADMIN
 routes = Routes("Cluster", Field("id", IntInput(0, U64_MAX), "The connection's id.", REQUIRED))
 
 _READY = record(status=words("ready", "not_ready"), issues=array(TEXT))
+_SERVING = record(status=words("serving", "not_serving"), issues=array(TEXT))
 _OBJECTS = array({"type": "object"})
 _STATUS = record(
     hosted=told(FLAG, "Whether this HTTP API is hosted by the node that reported the status."),
@@ -152,7 +153,7 @@ async def get_health(_: Request) -> Document:
 
 @routes.add(
     "GET /ready",
-    "Readiness check: returns 200 if the node can serve requests, or 503 with the reasons.",
+    "Readiness check: returns 200 if the node's replicas are up to date, or 503 with the reasons.",
     answer=_READY,
     others={503: _READY},
     is_local=True,
@@ -164,13 +165,32 @@ async def get_ready(request: Request) -> Document | BufferedHttpResponse:
         issues = await machine.issues()
     else:
         issues = await _issues_of_cluster(site) if site.node is None else site.node.issues()
+    return _verdict("ready", issues)
+
+
+@routes.add(
+    "GET /serving",
+    "Load balancer check: returns 200 if the node can serve clients, or 503 with the reasons.",
+    answer=_SERVING,
+    others={503: _SERVING},
+    is_local=True,
+    right=NO_KEY,
+)
+async def get_serving(request: Request) -> Document | BufferedHttpResponse:
+    site = request.site
+    if site.node is None:
+        return _verdict("serving", await _issues_of_cluster(site, needs_all=False))
+    return _verdict("serving", site.node.serving_issues())
+
+
+def _verdict(status: str, issues: list[str]) -> Document | BufferedHttpResponse:
     if not issues:
-        return {"status": "ready", "issues": []}
-    body = encoded({"status": "not_ready", "issues": issues})
+        return {"status": status, "issues": []}
+    body = encoded({"status": f"not_{status}", "issues": issues})
     return BufferedHttpResponse(503, [*JSON_HEADERS, (b"retry-after", b"1")], body)
 
 
-async def _issues_of_cluster(site: AppContext) -> list[str]:
+async def _issues_of_cluster(site: AppContext, *, needs_all: bool = True) -> list[str]:
     try:
         if not site.is_open:
             await site.open()
@@ -178,6 +198,8 @@ async def _issues_of_cluster(site: AppContext) -> list[str]:
     except FloError as error:
         return [f"The cluster is not responding: {error}"]
     rows = [*status["partitions"], *status.get("elsewhere", ())]
+    if not needs_all and any(row["leader"] for row in rows):
+        return []
     return [f"Partition {row['partition']} has no leader." for row in rows if not row["leader"]]
 
 

@@ -74,6 +74,10 @@ class HostNode(Protocol):
         """The node's machine, if its members share this port."""
         ...
 
+    def serving_issues(self) -> list[str]:
+        """Why clients should use another node, a sentence each."""
+        ...
+
     def issues(self) -> list[str]:
         """Why the node is not ready, a sentence each."""
         ...

@@ -15,7 +15,7 @@ TYPES = " ".join(
     f"/v1/redis/{{database}}/{each}/{{key}}" for each in ("hashes", "sets", "lists", "streams")
 )
 DECIDED = {
-    "no key": "GET / /console/{key} /docs /health /ready",
+    "no key": "GET / /console/{key} /docs /health /ready /serving",
     "any key": "GET /v1/access /v1/cluster /v1/namespaces /v1/rates /v1/redis /metrics"
     " /v1/usage /openapi.json",
     "read": f"""

@@ -167,7 +167,7 @@ async def test_haproxy_checks_a_node_with_tls_and_keys(tmp_path, check, caplog):
         tls = shown("check-ssl").replace("/etc/flo/tls/ca.crt", str(node.authority.path))
         changes = {"    server flo1 ": tls + "    server flo1 "}
         if check == "ping":
-            changes["    option httpchk GET /ready\n"] = shown("tcp-check")
+            changes["    option httpchk GET /serving\n"] = shown("tcp-check")
         with (
             HeldPorts(2) as closed,
             haproxy(tmp_path / "haproxy", [node.port, *closed.numbers], changes) as balancer,
@@ -179,7 +179,7 @@ async def test_haproxy_checks_a_node_with_tls_and_keys(tmp_path, check, caplog):
 
 
 def test_haproxy_checks_with_an_inline_ping(cluster, tmp_path):
-    changes = {"    option httpchk GET /ready\n": shown("tcp-check")}
+    changes = {"    option httpchk GET /serving\n": shown("tcp-check")}
     with haproxy(tmp_path / "haproxy", cluster.client_ports.values(), changes) as balancer:
         wait_for_checks(balancer)
 

@@ -42,6 +42,8 @@ class HealthMetricsSource(Protocol):
 
     def issues(self) -> list[str]: ...
 
+    def serving_issues(self) -> list[str]: ...
+
     async def metrics(self, accept: str, only: frozenset[bytes] | None) -> tuple[bytes, str]: ...
 
     def rates(self) -> "list[RequestRateSample]": ...
@@ -216,6 +218,9 @@ class _InProcessHostNode:
 
     def issues(self) -> list[str]:
         return self._monitor.issues()
+
+    def serving_issues(self) -> list[str]:
+        return self._monitor.serving_issues()
 
     async def metrics(self, accept: str, only: frozenset[bytes] | None) -> tuple[bytes, str]:
         return await self._monitor.metrics(accept, only)

@@ -15,7 +15,8 @@ spec:
     - {name: client, port: 9000, targetPort: client}
     - {name: peer, port: 9500, targetPort: peer}
 ---
-# Leads clients to a node that is ready.
+# Leads clients to a node that is ready. While a partition has no majority, there may be none:
+# give Flo's client the pods' names too, and apply ../balancer for other clients.
 apiVersion: v1
 kind: Service
 metadata:
