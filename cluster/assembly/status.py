@@ -159,6 +159,7 @@ class NodeDescription:
                 ],
                 "releases_differ_s": self._reports.releases_differ_s(self._version),
                 "findings": [each.status_document() for each in self.findings],
+                "tolerated_failures": self.known.tolerated_failures,
                 "vitals": vitals.document(),
                 "last_backup": vitals.last_backup(),
             }

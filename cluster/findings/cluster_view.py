@@ -386,6 +386,13 @@ class ClusterView(NamedTuple):
         return list(found.values())
 
     @property
+    def tolerated_failures(self) -> int:
+        """How many further nodes may fail, whichever they are, without stopping a partition. The
+        control partition has at most five voters, so more than two never may."""
+        spare = [min(each.spare_voters, 2 - len(each.unfit)) for each in self.partitions]
+        return max(0, min(spare, default=0))
+
+    @property
     def leaving(self) -> list[int]:
         """The nodes that are being removed."""
         return [each.node for each in self.nodes if each.state == LEAVING]

@@ -67,6 +67,9 @@ def status(settings: Settings, *, check: bool) -> None:
     members of a `flo node --processes` are listed together, under their MACHINE. The output ends
     with draining or leaving nodes, moving partitions, and problems with their remedies.
 
+    Fault tolerance: how many of the running nodes may fail, whichever they are, without stopping a
+    partition. It depends on the replication: two need `flo cluster set replication=5`.
+
     The exit code is 0 when any node answered; with --check, 1 if a partition has no leader.
 
     \b
@@ -81,7 +84,7 @@ def status(settings: Settings, *, check: bool) -> None:
         "moving": [{"partition", "voters", "learners", "planned", "planned_voters"}]} or null,
       "upgrade": text or null, "last_backup": {"at_ms", "every_ms"} or null, "problems": [texts],
       "findings": [{"code", "severity", "sentence", "advice", "nodes": [ids],
-        "partitions": [numbers]}], "frozen": [partitions]}
+        "partitions": [numbers]}], "frozen": [partitions], "tolerated_failures"}
 
     \b
     Example: flo cluster status --check
@@ -147,6 +150,7 @@ def _document(
         "problems": [each.sentence for each in found if each.is_problem],
         "findings": [each.document() for each in found],
         "frozen": _frozen(found),
+        "tolerated_failures": overview.tolerated_failures(views, partitions),
     }
 
 
@@ -159,9 +163,11 @@ def _print(views: NodeStatuses, partitions: list[PartitionSummary], found: "list
     nodes, machines = overview.nodes(first), overview.machines(first)
     is_shared = len(machines) < len(nodes)
     where = f" on {cluster_steps.counted(len(machines), 'machine')}" if is_shared else ""
+    spare = overview.tolerated_failures(views, partitions)
     echo(
         f"cluster {first.get('cluster_id')}: {len(nodes)} nodes{where},"
         f" {first.get('partition_count')} partitions, replication {first.get('replication')}",
+        f"fault tolerance: {cluster_steps.counted(spare, 'node')} may fail",
         "",
     )
     skipped = 0 if is_shared else 1

@@ -290,6 +290,10 @@ def find(views: NodeStatuses, all_partitions: Iterable[PartitionSummary]) -> "li
     return findings.find(_known(views, all_partitions))
 
 
+def tolerated_failures(views: NodeStatuses, all_partitions: Iterable[PartitionSummary]) -> int:
+    return _known(views, all_partitions).tolerated_failures
+
+
 def problems(views: NodeStatuses, all_partitions: Iterable[PartitionSummary]) -> list[str]:
     """Describes each problem in one line; empty if there are none."""
     return [each.sentence for each in find(views, all_partitions)]

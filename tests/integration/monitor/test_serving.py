@@ -1,6 +1,9 @@
 """Clients and load balancers find the nodes that can serve while others have failed."""
 
+import json
+
 import httpx
+import pytest
 
 from flo import FloClient
 from flo.wire.routing import partition_of
@@ -47,3 +50,22 @@ async def test_a_new_client_leaves_a_node_that_has_met_no_peer(three):
             await client.kv.put("key", b"value")
             assert (await client.kv.get("key")).value == b"value"
     await answers(three, 1, "/serving", 503)
+
+
+@pytest.mark.parametrize(("replication", "spare"), [(3, 1), (5, 2)])
+async def test_status_says_how_many_nodes_may_fail(tmp_path, replication, spare):
+    async def is_told():
+        document = json.loads((await nodes.flo("cluster", "status", "--json")).stdout)
+        text = (await nodes.flo("cluster", "status")).stdout
+        async with nodes.client() as client:
+            own = await client.cluster_status()
+        told = {document["tolerated_failures"], own["tolerated_failures"]}
+        return told == {spare} and f"fault tolerance: {spare} node" in text
+
+    async with Watched(tmp_path, 5) as nodes:
+        await nodes.start(1, 2, 3, 4, 5, replication=replication)
+        await nodes.ready()
+        await eventually("all nodes count", is_told)
+        await nodes.stop(1)
+        spare -= 1
+        await eventually("one fewer may fail", is_told)

@@ -270,7 +270,9 @@ function Nodes({ status, partitions, access }) {
           html`<button onClick=${() => handOver(node.id)}>Hand over</button>`,
       },
   ];
+  const spare = status.tolerated_failures;
   return html`<${Card} title="Nodes">
+    ${spare >= 0 && html`<p class="muted">Fault tolerance: ${plural(spare, "node")} may fail.</p>`}
     <${Table} label="Nodes" columns=${columns} rows=${status.nodes} id=${({ id }) => id} />
   <//>`;
 }
