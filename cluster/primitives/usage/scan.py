@@ -19,12 +19,14 @@ from cluster.primitives.usage.weights import (
 )
 from cluster.state.store import Table
 from flo.wire.limits import NAMESPACES_MAX
+from flo.wire.routing import routing_part
 
 if TYPE_CHECKING:
     from cluster.state.store import ReadTransaction
 
 STEP_ROWS: Final = 64
 LARGEST_MAX: Final = 10
+_PREFIXES_MAX: Final = 256
 _BYTES_PER_ROW: Final = 8192
 _RUN_ROWS: Final = 3
 _STREAM_ROWS: Final = 24
@@ -45,6 +47,9 @@ class UsageScan:
         """By namespace and kind. Beyond `NAMESPACES_MAX`, small untracked ones may be missing."""
         self.largest: dict[int, list[tuple[int, bytes]]] = {QUEUES: [], STREAMS: []}
         """Heaps of sizes and full keys."""
+        self.prefixes: dict[tuple[bytes, bytes], int] = {}
+        """The bytes of keys, by namespace and the `a:b:` or `{tag}` that decides their partition.
+        Small ones may be missing, or too low."""
         self.rows = 0
         self.is_done = False
         self._has_keys = False
@@ -84,6 +89,8 @@ class UsageScan:
                         return
                 if kind == STREAMS:
                     self.rows += _STREAM_ROWS
+                elif full[0]:
+                    self._add_prefix(namespace, full[len(namespace) + 1 :], size)
                 self._add(namespace, kind, size)
             if self.rows >= until:
                 return
@@ -124,6 +131,17 @@ class UsageScan:
             heappush(heap, (size, self._after))
         elif heap is not None:
             heappushpop(heap, (size, self._after))
+
+    def _add_prefix(self, namespace: bytes, key: bytes, size: int) -> None:
+        part, sizes = routing_part(key), self.prefixes
+        if len(part) == len(key):
+            return
+        tag = b"{" + part + b"}"
+        name = namespace, tag if tag in key else part + b":"
+        if name not in sizes and len(sizes) >= _PREFIXES_MAX:
+            for each in sorted(sizes, key=lambda at: sizes[at])[: _PREFIXES_MAX // 2]:
+                del sizes[each]
+        sizes[name] = sizes.get(name, 0) + size
 
     def _drop_smallest(self) -> None:
         sizes = [(sum(self.totals[each]), each) for each in self.totals if each not in self.tracked]
