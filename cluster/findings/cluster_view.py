@@ -200,6 +200,8 @@ class NodeHealth(NamedTuple):
     state_bytes: int = 0
     log_bytes: int = 0
     snapshot_bytes: int = 0
+    led_bytes: int = -1
+    """The live data of the partitions that it leads; -1 for a release before 0.19.0."""
     full_in_s: int = 0
     """When its disk is full at the present rate; 0 if the free space does not shrink steadily."""
     slow_syncs_percent: int = 0

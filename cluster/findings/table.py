@@ -66,6 +66,7 @@ from cluster.findings.partitions import (
     time_ahead,
 )
 from cluster.findings.rows import Finding, FindingDetails, FindingRule, by_partition
+from cluster.findings.skew import SKEW_RULE
 from cluster.findings.slow_commands import HELD_UP, HELD_UP_MINUTES, SPLIT_WORK, held_up
 from cluster.findings.work import BEHIND_MAX, behind, engine_failing, refusing, restarting, stalled
 
@@ -469,6 +470,7 @@ TABLE: tuple[FindingRule, ...] = (
         SPLIT_WORK,
         is_logged=False,
     ),
+    SKEW_RULE,
     FindingRule(
         "distant_node",
         "advisory",

@@ -25,6 +25,7 @@ from cluster.monitor.replicas import (
 )
 from cluster.monitor.round_trips import PeerLatencyMonitor
 from cluster.monitor.serving import routing_issues
+from cluster.monitor.skew import with_skew
 from cluster.monitor.slow_commands import SlowCommandMonitor
 from cluster.monitor.survey import SizeScanner, SizeScanResult
 from cluster.monitor.work import WorkloadMonitor
@@ -141,6 +142,8 @@ class NodeMonitor:
             restarting=self._restarts.look(now),
             affected=self._hold_ups.look(now) + self._work.affected + usage.largest(self._sources),
         )
+        if not self._is_closed():
+            describe.vitals = with_skew(self._sources, describe.vitals)
         describe.traffic = traffic_of(self._parts.router.admission.counts, now - self._started_at)
         self._hear_others(now)
 

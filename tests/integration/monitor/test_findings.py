@@ -33,6 +33,7 @@ from tests.integration.monitor import test_backups as of_backups
 from tests.integration.monitor import test_compaction as of_compaction
 from tests.integration.monitor import test_members as of_members
 from tests.integration.monitor import test_repair_space as of_repair_space
+from tests.integration.monitor import test_skew as of_skew
 from tests.integration.monitor import test_verify as of_verify
 from tests.integration.monitor.watched import ACTING, Watched, repeating
 from tests.integration.nodes_here import LIMITS, LOG_BYTES_MAX, VALUE_BYTES, write
@@ -47,6 +48,7 @@ def test_every_row_has_its_test() -> None:
         *vars(of_backups),
         *vars(of_members),
         *vars(of_compaction),
+        *vars(of_skew),
         *vars(of_verify),
         *vars(of_repair_space),
     }
