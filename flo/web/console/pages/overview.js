@@ -100,6 +100,7 @@ function Subject({ code, names: { namespace, function: name, queue, stream, grou
   const link = (text, path, query) =>
     html`<a class="subject" href=${href(path, { namespace, ...query })}>${text}</a>`;
   if (name) return link("Show the runs", ["runs"], { function: name, state: STATES_OF[code] });
+  if (code === "partition_skewed") return null;
   const path = queue ? ["queues", queue] : group && ["streams", stream, "groups", group];
   return path && link("Show the dead letters", path, { tab: "dead" });
 }
@@ -272,7 +273,10 @@ function Nodes({ status, partitions, access }) {
   ];
   const spare = status.tolerated_failures;
   return html`<${Card} title="Nodes">
-    ${spare >= 0 && html`<p class="muted">Fault tolerance: ${plural(spare, "node")} may fail.</p>`}
+    ${
+      spare >= 0 &&
+      html`<div class="inside muted">Fault tolerance: ${plural(spare, "node")} may fail.</div>`
+    }
     <${Table} label="Nodes" columns=${columns} rows=${status.nodes} id=${({ id }) => id} />
   <//>`;
 }
