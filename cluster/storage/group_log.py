@@ -91,7 +91,7 @@ class GroupLog:
         """What `durable_index` becomes when the current WAL write completes; at most
         `last_index`."""
         self.is_full = False
-        """Set while the replica cannot apply its entries, and must accept no further ones."""
+        """Set while the replica cannot flush its entries, and must accept no further ones."""
 
         self._buffer = buffer
         self._entries = RaftLogEntries(reader, tail_bytes_max=tail_bytes_max)

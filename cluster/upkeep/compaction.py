@@ -20,7 +20,7 @@ from cluster.storage.snapshots import SnapshotDamaged
 from cluster.storage.wal_errors import WalFailed
 from cluster.upkeep.disk_limits import DiskLimits
 from cluster.upkeep.log_bound import LogSizeLimit
-from cluster.upkeep.log_guard import LogSizeGuard
+from cluster.upkeep.log_guard import LogSizeGuard, cannot_flush
 from cluster.upkeep.pins import Pins
 from cluster.upkeep.retention import Retention
 from cluster.upkeep.space import space_of
@@ -185,8 +185,6 @@ class Compaction:
         """Decides which partitions keep a snapshot, and sets the log's size limit."""
         kept: list[Partition] = []
         for number, partition in self._partitions.items():
-            log = self._wal.group(number)
-            log.is_full = partition.applying.map_full and log.nbytes > self._bound
             has_space = number not in self.disk_limits.without_snapshot
             partition.snapshots.is_kept = has_space and not self._host.is_replaceable(number)
             if partition.snapshots.is_kept:
@@ -203,9 +201,10 @@ class Compaction:
         long = min(long, self.disk_limits.long_log_bytes)
         self._bound = long if self.retention.wants_long_log(short, long) else short
         self._guard.follow(guarded + self._find_stalled())
+        self._guard.limit_replicas(guarded)
 
     def _find_stalled(self) -> int:
-        """Updates `_stalled`; returns the size of their entries, unless these can still grow."""
+        """Updates `_stalled`; returns the size of their entries."""
         wal, nbytes = self._wal, 0
         self._stalled.clear()
         if wal.bytes_in_use <= self._bound:
@@ -213,14 +212,13 @@ class Compaction:
         last = wal.last_sequence_before(keep_bytes=self._bound - wal.segment_bytes)
         for number, partition in self._partitions.items():
             index = wal.group(number).compaction_index(last)
-            if index is None:
-                continue
-            cannot_apply = partition.is_stopped or partition.applying.map_full
-            if cannot_apply or index > partition.group.commit_index:
+            if index is not None and (
+                partition.is_stopped
+                or cannot_flush(partition)
+                or index > partition.group.commit_index
+            ):
                 self._stalled.add(number)
                 nbytes += wal.group(number).nbytes
-            elif partition.damage:
-                self._stalled.add(number)
         return nbytes
 
     def _move_stalled(self) -> None:

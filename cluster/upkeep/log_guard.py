@@ -31,6 +31,11 @@ _PROBE_BYTES = 1 << 20
 in one message."""
 
 
+def cannot_flush(partition: "Partition") -> bool:
+    """Whether a running replica's state takes no changes, however much space the disk has."""
+    return partition.applying.map_full or partition.replica.is_unflushable
+
+
 class LogSizeGuard:
     """Checks the size of a node's log and informs its partitions."""
 
@@ -41,6 +46,18 @@ class LogSizeGuard:
         self._wal = wal
         self._partitions = partitions
         self._refuses = False
+        self._over_limit: set[int] = set()
+
+    def limit_replicas(self, bound: int) -> None:
+        """A replica that cannot flush refuses writes once its own entries exceed `bound`, and its
+        leader's entries at twice that. The margin lets a new leader commit, and serve reads."""
+        self._over_limit.clear()
+        for number, partition in self._partitions.items():
+            log = self._wal.group(number)
+            nbytes = log.nbytes if cannot_flush(partition) else 0
+            log.is_full = nbytes > 2 * bound
+            if nbytes > bound:
+                self._over_limit.add(number)
 
     def follow(self, bound: int) -> None:
         """Adopts compaction's size limit for the log. A lower limit takes effect only as the log
@@ -62,7 +79,7 @@ class LogSizeGuard:
             self._log_change(in_use, busy=busy)
         full = not wal.holds_back and not wal.has_capacity(_PROBE_BYTES)
         for partition in self._partitions.values():
-            partition.log_too_long = refuses
+            partition.log_too_long = refuses or partition.partition_id in self._over_limit
             partition.log_full = full
 
     def _log_change(self, in_use: int, *, busy: bool) -> None:

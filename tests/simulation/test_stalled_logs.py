@@ -6,7 +6,8 @@ import pytest
 
 from cluster.primitives.kv.layouts import PUT
 from cluster.state.errors import MapFull
-from tests.simulation.node import USUAL, WAL
+from tests.simulation.lasting import USUAL
+from tests.simulation.node import WAL
 from tests.simulation.world import World
 from tests.support.memory_files import Crash
 
@@ -46,8 +47,10 @@ def connect(world):
 
 
 def started(seed, *replicas):
-    setup = replace(USUAL, wal=WAL)
-    world = World(seed, max(map(max, replicas)), log_bytes_max=LIMIT, replicas=replicas, setup=setup)
+    setup = replace(USUAL, wal=WAL, is_new_cluster=True)
+    world = World(
+        seed, max(map(max, replicas)), log_bytes_max=LIMIT, replicas=replicas, setup=setup
+    )
     for node in world.nodes.values():
         node.start()
     connect(world)
@@ -55,7 +58,9 @@ def started(seed, *replicas):
 
 
 def put(world, number, rounds=8):
-    partitions = [(each, each.partitions.get(number)) for each in world.nodes.values() if each.alive]
+    partitions = [
+        (each, each.partitions.get(number)) for each in world.nodes.values() if each.alive
+    ]
     [(node, partition)] = [each for each in partitions if each[1] and each[1].group.is_leader]
     outcomes = Outcomes()
     value = world.rng.randbytes(400)
@@ -65,6 +70,7 @@ def put(world, number, rounds=8):
     return outcomes
 
 
+@pytest.mark.nightly(after=1)
 @pytest.mark.parametrize("mode", Crash)
 def test_uncommitted_entries_survive_moves_and_crashes_while_the_others_take_writes(mode):
     world = started(1, (1, 2, 3), (4, 5, 1))
@@ -106,7 +112,7 @@ def test_a_follower_that_cannot_apply_stops_taking_entries():
     applying._again_at = float("inf")
     for _ in range(60):
         assert put(world, 0) == [0]
-    assert LIMIT < node.log.nbytes < 2 * LIMIT
+    assert 2 * LIMIT < node.log.nbytes < 3 * LIMIT
     applying._again_at = 0.0
     run(world, 300)
     assert node.group.applied_index == world.nodes[1].group.applied_index

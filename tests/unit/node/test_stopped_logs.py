@@ -104,3 +104,15 @@ def test_no_move_begins_without_space_for_all_entries():
     fill(keeper, 3)
     log = keeper.node.wal.group(1)
     assert (log.needed_sequence, log.is_moving) == (1, False)
+
+
+def test_overwrites_of_a_replica_that_cannot_flush_stop_only_its_own_writes():
+    keeper = Keeper()
+    healthy, damaged = keeper.node.partitions.values()
+    damaged.replica.is_unflushable = True
+    keeper.write(BOUND, 1)
+    fill(keeper, 8)
+    assert (healthy.log_too_long, damaged.log_too_long) == (False, True)
+    damaged.replica.is_unflushable = False
+    keeper.tick()
+    assert not damaged.log_too_long
