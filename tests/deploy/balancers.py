@@ -85,17 +85,21 @@ class Haproxy:
 
 @contextmanager
 def haproxy(directory, ports, changes=None):
-    program = require_program("haproxy")
     directory.mkdir()
     with HeldPorts(2) as held:
         port, stats_port = held.numbers
         bind = {"bind :9000": f"bind 127.0.0.1:{port}"}
         text = _with_nodes(DEPLOY / "haproxy" / "haproxy.cfg", ports, bind | (changes or {}))
-        (directory / "haproxy.cfg").write_text(text)
-        (directory / "stats.cfg").write_text(f"global\n stats socket ipv4@127.0.0.1:{stats_port}\n")
-        command = [program, "-db", "-dW", "-f", "haproxy.cfg", "-f", "stats.cfg"]
-        with _running(command, directory, stats_port):
+        with haproxy_with(directory, text, stats_port):
             yield Haproxy(port, stats_port)
+
+
+def haproxy_with(directory, text, stats_port):
+    program = require_program("haproxy")
+    (directory / "haproxy.cfg").write_text(text)
+    (directory / "stats.cfg").write_text(f"global\n stats socket ipv4@127.0.0.1:{stats_port}\n")
+    command = [program, "-db", "-dW", "-f", "haproxy.cfg", "-f", "stats.cfg"]
+    return _running(command, directory, stats_port)
 
 
 @contextmanager

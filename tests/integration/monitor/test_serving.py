@@ -41,6 +41,7 @@ async def test_the_survivors_of_five_serve_although_they_are_not_ready(tmp_path)
         await answers(nodes, 4, "/serving", 503)
 
 
+@pytest.mark.nightly
 async def test_a_new_client_leaves_a_node_that_has_met_no_peer(three):
     await three.stop(1)
     await three.start(1, secret="another secret, which the peers refuse")
@@ -52,10 +53,11 @@ async def test_a_new_client_leaves_a_node_that_has_met_no_peer(three):
     await answers(three, 1, "/serving", 503)
 
 
+@pytest.mark.nightly
 @pytest.mark.parametrize(("replication", "spare"), [(3, 1), (5, 2)])
 async def test_status_says_how_many_nodes_may_fail(tmp_path, replication, spare):
     async def is_told():
-        document = json.loads((await nodes.flo("cluster", "status", "--json")).stdout)
+        document = json.loads((await nodes.flo("cluster", "status", "--format", "json")).stdout)
         text = (await nodes.flo("cluster", "status")).stdout
         async with nodes.client() as client:
             own = await client.cluster_status()

@@ -310,9 +310,13 @@ CASES = [
         "partition 1: the last replica comparison",
     ),
     (
-        _nodes(vitals=NodeHealth(affected=(FindingSubject("partition_skewed", "a", "b:c:", "", 9, "prefix", 0),))),
+        _nodes(
+            vitals=NodeHealth(
+                affected=(FindingSubject("partition_skewed", "a", "b:c:", "", 9, "prefix", 0),)
+            )
+        ),
         "partition_skewed",
-        "the key prefix b:c: in namespace a",
+        "partition 0 is far larger than the others: the key prefix b:c: in namespace a",
     ),
     (_nodes(vitals=MOVED_ASIDE), "damaged_files_kept", "node 3 keeps 2.0 KiB of files"),
     (_nodes(vitals=NodeHealth(repair_lacks_bytes=2048)), "repair_lacks_space", "node 3 needs 2.0"),
