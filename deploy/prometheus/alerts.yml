@@ -443,6 +443,15 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: a Redis command, transaction or script has blocked its partition for over a second, in the last 10 minutes"
           description: "Run `flo doctor`. To do: split the command, transaction or script into smaller ones, or move the application to a Redis database in another partition."
+      - alert: FloPartitionSkewed
+        expr: max by (job, code) (flo_findings{code="partition_skewed"}) > 0
+        for: 5m
+        labels:
+          severity: advisory
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: one key prefix or tag, Redis database, queue or stream has most of the data of a partition, which has a quarter of all data and three times the mean of the others. It needs 16 MiB. It needs 1 GiB on a single node, and as a database, queue or stream that every node has"
+          description: "Run `flo doctor`. To do: rename the keys, or split the queue or stream, that `flo doctor` names."
       - alert: FloDistantNode
         expr: max by (job, code) (flo_findings{code="distant_node"}) > 0
         for: 5m
