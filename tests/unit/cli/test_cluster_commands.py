@@ -83,6 +83,7 @@ def test_status_as_json(run: Run, cluster: FakeCluster) -> None:
         "node_count": 2,
         "partition_count": 1,
         "replication": 2,
+        "tolerated_failures": 0,
         "nodes": [
             {
                 "id": 1,
