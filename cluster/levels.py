@@ -74,6 +74,7 @@ _CHANGES_OF_21 = [
     "its versions and tokens",
     "a run can free its concurrency slot during a backoff",
     "a node can move any number of entries to the end of its log",
+    "a lease that ends through a freeze or a first crash of the engine costs no attempt",
 ]
 
 LEVELS: tuple[Level, ...] = (
@@ -327,6 +328,12 @@ COPIED_ENTRIES: Final = 21
 
 RELEASED_BACKOFFS: Final = 21
 """From this level on a run can free its place in a lane during a backoff."""
+
+HANDLER_WRITES: Final = 21
+"""From this level on a node that forwards a write can tell that a handler has sent it."""
+
+EXCUSED_LEASES: Final = 21
+"""From this level on a lease that a freeze or a first crash of the engine ends costs no attempt."""
 
 _NUMBER_BYTES = 2
 _FOUNDS = 1 << 15

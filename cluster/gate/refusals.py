@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias, cast
 
 from cluster.state.commands import GROUP_LOCKED, OVER_LIMIT, QUEUE_FULL, STATUS_AT
 from flo.wire.messages.access import RIGHT_NAMES
-from flo.wire.phrases import ALL_NAMESPACES, PERMISSION_NEEDED
+from flo.wire.phrases import ALL_NAMESPACES, NEVER_FITS, PERMISSION_NEEDED
 from flo.wire.status import FROZEN_STATUS, Ran, Reason, Refusal, Status
 
 if TYPE_CHECKING:
@@ -268,7 +268,7 @@ def queue_full(result: Sequence[Any]) -> str:
     namespace, _, name = result[1].decode(errors="replace").partition("\x00")
     unit, limit, used, added = result[2].decode(), result[3], result[4], result[5]
     noun = unit.removesuffix("s") if used == 1 else unit
-    remedy = "send less at once" if added > limit else "retry when consumers have caught up"
+    remedy = NEVER_FITS if added > limit else "retry when consumers have caught up"
     return (
         f"the queue {name[:64]!r} in namespace {namespace!r} holds {used} {noun}, and {added} more"
         f" would exceed its limit max_{unit}={limit}: {remedy}, or raise the limit with"

@@ -61,14 +61,27 @@ class ClusterUsage:
                 self._full_at.pop(namespace, None)
 
     def is_over_ceiling(self, namespace: bytes) -> bool:
-        """Whether a namespace has doubled in size since it was found over quota. Until then, Redis
-        job consumers may still write to finish their jobs; the ceiling stops producers that use the
+        """Whether a namespace has doubled in size since it was found over quota. Until then,
+        consumers may still write to finish their jobs; the ceiling stops producers that use the
         same commands. It is not a multiple of the quota, which may have been set far below an
         existing backlog."""
         used, count = self._sums.get(namespace, (0, 0))
-        if count < self._partition_count:
-            return False
-        return used > 2 * self._full_at.setdefault(namespace, used) + _CEILING_EXTRA_BYTES
+        return count >= self._partition_count and used > self._ceiling(namespace)
+
+    def track_ceilings(self, quotas: Quotas) -> None:
+        """Also on followers: a new leader must not let a namespace double again."""
+        for namespace in quotas.namespaces:
+            if not self.is_full(quotas, namespace):
+                self._full_at.pop(namespace, None)
+            elif namespace in quotas.full:
+                self._ceiling(namespace)
+
+    def _ceiling(self, namespace: bytes, limit: int = 0) -> int:
+        """`limit` stands in for the size until all partitions have reported."""
+        used, count = self._sums.get(namespace, (0, 0))
+        if count >= self._partition_count:
+            self._full_at.setdefault(namespace, used)
+        return 2 * max(limit, self._full_at.get(namespace, 0)) + _CEILING_EXTRA_BYTES
 
     def is_full(self, quotas: Quotas, namespace: bytes) -> bool:
         """Whether a namespace has reached its quota. Until all partitions have reported, as after a
@@ -80,32 +93,44 @@ class ClusterUsage:
         return used >= limit or (count < self._partition_count and namespace in quotas.full)
 
     def admit(
-        self, partition: int, quotas: Quotas, command: Sequence[Any], size: int
+        self,
+        partition: int,
+        quotas: Quotas,
+        command: Sequence[Any],
+        size: int,
+        *,
+        on_credit: bool = False,
     ) -> Result | None:
         """Checks a command against the quotas; returns a refusal if it may add no data, else
-        None."""
+        None. With `on_credit`, a full namespace admits it up to its ceiling."""
         if quotas.namespaces:
             for namespace in grown_namespaces(command):
-                refusal = self._admit(partition, quotas, namespace, size)
+                refusal = self._admit(partition, quotas, namespace, size, on_credit=on_credit)
                 if refusal is not None:
                     return refusal
         if command[CODE_AT] == COMMIT and self.full_queues:
             return self._refuse_enqueues(partition, command[COMMIT_POSTS_AT])
         return None
 
-    def _admit(self, partition: int, quotas: Quotas, namespace: bytes, size: int) -> Result | None:
+    def _admit(
+        self, partition: int, quotas: Quotas, namespace: bytes, size: int, *, on_credit: bool
+    ) -> Result | None:
         """Returns a refusal if the namespace is over quota. Otherwise counts the write's `size`,
         and requests a new usage measurement when such writes may have used much of the remaining
         quota."""
         limit = quotas.namespaces.get(namespace)
         if limit is None:
             return None
-        if self.is_full(quotas, namespace):
+        used = self._sums.get(namespace, (0, 0))[0]
+        if not self.is_full(quotas, namespace):
+            self._full_at.pop(namespace, None)
+        elif on_credit and used <= (ceiling := self._ceiling(namespace, limit)):
+            limit = ceiling
+        else:
             return OVER_LIMIT, namespace_full(namespace, limit).encode()
-        self._full_at.pop(namespace, None)
         accepted = self._accepted.setdefault(partition, {})
         accepted[namespace] = accepted.get(namespace, 0) + size + ITEM_BYTES
-        free = limit - self._sums.get(namespace, (0, 0))[0]
+        free = limit - used
         if accepted[namespace] * self._partition_count > max(free // 2, limit // _TOLERANCE):
             self.needing_recount.add(partition)
         return None

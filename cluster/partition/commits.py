@@ -93,12 +93,13 @@ class TransactionCommitProposer:
 class _CommitWaiter:
     """Waits for the outcome of a commit. Implements `Waiter`."""
 
-    __slots__ = ("_transactions", "_txn_id", "_waiter")
+    __slots__ = ("_transactions", "_txn_id", "_waiter", "from_handler")
 
     def __init__(self, transactions: OpenTransactions, txn_id: int, waiter: Waiter) -> None:
         self._transactions = transactions
         self._txn_id = txn_id
         self._waiter = waiter
+        self.from_handler: bool = getattr(waiter, "from_handler", False)
 
     def on_result(self, result: Result) -> None:
         if result[STATUS_AT] not in _NOT_RUN:

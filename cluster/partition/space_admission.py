@@ -64,11 +64,13 @@ class DiskBudget:
     """The disk space available for new data, shared by a node's partitions;
     `cluster.upkeep.reserve` updates it."""
 
-    __slots__ = ("full", "left")
+    __slots__ = ("full", "left", "withheld")
 
     def __init__(self) -> None:
         self.left = 1 << 60
         """Bytes of new data that may be admitted before the disk is measured again."""
+        self.withheld = 0
+        """The part of `left` that handlers cannot use, so that runs can still store results."""
         self.full: dict[NodeId, int] = {}
         """Maps each node whose disk is nearly full to the writes that it still allows: those that
         consumers need to finish existing jobs (`WORK`), or only those that add no data (`NONE`)."""
@@ -132,7 +134,7 @@ class DiskSpaceAdmission:
         """Queues a command, or the first commands of a Redis pipeline, or refuses it."""
         most, refusal = self.judge(command, size)
         fields: Any = command
-        if most == DATA:
+        if most == DATA or (most == WORK and self._has_credit(command, size, waiter)):
             self.budget.left -= size
             self.add(command, size, waiter)
         elif command[CODE_AT] == REDIS_WRITE and not fields[REDIS_FLAGS_AT] & SCRIPTED:
@@ -141,6 +143,16 @@ class DiskSpaceAdmission:
             self.add(command, size, waiter)
         else:
             self._refuse(command, size, waiter, refusal)
+
+    def _has_credit(self, command: Command, size: int, waiter: Waiter) -> bool:
+        """Whether a handler may add this data despite a full disk or namespace."""
+        # Only the waiters of clients' calls have the attribute.
+        if not getattr(waiter, "from_handler", False) or growth_of(command) != DATA:
+            return False
+        if size > self.budget.left - self.budget.withheld:
+            return False
+        quotas = self._replica.quotas
+        return self.usage.admit(self.number, quotas, command, size, on_credit=True) is None
 
     def add(self, command: Command, size: int, waiter: Waiter) -> None:
         if not self._commands.add(command, size, waiter):

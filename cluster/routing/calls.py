@@ -88,6 +88,7 @@ class Call(BlockingCallWaiter):
         "floor",
         "forwarded_as",
         "forwarded_to",
+        "from_handler",
         "in_progress",
         "is_sent_away",
         "is_write",
@@ -122,6 +123,7 @@ class Call(BlockingCallWaiter):
         self.args = args
         self.done = done
         self.is_write = False
+        self.from_handler = False
         self.stale = False
         self.size = 0
         self.session = 0

@@ -119,6 +119,7 @@ class Dispatcher(CallOwner):
         if call is None:
             return None
         call.is_write = True
+        call.from_handler = context is not None and context.from_handler
         if self._is_stopping and self._turn_away(call):
             return None
         # Session 0 means no session: the command would run again with each retry.

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, TypeAlias, cast
 
+from cluster.levels import HANDLER_WRITES
 from cluster.partition.transactions import TRANSACTION_CALLS, is_transaction_call
 from cluster.peers.network import MessageTooLargeError
 from cluster.primitives.sizes import bytes_of
@@ -20,6 +21,7 @@ from cluster.routing.messages import (
     FORWARD_CANCEL,
     FORWARD_REPLY,
     FORWARD_STOP,
+    HANDLER_WRITE,
     KIND_AT,
     MODE_AT,
     MODES,
@@ -130,6 +132,9 @@ class CallForwarder:
         self.transit = CallRelay(self.routes, self._send, self.has_capacity)
         self._arrivals = CallAttemptOrderTracker(self._end_waits_of_other_links)
 
+    def _has_level(self, level: int) -> bool:
+        return any(each.level >= level for each in self._partitions.values())
+
     def is_connected(self, node: NodeId) -> bool:
         return self._network.connected(node) and node not in self.unheard
 
@@ -151,6 +156,8 @@ class CallForwarder:
         message: list[object] = [
             FORWARD, call.partition, call_id, mode, call.code, triple, call.args
         ]  # fmt: skip
+        if call.from_handler and mode == WRITE and self._has_level(HANDLER_WRITES):
+            message[MODE_AT] = HANDLER_WRITE
         whole: list[object] = [RELAY, relayed_to, message] if relayed_to else message
         if not self._send(node, whole, call.size if mode == WRITE else 0):
             return False
@@ -268,6 +275,8 @@ class CallForwarder:
         triple, args = tuple(fields[TRIPLE_AT]), _as_tuple(fields[ARGS_AT])
         partition = self._partitions.get(partition_id)
         waiter = _ForwardedCall(self, node, partition_id, fields[CALL_ID_AT])
+        if mode == HANDLER_WRITE:
+            mode, waiter.from_handler = WRITE, True
         waiter.repeatable = is_query = mode in (READ, STALE)
         is_ordered = is_query or origin is None or self._arrivals.admit(origin, origin_id, node)
         if code in _WITHDRAWABLE and mode in (READ, WRITE):
@@ -429,7 +438,15 @@ class _ForwardedCall:
     restarted since, and reused the id for another call.
     """
 
-    __slots__ = ("_forwarding", "_losses", "call_id", "node", "partition_id", "repeatable")
+    __slots__ = (
+        "_forwarding",
+        "_losses",
+        "call_id",
+        "from_handler",
+        "node",
+        "partition_id",
+        "repeatable",
+    )
 
     def __init__(
         self, forwarding: CallForwarder, node: NodeId, partition_id: int, call_id: int
@@ -439,6 +456,7 @@ class _ForwardedCall:
         self.partition_id = partition_id
         self.call_id = call_id
         self._losses = forwarding.losses.get(node, 0)
+        self.from_handler = False
         self.repeatable = False
         """True for reads. Their responses may be dropped, as the other node then retries a little
         later."""

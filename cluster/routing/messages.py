@@ -49,7 +49,8 @@ WRITE: Final = 1
 STALE: Final = 2
 WAIT: Final = 3
 WAIT_AGAIN: Final = 4
-MODES: Final = (READ, WRITE, STALE, WAIT, WAIT_AGAIN)
+HANDLER_WRITE: Final = 5
+MODES: Final = (READ, WRITE, HANDLER_WRITE, STALE, WAIT, WAIT_AGAIN)
 """The last two are blocking calls. WAIT_AGAIN: the call has queued before, or an earlier attempt
 may have taken something. Both send the milliseconds left to block in place of the floor, which is
 their sequence number."""

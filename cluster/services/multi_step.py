@@ -119,4 +119,5 @@ class MultiStepExecution:
     def _context(self) -> CallContext:
         given, uses_session, self.uses_session = self.asked.context, self.uses_session, False
         context = given if given is not None and uses_session else CallContext()
-        return context._replace(deadline_ms=self.left_ms)
+        from_handler = given is not None and given.from_handler
+        return context._replace(deadline_ms=self.left_ms, from_handler=from_handler)

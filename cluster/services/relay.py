@@ -55,7 +55,9 @@ class SubrequestRunner:
 
 def without_session(context: CallContext | None) -> CallContext | None:
     """For commands that would be others if the client repeated its request."""
-    return None if context is None else CallContext(deadline_ms=context.deadline_ms)
+    if context is None:
+        return None
+    return CallContext(deadline_ms=context.deadline_ms, from_handler=context.from_handler)
 
 
 def translating(translate: Callable[[Result], Answer], done: DoneCallback) -> DoneCallback:

@@ -102,9 +102,11 @@ class UsageReports:
                 self._note(report)
                 if leads and report[_REPORT_ROWS_AT]:
                     self._calls.tell_all(USAGE, report)
-        if leads and now >= watch.mark_at and not watch.marking and not replica.refuses_writes:
+        if now >= watch.mark_at:
             watch.mark_at = now + _MARK_S
-            self._mark(partition, watch)
+            self._usage.track_ceilings(replica.quotas)
+            if leads and not watch.marking and not replica.refuses_writes:
+                self._mark(partition, watch)
 
     def _look_at_queues(self, partition: Partition, watch: _ReplicaUsage) -> None:
         replica = partition.replica

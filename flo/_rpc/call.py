@@ -3,6 +3,7 @@
 from math import ceil
 from typing import TYPE_CHECKING, Final, cast
 
+from flo._rpc.handler_scope import is_in_handler
 from flo._rpc.sessions import Session
 from flo._validation.names import decode_key
 from flo.exceptions import Outcome
@@ -177,15 +178,17 @@ class Call:
         detailed = kind in _DETAILED or (kind in _ENQUEUES and _has_dedup_key(self.body))
         if session is None:
             context = build(
-                CallContext, (None, None, None, self.stale, ms, detailed, False, False, False)
+                CallContext,
+                (None, None, None, self.stale, ms, detailed, False, False, False, False),
             )
             if self.returns or self.expires:
                 return context._replace(returns=self.returns, expires=self.expires)
             return context
         sequence, floor = self.sequence
-        fields = (session.session_id, sequence, floor, False, ms, detailed, False, False, False)
+        number, handler = session.session_id, is_in_handler()
+        fields = (number, sequence, floor, False, ms, detailed, False, False, False, handler)
         if self.wait_s and not self.is_recovering:
-            fields = (*fields[:7], self.returns, self.expires)
+            fields = (*fields[:7], self.returns, self.expires, False)
         return build(CallContext, fields)
 
     def _wait_left_s(self, remaining_s: float) -> float:

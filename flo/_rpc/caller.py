@@ -15,6 +15,7 @@ from flo._rpc.connection import Connection
 from flo._rpc.contention import KeyContention
 from flo._rpc.deadlines import DeadlineTimer
 from flo._rpc.endpoints import Endpoint
+from flo._rpc.handler_scope import is_in_handler
 from flo._rpc.held_leases import LeaseHolderRegistry
 from flo._rpc.loop_guard import EventLoopGuard
 from flo._rpc.merged_reads import MergedReads
@@ -51,6 +52,7 @@ from flo.wire.status import Ran, Reason, Refusal
 # With less time left, another attempt cannot succeed.
 _TRY_MIN_S = 0.02
 _MOVE_MIN_S = 0.1
+_HANDLER_RETRY_S = 1.0
 # How long a take waits for the release of what it has recovered, so that it gets the same again.
 _RELEASE_WAIT_S = 2.0
 # A node times out at most this share of a call's time before the client (see `Call.context`), plus
@@ -402,6 +404,11 @@ class RpcCaller:
             least_s = max(least_s, (call.budget_s - call.wait_s) * _LEADER_WAIT_SHARE)
             # It may be cut off, and be the only node that this client is connected to.
             self._router.pool.connect_all()
+        elif (
+            isinstance(reply, Refusal) and reply.reason is Reason.WRITES_STOPPED and is_in_handler()
+        ):
+            # Its worker must see the refusal, and not a timeout, which would cost an attempt.
+            least_s = max(call.budget_s / 2, call.budget_s - _HANDLER_RETRY_S)
         if call.attempts >= self._retry.max_attempts or remaining_s < least_s:
             raise self._error(call, reply)
         pause_s = min(self._retry.pause_s(call.attempts), remaining_s / 2)

@@ -12,6 +12,10 @@ PERMISSION_NEEDED: Final = "needs the right"
 ALL_NAMESPACES: Final = "all namespaces"
 TLS_ONLY: Final = "speaks TLS alone"
 
+# --- limits: one status for all ---
+
+NEVER_FITS: Final = "send less at once"
+
 # --- Redis errors, which have no fields ---
 
 NOT_RUN: Final = "not run:"

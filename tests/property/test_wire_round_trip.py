@@ -101,6 +101,7 @@ CONTEXTS = st.none() | st.builds(
     st.booleans(),
     st.booleans(),
     st.booleans(),
+    from_handler=st.booleans(),
 )
 
 

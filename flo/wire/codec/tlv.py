@@ -74,6 +74,7 @@ DETAILED: Final = 0xE7
 PINGS: Final = 0xE8
 RETURNS: Final = 0xE9
 EXPIRES: Final = 0xEA
+FROM_HANDLER: Final = 0xED
 # A flag of a group's read; see `GroupRead`.
 FREE_KEYS: Final = 0xEC
 
@@ -96,10 +97,10 @@ _DEADLINE_HEAD: Final = DEADLINE_MS | 4 << 8
 _FLAGS: Final = tuple(
     b"".join(
         bytes((tag, 0))
-        for bit, tag in enumerate((DETAILED, PINGS, RETURNS, EXPIRES))
+        for bit, tag in enumerate((DETAILED, PINGS, RETURNS, EXPIRES, FROM_HANDLER))
         if chosen >> bit & 1
     )
-    for chosen in range(16)
+    for chosen in range(32)
 )
 """The flags of a context as options, by their bits."""
 
@@ -188,6 +189,7 @@ def read_context(options: Options) -> CallContext | None:
         PINGS in options,
         RETURNS in options,
         EXPIRES in options,
+        FROM_HANDLER in options,
     )
     return build(CallContext, fields)
 
@@ -201,27 +203,29 @@ def read_own_block(data: bytes, at: int, end: int) -> CallContext | None:
     """
     size = end - at
     detailed = size in (_READ_BYTES + 2, _WRITE_BYTES + 2) and u16_at(data, end - 2) == DETAILED
-    if detailed:
+    handler = size == _WRITE_BYTES + 2 and u16_at(data, end - 2) == FROM_HANDLER
+    if detailed or handler:
         size -= 2
     if size == _WRITE_BYTES:
         block: tuple[int, int, int, int, int, int, int, int] = _unpack_write(data, at)
         a, session, b, sequence, c, floor, d, ms = block
         if a == _SESSION_HEAD and b == _SEQUENCE_HEAD and c == _FLOOR_HEAD and d == _DEADLINE_HEAD:
-            return build(
-                CallContext, (session, sequence, floor, False, ms, detailed, False, False, False)
-            )
+            fields = (session, sequence, floor, False, ms, detailed, False, False, False, handler)
+            return build(CallContext, fields)
     elif size == _READ_BYTES and u16_at(data, at) == _DEADLINE_HEAD:
         ms = u32_at(data, at + 2)
-        return build(CallContext, (None, None, None, False, ms, detailed, False, False, False))
+        return build(
+            CallContext, (None, None, None, False, ms, detailed, False, False, False, False)
+        )
     return None
 
 
 def encode_context(context: CallContext) -> bytes:
     """Encodes a context as options, at least one, so that the response is extended."""
-    session, sequence, floor, stale, ms, detailed, pings, returns, expires = context
+    session, sequence, floor, stale, ms, detailed, pings, returns, expires, handler = context
     flags = b""
-    if detailed or pings or returns or expires:
-        flags = _FLAGS[detailed | pings << 1 | returns << 2 | expires << 3]
+    if detailed or pings or returns or expires or handler:
+        flags = _FLAGS[detailed | pings << 1 | returns << 2 | expires << 3 | handler << 4]
     try:
         if not stale and ms is not None:
             if session is None and sequence is None and floor is None:

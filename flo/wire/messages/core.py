@@ -79,6 +79,7 @@ class CallContext(NamedTuple):
             as the connection closes.
         expires: Whether a record whose lease is never renewed is redelivered after 30 s, regardless
             of the group's ack timeout, in case the client died before reading it.
+        from_handler: Whether a consumer writes while it handles a message, record or run.
     """
 
     session: int | None = None
@@ -90,6 +91,7 @@ class CallContext(NamedTuple):
     pings: bool = False
     returns: bool = False
     expires: bool = False
+    from_handler: bool = False
 
 
 class Ping(NamedTuple):
