@@ -151,6 +151,7 @@ class DiskReserve:
         budget.full.clear()
         budget.full.update(full)
         budget.left = (marks.free - marks.reserve // 4) // _COPIES - self._parts.waiting_bytes
+        budget.withheld = marks.reserve // 8 // _COPIES
 
     def _limit_compaction(self, marks: DiskSpaceWatermarks) -> None:
         limits, self._parts.compaction.pins.marks = self._limits, marks
