@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, cast
 
-from cluster.levels import ACCESS, FIRST, FREEZES, NEWEST
+from cluster.levels import ACCESS, EXCUSED_LEASES, FIRST, FREEZES, NEWEST
 from cluster.primitives.context import Context
 from cluster.primitives.group.lease import lease_due
 from cluster.primitives.group.operations import GROUP_OPERATIONS
@@ -57,7 +57,8 @@ def _open_session(context: Context, command: OpenSessionCommand) -> Result:
 
 def _freeze(context: Context, command: tuple[int, int, int, int, int, int]) -> Result:
     _, _, _, _, serial, is_on = command
-    return context.freeze.order(context.txn, serial, is_on=is_on == 1)
+    now_ms = context.stamp_ms if context.level >= EXCUSED_LEASES else 0
+    return context.freeze.order(context.txn, serial, is_on=is_on == 1, now_ms=now_ms)
 
 
 OPERATIONS: Final = (

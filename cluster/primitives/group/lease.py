@@ -154,7 +154,7 @@ def _give_back_some(work: GroupUpdate, holder: bytes) -> bool:
         if entry.state == LEASED and entry.consumer == holder:
             found.append((of, entry))
     for of, entry in found:
-        work.give_back(of, entry)
+        work.expire(of, entry)
     return is_all
 
 

@@ -414,6 +414,13 @@ class GroupUpdate:
         rows.put_entry(self.context.txn, key, entry.moved(DUE))
         self.add_due(key, entry.slot)
 
+    def expire(self, of: Id, entry: UnackedEntry) -> None:
+        """Like `give_back`, without a report of the consumer."""
+        context = self.context
+        if entry.state == LEASED and context.freeze.excuses(context.level, entry.delivered_ms):
+            entry.excused = min(entry.excused + 1, entry.deliveries)
+        self.give_back(of, entry)
+
     def pause(self, of: Id, entry: UnackedEntry, ms: int) -> None:
         """Returns the record after a failure. Meanwhile nothing else of its lane is delivered."""
         if not ms or self.is_spent(entry) or not self.has_lane(entry.slot):
@@ -669,7 +676,7 @@ def entry_due(context: Context, what: bytes) -> None:
     if work.is_gone(of):
         work.drop(of, entry)
     else:
-        work.give_back(of, entry)
+        work.expire(of, entry)
     work.finish()
 
 

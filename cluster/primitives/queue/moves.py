@@ -25,6 +25,8 @@ if TYPE_CHECKING:
 
 DEAD_MAX = 10_000
 """Maximum dead letters of a queue below level 20; beyond it, the oldest are deleted."""
+_WORKER_LEASE_MS = 30_000
+"""A message does not store when its lease began, so the usual lengths stand in for that."""
 
 
 def topic_of(full: bytes) -> bytes:
@@ -198,5 +200,8 @@ def message_due(context: Context, what: bytes) -> None:
         offer(context, full, queue, pending)
     else:
         queue.leased -= 1
+        since_ms = pending.at_ms - max(queue.visibility_ms, _WORKER_LEASE_MS)
+        if context.freeze.excuses(context.level, since_ms):
+            pending.excused = min(pending.excused + 1, pending.deliveries)
         give_back(context, full, queue, pending, 0)
     context.queues.changed(full, queue)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from cluster.levels import EXCUSED_LEASES
 from cluster.primitives.runs import (
     flow_control,
     options,
@@ -113,7 +114,7 @@ def _take_back(context: Context, run: Run) -> None:
     is_past_deadline = 0 < run.run_end_ms <= context.stamp_ms
     if is_past_deadline:
         stopped_code.keep_place(context, run)
-    elif run.late == LATE_LEASE and pushed.excuse(context, run):
+    elif _excuse(context, run):
         give_back(context, run)
         return
     fence(context, run)
@@ -137,6 +138,20 @@ def _take_back(context: Context, run: Run) -> None:
     else:
         finish(context, run, TIMED_OUT if stop is None else stop.state, error)
     flow_control.step_aside(context, run)
+
+
+def _excuse(context: Context, run: Run) -> bool:
+    """Whether the lost task costs no attempt. A run of the engine becomes a suspect instead, so
+    the next crash shows whether it is to blame."""
+    is_lost = run.late == LATE_LEASE
+    if context.freeze.excuses(
+        context.level, run.due_ms - run.lease_ms if is_lost else run.taken_ms
+    ):
+        return True
+    if is_lost and run.by_engine and not run.suspect and context.level >= EXCUSED_LEASES:
+        run.suspect = True
+        return True
+    return is_lost and pushed.excuse(context, run)
 
 
 def _has_lost_too_many(context: Context, run: Run) -> bool:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cluster.levels import DEPLOYS, PATTERN_WAITS
+from cluster.levels import DEPLOYS, EXCUSED_LEASES, PATTERN_WAITS
 from cluster.primitives.pauses import pause_ms
 from cluster.primitives.runs import (
     blocking,
@@ -161,6 +161,8 @@ def _keep(context: Context, run: Run, command: Fields) -> None:
         ):
             calls.setdefault(step[layouts.NEW_STEP_CHILD_AT], []).append(run.steps)
         steps.add_step(context, run, step)
+    if run.suspect and run.by_engine and not run.failures and context.level >= EXCUSED_LEASES:
+        run.suspect = False
     if run.failures and not function_of(context, run).settings.counts_all:
         # A wait alone is no progress: each failing task may open one, and abandon it.
         has_advanced = any(
