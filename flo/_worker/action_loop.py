@@ -13,6 +13,7 @@ from flo._validation.checks import ms_of, number_of
 from flo._validation.payloads import payload_of
 from flo._worker.action_rotation import RoundRobinActionPoller
 from flo._worker.handler import NotAsyncError, run_handler, too_long
+from flo._worker.postponing import SLOT_PAUSE_S, is_refusal, log_postponed, run_delay_ms
 from flo.action_context import ActionContext, ActionHandler, ActionResult, ActionWorkerOptions
 from flo.action_types import (
     ActionRegisterOptions,
@@ -33,6 +34,9 @@ from flo.exceptions import (
     NotFoundError,
     ValidationError,
 )
+from flo.wire.messages.run import RunTaskReport
+from flo.wire.run_terms import NextRunAction
+from flo.wire.runs.action_runs import id_of
 from flo.wire.status import Reason
 
 if TYPE_CHECKING:
@@ -162,6 +166,7 @@ class _TaskAttempt:
     def __init__(
         self, client: "FloClient", config: ActionWorkerOptions, task: TaskAssignment
     ) -> None:
+        self._client = client
         self._worker = client.worker
         self._config = config
         self._names = (config.worker_id, task.task_type, task.task_id)
@@ -186,6 +191,9 @@ class _TaskAttempt:
         try:
             result = await self._call(action.handler)
         except Exception as error:  # An error of the program fails the attempt.
+            if is_refusal(error):
+                log_postponed(self, error)
+                return self._postpone
             _logger.error("%s failed", self, exc_info=error)
             retry = WorkerFailOptions(retry=not isinstance(error, NonRetryableError))
             message = str(error) or type(error).__name__
@@ -195,6 +203,14 @@ class _TaskAttempt:
                 touching.cancel()
         outcome = WorkerCompleteOptions(outcome=result.outcome)
         return partial(self._worker.complete, *self._names, result.data, outcome)
+
+    async def _postpone(self) -> None:
+        caller, namespace = self._client._open_caller(), self._client.namespace.encode()
+        worker, action, run = (each.encode() for each in self._names)
+        body = RunTaskReport(namespace, id_of(run), 0, 0, worker, NextRunAction.RELEASE.value)
+        body = body._replace(amount=run_delay_ms(caller.wall_ms() - self._context.created_at))
+        await caller.call(body, partition=caller.partition_of(namespace, action), is_write=True)
+        await asyncio.sleep(SLOT_PAUSE_S)
 
     async def _call(self, handler: ActionHandler) -> ActionResult:
         limit_s = number_of("action_timeout", self._config.action_timeout, "s")

@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from time import perf_counter
 
 from flo._rpc.caller import RpcCaller
+from flo._rpc.handler_scope import HandlerScope
 from flo._rpc.held_leases import CLOSE_S
 from flo._rpc.retry_loop import persist
 from flo._worker.acks import DeliveryReport, Key, QueueAcknowledger
@@ -52,6 +53,7 @@ class LeasedMessageBuffer:
         self._timer: asyncio.TimerHandle | None = None
         self._taking: asyncio.Task[None] | None = None
         self._ended = False
+        self._scope = HandlerScope()
         self._kept = caller().kept
         self._kept.add(self)
 
@@ -69,6 +71,7 @@ class LeasedMessageBuffer:
         seq = next(iter(self._ahead))
         self._in_flight = self._ahead.pop(seq)
         self._began_s = perf_counter()
+        self._scope.open_in_caller()
         if self._ahead:
             self._timer = self._loop.call_later(PATIENCE_S, self._return_ahead)
         return self._in_flight
@@ -91,6 +94,7 @@ class LeasedMessageBuffer:
             await self._leases.close(CLOSE_S)
 
     def _put_down(self) -> None:
+        self._scope.close()
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None

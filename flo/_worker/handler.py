@@ -9,6 +9,7 @@ from inspect import isawaitable
 from math import ceil
 from typing import Any, NamedTuple
 
+from flo._rpc.handler_scope import HandlerScope
 from flo._rpc.tracing import Tracing
 from flo._util.cancellation import is_interruption
 from flo._util.retry_after import RETRY_AFTER_MS_MAX
@@ -46,7 +47,7 @@ async def run_handler(
     limit = asyncio.timeout(limit_s)
     try:
         async with limit:
-            with Tracing(is_on=True):
+            with Tracing(is_on=True), HandlerScope():
                 work = handler()
                 return (
                     HandlerResult(await work)

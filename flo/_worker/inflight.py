@@ -12,6 +12,10 @@ from flo._worker.acks import Acknowledger, DeliveryReport, Key, token_of
 from flo._worker.handler import retry_delay_ms
 from flo._worker.leases import LEASE_MS, DeliveryLeases, Filed
 from flo._worker.ordering import OrderingGroups
+from flo._worker.postponing import (
+    is_refusal,
+    postponement,
+)
 from flo.exceptions import FloError, LeaseLostError, NonRetryableError
 from flo.wire.messages.outcomes import DeliveryOutcome
 from flo.worker_types import DeliveryContext
@@ -70,7 +74,7 @@ class InFlightDelivery:
 
     def __init__(self, consumer: "Consumer", taken: FetchedDelivery) -> None:
         self.consumer = consumer
-        self.key, self.context, self.group = taken
+        self.key, self._context, self.group = taken
         self.taken_s = perf_counter()
         self.task: asyncio.Task[None] | None = None
         """The handler, once it was begun."""
@@ -80,12 +84,22 @@ class InFlightDelivery:
         """Another consumer has it."""
         self.is_asking = False
         """The handler awaits the response to a report, and so is told by that."""
-        self.context._delivery_handle = self
+
+    def take_context(self) -> DeliveryContext:
+        """Once, for the handler. A reference back to it would keep the payload until a garbage
+        collection."""
+        context = self._context
+        del self._context
+        context._delivery_handle = self
+        return context
 
     @property
     def is_over(self) -> bool:
         """Whether there is nothing left to do or to say."""
         return self.is_lost or self.outcome is not None
+
+    def is_postponed_by(self, error: Exception) -> bool:
+        return not self.is_over and token_of(self.key) > 0 and is_refusal(error)
 
     async def settle(self, outcome: DeliveryOutcome, ms: int | None = None) -> None:
         if not self.is_over:
@@ -168,18 +182,22 @@ class Consumer:
             filed = self._leases.post([DeliveryReport(delivery.key, outcome, LEASE_MS)])
             self._leases.hold(delivery.key)
             return filed
-        delivery.outcome = outcome
+        return self._end(delivery, [DeliveryReport(delivery.key, outcome, ms)])
+
+    def _end(
+        self, delivery: InFlightDelivery, reports: list[DeliveryReport]
+    ) -> asyncio.Future[Filed]:
         behind: list[InFlightDelivery] = []
-        if delivery.group is not None and outcome in _IN_ORDER:
+        if delivery.group is not None and reports[-1].outcome in _IN_ORDER:
             behind = self._ordering_groups.fail(delivery.group, delivery.key)
-        return self._post(
-            [(delivery, DeliveryReport(delivery.key, outcome, ms)), *map(_unseen, behind)]
-        )
+        return self._post([*[(delivery, each) for each in reports], *map(_unseen, behind)])
 
     def finish(self, delivery: InFlightDelivery, error: Exception | None) -> None:
         """The handler has ended: reports the outcome, and begins what has waited for it."""
         if delivery.is_lost:
             self._forget(delivery)
+        elif error is not None and delivery.is_postponed_by(error):
+            self._end(delivery, postponement(delivery.key))
         elif delivery.outcome is None:
             outcome = DeliveryOutcome.DONE if error is None else DeliveryOutcome.FAILED
             asked_ms = None

@@ -13,6 +13,10 @@ from flo._rpc.observer import EventReporter
 from flo._rpc.retry_loop import PAUSES
 from flo._worker.handler import NotAsyncError, cancelled, run_handler, too_long
 from flo._worker.inflight import Consumer, DeliverySource, InFlightDelivery, lease_lost
+from flo._worker.postponing import (
+    SLOT_PAUSE_S,
+    log_postponed,
+)
 from flo._worker.prefetch import DurationEstimator
 from flo.exceptions import FloError, LeaseLostError, ValidationError
 from flo.wire.messages.outcomes import DeliveryOutcome
@@ -187,6 +191,8 @@ class WorkerLoop:
             return
         if isinstance(error, LeaseLostError):
             _logger.warning("%s: %s", consumer.name, error)
+        elif error is not None and delivery.is_postponed_by(error):
+            log_postponed(f"{consumer.name}: {delivery}", error)
         elif error is not None:
             _logger.error("%s: %s failed", consumer.name, delivery, exc_info=error)
         self._reporter.report(consumer.source.event(delivery.key, took_s * 1000, error))
@@ -198,7 +204,11 @@ class WorkerLoop:
             return self._misuse
         limit_s = self._measures.limit_s
         try:
-            _, error, is_late = await run_handler(partial(self._handler, delivery.context), limit_s)
+            _, error, is_late = await run_handler(
+                partial(self._handler, delivery.take_context()), limit_s
+            )
+            if error is not None and delivery.is_postponed_by(error):
+                await asyncio.sleep(SLOT_PAUSE_S)
         except asyncio.CancelledError as cancellation:
             # The worker ends, the lease was lost, or the program has cancelled the handler's task.
             if self._owner is None or self._owner.cancelling() > self._cancelled_before:

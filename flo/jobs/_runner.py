@@ -10,12 +10,19 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Self
 
+from flo._rpc.handler_scope import HandlerScope
 from flo._util.annotations import signature_of
 from flo._util.cancellation import FAILURES, is_interruption
 from flo._util.default_executor import more_threads
 from flo._util.signals import listening, watching
 from flo._validation.checks import ms_within, within
 from flo._worker.handler import run_handler
+from flo._worker.postponing import (
+    DELAY_MS_MIN,
+    SLOT_PAUSE_S,
+    is_refusal,
+    log_postponed,
+)
 from flo.argument_types import Duration
 from flo.exceptions import FloError, NotConnectedError, UnauthorizedError, WrongLoopError
 from flo.functions.worker import CONCURRENCY_MAX
@@ -267,8 +274,14 @@ class Runner:
         ended = asyncio.Event()
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._heartbeat(acquired, ended))
-            error = await self._attempt(record)
+            failure = await self._attempt(record)
             ended.set()
+        if failure and is_refusal(failure) and isinstance(self._driver, RedisLayoutDriver):
+            log_postponed(f"job {record.name} {record.id}", failure)
+            await self._driver.postpone(acquired, now_ms(), DELAY_MS_MIN)
+            await asyncio.sleep(SLOT_PAUSE_S)
+            return
+        error = None if failure is None else job_error(failure)
         if error is None:
             stored = await self._driver.mark_completed(acquired, now_ms())
         else:
@@ -286,16 +299,17 @@ class Runner:
             if stored.state == "queued":
                 await self._tell(hooks.on_job_retry_scheduled, record, stored.scheduled_for)
 
-    async def _attempt(self, record: JobRecord) -> JobError | None:
+    async def _attempt(self, record: JobRecord) -> BaseException | None:
         try:
             if (hook := self._hooks.on_job_started) is not None:
                 await call(partial(hook, record.id, record.name), self._threads)
-            await self._jobs[record.name]._run_stored(record, self._threads)
+            with HandlerScope():
+                await self._jobs[record.name]._run_stored(record, self._threads)
         except FAILURES as error:
             if is_interruption(error):
                 raise
             _logger.warning("job %s %s failed", record.name, record.id, exc_info=True)
-            return job_error(error)
+            return error
         return None
 
     async def _heartbeat(self, acquired: AcquiredJob, ended: asyncio.Event) -> None:

@@ -18,6 +18,7 @@ from typing import Generic, TypeAlias, TypeVar, cast
 from weakref import WeakSet
 
 from flo._rpc.caller import timeout_s
+from flo._rpc.handler_scope import current_scope
 from flo._util import greenlets
 from flo._util.signals import watching
 from flo._util.system import after_fork, new_forkable_loop
@@ -377,6 +378,8 @@ class Job(Generic[_T]):
         """Once it is done."""
         error = self._error
         if error is None:
+            if (scope := self._context.get(current_scope)) is not None:
+                current_scope.set(scope)  # A loop has opened it for its body.
             return self._result
         try:
             if isinstance(error, asyncio.CancelledError):

@@ -1,6 +1,7 @@
 """Cases for `disk_full_scenarios` in which the nodes' own data fills their volumes."""
 
 import asyncio
+import json
 import shutil
 import sys
 from contextlib import suppress
@@ -12,15 +13,21 @@ from redis import Redis, ResponseError
 from bench.chaos.backlog_faults import is_full
 from bench.chaos.backlogs import BACKLOGS, ITEM_BYTES, QueueBacklog
 from bench.chaos.client_access import ClientConnectSettings
+from bench.harness.cluster_view import ask
 from bench.harness.footprint import allocated_mb
 from bench.harness.isolated_env import installed, run_apart
 from cluster import Node, NodeConfig
+from cluster.findings.cluster_view import SPACE_FULL
+from flo import FloClient, UnavailableError
+from flo.wire.messages.core import ClusterStatusRequest
 from tests.compat.javascript import start_node
 from tests.compat.kit import PROGRAMS
 from tests.compat.redis_apps import PACKAGES
 from tests.integration.kit import check_replicas_agree, eventually
 from tests.integration.small_disks import PATIENCE_MS, SmallDisk, rows_of
+from tests.integration.worker_kinds import KINDS, in_background
 from tests.support.old_release import RELEASE_0_17, unpack
+from tests.support.waiting import until
 
 VOLUME_MIB = 64
 
@@ -96,6 +103,64 @@ async def backup_while_full(cluster):
             found |= {int(each.payload) for each in messages}
             await client.queue.ack(backlog.name, [each.seq for each in messages])
     assert found >= saved
+
+
+async def fill_with(cluster, add):
+    """Returns the number of accepted items."""
+    count = 0
+    while not await is_full(cluster):
+        with suppress(UnavailableError):
+            await add(f"{count:<30000}")
+            count += 1
+    return count
+
+
+async def workers_with_results(cluster):
+    await begin_on_small_volumes(cluster, cluster.client_ports)
+    async with FloClient(cluster.endpoints) as client:
+        for kind in ("queue", "stream", "job"):
+            done = set()
+
+            async def store(item, done=done):
+                await client.kv.put(f"result-{int(item)}", b"ok")
+                done.add(int(item))
+
+            work = await KINDS[kind](client, store)
+            count = await fill_with(cluster, work.add)
+            assert count > 100
+            async with in_background(work.serve()):
+                await until(lambda done=done, count=count: len(done) == count, f"{kind} is drained")
+            assert not await work.dead()
+            if kind == "stream":
+                await client.stream.delete("work", force=True)
+            if kind != "job":
+                await client.kv.put("producer", b"again", timeout_ms=PATIENCE_MS)
+
+
+async def handlers_that_only_add(cluster):
+    await begin_on_small_volumes(cluster, cluster.client_ports)
+    async with FloClient(cluster.endpoints) as client:
+        added, refusals = [], []
+
+        async def add_for_ever(_item):
+            try:
+                while True:
+                    added.append(await client.queue.enqueue("results", bytes(30_000)))
+            except UnavailableError as error:
+                refusals.append(error)
+                raise
+
+        work = await KINDS["queue"](client, add_for_ever)
+        await fill_with(cluster, work.add)
+        async with in_background(work.serve()):
+            await until(lambda: len(refusals) > 40, "the credit is used up")
+            assert not await work.dead()
+            status = await asyncio.to_thread(ask, cluster.client_ports[1], ClusterStatusRequest())
+        assert added
+        assert json.loads(status.document)["vitals"]["space"] == SPACE_FULL
+        for queue in ("work", "results"):
+            await client.queue.delete(queue, force=True)
+        await client.kv.put("producer", b"again", timeout_ms=PATIENCE_MS)
 
 
 async def scattered_deletes(cluster):

@@ -180,6 +180,8 @@ CASES: dict[str, tuple[int, Callable[[SmallDiskCluster], Awaitable[None]]]] = {
     "receiving a snapshot": (3, receiving_a_snapshot_fills),
     "backlogs in turn": (3, backlogs.backlogs_in_turn),
     "backup while full": (1, backlogs.backup_while_full),
+    "workers with results": (1, backlogs.workers_with_results),
+    "handlers that only add": (1, backlogs.handlers_that_only_add),
     "scattered deletes": (3, backlogs.scattered_deletes),
     "slices": (1, slices_fill_the_disk),
     "filled by 0.17": (3, backlogs.filled_by_0_17),

@@ -8,10 +8,14 @@ from dataclasses import replace
 from functools import partial
 from time import monotonic
 
+from flo._rpc.handler_scope import HandlerScope
 from flo._rpc.held_leases import CLOSE_S
 from flo._worker.acks import DeliveryReport, GroupAcknowledger, Key
 from flo._worker.consuming import PATIENCE_S
 from flo._worker.leases import DeliveryLeases
+from flo._worker.postponing import (
+    postponement,
+)
 from flo._worker.prefetch import DurationEstimator
 from flo.exceptions import FloError, NotFoundError
 from flo.functions._sourcing.group_reader import LOOK_S, GroupReader
@@ -54,6 +58,7 @@ class GroupMember:
         """Those of `_unacked` that count as pending, with the ends of their leases."""
         self._current: _Ticket | None = None
         self._began = 0.0
+        self._scope = HandlerScope()
         self._has_room = asyncio.Event()
         self._taking: asyncio.Task[None] | None = None
         self._timer: asyncio.TimerHandle | None = None
@@ -93,8 +98,10 @@ class GroupMember:
     def release(self, keys: Iterable[object]) -> None:
         self._leases.release(keys)
 
-    async def give_back(self, *, has_failed: bool = False) -> None:
+    async def give_back(self, *, has_failed: bool = False, is_refused: bool = False) -> None:
         """Leaves the group. What does not arrive soon comes again after the ack wait."""
+        if is_refused and self._current in self._unacked:
+            self._leases.post(postponement(_key_of(self._unacked.pop(self._current))))
         await asyncio.shield(self._begin_leaving(has_failed))
 
     def abandon(self) -> None:
@@ -103,6 +110,7 @@ class GroupMember:
             self._loop.call_soon_threadsafe(self._begin_leaving, True)
 
     def _begin_leaving(self, has_failed: bool) -> asyncio.Task[None]:
+        self._scope.close()
         if self._leaving is None:
             self._leaving = asyncio.create_task(self._leave(has_failed), name="flo subscription")
             self._leaving.add_done_callback(lambda _: self._kept.discard(self))
@@ -142,6 +150,7 @@ class GroupMember:
 
     def _pick_up(self, delivery: Delivery) -> None:
         self._current, self._began = (delivery.event_id, delivery.attempt), monotonic()
+        self._scope.open_in_caller()
         bare = delivery.record._replace(payload=b"")
         self._unacked[self._current] = delivery._replace(record=bare, data=None, fields={})
         if len(self._unacked) > _UNACKED_MAX:
@@ -149,6 +158,7 @@ class GroupMember:
         self._restart_timer()
 
     def _put_down(self) -> None:
+        self._scope.close()
         ticket, self._current = self._current, None
         if ticket is not None:
             self._durations.note(monotonic() - self._began)

@@ -191,3 +191,23 @@ async def test_an_engine_that_ends_before_the_call_arrives_costs_no_attempt(
         await node.clock.jump("1m")
         node.clock._ahead_ms += 60_000  # Another jump would wait for a renewal.
         assert await run.result(PATIENCE_S) == "done"
+
+
+@pytest.mark.nightly
+async def test_a_refusal_in_an_endpoint_costs_no_attempt(client, port):
+    app = App(edition=2)
+
+    @app.function(attempts=1)
+    async def job() -> str:
+        try:
+            await client.queue.enqueue("out", b"second")
+        finally:
+            await client.queue.set_limits("out", max_messages=0)
+        return "done"
+
+    await client.queue.set_limits("out", max_messages=1)
+    await client.queue.enqueue("out", b"first")
+    endpoint = client.new_endpoint(app, url=port.url, unsigned=True)
+    async with port.serving(endpoint), endpoint.lifespan():
+        await endpoint.announce()
+        assert await (await client.start("job")).result(PATIENCE_S) == "done"

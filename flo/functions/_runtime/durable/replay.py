@@ -340,9 +340,14 @@ class Replay:
         retry, whose pause must have ended before the take."""
         is_counted = isinstance(pause.step, Step) and pause.step.order <= self.task.order
         if self._has_retried or not is_counted:
-            self._needs_next_task = True
-            await self.begin_later(new_id)
+            await self.wait_for_next_task(new_id)
         self._has_retried = True
+
+    async def wait_for_next_task(self, new_id: bytes) -> None:
+        """Parks the branch until it is cancelled. The task ends after the running steps."""
+        self.check_open()
+        self._needs_next_task = True
+        await self.begin_later(new_id)
 
     async def until(self, entries: Sequence[JournalStepEntry], need: int | None = None) -> int:
         """Waits for one entry, or until `need` pooled ones have ended or one of them has failed.

@@ -11,6 +11,10 @@ from zlib import crc32
 
 from flo._util.cancellation import FAILURES, is_interruption
 from flo._worker.handler import retry_delay_ms
+from flo._worker.postponing import (
+    is_refusal,
+    log_postponed,
+)
 from flo.exceptions import (
     NonRetryableError,
     StepError,
@@ -194,7 +198,26 @@ async def _try(
         except ValidationError as error:
             return refusals.without_result(replay, place, error)
         return replay.finish(build(NewStep, (*place, _DONE, output, took_ms, b"", False)))
-    run = replay.task.run
+    try:
+        if is_refusal(failure):
+            log_postponed(f"run {format_id(replay.task.run)}: step {name!r}", failure)
+            replay.journal.is_refused = True
+            await replay.wait_for_next_task(place.id)
+        return _add_failure(replay, place, failure, rules, tries=tries, took_ms=took_ms)
+    finally:
+        del failure  # Its traceback holds this frame, and the step's local values.
+
+
+def _add_failure(
+    replay: Replay,
+    place: StepHeader,
+    failure: BaseException,
+    rules: StepOptions,
+    *,
+    tries: int,
+    took_ms: int,
+) -> JournalStepEntry:
+    run, name, outer = replay.task.run, place.name.decode(), running.get()
     _logger.warning(
         "run %s: attempt %d of step %r failed", format_id(run), tries, name, exc_info=failure
     )
@@ -202,7 +225,6 @@ async def _try(
         _keep_traceback(replay, outer.scope, name, failure)
     text, is_final = describe(failure), tries >= rules.attempts or is_permanent(failure)
     asked_ms = retry_delay_ms(failure, replay.host.gateway.now_ms())
-    del failure  # Its traceback holds this frame, and the step's local values.
     if is_final or _lacks_room_for_undos(replay):
         return replay.finish(NewStep(*place, _FAILED, text, took_ms))
     place = place.part(tries)._replace(kind=_TRY)

@@ -10,6 +10,12 @@ from typing import Any, cast
 from flo._rpc.retry_loop import insist
 from flo._util.cancellation import FAILURES, is_interruption
 from flo._worker.handler import retry_delay_ms
+from flo._worker.postponing import (
+    SLOT_PAUSE_S,
+    is_refusal,
+    log_postponed,
+    run_delay_ms,
+)
 from flo.exceptions import (
     FloError,
     LeaseLostError,
@@ -75,6 +81,7 @@ _MEASURED_STEPS = 1000
 """The size of a longer history is noted in case a map takes its run into the cache."""
 _LARGE = RunSizeClass.LARGE.value
 _FAILURES = (NextRunAction.AGAIN, NextRunAction.FAIL)
+_RELEASED = TaskOutcome(NextRunAction.RELEASE)
 _AFTER_TIMED_OUT_CODE = TaskOutcome(NextRunAction.RELEASE, amount=RETRY_MS)
 
 _logger = logging.getLogger("flo.worker")
@@ -135,6 +142,8 @@ class FunctionRunAttempt:
                 await progress.drain()
             if ending.next is NextRunAction.CONTINUE:
                 await self._continue(ending)
+            elif self._journal.is_refused and ending == _RELEASED:
+                await self._postpone()
             else:
                 await (self._suspend if ending.next is NextRunAction.WAIT else self._report)(ending)
             if (handler := self._function._on_failure) is not None and self._is_final(ending):
@@ -269,6 +278,7 @@ class FunctionRunAttempt:
         attempts = self._function._settings.attempts
         if not self.task.size_class:
             has_standard_limits.set(True)
+        self._scope.handler.open()
         running.set(build(RunningAttempt, (self._scope, None, self.task.failures + 1, attempts)))
 
     def note_stop(self, working: Pending) -> None:
@@ -298,6 +308,14 @@ class FunctionRunAttempt:
         self.slot.leave()
         self.is_reporting = True
         return self._journal.report(ending)
+
+    async def _postpone(self) -> None:
+        """The pause follows the report, as it must not count towards the function's timeout."""
+        self.is_reporting = True
+        delay_ms = run_delay_ms(self._host.gateway.now_ms() - self.task.created_ms)
+        await self._journal.report(_RELEASED._replace(amount=delay_ms))
+        await asyncio.sleep(SLOT_PAUSE_S)
+        self.slot.leave()
 
     async def _delay_after_crash(self) -> bool:
         """Returns whether it has given the run back for the rest of its backoff."""
@@ -371,6 +389,10 @@ class FunctionRunAttempt:
                 self._replay.check_open()
             elif is_interruption(error):
                 raise
+            if is_refusal(error):
+                log_postponed(self, error)
+                self._journal.is_refused = True
+                return _RELEASED
             self.error = error
             if arguments is None and isinstance(error, UpcastError):
                 return blocked(str(error))

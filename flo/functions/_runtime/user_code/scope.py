@@ -3,6 +3,8 @@
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from flo._rpc.handler_scope import HandlerScope
+
 if TYPE_CHECKING:
     from flo.functions._runtime.durable.replay import Replay
     from flo.functions._runtime.task.progress_writer import ProgressWriter
@@ -23,6 +25,7 @@ class TaskScope:
         "created_ms",
         "failed_steps",
         "function",
+        "handler",
         "headers",
         "host",
         "is_cancelled",
@@ -37,6 +40,7 @@ class TaskScope:
     def __init__(self, host: "WorkerRuntime", function: "Function[Any, Any]", task: "Task") -> None:
         self.host = host
         self.function = function
+        self.handler = HandlerScope()
         self.run = task.run
         self.headers = task.headers
         self.created_ms = task.created_ms
@@ -62,6 +66,7 @@ class TaskScope:
 
     def close(self, *, keeps_replay: bool = False) -> None:
         """The scope of a cached run serves its next task too."""
+        self.handler.close()
         if self.progress is not None:
             self.progress.close()
         if self.observation is not None:
