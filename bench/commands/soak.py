@@ -8,7 +8,7 @@ import uvloop
 from bench.commands.measurement import measurement
 from bench.commands.options import cluster_of, cluster_options, keep, minutes_option
 from bench.harness.tables import TablePrinter
-from bench.soak.verdict import Sample, complaints, trends
+from bench.soak.verdict import Sample, complaints, raised, trends
 
 _COLUMNS = {name: name for name in ("median", "rise", "allowed", "verdict")}
 
@@ -52,6 +52,7 @@ def soak(
     with cluster_of(nodes, partitions, directory, setting) as cluster:
         uvloop.run(run_soak(cluster, minutes * 60, rate, report))
     _print_trends(samples)
+    print(f"\nfindings: {raised(samples)}")
     if found := complaints(samples):
         raise click.ClickException("; ".join(found))
     print(f"\nnothing grew, and all {samples[-1]['operations']:,} operations succeeded")

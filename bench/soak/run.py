@@ -62,13 +62,14 @@ class _Load:
         self.failures[kind] += 1
 
 
-def _live_state_mb(port: int) -> float:
-    """The state without its free pages."""
+def _scrape(port: int) -> tuple[float, set[str]]:
+    """The MB of the state without its free pages, and the codes of the node's findings."""
     with closing(HTTPConnection(HOST, port, timeout=_PATIENCE_S)) as connection:
         connection.request("GET", "/metrics")
         families = text_string_to_metric_families(connection.getresponse().read().decode())
-    (live,) = (each for each in families if each.name == "flo_state_live_bytes")
-    return sum(each.value for each in live.samples) / 1e6
+    samples = {each.name: each.samples for each in families}
+    codes = {each.labels["code"] for each in samples["flo_findings"] if each.value}
+    return sum(each.value for each in samples["flo_state_live_bytes"]) / 1e6, codes
 
 
 class _Sampler:
@@ -87,16 +88,23 @@ class _Sampler:
         at_s = round(time.monotonic() - self.begun, 1)
         count, self._operations = max(1, operations - self._operations), operations
         figures = {name: self._figures(name, count) for name in self._pids}
+        findings: set[str] = set()
         for node in self._cluster.processes:
             disk = self._cluster.disk_mb(node)
             disk["other"] = max(0, allocated_mb(self._cluster.data_dir(node)) - sum(disk.values()))
-            disk["live state"] = _live_state_mb(self._cluster.client_ports[node])
+            disk["live state"], codes = _scrape(self._cluster.client_ports[node])
+            findings |= codes
             figures[f"node {node}"] |= {f"{kind} MB": round(mb, 2) for kind, mb in disk.items()}
         unit_s = round(calibrate(repetitions=1), 4)
         for each in figures.values():
             each["CPU units/1000"] = round(each["CPU ms"] / unit_s, 3)
         return Sample(
-            at_s=at_s, operations=operations, failures=failures, unit_s=unit_s, figures=figures
+            at_s=at_s,
+            operations=operations,
+            failures=failures,
+            findings=sorted(findings),
+            unit_s=unit_s,
+            figures=figures,
         )
 
     def _figures(self, name: str, operations: int) -> dict[str, float]:

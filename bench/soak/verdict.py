@@ -1,5 +1,6 @@
 """Decides whether anything grew in the second half of a soak."""
 
+from collections import Counter
 from collections.abc import Sequence
 from itertools import combinations
 from statistics import median
@@ -24,6 +25,8 @@ class Sample(TypedDict):
     operations: int
     failures: dict[str, int]
     """Both since the start."""
+    findings: list[str]
+    """The codes that some node reports now, advisory ones too."""
     unit_s: float
     figures: dict[str, dict[str, float]]
     """By process and name."""
@@ -60,6 +63,12 @@ def _trend(process: str, figure: str, points: list[tuple[float, float]]) -> Tren
         amount, share = TOLERANCES[figure]
         allowed = max(amount, share * middle)
     return Trend(process, figure, middle, slope * (points[-1][0] - points[0][0]), allowed)
+
+
+def raised(samples: Sequence[Sample]) -> str:
+    counts = Counter(code for each in samples for code in each["findings"])
+    found = [f"{code} in {count} of {len(samples)} samples" for code, count in counts.items()]
+    return ", ".join(found) or "none"
 
 
 def complaints(samples: Sequence[Sample]) -> list[str]:

@@ -35,6 +35,8 @@ def test_a_short_run_samples_all_processes(tmp_path):
     assert ended.exit_code == int("GROWS" in ended.output), ended.output
     last = json.loads(path.read_text())["rows"][-1]
     assert last["failures"] == {}
+    assert "\nfindings: " in ended.output
+    assert all(f"{code} in " in ended.output for code in last["findings"])
     assert list(last["figures"]) == ["node 1", "engine 1", "worker"]
     assert last["figures"]["node 1"].keys() == {*TOLERANCES, "CPU ms"}
     assert last["figures"]["node 1"]["live state MB"] > 0

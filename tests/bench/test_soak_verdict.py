@@ -2,7 +2,7 @@
 
 import pytest
 
-from bench.soak.verdict import Sample, complaints, trends
+from bench.soak.verdict import Sample, complaints, raised, trends
 
 
 def soak(figure, value_at, failures=()):
@@ -12,11 +12,18 @@ def soak(figure, value_at, failures=()):
             at_s=60.0 * minute,
             operations=1000 * minute,
             failures=dict(failures),
+            findings=["queue_full"] * (minute in (7, 8)),
             unit_s=0.2,
             figures={"node 1": {figure: value_at(minute)}},
         )
         for minute in range(1, 121)
     ]
+
+
+def test_a_finding_is_reported_although_it_has_ended():
+    samples = soak("threads", lambda _: 1)
+    assert raised(samples) == "queue_full in 2 of 120 samples"
+    assert raised(samples[8:]) == "none"
 
 
 @pytest.mark.parametrize(
