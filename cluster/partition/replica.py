@@ -33,6 +33,7 @@ if TYPE_CHECKING:
     from cluster.primitives.context import Context
     from cluster.primitives.kv.notifier import KeyspaceEventCollector
     from cluster.primitives.runs.end_counts import EndedRunCounts
+    from cluster.primitives.runs.hints import RunHints
     from cluster.primitives.usage.quotas import Quotas
     from cluster.state.commands import Result
     from cluster.state.machine import StateMachine
@@ -239,6 +240,10 @@ class Replica(StoredState):
     @property
     def ends(self) -> EndedRunCounts:
         return cast("Context", self._machine.context).ends
+
+    @property
+    def hints(self) -> RunHints:
+        return cast("Context", self._machine.context).hints
 
     @property
     def unconfirmed_ends(self) -> dict[str, int]:

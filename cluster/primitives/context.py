@@ -24,6 +24,7 @@ from cluster.primitives.redis.zsets import index_backfill as zset_sweep
 from cluster.primitives.runs import lane_reviews
 from cluster.primitives.runs.end_counts import EndedRunCounts
 from cluster.primitives.runs.functions import Function, decode_function
+from cluster.primitives.runs.hints import RunHints
 from cluster.primitives.runs.posts import PartitionOutbox
 from cluster.primitives.stream.commands import drop_stream
 from cluster.primitives.stream.rows import STREAM_KIND, Stream, decode_stream, drop_part
@@ -61,6 +62,7 @@ class Context(BaseStateMachineContext):
         "fresh_entries",
         "functions",
         "groups",
+        "hints",
         "is_backfilling",
         "is_indexing",
         "is_sweeping",
@@ -106,6 +108,7 @@ class Context(BaseStateMachineContext):
         """By full key of the stream and name of the group."""
         self.functions: ObjectTable[Function] = ObjectTable(decode_function)
         self.ends = EndedRunCounts()
+        self.hints = RunHints()
         self.posts = PartitionOutbox(partition, partition_count)
         self.quiet: set[bytes] = set()
         """Namespaces that are known to have no key `ANNOUNCE`, which saves their runs a read."""

@@ -155,7 +155,8 @@ class Run(Generic[Out]):
         body = wire.RunGet(self._gateway.namespace, self._run)
         found = await self._found(partial(self._gateway.ask, body, self._slot))
         run = found.summary
-        if run.state == RunState.COMPLETED or (run.state < RunState.COMPLETED and not run.failures):
+        has_failed = run.failures or run.error or run.state > RunState.COMPLETED
+        if run.state == RunState.COMPLETED or not has_failed:
             status = status_of(run)
         else:
             whole = partial(self._gateway.ask, body._replace(whole=True), self._slot)

@@ -44,8 +44,8 @@ class RunInfo:
     key: str | None = None
     """The idempotency key with which the run was started."""
     error: str | None = None
-    """Why the run ended without a result, or the error of its latest failed attempt. `runs.list`
-    truncates long errors.
+    """Why the run ended without a result, or the error of its latest failed attempt, or of a step
+    that is being retried. `runs.list` truncates long errors.
     """
     traceback: str | None = None
     """The traceback of `error`. Always None in the results of `runs.list`."""

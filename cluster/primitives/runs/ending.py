@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.runs import event_listeners, flow_control, options, rows, stopped_code
+from cluster.primitives.runs.hints import FAILURES_MIN
 from cluster.primitives.runs.layouts import ANSWER
 from cluster.primitives.runs.moves import ENDED, fence, function_of, move, note, save
 from cluster.primitives.runs.record import COMPLETED, FAILED, TIMED_OUT, Run
@@ -60,6 +61,8 @@ def abort(context: Context, run: Run, state: int, error: bytes) -> None:
 def count_failure(context: Context, run: Run, kind: bytes, error: bytes) -> int:
     """Notes a failed task, and returns the attempts that are left."""
     run.failures += 1
+    if run.failures >= FAILURES_MIN:
+        context.hints.add(run)
     flow_control.count_retry(context, run)
     note(context, run, kind, error)
     _keep_error(context, run, error)

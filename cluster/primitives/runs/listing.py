@@ -9,10 +9,11 @@ from typing import TYPE_CHECKING, Any, Final
 from cluster.levels import TAGS
 from cluster.primitives.objects import read_object
 from cluster.primitives.runs import refusals, rows, tags
+from cluster.primitives.runs.failed_steps import step_error
 from cluster.primitives.runs.functions import Function, decode_function, function_key
 from cluster.primitives.runs.layouts import ARG_SEARCH_LABELS_AT, ARG_SEARCH_TAGS_AT
 from cluster.primitives.runs.reads import PAGE_BYTES, summary_of
-from cluster.primitives.runs.record import COMPLETED, Run, read_run
+from cluster.primitives.runs.record import COMPLETED, WAITING, Run, read_run
 from cluster.state.checksum import corrupt, unseal
 from cluster.state.fields import ROW_KEY_AT
 from cluster.state.store import Table
@@ -73,11 +74,12 @@ class _RunPageBuilder:
         self._room -= len(run.blocked)
 
     def _short_error(self, run: Run) -> bytes:
-        end = None if run.state == COMPLETED else rows.get(self.txn, run, rows.END)
-        if end is None:
+        if run.state == COMPLETED:
             return b""
-        self._read_bytes += len(end[2])
-        return cut_text(end[2], SHORT_ERROR_BYTES_MAX)
+        error = step_error(self.txn, run) or (rows.get(self.txn, run, rows.END) or rows.NO_END)[2]
+        has_read_results = run.steps and not run.has_ended and run.state != WAITING
+        self._read_bytes += len(error) + (run.nbytes if has_read_results else 0)
+        return cut_text(error, SHORT_ERROR_BYTES_MAX)
 
 
 def list_runs(view: ReadView, args: Sequence[Any]) -> Result:

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from cluster.primitives.objects import scan_objects
 from cluster.primitives.runs import refusals, rows
+from cluster.primitives.runs.failed_steps import step_error
 from cluster.primitives.runs.functions import (
     NO_RULES,
     Function,
@@ -16,11 +17,12 @@ from cluster.primitives.runs.functions import (
 from cluster.primitives.runs.record import COMPLETED, DELAYED, LARGE, Run, find_run
 from cluster.primitives.runs.steps import bytes_of_step
 from cluster.state.commands import EMPTY
+from flo.wire.limits import cut_text
 from flo.wire.messages.run import INPUT_OMITTED
 from flo.wire.messages.run_memos import ARGUMENTS_NOTE, PAGE_NOTE
 from flo.wire.messages.run_rules import row_of_rules
 from flo.wire.messages.run_tags import tags_in
-from flo.wire.run_terms import NOTES_MAX, TEXT_BYTES_MAX
+from flo.wire.run_terms import NOTES_MAX, SHORT_ERROR_BYTES_MAX, TEXT_BYTES_MAX
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -99,8 +101,9 @@ def get(view: ReadView, args: Sequence[Any]) -> Result:
     birth = rows.need(txn, run, rows.BIRTH)
     key, headers, scheduled_ms = birth[rows.ORIGIN_AT :] or rows.NO_ORIGIN
     summary: rows.Row = (*summary_of(run), key)
-    if headers:
-        summary = (*summary, b"", tags_in(headers))
+    error = cut_text(step_error(txn, run), TEXT_BYTES_MAX)
+    if headers or error:
+        summary = (*summary, cut_text(error, SHORT_ERROR_BYTES_MAX), tags_in(headers))
     if not whole and not follows:
         return 0, summary, steps, *rows.NO_END, b"", birth[rows.BIRTH_LABELS_AT], b"", ()
     latest = rows.note_place(max(0, run.notes - NOTES_MAX))
@@ -111,7 +114,7 @@ def get(view: ReadView, args: Sequence[Any]) -> Result:
             is_omitted = follows and kind in (PAGE_NOTE, ARGUMENTS_NOTE)
             notes.append((kind, b"" if is_omitted else detail[:TEXT_BYTES_MAX], at_ms))
     memo = rows.need(txn, run, rows.MEMO)[rows.MEMO_DATA_AT] if run.memo_bytes else b""
-    end = rows.get(txn, run, rows.END) or rows.NO_END
+    end: rows.Row = (b"", b"", error) if error else rows.get(txn, run, rows.END) or rows.NO_END
     data = INPUT_OMITTED if follows else rows.input_of(txn, run, birth)
     labels, parent = birth[rows.BIRTH_LABELS_AT], birth[rows.BIRTH_PARENT_AT]
     return 0, summary, steps, *end, data, labels, parent, notes, memo, headers, scheduled_ms

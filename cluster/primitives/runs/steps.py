@@ -7,10 +7,12 @@ from typing import TYPE_CHECKING, Final
 from cluster.levels import PATTERN_WAITS
 from cluster.primitives.runs import event_listeners, flow_control, rows
 from cluster.primitives.runs.announcing import announce_step
+from cluster.primitives.runs.hints import FAILURES_MIN, attempt_of
 from cluster.primitives.runs.layouts import LEAVE
 from cluster.primitives.runs.moves import enlarge, move
 from cluster.primitives.runs.record import LARGE, OUTSIDE, READY, WAITING, Run
 from flo.wire.messages.engine_terms import decode_listen
+from flo.wire.messages.run_sagas import UNDO
 from flo.wire.run_terms import DATA_BYTES_MAX, STEPS_MAX, StepKind, StepStatus
 
 if TYPE_CHECKING:
@@ -23,6 +25,7 @@ TRY: Final = int(StepKind.TRY)
 EVENT: Final = int(StepKind.EVENT)
 OPEN: Final = int(StepStatus.OPEN)
 DONE: Final = int(StepStatus.DONE)
+FAILED: Final = int(StepStatus.FAILED)
 ELAPSED: Final = int(StepStatus.ELAPSED)
 ABANDONED: Final = int(StepStatus.ABANDONED)
 
@@ -79,6 +82,9 @@ def add_step(context: Context, run: Run, reported: rows.Row) -> None:
         enlarge(context, run)
     run.steps += 1
     run.nbytes += bytes_of_step(reported)
+    keeps_failing = kind == TRY and attempt_of(step_id) >= FAILURES_MIN
+    if keeps_failing or (status == FAILED and step_id.startswith(UNDO)):
+        context.hints.add(run)
     if status != OPEN:
         run.order += 1
         began_ms = max(0, now_ms - (ms or 0))

@@ -26,6 +26,7 @@ from cluster.primitives.runs.functions import (
     engine_line,
     function_key,
 )
+from cluster.primitives.runs.hints import LONG_TASK_MS
 from cluster.primitives.runs.layouts import ARG_ENGINE_TAKE_SUSPECTS_AT
 from cluster.primitives.runs.moves import fence, function_of, lease, move, save
 from cluster.primitives.runs.reads import PAGE_BYTES, STEP_BYTES, read_steps
@@ -313,6 +314,8 @@ def touch(context: Context, command: Fields) -> Result:
             give_back(context, run)
         else:
             pushed.note_renewal(context, run, worker)
+            if context.stamp_ms - run.taken_ms > LONG_TASK_MS:
+                context.hints.add(run)
             if run.late != LATE_WORK:
                 lease(context, run, lease_ms or function_of(context, run).settings.lease_ms)
         save(context, run, is_news=releases)
