@@ -76,7 +76,7 @@ _FUNCTIONS = (
         f"over 10 % of the runs of {_FUNCTION} fail",
         f"`flo run ls {_OF_FUNCTION} --state failed --state timed_out` lists them; fix the cause,"
         " then retry them with `flo run retry --function {{ $labels.function }}"
-        " -n {{ $labels.namespace }}`",
+        " -n {{ $labels.namespace }}`, unless a compensation has failed",
     ),
     Alert(
         "FloFunctionBacklog",

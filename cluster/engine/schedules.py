@@ -6,24 +6,23 @@ It awaits only the gateway, so a simulation can drive it.
 from typing import NamedTuple
 
 from cluster.engine.work import TaskContext
-from flo.exceptions import NotFoundError
 from flo.functions._store.cron import Cron
-from flo.functions._store.gateway import Gateway
 from flo.functions._store.schedules import (
     RUN_KEY,
     FunctionScheduleStore,
     Schedule,
     ScheduleState,
     StoredSchedule,
+    is_skipped,
     restart,
     run_of_slot,
     slots_of,
 )
 from flo.functions._store.tags import with_tags
 from flo.wire.messages.engine_terms import SCHEDULE
-from flo.wire.messages.run import FunctionList, Post, RunGet, RunStart, RunTaskReport
+from flo.wire.messages.run import Post, RunGet, RunStart, RunTaskReport
 from flo.wire.messages.run_ids import slot_of_id
-from flo.wire.run_terms import NextRunAction, RunState
+from flo.wire.run_terms import NextRunAction
 
 STRETCH_MS = 3_600_000
 """The longest sleep, after which a corrected clock is noticed."""
@@ -105,7 +104,7 @@ async def serve(work: TaskContext) -> RunTaskReport:
     slot_ms, memo, wake_ms = decide(stored, ScheduleState.decode(task.memo or task.input), now_ms)
     posts: tuple[Post, ...] = ()
     if slot_ms is not None:
-        if await _is_skipped(gateway, function, name, stored.schedule, memo.last_ms):
+        if await is_skipped(gateway, function, name, stored.schedule, memo.last_ms):
             memo = memo._replace(skipped=memo.skipped + 1)
         elif due := due_inputs(stored.schedule, slot_ms, max(memo.last_ms, memo.floor_ms)):
             memo = memo._replace(last_ms=slot_ms)
@@ -128,27 +127,3 @@ async def serve(work: TaskContext) -> RunTaskReport:
         sleep_ms = (sleep_ms + 1) // 2
     amount = min(max(1, sleep_ms), STRETCH_MS)
     return work.report(NextRunAction.RELEASE, amount=amount, memo=memo.encode(), posts=posts)
-
-
-async def _is_skipped(
-    gateway: Gateway, function: bytes, name: bytes, schedule: Schedule, last_ms: int
-) -> bool:
-    most = schedule.max_concurrent
-    if schedule.overlap and most and await _unfinished(gateway, function) >= most:
-        return True
-    if not last_ms or (schedule.overlap and not schedule.coalesce):
-        return False
-    run = run_of_slot(gateway, function, last_ms, name)
-    try:
-        last = (await gateway.ask(RunGet(gateway.namespace, run), slot_of_id(run))).summary
-    except NotFoundError:
-        return False
-    has_begun = bool(last.attempt or last.step_count)
-    return last.state < RunState.COMPLETED and not (schedule.overlap and has_begun)
-
-
-async def _unfinished(gateway: Gateway, function: bytes) -> int:
-    home = gateway.home(function)
-    page = await gateway.ask(FunctionList(gateway.namespace, home, function, limit=1), home)
-    found = [each for each in page.functions if each.name == function]
-    return sum(found[0].counts[: RunState.COMPLETED]) if found else 0

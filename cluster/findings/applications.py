@@ -12,6 +12,7 @@ from cluster.findings.cluster_view import ClusterView, FindingSubject
 from cluster.findings.rows import FindingDetails
 
 FAILING: Final = "function_failing"
+FAILED_UNDO: Final = "compensation_failed"
 UNSERVED_RUNS: Final = "runs_unserved"
 DEAD_MESSAGES: Final = "queue_dead_letters"
 DEAD_RECORDS: Final = "group_dead_letters"
@@ -25,8 +26,10 @@ NAMED_MAX: Final = 10
 
 RETRY_RUNS: Final = (
     "`flo run ls FUNCTION --state failed --state timed_out -n NAMESPACE` lists the runs; fix the"
-    " cause, then retry them with `flo run retry --function FUNCTION -n NAMESPACE`"
+    " cause, then retry them with `flo run retry --function FUNCTION -n NAMESPACE`, unless"
+    " a compensation has failed"
 )
+UNDO_FIRST: Final = f"resolve {FAILED_UNDO} first: a retry repeats the steps that were not undone"
 START_WORKER: Final = (
     "start a worker that has the function, with the version and labels that the runs need"
     " (labels choose the worker: to mark runs for search, use tags instead);"
@@ -52,52 +55,54 @@ INSTALL_CEL: Final = (
     "run `pip install 'flo-cluster[cel]'` on every node that lacks it, and restart those nodes one"
     " after the other; the held events then continue"
 )
-_PLACEHOLDER: Final = re.compile(r"\b(NAMESPACE|FUNCTION|QUEUE|STREAM|GROUP|PROJECTION)\b")
+_PLACEHOLDER: Final = re.compile(r"\b(NAMESPACE|FUNCTION|QUEUE|STREAM|GROUP|PROJECTION|RUN|STEP)\b")
 
 
 def failing(known: ClusterView) -> list[FindingDetails]:
-    return _named(known, FAILING, _failed, RETRY_RUNS, "more functions have failed runs")
+    affected = [each for node in known.nodes for each in node.vitals.affected]
+    unsafe = [_names(each) for each in affected if each.code == FAILED_UNDO]
+    found = named(known, FAILING, _failed, RETRY_RUNS, "more functions have failed runs")
+    return [it._replace(advice=UNDO_FIRST) if dict(it.names) in unsafe else it for it in found]
 
 
 def _failed(each: FindingSubject) -> str:
-    runs = _counted(each.amount, "failed or timed-out run")
+    runs = counted(each.amount, "failed or timed-out run")
     return f"function {each.name} in namespace {each.namespace} has {runs}"
 
 
 def unserved_runs(known: ClusterView) -> list[FindingDetails]:
     others = "more functions have runs that no worker can take"
-    return _named(known, UNSERVED_RUNS, _unserved, START_WORKER, others)
+    return named(known, UNSERVED_RUNS, _unserved, START_WORKER, others)
 
 
 def _unserved(each: FindingSubject) -> str:
-    runs = _counted(each.amount, "ready run")
+    runs = counted(each.amount, "ready run")
     sentence = f"no worker can take {runs} of function {each.name} in namespace {each.namespace}"
     return f"{sentence}: {each.detail}" if each.detail else sentence
 
 
 def dead_messages(known: ClusterView) -> list[FindingDetails]:
-    return _named(
-        known, DEAD_MESSAGES, _in_queue, REQUEUE_MESSAGES, "more queues have dead letters"
-    )
+    return named(known, DEAD_MESSAGES, _in_queue, REQUEUE_MESSAGES, "more queues have dead letters")
 
 
 def _in_queue(each: FindingSubject) -> str:
-    letters = _counted(each.amount, "dead letter")
-    return f"queue {each.name} in namespace {each.namespace} has {letters}"
+    letters = counted(each.amount, "dead letter")
+    beyond = each.detail and f", which do not count against its limit of {each.detail}"
+    return f"queue {each.name} in namespace {each.namespace} has {letters}{beyond}"
 
 
 def dead_records(known: ClusterView) -> list[FindingDetails]:
-    return _named(known, DEAD_RECORDS, _in_group, REQUEUE_RECORDS, "more groups have dead letters")
+    return named(known, DEAD_RECORDS, _in_group, REQUEUE_RECORDS, "more groups have dead letters")
 
 
 def _in_group(each: FindingSubject) -> str:
-    letters = _counted(each.amount, "dead letter")
+    letters = counted(each.amount, "dead letter")
     return f"group {each.group} of stream {each.name} in namespace {each.namespace} has {letters}"
 
 
 def stopped_projections(known: ClusterView) -> list[FindingDetails]:
     others = "more projections have stopped"
-    return _named(known, STOPPED_PROJECTION, _stopped, RUN_PROJECTION, others)
+    return named(known, STOPPED_PROJECTION, _stopped, RUN_PROJECTION, others)
 
 
 def _stopped(each: FindingSubject) -> str:
@@ -108,7 +113,7 @@ def unserved_filters(known: ClusterView) -> list[FindingDetails]:
     if any(node.vitals.has_filters for node in known.nodes):
         return []
     others = "more functions have a filter that no node can evaluate"
-    return _named(known, UNSERVED_FILTER, _unfiltered, INSTALL_CEL, others)
+    return named(known, UNSERVED_FILTER, _unfiltered, INSTALL_CEL, others)
 
 
 def _unfiltered(each: FindingSubject) -> str:
@@ -119,7 +124,7 @@ def _unfiltered(each: FindingSubject) -> str:
     )
 
 
-def _named(
+def named(
     known: ClusterView,
     code: str,
     sentence: Callable[[FindingSubject], str],
@@ -144,21 +149,27 @@ def _worst_first(each: FindingSubject) -> tuple[int, str, str, str]:
     return -each.amount, each.namespace, each.name, each.group
 
 
-def _trouble(each: FindingSubject, sentence: str, advice: str) -> FindingDetails:
+def _names(each: FindingSubject) -> dict[str, str]:
     names = {"namespace": each.namespace}
-    if each.code == DEAD_RECORDS:
+    if each.code.startswith("group_"):
         names["stream"], names["group"] = each.name, each.group
-    elif each.code == DEAD_MESSAGES:
+    elif each.code.startswith("queue_"):
         names["queue"] = each.name
     elif each.code == STOPPED_PROJECTION:
         names["projection"] = each.name
-    else:
+    elif each.name:
         names["function"] = each.name
+    return names
+
+
+def _trouble(each: FindingSubject, sentence: str, advice: str) -> FindingDetails:
+    names = _names(each) | ({"run": each.run} if each.run else {})
+    values = {"run": "RUN", "step": str(each.step)} | names
     parts: list[str] = _PLACEHOLDER.split(advice)
     for at in range(1, len(parts), 2):
-        parts[at] = quote(names[parts[at].lower()])
+        parts[at] = quote(values[parts[at].lower()])
     return FindingDetails(sentence, "".join(parts), (), (), tuple(names.items()))
 
 
-def _counted(amount: int, what: str) -> str:
+def counted(amount: int, what: str) -> str:
     return f"{amount} {what}" if amount == 1 else f"{amount} {what}s"

@@ -189,6 +189,9 @@ class FindingSubject(NamedTuple):
     detail: str = ""
     partition: int = -1
     """Set for a Redis command, with seconds as `amount` and its client as `detail`."""
+    run: str = ""
+    step: int = 0
+    """The run that `detail` describes, and the number of its failed compensation."""
 
 
 class NodeHealth(NamedTuple):

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable
 
-from cluster.findings import applications, usage
+from cluster.findings import applications, progress, usage
 from cluster.findings.access import (
     ENDING_DAYS,
     ended,
@@ -390,6 +390,7 @@ TABLE: tuple[FindingRule, ...] = (
         usage.HELPS,
         is_logged=False,
     ),
+    *progress.RULES,
     FindingRule(
         applications.FAILING,
         "advisory",

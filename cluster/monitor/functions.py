@@ -4,6 +4,7 @@ Each look reads a bounded portion, so a pass over many functions takes several.
 """
 
 from collections import Counter
+from collections.abc import Callable
 from functools import partial
 from heapq import nlargest
 from typing import TYPE_CHECKING, Final, TypeAlias
@@ -139,19 +140,15 @@ class FunctionMonitor:
 
     def _read_schedule(self, name: Name, places: int) -> None:
         ask = partial(is_held_up, function=name[1], blocked=self._blocked[name], places=places)
-        work = RelayedWork(ask, name[0], self._relay.partition_count, self._clock.wall_ms)
 
-        def go_on(answer: "Answer | None") -> None:
-            request = work.next_request(answer)
-            if request is None:
-                (self._held_up.add if work.result else self._held_up.discard)(name)
-            elif not isinstance(request, Refusal):
-                self._relay.send(request, None, go_on)
-                return
+        def done(result: object) -> None:
+            if result is not None:
+                (self._held_up.add if result else self._held_up.discard)(name)
             self._asked -= 1
 
         self._asked += 1
-        go_on(None)
+        work = RelayedWork(ask, name[0], self._relay.partition_count, self._clock.wall_ms)
+        run_relayed(self._relay, work, done, None)
 
     def _list(
         self,
@@ -194,6 +191,20 @@ class FunctionMonitor:
             if function in apps and len(apps[function]) > 1:
                 encoded = [each.encode(errors="replace") for each in sorted(apps[function])]
                 self._contested[name] = [text_of(each) for each in encoded]
+
+
+def run_relayed(
+    relay: SubrequestRunner, work: RelayedWork, done: Callable[[object], None], answer: object
+) -> None:
+    """Calls `done` with the result, which is None after a refusal."""
+    try:
+        request = work.next_request(answer)
+    except (ValueError, LookupError, TypeError):  # Clients can write any value to a system key.
+        request = None
+    if request is None or isinstance(request, Refusal):
+        done(work.result)
+    else:
+        relay.send(request, None, partial(run_relayed, relay, work, done))
 
 
 def _words(name: Name) -> str:

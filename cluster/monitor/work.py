@@ -1,4 +1,4 @@
-"""Looks for failing functions, runs without a worker, dead letters and stopped projections in the
+"""Looks for failing functions, work without progress, reached limits and dead letters in the
 partitions that a node leads.
 
 A pass works in short slices, one in each tick, and the pause after it grows with its cost.
@@ -9,16 +9,22 @@ from time import monotonic, thread_time
 from typing import TYPE_CHECKING, Final
 
 from cluster.findings.applications import FAILING, FAILING_HOURS, UNSERVED_RUNS
+from cluster.findings.progress import FULL_NAMESPACE, SKIPPING, STALLED_RUNS
+from cluster.findings.rows import size
+from cluster.monitor.functions import run_relayed
 from cluster.monitor.work_scan import KINDS, WorkloadScan
 from cluster.monitor.worker_capabilities import WorkerCapabilities, lack
 from cluster.primitives.runs.record import FAILED, TIMED_OUT
 from cluster.services.relay import SubrequestRunner
+from flo.functions._store.relayed import RelayedWork
+from flo.functions._store.schedules import awaited_run
+from flo.wire.messages.run_ids import format_id
 
 if TYPE_CHECKING:
     from cluster.findings.cluster_view import FindingSubject
     from cluster.monitor.records import Name
     from cluster.monitor.sources import MonitoredComponents
-    from cluster.monitor.work_scan import Since, UnservedQueue
+    from cluster.monitor.work_scan import Since, UnservedQueue, Watches
 
 PASS_EVERY_S = 5.0
 SLICE_S = 0.001
@@ -48,6 +54,9 @@ class WorkloadMonitor:
         """By partition: an applied index at which it had nothing to report."""
         self._offers: WorkerCapabilities | None = None
         self._since: Since = {}
+        self._watches: Watches = {}
+        self._asked = 0
+        """Schedules whose state has not come yet."""
         self._failures: dict[Name, tuple[int, float]] = {}
         """The number of failed runs and the time of the latest failure, as of the last pass."""
         self._judged: dict[Name, tuple[int, float]] = {}
@@ -58,7 +67,9 @@ class WorkloadMonitor:
         if scan is None:
             if now < self._began + max(PASS_EVERY_S, _SHARE * self._worked_s):
                 return
-            scan = WorkloadScan(now, self._clock.wall_ms(), self._since)
+            scan = WorkloadScan(
+                now, self._clock.wall_ms(), self._since, self._watches, self._partitions
+            )
             self._scan, self._left = scan, list(self._partitions)
             self._began, self._worked_s = now, 0.0
         before_s, until = thread_time(), monotonic() + SLICE_S
@@ -80,9 +91,16 @@ class WorkloadMonitor:
         elif scan.failed:
             name, failed = scan.failed.popitem()
             self._judge_failures(scan, name, failed)
+        elif scan.skipping:
+            self._confirm_skipping(scan, *scan.skipping.pop())
         elif scan.needs:
             return self._compare_with_workers(scan)
+        elif self._asked:
+            return False
         else:
+            for namespace, limit in scan.full.items():
+                scan.worst.add(FULL_NAMESPACE, 0, (namespace, b"", b""), size(limit))
+            self._watches = scan.watches
             self.affected, self._since, self._scan = scan.worst.affected(), scan.since, None
             self._failures, self._judged = self._judged, {}
             return False
@@ -93,7 +111,11 @@ class WorkloadMonitor:
         if partition is not None and partition.group.is_ready:
             if not self._kind and not self._after:
                 self._index = partition.group.applied_index
-            if self._quiet.get(number) != self._index:
+                quotas = partition.replica.quotas
+                scan.full.update({name: quotas.namespaces[name] for name in quotas.full})
+            if self._quiet.get(number) == self._index:
+                scan.watches[number] = self._watches.get(number, {})
+            else:
                 read = partial(scan.read, number, KINDS[self._kind], self._after, until)
                 self._after = partition.read_flushed(read) or b""
                 if not self._after:
@@ -104,6 +126,20 @@ class WorkloadMonitor:
                     self._quiet[number] = self._index
         self._left.pop()
         self._kind, self._after = 0, b""
+
+    def _confirm_skipping(self, scan: WorkloadScan, of: "Name", name: bytes, last_ms: int) -> None:
+        """The run is in another partition, and may have ended since the last skipped time."""
+
+        def done(run: object) -> None:
+            self._asked -= 1
+            if isinstance(run, bytes):
+                why = f"run {format_id(run)} has" if run else "earlier runs have"
+                scan.worst.add(SKIPPING, 1, (of[0], of[1], b""), f"{why} not ended", run=run)
+
+        self._asked += 1
+        ask = partial(awaited_run, function=of[1], name=name, last_ms=last_ms)
+        work = RelayedWork(ask, of[0], self._relay.partition_count, self._clock.wall_ms)
+        run_relayed(self._relay, work, done, None)
 
     def _judge_failures(self, scan: WorkloadScan, name: "Name", failed: int) -> None:
         before, failed_at = self._failures.get(name, (0, 0.0))
@@ -134,12 +170,14 @@ def _judge_needs(
     scan: WorkloadScan, offers: WorkerCapabilities, function: bytes, needs: "list[UnservedQueue]"
 ) -> None:
     offered = offers.of(function)
-    if not offered and (offers.namespace, function) in scan.running:
-        return  # Its worker has not registered.
+    is_unregistered = not offered and (offers.namespace, function) in scan.running
+    names = (offers.namespace, function, b"")
     runs, why = 0, ""
     for need in needs:
-        lacking = lack(need, offered)
+        lacking = "" if is_unregistered else lack(need, offered)
         if lacking:
             runs, why = runs + need.runs, lacking
+        elif need.stalled:
+            scan.worst.add(STALLED_RUNS, need.runs, names, "finds no free worker", run=need.stalled)
     if runs:
-        scan.worst.add(UNSERVED_RUNS, runs, (offers.namespace, function, b""), why)
+        scan.worst.add(UNSERVED_RUNS, runs, names, why)

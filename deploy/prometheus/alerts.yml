@@ -353,6 +353,87 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: a disk is filling or full; the finding lists the three largest namespaces, queues and streams"
           description: "Run `flo doctor`. To do: consume, trim or delete the data that `flo doctor` lists; `flo namespace usage` shows sizes."
+      - alert: FloCompensationFailed
+        expr: max by (job, code) (flo_findings{code="compensation_failed"}) > 0
+        for: 5m
+        labels:
+          severity: advisory
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: a compensation has failed permanently"
+          description: "Run `flo doctor`. To do: `flo run show RUN -n NAMESPACE` shows the steps; undo the effect yourself, then record that with `flo run patch RUN STEP null -n NAMESPACE`. Do not retry the run before: a retry repeats the step that was not undone."
+      - alert: FloAttemptsFailing
+        expr: max by (job, code) (flo_findings{code="attempts_failing"}) > 0
+        for: 5m
+        labels:
+          severity: advisory
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: a job or step has failed three times in a row, and is still retried 30 s later"
+          description: "Run `flo doctor`. To do: `flo run show RUN -n NAMESPACE` shows the traceback; fix the cause, and the run continues with its next attempt."
+      - alert: FloRunsBehindLimit
+        expr: max by (job, code) (flo_findings{code="runs_behind_limit"}) > 0
+        for: 5m
+        labels:
+          severity: advisory
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: a run has waited for its function's concurrency limit or throttle for 30 s"
+          description: "Run `flo doctor`. To do: `flo run ls FUNCTION --state running --state waiting --state delayed -n NAMESPACE` lists the runs; cancel any that hang, or deploy the function with a higher limit."
+      - alert: FloScheduleSkipping
+        expr: max by (job, code) (flo_findings{code="schedule_skipping"}) > 0
+        for: 5m
+        labels:
+          severity: advisory
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: a schedule has skipped its times for 30 s, because an earlier run has not ended"
+          description: "Run `flo doctor`. To do: `flo run ls FUNCTION -n NAMESPACE` lists the runs; if one hangs, end it with `flo run cancel RUN -n NAMESPACE`, and give the function a timeout or deadline."
+      - alert: FloNamespaceFull
+        expr: max by (job, code) (flo_findings{code="namespace_full"}) > 0
+        for: 5m
+        labels:
+          severity: advisory
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: a namespace has reached its limit"
+          description: "Run `flo doctor`. To do: `flo namespace usage NAMESPACE` shows its contents; consume or delete data, or raise the limit with `flo namespace limit NAMESPACE --max-bytes N`."
+      - alert: FloQueueFull
+        expr: max by (job, code) (flo_findings{code="queue_full"}) > 0
+        for: 5m
+        labels:
+          severity: advisory
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: a queue has reached its limit"
+          description: "Run `flo doctor`. To do: enqueues are refused; start more consumers, or raise the limit with `flo queue limit QUEUE --max-messages N --max-bytes N -n NAMESPACE`."
+      - alert: FloRunsStalled
+        expr: max by (job, code) (flo_findings{code="runs_stalled"}) > 0
+        for: 5m
+        labels:
+          severity: advisory
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: for 15 minutes, a run without a timeout has finished no step, or no worker was free"
+          description: "Run `flo doctor`. To do: `flo run ls --state running -n NAMESPACE` shows what the workers execute; cancel any runs that hang, give long functions a timeout, or start more workers."
+      - alert: FloQueueStalled
+        expr: max by (job, code) (flo_findings{code="queue_stalled"}) > 0
+        for: 5m
+        labels:
+          severity: advisory
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: for 15 minutes, a consumer has held a message, or none of a queue's messages was finished"
+          description: "Run `flo doctor`. To do: start a consumer, or restart one that hangs; if nobody needs the messages, delete them with `flo queue purge QUEUE -n NAMESPACE`."
+      - alert: FloGroupStalled
+        expr: max by (job, code) (flo_findings{code="group_stalled"}) > 0
+        for: 5m
+        labels:
+          severity: advisory
+          page: "false"
+        annotations:
+          summary: "{{ $labels.job }}: for 15 minutes, a consumer has held a record, or none of a group's records was finished"
+          description: "Run `flo doctor`. To do: start a consumer, or restart one that hangs; if nobody needs the group, delete it with `flo stream group delete STREAM GROUP -n NAMESPACE`."
       - alert: FloFunctionFailing
         expr: max by (job, code) (flo_findings{code="function_failing"}) > 0
         for: 5m
@@ -361,7 +442,7 @@ groups:
           page: "false"
         annotations:
           summary: "{{ $labels.job }}: a function has failed or timed-out runs, the latest within 24 hours"
-          description: "Run `flo doctor`. To do: `flo run ls FUNCTION --state failed --state timed_out -n NAMESPACE` lists the runs; fix the cause, then retry them with `flo run retry --function FUNCTION -n NAMESPACE`."
+          description: "Run `flo doctor`. To do: `flo run ls FUNCTION --state failed --state timed_out -n NAMESPACE` lists the runs; fix the cause, then retry them with `flo run retry --function FUNCTION -n NAMESPACE`, unless a compensation has failed."
       - alert: FloRunsUnserved
         expr: max by (job, code) (flo_findings{code="runs_unserved"}) > 0
         for: 5m
@@ -541,7 +622,7 @@ groups:
           page: "false"
         annotations:
           summary: "{{ $labels.job }}: over 10 % of the runs of function {{ $labels.function }} in namespace {{ $labels.namespace }} fail"
-          description: "Run `flo doctor`. To do: `flo run ls {{ $labels.function }} -n {{ $labels.namespace }} --state failed --state timed_out` lists them; fix the cause, then retry them with `flo run retry --function {{ $labels.function }} -n {{ $labels.namespace }}`."
+          description: "Run `flo doctor`. To do: `flo run ls {{ $labels.function }} -n {{ $labels.namespace }} --state failed --state timed_out` lists them; fix the cause, then retry them with `flo run retry --function {{ $labels.function }} -n {{ $labels.namespace }}`, unless a compensation has failed."
       - alert: FloFunctionBacklog
         expr: max by (job, namespace, function) (flo_function_oldest_ready_seconds) > 600
         for: 5m

@@ -110,7 +110,7 @@ def early_events_are_not_searched(patch: pytest.MonkeyPatch) -> None:
 
 
 def slots_are_never_skipped(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(schedules, "_is_skipped", AsyncMock(return_value=False))
+    patch.setattr(schedules, "is_skipped", AsyncMock(return_value=False))
 
 
 class EventAblation(NamedTuple):

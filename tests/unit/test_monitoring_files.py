@@ -121,7 +121,8 @@ def test_the_failure_ratio_of_a_function_is_that_of_all_nodes(tmp_path: Path) ->
     firing = _firing(
         "over 10 % of the runs of function charge in namespace shop fail",
         "`flo run ls charge -n shop --state failed --state timed_out` lists them; fix the cause,"
-        " then retry them with `flo run retry --function charge -n shop`",
+        " then retry them with `flo run retry --function charge -n shop`, unless a compensation"
+        " has failed",
         function="charge",
         **_ADVISORY,
     )

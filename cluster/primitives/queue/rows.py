@@ -21,11 +21,12 @@ covers their deaths; see `purge.py`.
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from itertools import islice
 from struct import Struct
 from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.queue.front import ReadyMessageCache
-from cluster.primitives.queue.messages import DEAD, READY, Message, MessageBody
+from cluster.primitives.queue.messages import DEAD, LEASED, READY, Message, MessageBody
 from cluster.state.checksum import corrupt, seal, unseal
 from cluster.state.garbage import last_of_garbage
 from cluster.state.overlay import delete_known
@@ -308,6 +309,15 @@ def get_pending(txn: ReadTransaction, live_id: int, sequence: int) -> Message | 
     key = _pair(live_id, sequence)
     row = txn.get(Table.QUEUE_STATE, key)
     return None if row is None else decode_pending(key, row)
+
+
+def oldest_leased(txn: ReadTransaction, live_id: int, most: int) -> int:
+    """The lowest leased sequence number among the first `most` that are leased or delayed, or 0."""
+    prefix = _pack_id(live_id)
+    for key, row in islice(txn.scan(Table.QUEUE_STATE, prefix), most):
+        if key.startswith(prefix) and (message := decode_pending(key, row)).state == LEASED:
+            return message.sequence
+    return 0
 
 
 def decode_pending(key: bytes, row: bytes) -> Message:

@@ -61,7 +61,7 @@ _UNLIMITED: Final = 1 << 60
 _CHANGES: Final = 2
 """The states that `settle` may always change in a queue. Only new rules call for more."""
 _SPANS_MS: Final[list[int]] = [20, 25, 40, 50]
-_ORDER_BYTES: Final = 9
+ORDER_BYTES: Final = 9
 _NAME_BYTES: Final = 14
 _BLANK: Final = (0, 0, b"", 0, 0, 0)
 _NO_QUEUE: Final[tuple[Any, ...]] = (0, 0, b"", b"", b"", b"", b"", b"", 0, ())
@@ -351,7 +351,7 @@ def _move_edge(
         start = QUEUES + lane.key + queue.name + queue.edge + (b"\x00" if grows else b"")
         order, key = _neighbour(context.txn, start, backwards=not grows)
     before = int.from_bytes(order, "big") - 1
-    queue.edge = order if grows else before.to_bytes(_ORDER_BYTES, "big")
+    queue.edge = order if grows else before.to_bytes(ORDER_BYTES, "big")
     queue.ready += 1 if grows else -1
     return own if own is not None and key == own.key else queued_run(context.txn, key)
 

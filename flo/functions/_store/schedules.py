@@ -20,8 +20,16 @@ from flo.functions._store.arguments import span_ms
 from flo.wire.limits import TTL_MS_MAX, U32_MAX
 from flo.wire.messages.engine import FunctionDefineWithRules, SystemKeyChange
 from flo.wire.messages.engine_terms import SCHEDULE, system_key
-from flo.wire.messages.run import Post, RunControl, RunDetails, RunGet, RunList, RunStart
-from flo.wire.messages.run_ids import derived_id
+from flo.wire.messages.run import (
+    FunctionList,
+    Post,
+    RunControl,
+    RunDetails,
+    RunGet,
+    RunList,
+    RunStart,
+)
+from flo.wire.messages.run_ids import derived_id, slot_of_id
 from flo.wire.messages.run_rules import FunctionRunSettings, RunSchedulingRules
 from flo.wire.messages.run_tags import RunSearch
 from flo.wire.run_terms import NAME_BYTES_MAX, FunctionDefineMode, RunControlAction, RunState
@@ -331,6 +339,43 @@ def run_of_slot(gateway: "Gateway", function: bytes, slot_ms: int, name: bytes =
     # A caller's idempotency key has no NUL, so it never names the run of a slot.
     key = b"\0slot %d" % slot_ms + (name and b" " + name)
     return derived_id(gateway.home(function), gateway.namespace, function, key)
+
+
+async def is_skipped(
+    gateway: "Gateway", function: bytes, name: bytes, schedule: Schedule, last_ms: int
+) -> bool:
+    most = schedule.max_concurrent
+    if schedule.overlap and most and await _unfinished(gateway, function) >= most:
+        return True
+    if not last_ms or (schedule.overlap and not schedule.coalesce):
+        return False
+    run = run_of_slot(gateway, function, last_ms, name)
+    try:
+        last = (await gateway.ask(RunGet(gateway.namespace, run), slot_of_id(run))).summary
+    except NotFoundError:
+        return False
+    has_begun = bool(last.attempt or last.step_count)
+    return last.state < RunState.COMPLETED and not (schedule.overlap and has_begun)
+
+
+async def _unfinished(gateway: "Gateway", function: bytes) -> int:
+    home = gateway.home(function)
+    page = await gateway.ask(FunctionList(gateway.namespace, home, function, limit=1), home)
+    found = [each for each in page.functions if each.name == function]
+    return sum(found[0].counts[: RunState.COMPLETED]) if found else 0
+
+
+async def awaited_run(
+    gateway: "Gateway", function: bytes, name: bytes, last_ms: int
+) -> bytes | None:
+    """The run for which a schedule would skip a slot now. Empty if any run may be the cause."""
+    stored, _ = await FunctionScheduleStore(gateway, function, name).read()
+    if stored is None or stored.paused:
+        return None
+    if not await is_skipped(gateway, function, name, stored.schedule, last_ms):
+        return None
+    counts_all = stored.schedule.overlap and stored.schedule.max_concurrent
+    return b"" if counts_all else run_of_slot(gateway, function, last_ms, name)
 
 
 async def is_held_up(gateway: "Gateway", function: bytes, blocked: int, places: int) -> bool:

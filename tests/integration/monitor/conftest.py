@@ -27,3 +27,9 @@ async def three(tmp_path: Path) -> AsyncIterator[Watched]:
         await nodes.start(1, 2, 3)
         await nodes.ready()
         yield nodes
+
+
+@pytest.fixture
+def soon(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("cluster.monitor.work.PASS_EVERY_S", 0.05)
+    monkeypatch.setattr("cluster.monitor.work_scan.UNSERVED_S", 0.1)

@@ -5,12 +5,11 @@ import asyncio
 import errno
 import os
 import re
-import shlex
 import shutil
 import subprocess
 import threading
 import time
-from contextlib import aclosing, asynccontextmanager, suppress
+from contextlib import aclosing, suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -23,7 +22,7 @@ from cluster.findings import TABLE
 from cluster.findings.functions import HOLDS_UP_SCHEDULE
 from cluster.monitor.work import WorkloadMonitor
 from cluster.services.authorization import without_names
-from flo import App, Context, FloClient, FloError, NackOptions, StreamGroupReadOptions
+from flo import App, Context, FloError, NackOptions, StreamGroupReadOptions
 from flo.functions._store.schedules import is_held_up
 from flo.wire.messages.run_ids import format_id
 from tests.access import test_findings as of_access
@@ -35,7 +34,8 @@ from tests.integration.monitor import test_members as of_members
 from tests.integration.monitor import test_repair_space as of_repair_space
 from tests.integration.monitor import test_skew as of_skew
 from tests.integration.monitor import test_verify as of_verify
-from tests.integration.monitor.watched import ACTING, Watched, repeating
+from tests.integration.monitor import test_work_findings as of_work
+from tests.integration.monitor.watched import ACTING, Watched, follow, repeating, serving
 from tests.integration.nodes_here import LIMITS, LOG_BYTES_MAX, VALUE_BYTES, write
 from tests.support.systems import linux_only
 from tests.support.waiting import until
@@ -50,6 +50,7 @@ def test_every_row_has_its_test() -> None:
         *vars(of_compaction),
         *vars(of_skew),
         *vars(of_verify),
+        *vars(of_work),
         *vars(of_repair_space),
     }
     assert not [row.code for row in TABLE if f"test_{row.code}" not in tests]
@@ -641,31 +642,6 @@ async def test_function_name_shared(one: Watched, monkeypatch: pytest.MonkeyPatc
 # --- the work of applications ---
 
 
-@pytest.fixture
-def soon(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("cluster.monitor.work.PASS_EVERY_S", 0.05)
-    monkeypatch.setattr("cluster.monitor.work_scan.UNSERVED_S", 0.1)
-
-
-@asynccontextmanager
-async def _serving(client: FloClient, app: App, **options):
-    async with client.new_worker(app, **options) as worker:
-        working = asyncio.create_task(worker.start())
-        try:
-            yield
-        finally:
-            worker.stop()
-            await working
-
-
-async def _follow(nodes: Watched, found: dict, verb: str) -> str:
-    """Runs the first command of the advice that has this word, and returns its output."""
-    commands = map(shlex.split, re.findall(r"`flo (.*?)`", found["advice"]))
-    ran = await nodes.flo(*next(each for each in commands if verb in each))
-    assert ran.exit_code == 0, ran.output
-    return ran.stdout
-
-
 def _charging(broken: list) -> App:
     app = App("shop", edition=2)
 
@@ -683,7 +659,7 @@ async def test_function_failing(three: Watched, soon: None) -> None:
         # Before the worker, whose failures would delay these calls on the shared event loop.
         runs = [await client.start(app.functions["charge"]) for _ in range(300)]
         words = "function charge in namespace shop has 300 failed or timed-out runs"
-        async with _serving(client, app), three.finding("function_failing", words) as found:
+        async with serving(client, app), three.finding("function_failing", words) as found:
             assert (found["namespace"], found["function"]) == ("shop", "charge")
             assert found["severity"] == "advisory"
 
@@ -694,10 +670,10 @@ async def test_function_failing(three: Watched, soon: None) -> None:
             await eventually("`flo doctor` says so, and exits with 0", is_only_advice)
             assert (await three.flo("doctor", "--strict")).exit_code == 1
             await three.ready()
-            listed = await _follow(three, found, "ls")
+            listed = await follow(three, found, "ls")
             assert sum(run.id in listed for run in runs) == 100, "one page"
             broken.clear()
-            assert "retried 300 runs" in await _follow(three, found, "retry")
+            assert "retried 300 runs" in await follow(three, found, "retry")
 
 
 async def test_a_function_is_failing_for_a_day_after_its_latest_failure(
@@ -705,7 +681,7 @@ async def test_a_function_is_failing_for_a_day_after_its_latest_failure(
 ) -> None:
     await one.start(1)
     app = _charging([True])
-    async with one.client() as client, _serving(client, app):
+    async with one.client() as client, serving(client, app):
         run = await client.start(app.functions["charge"])
         async with one.finding("function_failing", "1 failed"):
             one.clocks[1].skipped_s += 86_400
@@ -732,12 +708,12 @@ async def test_runs_unserved(one: Watched, soon: None) -> None:
         async with one.finding("runs_unserved", "no live worker has the function") as found:
             assert (found["namespace"], found["function"]) == ("default", "render")
             assert "use tags instead" in str(found)
-            assert "render" in await _follow(one, found, "run")
-            async with _serving(client, old, labels={"gpu": True}):
+            assert "render" in await follow(one, found, "run")
+            async with serving(client, old, labels={"gpu": True}):
                 await says("no live worker has version 2 or later")
-                async with _serving(client, new):
+                async with serving(client, new):
                     await says("no live worker of version 2 or later has the labels gpu=true")
-            async with _serving(client, new, labels={"gpu": True}):
+            async with serving(client, new, labels={"gpu": True}):
                 await (await client.start(render, labels={"gpu": True})).result()
 
 
@@ -753,7 +729,7 @@ async def test_runs_that_wait_for_a_busy_worker_are_no_finding(one: Watched, soo
         return "slow" in (await one.flo("--format", "json", "worker", "ls")).stdout
 
     await one.start(1)
-    async with one.client() as client, _serving(client, app, concurrency=1):
+    async with one.client() as client, serving(client, app, concurrency=1):
         try:
             await eventually("the worker is listed", is_listed)
             for _ in range(40):
@@ -776,8 +752,8 @@ async def test_queue_dead_letters(one: Watched, soon: None) -> None:
         words = "queue my mail in namespace shop has 1 dead letter"
         async with one.finding("queue_dead_letters", words) as found:
             assert (found["namespace"], found["queue"]) == ("shop", "my mail")
-            assert "hello" in await _follow(one, found, "list")
-            await _follow(one, found, "requeue")
+            assert "hello" in await follow(one, found, "list")
+            await follow(one, found, "requeue")
 
 
 async def test_a_pass_over_many_names_takes_many_ticks_and_keeps_the_worst(
@@ -817,13 +793,13 @@ async def test_group_dead_letters(one: Watched, soon: None) -> None:
             await client.stream.group_nack(stream, "audit", [record.id])
             async with one.finding("group_dead_letters", "has 1 dead letter") as found:
                 assert (found["stream"], found["group"]) == (stream, "audit")
-                assert "hello" in await _follow(one, found, "list")
+                assert "hello" in await follow(one, found, "list")
                 await eventually("the metrics have it", is_counted)
                 if remedy == "trim":
                     await client.stream.append(stream, b"later")
                     await one.order("stream", "trim", stream, "--maxlen", "1")
                 else:
-                    await _follow(one, found, remedy)
+                    await follow(one, found, remedy)
 
 
 async def test_projection_stopped(one: Watched, soon: None) -> None:
@@ -839,11 +815,11 @@ async def test_projection_stopped(one: Watched, soon: None) -> None:
     async with one.client(namespace="a") as client:
         await client.emit("order.placed", {}, key="once")
     async with one.client() as client:
-        async with _serving(client, app):
+        async with serving(client, app):
             await client.emit("order.placed", {})
             async with one.finding("projection_stopped", "its handler fails on an event") as found:
                 assert (found["namespace"], found["projection"]) == ("default", "orders/day")
-                assert "AssertionError" in await _follow(one, found, "ls")
+                assert "AssertionError" in await follow(one, found, "ls")
                 broken.clear()
         async with one.finding("projection_stopped", "no worker has run it for a minute"):
             await client.projections.pause(count)

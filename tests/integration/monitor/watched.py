@@ -3,6 +3,7 @@
 import asyncio
 import json
 import re
+import shlex
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
@@ -15,7 +16,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from cluster.config.node import Limits
 from cluster.errors import NodeRemovedError
-from flo import FloClient, FloError
+from flo import App, FloClient, FloError
 from flo.cli import main
 from tests.integration.kit import eventually
 from tests.integration.nodes_here import LIMITS, PARTITIONS, WAL
@@ -160,3 +161,22 @@ async def repeating(
         for task in running:
             task.cancel()
         await asyncio.wait(running)
+
+
+@asynccontextmanager
+async def serving(client: FloClient, app: App, **options):
+    async with client.new_worker(app, **options) as worker:
+        working = asyncio.create_task(worker.start())
+        try:
+            yield
+        finally:
+            worker.stop()
+            await working
+
+
+async def follow(nodes: Watched, found: dict, verb: str) -> str:
+    """Runs the first command of the advice that has this word, and returns its output."""
+    commands = map(shlex.split, re.findall(r"`flo (.*?)`", found["advice"]))
+    ran = await nodes.flo(*next(each for each in commands if verb in each))
+    assert ran.exit_code == 0, ran.output
+    return ran.stdout

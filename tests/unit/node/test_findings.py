@@ -401,6 +401,55 @@ CASES = [
         " partition",
     ),
     (
+        _affected(
+            [FindingSubject("compensation_failed", "shop", "a", "g", 2, "refund with E", run="r1")]
+        ),
+        "compensation_failed",
+        "function a in namespace shop has at least 2 runs with a failed compensation",
+    ),
+    (
+        _affected([FindingSubject("attempts_failing", "shop", "a", "g", 2, "3 times", run="r1")]),
+        "attempts_failing",
+        "function a in namespace shop keeps retrying at least 2 runs: run r1 has failed 3 times",
+    ),
+    (
+        _affected(
+            [FindingSubject("runs_behind_limit", "shop", "a", "g", 2, "the throttle", run="r1")]
+        ),
+        "runs_behind_limit",
+        "function a in namespace shop has a backlog: run r1 has waited over 30 s for the throttle",
+    ),
+    (
+        _affected([FindingSubject("schedule_skipping", "shop", "a", "g", 2, "why", run="r1")]),
+        "schedule_skipping",
+        "a schedule of function a in namespace shop skips its times, because why",
+    ),
+    (
+        _affected([FindingSubject("namespace_full", "shop", "a", "g", 2, "1.0 MiB", run="r1")]),
+        "namespace_full",
+        "namespace shop has reached its limit of 1.0 MiB",
+    ),
+    (
+        _affected([FindingSubject("queue_full", "shop", "a", "g", 2, "2 messages", run="r1")]),
+        "queue_full",
+        "queue a in namespace shop has reached its limit of 2 messages",
+    ),
+    (
+        _affected([FindingSubject("runs_stalled", "shop", "a", "g", 2, "why", run="r1")]),
+        "runs_stalled",
+        "function a in namespace shop has at least 2 runs without progress",
+    ),
+    (
+        _affected([FindingSubject("queue_stalled", "shop", "a", "g", 2, "why", run="r1")]),
+        "queue_stalled",
+        "queue a in namespace shop has 2 messages to handle",
+    ),
+    (
+        _affected([FindingSubject("group_stalled", "shop", "a", "g", 2, "why", run="r1")]),
+        "group_stalled",
+        "group g of stream a in namespace shop has records to handle",
+    ),
+    (
         _affected([FindingSubject("queue_dead_letters", "shop", "mail", amount=2)]),
         "queue_dead_letters",
         "queue mail in namespace shop has 2 dead letters",

@@ -210,6 +210,39 @@ async def test_many_findings_of_one_code_are_shown_on_request(
     await expect(findings.filter(has_text=f"namespace {namespace} ")).to_have_count(4)
 
 
+@pytest.mark.nightly
+async def test_findings_lead_to_a_full_queue_and_to_a_retried_step(
+    console: Console, client: FloClient, namespace: str
+) -> None:
+    app = App(edition=2)
+
+    async def refund() -> None:
+        raise ConnectionError("the bank is down")
+
+    @app.function(attempts=1)
+    async def saga(ctx: Context) -> None:
+        ctx.compensate(refund)
+        raise ValueError("sold out")
+
+    @app.function(backoff=("1h", "1h"))
+    async def retried(ctx: Context) -> None:
+        await ctx.step(refund)
+
+    await client.queue.set_limits("mail", max_messages=1)
+    await client.queue.enqueue("mail", "x")
+    async with serving(client, app):
+        await client.start(saga)
+        run = await client.start(retried)
+        for link, text in (("Show the queue", "mail"), ("Show the run", "sold out")):
+            await console.open()
+            own = console.main.get_by_role("listitem").filter(has_text=f"namespace {namespace} ")
+            await own.get_by_role("link", name=link, exact=True).click()
+            await expect(console.main).to_contain_text(text)
+        await console.open("runs", run.id)
+        await expect(console.main).to_contain_text("An attempt has failed")
+        await expect(console.main).to_contain_text("ConnectionError: the bank is down")
+
+
 async def test_workers_and_events_lead_to_their_runs(console: Console, client: FloClient) -> None:
     await console.open("workers")
     await console.shows("No workers")

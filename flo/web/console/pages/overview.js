@@ -96,13 +96,16 @@ const SEVERITIES = ["critical", "warning", "advisory"];
 const STATES_OF = { function_failing: FAILED.join(","), runs_unserved: "ready" };
 
 /** The link to what a finding is about, if it names that. */
-function Subject({ code, names: { namespace, function: name, queue, stream, group } }) {
+function Subject({ code, names: { namespace, function: name, run, queue, stream, group } }) {
   const link = (text, path, query) =>
     html`<a class="subject" href=${href(path, { namespace, ...query })}>${text}</a>`;
+  if (run) return link("Show the run", ["runs", run]);
   if (name) return link("Show the runs", ["runs"], { function: name, state: STATES_OF[code] });
   if (code === "partition_skewed") return null;
   const path = queue ? ["queues", queue] : group && ["streams", stream, "groups", group];
-  return path && link("Show the dead letters", path, { tab: "dead" });
+  if (!path) return null;
+  if (code.endsWith("_dead_letters")) return link("Show the dead letters", path, { tab: "dead" });
+  return link(queue ? "Show the queue" : "Show the group", path);
 }
 
 const ALIKE_SHOWN = 2;
