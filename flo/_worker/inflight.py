@@ -12,10 +12,7 @@ from flo._worker.acks import Acknowledger, DeliveryReport, Key, token_of
 from flo._worker.handler import retry_delay_ms
 from flo._worker.leases import LEASE_MS, DeliveryLeases, Filed
 from flo._worker.ordering import OrderingGroups
-from flo._worker.postponing import (
-    is_refusal,
-    postponement,
-)
+from flo._worker.postponing import is_refusal, postponement
 from flo.exceptions import FloError, LeaseLostError, NonRetryableError
 from flo.wire.messages.outcomes import DeliveryOutcome
 from flo.worker_types import DeliveryContext

@@ -13,10 +13,7 @@ from flo._rpc.observer import EventReporter
 from flo._rpc.retry_loop import PAUSES
 from flo._worker.handler import NotAsyncError, cancelled, run_handler, too_long
 from flo._worker.inflight import Consumer, DeliverySource, InFlightDelivery, lease_lost
-from flo._worker.postponing import (
-    SLOT_PAUSE_S,
-    log_postponed,
-)
+from flo._worker.postponing import SLOT_PAUSE_S, log_postponed
 from flo._worker.prefetch import DurationEstimator
 from flo.exceptions import FloError, LeaseLostError, ValidationError
 from flo.wire.messages.outcomes import DeliveryOutcome

@@ -17,12 +17,7 @@ from flo._util.default_executor import more_threads
 from flo._util.signals import listening, watching
 from flo._validation.checks import ms_within, within
 from flo._worker.handler import run_handler
-from flo._worker.postponing import (
-    DELAY_MS_MIN,
-    SLOT_PAUSE_S,
-    is_refusal,
-    log_postponed,
-)
+from flo._worker.postponing import DELAY_MS_MIN, SLOT_PAUSE_S, is_refusal, log_postponed
 from flo.argument_types import Duration
 from flo.exceptions import FloError, NotConnectedError, UnauthorizedError, WrongLoopError
 from flo.functions.worker import CONCURRENCY_MAX

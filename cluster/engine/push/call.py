@@ -9,10 +9,7 @@ from functools import partial
 
 from cluster.engine.push.http_client import CallError, EndpointClient, shown
 from flo._rpc.retry_loop import insist
-from flo._worker.postponing import (
-    DELAY_MS_MIN,
-    is_refusal,
-)
+from flo._worker.postponing import DELAY_MS_MIN, is_refusal
 from flo.exceptions import FloError
 from flo.functions._store import push as pushing
 from flo.functions._store.endpoints import FLO, HttpEndpointConfig

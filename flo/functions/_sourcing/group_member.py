@@ -13,9 +13,7 @@ from flo._rpc.held_leases import CLOSE_S
 from flo._worker.acks import DeliveryReport, GroupAcknowledger, Key
 from flo._worker.consuming import PATIENCE_S
 from flo._worker.leases import DeliveryLeases
-from flo._worker.postponing import (
-    postponement,
-)
+from flo._worker.postponing import postponement
 from flo._worker.prefetch import DurationEstimator
 from flo.exceptions import FloError, NotFoundError
 from flo.functions._sourcing.group_reader import LOOK_S, GroupReader

@@ -6,9 +6,7 @@ from functools import partial
 from types import TracebackType
 
 from flo._validation.checks import within
-from flo._worker.postponing import (
-    is_refusal,
-)
+from flo._worker.postponing import is_refusal
 from flo.argument_types import Duration
 from flo.exceptions import NotConnectedError, ValidationError
 from flo.functions._sourcing import groups

@@ -11,10 +11,7 @@ from zlib import crc32
 
 from flo._util.cancellation import FAILURES, is_interruption
 from flo._worker.handler import retry_delay_ms
-from flo._worker.postponing import (
-    is_refusal,
-    log_postponed,
-)
+from flo._worker.postponing import is_refusal, log_postponed
 from flo.exceptions import (
     NonRetryableError,
     StepError,

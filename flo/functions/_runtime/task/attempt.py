@@ -10,12 +10,7 @@ from typing import Any, cast
 from flo._rpc.retry_loop import insist
 from flo._util.cancellation import FAILURES, is_interruption
 from flo._worker.handler import retry_delay_ms
-from flo._worker.postponing import (
-    SLOT_PAUSE_S,
-    is_refusal,
-    log_postponed,
-    run_delay_ms,
-)
+from flo._worker.postponing import SLOT_PAUSE_S, is_refusal, log_postponed, run_delay_ms
 from flo.exceptions import (
     FloError,
     LeaseLostError,

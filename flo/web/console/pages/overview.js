@@ -101,7 +101,6 @@ function Subject({ code, names: { namespace, function: name, run, queue, stream,
     html`<a class="subject" href=${href(path, { namespace, ...query })}>${text}</a>`;
   if (run) return link("Show the run", ["runs", run]);
   if (name) return link("Show the runs", ["runs"], { function: name, state: STATES_OF[code] });
-  if (code === "partition_skewed") return null;
   const path = queue ? ["queues", queue] : group && ["streams", stream, "groups", group];
   if (!path) return null;
   if (code.endsWith("_dead_letters")) return link("Show the dead letters", path, { tab: "dead" });
