@@ -55,7 +55,7 @@ RULES: Final = (
     ),
     _rule(
         RETRYING,
-        "a job or step has failed three times in a row, and is still retried 30 s later",
+        "a job or step has failed three times or was refused, and is still retried 30 s later",
         _FUNCTION + " keeps retrying at least {count}: run {run} has failed {detail}",
         "`flo run show RUN -n NAMESPACE` shows the traceback; fix the cause, and the run continues"
         " with its next attempt",

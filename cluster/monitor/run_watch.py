@@ -15,6 +15,7 @@ from cluster.monitor.labels import text_of
 from cluster.primitives.runs import lanes, rows
 from cluster.primitives.runs.failed_steps import failed_undo, retried_step
 from cluster.primitives.runs.hints import FAILURES_MIN, HINTS_MAX, attempt_of
+from cluster.primitives.runs.postponed import refusal_of
 from cluster.primitives.runs.record import COMPLETED, DELAYED, HELD, QUEUED, Run, read_run
 from cluster.state.checksum import unseal
 from cluster.state.store import Table
@@ -122,6 +123,8 @@ def _symptom(txn: "ReadTransaction", function: "Function", run: Run) -> Symptom 
         return Symptom(progress.FAILED_UNDO, detail, step.number)
     if run.has_ended or run.paused or run.blocked:
         return None
+    if refusal := refusal_of(txn, run):
+        return Symptom(progress.RETRYING, f"without using an attempt: {_brief(refusal)}")
     if run.failures >= FAILURES_MIN:
         _, _, error = rows.get(txn, run, rows.END) or rows.NO_END
         return Symptom(progress.RETRYING, f"{run.failures} times, last with {_brief(error)}")

@@ -124,6 +124,8 @@ class WorkloadMonitor:
                     return
                 if number not in scan.notable:
                     self._quiet[number] = self._index
+        elif partition is not None and number in self._watches:
+            scan.watches[number] = self._watches[number]  # For when it leads again.
         self._left.pop()
         self._kind, self._after = 0, b""
 

@@ -304,6 +304,10 @@ class Wal:
         last = min(oldest + excess, self._synced_sequence) - 1
         return last if last >= oldest else 0
 
+    @property
+    def oldest_sequence(self) -> int:
+        return next(iter(self._ends), 0)
+
     def plan_release(self) -> bool:
         """Mark the oldest segments that no group needs for release; return whether `release` has
         work.

@@ -41,7 +41,7 @@ logger = logging.getLogger("flo.snapshot")
 _MOVE_AT = 2
 """When the shared log exceeds this multiple of its size limit, the entries of stalled replicas are
 copied to its end, so that old segments can be freed. It is below `REFUSE_AT`, where writes are
-refused. For both, the size of these entries is added to the limit: so a move frees more than it
+refused. The size of these entries is added to the limit, there twice: so a move frees more than it
 writes, and has room to finish."""
 _CHECK_EVERY_S = 0.1
 """Interval for checking all partitions, of which a node may have a thousand; after a job they are
@@ -200,7 +200,7 @@ class Compaction:
         short = min(short, self.disk_limits.log_bytes)
         long = min(long, self.disk_limits.long_log_bytes)
         self._bound = long if self.retention.wants_long_log(short, long) else short
-        self._guard.follow(guarded + self._find_stalled())
+        self._guard.follow(guarded + 2 * self._find_stalled())
         self._guard.limit_replicas(guarded)
 
     def _find_stalled(self) -> int:
@@ -229,6 +229,8 @@ class Compaction:
             return
         free = self._free_bytes()
         for log in logs:
+            if log.needed_sequence > self._wal.oldest_sequence:
+                continue  # Its move would release nothing.
             # Half a copy frees nothing.
             fits = free is None or log.is_moving or log.nbytes <= max(free, log.move_bytes_max)
             if fits and self._move_stopped(self._partitions[log.group_id]):

@@ -369,7 +369,7 @@ groups:
           severity: advisory
           page: "false"
         annotations:
-          summary: "{{ $labels.job }}: a job or step has failed three times in a row, and is still retried 30 s later"
+          summary: "{{ $labels.job }}: a job or step has failed three times or was refused, and is still retried 30 s later"
           description: "Run `flo doctor`. To do: `flo run show RUN -n NAMESPACE` shows the traceback; fix the cause, and the run continues with its next attempt."
       - alert: FloRunsBehindLimit
         expr: max by (job, code) (flo_findings{code="runs_behind_limit"}) > 0

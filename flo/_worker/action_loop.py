@@ -13,7 +13,7 @@ from flo._validation.checks import ms_of, number_of
 from flo._validation.payloads import payload_of
 from flo._worker.action_rotation import RoundRobinActionPoller
 from flo._worker.handler import NotAsyncError, run_handler, too_long
-from flo._worker.postponing import SLOT_PAUSE_S, is_refusal, log_postponed, run_delay_ms
+from flo._worker.postponing import SLOT_PAUSE_S, is_refusal, log_postponed, note_of, run_delay_ms
 from flo.action_context import ActionContext, ActionHandler, ActionResult, ActionWorkerOptions
 from flo.action_types import (
     ActionRegisterOptions,
@@ -193,7 +193,7 @@ class _TaskAttempt:
         except Exception as error:  # An error of the program fails the attempt.
             if is_refusal(error):
                 log_postponed(self, error)
-                return self._postpone
+                return partial(self._postpone, error)
             _logger.error("%s failed", self, exc_info=error)
             retry = WorkerFailOptions(retry=not isinstance(error, NonRetryableError))
             message = str(error) or type(error).__name__
@@ -204,11 +204,12 @@ class _TaskAttempt:
         outcome = WorkerCompleteOptions(outcome=result.outcome)
         return partial(self._worker.complete, *self._names, result.data, outcome)
 
-    async def _postpone(self) -> None:
+    async def _postpone(self, error: Exception) -> None:
         caller, namespace = self._client._open_caller(), self._client.namespace.encode()
         worker, action, run = (each.encode() for each in self._names)
         body = RunTaskReport(namespace, id_of(run), 0, 0, worker, NextRunAction.RELEASE.value)
-        body = body._replace(amount=run_delay_ms(caller.wall_ms() - self._context.created_at))
+        delay_ms = run_delay_ms(caller.wall_ms() - self._context.created_at)
+        body = body._replace(amount=delay_ms, notes=(note_of(error),))
         await caller.call(body, partition=caller.partition_of(namespace, action), is_write=True)
         await asyncio.sleep(SLOT_PAUSE_S)
 

@@ -9,14 +9,18 @@ from flo.exceptions import (
     RateLimitedError,
     UnavailableError,
 )
+from flo.wire.limits import cut_text
 from flo.wire.messages.outcomes import DeliveryOutcome
+from flo.wire.messages.run import RunHistoryEntry
 from flo.wire.phrases import NEVER_FITS
+from flo.wire.run_terms import POSTPONED
 
 SLOT_PAUSE_S = 0.5
 """How long a refused handler keeps its slot, so that a worker does not race through a backlog."""
 DELAY_MS_MIN = 1000
 DELAY_MS_MAX = 30_000
 _CAUSES_MAX = 8
+_NOTE_BYTES = 512
 
 _logger = logging.getLogger("flo.worker")
 
@@ -53,3 +57,7 @@ def postponement(key: Key) -> list[DeliveryReport]:
 def run_delay_ms(age_ms: int) -> int:
     """A run does not count its refusals, so its delay is a tenth of its age."""
     return min(max(DELAY_MS_MIN, age_ms // 10), DELAY_MS_MAX)
+
+
+def note_of(error: BaseException) -> RunHistoryEntry:
+    return RunHistoryEntry(POSTPONED, cut_text(str(error).encode(errors="replace"), _NOTE_BYTES))

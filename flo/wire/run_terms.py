@@ -71,6 +71,8 @@ BLOCKED_MS_MAX: Final = 3_600_000
 
 BLOCKED: Final = b"blocked"
 """The outcome of a release that blocks its run, and the kind of the note with the reason."""
+POSTPONED: Final = b"postponed"
+"""The kind of the note of a release whose code a node has refused. It has that error."""
 OF_BLOCKED: Final = 0
 """In place of the states of a listing: it has the blocked runs, in the order of their blocks."""
 TASK_OVER: Final = b"the task did not end within the longest time that its function allows"

@@ -116,3 +116,20 @@ def test_a_follower_that_cannot_apply_stops_taking_entries():
     applying._again_at = 0.0
     run(world, 300)
     assert node.group.applied_index == world.nodes[1].group.applied_index
+
+
+def test_two_large_stalled_replicas_take_turns_and_an_idle_node_moves_nothing():
+    world = started(1, (1, 2, 3), (2, 1, 3), (3, 1, 2))
+    node = world.nodes[3]
+    for number in (0, 1):
+        applying = node.partitions[number].applying
+        applying._note_full(MapFull("for this test"))
+        applying._again_at = float("inf")
+    for turn in range(90):
+        put(world, turn % 2, 3)
+    for _ in range(120):
+        assert put(world, 2) == [0]
+    run(world, 150)
+    settled = node.wal.oldest_sequence, node.wal.bytes_in_use
+    run(world, 150)
+    assert (node.wal.oldest_sequence, node.wal.bytes_in_use) == settled

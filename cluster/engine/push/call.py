@@ -9,7 +9,7 @@ from functools import partial
 
 from cluster.engine.push.http_client import CallError, EndpointClient, shown
 from flo._rpc.retry_loop import insist
-from flo._worker.postponing import DELAY_MS_MIN, is_refusal
+from flo._worker.postponing import DELAY_MS_MIN, is_refusal, note_of
 from flo.exceptions import FloError
 from flo.functions._store import push as pushing
 from flo.functions._store.endpoints import FLO, HttpEndpointConfig
@@ -68,7 +68,7 @@ class EndpointCall:
             if not isinstance(error, FloError):
                 _logger.error("cannot push %s to its HTTP endpoint", self, exc_info=error)
             if is_refusal(error):
-                await self._fail(str(error), DELAY_MS_MIN, NextRunAction.RELEASE)
+                await self._fail(str(error), DELAY_MS_MIN, refusal=error)
             else:
                 await self._fail(text_of(describe(error)))
         finally:
@@ -132,14 +132,18 @@ class EndpointCall:
         return f"{ENDPOINT} {shown(self._endpoint.url)} {error}"
 
     async def _fail(
-        self, text: str, pause_ms: int | None = None, then: NextRunAction = NextRunAction.AGAIN
+        self, text: str, pause_ms: int | None = None, refusal: Exception | None = None
     ) -> None:
         """Without the task's number, as reports of it may have been sent. If the task is over, the
         run has another holder or none, and this is refused."""
         self.is_reporting = True
         run, error = self._task.run, cut(text, TEXT_BYTES_MAX)
-        body = RunTaskReport(self._gateway.namespace, run, 0, 1, self._worker, then.value, error)
+        body = RunTaskReport(
+            self._gateway.namespace, run, 0, 1, self._worker, NextRunAction.AGAIN.value, error
+        )
         body = body._replace(amount=pause_ms)
+        if refusal is not None:
+            body = body._replace(next=NextRunAction.RELEASE.value, notes=(note_of(refusal),))
         with suppress(FloError):
             await insist(partial(self._gateway.write, body, slot_of_id(run)))
             _logger.warning("%s: %s", self, text)

@@ -6,6 +6,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Final
 
 from cluster.primitives.runs import rows
+from cluster.primitives.runs.postponed import refusal_of
 from cluster.primitives.runs.record import COMPLETED, WAITING, Run
 from cluster.primitives.runs.steps import ELAPSED, FAILED, TRY, Step, first_wait, read_step
 from flo.wire.messages.run_sagas import ROLLBACK, UNDO
@@ -41,7 +42,9 @@ def retried_step(txn: ReadTransaction, run: Run) -> Step | None:
 
 
 def step_error(txn: ReadTransaction, run: Run) -> bytes:
-    """The error of `retried_step`. Empty if a whole task has failed since."""
+    """The error of a postponement, or of `retried_step` unless a whole task has failed since."""
+    if refusal := refusal_of(txn, run):
+        return refusal
     step = None if run.failures else retried_step(txn, run)
     return b"" if step is None else step.output
 

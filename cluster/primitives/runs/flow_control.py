@@ -23,6 +23,7 @@ from cluster.primitives.runs.lanes import (
     write_lane,
 )
 from cluster.primitives.runs.moves import function_of, move, save
+from cluster.primitives.runs.postponed import refusal_of
 from cluster.primitives.runs.record import (
     ASKING,
     BEFORE,
@@ -213,8 +214,9 @@ def count_retry(context: Context, run: Run) -> None:
 
 
 def _retries_outside(context: Context, function: Function, run: Run) -> bool:
-    """Whether a run has failed, and is to wait for its next attempt without a place."""
-    return run.failures > 0 and options.releases_backoff(context, function.about)
+    """Whether a run has failed or is postponed, and is to wait without a place."""
+    is_retried = run.failures > 0 or bool(refusal_of(context.txn, run))
+    return is_retried and options.releases_backoff(context, function.about)
 
 
 def _waits_outside(context: Context, function: Function, run: Run) -> bool:

@@ -47,7 +47,7 @@ from cluster.state.commands import (
 from flo.wire.crc import crc32
 from flo.wire.messages.outcomes import RetryBackoff
 from flo.wire.messages.run_sagas import encode_stop
-from flo.wire.run_terms import BLOCKED, DATA_BYTES_MAX, NextRunAction
+from flo.wire.run_terms import BLOCKED, DATA_BYTES_MAX, POSTPONED, NextRunAction
 from flo.wire.runs.run_ops import START
 
 if TYPE_CHECKING:
@@ -176,6 +176,8 @@ def _keep(context: Context, run: Run, command: Fields) -> None:
         rows.put(context.txn, run, rows.MEMO, (memo,))
         run.memo_bytes = len(memo)
     for kind, detail, _ in notes:
+        if kind == POSTPONED:
+            context.hints.add(run)
         if kind != BLOCKED or not _blocks(context, command):
             note(context, run, kind, detail)
     for post in posts:

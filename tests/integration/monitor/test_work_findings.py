@@ -57,6 +57,24 @@ async def test_attempts_failing(one: Watched, client: FloClient) -> None:
         assert (await run.status()).error is None
 
 
+async def test_a_postponed_job_is_named_and_frees_its_slot(one: Watched, client: FloClient) -> None:
+    app = App(edition=2)
+
+    @app.function(concurrency=2)
+    async def send(queue: str) -> None:
+        await client.queue.enqueue_batch(queue, [b"a", b"b"])
+
+    await client.queue.set_limits("narrow", max_messages=2)
+    await client.queue.enqueue("narrow", b"")
+    async with serving(client, app):
+        first, second, other = [await client.start(send, to) for to in ("narrow", "narrow", "wide")]
+        await other.result(timeout=20)
+        async with one.finding("attempts_failing", "without using an attempt"):
+            assert "max_messages=2" in (await first.status()).error
+            await client.queue.set_limits("narrow", max_messages=0)
+        await second.result(timeout=20)
+
+
 async def test_compensation_failed(one: Watched, client: FloClient) -> None:
     app = App(edition=2)
 

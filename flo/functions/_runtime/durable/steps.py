@@ -11,7 +11,7 @@ from zlib import crc32
 
 from flo._util.cancellation import FAILURES, is_interruption
 from flo._worker.handler import retry_delay_ms
-from flo._worker.postponing import is_refusal, log_postponed
+from flo._worker.postponing import is_refusal, log_postponed, note_of
 from flo.exceptions import (
     NonRetryableError,
     StepError,
@@ -198,7 +198,7 @@ async def _try(
     try:
         if is_refusal(failure):
             log_postponed(f"run {format_id(replay.task.run)}: step {name!r}", failure)
-            replay.journal.is_refused = True
+            replay.journal.postponement = note_of(failure)
             await replay.wait_for_next_task(place.id)
         return _add_failure(replay, place, failure, rules, tries=tries, took_ms=took_ms)
     finally:

@@ -10,7 +10,7 @@ from typing import Any, cast
 from flo._rpc.retry_loop import insist
 from flo._util.cancellation import FAILURES, is_interruption
 from flo._worker.handler import retry_delay_ms
-from flo._worker.postponing import SLOT_PAUSE_S, is_refusal, log_postponed, run_delay_ms
+from flo._worker.postponing import SLOT_PAUSE_S, is_refusal, log_postponed, note_of, run_delay_ms
 from flo.exceptions import (
     FloError,
     LeaseLostError,
@@ -137,7 +137,8 @@ class FunctionRunAttempt:
                 await progress.drain()
             if ending.next is NextRunAction.CONTINUE:
                 await self._continue(ending)
-            elif self._journal.is_refused and ending == _RELEASED:
+            elif self._journal.postponement and ending == _RELEASED:
+                self._journal.notes += (self._journal.postponement,)
                 await self._postpone()
             else:
                 await (self._suspend if ending.next is NextRunAction.WAIT else self._report)(ending)
@@ -386,7 +387,7 @@ class FunctionRunAttempt:
                 raise
             if is_refusal(error):
                 log_postponed(self, error)
-                self._journal.is_refused = True
+                self._journal.postponement = note_of(error)
                 return _RELEASED
             self.error = error
             if arguments is None and isinstance(error, UpcastError):

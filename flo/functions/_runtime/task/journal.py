@@ -148,7 +148,6 @@ class Journal:
         "given_up",
         "has_advanced",
         "is_guarded",
-        "is_refused",
         "is_stopped",
         "is_strict",
         "marks",
@@ -160,6 +159,7 @@ class Journal:
         "notes",
         "open_maps",
         "outcome",
+        "postponement",
         "progress",
         "rollback",
         "stop",
@@ -230,8 +230,8 @@ class Journal:
         """The cancel or timeout that came before this task."""
         self.is_stopped = False
         """One has come during this task."""
-        self.is_refused = False
-        """The cluster has refused a request of the code, so the run is to be postponed."""
+        self.postponement: wire.RunHistoryEntry | None = None
+        """The note for the release, if the cluster has refused a request of the code."""
         self.open_maps: dict[bytes, int] | None = None
         """By id, how many calls each has still to make. None until the code asks for a map."""
         self.early_from: int | None = None
