@@ -13,6 +13,7 @@ from flo import (
     QueueConfigureOptions,
     ServerError,
     StreamGroupCreateOptions,
+    jobs,
 )
 
 
@@ -104,10 +105,20 @@ async def subscription(client, handle):
     return Work(lambda item: client.publish("work", {"item": item}), serve)
 
 
+async def flowli(client, handle):
+    @jobs.job("work")
+    async def work(item: str) -> None:
+        await handle(item)
+
+    runtime = jobs.define_jobs([work], driver=jobs.flo_driver(client))
+    return Work(runtime.work.enqueue, jobs.create_runner(runtime, poll_interval_ms=10).run)
+
+
 KINDS = {
     "queue": queue,
     **{kind: partial(function, kind=kind) for kind in ("step", "job", "undo")},
     "stream": stream,
     "action": action,
+    "flowli": flowli,
     "subscription": subscription,
 }

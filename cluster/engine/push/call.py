@@ -9,7 +9,6 @@ from functools import partial
 
 from cluster.engine.push.http_client import CallError, EndpointClient, shown
 from flo._rpc.retry_loop import insist
-from flo._worker.postponing import DELAY_MS_MIN, is_refusal, note_of
 from flo.exceptions import FloError
 from flo.functions._store import push as pushing
 from flo.functions._store.endpoints import FLO, HttpEndpointConfig
@@ -17,12 +16,13 @@ from flo.functions._store.gateway import Gateway
 from flo.functions._store.leases import RunLeaseRenewer, give_back, lease_of
 from flo.functions._store.secrets import reveal
 from flo.functions._store.values import cut, describe, text_of
-from flo.wire.messages.run import RunTaskReport, Task
+from flo.wire.messages.run import RunHistoryEntry, RunTaskReport, Task
 from flo.wire.messages.run_ids import format_id, slot_of_id
 from flo.wire.phrases import ENDPOINT
-from flo.wire.run_terms import TEXT_BYTES_MAX, NextRunAction
+from flo.wire.run_terms import POSTPONED, TEXT_BYTES_MAX, NextRunAction
 
 FLO_TIMEOUT_MS = 900_000
+_OUTAGE_PAUSE_MS = 1000
 _FLO_GRACE_MS = 5000
 """An endpoint of an `App` ends a task at its timeout itself, with the better error."""
 
@@ -67,8 +67,8 @@ class EndpointCall:
         except Exception as error:
             if not isinstance(error, FloError):
                 _logger.error("cannot push %s to its HTTP endpoint", self, exc_info=error)
-            if is_refusal(error):
-                await self._fail(str(error), DELAY_MS_MIN, refusal=error)
+            if isinstance(error, FloError) and error.retryable:  # The endpoint is not to blame.
+                await self._fail(str(error), _OUTAGE_PAUSE_MS, postpones=True)
             else:
                 await self._fail(text_of(describe(error)))
         finally:
@@ -132,7 +132,7 @@ class EndpointCall:
         return f"{ENDPOINT} {shown(self._endpoint.url)} {error}"
 
     async def _fail(
-        self, text: str, pause_ms: int | None = None, refusal: Exception | None = None
+        self, text: str, pause_ms: int | None = None, *, postpones: bool = False
     ) -> None:
         """Without the task's number, as reports of it may have been sent. If the task is over, the
         run has another holder or none, and this is refused."""
@@ -142,8 +142,9 @@ class EndpointCall:
             self._gateway.namespace, run, 0, 1, self._worker, NextRunAction.AGAIN.value, error
         )
         body = body._replace(amount=pause_ms)
-        if refusal is not None:
-            body = body._replace(next=NextRunAction.RELEASE.value, notes=(note_of(refusal),))
+        if postpones:
+            note = RunHistoryEntry(POSTPONED, error)
+            body = body._replace(next=NextRunAction.RELEASE.value, notes=(note,))
         with suppress(FloError):
             await insist(partial(self._gateway.write, body, slot_of_id(run)))
             _logger.warning("%s: %s", self, text)

@@ -14,6 +14,13 @@ from tests.integration.engine.loop_kit import KIND, loader_of
 __all__ = ["main"]
 
 
+def is_first(mark):
+    path = Path(mark.decode())
+    was_there = path.exists()
+    path.touch()
+    return not was_there
+
+
 def block(mark):
     """Keeps the interpreter's lock for ever."""
     Path(mark.decode()).touch()
@@ -29,7 +36,7 @@ async def obey(work):
     elif order == b"grow":
         bytes(MEMORY_BYTES_MAX)
     elif order == b"linger":
-        await asyncio.sleep(3600 if work.task.attempt == 1 else 0.2)
+        await asyncio.sleep(3600 if is_first(detail) else 0.2)
     return work.report(NextRunAction.COMPLETE)
 
 

@@ -68,19 +68,20 @@ async def doomed(tmp_path, monkeypatch):
     assert not [each for each in threading.enumerate() if each.name == "flo-engine"]
 
 
-async def test_a_run_that_crashes_the_engine_costs_another_one_lease(doomed):
-    other = await doomed.start(b"linger", 0, attempts=2)
-    await until(lambda: doomed.stored(other).state == RunState.HELD)
-    guilty = await doomed.start(b"crash", 1, attempts=2)
+async def test_a_run_that_crashes_the_engine_costs_another_one_lease(doomed, tmp_path):
+    mark = tmp_path / "begun"
+    other = await doomed.start(b"linger %b" % bytes(mark), 0, attempts=1)
+    await until(mark.exists)
+    guilty = await doomed.start(b"crash", 1, attempts=1)
     await until(lambda: doomed.core.engine.state.failures == 1)
     await doomed.end_leases(other, guilty)
     summary = (await doomed.runs.ended(other)).summary
-    assert (summary.state, summary.attempt) == (RunState.COMPLETED, 2)
+    assert (summary.state, summary.attempt) == (RunState.COMPLETED, 1)
     await until(lambda: doomed.core.engine.state.failures == 2)
     assert doomed.core.engine.state.ending == "was killed by SIGKILL"
     await doomed.end_leases(guilty)
     ended = await doomed.runs.ended(guilty)
-    assert (ended.summary.state, ended.summary.attempt) == (RunState.TIMED_OUT, 2)
+    assert (ended.summary.state, ended.summary.attempt) == (RunState.TIMED_OUT, 1)
     assert b"'engine-1' lost its lease" in ended.error
 
 
@@ -89,12 +90,14 @@ async def test_a_run_that_takes_all_memory_or_blocks_the_engine_ends(doomed, tmp
     assert (await doomed.runs.ended(await doomed.start(b"grow", 0, 1))).error == b"MemoryError"
     mark = tmp_path / "blocked"
     guilty = await doomed.start(b"block %b" % bytes(mark), 0, attempts=1)
-    await until(mark.exists)
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("cluster.engine.host.supervisor.KILL_AFTER_S", 1.0)
-        await until(lambda: doomed.core.engine.state.failures)
-    assert doomed.core.engine.state.ending == "was killed after not responding for 1 s"
-    await doomed.end_leases(guilty)
+    for kills in (1, 2):  # The first only makes it a suspect.
+        await until(mark.exists)
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr("cluster.engine.host.supervisor.KILL_AFTER_S", 1.0)
+            await until(lambda kills=kills: doomed.core.engine.state.failures == kills)
+        assert doomed.core.engine.state.ending == "was killed after not responding for 1 s"
+        mark.unlink()
+        await doomed.end_leases(guilty)
     assert (await doomed.runs.ended(guilty)).summary.state == RunState.TIMED_OUT
     other = await doomed.runs.ended(await doomed.start(b"", 0, attempts=1))
     assert other.summary.state == RunState.COMPLETED

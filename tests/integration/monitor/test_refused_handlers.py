@@ -17,6 +17,9 @@ from tests.integration.kit import eventually
 from tests.integration.worker_kinds import KINDS, in_background
 from tests.support.waiting import until
 
+NATIVE = [each for each in KINDS if each != "flowli"]
+"""Flowli keeps its jobs and leases in a Redis database."""
+
 
 @pytest.fixture
 async def client(one):
@@ -37,7 +40,7 @@ async def fill_queue(client):
 
 
 @pytest.mark.nightly(after=1)
-@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("kind", NATIVE)
 async def test_handlers_drain_a_full_namespace_and_producers_stay_refused(one, client, kind):
     done, left_behind, has_ended = set(), [], asyncio.Event()
 
@@ -129,7 +132,7 @@ async def test_a_refused_handler_keeps_its_attempt_and_pauses(client, kind):
 
 
 @pytest.mark.nightly
-@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("kind", NATIVE)
 async def test_a_handler_that_meets_a_freeze_keeps_its_attempt(one, client, kind):
     calls = []
 
