@@ -49,6 +49,9 @@ class Operator:
             await self.ask_doctor()
             named = " ".join(re.findall(r"`rm -r (.*?)`", self.output))
             self._delete([path for path in self._nodes.set_aside() if str(path) in named])
+            for node in re.findall(r"enlarge the disk of node (\d+): it keeps", self.output):
+                self.note(f"enlarges the disk of node {node}")
+                disks.mount(self._nodes.data_dir(int(node)), 2 * disks.DISK_BYTES)
 
     async def wait(self) -> None:
         await self.repeat("cluster", "wait", "--timeout", "5s")

@@ -97,7 +97,7 @@ def repair_lacks_space(known: ClusterView) -> list[FindingDetails]:
         FindingDetails(
             f"node {each.node} needs {size(each.vitals.repair_lacks_bytes)} more disk space to "
             "receive a replica",
-            _space_remedy(each.node, each.vitals),
+            _space_remedy(known, each.node, each.vitals),
             (each.node,),
         )
         for each in known.nodes
@@ -105,13 +105,20 @@ def repair_lacks_space(known: ClusterView) -> list[FindingDetails]:
     ]
 
 
-def _space_remedy(node: int, vitals: NodeHealth) -> str:
+def _space_remedy(known: ClusterView, node: int, vitals: NodeHealth) -> str:
     if vitals.blocking_files:
         return (
             f"on node {node}, run `rm -r {vitals.blocking_files}`. A majority has verified its "
             "data, but these files may hold writes that it lacks: to keep those, first copy the "
             "files to another disk"
         )
+    lacking = {each.node for each in known.nodes if each.vitals.repair_lacks_bytes}
+    for each in known.partitions:
+        if node in each.unfit and each.size - len(lacking.intersection(each.unfit)) < each.majority:
+            return (
+                f"enlarge the disk of node {node}: it keeps its old files, since partition "
+                f"{each.number} has no majority without the nodes that lack space"
+            )
     if vitals.repair_awaits_majority:
         return (
             f"keep the other nodes running: node {node} deletes its old files once a majority "

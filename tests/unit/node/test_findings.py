@@ -678,3 +678,12 @@ def test_each_cut_is_told_once() -> None:
     apart = {1: (2,), 2: (1, 3), 3: (2,)}
     found = find(ClusterView([Node(each, apart=others) for each, others in apart.items()], ()))
     assert [each.sentence for each in found] == ["node 2 has no connection to nodes 1 and 3"]
+
+
+@pytest.mark.parametrize(("lacking", "advice"), [((3,), "keep the other"), ((2, 3), "enlarge the")])
+def test_nodes_without_space_wait_only_for_a_possible_majority(lacking, advice):
+    short = NodeHealth(repair_lacks_bytes=9, repair_awaits_majority=True)
+    nodes = [Node(n, vitals=short) if n in lacking else Node(n) for n in (1, 2, 3)]
+    known = ClusterView(nodes, [PartitionView(0, 1, THREE[:1], lost=(2, 3))])
+    found = [each for each in find(known) if each.code == "repair_lacks_space"]
+    assert [each.advice.startswith(advice) for each in found] == [True] * len(lacking)

@@ -21,6 +21,7 @@ def test_the_phrases_are_those_of_the_releases():
         "PERMISSION_NEEDED": "needs the right",
         "ALL_NAMESPACES": "all namespaces",
         "TLS_ONLY": "speaks TLS alone",
+        "NEVER_FITS": "send less at once",
         "NOT_RUN": "not run:",
         "OUTCOME_UNKNOWN": "outcome unknown:",
         "SCRIPT_TOO_LONG": "script ran too long",
